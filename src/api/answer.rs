@@ -1,5 +1,5 @@
-//! The outermost layer: gives a request its id, bounds address and concurrency, writes problems, and logs one
-//! line.
+//! The outermost middleware: assigns a request ID, checks host and URI length, renders problems,
+//! and logs each request.
 
 use std::sync::Arc;
 
@@ -16,16 +16,16 @@ use super::extract::{ClientAddr, RequestId};
 use super::problem::{Code, Problem, code_of_status};
 use super::refusals;
 
-/// The header of request ids.
+/// The header that carries the request ID.
 pub(crate) const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
-/// Characters of a foreign request id: it is kept in the log with each entry.
+/// Maximum length of a client-supplied request ID, which is stored in each log entry.
 const REQUEST_ID_MAX: usize = 64;
 
-/// Marks answers to callers with a valid token, for the listener.
+/// A response extension that tells the listener that the caller had a valid token.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ToKnownCaller;
 
-/// Wraps a whole call.
+/// Runs a request, adds the common response headers, and logs the result.
 pub(crate) async fn answer(State(api): State<Api>, mut request: Request, next: Next) -> Response {
     let began = api.backend.now();
     let id = request_id(request.headers(), &api);
@@ -67,7 +67,7 @@ pub(crate) async fn answer(State(api): State<Api>, mut request: Request, next: N
             )
         };
     }
-    // reads are many and change nothing
+    // Reads are frequent and change nothing.
     if method.is_safe() && !status.is_server_error() {
         say!(debug);
     } else {
@@ -76,12 +76,12 @@ pub(crate) async fn answer(State(api): State<Api>, mut request: Request, next: N
     response
 }
 
-/// Lets a call in if it names this node, by an address within its limit.
+/// Passes a request on if its host is allowed and its URI is within the length limit.
 async fn admit(api: &Api, request: Request, next: Next) -> Response {
     if !api.settings.hosts.takes(request.uri(), request.headers()) {
         return Problem::new(
             Code::HostNotAllowed,
-            "ask for this node by its IP address, or list the name in `admin.hosts`",
+            "use the IP address of this node, or add the host name to `admin.hosts`",
         )
         .into_response();
     }
@@ -93,7 +93,7 @@ async fn admit(api: &Api, request: Request, next: Next) -> Response {
         return Problem::new(
             Code::UriTooLong,
             format_args!(
-                "path and query may have {} bytes",
+                "path and query must not exceed {} bytes",
                 api.settings.limits.uri_bytes
             ),
         )
@@ -102,15 +102,16 @@ async fn admit(api: &Api, request: Request, next: Next) -> Response {
     next.run(request).await
 }
 
-/// The place of a call among those under way. Only callers with a valid token take one.
+/// A slot in the limit on concurrent requests. Only authenticated callers hold one.
 #[derive(Clone, Debug)]
 pub(crate) struct Permit(Arc<Mutex<Option<OwnedSemaphorePermit>>>);
 
 impl Permit {
-    /// Takes a place.
+    /// Acquires a slot.
     ///
     /// # Errors
-    /// 503 when there is none.
+    ///
+    /// Returns 503 if no slot is free.
     pub(crate) fn take(api: &Api) -> Result<Permit, Problem> {
         let permit = Self::acquire(api)?;
         Ok(Permit(Arc::new(Mutex::new(Some(permit)))))
@@ -120,20 +121,21 @@ impl Permit {
         let permit = Arc::clone(&api.calls).try_acquire_owned();
         permit.map_err(|_| {
             let most = api.settings.limits.concurrent_calls;
-            let detail = format_args!("{most} calls are under way, as many as may be");
+            let detail = format_args!("the limit of {most} concurrent requests is reached");
             Problem::new(Code::Overloaded, detail)
         })
     }
 
-    /// Leaves the place to others while a body arrives.
+    /// Releases the slot while the request body is being received.
     pub(crate) fn leave(&self) {
         drop(self.0.lock().take());
     }
 
-    /// Takes a place again.
+    /// Reacquires a slot.
     ///
     /// # Errors
-    /// 503 when there is none.
+    ///
+    /// Returns 503 if no slot is free.
     pub(crate) fn again(&self, api: &Api) -> Result<(), Problem> {
         let permit = Self::acquire(api)?;
         *self.0.lock() = Some(permit);
@@ -141,7 +143,7 @@ impl Permit {
     }
 }
 
-/// Writes a problem that a handler left, or makes one of a bare error status.
+/// Renders the problem that a handler returned, or creates one for an error status without a body.
 fn written(mut response: Response, id: &str) -> Response {
     if let Some(problem) = response.extensions_mut().remove::<Problem>() {
         return keep_allow(&response, problem.into_answer(id));
@@ -161,7 +163,7 @@ fn written(mut response: Response, id: &str) -> Response {
     response
 }
 
-/// Keeps the `Allow` header that the router wrote for a method that a path does not know.
+/// Copies the `Allow` header that the router sets for an unsupported method.
 fn keep_allow(from: &Response, mut to: Response) -> Response {
     if let Some(allow) = from.headers().get(header::ALLOW) {
         to.headers_mut().insert(header::ALLOW, allow.clone());
@@ -169,7 +171,7 @@ fn keep_allow(from: &Response, mut to: Response) -> Response {
     to
 }
 
-/// The caller's id when it is sane, else one made here.
+/// Returns the client's request ID if it is valid, or a random one.
 fn request_id(headers: &HeaderMap, api: &Api) -> Arc<str> {
     let sane = |id: &&str| {
         (1..=REQUEST_ID_MAX).contains(&id.len())
@@ -184,7 +186,7 @@ fn request_id(headers: &HeaderMap, api: &Api) -> Arc<str> {
         .map_or_else(|| Arc::from(hex::encode(api.backend.random())), Arc::from)
 }
 
-/// Whether a path is a route that anybody may ask; used where no route was matched.
+/// Returns the path pattern of the route that matched a request, if any.
 pub(crate) fn matched(request: &Request) -> Option<&str> {
     request
         .extensions()

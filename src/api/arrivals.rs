@@ -1,23 +1,24 @@
-//! Bodies of requests while they arrive: they hold no place among the calls under way, and no user keeps others from
-//! sending theirs.
+//! Limits the request bodies that are being received, in total and per token.
+//!
+//! These requests do not count as concurrent requests, so a slow client cannot block others.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-/// Bodies that may arrive at once. Each may have 2 MiB.
+/// Maximum number of bodies being received at once, of up to 2 MiB each.
 const BODIES_MAX: usize = 256;
 
-/// The same of one token.
+/// Maximum number of bodies being received at once for one token.
 const BODIES_OF_ONE_MAX: usize = 32;
 
-/// How many bodies are arriving, by the id of their token.
+/// The number of bodies being received, by token ID.
 #[derive(Debug, Default)]
 pub(super) struct Arrivals(Mutex<BTreeMap<Arc<str>, usize>>);
 
 impl Arrivals {
-    /// Counts a body for as long as the answer is kept; `None` when too many are arriving.
+    /// Counts a body until the returned guard is dropped. Returns `None` if a limit is reached.
     pub(super) fn begin(self: &Arc<Self>, token: &Arc<str>) -> Option<Arrival> {
         let mut counts = self.0.lock();
         let all: usize = counts.values().sum();
@@ -33,7 +34,7 @@ impl Arrivals {
     }
 }
 
-/// One body that is arriving.
+/// A guard for one body that is being received.
 #[derive(Debug)]
 pub(super) struct Arrival {
     arrivals: Arc<Arrivals>,
@@ -57,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_token_takes_the_places_of_others() {
+    fn one_token_cannot_use_all_slots() {
         let arrivals = Arc::new(Arrivals::default());
         let token = |n: usize| Arc::from(n.to_string());
         let mut held: Vec<Arrival> = Vec::new();

@@ -1,4 +1,4 @@
-//! Who calls: a bearer token, looked up by its SHA-256 among the tokens of the fleet.
+//! Authenticates callers by the SHA-256 hash of their bearer token, and checks their role.
 
 use std::sync::Arc;
 
@@ -11,13 +11,13 @@ use super::extract::ClientAddr;
 use super::problem::{Code, Problem};
 use crate::secrets;
 
-/// Bytes of a token's text at most: `amp_` and 256 bits are 47 characters in base64.
+/// Maximum length of a token. A generated one has 47 characters: `amp_` and 256 bits in base64.
 const TOKEN_BYTES_MAX: usize = 256;
 
-/// What a route needs.
+/// The credentials that a route requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
-    /// Nothing: probes and metrics.
+    /// No credentials, as for probes and metrics.
     Open,
     /// A token of this role or a higher one.
     Needs(Role),
@@ -26,24 +26,26 @@ pub enum Access {
 /// An authenticated caller.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Caller {
-    /// The token's name: the actor in what is recorded.
+    /// The token's name, recorded as the actor.
     pub actor: Arc<str>,
-    /// The token's id: names are not unique.
+    /// The token's ID; names are not unique.
     pub token: Arc<str>,
-    /// What it allows.
+    /// The token's role.
     pub role: Role,
 }
 
-/// Finds the caller of a request. Clients that show too many tokens which do not work are told to wait; one that
-/// works is taken at any time, so that nobody behind the same address is locked out by others.
+/// Authenticates a request and rate-limits failed attempts per client address.
+///
+/// A valid token is always accepted, so clients that share an address cannot lock each other out.
 ///
 /// # Errors
-/// 401 without a token, or with one that is unknown or over; 429 after too many of the latter.
+///
+/// Returns 401 if the token is missing, unknown or expired, and 429 after too many invalid tokens.
 pub(crate) fn identify<B>(api: &Api, request: &http::Request<B>) -> Result<Caller, Problem> {
     let headers = request.headers();
     let now = api.backend.now();
     let found = authenticate(headers, &api.backend.view(), now);
-    // who shows nothing guesses nothing
+    // A request without credentials is not a failed attempt.
     let guessed = found.is_err() && headers.contains_key(header::AUTHORIZATION);
     let client = request.extensions().get::<ClientAddr>();
     if let Some(client) = client.filter(|_| guessed) {
@@ -52,7 +54,7 @@ pub(crate) fn identify<B>(api: &Api, request: &http::Request<B>) -> Result<Calle
             .map_err(|too_many| {
                 Problem::new(
                     Code::TooManyAttempts,
-                    "too many tokens that do not work came from this address",
+                    "too many invalid tokens were sent from this address",
                 )
                 .header(
                     header::RETRY_AFTER,
@@ -63,7 +65,7 @@ pub(crate) fn identify<B>(api: &Api, request: &http::Request<B>) -> Result<Calle
     found
 }
 
-/// Finds the caller by its headers.
+/// Looks up the bearer token in the request headers.
 fn authenticate(headers: &HeaderMap, view: &View, now: Now) -> Result<Caller, Problem> {
     let text = bearer(headers).ok_or_else(|| {
         refuse(
@@ -93,7 +95,8 @@ fn authenticate(headers: &HeaderMap, view: &View, now: Now) -> Result<Caller, Pr
 /// Checks that a caller may use a route.
 ///
 /// # Errors
-/// 403 when the role is too low.
+///
+/// Returns 403 if the role is insufficient.
 pub fn authorise(caller: &Caller, needs: Role) -> Result<(), Problem> {
     if caller.role >= needs {
         return Ok(());
@@ -101,7 +104,7 @@ pub fn authorise(caller: &Caller, needs: Role) -> Result<(), Problem> {
     Err(Problem::new(
         Code::Forbidden,
         format_args!(
-            "this needs the role {}, the token {:?} has {}",
+            "the role {} is required, but the token {:?} has the role {}",
             role_name(needs),
             caller.actor,
             role_name(caller.role)
@@ -109,7 +112,7 @@ pub fn authorise(caller: &Caller, needs: Role) -> Result<(), Problem> {
     ))
 }
 
-/// The word for a role.
+/// Returns the API name of a role.
 #[must_use]
 pub fn role_name(role: Role) -> &'static str {
     match role {
@@ -119,7 +122,7 @@ pub fn role_name(role: Role) -> &'static str {
     }
 }
 
-/// The credentials of an `Authorization: Bearer` header; the scheme in any case.
+/// Extracts the token from an `Authorization: Bearer` header. The scheme is case-insensitive.
 fn bearer(headers: &HeaderMap) -> Option<&str> {
     let mut values = headers.get_all(header::AUTHORIZATION).iter();
     let value = values.next()?.to_str().ok()?;

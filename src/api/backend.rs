@@ -1,5 +1,7 @@
-//! What the REST rooms need of a node. The node implements it over consensus, storage and the registry of
-//! agents; tests implement it over a fleet in memory. Nothing here names HTTP.
+//! The interface between the REST handlers and a node, independent of HTTP.
+//!
+//! The node implements it with consensus, storage and the agent registry. Tests implement it with
+//! an in-memory fleet.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -20,30 +22,32 @@ use serde_json::Value;
 
 /// A node as seen by its admin listener.
 pub trait Backend: Send + Sync + 'static {
-    /// The fleet as this node has applied it: a consistent copy in O(1).
+    /// Returns a consistent copy of the fleet as this node has applied it, in O(1).
     fn view(&self) -> View;
 
-    /// Asks the log. The call is bounded by a deadline of the implementation, and its answer means that this
-    /// node has applied the entry, so that a read after it sees the change.
+    /// Submits a proposal and waits, up to a deadline, until this node has applied it. A subsequent
+    /// read sees the change.
     ///
     /// # Errors
-    /// [`ProposeError`] says whether the proposal may have taken effect.
+    ///
+    /// The [`ProposeError`] indicates whether the proposal may have taken effect.
     fn propose(
         &self,
         origin: Origin,
         proposal: Proposal,
     ) -> BoxFuture<'_, Result<Committed, ProposeError>>;
 
-    /// Members that do not answer this node, as far as it knows: it has to lead, or to look for a leader, to know it.
+    /// Returns the members that this node cannot reach. Only a node that leads or is looking for a
+    /// leader has this information.
     fn unreachable(&self) -> BTreeSet<NodeId> {
         BTreeSet::new()
     }
 
-    /// A dispatch by selector was accepted here: its deliveries are counted when they are made.
+    /// Records that this node accepted a dispatch with a selector, so that its deliveries are
+    /// counted when they are created.
     fn accepted(&self, _dispatch: DispatchId) {}
 
-    /// When these agents were heard last by the nodes that own their sessions; who does not answer within a moment is
-    /// left out.
+    /// Asks the owners of these agents when they last saw them. Owners that time out are omitted.
     fn heard(
         &self,
         _owners: BTreeMap<NodeId, Vec<InstanceUid>>,
@@ -51,71 +55,79 @@ pub trait Backend: Send + Sync + 'static {
         Box::pin(std::future::ready(BTreeMap::new()))
     }
 
-    /// Waits until the view has everything that was acknowledged anywhere before this call.
+    /// Waits until the view includes every change that any node acknowledged before this call.
     ///
     /// # Errors
-    /// [`ProposeError`]: no leader has a quorum; nothing ever happens through a read.
+    ///
+    /// Fails if no leader has a quorum.
     fn read_barrier(&self) -> BoxFuture<'_, Result<(), ProposeError>>;
 
-    /// Where the log stands.
+    /// Returns the Raft status of this node.
     fn status(&self) -> RaftStatus;
 
-    /// The canonical bytes of a stored configuration body, parts put together; `None` when it is not whole.
+    /// Reads the canonical bytes of a configuration body. Returns `None` if parts are missing.
     ///
     /// # Errors
-    /// The store could not be read.
+    ///
+    /// Fails if the store cannot be read.
     fn read_body(&self, hash: ConfigHash) -> BoxFuture<'_, io::Result<Option<Vec<u8>>>>;
 
-    /// The audit records of these numbers, one answer for each in order; `None` where there is none.
+    /// Reads audit records by sequence number.
     ///
-    /// Each that cannot be read is an error of its own.
+    /// Returns one result per number, in order: the record, `None` if it is missing, or an error.
     fn read_audit(
         &self,
         numbers: RangeInclusive<u64>,
     ) -> BoxFuture<'_, Vec<io::Result<Option<Arc<AuditRecord>>>>>;
 
-    /// A row that is not in memory; `None` where there is none. Waits for the disk.
+    /// Reads a row that is not held in memory, if it exists. Blocks on disk I/O.
     ///
     /// # Errors
-    /// The row could not be read.
+    ///
+    /// Fails if the row cannot be read.
     fn row(&self, key: &RowKey) -> io::Result<Option<Row>>;
 
-    /// The files of an effective configuration that an agent reported; `None` when neither this node nor its home gives
-    /// them.
+    /// Reads the files of a reported effective configuration. Returns `None` if neither this node
+    /// nor the body's home node provides them.
     ///
     /// # Errors
-    /// The file could not be read.
+    ///
+    /// Fails if the stored body cannot be read.
     fn reported_files(
         &self,
         body: Reported,
     ) -> BoxFuture<'_, io::Result<Option<Vec<ReportedFile>>>>;
 
-    /// The redacted form in which history keeps an effective configuration; `None` when nobody who is heard has it.
+    /// Reads the redacted copy of an effective configuration from history. Returns `None` if no
+    /// reachable store has it.
     fn kept_document(&self, _hash: BodyHash) -> BoxFuture<'_, Option<String>> {
         Box::pin(std::future::ready(None))
     }
 
-    /// A reported health tree or component list in the form that REST shows; `None` when neither this node nor its home
-    /// gives it.
+    /// Reads a reported health tree or component list as JSON. Returns `None` if neither this node
+    /// nor the body's home node provides it.
     ///
     /// # Errors
-    /// The file could not be read.
+    ///
+    /// Fails if the stored body cannot be read.
     fn reported_json(
         &self,
         kind: ReportedKind,
         body: Reported,
     ) -> BoxFuture<'_, io::Result<Option<Value>>>;
 
-    /// A page of what happened to an agent.
+    /// Reads a page of an agent's history.
     ///
     /// # Errors
-    /// [`HistoryError`]: nothing is known of it at this moment.
+    ///
+    /// Fails if the history store cannot serve the query.
     fn history(&self, query: Query) -> BoxFuture<'_, Result<History, HistoryError>>;
 
-    /// Agents behind `after`, in uid order, as they were at a wall time: at most `limit`.
+    /// Returns the state of up to `limit` agents at a past wall time, in UID order after `after`.
     ///
     /// # Errors
-    /// [`HistoryError`]: what keeps the past cannot tell.
+    ///
+    /// Fails if the history store cannot serve the query.
     fn fleet_at(
         &self,
         at_ms: u64,
@@ -123,105 +135,109 @@ pub trait Backend: Send + Sync + 'static {
         limit: u16,
     ) -> BoxFuture<'_, Result<FleetThen, HistoryError>>;
 
-    /// What this node's registry knows of an agent that it serves; `None` when it does not serve it.
+    /// Returns the connection state of an agent, or `None` if this node does not serve it.
     fn presence(&self, uid: InstanceUid) -> Option<Presence>;
 
-    /// The clocks, read once per request.
+    /// Reads the clocks.
     fn now(&self) -> Now;
 
-    /// Fresh random bytes, for request ids and generated idempotency keys.
+    /// Returns random bytes, for request IDs, idempotency keys and tokens.
     fn random(&self) -> [u8; 16];
 
-    /// The parts of health, always the same four in the same order.
+    /// Returns the health of this node's subsystems.
     fn health(&self) -> Health;
 
-    /// All metrics in Prometheus' text format.
+    /// Renders all metrics in the Prometheus text format.
     fn metrics(&self) -> String;
 
-    /// Opens the door for other nodes, if it is closed, and tells the fleet where this one is.
+    /// Opens the peer listener if it is closed, and records its address in the fleet.
     ///
     /// # Errors
-    /// [`ClusterError`] says what is missing.
+    ///
+    /// Fails if the listener cannot be opened or the address cannot be recorded.
     fn open_to_peers(&self) -> BoxFuture<'_, Result<(), ClusterError>>;
 
-    /// Carries out a step of membership, through whoever leads. Whether it is wise was judged before.
+    /// Asks the leader to change the voters or transfer leadership. The caller must check that the
+    /// change is safe.
     ///
     /// # Errors
-    /// Like [`Backend::propose`].
+    ///
+    /// See [`Backend::propose`].
     fn step(&self, step: MemberStep) -> BoxFuture<'_, Result<(), ProposeError>>;
 
-    /// Waits until a member is what the fleet says that it is to be; false when it still is not after some seconds.
+    /// Waits until a member has the given role. Returns `false` after a timeout of some seconds.
     fn settled(&self, node: NodeId, role: MemberRole) -> BoxFuture<'_, bool>;
 
-    /// How far all members are, as whoever leads knows it; `None` when nobody says so in a moment.
+    /// Asks the leader for the replication progress of all members. Returns `None` on timeout.
     fn progress(&self) -> BoxFuture<'_, Option<Progress>>;
 
-    /// Lets this node, which runs alone, be let in by another cluster, and starts it again there.
+    /// Joins this standalone node to another cluster and restarts it as a member.
     ///
     /// # Errors
-    /// [`ClusterError`] says who refused and why; nothing has changed.
+    ///
+    /// Fails, without any change, if the cluster is unreachable or rejects the node.
     fn move_to(&self, address: String, token: String) -> BoxFuture<'_, Result<(), ClusterError>>;
 }
 
-/// A page of what happened to an agent.
+/// A page of an agent's history.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct History {
-    /// The page.
+    /// The events and the position of the next page.
     pub page: query::Part,
-    /// Whether everybody who keeps some of it was heard.
+    /// Whether every store that holds part of the history responded.
     pub complete: bool,
 }
 
-/// A page of agents as they were.
+/// A page of agents at a past time.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FleetThen {
-    /// In uid order; a page may be short, or empty.
+    /// The agents in UID order. A page may be short or empty.
     pub agents: Vec<AgentThen>,
-    /// Behind whom the next page begins; nothing when this was the last.
+    /// The UID after which the next page starts, or `None` on the last page.
     pub next: Option<InstanceUid>,
-    /// Whether whoever answered had all that was there a moment ago.
+    /// Whether the responding store was up to date.
     pub complete: bool,
 }
 
-/// Why the past cannot be told.
+/// An error from a history query.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum HistoryError {
-    /// The store is away, or does not answer in time.
+    /// The store is unreachable or timed out.
     #[error("{0}")]
     Away(String),
-    /// The store cannot answer such a question, whenever it is asked.
+    /// The store does not support this query.
     #[error("{0}")]
     Unsupported(String),
 }
 
-/// A step of membership.
+/// A change of voters or leadership.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MemberStep {
-    /// These vote from here on; others that did only listen.
+    /// Replaces the set of voters. Former voters become learners.
     Vote(BTreeSet<NodeId>),
-    /// Another node leads: this one, or whichever is furthest.
+    /// Transfers leadership to the given node, or to the most up-to-date one.
     Lead(Option<NodeId>),
 }
 
-/// Why nothing came of a call that concerns other nodes.
+/// An error from an operation that involves other nodes.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ClusterError {
-    /// The door for other nodes cannot be opened.
+    /// The peer listener cannot be opened.
     #[error("{0}")]
     Door(String),
-    /// What was given is no join token.
+    /// The join token is malformed.
     #[error("{0}")]
     Token(String),
-    /// The other cluster says no.
+    /// The other cluster rejected the request.
     #[error("{0}")]
     Refused(String),
-    /// Nobody of the other cluster could be asked.
+    /// No member of the other cluster is reachable.
     #[error("{0}")]
     Unreachable(String),
-    /// The log has no answer.
+    /// A proposal failed.
     #[error(transparent)]
     Log(#[from] ProposeError),
-    /// A fault of this node.
+    /// An internal error on this node.
     #[error("{0}")]
     Failed(String),
 }
@@ -229,36 +245,36 @@ pub enum ClusterError {
 /// The fleet at an index of the log.
 #[derive(Clone, Debug)]
 pub struct View {
-    /// Everything that is replicated.
+    /// The replicated state.
     pub fleet: Fleet,
-    /// The last entry in it.
+    /// The index of the last applied entry.
     pub applied_index: u64,
 }
 
 /// A proposal that became an entry.
 #[derive(Clone, Debug)]
 pub struct Committed {
-    /// Its index.
+    /// The index of the entry.
     pub index: u64,
-    /// What `apply` answered.
+    /// The result of `apply`.
     pub outcome: Outcome,
 }
 
-/// Why a proposal was not answered by `apply`.
+/// An error that left a proposal without an outcome.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
-    /// This node does not lead and could not reach who does; nothing happened.
+    /// This node is not the leader and cannot reach one. Nothing changed.
     #[error("{why}")]
     NotLeader {
-        /// Who leads, as far as is known.
+        /// The last known leader.
         hint: Option<NodeId>,
-        /// Why there is no leader that takes changes.
+        /// The reason why no leader accepts changes.
         why: String,
     },
-    /// More proposals or unflushed rows wait than may; nothing happened.
-    #[error("too many proposals wait")]
+    /// Too many proposals or unflushed rows are pending. Nothing changed.
+    #[error("too many proposals are pending")]
     Overloaded,
-    /// It was handed to the log and no answer came in time: it may have happened.
+    /// The proposal timed out after it was submitted. It may have taken effect.
     #[error("the outcome is not known")]
     OutcomeUnknown,
     /// The node is stopping; nothing happened.
@@ -269,19 +285,19 @@ pub enum ProposeError {
     Unavailable(String),
 }
 
-/// A body that an agent reported.
+/// A reference to a body that an agent reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Reported {
-    /// Its name.
+    /// The hash of the body.
     pub hash: BodyHash,
-    /// The node whose files have it.
+    /// The node that stores the body.
     pub home: NodeId,
 }
 
-/// A reported body that is shown as JSON.
+/// The kind of a reported body that is shown as JSON.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReportedKind {
-    /// A tree of component healths.
+    /// A component health tree.
     Health,
     /// A list of available components.
     Components,
@@ -298,27 +314,27 @@ pub struct ReportedFile {
     pub body: Bytes,
 }
 
-/// What the owner of an agent knows beyond its record.
+/// The connection state of an agent, known only to its owner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Presence {
-    /// Whether its transport is up; for polls, whether it is not given up yet.
+    /// Whether the socket is open or, for polling, the session has not timed out.
     pub connected: bool,
-    /// How it is connected.
+    /// The transport that the agent uses.
     pub transport: Transport,
-    /// Wall time of the last message, for people.
+    /// Wall time of the last message, for display.
     pub last_seen_ms: u64,
-    /// Boot time since the last message: what decides about staleness, because it never jumps.
+    /// Boot time elapsed since the last message. It determines staleness because it never jumps.
     pub silent_ms: u64,
-    /// Whether it is known to heartbeat or poll, so that silence means something.
+    /// Whether the agent sends heartbeats or polls, so that silence indicates a failure.
     pub heartbeats: bool,
 }
 
-/// What another node knows of an agent whose session it owns.
+/// The time of an agent's last message, as reported by its owner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Heard {
-    /// Wall time of the last message there, for people.
+    /// Wall time of the last message, for display.
     pub last_seen_ms: u64,
-    /// For how long it has been silent.
+    /// Time elapsed since the last message.
     pub silent_ms: u64,
 }
 
@@ -327,34 +343,34 @@ pub struct Heard {
 pub struct Now {
     /// Milliseconds of boot time.
     pub boot_ms: u64,
-    /// Milliseconds since 1970, for people.
+    /// Milliseconds since the Unix epoch, for display.
     pub wall_ms: u64,
-    /// Fleet time as it would be stamped at this moment.
+    /// The fleet time that a new entry would get.
     pub fleet_ms: u64,
 }
 
-/// How one part of the node is.
+/// The health state of a subsystem.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum PartState {
-    /// Works.
+    /// The subsystem works normally.
     Ok,
-    /// Works with less; the node can serve agents.
+    /// The subsystem is impaired, but the node can serve agents.
     Degraded,
-    /// Does not work.
+    /// The subsystem does not work.
     Failed,
 }
 
-/// One part of health.
+/// The health of a subsystem.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Part {
-    /// How it is.
+    /// The current state.
     pub state: PartState,
-    /// Why it is not ok; empty when it is.
+    /// The cause of a degraded or failed state; otherwise empty.
     pub reason: String,
 }
 
 impl Part {
-    /// A part that works.
+    /// Returns a healthy state.
     #[must_use]
     pub fn ok() -> Part {
         Part {
@@ -367,7 +383,7 @@ impl Part {
 /// Health of this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Health {
-    /// Whether the start is over: rows loaded, log replayed, listeners open.
+    /// Whether startup is complete: rows are loaded, the log is replayed and listeners are open.
     pub started: bool,
     /// The replicated log.
     pub raft: Part,
@@ -375,6 +391,6 @@ pub struct Health {
     pub storage: Part,
     /// The history store and its spool.
     pub history: Part,
-    /// The listener of agents.
+    /// The OpAMP listener.
     pub opamp: Part,
 }

@@ -1,4 +1,4 @@
-//! `GET /cluster`: the nodes as this one knows them. It answers without a leader too.
+//! `GET /cluster`: reports this node's view of the cluster, even without a leader.
 
 #[cfg(test)]
 mod asked_tests;
@@ -37,57 +37,58 @@ use super::problem::Problem;
 #[serde(deny_unknown_fields)]
 pub(crate) struct NoQuery {}
 
-/// The cluster as this node knows it.
+/// The responding node's view of the cluster.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct Cluster {
-    /// Agents in the fleet.
+    /// The number of agents in the fleet.
     agents: usize,
     agents_by_state: AgentCounts,
     applied_index: u64,
-    /// The lineage: the identity of one unbroken history.
+    /// The random identity (lineage) of the cluster. A restored cluster gets a new one.
     cluster_id: String,
-    /// What every node can apply, as finalized after the last upgrade.
+    /// The feature level that every node supports, as finalized after the last upgrade.
     feature_level: u16,
     last_log_index: u64,
-    /// Milliseconds since the leader spoke to the node that answers, or a quorum to it when it leads.
+    /// Milliseconds since the responding node last heard from the leader or, if it is the leader,
+    /// from a quorum.
     leader_contact_ms: Option<u64>,
     leader_id: Option<u64>,
-    /// The node that answers.
+    /// The ID of the responding node.
     node_id: u64,
     nodes: Vec<Node>,
-    /// Whether the log takes entries.
+    /// Whether the cluster has a quorum and accepts changes.
     quorum: bool,
     snapshot_index: u64,
     term: u64,
 }
 
-/// How many agents are in which state. Each is in one of the first five.
+/// Agent counts by state. Apart from `config_failed`, each agent is counted exactly once.
 #[derive(Clone, Copy, Debug, Default, Serialize, ToSchema)]
 pub(crate) struct AgentCounts {
-    /// Connected, and healthy by its own report.
+    /// Connected agents that report being healthy.
     healthy: usize,
-    /// Connected, and unhealthy by its own report.
+    /// Connected agents that report being unhealthy.
     unhealthy: usize,
-    /// Connected, and reports no health.
+    /// Connected agents that do not report health.
     unknown: usize,
     stale: usize,
     disconnected: usize,
-    /// Reported that it could not apply a configuration, and nothing newer.
+    /// Agents whose latest configuration status is `failed`.
     config_failed: usize,
 }
 
-/// A member.
+/// A member of the cluster.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct Node {
     /// Empty until the node has registered.
     admin_address: Arc<str>,
-    /// What its program can apply; known of nodes that others talk to.
+    /// The highest feature level that the node supports; null unless it is registered as a peer.
     feature_level: Option<u16>,
-    /// Whether an operator wants it to listen: it does not vote by itself.
+    /// Whether an operator made the node a learner, which prevents automatic promotion.
     held: bool,
     id: u64,
-    /// Entries behind what is committed, as the leader knows it; null while nobody who leads says so, but for the node
-    /// that answers.
+    /// The number of committed entries that the node lacks, according to the leader. If the leader
+    /// is unavailable, null for all but the responding node.
     lag: Option<u64>,
     live: bool,
     name: Arc<str>,
@@ -95,7 +96,7 @@ pub(crate) struct Node {
     peer_address: Option<Arc<str>>,
     /// `voter` or `learner`.
     role: &'static str,
-    /// Agents whose session it owns.
+    /// The number of agent sessions that the node owns.
     sessions: usize,
     version: Arc<str>,
 }
@@ -115,7 +116,7 @@ impl AgentCounts {
     }
 }
 
-/// The operations of this room.
+/// Returns the OpenAPI operations of this module.
 pub(crate) fn operations() -> Vec<Operation> {
     let mut all = snapshots::operations();
     all.extend(join::operations());
@@ -125,14 +126,10 @@ pub(crate) fn operations() -> Vec<Operation> {
     all.push(leases::operation());
     all.push(sessions::operation());
     all.push(
-        Operation::get(
-            "/api/v1/cluster",
-            "show_cluster",
-            "Nodes, leader and indexes",
-        )
-        .says("Answers without a leader too.")
-        .query::<NoQuery>()
-        .answers::<Cluster>(200, "The cluster as this node knows it"),
+        Operation::get("/api/v1/cluster", "show_cluster", "Get the cluster status")
+            .says("Also works without a leader.")
+            .query::<NoQuery>()
+            .answers::<Cluster>(200, "The responding node's view of the cluster"),
     );
     all
 }
@@ -153,7 +150,7 @@ pub(crate) async fn show(
     let nodes = nodes.into_iter().map(|id| {
         let sessions = sessions.get(&id).copied().unwrap_or(0);
         let mut node = node(&view, &status, &progress, id, sessions);
-        // without a quorum nobody notes that a node has gone
+        // Without a quorum, the failure of a node cannot be recorded in the fleet.
         node.live &= status.quorum || !unreachable.contains(&id);
         node
     });
@@ -174,8 +171,8 @@ pub(crate) async fn show(
     }))
 }
 
-/// Every node that is live, was let in, or follows the log. A restored fleet still has the records of the nodes of the
-/// cluster that it was saved from, which are none of these.
+/// Returns the IDs of all live nodes, peers and Raft members. This excludes the nodes of the
+/// original cluster, whose records remain in a restored fleet.
 fn ids(view: &View, status: &RaftStatus) -> BTreeSet<NodeId> {
     let registered = view.fleet.nodes().filter(|node| node.live);
     let registered = registered.map(|node| node.id);
@@ -227,7 +224,7 @@ fn lag(view: &View, status: &RaftStatus, progress: &Progress, id: NodeId) -> Opt
     Some(committed.saturating_sub(reached))
 }
 
-/// Valid sessions of each node, and agents by state, counted in strides.
+/// Counts valid sessions by node and agents by state, yielding periodically.
 async fn counted(view: &View, lens: &Lens<'_>) -> (BTreeMap<NodeId, usize>, AgentCounts) {
     let (mut counts, mut agents) = (BTreeMap::new(), AgentCounts::default());
     let mut after = None;

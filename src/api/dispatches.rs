@@ -1,4 +1,4 @@
-//! `/dispatches`: instructions to agents, and what became of each delivery.
+//! `/dispatches`: sends instructions to agents and reports the state of their deliveries.
 
 mod described;
 mod reach;
@@ -33,10 +33,10 @@ use super::paging::{List, Page, take};
 use super::problem::{Code, Problem};
 use super::reject::refused;
 
-/// `expires_in_seconds` when the caller does not say.
+/// The default for `expires_in_seconds`.
 const EXPIRES_DEFAULT_S: u64 = 3600;
 
-/// A page of dispatches, or of the deliveries of one.
+/// Pagination parameters for dispatches and deliveries.
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ListQuery {
@@ -44,33 +44,33 @@ pub(crate) struct ListQuery {
     r#continue: Option<String>,
 }
 
-/// An instruction.
+/// An instruction to send to agents.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(as = NewDispatch)]
 struct Form {
     action: ActionForm,
     target: TargetForm,
-    /// After this time what is still queued is given up. Without it 3600.
+    /// Seconds after which queued deliveries expire. Defaults to 3600.
     #[schema(minimum = 1, maximum = 604_800, default = 3600)]
     expires_in_seconds: Option<u64>,
-    /// Refuses with 409 `too_many_affected` when more agents would get it.
+    /// Fails the request with 409 `too_many_affected` if more agents would receive the instruction.
     max_affected: Option<usize>,
 }
 
-/// Exactly one of them.
+/// The action to perform. Exactly one field must be set.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(as = NewAction, min_properties = 1, max_properties = 1)]
 struct ActionForm {
-    /// At most once: an agent whose node dies meanwhile is not restarted again.
+    /// Restarts the agent at most once. The restart is not repeated if the agent's node fails.
     restart: Option<Empty>,
-    /// The desired configuration again, also to an agent that refused it.
+    /// Offers the desired configuration again, even if the agent rejected it.
     push_config: Option<Empty>,
     custom_message: Option<MessageForm>,
 }
 
-/// A message that only the agent understands.
+/// A custom message, which the server passes on without interpreting it.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(as = NewMessage)]
@@ -84,13 +84,13 @@ struct MessageForm {
     data_base64: String,
 }
 
-/// Nothing more to say.
+/// An empty object.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(as = Nothing)]
 struct Empty {}
 
-/// Exactly one of them.
+/// The recipients. Exactly one field must be set.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(as = NewTarget)]
@@ -98,13 +98,13 @@ struct TargetForm {
     /// An instance uid.
     #[schema(format = "uuid")]
     agent: Option<String>,
-    /// Whoever it matches when the dispatch is made.
+    /// A selector, evaluated when the dispatch is created.
     #[schema(format = "ampora-selector")]
     selector: Option<String>,
 }
 
 impl ActionForm {
-    /// The action with the capability bits that it needs.
+    /// Validates the action and returns it with the capability bits that it requires.
     fn read(self) -> Result<(Action, u64), Problem> {
         match (self.restart, self.push_config, self.custom_message) {
             (Some(Empty {}), None, None) => Ok((Action::Restart, agent::ACCEPTS_RESTART_COMMAND)),
@@ -113,7 +113,7 @@ impl ActionForm {
             _ => Err(Problem::at(
                 Code::ValidationFailed,
                 "/action",
-                "action has one of restart, push_config and custom_message",
+                "action must have exactly one of restart, push_config and custom_message",
             )),
         }
     }
@@ -125,7 +125,7 @@ impl MessageForm {
         if self.capability.is_empty() {
             return Err(invalid(
                 "/action/custom_message/capability",
-                "the name of a capability is not empty",
+                "the capability must not be empty",
             ));
         }
         let data = BASE64_STANDARD.decode(self.data_base64).map_err(|_| {
@@ -151,21 +151,21 @@ impl TargetForm {
                     Problem::at(
                         Code::ValidationFailed,
                         "/target/agent",
-                        "the uid of an agent is a UUID",
+                        "the agent UID must be a UUID",
                     )
                 }),
             (None, Some(text)) => parse_selector(&text, "/target/selector").map(Target::Selector),
             (None, None) | (Some(_), Some(_)) => Err(Problem::at(
                 Code::ValidationFailed,
                 "/target",
-                "target has either agent or selector",
+                "target must have either agent or selector",
             )),
         }
     }
 }
 
 impl Form {
-    /// The proposal that it asks for.
+    /// Validates the request and converts it to a proposal.
     fn read(self) -> Result<CreateDispatch, Problem> {
         let (action, requires) = self.action.read()?;
         let target = self.target.read()?;
@@ -175,7 +175,10 @@ impl Form {
             return Err(Problem::at(
                 Code::ValidationFailed,
                 "/expires_in_seconds",
-                format_args!("expires_in_seconds is from 1 to {}", EXPIRY_MAX_MS / 1000),
+                format_args!(
+                    "expires_in_seconds must be from 1 to {}",
+                    EXPIRY_MAX_MS / 1000
+                ),
             ));
         }
         Ok(CreateDispatch {
@@ -228,8 +231,9 @@ pub(crate) async fn create(
         .into_response())
 }
 
-/// Ends the expansion of a dispatch that matches nobody, so that it is answered as done; others are expanded by
-/// the delivery task. What cannot be proposed here is left to that task too.
+/// Completes a dispatch that matches no agent, so that the response already shows it as done.
+///
+/// The delivery task expands all other dispatches, and takes over if a proposal fails here.
 async fn end_if_for_nobody(api: &Api, write: &Write, made: Arc<Dispatch>) -> Arc<Dispatch> {
     let Target::Selector(selector) = &made.target else {
         return made;
@@ -300,7 +304,7 @@ fn parse_id(text: &str) -> Result<DispatchId, Problem> {
         Problem::at(
             Code::InvalidParameter,
             "/path/id",
-            "the id of a dispatch is a number",
+            "the dispatch ID must be a number",
         )
     })
 }
@@ -328,7 +332,7 @@ pub(crate) async fn show(
     Ok(Json(with_deliveries(&view, &dispatch, &page, after)))
 }
 
-/// `DELETE /dispatches/{id}`: withdraws what is still queued; what was sent goes on.
+/// `DELETE /dispatches/{id}`: cancels queued deliveries. Sent deliveries are not affected.
 pub(crate) async fn cancel(
     State(api): State<Api>,
     Segments(id): Segments<String>,
@@ -344,7 +348,7 @@ pub(crate) async fn cancel(
         if !more {
             break;
         }
-        // the rest of what the first entry recorded
+        // Only the first step creates an audit record.
         committed = api.backend.propose(write.step_origin(), proposal()).await?;
     }
     let view = api.backend.view();
@@ -358,7 +362,7 @@ pub(crate) async fn cancel(
     Ok(Json(with_deliveries(&view, &dispatch, &page, None)))
 }
 
-/// Entries of one cancellation: a million deliveries in steps of 256.
+/// Maximum number of log entries per cancellation: a million deliveries in steps of 256.
 const CANCEL_STEPS_MAX: usize = 4_096;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! `/enrollment-tokens`: with what agents may come. Like the tokens of operators they are shown once.
+//! `/enrollment-tokens`: manages the credentials of agents. A secret is returned only on creation.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,23 +29,23 @@ use super::timestamp::rfc3339;
 use super::tokens::{Life, ListQuery, after, checked_label, fresh};
 use crate::secrets;
 
-/// Labels as the fleet keeps them.
+/// Labels in their stored form.
 type Labels = Vec<(Arc<str>, Arc<str>)>;
 
-/// An enrollment token to make.
+/// A request to create an enrollment token.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(as = NewEnrollmentToken)]
 struct Form {
     #[schema(pattern = "^[A-Za-z0-9]([A-Za-z0-9 ._@+-]{0,61}[A-Za-z0-9._@+-])?$")]
     name: String,
-    /// Distinct agents that may come; without it any number.
+    /// Maximum number of distinct agents that may enroll. Unlimited by default.
     #[schema(minimum = 1)]
     uses: Option<u32>,
-    /// After it no new agent may come; without it it does not expire.
+    /// Seconds after which no new agent may enroll. By default the token does not expire.
     #[schema(minimum = 1, maximum = 315_360_000)]
     ttl_seconds: Option<u64>,
-    /// Server labels of agents that come with it.
+    /// Server labels for the agents that enroll with this token.
     #[serde(default)]
     labels: Option<BTreeMap<String, String>>,
 }
@@ -58,12 +58,12 @@ pub(crate) struct EnrollmentTokenList {
     items: Vec<TokenShown>,
 }
 
-/// An enrollment token without its text.
+/// An enrollment token.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = EnrollmentToken)]
 pub(crate) struct TokenShown {
     created_at: String,
-    /// The name of a token.
+    /// The name of the creator's token.
     created_by: Arc<str>,
     expires_at: Option<String>,
     id: Arc<str>,
@@ -71,43 +71,52 @@ pub(crate) struct TokenShown {
     name: Arc<str>,
     /// `active`, `spent` or `expired`.
     state: &'static str,
-    /// Shown once, when it is made; not when the call is repeated.
+    /// The secret. Returned only on creation, and not when the request is replayed.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     token: Option<String>,
-    /// Agents that came with it.
+    /// The number of agents enrolled with this token.
     used: u32,
     uses: Option<u32>,
 }
 
 const ALL: &str = "/api/v1/enrollment-tokens";
 
-/// The operations of this room.
+/// Returns the OpenAPI operations of this module.
 pub(crate) fn operations() -> Vec<Operation> {
     vec![
-        Operation::get(ALL, "list_enrollment_tokens", "Enrollment tokens, by id")
-            .query::<ListQuery>()
-            .answers::<EnrollmentTokenList>(200, "A page"),
-        Operation::write(Method::POST, ALL, "create_enrollment_token", "Make an enrollment token")
-            .says(
-                "Its text is shown in this answer and never again. Uses count distinct agents; expiry stops new agents \
-                 only.",
-            )
-            .takes::<Form>(&json!({
-                "name": "factory",
-                "uses": 100,
-                "ttl_seconds": 86400,
-                "labels": {"env": "prod"},
-            }))
-            .answers::<TokenShown>(201, "The token"),
+        Operation::get(
+            ALL,
+            "list_enrollment_tokens",
+            "List enrollment tokens by ID",
+        )
+        .query::<ListQuery>()
+        .answers::<EnrollmentTokenList>(200, "A page of results"),
+        Operation::write(
+            Method::POST,
+            ALL,
+            "create_enrollment_token",
+            "Create an enrollment token",
+        )
+        .says(
+            "The secret is returned only in this response. `uses` counts distinct agents. \
+                 Expiry only prevents new enrollments.",
+        )
+        .takes::<Form>(&json!({
+            "name": "factory",
+            "uses": 100,
+            "ttl_seconds": 86400,
+            "labels": {"env": "prod"},
+        }))
+        .answers::<TokenShown>(201, "The token"),
         Operation::write(
             Method::DELETE,
             "/api/v1/enrollment-tokens/{id}",
             "delete_enrollment_token",
             "Revoke an enrollment token",
         )
-        .says("Ends every agent that came with it, at once.")
-        .answers_nothing(204, "It is revoked")
+        .says("Immediately disconnects all agents that enrolled with the token.")
+        .answers_nothing(204, "The token was revoked")
         .fails(&[Code::TokenNotFound]),
     ]
 }
@@ -147,7 +156,7 @@ pub(crate) async fn create(State(api): State<Api>, write: Write) -> Result<Respo
             Code::ValidationFailed,
             "/uses",
             format_args!(
-                "a token has 1 to {TOKEN_USES_MAX} uses; without the field any number of agents may come"
+                "uses must be from 1 to {TOKEN_USES_MAX}; omit it to allow any number of agents"
             ),
         ));
     }
@@ -169,14 +178,14 @@ pub(crate) async fn create(State(api): State<Api>, write: Write) -> Result<Respo
         return Err(refused(committed.outcome));
     };
     let mut body = shown(&api.backend.view(), now, &made);
-    // a repeated call made none: what the first one made was shown then
+    // A replayed request returns the original token, whose secret is not stored.
     if made.id == id {
         body.token = Some(text);
     }
     Ok((StatusCode::CREATED, Json(body)).into_response())
 }
 
-/// `DELETE /enrollment-tokens/{id}`: ends every agent that came with it.
+/// `DELETE /enrollment-tokens/{id}`: revokes a token and disconnects its agents.
 pub(crate) async fn delete(
     State(api): State<Api>,
     Segments(id): Segments<String>,
@@ -190,7 +199,7 @@ pub(crate) async fn delete(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Server labels, as selectors can name them; sorted by key.
+/// Validates the server labels of a token and returns them sorted by key.
 fn labels(given: BTreeMap<String, String>) -> Result<Labels, Problem> {
     let bytes: usize = given
         .iter()
@@ -201,7 +210,8 @@ fn labels(given: BTreeMap<String, String>) -> Result<Labels, Problem> {
             Code::ValidationFailed,
             "/labels",
             format_args!(
-                "a token gives {SERVER_LABELS_MAX} labels at most, of {SERVER_LABELS_BYTES_MAX} bytes together"
+                "a token may have at most {SERVER_LABELS_MAX} labels of {SERVER_LABELS_BYTES_MAX} \
+                 bytes in total"
             ),
         ));
     }
@@ -216,8 +226,8 @@ fn labels(given: BTreeMap<String, String>) -> Result<Labels, Problem> {
             Code::ValidationFailed,
             "/labels",
             format_args!(
-                "a label has a key of 1 to {SERVER_LABEL_KEY_BYTES_MAX} bytes and a value of up to \
-                 {SERVER_LABEL_VALUE_BYTES_MAX}, without control characters"
+                "a label must have a key of 1 to {SERVER_LABEL_KEY_BYTES_MAX} bytes and a value of \
+                 up to {SERVER_LABEL_VALUE_BYTES_MAX} bytes, without control characters"
             ),
         ));
     }

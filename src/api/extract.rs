@@ -1,5 +1,6 @@
-//! What handlers take: the caller, a body within its limit and time, parameters of path and query. Every
-//! failure is a [`Problem`] that points at its place.
+//! Request extractors for the caller, the body, and path and query parameters.
+//!
+//! Every failure is a [`Problem`] that points to the invalid part of the request.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -20,17 +21,17 @@ use super::backend::Committed;
 use super::idempotency::{self, idempotency};
 use super::problem::{Code, Detail, Problem};
 
-/// The id of a request, put there by the outermost layer.
+/// The request ID, set by the outermost middleware.
 #[derive(Clone, Debug)]
 pub(crate) struct RequestId(pub(crate) Arc<str>);
 
-/// The address of the client of a request, put there by the listener. It is what limits, logs and audit go by.
+/// The client's address, set by the listener and used for rate limits, logs and audit records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ClientAddr(pub(crate) IpAddr);
 
 #[cfg(test)]
 impl ClientAddr {
-    /// Where requests of tests come from.
+    /// The client address in tests.
     pub(crate) const LOCAL: ClientAddr = ClientAddr(IpAddr::V4(std::net::Ipv4Addr::LOCALHOST));
 }
 
@@ -42,21 +43,21 @@ impl FromRequestParts<Api> for ClientAddr {
     }
 }
 
-/// A request that changes something: its head, its whole body, and the key that makes it safe to repeat.
+/// A mutating request, with its headers, buffered body and idempotency key.
 #[derive(Clone, Debug)]
 pub(crate) struct Write {
     /// The headers.
     pub(crate) headers: HeaderMap,
     /// The whole body.
     pub(crate) body: Bytes,
-    /// Who asks; with the key.
+    /// The actor, request ID and idempotency key.
     pub(crate) origin: Origin,
-    /// From where.
+    /// The client's address.
     pub(crate) client: ClientAddr,
 }
 
 impl Write {
-    /// The media type of the body in lower case without parameters; empty when there is none.
+    /// Returns the lowercase media type without parameters, or an empty string if there is none.
     pub(crate) fn media_type(&self) -> String {
         self.headers
             .get(header::CONTENT_TYPE)
@@ -66,10 +67,12 @@ impl Write {
             .unwrap_or_default()
     }
 
-    /// The body as JSON.
+    /// Parses the body as JSON.
     ///
     /// # Errors
-    /// 415 for another content type, 400 for broken JSON, 422 for JSON of another shape; both with the line.
+    ///
+    /// Returns 415 for another content type, 400 for invalid JSON, and 422 for a schema mismatch.
+    /// The last two include the position.
     pub(crate) fn json<T: DeserializeOwned>(&self) -> Result<T, Problem> {
         let media = self.media_type();
         if media != "application/json" && !media.ends_with("+json") {
@@ -81,17 +84,18 @@ impl Write {
         parse(&self.body)
     }
 
-    /// Proposes what the request asks, so that what it changes leaves an audit record.
+    /// Submits a proposal on behalf of the caller, with an audit record.
     ///
     /// # Errors
-    /// The log has no answer.
+    ///
+    /// Fails if the proposal could not be committed.
     pub(crate) async fn ask(&self, api: &Api, proposal: Proposal) -> Result<Committed, Problem> {
         let asked = proposal.asked(self.client.0.to_string().into());
         let committed = api.backend.propose(self.origin.clone(), asked).await?;
         Ok(committed)
     }
 
-    /// The origin of a step that is safe to repeat by its nature and needs no key.
+    /// Returns the origin without its idempotency key, for steps that are inherently idempotent.
     pub(crate) fn step_origin(&self) -> Origin {
         Origin {
             idempotency: None,
@@ -100,13 +104,13 @@ impl Write {
     }
 }
 
-/// Parses a body, always an object; `serde_json` limits depth to 128.
+/// Parses a JSON object. `serde_json` limits the depth to 128.
 fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {
-    // A struct would be read from an array too, field by field: nobody means that.
+    // Serde would also deserialize a struct from an array of its fields.
     if body.trim_ascii_start().starts_with(b"[") {
         return Err(Problem::new(
             Code::ValidationFailed,
-            "the body is a JSON object",
+            "the body must be a JSON object",
         ));
     }
     serde_json::from_slice(body).map_err(|error| {
@@ -137,7 +141,7 @@ impl FromRequest<Api> for Write {
         let permit = extension::<Permit>(&parts)?;
         let body = {
             let Some(_arrival) = api.arrivals.begin(&caller.token) else {
-                let detail = "too many bodies are arriving";
+                let detail = "too many request bodies are being received";
                 return Err(Problem::new(Code::Overloaded, detail));
             };
             permit.leave();
@@ -168,20 +172,21 @@ impl FromRequest<Api> for Write {
     }
 }
 
-/// A request that reads what not everybody may, or what must be noted.
+/// A read request that depends on the caller's role or must be audited.
 #[derive(Clone, Debug)]
 pub(crate) struct Reader {
-    /// Who asks.
+    /// The authenticated caller.
     pub(crate) caller: Caller,
     request_id: Arc<str>,
     client: ClientAddr,
 }
 
 impl Reader {
-    /// Proposes what only leaves an audit record.
+    /// Submits a proposal whose only effect is an audit record.
     ///
     /// # Errors
-    /// The log has no answer.
+    ///
+    /// Fails if the proposal could not be committed.
     pub(crate) async fn note(&self, api: &Api, proposal: Proposal) -> Result<Committed, Problem> {
         let origin = Origin {
             actor: self.caller.actor.clone(),
@@ -205,24 +210,24 @@ impl FromRequestParts<Api> for Reader {
     }
 }
 
-/// What stands between the id of a request and that of its token in the audit.
+/// Separates the request ID from the token ID in audit records.
 pub(crate) const TOKEN_MARK: char = '@';
 
-/// The id of a request for the audit, with that of the token that it came with: names of tokens are not unique.
+/// Appends the token ID to a request ID for the audit record, because token names are not unique.
 fn recorded_id(request_id: &str, caller: &Caller) -> Arc<str> {
     Arc::from(format!("{request_id}{TOKEN_MARK}{}", caller.token))
 }
 
-/// What a layer left on the request.
+/// Returns a request extension that a middleware has set.
 fn extension<T: Clone + Send + Sync + 'static>(parts: &Parts) -> Result<T, Problem> {
     parts
         .extensions
         .get::<T>()
         .cloned()
-        .ok_or_else(|| Problem::new(Code::Internal, "the route lacks its layers"))
+        .ok_or_else(|| Problem::new(Code::Internal, "the route is missing a middleware"))
 }
 
-/// Bodies are taken as they are: one that says it is compressed would be kept as something else than was meant.
+/// Rejects a `Content-Encoding`. Bodies are not decoded, so the compressed bytes would be stored.
 fn not_encoded(headers: &HeaderMap) -> Result<(), Problem> {
     let mut codings = headers.get_all(header::CONTENT_ENCODING).iter();
     if codings.all(|coding| coding.as_bytes().eq_ignore_ascii_case(b"identity")) {
@@ -239,13 +244,13 @@ fn not_encoded(headers: &HeaderMap) -> Result<(), Problem> {
     ))
 }
 
-/// Reads a body within its limit and time; a declared length over the limit is refused unread.
+/// Reads a body within the size and time limits. An excessive `Content-Length` fails immediately.
 async fn read(headers: &HeaderMap, body: Body, api: &Api) -> Result<Bytes, Problem> {
     let limits = &api.settings.limits;
     let too_large = || {
         Problem::new(
             Code::PayloadTooLarge,
-            format_args!("a body may have {} bytes", limits.body_bytes),
+            format_args!("the body must not exceed {} bytes", limits.body_bytes),
         )
     };
     let declared = headers
@@ -273,8 +278,8 @@ async fn read(headers: &HeaderMap, body: Body, api: &Api) -> Result<Bytes, Probl
     }
 }
 
-/// Parameters of the query. Unknown ones are refused by the types, so that a misspelt filter never means
-/// "everything".
+/// Query parameters. The types reject unknown ones, so a misspelled filter never matches
+/// everything.
 #[derive(Clone, Debug)]
 pub(crate) struct Params<T>(pub(crate) T);
 
@@ -293,7 +298,7 @@ impl<T: DeserializeOwned + Send> FromRequestParts<Api> for Params<T> {
     }
 }
 
-/// A parameter of the path.
+/// Path parameters.
 #[derive(Clone, Debug)]
 pub(crate) struct Segments<T>(pub(crate) T);
 

@@ -1,4 +1,4 @@
-//! Findings of checks as REST shows them beside an answer. They never stop a request.
+//! The API representation of configuration check findings, which never fail a request.
 
 use ampora_proto::config::Files;
 use serde::Serialize;
@@ -7,30 +7,30 @@ use utoipa::ToSchema;
 use super::redact;
 use crate::collector::check;
 
-/// What a check found.
+/// An issue found by a configuration check.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
 pub(crate) struct Finding {
-    /// From 1.
+    /// The column number, starting at 1.
     column: usize,
-    /// Behind the last character.
+    /// The column after the last character.
     end_column: usize,
     end_line: usize,
     /// The name of a file; empty for a file without a name.
     file: String,
-    /// From 1.
+    /// The line number, starting at 1.
     line: usize,
     message: String,
-    /// The setting, such as `service::pipelines::traces`; empty where the whole file is meant.
+    /// The setting, such as `service::pipelines::traces`; empty if the whole file is affected.
     path: String,
-    /// A stable name.
+    /// The stable name of the rule.
     rule: &'static str,
-    /// `error`: collectors refuse it. `warning`: it is probably a mistake, or dangerous.
+    /// `error` if collectors reject the configuration, `warning` for a probable mistake or a risk.
     #[schema(pattern = "^(error|warning|info)$")]
     severity: &'static str,
 }
 
 impl Finding {
-    /// A finding about these files.
+    /// Converts a finding, resolving its file name and redacting its message.
     pub(crate) fn of(files: &Files, found: check::Finding) -> Finding {
         let place = found.place;
         let file = files.iter().nth(place.file);

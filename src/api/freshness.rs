@@ -1,5 +1,7 @@
-//! How fresh a read is. Reads are local by default and say in headers how far this node is; `?consistent=true`
-//! waits until it has everything that was acknowledged anywhere before the call.
+//! Read consistency.
+//!
+//! Reads are local by default, and response headers report how current the node is. With
+//! `?consistent=true`, a read first waits for all changes acknowledged before the request.
 
 use axum::extract::Request;
 use axum::middleware::Next;
@@ -10,17 +12,17 @@ use http::{HeaderName, HeaderValue, Method, Uri};
 use super::Api;
 use super::problem::{Code, Problem};
 
-/// The parameter of every read.
+/// The query parameter that requests a linearizable read.
 pub(crate) const CONSISTENT: &str = "consistent";
 
-/// The last entry of the log that the answer has.
+/// The log index up to which the response includes all changes.
 pub(crate) const APPLIED_INDEX: HeaderName = HeaderName::from_static("ampora-applied-index");
-/// Milliseconds since this node heard of a leader with a quorum; absent when it never did.
+/// Milliseconds since the last contact with a leader that had a quorum; absent if there was none.
 pub(crate) const LEADER_CONTACT: HeaderName = HeaderName::from_static("ampora-leader-contact-ms");
-/// There when no leader with a quorum is known: what is shown may be older than what others see.
+/// Present if no leader with a quorum is known, so that the response may be outdated.
 pub(crate) const STALE: HeaderName = HeaderName::from_static("ampora-stale");
 
-/// Answers a read, after waiting where that was asked for.
+/// Waits for a read barrier if requested, runs the handler, and adds the freshness headers.
 pub(crate) async fn read(api: &Api, mut request: Request, next: Next) -> Response {
     if request.method() != Method::GET {
         return next.run(request).await;
@@ -34,7 +36,7 @@ pub(crate) async fn read(api: &Api, mut request: Request, next: Next) -> Respons
         }
         Err(problem) => return problem.into_response(),
     }
-    // read before the handler looks: what it shows is this fresh or fresher
+    // Read the status first, so that the response is at least as current as its headers claim.
     let status = api.backend.status();
     let mut response = next.run(request).await;
     let headers = response.headers_mut();
@@ -48,7 +50,7 @@ pub(crate) async fn read(api: &Api, mut request: Request, next: Next) -> Respons
     response
 }
 
-/// What was asked, and the address without it: handlers refuse parameters that they do not know.
+/// Returns the value of `consistent` and the URI without it, as handlers reject unknown parameters.
 fn taken(uri: &Uri) -> Result<(bool, Uri), Problem> {
     let query = uri.query().unwrap_or_default();
     let is_ours = |part: &&str| part.split('=').next() == Some(CONSISTENT);
@@ -75,7 +77,7 @@ fn taken(uri: &Uri) -> Result<(bool, Uri), Problem> {
         false => format!("{}?{}", uri.path(), rest.join("&")),
     };
     let mut parts = uri.clone().into_parts();
-    // parts of what was an address already
+    // The parts come from a valid URI, so they are valid.
     parts.path_and_query = PathAndQuery::try_from(path).ok();
     let uri = Uri::from_parts(parts).unwrap_or_else(|_| uri.clone());
     Ok((consistent, uri))
@@ -86,12 +88,12 @@ mod tests {
     use super::*;
 
     fn asked(uri: &str) -> Option<(bool, String)> {
-        let taken = taken(&uri.parse().expect("an address")).ok()?;
+        let taken = taken(&uri.parse().expect("a valid URI")).ok()?;
         Some((taken.0, taken.1.to_string()))
     }
 
     #[test]
-    fn the_parameter_is_taken_out_of_the_address() {
+    fn consistent_parameter_is_removed_from_the_uri() {
         let cases = [
             ("/a", Some((false, "/a"))),
             ("/a?limit=3", Some((false, "/a?limit=3"))),

@@ -1,5 +1,6 @@
-//! Gauges that are counted from the fleet when metrics are asked for: by one request at a time, in strides, and for at
-//! most a tenth of the time, however often anybody asks.
+//! Computes fleet gauges when metrics are scraped.
+//!
+//! Only one scrape counts at a time. Counting uses at most 10% of the time at any scrape rate.
 
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::NodeId;
@@ -12,17 +13,17 @@ use super::backend::RaftStatus;
 use super::backend::{Part, PartState};
 use crate::telemetry::names;
 
-/// Records looked at before other tasks of the runtime get their turn: each is compared with the selectors of groups.
+/// Number of records to scan before yielding. Each one is matched against the group selectors.
 const STRIDE: usize = 64;
 
-/// Part of the time that may be spent on counting, as its inverse.
+/// Counting may use at most `1 / SHARE` of the time.
 const SHARE: u64 = 10;
 
-/// When the gauges may be counted anew, in milliseconds of boot time.
+/// The earliest boot time, in milliseconds, at which the gauges may be recomputed.
 #[derive(Debug, Default)]
 pub(super) struct Sampler(tokio::sync::Mutex<u64>);
 
-/// Counted in one walk over the fleet.
+/// The totals from one scan of the fleet.
 #[derive(Debug, Default)]
 struct Counts {
     connected: u32,
@@ -40,7 +41,7 @@ struct Counts {
     offline: u32,
 }
 
-/// Sets all sampled gauges, unless that was done a moment ago.
+/// Updates all sampled gauges, unless they were updated too recently.
 pub(super) async fn sample(api: &Api) {
     let mut next_ms = api.sampler.0.lock().await;
     let began_ms = api.backend.now().boot_ms;
@@ -75,7 +76,7 @@ async fn count_all(api: &Api) {
     set(&count(api).await);
 }
 
-/// Known to the leader alone: on others it is zero, so that nothing is left of an earlier leadership.
+/// Sets the replication lag gauges. Followers report zero, which clears values from earlier terms.
 fn replication_lag(status: &RaftStatus) {
     let members = status.voters.iter().chain(&status.learners);
     for peer in members.filter(|peer| **peer != status.node) {
@@ -90,7 +91,7 @@ async fn count(api: &Api) -> Counts {
     let view = api.backend.view();
     let lens = Lens::new(api, &view);
     let fleet = &view.fleet;
-    // what was reverted or replaced since needs no decision any more
+    // A quarantined version that was reverted or replaced no longer needs attention.
     let held = fleet.groups(None).filter(|group| fleet.is_held(group));
     let mut counts = Counts {
         quarantined: u32::try_from(held.count()).unwrap_or(u32::MAX),
@@ -144,7 +145,7 @@ fn count_agent(
     count_config(counts, record, standing.drifted);
 }
 
-/// An agent counts once, `drifted` first.
+/// Counts an agent under one configuration status; `drifted` takes precedence.
 fn count_config(counts: &mut Counts, record: &AgentRecord, drifted: bool) {
     let count = match (drifted, record.config.status) {
         (true, _) => &mut counts.drifted,
@@ -189,7 +190,7 @@ fn severity(part: &Part) -> f64 {
     }
 }
 
-/// Indices and terms stay far below 2^53, where a gauge begins to round.
+/// Converts an index or term to a gauge value. Both stay far below 2^53, so no precision is lost.
 #[expect(
     clippy::cast_precision_loss,
     reason = "gauges are floats, and these numbers stay below 2^53"

@@ -1,7 +1,7 @@
-//! By which names the admin listener may be asked.
+//! Checks the host name of requests to the admin listener, to prevent DNS rebinding.
 //!
-//! A web page can give its own name the address of this node (DNS
-//! rebinding); the browser then takes the node for a part of that page, and only the `Host` tells them apart.
+//! A web page can point its own name at this node's address. The browser then treats the node as
+//! the same origin, and only the `Host` header reveals the attack.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -10,15 +10,15 @@ use std::sync::Arc;
 use http::uri::Authority;
 use http::{HeaderMap, Uri, header};
 
-/// Names that need not be listed.
+/// A host name that is always allowed.
 const LOCALHOST: &str = "localhost";
 
-/// Names beside IP addresses and `localhost`.
+/// The host names that are allowed in addition to IP addresses and `localhost`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Hosts {
-    /// Any: the certificate of the listener says which names are its own, and browsers check it.
+    /// Any name. The listener uses TLS, and browsers verify the name against its certificate.
     Certified,
-    /// These, in lower case.
+    /// The listed names, in lower case.
     Named(Arc<BTreeSet<String>>),
 }
 
@@ -29,18 +29,18 @@ impl Default for Hosts {
 }
 
 impl Hosts {
-    /// These names; each may have a port.
+    /// Allows the given names. Ports are ignored.
     pub fn named<'a>(names: impl IntoIterator<Item = &'a str>) -> Self {
         let names = names.into_iter().filter_map(host);
         Self::Named(Arc::new(names.collect()))
     }
 
-    /// Whether a request asks for this node by a name that it has. HTTP/2 says the name in the address, HTTP/1 in
-    /// `Host`; one that says neither is from no browser.
+    /// Returns whether the URI authority (HTTP/2) and every `Host` header (HTTP/1) are allowed. A
+    /// request with neither is accepted, because it cannot come from a browser.
     pub(super) fn takes(&self, uri: &Uri, headers: &HeaderMap) -> bool {
         let given = uri.authority().map(Authority::as_str);
         let headers = headers.get_all(header::HOST).iter();
-        // one that is no text is no name
+        // A non-ASCII value becomes the empty name, which is rejected.
         let headers = headers.map(|value| value.to_str().unwrap_or_default());
         given.into_iter().chain(headers).all(|name| self.has(name))
     }
@@ -56,7 +56,7 @@ impl Hosts {
     }
 }
 
-/// The host of `host:port` in lower case, without the dot that may end a full name.
+/// Returns the host of `host:port` in lower case, without a trailing dot.
 fn host(name: &str) -> Option<String> {
     let authority: Authority = name.parse().ok()?;
     if authority.as_str().contains('@') {
@@ -78,11 +78,11 @@ mod tests {
         for host in headers {
             map.append(header::HOST, HeaderValue::from_str(host).expect("a value"));
         }
-        hosts.takes(&uri.parse().expect("an address"), &map)
+        hosts.takes(&uri.parse().expect("a valid URI"), &map)
     }
 
     #[test]
-    fn addresses_localhost_and_listed_names_are_taken_whatever_their_spelling() {
+    fn ip_addresses_localhost_and_listed_names_are_allowed_in_any_spelling() {
         let hosts = Hosts::named(["Ampora.Example.com:443", "node-1"]);
         for name in [
             "127.0.0.1",
@@ -101,12 +101,12 @@ mod tests {
         }
         assert!(
             takes(&hosts, "/", &[]),
-            "health checks of HTTP/1.0 say none"
+            "HTTP/1.0 health checks send no host"
         );
     }
 
     #[test]
-    fn other_names_are_not_and_one_is_enough() {
+    fn any_unlisted_name_rejects_the_request() {
         let hosts = Hosts::named(["ampora.example.com"]);
         for name in [
             "evil.example",

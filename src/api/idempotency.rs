@@ -1,4 +1,4 @@
-//! The key that makes a retry safe: given by the caller or made here, with a digest of the request.
+//! Derives the idempotency key and the request digest that make retries safe.
 
 use std::sync::Arc;
 
@@ -10,10 +10,10 @@ use super::problem::{Code, Problem};
 
 /// The header's name.
 pub const HEADER: &str = "idempotency-key";
-/// Bytes of a key at most: the limit of the fleet's rows.
+/// Maximum key length in bytes, as enforced by the fleet.
 pub(crate) const KEY_BYTES_MAX: usize = 128;
 
-/// What a key stands for.
+/// The parts of a request that must match when a key is reused.
 #[derive(Clone, Copy, Debug)]
 pub struct Request<'a> {
     /// The method.
@@ -22,16 +22,17 @@ pub struct Request<'a> {
     pub path: &'a str,
     /// The query, empty when there is none.
     pub query: &'a str,
-    /// Who asks: the id of the token. Each has keys of its own.
+    /// The caller's token ID. Keys are scoped to a token.
     pub user: &'a str,
     /// The whole body.
     pub body: &'a [u8],
 }
 
-/// The key of a request; without a header one is made of `random`.
+/// Returns the key and digest of a request. Without the header, the key is derived from `random`.
 ///
 /// # Errors
-/// 400 when the header is empty, longer than 128 bytes, repeated, or not printable ASCII.
+///
+/// Returns 400 if the header is empty, longer than 128 bytes, repeated, or not printable ASCII.
 pub fn idempotency(
     headers: &HeaderMap,
     request: Request<'_>,
@@ -52,7 +53,7 @@ pub fn idempotency(
     })
 }
 
-/// The key as the fleet keeps it: another one for each user, of a length that does not depend on theirs.
+/// Returns the stored form of a key: a fixed-length hash of the token ID and the key.
 fn own_key(user: &str, key: &str) -> Arc<str> {
     let digest = fields_digest(&[user.as_bytes(), key.as_bytes()]);
     Arc::from(format!("given-{}", hex::encode(digest)))
@@ -82,7 +83,7 @@ fn digest(request: Request<'_>) -> [u8; 32] {
     ])
 }
 
-/// Every field with its length, so that no two lists of fields run together.
+/// Hashes length-prefixed fields, so that field boundaries are unambiguous.
 fn fields_digest(fields: &[&[u8]]) -> [u8; 32] {
     let mut hasher = Sha256::new();
     for field in fields {
@@ -115,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn a_given_key_is_its_users_and_a_missing_one_is_made() {
+    fn supplied_key_is_scoped_to_the_token_and_missing_key_is_generated() {
         let given = with("k 1").unwrap().key;
         assert_eq!(given, own_key(REQUEST.user, "k 1"));
         assert_ne!(given, own_key("other", "k 1"));

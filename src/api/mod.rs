@@ -1,8 +1,8 @@
-//! The admin listener's content: REST, health and metrics over a [`backend::Backend`].
+//! The REST API, health probes and metrics, served from a [`backend::Backend`].
 //!
-//! Handlers extract, parse to the domain, authorise, propose once and map the outcome; they know neither
-//! the consensus adapter nor sled nor OpAMP messages. The fleet decides everything; nothing here keeps
-//! state of its own.
+//! A handler validates the request, submits a proposal and converts the outcome to a response.
+//! Handlers do not depend on the consensus adapter, sled or OpAMP messages. All durable state and
+//! decisions belong to the fleet.
 
 use std::sync::Arc;
 
@@ -58,25 +58,25 @@ pub use openapi::reference;
 pub use router::{admin, probes_only};
 pub use serve::serve;
 
-/// What every handler has.
+/// The state shared by all handlers.
 #[derive(Clone)]
 pub struct Api {
     backend: Arc<dyn backend::Backend>,
     settings: Arc<settings::Settings>,
-    /// One permit for each call under way; see `Limits::concurrent_calls`.
+    /// One permit per request in progress, up to `concurrent_calls`.
     calls: Arc<Semaphore>,
     snapshots: Arc<cluster::snapshots::Snapshots>,
-    /// Clients that showed tokens which do not work.
+    /// Failed authentication attempts by client.
     attempts: Arc<Attempts>,
     sampler: Arc<gauges::Sampler>,
-    /// Bodies of requests that are still arriving.
+    /// Request bodies that are being received.
     arrivals: Arc<arrivals::Arrivals>,
-    /// Which refusals the log has a line for.
+    /// Rate-limits log lines about rejected requests.
     refusals: Arc<Told>,
 }
 
 impl Api {
-    /// REST over a node.
+    /// Creates the API for a node.
     #[must_use]
     pub fn new(backend: Arc<dyn backend::Backend>, settings: settings::Settings) -> Api {
         let calls = Arc::new(Semaphore::new(settings.limits.concurrent_calls));
@@ -93,7 +93,7 @@ impl Api {
         }
     }
 
-    /// Drops snapshots whose time is over, until `stop`.
+    /// Periodically drops expired snapshots until `stop` is cancelled.
     pub async fn sweep_snapshots(self, stop: CancellationToken) {
         cluster::snapshots::sweep(self, stop).await;
     }

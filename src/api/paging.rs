@@ -1,8 +1,8 @@
-//! Pages of lists: `limit` and the opaque `continue`, a key after which the next page begins.
+//! Pagination with `limit` and an opaque `continue` token, which holds the last key of a page.
 //!
-//! A token is bound to its list and to the filters of the call, so that a page of one question never
-//! continues another. It is checksummed against accidents, not signed: it names nothing secret, and a forged
-//! one only begins a page elsewhere.
+//! A token is bound to its list and filters, so it cannot continue a different query. It has a
+//! checksum but no signature: it holds no secret, and a forged token only changes where the page
+//! starts.
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -10,20 +10,20 @@ use sha2::{Digest, Sha256};
 
 use super::problem::{Code, Problem};
 
-/// Items of a page when the caller does not say.
+/// The default page size.
 pub const LIMIT_DEFAULT: usize = 100;
-/// Items of a page at most.
+/// The maximum page size.
 pub const LIMIT_MAX: usize = 1000;
-/// Format of the token.
+/// The version of the token format.
 const VERSION: u8 = 1;
-/// Version, kind, filter, checksum.
+/// Bytes in a token besides the key: version, list, filter hash and checksum.
 const OVERHEAD: usize = 1 + 1 + FILTER + CHECKSUM;
 const FILTER: usize = 8;
 const CHECKSUM: usize = 4;
-/// Characters of a token: the longest key is a name of 63 bytes or a pair of id and uid.
+/// Maximum token length. The longest key is a 63-byte name, or an ID and a UID.
 const TOKEN_CHARS_MAX: usize = 256;
 
-/// Which list a token belongs to. Numbers are part of the token and never reused.
+/// The list that a token belongs to. The numbers are encoded in tokens and must not be reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum List {
@@ -63,20 +63,21 @@ pub enum List {
     Activity = 21,
 }
 
-/// A question about a list: which list, and by what it was filtered.
+/// A request for a page: the list, a hash of its filters, and the page size.
 #[derive(Clone, Copy, Debug)]
 pub struct Page {
     list: List,
     filter: [u8; FILTER],
-    /// Items at most.
+    /// The maximum number of items.
     pub limit: usize,
 }
 
 impl Page {
-    /// Checks `limit` and remembers the filters that a token must have been made for.
+    /// Validates `limit` and hashes the filters to which tokens are bound.
     ///
     /// # Errors
-    /// `limit` is not a number of 1 to 1000.
+    ///
+    /// Returns 400 if `limit` is not a number from 1 to 1000.
     pub fn new(list: List, limit: Option<&str>, filters: &[Option<&str>]) -> Result<Page, Problem> {
         let limit = match limit {
             None => LIMIT_DEFAULT,
@@ -110,7 +111,7 @@ impl Page {
         })
     }
 
-    /// The token that continues after `key`.
+    /// Encodes a token that continues after `key`.
     #[must_use]
     pub fn token(&self, key: &[u8]) -> String {
         let mut bytes = Vec::with_capacity(OVERHEAD + key.len());
@@ -122,10 +123,11 @@ impl Page {
         URL_SAFE_NO_PAD.encode(bytes)
     }
 
-    /// The key in a token; `None` for the first page.
+    /// Decodes the key in a token. Returns `None` for the first page.
     ///
     /// # Errors
-    /// The token is mangled, or was made by another list or for other filters.
+    ///
+    /// Returns 400 if the token is malformed, or was issued for another list or other filters.
     pub fn after(&self, token: Option<&str>) -> Result<Option<Vec<u8>>, Problem> {
         let Some(token) = token else {
             return Ok(None);
@@ -136,40 +138,40 @@ impl Page {
         }
         let bytes = URL_SAFE_NO_PAD
             .decode(token)
-            .map_err(|_| refuse("the token is mangled"))?;
+            .map_err(|_| refuse("the token is malformed"))?;
         if bytes.len() < OVERHEAD {
-            return Err(refuse("the token is mangled"));
+            return Err(refuse("the token is malformed"));
         }
         let (body, sum) = bytes.split_at(bytes.len() - CHECKSUM);
         let expected: [u8; CHECKSUM] = first(&Sha256::digest(body));
         if sum != expected || body[0] != VERSION {
-            return Err(refuse("the token is mangled"));
+            return Err(refuse("the token is malformed"));
         }
         if body[1] != self.list as u8 || body[2..2 + FILTER] != self.filter {
             return Err(refuse(
-                "the token was given for another list or other filters",
+                "the token was issued for another list or other filters",
             ));
         }
         Ok(Some(body[2 + FILTER..].to_vec()))
     }
 
-    /// A key of the wrong shape: only a forged token has one.
+    /// Returns the error for a malformed key, which only a forged token can contain.
     #[must_use]
     pub fn foreign(&self) -> Problem {
         Problem::at(
             Code::ContinueInvalid,
             "/query/continue",
-            "the token is mangled",
+            "the token is malformed",
         )
     }
 }
 
-/// The first bytes of a digest.
+/// Returns the first `N` bytes of a digest.
 fn first<const N: usize>(digest: &[u8]) -> [u8; N] {
     std::array::from_fn(|at| digest[at])
 }
 
-/// Collects up to `limit` items and says after which key the next page begins, when there is more.
+/// Collects up to `limit` items, and returns a token for the next page if there are more.
 pub fn take<T, K: AsRef<[u8]>>(
     items: impl Iterator<Item = T>,
     page: &Page,
@@ -232,7 +234,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_key_comes_back_and_every_changed_byte_is_noticed(
+        fn keys_round_trip_and_corruption_is_detected(
             key in proptest::collection::vec(any::<u8>(), 0..80),
             at in any::<prop::sample::Index>(),
         ) {

@@ -1,4 +1,4 @@
-//! Every list, read page by page while others change it: what was there throughout comes exactly once.
+//! Tests that paging under concurrent changes returns each unchanged item exactly once.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use super::backend::Backend;
 use super::testing::Site;
 
-/// A list with the names of its items.
+/// A list endpoint under test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum List {
     Agents,
@@ -33,7 +33,7 @@ const LISTS: [List; 6] = [
     List::Deliveries,
 ];
 
-/// What another client does between two pages; the number says to which item.
+/// A change made between two pages. The number identifies the item.
 #[derive(Clone, Copy, Debug)]
 enum Act {
     Add(u8),
@@ -52,7 +52,7 @@ impl List {
         }
     }
 
-    /// All items that there are now, read from the fleet.
+    /// Reads all current items directly from the fleet.
     fn all(self, site: &Site) -> BTreeSet<String> {
         let fleet = site.memory.view().fleet;
         match self {
@@ -141,7 +141,7 @@ async fn remove_agent(site: &Site, n: u8) {
     assert_eq!(gone.status, 204);
 }
 
-/// One of the dispatches leaves, weeks later.
+/// Advances time past the retention period and removes one dispatch.
 fn retire(site: &Site, n: u8) {
     let mut now = site.memory.now();
     now.fleet_ms += DISPATCH_KEPT_MS;
@@ -156,7 +156,7 @@ fn retire(site: &Site, n: u8) {
     }
 }
 
-/// The next deliveries of the first dispatch, which is for everyone.
+/// Creates the next deliveries of the first dispatch, which targets all agents.
 fn expand(site: &Site) {
     let dispatch = DispatchId(1);
     let found = site.memory.view().fleet.dispatch(dispatch).cloned();
@@ -165,7 +165,7 @@ fn expand(site: &Site) {
     }
 }
 
-/// Reads the whole list with actions between its pages, and checks what came.
+/// Reads all pages, applying changes in between, and checks the returned items.
 async fn check(list: List, first: &[u8], limit: usize, mut acts: Vec<Vec<Act>>) {
     let site = Site::new();
     if list == List::Deliveries {
@@ -215,10 +215,10 @@ async fn check(list: List, first: &[u8], limit: usize, mut acts: Vec<Vec<Act>>) 
         }
     }
     for (item, count) in &seen {
-        assert_eq!(*count, 1, "{list:?} gave {item} again");
+        assert_eq!(*count, 1, "{list:?} returned {item} more than once");
     }
     for item in throughout {
-        assert!(seen.contains_key(&item), "{list:?} left {item} out");
+        assert!(seen.contains_key(&item), "{list:?} omitted {item}");
     }
 }
 
@@ -240,7 +240,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 48, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn what_is_there_throughout_comes_exactly_once(
+    fn unchanged_items_are_returned_exactly_once(
         first in prop::collection::btree_set(0..40_u8, 0..25),
         limit in 1..8_usize,
         acts in prop::collection::vec(prop::collection::vec(act(), 0..4), 0..20),

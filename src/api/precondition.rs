@@ -1,14 +1,15 @@
-//! `If-Match` and `If-None-Match` of versioned resources: the revision that a change is allowed to meet.
+//! Converts `If-Match` and `If-None-Match` to the revision that a change expects.
 
 use http::{HeaderMap, HeaderValue, header};
 
 use super::problem::{Code, Problem};
 
-/// The revision that a proposal must find; `Some(0)` means that there is none yet, `None` that any will do.
-/// `current` is the revision of the resource, if it is there.
+/// Returns the expected revision: `Some(0)` if the resource must not exist, or `None` without a
+/// precondition. `current` is the revision of the resource, if it exists.
 ///
 /// # Errors
-/// 400 for a tag that is not ours, 412 for `If-Match: *` where there is nothing.
+///
+/// Returns 400 for an invalid entity tag, and 412 for `If-Match: *` on a missing resource.
 pub(super) fn revision(headers: &HeaderMap, current: Option<u64>) -> Result<Option<u64>, Problem> {
     let tag = single(headers, &header::IF_MATCH)?;
     let none = single(headers, &header::IF_NONE_MATCH)?;
@@ -18,7 +19,7 @@ pub(super) fn revision(headers: &HeaderMap, current: Option<u64>) -> Result<Opti
         (Some("*"), None) => Err(Problem::at(
             Code::PreconditionFailed,
             "/headers/if-match",
-            "there is nothing of this name",
+            "the resource does not exist",
         )),
         (Some(tag), None) => tag
             .strip_prefix('"')
@@ -29,13 +30,13 @@ pub(super) fn revision(headers: &HeaderMap, current: Option<u64>) -> Result<Opti
             .ok_or_else(|| {
                 refuse(
                     "/headers/if-match",
-                    "If-Match is the ETag of the resource, one, with its quotes",
+                    "If-Match must be a single ETag of the resource, including its quotes",
                 )
             }),
         (None, Some("*")) => Ok(Some(0)),
         (None, Some(_)) => Err(refuse(
             "/headers/if-none-match",
-            "If-None-Match is * here: the resource must not exist",
+            "If-None-Match supports only *, which requires that the resource does not exist",
         )),
         (Some(_), Some(_)) => Err(refuse(
             "/headers/if-match",
@@ -57,12 +58,12 @@ fn single<'a>(headers: &'a HeaderMap, name: &http::HeaderName) -> Result<Option<
     value.map(|value| Some(value.trim())).ok_or_else(|| {
         refuse(
             &format!("/headers/{name}"),
-            "the header comes once and is printable",
+            "the header must occur once and be printable ASCII",
         )
     })
 }
 
-/// The entity tag of a revision.
+/// Returns the entity tag of a revision.
 pub(super) fn tag(revision: u64) -> Option<HeaderValue> {
     HeaderValue::from_str(&format!("\"{revision}\"")).ok()
 }

@@ -1,4 +1,4 @@
-//! `/health/*` and `/metrics`: what machines ask without a token.
+//! `/health/*` and `/metrics`: monitoring endpoints, which by default require no token.
 
 use axum::Json;
 use axum::extract::{Request, State};
@@ -15,23 +15,23 @@ use super::{Api, auth};
 /// Prometheus' text format.
 const METRICS_TYPE: &str = "text/plain; version=0.0.4";
 
-/// That the process works.
+/// The response of the liveness probe.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct Live {
-    /// `ok`.
+    /// Always `ok`.
     status: &'static str,
 }
 
-/// How a node is.
+/// The health of a node.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct Report {
     parts: Parts,
-    /// `starting`, or the worst of its parts.
+    /// `starting`, or the worst status of any subsystem.
     #[schema(example = "ok")]
     status: &'static str,
 }
 
-/// What a node consists of.
+/// The health of each subsystem.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct Parts {
     history: PartReport,
@@ -40,57 +40,66 @@ pub(crate) struct Parts {
     storage: PartReport,
 }
 
-/// One part.
+/// The health of one subsystem.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct PartReport {
-    /// Why it is not ok; empty when it is.
+    /// The cause of a degraded or failed status; otherwise empty.
     reason: String,
     /// `ok`, `degraded` or `failed`.
     #[schema(example = "ok")]
     status: &'static str,
 }
 
-/// The operations of this room.
+/// Returns the OpenAPI operations of this module.
 pub(crate) fn operations() -> Vec<Operation> {
     vec![
-        Operation::get("/health/live", "live", "Whether the process works")
-            .answers::<Live>(200, "It does"),
-        Operation::get("/health/ready", "ready", "Whether this node can serve agents")
-            .says(
-                "503 only when a part failed or the start is not over; trouble of Postgres is `degraded`. Reasons name \
-                 the place of Postgres only to those who show a token.",
-            )
-            .answers::<Report>(200, "It can")
-            .answers::<Report>(503, "It cannot"),
-        Operation::get("/health/startup", "startup", "Whether the start is over")
-            .answers::<Report>(200, "It is")
-            .answers::<Report>(503, "It is not"),
-        Operation::get("/metrics", "metrics", "Metrics for Prometheus")
-            .says("With `metrics.auth: token` it needs a token of any role.")
+        Operation::get("/health/live", "live", "Check liveness")
+            .answers::<Live>(200, "The process is responsive"),
+        Operation::get(
+            "/health/ready",
+            "ready",
+            "Check whether the node can serve agents",
+        )
+        .says(
+            "Returns 503 only during startup or if a subsystem has failed. Postgres failures \
+                 count as `degraded`. Reasons include the Postgres address only for authenticated \
+                 callers.",
+        )
+        .answers::<Report>(200, "The node is ready")
+        .answers::<Report>(503, "The node is not ready"),
+        Operation::get(
+            "/health/startup",
+            "startup",
+            "Check whether startup is complete",
+        )
+        .answers::<Report>(200, "Startup is complete")
+        .answers::<Report>(503, "The node is starting"),
+        Operation::get("/metrics", "metrics", "Get Prometheus metrics")
+            .says("With `metrics.auth: token`, a token of any role is required.")
             .answers_as::<String>(200, "text/plain", "Prometheus' text format 0.0.4")
             .fails(&[Code::TooManyAttempts, Code::Unauthenticated]),
     ]
 }
 
-/// `GET /health/live`: that it answers is the answer.
+/// `GET /health/live`: always succeeds.
 pub(crate) async fn live() -> Json<Live> {
     Json(Live { status: "ok" })
 }
 
-/// `GET /health/ready`: whether this node can serve agents; 503 only when a part failed or the start is not over.
+/// `GET /health/ready`: returns 503 only during startup or if a subsystem has failed.
 pub(crate) async fn ready(State(api): State<Api>, request: Request) -> Response {
     let health = health(&api, &request);
     let is_ready = health.started && worst(&health) != PartState::Failed;
     report(&health, is_ready)
 }
 
-/// `GET /health/startup`: whether the start is over.
+/// `GET /health/startup`: returns 503 until startup is complete.
 pub(crate) async fn startup(State(api): State<Api>, request: Request) -> Response {
     let health = health(&api, &request);
     report(&health, health.started)
 }
 
-/// How the node is. Places of other servers are for those who show a token.
+/// Returns the node's health. Only authenticated callers see the addresses of other servers.
 fn health(api: &Api, request: &Request) -> Health {
     let mut health = api.backend.health();
     let is_known = request.headers().contains_key(header::AUTHORIZATION)
@@ -108,10 +117,10 @@ fn health(api: &Api, request: &Request) -> Health {
     health
 }
 
-/// What stands before the place of a server.
+/// The text that precedes the database address in a reason.
 const PLACE: &str = "Postgres at ";
 
-/// A reason without the place of the database and without names in quotes, such as those of users.
+/// Removes the database address and quoted names, such as user names, from a reason.
 fn for_strangers(reason: &str) -> String {
     let mut shown = String::with_capacity(reason.len());
     let mut rest = reason;

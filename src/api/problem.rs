@@ -1,5 +1,7 @@
-//! Errors as RFC 9457 problems with stable codes. A handler chooses a [`Code`] and says what happened; the
-//! outermost layer writes the body, because it alone knows the request id.
+//! API errors as RFC 9457 problem details with stable codes.
+//!
+//! A handler chooses a [`Code`] and a message. The outermost middleware renders the body, because
+//! it has the request ID.
 
 use std::fmt;
 
@@ -12,7 +14,7 @@ use utoipa::ToSchema;
 /// Media type of every error.
 pub const MEDIA_TYPE: &str = "application/problem+json";
 
-/// Details of one answer are never more than this many: what a person reads at once.
+/// Maximum number of entries in `errors`.
 pub(crate) const DETAILS_MAX: usize = 32;
 
 macro_rules! codes {
@@ -27,30 +29,30 @@ macro_rules! codes {
             /// Every code.
             pub const ALL: &'static [Code] = &[$(Code::$name,)*];
 
-            /// The text in `code`; never changes.
+            /// Returns the stable value of the `code` field.
             #[must_use]
             pub fn as_str(self) -> &'static str {
                 match self { $(Code::$name => $text,)* }
             }
 
-            /// The HTTP status.
+            /// Returns the HTTP status.
             #[must_use]
             pub fn status(self) -> StatusCode {
                 match self { $(Code::$name => StatusCode::$status,)* }
             }
 
-            /// Whether the same request may succeed when it is sent again unchanged.
+            /// Returns whether the same request may succeed if it is retried.
             #[must_use]
             pub fn is_retryable(self) -> bool {
                 match self { $(Code::$name => $retry,)* }
             }
 
-            /// When it is answered.
+            /// Returns a description of when the error occurs.
             fn meaning(self) -> &'static str {
                 match self { $(Code::$name => concat!($($doc),*).trim_ascii(),)* }
             }
 
-            /// A short summary that is the same for every occurrence.
+            /// Returns a short summary that is the same for every occurrence.
             #[must_use]
             pub fn title(self) -> &'static str {
                 match self { $(Code::$name => $title,)* }
@@ -59,12 +61,10 @@ macro_rules! codes {
     };
 }
 
-/// Every code as a table: the made part of `docs/errors.md`.
+/// Renders the table of error codes for `docs/errors.md`.
 #[must_use]
 pub fn reference() -> String {
-    let mut table =
-        "\n| code | status | the same again may succeed | answered when |\n|---|---|---|---|\n"
-            .to_owned();
+    let mut table = "\n| code | status | retryable | meaning |\n|---|---|---|---|\n".to_owned();
     for code in Code::ALL {
         let retry = if code.is_retryable() { "yes" } else { "no" };
         let (name, status, meaning) = (code.as_str(), code.status().as_u16(), code.meaning());
@@ -75,128 +75,131 @@ pub fn reference() -> String {
 }
 
 codes! {
-    /// An agent is forgotten only when it is disconnected.
+    /// Only a disconnected agent can be forgotten.
     AgentConnected = "agent_connected", CONFLICT, false, "the agent is not disconnected";
-    /// No agent with this uid is known.
+    /// No agent has this UID.
     AgentNotFound = "agent_not_found", NOT_FOUND, false, "no such agent";
-    /// The node runs in a cluster of several already.
-    AlreadyMember = "already_member", CONFLICT, false, "the node is a member already";
-    /// Parts of a body vanished between upload and use.
-    BodyIncomplete = "body_incomplete", CONFLICT, true, "the uploaded body is not whole";
-    /// The node that holds a reported body is away, or its file was swept.
-    BodyUnavailable = "body_unavailable", SERVICE_UNAVAILABLE, true, "the reported body cannot be had";
-    /// Connected agents of the group have reported that they lack components that the version names; `errors` lists them. `allow_missing` assigns it all the same.
+    /// The node already belongs to a cluster with other members.
+    AlreadyMember = "already_member", CONFLICT, false, "the node is already a member";
+    /// Parts of a body were removed between its upload and its use.
+    BodyIncomplete = "body_incomplete", CONFLICT, true, "the uploaded body is incomplete";
+    /// The node that stores a reported body is unreachable, or the body was deleted.
+    BodyUnavailable = "body_unavailable", SERVICE_UNAVAILABLE, true, "the reported body is unavailable";
+    /// Connected agents in the group lack components that the version uses; `errors` lists them.
+    /// Set `allow_missing` to assign it anyway.
     ComponentsMissing = "components_missing", CONFLICT, false, "agents lack components of the configuration";
-    /// A group runs the configuration, or is to run it.
+    /// The configuration is assigned to a group, or is being rolled out to one.
     ConfigurationInUse = "configuration_in_use", CONFLICT, false, "a group uses the configuration";
-    /// No configuration of this name.
+    /// No configuration has this name.
     ConfigurationNotFound = "configuration_not_found", NOT_FOUND, false, "no such configuration";
-    /// The token of a list is mangled or belongs to another list.
+    /// The `continue` token is malformed or belongs to another query.
     ContinueInvalid = "continue_invalid", BAD_REQUEST, false, "the continue token is not valid here";
-    /// No dispatch with this id.
+    /// No dispatch has this ID.
     DispatchNotFound = "dispatch_not_found", NOT_FOUND, false, "no such dispatch";
-    /// A configuration without content leaves collectors without pipelines, so it must be asked for.
+    /// An empty configuration leaves collectors without pipelines, so it must be allowed
+    /// explicitly.
     EmptyConfiguration = "empty_configuration", UNPROCESSABLE_ENTITY, false, "the configuration is empty";
     /// The token's role does not allow this.
-    Forbidden = "forbidden", FORBIDDEN, false, "the role of this token does not allow it";
-    /// No group of this name.
+    Forbidden = "forbidden", FORBIDDEN, false, "the token's role is insufficient";
+    /// No group has this name.
     GroupNotFound = "group_not_found", NOT_FOUND, false, "no such group";
-    /// What keeps the past is away, or did not answer in time.
-    HistoryUnavailable = "history_unavailable", SERVICE_UNAVAILABLE, true, "the past cannot be told at this moment";
-    /// The past is not kept in a form that answers this: it needs `postgres.url`, or the fleet of a past time was to be filtered.
-    HistoryUnsupported = "history_unsupported", CONFLICT, false, "the past is not kept in a form that answers this";
-    /// What the node holds would be lost to it by joining another cluster.
+    /// The history store is unreachable or timed out.
+    HistoryUnavailable = "history_unavailable", SERVICE_UNAVAILABLE, true, "history is temporarily unavailable";
+    /// The history query requires `postgres.url`, or combines `at` with a filter.
+    HistoryUnsupported = "history_unsupported", CONFLICT, false, "the history query is not supported";
+    /// The node has data that it would lose by joining another cluster.
     HoldsData = "holds_data", CONFLICT, false, "the node is not empty";
-    /// The node is asked by a name that is neither an address, `localhost` nor one of `admin.hosts`.
-    HostNotAllowed = "host_not_allowed", MISDIRECTED_REQUEST, false, "the node does not answer to this name";
+    /// The requested host is not an IP address, `localhost` or listed in `admin.hosts`.
+    HostNotAllowed = "host_not_allowed", MISDIRECTED_REQUEST, false, "the host name is not allowed";
     /// The key is empty, too long, or not printable ASCII.
     IdempotencyKeyInvalid = "idempotency_key_invalid", BAD_REQUEST, false, "the idempotency key is not valid";
     /// The key was used for another request.
-    IdempotencyKeyReused = "idempotency_key_reused", CONFLICT, false, "the idempotency key stands for another request";
-    /// A fault of the server.
-    Internal = "internal", INTERNAL_SERVER_ERROR, false, "the server failed";
+    IdempotencyKeyReused = "idempotency_key_reused", CONFLICT, false, "the idempotency key was used for another request";
+    /// An internal error occurred.
+    Internal = "internal", INTERNAL_SERVER_ERROR, false, "internal server error";
     /// The body is not JSON.
     InvalidJson = "invalid_json", BAD_REQUEST, false, "the body is not valid JSON";
-    /// A part of the address or a header is malformed.
+    /// A path parameter, query parameter or header is malformed.
     InvalidParameter = "invalid_parameter", BAD_REQUEST, false, "a parameter is not valid";
-    /// The selector cannot be read.
+    /// The selector cannot be parsed.
     InvalidSelector = "invalid_selector", UNPROCESSABLE_ENTITY, false, "the selector is not valid";
-    /// Collectors cannot read a YAML file: its syntax is wrong, a key is there twice, or it is no map.
+    /// A YAML file has a syntax error or a duplicate key, or is not a map.
     InvalidYaml = "invalid_yaml", UNPROCESSABLE_ENTITY, false, "the file is not valid YAML";
-    /// The other cluster does not let this node in, for a reason that it gives.
-    JoinRefused = "join_refused", CONFLICT, false, "the cluster does not let this node in";
-    /// The agent does not announce what the action needs.
-    LacksCapability = "lacks_capability", CONFLICT, false, "the agent cannot do this";
-    /// Nobody could make another token.
-    LastAdminToken = "last_admin_token", CONFLICT, false, "the last token of an administrator stays";
-    /// Not every node can apply what the level allows, or it is lower than the one in use.
+    /// The other cluster rejected this node; `detail` gives the reason.
+    JoinRefused = "join_refused", CONFLICT, false, "the cluster rejected this node";
+    /// The agent does not announce the capability that the action requires.
+    LacksCapability = "lacks_capability", CONFLICT, false, "the agent lacks a required capability";
+    /// Without this token, no admin token would remain to create new ones.
+    LastAdminToken = "last_admin_token", CONFLICT, false, "the last admin token cannot be revoked";
+    /// A node does not support the feature level, or it is lower than the current one.
     LevelRefused = "level_refused", CONFLICT, false, "the feature level cannot be set";
     /// A collection is full.
     LimitReached = "limit_reached", CONFLICT, false, "a limit of the fleet is reached";
-    /// The path knows other methods.
+    /// The path does not support this method.
     MethodNotAllowed = "method_not_allowed", METHOD_NOT_ALLOWED, false, "the method is not allowed here";
     /// No node with this id belongs to the cluster.
     NodeNotFound = "node_not_found", NOT_FOUND, false, "no such node";
-    /// The node is ending.
+    /// The node is shutting down.
     NodeStopping = "node_stopping", SERVICE_UNAVAILABLE, true, "the node is stopping";
-    /// Nothing lives at this path.
+    /// The path does not exist.
     NotFound = "not_found", NOT_FOUND, false, "no such path";
-    /// No leader with a quorum could be reached: the detail has the calculation.
+    /// No leader with a quorum is reachable; `detail` explains why.
     NotLeader = "not_leader", SERVICE_UNAVAILABLE, true, "no leader accepts changes";
-    /// The agent never sent such a body.
-    NotReported = "not_reported", NOT_FOUND, false, "the agent has not reported it";
+    /// The agent has never reported the requested data.
+    NotReported = "not_reported", NOT_FOUND, false, "the agent has not reported this data";
     /// No version is quarantined in the group.
     NothingQuarantined = "nothing_quarantined", CONFLICT, false, "nothing is quarantined";
-    /// The group has no version to go back to.
-    NothingToRevert = "nothing_to_revert", CONFLICT, false, "there is nothing to go back to";
-    /// The log was asked and did not answer in time.
+    /// The group has no previous version.
+    NothingToRevert = "nothing_to_revert", CONFLICT, false, "there is no version to revert to";
+    /// The change timed out after it was submitted, and may have taken effect.
     OutcomeUnknown = "outcome_unknown", GATEWAY_TIMEOUT, true, "the outcome is not known";
-    /// More work waits than may.
-    Overloaded = "overloaded", SERVICE_UNAVAILABLE, true, "the node has too much to do";
-    /// The body is larger than it may be.
+    /// Too many requests or changes are pending.
+    Overloaded = "overloaded", SERVICE_UNAVAILABLE, true, "the node is overloaded";
+    /// The body exceeds the size limit.
     PayloadTooLarge = "payload_too_large", PAYLOAD_TOO_LARGE, false, "the body is too large";
-    /// The door for other nodes cannot be opened, or nobody could be told where it is.
-    PeerDoorClosed = "peer_door_closed", CONFLICT, false, "other nodes cannot reach this one";
-    /// No member of the other cluster answers.
+    /// The peer listener cannot be opened, or has no address to advertise to other nodes.
+    PeerListenerClosed = "peer_listener_closed", CONFLICT, false, "other nodes cannot reach this one";
+    /// No member of the other cluster is reachable.
     PeerUnreachable = "peer_unreachable", BAD_GATEWAY, true, "the other cluster cannot be reached";
     /// The resource changed since it was read.
-    PreconditionFailed = "precondition_failed", PRECONDITION_FAILED, false, "the resource is not as expected";
-    /// Too few voters would be live: the detail has the calculation.
+    PreconditionFailed = "precondition_failed", PRECONDITION_FAILED, false, "the precondition failed";
+    /// Too few voters would be live; `detail` gives the numbers.
     QuorumWouldBeLost = "quorum_would_be_lost", CONFLICT, false, "the change would lose the quorum";
     /// The body did not arrive in time.
     RequestTimeout = "request_timeout", REQUEST_TIMEOUT, true, "the request did not arrive in time";
-    /// No rollout with this id, or not any more.
+    /// No rollout has this ID, or it is no longer retained.
     RolloutNotFound = "rollout_not_found", NOT_FOUND, false, "no such rollout";
-    /// The rollout has ended, or is on its way back.
-    RolloutOver = "rollout_over", CONFLICT, false, "the rollout is over";
-    /// Every agent of the group may have the version already: it can be rolled back, not paused.
+    /// The rollout has ended or is being rolled back.
+    RolloutOver = "rollout_over", CONFLICT, false, "the rollout has ended";
+    /// All agents in the group may already have the version. The rollout can be rolled back, but
+    /// not paused.
     RolloutSettled = "rollout_settled", CONFLICT, false, "the rollout has reached every agent";
-    /// Not taken on this node, or held no longer.
+    /// The snapshot was not taken on this node, or has expired.
     SnapshotNotFound = "snapshot_not_found", NOT_FOUND, false, "no such snapshot";
-    /// No token with this id.
+    /// No token has this ID.
     TokenNotFound = "token_not_found", NOT_FOUND, false, "no such token";
     /// More agents would change than the caller allows.
     TooManyAffected = "too_many_affected", CONFLICT, false, "more agents would change than allowed";
-    /// The client has shown too many tokens that do not work.
+    /// The client has sent too many invalid tokens.
     TooManyAttempts = "too_many_attempts", TOO_MANY_REQUESTS, true, "too many failed attempts";
-    /// No token, or one that is unknown or over.
+    /// The token is missing, unknown, revoked or expired.
     Unauthenticated = "unauthenticated", UNAUTHORIZED, false, "a valid token is needed";
-    /// The log takes no entries.
+    /// The cluster has no quorum, or the node does not accept writes.
     Unavailable = "unavailable", SERVICE_UNAVAILABLE, true, "changes cannot be made at this time";
-    /// The content type is not one of those taken here.
-    UnsupportedMediaType = "unsupported_media_type", UNSUPPORTED_MEDIA_TYPE, false, "the content type is not taken here";
-    /// The address is longer than it may be.
-    UriTooLong = "uri_too_long", URI_TOO_LONG, false, "the address is too long";
-    /// The body is JSON and says something that cannot be.
+    /// The operation does not support the content type or encoding.
+    UnsupportedMediaType = "unsupported_media_type", UNSUPPORTED_MEDIA_TYPE, false, "the content type is not supported";
+    /// The path and query exceed the length limit.
+    UriTooLong = "uri_too_long", URI_TOO_LONG, false, "the URI is too long";
+    /// The request is well-formed, but contains an invalid value.
     ValidationFailed = "validation_failed", UNPROCESSABLE_ENTITY, false, "the request is not valid";
     /// The configuration has no such version.
     VersionNotFound = "version_not_found", NOT_FOUND, false, "no such version";
-    /// There may be no more voters, or their number would be even.
-    VotersLimit = "voters_limit", CONFLICT, false, "the number of voters cannot be that";
+    /// The number of voters would exceed the limit or be even.
+    VotersLimit = "voters_limit", CONFLICT, false, "the number of voters is not allowed";
 }
 
 impl Code {
-    /// Whether a request answered so may have changed something: `no` or `unknown`.
+    /// Returns whether the failed request may have taken effect: `no` or `unknown`.
     #[must_use]
     pub fn may_have_taken_effect(self) -> &'static str {
         if self == Code::OutcomeUnknown || self == Code::Internal {
@@ -207,16 +210,16 @@ impl Code {
     }
 }
 
-/// One place of a request and what is wrong there.
+/// An error at a specific location in the request.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, ToSchema)]
 #[schema(as = ProblemPlace)]
 pub struct Detail {
-    /// From 1.
+    /// The column number, starting at 1.
     #[schema(required)]
     pub column: Option<u64>,
-    /// What is wrong.
+    /// A description of the error.
     pub detail: String,
-    /// From 1.
+    /// The line number, starting at 1.
     #[schema(required)]
     pub line: Option<u64>,
     /// A JSON pointer into the body, or `/query/NAME`, `/path/NAME`, `/headers/NAME`.
@@ -228,28 +231,28 @@ pub struct Detail {
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = Problem)]
 pub struct Body<'a> {
-    /// Stable: what a program goes by.
+    /// A stable, machine-readable error code.
     code: &'a str,
-    /// What happened this time.
+    /// A description of this occurrence.
     detail: &'a str,
-    /// Places in the request, 32 at most.
+    /// Up to 32 errors at specific locations in the request.
     errors: &'a [Detail],
-    /// Whether something may have changed: after `unknown`, look before the call is repeated.
+    /// Whether the request may have taken effect. If `unknown`, check before retrying.
     #[schema(pattern = "^(no|yes|unknown)$")]
     may_have_taken_effect: &'a str,
-    /// The id in the log of the node.
+    /// The request ID, which also appears in the node's log output.
     request_id: &'a str,
-    /// Whether the same call may succeed later.
+    /// Whether the same request may succeed later.
     retryable: bool,
     /// The HTTP status.
     status: u16,
-    /// The same for every occurrence.
+    /// A summary that is the same for every occurrence of the code.
     title: &'a str,
     /// A URN that ends with the code.
     r#type: String,
 }
 
-/// A refusal on its way to the caller.
+/// An API error that is yet to be rendered as a response.
 #[derive(Clone, Debug)]
 pub struct Problem {
     code: Code,
@@ -259,7 +262,7 @@ pub struct Problem {
 }
 
 impl Problem {
-    /// A problem that says what happened this time.
+    /// Creates a problem with a description of this occurrence.
     pub fn new(code: Code, detail: impl fmt::Display) -> Problem {
         let mut headers = Vec::new();
         if code.is_retryable() && code.status() == StatusCode::SERVICE_UNAVAILABLE {
@@ -273,7 +276,7 @@ impl Problem {
         }
     }
 
-    /// A problem of one place.
+    /// Creates a problem that points to one location in the request.
     pub fn at(code: Code, pointer: impl Into<String>, detail: impl fmt::Display) -> Problem {
         let detail = detail.to_string();
         Problem::new(code, &detail).with(Detail {
@@ -283,7 +286,7 @@ impl Problem {
         })
     }
 
-    /// The same with one more place; silently full at 32.
+    /// Adds an entry to `errors`. Entries beyond 32 are dropped.
     #[must_use]
     pub fn with(mut self, detail: Detail) -> Problem {
         if self.errors.len() < DETAILS_MAX {
@@ -292,20 +295,20 @@ impl Problem {
         self
     }
 
-    /// The same with a header.
+    /// Adds a response header.
     #[must_use]
     pub fn header(mut self, name: HeaderName, value: HeaderValue) -> Problem {
         self.headers.push((name, value));
         self
     }
 
-    /// Its code.
+    /// Returns the error code.
     #[must_use]
     pub fn code(&self) -> Code {
         self.code
     }
 
-    /// The body.
+    /// Returns the response body.
     #[must_use]
     pub fn body<'a>(&'a self, request_id: &'a str) -> Body<'a> {
         Body {
@@ -321,7 +324,7 @@ impl Problem {
         }
     }
 
-    /// The whole answer.
+    /// Renders the complete response.
     #[must_use]
     pub fn into_answer(self, request_id: &str) -> Response {
         let body = Json(self.body(request_id));
@@ -336,7 +339,7 @@ impl Problem {
 }
 
 impl IntoResponse for Problem {
-    /// Carries the problem to the outermost layer, which writes it with the request id.
+    /// Passes the problem to the outermost middleware, which renders it with the request ID.
     fn into_response(self) -> Response {
         let mut response = self.code.status().into_response();
         response.extensions_mut().insert(self);
@@ -344,7 +347,7 @@ impl IntoResponse for Problem {
     }
 }
 
-/// The code for an error status that came without a problem, from a layer below the handlers.
+/// Returns the code for an error status that the framework produced without a problem.
 #[must_use]
 pub fn code_of_status(status: StatusCode) -> Code {
     match status {

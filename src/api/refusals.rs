@@ -1,4 +1,4 @@
-//! Requests that the admin listener refuses because of who asks: counted by reason, and logged at a bounded rate.
+//! Counts requests that the admin listener rejects, by reason, and logs them at a limited rate.
 
 use http::StatusCode;
 
@@ -6,7 +6,7 @@ use super::Api;
 use super::extract::ClientAddr;
 use crate::telemetry::names;
 
-/// Reasons by status; each of these has one meaning at this listener.
+/// The `reason` label for each status.
 const REASONS: [(StatusCode, &str); 5] = [
     (StatusCode::UNAUTHORIZED, "token"),
     (StatusCode::FORBIDDEN, "role"),
@@ -15,14 +15,14 @@ const REASONS: [(StatusCode, &str); 5] = [
     (StatusCode::SERVICE_UNAVAILABLE, "overload"),
 ];
 
-/// Registers the counters, so that each is there before it grows.
+/// Registers the counters, so that they are exported from zero.
 pub(super) fn describe() {
     for (_, reason) in REASONS {
         metrics::counter!(names::ADMIN_REFUSED, "reason" => reason).absolute(0);
     }
 }
 
-/// Notes an answer, if it is a refusal.
+/// Counts and logs a response if it is a rejection.
 pub(super) fn note(api: &Api, status: StatusCode, path: &str, client: Option<ClientAddr>) {
     let is_api = path.starts_with("/api/");
     let reason = REASONS.iter().find(|(refused, _)| *refused == status);

@@ -1,5 +1,6 @@
-//! How the answers of the log become problems: one exhaustive table, so that a new refusal of the fleet does
-//! not compile before it has a code.
+//! Converts rejections and backend errors to problems.
+//!
+//! The matches are exhaustive, so a new rejection does not compile until it has an error code.
 
 use std::sync::Arc;
 
@@ -59,7 +60,7 @@ impl From<ClusterError> for Problem {
     fn from(error: ClusterError) -> Problem {
         let code = match error {
             ClusterError::Log(error) => return error.into(),
-            ClusterError::Door(_) => Code::PeerDoorClosed,
+            ClusterError::Door(_) => Code::PeerListenerClosed,
             ClusterError::Token(_) => Code::ValidationFailed,
             ClusterError::Refused(_) => Code::JoinRefused,
             ClusterError::Unreachable(_) => Code::PeerUnreachable,
@@ -82,28 +83,26 @@ impl From<ProposeError> for Problem {
     }
 }
 
-/// What an outcome other than the one asked for means: a refusal of the fleet, or a fault of ours.
+/// Converts a rejection to its problem, and any other unexpected outcome to an internal error.
 pub(crate) fn refused(outcome: Outcome) -> Problem {
     if let Outcome::Rejected(rejection) = outcome {
         return rejection.into();
     }
-    tracing::error!(?outcome, "the fleet answered something else than was asked");
-    Problem::new(
-        Code::Internal,
-        "the fleet answered something else than was asked",
-    )
+    tracing::error!(?outcome, "the proposal had an unexpected outcome");
+    Problem::new(Code::Internal, "the proposal had an unexpected outcome")
 }
 
-/// A stored body or file that could not be read.
+/// Logs a failure to read a stored body and returns an internal error.
 pub(crate) fn unreadable(error: &std::io::Error) -> Problem {
     tracing::error!(%error, "failed to read a stored body");
     Problem::new(Code::Internal, "a stored body could not be read")
 }
 
-/// Checks a name of a configuration or group.
+/// Validates the name of a configuration or group.
 ///
 /// # Errors
-/// The name does not match `[a-z0-9][a-z0-9._-]{0,62}`.
+///
+/// Returns 422 if the name does not match `[a-z0-9][a-z0-9._-]{0,62}`.
 pub(crate) fn checked_name(name: &str) -> Result<Arc<str>, Problem> {
     let first = name.bytes().next();
     let starts = first.is_some_and(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit());
@@ -116,11 +115,12 @@ pub(crate) fn checked_name(name: &str) -> Result<Arc<str>, Problem> {
     Err(Problem::at(
         Code::ValidationFailed,
         "/path/name",
-        "a name has 1 to 63 characters of a-z, 0-9, '.', '_' and '-', and begins with a letter or digit",
+        "a name must have 1 to 63 characters of a-z, 0-9, '.', '_' and '-', and begin with a \
+         letter or digit",
     ))
 }
 
-/// Bytes of a name at most.
+/// Maximum length of a name in bytes.
 const NAME_BYTES_MAX: usize = 63;
 
 #[cfg(test)]
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn what_may_have_happened_is_never_called_safe() {
+    fn unknown_outcome_is_reported_as_possibly_effective() {
         let problem = Problem::from(ProposeError::OutcomeUnknown);
         assert_eq!(problem.code().may_have_taken_effect(), "unknown");
         let problem = Problem::from(ProposeError::Unavailable("no quorum".to_owned()));

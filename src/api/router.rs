@@ -1,4 +1,4 @@
-//! All routes in one table, each with what it needs, and the layers around them.
+//! The route table, with the role that each route requires, and the middleware stack.
 
 use ampora_raft::records::Role;
 use axum::Router;
@@ -20,11 +20,11 @@ use Access::{Needs, Open};
 
 /// One method of one path.
 pub(crate) struct Route {
-    /// The method; the handler knows it too.
+    /// The method, which must match that of the handler.
     pub(crate) method: Method,
     /// The path with its parameters.
     pub(crate) path: &'static str,
-    /// What a caller needs.
+    /// The required credentials.
     pub(crate) access: Access,
     handler: MethodRouter<Api>,
 }
@@ -49,7 +49,7 @@ const VIEWER: Access = Needs(Role::Viewer);
 const OPERATOR: Access = Needs(Role::Operator);
 const ADMIN: Access = Needs(Role::Admin);
 
-/// Everything that REST answers; what is not here is 404.
+/// Returns all routes of the admin listener.
 pub(crate) fn routes() -> Vec<Route> {
     let read = |path, handler| Route::new(Method::GET, path, VIEWER, handler);
     let mut routes = vec![
@@ -125,7 +125,7 @@ pub(crate) fn routes() -> Vec<Route> {
     routes
 }
 
-/// What operators do to agents, and what they compare.
+/// Returns the routes that manage agents, and delete or compare configurations.
 fn management_routes() -> Vec<Route> {
     let read = |path, handler| Route::new(Method::GET, path, VIEWER, handler);
     let write = |method, path, handler| Route::new(method, path, OPERATOR, handler);
@@ -158,7 +158,7 @@ fn management_routes() -> Vec<Route> {
     ]
 }
 
-/// Changes of what groups run, and what is checked before.
+/// Returns the routes for rollouts and configuration checks.
 fn rollout_routes() -> Vec<Route> {
     let read = |path, handler| Route::new(Method::GET, path, VIEWER, handler);
     let write = |path, handler| Route::new(Method::POST, path, OPERATOR, handler);
@@ -177,7 +177,7 @@ fn rollout_routes() -> Vec<Route> {
     ]
 }
 
-/// Copies of everything.
+/// Returns the routes for backups.
 fn snapshot_routes() -> Vec<Route> {
     let guarded = |method, path, handler| Route::new(method, path, ADMIN, handler);
     vec![
@@ -194,7 +194,7 @@ fn snapshot_routes() -> Vec<Route> {
     ]
 }
 
-/// Who belongs to the cluster, who votes, and who owns what.
+/// Returns the routes for membership, leadership, leases and sessions.
 fn cluster_routes() -> Vec<Route> {
     let read = |path, handler| Route::new(Method::GET, path, VIEWER, handler);
     let guarded = |method, path, handler| Route::new(method, path, ADMIN, handler);
@@ -244,7 +244,7 @@ fn cluster_routes() -> Vec<Route> {
     ]
 }
 
-/// Who may do what: for administrators alone.
+/// Returns the routes for token management, which require the admin role.
 fn access_routes() -> Vec<Route> {
     let of = |method, path, handler| Route::new(method, path, ADMIN, handler);
     vec![
@@ -273,7 +273,7 @@ fn access_routes() -> Vec<Route> {
     ]
 }
 
-/// Probes and metrics: what `metrics.listen` moves to a listener of its own.
+/// Returns the routes for probes and metrics, which `metrics.listen` serves separately.
 fn probe_routes() -> Vec<Route> {
     let open = |path, handler| Route::new(Method::GET, path, Open, handler);
     vec![
@@ -284,7 +284,7 @@ fn probe_routes() -> Vec<Route> {
     ]
 }
 
-/// What REST says of itself.
+/// Returns the routes for the API documentation.
 fn about_routes() -> Vec<Route> {
     let open = |path, handler| Route::new(Method::GET, path, Open, handler);
     vec![
@@ -293,12 +293,12 @@ fn about_routes() -> Vec<Route> {
     ]
 }
 
-/// The router of the admin listener.
+/// Builds the router of the admin listener.
 pub fn admin(api: Api) -> Router {
     assemble(api, routes())
 }
 
-/// The router of a listener for probes and metrics alone.
+/// Builds a router that serves only probes and metrics.
 pub fn probes_only(api: Api) -> Router {
     assemble(api, probe_routes())
 }
@@ -316,7 +316,7 @@ fn assemble(api: Api, routes: Vec<Route>) -> Router {
         .with_state(api)
 }
 
-/// Lets a request through to its handler when the caller may use the route.
+/// Authenticates and authorizes a request before passing it to its handler.
 async fn guard(
     State((api, access)): State<(Api, Access)>,
     mut request: Request,
@@ -344,10 +344,10 @@ async fn guard(
     response
 }
 
-/// What people type first into a browser. It leads to the page about the API, which needs no token.
+/// Paths that users are likely to try in a browser. They redirect to the API documentation.
 const FRONT_PATHS: [&str; 5] = ["/", "/api", "/api/", "/api/v1", "/api/v1/"];
 
-/// Paths that are not there say so only to those who may know.
+/// Handles unknown paths. Only authenticated callers learn that a path does not exist.
 async fn nothing_here(State(api): State<Api>, request: Request) -> Response {
     let path = request.uri().path();
     if request.method() == Method::GET && FRONT_PATHS.contains(&path) {
@@ -355,7 +355,10 @@ async fn nothing_here(State(api): State<Api>, request: Request) -> Response {
     }
     match auth::identify(&api, &request) {
         Err(problem) => problem,
-        Ok(_) => Problem::new(Code::NotFound, format_args!("nothing is at {path}")),
+        Ok(_) => Problem::new(
+            Code::NotFound,
+            format_args!("the path {path} does not exist"),
+        ),
     }
     .into_response()
 }

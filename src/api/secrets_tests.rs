@@ -1,4 +1,5 @@
-//! One secret in every place that an agent or an operator can fill: no viewer reads it in any answer.
+//! Puts a secret in every field that agents or operators control, and checks that viewers never see
+//! it.
 
 use std::sync::Arc;
 
@@ -17,7 +18,7 @@ use super::testing::{Site, WALL_MS};
 
 const SECRET: &str = "S3CRETx9";
 
-/// A site whose every text holds the secret, and an agent of it.
+/// Creates a test API and an agent whose text fields all contain the secret.
 async fn site() -> (Site, InstanceUid) {
     let site = Site::new();
     site.apply(Proposal::SetFeatureLevel {
@@ -77,7 +78,7 @@ async fn site() -> (Site, InstanceUid) {
     (site, uid)
 }
 
-/// The agent reports the secret in its health, its configuration and its components.
+/// Reports the secret in the agent's health, configuration and components.
 fn report(site: &Site, uid: InstanceUid, said: &str, document: &str) {
     let tree = json!({
         "healthy": false, "status": said, "last_error": said, "start_time": null, "status_time": null,
@@ -102,11 +103,11 @@ fn report(site: &Site, uid: InstanceUid, said: &str, document: &str) {
     );
 }
 
-/// A path of the document with what the site has in place of its parameters.
+/// Replaces the parameters of an OpenAPI path with values that exist in the fixture.
 fn filled(site: &Site, path: &str, uid: InstanceUid) -> String {
     let view = site.memory.view();
     let rollout = view.fleet.rollout_records(None).next();
-    let rollout = rollout.expect("the group has one").id.to_string();
+    let rollout = rollout.expect("the group has a rollout").id.to_string();
     let id = if path.contains("dispatches") {
         "1"
     } else if path.contains("rollouts") {
@@ -121,7 +122,7 @@ fn filled(site: &Site, path: &str, uid: InstanceUid) -> String {
         .replace("{id}", id);
     assert!(
         !path.contains(['{', '?']),
-        "say here what {path} is to be asked with"
+        "add a test value for the parameter of {path}"
     );
     path
 }
@@ -156,7 +157,7 @@ async fn no_viewer_reads_a_secret_anywhere() {
 }
 
 #[tokio::test]
-async fn viewers_cannot_guess_what_they_cannot_see() {
+async fn viewers_cannot_probe_secret_labels_with_selectors() {
     let (site, _) = site().await;
     let guess = "selector=db.password%3D~S*";
     for path in ["/agents", "/groups/edge/preview"] {
@@ -169,7 +170,7 @@ async fn viewers_cannot_guess_what_they_cannot_see() {
 }
 
 #[tokio::test]
-async fn operators_read_secrets_of_versions_after_the_record_of_it() {
+async fn raw_version_reads_require_an_operator_and_are_audited() {
     let (site, _) = site().await;
     let records = async || -> Vec<Value> {
         let path = "/api/v1/audit?action=configuration.read_raw";

@@ -1,5 +1,5 @@
-//! The admin listener: bounds what a slow or greedy peer can hold, and lets calls under way finish when the node
-//! stops.
+//! The admin listener: limits the resources that a client can hold, and lets requests in progress
+//! finish at shutdown.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -22,27 +22,27 @@ use crate::doors::{self, Entrance, HttpLimits};
 use crate::sockets::{Cut, Seat, Seats, cut};
 use crate::tasks::Tasks;
 
-/// Operators, scripts and Prometheus, with room for a browser's six connections each. Beyond it the one that has
-/// waited longest between two requests makes room.
+/// Maximum number of connections, allowing for six per browser. At the limit, the connection that
+/// has been idle longest is closed.
 const CONNECTIONS_MAX: usize = 1024;
 
-/// A TLS handshake, and each request line with its headers, has to arrive within this.
+/// Timeout for the TLS handshake and for the head of each request.
 const HEADERS_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Bytes of a request line and its headers: path and query of 8 KiB, a token, and what proxies add.
+/// Maximum size of a request head: 8 KiB of path and query, a token, and proxy headers.
 const HEADER_BYTES_MAX: usize = 64 * 1024;
 
-/// An HTTP/2 connection without a byte for this long is ended.
+/// Idle timeout of HTTP/2 connections.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Whoever takes nothing of an answer for this long is cut.
+/// A client that reads no response data for this long is disconnected.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Requests without a valid token that one connection may bring in a row: a page of the dashboard with all its parts, or
-/// some minutes of probes. Then it ends and leaves its place.
+/// Number of consecutive unauthenticated requests after which a connection is closed. This is
+/// enough for a dashboard page with its assets, or for some minutes of probes.
 const ANONYMOUS_MAX: u32 = 64;
 
-/// This door in metrics.
+/// The name of this listener in metrics.
 const DOOR: &str = "admin";
 
 /// Serves `router` on `listener` until `tasks` is stopped.
@@ -50,7 +50,7 @@ pub fn serve(listener: TcpListener, entrance: Entrance, router: Router, tasks: &
     refusals::describe();
     let seats = Seats::new(DOOR, CONNECTIONS_MAX);
     let failed = |error: &std::io::Error| {
-        tracing::warn!(%error, "the admin listener cannot accept");
+        tracing::warn!(%error, "failed to accept an admin connection");
     };
     let connections = tasks.clone();
     doors::accept(listener, tasks, failed, move |stream, peer| {
@@ -86,7 +86,7 @@ async fn connection(
         Ok(Ok(entered)) => entered,
         Ok(Err(why)) => {
             let cause = std::error::Error::source(&why).map(ToString::to_string);
-            tracing::debug!(client.address = %peer.ip(), cause, "an admin connection did not come in: {why}");
+            tracing::debug!(client.address = %peer.ip(), cause, "admin connection handshake failed: {why}");
             return;
         }
         Err(_) => return cut(DOOR, Cut::Silent),
@@ -122,11 +122,11 @@ async fn connection(
         if error.is_timeout() {
             cut(DOOR, Cut::Silent);
         }
-        tracing::debug!(%error, client.address = %nearest, "an admin connection ended badly");
+        tracing::debug!(%error, client.address = %nearest, "admin connection failed");
     }
 }
 
-/// Ends the connection with this answer if it has brought too many requests in a row without a valid token.
+/// Adds `Connection: close` after too many consecutive unauthenticated requests.
 fn bounded(mut response: Response, anonymous: &AtomicU32) -> Response {
     if response.extensions().get::<ToKnownCaller>().is_some() {
         anonymous.store(0, Ordering::Relaxed);
@@ -142,7 +142,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn requests_without_a_token_end_their_connection() {
+    fn repeated_unauthenticated_requests_close_the_connection() {
         let anonymous = AtomicU32::new(0);
         let ends = |is_known: bool| {
             let mut response = Response::new(Body::empty());
@@ -155,7 +155,7 @@ mod tests {
         };
         for _ in 0..3 {
             assert!((1..ANONYMOUS_MAX).all(|_| !ends(false)));
-            assert!(!ends(true), "an operator is served on");
+            assert!(!ends(true), "a valid token resets the count");
         }
         assert!((1..ANONYMOUS_MAX).all(|_| !ends(false)));
         assert!(ends(false));

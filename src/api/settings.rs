@@ -1,13 +1,13 @@
-//! What the admin listener is told at start: windows of the agent states, limits.
+//! Settings and limits of the admin listener.
 
 use std::time::Duration;
 
 use super::hosts::Hosts;
 
-/// Settings of the REST rooms.
+/// Settings of the REST API.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// `opamp.heartbeat_window_seconds`: silence after which an agent is shown stale.
+    /// `opamp.heartbeat_window_seconds`: the silence after which an agent is stale.
     pub heartbeat_window_ms: u64,
     /// `opamp.auth: token`: agents enroll, and their tokens give them labels.
     pub agents_enroll: bool,
@@ -19,7 +19,7 @@ pub struct Settings {
     pub max_connections: u32,
     /// `metrics.auth` is `token`.
     pub metrics_need_token: bool,
-    /// `admin.hosts` and what else this node is called.
+    /// `admin.hosts` and the node's other host names.
     pub hosts: Hosts,
     /// Limits of one listener.
     pub limits: Limits,
@@ -43,26 +43,28 @@ impl Default for Settings {
 /// Limits of one admin listener.
 #[derive(Clone, Debug)]
 pub struct Limits {
-    /// Bytes of a request body: the largest configuration (1 MiB) in base64 within JSON, with room.
+    /// Maximum request body size. It fits the largest configuration (1 MiB) as base64 in JSON.
     pub body_bytes: usize,
-    /// Bytes of path and query: a selector may be 4 KiB and grows up to three times when it is encoded… but a
-    /// proxy in front rarely takes more than 8 KiB, so neither do we.
+    /// Maximum size of path and query. A 4 KiB selector can triple when it is percent-encoded, but
+    /// proxies rarely accept more than 8 KiB.
     pub uri_bytes: usize,
-    /// Calls of the API under way at once; more are answered `overloaded`. Each may hold a body: 64 × 2 MiB.
+    /// Maximum number of concurrent API requests; others fail with `overloaded`. Each may hold a
+    /// body in memory.
     pub concurrent_calls: usize,
-    /// Time for the body of a request to arrive.
+    /// Timeout for receiving a request body.
     pub body_timeout: Duration,
-    /// Time for the head of a request to arrive.
+    /// Timeout for receiving a request head.
     pub header_timeout: Duration,
-    /// Connections of one listener: people, scripts and scrapers, not agents.
+    /// Maximum number of connections to the listener.
     pub connections: usize,
-    /// Snapshots held at once; the oldest makes room. Each keeps in memory what has changed since.
+    /// Maximum number of retained snapshots; the oldest is evicted. Each one pins the old versions
+    /// of changed records in memory.
     pub snapshots: usize,
-    /// How long a snapshot is held.
+    /// The time for which a snapshot is retained.
     pub snapshot_kept: Duration,
-    /// Snapshots read at once, each by a thread.
+    /// Maximum number of concurrent snapshot downloads. Each uses a thread.
     pub snapshot_readers: usize,
-    /// A reader of a snapshot that takes nothing for so long gets no more of it.
+    /// A snapshot download is aborted if the client reads nothing for this long.
     pub snapshot_stall: Duration,
 }
 

@@ -1,4 +1,4 @@
-//! A node in memory for tests: a fleet, applied directly, behind the real router.
+//! Test support: the real router over an in-memory fleet that applies proposals directly.
 
 mod ask;
 mod cluster;
@@ -39,9 +39,9 @@ use super::backend::{
 use super::settings::Settings;
 use super::{Api, admin};
 
-/// Wall time of every test's beginning.
+/// The wall time at which every test starts.
 pub(crate) const WALL_MS: u64 = 1_700_000_000_000;
-/// Every bit that the tests need: remote configuration, restart, health, and their reports.
+/// The capabilities of test agents: remote configuration, restart, health and status reports.
 pub(crate) const CAPABLE: u64 = 0x1 | 0x2 | 0x4 | 0x400 | 0x800 | 0x1000;
 
 #[derive(Default)]
@@ -61,7 +61,7 @@ struct State {
     past: past::Past,
 }
 
-/// A node in memory.
+/// An in-memory backend.
 #[derive(Default)]
 pub(crate) struct Memory {
     state: Mutex<State>,
@@ -107,7 +107,7 @@ impl Backend for Memory {
         let asked = matches!(proposal, Proposal::Asked { .. });
         assert!(
             asked || proposal.asker() != Asker::Operator || origin.idempotency.is_none(),
-            "it would leave no audit record: {proposal:?}"
+            "operator proposal without an audit record: {proposal:?}"
         );
         let mut state = self.state.lock();
         let answer = match state.fails.clone() {
@@ -149,7 +149,7 @@ impl Backend for Memory {
                 .flat_map(|part| {
                     let key = RowKey::BodyPart(hash, part);
                     let Row::BodyPart(bytes) = &state.beside[&key] else {
-                        panic!("{key:?} is no part of a body");
+                        panic!("{key:?} is not a body part");
                     };
                     bytes.to_vec()
                 })
@@ -165,7 +165,7 @@ impl Backend for Memory {
         let state = self.state.lock();
         let read = numbers.map(|seq| match state.beside.get(&RowKey::Audit(seq)) {
             Some(Row::Audit(record)) => Ok(Some(Arc::clone(record))),
-            Some(_) => Err(io::Error::other("another row")),
+            Some(_) => Err(io::Error::other("unexpected row type")),
             None => Ok(None),
         });
         Box::pin(std::future::ready(read.collect()))
@@ -258,7 +258,7 @@ impl Backend for Memory {
     }
 }
 
-/// The real router over a node in memory with a token of each role.
+/// The real router over an in-memory backend, with one token per role.
 pub(crate) struct Site {
     pub(crate) memory: Arc<Memory>,
     pub(crate) router: Router,
@@ -311,7 +311,7 @@ impl Site {
         });
     }
 
-    /// Applies a proposal of the system.
+    /// Applies a proposal on behalf of the node.
     #[track_caller]
     pub(crate) fn apply(&self, proposal: Proposal) -> Outcome {
         let origin = Origin {
@@ -343,7 +343,7 @@ impl Site {
         outcomes.remove(0)
     }
 
-    /// A connected agent with labels; its number is its uid.
+    /// Adds a connected agent with labels, using `number` as its UID.
     pub(crate) fn agent(&self, number: u128, labels: &[(&str, &str)]) -> InstanceUid {
         let uid = InstanceUid::from_u128(number);
         let granted = self.batch(SessionOp::Claim {
@@ -394,7 +394,7 @@ impl Site {
         assert_eq!(outcome, OpOutcome::Done);
     }
 
-    /// A word of the agent about its configuration.
+    /// Reports the configuration status of an agent.
     pub(crate) fn report_config(
         &self,
         uid: InstanceUid,
@@ -432,7 +432,7 @@ impl Site {
         self.memory.state.lock().presence.insert(uid, presence);
     }
 
-    /// Keeps a reported body and gives its hash.
+    /// Stores a reported body and returns its hash.
     pub(crate) fn keep_files(&self, files: &[(&str, &str)]) -> BodyHash {
         let files: Vec<ReportedFile> = files
             .iter()
@@ -453,7 +453,7 @@ impl Site {
         hash
     }
 
-    /// Every proposal from here on fails so.
+    /// Makes all subsequent proposals fail with `error`.
     pub(crate) fn fail(&self, error: Option<ProposeError>) {
         self.memory.state.lock().fails = error;
     }
@@ -466,18 +466,18 @@ impl Site {
         Ask::new(self, method, path)
     }
 
-    /// `GET` as a viewer, below `/api/v1`.
+    /// Sends a `GET` request as a viewer. The path is relative to `/api/v1`.
     pub(crate) async fn get(&self, path: &str) -> Answer {
         let path = format!("/api/v1{path}");
         self.ask(Method::GET, &path).role("viewer").send().await
     }
 
-    /// A change as an operator, below `/api/v1`.
+    /// Builds a request as an operator. The path is relative to `/api/v1`.
     pub(crate) fn write(&self, method: Method, path: &str) -> Ask<'_> {
         self.ask(method, &format!("/api/v1{path}")).role("operator")
     }
 
-    /// A configuration version of raw bytes; its answer.
+    /// Uploads a YAML configuration version and returns the response body.
     pub(crate) async fn version(&self, name: &str, body: &str) -> Value {
         let answer = self
             .write(Method::POST, &format!("/configurations/{name}/versions"))

@@ -1,11 +1,11 @@
-//! Times as people read them: RFC 3339 in UTC with milliseconds.
+//! Formats and parses RFC 3339 timestamps. Output is in UTC with milliseconds.
 
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
 use super::problem::{Code, Problem};
 
-/// 9999-12-31T23:59:59.999Z: later moments are shown as this one, because RFC 3339 has four digits of a year.
+/// 9999-12-31T23:59:59.999Z. Later times are clamped, because RFC 3339 years have four digits.
 const LATEST_MS: u64 = 253_402_300_799_999;
 
 /// Formats milliseconds since 1970.
@@ -25,21 +25,21 @@ pub fn rfc3339(ms: u64) -> String {
     )
 }
 
-/// Milliseconds since 1970 of an RFC 3339 time with any offset; `None` for another text. What is
-/// before 1970 is 1970: nothing here is older.
+/// Parses an RFC 3339 timestamp to milliseconds since 1970. Earlier times are clamped to 0.
 #[must_use]
 pub fn parse_rfc3339(text: &str) -> Option<u64> {
     let at = OffsetDateTime::parse(text, &Rfc3339).ok()?;
     u64::try_from((at.unix_timestamp_nanos() / 1_000_000).max(0)).ok()
 }
 
-/// A time of a query.
+/// Parses a timestamp in a query parameter.
 ///
 /// # Errors
-/// 400 that says where, when it is none.
+///
+/// Returns 400 with `pointer` if the timestamp is invalid.
 pub(crate) fn asked(text: &str, pointer: &str) -> Result<u64, Problem> {
     parse_rfc3339(text).ok_or_else(|| {
-        let text = "a time is RFC 3339, such as 2026-11-24T17:00:00Z";
+        let text = "the time must be in RFC 3339 format, such as 2026-11-24T17:00:00Z";
         Problem::at(Code::InvalidParameter, pointer, text)
     })
 }

@@ -1,4 +1,4 @@
-//! `/tokens`: who may use this interface. A token is shown when it is made and never again; the fleet keeps its hash.
+//! `/tokens`: manages API tokens. A secret is returned only on creation; the fleet stores its hash.
 
 use std::sync::Arc;
 
@@ -24,13 +24,13 @@ use super::reject::refused;
 use super::timestamp::rfc3339;
 use crate::secrets;
 
-/// The longest time that a token may have: ten years.
+/// Maximum token lifetime: ten years.
 pub(super) const TTL_SECONDS_MAX: u64 = 315_360_000;
 
-/// Bytes of a name at most.
+/// Maximum length of a token name in bytes.
 const NAME_BYTES_MAX: usize = 63;
 
-/// A page of tokens.
+/// Pagination parameters for token lists.
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ListQuery {
@@ -38,18 +38,18 @@ pub(crate) struct ListQuery {
     pub(super) r#continue: Option<String>,
 }
 
-/// A token to make.
+/// A request to create an API token.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(as = NewToken)]
 struct Form {
-    /// Who acts by it, for logs and audit.
+    /// The name that identifies the actor in logs and audit records.
     #[schema(pattern = "^[A-Za-z0-9]([A-Za-z0-9 ._@+-]{0,61}[A-Za-z0-9._@+-])?$")]
     name: String,
     /// `viewer`, `operator` or `admin`.
     #[schema(pattern = "^(viewer|operator|admin)$")]
     role: String,
-    /// Without it the token does not expire.
+    /// The lifetime in seconds. By default the token does not expire.
     #[schema(minimum = 1, maximum = 315_360_000)]
     ttl_seconds: Option<u64>,
 }
@@ -62,12 +62,12 @@ pub(crate) struct TokenList {
     items: Vec<TokenShown>,
 }
 
-/// A token without its text.
+/// An API token.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = Token)]
 pub(crate) struct TokenShown {
     created_at: String,
-    /// The name of a token; null for the first one.
+    /// The name of the creator's token; null for the initial token.
     created_by: Option<Arc<str>>,
     expired: bool,
     expires_at: Option<String>,
@@ -75,7 +75,7 @@ pub(crate) struct TokenShown {
     name: Arc<str>,
     /// `viewer`, `operator` or `admin`.
     role: &'static str,
-    /// Shown once, when it is made; not when the call is repeated.
+    /// The secret. Returned only on creation, and not when the request is replayed.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     token: Option<String>,
@@ -83,23 +83,23 @@ pub(crate) struct TokenShown {
 
 const ALL: &str = "/api/v1/tokens";
 
-/// The operations of this room.
+/// Returns the OpenAPI operations of this module.
 pub(crate) fn operations() -> Vec<Operation> {
     vec![
-        Operation::get(ALL, "list_tokens", "Tokens, by id")
+        Operation::get(ALL, "list_tokens", "List API tokens by ID")
             .query::<ListQuery>()
-            .answers::<TokenList>(200, "A page"),
-        Operation::write(Method::POST, ALL, "create_token", "Make a token")
-            .says("Its text is shown in this answer and never again.")
+            .answers::<TokenList>(200, "A page of results"),
+        Operation::write(Method::POST, ALL, "create_token", "Create an API token")
+            .says("The secret is returned only in this response.")
             .takes::<Form>(&json!({"name": "deploy", "role": "operator", "ttl_seconds": 86400}))
             .answers::<TokenShown>(201, "The token"),
         Operation::write(
             Method::DELETE,
             "/api/v1/tokens/{id}",
             "delete_token",
-            "Revoke a token, at once",
+            "Revoke an API token immediately",
         )
-        .answers_nothing(204, "It is revoked")
+        .answers_nothing(204, "The token was revoked")
         .fails(&[Code::LastAdminToken, Code::TokenNotFound]),
     ]
 }
@@ -126,7 +126,7 @@ pub(crate) async fn list(
     }))
 }
 
-/// The id after which a page begins.
+/// Decodes the ID after which a page starts.
 pub(crate) fn after(page: &Page, token: Option<&str>) -> Result<Option<String>, Problem> {
     page.after(token)?
         .map(|key| String::from_utf8(key).map_err(|_| page.foreign()))
@@ -156,7 +156,7 @@ pub(crate) async fn create(State(api): State<Api>, write: Write) -> Result<Respo
         return Err(refused(committed.outcome));
     };
     let mut body = shown(&api.backend.view(), now, &made);
-    // a repeated call made none: what the first one made was shown then
+    // A replayed request returns the original token, whose secret is not stored.
     if made.id == id {
         body.token = Some(text);
     }
@@ -177,7 +177,7 @@ pub(crate) async fn delete(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// A fresh secret of 256 random bits, and an id that says nothing of it.
+/// Generates a 256-bit secret and an independent random ID.
 pub(super) fn fresh(api: &Api) -> (String, Arc<str>) {
     let mut random = [0; 32];
     random[..16].copy_from_slice(&api.backend.random());
@@ -186,15 +186,18 @@ pub(super) fn fresh(api: &Api) -> (String, Arc<str>) {
     (secrets::text(random), id[..16].into())
 }
 
-/// When something ends: in deadline time, which decides, and in wall time, for people.
+/// The expiry of a token, in deadline time for enforcement and in wall time for display.
 pub(super) struct Life {
     pub(super) at_ms: Option<u64>,
     pub(super) wall_ms: Option<u64>,
 }
 
 impl Life {
+    /// Computes the expiry from an optional lifetime.
+    ///
     /// # Errors
-    /// `ttl_seconds` is out of range.
+    ///
+    /// Returns 422 if `ttl_seconds` is out of range.
     pub(super) fn of(ttl_seconds: Option<u64>, view: &View, now: Now) -> Result<Life, Problem> {
         let Some(seconds) = ttl_seconds else {
             return Ok(Life {
@@ -206,7 +209,7 @@ impl Life {
             return Err(Problem::at(
                 Code::ValidationFailed,
                 "/ttl_seconds",
-                format_args!("a token lives 1 to {TTL_SECONDS_MAX} seconds"),
+                format_args!("ttl_seconds must be from 1 to {TTL_SECONDS_MAX}"),
             ));
         }
         Ok(Life {
@@ -216,7 +219,7 @@ impl Life {
     }
 }
 
-/// Checks the name of a token: it stands in logs and in the audit as who did something.
+/// Validates a token name, which appears as the actor in logs and audit records.
 pub(super) fn checked_label(name: &str) -> Result<Arc<str>, Problem> {
     let bytes = name.as_bytes();
     let starts = bytes.first().is_some_and(u8::is_ascii_alphanumeric);
@@ -228,8 +231,8 @@ pub(super) fn checked_label(name: &str) -> Result<Arc<str>, Problem> {
     Err(Problem::at(
         Code::ValidationFailed,
         "/name",
-        "the name of a token has 1 to 63 characters of A-Z, a-z, 0-9, space, '.', '_', '-', '@' and '+', and begins \
-         with a letter or digit",
+        "a token name must have 1 to 63 characters of A-Z, a-z, 0-9, space, '.', '_', '-', '@' and \
+         '+', and begin with a letter or digit",
     ))
 }
 
@@ -241,7 +244,7 @@ fn role(text: &str) -> Result<Role, Problem> {
             Problem::at(
                 Code::ValidationFailed,
                 "/role",
-                "a role is viewer, operator or admin",
+                "role must be viewer, operator or admin",
             )
         })
 }

@@ -14,6 +14,6 @@ pub(crate) fn operations() -> Vec<Operation> {
                  `continue`.",
             )
             .query::<ListQuery>()
-            .answers::<ActivityList>(200, "A page"),
+            .answers::<ActivityList>(200, "A page of results"),
     ]
 }

@@ -77,7 +77,7 @@ async fn changes_and_events_stand_in_one_order() {
             .is_empty()
     );
     let first = ask(&site, "viewer", "?limit=3").await.ok(200);
-    let next = first["continue"].as_str().expect("more");
+    let next = first["continue"].as_str().expect("a next page");
     let rest = actions(&site, &format!("?limit=3&continue={next}")).await;
     assert_eq!(rest, &all[3..]);
     let foreign = ask(&site, "viewer", &format!("?kind=group&continue={next}")).await;

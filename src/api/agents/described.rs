@@ -1,4 +1,4 @@
-//! What `/agents` takes and answers, for the document.
+//! OpenAPI operations for `/agents`.
 
 use std::collections::BTreeMap;
 
@@ -13,91 +13,105 @@ use super::{ListQuery, Listed};
 use crate::api::openapi::Operation;
 use crate::api::problem::Code;
 
-const RAW: &str = "\
-Secrets are redacted unless an admin asks for `raw`, which is noted in the audit first and so needs the log. 503 \
-`body_unavailable` while no reachable node holds the body.";
+const RAW: &str = "Secrets are redacted unless an admin sets `raw`. A raw read is audited first, so it requires \
+     a quorum. Returns 503 `body_unavailable` if no reachable node stores the body.";
 
-/// The operations of this room.
+/// Returns the OpenAPI operations of this module.
 pub(crate) fn operations() -> Vec<Operation> {
     vec![
         Operation::get(
             "/api/v1/agents",
             "list_agents",
-            "Agents of the whole cluster, in uid order",
+            "List the agents of the cluster in UID order",
         )
         .query::<ListQuery>()
-        .says("With `at` they are told as they were, from the history in Postgres.")
-        .answers::<Listed>(200, "A page")
+        .says("With `at`, returns their state at that time from the history in Postgres.")
+        .answers::<Listed>(200, "A page of results")
         .fails(&[
             Code::HistoryUnavailable,
             Code::HistoryUnsupported,
             Code::InvalidSelector,
         ]),
-        Operation::get("/api/v1/agents/{uid}", "show_agent", "One agent")
+        Operation::get("/api/v1/agents/{uid}", "show_agent", "Get an agent")
             .answers::<Agent>(200, "The agent")
             .fails(&[Code::AgentNotFound, Code::InvalidParameter]),
         body(
             "/api/v1/agents/{uid}/effective-config",
             "show_effective_config",
-            "What an agent says that it runs",
+            "Get the effective configuration of an agent",
         )
-        .answers::<EffectiveConfig>(200, "Its files"),
+        .answers::<EffectiveConfig>(200, "The reported files"),
         body(
             "/api/v1/agents/{uid}/health",
             "show_agent_health",
-            "The health of an agent and of its components",
+            "Get the health of an agent and its components",
         )
-        .answers::<HealthTree>(200, "The tree"),
+        .answers::<HealthTree>(200, "The health tree"),
         body(
             "/api/v1/agents/{uid}/components",
             "show_components",
-            "What an agent is built of",
+            "Get the available components of an agent",
         )
-        .answers::<Components>(200, "Its components"),
+        .answers::<Components>(200, "The reported components"),
         Operation::get(
             "/api/v1/agents/{uid}/history",
             "list_agent_history",
-            "What happened to an agent, newest first",
+            "List the history of an agent, newest first",
         )
         .says(
-            "Redacted. Agents that were forgotten keep their history for `history.retention_days`. `complete` is false \
-             while a node that keeps some of it is not heard.",
+            "Secrets are redacted. The history of a forgotten agent is retained for \
+             `history.retention_days`. `complete` is false if a node that stores part of the \
+             history is unreachable.",
         )
         .query::<HistoryQuery>()
-        .answers::<HistoryList>(200, "A page")
+        .answers::<HistoryList>(200, "A page of results")
         .fails(&[
             Code::AgentNotFound,
             Code::HistoryUnavailable,
             Code::HistoryUnsupported,
             Code::InvalidParameter,
         ]),
-        Operation::write(Method::DELETE, "/api/v1/agents/{uid}", "forget_agent", "Forget an agent")
-            .says("One that is disconnected; what history holds of it stays.")
-            .answers_nothing(204, "It is forgotten")
-            .fails(&[
-                Code::AgentConnected,
-                Code::AgentNotFound,
-                Code::InvalidParameter,
-            ]),
-        labels(Method::PUT, "put_labels", "Replace the server labels of an agent")
-            .says(
-                "They hide reported labels of the same key. 32 at most; a key has letters, digits, `.`, `_`, `/` and \
-                 `-`, a value no control characters. Labels of the enrollment token stay.",
-            )
-            .takes::<BTreeMap<String, String>>(&json!({"team": "core"})),
-        labels(Method::DELETE, "delete_labels", "Take all server labels of an agent away"),
+        Operation::write(
+            Method::DELETE,
+            "/api/v1/agents/{uid}",
+            "forget_agent",
+            "Forget an agent",
+        )
+        .says("The agent must be disconnected. Its history is retained.")
+        .answers_nothing(204, "The agent was forgotten")
+        .fails(&[
+            Code::AgentConnected,
+            Code::AgentNotFound,
+            Code::InvalidParameter,
+        ]),
+        labels(
+            Method::PUT,
+            "put_labels",
+            "Replace the server labels of an agent",
+        )
+        .says(
+            "Server labels override reported labels with the same key. At most 32 are allowed. \
+                 Keys consist of letters, digits, `.`, `_`, `/` and `-`; values must not contain \
+                 control characters. Labels from the enrollment token are preserved.",
+        )
+        .takes::<BTreeMap<String, String>>(&json!({"team": "core"})),
+        labels(
+            Method::DELETE,
+            "delete_labels",
+            "Remove the server labels of an agent",
+        ),
     ]
 }
 
-/// A change of server labels.
+/// Describes an operation that changes server labels.
 fn labels(method: Method, id: &'static str, summary: &'static str) -> Operation {
     Operation::write(method, "/api/v1/agents/{uid}/labels", id, summary)
         .query::<LabelsQuery>()
-        .answers::<Agent>(200, "The agent; with `dry_run` what it would become")
+        .answers::<Agent>(200, "The updated agent, or a preview with `dry_run`")
         .fails(&[Code::AgentNotFound, Code::TooManyAffected])
 }
 
-/// A body that an agent reported.
+/// Describes an operation that reads a reported body.
 fn body(path: &'static str, id: &'static str, summary: &'static str) -> Operation {
     Operation::get(path, id, summary)
         .says(RAW)

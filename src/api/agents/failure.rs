@@ -1,23 +1,23 @@
-//! What a person can do about an agent that reports a failure: which program failed, and where its reason is.
+//! Troubleshooting hints for agent failures: which program failed, and where to find the cause.
 
 use ampora_proto::excerpt::CUT;
 use ampora_raft::ids::InstanceUid;
 
-/// How supervisors report a collector that ended by itself, for whatever reason.
+/// Part of the supervisor's error when its collector has exited.
 const EXITED: &str = "exited unexpectedly";
 
-/// How supervisors report a collector that runs and was not healthy in time.
+/// Part of the supervisor's error when its collector did not become healthy in time.
 const TIMED_OUT: &str = "apply timeout exceeded";
 
-/// What stands between a supervisor's report and the end of its collector's log, when it sends that along.
+/// The text that precedes the collector's log excerpt in a supervisor's error.
 const LOG_TAIL: &str = "Collector log tail:";
 
-/// Where the reason is that supervisors do not send.
+/// The hint for errors that do not include the collector's log.
 const COLLECTOR_LOG: &str = "the reason is in the collector's log on the agent's host: `agent.log` in the supervisor's \
     storage directory (`storage.directory`, on Linux /var/lib/otelcol/supervisor); a supervisor with \
     `agent.collector_crash_log_snippet_kib: 4` sends it along";
 
-/// What to do about the last error in an agent's health; empty when the error speaks for itself.
+/// Returns a hint for an agent's last health error, or an empty string if none is needed.
 pub(super) fn health_hint(uid: InstanceUid, error: &str) -> String {
     if error.contains(CUT) {
         format!("`ampora agents show {uid} --health` shows all of this error")
@@ -28,7 +28,7 @@ pub(super) fn health_hint(uid: InstanceUid, error: &str) -> String {
     }
 }
 
-/// What to do about a configuration that failed on an agent.
+/// Returns a hint for a configuration that failed on an agent.
 pub(super) fn config_hint(uid: InstanceUid, error: &str) -> String {
     let what = if error.is_empty() {
         "the agent reports that this configuration failed, without a reason: read its log"
@@ -58,7 +58,7 @@ mod tests {
     const UID: InstanceUid = InstanceUid::from_u128(7);
 
     #[test]
-    fn exited_collector_is_not_said_to_have_refused_anything() {
+    fn collector_exit_is_not_described_as_a_rejection() {
         let crashed = "Agent exited unexpectedly with exit code 1 while applying configuration";
         let hint = config_hint(UID, crashed);
         assert!(
@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn refused_configuration_is_said_to_be_refused() {
+    fn rejected_configuration_hint_includes_the_error() {
         let hint = config_hint(UID, "yaml: line 3: mapping values are not allowed");
         assert!(
             hint.contains("refused this configuration: yaml: line 3"),
@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn error_with_the_end_of_the_log_speaks_for_itself() {
+    fn error_with_a_log_excerpt_needs_no_log_hint() {
         let crashed = "Agent exited unexpectedly\nCollector log tail:\naddress already in use";
         assert_eq!(health_hint(UID, crashed), "");
         assert!(!config_hint(UID, crashed).contains("agent.log"));
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn cut_error_names_the_command_that_shows_more_of_it() {
+    fn truncated_error_hint_names_the_command_for_details() {
         let cut = format!("Agent exited unexpectedly\n{CUT}\naddress already in use");
         assert!(health_hint(UID, &cut).contains(&format!("agents show {UID} --health")));
         assert!(config_hint(UID, &cut).contains(&format!("agents history {UID}")));

@@ -14,7 +14,8 @@ use crate::api::extract::{Segments, Write};
 use crate::api::problem::{Code, Problem};
 use crate::api::reject::refused;
 
-/// Entries of one call: one delivery of each dispatch that there may be, some 250 at a time.
+/// Maximum number of log entries per request. Each ends about 250 deliveries, and an agent has at
+/// most one delivery per dispatch.
 const STEPS_MAX: usize = 64;
 
 /// `DELETE /agents/{uid}`.
@@ -32,7 +33,7 @@ pub(crate) async fn forget(
         if !more {
             return Ok(StatusCode::NO_CONTENT);
         }
-        // the rest of what the first entry recorded
+        // Only the first step creates an audit record.
         let step = proposal(&api, uid)?;
         committed = api.backend.propose(write.step_origin(), step).await?;
         if committed.outcome == Outcome::Rejected(Rejection::UnknownAgent(uid)) {
@@ -42,9 +43,12 @@ pub(crate) async fn forget(
     Err(Rejection::AgentConnected(uid).into())
 }
 
-/// The proposal, judged by the state that people see. A stale agent is expected back. One that was silent for
-/// too long is disconnected although its socket may be open: its session is named, and ends with it. Whether
-/// there is such an agent and whether it is connected is answered by the log, which knows repeated keys.
+/// Builds the proposal according to the agent state that the API reports.
+///
+/// A stale agent is rejected because it may reconnect. An agent that has been silent for too long
+/// counts as disconnected even if its socket is open, so the proposal also ends its session.
+/// Unknown and connected agents are left for `apply` to reject, because it recognizes replayed
+/// idempotency keys.
 fn proposal(api: &Api, uid: InstanceUid) -> Result<Proposal, Problem> {
     let view = api.backend.view();
     let lens = Lens::new(api, &view);
@@ -53,7 +57,9 @@ fn proposal(api: &Api, uid: InstanceUid) -> Result<Proposal, Problem> {
         Some((_, AgentState::Stale)) => {
             return Err(Problem::new(
                 Code::AgentConnected,
-                format_args!("agent {uid} is stale: it is expected back until it is disconnected"),
+                format_args!(
+                    "agent {uid} is stale and may reconnect; wait until it is disconnected"
+                ),
             ));
         }
         Some((record, AgentState::Disconnected)) => view

@@ -1,4 +1,4 @@
-//! `GET /agents/{uid}/history`: what happened to one agent, newest first.
+//! `GET /agents/{uid}/history`: lists the events of an agent, newest first.
 
 use ampora_raft::ids::InstanceUid;
 use ampora_storage::history::event::{EventKind, StreamId};
@@ -19,21 +19,21 @@ use crate::api::timestamp::{self, rfc3339};
 use crate::api::{Api, redact};
 use crate::tasks::heavy;
 
-/// A place in a token: time, stream and number.
+/// Size of a position in a `continue` token: time, stream and sequence number.
 const POSITION_BYTES: usize = 8 + 16 + 8;
 
 /// The query of `GET /agents/{uid}/history`.
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct HistoryQuery {
-    /// From this time on, RFC 3339.
+    /// The inclusive start time, in RFC 3339 format.
     #[param(format = DateTime, example = "2026-11-24T17:00:00Z")]
     since: Option<String>,
-    /// Before this time, RFC 3339.
+    /// The exclusive end time, in RFC 3339 format.
     #[param(format = DateTime, example = "2026-11-25T17:00:00Z")]
     until: Option<String>,
-    /// One or several of `connected`, `disconnected`, `health`, `description`, `config_status`, `effective_config`,
-    /// `packages`, with commas between.
+    /// A comma-separated list of `connected`, `disconnected`, `health`, `description`,
+    /// `config_status`, `effective_config` and `packages`.
     #[param(
         pattern = "^(connected|disconnected|health|description|config_status|effective_config|packages)(,(connected|disconnected|health|description|config_status|effective_config|packages))*$",
         example = "health"
@@ -49,29 +49,29 @@ pub(crate) struct HistoryList {
     items: Vec<HistoryItem>,
     r#continue: Option<String>,
     applied_index: u64,
-    /// Whether everybody who keeps some of it was heard.
+    /// Whether every store that holds part of the history responded.
     complete: bool,
 }
 
-/// One thing that happened.
+/// An event in an agent's history.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct HistoryItem {
     at: String,
-    /// The node that the agent spoke to.
+    /// The node that the agent was connected to.
     node: u64,
-    /// Grows with each thing that one run of that node noted.
+    /// The sequence number of the event within its stream.
     seq: u64,
-    /// That run.
+    /// Identifies the run of the node that recorded the event.
     stream: String,
     kind: &'static str,
-    /// What it came to; its form goes with `kind`.
+    /// The event data. Its structure depends on `kind`.
     #[schema(value_type = std::collections::BTreeMap<String, Value>)]
     body: Value,
 }
 
 impl HistoryItem {
     fn of(item: Item) -> Self {
-        // what cannot be read back is shown as it stands rather than not at all
+        // Return an unparsable body as text instead of dropping the event.
         let mut body: Value =
             serde_json::from_str(&item.body).unwrap_or_else(|_| json!({"unreadable": item.body}));
         redact::json(&mut body);
@@ -118,10 +118,10 @@ pub(crate) async fn history(
     let found = api.backend.history(asked).await.map_err(refused)?;
     let items = found.page.items;
     let is_nothing = items.is_empty() && found.page.next.is_none() && below.is_none();
-    // who does not tell might know of it
+    // An unreachable store might know the agent, so only a complete result justifies a 404.
     let is_told = is_nothing && found.complete;
     if is_told && view.fleet.agent(agent).is_none() && !is_known(&api, agent).await? {
-        let text = format_args!("there is no agent {agent}, and nothing is known of one");
+        let text = format_args!("there is no agent {agent} in the fleet or in history");
         return Err(Problem::new(Code::AgentNotFound, text));
     }
     let items = heavy(move || items.into_iter().map(HistoryItem::of).collect());
@@ -133,7 +133,7 @@ pub(crate) async fn history(
     }))
 }
 
-/// Whether anything at all is known of an agent that has left the fleet.
+/// Returns whether history has any event for an agent.
 async fn is_known(api: &Api, agent: InstanceUid) -> Result<bool, Problem> {
     let any = Query {
         agent,
@@ -147,7 +147,7 @@ async fn is_known(api: &Api, agent: InstanceUid) -> Result<bool, Problem> {
     Ok(!found.page.items.is_empty())
 }
 
-/// The times of a query, in order.
+/// Parses `since` and `until` and checks their order.
 fn range(query: &HistoryQuery) -> Result<(Option<u64>, Option<u64>), Problem> {
     let time = |text: &Option<String>, pointer| {
         let text = text.as_deref();
@@ -159,7 +159,7 @@ fn range(query: &HistoryQuery) -> Result<(Option<u64>, Option<u64>), Problem> {
         .zip(until)
         .is_some_and(|(since, until)| since >= until)
     {
-        let text = "since has to be before until";
+        let text = "since must be before until";
         return Err(Problem::at(Code::InvalidParameter, "/query/since", text));
     }
     Ok((since, until))
@@ -173,7 +173,7 @@ fn kinds(words: Option<&str>) -> Result<Vec<EventKind>, Problem> {
     for word in words.split(',') {
         let Some(kind) = EventKind::from_word(word.trim()) else {
             let all = EventKind::ALL.map(EventKind::word).join(", ");
-            let text = format_args!("a kind is one of {all}");
+            let text = format_args!("kind must be one of {all}");
             return Err(Problem::at(Code::InvalidParameter, "/query/kind", text));
         };
         if !kinds.contains(&kind) {
@@ -202,7 +202,7 @@ fn position(page: &Page, key: &[u8]) -> Result<Position, Problem> {
     })
 }
 
-/// The answer to a question that history could not answer.
+/// Converts a history error to a problem.
 pub(super) fn refused(error: HistoryError) -> Problem {
     match error {
         HistoryError::Away(reason) => Problem::new(Code::HistoryUnavailable, reason),

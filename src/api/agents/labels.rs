@@ -1,4 +1,4 @@
-//! `/agents/{uid}/labels`: the labels that operators give to an agent, beside those that it reports.
+//! `/agents/{uid}/labels`: manages the server labels of an agent.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,17 +25,17 @@ use crate::api::groups::{WouldChange, changes};
 use crate::api::problem::{Code, Detail, Problem};
 use crate::api::reject::refused;
 
-/// The query of a change.
+/// Query parameters of a label change.
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct LabelsQuery {
-    /// Changes nothing and answers who would change.
+    /// Reports the affected agents without changing anything.
     dry_run: Option<bool>,
-    /// Refuses the change with 409 `too_many_affected` when more agents would change.
+    /// Fails the request with 409 `too_many_affected` if more agents would change.
     max_affected: Option<usize>,
 }
 
-/// `PUT /agents/{uid}/labels`: the body is all labels from here on.
+/// `PUT /agents/{uid}/labels`: replaces the server labels.
 pub(crate) async fn put_labels(
     State(api): State<Api>,
     Segments(uid): Segments<String>,
@@ -46,7 +46,7 @@ pub(crate) async fn put_labels(
     change(&api, &uid, query, &write, labels).await
 }
 
-/// `DELETE /agents/{uid}/labels`: takes all of them away.
+/// `DELETE /agents/{uid}/labels`: removes the server labels.
 pub(crate) async fn delete_labels(
     State(api): State<Api>,
     Segments(uid): Segments<String>,
@@ -56,7 +56,7 @@ pub(crate) async fn delete_labels(
     change(&api, &uid, query, &write, BTreeMap::new()).await
 }
 
-/// Proposes the labels and answers the agent; `dry_run` answers what would be.
+/// Proposes the labels and returns the updated agent, or a preview with `dry_run`.
 async fn change(
     api: &Api,
     uid: &str,
@@ -109,13 +109,13 @@ fn shown(api: &Api, view: &View, uid: InstanceUid) -> Result<Agent, Problem> {
     Ok(Lens::new(api, view).agent(&record))
 }
 
-/// Labels that selectors can name and a record can hold; every one that is wrong is said.
+/// Validates label syntax and size limits, and reports every violation.
 fn checked(given: BTreeMap<String, String>) -> Result<BTreeMap<Arc<str>, Arc<str>>, Problem> {
     let mut wrong = Vec::new();
     if given.len() > SERVER_LABELS_MAX {
         wrong.push((
             String::new(),
-            format!("an agent has {SERVER_LABELS_MAX} labels at most"),
+            format!("an agent may have at most {SERVER_LABELS_MAX} labels"),
         ));
     }
     let bytes: usize = given
@@ -125,7 +125,7 @@ fn checked(given: BTreeMap<String, String>) -> Result<BTreeMap<Arc<str>, Arc<str
     if bytes > SERVER_LABELS_BYTES_MAX {
         wrong.push((
             String::new(),
-            format!("keys and values have {SERVER_LABELS_BYTES_MAX} bytes together at most"),
+            format!("keys and values must not exceed {SERVER_LABELS_BYTES_MAX} bytes in total"),
         ));
     }
     for (key, value) in &given {
@@ -138,7 +138,7 @@ fn checked(given: BTreeMap<String, String>) -> Result<BTreeMap<Arc<str>, Arc<str
     Ok(given.into_iter().map(pair).collect())
 }
 
-/// Refuses other values for labels that the enrollment token gives. Labels of the token that are left out stay.
+/// Rejects changes to labels from the enrollment token. Omitted token labels are preserved.
 fn keep_those_of_token(
     view: &View,
     uid: InstanceUid,
@@ -147,15 +147,14 @@ fn keep_those_of_token(
     let fixed = view.fleet.token_labels(uid).iter();
     let changed = fixed.filter(|(key, value)| given.get(key).is_some_and(|given| given != value));
     let changed = changed.map(|(key, value)| {
-        let detail = format!(
-            "the enrollment token of the agent gives {key}={value}, and operators cannot change that"
-        );
+        let detail =
+            format!("the agent's enrollment token sets {key}={value}, which cannot be changed");
         (pointer(key), detail)
     });
     refuse(changed.collect())
 }
 
-/// Refuses the labels if anything is wrong with them: places in the body, with the reason.
+/// Returns a validation error if there are violations, each given as a pointer and a message.
 fn refuse(wrong: Vec<(String, String)>) -> Result<(), Problem> {
     if wrong.is_empty() {
         return Ok(());
@@ -169,12 +168,12 @@ fn refuse(wrong: Vec<(String, String)>) -> Result<(), Problem> {
     Err(details.fold(problem, Problem::with))
 }
 
-/// The place of a label in the body.
+/// Returns the JSON pointer of a label in the request body.
 fn pointer(key: &str) -> String {
     format!("/{}", key.replace('~', "~0").replace('/', "~1"))
 }
 
-/// What is wrong with a key: a selector must be able to name it, and to mean this label by it.
+/// Returns an error message if selectors could not refer to a label by this key.
 fn wrong_key(key: &str) -> Option<String> {
     let is_fine =
         |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'/' | b'-');
@@ -184,13 +183,13 @@ fn wrong_key(key: &str) -> Option<String> {
         .is_some_and(|byte| byte.is_ascii_alphanumeric());
     if !begins || key.len() > SERVER_LABEL_KEY_BYTES_MAX || !key.bytes().all(is_fine) {
         return Some(format!(
-            "a key has 1 to {SERVER_LABEL_KEY_BYTES_MAX} letters, digits, '.', '_', '/' and '-', and begins \
-             with a letter or digit"
+            "a key must have 1 to {SERVER_LABEL_KEY_BYTES_MAX} letters, digits, '.', '_', '/' and \
+             '-', and begin with a letter or digit"
         ));
     }
     let prefixed = key.starts_with("reported.") || key.starts_with("server.");
     let is_field = matches!(key, "name" | "agent_type" | "agent_version");
-    (prefixed || is_field).then(|| "selectors mean something else by this key".to_owned())
+    (prefixed || is_field).then(|| "this key is reserved in selectors".to_owned())
 }
 
 fn wrong_value(value: &str) -> Option<String> {
@@ -198,7 +197,8 @@ fn wrong_value(value: &str) -> Option<String> {
         value.len() > SERVER_LABEL_VALUE_BYTES_MAX || value.chars().any(char::is_control);
     is_wrong.then(|| {
         format!(
-            "a value has {SERVER_LABEL_VALUE_BYTES_MAX} bytes at most and no control characters"
+            "a value must have at most {SERVER_LABEL_VALUE_BYTES_MAX} bytes and no control \
+             characters"
         )
     })
 }

@@ -1,4 +1,4 @@
-//! Labels that operators give and agents that they forget, through the real router.
+//! Tests of setting server labels and forgetting agents.
 
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::records::ReleaseReason;
@@ -20,7 +20,7 @@ async fn forget(site: &Site, uid: InstanceUid, key: &str) -> Answer {
         .await
 }
 
-/// A group for `env=prod` that runs a configuration.
+/// Creates a group for `env=prod` with a configuration.
 async fn group(site: &Site) {
     site.version("edge", "a: 1\n").await;
     let body =
@@ -30,7 +30,7 @@ async fn group(site: &Site) {
 }
 
 #[tokio::test]
-async fn labels_are_replaced_and_hide_what_is_reported() {
+async fn server_labels_are_replaced_and_override_reported_labels() {
     let site = Site::new();
     let uid = site.agent(1, &[("env", "dev"), ("zone", "a")]);
     group(&site).await;
@@ -39,7 +39,7 @@ async fn labels_are_replaced_and_hide_what_is_reported() {
     assert_eq!(agent["server_labels"], labels);
     assert_eq!(
         agent["labels"]["env"], "dev",
-        "what is reported stays apart"
+        "reported labels are unchanged"
     );
     assert_eq!(
         (&agent["group"], &agent["config"]["desired"]["name"]),
@@ -82,7 +82,7 @@ async fn labels_are_replaced_and_hide_what_is_reported() {
 }
 
 #[tokio::test]
-async fn labels_that_no_selector_could_name_are_refused_with_their_place() {
+async fn invalid_labels_are_rejected_with_a_pointer() {
     let site = Site::new();
     let uid = site.agent(1, &[]);
     let (long_key, long) = ("k".repeat(65), "v".repeat(129));
@@ -131,7 +131,7 @@ async fn labels_that_no_selector_could_name_are_refused_with_their_place() {
             .problem(422, "validation_failed");
     }
     let agent = site.get(&format!("/agents/{uid}")).await.ok(200);
-    assert_eq!(agent["server_labels"], json!({}), "nothing is half done");
+    assert_eq!(agent["server_labels"], json!({}), "no label was applied");
     let fine = json!({"a.b/c_d-e": "", "0": "grün"});
     assert_eq!(
         put(&site, uid, "", &fine).await.ok(200)["server_labels"],
@@ -140,7 +140,7 @@ async fn labels_that_no_selector_could_name_are_refused_with_their_place() {
 }
 
 #[tokio::test]
-async fn labels_of_the_enrollment_token_stay_and_are_told_apart() {
+async fn token_labels_are_preserved_and_listed_separately() {
     let site = Site::new();
     let uid = site.agent(1, &[("env", "dev")]);
     let fixed = json!({"env": "prod"});
@@ -167,7 +167,7 @@ async fn labels_of_the_enrollment_token_stay_and_are_told_apart() {
 }
 
 #[tokio::test]
-async fn a_trial_says_whether_the_agent_would_change() {
+async fn dry_run_reports_whether_the_agent_would_change() {
     let site = Site::new();
     let uid = site.agent(1, &[("env", "dev")]);
     group(&site).await;
@@ -185,11 +185,7 @@ async fn a_trial_says_whether_the_agent_would_change() {
         .await
         .problem(409, "too_many_affected");
     let agent = site.get(&format!("/agents/{uid}")).await.ok(200);
-    assert_eq!(
-        agent["server_labels"],
-        json!({}),
-        "the log did not hear of it"
-    );
+    assert_eq!(agent["server_labels"], json!({}), "nothing was proposed");
     let trial = put(
         &site,
         uid,
@@ -245,12 +241,12 @@ async fn an_agent_is_forgotten_only_when_it_is_disconnected() {
         .problem(404, "agent_not_found");
     site.agent(1, &[]);
     let again = forget(&site, uid, "c").await;
-    assert_eq!(again.status, 204, "a repeated key answers what it answered");
+    assert_eq!(again.status, 204, "a replay returns the original response");
     site.get(&format!("/agents/{uid}")).await.ok(200);
 }
 
 #[tokio::test]
-async fn an_agent_that_is_silent_for_too_long_is_forgotten_over_its_open_socket() {
+async fn silent_agent_can_be_forgotten_while_its_socket_is_open() {
     let site = Site::new();
     let uid = site.agent(1, &[]);
     let silent = |silent_ms| Presence {
@@ -286,18 +282,18 @@ async fn an_agent_with_very_many_deliveries_is_forgotten_in_one_call() {
     assert_eq!(
         forget(&site, uid, "a").await.status,
         204,
-        "its first step is what is repeated"
+        "the first step is replayed"
     );
     let list = site.get("/dispatches?limit=1000").await.ok(200);
     let items = list["items"].as_array().unwrap();
     assert!(
         items.iter().all(|item| item["counts"]["failed"] == 1),
-        "all have an end"
+        "all deliveries have failed"
     );
 }
 
 #[tokio::test]
-async fn operators_leave_records_of_what_they_did_to_agents() {
+async fn changes_to_agents_are_audited() {
     let site = Site::new();
     let uid = site.agent(1, &[]);
     put(&site, uid, "", &json!({"team": "core"})).await.ok(200);

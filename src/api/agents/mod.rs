@@ -1,4 +1,4 @@
-//! `GET /agents` and what hangs below one agent.
+//! `/agents`: lists agents and serves their reports.
 
 mod described;
 mod failure;
@@ -45,14 +45,15 @@ use super::reject::unreadable;
 use super::{Api, redact};
 use crate::tasks::heavy;
 
-/// Records looked at before other tasks of the runtime get their turn: some hundred microseconds.
+/// Number of records to scan before yielding, which takes a few hundred microseconds.
 pub(crate) const STRIDE: usize = 1024;
 
 /// The query of `GET /agents`.
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ListQuery {
-    /// `env in (prod,staging), !legacy, team=core`, with `&&`, `||`, `!`, parentheses and `=~ glob`; `*` is everyone.
+    /// A label selector such as `env in (prod,staging), !legacy, team=core`. Supports `&&`, `||`,
+    /// `!`, parentheses and `=~ glob`; `*` matches all agents.
     #[param(
         format = "ampora-selector",
         min_length = 1,
@@ -60,23 +61,23 @@ pub(crate) struct ListQuery {
         example = "env=prod"
     )]
     selector: Option<String>,
-    /// A part of name, uid, type or version, whatever the case.
+    /// A case-insensitive substring of the name, UID, type or version.
     #[param(example = "edge")]
     q: Option<String>,
     /// `connected`, `stale` or `disconnected`.
     #[param(pattern = "^(connected|stale|disconnected)$", example = "connected")]
     state: Option<String>,
-    /// The name of a group, exactly.
+    /// The exact name of a group.
     #[param(example = "edge")]
     group: Option<String>,
-    /// As they were at this time, RFC 3339, told from history; goes with `limit` and `continue` alone.
+    /// Returns the state at this RFC 3339 time from history. Cannot be combined with filters.
     #[param(format = DateTime, example = "2026-11-24T17:00:00Z")]
     at: Option<String>,
     limit: Option<String>,
     r#continue: Option<String>,
 }
 
-/// Agents as they are, or as they were.
+/// A page of current or historical agents.
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(untagged)]
 pub(crate) enum Listed {
@@ -92,16 +93,16 @@ pub(crate) struct AgentList {
     items: Vec<Agent>,
     r#continue: Option<String>,
     applied_index: u64,
-    /// All of them; given where nothing is filtered.
+    /// The total number of agents. Present only if no filter is set.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     total: Option<usize>,
 }
 
-/// What a list was asked for.
+/// The parsed filters of an agent list.
 struct Filter {
     selector: Option<Selector>,
-    /// In lower case.
+    /// The search text, in lower case.
     needle: Option<String>,
     state: Option<AgentState>,
     group: Option<String>,
@@ -120,7 +121,7 @@ impl Filter {
                 Problem::at(
                     Code::InvalidParameter,
                     "/query/state",
-                    "state is connected, stale or disconnected",
+                    "state must be connected, stale or disconnected",
                 )
             })?),
         };
@@ -143,7 +144,7 @@ impl Filter {
             && self.group.is_none()
     }
 
-    /// The selector to search by: the one that was given, else that of the group.
+    /// Returns the selector to search by: the explicit one, or else that of the group.
     fn chooses<'a>(&'a self, view: &'a View) -> Option<&'a Selector> {
         let group = self.group.as_deref();
         let group = group.and_then(|name| view.fleet.group(name));
@@ -152,7 +153,7 @@ impl Filter {
             .or(group.map(|group| &group.selector))
     }
 
-    /// What the search leaves to ask.
+    /// Applies the filters that the selector search does not cover.
     fn takes(&self, record: &AgentRecord, view: &View, lens: &Lens<'_>) -> bool {
         self.needle
             .as_ref()
@@ -165,7 +166,7 @@ impl Filter {
     }
 }
 
-/// Whether name, uid, type or version contain `needle`, whatever the case.
+/// Returns whether the name, UID, type or version contains `needle`, ignoring case.
 fn contains(record: &AgentRecord, needle: &str) -> bool {
     let description = &record.description;
     [
@@ -178,10 +179,11 @@ fn contains(record: &AgentRecord, needle: &str) -> bool {
         || record.uid.to_string().contains(needle)
 }
 
-/// Parses a selector of a request.
+/// Parses a selector in a request.
 ///
 /// # Errors
-/// 422 that says where.
+///
+/// Returns 422 with the position of the syntax error.
 pub(crate) fn parse_selector(text: &str, pointer: &str) -> Result<Selector, Problem> {
     Selector::parse(text).map_err(|error| {
         Problem::new(Code::InvalidSelector, &error.message).with(Detail {
@@ -209,10 +211,12 @@ pub(crate) async fn list(
     Ok(Json(Listed::Now(list)))
 }
 
-/// Whoever cannot see a label cannot ask for its value either: a pattern would tell it letter by letter.
+/// Prevents viewers from selecting by redacted labels, whose values glob patterns would reveal
+/// character by character.
 ///
 /// # Errors
-/// 403 for a viewer whose selector names such a label.
+///
+/// Returns 403 if a viewer's selector refers to such a label.
 pub(crate) fn not_guessing(selector: Option<&str>, role: Role) -> Result<(), Problem> {
     if role > Role::Viewer || !selector.is_some_and(redact::is_telling_selector) {
         return Ok(());
@@ -220,11 +224,11 @@ pub(crate) fn not_guessing(selector: Option<&str>, role: Role) -> Result<(), Pro
     Err(Problem::at(
         Code::Forbidden,
         "/query/selector",
-        "labels whose names suggest a secret are selected by operators",
+        "selecting by a label whose name suggests a secret requires the operator role",
     ))
 }
 
-/// Agents as they are.
+/// Lists the current agents.
 async fn now(api: &Api, query: &ListQuery, role: Role) -> Result<AgentList, Problem> {
     let filter = Filter::parse(query)?;
     let page = Page::new(
@@ -247,7 +251,7 @@ async fn now(api: &Api, query: &ListQuery, role: Role) -> Result<AgentList, Prob
     let mut found: Vec<Arc<AgentRecord>> = Vec::new();
     let mut more = false;
     'scan: loop {
-        // what follows postings finds nearly only what it looks for
+        // An indexed search visits almost only matches, so request just enough for the page.
         let most = if search.is_indexed() {
             page.limit + 1 - found.len()
         } else {
@@ -283,13 +287,13 @@ async fn now(api: &Api, query: &ListQuery, role: Role) -> Result<AgentList, Prob
     })
 }
 
-/// Parses the uid of a path.
+/// Parses a UID path parameter.
 fn parse_uid(text: &str) -> Result<InstanceUid, Problem> {
     InstanceUid::parse_str(text).map_err(|_| {
         Problem::at(
             Code::InvalidParameter,
             "/path/uid",
-            "the uid of an agent is a UUID",
+            "the agent UID must be a UUID",
         )
     })
 }
@@ -323,7 +327,7 @@ fn of(record: &AgentRecord, body: RawBody, hash: Option<BodyHash>) -> NoteRead {
     }
 }
 
-/// A reported body with the node that keeps it.
+/// Returns a reference to a reported body on the agent's home node.
 pub(crate) fn home(record: &AgentRecord, hash: BodyHash) -> Reported {
     Reported {
         hash,
@@ -377,7 +381,8 @@ pub(crate) async fn effective_config(
     }))
 }
 
-/// What history has of an effective configuration whose home is dead: never more than its redacted form.
+/// Falls back to history if the home node cannot provide an effective configuration. History has
+/// only the redacted form.
 async fn from_history(api: &Api, raw: Raw, hash: BodyHash) -> Result<EffectiveConfig, Problem> {
     if raw.0 {
         return Err(unavailable(hash));
@@ -392,7 +397,7 @@ async fn from_history(api: &Api, raw: Raw, hash: BodyHash) -> Result<EffectiveCo
     read.ok_or_else(|| unavailable(hash))
 }
 
-/// A reported body in JSON, redacted unless it is asked for raw, and whether it was too large to be shown whole.
+/// Returns a reported body as JSON, redacted unless `raw` is set, and whether it was truncated.
 async fn reported(
     api: &Api,
     kind: ReportedKind,

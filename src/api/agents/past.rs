@@ -1,4 +1,4 @@
-//! `GET /agents?at=TIME`: agents as they were, told from history.
+//! `GET /agents?at=TIME`: reconstructs the past state of agents from history.
 
 use std::collections::BTreeMap;
 
@@ -18,19 +18,19 @@ use crate::api::timestamp::{self, rfc3339};
 use crate::api::{Api, redact};
 use crate::tasks::heavy;
 
-/// A page of agents as they were, in uid order.
+/// A page of agents at a past time, in UID order.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct PastAgentList {
     items: Vec<PastAgent>,
     r#continue: Option<String>,
     applied_index: u64,
-    /// Whether whoever answered had all that was there a moment ago: false from a replica whose primary is away.
+    /// Whether the store was up to date. False for a replica whose primary is unreachable.
     complete: bool,
-    /// The time of which it tells.
+    /// The requested time.
     at: String,
 }
 
-/// An agent as it was: what history has of it up to then.
+/// The state of an agent at a past time, reconstructed from history.
 #[derive(Debug, Default, Serialize, ToSchema)]
 pub(crate) struct PastAgent {
     #[schema(value_type = String, format = "uuid")]
@@ -38,13 +38,13 @@ pub(crate) struct PastAgent {
     name: Option<String>,
     agent_type: Option<String>,
     agent_version: Option<String>,
-    /// `connected` or `disconnected`, by the last word of a node that owned it.
+    /// `connected` or `disconnected`, according to the agent's most recent owner.
     state: &'static str,
     transport: Option<String>,
     owner_node: Option<u64>,
     #[schema(value_type = std::collections::BTreeMap<String, Value>)]
     labels: Value,
-    /// What it said of itself last; its form is that of the history.
+    /// The last reported health, in the format of history events.
     #[schema(value_type = Option<std::collections::BTreeMap<String, Value>>)]
     health: Option<Value>,
     #[schema(value_type = Option<std::collections::BTreeMap<String, Value>>)]
@@ -53,14 +53,14 @@ pub(crate) struct PastAgent {
     effective_config: Option<Value>,
     #[schema(value_type = Option<std::collections::BTreeMap<String, Value>>)]
     packages: Option<Value>,
-    /// When the last of all this was said.
+    /// The time of the most recent event.
     last_change: String,
 }
 
 impl PastAgent {
     fn of(then: AgentThen) -> Self {
         let last = then.items.iter().map(|item| item.position.at_ms).max();
-        // in the order in which they happened: the later one of the two is how it was
+        // Events are in order, so the last connect or disconnect determines the state.
         let mut ends = then.items.iter().rev().map(|item| item.kind);
         let last_end =
             ends.find(|kind| [EventKind::Connected, EventKind::Disconnected].contains(kind));
@@ -104,7 +104,7 @@ fn read(item: Item) -> Value {
     body
 }
 
-/// Agents as they were.
+/// Lists agents at a past time.
 pub(super) async fn list(api: &Api, query: &ListQuery, at: &str) -> Result<PastAgentList, Problem> {
     let at_ms = timestamp::asked(at, "/query/at")?;
     for (given, place) in [
@@ -114,7 +114,7 @@ pub(super) async fn list(api: &Api, query: &ListQuery, at: &str) -> Result<PastA
         (&query.group, "/query/group"),
     ] {
         if given.is_some() {
-            let text = "the past is listed whole: it cannot be asked together with `at`";
+            let text = "filters cannot be combined with `at`";
             return Err(Problem::at(Code::HistoryUnsupported, place, text));
         }
     }

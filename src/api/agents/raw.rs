@@ -1,4 +1,4 @@
-//! Reported bodies without redaction: for admins alone, and only after the log has the record of who asks.
+//! Response types of reported bodies, and audited access to their unredacted form for admins.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,25 +19,25 @@ use crate::api::problem::Problem;
 use crate::api::reject::refused;
 use crate::api::{Api, redact};
 
-/// The query of reported bodies.
+/// Query parameters for reported bodies.
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct BodyQuery {
-    /// Without redaction: for admins alone, and only after the log has the record of who asks.
+    /// Disables redaction. Requires the admin role, and creates an audit record first.
     raw: Option<bool>,
 }
 
-/// What an agent says that it runs.
+/// The configuration that an agent reports it is running.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub(crate) struct EffectiveConfig {
     pub(super) files: Vec<EffectiveFile>,
-    /// SHA-256 of what was reported.
+    /// The SHA-256 hash of the reported body.
     pub(super) hash: String,
     pub(super) redacted: bool,
 }
 
 impl EffectiveConfig {
-    /// What was kept by the rules of an older version is judged by today's.
+    /// Applies the current redaction rules to a copy that an older release may have stored.
     pub(super) fn redacted_again(mut self) -> Self {
         for file in &mut self.files {
             if let Some(body) = &mut file.body {
@@ -48,13 +48,13 @@ impl EffectiveConfig {
     }
 }
 
-/// One file of it.
+/// A file of an effective configuration.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub(crate) struct EffectiveFile {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     body: Option<String>,
-    /// In place of `body` where raw bytes are not text.
+    /// Replaces `body` in a raw response if the content is not UTF-8.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     body_base64: Option<String>,
@@ -62,10 +62,10 @@ pub(crate) struct EffectiveFile {
     name: Arc<str>,
 }
 
-/// The health of an agent, or of a component of it.
+/// The health of an agent or one of its components.
 #[derive(Debug, Default, Serialize, ToSchema)]
 pub(crate) struct HealthTree {
-    /// What the agent adds.
+    /// Additional attributes reported by the agent.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub(super) attributes: Option<BTreeMap<String, Value>>,
@@ -76,7 +76,7 @@ pub(crate) struct HealthTree {
     pub(super) start_time: Option<String>,
     pub(super) status: Arc<str>,
     pub(super) status_time: Option<String>,
-    /// Components are left out, because the tree is larger than 1 MiB; at its root.
+    /// Set on the root if components were omitted because the tree exceeds 1 MiB.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub(super) truncated: Option<bool>,
@@ -85,25 +85,26 @@ pub(crate) struct HealthTree {
 /// The components of an agent.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct Components {
-    /// As reported; null when the agent gave the hash alone.
+    /// The reported components; null if the agent sent only their hash.
     pub(super) components: Value,
-    /// In hexadecimal, as the agent made it.
+    /// The hash computed by the agent, in hexadecimal.
     pub(super) hash: Option<String>,
-    /// Some are left out, because they are larger than 1 MiB.
+    /// Set if components were omitted because they exceed 1 MiB.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub(super) truncated: Option<bool>,
 }
 
-/// Whether a body is shown as it was reported.
+/// Whether a body is returned without redaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Raw(pub(super) bool);
 
 impl BodyQuery {
-    /// What is asked for, if this reader may have it.
+    /// Returns whether the raw body is requested, and checks that the caller may read it.
     ///
     /// # Errors
-    /// 403 for raw bodies and a role below admin.
+    ///
+    /// Returns 403 if a caller other than an admin requests the raw body.
     pub(super) fn wants(&self, reader: &Reader) -> Result<Raw, Problem> {
         let raw = self.raw == Some(true);
         if raw {
@@ -114,10 +115,11 @@ impl BodyQuery {
 }
 
 impl Raw {
-    /// Leaves the audit record before anything is shown; without a quorum nothing is.
+    /// Commits the audit record of a raw read. Must be called before any data is returned.
     ///
     /// # Errors
-    /// The log did not take the record.
+    ///
+    /// Fails if the record cannot be committed, for example without a quorum.
     pub(super) async fn note(
         self,
         api: &Api,
@@ -135,8 +137,8 @@ impl Raw {
         }
     }
 
-    /// A file of an effective configuration; bytes that are not text are given in base64, raw, and as replacement
-    /// characters otherwise.
+    /// Converts a reported file. Invalid UTF-8 is returned as base64 in a raw read, and with
+    /// replacement characters otherwise.
     pub(super) fn file(self, file: &ReportedFile) -> EffectiveFile {
         let (body, body_base64) = match (self.0, std::str::from_utf8(&file.body)) {
             (false, _) => (Some(redact::body(&file.body)), None),
@@ -151,7 +153,7 @@ impl Raw {
         }
     }
 
-    /// Hides what must be hidden.
+    /// Redacts a JSON value unless this is a raw read.
     pub(super) fn json(self, value: &mut Value) {
         if !self.0 {
             redact::json(value);

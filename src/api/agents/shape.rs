@@ -1,4 +1,4 @@
-//! An agent as REST shows it.
+//! The API representation of an agent.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -33,76 +33,77 @@ pub(crate) struct Agent {
     transport: Option<&'static str>,
     /// The node that owns its session.
     owner_node: Option<u64>,
-    /// The growing proof of that ownership.
+    /// The fencing number of the session, which increases with each new owner.
     fence: Option<u64>,
-    /// What it reports of itself; identifying attributes win.
+    /// The labels that the agent reports. Identifying attributes take precedence.
     labels: BTreeMap<Arc<str>, Arc<str>>,
-    /// It reported more than a record has room for. Then a label that is missing matches neither `!=`, `notin` nor `!`.
+    /// Whether the reported labels exceeded the size limit. If so, a missing label does not match
+    /// `!=`, `notin` or `!`.
     labels_truncated: bool,
-    /// Keys of attributes that were cut; the first ones where there are many.
+    /// The keys of attributes that exceeded the limit; only the first ones if there are many.
     labels_cut: Vec<Arc<str>>,
-    /// Given by operators or by its enrollment token; they hide reported ones of the same key.
+    /// Labels set by operators or the enrollment token. They override reported labels.
     server_labels: BTreeMap<Arc<str>, Arc<str>>,
-    /// Those of them that its enrollment token gives. Operators cannot change them while the token exists.
+    /// The server labels from the enrollment token. They cannot be changed while the token exists.
     token_labels: BTreeMap<Arc<str>, Arc<str>>,
-    /// By the names of the specification; unknown ones as `bit16`.
+    /// Capability names from the OpAMP specification. Unknown bits have names such as `bit16`.
     capabilities: Vec<String>,
     custom_capabilities: Vec<Arc<str>>,
-    /// It announced more than a record has room for. They take messages, too.
+    /// Whether the list exceeded the size limit. Omitted capabilities can still receive messages.
     custom_capabilities_truncated: bool,
     health: Option<Health>,
     config: Config,
     packages: Option<Packages>,
-    /// The one that it belongs to.
+    /// The group that the agent belongs to.
     group: Option<Arc<str>>,
     first_seen: String,
     last_seen: String,
-    /// Whether the owner itself said it.
+    /// Whether `last_seen` comes from the agent's owner instead of being estimated.
     last_seen_exact: bool,
     last_change: String,
-    /// True in answers that changed nothing.
+    /// True in the response to a dry run.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub(super) dry_run: Option<bool>,
-    /// In answers to `dry_run`.
+    /// The affected agents. Present only in a dry run.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub(super) would_change: Option<WouldChange>,
 }
 
-/// What an agent says of itself.
+/// The health that an agent reports.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = AgentHealth)]
 struct Health {
     healthy: bool,
     status: Arc<str>,
-    /// Both ends of a long one.
+    /// The last error. A long one is shortened in the middle.
     last_error: Arc<str>,
-    /// Where the reason is, if `last_error` does not have it.
+    /// A hint on where to find the cause, if `last_error` does not include it.
     hint: String,
     since: String,
 }
 
-/// How an agent stands to what it should run.
+/// The desired and reported configuration state of an agent.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = AgentConfig)]
 struct Config {
-    /// What it should run: the `hash` of a version.
+    /// The `hash` of the version that the agent should run.
     desired_hash: Option<String>,
     desired: Option<DesiredVersion>,
-    /// Its last word, whichever hash it concerns.
+    /// The hash in the agent's latest status report.
     reported_hash: Option<String>,
-    /// `unset`, `applying`, `applied` or `failed`: its last word.
+    /// The latest status: `unset`, `applying`, `applied` or `failed`.
     status: &'static str,
-    /// The last failure of the desired hash.
+    /// The last error reported for the desired hash.
     error: Arc<str>,
-    /// What `/effective-config` answers.
+    /// The hash of the body that `/effective-config` returns.
     effective_hash: Option<String>,
-    /// It accepts remote configuration and has not confirmed the desired hash.
+    /// Whether the agent accepts remote configuration but has not confirmed the desired hash.
     drifted: bool,
     /// `none`, `no_capability`, `offline`, `applying`, `failed`, `quarantined` or `outside_window`.
     why: &'static str,
-    /// What a person can do about it.
+    /// A suggested action for the operator.
     hint: Cow<'static, str>,
 }
 
@@ -113,7 +114,7 @@ struct DesiredVersion {
     version: u32,
 }
 
-/// Packages in short.
+/// A summary of an agent's package statuses.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = AgentPackages)]
 struct Packages {
@@ -123,21 +124,21 @@ struct Packages {
     failed: u32,
 }
 
-/// What one answer about agents looks at: one view and one moment for all of them.
+/// Builds the API representation of agents from one view of the fleet at one point in time.
 pub(crate) struct Lens<'a> {
     api: &'a Api,
     view: &'a View,
     now: Now,
     windows: Windows,
     here: NodeId,
-    /// Whether this node serves agents, in an incarnation of its own.
+    /// Whether this node has completed startup and registered its new epoch.
     started: bool,
-    /// What other nodes know of agents whose sessions they own.
+    /// Last-seen times of agents that other nodes own.
     heard: BTreeMap<InstanceUid, Heard>,
 }
 
 impl<'a> Lens<'a> {
-    /// Looks at a view at this moment.
+    /// Creates a presenter for `view` at the current time.
     pub(crate) fn new(api: &'a Api, view: &'a View) -> Lens<'a> {
         Lens {
             api,
@@ -153,7 +154,7 @@ impl<'a> Lens<'a> {
         }
     }
 
-    /// Asks the nodes that own the sessions of these agents when they heard them last.
+    /// Fetches the last-seen times of these agents from the other nodes that own them.
     pub(crate) async fn ask_owners(&mut self, records: &[Arc<AgentRecord>]) {
         let mut owners: BTreeMap<NodeId, Vec<InstanceUid>> = BTreeMap::new();
         for record in records {
@@ -167,7 +168,7 @@ impl<'a> Lens<'a> {
         }
     }
 
-    /// Who owns the agent's session.
+    /// Returns the owner of the agent's session.
     fn owner(&self, record: &AgentRecord) -> Owner {
         let Some(session) = record.session else {
             return Owner::Nobody;
@@ -179,7 +180,7 @@ impl<'a> Lens<'a> {
         }
         if session.node == self.here {
             match self.api.backend.presence(record.uid) {
-                // what the fleet shows is the incarnation of before: this one is not registered yet
+                // The session belongs to the previous epoch; the new one is not registered yet.
                 None if !self.started => Owner::Dead { gone_ms: 0 },
                 presence => Owner::Here(presence),
             }
@@ -193,27 +194,27 @@ impl<'a> Lens<'a> {
         }
     }
 
-    /// How long the incarnation that owns a session is over.
+    /// Returns the time since the epoch that owns a session ended.
     fn gone_ms(&self, session: Session) -> u64 {
         let fleet = &self.view.fleet;
         let Some(node) = fleet.node(session.node) else {
-            // removed: nobody says since when
+            // The node was removed at an unknown time.
             return u64::MAX;
         };
         if node.epoch > session.epoch {
-            // people's time, and the latest that it can be
+            // The old epoch ended no later than the new registration, which has a wall time.
             return self.now.wall_ms.saturating_sub(node.registered_ms);
         }
         let lost_ms = fleet.liveness(node.id).and_then(|known| known.lost_ms);
         lost_ms.map_or(0, |lost_ms| self.now.fleet_ms.saturating_sub(lost_ms))
     }
 
-    /// The state of an agent.
+    /// Returns the connection state of an agent.
     pub(crate) fn state(&self, record: &AgentRecord) -> AgentState {
         agent_state(record, self.owner(record), self.now, self.windows)
     }
 
-    /// An agent as REST shows it.
+    /// Returns the API representation of an agent.
     pub(crate) fn agent(&self, record: &AgentRecord) -> Agent {
         let owner = self.owner(record);
         let state = agent_state(record, owner, self.now, self.windows);
@@ -303,7 +304,7 @@ impl<'a> Lens<'a> {
                 version: version.version,
             }),
             reported_hash: record.config.reported_hash.as_ref().map(hex::encode),
-            // an agent that went back, or crashes with it, does not run it whatever it says last
+            // After a rollback or crash, the failure outranks the agent's latest status.
             status: status_name(if standing.failed {
                 ConfigStatus::Failed
             } else {
@@ -332,7 +333,7 @@ fn packages(record: &AgentRecord) -> Option<Packages> {
     })
 }
 
-/// The spec's names of capability bits.
+/// Returns the OpAMP names of capability bits.
 fn capability_names(bits: u64) -> Vec<String> {
     capabilities::names(bits)
         .into_iter()
@@ -340,7 +341,7 @@ fn capability_names(bits: u64) -> Vec<String> {
         .collect()
 }
 
-/// Labels without secrets.
+/// Redacts labels.
 fn labels(labels: BTreeMap<Arc<str>, Arc<str>>) -> BTreeMap<Arc<str>, Arc<str>> {
     let labels = labels.into_iter().map(|(key, value)| {
         let value = redact::labelled(&key, &value);
@@ -350,7 +351,7 @@ fn labels(labels: BTreeMap<Arc<str>, Arc<str>>) -> BTreeMap<Arc<str>, Arc<str>> 
 }
 
 impl Agent {
-    /// As viewers see it. Operators see labels as they are, because they write them back.
+    /// Redacts the agent for viewers. Operators see unredacted labels because they write them back.
     pub(super) fn seen_by(self, role: Role) -> Agent {
         if role > Role::Viewer {
             return self;
@@ -372,7 +373,7 @@ impl Agent {
     }
 }
 
-/// The word for a transport.
+/// Returns the API name of a transport.
 pub(crate) fn transport_name(transport: Transport) -> &'static str {
     match transport {
         Transport::WebSocket => "websocket",
@@ -380,7 +381,7 @@ pub(crate) fn transport_name(transport: Transport) -> &'static str {
     }
 }
 
-/// The word for a configuration status.
+/// Returns the API name of a configuration status.
 pub(crate) fn status_name(status: ConfigStatus) -> &'static str {
     match status {
         ConfigStatus::Unset => "unset",

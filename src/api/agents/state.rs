@@ -1,5 +1,4 @@
-//! Whether an agent is connected, stale or disconnected, and whether it runs what it should: pure functions of
-//! its record, of what its owner knows, and of time.
+//! Pure functions that derive the connection state and configuration drift of an agent.
 
 use std::borrow::Cow;
 
@@ -11,22 +10,22 @@ use super::failure;
 use crate::agents::confirmed::{accepts, is_confirmed};
 use crate::api::backend::{Now, Presence};
 
-/// Beyond the liveness of a dead node: the time in which its agents are expected elsewhere.
+/// The time, in addition to the liveness TTL, that agents of a stopped node have to reconnect.
 const RETURN_MS: u64 = 30_000;
 
-/// The state of an agent.
+/// The connection state of an agent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum AgentState {
-    /// It has a valid session and its transport is up.
+    /// The agent has a valid session and a working transport.
     Connected,
-    /// Silent, or on its way to another node.
+    /// The agent is silent, or is moving to another node.
     Stale,
-    /// Gone.
+    /// The agent has left or timed out.
     Disconnected,
 }
 
 impl AgentState {
-    /// The word in REST.
+    /// Returns the API name of the state.
     pub(crate) fn as_str(self) -> &'static str {
         match self {
             AgentState::Connected => "connected",
@@ -35,7 +34,7 @@ impl AgentState {
         }
     }
 
-    /// The state of a word.
+    /// Parses the API name of a state.
     pub(crate) fn parse(word: &str) -> Option<AgentState> {
         [
             AgentState::Connected,
@@ -47,35 +46,35 @@ impl AgentState {
     }
 }
 
-/// Who owns the agent's session, as seen from this node.
+/// The owner of an agent's session, as seen from this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Owner {
-    /// This node, in its running incarnation; `None` when its registry does not have the agent.
+    /// This node in its current epoch. Holds `None` if the agent is not in its registry.
     Here(Option<Presence>),
     /// Another live node.
     Elsewhere {
-        /// How long it has not heard the agent, of one that is known to speak by itself, if that was asked.
+        /// Time since the last message, if the owner was asked and the agent polls or heartbeats.
         silent_ms: Option<u64>,
     },
-    /// An incarnation that is over.
+    /// A node whose epoch has ended.
     Dead {
-        /// For how long, as far as is known.
+        /// The estimated time since the epoch ended.
         gone_ms: u64,
     },
-    /// Nobody.
+    /// The agent has no session.
     Nobody,
 }
 
-/// Silence and returns that the state depends on.
+/// The timeouts that determine the connection state.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Windows {
-    /// Silence that makes an agent stale; as long again and it is disconnected.
+    /// The silence after which an agent is stale. After twice as long it is disconnected.
     pub(crate) silence_ms: u64,
-    /// Liveness of nodes.
+    /// The TTL of a node's liveness lease.
     pub(crate) ttl_ms: u64,
 }
 
-/// The state of an agent.
+/// Derives the connection state of an agent.
 pub(crate) fn agent_state(
     record: &AgentRecord,
     owner: Owner,
@@ -92,7 +91,7 @@ pub(crate) fn agent_state(
         Owner::Dead { gone_ms } => stale_within(gone_ms, returns_ms),
         Owner::Nobody => match record.released {
             Some(released) => match released.reason {
-                // of an owner that died it is noted when the time of return is over
+                // `OwnerDied` is recorded only after the time to reconnect has passed.
                 ReleaseReason::Goodbye | ReleaseReason::Lost | ReleaseReason::OwnerDied => {
                     AgentState::Disconnected
                 }
@@ -113,7 +112,7 @@ fn stale_within(gone_ms: u64, limit_ms: u64) -> AgentState {
     }
 }
 
-/// Silence judges only those that are known to speak by themselves.
+/// Applies the silence timeout, but only to agents that poll or send heartbeats.
 fn silence(presence: Presence, windows: Windows) -> AgentState {
     if presence.heartbeats {
         silent_for(presence.silent_ms, windows)
@@ -130,27 +129,27 @@ fn silent_for(silent_ms: u64, windows: Windows) -> AgentState {
     }
 }
 
-/// Why an agent does not run what it should.
+/// The reason why an agent does not run the version assigned to its group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Why {
-    /// It does, or nothing is assigned.
+    /// The agent runs the version, or none is assigned.
     None,
-    /// It does not accept remote configuration.
+    /// The agent does not accept remote configuration.
     NoCapability,
-    /// It cannot be reached.
+    /// The agent is not connected.
     Offline,
-    /// It is at it.
+    /// The agent has not confirmed the version yet.
     Applying,
-    /// It refused or broke.
+    /// The agent rejected the version or failed with it.
     Failed,
-    /// The change has not reached it yet.
+    /// The rollout has not reached the agent yet.
     OutsideWindow,
-    /// What the group is to have next failed on too many of its agents.
+    /// The group's next version failed on too many agents.
     Quarantined,
 }
 
 impl Why {
-    /// The word in REST.
+    /// Returns the API name of the reason.
     pub(crate) fn as_str(self) -> &'static str {
         match self {
             Why::None => "none",
@@ -163,7 +162,7 @@ impl Why {
         }
     }
 
-    /// What a person can do about it; `error` is what the agent said of a failure, `group` its group.
+    /// Returns a suggested action, given the agent's reported error and the name of its group.
     pub(crate) fn hint(self, uid: InstanceUid, error: &str, group: &str) -> Cow<'static, str> {
         let text = match self {
             Why::None => "",
@@ -176,8 +175,8 @@ impl Why {
                 "the agent was offered the configuration and has not confirmed it yet: wait, or read its log"
             }
             Why::OutsideWindow => {
-                "the change reaches agents step by step and has not come to this one: wait, or set the pace \
-                 of the group to all-at-once"
+                "the rollout has not reached this agent yet: wait, or set the pace of the group to \
+                 all-at-once"
             }
             Why::Failed => return Cow::Owned(failure::config_hint(uid, error)),
             Why::Quarantined => {
@@ -192,18 +191,18 @@ impl Why {
     }
 }
 
-/// How an agent stands to the configuration that it should run.
+/// The state of an agent relative to its desired configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Standing {
-    /// A hash is desired, the agent takes configuration, and it has not confirmed that hash.
+    /// Whether the agent accepts remote configuration but has not confirmed the desired hash.
     pub(crate) drifted: bool,
-    /// Its last failure concerns the desired hash.
+    /// Whether the agent's last failure concerns the desired hash.
     pub(crate) failed: bool,
-    /// Why it does not run it.
+    /// The reason why the agent does not run its group's version.
     pub(crate) why: Why,
 }
 
-/// How an agent stands to what it should run.
+/// Compares an agent's reports with its desired configuration.
 pub(crate) fn standing(
     record: &AgentRecord,
     desired: &Desired,
@@ -244,7 +243,7 @@ pub(crate) fn standing(
     }
 }
 
-/// Why an agent that runs what it should at this moment does not run what its group is to have next.
+/// Returns the reason why the group's next version is withheld from an agent, if it is.
 fn waits(desired: &Desired, fleet: &Fleet) -> Option<Why> {
     let group = desired.group.as_deref()?;
     let next = group.assignment.as_ref()?.next.as_ref()?;

@@ -1,4 +1,4 @@
-//! Agents through the real router, and the tables of their states.
+//! Tests of the agent endpoints and of state derivation.
 
 use std::sync::Arc;
 
@@ -25,7 +25,7 @@ const NOW: Now = Now {
     fleet_ms: 500_000,
 };
 
-/// A record as the fleet makes it, with nothing reported.
+/// Returns the record of a new agent, without a session.
 fn record() -> AgentRecord {
     let site = Site::new();
     let uid = site.agent(1, &[]);
@@ -46,7 +46,7 @@ fn here(connected: bool, silent_ms: u64, heartbeats: bool) -> Owner {
 }
 
 #[test]
-fn a_served_agent_is_judged_by_silence_only_when_it_is_known_to_speak() {
+fn silence_affects_only_agents_that_send_heartbeats() {
     let record = record();
     for (owner, expected) in [
         (here(true, 0, true), AgentState::Connected),
@@ -84,7 +84,7 @@ fn a_served_agent_is_judged_by_silence_only_when_it_is_known_to_speak() {
 }
 
 #[test]
-fn a_released_agent_is_expected_back_only_when_its_node_let_it_go() {
+fn released_agent_is_stale_only_after_a_drain() {
     let mut record = record();
     for (reason, at_ms, expected) in [
         (ReleaseReason::Goodbye, 500_000, AgentState::Disconnected),
@@ -105,7 +105,7 @@ fn a_released_agent_is_expected_back_only_when_its_node_let_it_go() {
 }
 
 #[test]
-fn drift_follows_the_agents_last_word() {
+fn drift_follows_the_latest_status_report() {
     let wanted = ConfigHash([1; 32]);
     let other = vec![2; 32];
     let same = vec![1; 32];
@@ -165,7 +165,7 @@ fn drift_follows_the_agents_last_word() {
     check(CAPABLE, sent, connected, true, Why::Applying);
 }
 
-/// What an agent says of itself in the test below.
+/// Returns the report of an unhealthy agent.
 fn unwell(site: &Site) -> AgentUpdate {
     AgentUpdate {
         health: Some(records::Health {
@@ -257,7 +257,7 @@ async fn an_agent_is_shown_with_every_field_of_the_contract() {
 }
 
 #[tokio::test]
-async fn a_node_that_starts_does_not_take_its_agents_of_before_for_gone() {
+async fn agents_of_the_previous_epoch_are_stale_during_startup() {
     let site = Site::new();
     let uid = site.agent(1, &[]);
     site.absent(uid);
@@ -275,7 +275,7 @@ async fn a_node_that_starts_does_not_take_its_agents_of_before_for_gone() {
 }
 
 #[tokio::test]
-async fn an_agent_that_left_shows_when_and_has_no_owner() {
+async fn disconnected_agent_has_no_owner() {
     let site = Site::new();
     let uid = site.agent(1, &[]);
     site.release(uid, ReleaseReason::Goodbye);
@@ -295,7 +295,7 @@ async fn an_agent_that_left_shows_when_and_has_no_owner() {
     assert_eq!(agent["config"]["status"], "unset");
 }
 
-/// Uids of a list in order.
+/// Returns the UIDs in a list response, in order.
 fn uids(list: &Value) -> Vec<u128> {
     list["items"]
         .as_array()
@@ -345,7 +345,7 @@ async fn lists_are_filtered_by_selector_text_state_and_group() {
 }
 
 #[tokio::test]
-async fn pages_cover_everything_once_and_refuse_another_question() {
+async fn pages_return_each_agent_once_and_tokens_are_bound_to_filters() {
     let site = Site::new();
     for number in 1..=7 {
         site.agent(
@@ -376,7 +376,7 @@ async fn pages_cover_everything_once_and_refuse_another_question() {
 }
 
 #[tokio::test]
-async fn a_bad_selector_says_where() {
+async fn invalid_selector_error_includes_the_position() {
     let site = Site::new();
     for (text, column) in [("", 1), ("env%20in%20(", 9)] {
         let answer = site.get(&format!("/agents?selector={text}")).await;
@@ -398,7 +398,7 @@ async fn a_bad_selector_says_where() {
 }
 
 #[tokio::test]
-async fn the_effective_configuration_is_redacted_or_says_why_not() {
+async fn effective_configuration_is_redacted_or_reported_as_missing() {
     let site = Site::new();
     let uid = site.agent(1, &[]);
     let path = format!("/agents/{uid}/effective-config");

@@ -1,24 +1,25 @@
-//! Bounds of reported trees, of health and of available components: an agent may report hundreds of thousands.
+//! Truncates health and component trees, in which an agent may report hundreds of thousands of
+//! entries.
 
 use serde_json::{Map, Value};
 
-/// Bytes of a tree that is shown whole, about.
+/// Approximate size above which a tree is truncated.
 const BYTES_MAX: usize = 1024 * 1024;
 
-/// What a component costs beside its texts.
+/// Estimated size of a component, excluding its name and values.
 const COMPONENT_BYTES: usize = 64;
 
-/// The field in which a component has others.
+/// The field that holds child components.
 const COMPONENTS: &str = "components";
 
-/// Leaves components out beyond the bound; true when some were.
+/// Removes the components beyond the size limit. Returns whether any were removed.
 pub(super) fn cut(tree: &mut Value) -> bool {
     let mut left = BYTES_MAX;
     let Value::Object(fields) = tree else {
         return false;
     };
     match fields.get_mut(COMPONENTS) {
-        // health has a root that is a component
+        // The root of a health tree is itself a component.
         Some(Value::Object(components)) => keep(components, &mut left),
         _ => keep(fields, &mut left),
     }
@@ -40,7 +41,7 @@ fn keep(components: &mut Map<String, Value>, left: &mut usize) -> bool {
     is_cut
 }
 
-/// What a component takes without those in it.
+/// Estimates the size of a component without its children.
 fn own_bytes(component: &Value) -> usize {
     let fields = component.as_object().into_iter().flatten();
     let own = fields.filter(|(name, _)| *name != COMPONENTS);
@@ -55,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn large_trees_lose_components_and_small_ones_nothing() {
+    fn only_large_trees_are_truncated() {
         let component = json!({"healthy": true, "status": "x".repeat(1_000), "components": {"a": {"components": {}}}});
         let many = |count: usize| -> Value {
             let names = (0..count).map(|n| (n.to_string(), component.clone()));

@@ -4,7 +4,7 @@ use super::verify::{Verdict, VerifyQuery};
 use super::{ListQuery, Records};
 use crate::api::openapi::Operation;
 
-/// The operations of this room.
+/// Returns the OpenAPI operations of this module.
 pub(crate) fn operations() -> Vec<Operation> {
     vec![
         Operation::get("/api/v1/audit", "list_audit", "Who changed what, newest first")
@@ -13,7 +13,7 @@ pub(crate) fn operations() -> Vec<Operation> {
                  and still a `continue`. A record that cannot be read is shown as damaged whatever the filter.",
             )
             .query::<ListQuery>()
-            .answers::<Records>(200, "A page"),
+            .answers::<Records>(200, "A page of results"),
         Operation::get("/api/v1/audit/verify", "verify_audit", "Whether the chain is whole")
             .says("Checks 20000 records at most; `continue` goes on from there.")
             .query::<VerifyQuery>()

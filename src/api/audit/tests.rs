@@ -80,7 +80,7 @@ async fn filters_and_pages_find_what_they_say_while_more_is_written() {
     assert!(found("/audit?since=2023-11-14T22:13:21Z").await.is_empty());
     let first = ask(&site, "/audit?target=a&limit=2").await.ok(200);
     put(&site, "a", 77).await;
-    let token = first["continue"].as_str().expect("more");
+    let token = first["continue"].as_str().expect("a next page");
     let rest = ask(&site, &format!("/audit?target=a&limit=2&continue={token}")).await;
     let rest = rest.ok(200);
     assert_eq!(

@@ -101,7 +101,7 @@ pub(crate) struct Joining {
     state: &'static str,
 }
 
-/// The operations of this room.
+/// Returns the OpenAPI operations of this module.
 pub(super) fn operations() -> Vec<Operation> {
     vec![
         Operation::write(
@@ -113,7 +113,7 @@ pub(super) fn operations() -> Vec<Operation> {
         .says("Opens the door for other nodes of the node that is asked. The text is shown in this answer and never again.")
         .takes::<Form>(&json!({"uses": 1, "ttl_seconds": 3600}))
         .answers::<Made>(201, "The token, and a line that starts a node with it")
-        .fails(&[Code::PeerDoorClosed]),
+        .fails(&[Code::PeerListenerClosed]),
         Operation::write(
             Method::POST,
             "/api/v1/cluster/join",
@@ -130,7 +130,7 @@ pub(super) fn operations() -> Vec<Operation> {
             Code::AlreadyMember,
             Code::HoldsData,
             Code::JoinRefused,
-            Code::PeerDoorClosed,
+            Code::PeerListenerClosed,
             Code::PeerUnreachable,
         ]),
     ]

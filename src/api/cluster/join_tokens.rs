@@ -34,7 +34,7 @@ pub(crate) struct JoinTokenList {
 #[schema(as = JoinTokenSummary)]
 pub(crate) struct Shown {
     created_at: String,
-    /// The name of a token.
+    /// The name of the creator's token.
     created_by: Arc<str>,
     expires_at: String,
     id: Arc<str>,
@@ -56,7 +56,7 @@ pub(super) fn operations() -> Vec<Operation> {
         )
         .says("Those that are over stay until others need their place.")
         .query::<ListQuery>()
-        .answers::<JoinTokenList>(200, "A page"),
+        .answers::<JoinTokenList>(200, "A page of results"),
         Operation::write(
             Method::DELETE,
             "/api/v1/cluster/join-tokens/{id}",
@@ -64,7 +64,7 @@ pub(super) fn operations() -> Vec<Operation> {
             "Revoke a join token",
         )
         .says("Nodes that joined with it stay members.")
-        .answers_nothing(204, "It is revoked")
+        .answers_nothing(204, "The token was revoked")
         .fails(&[Code::TokenNotFound]),
     ]
 }

@@ -50,7 +50,7 @@ pub(crate) struct Level {
     feature_level: u16,
 }
 
-/// The operations of this room.
+/// Returns the OpenAPI operations of this module.
 pub(super) fn operations() -> Vec<Operation> {
     let quorum = [Code::NodeNotFound, Code::QuorumWouldBeLost];
     vec![

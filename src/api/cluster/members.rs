@@ -44,7 +44,7 @@ pub(crate) struct Membership {
     voters: Vec<u64>,
 }
 
-/// The operations of this room.
+/// Returns the OpenAPI operations of this module.
 pub(super) fn operations() -> Vec<Operation> {
     let quorum = [Code::NodeNotFound, Code::QuorumWouldBeLost];
     vec![

@@ -73,7 +73,7 @@ async fn sessions_are_paged_and_say_whether_they_are_valid() {
         (&item["node_name"], &item["valid"]),
         (&json!("node-one"), &json!(true))
     );
-    let next = first["continue"].as_str().expect("more");
+    let next = first["continue"].as_str().expect("a next page");
     let second = site
         .get(&format!("/cluster/sessions?limit=3&continue={next}"))
         .await

@@ -121,7 +121,7 @@ pub(crate) struct Snapshot {
 
 const ALL: &str = "/api/v1/cluster/snapshots";
 
-/// The operations of this room.
+/// Returns the OpenAPI operations of this module.
 pub(super) fn operations() -> Vec<Operation> {
     vec![
         Operation::write(Method::POST, ALL, "take_snapshot", "Copy everything as it is")

@@ -129,7 +129,7 @@ async fn join_tokens_have_bounds_and_need_an_open_door() {
     site.refuse(ClusterError::Door("the port is taken".to_owned()));
     site.tell("/join-tokens", json!({}))
         .await
-        .problem(409, "peer_door_closed");
+        .problem(409, "peer_listener_closed");
 }
 
 #[tokio::test]

@@ -15,7 +15,7 @@ const ONE: &str = "/api/v1/configurations/{name}";
 const TAG: &str = "The number of the newest version: what `If-Match` takes.";
 const EXAMPLE: &str = "receivers:\n  otlp:\n    protocols:\n      grpc:\n";
 
-/// The operations of this room.
+/// Returns the OpenAPI operations of this module.
 pub(crate) fn operations() -> Vec<Operation> {
     let mut operations = first_and_last();
     operations.extend([
@@ -25,7 +25,7 @@ pub(crate) fn operations() -> Vec<Operation> {
             "Configurations, by name",
         )
         .query::<FindQuery>()
-        .answers::<ConfigurationList>(200, "A page"),
+        .answers::<ConfigurationList>(200, "A page of results"),
         Operation::get(
             ONE,
             "show_configuration",

@@ -90,7 +90,7 @@ pub(crate) struct Whole {
 pub(crate) struct VersionShown {
     comment: Arc<str>,
     created_at: String,
-    /// The name of a token.
+    /// The name of the creator's token.
     created_by: Arc<str>,
     files: Vec<FileShown>,
     /// What agents are offered and report: one number.
@@ -125,7 +125,7 @@ pub(crate) struct FileShown {
 pub(crate) struct VersionWithFiles {
     comment: Arc<str>,
     created_at: String,
-    /// The name of a token.
+    /// The name of the creator's token.
     created_by: Arc<str>,
     files: Vec<FileWithBody>,
     /// What agents are offered and report: one number.

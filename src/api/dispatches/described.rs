@@ -1,4 +1,4 @@
-//! What `/dispatches` takes and answers, for the document.
+//! OpenAPI operations for `/dispatches`.
 
 use http::Method;
 use serde_json::json;
@@ -13,40 +13,52 @@ use crate::api::problem::Code;
 const ALL: &str = "/api/v1/dispatches";
 const ONE: &str = "/api/v1/dispatches/{id}";
 
-/// The operations of this room.
+/// Returns the OpenAPI operations of this module.
 pub(crate) fn operations() -> Vec<Operation> {
     vec![
-        Operation::get(ALL, "list_dispatches", "Dispatches, newest first")
-            .says("Without their deliveries.")
+        Operation::get(ALL, "list_dispatches", "List dispatches, newest first")
+            .says("Deliveries are not included.")
             .query::<ListQuery>()
-            .answers::<List>(200, "A page"),
-        Operation::write(Method::POST, ALL, "create_dispatch", "Instruct agents")
-            .says(
-                "A restart or a message reaches an agent at most once; a pushed configuration at least once. Where the \
-                 agent lacks the capability: 409 for one agent, `failed` for selected ones. Nobody matches: `done`.",
-            )
-            .takes::<Form>(&json!({
-                "action": {"restart": {}},
-                "target": {"selector": "env=staging"},
-                "expires_in_seconds": 600,
-            }))
-            .query::<ChangeQuery>()
-            .answers::<Whole>(202, "The dispatch with the first page of its deliveries")
-            .with("Location", "The path of the dispatch.")
-            .answers::<Reach>(200, "With `dry_run`: how many agents would get it")
-            .fails(&[
-                Code::AgentNotFound,
-                Code::InvalidSelector,
-                Code::LacksCapability,
-                Code::TooManyAffected,
-            ]),
-        Operation::get(ONE, "show_dispatch", "A dispatch with a page of its deliveries")
+            .answers::<List>(200, "A page of results"),
+        Operation::write(
+            Method::POST,
+            ALL,
+            "create_dispatch",
+            "Send an instruction to agents",
+        )
+        .says(
+            "A restart or custom message is delivered at most once, a configuration push at \
+                 least once. A missing capability causes 409 if the target is one agent, and a \
+                 `failed` delivery if it is a selector. A dispatch that matches no agent is `done` \
+                 immediately.",
+        )
+        .takes::<Form>(&json!({
+            "action": {"restart": {}},
+            "target": {"selector": "env=staging"},
+            "expires_in_seconds": 600,
+        }))
+        .query::<ChangeQuery>()
+        .answers::<Whole>(202, "The dispatch with the first page of its deliveries")
+        .with("Location", "The path of the dispatch.")
+        .answers::<Reach>(200, "With `dry_run`, the number of recipients")
+        .fails(&[
+            Code::AgentNotFound,
+            Code::InvalidSelector,
+            Code::LacksCapability,
+            Code::TooManyAffected,
+        ]),
+        Operation::get(ONE, "show_dispatch", "Get a dispatch and its deliveries")
             .query::<ListQuery>()
             .answers::<Whole>(200, "The dispatch")
             .fails(&[Code::DispatchNotFound]),
-        Operation::write(Method::DELETE, ONE, "cancel_dispatch", "Withdraw what is still queued")
-            .says("What was sent goes on.")
-            .answers::<Whole>(200, "The dispatch with the first page of its deliveries")
-            .fails(&[Code::DispatchNotFound, Code::InvalidParameter]),
+        Operation::write(
+            Method::DELETE,
+            ONE,
+            "cancel_dispatch",
+            "Cancel queued deliveries",
+        )
+        .says("Deliveries that were already sent are not affected.")
+        .answers::<Whole>(200, "The dispatch with the first page of its deliveries")
+        .fails(&[Code::DispatchNotFound, Code::InvalidParameter]),
     ]
 }

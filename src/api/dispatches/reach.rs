@@ -1,4 +1,4 @@
-//! How many agents an instruction would reach: what `dry_run` answers and `max_affected` is compared with.
+//! Counts the recipients of a dispatch, for `dry_run` and `max_affected`.
 
 use ampora_raft::fleet::can_take;
 use ampora_raft::proposal::CreateDispatch;
@@ -11,15 +11,15 @@ use crate::api::agents::STRIDE;
 use crate::api::groups::trial::ChangeQuery;
 use crate::api::problem::{Code, Problem};
 
-/// What an instruction would do.
+/// The result of a dry run of a dispatch.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = DispatchTrial)]
 pub(crate) struct Reach {
-    /// True.
+    /// Always true.
     dry_run: bool,
-    /// Agents that would get the instruction, at once or when they connect.
+    /// The number of agents that would receive the instruction, now or when they connect.
     eligible: usize,
-    /// The others that the target matches.
+    /// Matching agents that would not receive the instruction.
     skipped: Vec<Skipped>,
 }
 
@@ -32,10 +32,11 @@ struct Skipped {
     reason: &'static str,
 }
 
-/// Counts the agents that a dispatch would reach when the query asks for it, and refuses it when they are too many.
+/// Counts the recipients of a dispatch if `dry_run` or `max_affected` is set.
 ///
 /// # Errors
-/// 409 `too_many_affected`.
+///
+/// Returns 409 `too_many_affected` if they exceed `max_affected`.
 pub(super) async fn asked(
     api: &Api,
     query: ChangeQuery,
@@ -65,7 +66,7 @@ pub(super) async fn asked(
     }
 }
 
-/// The agents that match and can do it, and those that match and cannot.
+/// Counts the matching agents with and without the required capability.
 async fn count(api: &Api, dispatch: &CreateDispatch) -> (usize, usize) {
     let view = api.backend.view();
     let takes = |agent| can_take(agent, &dispatch.action, dispatch.requires);

@@ -1,4 +1,4 @@
-//! A dispatch and its deliveries as REST shows them.
+//! The API representation of dispatches and deliveries.
 
 use std::sync::Arc;
 
@@ -30,9 +30,9 @@ pub(crate) struct Summary {
     action: ActionShown,
     counts: Counts,
     created_at: String,
-    /// The name of a token.
+    /// The name of the creator's token.
     created_by: Arc<str>,
-    /// Whether agents are still being looked for.
+    /// Whether deliveries are still being created for matching agents.
     expanding: bool,
     expires_at: String,
     finished_at: Option<String>,
@@ -52,10 +52,10 @@ pub(crate) struct Whole {
     r#continue: Option<String>,
     counts: Counts,
     created_at: String,
-    /// The name of a token.
+    /// The name of the creator's token.
     created_by: Arc<str>,
     deliveries: Vec<DeliveryShown>,
-    /// Whether agents are still being looked for.
+    /// Whether deliveries are still being created for matching agents.
     expanding: bool,
     expires_at: String,
     finished_at: Option<String>,
@@ -66,7 +66,7 @@ pub(crate) struct Whole {
     target: TargetShown,
 }
 
-/// One of them.
+/// The action of a dispatch. Exactly one field is set.
 #[derive(Debug, Default, Serialize, ToSchema)]
 #[schema(as = DispatchAction)]
 pub(crate) struct ActionShown {
@@ -81,7 +81,7 @@ pub(crate) struct ActionShown {
     restart: Option<Done>,
 }
 
-/// Always empty.
+/// An empty object.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = Empty)]
 pub(crate) struct Done {}
@@ -94,7 +94,7 @@ pub(crate) struct MessageShown {
     r#type: Arc<str>,
 }
 
-/// One of them.
+/// The target of a dispatch. Exactly one field is set.
 #[derive(Debug, Default, Serialize, ToSchema)]
 #[schema(as = DispatchTarget)]
 pub(crate) struct TargetShown {
@@ -124,10 +124,10 @@ pub(crate) struct Counts {
 pub(crate) struct DeliveryShown {
     #[schema(value_type = String, format = "uuid")]
     agent: InstanceUid,
-    /// A stable word; the agent's own words follow after a colon.
+    /// A stable error code, optionally followed by a colon and the agent's message.
     error: Option<String>,
     finished_at: Option<String>,
-    /// The node that sent it, or would.
+    /// The node that sent the instruction, or else the agent's current owner.
     owner_node: Option<u64>,
     queued_at: String,
     sent_at: Option<String>,
@@ -249,7 +249,7 @@ fn delivery(view: &View, delivery: &Delivery) -> DeliveryShown {
     }
 }
 
-/// The word of a state.
+/// Returns the API name of a delivery state.
 pub(crate) fn delivery_state(state: &DeliveryState) -> &'static str {
     match state {
         DeliveryState::Queued => "queued",
@@ -261,7 +261,7 @@ pub(crate) fn delivery_state(state: &DeliveryState) -> &'static str {
     }
 }
 
-/// The stable text of a failure; an agent's own words follow after a colon.
+/// Returns the stable code of a failure, followed by a colon and the agent's message, if any.
 pub(crate) fn delivery_error(state: &DeliveryState) -> Option<String> {
     let DeliveryState::Failed(error) = state else {
         return None;

@@ -1,4 +1,4 @@
-//! Dispatches through the real router.
+//! Tests of the dispatch endpoints.
 
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::proposal::Proposal;
@@ -16,7 +16,7 @@ async fn post(site: &Site, body: Value) -> Answer {
 }
 
 #[tokio::test]
-async fn a_restart_of_one_agent_is_accepted_with_its_place() {
+async fn restart_of_one_agent_is_accepted_with_a_location() {
     let site = Site::new();
     let uid = site.agent(1, &[]);
     let answer = post(
@@ -64,7 +64,7 @@ async fn a_restart_of_one_agent_is_accepted_with_its_place() {
 }
 
 #[tokio::test]
-async fn who_cannot_be_asked_is_refused() {
+async fn invalid_dispatches_are_rejected() {
     let site = Site::new();
     let uid = site.agent(1, &[]);
     let restart = |target: Value| json!({"action": {"restart": {}}, "target": target});
@@ -125,7 +125,7 @@ async fn who_cannot_be_asked_is_refused() {
 }
 
 #[tokio::test]
-async fn a_dispatch_that_would_reach_too_many_is_refused_and_a_trial_makes_none() {
+async fn max_affected_and_dry_run_create_no_dispatch() {
     let site = Site::new();
     for agent in 1..=3 {
         site.agent(agent, &[]);
@@ -157,7 +157,7 @@ async fn a_dispatch_that_would_reach_too_many_is_refused_and_a_trial_makes_none(
     post(&site, restart(3)).await.ok(202);
 }
 
-/// Makes the deliveries of a dispatch by selector, as the delivery task does.
+/// Expands a dispatch with a selector, as the delivery task does.
 fn expand(site: &Site, body: &Value) {
     let dispatch = ampora_raft::ids::DispatchId(body["id"].as_str().unwrap().parse().unwrap());
     site.apply(Proposal::ExpandDispatch {
@@ -167,7 +167,7 @@ fn expand(site: &Site, body: &Value) {
 }
 
 #[tokio::test]
-async fn a_selector_that_matches_nobody_is_done_and_failures_have_words() {
+async fn dispatch_without_matches_is_done_and_failures_have_codes() {
     let site = Site::new();
     let poor = site.agent(1, &[]);
     site.report(

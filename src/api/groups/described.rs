@@ -14,12 +14,12 @@ const ALL: &str = "/api/v1/groups";
 const ONE: &str = "/api/v1/groups/{name}";
 const TAG: &str = "What `If-Match` takes.";
 
-/// The operations of this room.
+/// Returns the OpenAPI operations of this module.
 pub(crate) fn operations() -> Vec<Operation> {
     vec![
         Operation::get(ALL, "list_groups", "Groups, by name")
             .query::<ListQuery>()
-            .answers::<GroupList>(200, "A page"),
+            .answers::<GroupList>(200, "A page of results"),
         Operation::get(ONE, "show_group", "One group with its live numbers")
             .answers::<GroupShown>(200, "The group")
             .with("ETag", TAG)
@@ -52,7 +52,7 @@ pub(crate) fn operations() -> Vec<Operation> {
         Operation::get("/api/v1/groups/{name}/preview", "preview_group", "Who belongs and who would change")
             .says("For the group as it is, or as the query proposes it; also for one that is not there yet.")
             .query::<PreviewQuery>()
-            .answers::<Preview>(200, "A page")
+            .answers::<Preview>(200, "A page of results")
             .fails(&[
                 Code::ConfigurationNotFound,
                 Code::GroupNotFound,

@@ -1,33 +1,33 @@
-//! What is changed in a text that is shown: spans of secrets, each replaced so that a YAML document stays one.
+//! Replaces spans of secrets in a text while keeping YAML documents valid.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use super::{REPLACEMENT, Span};
 
-/// How a span is replaced.
+/// The way in which a span is replaced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Form {
-    /// It goes.
+    /// Removes the span.
     Gone,
-    /// By the bare replacement, within a text.
+    /// Inserts the unquoted placeholder, as part of a longer text.
     Part,
-    /// By the replacement in quotes: without them YAML reads a list.
+    /// Inserts the quoted placeholder. Without quotes, YAML would parse it as a list.
     Scalar,
 }
 
-/// One change.
+/// The replacement of one span.
 #[derive(Clone, Debug)]
 pub(super) struct Edit {
     pub(super) span: Span,
     pub(super) form: Form,
 }
 
-/// Numbers for secrets, so that two texts can be compared by their secrets without showing them.
+/// Assigns a number to each distinct secret, so that texts can be compared without revealing it.
 #[derive(Debug, Default)]
 pub struct Marks(BTreeMap<String, usize>);
 
-/// What a number stands between: characters for private use, which texts hardly have.
+/// The delimiters of a secret's number: private-use characters, which are rare in real text.
 const MARK: (char, char) = ('\u{e0f0}', '\u{e0f1}');
 
 impl Marks {
@@ -39,7 +39,7 @@ impl Marks {
     }
 }
 
-/// A text with marks as it may be shown. `note` follows each secret.
+/// Replaces each marker with the placeholder, followed by the result of `note` for its number.
 pub fn unmarked(text: &str, note: impl Fn(&str) -> &'static str) -> String {
     let mut shown = String::with_capacity(text.len());
     let mut rest = text;
@@ -54,13 +54,13 @@ pub fn unmarked(text: &str, note: impl Fn(&str) -> &'static str) -> String {
     shown
 }
 
-/// Numbers of the secrets in a text with marks.
+/// Returns the numbers of the secrets in a marked text.
 pub fn numbers(text: &str) -> impl Iterator<Item = &str> {
     let after = text.split(MARK.0).skip(1);
     after.filter_map(|part| part.split_once(MARK.1).map(|(number, _)| number))
 }
 
-/// Makes changes, which may overlap and come in any order.
+/// Applies edits, which may overlap and be in any order.
 pub(super) fn apply<'a>(
     text: &'a str,
     mut edits: Vec<Edit>,
@@ -90,7 +90,7 @@ pub(super) fn apply<'a>(
     Cow::Owned(shown)
 }
 
-/// Whether a span is the replacement already, with or without its brackets.
+/// Returns whether a span is already the placeholder, with or without its brackets.
 fn is_hidden(text: &str, span: &Span) -> bool {
     [span.start, span.start.saturating_sub(1)]
         .into_iter()
@@ -100,7 +100,7 @@ fn is_hidden(text: &str, span: &Span) -> bool {
         })
 }
 
-/// Joins overlapping changes of a sorted list.
+/// Merges overlapping edits in a sorted list.
 fn merged(edits: Vec<Edit>) -> Vec<Edit> {
     let mut joined: Vec<Edit> = Vec::with_capacity(edits.len());
     for edit in edits {

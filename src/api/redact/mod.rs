@@ -1,11 +1,12 @@
-//! Hides secrets in texts and JSON that are shown, by byte spans, so that layout and comments stay.
+//! Redacts secrets in text and JSON by replacing byte spans, which preserves layout and comments.
 //!
-//! YAML (and so JSON) is judged by its structure: what a key with a telling name holds, everything in maps of headers,
-//! arguments after `--password`. Any text, comments too, is judged by patterns: credentials of HTTP, passwords in
-//! addresses, private keys, tokens of well-known services, `key=value`. A body that cannot be parsed is judged line by
-//! line. In doubt text is hidden: an operator can ask for it, a secret that was shown cannot be taken back. A YAML
-//! document stays one of the same shape. References such as `${env:TOKEN}` stay, because they name a secret without
-//! being one.
+//! YAML and JSON are redacted by structure: values of sensitive keys, header maps, and arguments
+//! after flags such as `--password`. All text, including comments, is also searched for patterns:
+//! HTTP credentials, passwords in URLs, private keys, well-known token formats and `key=value`. A
+//! body that cannot be parsed is redacted line by line.
+//!
+//! Doubtful values are redacted, because an operator can request the raw text but a leak cannot be
+//! undone. A YAML document keeps its structure. References such as `${env:TOKEN}` are preserved.
 
 mod edit;
 mod patterns;
@@ -25,20 +26,21 @@ use self::edit::{Edit, Form};
 pub use self::edit::{Marks, numbers, unmarked};
 use self::words::Telling;
 
-/// What stands for a secret.
+/// The placeholder that replaces a secret.
 pub const REPLACEMENT: &str = "[REDACTED]";
 
-/// A span of bytes of the text.
+/// A byte range in a text.
 type Span = Range<usize>;
 
-/// A body of a configuration as it may be shown. Bytes that are not UTF-8 are shown as replacement characters.
+/// Redacts a configuration body. Invalid UTF-8 becomes replacement characters.
 #[must_use]
 pub fn body(bytes: &[u8]) -> String {
     let text = String::from_utf8_lossy(bytes);
     edit::apply(&text, edits(&text), None).into_owned()
 }
 
-/// The same with marks in place of secrets: equal ones have equal marks. [`unmarked`] makes it fit to be shown.
+/// Replaces secrets with markers that are equal for equal secrets. [`unmarked`] converts the result
+/// for display.
 #[must_use]
 pub fn marked(text: &str, marks: &mut Marks) -> String {
     edit::apply(text, edits(text), Some(marks)).into_owned()
@@ -62,7 +64,7 @@ fn edits(text: &str) -> Vec<Edit> {
     spans.into_iter().map(edit).collect()
 }
 
-/// Whether a span is all that stands behind a key or a dash.
+/// Returns whether a span is the entire value after a key or a list dash.
 fn is_value(text: &str, span: &Span) -> bool {
     let line = text[..span.start].rsplit('\n').next().unwrap_or_default();
     let before = line.trim_end();
@@ -71,8 +73,8 @@ fn is_value(text: &str, span: &Span) -> bool {
     opens && (after.is_empty() || after.starts_with(['\n', '#']))
 }
 
-/// The line, from 1, in which a text has the replacement where a secret belongs: it was shown redacted, and used as it
-/// is it would take the secret away.
+/// Returns the 1-based line on which the placeholder stands in for a secret, if any. Such a text
+/// was copied from redacted output, and storing it would lose the secret.
 #[must_use]
 pub fn placeholder(text: &str) -> Option<usize> {
     if !text.contains(REPLACEMENT) {
@@ -82,10 +84,10 @@ pub fn placeholder(text: &str) -> Option<usize> {
     Some(text[..at].matches('\n').count() + 1)
 }
 
-/// A short text, such as an error message, as it may be shown.
+/// Redacts a short text, such as an error message.
 #[must_use]
 pub fn text(text: &str) -> Cow<'_, str> {
-    // names and versions, which are most texts, have none of these
+    // Fast path for names and versions, which are most inputs and match no pattern.
     let is_bare = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-' | b'_');
     if text.len() < 12 && text.bytes().all(is_bare) {
         return Cow::Borrowed(text);
@@ -100,7 +102,7 @@ pub fn text(text: &str) -> Cow<'_, str> {
     edit::apply(text, spans.into_iter().map(part).collect(), None)
 }
 
-/// The same for a text that is shared.
+/// Redacts a shared string, reusing it if nothing changes.
 #[must_use]
 pub fn shared(given: &Arc<str>) -> Arc<str> {
     match text(given) {
@@ -109,7 +111,7 @@ pub fn shared(given: &Arc<str>) -> Arc<str> {
     }
 }
 
-/// The value of a label, or of another setting with a name, as it may be shown.
+/// Redacts the value of a label or another named setting.
 #[must_use]
 pub fn labelled(name: &str, value: &Arc<str>) -> Arc<str> {
     if words::telling(name) != Telling::Nothing && !words::is_harmless(value) {
@@ -118,14 +120,15 @@ pub fn labelled(name: &str, value: &Arc<str>) -> Arc<str> {
     shared(value)
 }
 
-/// Whether a setting of this name holds a secret in this value.
+/// Returns whether the value of a named setting contains a secret.
 #[must_use]
 pub fn is_secret(name: &str, value: &str) -> bool {
     let is_told = words::telling(name) != Telling::Nothing && !words::is_harmless(value);
     is_told || matches!(text(value), Cow::Owned(_))
 }
 
-/// Whether a selector asks for labels whose names tell of secrets: its values are secrets, and its answers tell of them.
+/// Returns whether a selector refers to labels with sensitive names. Both its text and its matches
+/// can reveal secrets.
 #[must_use]
 pub fn is_telling_selector(selector: &str) -> bool {
     let is_inside = |letter: char| letter.is_alphanumeric() || "._-/:".contains(letter);
@@ -133,7 +136,7 @@ pub fn is_telling_selector(selector: &str) -> bool {
     words.any(|word| words::telling(word) != Telling::Nothing)
 }
 
-/// A selector as it may be shown to viewers.
+/// Redacts a selector for viewers.
 #[must_use]
 pub fn selector(given: &Arc<str>) -> Arc<str> {
     if is_telling_selector(given) {
@@ -142,10 +145,10 @@ pub fn selector(given: &Arc<str>) -> Arc<str> {
     shared(given)
 }
 
-/// Hides secrets in the texts of a JSON value.
+/// Redacts the strings in a JSON value.
 ///
-/// A name tells of the texts that it holds, not of what is below it: in
-/// health trees and component lists names are those of components, of which `bearertokenauth` is one.
+/// A sensitive key affects its own strings, but not nested objects. In health trees and component
+/// lists, keys are component names such as `bearertokenauth`.
 pub fn json(value: &mut Value) {
     match value {
         Value::String(string) => {

@@ -16,7 +16,7 @@ pub(crate) fn operations() -> Vec<Operation> {
                  ended stay for 90 days, at most 10000.",
             )
             .query::<ListQuery>()
-            .answers::<RolloutList>(200, "A page"),
+            .answers::<RolloutList>(200, "A page of results"),
         Operation::get("/api/v1/rollouts/{id}", "show_rollout", "One rollout")
             .answers::<RolloutShown>(200, "The rollout")
             .fails(&[Code::InvalidParameter, Code::RolloutNotFound]),

@@ -78,7 +78,7 @@ async fn a_change_answers_its_rollout_which_is_shown_and_listed() {
     assert!(ids("?group=other").await.0.is_empty());
     let (page, next) = ids("?group=prod&limit=1").await;
     assert_eq!(page, [new]);
-    let next = next.expect("more");
+    let next = next.expect("a next page");
     let rest = ids(&format!("?group=prod&limit=1&continue={next}")).await;
     assert_eq!(rest, (vec![old], None));
     let bad = site.get("/rollouts?state=open").await;

@@ -189,7 +189,7 @@ mod tests {
     #[test]
     fn what_the_detail_says_is_not_said_twice() {
         let text = problem(json!({
-            "title": "there is nothing to go back to", "detail": "group g has nothing to go back to",
+            "title": "there is no version to revert to", "detail": "group g has nothing to go back to",
             "code": "nothing_to_revert", "status": 409,
         }))
         .to_string();

@@ -1,17 +1,17 @@
-//! History through the real router: pages, filters, and what cannot be asked.
+//! Tests of agent history: pagination, filters and invalid queries.
 
 use ampora_raft::ids::{Fence, InstanceUid, NodeId};
 
 use super::*;
 use crate::api::testing::{Site, WALL_MS};
 
-/// An agent that nobody knows any more.
+/// An agent that exists only in history.
 const GONE: InstanceUid = InstanceUid::from_u128(77);
 
 fn item(seq: u64, kind: EventKind) -> Item {
     Item {
         position: Position {
-            // two at a time share a moment
+            // Pairs of events share a timestamp.
             at_ms: WALL_MS + seq / 2,
             stream: StreamId(9),
             seq,
@@ -47,7 +47,7 @@ fn numbers(page: &Value) -> Vec<u64> {
 }
 
 #[tokio::test]
-async fn an_item_says_when_where_and_what() {
+async fn item_has_time_node_and_body() {
     let page = site().past("limit=1").await;
     let expected = json!({
         "at": "2023-11-14T22:13:20.003Z", "node": 1, "seq": 6, "stream": format!("{:032x}", 9), "kind": "connected",
@@ -59,7 +59,7 @@ async fn an_item_says_when_where_and_what() {
 }
 
 #[tokio::test]
-async fn pages_follow_each_other_to_the_end() {
+async fn pagination_returns_all_items() {
     let site = site();
     let mut seen = Vec::new();
     let mut query = "limit=4".to_owned();
@@ -75,7 +75,7 @@ async fn pages_follow_each_other_to_the_end() {
 }
 
 #[tokio::test]
-async fn times_and_kinds_choose() {
+async fn items_are_filtered_by_time_and_kind() {
     let site = site();
     let since = "since=2023-11-14T22:13:20.001Z&until=2023-11-14T22:13:20.003Z";
     assert_eq!(numbers(&site.past(since).await), [5, 4, 3, 2]);
@@ -86,7 +86,7 @@ async fn times_and_kinds_choose() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_asked_is_refused_with_its_place() {
+async fn invalid_queries_are_rejected_with_a_pointer() {
     let site = site();
     for (query, place) in [
         ("since=yesterday", "/query/since"),
@@ -103,10 +103,10 @@ async fn what_cannot_be_asked_is_refused_with_its_place() {
         let problem = site.get(&path).await.problem(400, "invalid_parameter");
         assert_eq!(problem["errors"][0]["pointer"], place, "{query}");
     }
-    // of this agent, and of this question
+    // A token is bound to the agent and the filters.
     let next = site.past("limit=1").await["continue"]
         .as_str()
-        .expect("more")
+        .expect("a next page")
         .to_owned();
     for path in [
         format!("/agents/{GONE}/history?kind=health&continue={next}"),
@@ -122,7 +122,7 @@ async fn what_cannot_be_asked_is_refused_with_its_place() {
 }
 
 #[tokio::test]
-async fn an_agent_without_a_past_is_known_by_its_record() {
+async fn existing_agent_without_history_has_an_empty_page() {
     let site = site();
     let uid = site.agent(1, &[]);
     let of = |uid| format!("/agents/{uid}/history");
@@ -134,20 +134,20 @@ async fn an_agent_without_a_past_is_known_by_its_record() {
 }
 
 #[tokio::test]
-async fn a_past_that_cannot_be_told_says_why() {
+async fn store_errors_are_reported_with_their_reason() {
     let site = site();
     let path = format!("/agents/{GONE}/history");
-    site.past_fails(HistoryError::Away("the database is away".to_owned()));
+    site.past_fails(HistoryError::Away("the database is down".to_owned()));
     let answer = site.get(&path).await;
     let problem = answer.problem(503, "history_unavailable");
-    assert_eq!(problem["detail"], "the database is away");
+    assert_eq!(problem["detail"], "the database is down");
     site.past_fails(HistoryError::Unsupported("no".to_owned()));
     let answer = site.get(&path).await;
     answer.problem(409, "history_unsupported");
 }
 
 #[tokio::test]
-async fn nothing_of_a_kind_is_an_empty_page_where_something_else_is_known() {
+async fn filter_without_matches_returns_an_empty_page_for_a_known_agent() {
     let page = site().past("kind=packages").await;
     assert_eq!(page["items"], json!([]));
     let nobody = InstanceUid::from_u128(78);

@@ -1,4 +1,4 @@
-//! Agents as they were, through the real router.
+//! Tests of listing agents at a past time.
 
 use ampora_raft::ids::{Fence, NodeId};
 use ampora_storage::history::event::StreamId;
@@ -33,7 +33,7 @@ fn site() -> Site {
         item(2, 1, 1, Description, &described),
         item(3, 1, 1, Health, &json!({"healthy": true})),
         item(5, 2, 2, Connected, &json!({"transport": "http"})),
-        // the clock of the node before goes ahead
+        // The previous node's clock runs ahead.
         item(6, 1, 1, Disconnected, &json!({"reason": "moved"})),
         item(9, 2, 2, Disconnected, &json!({"reason": "goodbye"})),
     ];
@@ -54,7 +54,7 @@ impl Site {
 }
 
 #[tokio::test]
-async fn an_agent_is_told_as_it_was() {
+async fn agent_state_is_reconstructed_from_history() {
     let site = site();
     let agent = site.then(3, "&limit=1").await["items"][0].take();
     let expected = json!({
@@ -67,7 +67,7 @@ async fn an_agent_is_told_as_it_was() {
 }
 
 #[tokio::test]
-async fn ownership_orders_what_clocks_do_not() {
+async fn fences_order_events_despite_clock_skew() {
     let site = site();
     let moved = site.then(6, "&limit=1").await["items"][0].take();
     assert_eq!(
@@ -82,10 +82,10 @@ async fn ownership_orders_what_clocks_do_not() {
 }
 
 #[tokio::test]
-async fn pages_follow_each_other() {
+async fn past_agents_are_paginated() {
     let site = site();
     let first = site.then(9, "&limit=1").await;
-    let next = first["continue"].as_str().expect("more");
+    let next = first["continue"].as_str().expect("a next page");
     let second = site.then(9, &format!("&limit=1&continue={next}")).await;
     assert_eq!(second["items"][0]["state"], "disconnected");
     assert_eq!(second["continue"], Value::Null);
@@ -93,7 +93,7 @@ async fn pages_follow_each_other() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_asked_of_the_past_is_refused() {
+async fn filters_and_invalid_times_are_rejected() {
     let site = site();
     for (query, place) in [
         ("at=2023-11-14T22:13:20Z&q=a", "/query/q"),
