@@ -64,7 +64,7 @@ fuzz: $(FUZZER)
 $(FUZZER):
 	cargo install cargo-fuzz --version $(FUZZ_VERSION) --locked --root $(TARGET)/tools/cargo-fuzz-$(FUZZ_VERSION)
 
-# Simulated clusters: SEEDS of them from FIRST on, and every planted bug; or one, SEED, with its trace.
+# Simulated clusters: SEEDS of them from FIRST on, and every mutant; or one, SEED, with its trace.
 SEEDS ?= 200
 FIRST ?= 1
 SIMULATOR := $(TARGET)/sim/sim/ampora-chaos
@@ -72,27 +72,27 @@ SIMULATOR := $(TARGET)/sim/sim/ampora-chaos
 # A runtime that can be seeded is a build of its own of everything.
 simulator:
 	CARGO_TARGET_DIR=$(TARGET)/sim RUSTFLAGS="--cfg tokio_unstable" \
-		cargo build --locked --profile sim -p ampora-chaos --bin ampora-chaos --features planted
+		cargo build --locked --profile sim -p ampora-chaos --bin ampora-chaos --features mutants
 
 chaos: simulator
 ifdef SEED
 	$(SIMULATOR) run $(SEED)
 else
-	$(SIMULATOR) sweep --seeds $(SEEDS) --first $(FIRST) --planted
+	$(SIMULATOR) sweep --seeds $(SEEDS) --first $(FIRST) --mutants
 endif
 
-# The part that checks each change: ten seeds, every planted bug, and two seeds that have to repeat to the byte.
+# The part that checks each change: ten seeds, every mutant, and two seeds that have to repeat to the byte.
 CI_SEEDS ?= 10
 chaos-ci: simulator
 	$(SIMULATOR) same 1 2
-	$(SIMULATOR) sweep --seeds $(CI_SEEDS) --first 1 --planted
+	$(SIMULATOR) sweep --seeds $(CI_SEEDS) --first 1 --mutants
 
 # What takes too long for every change; docs/testing.md says what each part would catch.
 NIGHTLY_SEEDS ?= 300
 NIGHTLY_FUZZ_SECONDS ?= 300
 nightly: simulator $(FUZZER) advisories
 	$(SIMULATOR) same 1 2 3 4 5 6 7 8
-	$(SIMULATOR) sweep --seeds $(NIGHTLY_SEEDS) --first 1 --planted
+	$(SIMULATOR) sweep --seeds $(NIGHTLY_SEEDS) --first 1 --mutants
 	FUZZER=$(FUZZER) tests/fuzz/run.sh $(NIGHTLY_FUZZ_SECONDS)
 
 # Real nodes in network namespaces, ten thousand agents, and a network that is cut: some minutes, as root, on Linux with

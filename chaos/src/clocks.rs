@@ -23,7 +23,7 @@ pub fn at_rate(true_us: u64, rate: u64) -> u64 {
 pub struct Clocks {
     boot_us: AtomicU64,
     wall_ms: AtomicU64,
-    /// A clock that stops in suspend. A planted bug reads it instead of the boot time.
+    /// A clock that stops in suspend. A mutant reads it instead of the boot time.
     monotonic_us: AtomicU64,
 }
 
@@ -59,7 +59,7 @@ impl Clocks {
 
 impl Clock for Clocks {
     fn boot_ms(&self) -> u64 {
-        let us = if ampora_raft::planted::is(ampora_raft::planted::Bug::MonotonicTime) {
+        let us = if ampora_raft::mutants::is_active(ampora_raft::mutants::Mutant::MonotonicTime) {
             &self.monotonic_us
         } else {
             &self.boot_us

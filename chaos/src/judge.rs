@@ -27,12 +27,12 @@ impl World {
             return;
         };
         let status = consensus.status();
-        let (rows, room) = seat.with(|doors| (doors.rows.clone(), doors.room.clone()));
+        let (rows, server) = seat.with(|doors| (doors.rows.clone(), doors.server.clone()));
         if let Some(rows) = rows {
             let durable = rows.durable_index();
             self.oracle.purged(seat.node, status.purged_index, durable);
         }
-        let Some(room) = room else {
+        let Some(server) = server else {
             return;
         };
         self.book.note(
@@ -52,11 +52,11 @@ impl World {
         let sizes = Sizes {
             node: seat.node,
             calls: self.network.calls(),
-            agents: room.registry.uids().len(),
-            timers: room.timers.lock().len(),
-            unasked: room.unasked.lock().len(),
-            marks: room.evidence.waiting(),
-            changes: room.batches.waiting(),
+            agents: server.registry.uids().len(),
+            timers: server.timers.lock().len(),
+            unasked: server.unasked.lock().len(),
+            marks: server.evidence.waiting(),
+            changes: server.batches.waiting(),
             inbox: inbox.map_or(0, |inbox| inbox.max_capacity() - inbox.capacity()),
             tasks: machine.tasks(),
             unflushed: machine.disk.unflushed(),

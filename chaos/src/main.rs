@@ -32,7 +32,7 @@ enum What {
         log: Option<String>,
         /// A bug to activate deliberately
         #[arg(long)]
-        plant: Option<String>,
+        mutant: Option<String>,
     },
     /// Run each seed twice and check that the traces are identical
     Same {
@@ -50,10 +50,10 @@ fn main() -> anyhow::Result<()> {
             seed,
             quiet,
             log,
-            plant,
+            mutant,
         } => {
-            if let Some(bug) = plant {
-                sweep::plant(&bug)?;
+            if let Some(mutant) = mutant {
+                sweep::activate(&mutant)?;
             }
             let violations = run(seed, quiet, log)?;
             std::process::exit(i32::from(violations > 0));

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use ampora::agents::room::Room;
-use ampora::node::leases::Tenure;
+use ampora::agents::server::AgentServer;
+use ampora::duties::leases::LeaseGuard;
 use ampora_raft::consensus::{Committed, Consensus, MemberStep, ProposeError, View};
 use ampora_raft::ids::{InstanceUid, NodeId};
 use ampora_raft::proposal::{Origin, Proposal};
@@ -73,9 +73,9 @@ pub struct Doors {
     /// The stored rows.
     pub rows: Option<Arc<Rows>>,
     /// The state of its agents.
-    pub room: Option<Arc<Room>>,
+    pub server: Option<Arc<AgentServer>>,
     /// The named lease that it held last.
-    pub tenure: Option<Tenure>,
+    pub lease: Option<LeaseGuard>,
 }
 
 /// Access to one node. Clones share it.

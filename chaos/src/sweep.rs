@@ -6,13 +6,13 @@ use std::io::Write;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-use ampora_raft::planted::Bug;
+use ampora_raft::mutants::Mutant;
 use anyhow::Context;
 use clap::Args;
 
-use crate::planted;
+use crate::mutants;
 
-/// Number of seeds within which each planted bug must be found.
+/// Number of seeds within which each mutant must be found.
 const SEEDS_PER_BUG: u64 = 40;
 
 /// Options of a sweep.
@@ -24,28 +24,28 @@ pub struct Sweep {
     /// The first seed
     #[arg(long, default_value_t = 1)]
     pub first: u64,
-    /// Also check that planted bugs are found
+    /// Also check that mutants are found
     #[arg(long)]
-    pub planted: bool,
+    pub mutants: bool,
 }
 
-/// Activates a planted bug in this process.
+/// Activates a mutant in this process.
 ///
 /// # Errors
-/// Fails if there is no bug with this name, or if the program was built without planted bugs.
-pub fn plant(name: &str) -> anyhow::Result<()> {
-    let found = Bug::ALL.iter().find(|(_, known)| *known == name);
-    let (bug, _) = found.with_context(|| format!("there is no bug {name}"))?;
-    #[cfg(feature = "planted")]
+/// Fails if there is no bug with this name, or if the program was built without mutants.
+pub fn activate(name: &str) -> anyhow::Result<()> {
+    let found = Mutant::ALL.iter().find(|(_, known)| *known == name);
+    let (mutant, _) = found.with_context(|| format!("there is no bug {name}"))?;
+    #[cfg(feature = "mutants")]
     {
-        ampora_raft::planted::plant(*bug);
+        ampora_raft::mutants::activate(*mutant);
         Ok(())
     }
-    #[cfg(not(feature = "planted"))]
-    anyhow::bail!("{bug:?} is not part of this program: build it with the feature `planted`")
+    #[cfg(not(feature = "mutants"))]
+    anyhow::bail!("{mutant:?} is not part of this program: build it with the feature `mutants`")
 }
 
-/// Runs all seeds. Returns whether there was no violation and every planted bug was found.
+/// Runs all seeds. Returns whether there was no violation and every mutant was found.
 ///
 /// # Errors
 /// Fails if a run cannot be started.
@@ -61,13 +61,13 @@ pub fn run(plan: &Sweep, program: &Path, out: &mut impl Write) -> anyhow::Result
         Ok(true)
     })?;
     let mut found: usize = 0;
-    let bugs = if plan.planted { Bug::ALL } else { &[] };
-    for (bug, name) in bugs {
+    let bugs = if plan.mutants { Mutant::ALL } else { &[] };
+    for (mutant, name) in bugs {
         let seeds: Vec<u64> = (1..=SEEDS_PER_BUG).collect();
         let mut by = None;
         on_all_cores(program, &seeds, Some(name), |seed, text| {
             // a bug may also violate other invariants, which says nothing about the check that should find it
-            let meant = text.filter(|text| planted::is_found(*bug, text));
+            let meant = text.filter(|text| mutants::is_found(*mutant, text));
             if let (None, Some(text)) = (&by, meant) {
                 by = Some((seed, text));
             }
@@ -77,20 +77,20 @@ pub fn run(plan: &Sweep, program: &Path, out: &mut impl Write) -> anyhow::Result
             Some((seed, text)) => {
                 found += 1;
                 let first = text.lines().next().unwrap_or_default();
-                writeln!(out, "planted {name}: found by seed {seed}: {first}")?;
+                writeln!(out, "mutants {name}: found by seed {seed}: {first}")?;
             }
             None => {
-                let meant = planted::meant(*bug).join(" or ");
+                let meant = mutants::meant(*mutant).join(" or ");
                 writeln!(
                     out,
-                    "planted {name}: not found by {meant} in {SEEDS_PER_BUG} seeds"
+                    "mutants {name}: not found by {meant} in {SEEDS_PER_BUG} seeds"
                 )?;
             }
         }
     }
     writeln!(
         out,
-        "seeds={} violations={violations} planted={found}/{}",
+        "seeds={} violations={violations} mutants={found}/{}",
         plan.seeds,
         bugs.len()
     )?;
@@ -101,7 +101,7 @@ pub fn run(plan: &Sweep, program: &Path, out: &mut impl Write) -> anyhow::Result
 fn on_all_cores(
     program: &Path,
     seeds: &[u64],
-    bug: Option<&str>,
+    mutant: Option<&str>,
     mut each: impl FnMut(u64, Option<String>) -> anyhow::Result<bool>,
 ) -> anyhow::Result<()> {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
@@ -115,8 +115,8 @@ fn on_all_cores(
             };
             let mut command = Command::new(program);
             command.args(["run", "--quiet", &seed.to_string()]);
-            if let Some(bug) = bug {
-                command.args(["--plant", bug]);
+            if let Some(mutant) = mutant {
+                command.args(["--mutant", mutant]);
             }
             let child = command
                 .stdout(Stdio::null())

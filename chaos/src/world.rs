@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use ampora::node::origin;
+use ampora::cluster::origin;
 use ampora::tasks::Tasks;
 use ampora_raft::consensus::{Begin, MemberStep};
 use ampora_raft::fleet::FEATURE_LEVEL;

@@ -2,7 +2,7 @@
 //!
 //! Clocks are arguments, so all functions are deterministic.
 
-use crate::planted::{self, Bug};
+use crate::mutants::{self, Mutant};
 
 /// The clocks of a node.
 pub trait Clock: Send + Sync + 'static {
@@ -81,7 +81,7 @@ impl LeaseClock {
     /// `ttl_ms` is the smaller of the node's `dispatch.ownership_ttl_seconds` and the duration that the fleet
     /// granted.
     pub fn answered(&mut self, sent: Sent, ttl_ms: u64) {
-        let percent = if planted::is(Bug::FullTtl) {
+        let percent = if mutants::is_active(Mutant::FullTtl) {
             0
         } else {
             LEASE_MARGIN_PERCENT

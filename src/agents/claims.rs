@@ -11,14 +11,14 @@ use std::time::Duration;
 use ampora_proto::identity::Sender;
 use ampora_proto::session::ConnectionKey;
 use ampora_raft::ids::{Fence, InstanceUid};
+use ampora_raft::mutants::{self, Mutant};
 use ampora_raft::outcome::OpOutcome;
-use ampora_raft::planted::{self, Bug};
 use ampora_raft::records::{AgentUpdate, ReleaseReason, Session, Transport};
 use futures_util::future::join_all;
 
 use super::agent::{Agent, ELSEWHERE, POLLS, State};
 use super::exchange::Caller;
-use super::room::Room;
+use super::server::AgentServer;
 use super::{desired, identity};
 use crate::history::said::Ended;
 use crate::telemetry::names;
@@ -76,7 +76,7 @@ enum Granted {
     Stale,
 }
 
-impl Room {
+impl AgentServer {
     /// Makes sure that this node owns the session, waiting a moment for a claim. A claim that takes longer
     /// goes on by itself: its offer follows then. The claim takes the `first` report of a new agent along.
     pub async fn enter(
@@ -96,7 +96,7 @@ impl Room {
         if let Some(entered) = owned {
             return entered;
         }
-        let (room, claimer) = (self.clone(), agent.clone());
+        let (server, claimer) = (self.clone(), agent.clone());
         let claim = Claim {
             transport: caller.transport,
             takes_over: caller.takes_over,
@@ -104,7 +104,7 @@ impl Room {
         };
         let claim = self
             .tasks
-            .spawn(async move { room.claim(&claimer, claim).await });
+            .spawn(async move { server.claim(&claimer, claim).await });
         match tokio::time::timeout(CLAIM_WAIT, claim).await {
             Ok(Ok(entered)) => entered,
             Ok(Err(panicked)) => {
@@ -126,9 +126,9 @@ impl Room {
             claims.then_some(state.transport)
         });
         if let Some(transport) = claims {
-            let (room, claimer) = (self.clone(), agent.clone());
+            let (server, claimer) = (self.clone(), agent.clone());
             self.tasks
-                .spawn(async move { room.claim(&claimer, Claim::again(transport)).await });
+                .spawn(async move { server.claim(&claimer, Claim::again(transport)).await });
         }
     }
 
@@ -413,7 +413,7 @@ impl Room {
                 let events = agent.with(|state| {
                     state.fence = None;
                     state.words.forget();
-                    state.claiming |= planted::is(Bug::AgentForgotten);
+                    state.claiming |= mutants::is_active(Mutant::AgentForgotten);
                     state.session.give_up(false)
                 });
                 self.conclude(&agent, events);
@@ -439,8 +439,8 @@ impl Room {
                     claims.then_some(state.transport)
                 });
                 if let Some(transport) = transport {
-                    let room = self.clone();
-                    claims.push(async move { room.claim(&agent, Claim::again(transport)).await });
+                    let server = self.clone();
+                    claims.push(async move { server.claim(&agent, Claim::again(transport)).await });
                 } else {
                     self.drop_if_idle(agent.uid);
                 }

@@ -11,7 +11,7 @@ use ampora_proto::frame::{self, Malformed, Reason};
 use ampora_proto::session::ConnectionKey;
 use ampora_proto::wire;
 use ampora_raft::ids::InstanceUid;
-use ampora_raft::planted::{self, Bug};
+use ampora_raft::mutants::{self, Mutant};
 use ampora_raft::records::{ReleaseReason, Transport};
 use bytes::Bytes;
 use http::HeaderMap;
@@ -21,7 +21,7 @@ use super::enrollment;
 use super::exchange::{self, Begun, Caller, Written};
 use super::forward::{self, Heard};
 use super::identity;
-use super::room::Room;
+use super::server::AgentServer;
 use super::wake::{Call, Wake};
 use crate::clock::SystemClock;
 use crate::opamp::{AgentConnection, Agents, Answer, Closed, Denied, Later, Peer, Push};
@@ -39,13 +39,13 @@ const POLL_LATER_SPREAD: u64 = 4;
 /// The room as transports see it.
 #[derive(Clone, Debug)]
 pub struct Door {
-    room: Arc<Room>,
+    server: Arc<AgentServer>,
 }
 
 impl Door {
     /// The door of `room`.
-    pub fn new(room: Arc<Room>) -> Self {
-        Self { room }
+    pub fn new(server: Arc<AgentServer>) -> Self {
+        Self { server }
     }
 }
 
@@ -53,32 +53,34 @@ impl Agents for Door {
     type Connection = Socket;
 
     fn admit(&self, client: IpAddr, headers: &HeaderMap) -> Result<Option<Arc<str>>, Denied> {
-        if !self.room.settings.needs_token {
+        if !self.server.settings.needs_token {
             return Ok(None);
         }
-        if let Some(token) = enrollment::token(&self.room, headers) {
+        if let Some(token) = enrollment::token(&self.server, headers) {
             return Ok(Some(token));
         }
         rejected(Rejected::Auth);
-        let now_ms = self.room.clock.boot_ms();
-        match self.room.attempts.failed(client, now_ms) {
+        let now_ms = self.server.clock.boot_ms();
+        match self.server.attempts.failed(client, now_ms) {
             Ok(()) => Err(Denied::Unknown),
             Err(too_many) => Err(Denied::TooMany(too_many.retry_after_seconds)),
         }
     }
 
     fn is_suspect(&self, client: IpAddr) -> bool {
-        let now_ms = self.room.clock.boot_ms();
-        self.room.attempts.is_suspect(client, now_ms)
+        let now_ms = self.server.clock.boot_ms();
+        self.server.attempts.is_suspect(client, now_ms)
     }
 
     fn connect(&self, peer: Peer) -> Socket {
         let wake = Arc::new(Wake::default());
         if let Some(token) = &peer.token {
-            self.room.sockets.add(token, peer.connection, wake.clone());
+            self.server
+                .sockets
+                .add(token, peer.connection, wake.clone());
             // it may have been revoked since the door was opened
             if self
-                .room
+                .server
                 .consensus
                 .view()
                 .fleet
@@ -89,7 +91,7 @@ impl Agents for Door {
             }
         }
         Socket {
-            room: self.room.clone(),
+            server: self.server.clone(),
             caller: Caller {
                 // 0 stands for polls
                 connection: ConnectionKey(peer.connection + 1),
@@ -107,9 +109,9 @@ impl Agents for Door {
 
     fn told_to_wait(&self, uid: &str, wait: Duration) {
         let uid = InstanceUid::try_parse(uid).ok();
-        let agent = uid.and_then(|uid| self.room.registry.get(uid));
+        let agent = uid.and_then(|uid| self.server.registry.get(uid));
         if let Some(agent) = agent {
-            self.room.excuse(&agent, wait);
+            self.server.excuse(&agent, wait);
         }
     }
 
@@ -118,16 +120,16 @@ impl Agents for Door {
         let incoming = frame::decode_http(body.clone());
         let mut takes_over = false;
         if let Ok(incoming) = &incoming {
-            match forward::hear(&self.room, &peer, incoming.uid, &body).await {
+            match forward::hear(&self.server, &peer, incoming.uid, &body).await {
                 Heard::Here => {}
                 Heard::Unanswered => takes_over = true,
                 Heard::Answered(bytes) => return Ok(forwarded(bytes)),
-                Heard::Later => return Err(come_back(&self.room)),
+                Heard::Later => return Err(come_back(&self.server)),
             }
         }
         // who is served here is answered here: what is large of it is gone before anything is waited for
         let unserved = incoming.as_ref().ok().map(|incoming| incoming.uid);
-        let unserved = unserved.filter(|uid| !forward::is_here(&self.room, *uid));
+        let unserved = unserved.filter(|uid| !forward::is_here(&self.server, *uid));
         let unserved = unserved.map(|uid| (uid, body.clone()));
         drop(body);
         let caller = Caller {
@@ -139,20 +141,20 @@ impl Agents for Door {
             takes_over,
         };
         let malformed = incoming.is_err();
-        let begun = exchange::begin(&self.room, &caller, incoming);
+        let begun = exchange::begin(&self.server, &caller, incoming);
         let (reply, _) = begun.answer().await;
         if reply.unheard {
             let Some((uid, body)) = unserved else {
-                return Err(come_back(&self.room));
+                return Err(come_back(&self.server));
             };
-            return match forward::pass_on(&self.room, &peer, uid, &body).await {
+            return match forward::pass_on(&self.server, &peer, uid, &body).await {
                 Some(bytes) => Ok(forwarded(bytes)),
-                None => Err(come_back(&self.room)),
+                None => Err(come_back(&self.server)),
             };
         }
         // a reply that is lost shows as a repetition of the same message, which is offered again
         if let Some(written) = reply.written {
-            exchange::written(&self.room, written);
+            exchange::written(&self.server, written);
         }
         exchange::measured(started);
         Ok(Answer {
@@ -171,14 +173,14 @@ fn forwarded(bytes: Bytes) -> Answer {
 }
 
 /// The message was not heard: it comes again as it is.
-fn come_back(room: &Room) -> Later {
-    Later(1 + room.entropy.number() % POLL_LATER_SPREAD)
+fn come_back(server: &AgentServer) -> Later {
+    Later(1 + server.entropy.number() % POLL_LATER_SPREAD)
 }
 
 /// One WebSocket with the agents that speak over it.
 #[derive(Debug)]
 pub struct Socket {
-    room: Arc<Room>,
+    server: Arc<AgentServer>,
     caller: Caller,
     wake: Arc<Wake>,
     carried: BTreeMap<InstanceUid, Arc<Agent>>,
@@ -198,15 +200,15 @@ impl Socket {
         });
         let malformed = incoming.is_err();
         (
-            exchange::begin(&self.room, &self.caller, incoming),
+            exchange::begin(&self.server, &self.caller, incoming),
             malformed,
         )
     }
 
     async fn push_of(&mut self, uid: InstanceUid) -> Option<Push> {
         let agent = self.carried.get(&uid)?.clone();
-        let now_ms = self.room.clock.boot_ms();
-        if !self.room.liveness.may_act(now_ms) && !planted::is(Bug::ActsPastLease) {
+        let now_ms = self.server.clock.boot_ms();
+        if !self.server.liveness.may_act(now_ms) && !mutants::is_active(Mutant::ActsPastLease) {
             // everybody is rung for once it may
             return None;
         }
@@ -215,7 +217,7 @@ impl Socket {
         self.wake.push(uid);
         let transport = self.caller.transport;
         // rare, and too large to be part of every idle socket
-        let push = Box::pin(exchange::build(&self.room, &agent, transport, outgoing)).await;
+        let push = Box::pin(exchange::build(&self.server, &agent, transport, outgoing)).await;
         self.keep(push.written);
         Some(Push::Message(push.bytes))
     }
@@ -274,18 +276,18 @@ impl AgentConnection for Socket {
 
     fn written(&mut self) {
         for written in self.unwritten.drain(..) {
-            exchange::written(&self.room, written);
+            exchange::written(&self.server, written);
         }
     }
 
     fn pong(&mut self) {
         for agent in self.carried.values() {
-            self.room.sign_of_life(agent, self.caller.connection);
+            self.server.sign_of_life(agent, self.caller.connection);
         }
         if self.carried.len() == 1
             && let Some(agent) = self.carried.values().next()
         {
-            identity::pong(&self.room, &self.caller, agent);
+            identity::pong(&self.server, &self.caller, agent);
         }
     }
 
@@ -293,7 +295,7 @@ impl AgentConnection for Socket {
         if let Some(token) = &self.caller.token {
             // the key counts from 1, connections from 0
             let connection = self.caller.connection.0 - 1;
-            self.room.sockets.remove(token, connection);
+            self.server.sockets.remove(token, connection);
         }
         for uid in self.wake.take_detached() {
             self.carried.remove(&uid);
@@ -308,9 +310,9 @@ impl AgentConnection for Socket {
             | Closed::ByUs => ReleaseReason::Lost,
         };
         for agent in self.carried.values() {
-            self.room.leave(agent, self.caller.connection, reason);
+            self.server.leave(agent, self.caller.connection, reason);
         }
-        self.room
+        self.server
             .aliases
             .lock()
             .connection_gone(self.caller.connection);

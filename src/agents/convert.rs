@@ -18,7 +18,7 @@ use prost::Message;
 
 use super::bodies::{BodyKind, ReportedBodies, Reporter};
 use super::labels;
-use crate::api::redact;
+use crate::view::redact;
 
 /// What is searched for secrets around the parts of a long error that stay: a cut may part a secret from its name.
 const SEARCHED_BYTES_MAX: usize = 8 * 1024;
@@ -101,10 +101,10 @@ fn custom_capabilities(said: &wire::CustomCapabilities) -> Vec<Arc<str>> {
     let names = said.capabilities.iter();
     let names = names.filter(|name| (1..=KEY_BYTES_MAX).contains(&name.len()));
     let (mut kept, mut has_more) = (Vec::new(), false);
-    let mut room = CUSTOM_CAPABILITIES_BYTES_MAX - 1;
+    let mut server = CUSTOM_CAPABILITIES_BYTES_MAX - 1;
     for name in names {
-        if name.len() < room {
-            room -= name.len() + 1;
+        if name.len() < server {
+            server -= name.len() + 1;
             kept.push(Arc::from(name.as_str()));
         } else {
             has_more = true;

@@ -15,15 +15,15 @@ use ampora_raft::records::{AgentRecord, AgentUpdate};
 
 use super::agent::{Agent, State};
 use super::convert;
-use super::room::Room;
+use super::server::AgentServer;
 
 /// Notes the description of a message, which may move the agent to another group: the offer then is in the reply to
 /// that message (C-138).
-pub fn describe(room: &Room, agent: &Agent, message: &wire::AgentToServer) {
+pub fn describe(server: &AgentServer, agent: &Agent, message: &wire::AgentToServer) {
     let Some(description) = &message.agent_description else {
         return;
     };
-    let view = room.consensus.view();
+    let view = server.consensus.view();
     let Some(record) = view.fleet.agent_record(agent.uid) else {
         return;
     };
@@ -69,12 +69,12 @@ pub fn choose(fleet: &Fleet, record: &AgentRecord, state: &mut State) -> bool {
 /// What a claim takes to the fleet, so that a new agent is there with all that it sent, or not at all. `None` if the
 /// message has no description, or the fleet has one.
 pub fn first_report(
-    room: &Room,
+    server: &AgentServer,
     uid: InstanceUid,
     message: &wire::AgentToServer,
 ) -> Option<Box<AgentUpdate>> {
     message.agent_description.as_ref()?;
-    let view = room.consensus.view();
+    let view = server.consensus.view();
     if view.fleet.meta().feature_level < SAFETY_LEVEL || view.fleet.agent(uid).is_some() {
         return None;
     }
@@ -89,7 +89,7 @@ pub fn first_report(
         available_components: message.available_components.clone(),
         ..Report::default()
     };
-    let wall_ms = room.clock.wall_ms();
-    let (update, _) = convert::update(&room.reporter(uid), &report, &room.bodies, wall_ms);
+    let wall_ms = server.clock.wall_ms();
+    let (update, _) = convert::update(&server.reporter(uid), &report, &server.bodies, wall_ms);
     Some(Box::new(update))
 }

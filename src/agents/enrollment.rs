@@ -7,11 +7,9 @@ use std::time::Duration;
 use ampora_proto::capabilities::server::ANNOUNCED;
 use ampora_proto::frame;
 use ampora_proto::wire;
-use ampora_raft::fleet::limits::SWEEP_STEP;
 use ampora_raft::fleet::{EnrollmentLimits, Standing};
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::outcome::{EnrollmentRefusal, OpOutcome};
-use ampora_raft::proposal::Proposal;
 use ampora_raft::records::{ReleaseReason, Transport};
 use bytes::Bytes;
 use http::{HeaderMap, header};
@@ -20,9 +18,8 @@ use tokio_util::sync::CancellationToken;
 use super::agent::POLLS;
 use super::claims::CLAIM_WAIT;
 use super::exchange::{self, Caller};
-use super::room::Room;
-use crate::node::leases::Tenure;
-use crate::secrets;
+use super::server::AgentServer;
+use crate::access::secrets;
 use crate::telemetry::frames::{Rejected, rejected};
 
 /// `ServerToAgent.flags`: report everything.
@@ -34,8 +31,8 @@ const TOKEN_BYTES_MAX: usize = 256;
 /// How many agents are looked at before other tasks get their turn.
 const AGENTS_PER_TURN: usize = 256;
 
-/// Between two looks for tokens whose time is over.
-const SWEEP_PERIOD: Duration = Duration::from_secs(60);
+/// The interval between two checks for connections whose token no longer exists.
+const TOKEN_CHECK_PERIOD: Duration = Duration::from_secs(60);
 
 /// Who has a place, and whose, does not depend on time; asking for it with every message would cost a lock.
 const NO_TIME: u64 = 0;
@@ -50,10 +47,10 @@ pub enum Turned {
 }
 
 /// The id of the enrollment token in the `Authorization` header; `None` when there is none that works.
-pub fn token(room: &Room, headers: &HeaderMap) -> Option<Arc<str>> {
+pub fn token(server: &AgentServer, headers: &HeaderMap) -> Option<Arc<str>> {
     let text = bearer(headers)?;
     let hash = secrets::hash(text);
-    let view = room.consensus.view();
+    let view = server.consensus.view();
     let token = view.fleet.enrollment_token_by_hash(&hash)?;
     secrets::equal(&token.hash, &hash).then(|| token.id.clone())
 }
@@ -70,24 +67,30 @@ fn bearer(headers: &HeaderMap) -> Option<&str> {
 }
 
 /// Whether the uid belongs to somebody who came with another token.
-pub fn is_foreign(room: &Room, caller: &Caller, uid: InstanceUid) -> bool {
+pub fn is_foreign(server: &AgentServer, caller: &Caller, uid: InstanceUid) -> bool {
     let foreign = Standing::Refused(EnrollmentRefusal::Foreign);
-    standing(room, caller, uid, NO_TIME) == Some(foreign)
+    standing(server, caller, uid, NO_TIME) == Some(foreign)
 }
 
 /// Whether the agent may be served without asking the log.
-pub fn is_enrolled(room: &Room, caller: &Caller, uid: InstanceUid) -> bool {
-    standing(room, caller, uid, NO_TIME).is_none_or(|standing| standing == Standing::Enrolled)
+pub fn is_enrolled(server: &AgentServer, caller: &Caller, uid: InstanceUid) -> bool {
+    standing(server, caller, uid, NO_TIME).is_none_or(|standing| standing == Standing::Enrolled)
 }
 
-fn standing(room: &Room, caller: &Caller, uid: InstanceUid, now_ms: u64) -> Option<Standing> {
+fn standing(
+    server: &AgentServer,
+    caller: &Caller,
+    uid: InstanceUid,
+    now_ms: u64,
+) -> Option<Standing> {
     let token = caller.token.as_ref()?;
     let limits = EnrollmentLimits {
-        agents: room.author.agents_max,
-        per_token: room.settings.agents_per_token_max,
+        agents: server.author.agents_max,
+        per_token: server.settings.agents_per_token_max,
     };
     Some(
-        room.consensus
+        server
+            .consensus
             .view()
             .fleet
             .standing(uid, token, now_ms, limits),
@@ -95,26 +98,26 @@ fn standing(room: &Room, caller: &Caller, uid: InstanceUid, now_ms: u64) -> Opti
 }
 
 /// The time by which tokens end.
-fn deadline_ms(room: &Room) -> u64 {
-    let fleet_ms = room.consensus.fleet_time_ms();
-    room.consensus.view().fleet.deadline_ms(fleet_ms)
+pub(crate) fn deadline_ms(server: &AgentServer) -> u64 {
+    let fleet_ms = server.consensus.fleet_time_ms();
+    server.consensus.view().fleet.deadline_ms(fleet_ms)
 }
 
 /// Makes sure that the agent has its place of the token, waiting a moment for the log.
 ///
 /// # Errors
 /// It has none, or not yet.
-pub async fn enroll(room: &Room, caller: &Caller, uid: InstanceUid) -> Result<(), Turned> {
+pub async fn enroll(server: &AgentServer, caller: &Caller, uid: InstanceUid) -> Result<(), Turned> {
     let Some(token) = &caller.token else {
         return Ok(());
     };
-    match standing(room, caller, uid, deadline_ms(room)) {
+    match standing(server, caller, uid, deadline_ms(server)) {
         None | Some(Standing::Enrolled) => return Ok(()),
         Some(Standing::Refused(why)) => return Err(Turned::Away(why)),
         Some(Standing::Welcome) => {}
     }
-    let per_token_max = room.settings.agents_per_token_max;
-    let enrolling = room.batches.enroll(uid, token.clone(), per_token_max);
+    let per_token_max = server.settings.agents_per_token_max;
+    let enrolling = server.batches.enroll(uid, token.clone(), per_token_max);
     match tokio::time::timeout(CLAIM_WAIT, enrolling).await {
         Ok(Ok(OpOutcome::Done)) => {
             tracing::debug!(agent.id = %uid, token.id = %token, "an agent enrolled");
@@ -137,7 +140,7 @@ pub async fn enroll(room: &Room, caller: &Caller, uid: InstanceUid) -> Result<()
 
 /// The answer to an agent that is not served; its socket stays open.
 pub fn answer(
-    room: &Room,
+    server: &AgentServer,
     caller: &Caller,
     uid: InstanceUid,
     turned: Turned,
@@ -155,10 +158,12 @@ pub fn answer(
         }
     };
     let text = match why {
-        EnrollmentRefusal::AgentLimit => return overload(room, caller, uid, exchange::AGENTS_MAX),
+        EnrollmentRefusal::AgentLimit => {
+            return overload(server, caller, uid, exchange::AGENTS_MAX);
+        }
         EnrollmentRefusal::TokenLimit => {
             return overload(
-                room,
+                server,
                 caller,
                 uid,
                 "as many agents came with this enrollment token as may (agents.max_per_token)",
@@ -180,78 +185,48 @@ pub fn answer(
 }
 
 fn overload(
-    room: &Room,
+    server: &AgentServer,
     caller: &Caller,
     uid: InstanceUid,
     text: &'static str,
 ) -> wire::ServerToAgent {
     caller.refused(text, "");
     rejected(Rejected::Overload);
-    exchange::unavailable(room, uid, text)
+    exchange::unavailable(server, uid, text)
 }
 
 /// Ends sockets whose token is gone, until `stop`.
-pub async fn drive(room: Arc<Room>, stop: CancellationToken) {
-    let mut tick = tokio::time::interval(SWEEP_PERIOD);
+pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
+    let mut tick = tokio::time::interval(TOKEN_CHECK_PERIOD);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         tokio::select! {
-            () = room.changes.next_tokens() => {}
+            () = server.changes.next_tokens() => {}
             _ = tick.tick() => {}
             () = stop.cancelled() => return,
         }
-        end_revoked(&room).await;
-    }
-}
-
-/// Has the fleet forget tokens that are over while the lease is held.
-pub async fn perform(tenure: Tenure) {
-    let mut tick = tokio::time::interval(SWEEP_PERIOD);
-    tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    loop {
-        tokio::select! {
-            () = tenure.room().changes.next_spent_tokens() => {}
-            _ = tick.tick() => {}
-        }
-        sweep(&tenure).await;
+        end_revoked(&server).await;
     }
 }
 
 /// Closes sockets whose token is gone, and gives up the sessions of agents that poll: their next one is refused.
-async fn end_revoked(room: &Room) {
-    if !room.settings.needs_token {
+async fn end_revoked(server: &AgentServer) {
+    if !server.settings.needs_token {
         return;
     }
-    let fleet = room.consensus.view().fleet.clone();
-    room.sockets.end_revoked(&fleet);
-    for some in room.registry.uids().chunks(AGENTS_PER_TURN) {
-        for agent in some.iter().filter_map(|uid| room.registry.get(*uid)) {
+    let fleet = server.consensus.view().fleet.clone();
+    server.sockets.end_revoked(&fleet);
+    for some in server.registry.uids().chunks(AGENTS_PER_TURN) {
+        for agent in some.iter().filter_map(|uid| server.registry.get(*uid)) {
             let polls = agent.with(|state| {
                 let gone = |token: &Arc<str>| fleet.enrollment_token(token).is_none();
                 state.transport == Transport::Http && state.token.as_ref().is_some_and(gone)
             });
             if polls {
-                room.leave(&agent, POLLS, ReleaseReason::Lost);
+                server.leave(&agent, POLLS, ReleaseReason::Lost);
             }
         }
         tokio::task::yield_now().await;
-    }
-}
-
-/// Each step removes something, so that this ends.
-async fn sweep(tenure: &Tenure) {
-    let room = tenure.room();
-    let due = || {
-        let now_ms = deadline_ms(room);
-        room.consensus.view().fleet.has_tokens_to_sweep(now_ms)
-    };
-    while due() {
-        let limit = u16::try_from(SWEEP_STEP).unwrap_or(u16::MAX);
-        let proposal = Proposal::SweepTokens { limit };
-        if let Err(error) = tenure.propose(proposal).await {
-            tracing::debug!(%error, "tokens that are over could not be swept");
-            return;
-        }
     }
 }
 

@@ -20,7 +20,7 @@ use super::agent::Agent;
 use super::claims::Entered;
 use super::enrollment::{self, Turned};
 use super::identity::{self, Route};
-use super::room::Room;
+use super::server::AgentServer;
 use super::wake::Wake;
 use super::{convert, delivery, desired, last_heard, notes, shared_uid};
 use crate::clock::SystemClock;
@@ -116,7 +116,7 @@ impl Begun {
 
 /// Handles one message.
 pub fn begin(
-    room: &Arc<Room>,
+    server: &Arc<AgentServer>,
     caller: &Caller,
     incoming: Result<Incoming, Box<Malformed>>,
 ) -> Begun {
@@ -133,43 +133,43 @@ pub fn begin(
     };
     let kind = kind(&incoming.message);
     frames::received(kind);
-    let (agent, new_uid) = match identity::route(room, caller, &incoming) {
+    let (agent, new_uid) = match identity::route(server, caller, &incoming) {
         Route::Serve(agent, new_uid) => (agent, new_uid),
         Route::Bystander => {
             return Begun::now(encode(caller.transport, &plain(incoming.uid)), None);
         }
         Route::Foreign => {
             let away = Turned::Away(EnrollmentRefusal::Foreign);
-            let reply = enrollment::answer(room, caller, incoming.uid, away);
+            let reply = enrollment::answer(server, caller, incoming.uid, away);
             return Begun::now(encode(caller.transport, &reply), None);
         }
     };
     let waits = !agent.with(|state| state.fence.is_some())
-        || !enrollment::is_enrolled(room, caller, agent.uid)
-        || caller.transport == Transport::Http && delivery::is_waiting(room, agent.uid);
+        || !enrollment::is_enrolled(server, caller, agent.uid)
+        || caller.transport == Transport::Http && delivery::is_waiting(server, agent.uid);
     if !waits && let Ok(_turn) = agent.turn.try_lock() {
-        last_heard::note(room, &agent, caller, kind, incoming.message.sequence_num);
-        let concluded = speak(room, &agent, caller, new_uid, incoming);
+        last_heard::note(server, &agent, caller, kind, incoming.message.sequence_num);
+        let concluded = speak(server, &agent, caller, new_uid, incoming);
         return match concluded {
             Ok(message) => Begun::now(message, Some(agent.clone())),
             Err(outgoing) => {
-                let (room, agent, transport) = (room.clone(), agent.clone(), caller.transport);
+                let (server, agent, transport) = (server.clone(), agent.clone(), caller.transport);
                 Begun::Waits(Box::pin(async move {
-                    let message = build(&room, &agent, transport, *outgoing).await;
+                    let message = build(&server, &agent, transport, *outgoing).await;
                     (message, Some(agent))
                 }))
             }
         };
     }
-    let (room, caller) = (room.clone(), caller.clone());
+    let (server, caller) = (server.clone(), caller.clone());
     Begun::Waits(Box::pin(async move {
-        handle(&room, &caller, agent, new_uid, incoming, kind).await
+        handle(&server, &caller, agent, new_uid, incoming, kind).await
     }))
 }
 
 /// Handles one message that has to wait: for its turn, its session, or the log.
 async fn handle(
-    room: &Arc<Room>,
+    server: &Arc<AgentServer>,
     caller: &Caller,
     agent: Arc<Agent>,
     new_uid: Option<InstanceUid>,
@@ -178,27 +178,28 @@ async fn handle(
 ) -> Answered {
     let uid = incoming.uid;
     let _turn = agent.turn.lock().await;
-    last_heard::note(room, &agent, caller, kind, incoming.message.sequence_num);
-    if let Err(turned) = enrollment::enroll(room, caller, agent.uid).await {
-        room.leave(&agent, caller.connection, ReleaseReason::Lost);
-        let reply = enrollment::answer(room, caller, uid, turned);
+    last_heard::note(server, &agent, caller, kind, incoming.message.sequence_num);
+    if let Err(turned) = enrollment::enroll(server, caller, agent.uid).await {
+        server.leave(&agent, caller.connection, ReleaseReason::Lost);
+        let reply = enrollment::answer(server, caller, uid, turned);
         return (encode(caller.transport, &reply), None);
     }
-    let first = desired::first_report(room, agent.uid, &incoming.message);
-    match room.enter(&agent, caller, first).await {
+    let first = desired::first_report(server, agent.uid, &incoming.message);
+    match server.enter(&agent, caller, first).await {
         Entered::Owned(_) => {}
         Entered::Refused => {
             frames::rejected(Rejected::Overload);
-            room.leave(&agent, caller.connection, ReleaseReason::Lost);
+            server.leave(&agent, caller.connection, ReleaseReason::Lost);
             caller.refused(AGENTS_MAX, "");
-            let reply = unavailable(room, uid, AGENTS_MAX);
+            let reply = unavailable(server, uid, AGENTS_MAX);
             return (encode(caller.transport, &reply), None);
         }
         // the poll of before was another node's, which this one did not know yet
         Entered::NotYet
-            if caller.transport == Transport::Http && room.owned_elsewhere(agent.uid).is_some() =>
+            if caller.transport == Transport::Http
+                && server.owned_elsewhere(agent.uid).is_some() =>
         {
-            room.leave(&agent, caller.connection, ReleaseReason::Lost);
+            server.leave(&agent, caller.connection, ReleaseReason::Lost);
             let unheard = Message {
                 unheard: true,
                 ..encode(caller.transport, &plain(uid))
@@ -208,39 +209,44 @@ async fn handle(
         Entered::NotYet => {}
     }
     if caller.transport == Transport::Http {
-        delivery::hand_over(room, agent.uid).await;
+        delivery::hand_over(server, agent.uid).await;
     }
-    let message = match speak(room, &agent, caller, new_uid, incoming) {
+    let message = match speak(server, &agent, caller, new_uid, incoming) {
         Ok(message) => message,
-        Err(outgoing) => build(room, &agent, caller.transport, *outgoing).await,
+        Err(outgoing) => build(server, &agent, caller.transport, *outgoing).await,
     };
     (message, Some(agent.clone()))
 }
 
 /// Lets the session speak and carries out what it asks for; an error is a reply whose offer has to be fetched.
 fn speak(
-    room: &Arc<Room>,
+    server: &Arc<AgentServer>,
     agent: &Arc<Agent>,
     caller: &Caller,
     new_uid: Option<InstanceUid>,
     incoming: Incoming,
 ) -> Result<Message, Box<Outgoing>> {
-    desired::describe(room, agent, &incoming.message);
-    let handled = converse(room, agent, caller.connection, new_uid, incoming);
+    desired::describe(server, agent, &incoming.message);
+    let handled = converse(server, agent, caller.connection, new_uid, incoming);
     if let Some(mut report) = handled.report {
-        measure_apply(room, agent, &report);
-        shared_uid::explain(room, agent, &mut report);
-        let wall_ms = room.clock.wall_ms();
-        let (update, encoded) =
-            convert::update(&room.reporter(agent.uid), &report, &room.bodies, wall_ms);
-        notes::said(room, agent, &report, &update, encoded);
-        let now_ms = room.clock.boot_ms();
-        room.batches
-            .report(agent.uid, update, &room.consensus, now_ms);
+        measure_apply(server, agent, &report);
+        shared_uid::explain(server, agent, &mut report);
+        let wall_ms = server.clock.wall_ms();
+        let (update, encoded) = convert::update(
+            &server.reporter(agent.uid),
+            &report,
+            &server.bodies,
+            wall_ms,
+        );
+        notes::said(server, agent, &report, &update, encoded);
+        let now_ms = server.clock.boot_ms();
+        server
+            .batches
+            .report(agent.uid, update, &server.consensus, now_ms);
     }
-    room.evidence.conclude(agent.uid, handled.events);
+    server.evidence.conclude(agent.uid, handled.events);
     if handled.goodbye {
-        room.leave(agent, caller.connection, ReleaseReason::Goodbye);
+        server.leave(agent, caller.connection, ReleaseReason::Goodbye);
     }
     if handled.reply.offer.is_some() {
         return Err(Box::new(handled.reply));
@@ -249,29 +255,29 @@ fn speak(
 }
 
 fn converse(
-    room: &Room,
+    server: &AgentServer,
     agent: &Agent,
     connection: ConnectionKey,
     new_uid: Option<InstanceUid>,
     incoming: Incoming,
 ) -> Handled {
-    let now_ms = room.clock.boot_ms();
+    let now_ms = server.clock.boot_ms();
     agent.with(|state| {
         if state.asked.is_open() && incoming.message.agent_description.is_some() {
             let set_aside = std::mem::take(&mut state.asked);
             let bytes = incoming.message.encoded_len();
-            room.full_states.arrived(set_aside, bytes, now_ms);
+            server.full_states.arrived(set_aside, bytes, now_ms);
         }
         let mut asked = None;
         let mut full_state_allowed = || {
-            asked = room.full_states.ask(now_ms);
+            asked = server.full_states.ask(now_ms);
             if asked.is_none() {
-                room.unasked.lock().insert(agent.uid);
+                server.unasked.lock().insert(agent.uid);
             }
             asked.is_some()
         };
         let components_known = |hash: &[u8]| {
-            let view = room.consensus.view();
+            let view = server.consensus.view();
             let record = view.fleet.agent_record(agent.uid);
             record.is_some_and(|record| {
                 record.components.is_some() && record.components_hash.as_deref() == Some(hash)
@@ -288,26 +294,26 @@ fn converse(
             full_state_allowed: &mut full_state_allowed,
             components_known: &components_known,
         };
-        let acts = state.fence.is_some() && room.liveness.may_act(now_ms);
+        let acts = state.fence.is_some() && server.liveness.may_act(now_ms);
         state.session.set_owned(acts);
         let handled = state.session.handle_message(incoming, &mut context);
         if let Some(asked) = asked {
             state.asked = asked;
         }
-        room.arm(agent.uid, state.session.poll_timeout());
+        server.arm(agent.uid, state.session.poll_timeout());
         handled
     })
 }
 
 /// From the writing of an offer to the agent's word that it is in use.
-fn measure_apply(room: &Room, agent: &Agent, report: &Report) {
+fn measure_apply(server: &AgentServer, agent: &Agent, report: &Report) {
     let Some(status) = &report.remote_config_status else {
         return;
     };
     if status.status() != wire::RemoteConfigStatuses::Applied {
         return;
     }
-    let now_ms = room.clock.boot_ms();
+    let now_ms = server.clock.boot_ms();
     let offered = agent.with(|state| {
         state
             .offered
@@ -315,11 +321,11 @@ fn measure_apply(room: &Room, agent: &Agent, report: &Report) {
     });
     if let Some((_, written_ms)) = offered {
         let seconds = Duration::from_millis(now_ms.saturating_sub(written_ms)).as_secs_f64();
-        let view = room.consensus.view();
+        let view = server.consensus.view();
         let agent_type = view
             .fleet
             .agent(agent.uid)
-            .map(|record| room.agent_types.label(&record.description.agent_type));
+            .map(|record| server.agent_types.label(&record.description.agent_type));
         let agent_type = agent_type.unwrap_or_default();
         metrics::histogram!(names::APPLY_DURATION, "agent_type" => agent_type).record(seconds);
     }
@@ -328,7 +334,7 @@ fn measure_apply(room: &Room, agent: &Agent, report: &Report) {
 /// Attaches the body of an offer and frames the message. What cannot be offered is left out: the agent is
 /// acknowledged all the same (C-034, C-059).
 pub async fn build(
-    room: &Arc<Room>,
+    server: &Arc<AgentServer>,
     agent: &Arc<Agent>,
     transport: Transport,
     outgoing: Outgoing,
@@ -336,8 +342,8 @@ pub async fn build(
     let mut outgoing = outgoing;
     let mut body = None;
     if let Some(hash) = outgoing.offer {
-        match room.offers.get(ConfigHash(hash), &room.consensus).await {
-            Ok(encoded) if fits(room, &outgoing.message, &encoded) => body = Some(encoded),
+        match server.offers.get(ConfigHash(hash), &server.consensus).await {
+            Ok(encoded) if fits(server, &outgoing.message, &encoded) => body = Some(encoded),
             Ok(encoded) => {
                 outgoing.offer = None;
                 agent.with(|state| state.session.offer_discarded(hash));
@@ -345,7 +351,7 @@ pub async fn build(
                 tracing::warn!(
                     agent.id = %agent.uid,
                     offer_bytes = encoded.len(),
-                    limit_bytes = room.settings.message_bytes_max,
+                    limit_bytes = server.settings.message_bytes_max,
                     "an offer is larger than a message may be and was not sent"
                 );
             }
@@ -383,28 +389,29 @@ fn framed(
     }
 }
 
-fn fits(room: &Room, message: &wire::ServerToAgent, offer: &Bytes) -> bool {
-    frame::encoded_len(message, Some(offer)) <= room.settings.message_bytes_max
+fn fits(server: &AgentServer, message: &wire::ServerToAgent, offer: &Bytes) -> bool {
+    frame::encoded_len(message, Some(offer)) <= server.settings.message_bytes_max
 }
 
 /// A message was handed to its transport in full.
-pub fn written(room: &Room, written: Written) {
-    let now_ms = room.clock.boot_ms();
+pub fn written(server: &AgentServer, written: Written) {
+    let now_ms = server.clock.boot_ms();
     let agent = &written.agent;
     agent.with(|state| {
         state.session.written(written.offer, &written.marks, now_ms);
         if let Some(hash) = written.offer {
             state.offered = Some((hash, now_ms));
         }
-        room.arm(agent.uid, state.session.poll_timeout());
+        server.arm(agent.uid, state.session.poll_timeout());
     });
     let Some(hash) = written.offer else { return };
     let update = AgentUpdate {
         sent_hash: Some(ConfigHash(hash)),
         ..AgentUpdate::default()
     };
-    room.batches
-        .report(agent.uid, update, &room.consensus, now_ms);
+    server
+        .batches
+        .report(agent.uid, update, &server.consensus, now_ms);
 }
 
 /// The smallest whole answer, for who is acknowledged and nothing more.
@@ -430,8 +437,8 @@ fn encode(transport: Transport, reply: &wire::ServerToAgent) -> Message {
 }
 
 /// The refusal of an agent that is one too many; spread, so that a refused fleet does not return at once.
-pub fn unavailable(room: &Room, uid: InstanceUid, text: &str) -> wire::ServerToAgent {
-    let spread = Duration::from_millis(room.entropy.number() % 30_000);
+pub fn unavailable(server: &AgentServer, uid: InstanceUid, text: &str) -> wire::ServerToAgent {
+    let spread = Duration::from_millis(server.entropy.number() % 30_000);
     let retry_after = u64::try_from((REFUSED_RETRY + spread).as_nanos()).unwrap_or(u64::MAX);
     frame::refusal(
         Bytes::copy_from_slice(uid.as_bytes()),

@@ -15,9 +15,9 @@ use futures_util::future::BoxFuture;
 
 use super::agent::POLLS;
 use super::exchange::{self, Caller};
-use super::room::Room;
+use super::server::AgentServer;
+use crate::cluster::peer::{Exchange, Exchanged, Peers, Seen};
 use crate::opamp::Peer;
-use crate::peer::{Exchange, Exchanged, Peers, Seen};
 use crate::telemetry::names;
 
 /// How long the owner of a session has to answer an exchange that another node heard.
@@ -89,14 +89,19 @@ pub(super) enum Heard {
 }
 
 /// Hands a poll to the owner of the session, if that is another node.
-pub(super) async fn hear(room: &Room, peer: &Peer, uid: InstanceUid, body: &Bytes) -> Heard {
-    let Some(owner) = owner(room, uid) else {
+pub(super) async fn hear(
+    server: &AgentServer,
+    peer: &Peer,
+    uid: InstanceUid,
+    body: &Bytes,
+) -> Heard {
+    let Some(owner) = owner(server, uid) else {
         return Heard::Here;
     };
-    let (outcome, heard) = match ask(room, owner.node, peer, body).await {
+    let (outcome, heard) = match ask(server, owner.node, peer, body).await {
         Some(bytes) => ("answered", Heard::Answered(bytes)),
         // it is claimed here instead, but not with every poll
-        None if !room.takeovers.is_recent(uid, room.clock.boot_ms()) => {
+        None if !server.takeovers.is_recent(uid, server.clock.boot_ms()) => {
             ("claimed", Heard::Unanswered)
         }
         None => ("refused", Heard::Later),
@@ -107,13 +112,13 @@ pub(super) async fn hear(room: &Room, peer: &Peer, uid: InstanceUid, body: &Byte
 
 /// Hands a poll to the node that took the session while this one asked for it.
 pub(super) async fn pass_on(
-    room: &Room,
+    server: &AgentServer,
     peer: &Peer,
     uid: InstanceUid,
     body: &Bytes,
 ) -> Option<Bytes> {
-    let owner = room.owned_elsewhere(uid)?;
-    let answered = ask(room, owner.node, peer, body).await;
+    let owner = server.owned_elsewhere(uid)?;
+    let answered = ask(server, owner.node, peer, body).await;
     let outcome = if answered.is_some() {
         "answered"
     } else {
@@ -124,20 +129,20 @@ pub(super) async fn pass_on(
 }
 
 /// Whether this node owns the session.
-pub(super) fn is_here(room: &Room, uid: InstanceUid) -> bool {
-    let served = room.registry.get(uid);
+pub(super) fn is_here(server: &AgentServer, uid: InstanceUid) -> bool {
+    let served = server.registry.get(uid);
     served.is_some_and(|agent| agent.with(|state| state.fence.is_some()))
 }
 
-fn owner(room: &Room, uid: InstanceUid) -> Option<Session> {
-    if is_here(room, uid) {
+fn owner(server: &AgentServer, uid: InstanceUid) -> Option<Session> {
+    if is_here(server, uid) {
         return None;
     }
-    room.owned_elsewhere(uid)
+    server.owned_elsewhere(uid)
 }
 
-async fn ask(room: &Room, owner: NodeId, peer: &Peer, body: &Bytes) -> Option<Bytes> {
-    let elsewhere = room.elsewhere.get()?;
+async fn ask(server: &AgentServer, owner: NodeId, peer: &Peer, body: &Bytes) -> Option<Bytes> {
+    let elsewhere = server.elsewhere.get()?;
     let exchange = Exchange {
         client: peer.client,
         token: peer.token.clone(),
@@ -164,7 +169,7 @@ async fn ask(room: &Room, owner: NodeId, peer: &Peer, body: &Bytes) -> Option<By
 }
 
 /// Answers a poll that another node heard, if the session is this one's.
-pub async fn answer(room: &Arc<Room>, asked: Exchange) -> Exchanged {
+pub async fn answer(server: &Arc<AgentServer>, asked: Exchange) -> Exchanged {
     let without = |status| Exchanged {
         status,
         headers: Vec::new(),
@@ -173,14 +178,14 @@ pub async fn answer(room: &Arc<Room>, asked: Exchange) -> Exchanged {
     let Ok(incoming) = frame::decode_http(asked.body) else {
         return without(BAD_REQUEST);
     };
-    let Some(agent) = room.registry.get(incoming.uid) else {
+    let Some(agent) = server.registry.get(incoming.uid) else {
         return without(MISDIRECTED);
     };
-    if !is_here(room, agent.uid) {
+    if !is_here(server, agent.uid) {
         // the other node may know sooner than this one that the claim of the first message was granted
         drop(agent.turn.lock().await);
     }
-    if !is_here(room, agent.uid) {
+    if !is_here(server, agent.uid) {
         return without(MISDIRECTED);
     }
     let caller = Caller {
@@ -191,13 +196,13 @@ pub async fn answer(room: &Arc<Room>, asked: Exchange) -> Exchanged {
         token: asked.token,
         takes_over: false,
     };
-    let begun = exchange::begin(room, &caller, Ok(incoming));
+    let begun = exchange::begin(server, &caller, Ok(incoming));
     let (reply, _) = begun.answer().await;
     if reply.unheard {
         return without(MISDIRECTED);
     }
     if let Some(written) = reply.written {
-        exchange::written(room, written);
+        exchange::written(server, written);
     }
     Exchanged {
         body: reply.bytes,

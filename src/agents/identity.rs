@@ -14,7 +14,7 @@ use super::agent::{Agent, Link, POLLS, State};
 use super::claims::is_elsewhere;
 use super::enrollment;
 use super::exchange::Caller;
-use super::room::Room;
+use super::server::AgentServer;
 
 /// `AgentToServer.flags`: the agent asks for a uid (C-065).
 const REQUEST_INSTANCE_UID: u64 = 0x1;
@@ -31,46 +31,46 @@ pub enum Route {
 }
 
 /// Finds the agent that a message is served as, and makes its connection the one that speaks for it.
-pub fn route(room: &Room, caller: &Caller, incoming: &Incoming) -> Route {
+pub fn route(server: &AgentServer, caller: &Caller, incoming: &Incoming) -> Route {
     let asks = incoming.message.flags & REQUEST_INSTANCE_UID != 0;
-    if enrollment::is_foreign(room, caller, incoming.uid) {
+    if enrollment::is_foreign(server, caller, incoming.uid) {
         return Route::Foreign;
     }
-    if let Some(new) = alias(room, caller, incoming.uid, asks) {
+    if let Some(new) = alias(server, caller, incoming.uid, asks) {
         // the uid that was given out for this one has an owner as well
-        if enrollment::is_foreign(room, caller, new) {
+        if enrollment::is_foreign(server, caller, new) {
             return Route::Foreign;
         }
         if asks
-            && room
+            && server
                 .consensus
                 .view()
                 .fleet
                 .agent_record(incoming.uid)
                 .is_some()
         {
-            room.rename(incoming.uid, new);
+            server.rename(incoming.uid, new);
         }
-        let (agent, _) = judge(room, caller, incoming, new);
+        let (agent, _) = judge(server, caller, incoming, new);
         return Route::Serve(agent, Some(new));
     }
-    let (agent, verdict) = judge(room, caller, incoming, incoming.uid);
+    let (agent, verdict) = judge(server, caller, incoming, incoming.uid);
     match verdict {
         Verdict::Serve | Verdict::TakeOver { .. } | Verdict::Keep { .. } => {
             Route::Serve(agent, None)
         }
         Verdict::Bystander => Route::Bystander,
         Verdict::NewUid { fingerprint } => {
-            let new = issue(room, incoming.uid, caller.connection, Some(fingerprint));
-            let (agent, _) = judge(room, caller, incoming, new);
+            let new = issue(server, incoming.uid, caller.connection, Some(fingerprint));
+            let (agent, _) = judge(server, caller, incoming, new);
             Route::Serve(agent, Some(new))
         }
     }
 }
 
 /// A pong over a socket that carries this agent alone: the holder of the uid may be alive after all.
-pub fn pong(room: &Arc<Room>, caller: &Caller, agent: &Arc<Agent>) {
-    let now_ms = room.clock.boot_ms();
+pub fn pong(server: &Arc<AgentServer>, caller: &Caller, agent: &Arc<Agent>) {
+    let now_ms = server.clock.boot_ms();
     let verdict = agent.with(|state| {
         let verdict = state.holder.pong(caller.connection, now_ms);
         if matches!(verdict, Some(Verdict::Keep { .. })) {
@@ -85,21 +85,26 @@ pub fn pong(room: &Arc<Room>, caller: &Caller, agent: &Arc<Agent>) {
     }) = verdict
     {
         // there is no message to answer: the request is pushed
-        room.unasked.lock().insert(agent.uid);
+        server.unasked.lock().insert(agent.uid);
         if is_elsewhere(newcomer) {
-            room.claim_soon(agent);
+            server.claim_soon(agent);
         } else {
-            issue(room, agent.uid, newcomer, fingerprint);
+            issue(server, agent.uid, newcomer, fingerprint);
         }
     }
 }
 
 /// The uid that was given out for `old`, or is given now because the agent asks for one.
-fn alias(room: &Room, caller: &Caller, old: InstanceUid, asks: bool) -> Option<InstanceUid> {
-    let now_ms = room.clock.boot_ms();
-    let mut aliases = room.aliases.lock();
+fn alias(
+    server: &AgentServer,
+    caller: &Caller,
+    old: InstanceUid,
+    asks: bool,
+) -> Option<InstanceUid> {
+    let now_ms = server.clock.boot_ms();
+    let mut aliases = server.aliases.lock();
     if asks {
-        let fresh = fresh(room);
+        let fresh = fresh(server);
         return Some(aliases.issue(&[Scope::Anywhere], old, fresh, now_ms));
     }
     if aliases.is_empty() {
@@ -110,7 +115,7 @@ fn alias(room: &Room, caller: &Caller, old: InstanceUid, asks: bool) -> Option<I
 
 /// Gives somebody who may not use `old` a uid of its own.
 pub(super) fn issue(
-    room: &Room,
+    server: &AgentServer,
     old: InstanceUid,
     connection: ConnectionKey,
     fingerprint: Option<u64>,
@@ -121,28 +126,28 @@ pub(super) fn issue(
         scopes.push(Scope::Connection(connection));
     }
     scopes.extend(fingerprint.map(Scope::Description));
-    let fresh = fresh(room);
-    let now_ms = room.clock.boot_ms();
-    let new = room.aliases.lock().issue(&scopes, old, fresh, now_ms);
-    if let Some(agent) = room.registry.get(old) {
+    let fresh = fresh(server);
+    let now_ms = server.clock.boot_ms();
+    let new = server.aliases.lock().issue(&scopes, old, fresh, now_ms);
+    if let Some(agent) = server.registry.get(old) {
         agent.with(|state| state.shared_ms = Some(now_ms));
     }
     tracing::warn!(agent.id = %old, new.id = %new, "two live agents use one uid: the newcomer gets another");
     new
 }
 
-fn fresh(room: &Room) -> InstanceUid {
-    uuid_v7(room.clock.wall_ms(), room.entropy.bytes())
+fn fresh(server: &AgentServer) -> InstanceUid {
+    uuid_v7(server.clock.wall_ms(), server.entropy.bytes())
 }
 
 /// Judges who may use the uid, and moves the link to the connection that may.
 fn judge(
-    room: &Room,
+    server: &AgentServer,
     caller: &Caller,
     incoming: &Incoming,
     uid: InstanceUid,
 ) -> (Arc<Agent>, Verdict) {
-    let now_ms = room.clock.boot_ms();
+    let now_ms = server.clock.boot_ms();
     let description = incoming.message.agent_description.as_ref();
     let fingerprint =
         description.map(|reported| attributes::fingerprint(&attributes::merged(reported)));
@@ -165,14 +170,14 @@ fn judge(
         }
         verdict
     };
-    let (agent, verdict) = room.with_agent(uid, caller.transport, judged);
+    let (agent, verdict) = server.with_agent(uid, caller.transport, judged);
     if let Verdict::Keep {
         newcomer,
         fingerprint,
     } = verdict
         && !is_elsewhere(newcomer)
     {
-        issue(room, uid, newcomer, fingerprint);
+        issue(server, uid, newcomer, fingerprint);
     }
     (agent, verdict)
 }

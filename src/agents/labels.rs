@@ -37,12 +37,12 @@ pub fn fitting(
         .collect();
     // stable: of two that are as long, the key decides
     ranked.sort_by_key(|(rank, _)| *rank);
-    let (mut labels, mut room, mut cut_room) = (Vec::new(), LABELS_BYTES_MAX, CUT_BYTES_MAX);
+    let (mut labels, mut server, mut cut_room) = (Vec::new(), LABELS_BYTES_MAX, CUT_BYTES_MAX);
     let mut is_cut = false;
     for ((_, _, bytes), attribute) in ranked {
         let key: Arc<str> = attribute.key.into();
-        if attribute.text.len() <= VALUE_BYTES_MAX && bytes <= room {
-            room -= bytes;
+        if attribute.text.len() <= VALUE_BYTES_MAX && bytes <= server {
+            server -= bytes;
             labels.push(Label {
                 key,
                 value: attribute.text.into(),

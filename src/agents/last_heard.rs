@@ -6,13 +6,13 @@ use ampora_raft::records::{ReleaseReason, Transport};
 
 use super::agent::Agent;
 use super::exchange::Caller;
-use super::room::Room;
+use super::server::AgentServer;
 use crate::telemetry::frames::Kind;
 
 /// Notes a sign of life, and whether silence would say something from here on.
-pub fn note(room: &Room, agent: &Agent, caller: &Caller, kind: Kind, sequence: u64) {
-    let now_ms = room.clock.boot_ms();
-    let wall_ms = room.clock.wall_ms();
+pub fn note(server: &AgentServer, agent: &Agent, caller: &Caller, kind: Kind, sequence: u64) {
+    let now_ms = server.clock.boot_ms();
+    let wall_ms = server.clock.wall_ms();
     agent.with(|state| {
         // a process that polls and goes on counting was there all the time, however long it was silent
         let last = state.session.last_sequence();
@@ -20,7 +20,7 @@ pub fn note(room: &Room, agent: &Agent, caller: &Caller, kind: Kind, sequence: u
         let before = std::mem::replace(&mut state.heard_on, caller.connection);
         if goes_on && before == caller.connection {
             let silent_ms = match state.heard_ms {
-                0 => away_ms(room, agent.uid),
+                0 => away_ms(server, agent.uid),
                 heard_ms => now_ms.saturating_sub(heard_ms),
             };
             state.intervals.note(silent_ms);
@@ -38,16 +38,16 @@ pub fn note(room: &Room, agent: &Agent, caller: &Caller, kind: Kind, sequence: u
 }
 
 /// How long an agent was silent that was given up because it did not poll; 0 if it left otherwise.
-fn away_ms(room: &Room, uid: InstanceUid) -> u64 {
-    let view = room.consensus.view();
+fn away_ms(server: &AgentServer, uid: InstanceUid) -> u64 {
+    let view = server.consensus.view();
     let released = view
         .fleet
         .agent_record(uid)
         .and_then(|record| record.released);
     let lost = released.filter(|released| released.reason == ReleaseReason::Lost);
     lost.map_or(0, |released| {
-        let waited_ms = room.settings.heartbeat_window_ms.saturating_mul(2);
-        let since_ms = room
+        let waited_ms = server.settings.heartbeat_window_ms.saturating_mul(2);
+        let since_ms = server
             .consensus
             .fleet_time_ms()
             .saturating_sub(released.at_ms);

@@ -19,8 +19,8 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-use super::room::Room;
-use crate::node::origin;
+use super::server::AgentServer;
+use crate::cluster::origin;
 
 /// A node alone has nobody who could think it dead.
 const FOR_EVER: u64 = u64::MAX;
@@ -145,21 +145,21 @@ fn is_over(fleet: &Fleet, node: NodeId, epoch: Epoch) -> bool {
 }
 
 /// Keeps the lease until `stop`.
-pub async fn drive(room: Arc<Room>, stop: CancellationToken) {
+pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
     let mut acted = false;
     loop {
-        let ended_ms = room.liveness.until_ms.load(Ordering::Acquire);
+        let ended_ms = server.liveness.until_ms.load(Ordering::Acquire);
         let looked = tokio::select! {
-            looked = look(&room) => looked,
+            looked = look(&server) => looked,
             () = stop.cancelled() => return,
         };
         // what was held back between the end of one lease and the next waits to be woken
-        acted &= !room.may_act() || room.clock.boot_ms() < ended_ms;
+        acted &= !server.may_act() || server.clock.boot_ms() < ended_ms;
         let pause = match looked {
-            Looked::On => room.liveness.ttl / RENEWALS_PER_TTL,
+            Looked::On => server.liveness.ttl / RENEWALS_PER_TTL,
             Looked::Fenced => {
                 tokio::select! {
-                    () = begin_again(&room) => {}
+                    () = begin_again(&server) => {}
                     () = stop.cancelled() => return,
                 }
                 // that was said
@@ -167,24 +167,24 @@ pub async fn drive(room: Arc<Room>, stop: CancellationToken) {
                 Duration::ZERO
             }
         };
-        acted = note(&room, acted);
-        let until_ms = room.liveness.until_ms.load(Ordering::Acquire);
+        acted = note(&server, acted);
+        let until_ms = server.liveness.until_ms.load(Ordering::Acquire);
         // while nothing may be done, a renewal that fails is tried again soon
         let pause = if acted { pause } else { pause.min(RETRY_PAUSE) };
         tokio::select! {
             () = tokio::time::sleep(pause) => {}
-            () = room.liveness.wake.notified() => {}
-            () = room.changes.next_nodes() => {}
-            () = lapse(&room, until_ms), if acted => {}
+            () = server.liveness.wake.notified() => {}
+            () = server.changes.next_nodes() => {}
+            () = lapse(&server, until_ms), if acted => {}
             () = stop.cancelled() => return,
         }
     }
 }
 
 /// Waits until the lease is over.
-async fn lapse(room: &Room, until_ms: u64) {
+async fn lapse(server: &AgentServer, until_ms: u64) {
     loop {
-        let left_ms = until_ms.saturating_sub(room.clock.boot_ms());
+        let left_ms = until_ms.saturating_sub(server.clock.boot_ms());
         if left_ms == 0 {
             return;
         }
@@ -193,12 +193,12 @@ async fn lapse(room: &Room, until_ms: u64) {
 }
 
 /// Says a change once, and wakes what waited for it.
-fn note(room: &Room, acted: bool) -> bool {
-    let acts = room.may_act();
+fn note(server: &AgentServer, acted: bool) -> bool {
+    let acts = server.may_act();
     match (acted, acts) {
-        (false, true) => room.changes.everything(),
+        (false, true) => server.changes.everything(),
         (true, false) => tracing::warn!(
-            epoch = room.liveness.epoch().0,
+            epoch = server.liveness.epoch().0,
             "no quorum renews this node: agents stay connected and are acknowledged, and nothing is offered to them"
         ),
         (true, true) | (false, false) => {}
@@ -206,14 +206,14 @@ fn note(room: &Room, acted: bool) -> bool {
     acts
 }
 
-async fn look(room: &Room) -> Looked {
-    let liveness = &room.liveness;
+async fn look(server: &AgentServer) -> Looked {
+    let liveness = &server.liveness;
     {
-        let view = room.consensus.view();
-        if is_over(&view.fleet, room.author.node, liveness.epoch()) {
+        let view = server.consensus.view();
+        if is_over(&view.fleet, server.author.node, liveness.epoch()) {
             return Looked::Fenced;
         }
-        if is_alone(&room.consensus.status(), &view.fleet, room.author.node) {
+        if is_alone(&server.consensus.status(), &view.fleet, server.author.node) {
             liveness.alone();
             return Looked::On;
         }
@@ -223,14 +223,14 @@ async fn look(room: &Room) -> Looked {
         }
     }
     let epoch = liveness.epoch();
-    let sent = liveness.lease.lock().sent(room.clock.boot_ms());
-    let renewal = room.renewals.renew(epoch);
+    let sent = liveness.lease.lock().sent(server.clock.boot_ms());
+    let renewal = server.renewals.renew(epoch);
     let within = (liveness.ttl / RENEWALS_PER_TTL).max(ANSWER_WAIT_MIN);
     match tokio::time::timeout(within, renewal).await {
         Ok(Ok(true)) => {
             // a leader that is configured otherwise may grant less
-            let view = room.consensus.view();
-            let granted = view.fleet.liveness(room.author.node);
+            let view = server.consensus.view();
+            let granted = view.fleet.liveness(server.author.node);
             let granted_ms = granted.map(|granted| granted.ttl_ms).filter(|ms| *ms > 0);
             let ttl_ms = ms(liveness.ttl);
             liveness.renewed(sent, granted_ms.unwrap_or(ttl_ms).min(ttl_ms));
@@ -246,33 +246,35 @@ async fn look(room: &Room) -> Looked {
 }
 
 /// Takes a new incarnation: what was decided in the old one is over, and everybody who is connected is claimed again.
-async fn begin_again(room: &Arc<Room>) {
-    let over = room.liveness.epoch();
+async fn begin_again(server: &Arc<AgentServer>) {
+    let over = server.liveness.epoch();
     tracing::warn!(
         epoch = over.0,
         "the fleet thought this node dead: it begins again"
     );
-    room.liveness.over();
-    room.batches.suspend();
+    server.liveness.over();
+    server.batches.suspend();
     // a repetition that comes late must not end the incarnation that an earlier try was given
-    let origin = origin::of_node_once(room.author.node, room.entropy.bytes());
+    let origin = origin::of_node_once(server.author.node, server.entropy.bytes());
     let epoch = loop {
-        if let Some(epoch) = register(&room.consensus, room.author.node, &origin).await {
+        if let Some(epoch) = register(&server.consensus, server.author.node, &origin).await {
             break epoch;
         }
         tokio::time::sleep(RETRY_PAUSE).await;
     };
     // from here on no grant of the old incarnation is believed, and then none is left
-    room.liveness.begin(epoch);
-    room.forget_fences().await;
-    let unsaid = room.batches.resume(epoch);
-    room.ask_again(unsaid);
+    server.liveness.begin(epoch);
+    server.forget_fences().await;
+    let unsaid = server.batches.resume(epoch);
+    server.ask_again(unsaid);
     tracing::info!(
         epoch = epoch.0,
         "a new incarnation of this node is registered"
     );
-    let claimer = room.clone();
-    room.tasks.spawn(async move { claimer.claim_again().await });
+    let claimer = server.clone();
+    server
+        .tasks
+        .spawn(async move { claimer.claim_again().await });
 }
 
 /// The new incarnation; none while it cannot be had.

@@ -6,7 +6,7 @@
 //!
 //! Everything is noted under the fence of a session. What an agent says while its claim is on its way is kept, the
 //! newest of each kind, and noted when the claim is granted: after the beginning of the session, with the time at which
-//! it was said. It goes unnoted with the reports that the fleet never hears (`Room::unsay`); the agent is asked for
+//! it was said. It goes unnoted with the reports that the fleet never hears (`AgentServer::unsay`); the agent is asked for
 //! everything then, and what it says is compared with the record again.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -26,7 +26,7 @@ use prost::Message;
 
 use super::agent::{Agent, State};
 use super::convert::Encoded;
-use super::room::Room;
+use super::server::AgentServer;
 use crate::history::queue::{Kept, Note};
 use crate::history::said::{Ended, Said};
 use crate::telemetry::history::Dropped;
@@ -126,7 +126,7 @@ fn place(kind: EventKind) -> Option<usize> {
     }
 }
 
-impl Room {
+impl AgentServer {
     /// A claim was granted to a live connection.
     pub(super) fn began(
         &self,
@@ -187,25 +187,25 @@ impl Room {
 
 /// Notes what of a report is other than before. `update` and `encoded` are what was made of the report.
 pub(super) fn said(
-    room: &Room,
+    server: &AgentServer,
     agent: &Agent,
     report: &Report,
     update: &AgentUpdate,
     encoded: Encoded,
 ) {
-    let view = room.consensus.view();
+    let view = server.consensus.view();
     let record = view.fleet.agent_record(agent.uid).map(|record| &**record);
-    let at_ms = room.clock.wall_ms();
+    let at_ms = server.clock.wall_ms();
     agent.with(|state| {
         let capabilities = state.session.capabilities();
         let mut hear = |word: Word, said: &dyn Fn() -> Said| {
             if let Some(fence) = state.fence {
                 if state.words.is_news(word, record) {
-                    room.note(agent.uid, fence, at_ms, said());
+                    server.note(agent.uid, fence, at_ms, said());
                 }
             } else if state.connected && !state.words.is_repeated(word) {
                 let said = said();
-                if let Some(kept) = room.history.keep(&said) {
+                if let Some(kept) = server.history.keep(&said) {
                     state.words.keep(KeptWord {
                         word,
                         at_ms,

@@ -9,46 +9,46 @@ use tokio_util::sync::CancellationToken;
 
 use super::changes::Agents;
 use super::desired;
-use super::room::Room;
+use super::server::AgentServer;
 
 /// How many agents are looked at before other tasks get their turn: some hundred microseconds.
 const AGENTS_PER_TURN: usize = 256;
 
 /// Runs until `stop`.
-pub async fn drive(room: Arc<Room>, stop: CancellationToken) {
+pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
     loop {
         let (agents, moved, forgotten) = tokio::select! {
-            taken = room.changes.next_desired() => taken,
+            taken = server.changes.next_desired() => taken,
             () = stop.cancelled() => return,
         };
         for (uid, fence) in moved {
-            room.session_moved(uid, fence);
+            server.session_moved(uid, fence);
         }
         for (uid, hash) in forgotten {
-            if let Some(agent) = room.registry.get(uid) {
+            if let Some(agent) = server.registry.get(uid) {
                 agent.forget_failure(hash.0);
             }
         }
         let uids = match agents {
             Agents::Named(uids) => uids.into_iter().collect(),
-            Agents::All => room.registry.uids(),
+            Agents::All => server.registry.uids(),
         };
         for some in uids.chunks(AGENTS_PER_TURN) {
-            let view = room.consensus.view();
+            let view = server.consensus.view();
             for uid in some {
-                let Some(agent) = room.registry.get(*uid) else {
+                let Some(agent) = server.registry.get(*uid) else {
                     continue;
                 };
                 // a snapshot brings no word of the sessions that were lost on its way
                 if let Some(fence) = agent.with(|state| state.fence)
                     && !is_held(&view.fleet, *uid, fence)
                     // a grant may be newer than the copy that was looked at
-                    && !is_held(&room.consensus.view().fleet, *uid, fence)
+                    && !is_held(&server.consensus.view().fleet, *uid, fence)
                 {
-                    room.session_moved(*uid, fence);
+                    server.session_moved(*uid, fence);
                 }
                 // the agent may have described itself since the copy was taken
-                let view = room.consensus.view();
+                let view = server.consensus.view();
                 let Some(record) = view.fleet.agent_record(*uid) else {
                     continue;
                 };
@@ -57,7 +57,7 @@ pub async fn drive(room: Arc<Room>, stop: CancellationToken) {
                     is_over.then(|| state.session.poll_timeout()).flatten()
                 });
                 // a push that waited for what is not assigned any more has come to its end
-                room.arm(*uid, over_ms);
+                server.arm(*uid, over_ms);
                 agent.wake();
             }
             tokio::task::yield_now().await;

@@ -8,7 +8,7 @@ use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::BodyHash;
 use tokio_util::sync::CancellationToken;
 
-use super::room::Room;
+use super::server::AgentServer;
 
 /// Between two sweeps.
 const PERIOD: Duration = Duration::from_secs(300);
@@ -20,7 +20,7 @@ const YOUNG: Duration = Duration::from_secs(600);
 const BODIES_BYTES_MAX: u64 = 8 * 1024 * 1024 * 1024;
 
 /// Runs until `stop`.
-pub async fn drive(room: Arc<Room>, stop: CancellationToken) {
+pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
     let mut tick = tokio::time::interval(PERIOD);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
@@ -28,10 +28,10 @@ pub async fn drive(room: Arc<Room>, stop: CancellationToken) {
             _ = tick.tick() => {}
             () = stop.cancelled() => return,
         }
-        let view = room.consensus.view();
-        let now = UNIX_EPOCH + Duration::from_millis(room.clock.wall_ms());
-        let sweeper = room.clone();
-        let swept = room.tasks.spawn_blocking(move || {
+        let view = server.consensus.view();
+        let now = UNIX_EPOCH + Duration::from_millis(server.clock.wall_ms());
+        let sweeper = server.clone();
+        let swept = server.tasks.spawn_blocking(move || {
             let named = named(&view.fleet);
             let older_than = now.checked_sub(YOUNG).unwrap_or(SystemTime::UNIX_EPOCH);
             let is_here = |uid| sweeper.registry.get(uid).is_some();

@@ -35,13 +35,13 @@ use super::changes::Changes;
 use super::exchange::{self, Caller};
 use super::full_states::FullStates;
 use super::liveness::{Liveness, Renewals};
-use super::room::{Room, Settings};
+use super::server::{AgentServer, Settings};
 use super::wake::{Call, Wake};
 use super::{batches, delivery, liveness, reconcile};
 use crate::clock::SystemClock;
+use crate::cluster::origin;
 use crate::entropy::Entropy;
 use crate::history::queue::Queue;
-use crate::node::origin;
 use crate::tasks::Tasks;
 
 /// Liveness of the nodes of a test.
@@ -99,9 +99,9 @@ impl Renewals for Ticks {
     }
 }
 
-fn kept_alive(room: &Arc<Room>) -> Tasks {
+fn kept_alive(server: &Arc<AgentServer>) -> Tasks {
     let tasks = Tasks::new();
-    tasks.spawn(liveness::drive(room.clone(), tasks.stopping()));
+    tasks.spawn(liveness::drive(server.clone(), tasks.stopping()));
     tasks
 }
 
@@ -122,7 +122,7 @@ async fn tick(consensus: &Consensus, renewals: Vec<(NodeId, Epoch)>) -> Vec<Node
 /// The nodes 1, 2 and so on.
 pub(crate) struct Nodes {
     pub(crate) consensus: Consensus,
-    pub(crate) rooms: Vec<Arc<Room>>,
+    pub(crate) servers: Vec<Arc<AgentServer>>,
     clock: Arc<Ahead>,
     /// What keeps each node alive, while it reaches the others.
     alive: Mutex<Vec<Tasks>>,
@@ -159,7 +159,7 @@ impl Nodes {
         let dir = tempfile::tempdir().expect("a directory");
         let mut nodes = Self {
             consensus,
-            rooms: Vec::new(),
+            servers: Vec::new(),
             clock,
             alive: Mutex::default(),
             _dir: dir,
@@ -170,14 +170,14 @@ impl Nodes {
         for changes in changes {
             nodes.add(changes).await;
         }
-        for room in &nodes.rooms {
-            until(|| room.may_act()).await;
+        for server in &nodes.servers {
+            until(|| server.may_act()).await;
         }
         nodes
     }
 
     async fn add(&mut self, changes: Arc<Changes>) {
-        let node = NodeId(self.rooms.len() as u64 + 1);
+        let node = NodeId(self.servers.len() as u64 + 1);
         let registered = self.propose(Proposal::RegisterNode(RegisterNode {
             node,
             name: format!("node-{node}").into(),
@@ -192,25 +192,25 @@ impl Nodes {
             consensus: self.consensus.clone(),
             node,
         });
-        let room = self.room(node, epoch, changes, renewals);
-        let tasks = &room.tasks;
-        tasks.spawn(batches::drive(room.clone(), tasks.stopping()));
-        tasks.spawn(reconcile::drive(room.clone(), tasks.stopping()));
-        tasks.spawn(delivery::drive_deliveries(room.clone(), tasks.stopping()));
-        tasks.spawn(delivery::drive_marks(room.clone(), tasks.stopping()));
-        self.alive.lock().push(kept_alive(&room));
-        self.rooms.push(room);
+        let server = self.server(node, epoch, changes, renewals);
+        let tasks = &server.tasks;
+        tasks.spawn(batches::drive(server.clone(), tasks.stopping()));
+        tasks.spawn(reconcile::drive(server.clone(), tasks.stopping()));
+        tasks.spawn(delivery::drive_deliveries(server.clone(), tasks.stopping()));
+        tasks.spawn(delivery::drive_marks(server.clone(), tasks.stopping()));
+        self.alive.lock().push(kept_alive(&server));
+        self.servers.push(server);
     }
 
-    fn room(
+    fn server(
         &self,
         node: NodeId,
         epoch: Epoch,
         changes: Arc<Changes>,
         renewals: Arc<dyn Renewals>,
-    ) -> Arc<Room> {
+    ) -> Arc<AgentServer> {
         let files = Bodies::open(&self._dir.path().join(node.to_string())).expect("opens");
-        Arc::new(Room {
+        Arc::new(AgentServer {
             consensus: self.consensus.clone(),
             clock: self.clock.clone(),
             entropy: Entropy::system(),
@@ -254,8 +254,8 @@ impl Nodes {
     }
 
     /// The node of this number, from 1.
-    pub(crate) fn node(&self, number: usize) -> &Arc<Room> {
-        &self.rooms[number - 1]
+    pub(crate) fn node(&self, number: usize) -> &Arc<AgentServer> {
+        &self.servers[number - 1]
     }
 
     /// Lets time pass for everybody.
@@ -288,8 +288,11 @@ impl Nodes {
                 return;
             }
             self.pass(1_000);
-            let others = self.rooms.iter().filter(|room| room.author.node != id);
-            let renewals = others.map(|room| (room.author.node, room.liveness.epoch()));
+            let others = self
+                .servers
+                .iter()
+                .filter(|server| server.author.node != id);
+            let renewals = others.map(|server| (server.author.node, server.liveness.epoch()));
             tick(&self.consensus, renewals.collect()).await;
         }
         panic!("node {number} does not die");
@@ -309,8 +312,8 @@ impl Nodes {
 
 impl Drop for Nodes {
     fn drop(&mut self) {
-        for room in &self.rooms {
-            room.tasks.stop();
+        for server in &self.servers {
+            server.tasks.stop();
         }
         for tasks in &*self.alive.lock() {
             tasks.stop();
@@ -321,7 +324,7 @@ impl Drop for Nodes {
 /// An agent on a socket to one node.
 pub(crate) struct Speaker {
     pub(crate) uid: InstanceUid,
-    pub(crate) room: Arc<Room>,
+    pub(crate) server: Arc<AgentServer>,
     pub(crate) caller: Caller,
     pub(crate) wake: Arc<Wake>,
     pub(crate) capabilities: u64,
@@ -330,11 +333,11 @@ pub(crate) struct Speaker {
 }
 
 impl Speaker {
-    pub(crate) fn new(room: &Arc<Room>, uid: u128, connection: u64) -> Self {
+    pub(crate) fn new(server: &Arc<AgentServer>, uid: u128, connection: u64) -> Self {
         let wake = Arc::new(Wake::default());
         Self {
             uid: InstanceUid::from_u128(uid | 7 << 76 | 8 << 60),
-            room: room.clone(),
+            server: server.clone(),
             caller: Caller {
                 connection: ConnectionKey(connection),
                 transport: Transport::WebSocket,
@@ -351,8 +354,8 @@ impl Speaker {
     }
 
     /// The same agent over another socket, maybe to another node.
-    pub(crate) fn again(&self, room: &Arc<Room>, connection: u64) -> Self {
-        let mut speaker = Self::new(room, 0, connection);
+    pub(crate) fn again(&self, server: &Arc<AgentServer>, connection: u64) -> Self {
+        let mut speaker = Self::new(server, 0, connection);
         speaker.uid = self.uid;
         speaker.sequence = self.sequence;
         speaker
@@ -366,7 +369,7 @@ impl Speaker {
         let mut bytes = vec![0];
         bytes.extend(message.encode_to_vec());
         let incoming = frame::decode_websocket(bytes.into());
-        let begun = exchange::begin(&self.room, &self.caller, incoming);
+        let begun = exchange::begin(&self.server, &self.caller, incoming);
         let (answer, _) = begun.answer().await;
         wire::ServerToAgent::decode(&answer.bytes[1..]).expect("a reply")
     }
@@ -399,7 +402,7 @@ impl Speaker {
 
     /// Waits until the session is this node's.
     pub(crate) async fn is_served(&self) {
-        let agents = &self.room.registry;
+        let agents = &self.server.registry;
         until(|| {
             let agent = agents.get(self.uid);
             agent.is_some_and(|agent| agent.with(|state| state.fence.is_some()))
@@ -438,11 +441,6 @@ impl Speaker {
     pub(crate) fn is_called(&self, call: Call) -> bool {
         std::iter::from_fn(|| self.wake.take()).any(|heard| heard == call)
     }
-}
-
-/// A message as it is sent.
-pub(crate) fn encoded(message: &impl prost::Message) -> Bytes {
-    message.encode_to_vec().into()
 }
 
 /// Waits until something holds.

@@ -8,7 +8,7 @@ use ampora_raft::records::{ReleaseReason, Transport};
 use tokio_util::sync::CancellationToken;
 
 use super::agent::{POLLS, State};
-use super::room::Room;
+use super::server::AgentServer;
 use super::undescribed::Undescribed;
 
 /// Deadlines are stated in seconds.
@@ -27,7 +27,7 @@ const TICKS_PER_SECOND: u32 = 4;
 const MAIL_KEPT_MS: u64 = 10 * 60 * 1000;
 
 /// Runs until `stop`.
-pub async fn drive(room: Arc<Room>, stop: CancellationToken) {
+pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
     let mut tick = tokio::time::interval(TICK);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut ticks = 0_u32;
@@ -37,24 +37,24 @@ pub async fn drive(room: Arc<Room>, stop: CancellationToken) {
             _ = tick.tick() => {}
             () = stop.cancelled() => return,
         }
-        fire(&room);
-        ask_waiting(&room);
+        fire(&server);
+        ask_waiting(&server);
         ticks = ticks.wrapping_add(1);
         if ticks.is_multiple_of(TICKS_PER_SWEEP) {
-            release_silent_polls(&room);
-            give_up_mail(&room);
+            release_silent_polls(&server);
+            give_up_mail(&server);
         }
         if ticks.is_multiple_of(TICKS_PER_SECOND) {
-            undescribed.look(&room, room.clock.boot_ms());
+            undescribed.look(&server, server.clock.boot_ms());
         }
     }
 }
 
-fn fire(room: &Room) {
-    let now_ms = room.clock.boot_ms();
+fn fire(server: &AgentServer) {
+    let now_ms = server.clock.boot_ms();
     loop {
         let uid = {
-            let mut timers = room.timers.lock();
+            let mut timers = server.timers.lock();
             match timers.first() {
                 Some((at_ms, uid)) if *at_ms <= now_ms => {
                     let uid = *uid;
@@ -64,38 +64,38 @@ fn fire(room: &Room) {
                 Some(_) | None => return,
             }
         };
-        let Some(agent) = room.registry.get(uid) else {
+        let Some(agent) = server.registry.get(uid) else {
             continue;
         };
         let (events, next_ms) = agent.handle_timeout(now_ms);
-        room.conclude(&agent, events);
+        server.conclude(&agent, events);
         // never again at the same instant, so that a session cannot hold this loop
-        room.arm(uid, next_ms.map(|at_ms| at_ms.max(now_ms + 1)));
-        room.drop_if_idle(uid);
+        server.arm(uid, next_ms.map(|at_ms| at_ms.max(now_ms + 1)));
+        server.drop_if_idle(uid);
     }
 }
 
 /// Asks agents for their full state that could not be asked with a reply, as far as the budget goes. Otherwise those
 /// that heartbeat in phase would leave most of the budget unused.
-fn ask_waiting(room: &Room) {
-    let now_ms = room.clock.boot_ms();
-    if !room.liveness.may_act(now_ms) {
+fn ask_waiting(server: &AgentServer) {
+    let now_ms = server.clock.boot_ms();
+    if !server.liveness.may_act(now_ms) {
         return;
     }
     for _ in 0..ASKED_PER_TICK_MAX {
-        if room.full_states.is_spent(now_ms) {
+        if server.full_states.is_spent(now_ms) {
             return;
         }
-        let Some(uid) = room.unasked.lock().pop_first() else {
+        let Some(uid) = server.unasked.lock().pop_first() else {
             return;
         };
-        let Some(agent) = room.registry.get(uid) else {
+        let Some(agent) = server.registry.get(uid) else {
             continue;
         };
         let asked = agent.with(|state| {
             let mut asked = None;
             let mut allowed = || {
-                asked = room.full_states.ask(now_ms);
+                asked = server.full_states.ask(now_ms);
                 asked.is_some()
             };
             state.session.push_full_state(now_ms, &mut allowed);
@@ -111,11 +111,11 @@ fn ask_waiting(room: &Room) {
 }
 
 /// An agent that polls has gone when it was silent for two windows: stale for longer than one.
-pub(super) fn release_silent_polls(room: &Room) {
-    let now_ms = room.clock.boot_ms();
-    let window_ms = room.settings.heartbeat_window_ms;
-    for uid in room.registry.uids() {
-        let Some(agent) = room.registry.get(uid) else {
+pub(super) fn release_silent_polls(server: &AgentServer) {
+    let now_ms = server.clock.boot_ms();
+    let window_ms = server.settings.heartbeat_window_ms;
+    for uid in server.registry.uids() {
+        let Some(agent) = server.registry.get(uid) else {
             continue;
         };
         let silent = agent.with(|state| {
@@ -125,17 +125,17 @@ pub(super) fn release_silent_polls(room: &Room) {
                     > state.intervals.window_ms(window_ms).saturating_mul(2)
         });
         if silent {
-            room.leave(&agent, POLLS, ReleaseReason::Lost);
+            server.leave(&agent, POLLS, ReleaseReason::Lost);
         }
     }
 }
 
 /// Ends what waits for agents that are another node's by now, or that stay away: it can leave from nowhere else, and the
 /// fleet would show it as sent for ever. An agent that gave its session up and came to another node moves none.
-fn give_up_mail(room: &Room) {
-    let now_ms = room.clock.boot_ms();
-    for uid in room.registry.uids() {
-        let Some(agent) = room.registry.get(uid) else {
+fn give_up_mail(server: &AgentServer) {
+    let now_ms = server.clock.boot_ms();
+    for uid in server.registry.uids() {
+        let Some(agent) = server.registry.get(uid) else {
             continue;
         };
         let is_left = |state: &State| {
@@ -147,14 +147,14 @@ fn give_up_mail(room: &Room) {
         let Some(away_ms) = away_ms else {
             continue;
         };
-        let moved = room.owned_elsewhere(uid).is_some();
+        let moved = server.owned_elsewhere(uid).is_some();
         if moved || away_ms > MAIL_KEPT_MS {
             let events = agent.with(|state| match is_left(state) {
                 true => state.session.give_up(moved),
                 false => Vec::new(),
             });
-            room.conclude(&agent, events);
-            room.drop_if_idle(uid);
+            server.conclude(&agent, events);
+            server.drop_if_idle(uid);
         }
     }
 }

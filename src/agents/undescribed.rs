@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use ampora_raft::ids::InstanceUid;
 
-use super::room::Room;
+use super::server::AgentServer;
 use crate::telemetry::names;
 
 /// How long an agent may take: one that is asked for its description answers within milliseconds.
@@ -33,14 +33,14 @@ struct Seen {
 
 impl Undescribed {
     /// Looks at the agents of this node, sets the gauge and names those that are due.
-    pub fn look(&mut self, room: &Room, now_ms: u64) {
-        let view = room.consensus.view();
+    pub fn look(&mut self, server: &AgentServer, now_ms: u64) {
+        let view = server.consensus.view();
         let own = view.fleet.undescribed().filter(|record| {
             let session = view.fleet.valid_session(record);
-            session.is_some_and(|session| session.node == room.author.node)
+            session.is_some_and(|session| session.node == server.author.node)
         });
         let connected = own.filter_map(|record| {
-            let agent = room.registry.get(record.uid)?;
+            let agent = server.registry.get(record.uid)?;
             agent.with(|state| state.connected.then_some((record.uid, state.client)))
         });
         let clients: BTreeMap<_, _> = connected.collect();

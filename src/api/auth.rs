@@ -9,7 +9,7 @@ use super::Api;
 use super::backend::{Now, View};
 use super::extract::ClientAddr;
 use super::problem::{Code, Problem};
-use crate::secrets;
+use crate::access::secrets;
 
 /// Maximum length of a token. A generated one has 47 characters: `amp_` and 256 bits in base64.
 const TOKEN_BYTES_MAX: usize = 256;

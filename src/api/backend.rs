@@ -15,10 +15,12 @@ use ampora_raft::outcome::Outcome;
 use ampora_raft::proposal::{Origin, Proposal};
 use ampora_raft::records::{AuditRecord, MemberRole, Transport};
 use ampora_raft::rows::{Row, RowKey};
-use ampora_storage::history::query::{self, AgentThen, Query};
+use ampora_storage::history::query::Query;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use serde_json::Value;
+
+use crate::history::past::{FleetThen, History, HistoryError};
 
 /// A node as seen by its admin listener.
 pub trait Backend: Send + Sync + 'static {
@@ -177,37 +179,6 @@ pub trait Backend: Send + Sync + 'static {
     ///
     /// Fails, without any change, if the cluster is unreachable or rejects the node.
     fn move_to(&self, address: String, token: String) -> BoxFuture<'_, Result<(), ClusterError>>;
-}
-
-/// A page of an agent's history.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct History {
-    /// The events and the position of the next page.
-    pub page: query::Part,
-    /// Whether every store that holds part of the history responded.
-    pub complete: bool,
-}
-
-/// A page of agents at a past time.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct FleetThen {
-    /// The agents in UID order. A page may be short or empty.
-    pub agents: Vec<AgentThen>,
-    /// The UID after which the next page starts, or `None` on the last page.
-    pub next: Option<InstanceUid>,
-    /// Whether the responding store was up to date.
-    pub complete: bool,
-}
-
-/// An error from a history query.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum HistoryError {
-    /// The store is unreachable or timed out.
-    #[error("{0}")]
-    Away(String),
-    /// The store does not support this query.
-    #[error("{0}")]
-    Unsupported(String),
 }
 
 /// A change of voters or leadership.

@@ -25,9 +25,9 @@ use super::openapi::Operation;
 use super::paging::{List, Page, take};
 use super::problem::{Code, Problem};
 use super::reject::refused;
-use super::timestamp::rfc3339;
 use super::tokens::{Life, ListQuery, after, checked_label, fresh};
-use crate::secrets;
+use crate::access::secrets;
+use crate::view::timestamp::rfc3339;
 
 /// Labels in their stored form.
 type Labels = Vec<(Arc<str>, Arc<str>)>;

@@ -20,6 +20,7 @@ use super::auth::Caller;
 use super::backend::Committed;
 use super::idempotency::{self, idempotency};
 use super::problem::{Code, Detail, Problem};
+use crate::view::timestamp::parse_rfc3339;
 
 /// The request ID, set by the outermost middleware.
 #[derive(Clone, Debug)]
@@ -315,4 +316,15 @@ impl<T: DeserializeOwned + Send> FromRequestParts<Api> for Segments<T> {
             )),
         }
     }
+}
+
+/// Parses a time in a query string.
+///
+/// # Errors
+/// Returns 400 with `pointer` if the text is not an RFC 3339 time.
+pub(crate) fn time_parameter(text: &str, pointer: &str) -> Result<u64, Problem> {
+    parse_rfc3339(text).ok_or_else(|| {
+        let text = "the time must be in RFC 3339 format, such as 2026-11-24T17:00:00Z";
+        Problem::at(Code::InvalidParameter, pointer, text)
+    })
 }

@@ -4,8 +4,8 @@ use ampora_proto::config::Files;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::redact;
 use crate::collector::check;
+use crate::view::redact;
 
 /// An issue found by a configuration check.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
-use crate::attempts::Attempts;
-use crate::refusals::Told;
+use crate::access::attempts::Attempts;
+use crate::telemetry::log_limiter::Told;
 
 mod activity;
 mod agents;
@@ -37,7 +37,6 @@ mod paging_tests;
 mod precondition;
 mod probes;
 pub mod problem;
-pub mod redact;
 mod refusals;
 mod reject;
 mod rollouts;
@@ -48,12 +47,9 @@ mod serve;
 pub mod settings;
 #[cfg(test)]
 mod testing;
-pub mod timestamp;
 mod tokens;
 
-pub(crate) use agents::shape::{status_name, transport_name};
 pub(crate) use configurations::check_files;
-pub(crate) use dispatches::{delivery_error, delivery_state};
 pub use openapi::reference;
 pub use router::{admin, probes_only};
 pub use serve::serve;

@@ -74,8 +74,27 @@ pub(crate) fn routes() -> Vec<Route> {
         read("/api/v1/groups", get(groups::list)),
         read("/api/v1/groups/{name}", get(groups::show)),
     ];
-    let write = |method, path, handler| Route::new(method, path, OPERATOR, handler);
+    routes.extend(change_routes());
+    let guarded = |path, handler| Route::new(Method::GET, path, ADMIN, handler);
     routes.extend([
+        guarded("/api/v1/audit", get(audit::list)),
+        guarded("/api/v1/audit/verify", get(audit::verify)),
+    ]);
+    routes.extend(management_routes());
+    routes.extend(rollout_routes());
+    routes.extend(snapshot_routes());
+    routes.extend(cluster_routes());
+    routes.push(read("/api/v1/groups/{name}/preview", get(groups::preview)));
+    routes.extend(access_routes());
+    routes.extend(probe_routes());
+    routes.extend(about_routes());
+    routes
+}
+
+/// Returns the routes that change configurations, dispatches and groups.
+fn change_routes() -> Vec<Route> {
+    let write = |method, path, handler| Route::new(method, path, OPERATOR, handler);
+    vec![
         write(
             Method::PUT,
             "/api/v1/configurations/{name}",
@@ -108,21 +127,7 @@ pub(crate) fn routes() -> Vec<Route> {
             "/api/v1/groups/{name}/revert",
             post(groups::revert),
         ),
-    ]);
-    let guarded = |path, handler| Route::new(Method::GET, path, ADMIN, handler);
-    routes.extend([
-        guarded("/api/v1/audit", get(audit::list)),
-        guarded("/api/v1/audit/verify", get(audit::verify)),
-    ]);
-    routes.extend(management_routes());
-    routes.extend(rollout_routes());
-    routes.extend(snapshot_routes());
-    routes.extend(cluster_routes());
-    routes.push(read("/api/v1/groups/{name}/preview", get(groups::preview)));
-    routes.extend(access_routes());
-    routes.extend(probe_routes());
-    routes.extend(about_routes());
-    routes
+    ]
 }
 
 /// Returns the routes that manage agents, and delete or compare configurations.

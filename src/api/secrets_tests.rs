@@ -92,7 +92,7 @@ fn report(site: &Site, uid: InstanceUid, said: &str, document: &str) {
                 status: Arc::from(said),
                 last_error: Arc::from(said),
                 since_ms: 0,
-                body: Some(site.keep_json(tree.clone())),
+                body: Some(site.keep_json(tree)),
             }),
             effective: Some(site.keep_files(&[("", document)])),
             components_hash: Some(vec![1]),

@@ -18,8 +18,8 @@ use tower::ServiceExt;
 use super::answer::ToKnownCaller;
 use super::extract::ClientAddr;
 use super::refusals;
-use crate::doors::{self, Entrance, HttpLimits};
-use crate::sockets::{Cut, Seat, Seats, cut};
+use crate::net::limits::{Cut, Seat, Seats, cut};
+use crate::net::{self, Entrance, HttpLimits};
 use crate::tasks::Tasks;
 
 /// Maximum number of connections, allowing for six per browser. At the limit, the connection that
@@ -53,7 +53,7 @@ pub fn serve(listener: TcpListener, entrance: Entrance, router: Router, tasks: &
         tracing::warn!(%error, "failed to accept an admin connection");
     };
     let connections = tasks.clone();
-    doors::accept(listener, tasks, failed, move |stream, peer| {
+    net::accept(listener, tasks, failed, move |stream, peer| {
         let Some(seat) = seats.take() else {
             return;
         };
@@ -117,7 +117,7 @@ async fn connection(
         write_timeout: WRITE_TIMEOUT,
         door: DOOR,
     };
-    let ended = doors::speak(entered.stream, entered.protocol, answer, limits, tasks).await;
+    let ended = net::speak(entered.stream, entered.protocol, answer, limits, tasks).await;
     if let Err(error) = ended {
         if error.is_timeout() {
             cut(DOOR, Cut::Silent);

@@ -33,11 +33,12 @@ use sha2::{Digest, Sha256};
 pub(crate) use ask::{Answer, Ask};
 
 use super::backend::{
-    Backend, ClusterError, Committed, FleetThen, Health, History, HistoryError, MemberStep, Now,
-    Part, Presence, Progress, ProposeError, RaftStatus, Reported, ReportedFile, ReportedKind, View,
+    Backend, ClusterError, Committed, Health, MemberStep, Now, Part, Presence, Progress,
+    ProposeError, RaftStatus, Reported, ReportedFile, ReportedKind, View,
 };
 use super::settings::Settings;
 use super::{Api, admin};
+use crate::history::past::{FleetThen, History, HistoryError};
 
 /// The wall time at which every test starts.
 pub(crate) const WALL_MS: u64 = 1_700_000_000_000;

@@ -21,8 +21,8 @@ use super::openapi::Operation;
 use super::paging::{List, Page, take};
 use super::problem::{Code, Problem};
 use super::reject::refused;
-use super::timestamp::rfc3339;
-use crate::secrets;
+use crate::access::secrets;
+use crate::view::timestamp::rfc3339;
 
 /// Maximum token lifetime: ten years.
 pub(super) const TTL_SECONDS_MAX: u64 = 315_360_000;

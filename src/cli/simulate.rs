@@ -7,8 +7,8 @@ use clap::{Args, Subcommand};
 use indicatif::{ProgressBar, ProgressStyle};
 
 use super::{CliError, print};
+use crate::net::trust::Trust;
 use crate::simulate::{Crowd, Plan, Profile, Progress, Summary};
-use crate::trust::Trust;
 
 /// What can be simulated.
 #[derive(Debug, Subcommand)]

@@ -341,7 +341,9 @@ fn unused(
             }
             let message = match kind {
                 Kind::Extension => format!("extension {id:?} is not in service::extensions"),
-                _ => format!("{} {id:?} is in no pipeline", kind.name()),
+                Kind::Receiver | Kind::Processor | Kind::Exporter | Kind::Connector => {
+                    format!("{} {id:?} is in no pipeline", kind.name())
+                }
             };
             let path = format!("{}::{id}", kind.section());
             let rule = "unused_component";

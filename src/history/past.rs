@@ -7,16 +7,46 @@ use std::time::Duration;
 
 use ampora_raft::consensus::Consensus;
 use ampora_raft::ids::{BodyHash, InstanceUid, NodeId};
-use ampora_storage::history::query::{Part, Query};
+use ampora_storage::history::query::{AgentThen, Part, Query};
 use ampora_storage::history::spool::Spool;
 use ampora_storage::postgres::read;
 use futures_util::future::join_all;
 
 use super::postgres::External;
-use crate::api::backend::{FleetThen, History, HistoryError};
 use crate::clock::SystemClock;
-use crate::peer::Peers;
+use crate::cluster::peer::Peers;
 use crate::telemetry::names;
+
+/// A page of what happened to an agent.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct History {
+    /// The page.
+    pub page: Part,
+    /// Whether everybody who keeps some of it was heard.
+    pub complete: bool,
+}
+
+/// A page of agents as they were.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct FleetThen {
+    /// In uid order; a page may be short, or empty.
+    pub agents: Vec<AgentThen>,
+    /// Behind whom the next page begins; nothing when this was the last.
+    pub next: Option<InstanceUid>,
+    /// Whether whoever answered had all that was there a moment ago.
+    pub complete: bool,
+}
+
+/// Why the past cannot be told.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum HistoryError {
+    /// The store is away, or does not answer in time.
+    #[error("{0}")]
+    Away(String),
+    /// The store cannot answer such a question, whenever it is asked.
+    #[error("{0}")]
+    Unsupported(String),
+}
 
 /// How long other nodes are waited for that keep all there is of what happened to their agents.
 const OTHERS_WITHIN: Duration = Duration::from_secs(2);

@@ -15,8 +15,9 @@ use bytes::Bytes;
 use serde_json::{Map, Value, json};
 
 use super::queue::Note;
-use crate::agents::reported;
-use crate::api::{redact, status_name, transport_name};
+use crate::view::names::{status_name, transport_name};
+use crate::view::redact;
+use crate::view::reported;
 
 /// What happened. Bodies are protobuf as the agent sent them, shared with whoever writes them to files.
 #[derive(Clone, Debug)]

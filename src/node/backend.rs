@@ -25,20 +25,22 @@ use serde_json::Value;
 use tokio_util::sync::CancellationToken;
 
 use super::catch_up::Behind;
-use super::cluster::token::JoinToken;
-use super::cluster::{self, Answers, JoinError, Moving, Newcomer, Peering};
+use super::peer_service::Answers;
 use super::{health, join};
-use crate::agents::reported;
-use crate::agents::room::Room;
+use crate::agents::server::AgentServer;
 use crate::api::backend::{
-    Backend, ClusterError, Committed, FleetThen, Health, Heard, History, HistoryError, MemberStep,
-    Now, Presence, Progress, ProposeError, RaftStatus, Reported, ReportedFile, ReportedKind, View,
+    Backend, ClusterError, Committed, Health, Heard, MemberStep, Now, Presence, Progress,
+    ProposeError, RaftStatus, Reported, ReportedFile, ReportedKind, View,
 };
+use crate::cluster::token::JoinToken;
+use crate::cluster::{self, JoinError, Moving, Newcomer, Peering};
 use crate::config::Config;
 use crate::entropy;
 use crate::history::past::Past;
+use crate::history::past::{FleetThen, History, HistoryError};
 use crate::tasks::heavy;
 use crate::telemetry::metrics::Metrics;
+use crate::view::reported;
 
 /// How long the owners of a page of agents are waited for.
 const HEARD_WITHIN: Duration = Duration::from_millis(100);
@@ -77,7 +79,7 @@ pub(super) struct Backstage {
 pub struct NodeBackend {
     stage: Backstage,
     /// Agents; none while the node waits for its cluster.
-    room: OnceLock<Arc<Room>>,
+    server: OnceLock<Arc<AgentServer>>,
     /// What happened to them; likewise.
     past: OnceLock<Arc<Past>>,
     started: AtomicBool,
@@ -98,7 +100,7 @@ impl NodeBackend {
     pub(super) fn new(stage: Backstage) -> Arc<Self> {
         Arc::new(Self {
             stage,
-            room: OnceLock::new(),
+            server: OnceLock::new(),
             past: OnceLock::new(),
             started: AtomicBool::new(false),
             draining: AtomicBool::new(false),
@@ -107,9 +109,9 @@ impl NodeBackend {
     }
 
     /// Agents are served from here on.
-    pub(super) fn set_room(&self, room: Arc<Room>, past: Arc<Past>) {
+    pub(super) fn set_room(&self, server: Arc<AgentServer>, past: Arc<Past>) {
         drop(self.past.set(past));
-        drop(self.room.set(room));
+        drop(self.server.set(server));
     }
 
     fn past(&self) -> Result<&Past, HistoryError> {
@@ -147,14 +149,14 @@ impl NodeBackend {
 
     /// A body from the files of this node, else from its home.
     async fn body(&self, reported: Reported) -> io::Result<Option<Vec<u8>>> {
-        let Some(room) = self.room.get() else {
+        let Some(server) = self.server.get() else {
             return Ok(None);
         };
-        let bodies = room.bodies.clone();
+        let bodies = server.bodies.clone();
         if let Some(body) = heavy(move || bodies.get(reported.hash)).await?? {
             return Ok(Some(body));
         }
-        if reported.home == room.author.node {
+        if reported.home == server.author.node {
             return Ok(None);
         }
         let peers = &self.stage.peering.peers;
@@ -218,7 +220,7 @@ impl NodeBackend {
         let newcomer = Newcomer {
             key: stage.peering.key.clone(),
             address: opened,
-            name: join::name(&stage.config),
+            name: cluster::node_name(&stage.config),
             wanted: stage.config.node.id.map(NodeId),
         };
         let joined = cluster::ask(&token, first, &newcomer, Duration::ZERO).await;
@@ -287,10 +289,10 @@ impl Backend for NodeBackend {
     }
 
     fn accepted(&self, dispatch: DispatchId) {
-        if let Some(room) = self.room.get() {
-            room.accepted.add(dispatch);
+        if let Some(server) = self.server.get() {
+            server.accepted.add(dispatch);
             // deliveries of it may have been made already
-            room.changes.look_at_dispatches();
+            server.changes.look_at_dispatches();
         }
     }
 
@@ -299,7 +301,8 @@ impl Backend for NodeBackend {
         owners: BTreeMap<NodeId, Vec<InstanceUid>>,
     ) -> BoxFuture<'_, BTreeMap<InstanceUid, Heard>> {
         async move {
-            let Some(elsewhere) = self.room.get().and_then(|room| room.elsewhere.get()) else {
+            let Some(elsewhere) = self.server.get().and_then(|server| server.elsewhere.get())
+            else {
                 return BTreeMap::new();
             };
             let asked = owners.into_iter().map(|(node, uids)| async move {
@@ -394,8 +397,8 @@ impl Backend for NodeBackend {
     }
 
     fn presence(&self, uid: InstanceUid) -> Option<Presence> {
-        let room = self.room.get()?;
-        let presence = room.presence(uid)?;
+        let server = self.server.get()?;
+        let presence = server.presence(uid)?;
         Some(Presence {
             connected: presence.connected,
             transport: presence.transport,

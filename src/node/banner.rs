@@ -1,6 +1,6 @@
 //! What a started node prints for the person who started it: its addresses, and the next command to type.
 
-use super::identity::Running;
+use crate::cluster::identity::Running;
 use crate::config::{Auth, Config};
 
 /// The next command, with the data directory where the command line would not find the node without it.
@@ -41,7 +41,7 @@ pub(super) fn print(running: &Running, config: &Config) {
         opamp = running.opamp_address,
         admin = running.admin_address,
         data = data_dir.display(),
-        token = super::admin_token::path(data_dir).display(),
+        token = crate::access::admin_token::path(data_dir).display(),
         next = next(config),
     );
     // whoever closed the terminal does not want to read it

@@ -10,7 +10,7 @@ use tokio::net::{TcpListener, TcpSocket};
 
 use super::run::RunError;
 use crate::config::{Config, Tls};
-use crate::doors::{Certificates, Entrance, TlsError};
+use crate::net::{Certificates, Entrance, TlsError};
 use crate::tasks::Tasks;
 
 /// The longest queue that the kernel grants by default; beyond it a SYN waits a second (`somaxconn`).

@@ -11,10 +11,10 @@ use ampora_raft::records::{ReleaseReason, Transport};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::backend::NodeBackend;
-use super::origin;
 use super::run::Parts;
 use crate::agents::agent::POLLS;
-use crate::agents::room::Room;
+use crate::agents::server::AgentServer;
+use crate::cluster::origin;
 use crate::config::Config;
 
 /// The sockets get this share of the drain time, the log the rest.
@@ -39,7 +39,7 @@ pub(super) enum Why {
 /// Waits for SIGTERM or SIGINT, or for the end of membership, then closes what the node serves in order.
 pub(super) async fn until_stopped(
     config: &Config,
-    room: &Arc<Room>,
+    server: &Arc<AgentServer>,
     backend: &Arc<NodeBackend>,
     parts: Parts,
     told_removed: impl Future<Output = ()>,
@@ -50,8 +50,8 @@ pub(super) async fn until_stopped(
         name = signals.stop() => (Why::Told, name),
         () = backend.moves() => (Why::Moves, "none: the node joins another cluster"),
         () = told_removed => (Why::Removed, "none: the node was removed from its cluster"),
-        () = differs(&room.consensus) => (Why::Differs, "none: the node begins again with what the leader has"),
-        () = removed(room) => (Why::Removed, "none: the node was removed from its cluster"),
+        () = differs(&server.consensus) => (Why::Differs, "none: the node begins again with what the leader has"),
+        () = removed(server) => (Why::Removed, "none: the node was removed from its cluster"),
     };
     notify(&[sd_notify::NotifyState::Stopping]);
     tracing::info!(
@@ -61,7 +61,7 @@ pub(super) async fn until_stopped(
     );
     backend.set_draining();
     tokio::select! {
-        () = drain(config.node.drain, room, parts, why) => {}
+        () = drain(config.node.drain, server, parts, why) => {}
         name = signals.stop() => {
             tracing::warn!(signal = name, "stopping at once: a second signal came");
         }
@@ -70,11 +70,11 @@ pub(super) async fn until_stopped(
 }
 
 /// Waits until the fleet says that this node was removed.
-async fn removed(room: &Room) {
+async fn removed(server: &AgentServer) {
     let mut tick = tokio::time::interval(LOOK);
     loop {
         tick.tick().await;
-        if room.consensus.view().fleet.is_removed(room.author.node) {
+        if server.consensus.view().fleet.is_removed(server.author.node) {
             tracing::error!("this node was removed from its cluster: it stops serving");
             return;
         }
@@ -90,12 +90,12 @@ pub(super) async fn differs(consensus: &Consensus) {
     );
 }
 
-async fn drain(within: Duration, room: &Room, parts: Parts, why: Why) {
+async fn drain(within: Duration, server: &AgentServer, parts: Parts, why: Why) {
     // nobody listens to one that was removed
-    let is_alone = room.liveness.is_alone() || why == Why::Removed;
+    let is_alone = server.liveness.is_alone() || why == Why::Removed;
     parts.duties.stop();
     if !is_alone
-        && tokio::time::timeout(within / 4, hand_over(room))
+        && tokio::time::timeout(within / 4, hand_over(server))
             .await
             .is_err()
     {
@@ -109,11 +109,11 @@ async fn drain(within: Duration, room: &Room, parts: Parts, why: Why) {
             "sockets did not close in time"
         );
     }
-    for uid in room.registry.uids() {
-        if room.registry.transport(uid) == Some(Transport::Http)
-            && let Some(agent) = room.registry.get(uid)
+    for uid in server.registry.uids() {
+        if server.registry.transport(uid) == Some(Transport::Http)
+            && let Some(agent) = server.registry.get(uid)
         {
-            room.leave(&agent, POLLS, ReleaseReason::Drained);
+            server.leave(&agent, POLLS, ReleaseReason::Drained);
         }
     }
     parts.admin.stop();
@@ -125,9 +125,9 @@ async fn drain(within: Duration, room: &Room, parts: Parts, why: Why) {
         tracing::warn!("the last sessions could not be released in time");
     }
     // nothing happens to agents any more
-    room.history.close();
-    let written = tokio::time::timeout(rest / 2, room.history.written());
-    let left = async { is_alone || tokio::time::timeout(rest / 2, leave(room)).await.is_ok() };
+    server.history.close();
+    let written = tokio::time::timeout(rest / 2, server.history.written());
+    let left = async { is_alone || tokio::time::timeout(rest / 2, leave(server)).await.is_ok() };
     let (written, is_told) = tokio::join!(written, left);
     if written.is_err() {
         tracing::warn!("the last of history could not be written in time");
@@ -138,26 +138,26 @@ async fn drain(within: Duration, room: &Room, parts: Parts, why: Why) {
 }
 
 /// Others lead and hold the leases from here on; the sessions stay until each is closed.
-async fn hand_over(room: &Room) {
-    let (node, epoch) = (room.author.node, room.liveness.epoch());
+async fn hand_over(server: &AgentServer) {
+    let (node, epoch) = (server.author.node, server.liveness.epoch());
     let drain = Proposal::DrainNode { node, epoch };
     let origin = origin::of_node(node);
-    if let Err(error) = room.consensus.propose(origin, drain).await {
+    if let Err(error) = server.consensus.propose(origin, drain).await {
         tracing::warn!(%error, "the leases of this node were not released");
     }
-    if room.consensus.status().leader == Some(node)
-        && let Err(error) = room.consensus.step(MemberStep::Lead(None)).await
+    if server.consensus.status().leader == Some(node)
+        && let Err(error) = server.consensus.step(MemberStep::Lead(None)).await
     {
         tracing::warn!(%error, "leadership was not handed over");
     }
 }
 
 /// The last word of this incarnation: nobody waits for its time to be over.
-async fn leave(room: &Room) {
-    let (node, epoch) = (room.author.node, room.liveness.epoch());
+async fn leave(server: &AgentServer) {
+    let (node, epoch) = (server.author.node, server.liveness.epoch());
     let leave = Proposal::LeaveNode { node, epoch };
     let origin = origin::of_node(node);
-    if let Err(error) = room.consensus.propose(origin, leave).await {
+    if let Err(error) = server.consensus.propose(origin, leave).await {
         tracing::warn!(%error, "the cluster was not told that this node is gone");
     }
 }

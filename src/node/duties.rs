@@ -4,56 +4,62 @@
 use std::sync::Arc;
 
 use super::history::History;
-use super::leases::{self, Tenure};
-use super::{bounds, retention, wall_time};
-use crate::agents::room::Room;
-use crate::agents::{batches, delivery, enrollment, liveness, reconcile, rollout, sweep, timers};
+use super::wall_time;
+use crate::agents::server::AgentServer;
+use crate::agents::{batches, delivery, enrollment, liveness, reconcile, sweep, timers};
 use crate::config::Config;
-use crate::history::postgres::exported::Exported;
-use crate::history::postgres::{External, ledger, upkeep};
+use crate::duties::deliveries;
+use crate::duties::export;
+use crate::duties::leases::{self, LeaseGuard};
+use crate::duties::retention::exported::Exported;
+use crate::duties::retention::postgres;
+use crate::duties::retention::tokens;
+use crate::duties::retention::{audit, fleet};
+use crate::duties::rollout;
+use crate::history::postgres::External;
 use crate::tasks::Tasks;
 
 /// Starts what every node does, and what is done under leases: that part ends first when the node leaves.
 pub(super) fn start(
     config: &Config,
-    room: &Arc<Room>,
+    server: &Arc<AgentServer>,
     history: &History,
     background: &Tasks,
 ) -> Tasks {
-    background.spawn(reconcile::drive(room.clone(), background.stopping()));
-    background.spawn(timers::drive(room.clone(), background.stopping()));
-    background.spawn(enrollment::drive(room.clone(), background.stopping()));
-    background.spawn(sweep::drive(room.clone(), background.stopping()));
+    background.spawn(reconcile::drive(server.clone(), background.stopping()));
+    background.spawn(timers::drive(server.clone(), background.stopping()));
+    background.spawn(enrollment::drive(server.clone(), background.stopping()));
+    background.spawn(sweep::drive(server.clone(), background.stopping()));
     background.spawn(delivery::drive_deliveries(
-        room.clone(),
+        server.clone(),
         background.stopping(),
     ));
-    background.spawn(delivery::drive_marks(room.clone(), background.stopping()));
-    background.spawn(wall_time::drive(room.clone(), background.stopping()));
+    background.spawn(delivery::drive_marks(server.clone(), background.stopping()));
+    background.spawn(wall_time::drive(server.clone(), background.stopping()));
     // what ends last: the node is alive until nothing is left to take to the log
-    let last = &room.tasks;
-    last.spawn(batches::drive(room.clone(), last.stopping()));
-    last.spawn(liveness::drive(room.clone(), last.stopping()));
-    room.changes.everything();
+    let last = &server.tasks;
+    last.spawn(batches::drive(server.clone(), last.stopping()));
+    last.spawn(liveness::drive(server.clone(), last.stopping()));
+    server.changes.everything();
     let duties = background.group();
     let exported = Exported::new(config.postgres.url.is_some());
-    under_leases(config, room, &exported, &duties);
+    under_leases(config, server, &exported, &duties);
     if let Some(external) = &history.external {
-        of_postgres(config, room, external, &exported, &duties);
+        of_postgres(config, server, external, &exported, &duties);
     }
     duties
 }
 
 /// Starts what is done once in a cluster.
-fn under_leases(config: &Config, room: &Arc<Room>, exported: &Exported, duties: &Tasks) {
+fn under_leases(config: &Config, server: &Arc<AgentServer>, exported: &Exported, duties: &Tasks) {
     let lock_delay = config.dispatch.leader_lease;
-    let hold = |name| (room.clone(), name, lock_delay, duties.stopping());
+    let hold = |name| (server.clone(), name, lock_delay, duties.stopping());
     let (of, name, delay, stop) = hold(leases::ROLLOUT);
     duties.spawn(leases::hold(of, name, delay, stop, rollout::perform));
     let (of, name, delay, stop) = hold(leases::DELIVERIES);
-    duties.spawn(leases::hold(of, name, delay, stop, delivery::duty::perform));
+    duties.spawn(leases::hold(of, name, delay, stop, deliveries::perform));
     let (of, name, delay, stop) = hold(leases::RETENTION);
-    let rules = bounds::Rules::new(config.agents.forget_after, config.dispatch.ownership_ttl);
+    let rules = fleet::Rules::new(config.agents.forget_after, config.dispatch.ownership_ttl);
     let audit_days = config.audit.retention_days;
     let exported = exported.clone();
     duties.spawn(leases::hold(
@@ -61,13 +67,13 @@ fn under_leases(config: &Config, room: &Arc<Room>, exported: &Exported, duties: 
         name,
         delay,
         stop,
-        move |tenure: Tenure| {
+        move |lease: LeaseGuard| {
             let exported = exported.clone();
             async move {
                 tokio::join!(
-                    bounds::perform(tenure.clone(), rules, exported.clone()),
-                    retention::perform(tenure.clone(), audit_days, exported),
-                    enrollment::perform(tenure),
+                    fleet::perform(lease.clone(), rules, exported.clone()),
+                    audit::perform(lease.clone(), audit_days, exported),
+                    tokens::perform(lease),
                 );
             }
         },
@@ -77,15 +83,15 @@ fn under_leases(config: &Config, room: &Arc<Room>, exported: &Exported, duties: 
 /// Starts what is done once in a cluster that keeps its history in Postgres.
 fn of_postgres(
     config: &Config,
-    room: &Arc<Room>,
+    server: &Arc<AgentServer>,
     external: &External,
     exported: &Exported,
     duties: &Tasks,
 ) {
     let lock_delay = config.dispatch.leader_lease;
     let to = external.clone();
-    let export = move |tenure| ledger::perform(tenure, to.clone());
-    let (of, stop) = (room.clone(), duties.stopping());
+    let export = move |lease| export::perform(lease, to.clone());
+    let (of, stop) = (server.clone(), duties.stopping());
     duties.spawn(leases::hold(
         of,
         leases::HISTORY_EXPORT,
@@ -93,13 +99,13 @@ fn of_postgres(
         stop,
         export,
     ));
-    let days = upkeep::Days {
+    let days = postgres::Days {
         history: config.history.retention_days,
         audit: config.audit.retention_days,
     };
     let of = external.clone();
-    let keep = move |tenure| upkeep::perform(tenure, of.clone(), days);
-    let (of, stop) = (room.clone(), duties.stopping());
+    let keep = move |lease| postgres::perform(lease, of.clone(), days);
+    let (of, stop) = (server.clone(), duties.stopping());
     duties.spawn(leases::hold(
         of,
         leases::HISTORY_RETENTION,
@@ -110,6 +116,6 @@ fn of_postgres(
     duties.spawn(
         exported
             .clone()
-            .follow(room.clone(), external.clone(), duties.stopping()),
+            .follow(server.clone(), external.clone(), duties.stopping()),
     );
 }

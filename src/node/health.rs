@@ -7,8 +7,8 @@ use ampora_raft::consensus::RaftStatus;
 use ampora_raft::ids::NodeId;
 use ampora_storage::disk::DiskState;
 
-use super::cluster::no_leader;
 use crate::api::backend::{Health, Part, PartState};
+use crate::cluster::no_leader;
 
 /// Health from what the parts say of themselves.
 pub(super) fn of(

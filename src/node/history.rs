@@ -11,7 +11,8 @@ use ampora_storage::history::event::{Document, Event, StreamId};
 use ampora_storage::history::spool::{Keep, Limits, Spool};
 use ampora_storage::kv::SledKv;
 
-use crate::agents::room::Room;
+use crate::agents::server::AgentServer;
+use crate::cluster::peer::Peers;
 use crate::config::Config;
 use crate::entropy::Entropy;
 use crate::history::past::Past;
@@ -20,7 +21,6 @@ use crate::history::postgres::exporter::{self, Export};
 use crate::history::postgres::watcher;
 use crate::history::queue::Queue;
 use crate::history::writer::{self, EventSink, Flushed, LetGo};
-use crate::peer::Peers;
 use crate::tasks::Tasks;
 
 const DAY: Duration = Duration::from_secs(86_400);
@@ -82,11 +82,11 @@ pub(super) fn start(config: &Config, node: NodeId, clock: Arc<dyn Clock>) -> io:
 
 impl History {
     /// What operators and other nodes ask.
-    pub(super) fn past(&self, room: &Room, others: Peers) -> Past {
+    pub(super) fn past(&self, server: &AgentServer, others: Peers) -> Past {
         Past {
-            node: room.author.node,
+            node: server.author.node,
             spool: self.spool.clone(),
-            consensus: room.consensus.clone(),
+            consensus: server.consensus.clone(),
             others,
             external: self.external.clone(),
             broken: self.broken.clone(),
@@ -94,7 +94,7 @@ impl History {
     }
 
     /// Starts the way to Postgres, where there is one.
-    pub(super) fn export(&self, config: &Config, room: &Room, background: &Tasks) {
+    pub(super) fn export(&self, config: &Config, server: &AgentServer, background: &Tasks) {
         let Some(external) = &self.external else {
             return;
         };
@@ -102,8 +102,8 @@ impl History {
             external: external.clone(),
             spool: self.spool.clone(),
             flushed: self.flushed.clone(),
-            clock: room.clock.clone(),
-            consensus: room.consensus.clone(),
+            clock: server.clock.clone(),
+            consensus: server.consensus.clone(),
             kept_days: config.history.retention_days,
         };
         background.spawn(exporter::drive(export, background.stopping()));

@@ -15,12 +15,13 @@ use ampora_raft::time::Clock;
 use ampora_storage::store::Store;
 use tokio::runtime::{Builder, Handle, Runtime};
 
-use super::cluster::{Peering, Place};
 use super::doors::{AgentsDoor, Doors};
-use super::identity::Identity;
 use super::run::RunError;
-use super::{admin_token, origin};
+use crate::access::admin_token;
 use crate::agents::changes::Changes;
+use crate::cluster::identity::Identity;
+use crate::cluster::origin;
+use crate::cluster::{Peering, Place};
 use crate::config::Config;
 use crate::entropy;
 use crate::telemetry::names;
@@ -187,7 +188,7 @@ pub(super) async fn belong(consensus: &Consensus, place: Place) -> Result<(), Ru
 ///
 /// # Errors
 /// Fails when the proposal is not committed.
-pub(super) async fn begin(consensus: &Consensus, node: NodeId) -> Result<(), RunError> {
+async fn begin(consensus: &Consensus, node: NodeId) -> Result<(), RunError> {
     let Some(correction_ms) = consensus.clocks().await.correction_ms else {
         // the leader notes it as soon as a majority agrees
         return Ok(());
@@ -226,7 +227,7 @@ pub(super) async fn register(
     }
     let proposal = Proposal::RegisterNode(RegisterNode {
         node,
-        name: name(config),
+        name: crate::cluster::node_name(config),
         version: env!("CARGO_PKG_VERSION").into(),
         opamp_address: advertised(config.opamp.advertise.as_deref(), doors.opamp_address),
         admin_address: doors.admin_address.to_string().into(),
@@ -377,14 +378,4 @@ async fn tried(
 
 fn advertised(configured: Option<&str>, real: std::net::SocketAddr) -> Arc<str> {
     configured.map_or_else(|| real.to_string().into(), Into::into)
-}
-
-/// What people call this node.
-pub(super) fn name(config: &Config) -> Arc<str> {
-    config.node.name.clone().unwrap_or_else(host_name).into()
-}
-
-fn host_name() -> String {
-    let name = rustix::system::uname();
-    name.nodename().to_string_lossy().into_owned()
 }

@@ -1,24 +1,18 @@
 //! A node from start to stop: opens its store, joins its log, registers its incarnation, serves agents and
 //! operators, and leaves in order. The one place where the rooms are wired together.
 
-pub mod admin_token;
 mod backend;
 mod banner;
-mod bounds;
 mod catch_up;
-pub mod cluster;
 mod doors;
 mod drain;
 mod duties;
 mod health;
 mod history;
-pub mod identity;
 mod join;
-pub mod leases;
-pub mod origin;
+pub mod peer_service;
 mod restore;
 mod resume;
-mod retention;
 mod run;
 mod wall_time;
 

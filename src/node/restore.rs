@@ -9,7 +9,7 @@ use ampora_storage::backup::{Header, Summary};
 use ampora_storage::restore::{Begin, Checked};
 use ampora_storage::store::{StoreOptions, check_empty};
 
-use super::identity::{FOUNDER, Identity, IdentityError};
+use crate::cluster::identity::{FOUNDER, Identity, IdentityError};
 use crate::entropy;
 
 /// What was restored.

@@ -9,10 +9,11 @@ use ampora_raft::time::Clock;
 use ampora_storage::store::Store;
 
 use super::catch_up::Behind;
-use super::cluster::{self, Answers, Finding, Moving, Peering, rebuild, rendezvous};
-use super::identity::Identity;
+use super::peer_service::Answers;
 use super::run::RunError;
 use crate::clock::SystemClock;
+use crate::cluster::identity::Identity;
+use crate::cluster::{self, Finding, Moving, Peering, rebuild, rendezvous};
 use crate::config::Config;
 
 /// What is to happen with the log of this start.

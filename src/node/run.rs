@@ -17,12 +17,11 @@ use tokio::net::TcpListener;
 
 use super::backend::{Backstage, NodeBackend};
 use super::catch_up::{self, Behind};
-use super::cluster::{self, Answers, MoveError, Peering, PeeringError, Place, PlaceError};
 use super::doors::{AgentsDoor, Doors, Protection, certificate_file};
 use super::drain::Why;
 use super::history::{self, History};
-use super::identity::{Identity, IdentityError, Running};
 use super::join::{self, Log, Threads};
+use super::peer_service::Answers;
 use super::{banner, drain, duties, resume};
 use crate::agents::batches::{Author, Batches};
 use crate::agents::bodies::ReportedBodies;
@@ -30,13 +29,15 @@ use crate::agents::changes::Changes;
 use crate::agents::connection::Door;
 use crate::agents::full_states::FullStates;
 use crate::agents::liveness::Liveness;
-use crate::agents::room::{Room, Settings};
+use crate::agents::server::{AgentServer, Settings};
 use crate::api::hosts::Hosts;
 use crate::api::{self, Api};
 use crate::clock::SystemClock;
+use crate::cluster::identity::{Identity, IdentityError, Running};
+use crate::cluster::{self, MoveError, Peering, PeeringError, Place, PlaceError};
 use crate::config::{Auth, Config};
-use crate::doors::TlsError;
 use crate::entropy::Entropy;
+use crate::net::TlsError;
 use crate::tasks::Tasks;
 use crate::telemetry::metrics::{Metrics, UPKEEP_PERIOD};
 use crate::telemetry::names;
@@ -187,14 +188,14 @@ pub async fn run(config: Config) -> Result<Ended, RunError> {
         () = drain::differs(&log.consensus) => return ended(Why::Differs, node, &data_dir),
     };
 
-    let (room, history) = room(&config, &log, clock, changes, (node, epoch))?;
-    drop(room.elsewhere.set(Arc::new(peering.peers.clone())));
-    let past = Arc::new(history.past(&room, peering.peers.clone()));
-    answers.set_room(room.clone(), past.clone());
-    backend.set_room(room.clone(), past);
-    let of = (&room, &history);
+    let (server, history) = server(&config, &log, clock, changes, (node, epoch))?;
+    drop(server.elsewhere.set(Arc::new(peering.peers.clone())));
+    let past = Arc::new(history.past(&server, peering.peers.clone()));
+    answers.set_room(server.clone(), past.clone());
+    backend.set_room(server.clone(), past);
+    let of = (&server, &history);
     let parts = serve(&config, doors, admin, &protection, of, metrics);
-    follow(&config, &room, &peering, behind, &parts.background);
+    follow(&config, &server, &peering, behind, &parts.background);
     let running = parts.running(node, &config);
     // whoever reads that this node runs may tell it to stop
     let signals = drain::Signals::listen();
@@ -202,7 +203,7 @@ pub async fn run(config: Config) -> Result<Ended, RunError> {
     backend.set_started();
     banner::print(&running, &config);
     let told_removed = cluster::told_removed(&peering, &log.consensus, place.identity);
-    let why = drain::until_stopped(&config, &room, &backend, parts, told_removed, signals).await;
+    let why = drain::until_stopped(&config, &server, &backend, parts, told_removed, signals).await;
     log.stop().await;
     peering.stop();
     Running::remove(&data_dir).map_err(cannot("node.json"))?;
@@ -247,12 +248,12 @@ async fn take_place(
 /// Keeps up with who belongs to the cluster, and does what the leader has to do about it.
 fn follow(
     config: &Config,
-    room: &Arc<Room>,
+    server: &Arc<AgentServer>,
     peering: &Arc<Peering>,
     behind: Behind,
     background: &Tasks,
 ) {
-    let consensus = &room.consensus;
+    let consensus = &server.consensus;
     let watching = catch_up::watch(consensus.clone(), behind, background.stopping());
     background.spawn(watching);
     let following = peering
@@ -287,13 +288,13 @@ fn store_options() -> StoreOptions {
     }
 }
 
-fn room(
+fn server(
     config: &Config,
     log: &Log,
     clock: Arc<dyn Clock>,
     changes: Arc<Changes>,
     (node, epoch): (NodeId, Epoch),
-) -> Result<(Arc<Room>, History), RunError> {
+) -> Result<(Arc<AgentServer>, History), RunError> {
     let files = Bodies::open(&config.node.data_dir.join("bodies")).map_err(cannot("bodies/"))?;
     let bodies = ReportedBodies::start(files).map_err(cannot("the thread that writes bodies"))?;
     let history = history::start(config, node, clock.clone()).map_err(cannot("history/"))?;
@@ -305,7 +306,7 @@ fn room(
         needs_token: config.opamp.auth == Some(Auth::Token),
         agents_per_token_max: config.agents.max_per_token,
     };
-    let room = Arc::new(Room {
+    let server = Arc::new(AgentServer {
         consensus: log.consensus.clone(),
         clock,
         entropy: Entropy::system(),
@@ -339,7 +340,7 @@ fn room(
             now_ms,
         ),
     });
-    Ok((room, history))
+    Ok((server, history))
 }
 
 /// What runs while the node serves, in the groups in which it ends.
@@ -380,18 +381,18 @@ fn serve(
     doors: AgentsDoor,
     admin: Tasks,
     protection: &Protection,
-    (room, history): (&Arc<Room>, &History),
+    (server, history): (&Arc<AgentServer>, &History),
     metrics: Metrics,
 ) -> Parts {
     let background = Tasks::new();
-    let duties = duties::start(config, room, history, &background);
-    history.export(config, room, &background);
+    let duties = duties::start(config, server, history, &background);
+    history.export(config, server, &background);
     background.spawn(upkeep(metrics, background.stopping()));
-    let batches = room.tasks.clone();
+    let batches = server.tasks.clone();
 
     let opamp = Tasks::new();
     protection.watch(&background);
-    let agents = Door::new(room.clone());
+    let agents = Door::new(server.clone());
     let entrance = protection.opamp_entrance(config);
     crate::opamp::serve(doors.opamp, entrance, agents, config, &opamp);
     Parts {

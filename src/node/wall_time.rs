@@ -10,8 +10,8 @@ use ampora_raft::ids::NodeId;
 use ampora_raft::records::Downtime;
 use tokio_util::sync::CancellationToken;
 
-use super::origin;
-use crate::agents::room::Room;
+use crate::agents::server::AgentServer;
+use crate::cluster::origin;
 
 /// Between two looks at the clocks.
 const PERIOD: Duration = Duration::from_secs(1);
@@ -23,10 +23,10 @@ const STRAY_MAX_MS: u64 = 1_000;
 const ASK_PERIOD_MS: u64 = 30_000;
 
 /// Runs until `stop`.
-pub(super) async fn drive(room: Arc<Room>, stop: CancellationToken) {
+pub(super) async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
     let mut tick = tokio::time::interval(PERIOD);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    let status = room.consensus.status();
+    let status = server.consensus.status();
     // the start of a node alone was the beginning of this leadership
     let mut begun = (status.voters == [status.node]).then_some(status.term);
     let (mut corrected, mut told) = (None, Vec::new());
@@ -35,18 +35,18 @@ pub(super) async fn drive(room: Arc<Room>, stop: CancellationToken) {
             _ = tick.tick() => {}
             () = stop.cancelled() => return,
         }
-        let status = room.consensus.status();
+        let status = server.consensus.status();
         if status.leader != Some(status.node) {
             (begun, corrected) = (None, None);
             continue;
         }
         let begins = begun != Some(status.term);
-        let now_ms = room.clock.boot_ms();
+        let now_ms = server.clock.boot_ms();
         let is_known =
             |(asked_ms, _): &(u64, i64)| now_ms.saturating_sub(*asked_ms) < ASK_PERIOD_MS;
         let known = corrected.filter(is_known).filter(|_| !begins);
         if known.is_none() {
-            let clocks = room.consensus.clocks().await;
+            let clocks = server.consensus.clocks().await;
             tell(&clocks, &mut told);
             corrected = clocks
                 .correction_ms
@@ -55,9 +55,9 @@ pub(super) async fn drive(room: Arc<Room>, stop: CancellationToken) {
         let Some((_, correction_ms)) = corrected else {
             continue;
         };
-        let noted = room.consensus.view().fleet.downtime();
-        let wall_ms = room.clock.wall_ms().saturating_add_signed(correction_ms);
-        if !begins && !has_strayed(noted, room.consensus.fleet_time_ms(), wall_ms) {
+        let noted = server.consensus.view().fleet.downtime();
+        let wall_ms = server.clock.wall_ms().saturating_add_signed(correction_ms);
+        if !begins && !has_strayed(noted, server.consensus.fleet_time_ms(), wall_ms) {
             continue;
         }
         if known.is_some() {
@@ -65,9 +65,9 @@ pub(super) async fn drive(room: Arc<Room>, stop: CancellationToken) {
             corrected = None;
             continue;
         }
-        let proposal = room.consensus.clock_note(begins, correction_ms);
-        let origin = origin::of_node(room.author.node);
-        match room.consensus.propose(origin, proposal).await {
+        let proposal = server.consensus.clock_note(begins, correction_ms);
+        let origin = origin::of_node(server.author.node);
+        match server.consensus.propose(origin, proposal).await {
             Ok(_) => begun = Some(status.term),
             Err(error) => tracing::warn!(%error, "wall time could not be noted"),
         }

@@ -22,9 +22,9 @@ use super::patience::{Patience, Patients};
 use super::route;
 use crate::clock::SystemClock;
 use crate::config::Config;
-use crate::doors::{self, Entrance, HttpLimits, Unwelcome};
 use crate::entropy;
-use crate::sockets::{Cut, Seat, Seats, cut};
+use crate::net::limits::{Cut, Seat, Seats, cut};
+use crate::net::{self, Entrance, HttpLimits, Unwelcome};
 use crate::tasks::Tasks;
 use crate::telemetry::frames::{Rejected, rejected};
 use crate::telemetry::names;
@@ -217,7 +217,7 @@ pub fn serve<A: Agents>(
         metrics::counter!(names::ACCEPT_ERRORS).increment(1);
         tracing::warn!(%error, "the agents' listener cannot accept");
     };
-    doors::accept(listener, tasks, failed, move |stream, peer| {
+    net::accept(listener, tasks, failed, move |stream, peer| {
         welcome(&door, stream, peer);
     });
 }
@@ -260,7 +260,7 @@ async fn await_bytes<A: Agents>(door: Arc<Door<A>>, arrival: Arrival) {
     tokio::select! {
         // a look, because readiness alone is assumed at first; what is wrong with the stream shows when it is read
         _ = arrival.stream.peek(&mut first_byte) => {
-            if door.entrance.is_plain() && doors::begins_tls(&first_byte) {
+            if door.entrance.is_plain() && net::begins_tls(&first_byte) {
                 refused(arrival.peer.ip().to_canonical(), "it speaks TLS, and opamp.tls is not set");
             }
         }
@@ -382,7 +382,7 @@ fn is_alert(error: &std::io::Error) -> bool {
 /// Speaks HTTP until the connection ends or becomes a WebSocket.
 async fn converse<A: Agents>(
     connection: Arc<Connection<A>>,
-    entered: doors::Entered,
+    entered: net::Entered,
     no_request: impl Future<Output = Cut>,
 ) {
     let answer = {
@@ -400,7 +400,7 @@ async fn converse<A: Agents>(
         door: DOOR,
     };
     let tasks = &connection.door.tasks;
-    let speaking = doors::speak(entered.stream, entered.protocol, answer, limits, tasks);
+    let speaking = net::speak(entered.stream, entered.protocol, answer, limits, tasks);
     let no_request = async {
         let why = no_request.await;
         if connection.has_asked() {

@@ -28,7 +28,7 @@ use super::listener::{Connection, Door, Place};
 use super::patience::Patience;
 use super::route;
 use crate::clock::SystemClock;
-use crate::doors::Held;
+use crate::net::Held;
 use crate::telemetry::frames::{Rejected, rejected};
 use crate::telemetry::names;
 

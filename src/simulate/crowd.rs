@@ -12,8 +12,8 @@ use super::plan::Plan;
 use super::socket::{self, Door};
 use super::tally::{Summary, Tally};
 use crate::clock::SystemClock;
+use crate::net::trust::Trust;
 use crate::tasks::Tasks;
-use crate::trust::Trust;
 
 /// How often sockets are opened: a fraction of the pace each time.
 const OPENING_PERIOD: Duration = Duration::from_millis(20);

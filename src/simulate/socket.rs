@@ -31,7 +31,7 @@ use super::plan::{Plan, Profile};
 use super::tally::{Tally, count};
 use crate::clock::SystemClock;
 use crate::entropy;
-use crate::trust::{self, Trust};
+use crate::net::trust::{self, Trust};
 
 /// The library's buffer for reading.
 const READ_BUFFER_BYTES: usize = 4096;

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use ampora_raft::consensus::AppliedState;
 use ampora_raft::consensus::type_config::TypeConfig;
 use ampora_raft::ids::NodeId;
-use ampora_raft::planted::{self, Bug};
+use ampora_raft::mutants::{self, Mutant};
 use openraft::OptionalSend;
 use openraft::alias::{EntryOf, LogIdOf, VoteOf};
 use openraft::entry::RaftEntry;
@@ -257,7 +257,7 @@ impl RaftLogStorage<TypeConfig> for Log {
             parts::put_new(&mut ops, &entry_key(entry.index()), &bytes)?;
         }
         self.kv.batch(ops)?;
-        if planted::is(Bug::AckBeforeFlush) {
+        if mutants::is_active(Mutant::AckBeforeFlush) {
             callback.io_completed(Ok(()));
             return Ok(());
         }

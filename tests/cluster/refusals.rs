@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
+use ampora::cluster::token::JoinToken;
 use ampora::config::Secret;
-use ampora::node::cluster::token::JoinToken;
 use serde_json::json;
 
 use crate::cluster::{Cluster, SOON, roles};

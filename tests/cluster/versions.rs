@@ -6,12 +6,12 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ampora::config::Secret;
-use ampora::node::cluster::token::JoinToken;
-use ampora::peer::{
+use ampora::cluster::peer::{
     Caller, Exchange, Exchanged, Hello, Join, KeyHash, NodeKey, PeerCalls, PeerListener, Redeemed,
     Seen, Trust,
 };
+use ampora::cluster::token::JoinToken;
+use ampora::config::Secret;
 use ampora::tasks::Tasks;
 use ampora_raft::consensus::{RaftRequest, RaftResponse};
 use ampora_raft::ids::{BodyHash, InstanceUid, NodeId};
@@ -51,8 +51,9 @@ fn a_node_with_a_lower_feature_level_cannot_join() {
         level,
         wanted: None,
     };
-    let ask =
-        async |level| ampora::peer::join(address, keys, &bearer, &own, old(level), SOON).await;
+    let ask = async |level| {
+        ampora::cluster::peer::join(address, keys, &bearer, &own, old(level), SOON).await
+    };
     let heard = runtime().block_on(ask(1)).expect("answered");
     let Redeemed::Refused { code, text } = heard else {
         panic!("the node was accepted: {heard:?}");

@@ -9,7 +9,7 @@ mod node;
 
 use std::io;
 
-use ampora::peer::{Hello, Join, PeerAnswer, PeerCall, Redeemed, Refusal, Removed};
+use ampora::cluster::peer::{Hello, Join, PeerAnswer, PeerCall, Redeemed, Refusal, Removed};
 use ampora_raft::ids::{BodyHash, InstanceUid, NodeId};
 use ampora_storage::codec::{Kind, decode_message, encode_message};
 use bytes::Bytes;

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ampora::peer::{
+use ampora::cluster::peer::{
     Caller, Exchange, Exchanged, Hello, Join, KeyHash, NodeKey, PeerCalls, PeerListener, Redeemed,
     Seen, Trust,
 };

@@ -60,6 +60,7 @@ const RULES: &[Rule] = &[
             "proto/",
             "src/agents/",
             "src/simulate/",
+            "src/view/reported.rs",
             "tests/",
             "benches/",
             "chaos/",

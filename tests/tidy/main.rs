@@ -10,6 +10,7 @@ mod documents;
 mod files;
 mod generated;
 mod imports;
+mod layers;
 mod manifests;
 mod tree;
 mod words;
@@ -29,6 +30,7 @@ const CHECKS: &[(&str, Check)] = &[
     ("files stay small", files::too_large),
     ("modules have descriptive names", files::with_empty_names),
     ("modules use only allowed imports", imports::out_of_place),
+    ("modules import in one direction", layers::violations),
     (
         "crates have only allowed dependencies",
         manifests::out_of_rule,
@@ -37,7 +39,7 @@ const CHECKS: &[(&str, Check)] = &[
         "pinned dependencies have exact versions",
         manifests::floating,
     ),
-    ("planted bugs are disabled by default", manifests::planted),
+    ("mutants are disabled by default", manifests::mutants),
     ("there are no marks of unfinished work", words::unfinished),
     (
         "no file names a local path or a text generation tool",

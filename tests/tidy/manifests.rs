@@ -99,16 +99,16 @@ fn is_workspace_of_its_own(path: &str, text: &str) -> bool {
     path != "Cargo.toml" && text.lines().any(|line| line.trim() == "[workspace]")
 }
 
-/// Checks that only the feature `planted` of a dependent crate enables the feature `planted`.
-pub(crate) fn planted(tree: &Tree) -> Vec<String> {
+/// Checks that only the feature `mutants` of a dependent crate enables the feature `mutants`.
+pub(crate) fn mutants(tree: &Tree) -> Vec<String> {
     let mut found = Vec::new();
     for (path, text) in tree.texts(|path| path.ends_with("Cargo.toml")) {
         let lines = text.lines().map(str::trim).enumerate();
-        let named = lines.filter(|(_, line)| !line.starts_with('#') && line.contains("planted"));
+        let named = lines.filter(|(_, line)| !line.starts_with('#') && line.contains("mutants"));
         found.extend(
             named
-                .filter(|(_, line)| !line.starts_with("planted = ["))
-                .map(|(at, line)| format!("{path}:{}: `{line}` enables planted bugs", at + 1)),
+                .filter(|(_, line)| !line.starts_with("mutants = ["))
+                .map(|(at, line)| format!("{path}:{}: `{line}` enables mutants", at + 1)),
         );
     }
     found
@@ -145,12 +145,12 @@ fn forbidden_dependencies_and_separate_versions_are_found() {
 }
 
 #[test]
-fn enabled_planted_bugs_are_found() {
-    let found = |text: &str| planted(&Tree::of(&[("chaos/Cargo.toml", text)])).len();
-    assert_eq!(found("[features]\nplanted = [\"ampora/planted\"]\n"), 0);
-    assert_eq!(found("[features]\ndefault = [\"planted\"]\n"), 1);
+fn enabled_mutants_are_found() {
+    let found = |text: &str| mutants(&Tree::of(&[("chaos/Cargo.toml", text)])).len();
+    assert_eq!(found("[features]\nmutants = [\"ampora/mutants\"]\n"), 0);
+    assert_eq!(found("[features]\ndefault = [\"mutants\"]\n"), 1);
     assert_eq!(
-        found("ampora = { workspace = true, features = [\"planted\"] }\n"),
+        found("ampora = { workspace = true, features = [\"mutants\"] }\n"),
         1
     );
 }

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use ampora::node::leases::Tenure;
+use ampora::duties::leases::LeaseGuard;
 use ampora_raft::proposal::Proposal;
 
 use crate::invariants::Oracle;
@@ -16,15 +16,15 @@ pub(super) const NAME: &str = "simulated";
 const PAUSE: Duration = Duration::from_millis(150);
 
 /// Writes while the lease is held.
-pub(super) async fn perform(tenure: Tenure, seat: Seat, oracle: Oracle) {
-    seat.with(|doors| doors.tenure = Some(tenure.clone()));
+pub(super) async fn perform(lease: LeaseGuard, seat: Seat, oracle: Oracle) {
+    seat.with(|doors| doors.lease = Some(lease.clone()));
     loop {
         // this proposal changes nothing if no delivery has expired
         let step = Proposal::ExpireDeliveries { limit: 1 };
-        if tenure.holds()
-            && let Ok(committed) = tenure.propose(step).await
+        if lease.holds()
+            && let Ok(committed) = lease.propose(step).await
         {
-            oracle.wrote_under_lease(seat.node, tenure.fence(), committed.index);
+            oracle.wrote_under_lease(seat.node, lease.fence(), committed.index);
         }
         tokio::time::sleep(PAUSE).await;
     }

@@ -10,10 +10,12 @@ use ampora::agents::bodies::ReportedBodies;
 use ampora::agents::changes::Changes;
 use ampora::agents::full_states::FullStates;
 use ampora::agents::liveness::{self, Liveness};
-use ampora::agents::room::{Room, Settings};
-use ampora::agents::{delivery, reconcile, rollout, timers};
+use ampora::agents::server::{AgentServer, Settings};
+use ampora::agents::{delivery, reconcile, timers};
+use ampora::cluster::origin;
+use ampora::duties::leases;
+use ampora::duties::rollout;
 use ampora::entropy::Entropy;
-use ampora::node::{leases, origin};
 use ampora::tasks::Tasks;
 use ampora_raft::consensus::{Begin, Consensus, ConsensusConfig, LogLimits, Timings};
 use ampora_raft::ids::{Epoch, NodeId};
@@ -102,18 +104,18 @@ async fn run(mut place: Place) -> anyhow::Result<()> {
     place
         .book
         .note(&place.seat.name(), format_args!("is epoch {epoch}"));
-    let room = room(&place, &consensus, changes, epoch)?;
-    duties(&room, &place, &tasks);
+    let server = server(&place, &consensus, changes, epoch)?;
+    duties(&server, &place, &tasks);
     let (knocks, mut knocked) = mpsc::channel::<Knock>(CALLS_MAX);
     place.seat.with(|doors| {
-        doors.room = Some(room.clone());
+        doors.server = Some(server.clone());
         doors.knocks = Some(knocks);
     });
     let mut sockets = 0;
     while let Some(knock) = knocked.recv().await {
         sockets += 1;
         tasks.spawn(sockets::serve(
-            room.clone(),
+            server.clone(),
             place.oracle.clone(),
             sockets,
             knock,
@@ -196,16 +198,16 @@ fn store(place: &mut Place, tasks: &Tasks) -> anyhow::Result<(Log, Arc<Watched>)
 }
 
 /// Starts the background tasks and duties that `ampora::node` starts in production.
-fn duties(room: &Arc<Room>, place: &Place, tasks: &Tasks) {
+fn duties(server: &Arc<AgentServer>, place: &Place, tasks: &Tasks) {
     let stop = tasks.stopping();
-    tasks.spawn(reconcile::drive(room.clone(), stop.clone()));
-    tasks.spawn(timers::drive(room.clone(), stop.clone()));
-    tasks.spawn(delivery::drive_deliveries(room.clone(), stop.clone()));
-    tasks.spawn(delivery::drive_marks(room.clone(), stop.clone()));
-    tasks.spawn(batches::drive(room.clone(), room.tasks.stopping()));
-    tasks.spawn(liveness::drive(room.clone(), room.tasks.stopping()));
-    room.changes.everything();
-    let hold = |name| (room.clone(), name, LOCK_DELAY, stop.clone());
+    tasks.spawn(reconcile::drive(server.clone(), stop.clone()));
+    tasks.spawn(timers::drive(server.clone(), stop.clone()));
+    tasks.spawn(delivery::drive_deliveries(server.clone(), stop.clone()));
+    tasks.spawn(delivery::drive_marks(server.clone(), stop.clone()));
+    tasks.spawn(batches::drive(server.clone(), server.tasks.stopping()));
+    tasks.spawn(liveness::drive(server.clone(), server.tasks.stopping()));
+    server.changes.everything();
+    let hold = |name| (server.clone(), name, LOCK_DELAY, stop.clone());
     let (of, name, delay, until) = hold(leases::ROLLOUT);
     tasks.spawn(leases::hold(of, name, delay, until, rollout::perform));
     let (of, name, delay, until) = hold(leases::DELIVERIES);
@@ -214,24 +216,24 @@ fn duties(room: &Arc<Room>, place: &Place, tasks: &Tasks) {
         name,
         delay,
         until,
-        delivery::duty::perform,
+        ampora::duties::deliveries::perform,
     ));
     let (of, name, delay, until) = hold(duty::NAME);
     let (seat, oracle) = (place.seat.clone(), place.oracle.clone());
-    tasks.spawn(leases::hold(of, name, delay, until, move |tenure| {
-        duty::perform(tenure, seat.clone(), oracle.clone())
+    tasks.spawn(leases::hold(of, name, delay, until, move |lease| {
+        duty::perform(lease, seat.clone(), oracle.clone())
     }));
 }
 
-fn room(
+fn server(
     place: &Place,
     consensus: &Consensus,
     changes: Arc<Changes>,
     epoch: Epoch,
-) -> anyhow::Result<Arc<Room>> {
+) -> anyhow::Result<Arc<AgentServer>> {
     let node = place.seat.node;
     let files = Bodies::open(&place.bodies.join(place.seat.name()))?;
-    Ok(Arc::new(Room {
+    Ok(Arc::new(AgentServer {
         consensus: consensus.clone(),
         clock: place.clocks.clone(),
         entropy: entropy(Dice::new(place.dice.clone().number(), 2)),

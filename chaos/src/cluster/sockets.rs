@@ -6,21 +6,21 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use ampora::agents::connection::Door;
-use ampora::agents::room::Room;
+use ampora::agents::server::AgentServer;
 use ampora::opamp::{AgentConnection, Agents, Closed, Peer, Push, Transport};
 
 use crate::invariants::Oracle;
 use crate::seat::Knock;
 
 /// Serves a connection until either side closes it.
-pub(super) async fn serve(room: Arc<Room>, oracle: Oracle, number: u64, mut knock: Knock) {
-    let mut socket = Door::new(room.clone()).connect(Peer {
+pub(super) async fn serve(server: Arc<AgentServer>, oracle: Oracle, number: u64, mut knock: Knock) {
+    let mut socket = Door::new(server.clone()).connect(Peer {
         client: IpAddr::V4(Ipv4Addr::LOCALHOST),
         transport: Transport::WebSocket,
         connection: number,
         token: None,
     });
-    let stopping = room.tasks.stopping();
+    let stopping = server.tasks.stopping();
     let how = loop {
         let heard = tokio::select! {
             biased;
@@ -29,7 +29,7 @@ pub(super) async fn serve(room: Arc<Room>, oracle: Oracle, number: u64, mut knoc
             () = std::future::poll_fn(|cx| socket.poll_push(cx)) => {
                 match socket.next_push().await {
                     Some(Push::Message(bytes)) => {
-                        oracle.written(&room, knock.uid, &bytes);
+                        oracle.written(&server, knock.uid, &bytes);
                         if knock.to_agent.send(bytes).await.is_err() {
                             break Closed::Lost;
                         }
@@ -47,7 +47,7 @@ pub(super) async fn serve(room: Arc<Room>, oracle: Oracle, number: u64, mut knoc
             break Closed::Lost;
         };
         let answer = socket.message(payload).await;
-        oracle.written(&room, knock.uid, &answer.bytes);
+        oracle.written(&server, knock.uid, &answer.bytes);
         if knock.to_agent.send(answer.bytes).await.is_err() {
             break Closed::Lost;
         }

@@ -8,7 +8,7 @@
 //!
 //! Recovery may take a minute, so the check cannot be made at a single moment. A run continues until no problem is
 //! left. A problem that remains at the end of its time is a violation. If the check is too strict, runs never finish.
-//! If it is too lax, planted bugs are not found.
+//! If it is too lax, mutants are not found.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -18,7 +18,7 @@ mod terminal_once;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use ampora::agents::room::Room;
+use ampora::agents::server::AgentServer;
 use ampora_raft::consensus::{Change, View};
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::{Fence, InstanceUid, NodeId};
@@ -116,14 +116,14 @@ impl Oracle {
     }
 
     /// Called when a node has sent bytes to an agent, while the agent's session is still current.
-    pub fn written(&self, room: &Room, uid: InstanceUid, bytes: &[u8]) {
+    pub fn written(&self, server: &AgentServer, uid: InstanceUid, bytes: &[u8]) {
         let acts = acts(bytes);
         if acts.is_empty() {
             return;
         }
         // the agent may have received another instance UID on this connection
         let uid = addressee(bytes).unwrap_or(uid);
-        let node = room.author.node;
+        let node = server.author.node;
         for act in acts {
             self.book
                 .note(&format!("n{node}"), format_args!("tells {uid} {act:?}"));
@@ -131,7 +131,7 @@ impl Oracle {
         let seat = self.seats.iter().find(|seat| seat.node == node);
         let within_bound = seat.is_some_and(Seat::is_within_bound);
         let state = self.state.lock();
-        one_owner::acted(&self.book, room, uid, &state.fleet, within_bound);
+        one_owner::acted(&self.book, server, uid, &state.fleet, within_bound);
     }
 
     /// Called when an agent has received a request.

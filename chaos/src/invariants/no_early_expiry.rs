@@ -27,8 +27,8 @@ pub(super) fn changed(changed: &Changed<'_>) {
         return;
     };
     let believes = seat.with(|doors| {
-        let room = doors.room.as_ref()?;
-        Some(room.liveness.epoch() == after.epoch && room.may_act())
+        let server = doors.server.as_ref()?;
+        Some(server.liveness.epoch() == after.epoch && server.may_act())
     });
     if believes == Some(true) {
         changed.book.violation(

@@ -39,8 +39,8 @@ impl Check {
 pub(super) fn look<'a>(book: &Book, running: impl Iterator<Item = &'a Seat>) {
     let holders: Vec<_> = running
         .filter_map(|seat| {
-            let tenure = seat.with(|doors| doors.tenure.clone())?;
-            tenure.holds().then(|| (seat.node, tenure.fence()))
+            let lease = seat.with(|doors| doors.lease.clone())?;
+            lease.holds().then(|| (seat.node, lease.fence()))
         })
         .collect();
     if holders.len() > 1 {

@@ -10,7 +10,7 @@
 //! drift bound, even if the node has not applied the entry yet.
 use std::collections::BTreeMap;
 
-use ampora::agents::room::Room;
+use ampora::agents::server::AgentServer;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::{Fence, InstanceUid};
 use ampora_raft::rows::Row;
@@ -57,22 +57,22 @@ impl Check {
 /// Checks a request that a node sends to an agent. `newest` is the fleet of the node that has applied most entries.
 pub(super) fn acted(
     book: &Book,
-    room: &Room,
+    server: &AgentServer,
     uid: InstanceUid,
     newest: &Fleet,
     within_bound: bool,
 ) {
-    let (node, epoch) = (room.author.node, room.liveness.epoch());
-    let agent = room.registry.get(uid);
+    let (node, epoch) = (server.author.node, server.liveness.epoch());
+    let agent = server.registry.get(uid);
     let Some(fence) = agent.and_then(|agent| agent.with(|state| state.fence)) else {
         let why = format_args!("n{node} acts for {uid} without a session");
         return book.violation("one_owner", why);
     };
-    if !room.may_act() {
+    if !server.may_act() {
         let why = format_args!("n{node} acts for {uid} past its lease");
         return book.violation("one_owner", why);
     }
-    let known = room.consensus.view();
+    let known = server.consensus.view();
     let session = known
         .fleet
         .agent_record(uid)

@@ -29,7 +29,7 @@ use super::settings::settings;
 use super::type_config::{Runtime, TypeConfig};
 use crate::fleet::Fleet;
 use crate::ids::NodeId;
-use crate::planted::{self, Bug};
+use crate::mutants::{self, Mutant};
 use crate::time::{Clock, Stamper};
 
 /// The maximum number of purge steps per period. Each step removes 4 MiB or 512 entries, so this exceeds the growth.
@@ -219,7 +219,7 @@ impl Consensus {
             *stamper = None;
             return applied_ms;
         }
-        if planted::is(Bug::WallClock) {
+        if mutants::is_active(Mutant::WallClock) {
             return self.clock.wall_ms();
         }
         let boot_ms = self.clock.boot_ms();
@@ -252,14 +252,14 @@ impl Consensus {
     ///
     /// Flushed rows already are a snapshot, so taking one costs at most a flush.
     async fn purge_surplus(&self) -> Result<(), Fatal<TypeConfig>> {
-        if planted::is(Bug::LogKept) {
+        if mutants::is_active(Mutant::LogKept) {
             return Ok(());
         }
         let status = self.status();
         let mut purged = status.purged_index;
         for _ in 0..PURGE_STEPS {
             let surplus = self.kept.lock().surplus(purged);
-            let surplus = if planted::is(Bug::PurgeBeyondRows) {
+            let surplus = if mutants::is_active(Mutant::PurgeBeyondRows) {
                 // Simulates a snapshot that counts as durable as soon as it is taken.
                 self.raft.trigger().snapshot().await?;
                 Some(status.snapshot_index).filter(|taken| *taken > purged)

@@ -24,8 +24,8 @@ use super::snapshot::SnapshotData;
 use super::type_config::TypeConfig;
 use crate::fleet::Fleet;
 use crate::fleet::sizes::entry_bytes;
+use crate::mutants::{self, Mutant};
 use crate::outcome::Outcome;
-use crate::planted::{self, Bug};
 use crate::proposal::{Entry, Proposal, SessionOp};
 use crate::records::Texts;
 use crate::rows::{Row, RowKey};
@@ -182,7 +182,7 @@ impl Machine {
                 (Outcome::Done, Vec::new(), Vec::new(), Vec::new())
             }
             EntryPayload::Normal(entry)
-                if planted::is(Bug::ReplaySkips)
+                if mutants::is_active(Mutant::ReplaySkips)
                     && index <= self.replayed
                     && matches!(entry.proposal, Proposal::MarkDeliveries(_)) =>
             {
@@ -294,7 +294,7 @@ impl RaftSnapshotBuilder<TypeConfig> for Machine {
     /// Takes a snapshot, and returns it after its rows are flushed. openraft may purge the log up to it.
     async fn build_snapshot(&mut self) -> Result<SnapshotOf<TypeConfig, SnapshotData>, io::Error> {
         let snapshot = self.take();
-        if !planted::is(Bug::PurgeBeyondRows) {
+        if !mutants::is_active(Mutant::PurgeBeyondRows) {
             self.store.wait_durable(self.state.index()).await?;
         }
         Ok(snapshot)

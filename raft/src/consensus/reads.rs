@@ -13,7 +13,7 @@ use super::ports::RowStore;
 use super::propose::{PROPOSE_DEADLINE, ProposeError, strange};
 use super::wire::{RaftRequest, Request, Response};
 use crate::ids::{ConfigHash, NodeId};
-use crate::planted::{self, Bug};
+use crate::mutants::{self, Mutant};
 use crate::records::AuditRecord;
 use crate::rows::{Row, RowKey};
 
@@ -24,7 +24,7 @@ impl Consensus {
     /// # Errors
     /// If no leader has a quorum. Reads have no side effects.
     pub async fn read_barrier(&self) -> Result<u64, ProposeError> {
-        if planted::is(Bug::LocalReads) {
+        if mutants::is_active(Mutant::LocalReads) {
             return Ok(self.view.load().applied_index);
         }
         let index = self.committed_index().await?;

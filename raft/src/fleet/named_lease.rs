@@ -8,8 +8,8 @@ use super::context::{Context, short};
 use super::limits::{KEY_BYTES_MAX, LEASES_MAX};
 use super::{Fleet, limit_reached};
 use crate::ids::{Epoch, Fence, NodeId};
+use crate::mutants::{self, Mutant};
 use crate::outcome::{Outcome, Rejection};
-use crate::planted::{self, Bug};
 use crate::proposal::{Asker, Proposal};
 use crate::records::Lease;
 
@@ -90,7 +90,7 @@ impl Fleet {
                 return Err(Rejection::NotUnderLease);
             }
         }
-        if !self.holds(name, fence) && !planted::is(Bug::FenceIgnored) {
+        if !self.holds(name, fence) && !mutants::is_active(Mutant::FenceIgnored) {
             return Err(Rejection::StaleLease(Arc::clone(name)));
         }
         self.perform(cx, proposal)

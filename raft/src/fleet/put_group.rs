@@ -8,14 +8,14 @@ use super::audit::Json;
 use super::context::{Context, short, small};
 use super::limits::{GROUPS_MAX, KEY_BYTES_MAX};
 use super::{Fleet, limit_reached};
+use crate::mutants::{self, Mutant};
 use crate::outcome::{Outcome, Rejection};
-use crate::planted::{self, Bug};
 use crate::proposal::{Assign, PutGroup};
 use crate::records::{Group, Pace, VersionRef};
 
 /// Returns `true`, unless the simulation has disabled slow start.
 fn is_slow(_pace: &Pace) -> bool {
-    !planted::is(Bug::NoSlowStart)
+    !mutants::is_active(Mutant::NoSlowStart)
 }
 
 impl Fleet {
@@ -131,7 +131,7 @@ impl Fleet {
 fn check_revision(known: Option<&Group>, seen: Option<u64>) -> Result<(), Rejection> {
     let current = known.map_or(0, |group| group.revision);
     match seen {
-        Some(expected) if expected != current && !planted::is(Bug::RevisionIgnored) => {
+        Some(expected) if expected != current && !mutants::is_active(Mutant::RevisionIgnored) => {
             Err(Rejection::RevisionMismatch { current, expected })
         }
         Some(_) | None => Ok(()),

@@ -7,63 +7,63 @@ use std::time::Duration;
 
 use ampora_raft::consensus::ProposeError;
 use ampora_raft::ids::{Epoch, InstanceUid};
+use ampora_raft::mutants::{self, Mutant};
 use ampora_raft::outcome::{OpOutcome, Outcome, Rejection};
-use ampora_raft::planted::{self, Bug};
 use ampora_raft::proposal::{NodeBatch, Proposal, SessionOp};
 use ampora_raft::records::Session;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
 use super::{AT_THE_END, Batch, Done, Waiting};
-use crate::agents::room::Room;
-use crate::node::origin;
+use crate::agents::server::AgentServer;
+use crate::cluster::origin;
 
 /// How long to wait before the same batch is proposed again after a failure; it doubles up to the last.
 const RETRY_FIRST: Duration = Duration::from_millis(100);
 const RETRY_LAST: Duration = Duration::from_secs(1);
 
 /// Proposes batch after batch until `stop`, then what is left, and ends.
-pub async fn drive(room: Arc<Room>, stop: CancellationToken) {
-    let batches = &room.batches;
-    let (mut epoch, mut number) = (room.liveness.epoch(), 1);
+pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
+    let batches = &server.batches;
+    let (mut epoch, mut number) = (server.liveness.epoch(), 1);
     let mut late = Vec::new();
     loop {
         let stopping = stop.is_cancelled();
         let now_ms = if stopping {
             AT_THE_END
         } else {
-            room.clock.boot_ms()
+            server.clock.boot_ms()
         };
         let batch = batches.next_batch(now_ms);
         if batch.ops.is_empty() {
             if stopping {
                 return;
             }
-            batches.wait(&*room.clock, &stop).await;
+            batches.wait(&*server.clock, &stop).await;
             continue;
         }
         if batch.epoch != epoch {
             (epoch, number) = (batch.epoch, 1);
         }
-        match commit(&room, number, batch, &mut late, &stop).await {
+        match commit(&server, number, batch, &mut late, &stop).await {
             Went::Landed(done, unheard) => {
-                room.ask_again(unheard);
+                server.ask_again(unheard);
                 batches.landed(&done);
                 number += 1;
                 let ops = come_late(&done, &mut late);
                 if !ops.is_empty() {
                     let batch = Batch { epoch, ops };
-                    drop(commit(&room, number, batch, &mut late, &stop).await);
+                    drop(commit(&server, number, batch, &mut late, &stop).await);
                     number += 1;
                 }
             }
             Went::Over(batch) => {
-                room.ask_again(batches.refused(batch));
-                room.liveness.doubt(epoch);
+                server.ask_again(batches.refused(batch));
+                server.liveness.doubt(epoch);
             }
             Went::Unwelcome(done) => {
                 batches.landed(&done);
-                room.ask_again(done.iter().filter_map(Done::reported).collect());
+                server.ask_again(done.iter().filter_map(Done::reported).collect());
             }
             Went::Stopped => return,
         }
@@ -90,13 +90,13 @@ fn come_late(done: &[Done], late: &mut Vec<Waiting>) -> Vec<Waiting> {
 
 /// Proposes one batch until it is applied, and hands out the answers.
 async fn commit(
-    room: &Room,
+    server: &AgentServer,
     number: u64,
     mut batch: Batch,
     late: &mut Vec<Waiting>,
     stop: &CancellationToken,
 ) -> Went {
-    let (consensus, author) = (&room.consensus, room.author);
+    let (consensus, author) = (&server.consensus, server.author);
     let mut pause = RETRY_FIRST;
     loop {
         let proposal = Proposal::NodeBatch(NodeBatch {
@@ -119,7 +119,7 @@ async fn commit(
                 {
                     // an earlier try was applied although its answer was lost: the fleet says what came of it
                     let ops = batch.ops.iter();
-                    ops.map(|waiting| read_back(room, batch.epoch, &waiting.op))
+                    ops.map(|waiting| read_back(server, batch.epoch, &waiting.op))
                         .collect()
                 } else if matches!(outcome, Outcome::Rejected(Rejection::Fenced(_))) {
                     return Went::Over(batch);
@@ -141,7 +141,7 @@ async fn commit(
                 if stop.is_cancelled() {
                     return Went::Stopped;
                 }
-                if planted::is(Bug::ReportsOutOfOrder) {
+                if mutants::is_active(Mutant::ReportsOutOfOrder) {
                     let ops = batch.ops.drain(..);
                     let (reports, rest) = ops.partition(|op| op.reports_of().is_some());
                     late.extend::<Vec<_>>(reports);
@@ -166,14 +166,14 @@ fn answer_all(
     }
 }
 
-fn read_back(room: &Room, epoch: Epoch, op: &SessionOp) -> OpOutcome {
-    let view = room.consensus.view();
+fn read_back(server: &AgentServer, epoch: Epoch, op: &SessionOp) -> OpOutcome {
+    let view = server.consensus.view();
     let session = |uid| {
         view.fleet
             .agent_record(uid)
             .and_then(|record| record.session)
     };
-    let is_ours = |held: &Session| held.node == room.author.node && held.epoch == epoch;
+    let is_ours = |held: &Session| held.node == server.author.node && held.epoch == epoch;
     let uid = match op {
         SessionOp::Claim { uid, .. } | SessionOp::ClaimDescribed { uid, .. } => *uid,
         // whoever asked looks at the fleet with its next message

@@ -7,7 +7,7 @@ use ampora_raft::records::{Action, DeliveryState, ReleaseReason, Target};
 
 use crate::agents::agent::Agent;
 use crate::agents::delivery::hand_over;
-use crate::agents::room::Room;
+use crate::agents::server::AgentServer;
 use crate::agents::testing::{Nodes, Speaker, run, until};
 use crate::agents::wake::Call;
 
@@ -17,8 +17,8 @@ fn new_uid(reply: &ampora_proto::wire::ServerToAgent) -> Option<Vec<u8>> {
     Some(identification.new_instance_uid.to_vec())
 }
 
-fn agent(room: &Room, speaker: &Speaker) -> std::sync::Arc<Agent> {
-    room.registry.get(speaker.uid).expect("is served")
+fn agent(server: &AgentServer, speaker: &Speaker) -> std::sync::Arc<Agent> {
+    server.registry.get(speaker.uid).expect("is served")
 }
 
 #[test]
@@ -80,9 +80,9 @@ fn an_agent_that_moves_to_and_fro_never_loses_its_uid() {
         for connection in 2..8 {
             assert_eq!(new_uid(&speaker.introduce().await), None);
             assert_eq!(new_uid(&speaker.beat().await), None);
-            let room = speaker.room.clone();
-            if let Some(agent) = room.registry.get(speaker.uid) {
-                room.leave(&agent, speaker.caller.connection, ReleaseReason::Lost);
+            let server = speaker.server.clone();
+            if let Some(agent) = server.registry.get(speaker.uid) {
+                server.leave(&agent, speaker.caller.connection, ReleaseReason::Lost);
             }
             let next = nodes.node(if connection % 2 == 0 { 1 } else { 2 });
             speaker = speaker.again(next, connection);
@@ -93,14 +93,14 @@ fn an_agent_that_moves_to_and_fro_never_loses_its_uid() {
 
 /// A claim of `late` that meets the newer session of another node.
 async fn overtaken(nodes: &Nodes) -> (Speaker, Speaker) {
-    let room = nodes.node(1);
-    room.batches.suspend();
-    let mut late = Speaker::new(room, 1, 10);
+    let server = nodes.node(1);
+    server.batches.suspend();
+    let mut late = Speaker::new(server, 1, 10);
     late.introduce().await;
     let mut newer = late.again(nodes.node(2), 20);
     newer.arrive().await;
     assert_eq!(nodes.owner(late.uid), Some(2));
-    room.batches.resume(room.liveness.epoch());
+    server.batches.resume(server.liveness.epoch());
     until(|| late.is_called(Call::Ping)).await;
     (late, newer)
 }
@@ -285,17 +285,17 @@ fn what_is_said_before_the_claim_is_granted_is_asked_for_again() {
         let mut first = Speaker::new(nodes.node(1), 1, 10);
         first.introduce().await;
         until(|| nodes.owner(first.uid) == Some(1)).await;
-        let room = nodes.node(2);
+        let server = nodes.node(2);
         // as if node 2 had taken the uid from somebody: it waits before it takes it again
-        let later_ms = room.clock.boot_ms() + 600_000;
-        room.takeovers.took(first.uid, NodeId(3), later_ms);
-        let mut second = first.again(room, 20);
+        let later_ms = server.clock.boot_ms() + 600_000;
+        server.takeovers.took(first.uid, NodeId(3), later_ms);
+        let mut second = first.again(server, 20);
         second.introduce().await;
-        until(|| room.batches.is_idle()).await;
+        until(|| server.batches.is_idle()).await;
         let reply = second.introduce().await;
         assert_eq!(reply.flags & 1, 0, "it has just said everything");
         second.report_health("said too early").await;
-        until(|| room.batches.is_idle()).await;
+        until(|| server.batches.is_idle()).await;
         assert_eq!(nodes.owner(first.uid), Some(1));
         let reply = second.beat().await;
         assert_eq!(reply.flags & 1, 1, "and nobody has taken it");

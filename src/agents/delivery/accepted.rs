@@ -8,7 +8,7 @@ use ampora_raft::ids::{DispatchId, InstanceUid};
 use ampora_raft::records::{DeliveryError, DeliveryState, DispatchState};
 use parking_lot::Mutex;
 
-use crate::agents::room::Room;
+use crate::agents::server::AgentServer;
 use crate::telemetry::dispatches;
 
 /// Dispatches whose deliveries are still to be made; one that is too many is not counted.
@@ -29,9 +29,9 @@ impl Accepted {
 }
 
 /// Counts the deliveries that were made since the last look.
-pub(super) fn count(room: &Room) {
-    let mut accepted = room.accepted.0.lock();
-    let view = room.consensus.view();
+pub(super) fn count(server: &AgentServer) {
+    let mut accepted = server.accepted.0.lock();
+    let view = server.consensus.view();
     accepted.retain(|dispatch, after| {
         for delivery in view.fleet.deliveries(*dispatch, *after) {
             *after = Some(delivery.agent);
@@ -40,7 +40,7 @@ pub(super) fn count(room: &Room) {
             }
             let record = view.fleet.agent_record(delivery.agent);
             let session = record.and_then(|record| view.fleet.valid_session(record));
-            dispatches::accepted(session.map(|session| session.node), room.author.node);
+            dispatches::accepted(session.map(|session| session.node), server.author.node);
         }
         let record = view.fleet.dispatch(*dispatch);
         record.is_some_and(|record| matches!(record.state, DispatchState::Expanding { .. }))

@@ -5,35 +5,34 @@
 //! once), a push of configuration is marked after (at least once).
 
 pub mod accepted;
-pub mod duty;
 mod restarts;
 mod unsure;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use ampora_proto::session::{Event, Refused, Token};
+use ampora_proto::session::{Event, Refused, Token, still_unhealthy};
 use ampora_proto::wire;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::{DispatchId, Fence, InstanceUid};
+use ampora_raft::mutants::{self, Mutant};
 use ampora_raft::outcome::{Outcome, Rejection};
-use ampora_raft::planted::{self, Bug};
 use ampora_raft::proposal::{Mark, MarkDeliveries, MarkTo, Proposal};
-use ampora_raft::records::{Action, DeliveryError, Transport};
+use ampora_raft::records::{Action, ConfigStatus, Delivery, DeliveryError, Transport};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 use super::agent::Agent;
 use super::changes::Agents;
-use super::room::Room;
-use crate::node::origin;
+use super::server::AgentServer;
+use crate::cluster::origin;
 use crate::telemetry::names;
 
 use unsure::{Found, Unsure};
 
 /// What an entry may carry.
-const MARKS_MAX: usize = 256;
+pub(crate) const MARKS_MAX: usize = 256;
 
 /// Between two tries of marks that could not be proposed.
 const MARKS_PERIOD: Duration = Duration::from_secs(1);
@@ -72,7 +71,7 @@ impl Evidence {
     }
 }
 
-impl Room {
+impl AgentServer {
     /// Takes what time led a session to conclude. An agent that is served elsewhere by now has said there how a push
     /// went.
     pub fn conclude(&self, agent: &Agent, events: Vec<Event>) {
@@ -96,7 +95,7 @@ impl Room {
             .filter_map(|event| mark_of(agent.uid, event))
         {
             let delivery = view.fleet.delivery(mark.dispatch, agent.uid);
-            let to = delivery.map(|delivery| duty::verdict(&view.fleet, delivery));
+            let to = delivery.map(|delivery| verdict(&view.fleet, delivery));
             self.evidence.add(Mark {
                 to: to.unwrap_or(mark.to),
                 ..mark
@@ -105,7 +104,7 @@ impl Room {
     }
 }
 
-impl Room {
+impl AgentServer {
     /// Concludes restarts whose time is over with what was seen of the agent, and returns all other events.
     fn explain_restarts(&self, agent: InstanceUid, mut events: Vec<Event>) -> Vec<Event> {
         for event in events.extract_if(.., |event| matches!(event, Event::RestartTimedOut(_))) {
@@ -156,55 +155,55 @@ fn refused(refused: &Refused) -> DeliveryError {
 }
 
 /// Runs until `stop`: hands deliveries over as the fleet changes.
-pub async fn drive_deliveries(room: Arc<Room>, stop: CancellationToken) {
+pub async fn drive_deliveries(server: Arc<AgentServer>, stop: CancellationToken) {
     loop {
-        let is_unsure = !room.evidence.unsure.is_empty();
+        let is_unsure = !server.evidence.unsure.is_empty();
         let (agents, dispatches) = tokio::select! {
-            taken = room.changes.next_deliveries() => taken,
+            taken = server.changes.next_deliveries() => taken,
             () = tokio::time::sleep(MARKS_PERIOD), if is_unsure => {
-                unsure::leave_to_others(&room);
-                let again = room.evidence.unsure.all().into_iter();
+                unsure::leave_to_others(&server);
+                let again = server.evidence.unsure.all().into_iter();
                 (Agents::Named(again.map(|(uid, _)| uid).collect()), false)
             }
             () = stop.cancelled() => return,
         };
         if dispatches {
-            accepted::count(&room);
+            accepted::count(&server);
         }
         let uids = match agents {
             Agents::Named(uids) => uids.into_iter().collect(),
-            Agents::All => room.registry.uids(),
+            Agents::All => server.registry.uids(),
         };
         for uid in uids {
-            if room.registry.transport(uid) == Some(Transport::WebSocket) {
-                hand_over(&room, uid).await;
+            if server.registry.transport(uid) == Some(Transport::WebSocket) {
+                hand_over(&server, uid).await;
             }
         }
     }
 }
 
 /// Runs until `stop`: proposes what the evidence says of deliveries.
-pub async fn drive_marks(room: Arc<Room>, stop: CancellationToken) {
+pub async fn drive_marks(server: Arc<AgentServer>, stop: CancellationToken) {
     let mut tick = tokio::time::interval(MARKS_PERIOD);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         tokio::select! {
-            () = room.evidence.wake.notified() => {}
+            () = server.evidence.wake.notified() => {}
             // what could not be proposed waits for better times
             _ = tick.tick() => {}
             () = stop.cancelled() => return,
         }
-        while room.may_act() {
+        while server.may_act() {
             let marks: Vec<_> = {
-                let mut marks = room.evidence.marks.lock();
+                let mut marks = server.evidence.marks.lock();
                 let count = marks.len().min(MARKS_MAX);
                 marks.drain(..count).collect()
             };
             if marks.is_empty() {
                 break;
             }
-            if propose_marks(&room, marks.clone()).await.is_none() {
-                room.evidence.marks.lock().extend(marks);
+            if propose_marks(&server, marks.clone()).await.is_none() {
+                server.evidence.marks.lock().extend(marks);
                 break;
             }
         }
@@ -212,47 +211,55 @@ pub async fn drive_marks(room: Arc<Room>, stop: CancellationToken) {
 }
 
 /// Whether deliveries wait for this agent.
-pub fn is_waiting(room: &Room, uid: InstanceUid) -> bool {
-    let is_unsure = !room.evidence.unsure.is_empty() && !room.evidence.unsure.of(uid).is_empty();
-    is_unsure || room.consensus.view().fleet.queued_for(uid).next().is_some()
+pub fn is_waiting(server: &AgentServer, uid: InstanceUid) -> bool {
+    let is_unsure =
+        !server.evidence.unsure.is_empty() && !server.evidence.unsure.of(uid).is_empty();
+    is_unsure
+        || server
+            .consensus
+            .view()
+            .fleet
+            .queued_for(uid)
+            .next()
+            .is_some()
 }
 
 /// Hands the queued deliveries of one agent to its session. Called by the task for sockets, and by a poll
 /// for agents that poll, because only then is there somebody to write to.
-pub async fn hand_over(room: &Room, uid: InstanceUid) {
-    let Some(agent) = room.registry.get(uid) else {
+pub async fn hand_over(server: &AgentServer, uid: InstanceUid) {
+    let Some(agent) = server.registry.get(uid) else {
         return;
     };
-    let view = room.consensus.view();
-    let mut waiting: Vec<_> = room.evidence.unsure.of(uid);
+    let view = server.consensus.view();
+    let mut waiting: Vec<_> = server.evidence.unsure.of(uid);
     waiting.extend(view.fleet.queued_for(uid));
     // in the order in which they were given, each once
     waiting.sort_unstable();
     waiting.dedup();
     for dispatch in waiting {
-        let Some(fence) = agent.acting_fence().filter(|_| room.may_act()) else {
+        let Some(fence) = agent.acting_fence().filter(|_| server.may_act()) else {
             return;
         };
         let Some(action) = view.fleet.dispatch(dispatch).map(|d| d.action.clone()) else {
-            room.evidence.unsure.forget(uid, dispatch);
+            server.evidence.unsure.forget(uid, dispatch);
             continue;
         };
         match action {
             Action::Restart => {
-                if planted::is(Bug::RestartBeforeMark) {
+                if mutants::is_active(Mutant::RestartBeforeMark) {
                     if agent.restart(Token(dispatch.0)).is_ok() {
-                        let _ = mark_sent(room, dispatch, uid, fence, None).await;
+                        let _ = mark_sent(server, dispatch, uid, fence, None).await;
                     }
                     continue;
                 }
-                if may_write(room, dispatch, uid, fence).await {
-                    sent_age(room, dispatch);
+                if may_write(server, dispatch, uid, fence).await {
+                    sent_age(server, dispatch);
                     if let Err(why) = agent.restart(Token(dispatch.0)) {
-                        fail(room, dispatch, uid, refused(&why));
+                        fail(server, dispatch, uid, refused(&why));
                     }
                 }
             }
-            Action::PushConfig => push(room, &view.fleet, dispatch, &agent, fence).await,
+            Action::PushConfig => push(server, &view.fleet, dispatch, &agent, fence).await,
             Action::CustomMessage {
                 capability,
                 message_type,
@@ -262,15 +269,15 @@ pub async fn hand_over(room: &Room, uid: InstanceUid) {
                 if !agent.has_room_for_message() {
                     return;
                 }
-                if may_write(room, dispatch, uid, fence).await {
-                    sent_age(room, dispatch);
+                if may_write(server, dispatch, uid, fence).await {
+                    sent_age(server, dispatch);
                     let message = wire::CustomMessage {
                         capability: capability.to_string(),
                         r#type: message_type.to_string(),
                         data: data.into(),
                     };
                     if let Err(why) = agent.custom_message(Token(dispatch.0), message) {
-                        fail(room, dispatch, uid, refused(&why));
+                        fail(server, dispatch, uid, refused(&why));
                     }
                 }
             }
@@ -279,13 +286,18 @@ pub async fn hand_over(room: &Room, uid: InstanceUid) {
 }
 
 /// Marks something as sent that is to be written once at most; whether this node, and nobody else, writes it now.
-async fn may_write(room: &Room, dispatch: DispatchId, uid: InstanceUid, fence: Fence) -> bool {
-    let Some(asking) = room.evidence.unsure.ask(uid, dispatch) else {
+async fn may_write(
+    server: &AgentServer,
+    dispatch: DispatchId,
+    uid: InstanceUid,
+    fence: Fence,
+) -> bool {
+    let Some(asking) = server.evidence.unsure.ask(uid, dispatch) else {
         return false;
     };
-    let was_queued = unsure::look(room, dispatch, uid, Some(fence)) == Found::Queued;
+    let was_queued = unsure::look(server, dispatch, uid, Some(fence)) == Found::Queued;
     if was_queued {
-        match mark_sent(room, dispatch, uid, fence, None).await {
+        match mark_sent(server, dispatch, uid, fence, None).await {
             Some(true) => {
                 asking.answered();
                 return true;
@@ -297,15 +309,21 @@ async fn may_write(room: &Room, dispatch: DispatchId, uid: InstanceUid, fence: F
     }
     // this turn, or an earlier one that was not answered, has marked it, and nobody else had one since
     let is_unwritten = asking.answered() || was_queued;
-    is_unwritten && unsure::look(room, dispatch, uid, Some(fence)) == Found::Ours
+    is_unwritten && unsure::look(server, dispatch, uid, Some(fence)) == Found::Ours
 }
 
-async fn push(room: &Room, fleet: &Fleet, dispatch: DispatchId, agent: &Agent, fence: Fence) {
+async fn push(
+    server: &AgentServer,
+    fleet: &Fleet,
+    dispatch: DispatchId,
+    agent: &Agent,
+    fence: Fence,
+) {
     let uid = agent.uid;
-    let Some(asking) = room.evidence.unsure.ask(uid, dispatch) else {
+    let Some(asking) = server.evidence.unsure.ask(uid, dispatch) else {
         return;
     };
-    if asking.again && unsure::look(room, dispatch, uid, Some(fence)) != Found::Queued {
+    if asking.again && unsure::look(server, dispatch, uid, Some(fence)) != Found::Queued {
         // marked and pushed: the session waits for what the agent says
         asking.answered();
         return;
@@ -314,30 +332,30 @@ async fn push(room: &Room, fleet: &Fleet, dispatch: DispatchId, agent: &Agent, f
         .agent(uid)
         .and_then(|record| fleet.desired(record).version);
     let Some(version) = desired else {
-        fail(room, dispatch, uid, DeliveryError::NothingAssigned);
+        fail(server, dispatch, uid, DeliveryError::NothingAssigned);
         asking.answered();
         return;
     };
     match agent.push_config(Token(dispatch.0)) {
         // a crash between the write and the mark pushes once more
         Ok(()) => {
-            let taken = mark_sent(room, dispatch, uid, fence, Some(version.hash)).await;
+            let taken = mark_sent(server, dispatch, uid, fence, Some(version.hash)).await;
             if taken == Some(true) {
-                sent_age(room, dispatch);
+                sent_age(server, dispatch);
             }
             if taken.is_some() {
                 asking.answered();
             }
         }
         Err(why) => {
-            fail(room, dispatch, uid, refused(&why));
+            fail(server, dispatch, uid, refused(&why));
             asking.answered();
         }
     }
 }
 
-fn fail(room: &Room, dispatch: DispatchId, agent: InstanceUid, error: DeliveryError) {
-    room.evidence.add(Mark {
+fn fail(server: &AgentServer, dispatch: DispatchId, agent: InstanceUid, error: DeliveryError) {
+    server.evidence.add(Mark {
         dispatch,
         agent,
         to: MarkTo::Failed(error),
@@ -346,7 +364,7 @@ fn fail(room: &Room, dispatch: DispatchId, agent: InstanceUid, error: DeliveryEr
 
 /// Whether the mark was taken; `None` when that is not known.
 async fn mark_sent(
-    room: &Room,
+    server: &AgentServer,
     dispatch: DispatchId,
     agent: InstanceUid,
     fence: Fence,
@@ -357,28 +375,28 @@ async fn mark_sent(
         agent,
         to: MarkTo::Sent { fence, hash },
     };
-    let taken = propose_marks(room, vec![mark]).await?;
+    let taken = propose_marks(server, vec![mark]).await?;
     Some(!taken.is_empty())
 }
 
-fn sent_age(room: &Room, dispatch: DispatchId) {
-    if let Some(record) = room.consensus.view().fleet.dispatch(dispatch) {
-        let age_ms = room.clock.wall_ms().saturating_sub(record.created_ms);
+fn sent_age(server: &AgentServer, dispatch: DispatchId) {
+    if let Some(record) = server.consensus.view().fleet.dispatch(dispatch) {
+        let age_ms = server.clock.wall_ms().saturating_sub(record.created_ms);
         metrics::histogram!(names::DISPATCH_ENVELOPE_AGE)
             .record(Duration::from_millis(age_ms).as_secs_f64());
     }
 }
 
 /// The indices that took effect; `None` when it is not known whether any did.
-async fn propose_marks(room: &Room, marks: Vec<Mark>) -> Option<Vec<u16>> {
-    let epoch = room.liveness.epoch();
+async fn propose_marks(server: &AgentServer, marks: Vec<Mark>) -> Option<Vec<u16>> {
+    let epoch = server.liveness.epoch();
     let proposal = Proposal::MarkDeliveries(MarkDeliveries {
-        node: room.author.node,
+        node: server.author.node,
         epoch,
         marks,
     });
-    let origin = origin::of_node(room.author.node);
-    match room.consensus.propose(origin, proposal).await {
+    let origin = origin::of_node(server.author.node);
+    match server.consensus.propose(origin, proposal).await {
         Ok(committed) => {
             let outcome = committed.outcome;
             if let Outcome::Deliveries { taken, .. } = outcome {
@@ -386,7 +404,7 @@ async fn propose_marks(room: &Room, marks: Vec<Mark>) -> Option<Vec<u16>> {
             }
             if let Outcome::Rejected(Rejection::Fenced(_)) = outcome {
                 // what this incarnation knows may still be said by the next
-                room.liveness.doubt(epoch);
+                server.liveness.doubt(epoch);
                 return None;
             }
             tracing::error!(?outcome, "marks of deliveries were refused");
@@ -399,5 +417,24 @@ async fn propose_marks(room: &Room, marks: Vec<Mark>) -> Option<Vec<u16>> {
     }
 }
 
-#[cfg(test)]
-mod tests;
+/// Returns the final state of a sent delivery, as far as the fleet shows it.
+pub(crate) fn verdict(fleet: &Fleet, delivery: &Delivery) -> MarkTo {
+    let Some(hash) = delivery.sent_hash else {
+        return MarkTo::Failed(DeliveryError::OutcomeUnknown);
+    };
+    let Some(record) = fleet.agent_record(delivery.agent) else {
+        return MarkTo::Failed(DeliveryError::AgentForgotten);
+    };
+    let config = &record.config;
+    let health = record.health.as_ref().filter(|health| !health.healthy);
+    if config.status == ConfigStatus::Failed {
+        MarkTo::Failed(DeliveryError::AgentFailed(config.error.clone()))
+    } else if config.reported_hash.as_deref() == Some(&hash.0[..]) {
+        health.map_or(MarkTo::Succeeded, |health| {
+            let text = still_unhealthy(&health.last_error, &health.status);
+            MarkTo::Failed(DeliveryError::AgentFailed(text.into()))
+        })
+    } else {
+        MarkTo::Failed(DeliveryError::Unconfirmed)
+    }
+}

@@ -9,7 +9,7 @@ use ampora_raft::ids::{DispatchId, Fence, InstanceUid};
 use ampora_raft::records::{DeliveryError, DeliveryState};
 use parking_lot::Mutex;
 
-use super::{Room, fail};
+use super::{AgentServer, fail};
 
 /// Deliveries of this process that are being marked, and those whose mark is not known. Bounded by the deliveries that were
 /// queued for its agents.
@@ -102,12 +102,12 @@ pub(super) enum Found {
 
 /// Looks what the fleet says by now. What this node marked in a session that is over was never written, and ends.
 pub(super) fn look(
-    room: &Room,
+    server: &AgentServer,
     dispatch: DispatchId,
     uid: InstanceUid,
     fence: Option<Fence>,
 ) -> Found {
-    let view = room.consensus.view();
+    let view = server.consensus.view();
     let Some(delivery) = view.fleet.delivery(dispatch, uid) else {
         return Found::Over;
     };
@@ -122,22 +122,22 @@ pub(super) fn look(
     let Some((node, epoch, under)) = delivery.sent_by else {
         return Found::Over;
     };
-    if (node, epoch) == (room.author.node, room.liveness.epoch()) && fence == Some(under) {
+    if (node, epoch) == (server.author.node, server.liveness.epoch()) && fence == Some(under) {
         return Found::Ours;
     }
-    if node == room.author.node {
-        fail(room, dispatch, uid, DeliveryError::OutcomeUnknown);
+    if node == server.author.node {
+        fail(server, dispatch, uid, DeliveryError::OutcomeUnknown);
     }
     Found::Over
 }
 
 /// Ends what was marked for agents that are not served here any more.
-pub(super) fn leave_to_others(room: &Room) {
-    for (uid, dispatch) in room.evidence.unsure.all() {
-        let agent = room.registry.get(uid);
+pub(super) fn leave_to_others(server: &AgentServer) {
+    for (uid, dispatch) in server.evidence.unsure.all() {
+        let agent = server.registry.get(uid);
         let fence = agent.and_then(|agent| agent.acting_fence());
-        if fence.is_none() && look(room, dispatch, uid, None) == Found::Over {
-            room.evidence.unsure.forget(uid, dispatch);
+        if fence.is_none() && look(server, dispatch, uid, None) == Found::Over {
+            server.evidence.unsure.forget(uid, dispatch);
         }
     }
 }

@@ -14,7 +14,7 @@ use crate::opamp::{Agents, Transport as By};
 
 /// The way from one node to another.
 struct Way {
-    to: Arc<Room>,
+    to: Arc<AgentServer>,
     open: AtomicBool,
     hops: AtomicU64,
 }
@@ -54,7 +54,7 @@ struct Poller {
 
 impl Poller {
     /// What the agent hears, or that it is to come back.
-    async fn poll(&mut self, room: &Arc<Room>) -> Option<wire::ServerToAgent> {
+    async fn poll(&mut self, server: &Arc<AgentServer>) -> Option<wire::ServerToAgent> {
         let mut message = wire::AgentToServer {
             instance_uid: Bytes::copy_from_slice(self.uid.as_bytes()),
             sequence_num: self.sequence,
@@ -70,7 +70,7 @@ impl Poller {
             connection: 1,
             token: None,
         };
-        let door = Door::new(room.clone());
+        let door = Door::new(server.clone());
         let polled = door.poll(peer, message.encode_to_vec().into());
         let answer = polled.await.ok()?;
         self.sequence += 1;
@@ -106,8 +106,8 @@ fn polls_to_either_node_are_one_session() {
         let [there, _back] = joined(&nodes);
         let mut agent = poller();
         for turn in 0..20 {
-            let room = nodes.node(if turn % 2 == 0 { 2 } else { 1 });
-            let reply = agent.poll(room).await.expect("an answer");
+            let server = nodes.node(if turn % 2 == 0 { 2 } else { 1 });
+            let reply = agent.poll(server).await.expect("an answer");
             assert!(turn == 0 || reply.flags == 0, "{turn}: asked again");
             until(|| nodes.owner(agent.uid) == Some(2)).await;
         }
@@ -198,15 +198,15 @@ fn who_does_not_own_the_session_asks_nobody_else() {
 fn agent_that_polls_every_ten_minutes_is_given_up_once() {
     run(async {
         let nodes = Nodes::start(1).await;
-        let room = nodes.node(1);
+        let server = nodes.node(1);
         let mut agent = poller();
         for turn in 0..4 {
-            until(|| room.may_act()).await;
-            assert!(agent.poll(room).await.is_some());
+            until(|| server.may_act()).await;
+            assert!(agent.poll(server).await.is_some());
             until(|| nodes.owner(agent.uid) == Some(1)).await;
             nodes.pass(600_000);
-            release_silent_polls(room);
-            let presence = room.presence(agent.uid);
+            release_silent_polls(server);
+            let presence = server.presence(agent.uid);
             let is_there =
                 presence.is_some_and(|known| known.connected && known.silent_ms < 90_000);
             assert_eq!(is_there, turn > 0, "after poll {turn}: {presence:?}");
@@ -216,7 +216,7 @@ fn agent_that_polls_every_ten_minutes_is_given_up_once() {
         }
         // three times its interval is too long for any agent
         nodes.pass(1_300_000);
-        release_silent_polls(room);
+        release_silent_polls(server);
         until(|| nodes.owner(agent.uid).is_none()).await;
     });
 }

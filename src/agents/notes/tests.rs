@@ -9,13 +9,13 @@ use super::*;
 use crate::agents::testing::{Nodes, Speaker, run, until};
 
 /// Kinds of what a node has noted since the last look.
-fn kinds(room: &Room) -> Vec<EventKind> {
-    let notes = room.history.take_all();
+fn kinds(server: &AgentServer) -> Vec<EventKind> {
+    let notes = server.history.take_all();
     notes.iter().map(|note| note.said.kind()).collect()
 }
 
-fn ends(room: &Room) -> Vec<Ended> {
-    let notes = room.history.take_all().into_iter();
+fn ends(server: &AgentServer) -> Vec<Ended> {
+    let notes = server.history.take_all().into_iter();
     let ends = notes.filter_map(|note| {
         if let Said::Disconnected(why) = note.said {
             Some(why)
@@ -115,10 +115,10 @@ fn usual(at: u64) -> wire::AgentToServer {
 fn each_thing_is_noted_once_however_often_it_is_said() {
     run(async {
         let nodes = Nodes::start(1).await;
-        let room = nodes.node(1);
-        let mut agent = Speaker::new(room, 1, 10);
+        let server = nodes.node(1);
+        let mut agent = Speaker::new(server, 1, 10);
         agent.arrive().await;
-        let notes = room.history.take_all();
+        let notes = server.history.take_all();
         let fence = nodes.session(agent.uid).expect("a session").fence;
         assert!(
             notes
@@ -131,31 +131,31 @@ fn each_thing_is_noted_once_however_often_it_is_said() {
         agent.say(usual(1)).await;
         use EventKind::{ConfigStatus, EffectiveConfig, Health, Packages};
         assert_eq!(
-            kinds(room),
+            kinds(server),
             [Health, ConfigStatus, EffectiveConfig, Packages]
         );
         // times and progress are no news, and nor is who it is
         agent.say(usual(2)).await;
         agent.introduce().await;
         agent.beat().await;
-        assert_eq!(kinds(room), []);
+        assert_eq!(kinds(server), []);
 
         // one thing at a time, and back: whatever the record shows by then
         for _ in 0..2 {
             agent.say(health("StatusRecoverableError", 3)).await;
-            assert_eq!(kinds(room), [Health]);
+            assert_eq!(kinds(server), [Health]);
             agent.say(health("StatusOK", 4)).await;
-            assert_eq!(kinds(room), [Health]);
+            assert_eq!(kinds(server), [Health]);
         }
         let failed = wire::RemoteConfigStatuses::Failed;
         for error in ["pid 17", "pid 18"] {
             agent.say(config_status(failed, error)).await;
-            assert_eq!(kinds(room), [ConfigStatus]);
+            assert_eq!(kinds(server), [ConfigStatus]);
         }
         agent.say(effective("x: 2")).await;
-        assert_eq!(kinds(room), [EffectiveConfig]);
+        assert_eq!(kinds(server), [EffectiveConfig]);
         agent.say(packages("2", 0.5)).await;
-        assert_eq!(kinds(room), [Packages]);
+        assert_eq!(kinds(server), [Packages]);
     });
 }
 
@@ -163,18 +163,18 @@ fn each_thing_is_noted_once_however_often_it_is_said() {
 fn capabilities_are_noted_with_the_description() {
     run(async {
         let nodes = Nodes::start(1).await;
-        let room = nodes.node(1);
-        let mut agent = Speaker::new(room, 1, 10);
+        let server = nodes.node(1);
+        let mut agent = Speaker::new(server, 1, 10);
         // it has still to say who it is
         agent.beat().await;
         agent.is_served().await;
-        assert_eq!(kinds(room), [EventKind::Connected]);
+        assert_eq!(kinds(server), [EventKind::Connected]);
         agent.introduce().await;
-        assert_eq!(kinds(room), [EventKind::Description]);
-        until(|| room.batches.is_idle()).await;
+        assert_eq!(kinds(server), [EventKind::Description]);
+        until(|| server.batches.is_idle()).await;
         agent.capabilities |= 0x800;
         agent.beat().await;
-        let notes = room.history.take_all();
+        let notes = server.history.take_all();
         let [
             Said::Description {
                 description,
@@ -203,7 +203,7 @@ fn an_agent_that_comes_back_says_nothing_new() {
         agent.say(usual(1)).await;
         kinds(nodes.node(1));
         for (number, connection) in [(1, 11), (2, 12), (1, 13)] {
-            let here = agent.room.clone();
+            let here = agent.server.clone();
             let served = here.registry.get(agent.uid).expect("is served");
             here.leave(&served, agent.caller.connection, ReleaseReason::Lost);
             assert_eq!(ends(&here), [Ended::Lost]);
@@ -252,8 +252,8 @@ fn what_changed_meanwhile_is_news() {
 fn every_end_has_its_reason() {
     run(async {
         let nodes = Nodes::start(1).await;
-        let room = nodes.node(1);
-        let mut agent = Speaker::new(room, 1, 10);
+        let server = nodes.node(1);
+        let mut agent = Speaker::new(server, 1, 10);
         agent.arrive().await;
         agent
             .say(wire::AgentToServer {
@@ -261,23 +261,23 @@ fn every_end_has_its_reason() {
                 ..Default::default()
             })
             .await;
-        assert_eq!(ends(room), [Ended::Goodbye]);
+        assert_eq!(ends(server), [Ended::Goodbye]);
         // the socket of one that said goodbye says nothing more
-        if let Some(served) = room.registry.get(agent.uid) {
-            room.leave(&served, agent.caller.connection, ReleaseReason::Lost);
+        if let Some(served) = server.registry.get(agent.uid) {
+            server.leave(&served, agent.caller.connection, ReleaseReason::Lost);
         }
-        assert_eq!(ends(room), []);
+        assert_eq!(ends(server), []);
         for (connection, reason, ended) in [
             (11, ReleaseReason::Drained, Ended::Drained),
             (12, ReleaseReason::Lost, Ended::Lost),
         ] {
-            agent = agent.again(room, connection);
+            agent = agent.again(server, connection);
             agent.arrive().await;
-            let served = room.registry.get(agent.uid).expect("is served");
-            room.leave(&served, agent.caller.connection, reason);
-            assert_eq!(ends(room), [ended]);
+            let served = server.registry.get(agent.uid).expect("is served");
+            server.leave(&served, agent.caller.connection, reason);
+            assert_eq!(ends(server), [ended]);
         }
-        agent = agent.again(room, 13);
+        agent = agent.again(server, 13);
         agent.arrive().await;
         let session = nodes.session(agent.uid).expect("a session");
         let forget = Proposal::ForgetAgent {
@@ -285,8 +285,8 @@ fn every_end_has_its_reason() {
             fence: Some(session.fence),
         };
         nodes.propose(forget).await;
-        until(|| room.history.len() > 1).await;
-        assert_eq!(ends(room), [Ended::Forgotten]);
+        until(|| server.history.len() > 1).await;
+        assert_eq!(ends(server), [Ended::Forgotten]);
     });
 }
 
@@ -294,9 +294,9 @@ fn every_end_has_its_reason() {
 fn what_is_said_before_the_session_is_noted_after_it() {
     run(async {
         let nodes = Nodes::start(1).await;
-        let room = nodes.node(1);
-        room.batches.hold_back(true);
-        let mut agent = Speaker::new(room, 1, 10);
+        let server = nodes.node(1);
+        server.batches.hold_back(true);
+        let mut agent = Speaker::new(server, 1, 10);
         agent.introduce().await;
         for status in [
             "StatusOK",
@@ -305,10 +305,10 @@ fn what_is_said_before_the_session_is_noted_after_it() {
         ] {
             agent.say(health(status, 1)).await;
         }
-        assert_eq!(kinds(room), []);
-        room.batches.hold_back(false);
-        until(|| room.history.len() == 3).await;
-        let notes = room.history.take_all();
+        assert_eq!(kinds(server), []);
+        server.batches.hold_back(false);
+        until(|| server.history.len() == 3).await;
+        let notes = server.history.take_all();
         let fence = nodes.session(agent.uid).expect("a session").fence;
         assert!(notes.iter().all(|note| note.fence == fence));
         let noted: Vec<_> = notes.iter().map(|note| note.said.kind()).collect();
@@ -316,8 +316,8 @@ fn what_is_said_before_the_session_is_noted_after_it() {
         assert_eq!(noted, [Connected, Description, Health]);
         // the newest of its kind, and it is not news once more
         agent.say(health("StatusRecoverableError", 2)).await;
-        assert_eq!(kinds(room), []);
-        assert_eq!(room.history.kept_bytes(), 0);
+        assert_eq!(kinds(server), []);
+        assert_eq!(server.history.kept_bytes(), 0);
     });
 }
 
@@ -325,23 +325,23 @@ fn what_is_said_before_the_session_is_noted_after_it() {
 fn what_was_said_without_a_session_goes_with_the_connection() {
     run(async {
         let nodes = Nodes::start(1).await;
-        let room = nodes.node(1);
-        room.batches.hold_back(true);
-        let mut agent = Speaker::new(room, 1, 10);
+        let server = nodes.node(1);
+        server.batches.hold_back(true);
+        let mut agent = Speaker::new(server, 1, 10);
         agent.introduce().await;
         agent.say(effective("x: 1")).await;
-        assert!(room.history.kept_bytes() > 0);
-        let served = room.registry.get(agent.uid).expect("is served");
-        room.leave(&served, agent.caller.connection, ReleaseReason::Lost);
-        assert_eq!(room.history.kept_bytes(), 0);
-        room.batches.hold_back(false);
+        assert!(server.history.kept_bytes() > 0);
+        let served = server.registry.get(agent.uid).expect("is served");
+        server.leave(&served, agent.caller.connection, ReleaseReason::Lost);
+        assert_eq!(server.history.kept_bytes(), 0);
+        server.batches.hold_back(false);
         let is_released = || {
             let view = nodes.consensus.view();
             let record = view.fleet.agent_record(agent.uid);
             record.is_some_and(|record| record.released.is_some())
         };
         until(is_released).await;
-        assert_eq!(kinds(room), []);
+        assert_eq!(kinds(server), []);
     });
 }
 
@@ -359,12 +359,12 @@ fn the_end_of_a_session_whose_owner_died_is_noted_by_who_finds_it() {
             after_ms: u64::MAX,
             bare_after_ms: u64::MAX,
         };
-        let room = nodes.node(1);
-        room.owners_died(&before.fleet, &given);
-        assert_eq!(ends(room), [], "nothing has happened yet");
+        let server = nodes.node(1);
+        server.owners_died(&before.fleet, &given);
+        assert_eq!(ends(server), [], "nothing has happened yet");
         nodes.propose(Proposal::Retention(given.clone())).await;
-        room.owners_died(&before.fleet, &given);
-        let notes = room.history.take_all();
+        server.owners_died(&before.fleet, &given);
+        let notes = server.history.take_all();
         assert_eq!(notes.len(), 1);
         assert_eq!((notes[0].agent, notes[0].fence), (agent.uid, fence));
         let Said::Disconnected(why) = notes[0].said else {
@@ -374,7 +374,7 @@ fn the_end_of_a_session_whose_owner_died_is_noted_by_who_finds_it() {
         // the next pass finds nothing
         let before = nodes.consensus.view();
         nodes.propose(Proposal::Retention(given.clone())).await;
-        room.owners_died(&before.fleet, &given);
-        assert_eq!(ends(room), []);
+        server.owners_died(&before.fleet, &given);
+        assert_eq!(ends(server), []);
     });
 }

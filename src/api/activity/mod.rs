@@ -23,8 +23,9 @@ use super::audit::{self, Step};
 use super::extract::{Params, Reader};
 use super::paging::{List, Page};
 use super::problem::Problem;
-use super::redact;
-use super::timestamp::{self, rfc3339};
+use crate::api::extract::time_parameter;
+use crate::view::redact;
+use crate::view::timestamp::rfc3339;
 
 /// Records stand in the order of the log, and their times are those of the leaders' clocks: one that is older than
 /// `since` by more than this has no newer one before it.
@@ -101,7 +102,7 @@ pub(crate) async fn list(
 ) -> Result<Json<ActivityList>, Problem> {
     let since = query.since.as_deref();
     let since_ms = since
-        .map(|text| timestamp::asked(text, "/query/since"))
+        .map(|text| time_parameter(text, "/query/since"))
         .transpose()?;
     let filters = [query.actor.as_deref(), query.kind.as_deref(), since];
     let page = Page::new(List::Activity, query.limit.as_deref(), &filters)?;

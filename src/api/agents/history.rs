@@ -10,14 +10,16 @@ use serde_json::{Value, json};
 use utoipa::{IntoParams, ToSchema};
 
 use super::parse_uid;
-use crate::api::backend::HistoryError;
+use crate::api::Api;
+use crate::api::extract::time_parameter;
 use crate::api::extract::{Params, Segments};
 use crate::api::paging::{List, Page};
 use crate::api::problem::{Code, Problem};
 use crate::api::reject::unreadable;
-use crate::api::timestamp::{self, rfc3339};
-use crate::api::{Api, redact};
+use crate::history::past::HistoryError;
 use crate::tasks::heavy;
+use crate::view::redact;
+use crate::view::timestamp::rfc3339;
 
 /// Size of a position in a `continue` token: time, stream and sequence number.
 const POSITION_BYTES: usize = 8 + 16 + 8;
@@ -151,7 +153,7 @@ async fn is_known(api: &Api, agent: InstanceUid) -> Result<bool, Problem> {
 fn range(query: &HistoryQuery) -> Result<(Option<u64>, Option<u64>), Problem> {
     let time = |text: &Option<String>, pointer| {
         let text = text.as_deref();
-        text.map(|text| timestamp::asked(text, pointer)).transpose()
+        text.map(|text| time_parameter(text, pointer)).transpose()
     };
     let since = time(&query.since, "/query/since")?;
     let until = time(&query.until, "/query/until")?;

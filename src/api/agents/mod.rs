@@ -37,13 +37,14 @@ use self::past::PastAgentList;
 use self::raw::{BodyQuery, Components, EffectiveConfig, HealthTree, Raw};
 use self::shape::Agent;
 use self::state::AgentState;
+use super::Api;
 use super::backend::{Reported, ReportedKind, View};
 use super::extract::{Params, Reader, Segments};
 use super::paging::{List, Page};
 use super::problem::{Code, Detail, Problem};
 use super::reject::unreadable;
-use super::{Api, redact};
 use crate::tasks::heavy;
+use crate::view::redact;
 
 /// Number of records to scan before yielding, which takes a few hundred microseconds.
 pub(crate) const STRIDE: usize = 1024;

@@ -11,12 +11,14 @@ use utoipa::ToSchema;
 
 use super::ListQuery;
 use super::history::refused;
+use crate::api::Api;
+use crate::api::extract::time_parameter;
 use crate::api::paging::{List, Page};
 use crate::api::problem::{Code, Problem};
 use crate::api::reject::unreadable;
-use crate::api::timestamp::{self, rfc3339};
-use crate::api::{Api, redact};
 use crate::tasks::heavy;
+use crate::view::redact;
+use crate::view::timestamp::rfc3339;
 
 /// A page of agents at a past time, in UID order.
 #[derive(Debug, Serialize, ToSchema)]
@@ -106,7 +108,7 @@ fn read(item: Item) -> Value {
 
 /// Lists agents at a past time.
 pub(super) async fn list(api: &Api, query: &ListQuery, at: &str) -> Result<PastAgentList, Problem> {
-    let at_ms = timestamp::asked(at, "/query/at")?;
+    let at_ms = time_parameter(at, "/query/at")?;
     for (given, place) in [
         (&query.selector, "/query/selector"),
         (&query.q, "/query/q"),

@@ -12,12 +12,13 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::{IntoParams, ToSchema};
 
+use crate::api::Api;
 use crate::api::auth;
 use crate::api::backend::ReportedFile;
 use crate::api::extract::Reader;
 use crate::api::problem::Problem;
 use crate::api::reject::refused;
-use crate::api::{Api, redact};
+use crate::view::redact;
 
 /// Query parameters for reported bodies.
 #[derive(Debug, Deserialize, IntoParams)]

@@ -16,8 +16,9 @@ use super::state::{AgentState, Owner, Windows, agent_state, standing};
 use crate::api::Api;
 use crate::api::backend::{Heard, Now, View};
 use crate::api::groups::WouldChange;
-use crate::api::redact;
-use crate::api::timestamp::rfc3339;
+use crate::view::names::{status_name, transport_name};
+use crate::view::redact;
+use crate::view::timestamp::rfc3339;
 
 /// One agent.
 #[derive(Debug, Serialize, ToSchema)]
@@ -370,23 +371,5 @@ impl Agent {
                 .collect(),
             ..self
         }
-    }
-}
-
-/// Returns the API name of a transport.
-pub(crate) fn transport_name(transport: Transport) -> &'static str {
-    match transport {
-        Transport::WebSocket => "websocket",
-        Transport::Http => "http",
-    }
-}
-
-/// Returns the API name of a configuration status.
-pub(crate) fn status_name(status: ConfigStatus) -> &'static str {
-    match status {
-        ConfigStatus::Unset => "unset",
-        ConfigStatus::Applied => "applied",
-        ConfigStatus::Applying => "applying",
-        ConfigStatus::Failed => "failed",
     }
 }

@@ -24,7 +24,7 @@ use super::backend::View;
 use super::extract::Params;
 use super::paging::{List, Page};
 use super::problem::Problem;
-use super::timestamp;
+use crate::api::extract::time_parameter;
 
 /// Records read from the store at once: some milliseconds of a thread beside the runtime.
 const STRIDE: u64 = 256;
@@ -77,7 +77,7 @@ impl Filter {
     fn parse(query: &ListQuery) -> Result<Filter, Problem> {
         let time = |text: &Option<String>, pointer| {
             let text = text.as_deref();
-            text.map(|text| timestamp::asked(text, pointer)).transpose()
+            text.map(|text| time_parameter(text, pointer)).transpose()
         };
         Ok(Filter {
             actor: query.actor.clone(),

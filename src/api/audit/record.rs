@@ -8,7 +8,7 @@ use serde_json::Value;
 use utoipa::ToSchema;
 
 use super::super::extract::TOKEN_MARK;
-use super::super::timestamp::rfc3339;
+use crate::view::timestamp::rfc3339;
 
 /// One change, or what is known of a record that cannot be read.
 #[derive(Debug, Serialize, ToSchema)]

@@ -23,9 +23,9 @@ use crate::api::extract::Write;
 use crate::api::openapi::Operation;
 use crate::api::problem::{Code, Problem};
 use crate::api::reject::refused;
-use crate::api::timestamp::rfc3339;
+use crate::cluster::token::{ADDRESSES_MAX, JoinToken, KEYS_MAX};
 use crate::config::Secret;
-use crate::node::cluster::token::{ADDRESSES_MAX, JoinToken, KEYS_MAX};
+use crate::view::timestamp::rfc3339;
 
 /// The longest time that a join token may have: thirty days.
 const TTL_SECONDS_MAX: u64 = 2_592_000;

@@ -18,8 +18,8 @@ use crate::api::openapi::Operation;
 use crate::api::paging::{List, Page, take};
 use crate::api::problem::{Code, Problem};
 use crate::api::reject::refused;
-use crate::api::timestamp::rfc3339;
 use crate::api::tokens::{ListQuery, after};
+use crate::view::timestamp::rfc3339;
 
 /// A page of join tokens, by id.
 #[derive(Debug, Serialize, ToSchema)]

@@ -23,7 +23,7 @@ use crate::api::extract::{Segments, Write};
 use crate::api::openapi::Operation;
 use crate::api::problem::{Code, Problem};
 use crate::api::reject::refused;
-use crate::node::cluster::quorum::Voters;
+use crate::cluster::quorum::Voters;
 
 /// What a member is to be.
 #[derive(Deserialize, ToSchema)]
@@ -262,7 +262,7 @@ pub(super) fn known(view: &View, status: &RaftStatus, node: NodeId) -> Result<()
     Err(Problem::new(Code::NodeNotFound, says))
 }
 
-fn lost(judged: Result<(), crate::node::cluster::quorum::QuorumError>) -> Result<(), Problem> {
+fn lost(judged: Result<(), crate::cluster::quorum::QuorumError>) -> Result<(), Problem> {
     judged.map_err(|error| Problem::new(Code::QuorumWouldBeLost, error))
 }
 

@@ -12,11 +12,11 @@ use utoipa::{IntoParams, ToSchema};
 
 use crate::api::Api;
 use crate::api::agents::STRIDE;
-use crate::api::agents::shape::transport_name;
 use crate::api::extract::Params;
 use crate::api::openapi::Operation;
 use crate::api::paging::{List, Page};
 use crate::api::problem::{Code, Problem};
+use crate::view::names::transport_name;
 
 /// What may be asked.
 #[derive(Debug, Deserialize, IntoParams)]

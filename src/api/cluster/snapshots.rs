@@ -35,7 +35,7 @@ use crate::api::openapi::Operation;
 use crate::api::problem::{Code, Problem};
 use crate::api::reject::refused;
 use crate::api::settings::Limits;
-use crate::api::timestamp::rfc3339;
+use crate::view::timestamp::rfc3339;
 
 /// Chunks that wait for a reader, each some 256 KiB.
 const CHUNKS_WAITING: usize = 4;

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::api::backend::{ClusterError, MemberStep};
 use crate::api::testing::{Answer, Ask, Site};
-use crate::node::cluster::token::JoinToken;
+use crate::cluster::token::JoinToken;
 
 impl Site {
     fn admin(&self, method: Method, path: &str) -> Ask<'_> {

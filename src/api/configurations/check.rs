@@ -6,11 +6,11 @@ use serde_json::Value;
 
 use crate::api::findings::Finding;
 use crate::api::problem::{Code, Detail, Problem};
-use crate::api::redact;
 use crate::collector;
 use crate::collector::check::{Report, Source};
 use crate::collector::yaml::{self, Fault};
 use crate::tasks::{Tasks, heavy};
+use crate::view::redact;
 
 /// What a file is read as, from its content type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

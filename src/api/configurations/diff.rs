@@ -14,11 +14,12 @@ use similar::TextDiff;
 use utoipa::{IntoParams, ToSchema};
 
 use super::{find, find_version, note_raw, read_files, wants_raw};
+use crate::api::Api;
 use crate::api::extract::{Params, Reader, Segments};
 use crate::api::problem::{Code, Problem};
-use crate::api::{Api, redact};
 use crate::clock::SystemClock;
 use crate::tasks::Tasks;
+use crate::view::redact;
 
 /// Time in which the comparisons of one call look for the shortest difference.
 const SEARCH_MAX: Duration = Duration::from_millis(500);

@@ -39,6 +39,7 @@ use self::shape::{
     ConfigurationList, Listed, Summary, UserShown, VersionMade, VersionShown, VersionWithFiles,
 };
 use self::upload::Upload;
+use super::Api;
 use super::auth;
 use super::backend::View;
 use super::extract::{Params, Reader, Segments, Write};
@@ -47,8 +48,8 @@ use super::paging::{List, Page, take};
 use super::precondition;
 use super::problem::{Code, Detail, Problem};
 use super::reject::{checked_name, refused, unreadable};
-use super::{Api, redact};
 use crate::tasks::heavy;
+use crate::view::redact;
 
 /// Bytes of one part: under the 256 KiB of an entry with room for what surrounds it.
 const PART_BYTES: usize = 240 * 1024;

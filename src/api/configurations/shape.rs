@@ -10,8 +10,8 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::api::findings::Finding;
-use crate::api::redact;
-use crate::api::timestamp::rfc3339;
+use crate::view::redact;
+use crate::view::timestamp::rfc3339;
 
 /// A page of configurations, by name.
 #[derive(Debug, Serialize, ToSchema)]

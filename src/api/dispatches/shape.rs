@@ -3,16 +3,15 @@
 use std::sync::Arc;
 
 use ampora_raft::ids::InstanceUid;
-use ampora_raft::records::{
-    Action, Delivery, DeliveryError, DeliveryState, Dispatch, DispatchState, Target,
-};
+use ampora_raft::records::{Action, Delivery, Dispatch, DispatchState, Target};
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::api::backend::View;
 use crate::api::paging::{self, Page};
-use crate::api::redact;
-use crate::api::timestamp::rfc3339;
+use crate::view::names::{delivery_error, delivery_state};
+use crate::view::redact;
+use crate::view::timestamp::rfc3339;
 
 /// A page of dispatches, newest first.
 #[derive(Debug, Serialize, ToSchema)]
@@ -247,32 +246,4 @@ fn delivery(view: &View, delivery: &Delivery) -> DeliveryShown {
         sent_at: delivery.sent_ms.map(rfc3339),
         state: delivery_state(&delivery.state),
     }
-}
-
-/// Returns the API name of a delivery state.
-pub(crate) fn delivery_state(state: &DeliveryState) -> &'static str {
-    match state {
-        DeliveryState::Queued => "queued",
-        DeliveryState::Sent => "sent",
-        DeliveryState::Succeeded => "succeeded",
-        DeliveryState::Failed(_) => "failed",
-        DeliveryState::Expired => "expired",
-        DeliveryState::Cancelled => "cancelled",
-    }
-}
-
-/// Returns the stable code of a failure, followed by a colon and the agent's message, if any.
-pub(crate) fn delivery_error(state: &DeliveryState) -> Option<String> {
-    let DeliveryState::Failed(error) = state else {
-        return None;
-    };
-    Some(match error {
-        DeliveryError::LacksCapability => "lacks_capability".to_owned(),
-        DeliveryError::OutcomeUnknown => "outcome_unknown".to_owned(),
-        DeliveryError::Unconfirmed => "unconfirmed".to_owned(),
-        DeliveryError::AgentFailed(text) => format!("agent_failed: {}", redact::text(text)),
-        DeliveryError::NothingAssigned => "nothing_assigned".to_owned(),
-        DeliveryError::MailboxFull => "mailbox_full".to_owned(),
-        DeliveryError::AgentForgotten => "agent_forgotten".to_owned(),
-    })
 }

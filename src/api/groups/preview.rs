@@ -16,13 +16,14 @@ use utoipa::{IntoParams, ToSchema};
 use super::numbers::{TakenBy, Walk, changes, falls_short};
 use super::shape::{GroupAgents, VersionShown};
 use super::{trial, warnings};
+use crate::api::Api;
 use crate::api::agents::{not_guessing, parse_selector};
 use crate::api::backend::View;
 use crate::api::extract::{Params, Reader, Segments};
 use crate::api::paging::{List, Page};
 use crate::api::problem::{Code, Problem};
 use crate::api::reject::{checked_name, refused};
-use crate::api::{Api, redact};
+use crate::view::redact;
 
 /// What is proposed, and the page.
 #[derive(Debug, Deserialize, IntoParams)]

@@ -9,8 +9,8 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::numbers::{Change, Numbers, TakenBy};
-use crate::api::redact;
-use crate::api::timestamp::rfc3339;
+use crate::view::redact;
+use crate::view::timestamp::rfc3339;
 
 /// A page of groups, by name.
 #[derive(Debug, Serialize, ToSchema)]

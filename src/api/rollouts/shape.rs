@@ -12,8 +12,8 @@ use utoipa::ToSchema;
 
 use crate::api::backend::Now;
 use crate::api::groups::VersionShown;
-use crate::api::redact;
-use crate::api::timestamp::rfc3339;
+use crate::view::redact;
+use crate::view::timestamp::rfc3339;
 
 /// Every state that a rollout can be shown in.
 pub(super) const STATES: [&str; 10] = [

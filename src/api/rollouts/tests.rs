@@ -74,7 +74,7 @@ async fn a_change_answers_its_rollout_which_is_shown_and_listed() {
     };
     let (old, new) = (first["rollout"].clone(), second["rollout"].clone());
     assert_eq!(ids("").await.0, [new.clone(), old.clone()]);
-    assert_eq!(ids("?state=replaced").await.0, [old.clone()]);
+    assert_eq!(ids("?state=replaced").await.0, std::slice::from_ref(&old));
     assert!(ids("?group=other").await.0.is_empty());
     let (page, next) = ids("?group=prod&limit=1").await;
     assert_eq!(page, [new]);

@@ -7,7 +7,7 @@ use ampora_storage::history::event::EventKind;
 use ampora_storage::history::query::{AgentThen, Item, Part, Query};
 
 use super::Site;
-use crate::api::backend::{FleetThen, History, HistoryError};
+use crate::history::past::{FleetThen, History, HistoryError};
 
 /// The past.
 #[derive(Default)]

@@ -8,11 +8,10 @@ use ampora_storage::store;
 use url::Url;
 
 use super::error::ClientError;
-use crate::{
-    cli::{CliError, Surroundings, args::ReachArgs, sources},
-    config::{self, Config, Secret, Target},
-    trust::Trust,
-};
+use crate::cli::args::ReachArgs;
+use crate::cli::{CliError, Surroundings, sources};
+use crate::config::{self, Config, Secret, Target};
+use crate::net::trust::Trust;
 
 /// Largest token file that is read, in bytes: a token is a line.
 const TOKEN_FILE_BYTES_MAX: u64 = 4096;

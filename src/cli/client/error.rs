@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use super::problem::Problem;
-use crate::trust::TrustError;
+use crate::net::trust::TrustError;
 
 /// Why a command for a running node failed.
 #[derive(Debug, thiserror::Error)]

@@ -12,7 +12,8 @@ use url::Url;
 use super::connect::{Reach, Token};
 use super::error::ClientError;
 use super::problem::Problem;
-use crate::{entropy, trust};
+use crate::entropy;
+use crate::net::trust;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Over the 10 s that a node waits for its log, with a long body on a slow line before it.

@@ -2,8 +2,8 @@
 
 use ampora_raft::time::Clock;
 
-use crate::api::timestamp::{parse_rfc3339, rfc3339};
 use crate::clock::SystemClock;
+use crate::view::timestamp::{parse_rfc3339, rfc3339};
 
 /// What a unit stands for, in seconds.
 const UNITS: [(char, u64); 5] = [

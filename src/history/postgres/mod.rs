@@ -1,27 +1,22 @@
 //! History in Postgres, as a node uses it: its events leave the spool, one node exports what the fleet keeps of its own,
 //! and one looks after the tables.
 //!
-//! [`exporter`] is every node's, [`ledger`] and [`upkeep`] are duties under a lease, [`exported`] says what may leave the
-//! fleet. Postgres may be away at any moment and for as long as it likes: what waits for it waits where it is.
+//! Every node runs the [`exporter`].
+//! Postgres may be away at any moment and for as long as it likes: what waits for it waits where it is.
 
-pub mod exported;
 pub mod exporter;
-pub mod ledger;
 mod measured;
-mod pause;
-pub mod upkeep;
+pub(crate) mod pause;
 pub mod watcher;
 
 use std::sync::Arc;
 
-use ampora_storage::postgres::lease::Held;
 use ampora_storage::postgres::{self, Error, Options, Postgres, Tls};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use self::measured::Measured;
 use crate::config::{self, PostgresTls};
-use crate::node::leases::Tenure;
 
 /// Postgres with what is known of how it goes; clones are the same one.
 #[derive(Clone, Debug)]
@@ -89,20 +84,20 @@ impl External {
     }
 
     /// Waits until the tables are those of this program, as far as this node knows.
-    async fn prepared(&self) {
+    pub(crate) async fn prepared(&self) {
         // the sender is in `self`: it is not closed
         drop(self.prepared.subscribe().wait_for(|ready| *ready).await);
     }
 
     /// A part does what it should.
-    fn goes(&self, part: Part) {
+    pub(crate) fn goes(&self, part: Part) {
         if self.note(part, None).is_some() {
             tracing::info!(?part, "history goes to Postgres");
         }
     }
 
     /// A part does not.
-    fn fails(&self, part: Part, reason: String) {
+    pub(crate) fn fails(&self, part: Part, reason: String) {
         let before = self.note(part, Some(reason.clone()));
         if before.as_ref() != Some(&reason) {
             tracing::warn!(?part, %reason, "history does not go to Postgres: it waits");
@@ -122,13 +117,13 @@ impl External {
     }
 
     /// While this is kept, the duty is this node's, and its troubles are.
-    fn performs(&self, part: Part) -> Performs {
+    pub(crate) fn performs(&self, part: Part) -> Performs {
         Performs(self.clone(), part)
     }
 }
 
 /// A duty that this node performs.
-struct Performs(External, Part);
+pub(crate) struct Performs(External, Part);
 
 impl Drop for Performs {
     fn drop(&mut self) {
@@ -151,16 +146,6 @@ pub fn options(config: &config::Postgres) -> Option<Options> {
         }),
         observer: Arc::new(Measured),
     })
-}
-
-/// What a duty shows Postgres of its lease.
-fn held(tenure: &Tenure, name: &'static str) -> Held {
-    Held {
-        lineage: tenure.room().consensus.view().fleet.meta().lineage,
-        name,
-        // a fleet that knows no leases has one node
-        fence: tenure.fence().map_or(0, |fence| fence.0),
-    }
 }
 
 /// Makes the schema ready: the tables of this program, and partitions for the days to come.

@@ -12,13 +12,13 @@ const LONGEST: Duration = Duration::from_secs(15);
 
 /// The next pause.
 #[derive(Debug)]
-pub(super) struct Pause {
+pub(crate) struct Pause {
     next: Duration,
     entropy: Entropy,
 }
 
 impl Pause {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self {
             next: FIRST,
             entropy: Entropy::system(),
@@ -26,12 +26,12 @@ impl Pause {
     }
 
     /// It works again.
-    pub(super) fn reset(&mut self) {
+    pub(crate) fn reset(&mut self) {
         self.next = FIRST;
     }
 
     /// How long to wait now: between half of the time and all of it.
-    pub(super) fn take(&mut self) -> Duration {
+    pub(crate) fn take(&mut self) -> Duration {
         let [drawn]: [u8; 1] = self.entropy.bytes();
         let pause = self.next.mul_f64(0.5 + f64::from(drawn) / 512.0);
         self.next = (self.next * 2).min(LONGEST);

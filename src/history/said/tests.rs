@@ -6,7 +6,7 @@ use ampora_raft::records::Label;
 use proptest::prelude::*;
 
 use super::*;
-use crate::agents::testing::encoded;
+use crate::view::reported::encoded;
 
 fn shown(said: Said) -> (Value, Option<Value>) {
     let note = Note {

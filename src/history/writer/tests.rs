@@ -9,9 +9,9 @@ use metrics_exporter_prometheus::PrometheusBuilder;
 use parking_lot::Mutex;
 
 use super::*;
-use crate::agents::testing::encoded;
 use crate::clock::SystemClock;
 use crate::history::said::Said;
+use crate::view::reported::encoded;
 
 const PATIENCE: Duration = Duration::from_secs(20);
 

@@ -1,5 +1,6 @@
 //! Log entries with every kind of proposal, and with every variant of the types in them.
 
+mod access;
 mod changes;
 pub(crate) mod cluster;
 
@@ -242,49 +243,6 @@ pub(crate) fn enrollment_token() -> EnrollmentToken {
     }
 }
 
-fn access() -> Vec<Proposal> {
-    let enroll = |per_token_max| SessionOp::Enroll {
-        uid: uid(1),
-        token: "id".into(),
-        per_token_max,
-    };
-    vec![
-        Proposal::CreateToken {
-            token: token(Role::Operator),
-            expires_wall_ms: Some(7),
-        },
-        Proposal::DeleteToken { id: "id".into() },
-        Proposal::CreateEnrollmentToken {
-            token: enrollment_token(),
-        },
-        Proposal::DeleteEnrollmentToken { id: "id".into() },
-        Proposal::SweepTokens { limit: 128 },
-        Proposal::NodeBatch(NodeBatch {
-            node: NodeId(1),
-            epoch: Epoch(2),
-            number: 301,
-            agents_max: 250_000,
-            ops: vec![enroll(None), enroll(Some(300))],
-        }),
-        Proposal::NodeBatch(NodeBatch {
-            node: NodeId(1),
-            epoch: Epoch(2),
-            number: 302,
-            agents_max: 250_000,
-            ops: vec![SessionOp::ClaimDescribed {
-                uid: uid(5),
-                expect: Some(Fence(300)),
-                transport: Transport::WebSocket,
-                first: Box::new(AgentUpdate {
-                    description: Some(description()),
-                    capabilities: Some(0x2000),
-                    ..AgentUpdate::default()
-                }),
-            }],
-        }),
-    ]
-}
-
 fn ops() -> Vec<SessionOp> {
     let mut ops = vec![
         SessionOp::Rename {
@@ -459,23 +417,12 @@ fn proposals() -> Vec<Proposal> {
         first: 300,
         count: 256,
     });
-    let bodies = [
-        RawBody::EffectiveConfig,
-        RawBody::Health,
-        RawBody::Components,
-    ];
-    all.extend(bodies.map(|body| {
-        Proposal::NoteRead(NoteRead {
-            agent: uid(1),
-            body,
-            hash: (body != RawBody::Health).then_some(BodyHash([3; 32])),
-        })
-    }));
+    all.extend(access::reads());
     all.extend(cluster::proposals());
     all.extend(changes::bounds());
     all.extend(changes::rollouts());
     all.extend(changes::records());
-    all.extend(access());
+    all.extend(access::tokens());
     all.extend([SnapshotStep::Take, SnapshotStep::Read].map(|step| {
         let id = "5eb1".into();
         Proposal::NoteSnapshot(NoteSnapshot { id, step })

@@ -14,8 +14,8 @@ use super::context::Context;
 use super::limits::{ENTRY_BYTES_MAX, OPS_MAX};
 use super::sizes::op_bytes;
 use crate::ids::{Epoch, NodeId};
+use crate::mutants::{self, Mutant};
 use crate::outcome::{Outcome, Rejection};
-use crate::planted::{self, Bug};
 use crate::proposal::{NodeBatch, SessionOp};
 use crate::records::AgentRecord;
 
@@ -50,7 +50,7 @@ impl Fleet {
         }
         let node = match self.nodes.get(&batch.node) {
             Some(node) if node.live && node.epoch == batch.epoch => node,
-            Some(node) if planted::is(Bug::FenceIgnored) => node,
+            Some(node) if mutants::is_active(Mutant::FenceIgnored) => node,
             Some(_) | None => return Err(Rejection::Fenced(batch.epoch)),
         };
         if node.batch.checked_add(1) != Some(batch.number) {

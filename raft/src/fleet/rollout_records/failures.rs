@@ -120,7 +120,7 @@ mod tests {
         let texts: Vec<&str> = texts.iter().map(|text| &**text).collect();
         let found = of(&texts);
         assert_eq!(found.len(), FAILURE_MESSAGES_MAX);
-        let others = 26 - (FAILURE_MESSAGES_MAX as u32 - 1);
+        let others = 26 - (u32::try_from(FAILURE_MESSAGES_MAX).expect("a small limit") - 1);
         assert_eq!(found.last(), Some(&(String::new(), others, 3)));
     }
 }

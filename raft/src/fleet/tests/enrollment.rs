@@ -355,7 +355,7 @@ fn labels_of_a_revoked_token_go_when_the_agent_enrolls_with_another_one() {
     }
     let zone = labels(&[("zone", "secret")]);
     let first = EnrollmentToken {
-        labels: zone.clone(),
+        labels: zone,
         ..token("a", None, None)
     };
     log.make(first);

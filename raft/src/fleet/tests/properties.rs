@@ -158,6 +158,44 @@ fn changing(failed: bool) -> Vec<Entry> {
         .collect()
 }
 
+/// The kinds of proposals that can leave an audit record.
+const AUDITED: &[&str] = &[
+    "version",
+    "put group",
+    "delete group",
+    "dispatch",
+    "cancel",
+    "token",
+    "create token",
+    "delete token",
+    "create enrollment token",
+    "delete enrollment token",
+    "note read",
+    "note version read",
+    "delete join token",
+    "labels",
+    "forget",
+    "version after",
+    "lift",
+    "revert",
+    "note snapshot",
+    "create join token",
+    "redeem",
+    "remove node",
+    "level",
+    "role",
+    "transfer",
+    "steer rollout",
+    "delete configuration",
+    // These two can cause a quarantine.
+    "batch",
+    "move",
+    // Events of the fleet: a rollout ended, or a node failed or returned.
+    "note rollouts",
+    "tick",
+    "register",
+];
+
 #[test]
 fn any_log_preserves_the_invariants() {
     let (seen, recorded) = (Seen::default(), Seen::default());
@@ -192,46 +230,10 @@ fn any_log_preserves_the_invariants() {
     assert_eq!(seen.len(), 52, "kinds that took effect: {seen:?}");
     assert!(seen.values().all(|count| *count >= 5), "{seen:?}");
     let recorded = recorded.into_inner().expect("whole");
-    let operators = [
-        "version",
-        "put group",
-        "delete group",
-        "dispatch",
-        "cancel",
-        "token",
-        "create token",
-        "delete token",
-        "create enrollment token",
-        "delete enrollment token",
-        "note read",
-        "note version read",
-        "delete join token",
-        "labels",
-        "forget",
-        "version after",
-        "lift",
-        "revert",
-        "note snapshot",
-        "create join token",
-        "redeem",
-        "remove node",
-        "level",
-        "role",
-        "transfer",
-        "steer rollout",
-        "delete configuration",
-        // These two can cause a quarantine.
-        "batch",
-        "move",
-        // Events of the fleet: a rollout ended, or a node failed or returned.
-        "note rollouts",
-        "tick",
-        "register",
-    ];
     let kinds: BTreeSet<_> = recorded.keys().copied().collect();
     assert_eq!(
         kinds,
-        BTreeSet::from(operators),
+        AUDITED.iter().copied().collect(),
         "kinds that left a record: {recorded:?}"
     );
 }

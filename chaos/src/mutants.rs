@@ -1,0 +1,67 @@
+//! Maps each mutant to the invariants that must detect it.
+//!
+//! Any violation shows that something is wrong. Only the expected one shows that the check of that invariant works.
+
+use ampora_raft::mutants::Mutant;
+
+/// Returns the invariants of which one must detect the bug. There are two if either of them may detect it first.
+pub fn meant(mutant: Mutant) -> &'static [&'static str] {
+    match mutant {
+        Mutant::WallClock | Mutant::FullTtl | Mutant::MonotonicTime => &["no_early_expiry"],
+        Mutant::AckBeforeFlush | Mutant::PurgeBeyondRows => &["acked_survives"],
+        Mutant::FenceIgnored => &["one_owner", "one_holder"],
+        Mutant::RestartBeforeMark => &["terminal_once"],
+        Mutant::ReportsOutOfOrder => &["reports_in_order"],
+        Mutant::LocalReads | Mutant::RevisionIgnored => &["reads_linearizable"],
+        Mutant::NoSlowStart => &["bad_change_contained"],
+        Mutant::ReplaySkips => &["replicas_agree"],
+        Mutant::ActsPastLease => &["one_owner"],
+        Mutant::HolderSure => &["one_holder"],
+        Mutant::DeadUnfinished | Mutant::AgentForgotten => &["liveness"],
+        Mutant::LogKept => &["bounded"],
+    }
+}
+
+/// Returns whether a run detected the bug as expected. `violations` contains one violation per line.
+pub fn is_found(mutant: Mutant, violations: &str) -> bool {
+    let lines = violations.lines();
+    let names = lines.filter_map(|line| line.split(": ").nth(1));
+    names.into_iter().any(|name| meant(mutant).contains(&name))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each invariant has a mutant that no other invariant is expected to detect.
+    #[test]
+    fn every_check_has_a_bug_of_its_own() {
+        for name in [
+            "replicas_agree",
+            "acked_survives",
+            "one_owner",
+            "one_holder",
+            "terminal_once",
+            "no_early_expiry",
+            "reads_linearizable",
+            "bounded",
+            "liveness",
+            "reports_in_order",
+            "bad_change_contained",
+        ] {
+            let mut bugs = Mutant::ALL.iter();
+            assert!(bugs.any(|(mutant, _)| meant(*mutant) == [name]), "{name}");
+        }
+    }
+
+    #[test]
+    fn an_unexpected_violation_does_not_count() {
+        let mutant = Mutant::AckBeforeFlush;
+        assert!(is_found(mutant, "seed 3: acked_survives: entry 7\n"));
+        assert!(is_found(
+            mutant,
+            "seed 3: starts: x\nseed 3: acked_survives: y\n"
+        ));
+        assert!(!is_found(mutant, "seed 3: log: acked_survives: no\n"));
+    }
+}

@@ -1,0 +1,88 @@
+//! Mutants: deliberate bugs that the simulation must detect.
+//!
+//! They exist only with the feature `mutants`, which release builds never have. Without it, [`is_active`] is a constant
+//! `false`.
+
+/// A deliberate bug.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[repr(u8)]
+pub enum Mutant {
+    /// Leases expire by the leader's wall clock.
+    WallClock = 1,
+    /// A node considers its lease valid for the whole TTL, counted from the response.
+    FullTtl,
+    /// An append is acknowledged before it is flushed.
+    AckBeforeFlush,
+    /// Sessions and leases are accepted under any fence.
+    FenceIgnored,
+    /// A restart is sent before its mark is committed.
+    RestartBeforeMark,
+    /// A batch with an unknown outcome is skipped, and sent again after later batches.
+    ReportsOutOfOrder,
+    /// The log is purged past the state that the rows on disk represent.
+    PurgeBeyondRows,
+    /// A clock that stops during suspend is used as boot time.
+    MonotonicTime,
+    /// Reads are served by this node without contacting others.
+    LocalReads,
+    /// A new configuration is offered to all agents at once.
+    NoSlowStart,
+    /// Delivery marks that were in the log at startup are not applied again.
+    ReplaySkips,
+    /// Writes take effect regardless of the revision they expect.
+    RevisionIgnored,
+    /// A node writes to sockets without checking its lease.
+    ActsPastLease,
+    /// The holder of a named lease considers it valid until it is notified otherwise.
+    HolderSure,
+    /// Deliveries sent by a dead node are never finished.
+    DeadUnfinished,
+    /// After a restart, a node treats the missing claims of its agents as pending.
+    AgentForgotten,
+    /// The log is never purged.
+    LogKept,
+}
+
+impl Mutant {
+    /// All mutants with their names.
+    pub const ALL: &[(Self, &str)] = &[
+        (Self::WallClock, "wall-clock"),
+        (Self::FullTtl, "full-ttl"),
+        (Self::AckBeforeFlush, "ack-before-flush"),
+        (Self::FenceIgnored, "fence-ignored"),
+        (Self::RestartBeforeMark, "restart-before-mark"),
+        (Self::ReportsOutOfOrder, "reports-out-of-order"),
+        (Self::PurgeBeyondRows, "purge-beyond-rows"),
+        (Self::MonotonicTime, "monotonic-time"),
+        (Self::LocalReads, "local-reads"),
+        (Self::NoSlowStart, "no-slow-start"),
+        (Self::ReplaySkips, "replay-skips"),
+        (Self::RevisionIgnored, "revision-ignored"),
+        (Self::ActsPastLease, "acts-past-lease"),
+        (Self::HolderSure, "holder-sure"),
+        (Self::DeadUnfinished, "dead-unfinished"),
+        (Self::AgentForgotten, "agent-forgotten"),
+        (Self::LogKept, "log-kept"),
+    ];
+}
+
+#[cfg(feature = "mutants")]
+static ACTIVE: std::sync::atomic::AtomicU8 = std::sync::atomic::AtomicU8::new(0);
+
+/// Activates a mutant in this process, in place of the previous one.
+#[cfg(feature = "mutants")]
+pub fn activate(mutant: Mutant) {
+    ACTIVE.store(mutant as u8, std::sync::atomic::Ordering::Relaxed);
+}
+
+/// Returns `true` if this mutant is active.
+#[cfg(feature = "mutants")]
+pub fn is_active(mutant: Mutant) -> bool {
+    ACTIVE.load(std::sync::atomic::Ordering::Relaxed) == mutant as u8
+}
+
+/// Returns `false`: the feature is off.
+#[cfg(not(feature = "mutants"))]
+pub const fn is_active(_mutant: Mutant) -> bool {
+    false
+}

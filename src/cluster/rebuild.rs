@@ -1,0 +1,188 @@
+//! Rebuilds a member that has lost entries: its data is set aside, and it begins again as an empty learner.
+//!
+//! The leader removes the member from the membership first, because it may have voted for the entries that it has lost.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use ampora_raft::consensus::{ProposeError, RaftRequest};
+use ampora_raft::ids::NodeId;
+use ampora_storage::store::{OpenError, check_empty};
+use serde::{Deserialize, Serialize};
+
+use super::peering::Peering;
+use crate::cluster::identity::replace;
+
+/// Says that the store is not to be used. It stays until the leader has taken the node out of the membership.
+const FILE: &str = "begin-again.json";
+
+/// What the log and the rows are in.
+const STORE: &str = "store";
+
+/// Where they go, with the time at which it was decided. Only the last one stays: the cluster has what was in them.
+const ASIDE: &str = "set-aside-store-";
+
+/// How long the leader may take: it commits two changes of the membership and an entry.
+const ASK_WITHIN: Duration = Duration::from_secs(20);
+
+/// Between two rounds in which all members are asked.
+const ASK_PAUSE: Duration = Duration::from_millis(250);
+
+/// After how many rounds the log says again that the node waits.
+const ROUNDS_PER_WORD: u32 = 40;
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Note {
+    /// Wall time, in the name of the directory that takes the store.
+    noted_ms: u64,
+}
+
+/// Notes that this node begins again at its next start.
+///
+/// # Errors
+/// The file cannot be written.
+pub fn note(data_dir: &Path, wall_ms: u64) -> io::Result<()> {
+    let note = Note { noted_ms: wall_ms };
+    let bytes = serde_json::to_vec(&note).map_err(io::Error::from)?;
+    replace(&data_dir.join(FILE), &bytes)
+}
+
+/// Sets the store aside if that was noted, before it is opened; says where it is now. After a crash the next start goes
+/// on with it.
+///
+/// # Errors
+/// The directory cannot be changed, or the note is damaged.
+pub fn set_aside(data_dir: &Path) -> io::Result<Option<PathBuf>> {
+    let bytes = match std::fs::read(data_dir.join(FILE)) {
+        Ok(bytes) => bytes,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        Err(error) => return Err(error),
+    };
+    if matches!(check_empty(data_dir), Err(OpenError::Locked { .. })) {
+        // opening the store says which process has it
+        return Ok(None);
+    }
+    let note: Note = serde_json::from_slice(&bytes).map_err(io::Error::from)?;
+    let name = format!("{ASIDE}{}", note.noted_ms);
+    let (from, to) = (data_dir.join(STORE), data_dir.join(&name));
+    // what is there already was moved before a crash: the store of now is new, and nothing was confirmed with it
+    if !to.try_exists()? && from.try_exists()? {
+        std::fs::rename(from, &to)?;
+    }
+    remove_older(data_dir, &name)?;
+    std::fs::File::open(data_dir)?.sync_all()?;
+    Ok(Some(to))
+}
+
+fn remove_older(data_dir: &Path, kept: &str) -> io::Result<()> {
+    for entry in std::fs::read_dir(data_dir)? {
+        let entry = entry?;
+        let name = entry.file_name();
+        let name = name.to_string_lossy();
+        if name.starts_with(ASIDE) && name != kept {
+            std::fs::remove_dir_all(entry.path())?;
+        }
+    }
+    Ok(())
+}
+
+/// Asks members until the leader has taken this node out of the membership, and forgets the note. `tell` hears why it
+/// has not happened yet.
+///
+/// # Errors
+/// The note cannot be removed.
+pub async fn leave_membership(
+    peering: &Arc<Peering>,
+    node: NodeId,
+    tell: impl Fn(String),
+) -> io::Result<()> {
+    let mut rounds = 0_u32;
+    loop {
+        let asking = peering.clone();
+        // the connections serve the log afterwards
+        let asked = peering
+            .runtime()
+            .spawn(async move { ask_all(&asking, node).await });
+        let Err(why) = asked.await.map_err(io::Error::other)? else {
+            break;
+        };
+        let text = format!(
+            "this node has lost entries of the log that it had confirmed, and waits until the cluster lets it begin again: {why}"
+        );
+        if rounds.is_multiple_of(ROUNDS_PER_WORD) {
+            tracing::warn!("{text}");
+        }
+        tell(text);
+        rounds += 1;
+        tokio::time::sleep(ASK_PAUSE).await;
+    }
+    std::fs::remove_file(peering.data_dir().join(FILE))?;
+    std::fs::File::open(peering.data_dir())?.sync_all()
+}
+
+async fn ask_all(peering: &Peering, node: NodeId) -> Result<(), String> {
+    let mut why = "no other member is known".to_owned();
+    let others = peering.addresses().into_keys();
+    for other in others.filter(|other| *other != node) {
+        let asked = peering
+            .peers
+            .raft(other, RaftRequest::begin_again(), ASK_WITHIN);
+        match asked.await.map(|answer| answer.into_begun_again()) {
+            Ok(Ok(())) => return Ok(()),
+            Ok(Err(ProposeError::NotLeader { hint: Some(_) })) => {}
+            Ok(Err(ProposeError::NotLeader { hint: None })) => {
+                "no node leads the cluster".clone_into(&mut why);
+            }
+            Ok(Err(error)) => why = error.to_string(),
+            Err(error) => why = format!("node {}: {error}", other.0),
+        }
+    }
+    Err(why)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn store(dir: &Path, text: &str) {
+        std::fs::create_dir(dir.join(STORE)).unwrap();
+        std::fs::write(dir.join(STORE).join("rows"), text).unwrap();
+        std::fs::write(dir.join("format"), "ampora-data 1\n").unwrap();
+    }
+
+    #[test]
+    fn a_store_is_set_aside_once_and_the_fresh_one_stays() {
+        let dir = tempfile::tempdir().unwrap();
+        let dir = dir.path();
+        store(dir, "old");
+        assert_eq!(set_aside(dir).unwrap(), None, "nothing was noted");
+        note(dir, 5).unwrap();
+        let aside = set_aside(dir).unwrap().unwrap();
+        assert_eq!(std::fs::read(aside.join("rows")).unwrap(), b"old");
+        assert!(!dir.join(STORE).try_exists().unwrap());
+        // as after a crash while the node waits for the leader
+        store(dir, "fresh");
+        assert_eq!(set_aside(dir).unwrap(), Some(aside));
+        assert_eq!(
+            std::fs::read(dir.join(STORE).join("rows")).unwrap(),
+            b"fresh"
+        );
+    }
+
+    #[test]
+    fn only_the_last_store_is_kept() {
+        let dir = tempfile::tempdir().unwrap();
+        let dir = dir.path();
+        for noted_ms in [5, 6] {
+            store(dir, "old");
+            note(dir, noted_ms).unwrap();
+            set_aside(dir).unwrap();
+        }
+        let all = std::fs::read_dir(dir).unwrap();
+        let names = all.map(|entry| entry.unwrap().file_name().into_string().unwrap());
+        let aside: Vec<_> = names.filter(|name| name.starts_with(ASIDE)).collect();
+        assert_eq!(aside, ["set-aside-store-6"]);
+    }
+}

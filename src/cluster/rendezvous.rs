@@ -1,0 +1,93 @@
+//! Finds members whose addresses have changed.
+//!
+//! A node without a quorum announces its own address to each member, at the last known address and at `cluster.join`.
+//! Members are identified by their keys, not by addresses.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ampora_raft::consensus::Consensus;
+use ampora_raft::ids::NodeId;
+use futures_util::future::{join, join_all};
+
+use super::peering::Peering;
+use super::token::JoinToken;
+use crate::cluster::peer::{KeyHash, Member, say_address};
+use crate::config::{Config, JoinBy};
+
+/// Between two rounds, and how long one may take.
+const PERIOD: Duration = Duration::from_secs(2);
+
+/// Rounds without a quorum before the log says what to do, and between two such lines.
+const ROUNDS_PER_WORD: u32 = 10;
+
+/// Where a node looks for others besides their last known addresses.
+#[must_use]
+pub fn named(config: &Config) -> Vec<Arc<str>> {
+    match &config.cluster.join {
+        Some(JoinBy::Address(address)) => vec![address.as_str().into()],
+        // a member does not need its token any more, and an old one may not be readable
+        Some(JoinBy::Token(text)) => {
+            let token = JoinToken::decode(text.expose());
+            token.map(|token| token.addresses).unwrap_or_default()
+        }
+        None => Vec::new(),
+    }
+}
+
+/// Never ends; the caller drops it.
+pub async fn find_others(
+    peering: Arc<Peering>,
+    consensus: Consensus,
+    node: NodeId,
+    named: Vec<Arc<str>>,
+) {
+    let mut tick = tokio::time::interval(PERIOD);
+    tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut rounds = 0_u32;
+    loop {
+        tick.tick().await;
+        if consensus.status().quorum {
+            rounds = 0;
+            continue;
+        }
+        // others cannot reach a node whose door is closed
+        let Some(own) = peering.own(node).await else {
+            continue;
+        };
+        for member in say(&peering, node, &own.address, &named).await {
+            if member.node != node {
+                peering
+                    .clone()
+                    .learn_now(member.node, member.key, member.address)
+                    .await;
+            }
+        }
+        rounds += 1;
+        if rounds.is_multiple_of(ROUNDS_PER_WORD) {
+            let others = peering.addresses();
+            let others = others.iter().filter(|(other, _)| **other != node);
+            let others: Vec<_> = others.map(|(_, address)| &**address).collect();
+            tracing::warn!(
+                own = %own.address,
+                others = others.join(", "),
+                "no majority of the voters is in reach: if nodes have new addresses, start them with `cluster.join` set to the address of one of them"
+            );
+        }
+    }
+}
+
+/// Says where this node is reached; where others are that were heard of.
+async fn say(peering: &Peering, node: NodeId, own: &Arc<str>, named: &[Arc<str>]) -> Vec<Member> {
+    let others = peering.keys();
+    let others: Vec<(NodeId, KeyHash)> = others.into_iter().filter(|(id, _)| *id != node).collect();
+    let keys: Vec<KeyHash> = others.iter().map(|(_, key)| *key).collect();
+    let known = others
+        .iter()
+        .map(|(other, _)| peering.peers.say_address(*other, own.clone(), PERIOD));
+    let named = named.iter().filter(|address| *address != own);
+    let named = named.map(|address| say_address(address, &keys, &peering.key, own.clone(), PERIOD));
+    let (known, named) = join(join_all(known), join_all(named)).await;
+    let heard = known.into_iter().chain(named);
+    heard.filter_map(Result::ok).flatten().collect()
+}

@@ -1,0 +1,241 @@
+//! What a member finds out before it starts its log again: whether another process runs with its identity, and whether
+//! its data directory has everything that it had confirmed. Both follow when people restore or copy disks.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ampora_raft::consensus::{MemberState, RaftRequest};
+use ampora_raft::ids::NodeId;
+use futures_util::future::join_all;
+
+use super::ask::greeting;
+use super::peering::Peering;
+use crate::clock::SystemClock;
+use crate::cluster::identity::Identity;
+use crate::cluster::peer::greet;
+
+/// How long one member may take to answer.
+const ASK_WITHIN: Duration = Duration::from_secs(1);
+
+/// Between two rounds in which all members are asked.
+const ASK_PAUSE: Duration = Duration::from_millis(250);
+
+/// When no member has answered by then, the whole cluster starts, and this node with it.
+const ANSWER_WITHIN: Duration = Duration::from_secs(2);
+
+/// A node that has lost entries waits so long for a leader that can let it begin again. Without one, the cluster may need
+/// its vote: then all of it was restored, or more nodes have failed than it can bear.
+const LEADER_WITHIN: Duration = Duration::from_secs(15);
+
+/// How long a process at the address of this node may take to say that it is this node.
+const GREET_WITHIN: Duration = Duration::from_millis(1_500);
+
+/// Between two looks at the lease of this node, where its address does not answer,
+const LEASE_PAUSE: Duration = Duration::from_millis(500);
+
+/// how many there are: more than a lease lasts that nobody renews,
+const LEASE_LOOKS: u32 = 40;
+
+/// and how many renewals another process makes for certain: one may have been on its way when this node was killed.
+const RENEWALS_MIN: u32 = 2;
+
+/// What a member does that has a log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Finding {
+    /// It goes on with its log.
+    Resume,
+    /// It has lost entries that it had confirmed, and must not vote with this log.
+    Lost {
+        /// The last index that it has.
+        last_index: u64,
+        /// The last index that it is known to have had.
+        confirmed_index: u64,
+    },
+    /// Another process runs with its identity: the directory is a copy.
+    Copied {
+        /// Where it runs.
+        address: Arc<str>,
+    },
+}
+
+/// Asks the other members about this node, whose log ends at `last_index`.
+pub async fn look(peering: Arc<Peering>, identity: Identity, last_index: u64) -> Finding {
+    // the connections serve the log afterwards
+    let runtime = peering.runtime().clone();
+    let looking = runtime.spawn(async move { look_at(&peering, identity, last_index).await });
+    looking.await.unwrap_or_else(|error| {
+        tracing::error!(%error, "the other members could not be asked about this node");
+        Finding::Resume
+    })
+}
+
+async fn look_at(peering: &Peering, identity: Identity, last_index: u64) -> Finding {
+    let node = identity.node;
+    let others: Vec<NodeId> = peering
+        .addresses()
+        .into_keys()
+        .filter(|other| *other != node)
+        .collect();
+    if others.is_empty() {
+        return Finding::Resume;
+    }
+    let began = SystemClock.micros();
+    let mut is_alone = false;
+    loop {
+        let states = ask_all(peering, &others).await;
+        if !is_alone && let Some(state) = states.iter().find(|state| state.is_live) {
+            if let Some(address) = copied(peering, identity, &others, state).await {
+                return Finding::Copied { address };
+            }
+            is_alone = true;
+        }
+        if let Some(finding) = judge(last_index, &states, SystemClock.elapsed(began)) {
+            let lost = states
+                .iter()
+                .any(|state| state.confirmed_index > last_index);
+            if lost && finding == Finding::Resume {
+                tracing::warn!(
+                    last_index,
+                    "this node has lost entries of the log that it had confirmed, and the cluster has no leader without it: it goes on with what it has"
+                );
+            }
+            return finding;
+        }
+        tokio::time::sleep(ASK_PAUSE).await;
+    }
+}
+
+/// What the answers mean after so much time; none while it is worth asking again.
+fn judge(last_index: u64, states: &[MemberState], waited: Duration) -> Option<Finding> {
+    if states.is_empty() {
+        return (waited >= ANSWER_WITHIN).then_some(Finding::Resume);
+    }
+    let confirmed = states.iter().map(|state| state.confirmed_index);
+    let confirmed_index = confirmed.max().unwrap_or_default();
+    if confirmed_index <= last_index {
+        return Some(Finding::Resume);
+    }
+    if states.iter().any(|state| state.has_leader) {
+        return Some(Finding::Lost {
+            last_index,
+            confirmed_index,
+        });
+    }
+    (waited >= LEADER_WITHIN).then_some(Finding::Resume)
+}
+
+async fn ask_all(peering: &Peering, others: &[NodeId]) -> Vec<MemberState> {
+    let ask = |node| {
+        peering
+            .peers
+            .raft(node, RaftRequest::member_state(), ASK_WITHIN)
+    };
+    let answers = join_all(others.iter().copied().map(ask)).await;
+    let answers = answers.into_iter().filter_map(Result::ok);
+    answers
+        .filter_map(|answer| answer.into_member_state())
+        .collect()
+}
+
+/// Where another process runs with the identity of this node, which the fleet takes for live. The door of this node is
+/// still closed, so that it does not meet itself.
+async fn copied(
+    peering: &Peering,
+    identity: Identity,
+    others: &[NodeId],
+    state: &MemberState,
+) -> Option<Arc<str>> {
+    let address = state.address.clone()?;
+    let (key, own) = (&peering.key, peering.key.key_hash());
+    let hello = greeting(identity.cluster.unwrap_or_default());
+    let greeted = greet(&address, &[own], key, hello, GREET_WITHIN).await;
+    let is_there = match greeted {
+        Ok(_) => true,
+        // the machine may be gone, or be behind a firewall
+        Err(error) if is_unclear(&error) => is_renewed(peering, others).await,
+        Err(_) => false,
+    };
+    is_there.then_some(address)
+}
+
+fn is_unclear(error: &io::Error) -> bool {
+    matches!(
+        error.kind(),
+        io::ErrorKind::TimedOut
+            | io::ErrorKind::HostUnreachable
+            | io::ErrorKind::NetworkUnreachable
+    )
+}
+
+/// Whether another process renews the lease of this node.
+async fn is_renewed(peering: &Peering, others: &[NodeId]) -> bool {
+    let (mut ends_ms, mut renewals) = (None, 0);
+    for _ in 0..LEASE_LOOKS {
+        let states = ask_all(peering, others).await;
+        let led = states.iter().filter(|state| state.has_leader);
+        let Some(state) = led.max_by_key(|state| state.lease_ends_ms) else {
+            return false;
+        };
+        if !state.is_live {
+            return false;
+        }
+        if ends_ms.is_some_and(|ends_ms| ends_ms < state.lease_ends_ms) {
+            renewals += 1;
+        }
+        if renewals >= RENEWALS_MIN {
+            return true;
+        }
+        ends_ms = Some(state.lease_ends_ms);
+        tokio::time::sleep(LEASE_PAUSE).await;
+    }
+    false
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NOW: Duration = Duration::ZERO;
+
+    fn state(confirmed_index: u64, has_leader: bool) -> MemberState {
+        MemberState {
+            has_leader,
+            confirmed_index,
+            ..MemberState::default()
+        }
+    }
+
+    #[test]
+    fn a_member_with_everything_resumes_at_once() {
+        let resumes = Some(Finding::Resume);
+        assert_eq!(judge(7, &[state(7, true), state(5, true)], NOW), resumes);
+        assert_eq!(judge(9, &[state(7, false)], NOW), resumes);
+        assert_eq!(
+            judge(0, &[state(0, true)], NOW),
+            resumes,
+            "it has just joined"
+        );
+    }
+
+    #[test]
+    fn one_that_lost_entries_waits_for_a_leader_and_not_for_ever() {
+        let lost = Finding::Lost {
+            last_index: 6,
+            confirmed_index: 7,
+        };
+        assert_eq!(
+            judge(6, &[state(3, true), state(7, false)], NOW),
+            Some(lost)
+        );
+        assert_eq!(judge(6, &[state(7, false)], ANSWER_WITHIN), None);
+        let resumes = Some(Finding::Resume);
+        assert_eq!(judge(6, &[state(7, false)], LEADER_WITHIN), resumes);
+    }
+
+    #[test]
+    fn a_cluster_that_starts_as_a_whole_waits_for_a_moment_alone() {
+        assert_eq!(judge(6, &[], NOW), None);
+        assert_eq!(judge(6, &[], ANSWER_WITHIN), Some(Finding::Resume));
+    }
+}

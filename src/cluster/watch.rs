@@ -1,0 +1,98 @@
+//! Logs when no leader with a quorum has been in contact for some seconds, and when one is again.
+
+use std::time::Duration;
+
+use ampora_raft::consensus::Consensus;
+use ampora_raft::time::Clock;
+use tokio_util::sync::CancellationToken;
+
+use super::quorum::no_leader;
+use crate::clock::SystemClock;
+use crate::cluster::peer::Peers;
+
+/// Between two looks.
+const PERIOD: Duration = Duration::from_secs(1);
+
+/// An election takes less.
+const LOGGED_AFTER: Duration = Duration::from_secs(5);
+
+/// What is worth a line.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Line {
+    /// There has been no quorum for some time.
+    Lost,
+    /// There is one again, after this time.
+    Back(Duration),
+}
+
+/// A time without a quorum.
+#[derive(Clone, Copy, Debug, Default)]
+struct Loss {
+    since_ms: Option<u64>,
+    is_logged: bool,
+}
+
+impl Loss {
+    fn look(&mut self, has_quorum: bool, now_ms: u64) -> Option<Line> {
+        let since_ms = match self.since_ms {
+            None if has_quorum => return None,
+            since_ms => since_ms.unwrap_or(now_ms),
+        };
+        let lasted = Duration::from_millis(now_ms.saturating_sub(since_ms));
+        if has_quorum {
+            let before = std::mem::take(self);
+            return before.is_logged.then_some(Line::Back(lasted));
+        }
+        self.since_ms = Some(since_ms);
+        if self.is_logged || lasted < LOGGED_AFTER {
+            return None;
+        }
+        self.is_logged = true;
+        Some(Line::Lost)
+    }
+}
+
+/// Runs until `stop`.
+pub async fn watch_quorum(consensus: Consensus, peers: Peers, stop: CancellationToken) {
+    let mut tick = tokio::time::interval(PERIOD);
+    tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut loss = Loss::default();
+    loop {
+        tokio::select! {
+            _ = tick.tick() => {}
+            () = stop.cancelled() => return,
+        }
+        let status = consensus.status();
+        match loss.look(status.quorum, SystemClock.boot_ms()) {
+            Some(Line::Lost) => tracing::warn!(
+                "the cluster accepts no changes: {}; agents that are connected stay connected",
+                no_leader(&status, &peers.unreachable())
+            ),
+            Some(Line::Back(lasted)) => tracing::info!(
+                "the cluster accepts changes again after {} s",
+                lasted.as_secs()
+            ),
+            None => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_loss_is_logged_once_and_an_election_is_not() {
+        let mut loss = Loss::default();
+        assert_eq!(loss.look(true, 0), None);
+        assert_eq!(loss.look(false, 1_000), None);
+        assert_eq!(loss.look(true, 3_000), None);
+        let lines: Vec<_> = (4..60)
+            .filter_map(|second| loss.look(false, second * 1_000))
+            .collect();
+        assert_eq!(lines, [Line::Lost]);
+        let back = loss.look(true, 64_000);
+        assert_eq!(back, Some(Line::Back(Duration::from_secs(60))));
+        assert_eq!(loss.look(true, 65_000), None);
+    }
+}

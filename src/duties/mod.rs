@@ -1,0 +1,7 @@
+//! Work that one node does for the whole cluster while it holds a named lease.
+
+pub mod deliveries;
+pub mod export;
+pub mod leases;
+pub mod retention;
+pub mod rollout;

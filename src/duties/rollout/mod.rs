@@ -1,0 +1,244 @@
+//! The duty `rollout`: moves what changes of groups may reach.
+//!
+//! Level-triggered: a round takes no instruction, it looks at a copy of the fleet and proposes the steps that
+//! are due, each as a compare-and-set on what it saw. So it may be woken too often or run twice without harm;
+//! the lease under which it runs spares work, and no more than that.
+//!
+//! Agents that refuse a version while it is on its way are counted by the entry that carries their report. This duty
+//! counts those that stay unhealthy, and judges a version that has settled, because both need time or the size of the
+//! group.
+
+pub mod census;
+pub mod health;
+pub mod judge;
+pub mod notices;
+pub mod tally;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ampora_raft::fleet::limits::FORGET_MAX;
+use ampora_raft::fleet::{Fleet, SAFETY_LEVEL};
+use ampora_raft::ids::{ConfigHash, InstanceUid};
+use ampora_raft::outcome::{Outcome, Rejection};
+use ampora_raft::proposal::{ForgetFailures, MoveRollout, Proposal, RolloutMove};
+use ampora_raft::records::{Group, RolloutState, Trial};
+
+use self::census::Census;
+use self::health::{HealthWatch, UNHEALTHY_MS};
+use self::judge::{Case, Verdict, judge};
+use self::notices::Notices;
+use crate::duties::leases::LeaseGuard;
+
+/// At least this long between two rounds: what arrives meanwhile is looked at together.
+const ROUND_PAUSE: Duration = Duration::from_millis(50);
+
+/// A look that took long is followed by a pause so many times as long, so that the duty costs a twentieth of
+/// a processor at most.
+const REST_FACTOR: u32 = 20;
+
+/// After a proposal that was not committed.
+const RETRY_MS: u64 = 1_000;
+
+/// What a round remembers for the next.
+#[derive(Debug, Default)]
+struct Seen {
+    groups: BTreeMap<Arc<str>, GroupWatch>,
+    /// Fleet time at which the last notes of rollouts were proposed.
+    noted_ms: u64,
+}
+
+/// What a round remembers of one group.
+#[derive(Debug, Default)]
+struct GroupWatch {
+    /// The revision of the rollout, and since when its window is complete.
+    complete: Option<(u64, u64)>,
+    health: HealthWatch,
+}
+
+/// Performs the duty while the lease is held.
+pub async fn perform(lease: LeaseGuard) {
+    let server = lease.server().clone();
+    let watched_since_ms = server.consensus.fleet_time_ms();
+    let (mut seen, mut notices) = (Seen::default(), Notices::default());
+    loop {
+        notices.look(&server.consensus.view().fleet, server.clock.wall_ms());
+        let (until_ms, took) = round(&lease, &mut seen, watched_since_ms).await;
+        let rest = ROUND_PAUSE.max(took.saturating_mul(REST_FACTOR));
+        tokio::time::sleep(rest).await;
+        let now_ms = server.consensus.fleet_time_ms();
+        let left = until_ms.map(|until_ms| Duration::from_millis(until_ms.saturating_sub(now_ms)));
+        tokio::select! {
+            () = server.changes.next_rollout() => {}
+            () = tokio::time::sleep(left.unwrap_or(Duration::MAX)), if left.is_some() => {}
+        }
+    }
+}
+
+/// Looks at every change that is on trial once; the fleet time at which to look again at the latest, and how long
+/// this node had to work for it. Waiting for the log is no work: a leader that dies then would cost minutes of rest.
+async fn round(
+    lease: &LeaseGuard,
+    seen: &mut Seen,
+    watched_since_ms: u64,
+) -> (Option<u64>, Duration) {
+    let server = lease.server();
+    let view = server.consensus.view();
+    let fleet = &view.fleet;
+    let now_ms = server.consensus.fleet_time_ms();
+    if fleet.on_trial(now_ms).next().is_none() && fleet.open_rollouts().next().is_none() {
+        seen.groups.clear();
+        return (None, Duration::ZERO);
+    }
+    let began_ms = server.clock.boot_ms();
+    let groups = census::take(fleet, now_ms).await;
+    let took = Duration::from_millis(server.clock.boot_ms().saturating_sub(began_ms));
+    let now_ms = server.consensus.fleet_time_ms();
+    seen.groups.retain(|name, _| groups.contains_key(name));
+    let mut wake: Option<u64> = None;
+    for (name, census) in &groups {
+        let watch = seen.groups.entry(Arc::clone(name)).or_default();
+        let until_ms = look(
+            lease,
+            fleet,
+            (name, census),
+            watch,
+            watched_since_ms,
+            now_ms,
+        )
+        .await;
+        wake = [wake, until_ms].into_iter().flatten().min();
+    }
+    let until_ms = tally::note(lease, fleet, &groups, &mut seen.noted_ms, now_ms).await;
+    wake = [wake, until_ms].into_iter().flatten().min();
+    (wake, took)
+}
+
+/// Does what is due for one group; when to look again.
+async fn look(
+    lease: &LeaseGuard,
+    fleet: &Fleet,
+    (name, census): (&Arc<str>, &Census),
+    watch: &mut GroupWatch,
+    watched_since_ms: u64,
+    now_ms: u64,
+) -> Option<u64> {
+    let group = fleet.group(name)?;
+    let rollout = fleet.rollout(name)?;
+    let trial = rollout.trial.as_ref()?;
+    let timeout_ms = fleet.rollout_rules().confirm_timeout_ms;
+    let settled_ms = trial.settled_at_ms;
+    if settled_ms.is_some_and(|settled_ms| now_ms > settled_ms.saturating_add(timeout_ms)) {
+        return None;
+    }
+    let limit_ms = UNHEALTHY_MS.min(timeout_ms);
+    let (lasting, next_ms) = watch.health.observe(&census.unhealthy, limit_ms, now_ms);
+    if let Some(to) = count(fleet, group, trial, census, lasting) {
+        let step = Proposal::MoveRollout(MoveRollout {
+            group: Arc::clone(name),
+            seen: rollout.revision,
+            to,
+        });
+        // what became of it wakes the duty
+        let is_done = propose(lease, name, step).await;
+        return (!is_done).then_some(now_ms + RETRY_MS);
+    }
+    let open = fleet.open_rollout(name);
+    if settled_ms.is_some() || open.is_some_and(|open| open.state == RolloutState::Paused) {
+        return next_ms;
+    }
+    let threshold = group.assignment.as_ref()?.threshold;
+    let complete = watch.complete;
+    let complete = complete.filter(|(revision, _)| *revision == rollout.revision);
+    let verdict = judge(&Case {
+        members: &census.members,
+        threshold,
+        trial,
+        timeout_ms,
+        since_ms: trial.opened_at_ms.max(watched_since_ms),
+        complete_since_ms: complete.map(|(_, since_ms)| since_ms),
+        now_ms,
+    });
+    watch.complete = match &verdict {
+        Verdict::Wait {
+            is_complete: true, ..
+        } => complete.or(Some((rollout.revision, now_ms))),
+        Verdict::Wait { .. } | Verdict::Move(_) => None,
+    };
+    let seen = (rollout.revision, trial.hash);
+    let until_ms = act(lease, name, census, verdict, seen, now_ms).await;
+    [until_ms, next_ms].into_iter().flatten().min()
+}
+
+/// The failures to count: agents that stay unhealthy, or those of a settled version when they are too many.
+fn count(
+    fleet: &Fleet,
+    group: &Group,
+    trial: &Trial,
+    census: &Census,
+    mut unhealthy: Vec<InstanceUid>,
+) -> Option<RolloutMove> {
+    unhealthy.retain(|uid| fleet.notes_failure(group, trial, *uid));
+    unhealthy.truncate(FORGET_MAX);
+    let members = census.connected;
+    let is_over = trial.settled_at_ms.is_some() && fleet.has_failed(group, trial, members);
+    let is_due = is_over || !unhealthy.is_empty();
+    let is_known = fleet.meta().feature_level >= SAFETY_LEVEL;
+    (is_due && is_known).then_some(RolloutMove::Count { unhealthy, members })
+}
+
+/// Proposes what is due; when to look again.
+async fn act(
+    lease: &LeaseGuard,
+    name: &Arc<str>,
+    census: &Census,
+    verdict: Verdict,
+    (revision, hash): (u64, ConfigHash),
+    now_ms: u64,
+) -> Option<u64> {
+    let to = match verdict {
+        Verdict::Wait { until_ms, .. } => return until_ms,
+        Verdict::Move(to) => to,
+    };
+    if let RolloutMove::Window { threshold, .. } = to {
+        let reached = census
+            .stale
+            .partition_point(|(place, _)| *place < threshold);
+        for some in census.stale[..reached].chunks(FORGET_MAX) {
+            let agents = some.iter().map(|(_, uid)| *uid).collect();
+            let forget = Proposal::ForgetFailures(ForgetFailures { hash, agents });
+            if !propose(lease, name, forget).await {
+                return Some(now_ms + RETRY_MS);
+            }
+        }
+    }
+    let step = Proposal::MoveRollout(MoveRollout {
+        group: Arc::clone(name),
+        seen: revision,
+        to,
+    });
+    if propose(lease, name, step).await {
+        None
+    } else {
+        Some(now_ms + RETRY_MS)
+    }
+}
+
+/// Whether the proposal is in the log, or is no longer wanted.
+async fn propose(lease: &LeaseGuard, name: &str, proposal: Proposal) -> bool {
+    match lease.propose(proposal).await {
+        Ok(committed) => {
+            let outcome = committed.outcome;
+            let moved = matches!(outcome, Outcome::Rejected(Rejection::RolloutMoved(_)));
+            if outcome != Outcome::Done && !moved {
+                tracing::error!(group = name, ?outcome, "a step of a change was refused");
+            }
+            true
+        }
+        Err(error) => {
+            tracing::debug!(group = name, %error, "a step of a change was not committed");
+            false
+        }
+    }
+}

@@ -1,0 +1,298 @@
+//! How far rollouts have come, for people: counted with the census, and noted in the log so that every node shows the
+//! same and a rollout keeps its numbers when its agents are gone.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ampora_raft::fleet::Fleet;
+use ampora_raft::fleet::limits::ROLLOUT_NOTES_MAX;
+use ampora_raft::proposal::{Proposal, RolloutNote};
+use ampora_raft::records::{RolloutCounts, RolloutRecord, RolloutState};
+
+use super::census::Census;
+use super::{RETRY_MS, propose};
+use crate::duties::leases::LeaseGuard;
+
+/// Notes of all rollouts are one entry, at most once in so long.
+const NOTE_EVERY_MS: u64 = 1_000;
+
+/// Members of a group by how they stand to the version of its open rollout.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Tally {
+    /// Members that are connected, or were sent the version.
+    pub agents: u32,
+    /// Those that are connected.
+    pub connected: u32,
+    /// Members that run the version.
+    pub confirmed: u32,
+    /// Members that were sent the version and neither confirmed nor failed in time.
+    pub silent: u32,
+    /// Connected members that still report the version.
+    pub holding: u32,
+}
+
+/// How one member stands to the version.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Standing {
+    /// It is connected.
+    pub is_connected: bool,
+    /// It was sent the version, or reports it.
+    pub has_seen: bool,
+    /// It reports the version, whatever became of it.
+    pub reports: bool,
+    /// It runs the version.
+    pub is_confirmed: bool,
+    /// It counts as failed.
+    pub has_failed: bool,
+    /// Its time to confirm is over.
+    pub is_late: bool,
+}
+
+impl Tally {
+    /// Counts a member.
+    pub fn add(&mut self, member: Standing) {
+        let is_answered = member.is_confirmed || member.has_failed;
+        let is_silent = member.has_seen && !is_answered && (member.is_late || !member.is_connected);
+        self.agents += u32::from(member.is_connected || member.has_seen);
+        self.connected += u32::from(member.is_connected);
+        self.confirmed += u32::from(member.is_confirmed);
+        self.silent += u32::from(is_silent);
+        self.holding += u32::from(member.is_connected && member.reports);
+    }
+
+    fn counts(self, known: &RolloutRecord) -> RolloutCounts {
+        let RolloutCounts {
+            agents,
+            confirmed,
+            silent,
+            ..
+        } = known.counts;
+        if known.state == RolloutState::RollingBack {
+            // agents that went back had come so far
+            return RolloutCounts {
+                agents: agents.max(self.agents),
+                confirmed: confirmed.max(self.confirmed),
+                silent: silent.max(self.silent),
+                ..known.counts
+            };
+        }
+        RolloutCounts {
+            agents: self.agents,
+            confirmed: self.confirmed,
+            silent: self.silent,
+            ..known.counts
+        }
+    }
+}
+
+/// What a rollout waits for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Wait {
+    /// Nothing.
+    Over,
+    /// Time: nothing before then.
+    Until(u64),
+    /// Agents, or an operator.
+    Others,
+}
+
+/// What an open rollout waits for at this time. `settled_ms` is when its version settled.
+fn wait(
+    known: &RolloutRecord,
+    tally: Tally,
+    settled_ms: Option<u64>,
+    (timeout_ms, now_ms): (u64, u64),
+) -> Wait {
+    let (from_ms, is_done) = match known.state {
+        // a version that no connected agent runs has not succeeded
+        RolloutState::Running => (settled_ms, tally.confirmed > 0 || tally.connected == 0),
+        RolloutState::RollingBack if tally.holding == 0 => return Wait::Over,
+        RolloutState::RollingBack => (Some(known.changed_at_ms), true),
+        RolloutState::Paused
+        | RolloutState::Succeeded
+        | RolloutState::RolledBack
+        | RolloutState::Cancelled
+        | RolloutState::Replaced => (None, false),
+    };
+    let Some(from_ms) = from_ms else {
+        return Wait::Others;
+    };
+    let ends_ms = from_ms.saturating_add(timeout_ms);
+    match (now_ms > ends_ms, is_done) {
+        (false, _) => Wait::Until(ends_ms.saturating_add(1)),
+        (true, true) => Wait::Over,
+        (true, false) => Wait::Others,
+    }
+}
+
+/// When the version of an open rollout settled in its group.
+fn settled_ms(fleet: &Fleet, known: &RolloutRecord) -> Option<u64> {
+    let trial = fleet.rollout(&known.group)?.trial.as_ref();
+    let trial = trial.filter(|trial| trial.hash == known.to.hash);
+    let at_ms = trial.and_then(|trial| trial.settled_at_ms);
+    let is_settled = fleet.has_settled(known);
+    is_settled.then(|| at_ms.unwrap_or(known.changed_at_ms))
+}
+
+/// Notes what is new of all open rollouts; the time at which to look again.
+pub async fn note(
+    lease: &LeaseGuard,
+    fleet: &Fleet,
+    groups: &BTreeMap<Arc<str>, Census>,
+    noted_ms: &mut u64,
+    now_ms: u64,
+) -> Option<u64> {
+    let timeout_ms = fleet.rollout_rules().confirm_timeout_ms;
+    let (mut notes, mut wake) = (Vec::new(), None::<u64>);
+    for known in fleet.open_rollouts() {
+        let Some(census) = groups.get(&known.group) else {
+            continue;
+        };
+        let settled_ms = settled_ms(fleet, known);
+        let wait = wait(known, census.tally, settled_ms, (timeout_ms, now_ms));
+        if let Wait::Until(until_ms) = wait {
+            wake = Some(wake.map_or(until_ms, |wake| wake.min(until_ms)));
+        }
+        let counts = census.tally.counts(known);
+        let is_over = wait == Wait::Over;
+        if is_over || counts != known.counts {
+            notes.push(RolloutNote {
+                rollout: known.id,
+                seen: known.state,
+                counts,
+                is_over,
+            });
+        }
+    }
+    if notes.is_empty() {
+        return wake;
+    }
+    let due_ms = noted_ms.saturating_add(NOTE_EVERY_MS);
+    if now_ms < due_ms {
+        return Some(wake.map_or(due_ms, |wake| wake.min(due_ms)));
+    }
+    *noted_ms = now_ms;
+    let is_more = notes.len() > ROLLOUT_NOTES_MAX;
+    // rollouts that end go first: they leave their places to others
+    notes.sort_by_key(|note| !note.is_over);
+    notes.truncate(ROLLOUT_NOTES_MAX);
+    let is_done = propose(lease, "*", Proposal::NoteRollouts(notes)).await;
+    let again_ms = (is_more || !is_done).then_some(now_ms + RETRY_MS);
+    [wake, again_ms].into_iter().flatten().min()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ampora_raft::ids::{ConfigHash, RolloutId};
+    use ampora_raft::records::{RolloutPlan, VersionRef};
+
+    fn record(state: RolloutState) -> RolloutRecord {
+        RolloutRecord {
+            id: RolloutId(1),
+            group: "g".into(),
+            from: None,
+            to: VersionRef {
+                configuration: "edge".into(),
+                version: 1,
+                hash: ConfigHash([1; 32]),
+            },
+            plan: RolloutPlan::AllAtOnce,
+            started_by: "ada".into(),
+            started_ms: 0,
+            state,
+            reason: "".into(),
+            changed_ms: 0,
+            changed_at_ms: 100,
+            counts: RolloutCounts {
+                confirmed: 5,
+                ..RolloutCounts::default()
+            },
+            failures: Vec::new(),
+        }
+    }
+
+    #[test]
+    fn members_are_counted_by_how_they_stand() {
+        let connected = Standing {
+            is_connected: true,
+            ..Standing::default()
+        };
+        let sent = Standing {
+            has_seen: true,
+            reports: true,
+            ..connected
+        };
+        let mut tally = Tally::default();
+        for member in [
+            Standing::default(),
+            connected,
+            sent,
+            Standing {
+                is_late: true,
+                ..sent
+            },
+            Standing {
+                is_connected: false,
+                ..sent
+            },
+            Standing {
+                is_confirmed: true,
+                is_late: true,
+                ..sent
+            },
+            Standing {
+                has_failed: true,
+                is_late: true,
+                ..sent
+            },
+        ] {
+            tally.add(member);
+        }
+        let expected = Tally {
+            agents: 6,
+            connected: 5,
+            confirmed: 1,
+            silent: 2,
+            holding: 4,
+        };
+        assert_eq!(tally, expected);
+    }
+
+    #[test]
+    fn a_rollout_is_over_when_its_time_is_and_an_agent_runs_it() {
+        let running = record(RolloutState::Running);
+        let at = |tally, settled_ms, now_ms| wait(&running, tally, settled_ms, (60, now_ms));
+        let (nobody, mut some) = (Tally::default(), Tally::default());
+        some.connected = 2;
+        assert_eq!(at(nobody, None, 900), Wait::Others, "it has not settled");
+        assert_eq!(at(some, Some(100), 160), Wait::Until(161));
+        assert_eq!(at(some, Some(100), 161), Wait::Others, "no agent runs it");
+        assert_eq!(at(nobody, Some(100), 161), Wait::Over);
+        some.confirmed = 1;
+        assert_eq!(at(some, Some(100), 161), Wait::Over);
+        let paused = record(RolloutState::Paused);
+        assert_eq!(wait(&paused, some, Some(100), (60, 900)), Wait::Others);
+    }
+
+    #[test]
+    fn a_rollout_is_back_when_no_connected_agent_has_the_version() {
+        let back = record(RolloutState::RollingBack);
+        let mut tally = Tally {
+            agents: 9,
+            confirmed: 2,
+            holding: 1,
+            ..Tally::default()
+        };
+        assert_eq!(wait(&back, tally, None, (60, 160)), Wait::Until(161));
+        assert_eq!(
+            wait(&back, tally, None, (60, 161)),
+            Wait::Over,
+            "it may be stuck"
+        );
+        tally.holding = 0;
+        assert_eq!(wait(&back, tally, None, (60, 101)), Wait::Over);
+        let counts = tally.counts(&back);
+        assert_eq!((counts.agents, counts.confirmed), (9, 5));
+    }
+}

@@ -1,0 +1,268 @@
+//! HTTP on a stream that came in, in the version that was agreed on, with bounds on what a peer can hold.
+
+use std::convert::Infallible;
+use std::error::Error;
+use std::io;
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use http::header::CONNECTION;
+use http::{HeaderMap, Request, Response};
+use hyper::body::{Body, Incoming};
+use hyper::server::conn::{http1, http2};
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio_util::sync::CancellationToken;
+
+use super::linger::Linger;
+use super::stream::Stream;
+use crate::net::limits::Unread;
+use crate::tasks::Tasks;
+
+/// Requests of one HTTP/2 connection at once: a proxy sends the polls of many agents over one.
+const STREAMS_MAX: u32 = 128;
+
+/// Bytes of one HTTP/2 request that may come unasked for.
+const STREAM_WINDOW_BYTES: u32 = 64 * 1024;
+
+/// Bytes of all requests of an HTTP/2 connection that may come unasked for.
+const CONNECTION_WINDOW_BYTES: u32 = 1024 * 1024;
+
+/// Bytes of one HTTP/2 answer that wait for the peer.
+const STREAM_SEND_BYTES: usize = 64 * 1024;
+
+/// What a connection that is told to end may still take.
+const LAST_WORDS: Duration = Duration::from_secs(10);
+
+/// Answers in a row that end an HTTP/1.1 connection each, until they end an HTTP/2 connection.
+const FAREWELLS_MAX: u32 = 32;
+
+/// The version that is spoken.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Protocol {
+    /// HTTP/1.1, the only one that opens a `WebSocket` here.
+    Http1,
+    /// HTTP/2, agreed on in TLS.
+    Http2,
+}
+
+/// Bounds of one connection.
+#[derive(Clone, Copy, Debug)]
+pub struct HttpLimits {
+    /// A request line and its headers have to arrive within this, counted from the answer before.
+    pub head_timeout: Duration,
+    /// Bytes of a request line and its headers.
+    pub head_bytes: usize,
+    /// An HTTP/2 connection without a byte for this long is ended.
+    pub idle_timeout: Duration,
+    /// Whoever takes nothing of an answer for this long is cut.
+    pub write_timeout: Duration,
+    /// The listener in metrics.
+    pub door: &'static str,
+}
+
+/// What an HTTP/1.1 connection is held by: also when it becomes something else.
+pub type Held = Linger<Unread<Stream>>;
+
+/// Serves a connection until it ends, becomes something else, or `tasks` is stopped and what is under way is done.
+///
+/// # Errors
+/// When the peer breaks the protocol or is lost.
+pub async fn speak<A, F, B>(
+    stream: Stream,
+    protocol: Protocol,
+    answer: A,
+    limits: HttpLimits,
+    tasks: &Tasks,
+) -> Result<(), hyper::Error>
+where
+    A: Fn(Request<Incoming>) -> F + Send + 'static,
+    F: Future<Output = Response<B>> + Send + 'static,
+    B: Body + Send + 'static,
+    B::Data: Send,
+    B::Error: Into<Box<dyn Error + Send + Sync>>,
+{
+    let farewell = Arc::new(Farewell::default());
+    let ending = farewell.ending.clone();
+    let service = service_fn(move |request| {
+        let answering = answer(request);
+        let farewell = farewell.clone();
+        async move {
+            let mut response = answering.await;
+            if protocol == Protocol::Http2 {
+                farewell.hear(response.headers_mut());
+            }
+            Ok::<_, Infallible>(response)
+        }
+    });
+    let stopping = tasks.stopping();
+    let stream = Unread::new(stream, limits.write_timeout, limits.door);
+    match protocol {
+        Protocol::Http1 => {
+            let connection = http1::Builder::new()
+                .timer(TokioTimer::new())
+                .header_read_timeout(limits.head_timeout)
+                .max_buf_size(limits.head_bytes)
+                .serve_connection(TokioIo::new(Linger::new(stream)), service)
+                .with_upgrades();
+            let mut connection = pin!(connection);
+            tokio::select! {
+                ended = &mut connection => ended,
+                () = stopping.cancelled() => {
+                    connection.as_mut().graceful_shutdown();
+                    connection.await
+                }
+            }
+        }
+        Protocol::Http2 => {
+            let bytes = Arc::new(AtomicU64::new(0));
+            let watched = Watched {
+                stream,
+                bytes: bytes.clone(),
+            };
+            let connection = http2::Builder::new(Tracked(tasks.clone()))
+                .timer(TokioTimer::new())
+                .max_concurrent_streams(STREAMS_MAX)
+                .initial_stream_window_size(STREAM_WINDOW_BYTES)
+                .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+                .max_send_buf_size(STREAM_SEND_BYTES)
+                .max_header_list_size(u32::try_from(limits.head_bytes).unwrap_or(u32::MAX))
+                .serve_connection(TokioIo::new(watched), service);
+            let mut connection = pin!(connection);
+            tokio::select! {
+                ended = &mut connection => return ended,
+                () = idle(&bytes, limits.idle_timeout) => {}
+                () = ending.cancelled() => {}
+                () = stopping.cancelled() => {}
+            }
+            connection.as_mut().graceful_shutdown();
+            // whoever went silent in the middle is not waited for
+            let last_words = tokio::time::timeout(LAST_WORDS, connection);
+            last_words.await.unwrap_or(Ok(()))
+        }
+    }
+}
+
+/// Answers with `Connection: close` on an HTTP/2 connection, which has no such header. One proxy sends the requests of many
+/// clients over it, so that it ends only after many such answers in a row.
+#[derive(Debug, Default)]
+struct Farewell {
+    in_a_row: AtomicU32,
+    ending: CancellationToken,
+}
+
+impl Farewell {
+    fn hear(&self, headers: &mut HeaderMap) {
+        let closing = headers.remove(CONNECTION);
+        if closing.is_none_or(|value| value != "close") {
+            self.in_a_row.store(0, Ordering::Relaxed);
+        } else if self.in_a_row.fetch_add(1, Ordering::Relaxed) + 1 >= FAREWELLS_MAX {
+            self.ending.cancel();
+        }
+    }
+}
+
+/// Ends when no byte has gone either way for `timeout`, or for a little longer.
+async fn idle(bytes: &AtomicU64, timeout: Duration) {
+    let mut seen = None;
+    loop {
+        let now = bytes.load(Ordering::Relaxed);
+        if seen.replace(now) == Some(now) {
+            return;
+        }
+        tokio::time::sleep(timeout).await;
+    }
+}
+
+/// Spawns what an HTTP/2 connection does beside itself.
+#[derive(Clone, Debug)]
+struct Tracked(Tasks);
+
+impl<F> hyper::rt::Executor<F> for Tracked
+where
+    F: Future + Send + 'static,
+    F::Output: Send + 'static,
+{
+    fn execute(&self, future: F) {
+        self.0.spawn(future);
+    }
+}
+
+/// A stream that counts its bytes.
+#[derive(Debug)]
+struct Watched {
+    stream: Unread<Stream>,
+    bytes: Arc<AtomicU64>,
+}
+
+impl Watched {
+    fn went(&self, bytes: usize) {
+        self.bytes.fetch_add(bytes as u64, Ordering::Relaxed);
+    }
+}
+
+impl AsyncRead for Watched {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let before = buf.filled().len();
+        let read = Pin::new(&mut self.stream).poll_read(cx, buf);
+        self.went(buf.filled().len() - before);
+        read
+    }
+}
+
+impl AsyncWrite for Watched {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        let written = Pin::new(&mut self.stream).poll_write(cx, buf);
+        if let Poll::Ready(Ok(bytes)) = &written {
+            self.went(*bytes);
+        }
+        written
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(cx)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use http::HeaderValue;
+
+    use super::*;
+
+    #[test]
+    fn many_last_answers_in_a_row_end_an_http2_connection() {
+        let farewell = Farewell::default();
+        let answer = |close: bool| {
+            let mut headers = HeaderMap::new();
+            if close {
+                headers.insert(CONNECTION, HeaderValue::from_static("close"));
+            }
+            farewell.hear(&mut headers);
+            assert!(headers.is_empty(), "HTTP/2 has no such header");
+            farewell.ending.is_cancelled()
+        };
+        for _ in 0..10 {
+            assert!((1..FAREWELLS_MAX).all(|_| !answer(true)));
+            assert!(!answer(false), "another client is served");
+        }
+        assert!((1..FAREWELLS_MAX).all(|_| !answer(true)));
+        assert!(answer(true));
+    }
+}
