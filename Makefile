@@ -8,6 +8,8 @@ DENY := $(TARGET)/tools/cargo-deny-$(DENY_VERSION)/bin/cargo-deny
 FUZZ_VERSION := 0.13.2
 FUZZER := $(TARGET)/tools/cargo-fuzz-$(FUZZ_VERSION)/bin/cargo-fuzz
 FUZZ_SECONDS ?= 30
+# More than there are cores: most tests wait for other processes.
+TEST_THREADS ?= --test-threads 6
 
 verify: lock fmt clippy doc tidy policy
 
@@ -47,15 +49,15 @@ fix:
 	AMPORA_REWRITE=1 cargo test --test tidy generated
 	AMPORA_REWRITE=1 cargo test --test conformance
 
-test: tests/interop/build.sh tests/doors/proxies.sh tests/postgres/servers.sh
+test: tests/interop/build.sh tests/listeners/proxies.sh tests/postgres/servers.sh
 	tests/interop/build.sh
-	tests/doors/proxies.sh
+	tests/listeners/proxies.sh
 	tests/postgres/servers.sh
 	cargo test --workspace --locked
 
 interop: tests/interop/build.sh
 	tests/interop/build.sh
-	cargo test --locked --test interop -- --test-threads 4
+	cargo test --locked --test system -- interop:: $(TEST_THREADS)
 
 # Each target from the corpus that is kept; FUZZ_SECONDS=600 for a long look.
 fuzz: $(FUZZER)
@@ -105,7 +107,7 @@ field:
 TROUBLE_AGENTS ?= 10000
 trouble: tests/postgres/servers.sh
 	tests/postgres/servers.sh
-	TROUBLE_AGENTS=$(TROUBLE_AGENTS) cargo test --locked --release --test history trouble -- --test-threads 1
+	TROUBLE_AGENTS=$(TROUBLE_AGENTS) cargo test --locked --release --test system history::trouble -- --test-threads 1
 
 # Instructions of the hot path against the numbers that are kept.
 hotpath:

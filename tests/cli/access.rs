@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use serde_json::Value;
 
+use super::{has, json, line, run};
 use crate::support::{Node, eventually, start, start_in};
-use crate::{has, json, line, run};
 
 const SOON: Duration = Duration::from_secs(30);
 

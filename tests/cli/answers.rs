@@ -1,7 +1,7 @@
 //! Configurations, groups and dispatches on the command line, in every output format.
 
+use super::{has, json, line, run, run_with};
 use crate::support::start;
-use crate::{has, json, line, run, run_with};
 
 const UNKNOWN: &str = "01890a5d-ac96-774b-bcce-b302099a8057";
 

@@ -11,8 +11,8 @@ use ampora_storage::kv::{Kv, Op, SledKv};
 use ampora_storage::parts;
 use serde_json::Value;
 
+use super::{has, json, line, run_with};
 use crate::support::{Node, eventually, start, start_in};
-use crate::{has, json, line, run_with};
 
 /// Makes changes that result in four records: one for a version and three for a group.
 fn change(node: &Node) {

@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::agent::{Agent, CAPABLE};
+use super::agent::{Agent, CAPABLE};
+use super::{CommandResult, has, json, line, run, run_with};
 use crate::support::{Node, ampora, eventually, start, start_in};
-use crate::{CommandResult, has, json, line, run, run_with};
 
 const SOON: Duration = Duration::from_secs(30);
 

@@ -3,10 +3,10 @@
 
 use serde_json::{Value, json};
 
-use crate::agent::CAPABLE;
-use crate::fleet::{SOON, arrived};
+use super::agent::CAPABLE;
+use super::fleet::{SOON, arrived};
+use super::{has, json, line, run, run_with};
 use crate::support::{Node, eventually, start, start_in};
-use crate::{has, json, line, run, run_with};
 
 #[test]
 fn labels_can_be_added_tried_and_removed() {

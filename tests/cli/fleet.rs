@@ -4,9 +4,9 @@ use std::{process::Stdio, time::Duration};
 
 use ampora_proto::wire;
 
-use crate::agent::{Agent, CAPABLE, MUTE};
+use super::agent::{Agent, CAPABLE, MUTE};
+use super::{Background, has, json, line, run, run_with, typed};
 use crate::support::{Node, eventually, start};
-use crate::{Background, has, json, line, run, run_with, typed};
 
 pub(crate) const SOON: Duration = Duration::from_secs(30);
 
@@ -96,7 +96,7 @@ fn many_agents_are_not_restarted_by_mistake() {
 #[test]
 fn the_output_for_an_empty_group_names_the_group_that_has_its_agents() {
     let node = start(&[]);
-    let agent = arrived(&node, 1, CAPABLE);
+    let _agent = arrived(&node, 1, CAPABLE);
     let none = line(&node, "groups put lab --selector env=lab").ok();
     has(&none, &["0 agents", "hint: no agent has these labels yet"]);
     line(&node, "groups put first --selector env=prod").ok();
@@ -106,7 +106,6 @@ fn the_output_for_an_empty_group_names_the_group_that_has_its_agents() {
     has(&line(&node, "groups preview late").ok(), &[hint]);
     let higher = line(&node, "groups put late --priority 1").ok();
     has(&higher, &["1 agent, "]);
-    drop(agent);
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! How the command line finds a node and its token, and its errors if it does not.
 
+use super::{CommandResult, has, run};
 use crate::support::{ampora, start, start_in};
-use crate::{CommandResult, has, run};
 
 #[test]
 fn invalid_arguments_end_with_code_two() {
@@ -162,7 +162,7 @@ fn the_status_and_cluster_commands_describe_the_node() {
 #[test]
 fn a_closed_output_is_not_an_error() {
     let node = start(&[]);
-    let mut command = crate::typed(&node, &["cluster", "status", "-o", "json"]);
+    let mut command = super::typed(&node, &["cluster", "status", "-o", "json"]);
     let (reader, writer) = std::io::pipe().unwrap();
     drop(reader);
     command.stdout(writer);

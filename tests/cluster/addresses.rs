@@ -2,7 +2,7 @@
 
 use std::net::TcpListener;
 
-use crate::cluster::Cluster;
+use crate::support::cluster::Cluster;
 
 /// Returns another address on the machine of a node.
 fn elsewhere(slot: u64) -> String {

@@ -6,7 +6,7 @@
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, roles};
+use crate::support::cluster::{Cluster, roles};
 
 impl Cluster {
     /// Waits until a node reports this leader.

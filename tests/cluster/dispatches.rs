@@ -2,8 +2,8 @@
 
 use serde_json::json;
 
-use crate::agent::Agent;
-use crate::cluster::{Cluster, SOON};
+use crate::support::agent::Agent;
+use crate::support::cluster::{Cluster, SOON};
 use crate::support::eventually;
 
 /// The leader accepts a restart and crashes. The owner of the agent still delivers the restart once.

@@ -2,8 +2,8 @@
 
 use serde_json::Value;
 
-use crate::agent::Agent;
-use crate::cluster::{Cluster, SOON};
+use crate::support::agent::Agent;
+use crate::support::cluster::{Cluster, SOON};
 use crate::support::eventually;
 
 /// Sends WebSocket pings every second, so that nodes soon know which agents are connected.

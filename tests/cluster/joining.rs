@@ -10,7 +10,7 @@ use ampora::simulate::{Crowd, Plan, Profile, Progress, Summary};
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
-use crate::cluster::{Cluster, SOON};
+use crate::support::cluster::{Cluster, SOON};
 use crate::support::eventually;
 
 /// The log keeps about this number of entries. It is purged in steps of 512.

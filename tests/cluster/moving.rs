@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::cluster::{Cluster, roles};
+use crate::support::cluster::{Cluster, roles};
 
 #[test]
 fn a_running_node_joins_and_keeps_its_process_and_its_token() {

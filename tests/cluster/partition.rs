@@ -5,8 +5,8 @@
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::agent::Agent;
-use crate::cluster::{Cluster, SOON};
+use crate::support::agent::Agent;
+use crate::support::cluster::{Cluster, SOON};
 use crate::support::eventually;
 
 /// The shortest lease that is reliable on a busy machine, so that the test does not wait long for its end.

@@ -8,10 +8,10 @@ use std::path::Path;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::agent::Agent;
-use crate::cluster::{Cluster, SOON};
-use crate::front::{haproxy, nginx};
-use crate::proxy::Proxy;
+use crate::support::agent::Agent;
+use crate::support::cluster::{Cluster, SOON};
+use crate::support::front::{haproxy, nginx};
+use crate::support::proxy::Proxy;
 
 /// Number of polls without a pause. Each node receives a third of them.
 const POLLS: usize = 30;

@@ -6,7 +6,7 @@ use ampora::cluster::token::JoinToken;
 use ampora::config::Secret;
 use serde_json::json;
 
-use crate::cluster::{Cluster, SOON, roles};
+use crate::support::cluster::{Cluster, SOON, roles};
 use crate::support::eventually;
 
 /// Tries to join with a token from a new directory. Returns the error output.

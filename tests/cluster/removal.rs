@@ -4,7 +4,7 @@
 
 use nix::sys::signal::Signal;
 
-use crate::cluster::{Cluster, SOON, roles};
+use crate::support::cluster::{Cluster, SOON, roles};
 use crate::support::eventually;
 
 #[test]

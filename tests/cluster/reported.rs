@@ -1,7 +1,7 @@
 //! Any node can return what an agent has reported, although only the node that served the agent stores it.
 
-use crate::agent::Agent;
-use crate::cluster::Cluster;
+use crate::support::agent::Agent;
+use crate::support::cluster::Cluster;
 
 #[test]
 fn any_node_returns_what_an_agent_reported_to_another() {

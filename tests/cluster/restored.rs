@@ -3,7 +3,7 @@
 
 use serde_json::Value;
 
-use crate::cluster::{Cluster, SOON};
+use crate::support::cluster::{Cluster, SOON};
 use crate::support::eventually;
 
 fn groups(all: &Cluster, slot: u64) -> Vec<String> {

@@ -20,7 +20,7 @@ use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, ready};
 use serde_json::json;
 
-use crate::cluster::{Cluster, SOON, roles};
+use crate::support::cluster::{Cluster, SOON, roles};
 use crate::support::eventually;
 
 fn key() -> NodeKey {

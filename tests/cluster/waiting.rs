@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use crate::cluster::{Cluster, SOON, roles};
+use crate::support::cluster::{Cluster, SOON, roles};
 use crate::support::{self, eventually};
 
 /// Time limit for catching up: a restart on a busy machine, and a snapshot.

@@ -14,7 +14,7 @@ mod rows;
 mod say;
 mod secure;
 mod server;
-#[path = "../support/mod.rs"]
+#[path = "../support/node.rs"]
 #[expect(dead_code, reason = "each suite uses a part of the shared code")]
 mod support;
 mod watch;

@@ -5,12 +5,12 @@ use std::thread;
 
 use rcgen::{CertificateParams, KeyPair};
 
-use crate::cluster::{Cluster, SOON};
-use crate::fleet::Fleet;
-use crate::postgres::{Database, Listen, PASSWORD, Server, Version};
-use crate::stage::{Answers, setting};
+use super::fleet::Fleet;
+use super::stage::{Answers, setting};
+use super::tables::Tables;
+use crate::support::cluster::{Cluster, SOON};
+use crate::support::postgres::{Database, Listen, PASSWORD, Server, Version};
 use crate::support::{ampora, eventually};
-use crate::tables::Tables;
 
 const AGENTS: usize = 20;
 

@@ -4,12 +4,12 @@ use nix::sys::signal::Signal;
 use reqwest::Method;
 use serde_json::json;
 
-use crate::cluster::{Cluster, SOON};
-use crate::fleet::Fleet;
-use crate::postgres::{Server, Version};
-use crate::stage::setting;
+use super::fleet::Fleet;
+use super::stage::setting;
+use super::tables::Tables;
+use crate::support::cluster::{Cluster, SOON};
 use crate::support::eventually;
-use crate::tables::Tables;
+use crate::support::postgres::{Server, Version};
 
 /// Number of changes that are made while a node is paused.
 const CHANGES: usize = 20;

@@ -2,8 +2,8 @@
 
 use serde_json::{Value, json};
 
-use crate::agent::Agent;
-use crate::cluster::{Cluster, SOON};
+use crate::support::agent::Agent;
+use crate::support::cluster::{Cluster, SOON};
 use crate::support::eventually;
 
 /// Waits until all nodes report that a node serves the agent.

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::agent::Agent;
-use crate::cluster::{Cluster, SOON};
-use crate::postgres::{Server, Version};
-use crate::stage::setting;
+use super::stage::setting;
+use super::tables::Tables;
+use crate::support::agent::Agent;
+use crate::support::cluster::{Cluster, SOON};
 use crate::support::eventually;
-use crate::tables::Tables;
+use crate::support::postgres::{Server, Version};
 
 /// Selects the time of the server, which runs on the same machine as the node.
 const NOW: &str =

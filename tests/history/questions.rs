@@ -4,12 +4,12 @@ use ampora_proto::wire::{AgentToServer, ComponentHealth};
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::agent::Agent;
-use crate::cluster::{Cluster, SOON};
-use crate::postgres::{Server, Version};
-use crate::stage::{Shown, setting};
+use super::stage::{Shown, setting};
+use super::tables::Tables;
+use crate::support::agent::Agent;
+use crate::support::cluster::{Cluster, SOON};
 use crate::support::eventually;
-use crate::tables::Tables;
+use crate::support::postgres::{Server, Version};
 
 impl Agent {
     /// Reports a health problem.

@@ -2,12 +2,12 @@
 
 use nix::sys::signal::Signal;
 
-use crate::cluster::{Cluster, SOON};
-use crate::fleet::Fleet;
-use crate::postgres::{Database, Listen, Server, Version};
-use crate::stage::setting;
+use super::fleet::Fleet;
+use super::stage::setting;
+use super::tables::Tables;
+use crate::support::cluster::{Cluster, SOON};
 use crate::support::eventually;
-use crate::tables::Tables;
+use crate::support::postgres::{Database, Listen, Server, Version};
 
 const AGENTS: usize = 200;
 

@@ -4,12 +4,12 @@
 
 use serde_json::Value;
 
-use crate::cluster::{Cluster, SOON};
-use crate::fleet::Fleet;
-use crate::postgres::{Server, Version};
-use crate::stage::setting;
+use super::fleet::Fleet;
+use super::stage::setting;
+use super::tables::Tables;
+use crate::support::cluster::{Cluster, SOON};
+use crate::support::postgres::{Server, Version};
 use crate::support::{ampora, eventually};
-use crate::tables::Tables;
 
 const AGENTS: usize = 10;
 

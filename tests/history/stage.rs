@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, SOON};
-use crate::postgres::PASSWORD;
+use crate::support::cluster::{Cluster, SOON};
 use crate::support::eventually;
+use crate::support::postgres::PASSWORD;
 
 /// Time limit for changes by operators on a busy machine, regardless of the state of Postgres. A change that waited
 /// for Postgres would take 12 to 15 seconds.

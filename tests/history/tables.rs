@@ -1,8 +1,8 @@
 //! Checks the content of the tables, in particular that every event is stored exactly once.
 
-use crate::cluster::{Cluster, SOON};
-use crate::postgres::{Database, Server};
+use crate::support::cluster::{Cluster, SOON};
 use crate::support::eventually;
+use crate::support::postgres::{Database, Server};
 
 /// Reasons for which a numbered event is not written to the table.
 const LATER: [&str; 3] = ["collapsed", "spool_full", "damaged"];

@@ -4,13 +4,13 @@
 //! Agents and operators must not be affected, the readiness report must contain the reason, and every event must be
 //! stored exactly once afterwards.
 
-use crate::cluster::{Cluster, SOON};
-use crate::fleet::Fleet;
-use crate::postgres::{Database, Listen, PASSWORD, Server, Version};
-use crate::stage::{Answers, setting};
+use super::fleet::Fleet;
+use super::stage::{Answers, setting};
+use super::tables::{Tables, dropped};
+use super::wire::Wire;
+use crate::support::cluster::{Cluster, SOON};
 use crate::support::eventually;
-use crate::tables::{Tables, dropped};
-use crate::wire::Wire;
+use crate::support::postgres::{Database, Listen, PASSWORD, Server, Version};
 
 /// Returns the number of agents. `make trouble` uses ten thousand.
 fn agents() -> usize {

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use crate::clients::{Supervisor, Transport};
-use crate::library::{Agent, Library};
-use crate::server::Server;
-use crate::stage::{Stage, pipeline};
-use crate::wait::until;
+use super::clients::{Supervisor, Transport};
+use super::library::{Agent, Library};
+use super::server::Server;
+use super::stage::{Stage, pipeline};
+use super::wait::until;
 
 /// Minimum duration of the test. Every fault happens at least once.
 const LASTS: Duration = Duration::from_secs(120);

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use nix::sys::signal::Signal;
 
-use crate::process::Process;
+use super::process::Process;
 
 /// The transport between a client and the server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use crate::clients::{Supervisor, Transport};
-use crate::contact::assert_health_tree;
-use crate::server::Server;
-use crate::stage::{PIPELINE_SECRET, REFUSED, Stage, pipeline};
-use crate::wait::{POLLED, SOON, until};
+use super::clients::{Supervisor, Transport};
+use super::contact::assert_health_tree;
+use super::server::Server;
+use super::stage::{PIPELINE_SECRET, REFUSED, Stage, pipeline};
+use super::wait::{POLLED, SOON, until};
 
 /// Starts a supervisor and waits until it runs the first version of `edge`.
 pub(crate) async fn running(stage: &Stage, transport: Transport) -> (Supervisor, String) {

@@ -4,9 +4,9 @@ use std::path::Path;
 
 use serde_json::Value;
 
-use crate::clients::{Stock, Supervisor, Transport};
-use crate::stage::{PIPELINE_SECRET, Stage, pipeline};
-use crate::wait::{POLLED, SOON, until};
+use super::clients::{Stock, Supervisor, Transport};
+use super::stage::{PIPELINE_SECRET, Stage, pipeline};
+use super::wait::{POLLED, SOON, until};
 
 /// Number of attempts if the supervisor has a race condition. It is rare, so a supervisor that always has it is
 /// broken.

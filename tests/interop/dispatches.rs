@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::clients::{Settings, Supervisor, Transport};
-use crate::configurations::{failed, running};
-use crate::stage::{Stage, pipeline};
-use crate::wait::{POLLED, SOON, until};
+use super::clients::{Settings, Supervisor, Transport};
+use super::configurations::{failed, running};
+use super::stage::{Stage, pipeline};
+use super::wait::{POLLED, SOON, until};
 
 /// Time limit for pushing an unchanged configuration. The agent does not respond, which counts as success after 60 s.
 const SILENCE: Duration = Duration::from_secs(100);

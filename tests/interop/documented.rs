@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
-use crate::clients::{Collector, Stock, Supervisor, Transport, built};
-use crate::stage::{Stage, pipeline};
-use crate::wait::SOON;
+use super::clients::{Collector, Stock, Supervisor, Transport, built};
+use super::stage::{Stage, pipeline};
+use super::wait::SOON;
 
 const PAGE: &str = include_str!("../../docs/clients.md");
 

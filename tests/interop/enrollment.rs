@@ -2,9 +2,9 @@
 
 use serde_json::json;
 
-use crate::clients::{Supervisor, Transport};
-use crate::stage::{Stage, pipeline};
-use crate::wait::{POLLED, SOON, until};
+use super::clients::{Supervisor, Transport};
+use super::stage::{Stage, pipeline};
+use super::wait::{POLLED, SOON, until};
 
 async fn enrolled(transport: Transport) {
     let stage = Stage::new(&["opamp.auth=token"]).await;

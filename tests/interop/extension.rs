@@ -4,11 +4,11 @@
 
 use serde_json::{Value, json};
 
-use crate::clients::{Collector, EXTENSION_SECRET, Stock, Transport};
-use crate::contact::{assert_components, assert_described, assert_health_tree};
-use crate::server::{Server, Stopped};
-use crate::stage::{Stage, pipeline};
-use crate::wait::{SOON, until};
+use super::clients::{Collector, EXTENSION_SECRET, Stock, Transport};
+use super::contact::{assert_components, assert_described, assert_health_tree};
+use super::server::{Server, Stopped};
+use super::stage::{Stage, pipeline};
+use super::wait::{SOON, until};
 
 async fn start(stage: &Stage, transport: Transport) -> (Collector, String) {
     let dir = stage.client("agent");

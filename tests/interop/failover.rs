@@ -8,11 +8,11 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::clients::{Supervisor, Transport};
-use crate::cluster::Cluster;
-use crate::front;
-use crate::stage::pipeline;
-use crate::wait::POLLED;
+use super::clients::{Supervisor, Transport};
+use super::stage::pipeline;
+use super::wait::POLLED;
+use crate::support::cluster::Cluster;
+use crate::support::front;
 
 const SETTINGS: [&str; 2] = ["opamp.auth=open", "opamp.trusted_proxies=127.0.0.1"];
 

@@ -6,10 +6,10 @@
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::clients::Transport;
-use crate::library::{Agent, Library};
-use crate::stage::{Stage, pipeline};
-use crate::wait::{SOON, until};
+use super::clients::Transport;
+use super::library::{Agent, Library};
+use super::stage::{Stage, pipeline};
+use super::wait::{SOON, until};
 
 const ULID: &str = "01J9ZC3V5M8Q2R4T6W8Y0A2C4E";
 

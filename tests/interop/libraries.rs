@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::clients::Transport;
-use crate::configurations::failed;
-use crate::library::{Agent, Library};
-use crate::server::{Server, Stopped};
-use crate::stage::{Stage, pipeline};
-use crate::wait::{POLLED, SOON, until};
+use super::clients::Transport;
+use super::configurations::failed;
+use super::library::{Agent, Library};
+use super::server::{Server, Stopped};
+use super::stage::{Stage, pipeline};
+use super::wait::{POLLED, SOON, until};
 
 /// Number of polls after which the server would have offered a rejected configuration again.
 const POLLS: f64 = 3.0;

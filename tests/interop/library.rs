@@ -8,10 +8,10 @@ use std::path::{Path, PathBuf};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use crate::clients::{Transport, built};
-use crate::process::Process;
-use crate::stage::Stage;
-use crate::wait::{POLLED, SOON, until};
+use super::clients::{Transport, built};
+use super::process::Process;
+use super::stage::Stage;
+use super::wait::{POLLED, SOON, until};
 
 /// A version of a client library.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,9 +1,9 @@
 //! Common mistakes of operators with real supervisors. The reported error must point to the cause.
 
-use crate::clients::{Settings, Supervisor, Transport};
-use crate::configurations::failed;
-use crate::stage::{Stage, pipeline};
-use crate::wait::{SOON, until};
+use super::clients::{Settings, Supervisor, Transport};
+use super::configurations::failed;
+use super::stage::{Stage, pipeline};
+use super::wait::{SOON, until};
 
 /// The configuration contains the opamp extension, which is meant for collectors without a supervisor.
 ///

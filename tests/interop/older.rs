@@ -2,12 +2,12 @@
 
 use serde_json::json;
 
-use crate::clients::{Settings, Stock, Supervisor, Transport};
-use crate::configurations::failed;
-use crate::contact::{assert_components, assert_described, assert_health_tree};
-use crate::dispatches::{assert_succeeded, dispatch};
-use crate::stage::{REFUSED, Stage, pipeline};
-use crate::wait::{POLLED, SOON};
+use super::clients::{Settings, Stock, Supervisor, Transport};
+use super::configurations::failed;
+use super::contact::{assert_components, assert_described, assert_health_tree};
+use super::dispatches::{assert_succeeded, dispatch};
+use super::stage::{REFUSED, Stage, pipeline};
+use super::wait::{POLLED, SOON};
 
 #[tokio::test]
 async fn an_older_supervisor_can_be_configured_reverted_and_restarted() {

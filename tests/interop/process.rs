@@ -9,7 +9,7 @@ use std::time::Duration;
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::Pid;
 
-use crate::wait::{SOON, until};
+use super::wait::{SOON, until};
 
 /// A running program. Dropping it kills its whole process group. It is also killed when the test process dies.
 #[derive(Debug)]

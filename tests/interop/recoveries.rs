@@ -1,9 +1,9 @@
 //! Features of newer supervisors and collectors: they revert a failed configuration themselves, and report the
 //! original files.
 
-use crate::clients::{Collector, Settings, Supervisor, Transport};
-use crate::stage::{REFUSED, Stage, pipeline};
-use crate::wait::{POLLED, SOON};
+use super::clients::{Collector, Settings, Supervisor, Transport};
+use super::stage::{REFUSED, Stage, pipeline};
+use super::wait::{POLLED, SOON};
 
 /// Starts a supervisor and waits until it runs the first version.
 async fn running(stage: &Stage, settings: &Settings) -> (Supervisor, String) {

@@ -2,11 +2,11 @@
 
 use serde_json::Value;
 
-use crate::clients::{Supervisor, Transport};
-use crate::configurations::running;
-use crate::server::{Server, Stopped};
-use crate::stage::{Stage, pipeline};
-use crate::wait::{POLLED, SOON};
+use super::clients::{Supervisor, Transport};
+use super::configurations::running;
+use super::server::{Server, Stopped};
+use super::stage::{Stage, pipeline};
+use super::wait::{POLLED, SOON};
 
 /// Returns the fields of an agent that must be the same before and after.
 fn kept(agent: &Value) -> Value {

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use crate::clients::built;
-use crate::process::Process;
-use crate::stage::{Stage, pipeline};
-use crate::wait::{SOON, until};
+use super::clients::built;
+use super::process::Process;
+use super::stage::{Stage, pipeline};
+use super::wait::{SOON, until};
 
 /// Time limit, ten times as long as on an idle machine.
 const WITHIN: Duration = Duration::from_secs(600);

@@ -8,10 +8,10 @@ use nix::sys::signal::Signal;
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 use tempfile::TempDir;
 
-use crate::clients::{Supervisor, Transport};
-use crate::library::Agent;
-use crate::stage::{Stage, pipeline};
-use crate::wait::{POLLED, SOON, until};
+use super::clients::{Supervisor, Transport};
+use super::library::Agent;
+use super::stage::{Stage, pipeline};
+use super::wait::{POLLED, SOON, until};
 
 /// The TLS files of a listener, and the authority that signs them.
 struct Files {

@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use crate::process::Process;
-use crate::rest::Rest;
-use crate::wait::{SOON, until};
+use super::process::Process;
+use super::rest::Rest;
+use super::wait::{SOON, until};
 
 /// A running node.
 #[derive(Debug)]

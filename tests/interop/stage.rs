@@ -7,9 +7,9 @@ use std::time::Duration;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::rest::Rest;
-use crate::server::Server;
-use crate::wait::{POLLED, SOON, until};
+use super::rest::Rest;
+use super::server::Server;
+use super::wait::{POLLED, SOON, until};
 
 /// A server, and space for the data of clients.
 #[derive(Debug)]

@@ -8,7 +8,7 @@ use ampora::collector::yaml::{self, Reading};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use crate::clients::built;
+use super::clients::built;
 
 /// Number of files. `AMPORA_YAML_FILES` sets another one.
 const FILES: u64 = 600;

@@ -17,7 +17,7 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, ready};
 
-use crate::client::SOON;
+use super::client::SOON;
 
 const REFUSED: &str = "ampora_peer_refused_total";
 

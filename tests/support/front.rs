@@ -1,11 +1,11 @@
 //! Starts proxies in front of a cluster of three nodes, with the shipped configurations but without TLS, which
-//! `tests/doors` covers.
+//! `tests/listeners` covers.
 
 use std::net::SocketAddr;
 use std::path::Path;
 
-use crate::cluster::Cluster;
-use crate::proxy::{self, Proxy, free_port};
+use crate::support::cluster::Cluster;
+use crate::support::proxy::{self, Proxy, free_port};
 
 fn port_of(address: &str) -> &str {
     address.rsplit(':').next().expect("a port")

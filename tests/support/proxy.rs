@@ -29,7 +29,7 @@ impl Drop for Proxy {
 
 /// Installs missing proxies.
 pub(crate) fn install() {
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/doors/proxies.sh");
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/listeners/proxies.sh");
     let output = Command::new(script).output().expect("the script runs");
     assert!(output.status.success(), "{output:?}");
 }

@@ -104,7 +104,7 @@ fn an_agent_without_a_description_is_in_no_list() {
         let (_, dispatch) = server.ask("POST", "/dispatches", &form);
         let restarted = dispatch["deliveries"].as_array().expect("a list").iter();
         let mut restarted = restarted.map(|delivery| &delivery["agent"]);
-        assert!(restarted.all(|uid| *uid != Value::from(agent.uid.to_string())));
+        assert!(restarted.all(|uid| *uid != agent.uid.to_string()));
         agent.hello();
         assert_eq!(agent.offer().config_hash, hash, "{via:?}: its own group");
         agent.settled();

@@ -14,9 +14,6 @@
 
 mod all_at_once;
 mod clients;
-#[path = "../support/cluster.rs"]
-#[expect(dead_code, reason = "each suite uses a part of the shared code")]
-mod cluster;
 mod configurations;
 mod contact;
 mod dispatches;
@@ -24,20 +21,12 @@ mod documented;
 mod enrollment;
 mod extension;
 mod failover;
-#[path = "../support/front.rs"]
-#[expect(dead_code, reason = "each suite uses a part of the shared code")]
-mod front;
 mod legacy;
 mod libraries;
 mod library;
 mod mistakes;
-#[path = "../support/net.rs"]
-#[expect(dead_code, reason = "each suite uses a part of the shared code")]
-mod net;
 mod older;
 mod process;
-#[path = "../support/proxy.rs"]
-mod proxy;
 mod recoveries;
 mod rest;
 mod restarts;
@@ -45,7 +34,5 @@ mod schemathesis;
 mod secure;
 mod server;
 mod stage;
-#[path = "../support/mod.rs"]
-mod support;
 mod wait;
 mod yaml;

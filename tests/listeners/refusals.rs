@@ -1,6 +1,6 @@
 //! Errors of a node that does not start because of its certificates.
 
-use crate::certificates::{Authority, Home, tls_of};
+use super::certificates::{Authority, Home, tls_of};
 use crate::support::ampora;
 
 fn refused(home: &Home, more: &[&str]) -> String {

@@ -8,8 +8,6 @@ mod backup;
 mod bounds;
 mod fleet;
 mod reach;
-#[path = "../support/mod.rs"]
-mod support;
 
 use std::{
     io::Write,
@@ -22,7 +20,7 @@ use nix::{
 };
 use serde_json::Value;
 
-use support::Node;
+use crate::support::Node;
 
 /// The result of a command.
 #[derive(Debug)]

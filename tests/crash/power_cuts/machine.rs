@@ -5,7 +5,7 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-use super::process::{Process, program, serve_args};
+use crate::crash::process::{Process, program, serve_args};
 
 /// Size of the disk. The image is sparse.
 const DISK_BYTES: u64 = 2 * 1024 * 1024 * 1024;

@@ -7,11 +7,7 @@ mod certificates;
 mod clients;
 mod commands;
 mod proxies;
-#[path = "../support/proxy.rs"]
-mod proxy;
 mod real;
 mod refusals;
 mod reload;
-#[path = "../support/mod.rs"]
-mod support;
 mod tls;

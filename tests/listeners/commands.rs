@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use crate::certificates::{Authority, Home};
+use super::certificates::{Authority, Home};
 use crate::support::{Node, ampora};
 
 /// Returns the exit code and the output of a command.

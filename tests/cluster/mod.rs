@@ -1,32 +1,17 @@
 //! Tests of a cluster of three real processes: forming it with a join token, and how it handles failures.
-#![expect(
-    clippy::disallowed_methods,
-    reason = "a test of real processes needs a real clock"
-)]
 
 mod addresses;
-mod agent;
 mod asked;
-#[path = "../support/cluster.rs"]
-mod cluster;
 mod dispatches;
 mod duplicates;
-#[path = "../support/front.rs"]
-mod front;
 mod joining;
 mod moving;
-#[path = "../support/net.rs"]
-mod net;
 mod partition;
 mod proxied;
-#[path = "../support/proxy.rs"]
-mod proxy;
 mod refusals;
 mod removal;
 mod reported;
 mod restored;
-#[path = "../support/mod.rs"]
-mod support;
 mod versions;
 mod waiting;
 
@@ -34,7 +19,7 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use cluster::{Cluster, roles};
+use crate::support::cluster::{Cluster, roles};
 
 /// Time limit for the first write after the leader was killed. It normally takes 0.9 to 1.7 s; the limit allows for a
 /// busy machine.
@@ -148,7 +133,7 @@ fn without_a_quorum_a_node_serves_stale_reads_and_rejects_changes() {
     let (status, answer) = all.try_ask(1, reqwest::Method::PUT, "/groups/never", Some(&form));
     assert!(matches!(status, 503 | 504), "{answer}");
     let counted = "1 of 3 voters is in reach, 2 are needed";
-    support::eventually("an error with the number of voters", DEAD_WITHIN, || {
+    crate::support::eventually("an error with the number of voters", DEAD_WITHIN, || {
         let put = reqwest::Method::PUT;
         let (_, answer) = all.try_ask(1, put, "/groups/never", Some(&form));
         (answer["detail"] == counted).then_some(())
@@ -156,7 +141,7 @@ fn without_a_quorum_a_node_serves_stale_reads_and_rejects_changes() {
     let shown = all.run(1, &["status"]);
     assert!(shown.contains("nodes      1 of 3 live"), "{shown}");
     assert!(shown.contains("none: 1 of 3 voters answers"), "{shown}");
-    support::eventually("a log line for each outage", DEAD_WITHIN, || {
+    crate::support::eventually("a log line for each outage", DEAD_WITHIN, || {
         let log = all.node(1).log();
         let outages = log.matches("has not answered for").count();
         assert!(outages <= 2 && !log.contains("openraft"), "{log}");

@@ -5,8 +5,8 @@
 use nix::sys::signal::Signal;
 use rustls::pki_types::{CertificateDer, pem::PemObject};
 
-use crate::certificates::{Home, Pair};
-use crate::clients::{SOON, Socket, http, metric, shown, trusting};
+use super::certificates::{Home, Pair};
+use super::clients::{SOON, Socket, http, metric, shown, trusting};
 use crate::support::{Node, eventually};
 
 fn der(pair: &Pair) -> Vec<u8> {

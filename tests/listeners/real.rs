@@ -5,11 +5,11 @@ use std::net::{IpAddr, SocketAddr};
 use reqwest::{Client, Version};
 use rustls::version::TLS13;
 
-use crate::certificates::Home;
-use crate::clients::{Socket, hello, http, poll, trusting};
-use crate::proxies::{client_of, until_seen};
-use crate::proxy::{self, Proxy, free_port, install};
+use super::certificates::Home;
+use super::clients::{Socket, hello, http, poll, trusting};
+use super::proxies::{client_of, until_seen};
 use crate::support::Node;
+use crate::support::proxy::{self, Proxy, free_port, install};
 
 /// The address of clients. It differs from that of the proxy, which is the only trusted address.
 const CLIENT: [u8; 4] = [127, 0, 0, 9];

@@ -5,18 +5,8 @@
 //!
 //! The process is stopped while its disk is copied. Disks that lose their own cache are not simulated. `AMPORA_SEED`
 //! repeats the random decisions of a run.
-#![expect(
-    clippy::disallowed_methods,
-    clippy::print_stderr,
-    reason = "a test of a real process needs a real clock, random numbers and output"
-)]
 
-#[path = "../crash/load.rs"]
-mod load;
 mod machine;
-#[expect(dead_code, reason = "shared with the suite of killed processes")]
-#[path = "../crash/process.rs"]
-mod process;
 
 use std::fs;
 use std::sync::Arc;
@@ -28,9 +18,9 @@ use nix::unistd::Pid;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use load::{Client, count_dispatches, verify};
+use super::load::{Client, count_dispatches, verify};
+use super::process::{Api, Process};
 use machine::Machine;
-use process::{Api, Process};
 
 const CUTS: usize = 20;
 const CLIENTS: usize = 4;

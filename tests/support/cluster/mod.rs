@@ -19,7 +19,7 @@ use reqwest::{Method, RequestBuilder};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::net::Net;
+use crate::support::net::Net;
 use crate::support::{self, Node, eventually};
 
 /// Time limit for conditions that normally take a moment, generous enough for a very busy machine.

@@ -6,8 +6,8 @@ use reqwest::{Identity, Version};
 use rustls::version::{TLS12, TLS13};
 use tokio_tungstenite::tungstenite::Error;
 
-use crate::certificates::{Authority, Home};
-use crate::clients::{SOON, Socket, hello, http, metric, poll, raw, secure, trusting};
+use super::certificates::{Authority, Home};
+use super::clients::{SOON, Socket, hello, http, metric, poll, raw, secure, trusting};
 
 #[tokio::test]
 async fn agents_can_use_websocket_and_polls_with_both_http_versions() {
@@ -86,7 +86,7 @@ async fn client_certificates_are_required_if_an_authority_is_configured() {
     let node = home.start(&["opamp"], &["--set", "opamp.tls.client_ca_file=ca.pem"]);
     let authority = &home.authority.pem;
     let url = format!("https://{}", node.opamp_addr);
-    let shows = |pair: crate::certificates::Pair| {
+    let shows = |pair: super::certificates::Pair| {
         let pem = format!("{}{}", pair.key, pair.certificate);
         let identity = Identity::from_pem(pem.as_bytes()).unwrap();
         http(authority, |client| client.identity(identity))

@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::certificates::Home;
-use crate::clients::{SOON, hello, http, poll, raw, secure, trusting};
+use super::certificates::Home;
+use super::clients::{SOON, hello, http, poll, raw, secure, trusting};
 use crate::support::{Node, eventually, start};
 
 const TRUST: [&str; 8] = [

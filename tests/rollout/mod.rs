@@ -1,12 +1,6 @@
 //! Tests of rollouts with the real program, hundreds of simulated agents, and configurations that fail.
-#![expect(
-    clippy::disallowed_methods,
-    reason = "a test of a real process needs a real clock"
-)]
 
 mod fleet;
-#[path = "../support/mod.rs"]
-mod support;
 
 use std::time::Duration;
 

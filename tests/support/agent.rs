@@ -20,7 +20,7 @@ use tokio::runtime::Runtime;
 use tokio_tungstenite::tungstenite::{self, Error, Message, WebSocket};
 use uuid::Uuid;
 
-use crate::cluster::SOON;
+use crate::support::cluster::SOON;
 use crate::support::eventually;
 
 /// The capabilities of the agent: it reports its status, health, effective configuration and the status of the remote

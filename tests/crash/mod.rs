@@ -10,4 +10,5 @@ mod directory;
 mod disk;
 mod kills;
 mod load;
+mod power_cuts;
 mod process;

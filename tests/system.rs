@@ -1,0 +1,18 @@
+//! System tests: black-box tests that start the real program.
+//!
+//! The suites are modules of one binary, because they mostly wait and can do so at the same time. Run one suite with
+//! `cargo test --test system cluster::`.
+#![expect(
+    clippy::disallowed_methods,
+    reason = "a test of real processes needs a real clock"
+)]
+
+mod cli;
+mod cluster;
+mod crash;
+mod history;
+mod interop;
+mod listeners;
+mod peer;
+mod rollout;
+mod support;
