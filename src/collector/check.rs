@@ -1,37 +1,37 @@
-//! Checks the files of a configuration together, as a collector gets them: by name, the file without a name last, each
-//! over those before it.
+//! Checks a configuration after merging its files as a collector receives them: in name order with
+//! the unnamed file last, each overriding the previous ones.
 //!
-//! What the checks do not know they accept: `${…}`, aliases and merged maps can stand for components that are not in the
-//! text. An error is only what a collector refuses.
+//! The checks accept anything they cannot resolve, because `${…}`, aliases and merge keys can
+//! supply components. A finding is an error only if a collector would reject the configuration.
 
 use super::components::{Component, Kind};
 use super::tree::{self, Node, Place};
 use super::yaml::{self, Fault};
 use super::{pipelines, settings};
 
-/// Findings that are reported.
+/// Maximum number of findings in a report.
 const FINDINGS_MAX: usize = 100;
 
 /// A file of a configuration.
 #[derive(Clone, Copy, Debug)]
 pub struct Source<'a> {
-    /// Its name; may be empty.
+    /// The file name, which may be empty.
     pub name: &'a str,
-    /// Its bytes.
+    /// The file content.
     pub body: &'a [u8],
 }
 
-/// How bad a finding is.
+/// The severity of a finding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Severity {
-    /// A collector refuses it.
+    /// A collector rejects the configuration.
     Error,
-    /// It is probably a mistake, or dangerous.
+    /// A probable mistake or a risk.
     Warning,
 }
 
 impl Severity {
-    /// The word for it.
+    /// Returns the API name of the severity.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -41,16 +41,16 @@ impl Severity {
     }
 }
 
-/// What was found at one place.
+/// An issue at one location in a configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
-    /// How bad it is.
+    /// The severity of the issue.
     pub severity: Severity,
     /// A stable name of the rule.
     pub rule: &'static str,
-    /// What was found, as a sentence.
+    /// A one-sentence description.
     pub message: String,
-    /// Where.
+    /// The location in the source files.
     pub place: Place,
     /// The setting, as collectors write it: `service::pipelines::traces`.
     pub path: String,
@@ -59,18 +59,18 @@ pub struct Finding {
 /// A pipeline of the configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Pipeline {
-    /// Its name, such as `traces/2`.
+    /// The pipeline ID, such as `traces/2`.
     pub name: String,
-    /// Its receivers, as they stand there.
+    /// The receiver IDs, in source order.
     pub receivers: Vec<String>,
-    /// Its processors, in their order.
+    /// The processor IDs, in execution order.
     pub processors: Vec<String>,
-    /// Its exporters.
+    /// The exporter IDs.
     pub exporters: Vec<String>,
 }
 
 impl Pipeline {
-    /// What flows through it: `traces`, `metrics`, `logs` or `profiles`.
+    /// Returns the signal type: `traces`, `metrics`, `logs` or `profiles`.
     #[must_use]
     pub fn signal(&self) -> &str {
         let (signal, _) = self.name.split_once('/').unwrap_or((&self.name, ""));
@@ -78,22 +78,22 @@ impl Pipeline {
     }
 }
 
-/// What a configuration is, and what is wrong with it.
+/// The structure of a configuration and the issues found in it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Report {
-    /// The errors first, then by place.
+    /// The findings, ordered by severity and location.
     pub findings: Vec<Finding>,
-    /// In the order of the text.
+    /// The pipelines, in source order.
     pub pipelines: Vec<Pipeline>,
     /// The connectors that are defined.
     pub connectors: Vec<String>,
     /// The extensions that are started.
     pub extensions: Vec<String>,
-    /// The types of all components that a collector needs for it.
+    /// The component types that the configuration requires.
     pub needs: Vec<Component>,
 }
 
-/// Checks files. `is_secret` says whether a setting of this name holds a secret in this value.
+/// Checks a configuration. `is_secret` decides from a setting's name and value if it is a secret.
 #[must_use]
 pub fn check(files: &[Source<'_>], is_secret: fn(&str, &str) -> bool) -> Report {
     let mut order: Vec<(usize, &Source<'_>)> = files.iter().enumerate().collect();
@@ -117,7 +117,7 @@ pub fn check(files: &[Source<'_>], is_secret: fn(&str, &str) -> bool) -> Report 
         match (text.and_then(|text| tree::read(text, at)), &mut merged) {
             (Some(root), Some(merged)) => merged.merge(root),
             (Some(root), None) => merged = Some(root),
-            // an empty file adds nothing
+            // An empty file adds nothing.
             (None, _) if text.is_some_and(|text| text.trim().is_empty()) => {}
             (None, _) => is_whole = false,
         }
@@ -175,7 +175,7 @@ fn ignored_document(file: usize) -> Finding {
     }
 }
 
-/// The types of all components that are defined: collectors refuse an unknown type also where no pipeline uses it.
+/// Returns the types of all defined components. Collectors reject unknown types even if unused.
 fn needs(root: &Node) -> Vec<Component> {
     let mut needs = Vec::new();
     for kind in Kind::ALL {
@@ -230,7 +230,7 @@ service:
     }
 
     #[test]
-    fn a_file_that_collectors_refuse_is_an_error_and_the_rest_is_not_judged() {
+    fn invalid_file_is_an_error_and_skips_other_checks() {
         let report = of(&[("a", PIPELINES), ("b", "receivers: [\n")]);
         let [found] = &report.findings[..] else {
             panic!("{report:?}");

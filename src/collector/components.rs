@@ -1,24 +1,24 @@
-//! Components of a collector: their kinds, their types, and whether an agent has reported one.
+//! Collector component types, and their comparison with the components that an agent reports.
 
 use serde_json::Value;
 
-/// What a component is.
+/// The role of a component in a collector.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// Takes data in.
+    /// Receives telemetry.
     Receiver,
-    /// Changes data.
+    /// Transforms telemetry.
     Processor,
-    /// Sends data on.
+    /// Sends telemetry to a destination.
     Exporter,
     /// Joins two pipelines.
     Connector,
-    /// Does something beside the pipelines.
+    /// Provides a service outside the pipelines.
     Extension,
 }
 
 impl Kind {
-    /// All of them.
+    /// All kinds.
     pub const ALL: [Self; 5] = [
         Self::Receiver,
         Self::Processor,
@@ -27,7 +27,7 @@ impl Kind {
         Self::Extension,
     ];
 
-    /// The word for one of them.
+    /// Returns the singular name of the kind.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -39,7 +39,7 @@ impl Kind {
         }
     }
 
-    /// The section of a configuration that defines them; agents report them under the same word.
+    /// Returns the name of the kind's section in configurations and component reports.
     #[must_use]
     pub fn section(self) -> &'static str {
         match self {
@@ -55,14 +55,14 @@ impl Kind {
 /// A type of component, such as the exporter `kafka`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Component {
-    /// What it is.
+    /// The kind, such as exporter.
     pub kind: Kind,
-    /// Its type.
+    /// The type name, such as `kafka`.
     pub name: String,
 }
 
 impl Component {
-    /// The type in an id such as `otlp/2`; `None` where a variable stands for it.
+    /// Extracts the type from an ID such as `otlp/2`. Returns `None` if it is not a literal name.
     #[must_use]
     pub fn of(kind: Kind, id: &str) -> Option<Self> {
         let name = id.split('/').next().unwrap_or(id).trim();
@@ -73,7 +73,7 @@ impl Component {
         })
     }
 
-    /// Whether an agent that reports these components lacks this one. An agent that does not list the kind lacks none.
+    /// Returns whether a report lists components of this kind, but not this type.
     #[must_use]
     pub fn is_missing(&self, reported: &Value) -> bool {
         let section = &reported[self.kind.section()]["components"];
@@ -85,8 +85,9 @@ impl Component {
     }
 }
 
-/// A type as it is compared. Collectors are renaming components to snake case and keep the old name as an alias, which
-/// they do not report: `otlphttp` is `otlp_http`, and the exporter `otlp` is `otlp_grpc`.
+/// Normalizes a type name for comparison. Collectors are renaming components to snake case and keep
+/// the old names as unreported aliases: `otlphttp` is `otlp_http`, and the exporter `otlp` is
+/// `otlp_grpc`.
 fn plain(name: &str) -> String {
     let plain = name.replace('_', "").to_ascii_lowercase();
     if plain == "otlpgrpc" {
@@ -102,7 +103,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_agent_lacks_what_its_list_has_not() {
+    fn component_is_missing_only_if_its_kind_is_reported_without_it() {
         let reported = json!({
             "exporters": {"components": {"otlp_grpc": {}, "otlp_http": {}, "k8s_attributes": {}}},
             "receivers": {},
@@ -115,8 +116,11 @@ mod tests {
         for known in ["otlp", "otlp/x", "otlphttp", "otlp_http", "k8sattributes"] {
             assert!(!is_missing(Kind::Exporter, known), "{known}");
         }
-        assert!(!is_missing(Kind::Receiver, "otlp"), "it lists none");
-        assert!(!is_missing(Kind::Processor, "batch"), "it says nothing");
+        assert!(!is_missing(Kind::Receiver, "otlp"), "the section is empty");
+        assert!(
+            !is_missing(Kind::Processor, "batch"),
+            "the section is absent"
+        );
         assert_eq!(Component::of(Kind::Receiver, "${env:X}"), None);
     }
 }

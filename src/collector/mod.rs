@@ -1,4 +1,4 @@
-//! What an OpenTelemetry Collector makes of a configuration file. Pure functions of the file's bytes.
+//! Parses and checks OpenTelemetry Collector configurations. All functions are pure.
 
 pub mod check;
 pub mod components;
@@ -7,7 +7,7 @@ mod settings;
 mod tree;
 pub mod yaml;
 
-/// The content type of a file by the ending of its name. A name without an ending is that of a collector's YAML.
+/// Infers a content type from a file extension. A name without one is assumed to be YAML.
 #[must_use]
 pub fn content_type(name: &str, is_text: bool) -> &'static str {
     let name = name.rsplit('/').next().unwrap_or(name);
@@ -27,7 +27,7 @@ mod tests {
     use super::content_type;
 
     #[test]
-    fn content_types_follow_from_endings() {
+    fn content_type_is_inferred_from_the_extension() {
         for (name, of_text) in [
             ("", "text/yaml"),
             ("collector.yaml", "text/yaml"),

@@ -1,5 +1,5 @@
-//! Checks that pipelines have what they need: the components that they name are defined, something goes in and out, and
-//! connectors join two of them.
+//! Checks that pipelines use defined components and have receivers and exporters, and that
+//! connectors are used on both sides.
 
 use std::collections::BTreeSet;
 
@@ -10,15 +10,15 @@ use super::tree::{Node, Value};
 /// The extension that a supervisor defines itself.
 const SUPERVISOR_EXTENSION: &str = "opamp";
 
-/// Names that a part of the text gives.
+/// The component IDs in a section or list.
 struct Names<'a> {
     nodes: Vec<&'a Node>,
-    /// The text tells all of them.
+    /// Whether all IDs are known, with none supplied by variables, aliases or merge keys.
     is_whole: bool,
 }
 
 impl<'a> Names<'a> {
-    /// What a section such as `receivers` defines. A section that is missing or empty defines nothing.
+    /// Returns the IDs that a section such as `receivers` defines; none if it is missing or empty.
     fn defined(root: &'a Node, section: &str) -> Self {
         let node = root.get(section);
         let keys = node.map(Node::entries).unwrap_or_default();
@@ -28,7 +28,7 @@ impl<'a> Names<'a> {
         names
     }
 
-    /// What a list such as the receivers of a pipeline names.
+    /// Returns the IDs in a list, such as the receivers of a pipeline.
     fn listed(user: &'a Node, field: &str) -> Self {
         let list = user.get(field).filter(|list| !list.is_null());
         let is_map = user.is_null() || matches!(user.value, Value::Map(_));
@@ -71,7 +71,7 @@ impl<'a> Names<'a> {
     }
 }
 
-/// An id without the white space that collectors ignore around both parts of `type/name`.
+/// Removes the whitespace around both parts of `type/name`, as collectors do.
 fn plain_id(id: &str) -> String {
     match id.split_once('/') {
         None => id.trim().to_owned(),
@@ -83,7 +83,7 @@ fn plain(node: &Node) -> String {
     plain_id(node.text().unwrap_or_default())
 }
 
-/// One pipeline with the lists that it has.
+/// The component lists of one pipeline.
 struct Lists<'a> {
     name: &'a Node,
     receivers: Names<'a>,
@@ -132,7 +132,7 @@ pub(super) fn check(root: &Node, report: &mut Report) {
             root,
             String::new(),
         );
-        // the whole file is meant, not its text
+        // The finding concerns the whole file, so its range is empty.
         (found.place.end_line, found.place.end_column) = (found.place.line, found.place.column);
         report.findings.push(found);
         return;
@@ -223,7 +223,7 @@ fn has_no_pipelines(root: &Node) -> bool {
     }
 }
 
-/// Names that nothing defines.
+/// Reports references to undefined components.
 fn undefined(
     names: &Names<'_>,
     defined: &[&Names<'_>],
@@ -252,7 +252,7 @@ fn undefined(
     }
 }
 
-/// A pipeline that nothing enters or leaves.
+/// Reports a pipeline without receivers or exporters.
 fn open_ends(pipeline: &Lists<'_>, findings: &mut Vec<Finding>) {
     for (names, kind) in [
         (&pipeline.receivers, Kind::Receiver),
@@ -268,7 +268,7 @@ fn open_ends(pipeline: &Lists<'_>, findings: &mut Vec<Finding>) {
     }
 }
 
-/// A limit on memory that comes after data was collected in batches.
+/// Reports a `memory_limiter` that comes after `batch`.
 fn order(pipeline: &Lists<'_>, findings: &mut Vec<Finding>) {
     let position = |kind: &str| {
         let mut names = pipeline.processors.nodes.iter();
@@ -291,7 +291,7 @@ fn order(pipeline: &Lists<'_>, findings: &mut Vec<Finding>) {
     }
 }
 
-/// Connectors that only take data, or only give it.
+/// Reports connectors that are used only as an exporter or only as a receiver.
 fn one_sided(connectors: &Names<'_>, lists: &[Lists<'_>], findings: &mut Vec<Finding>) {
     for connector in &connectors.nodes {
         let id = plain(connector);
@@ -308,7 +308,7 @@ fn one_sided(connectors: &Names<'_>, lists: &[Lists<'_>], findings: &mut Vec<Fin
     }
 }
 
-/// Components that are defined and that nothing names.
+/// Reports components that are defined but unused.
 fn unused(
     defined: &[Names<'_>; 5],
     lists: &[Lists<'_>],

@@ -1,4 +1,4 @@
-//! Settings that are dangerous: secrets in the text, listeners that anyone reaches, connections without TLS.
+//! Finds risky settings: plaintext secrets, listeners on all interfaces, and disabled TLS.
 
 use super::check::{Finding, Severity};
 use super::components::Kind;
@@ -24,7 +24,7 @@ pub(super) fn check(root: &Node, is_secret: fn(&str, &str) -> bool, findings: &m
     }
 }
 
-/// The way through the settings of one component. Nesting is limited before.
+/// Visits the settings of one component. The nesting depth has already been checked.
 struct Walk<'a> {
     kind: Kind,
     is_secret: fn(&str, &str) -> bool,
@@ -92,7 +92,7 @@ impl Walk<'_> {
     }
 }
 
-/// The host of an address, which may be a URL.
+/// Returns the host of an address or URL.
 fn host(endpoint: &str) -> &str {
     let rest = endpoint
         .split_once("://")
@@ -109,7 +109,7 @@ fn is_every_address(endpoint: &str) -> bool {
     endpoint.contains(':') && matches!(host(endpoint), "" | "0.0.0.0" | "::")
 }
 
-/// Whether an address is certainly not this host.
+/// Returns whether an address is a literal that is neither loopback nor a Unix socket.
 fn is_other_host(endpoint: &str) -> bool {
     let host = host(endpoint);
     let is_here = matches!(host, "" | "localhost" | "::1") || host.starts_with("127.");
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn dangerous_settings_are_found_where_they_stand() {
+    fn risky_settings_are_reported_with_their_position() {
         let text = "\
 receivers:
   otlp:
@@ -159,7 +159,7 @@ exporters:
     }
 
     #[test]
-    fn addresses_of_this_host_and_of_variables_are_fine() {
+    fn local_addresses_and_variables_are_accepted() {
         for endpoint in [
             "localhost:4317",
             "127.0.0.1:4317",

@@ -1,43 +1,44 @@
-//! The values of YAML documents with their places, for checks that point at a line. It serves files that a collector can
-//! read; what this parser reads differently has no tree.
+//! A YAML tree with source positions, for checks that point to a line.
+//!
+//! Input must already be known to be readable by collectors. A file that only this parser rejects
+//! yields no tree.
 
 use serde_saphyr::granit_parser::{Event, Parser, Span};
 
-/// A value and where it stands.
+/// A value and its source position.
 #[derive(Clone, Debug)]
 pub(super) struct Node {
     pub(super) value: Value,
     pub(super) place: Place,
 }
 
-/// Where a value stands in the files that were given. Lines and columns are from 1 on, the end is behind the last
-/// character.
+/// A range in a source file. Lines and columns start at 1, and the end is exclusive.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Place {
-    /// The file, by its number.
+    /// The index of the file.
     pub file: usize,
-    /// The line in which it begins.
+    /// The start line.
     pub line: usize,
-    /// The column at which it begins.
+    /// The start column.
     pub column: usize,
-    /// The line in which it ends.
+    /// The end line.
     pub end_line: usize,
-    /// The column at which it ends.
+    /// The column after the last character.
     pub end_column: usize,
 }
 
-/// A value.
+/// A YAML value.
 #[derive(Clone, Debug)]
 pub(super) enum Value {
     /// A scalar as text.
     Text(String),
     List(Vec<Node>),
     Map(Vec<(Node, Node)>),
-    /// An alias, which stands for a value elsewhere.
+    /// An unresolved alias.
     Alias,
 }
 
-/// The first document of a text, which is that file.
+/// Parses the first document of a text. `file` is the index to record in positions.
 pub(super) fn read(text: &str, file: usize) -> Option<Node> {
     let mut events = Parser::new_from_str(text).map_while(Result::ok);
     loop {
@@ -48,7 +49,7 @@ pub(super) fn read(text: &str, file: usize) -> Option<Node> {
     }
 }
 
-/// The value that begins with an event; `None` at the end of a collection. Nesting is limited before.
+/// Parses the value that starts with an event, if any. The nesting depth has already been checked.
 fn node<'a>(
     (event, span): (Event<'a>, Span),
     file: usize,
@@ -105,7 +106,7 @@ fn node<'a>(
 }
 
 impl Node {
-    /// The text of a scalar.
+    /// Returns the text of a scalar.
     pub(super) fn text(&self) -> Option<&str> {
         match &self.value {
             Value::Text(text) => Some(text),
@@ -113,18 +114,18 @@ impl Node {
         }
     }
 
-    /// Whether it is nothing.
+    /// Returns whether the value is null.
     pub(super) fn is_null(&self) -> bool {
         matches!(self.text(), Some("" | "~" | "null"))
     }
 
-    /// The value of a key.
+    /// Returns the value of a key in a map.
     pub(super) fn get(&self, key: &str) -> Option<&Node> {
         let mut entries = self.entries().iter();
         entries.find_map(|(known, value)| (known.text() == Some(key)).then_some(value))
     }
 
-    /// The entries of a map.
+    /// Returns the entries of a map, or none for other values.
     pub(super) fn entries(&self) -> &[(Node, Node)] {
         match &self.value {
             Value::Map(entries) => entries,
@@ -132,8 +133,8 @@ impl Node {
         }
     }
 
-    /// Takes over what another file says: maps are merged, everything else is replaced. Of `service::extensions`, which
-    /// supervisors complete themselves, both lists count.
+    /// Merges another file into this one. Maps are merged and other values are replaced, except
+    /// that `service::extensions` lists are concatenated, as supervisors do.
     pub(super) fn merge(&mut self, other: Node) {
         self.merge_at(other, &mut Vec::new());
     }

@@ -147,7 +147,7 @@ fn a_flipped_bit_is_found_even_if_all_checksums_are_valid() {
     });
     has(
         &verified,
-        &["broken at record 3: what it says is not what its hash was made of"],
+        &["broken at record 3: the record's content does not match its hash"],
     );
     has(
         &exported,
@@ -163,7 +163,7 @@ fn a_changed_record_with_a_valid_hash_breaks_the_next_one() {
             record.hash = record.digest();
         });
     });
-    has(&verified, &["broken at record 3: it does not follow"]);
+    has(&verified, &["broken at record 3: the record does not link"]);
     has(
         &exported,
         &["record 3 does not follow the record before it"],

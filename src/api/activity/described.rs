@@ -1,19 +1,23 @@
-//! What `/activity` takes and answers, for the document.
+//! OpenAPI operations for `/activity`.
 
 use super::{ActivityList, ListQuery};
 use crate::api::openapi::Operation;
 
-/// The operations of this module.
+/// Returns the OpenAPI operations of this module.
 pub(crate) fn operations() -> Vec<Operation> {
     vec![
-        Operation::get("/api/v1/activity", "list_activity", "What happened, the newest first")
-            .says(
-                "Changes by operators, and events of the fleet: versions that were quarantined, rollouts that ended, nodes \
-                 that went or came back. Administrators also get the states before and after, and addresses. A page looks \
-                 at 10000 records at most: with a filter it may have fewer items than `limit`, even none, and still a \
-                 `continue`.",
-            )
-            .query::<ListQuery>()
-            .answers::<ActivityList>(200, "A page of results"),
+        Operation::get(
+            "/api/v1/activity",
+            "list_activity",
+            "List activity, newest first",
+        )
+        .says(
+            "Lists changes by operators and fleet events: quarantined versions, finished \
+                 rollouts, and nodes that went down or came back. Admins also see client addresses \
+                 and the states before and after. A request scans at most 10000 records, so a \
+                 filtered page may be short or empty and still have a `continue` token.",
+        )
+        .query::<ListQuery>()
+        .answers::<ActivityList>(200, "A page of results"),
     ]
 }

@@ -1,7 +1,7 @@
-//! `GET /activity`: what operators changed and what the fleet did by itself, in one order, the newest first.
+//! `GET /activity`: lists operator changes and fleet events, newest first.
 //!
-//! Both are in the audit chain, which has one order on every node. Viewers see who did what and when; states and
-//! addresses are for administrators. Secrets are hidden from all.
+//! Both come from the audit chain, which has the same order on every node. Only admins see states
+//! and client addresses. Secrets are redacted for all roles.
 
 mod described;
 #[cfg(test)]
@@ -27,28 +27,28 @@ use crate::api::extract::time_parameter;
 use crate::view::redact;
 use crate::view::timestamp::rfc3339;
 
-/// Records stand in the order of the log, and their times are those of the leaders' clocks: one that is older than
-/// `since` by more than this has no newer one before it.
+/// The assumed maximum clock skew between leaders. Records are in log order, not time order, so a
+/// scan stops only at a record that precedes `since` by more than this.
 const CLOCKS_DIFFER_MS: u64 = 3_600_000;
 
 /// The query of `GET /activity`.
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ListQuery {
-    /// The name of a token, exactly.
+    /// The exact name of the actor's token.
     #[param(example = "admin")]
     actor: Option<String>,
-    /// The first word of `action`.
+    /// The part of `action` before the dot.
     #[param(example = "group")]
     kind: Option<String>,
-    /// From this time on, RFC 3339.
+    /// The inclusive start time, in RFC 3339 format.
     #[param(format = DateTime, example = "2026-11-24T17:00:00Z")]
     since: Option<String>,
     limit: Option<String>,
     r#continue: Option<String>,
 }
 
-/// A page of what happened, the newest first.
+/// A page of activity, newest first.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct ActivityList {
     applied_index: u64,
@@ -59,33 +59,33 @@ pub(crate) struct ActivityList {
 /// A change by an operator, or an event of the fleet.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct Activity {
-    /// What happened, such as `group.put`.
+    /// The action, such as `group.put`.
     action: Arc<str>,
-    /// The name of the token; null where the fleet acted by itself.
+    /// The name of the actor's token; null for fleet events.
     actor: Option<Arc<str>>,
-    /// For administrators: the state after it.
+    /// The state after the change. Only for admins.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     after: Option<Value>,
     at: String,
-    /// For administrators: the state before it.
+    /// The state before the change. Only for admins.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     before: Option<Value>,
-    /// For administrators: the address of the client.
+    /// The client's address. Only for admins.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     from: Option<Arc<str>>,
     /// The `seq` of its audit record.
     #[schema(example = "812")]
     id: String,
-    /// Why the fleet did it, where there is a reason.
+    /// The reason for a fleet event, if any.
     message: Option<String>,
-    /// What it happened to.
+    /// The affected resource.
     target: Arc<str>,
 }
 
-/// What the fleet does by itself: how the audit calls it, and how it is called here.
+/// Fleet events, as pairs of the audit action and the activity action.
 const EVENTS: [(&str, &str); 5] = [
     ("group.quarantine", "group.quarantined"),
     ("node.down", "node.down"),
@@ -111,7 +111,7 @@ pub(crate) async fn list(
     let is_admin = reader.caller.role == Role::Admin;
     let mut items = Vec::new();
     let next = audit::walk(&api, &view, (&page, after), |read| {
-        // what cannot be read is shown by `/audit`, which says why
+        // `/audit` reports unreadable records.
         let Ok(Some(record)) = read.row else {
             return Step::Pass;
         };

@@ -1,4 +1,4 @@
-//! What people of each role see of what happened.
+//! Tests of the activity list for each role.
 
 use ampora_raft::fleet::FEATURE_LEVEL;
 use ampora_raft::proposal::Proposal;
@@ -31,7 +31,7 @@ async fn put(site: &Site, body: &Value) {
     assert!(put.send().await.status.is_success());
 }
 
-/// A version that failed on the only agent of its group, after it was assigned and labelled.
+/// Creates a group whose version is quarantined after it failed on the only member.
 async fn quarantined() -> Site {
     let site = Site::new();
     let level = FEATURE_LEVEL;
@@ -57,7 +57,7 @@ async fn quarantined() -> Site {
 }
 
 #[tokio::test]
-async fn changes_and_events_stand_in_one_order() {
+async fn changes_and_events_are_listed_in_one_order() {
     let site = quarantined().await;
     let all = [
         "group.quarantined",
@@ -87,7 +87,7 @@ async fn changes_and_events_stand_in_one_order() {
 }
 
 #[tokio::test]
-async fn states_and_addresses_are_for_administrators_and_secrets_for_nobody() {
+async fn only_admins_see_states_and_addresses_and_secrets_are_redacted() {
     let site = quarantined().await;
     for role in ["viewer", "operator", "admin"] {
         let items = items(&site, role, "").await;

@@ -1,4 +1,4 @@
-//! `/audit`: what operators changed, newest first, and whether the chain of records is whole.
+//! `/audit`: lists audit records and verifies their hash chain.
 
 mod described;
 mod record;
@@ -26,36 +26,36 @@ use super::paging::{List, Page};
 use super::problem::Problem;
 use crate::api::extract::time_parameter;
 
-/// Records read from the store at once: some milliseconds of a thread beside the runtime.
+/// Number of records per read from the store, which blocks a thread for a few milliseconds.
 const STRIDE: u64 = 256;
 
-/// Records that one page looks at; a filter that nothing matches goes on with the next page.
+/// Maximum number of records scanned per page. The next page continues the scan.
 const LOOKED_AT_MAX: u64 = 10_000;
 
 /// The query of `GET /audit`.
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ListQuery {
-    /// The name of a token, exactly.
+    /// The exact name of the actor's token.
     #[param(example = "admin")]
     actor: Option<String>,
-    /// What was done, exactly.
+    /// The exact action.
     #[param(example = "group.put")]
     action: Option<String>,
-    /// What it was done to, exactly.
+    /// The exact name of the affected resource.
     #[param(example = "edge")]
     target: Option<String>,
-    /// From this time on, RFC 3339.
+    /// The inclusive start time, in RFC 3339 format.
     #[param(format = DateTime, example = "2026-11-24T17:00:00Z")]
     since: Option<String>,
-    /// Before this time, RFC 3339.
+    /// The exclusive end time, in RFC 3339 format.
     #[param(format = DateTime, example = "2026-11-25T17:00:00Z")]
     until: Option<String>,
     limit: Option<String>,
     r#continue: Option<String>,
 }
 
-/// A page of the audit, newest first.
+/// A page of audit records, newest first.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = AuditList)]
 pub(crate) struct Records {
@@ -64,7 +64,7 @@ pub(crate) struct Records {
     items: Vec<Item>,
 }
 
-/// What a list was asked for.
+/// The parsed filters of an audit list.
 struct Filter {
     actor: Option<String>,
     action: Option<String>,
@@ -98,7 +98,7 @@ impl Filter {
     }
 }
 
-/// Reads the records of these numbers, each with what the store says of it.
+/// Reads the records from `first` to `last` inclusive, with a separate result for each.
 async fn read(api: &Api, first: u64, last: u64) -> Vec<Read> {
     let numbers = first..=last;
     let read = api.backend.read_audit(numbers.clone()).await;
@@ -108,7 +108,7 @@ async fn read(api: &Api, first: u64, last: u64) -> Vec<Read> {
         .collect()
 }
 
-/// One number of the chain and its row.
+/// A sequence number and the result of reading its record.
 pub(super) struct Read {
     pub(super) seq: u64,
     pub(super) row: std::io::Result<Option<Arc<AuditRecord>>>,
@@ -116,7 +116,7 @@ pub(super) struct Read {
 
 /// `GET /audit`, newest first.
 ///
-/// A record that cannot be read is shown as damaged whatever the filter: nobody knows what it said.
+/// An unreadable record might match the filter, so it is always listed as damaged.
 pub(crate) async fn list(
     State(api): State<Api>,
     Params(query): Params<ListQuery>,
@@ -141,9 +141,9 @@ pub(crate) async fn list(
         items.push(match row {
             Ok(Some(record)) if filter.takes(&record) => Item::of(&record),
             Ok(Some(_)) => return Step::Pass,
-            // it left while the page was read
+            // Retention removed the record during the scan.
             Ok(None) if seq < api.backend.view().fleet.audit().first => return Step::Pass,
-            Ok(None) => Item::damaged(seq, "it is missing"),
+            Ok(None) => Item::damaged(seq, "the record is missing"),
             Err(error) => Item::damaged(seq, &error.to_string()),
         });
         Step::Take
@@ -156,17 +156,17 @@ pub(crate) async fn list(
     }))
 }
 
-/// What becomes of a record on the way through the chain.
+/// A visitor's decision about a record during a scan.
 pub(super) enum Step {
-    /// It is an item of the page.
+    /// Counts the record toward the page.
     Take,
-    /// It is not.
+    /// Skips the record.
     Pass,
-    /// Neither is it, nor any older one.
+    /// Skips the record and ends the scan.
     End,
 }
 
-/// Goes from the newest record to older ones until the page is full; the token of the next page, if there is one.
+/// Visits records from newest to oldest until the page is full. Returns the next page's token.
 pub(super) async fn walk(
     api: &Api,
     view: &View,

@@ -1,4 +1,5 @@
-//! A record as REST shows it: everything that its hash is made of, so that whoever exported it can compute it.
+//! The API representation of audit records. It includes all hashed fields, so that exports can be
+//! verified independently.
 
 use std::sync::Arc;
 
@@ -10,7 +11,7 @@ use utoipa::ToSchema;
 use super::super::extract::TOKEN_MARK;
 use crate::view::timestamp::rfc3339;
 
-/// One change, or what is known of a record that cannot be read.
+/// An audit record, or a placeholder for an unreadable one.
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(untagged)]
 #[schema(as = AuditItem)]
@@ -19,45 +20,46 @@ pub(super) enum Item {
     Damaged(Damaged),
 }
 
-/// One change that somebody made.
+/// The record of one change.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = AuditRecord)]
 pub(super) struct Record {
-    /// What was done.
+    /// The action, such as `group.put`.
     action: Arc<str>,
-    /// The name of the token.
+    /// The name of the actor's token.
     actor: Arc<str>,
-    /// The state after it; bodies as hashes.
+    /// The state after the change. Bodies are represented by their hashes.
     after: Value,
-    /// Wall time, for people.
+    /// The wall time of the change.
     at: String,
     at_ms: u64,
-    /// The state before it.
+    /// The state before the change.
     before: Value,
     /// Deadline time of the fleet, in milliseconds.
     deadline_ms: u64,
     /// The address of the client.
     from: Arc<str>,
-    /// SHA-256 of everything else here.
+    /// The SHA-256 hash of the record's other fields.
     hash: String,
-    /// The entry of the log that made the change.
+    /// The log index of the change.
     index: u64,
-    /// The hash of the record before.
+    /// The hash of the previous record.
     previous: String,
     request_id: Arc<str>,
-    /// Numbers without gaps, from 1.
+    /// The sequence number, starting at 1 and without gaps.
     seq: u64,
-    /// What it was done to.
+    /// The affected resource.
     target: Arc<str>,
-    /// The id of the token, which `request_id` ends with behind `@`; null where no operator asked. Not a part of the hash.
+    /// The ID of the actor's token, taken from the part of `request_id` after `@`; null if no
+    /// operator made the change. It is not hashed separately.
     token_id: Option<String>,
 }
 
-/// In place of a record that cannot be read.
+/// A placeholder for an unreadable record.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = AuditDamaged)]
 pub(super) struct Damaged {
-    /// What is wrong with it.
+    /// The reason why the record is unreadable.
     damaged: String,
     seq: u64,
 }
@@ -92,7 +94,7 @@ impl Item {
     }
 }
 
-/// Canonical JSON as JSON; a text that is none was damaged, and stays as it is.
+/// Parses a recorded state. Damaged JSON is returned as a string.
 pub(in crate::api) fn state(text: &str) -> Value {
     serde_json::from_str(text).unwrap_or_else(|_| Value::from(text))
 }

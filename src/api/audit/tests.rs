@@ -1,4 +1,4 @@
-//! The audit as auditors meet it: what is there, found by filters and pages, and what a tampered chain says.
+//! Tests of audit records, filters, pagination and tamper detection.
 
 use ampora_raft::proposal::Proposal;
 use ampora_raft::records::{AgentUpdate, Health, Role};
@@ -30,7 +30,7 @@ async fn put(site: &Site, name: &str, priority: i32) {
 }
 
 #[tokio::test]
-async fn a_change_is_shown_with_all_that_its_hash_is_made_of() {
+async fn record_includes_all_hashed_fields() {
     let site = Site::new();
     put(&site, "edge", 5).await;
     put(&site, "edge", 6).await;
@@ -55,11 +55,11 @@ async fn a_change_is_shown_with_all_that_its_hash_is_made_of() {
 }
 
 #[tokio::test]
-async fn filters_and_pages_find_what_they_say_while_more_is_written() {
+async fn filters_and_pagination_work_during_writes() {
     let site = Site::new();
     for name in ["a", "b", "a", "b", "a"] {
         let priority = items(&site, "/audit").await.len();
-        put(&site, name, i32::try_from(priority).expect("small")).await;
+        put(&site, name, i32::try_from(priority).expect("a small count")).await;
     }
     let found = |path: &'static str| async {
         let items = items(&site, path).await;
@@ -96,7 +96,7 @@ async fn filters_and_pages_find_what_they_say_while_more_is_written() {
 }
 
 #[tokio::test]
-async fn a_whole_chain_verifies_also_after_its_oldest_records_left() {
+async fn chain_verifies_before_and_after_trimming() {
     let site = Site::new();
     let none = ask(&site, "/audit/verify").await.ok(200);
     assert_eq!((&none["ok"], &none["records"]), (&json!(true), &json!(0)));
@@ -124,7 +124,7 @@ async fn a_whole_chain_verifies_also_after_its_oldest_records_left() {
 }
 
 #[tokio::test]
-async fn a_tampered_chain_says_where() {
+async fn verification_locates_tampering() {
     let broken = |change: fn(&Site)| async move {
         let site = Site::new();
         for priority in 0..5 {
@@ -135,25 +135,25 @@ async fn a_tampered_chain_says_where() {
         assert_eq!(verified["ok"], false, "{verified}");
         (
             verified["broken_at"].clone(),
-            verified["why"].as_str().expect("why").to_owned(),
+            verified["a reason"].as_str().expect("why").to_owned(),
         )
     };
-    // a record says something else
+    // A modified record.
     let (at, why) = broken(|site| {
         site.tamper(3, |mut record| {
-            record.actor = "somebody else".into();
+            record.actor = "intruder".into();
             Some(record)
         });
     })
     .await;
     assert_eq!(
         (at, &*why),
-        (json!(3), "what it says is not what its hash was made of")
+        (json!(3), "the record's content does not match its hash")
     );
-    // and its hash was made again: the next one does not follow
+    // A modified record with a recomputed hash breaks the link from the next one.
     let (at, why) = broken(|site| {
         site.tamper(3, |mut record| {
-            record.actor = "somebody else".into();
+            record.actor = "intruder".into();
             record.hash = record.digest();
             Some(record)
         });
@@ -161,9 +161,9 @@ async fn a_tampered_chain_says_where() {
     .await;
     assert_eq!(
         (at, &*why),
-        (json!(4), "it does not follow the record before it")
+        (json!(4), "the record does not link to the previous one")
     );
-    // the newest one, of which only the fleet knows the hash
+    // The newest record is checked against the hash in the fleet.
     let (at, _) = broken(|site| {
         site.tamper(5, |mut record| {
             record.after = "null".into();
@@ -174,8 +174,8 @@ async fn a_tampered_chain_says_where() {
     .await;
     assert_eq!(at, json!(5));
     let (at, why) = broken(|site| site.tamper(2, |_| None)).await;
-    assert_eq!((at, &*why), (json!(2), "it is missing"));
-    // the first one ever follows nothing
+    assert_eq!((at, &*why), (json!(2), "the record is missing"));
+    // The first record must have no predecessor.
     let (at, _) = broken(|site| {
         site.tamper(1, |mut record| {
             record.previous = [1; 32];
@@ -194,11 +194,14 @@ async fn a_record_that_is_missing_is_shown_as_damaged() {
     put(&site, "b", 1).await;
     site.tamper(1, |_| None);
     let items = items(&site, "/audit?target=b").await;
-    assert_eq!(items[1], json!({"seq": 1, "damaged": "it is missing"}));
+    assert_eq!(
+        items[1],
+        json!({"seq": 1, "damaged": "the record is missing"})
+    );
 }
 
 #[tokio::test]
-async fn raw_bodies_are_for_admins_and_noted_before_they_are_shown() {
+async fn raw_reads_require_an_admin_and_are_audited_first() {
     let site = Site::new();
     let uid = site.agent(1, &[]);
     let secret = "a: 1\npassword: hunter2\n";
@@ -269,7 +272,7 @@ async fn a_token_expires_while_the_node_is_off() {
     assert_eq!(
         asked().await.status,
         200,
-        "a wall clock alone decides nothing"
+        "wall time alone does not expire a token"
     );
     site.apply(begins());
     asked().await.problem(401, "unauthenticated");

@@ -1,4 +1,4 @@
-//! `GET /audit/verify`: walks the chain from the oldest record that is kept to the newest.
+//! `GET /audit/verify`: verifies the hash chain from the oldest retained record to the newest.
 
 use axum::Json;
 use axum::extract::State;
@@ -11,7 +11,7 @@ use super::super::paging::{List, Page};
 use super::super::problem::Problem;
 use super::{Read, STRIDE, number, read};
 
-/// Records that one call checks; the answer says where the next one goes on.
+/// Maximum number of records checked per request.
 const CHECKED_MAX: u64 = 20_000;
 
 /// The query of `GET /audit/verify`.
@@ -21,37 +21,37 @@ pub(crate) struct VerifyQuery {
     r#continue: Option<String>,
 }
 
-/// What was found. The whole chain was checked when `ok` and nothing continues.
+/// The verification result. The chain is intact if `ok` is true and `continue` is null.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = AuditVerdict)]
 pub(crate) struct Verdict {
     applied_index: u64,
-    /// The number of the first record that does not fit.
+    /// The sequence number of the first invalid record.
     broken_at: Option<u64>,
     r#continue: Option<String>,
-    /// The oldest record that is kept.
+    /// The sequence number of the oldest retained record.
     first: u64,
-    /// The newest hash, as the fleet holds it.
+    /// The hash of the newest record, as stored in the fleet.
     hash: String,
-    /// The newest record.
+    /// The sequence number of the newest record.
     last: u64,
     ok: bool,
-    /// Records that were found whole by this call.
+    /// The number of records that this request verified.
     records: u64,
     why: Option<String>,
 }
 
-/// How far a walk has come.
+/// The progress of a verification.
 struct Walk {
     /// The number of the next record.
     next: u64,
-    /// The hash of the one before, when that is known.
+    /// The hash of the previous record, if known.
     previous: Option<[u8; 32]>,
-    /// Records that were found whole.
+    /// The number of verified records.
     records: u64,
 }
 
-/// Where the chain is broken.
+/// The first invalid record in the chain.
 struct Break {
     seq: u64,
     why: String,
@@ -87,7 +87,7 @@ pub(crate) async fn verify(
     {
         broken = Some(Break {
             seq: head.last,
-            why: "its hash is not the one that the fleet holds as the newest".to_owned(),
+            why: "the record's hash does not match the head of the chain".to_owned(),
         });
     }
     let next = (!is_over && broken.is_none()).then(|| page.token(&walk.next.to_be_bytes()));
@@ -104,12 +104,12 @@ pub(crate) async fn verify(
     }))
 }
 
-/// Begins at the oldest record, or goes on where an earlier call stopped, behind a record that it checked.
+/// Starts at the oldest record, or resumes where an earlier request stopped.
 async fn begin(api: &Api, first: u64, from: u64) -> Walk {
     if from <= first {
         return Walk {
             next: first,
-            // the first record ever follows none; an older chain is behind the oldest one that is kept
+            // Record 1 has no predecessor; after trimming, the predecessor is unknown.
             previous: (first == 1).then_some([0; 32]),
             records: 0,
         };
@@ -132,21 +132,21 @@ fn step(api: &Api, walk: &mut Walk, read: Read) -> Result<(), Break> {
     let record = match read.row {
         Ok(Some(record)) => record,
         Ok(None) if seq < api.backend.view().fleet.audit().first => {
-            // it left while the chain was walked
+            // Retention removed the record during the scan.
             (walk.next, walk.previous) = (seq + 1, None);
             return Ok(());
         }
-        Ok(None) => return Err(broken("it is missing")),
+        Ok(None) => return Err(broken("the record is missing")),
         Err(error) => return Err(broken(&error.to_string())),
     };
     if record.seq != seq {
-        return Err(broken("it has another number"));
+        return Err(broken("the record has the wrong sequence number"));
     }
     if walk.previous.is_some_and(|hash| hash != record.previous) {
-        return Err(broken("it does not follow the record before it"));
+        return Err(broken("the record does not link to the previous one"));
     }
     if record.digest() != record.hash {
-        return Err(broken("what it says is not what its hash was made of"));
+        return Err(broken("the record's content does not match its hash"));
     }
     (walk.next, walk.previous) = (seq + 1, Some(record.hash));
     walk.records += 1;

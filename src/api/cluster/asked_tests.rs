@@ -1,5 +1,4 @@
-//! What operators ask of members through the real router: each change leaves its record, and a call that is repeated
-//! changes nothing.
+//! Tests that membership changes are audited and idempotent.
 
 use ampora_raft::consensus::Progress;
 use ampora_raft::ids::NodeId;
@@ -10,7 +9,7 @@ use crate::api::backend::{Backend, MemberStep};
 use crate::api::testing::{Answer, Site};
 
 impl Site {
-    /// How many records there are of an action.
+    /// Counts the audit records of an action.
     pub(super) async fn noted(&self, action: &str) -> usize {
         self.records(action).await.len()
     }
@@ -42,7 +41,7 @@ impl Site {
 }
 
 #[tokio::test]
-async fn a_role_leaves_its_record_once_however_often_it_is_asked_for() {
+async fn replayed_role_change_is_audited_once() {
     let site = Site::new();
     site.members(3, 0);
     for _ in 0..2 {
@@ -75,7 +74,7 @@ async fn a_role_leaves_its_record_once_however_often_it_is_asked_for() {
         (site.noted("node.promote").await, site.is_held(3)),
         (1, false)
     );
-    // what was answered long ago is not done again
+    // A late replay does not undo the newer change.
     let steps = site.steps().len();
     let now = site.role(3, "learner", "k1").await.ok(200);
     assert_eq!(now["voters"], json!([1, 2, 3]));
@@ -91,13 +90,13 @@ async fn a_role_leaves_its_record_once_however_often_it_is_asked_for() {
 }
 
 #[tokio::test]
-async fn a_removal_is_answered_again_although_the_node_is_gone() {
+async fn removal_can_be_replayed_after_the_node_is_gone() {
     let site = Site::new();
     site.members(3, 0);
     for _ in 0..2 {
         let left = site.keyed(Method::DELETE, "/members/3", None, "k").await;
         assert_eq!(left.ok(200)["voters"], json!([1, 2]));
-        // the leader has ended its learning
+        // The leader has dropped the learner.
         site.members(2, 0);
     }
     assert_eq!(site.noted("node.remove").await, 1);
@@ -114,7 +113,7 @@ async fn a_removal_is_answered_again_although_the_node_is_gone() {
 }
 
 #[tokio::test]
-async fn a_transfer_leaves_its_record_and_is_not_made_twice() {
+async fn leadership_transfer_is_audited_and_not_repeated() {
     let site = Site::new();
     site.members(3, 0);
     let form = || Some(json!({"node_id": 2}));
@@ -140,7 +139,7 @@ async fn a_transfer_leaves_its_record_and_is_not_made_twice() {
         .keyed(Method::POST, "/leader", form(), "k")
         .await
         .ok(200);
-    assert_eq!(late["leader_id"], 1, "somebody asked for another one since");
+    assert_eq!(late["leader_id"], 1, "the later transfer remains in effect");
     assert_eq!(site.steps().len(), 2);
     site.dies(2);
     let dead = site.keyed(Method::POST, "/leader", form(), "new").await;
@@ -150,7 +149,7 @@ async fn a_transfer_leaves_its_record_and_is_not_made_twice() {
 }
 
 #[tokio::test]
-async fn who_was_held_back_may_be_let_go_before_it_can_vote() {
+async fn held_learner_can_be_released_before_it_can_vote() {
     let site = Site::new();
     site.members(1, 2);
     for (node, key) in [(2, "h2"), (3, "h3")] {
@@ -171,7 +170,7 @@ async fn who_was_held_back_may_be_let_go_before_it_can_vote() {
 }
 
 #[tokio::test]
-async fn lag_is_what_the_leader_says() {
+async fn lag_comes_from_the_leader() {
     let site = Site::new();
     site.members(3, 0);
     let unknown = site.get("/cluster").await.ok(200);

@@ -1,4 +1,5 @@
-//! `/cluster/join-tokens` and `/cluster/join`: how nodes come to a cluster, and how this one goes to another.
+//! `/cluster/join-tokens` and `/cluster/join`: creates join tokens, and joins this node to another
+//! cluster.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -27,46 +28,46 @@ use crate::cluster::token::{ADDRESSES_MAX, JoinToken, KEYS_MAX};
 use crate::config::Secret;
 use crate::view::timestamp::rfc3339;
 
-/// The longest time that a join token may have: thirty days.
+/// Maximum lifetime of a join token: thirty days.
 const TTL_SECONDS_MAX: u64 = 2_592_000;
 
-/// Who says nothing else has an hour,
+/// The default lifetime of a join token.
 const TTL_SECONDS: u64 = 3_600;
 
-/// for one node.
+/// The default number of nodes that may use a join token.
 const USES: u32 = 1;
 
-/// Where nodes listen for each other when nobody says otherwise.
+/// The default port of the peer listener.
 const PEER_PORT: u16 = 4322;
 
-/// Ports between one node and the next, where several run on one machine.
+/// The port offset between nodes on the same machine.
 const PORTS_APART: u64 = 10;
 
-/// Beyond it the ports would leave their range: such a node is told its own by hand.
+/// Maximum number of local nodes for which ports are suggested.
 const NODES_OF_ONE_MACHINE: u64 = 100;
 
-/// A join token to make.
+/// A request to create a join token.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(as = NewJoinToken)]
 struct Form {
-    /// How many nodes may join with it; 1 when absent.
+    /// The number of nodes that may join with the token. Defaults to 1.
     #[schema(minimum = 1, maximum = 64)]
     uses: Option<u32>,
-    /// An hour when absent.
+    /// The lifetime in seconds. Defaults to one hour.
     #[schema(minimum = 1, maximum = 2_592_000)]
     ttl_seconds: Option<u64>,
 }
 
-/// A join token. Its text is shown when it is made, not when the call is repeated.
+/// A new join token. The secret is omitted when the request is replayed.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = JoinToken)]
 pub(crate) struct Made {
-    /// One line that starts a node which joins.
+    /// A shell command that starts a node and joins it to the cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     command: Option<String>,
-    /// A line for each node that may join, where all of them run on one machine; else the line above alone.
+    /// One command per node if the cluster runs on loopback addresses; otherwise only `command`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(nullable = false)]
     commands: Vec<String>,
@@ -78,15 +79,15 @@ pub(crate) struct Made {
     uses: u32,
 }
 
-/// The cluster that this node is to join.
+/// A request to join another cluster.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(as = Join)]
 struct JoinForm {
-    /// What this node holds may be set aside; without it a node that is not empty stays where it is.
+    /// Allows setting aside this node's data. Without it, only an empty node can join.
     #[serde(default)]
     discard: bool,
-    /// `host:port` of a member's door for other nodes: asked before the addresses of the token.
+    /// The `host:port` of a member's peer listener, tried before the addresses in the token.
     #[schema(max_length = 255)]
     peer_address: Option<String>,
     /// A join token of that cluster.
@@ -94,10 +95,10 @@ struct JoinForm {
     token: String,
 }
 
-/// This node was let in and starts again as a member of the other cluster.
+/// Confirms that the node was admitted and is restarting as a member of the other cluster.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct Joining {
-    /// `joining`.
+    /// Always `joining`.
     state: &'static str,
 }
 
@@ -108,24 +109,27 @@ pub(super) fn operations() -> Vec<Operation> {
             Method::POST,
             "/api/v1/cluster/join-tokens",
             "create_join_token",
-            "Make a token with which nodes join",
+            "Create a join token",
         )
-        .says("Opens the door for other nodes of the node that is asked. The text is shown in this answer and never again.")
+        .says(
+            "Opens the peer listener on the responding node. The secret is returned only in this \
+             response.",
+        )
         .takes::<Form>(&json!({"uses": 1, "ttl_seconds": 3600}))
-        .answers::<Made>(201, "The token, and a line that starts a node with it")
+        .answers::<Made>(201, "The token and a command that starts a node with it")
         .fails(&[Code::PeerListenerClosed]),
         Operation::write(
             Method::POST,
             "/api/v1/cluster/join",
             "join_cluster",
-            "Let this node, which runs alone, join another cluster",
+            "Join this standalone node to another cluster",
         )
         .says(
-            "The other cluster is asked before anything changes here. Then this node sets aside what it had, starts \
-             again and learns; `GET /cluster` shows how far it is.",
+            "Nothing changes until the other cluster admits the node. The node then sets its data \
+             aside and restarts as a learner. `GET /cluster` shows its progress.",
         )
         .takes::<JoinForm>(&json!({"peer_address": "10.0.0.1:4322", "token": "ampj_…"}))
-        .answers::<Joining>(202, "It was let in and starts again")
+        .answers::<Joining>(202, "The node was admitted and is restarting")
         .fails(&[
             Code::AlreadyMember,
             Code::HoldsData,
@@ -169,10 +173,10 @@ pub(crate) async fn create_token(
     let Outcome::JoinToken(made) = committed.outcome else {
         return Err(refused(committed.outcome));
     };
-    // whoever comes with it at once is let in by this node
+    // Make sure that this node accepts the new token immediately.
     api.backend.open_to_peers().await?;
     let expires_at = rfc3339(now.wall_ms + ttl_ms);
-    // a repeated call made none: what the first one made was shown then
+    // A replayed request returns the original token, whose secret is not stored.
     let shown = (made == id).then(|| text.encode());
     let first = text.addresses.first().map_or("", |address| &**address);
     let commands = shown
@@ -198,7 +202,7 @@ fn within(pointer: &str, given: u64, most: u64) -> Result<u64, Problem> {
     Err(Problem::at(Code::ValidationFailed, pointer, says))
 }
 
-/// A token with a fresh secret; the door of this node comes first, then those of voters.
+/// Generates a join token. It lists this node's peer address first, then those of the voters.
 fn fresh(api: &Api, view: &View) -> JoinToken {
     let mut secret = [0; 32];
     secret[..16].copy_from_slice(&api.backend.random());
@@ -217,13 +221,15 @@ fn fresh(api: &Api, view: &View) -> JoinToken {
     }
 }
 
-/// The file that a printed line keeps the token in: whoever lists processes reads their arguments.
+/// The file in which the suggested command stores the token, as process arguments are public.
 const TOKEN_FILE: &str = "ampora-join.token";
 
-/// Lines for a shell that keep the token in a file and start nodes: one for any other machine, with a listener that others reach; on this machine one for each
-/// node, on ports that no member has.
+/// Returns shell commands that store the token in a file and start a node.
+///
+/// A cluster on loopback gets one command per use, each with ports that no member uses. Any other
+/// cluster gets a single command that listens on all interfaces.
 fn commands(token: &str, first: &str, view: &View, uses: u32) -> Vec<String> {
-    // printf belongs to the shell: no process has the token as an argument
+    // `printf` is a shell builtin, so the token appears in no process's arguments.
     let keep = format!("(umask 077; printf '%s\\n' {token} > {TOKEN_FILE}) &&");
     let join = format!("--set cluster.join={first} --set cluster.join_token_file={TOKEN_FILE}");
     let address: Option<SocketAddr> = first.parse().ok();
@@ -242,7 +248,7 @@ fn commands(token: &str, first: &str, view: &View, uses: u32) -> Vec<String> {
     let taken = ports(view);
     let doors = [("opamp", 4320), ("admin", 4321), ("peer", PEER_PORT)];
     let is_free = |up: u16| doors.iter().all(|(_, port)| !taken.contains(&(port + up)));
-    // ids of a restored cluster begin far up
+    // Node IDs in a restored cluster start at a high number.
     let members = view.fleet.peers().count() as u64;
     let first = if next > NODES_OF_ONE_MACHINE {
         members
@@ -268,7 +274,7 @@ fn commands(token: &str, first: &str, view: &View, uses: u32) -> Vec<String> {
     lines.collect()
 }
 
-/// The ports of all members: those that run on this machine have some of them.
+/// Returns the ports that any member uses.
 fn ports(view: &View) -> BTreeSet<u16> {
     let port = |address: &str| address.rsplit_once(':')?.1.parse().ok();
     let peers = view.fleet.peers().filter_map(|peer| port(&peer.address));
@@ -293,7 +299,8 @@ pub(crate) async fn join(State(api): State<Api>, write: Write) -> Result<Respons
     if !is_alone {
         return Err(Problem::new(
             Code::AlreadyMember,
-            "this node runs in a cluster of several: remove it there, and start it with an empty data directory",
+            "this node already belongs to a cluster: remove it there, and start it with an empty \
+             data directory",
         ));
     }
     if !form.discard
@@ -302,7 +309,8 @@ pub(crate) async fn join(State(api): State<Api>, write: Write) -> Result<Respons
         return Err(Problem::new(
             Code::HoldsData,
             format_args!(
-                "this node holds {what}, which would be set aside: say \"discard\": true if that is meant"
+                "this node holds {what}, which would be set aside: set \"discard\": true to \
+                 confirm"
             ),
         ));
     }
@@ -312,10 +320,10 @@ pub(crate) async fn join(State(api): State<Api>, write: Write) -> Result<Respons
     Ok((StatusCode::ACCEPTED, Json(body)).into_response())
 }
 
-/// The first thing that a node has which people gave it.
+/// Returns the first kind of user data that the node holds, if any.
 fn held(view: &View) -> Option<&'static str> {
     let fleet = &view.fleet;
-    // the token of the directory is one
+    // Every node starts with one admin token.
     let tokens = fleet.tokens_after(None).nth(1).is_some();
     [
         (fleet.agent_records_len() > 0, "agents"),

@@ -1,4 +1,4 @@
-//! `GET /cluster/join-tokens` and `DELETE /cluster/join-tokens/{id}`: which nodes may still join, and an end to it.
+//! `/cluster/join-tokens`: lists and revokes join tokens.
 
 use std::sync::Arc;
 
@@ -29,7 +29,7 @@ pub(crate) struct JoinTokenList {
     items: Vec<Shown>,
 }
 
-/// A join token without its text.
+/// A join token without its secret.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = JoinTokenSummary)]
 pub(crate) struct Shown {
@@ -38,23 +38,23 @@ pub(crate) struct Shown {
     created_by: Arc<str>,
     expires_at: String,
     id: Arc<str>,
-    /// Nodes that joined with it.
+    /// The nodes that joined with the token.
     nodes: Vec<u64>,
     /// `active`, `spent` or `expired`.
     state: &'static str,
-    /// How many nodes may join with it.
+    /// The number of nodes that may join with the token.
     uses: u32,
 }
 
-/// The operations of this resource, but for the creation.
+/// Returns the OpenAPI operations that list and revoke join tokens.
 pub(super) fn operations() -> Vec<Operation> {
     vec![
         Operation::get(
             "/api/v1/cluster/join-tokens",
             "list_join_tokens",
-            "Join tokens, by id",
+            "List join tokens by ID",
         )
-        .says("Those that are over stay until others need their place.")
+        .says("Spent and expired tokens are listed until new tokens displace them.")
         .query::<ListQuery>()
         .answers::<JoinTokenList>(200, "A page of results"),
         Operation::write(
@@ -110,7 +110,7 @@ fn shown(view: &View, now: Now, token: &records::JoinToken) -> Shown {
     Shown {
         created_at: rfc3339(token.created_ms),
         created_by: token.created_by.clone(),
-        // kept in the time of the fleet, which stands still while no node runs
+        // The expiry is stored in deadline time; convert it to wall time.
         expires_at: rfc3339((now.wall_ms + token.expires_ms).saturating_sub(deadline_ms)),
         id: token.id.clone(),
         nodes: token.redeemed.iter().map(|(_, node)| node.0).collect(),

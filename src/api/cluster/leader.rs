@@ -1,4 +1,4 @@
-//! `/cluster/leader` and `/cluster/feature-level`: who leads, and what all nodes can apply.
+//! `/cluster/leader` and `/cluster/feature-level`: transfers leadership and finalizes upgrades.
 
 use ampora_raft::fleet::FEATURE_LEVEL;
 use ampora_raft::ids::NodeId;
@@ -19,32 +19,32 @@ use crate::api::openapi::Operation;
 use crate::api::problem::{Code, Problem};
 use crate::api::reject::refused;
 
-/// Who is to lead.
+/// A request to transfer leadership.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(as = NewLeader)]
 struct LeaderForm {
-    /// Any other voter when absent.
+    /// The new leader. Defaults to any other voter.
     node_id: Option<u64>,
 }
 
-/// What all nodes can apply.
+/// A request to raise the feature level.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(as = NewFeatureLevel)]
 struct LevelForm {
-    /// The highest that every node knows when absent.
+    /// The new level. Defaults to the highest that every node supports.
     #[schema(minimum = 1)]
     level: Option<u16>,
 }
 
-/// Who leads.
+/// The current leader.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct Leader {
     leader_id: Option<u64>,
 }
 
-/// What all nodes can apply.
+/// The feature level of the cluster.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct Level {
     feature_level: u16,
@@ -58,7 +58,7 @@ pub(super) fn operations() -> Vec<Operation> {
             Method::POST,
             "/api/v1/cluster/leader",
             "transfer_leader",
-            "Let another node lead",
+            "Transfer leadership",
         )
         .takes::<LeaderForm>(&json!({"node_id": 2}))
         .answers::<Leader>(200, "The new leader")
@@ -67,9 +67,9 @@ pub(super) fn operations() -> Vec<Operation> {
             Method::POST,
             "/api/v1/cluster/feature-level",
             "set_feature_level",
-            "Use what the newest version can do, once every node runs it",
+            "Raise the feature level after upgrading all nodes",
         )
-        .says("There is no way back: a node of an older version cannot join afterwards.")
+        .says("This cannot be undone: nodes that do not support the level can no longer join.")
         .takes::<LevelForm>(&json!({}))
         .answers::<Level>(200, "The level")
         .fails(&[Code::LevelRefused]),
@@ -96,7 +96,7 @@ pub(crate) async fn lead(State(api): State<Api>, write: Write) -> Result<Json<Le
         let Outcome::LeaderAsked { term } = committed.outcome else {
             return Err(refused(committed.outcome));
         };
-        // a call that is repeated is carried out if it was not: nobody has led since
+        // A replay retries the transfer only if there has been no election since.
         is_asked &= before.is_none() || api.backend.status().term == term;
     }
     if is_asked {
@@ -108,7 +108,7 @@ pub(crate) async fn lead(State(api): State<Api>, write: Write) -> Result<Json<Le
     }))
 }
 
-/// Only a live voter leads, and only while enough of them live to elect it.
+/// Checks that the target is a live voter and that enough voters are live to elect it.
 fn may_lead(view: &View, status: &RaftStatus, to: Option<NodeId>) -> Result<(), Problem> {
     if let Some(node) = to {
         known(view, status, node)?;

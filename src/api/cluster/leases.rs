@@ -1,4 +1,4 @@
-//! `GET /cluster/leases`: which node performs which duty of the cluster, and how long it may without renewing.
+//! `GET /cluster/leases`: lists named leases with their holders and remaining time.
 
 use std::sync::Arc;
 
@@ -22,25 +22,25 @@ pub(crate) struct Leases {
     items: Vec<Named>,
 }
 
-/// A duty that one node performs at a time.
+/// The lease of a task that only one node performs at a time.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct Named {
-    /// The incarnation that took it.
+    /// The holder's epoch when it acquired the lease.
     epoch: u64,
-    /// Milliseconds of fleet time until the holder loses it unless it renews; null where nothing expires, as on a node
-    /// alone, and where nobody holds it.
+    /// Milliseconds of fleet time until the lease expires unless renewed. Null if it is not held or
+    /// does not expire, as on a standalone node.
     expires_in_ms: Option<u64>,
-    /// Grows with every holder.
+    /// The fencing number, which increases with each new holder.
     fence: u64,
-    /// Whether the holder is alive in the incarnation that took it.
+    /// Whether the holder is still live in that epoch.
     held: bool,
     name: Arc<str>,
     node_id: u64,
 }
 
 pub(super) fn operation() -> Operation {
-    Operation::get("/api/v1/cluster/leases", "list_leases", "Named leases")
-        .says("Who performs the duties of the cluster, as this node knows it.")
+    Operation::get("/api/v1/cluster/leases", "list_leases", "List named leases")
+        .says("Shows which node performs each cluster-wide task, according to the responding node.")
         .query::<NoQuery>()
         .answers::<Leases>(200, "All leases, by name")
 }

@@ -1,4 +1,4 @@
-//! `/cluster/members`: who votes and who belongs. What would lose the quorum is refused with the calculation.
+//! `/cluster/members`: promotes, demotes and removes members, unless the quorum would be lost.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ use crate::api::problem::{Code, Problem};
 use crate::api::reject::refused;
 use crate::cluster::quorum::Voters;
 
-/// What a member is to be.
+/// A request to change a member's role.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(as = MemberRole)]
@@ -36,7 +36,7 @@ struct RoleForm {
     role: String,
 }
 
-/// Who belongs to the cluster.
+/// The voters and learners of the cluster.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct Membership {
     leader_id: Option<u64>,
@@ -52,27 +52,33 @@ pub(super) fn operations() -> Vec<Operation> {
             Method::POST,
             "/api/v1/cluster/members",
             "set_member_role",
-            "Let a member vote, or only listen",
+            "Promote or demote a member",
         )
-        .says("It stays so whoever leads. A member that cannot vote yet votes once it has caught up and the number of voters stays odd.")
+        .says(
+            "The role persists across leader changes. A member that cannot vote yet is promoted \
+             once it has caught up and the number of voters stays odd.",
+        )
         .takes::<RoleForm>(&json!({"node_id": 3, "role": "learner"}))
         .answers::<Membership>(200, "The membership")
-        .answers::<Membership>(202, "The membership before the change, which follows")
+        .answers::<Membership>(202, "The current membership; the change is pending")
         .fails(&quorum)
         .fails(&[Code::VotersLimit]),
         Operation::write(
             Method::DELETE,
             "/api/v1/cluster/members/{id}",
             "remove_member",
-            "Remove a node for good",
+            "Remove a node permanently",
         )
-        .says("Its id never comes again. A node that still runs stops serving and says why.")
+        .says(
+            "Its ID is never reused. If the node is still running, it stops serving and reports \
+             the reason.",
+        )
         .answers::<Membership>(200, "The membership")
         .fails(&quorum),
     ]
 }
 
-/// `POST /cluster/members`: the log says what the member is to be, and the leader's duty sees to it.
+/// `POST /cluster/members`: records the desired role in the log, for the leader to carry out.
 pub(crate) async fn set_role(
     State(api): State<Api>,
     write: Write,
@@ -86,7 +92,7 @@ pub(crate) async fn set_role(
             return Err(Problem::at(
                 Code::ValidationFailed,
                 "/role",
-                "a member is a voter or a learner",
+                "role must be voter or learner",
             ));
         }
     };
@@ -106,7 +112,7 @@ pub(crate) async fn set_role(
     if committed.outcome != Outcome::Done {
         return Err(refused(committed.outcome));
     }
-    // a call that is repeated changes nothing that was asked for since
+    // A replayed request may have been superseded by a newer one.
     let is_wanted = api.backend.view().fleet.is_held_back(node) == (role == MemberRole::Learner);
     let is_done = !is_wanted || is_soon && api.backend.settled(node, role).await;
     let membership = membership(&api.backend.status());
@@ -118,8 +124,8 @@ pub(crate) async fn set_role(
     Ok((code, Json(membership)))
 }
 
-/// Whether a member may be that, and whether it will be at once: a learner that is held back may be let go although it
-/// cannot vote yet.
+/// Validates a role change and returns whether it can take effect immediately. A held learner may
+/// be released even if it cannot vote yet.
 fn may_have(
     api: &Api,
     view: &View,
@@ -148,8 +154,8 @@ fn may_have(
     Ok(voters.live.contains(&node))
 }
 
-/// A fleet whose level does not let it say who is to vote goes on as it did, without a record, until the upgrade is
-/// finalized.
+/// Changes a role directly, without an audit record, while the feature level is too low to store
+/// roles in the log.
 async fn set_role_unnoted(
     api: &Api,
     status: &RaftStatus,
@@ -167,7 +173,7 @@ async fn set_role_unnoted(
     stop_voting_or_begin(api, status, node, after).await
 }
 
-/// `DELETE /cluster/members/{id}`: first it stops voting, then it is forgotten, which it hears, and follows no more.
+/// `DELETE /cluster/members/{id}`: demotes the node if it is a voter, then removes it.
 pub(crate) async fn remove(
     State(api): State<Api>,
     Segments(id): Segments<u64>,
@@ -188,12 +194,12 @@ pub(crate) async fn remove(
         return Err(refused(committed.outcome));
     }
     let mut membership = membership(&api.backend.status());
-    // it follows for a moment, so that it hears of it
+    // The node stays a learner briefly, so that it learns of its removal.
     membership.learners.retain(|learner| *learner != id);
     Ok(Json(membership))
 }
 
-/// A voter that is to go stops voting: a change of its own with its own record, which stays if nothing follows.
+/// Demotes a voter before its removal. This is audited separately and persists if removal fails.
 async fn stop_voting(api: &Api, write: &Write, node: NodeId) -> Result<(), Problem> {
     let (view, status) = (api.backend.view(), api.backend.status());
     let role = MemberRole::Learner;
@@ -210,11 +216,11 @@ async fn stop_voting(api: &Api, write: &Write, node: NodeId) -> Result<(), Probl
     if api.backend.settled(node, role).await {
         return Ok(());
     }
-    let says = format_args!("node {node} has not stopped voting yet: ask once more");
+    let says = format_args!("node {node} has not stopped voting yet: retry the request");
     Err(Problem::new(Code::OutcomeUnknown, says))
 }
 
-/// Changes who votes; a leader that is to stop hands over first.
+/// Changes the voters. If the leader is being demoted, it transfers leadership first.
 async fn stop_voting_or_begin(
     api: &Api,
     status: &RaftStatus,
@@ -227,17 +233,17 @@ async fn stop_voting_or_begin(
     Ok(api.backend.step(MemberStep::Vote(after)).await?)
 }
 
-/// Whether the log can say what operators want of members.
+/// Returns whether the feature level supports recording member roles in the log.
 pub(super) fn notes_roles(view: &View) -> bool {
     view.fleet.meta().feature_level >= MEMBERS_LEVEL
 }
 
-/// Whether the key of a call was answered before: then the log answers the same, and nothing is judged again.
+/// Returns whether a request is a replay, which gets its original outcome without validation.
 fn is_repeated(view: &View, write: &Write) -> bool {
     answered(view, write).is_some()
 }
 
-/// What the key of a call was answered before.
+/// Returns the stored result for the request's idempotency key, if any.
 pub(super) fn answered(view: &View, write: &Write) -> Option<Arc<IdempotencyRow>> {
     let key = write.origin.idempotency.as_ref()?.key.clone();
     if let Row::Idempotency(row) = view.fleet.row(&RowKey::Idempotency(key))? {
@@ -266,7 +272,8 @@ fn lost(judged: Result<(), crate::cluster::quorum::QuorumError>) -> Result<(), P
     judged.map_err(|error| Problem::new(Code::QuorumWouldBeLost, error))
 }
 
-/// An even number survives no more than the odd one below it, and costs more.
+/// Checks that the number of voters is within the limit and odd. An even number tolerates no more
+/// failures than the odd number below it.
 fn may_vote(now: &Voters, after: &BTreeSet<NodeId>, most: u32) -> Result<(), Problem> {
     let (before, after) = (now.voters.len(), after.len());
     if u32::try_from(after).is_ok_and(|after| after > most) {
@@ -278,8 +285,8 @@ fn may_vote(now: &Voters, after: &BTreeSet<NodeId>, most: u32) -> Result<(), Pro
         return Err(Problem::new(
             Code::VotersLimit,
             format_args!(
-                "{after} voters survive the loss of {survives}, as {before} do: the node votes by itself once there \
-                 is one more"
+                "{after} voters survive the loss of {survives}, as {before} do: the node is \
+                 promoted automatically once another one joins"
             ),
         ));
     }

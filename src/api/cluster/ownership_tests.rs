@@ -1,4 +1,4 @@
-//! `GET /cluster/leases` and `GET /cluster/sessions`.
+//! Tests of `GET /cluster/leases` and `GET /cluster/sessions`.
 
 use ampora_raft::ids::{Epoch, NodeId};
 use ampora_raft::outcome::Outcome;
@@ -17,7 +17,7 @@ fn acquire(name: &str, epoch: u64) -> Proposal {
 }
 
 #[tokio::test]
-async fn leases_say_who_holds_them_and_for_how_long() {
+async fn leases_report_holder_and_remaining_time() {
     let site = Site::new();
     assert_eq!(
         site.get("/cluster/leases").await.ok(200)["items"],
@@ -55,7 +55,7 @@ async fn leases_say_who_holds_them_and_for_how_long() {
 }
 
 #[tokio::test]
-async fn sessions_are_paged_and_say_whether_they_are_valid() {
+async fn sessions_are_paginated_and_report_validity() {
     let site = Site::new();
     let uids: Vec<_> = (1..=5).map(|n| site.agent(n, &[]).to_string()).collect();
     let first = site.get("/cluster/sessions?limit=3").await.ok(200);
@@ -96,7 +96,7 @@ async fn sessions_are_paged_and_say_whether_they_are_valid() {
 }
 
 #[tokio::test]
-async fn agents_of_a_dead_node_are_expected_back_for_a_time() {
+async fn agents_of_a_dead_node_are_stale_before_they_are_disconnected() {
     let site = Site::new();
     let uid = site.agent(1, &[]);
     site.apply(Proposal::LeaveNode {

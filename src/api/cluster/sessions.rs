@@ -1,4 +1,4 @@
-//! `GET /cluster/sessions`: which node serves which agent, and under which fence.
+//! `GET /cluster/sessions`: lists the owner and fence of each agent session.
 
 use std::sync::Arc;
 
@@ -18,16 +18,16 @@ use crate::api::paging::{List, Page};
 use crate::api::problem::{Code, Problem};
 use crate::view::names::transport_name;
 
-/// What may be asked.
+/// The query of `GET /cluster/sessions`.
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Query {
-    /// Sessions of one node.
+    /// Lists only the sessions of this node.
     #[param(pattern = "^[0-9]{1,19}$", example = "1")]
     node: Option<String>,
-    /// Items of a page, 1 to 1000.
+    /// The page size, from 1 to 1000.
     limit: Option<String>,
-    /// Where the page begins, from the page before.
+    /// The token from the previous page.
     r#continue: Option<String>,
 }
 
@@ -39,20 +39,20 @@ pub(crate) struct Sessions {
     items: Vec<Owned>,
 }
 
-/// Who serves an agent.
+/// An agent's session and its owner.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct Owned {
     /// The instance uid.
     agent: String,
-    /// The incarnation of the node that claimed it.
+    /// The owner's epoch when it claimed the session.
     epoch: u64,
-    /// Grows with every claim.
+    /// The fencing number, which increases with each claim.
     fence: u64,
     node_id: u64,
     node_name: Option<Arc<str>>,
     /// `websocket` or `http`.
     transport: &'static str,
-    /// Whether that incarnation is alive; else the agent is nobody's until it connects again.
+    /// Whether the owner is still live in that epoch. If not, the agent has no owner.
     valid: bool,
 }
 
@@ -60,9 +60,9 @@ pub(super) fn operation() -> Operation {
     Operation::get(
         "/api/v1/cluster/sessions",
         "list_sessions",
-        "Owners of agents",
+        "List agent sessions",
     )
-    .says("Which node serves which agent, as this node knows it.")
+    .says("Shows which node owns each agent, according to the responding node.")
     .query::<Query>()
     .answers::<Sessions>(200, "A page of sessions, in uid order")
 }
@@ -138,7 +138,7 @@ fn node_id(text: &str) -> Result<u64, Problem> {
         Problem::at(
             Code::InvalidParameter,
             "/query/node",
-            "the id of a node is a number",
+            "the node ID must be a number",
         )
     })
 }

@@ -1,8 +1,8 @@
-//! `/cluster/snapshots`: a consistent copy of everything at one index, held for a while and read as a backup while the
-//! node goes on.
+//! `/cluster/snapshots`: takes consistent snapshots and streams them as backups from a running
+//! node.
 //!
-//! A copy costs nothing when it is taken, and as much memory as has changed since while it is held; so few are held, not
-//! for long, and on this node alone.
+//! Taking a snapshot is O(1), but retaining it costs memory in proportion to later changes. Only a
+//! few are retained, for a limited time, and only on the node that took them.
 
 use std::collections::VecDeque;
 use std::io;
@@ -37,16 +37,16 @@ use crate::api::reject::refused;
 use crate::api::settings::Limits;
 use crate::view::timestamp::rfc3339;
 
-/// Chunks that wait for a reader, each some 256 KiB.
+/// Number of chunks buffered per download, of about 256 KiB each.
 const CHUNKS_WAITING: usize = 4;
 
-/// Between two looks whether a reader has made room.
+/// The interval at which a full download buffer is polled.
 const LOOK: Duration = Duration::from_millis(5);
 
-/// Between two looks for copies whose time is over.
+/// The interval at which expired snapshots are dropped.
 const SWEEP: Duration = Duration::from_secs(10);
 
-/// The copies of this node.
+/// The snapshots that this node retains.
 pub(crate) struct Snapshots {
     held: Mutex<VecDeque<Arc<Held>>>,
     readers: Arc<Semaphore>,
@@ -61,7 +61,7 @@ struct Held {
 }
 
 impl Snapshots {
-    /// None yet.
+    /// Creates an empty store.
     pub(crate) fn new(limits: &Limits) -> Self {
         Self {
             held: Mutex::default(),
@@ -69,7 +69,7 @@ impl Snapshots {
         }
     }
 
-    /// Keeps a copy; the oldest leaves when there are too many.
+    /// Adds a snapshot, evicting the oldest if there are more than `max`.
     fn keep(&self, held: Arc<Held>, max: usize) {
         let mut all = self.held.lock();
         all.push_back(held);
@@ -85,7 +85,7 @@ impl Snapshots {
     }
 }
 
-/// Drops copies whose time is over, until `stop`.
+/// Periodically drops expired snapshots until `stop` is cancelled.
 pub(crate) async fn sweep(api: Api, stop: CancellationToken) {
     let mut tick = tokio::time::interval(SWEEP);
     loop {
@@ -96,26 +96,26 @@ pub(crate) async fn sweep(api: Api, stop: CancellationToken) {
     }
 }
 
-/// The body of `POST /cluster/snapshots`: none is needed, an empty object is as good.
+/// The optional body of `POST /cluster/snapshots`: an empty object.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Nothing {}
 
-/// A copy that can be read.
+/// A snapshot that can be downloaded.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct Snapshot {
-    /// Agents in it.
+    /// The number of agents in the snapshot.
     agents: usize,
-    /// The last entry in it.
+    /// The index of the last log entry in the snapshot.
     applied_index: u64,
     created_at: String,
-    /// Until then this node holds it, unless newer ones make it leave.
+    /// The time at which the snapshot is dropped, unless newer ones evict it earlier.
     expires_at: String,
     id: String,
     lineage: String,
     /// The node that holds it.
     node_id: u64,
-    /// `ready`.
+    /// Always `ready`.
     state: &'static str,
 }
 
@@ -124,21 +124,27 @@ const ALL: &str = "/api/v1/cluster/snapshots";
 /// Returns the OpenAPI operations of this module.
 pub(super) fn operations() -> Vec<Operation> {
     vec![
-        Operation::write(Method::POST, ALL, "take_snapshot", "Copy everything as it is")
-            .says("The copy costs nothing; this node holds it for ten minutes, two at a time. It is recorded.")
+        Operation::write(Method::POST, ALL, "take_snapshot", "Take a snapshot")
+            .says(
+                "The responding node retains up to two snapshots for ten minutes each. The request \
+                 is audited.",
+            )
             .query::<NoQuery>()
             .fails(&[Code::InvalidJson, Code::ValidationFailed])
-            .answers::<Snapshot>(201, "The copy")
-            .with("Location", "Where it is read"),
+            .answers::<Snapshot>(201, "The snapshot")
+            .with("Location", "The download path"),
         Operation::get(
             "/api/v1/cluster/snapshots/{id}",
             "read_snapshot",
-            "Read a copy as a backup",
+            "Download a snapshot as a backup",
         )
-        .says("On the node that holds it. An answer that breaks off has no end mark. It is recorded.")
+        .says(
+            "Must be sent to the node that took the snapshot. An interrupted download lacks the \
+             end marker. The request is audited.",
+        )
         .query::<NoQuery>()
         .answers_as::<String>(200, "application/octet-stream", "The backup")
-        .with("Content-Disposition", "A name for the file")
+        .with("Content-Disposition", "A suggested file name")
         .fails(&[Code::SnapshotNotFound])
         .asks_the_log(),
     ]
@@ -146,7 +152,7 @@ pub(super) fn operations() -> Vec<Operation> {
 
 /// `POST /cluster/snapshots`.
 ///
-/// The same idempotency key names the same snapshot while it is held.
+/// A replayed request returns the same snapshot as long as it is retained.
 pub(crate) async fn take(
     State(api): State<Api>,
     Params(NoQuery {}): Params<NoQuery>,
@@ -181,7 +187,7 @@ pub(crate) async fn take(
     Ok(response)
 }
 
-/// A name that nobody guesses unless the caller chose the key, and then only by that key.
+/// Derives the snapshot ID from the idempotency key. It cannot be guessed without the key.
 fn id(write: &Write) -> String {
     let mut sha = Sha256::new();
     if let Some(key) = &write.origin.idempotency {
@@ -229,7 +235,7 @@ fn shown(held: &Held) -> Snapshot {
     }
 }
 
-/// `GET /cluster/snapshots/{id}`: the backup, as it is made from the copy.
+/// `GET /cluster/snapshots/{id}`: streams a snapshot in the backup format.
 pub(crate) async fn read(
     State(api): State<Api>,
     Params(NoQuery {}): Params<NoQuery>,
@@ -242,14 +248,14 @@ pub(crate) async fn read(
         .ok_or_else(|| {
             Problem::new(
                 Code::SnapshotNotFound,
-                "this node holds no such snapshot, or no longer: take another one here",
+                "the snapshot has expired or was not taken on this node: take a new one here",
             )
         })?;
     let permit = Arc::clone(&api.snapshots.readers).try_acquire_owned();
     let Ok(permit) = permit else {
         return Err(Problem::new(
             Code::Overloaded,
-            "as many snapshots are read as may be at once",
+            "too many snapshot downloads are in progress",
         ));
     };
     let note = NoteSnapshot {
@@ -280,8 +286,8 @@ enum Piece {
     Failed(io::Error),
 }
 
-/// The bytes of a backup, made on a thread of its own as fast as they are read. A reader that takes nothing for too
-/// long gets no more, so that it does not hold a copy for ever.
+/// Streams a backup from a blocking thread, with backpressure. A stalled download is aborted so
+/// that it cannot pin the snapshot forever.
 fn chunks(
     backend: Arc<dyn Backend>,
     held: Arc<Held>,
@@ -296,11 +302,11 @@ fn chunks(
             Ok(()) => Piece::End,
             Err(error) => {
                 let moved = error.get_ref().is_some_and(|inner| inner.is::<Moved>());
-                tracing::warn!(%error, snapshot.id = held.header.id, moved, "a snapshot was not read to its end");
+                tracing::warn!(%error, snapshot.id = held.header.id, moved, "snapshot download failed");
                 Piece::Failed(error)
             }
         };
-        // whoever has gone away does not hear of it
+        // This fails only if the client has disconnected or stalled.
         drop(hand_over(&pieces, ended, stall));
         drop(permit);
     }));
@@ -310,7 +316,7 @@ fn chunks(
             Some(Piece::Bytes(bytes)) => Some((Ok(bytes), Some(made))),
             Some(Piece::End) => None,
             Some(Piece::Failed(error)) => Some((Err(error), None)),
-            None => Some((Err(io::Error::other("nobody makes it any more")), None)),
+            None => Some((Err(io::Error::other("the export was aborted")), None)),
         }
     })
 }
@@ -325,7 +331,7 @@ fn hand_over(pieces: &mpsc::Sender<Piece>, piece: Piece, stall: Duration) -> io:
                 return Err(io::Error::other("the reader is gone"));
             }
             Err(mpsc::error::TrySendError::Full(_)) if waited >= stall => {
-                return Err(io::Error::other("the reader took nothing for too long"));
+                return Err(io::Error::other("the reader stalled for too long"));
             }
             Err(mpsc::error::TrySendError::Full(back)) => piece = back,
         }

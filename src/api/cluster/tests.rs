@@ -1,4 +1,4 @@
-//! The cluster through the real router.
+//! Tests of the cluster endpoints.
 
 use ampora_raft::ids::{Epoch, NodeId};
 use ampora_raft::proposal::Proposal;
@@ -25,7 +25,7 @@ impl Site {
             .await
     }
 
-    /// The node has ended.
+    /// Marks a node as stopped.
     pub(super) fn dies(&self, id: u64) {
         let (node, epoch) = (NodeId(id), Epoch(1));
         self.apply(Proposal::LeaveNode { node, epoch });
@@ -33,7 +33,7 @@ impl Site {
 }
 
 #[tokio::test]
-async fn a_join_token_says_where_who_and_what_and_a_line_to_type() {
+async fn join_token_includes_addresses_keys_and_a_command() {
     let site = Site::new();
     let made = site
         .tell("/join-tokens", json!({"uses": 2, "ttl_seconds": 60}))
@@ -65,7 +65,12 @@ async fn a_join_token_says_where_who_and_what_and_a_line_to_type() {
     assert!(started.ends_with(joins), "{command}");
     assert!(!started.contains(text), "{command}");
     let view = crate::api::backend::Backend::view(&*site.memory);
-    let kept = view.fleet.join_tokens().next().expect("kept").clone();
+    let kept = view
+        .fleet
+        .join_tokens()
+        .next()
+        .expect("a stored token")
+        .clone();
     assert_eq!(
         (kept.hash, kept.uses, &*kept.created_by),
         (token.key().expect("a key").key_hash(), 2, "admin")
@@ -73,7 +78,7 @@ async fn a_join_token_says_where_who_and_what_and_a_line_to_type() {
 }
 
 #[tokio::test]
-async fn a_repeated_call_makes_one_token_and_shows_its_text_once() {
+async fn replay_creates_one_token_and_omits_the_secret() {
     let site = Site::new();
     let ask = || {
         let asked = site.admin(Method::POST, "/join-tokens").json(&json!({}));
@@ -90,7 +95,7 @@ async fn a_repeated_call_makes_one_token_and_shows_its_text_once() {
 }
 
 #[tokio::test]
-async fn join_tokens_are_listed_without_their_texts_and_revoked() {
+async fn join_tokens_are_listed_without_secrets_and_revoked() {
     let site = Site::new();
     let made = site
         .tell("/join-tokens", json!({"uses": 2, "ttl_seconds": 60}))
@@ -114,7 +119,7 @@ async fn join_tokens_are_listed_without_their_texts_and_revoked() {
 }
 
 #[tokio::test]
-async fn join_tokens_have_bounds_and_need_an_open_door() {
+async fn join_tokens_are_validated_and_require_the_peer_listener() {
     let site = Site::new();
     for form in [
         json!({"uses": 0}),
@@ -133,7 +138,7 @@ async fn join_tokens_have_bounds_and_need_an_open_door() {
 }
 
 #[tokio::test]
-async fn nothing_of_it_is_for_operators() {
+async fn cluster_changes_require_the_admin_role() {
     let site = Site::new();
     for (method, path) in [
         (Method::POST, "/join-tokens"),
@@ -149,7 +154,7 @@ async fn nothing_of_it_is_for_operators() {
 }
 
 #[tokio::test]
-async fn what_would_lose_the_quorum_is_refused_with_the_arithmetic() {
+async fn quorum_loss_is_rejected_with_an_explanation() {
     let site = Site::new();
     site.members(3, 0);
     site.dies(3);
@@ -198,7 +203,7 @@ async fn a_removed_node_stops_voting_first_and_is_forgotten() {
     assert_eq!(
         names,
         ["node-one", "node-2", ""],
-        "it follows until the leader ends that"
+        "the node is a learner until the leader drops it"
     );
     site.remove(9).await.problem(404, "node_not_found");
 }
@@ -206,7 +211,7 @@ async fn a_removed_node_stops_voting_first_and_is_forgotten() {
 #[tokio::test]
 async fn a_leader_hands_over_before_it_stops_voting() {
     let site = Site::new();
-    // a fleet whose upgrade is not finalized: one that can note it leaves it to the duty
+    // Only below the required feature level does the handler perform the steps itself.
     site.members_as_they_are(3, 0);
     site.tell("/members", json!({"node_id": 1, "role": "learner"}))
         .await
@@ -275,13 +280,13 @@ async fn only_a_live_voter_leads() {
 }
 
 #[tokio::test]
-async fn an_empty_node_that_runs_alone_moves_and_others_stay() {
+async fn only_an_empty_standalone_node_joins_without_discard() {
     let site = Site::new();
     let made = site.tell("/join-tokens", json!({})).await.ok(201);
     let token = made["token"].clone();
     let wrong = site.tell("/join", json!({"token": "ampj_x"})).await;
     wrong.problem(422, "validation_failed");
-    // the tokens of the roles are more than the one of a directory
+    // The test tokens count as user data.
     let form = json!({"peer_address": "h:1", "token": token});
     let refused = site
         .tell("/join", form.clone())
@@ -298,7 +303,7 @@ async fn an_empty_node_that_runs_alone_moves_and_others_stay() {
     let discard = json!({"peer_address": "h:1", "token": token, "discard": true});
     let answer = site.tell("/join", discard.clone()).await.ok(202);
     assert_eq!(answer["state"], "joining");
-    assert_eq!(site.moved().expect("moved").0, "h:1");
+    assert_eq!(site.moved().expect("a join request").0, "h:1");
     site.refuse(ClusterError::Refused(
         "the join token is used up".to_owned(),
     ));
@@ -314,7 +319,7 @@ async fn an_empty_node_that_runs_alone_moves_and_others_stay() {
 }
 
 #[tokio::test]
-async fn the_feature_level_only_rises_to_what_all_know() {
+async fn feature_level_rises_only_to_what_all_nodes_support() {
     let site = Site::new();
     site.members(2, 0);
     let level = site.tell("/feature-level", json!({})).await.ok(200)["feature_level"].clone();

@@ -1,5 +1,5 @@
-//! Checks the files of a version before it is stored: each file has content, and its readers can read it. Collectors read YAML,
-//! clients in other languages read JSON. Nothing is changed.
+//! Validates the files of a version before it is stored. Files must not be empty, YAML must be
+//! readable by collectors, and JSON must be valid.
 
 use ampora_proto::config::{File, Files};
 use serde_json::Value;
@@ -12,7 +12,7 @@ use crate::collector::yaml::{self, Fault};
 use crate::tasks::{Tasks, heavy};
 use crate::view::redact;
 
-/// What a file is read as, from its content type.
+/// The format of a file, derived from its content type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Format {
     Yaml,
@@ -20,10 +20,12 @@ enum Format {
     Other,
 }
 
-/// Checks all files, and returns what is probably a mistake.
+/// Validates all files and returns findings about probable mistakes.
 ///
 /// # Errors
-/// `empty_configuration` without `allow_empty`, `invalid_yaml` and `validation_failed` with line and column.
+///
+/// Returns `empty_configuration` unless `allow_empty` is set, or `invalid_yaml` or
+/// `validation_failed` with a line and column.
 pub(super) async fn files(files: &Files, allow_empty: bool) -> Result<Vec<Finding>, Problem> {
     let files = files.clone();
     let checked = Tasks::new().spawn_blocking(move || check(&files, allow_empty));
@@ -50,7 +52,7 @@ fn check(files: &Files, allow_empty: bool) -> Result<Vec<Finding>, Problem> {
     Ok(as_collectors(files).1)
 }
 
-/// The same on a thread for heavy work.
+/// Runs the collector checks on a thread for CPU-heavy work.
 pub(super) async fn report(files: Files) -> Result<(Report, Vec<Finding>), Problem> {
     let checked = heavy(move || as_collectors(&files)).await;
     checked.map_err(|error| {
@@ -59,7 +61,7 @@ pub(super) async fn report(files: Files) -> Result<(Report, Vec<Finding>), Probl
     })
 }
 
-/// Checks the YAML files of a version as a collector gets them.
+/// Checks the YAML files of a version, merged as a collector would receive them.
 pub(super) fn as_collectors(files: &Files) -> (Report, Vec<Finding>) {
     let sources = files.iter().map(|file| Source {
         name: &file.name,
@@ -75,7 +77,7 @@ pub(super) fn as_collectors(files: &Files) -> (Report, Vec<Finding>) {
     (report, findings.collect())
 }
 
-/// Reads a file as its readers would, and says whether it has content.
+/// Parses a file according to its format, and returns whether it has content.
 fn read(at: usize, file: &File) -> Result<bool, Problem> {
     match Format::of(&file.content_type) {
         Format::Yaml => {
@@ -89,13 +91,13 @@ fn read(at: usize, file: &File) -> Result<bool, Problem> {
                 .map_err(|error| refuse(Code::ValidationFailed, at, file, json_fault(&error)))?;
             Ok(has_content(&value))
         }
-        // a comment or `null` is nothing in any format
+        // A file with only comments or `null` counts as empty in any format.
         Format::Other => Ok(yaml::read(&file.body).map_or(true, |read| read.has_content)),
     }
 }
 
 impl Format {
-    /// An empty content type says nothing.
+    /// Returns the format of a content type; `Other` if it is empty or unknown.
     fn of(content_type: &str) -> Format {
         let media = content_type.split(';').next().unwrap_or_default();
         match &*media.trim().to_ascii_lowercase() {
@@ -108,7 +110,7 @@ impl Format {
     }
 }
 
-/// White space alone, or a byte order mark.
+/// Returns whether a body contains only whitespace and an optional byte order mark.
 fn is_blank(body: &[u8]) -> bool {
     let body = body.strip_prefix(b"\xef\xbb\xbf").unwrap_or(body);
     body.trim_ascii().is_empty()
@@ -125,7 +127,7 @@ fn has_content(value: &Value) -> bool {
 
 fn json_fault(error: &serde_json::Error) -> Fault {
     let (line, column) = (error.line(), error.column());
-    // the library repeats the place within its message
+    // The library's message repeats the position.
     let place = format!(" at line {line} column {column}");
     Fault {
         line,
@@ -142,11 +144,11 @@ fn refuse_empty(empty: &[&File], count: usize) -> Problem {
         }
         _ => "there is no content: every collector would run without pipelines".to_owned(),
     };
-    let detail = format!("{what}; if that is meant, say \"allow_empty\": true");
+    let detail = format!("{what}; set \"allow_empty\": true to confirm");
     Problem::new(Code::EmptyConfiguration, detail)
 }
 
-/// The name of a file before a message about it.
+/// Returns the file name as a message prefix, or an empty string for an unnamed file.
 fn place(file: &File) -> String {
     if file.name.is_empty() {
         return String::new();

@@ -12,7 +12,8 @@ use crate::api::extract::{Segments, Write};
 use crate::api::problem::{Code, Problem};
 use crate::api::reject::refused;
 
-/// Entries of one call: an entry removes at least some seven versions, and there are at most a thousand.
+/// Maximum number of log entries per request. Each removes about seven or more of at most 1000
+/// versions.
 const STEPS_MAX: usize = 256;
 
 /// `DELETE /configurations/{name}`.
@@ -33,7 +34,7 @@ pub(crate) async fn delete(
         if !more {
             return Ok(StatusCode::NO_CONTENT);
         }
-        // the rest of what the first entry recorded
+        // Only the first step creates an audit record.
         committed = api.backend.propose(write.step_origin(), step()).await?;
         if matches!(
             committed.outcome,

@@ -1,4 +1,4 @@
-//! What `/configurations` takes and answers, for the document.
+//! OpenAPI operations for `/configurations`.
 
 use http::Method;
 use serde_json::json;
@@ -12,7 +12,7 @@ use crate::api::openapi::Operation;
 use crate::api::problem::Code;
 
 const ONE: &str = "/api/v1/configurations/{name}";
-const TAG: &str = "The number of the newest version: what `If-Match` takes.";
+const TAG: &str = "The number of the newest version, for use in `If-Match`.";
 const EXAMPLE: &str = "receivers:\n  otlp:\n    protocols:\n      grpc:\n";
 
 /// Returns the OpenAPI operations of this module.
@@ -22,16 +22,16 @@ pub(crate) fn operations() -> Vec<Operation> {
         Operation::get(
             "/api/v1/configurations",
             "list_configurations",
-            "Configurations, by name",
+            "List configurations by name",
         )
         .query::<FindQuery>()
         .answers::<ConfigurationList>(200, "A page of results"),
         Operation::get(
             ONE,
             "show_configuration",
-            "A configuration with a page of its versions",
+            "Get a configuration and its versions",
         )
-        .says("Newest first.")
+        .says("Versions are listed newest first.")
         .query::<ListQuery>()
         .answers::<Whole>(200, "The configuration")
         .with("ETag", TAG)
@@ -39,9 +39,12 @@ pub(crate) fn operations() -> Vec<Operation> {
         Operation::get(
             "/api/v1/configurations/{name}/versions/{version}",
             "show_version",
-            "A version with its files",
+            "Get a version and its files",
         )
-        .says("Secrets are hidden unless an operator asks for `raw`, which is noted in the audit first.")
+        .says(
+            "Secrets are redacted unless an operator sets `raw`, which creates an audit record \
+             first.",
+        )
         .query::<RawQuery>()
         .asks_the_log()
         .answers::<VersionWithFiles>(200, "The version")
@@ -53,33 +56,33 @@ pub(crate) fn operations() -> Vec<Operation> {
         Operation::get(
             "/api/v1/configurations/{name}/diff",
             "diff_versions",
-            "What differs between two versions",
+            "Compare two versions",
         )
         .says(
-            "Secrets are hidden before versions are compared; where one differs, its line is shown and marked. Operators \
-             may ask for `raw`.",
+            "Secrets are redacted, and a line whose secret changed is marked. Operators can set \
+             `raw` to see the secrets.",
         )
         .query::<DiffQuery>()
         .asks_the_log()
-        .answers::<Differences>(200, "File by file")
+        .answers::<Differences>(200, "The differences by file")
         .fails(&[Code::ConfigurationNotFound, Code::VersionNotFound]),
         create(
             Method::PUT,
             ONE,
             "put_configuration",
-            "Make these bytes the newest version",
+            "Create or update a configuration",
         ),
         create(
             Method::POST,
             "/api/v1/configurations/{name}/versions",
             "create_version",
-            "Make a version of these bytes",
+            "Create a version",
         ),
     ]);
     operations
 }
 
-/// What is done before there is a version, and when no version is needed any more.
+/// Returns the OpenAPI operations that check and delete configurations.
 fn first_and_last() -> Vec<Operation> {
     vec![
         Operation::write(
@@ -89,16 +92,17 @@ fn first_and_last() -> Vec<Operation> {
             "Check files as a collector reads them",
         )
         .says(
-            "Changes nothing. Files are merged by name, the one without a name last. An `error` is what collectors refuse; \
-             what the check does not know it accepts. With `group` or `selector`, `missing_components` has the types that \
-             connected agents reported to lack; an agent that has not reported its components lacks none.",
+            "Stores nothing. Files are merged in name order, with the unnamed file last. An \
+             `error` means that collectors reject the configuration; unknown constructs are \
+             accepted. With `group` or `selector`, `missing_components` lists the component types \
+             that connected agents lack. Agents that do not report their components are ignored.",
         )
         .query::<AgentsForm>()
         .takes::<DraftForm>(&json!({
             "files": [{"name": "collector.yaml", "content_type": "text/yaml", "body": EXAMPLE}],
         }))
         .takes_text("text/yaml", EXAMPLE)
-        .answers::<Checked>(200, "What was found")
+        .answers::<Checked>(200, "The result of the check")
         .fails(&[Code::GroupNotFound, Code::InvalidSelector]),
         Operation::write(
             Method::DELETE,
@@ -106,13 +110,16 @@ fn first_and_last() -> Vec<Operation> {
             "delete_configuration",
             "Delete a configuration with its versions",
         )
-        .says("Refused while a group uses it. Agents that run it go on with it. Versions of a new one of this name begin at 1.")
-        .answers_nothing(204, "It is gone")
+        .says(
+            "Fails while a group uses the configuration. Agents that run it keep running it. If \
+             the name is reused, version numbers restart at 1.",
+        )
+        .answers_nothing(204, "The resource was deleted")
         .fails(&[Code::ConfigurationInUse, Code::ConfigurationNotFound]),
     ]
 }
 
-/// Both words for the same.
+/// Describes one of the two equivalent operations that create a version.
 fn create(
     method: Method,
     path: &'static str,
@@ -121,11 +128,12 @@ fn create(
 ) -> Operation {
     Operation::write(method, path, id, summary)
         .says(
-            "Bytes are kept as given and never change. The configuration is made when it is new. The bytes of the \
-             newest version answer that version; the bytes of an older one make a new version, so that deploying an \
-             earlier file rolls back. YAML that collectors cannot read is refused, and so is \
-             JSON that is not valid. Files without content would leave collectors without pipelines and so need \
-             `allow_empty`. Probable mistakes stand in `findings`. 1 MiB in all files together.",
+            "Stores the files unchanged as an immutable version, and creates the configuration if \
+             necessary. Content equal to the newest version returns that version. Content equal to \
+             an older version creates a new one, so deploying an earlier file rolls back. Invalid \
+             JSON and YAML that collectors cannot read are rejected. Empty files require \
+             `allow_empty`, because they leave collectors without pipelines. Probable mistakes are \
+             reported in `findings`. The total size is limited to 1 MiB.",
         )
         .query::<CreateQuery>()
         .takes::<Form>(&json!({
@@ -133,7 +141,7 @@ fn create(
             "comment": "first",
         }))
         .takes_text("text/yaml", EXAMPLE)
-        .answers::<VersionMade>(200, "The newest version, which has these bytes already")
+        .answers::<VersionMade>(200, "The newest version, which already has this content")
         .answers::<VersionMade>(201, "The new version")
         .with("ETag", TAG)
         .header("If-Match")

@@ -1,7 +1,8 @@
-//! `GET /configurations/{name}/diff`: what differs between two versions, file by file.
+//! `GET /configurations/{name}/diff`: compares two versions file by file.
 //!
-//! Secrets are hidden before versions are compared; where they alone differ, lines say so. Files may be hostile: all comparisons of
-//! one call share one deadline, beyond which a difference is true but not the shortest, and one bound of bytes.
+//! Secrets are redacted, and changed secrets are marked. To withstand hostile input, all files in a
+//! request share one size limit and one deadline. After the deadline, diffs are still correct but
+//! no longer minimal.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -21,19 +22,19 @@ use crate::clock::SystemClock;
 use crate::tasks::Tasks;
 use crate::view::redact;
 
-/// Time in which the comparisons of one call look for the shortest difference.
+/// The time that one request may spend searching for minimal diffs.
 const SEARCH_MAX: Duration = Duration::from_millis(500);
 
-/// Bytes of all differences of one call; a file beyond it is named without its difference.
+/// Maximum total size of the diffs in a response. Files beyond it are listed without a diff.
 const DIFF_BYTES_MAX: usize = 2 * 1024 * 1024;
 
-/// What follows a secret that the version before does not have.
+/// The suffix of a redacted secret that does not occur in the old version.
 const NEW_SECRET: &str = " (new)";
 
 /// Unchanged lines around a change.
 const CONTEXT_LINES: usize = 3;
 
-/// Which versions.
+/// The versions to compare.
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct DiffQuery {
@@ -43,35 +44,35 @@ pub(crate) struct DiffQuery {
     /// The number of a version, or `newest`.
     #[param(value_type = String, required, pattern = "^([1-9][0-9]{0,8}|newest)$", example = "newest")]
     to: Option<String>,
-    /// With secrets: for operators and administrators, and only after the log has the record of who asks.
+    /// Disables redaction. Requires the operator role, and creates an audit record first.
     raw: Option<bool>,
 }
 
-/// What differs between two versions of a configuration.
+/// The differences between two versions of a configuration.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = VersionDiff)]
 pub(crate) struct Differences {
-    /// Every file that either has.
+    /// All files of either version.
     files: Vec<FileDiff>,
     from: u32,
     name: String,
-    /// Whether secrets are hidden: not where `raw` asked for the bytes as they were given.
+    /// Whether secrets are redacted; false if `raw` was set.
     redacted: bool,
     to: u32,
 }
 
-/// What differs in a file.
+/// The differences in one file.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct FileDiff {
     /// `added`, `removed`, `same` or `changed`.
     change: &'static str,
-    /// A unified diff; empty for the same.
+    /// A unified diff; empty if the file is unchanged.
     diff: Option<String>,
     from_content_type: Option<String>,
     name: String,
-    /// Why there is no diff: `too_large` or `not_text`.
+    /// The reason why the diff is omitted: `too_large` or `not_text`.
     omitted: Option<&'static str>,
-    /// Only secrets differ: lines of the diff look alike, and new secrets are marked.
+    /// Whether only secrets differ. New secrets are marked in the diff.
     only_secrets: bool,
     to_content_type: Option<String>,
 }
@@ -86,13 +87,7 @@ pub(crate) async fn diff(
     let raw = wants_raw(query.raw, &reader)?;
     let (configuration, _) = find(&api, &name)?;
     let named = |text: Option<String>, pointer: &str| {
-        let missing = || {
-            Problem::at(
-                Code::InvalidParameter,
-                pointer,
-                "from and to name the versions to compare",
-            )
-        };
+        let missing = || Problem::at(Code::InvalidParameter, pointer, "from and to are required");
         find_version(&configuration, &text.ok_or_else(missing)?, pointer)
     };
     let from = named(query.from, "/query/from")?;
@@ -116,7 +111,7 @@ pub(crate) async fn diff(
     }))
 }
 
-/// Every file of either version, by name.
+/// Compares all files of either version, in name order.
 fn compare(labels: &[String; 2], old: &Files, new: &Files, raw: bool) -> Vec<FileDiff> {
     let mut both: BTreeMap<&str, [Option<&File>; 2]> = BTreeMap::new();
     for (side, files) in [old, new].into_iter().enumerate() {
@@ -190,8 +185,8 @@ struct Redacted {
     only_secrets: bool,
 }
 
-/// Compares texts whose secrets have numbers, then hides the numbers: a line that looks alike on both sides has another
-/// secret.
+/// Compares texts with numbered markers in place of secrets, so that a changed secret changes its
+/// line. The markers are then replaced with the placeholder.
 fn redacted(texts: [&str; 2], paths: &[String; 2], search: Duration) -> Redacted {
     let mut marks = redact::Marks::default();
     let marked = texts.map(|text| redact::marked(text, &mut marks));
@@ -245,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn every_file_of_either_version_is_named() {
+    fn all_files_of_either_version_are_listed() {
         let old: &[(&str, &[u8])] = &[
             ("", b"a: 1\nb: 2\n"),
             ("gone", b"x\n"),
@@ -299,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn hostile_files_take_a_bounded_time_and_answer() {
+    fn hostile_files_are_compared_in_bounded_time() {
         let lines = |seed: u64| -> Vec<u8> {
             let mut state = seed;
             let next = move || {
@@ -323,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn differences_beyond_the_bound_are_left_out() {
+    fn diffs_beyond_the_size_limit_are_omitted() {
         let lines = vec![b'\n'; 500_000];
         let found = compared(
             &[("a", &lines), ("b", &lines)],

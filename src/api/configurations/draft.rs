@@ -1,4 +1,4 @@
-//! `POST /configurations/check`: what a collector would make of files, before they are a version.
+//! `POST /configurations/check`: checks configuration files without storing them.
 
 use ampora_proto::config::Files;
 use axum::Json;
@@ -16,7 +16,7 @@ use crate::api::findings::Finding;
 use crate::api::problem::{Code, Problem};
 use crate::collector::check::{Pipeline, Report};
 
-/// What a configuration is, and what is wrong with it.
+/// The structure of a configuration and the issues found in it.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = CheckedConfiguration)]
 pub(crate) struct Checked {
@@ -24,9 +24,9 @@ pub(crate) struct Checked {
     connectors: Vec<String>,
     /// The extensions that are started.
     extensions: Vec<String>,
-    /// The errors first; at most 100.
+    /// Up to 100 findings, errors first.
     findings: Vec<Finding>,
-    /// Types that the agents lack which the question was about.
+    /// The component types that the selected agents lack.
     missing_components: Vec<MissingComponent>,
     pipelines: Vec<PipelineShown>,
 }
@@ -38,7 +38,7 @@ struct PipelineShown {
     exporters: Vec<String>,
     #[schema(example = "traces/2")]
     name: String,
-    /// In their order.
+    /// The processors, in execution order.
     processors: Vec<String>,
     receivers: Vec<String>,
     /// `traces`, `metrics`, `logs` or `profiles`.
@@ -96,7 +96,7 @@ pub(crate) async fn check_draft(
             missing::of_selected(&api, &view.fleet, &selector, &report.needs).await
         }
         (Some(_), Some(_)) => {
-            let detail = "name either a group or a selector";
+            let detail = "specify either a group or a selector";
             return Err(Problem::at(Code::ValidationFailed, "/selector", detail));
         }
     };
@@ -106,7 +106,7 @@ pub(crate) async fn check_draft(
     }))
 }
 
-/// The same answer without a node, which knows no agents.
+/// Checks files offline, without looking for missing components.
 pub(crate) fn check_files(files: &Files) -> Checked {
     let (report, findings) = check::as_collectors(files);
     Checked::of(report, findings)

@@ -1,7 +1,7 @@
-//! Components that a configuration needs and that connected agents have reported to lack.
+//! Finds components that a configuration requires but connected agents lack.
 //!
-//! Agents of one build report the same list, so that a few bodies say it for a whole group. An agent lacks nothing that
-//! it has not reported, and neither does one whose list cannot be read in time.
+//! Agents of the same build report the same component list, so a few lists cover a whole group.
+//! Agents are ignored if they report no list or if it cannot be read in time.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -21,19 +21,19 @@ use crate::api::backend::{Reported, ReportedKind};
 use crate::api::problem::{Code, Detail, Problem};
 use crate::collector::components::Component;
 
-/// Different lists that are read.
+/// Maximum number of distinct component lists to read.
 const LISTS_MAX: usize = 16;
-/// For all of them: some are on other nodes.
+/// Total timeout for reading the lists, some of which are on other nodes.
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
-/// Agents that are named for each component.
+/// Maximum number of example agents per component.
 const EXAMPLES_MAX: usize = 3;
 
 /// A type of component that agents lack.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct MissingComponent {
-    /// How many lack it.
+    /// The number of agents that lack the component.
     agents: usize,
-    /// At most three of them.
+    /// Up to three of these agents.
     #[schema(value_type = Vec<String>)]
     examples: Vec<InstanceUid>,
     /// `receiver`, `processor`, `exporter`, `connector` or `extension`.
@@ -42,14 +42,14 @@ pub(crate) struct MissingComponent {
     r#type: String,
 }
 
-/// Connected agents that reported one list.
+/// The connected agents that reported the same component list.
 struct Alike {
     agents: usize,
     examples: Vec<InstanceUid>,
     list: Reported,
 }
 
-/// What members of a group lack.
+/// Returns the required components that members of a group lack.
 pub(super) async fn of_group(
     api: &Api,
     fleet: &Fleet,
@@ -64,7 +64,7 @@ pub(super) async fn of_group(
     lacked(api, alike, needs).await
 }
 
-/// What the agents lack that a selector chooses.
+/// Returns the required components that agents matching a selector lack.
 pub(super) async fn of_selected(
     api: &Api,
     fleet: &Fleet,
@@ -155,10 +155,11 @@ fn add(
     }
 }
 
-/// Refuses a version that names components which members of the group lack.
+/// Rejects a version that requires components which members of the group lack.
 ///
 /// # Errors
-/// 409 `components_missing` with the list.
+///
+/// Returns 409 `components_missing` with the list of components.
 pub(crate) async fn refuse_missing(
     api: &Api,
     fleet: &Fleet,
@@ -177,7 +178,8 @@ pub(crate) async fn refuse_missing(
         return Ok(());
     }
     let detail = format!(
-        "{}@{} names components that connected agents of {} lack; if that is meant, say \"allow_missing\": true",
+        "{}@{} uses components that connected agents of {} lack; set \"allow_missing\": true to \
+         confirm",
         version.configuration, version.version, group.name
     );
     let problem = Problem::new(Code::ComponentsMissing, detail);

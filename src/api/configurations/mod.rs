@@ -1,7 +1,8 @@
-//! `/configurations`: named containers of immutable versions.
+//! `/configurations`: manages named lists of immutable versions.
 //!
-//! A version is made in two steps: its canonical bytes go to the log in parts, then one proposal makes the
-//! version of them. Parts are safe to repeat and useless alone, so only the second step carries the key.
+//! Creating a version first stages its canonical bytes in the log in parts, then submits one
+//! proposal that refers to them. Staging is idempotent and has no visible effect, so only the last
+//! proposal carries the idempotency key.
 
 mod check;
 mod delete;
@@ -51,10 +52,10 @@ use super::reject::{checked_name, refused, unreadable};
 use crate::tasks::heavy;
 use crate::view::redact;
 
-/// Bytes of one part: under the 256 KiB of an entry with room for what surrounds it.
+/// Size of a staged part: the 256 KiB entry limit minus a margin for metadata.
 const PART_BYTES: usize = 240 * 1024;
 
-/// A page of a list without filters.
+/// Pagination parameters for the versions of a configuration.
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ListQuery {
@@ -62,11 +63,11 @@ pub(crate) struct ListQuery {
     r#continue: Option<String>,
 }
 
-/// A page of configurations.
+/// The query of `GET /configurations`.
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct FindQuery {
-    /// A part of the name, in upper or lower case.
+    /// A case-insensitive substring of the name.
     #[param(example = "edge")]
     text: Option<String>,
     limit: Option<String>,
@@ -100,7 +101,7 @@ pub(crate) async fn list(
     }))
 }
 
-/// The groups that use each configuration, by name.
+/// Maps each configuration name to the groups that use it.
 async fn users(view: &View) -> BTreeMap<Arc<str>, Vec<UserShown>> {
     let members = members(view).await;
     let mut users: BTreeMap<Arc<str>, Vec<UserShown>> = BTreeMap::new();
@@ -157,7 +158,7 @@ pub(crate) async fn show(
     Ok(tagged(StatusCode::OK, answer, configuration.newest))
 }
 
-/// An answer with the entity tag of its configuration: the number of the newest version.
+/// Builds a response whose `ETag` is the number of the newest version.
 fn tagged<T: Serialize>(status: StatusCode, answer: T, newest: u32) -> Response {
     let mut response = (status, Json(answer)).into_response();
     if let Some(tag) = precondition::tag(newest.into()) {
@@ -166,7 +167,7 @@ fn tagged<T: Serialize>(status: StatusCode, answer: T, newest: u32) -> Response 
     response
 }
 
-/// `GET /configurations/{name}/versions/{n}`. `newest` is a number too.
+/// `GET /configurations/{name}/versions/{n}`, where `n` is a number or `newest`.
 pub(crate) async fn version(
     State(api): State<Api>,
     Segments((name, number)): Segments<(String, String)>,
@@ -185,19 +186,20 @@ pub(crate) async fn version(
     answer.map(Json).map_err(|error| unreadable(&error))
 }
 
-/// The query of versions and what differs between them.
+/// Query parameters for reading a version.
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct RawQuery {
-    /// With secrets: for operators and administrators, and only after the log has the record of who asks.
+    /// Disables redaction. Requires the operator role, and creates an audit record first.
     raw: Option<bool>,
 }
 
 impl RawQuery {
-    /// Whether secrets are asked for.
+    /// Returns whether unredacted content is requested.
     ///
     /// # Errors
-    /// 403 when they are, and the reader is a viewer.
+    ///
+    /// Returns 403 if a viewer requests it.
     fn wants(&self, reader: &Reader) -> Result<bool, Problem> {
         wants_raw(self.raw, reader)
     }
@@ -211,7 +213,7 @@ fn wants_raw(raw: Option<bool>, reader: &Reader) -> Result<bool, Problem> {
     Ok(raw)
 }
 
-/// Leaves the audit record before secrets are shown; without a quorum none are.
+/// Commits the audit record of a raw read. Without a quorum, this fails and no secret is returned.
 async fn note_raw(
     api: &Api,
     reader: &Reader,
@@ -232,7 +234,7 @@ async fn note_raw(
     }
 }
 
-/// A version by its number or the word `newest`.
+/// Looks up a version by its number or as `newest`.
 fn find_version<'a>(
     configuration: &'a Configuration,
     text: &str,
@@ -244,7 +246,7 @@ fn find_version<'a>(
             Problem::at(
                 Code::InvalidParameter,
                 pointer,
-                "a version is a number from 1 on, or the word newest",
+                "the version must be a positive number or newest",
             )
         })?,
     };
@@ -259,7 +261,7 @@ fn find_version<'a>(
     })
 }
 
-/// The files of a version as they were given.
+/// Reads the unredacted files of a version.
 async fn read_files(api: &Api, version: &Version) -> Result<Files, Problem> {
     let stored = api
         .backend
@@ -269,27 +271,27 @@ async fn read_files(api: &Api, version: &Version) -> Result<Files, Problem> {
     stored
         .and_then(|bytes| config::decode_files(Bytes::from(bytes)).ok())
         .ok_or_else(|| {
-            tracing::error!(config.hash = %version.hash, "the body of a version is not whole");
+            tracing::error!(config.hash = %version.hash, "the body of a version is incomplete");
             Problem::new(
                 Code::Internal,
-                "the stored body of this version is not whole",
+                "the stored body of this version is incomplete",
             )
         })
 }
 
-/// The query of a new version whose body is raw bytes.
+/// Query parameters for uploading a version as raw YAML.
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct CreateQuery {
-    /// That files without content are meant.
+    /// Allows files without content.
     allow_empty: Option<bool>,
-    /// What is new, for people: 512 bytes at most.
+    /// A description of the change, of at most 512 bytes.
     #[param(max_length = 512)]
     comment: Option<String>,
 }
 
-/// `POST /configurations/{name}/versions` and `PUT /configurations/{name}`: both take the same bodies and make these
-/// bytes the newest version, unless they are already. `If-Match` names the newest version that the caller saw.
+/// `POST /configurations/{name}/versions` and `PUT /configurations/{name}`: creates a version,
+/// unless the newest one has the same content. `If-Match` gives the expected newest version.
 pub(crate) async fn create(
     State(api): State<Api>,
     Segments(name): Segments<String>,
@@ -320,7 +322,7 @@ pub(crate) async fn create(
     };
     let proposal = match newest {
         None => Proposal::CreateVersion(version),
-        // a tag beyond the numbers of versions is never the newest one
+        // An out-of-range tag never matches the newest version.
         Some(newest) => Proposal::CreateVersionAfter {
             newest: u32::try_from(newest).unwrap_or(u32::MAX),
             version,
@@ -340,7 +342,7 @@ pub(crate) async fn create(
     Ok(tagged(status, answer, configuration.newest))
 }
 
-/// Refuses a text that was read without its secrets: agents would lose them.
+/// Rejects files copied from redacted output, which would send placeholders to agents.
 fn not_redacted(files: &Files) -> Result<(), Problem> {
     for (at, file) in files.iter().enumerate() {
         let text = std::str::from_utf8(&file.body).unwrap_or_default();
@@ -361,7 +363,7 @@ fn not_redacted(files: &Files) -> Result<(), Problem> {
     Ok(())
 }
 
-/// Brings the canonical bytes into the log, part by part.
+/// Stages the canonical bytes in the log, one part per entry.
 async fn stage(
     api: &Api,
     write: &Write,
@@ -370,7 +372,12 @@ async fn stage(
 ) -> Result<(), Problem> {
     let whole = config::encode_files(files);
     let count = whole.len().div_ceil(PART_BYTES);
-    let too_large = || Problem::new(Code::PayloadTooLarge, "the files are too large together");
+    let too_large = || {
+        Problem::new(
+            Code::PayloadTooLarge,
+            "the total size of the files is too large",
+        )
+    };
     let parts = u16::try_from(count).map_err(|_| too_large())?;
     for part in 0..parts {
         let from = usize::from(part) * PART_BYTES;

@@ -1,4 +1,4 @@
-//! Configurations and versions as REST shows them.
+//! The API representation of configurations and versions.
 
 use std::sync::Arc;
 
@@ -25,7 +25,7 @@ pub(crate) struct ConfigurationList {
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = ConfigurationSummary)]
 pub(crate) struct Listed {
-    /// On the newest version.
+    /// The comment on the newest version.
     comment: Arc<str>,
     /// The hash of the newest version.
     hash: Option<String>,
@@ -33,9 +33,9 @@ pub(crate) struct Listed {
     /// The number of the newest version.
     newest: u32,
     updated_at: Option<String>,
-    /// The name of a token.
+    /// The name of the token that created the newest version.
     updated_by: Option<Arc<str>>,
-    /// Groups that it is assigned to, by name.
+    /// The groups that the configuration is assigned to, by name.
     used_by: Vec<UserShown>,
     versions_count: usize,
 }
@@ -44,7 +44,7 @@ pub(crate) struct Listed {
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = ConfigurationUser)]
 pub(crate) struct UserShown {
-    /// Members of the group.
+    /// The number of members in the group.
     pub(super) agents: usize,
     pub(super) group: Arc<str>,
     /// The version that is assigned.
@@ -61,7 +61,7 @@ pub(crate) struct Summary {
     /// The number of the newest version.
     newest: u32,
     updated_at: Option<String>,
-    /// The name of a token.
+    /// The name of the token that created the newest version.
     updated_by: Option<Arc<str>>,
     versions_count: usize,
 }
@@ -78,13 +78,13 @@ pub(crate) struct Whole {
     /// The number of the newest version.
     newest: u32,
     updated_at: Option<String>,
-    /// The name of a token.
+    /// The name of the token that created the newest version.
     updated_by: Option<Arc<str>>,
     versions: Vec<VersionShown>,
     versions_count: usize,
 }
 
-/// A version without its bytes.
+/// A version without its file contents.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = Version)]
 pub(crate) struct VersionShown {
@@ -93,30 +93,30 @@ pub(crate) struct VersionShown {
     /// The name of the creator's token.
     created_by: Arc<str>,
     files: Vec<FileShown>,
-    /// What agents are offered and report: one number.
+    /// The configuration hash, which agents receive and report.
     hash: String,
     name: Arc<str>,
     version: u32,
 }
 
-/// The version that a request made or found.
+/// The version that an upload created or matched.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct VersionMade {
     #[serde(flatten)]
     version: VersionShown,
-    /// The latest earlier version with the same bytes: deploying an earlier file rolls back.
+    /// The latest earlier version with the same content, if any.
     same_bytes_as: Option<u32>,
-    /// Probable mistakes; the version is there in spite of them.
+    /// Probable mistakes. They do not prevent the version from being stored.
     findings: Vec<Finding>,
 }
 
-/// A file without its bytes.
+/// A file without its content.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = File)]
 pub(crate) struct FileShown {
     content_type: Arc<str>,
     name: Arc<str>,
-    /// Bytes.
+    /// The size in bytes.
     size: u32,
 }
 
@@ -128,15 +128,15 @@ pub(crate) struct VersionWithFiles {
     /// The name of the creator's token.
     created_by: Arc<str>,
     files: Vec<FileWithBody>,
-    /// What agents are offered and report: one number.
+    /// The configuration hash, which agents receive and report.
     hash: String,
     name: Arc<str>,
-    /// Whether secrets are hidden: not where `raw` asked for the bytes as they were given.
+    /// Whether secrets are redacted; false if `raw` was set.
     redacted: bool,
     version: u32,
 }
 
-/// A file with its bytes: text where they are, else base64.
+/// A file with its content. Raw content that is not UTF-8 is encoded in base64.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct FileWithBody {
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -147,7 +147,7 @@ pub(crate) struct FileWithBody {
     body_base64: Option<String>,
     content_type: String,
     name: String,
-    /// Bytes.
+    /// The size in bytes.
     size: usize,
 }
 
@@ -185,7 +185,7 @@ impl Summary {
         }
     }
 
-    /// The same with a page of its versions.
+    /// Adds a page of versions.
     pub(super) fn with(
         self,
         versions: Vec<VersionShown>,
@@ -219,7 +219,7 @@ impl VersionShown {
         }
     }
 
-    /// The same with its files.
+    /// Adds the file contents.
     pub(super) fn with(self, files: &config::Files, raw: bool) -> VersionWithFiles {
         VersionWithFiles {
             comment: self.comment,

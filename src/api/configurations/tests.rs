@@ -1,4 +1,4 @@
-//! Configurations through the real router.
+//! Tests of the configuration endpoints.
 
 use http::Method;
 use serde_json::{Value, json};
@@ -15,7 +15,7 @@ fn post<'a>(site: &'a Site, name: &str) -> Ask<'a> {
 }
 
 #[tokio::test]
-async fn raw_yaml_becomes_one_nameless_file_kept_as_given() {
+async fn raw_yaml_is_stored_unchanged_as_one_unnamed_file() {
     let site = Site::new();
     let answer = post(&site, "edge")
         .raw("text/yaml; charset=utf-8", YAML)
@@ -58,14 +58,14 @@ async fn raw_yaml_becomes_one_nameless_file_kept_as_given() {
     assert_eq!(newest, whole);
 }
 
-/// What operators see who ask for it as it was given.
+/// Reads a path without redaction, as an operator.
 async fn raw(site: &Site, path: &str) -> Value {
     let asked = site.ask(Method::GET, &format!("/api/v1{path}?raw=true"));
     asked.role("operator").send().await.ok(200)
 }
 
 #[tokio::test]
-async fn files_in_json_keep_their_bytes_and_text_stays_text() {
+async fn text_and_binary_files_round_trip() {
     let site = Site::new();
     let body = json!({
         "files": [
@@ -87,7 +87,7 @@ async fn files_in_json_keep_their_bytes_and_text_stays_text() {
 }
 
 #[tokio::test]
-async fn bytes_of_the_newest_version_answer_it_and_earlier_ones_make_a_new_version() {
+async fn upload_is_deduplicated_only_against_the_newest_version() {
     let site = Site::new();
     site.version("edge", "a: 1\n").await;
     let second = site.version("edge", "a: 2\n").await;
@@ -130,7 +130,7 @@ async fn bytes_of_the_newest_version_answer_it_and_earlier_ones_make_a_new_versi
 }
 
 #[tokio::test]
-async fn writers_at_once_make_one_version_of_the_same_bytes() {
+async fn concurrent_identical_uploads_create_one_version() {
     let site = Site::new();
     site.version("edge", "a: 1\n").await;
     site.version("edge", "a: 2\n").await;
@@ -149,7 +149,7 @@ async fn writers_at_once_make_one_version_of_the_same_bytes() {
 }
 
 #[tokio::test]
-async fn a_replayed_key_answers_what_the_first_answered() {
+async fn replay_returns_the_original_response() {
     let site = Site::new();
     let ask = |body: &'static str| {
         post(&site, "edge")
@@ -166,7 +166,7 @@ async fn a_replayed_key_answers_what_the_first_answered() {
 }
 
 #[tokio::test]
-async fn a_mebibyte_is_taken_and_a_byte_more_is_not() {
+async fn size_limit_is_exactly_one_mebibyte() {
     let site = Site::new();
     let largest = format!("a: {}\n", "x".repeat(1024 * 1024 - 4));
     assert_eq!(largest.len(), 1024 * 1024);
@@ -186,7 +186,7 @@ async fn a_mebibyte_is_taken_and_a_byte_more_is_not() {
 }
 
 #[tokio::test]
-async fn odd_names_files_and_types_are_refused() {
+async fn invalid_names_files_and_types_are_rejected() {
     let site = Site::new();
     for name in ["Edge", "-x", "a%2Fb", &"x".repeat(64)] {
         post(&site, name)
@@ -221,7 +221,7 @@ async fn odd_names_files_and_types_are_refused() {
 }
 
 #[tokio::test]
-async fn what_is_not_there_is_404_and_lists_are_paged() {
+async fn unknown_resources_are_404_and_lists_are_paginated() {
     let site = Site::new();
     site.get("/configurations/none")
         .await
@@ -269,7 +269,7 @@ async fn what_is_not_there_is_404_and_lists_are_paged() {
 }
 
 #[tokio::test]
-async fn preconditions_hold_versions_back() {
+async fn failed_preconditions_create_no_version() {
     let site = Site::new();
     let with = |header: &'static str, value: &str, body: &'static str| {
         post(&site, "edge")

@@ -1,4 +1,4 @@
-//! The two forms in which a version is given: raw YAML, or JSON with files.
+//! Parses uploads, which are either raw YAML or JSON with a list of files.
 
 use ampora_proto::config::{BODY_BYTES_MAX, File, Files, FilesError};
 use base64::Engine;
@@ -11,10 +11,10 @@ use crate::api::extract::Write;
 use crate::api::problem::{Code, Problem};
 use crate::collector;
 
-/// Bytes of a comment.
+/// Maximum length of a comment in bytes.
 const COMMENT_BYTES_MAX: usize = 512;
 
-/// Media types of raw YAML; what is stored and offered to agents is always `text/yaml`.
+/// Accepted media types of raw YAML. All are stored and offered to agents as `text/yaml`.
 const YAML: [&str; 4] = [
     "text/yaml",
     "application/yaml",
@@ -22,7 +22,7 @@ const YAML: [&str; 4] = [
     "text/x-yaml",
 ];
 
-/// A version as given.
+/// A parsed upload.
 #[derive(Debug)]
 pub(super) struct Upload {
     pub(super) files: Files,
@@ -30,17 +30,17 @@ pub(super) struct Upload {
     pub(super) allow_empty: bool,
 }
 
-/// A version with its files.
+/// A request to create a version.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(as = NewVersion)]
 pub(super) struct Form {
     files: Vec<FormFile>,
-    /// What is new, for people: 512 bytes at most.
+    /// A description of the change, of at most 512 bytes.
     #[serde(default)]
     #[schema(max_length = 512)]
     comment: String,
-    /// That files without content are meant.
+    /// Allows files without content.
     #[serde(default)]
     allow_empty: bool,
 }
@@ -50,24 +50,26 @@ pub(super) struct Form {
 #[serde(deny_unknown_fields)]
 #[schema(as = NewFile)]
 struct FormFile {
-    /// The key in OpAMP's config map; different in each file.
+    /// The key in the OpAMP config map. It must be unique within the version.
     #[serde(default)]
     name: String,
-    /// Without it, it follows from the ending of the name: `application/json` for `.json`, `text/yaml` for `.yaml`, `.yml` and
-    /// names without an ending, otherwise `text/plain` or, in base64, `application/octet-stream`.
+    /// The content type. The default depends on the extension: `application/json` for `.json`;
+    /// `text/yaml` for `.yaml`, `.yml` or none; otherwise `text/plain`, or
+    /// `application/octet-stream` with `body_base64`.
     content_type: Option<String>,
-    /// Text.
+    /// The content as text.
     body: Option<String>,
-    /// Bytes that are not text.
+    /// The content in base64.
     #[schema(format = Byte)]
     body_base64: Option<String>,
 }
 
 impl Upload {
-    /// Reads either form.
+    /// Parses a YAML or JSON upload.
     ///
     /// # Errors
-    /// 415 for another content type, 4xx for what cannot be a version.
+    ///
+    /// Returns 415 for another content type, and another 4xx status for invalid content.
     pub(super) fn parse(
         write: &Write,
         comment: Option<String>,
@@ -102,57 +104,58 @@ impl Upload {
             return Err(Problem::at(
                 Code::ValidationFailed,
                 "/comment",
-                format_args!("a comment may have {COMMENT_BYTES_MAX} bytes"),
+                format_args!("a comment must not exceed {COMMENT_BYTES_MAX} bytes"),
             ));
         }
         Ok(upload)
     }
 }
 
-/// Files to check, as given.
+/// A parsed request to check files.
 #[derive(Debug)]
 pub(super) struct Draft {
     pub(super) files: Files,
     pub(super) agents: AgentsForm,
 }
 
-/// Which agents the files are for.
+/// The agents to check for missing components.
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct AgentsForm {
-    /// The name of a group: adds which components its agents lack.
+    /// Reports the components that members of this group lack.
     #[param(example = "prod")]
     pub(super) group: Option<String>,
-    /// The same for the agents that it chooses.
+    /// Reports the components that agents matching this selector lack.
     #[param(format = "ampora-selector", example = "env=prod")]
     pub(super) selector: Option<String>,
 }
 
-/// Files to check, as a version is given.
+/// Files to check, in the same format as a new version.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(as = ConfigurationDraft)]
 pub(super) struct DraftForm {
     files: Vec<FormFile>,
-    /// Is not looked at.
+    /// Ignored.
     #[serde(default, rename = "comment")]
     #[schema(max_length = 512)]
     _comment: String,
-    /// Is not looked at.
+    /// Ignored.
     #[serde(default, rename = "allow_empty")]
     _allow_empty: bool,
-    /// As in the query.
+    /// An alternative to the `group` query parameter.
     group: Option<String>,
-    /// As in the query.
+    /// An alternative to the `selector` query parameter.
     #[schema(format = "ampora-selector")]
     selector: Option<String>,
 }
 
 impl Draft {
-    /// Reads either form; what the query says counts before what the body says.
+    /// Parses a YAML or JSON request. Query parameters take precedence over the body.
     ///
     /// # Errors
-    /// 415 for another content type, 4xx for what cannot be a version.
+    ///
+    /// Returns 415 for another content type, and another 4xx status for invalid content.
     pub(super) fn parse(write: &Write, agents: AgentsForm) -> Result<Draft, Problem> {
         if write.media_type() != "application/json" {
             let files = Upload::parse(write, None, None)?.files;
@@ -191,7 +194,7 @@ impl FormFile {
                 return Err(Problem::at(
                     Code::ValidationFailed,
                     pointer("body"),
-                    "a file has either body or body_base64",
+                    "a file must have either body or body_base64",
                 ));
             }
         };
@@ -208,7 +211,7 @@ fn collect(files: Vec<File>) -> Result<Files, Problem> {
     Files::new(files).map_err(|error| match error {
         FilesError::TooLarge => Problem::new(
             Code::PayloadTooLarge,
-            format_args!("the files of a version may have {BODY_BYTES_MAX} bytes together"),
+            format_args!("the files of a version must not exceed {BODY_BYTES_MAX} bytes in total"),
         ),
         FilesError::TooMany
         | FilesError::Duplicate(_)

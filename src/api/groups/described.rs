@@ -1,4 +1,4 @@
-//! What `/groups` takes and answers, for the document.
+//! OpenAPI operations for `/groups`.
 
 use http::Method;
 use serde_json::json;
@@ -12,31 +12,32 @@ use crate::api::problem::Code;
 
 const ALL: &str = "/api/v1/groups";
 const ONE: &str = "/api/v1/groups/{name}";
-const TAG: &str = "What `If-Match` takes.";
+const TAG: &str = "The revision, for use in `If-Match`.";
 
 /// Returns the OpenAPI operations of this module.
 pub(crate) fn operations() -> Vec<Operation> {
     vec![
-        Operation::get(ALL, "list_groups", "Groups, by name")
+        Operation::get(ALL, "list_groups", "List groups by name")
             .query::<ListQuery>()
             .answers::<GroupList>(200, "A page of results"),
-        Operation::get(ONE, "show_group", "One group with its live numbers")
+        Operation::get(ONE, "show_group", "Get a group and its member counts")
             .answers::<GroupShown>(200, "The group")
             .with("ETag", TAG)
             .fails(&[Code::GroupNotFound, Code::InvalidParameter]),
-        change(Method::PUT, ONE, "put_group", "Make or change a group")
+        change(Method::PUT, ONE, "put_group", "Create or update a group")
             .says(
-                "What the body does not name stays as it is; `\"configuration\": null` assigns nothing, without \
-                 `version` it means the newest at this moment. A new group starts slowly. An agent belongs to the group of the highest priority \
-                 that matches, then to the smallest name.",
+                "Omitted fields are unchanged. `\"configuration\": null` removes the assignment; \
+                 an omitted `version` means the currently newest one. New groups default to slow \
+                 start. An agent belongs to the matching group with the highest priority; ties go \
+                 to the name that sorts first.",
             )
-                .header("If-None-Match")
+            .header("If-None-Match")
             .takes::<Form>(&json!({
                 "selector": "env=prod",
                 "priority": 10,
                 "pace": "slow-start",
             }))
-            .answers::<GroupShown>(200, "The group; with `dry_run` what it would become")
+            .answers::<GroupShown>(200, "The updated group, or a preview with `dry_run`")
             .answers::<GroupShown>(201, "The new group")
             .may_have("ETag", TAG)
             .fails(&[
@@ -46,45 +47,52 @@ pub(crate) fn operations() -> Vec<Operation> {
                 Code::VersionNotFound,
             ]),
         change(Method::DELETE, ONE, "delete_group", "Delete a group")
-            .says("Its agents go to the next group that matches them.")
-            .answers::<DryDelete>(200, "With `dry_run`: who would change")
-            .answers_nothing(204, "It is gone"),
-        Operation::get("/api/v1/groups/{name}/preview", "preview_group", "Who belongs and who would change")
-            .says("For the group as it is, or as the query proposes it; also for one that is not there yet.")
-            .query::<PreviewQuery>()
-            .answers::<Preview>(200, "A page of results")
-            .fails(&[
-                Code::ConfigurationNotFound,
-                Code::GroupNotFound,
-                Code::InvalidSelector,
-                Code::LimitReached,
-                Code::ValidationFailed,
-                Code::VersionNotFound,
-            ]),
+            .says("Its agents move to the next matching group.")
+            .answers::<DryDelete>(200, "With `dry_run`, the affected agents")
+            .answers_nothing(204, "The resource was deleted"),
+        Operation::get(
+            "/api/v1/groups/{name}/preview",
+            "preview_group",
+            "Preview members and affected agents",
+        )
+        .says(
+            "Evaluates the current group, or the change given in the query. The group need not \
+                 exist yet.",
+        )
+        .query::<PreviewQuery>()
+        .answers::<Preview>(200, "A page of results")
+        .fails(&[
+            Code::ConfigurationNotFound,
+            Code::GroupNotFound,
+            Code::InvalidSelector,
+            Code::LimitReached,
+            Code::ValidationFailed,
+            Code::VersionNotFound,
+        ]),
         change(
             Method::POST,
             "/api/v1/groups/{name}/quarantine/lift",
             "lift_quarantine",
-            "Offer what is quarantined in the group again",
+            "Lift a group's quarantine",
         )
-        .says("To ten agents first.")
-        .answers::<GroupShown>(200, "The group; with `dry_run` what it would become")
+        .says("The quarantined version is offered again, starting with ten agents.")
+        .answers::<GroupShown>(200, "The updated group, or a preview with `dry_run`")
         .may_have("ETag", TAG)
         .fails(&[Code::NothingQuarantined]),
         change(
             Method::POST,
             "/api/v1/groups/{name}/revert",
             "revert_group",
-            "Back to what was settled before",
+            "Revert a group to its previous version",
         )
-        .says("For every agent at once.")
-        .answers::<GroupShown>(200, "The group; with `dry_run` what it would become")
+        .says("All agents are reverted at once.")
+        .answers::<GroupShown>(200, "The updated group, or a preview with `dry_run`")
         .may_have("ETag", TAG)
         .fails(&[Code::NothingToRevert]),
     ]
 }
 
-/// A change of one group.
+/// Describes an operation that changes a group.
 fn change(
     method: Method,
     path: &'static str,

@@ -1,4 +1,4 @@
-//! `/groups`: who belongs, what they should run, and how far they are.
+//! `/groups`: manages groups and their assignments, and reports their progress.
 
 mod described;
 mod named_files;
@@ -41,11 +41,11 @@ use super::precondition;
 use super::problem::{Code, Problem};
 use super::reject::{checked_name, refused};
 
-/// A page of groups.
+/// The query of `GET /groups`.
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ListQuery {
-    /// A part of the name, in upper or lower case.
+    /// A case-insensitive substring of the name.
     #[param(example = "prod")]
     text: Option<String>,
     limit: Option<String>,
@@ -83,7 +83,7 @@ pub(crate) async fn list(
     }))
 }
 
-/// Whether a name, which is in lower case, has this part.
+/// Returns whether a lowercase name contains the search text, ignoring the text's case.
 pub(crate) fn has_text(name: &str, text: Option<&str>) -> bool {
     text.is_none_or(|text| name.contains(&*text.to_lowercase()))
 }
@@ -105,7 +105,7 @@ pub(crate) async fn show(
     Ok(answer(&api, StatusCode::OK, &group, role).await)
 }
 
-/// A group with its live numbers and its entity tag, as this role sees it.
+/// Builds the response for one group, with its counts and `ETag`, redacted for `role`.
 async fn answer(api: &Api, status: StatusCode, group: &Arc<Group>, role: Role) -> Response {
     let view = api.backend.view();
     let (numbers, taken) = numbers::of_group(&view, group).await;
@@ -120,32 +120,33 @@ async fn answer(api: &Api, status: StatusCode, group: &Arc<Group>, role: Role) -
     response
 }
 
-/// The revision of a group, if it is there.
+/// Returns the revision of a group, if it exists.
 fn current(api: &Api, name: &str) -> Option<u64> {
     let view = api.backend.view();
     view.fleet.group(name).map(|group| group.revision)
 }
 
-/// What a group should be; what it does not name stays.
+/// A request to create or update a group. Omitted fields are unchanged.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(as = PutGroup)]
 struct Form {
-    /// Who belongs; a new group needs it.
+    /// Selects the members. Required for a new group.
     #[schema(format = "ampora-selector")]
     selector: Option<String>,
-    /// Higher wins; 0 in a new group.
+    /// An agent belongs to the matching group with the highest priority. New groups default to 0.
     priority: Option<i32>,
-    /// Null assigns nothing.
+    /// The version to assign, or null to remove the assignment.
     #[serde(default, deserialize_with = "present")]
     #[schema(value_type = Option<VersionForm>)]
     configuration: Option<Option<VersionForm>>,
     /// `slow-start` or `all-at-once`.
     #[schema(pattern = "^(slow-start|all-at-once)$")]
     pace: Option<String>,
-    /// Refuses the change with 409 `too_many_affected` when more agents would change.
+    /// Fails the request with 409 `too_many_affected` if more agents would change.
     max_affected: Option<usize>,
-    /// Also where connected agents lack components that the version names; else 409 `components_missing`.
+    /// Assigns the version even if connected agents lack some of its components, instead of failing
+    /// with 409 `components_missing`.
     #[serde(default)]
     allow_missing: bool,
 }
@@ -156,11 +157,11 @@ struct Form {
 #[schema(as = Assignment)]
 struct VersionForm {
     name: String,
-    /// Without it the newest at this moment.
+    /// The version number. Defaults to the currently newest version.
     version: Option<u32>,
 }
 
-/// Tells a field that is null from one that is absent.
+/// Distinguishes a null field from an absent one.
 fn present<'de, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<Option<Option<VersionForm>>, D::Error> {
@@ -181,7 +182,7 @@ impl Form {
                 return Err(Problem::at(
                     Code::ValidationFailed,
                     "/pace",
-                    "pace is all-at-once or slow-start",
+                    "pace must be all-at-once or slow-start",
                 ));
             }
         };
@@ -204,7 +205,7 @@ impl Form {
     }
 }
 
-/// `PUT /groups/{name}`. A new group starts slowly unless it is said otherwise.
+/// `PUT /groups/{name}`. New groups default to slow start.
 pub(crate) async fn put(
     State(api): State<Api>,
     Segments(name): Segments<String>,
@@ -228,8 +229,7 @@ pub(crate) async fn put(
     change_group(&api, query, write, proposal).await
 }
 
-/// Refuses to assign a version whose components the members of the group lack. A proposal that the log will refuse is
-/// left to it.
+/// Rejects an assignment if members lack its components. Other errors are left for `apply`.
 async fn check_components(
     api: &Api,
     view: &View,
@@ -250,7 +250,7 @@ async fn check_components(
     }
 }
 
-/// Tries or proposes a change of one group, and answers with the group.
+/// Proposes or dry-runs a change to a group, and responds with the group.
 async fn change_group(
     api: &Api,
     query: ChangeQuery,

@@ -1,5 +1,5 @@
-//! Warns when agents that know configuration files by name are to get a file without one: some ignore it and still report it
-//! as applied.
+//! Warns before an unnamed file is assigned to agents that use named files. Some of them ignore the
+//! file but still report it as applied.
 
 use std::time::Duration;
 
@@ -9,24 +9,25 @@ use ampora_raft::records::{Group, VersionRef};
 use crate::api::Api;
 use crate::api::agents::{STRIDE, home};
 
-/// Different effective configurations that are read.
+/// Maximum number of distinct effective configurations to read.
 const SAMPLE: usize = 4;
-/// For all of them: some are on other nodes.
+/// Total timeout for reading them; some are on other nodes.
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A warning about what a group is assigned.
+/// Returns a warning if members may ignore an unnamed file in the group's version.
 pub(super) async fn warning(api: &Api, fleet: &Fleet, group: &Group) -> Option<String> {
     let version = with_unnamed_file(fleet, group)?;
     let named = tokio::time::timeout(READ_TIMEOUT, reported_name(api, fleet, group)).await;
     let name = named.ok().flatten()?;
     let (configuration, number) = (&version.configuration, version.version);
     Some(format!(
-        "agents of this group know their files by name, such as {name:?}, and may ignore the file without a name in \
-         {configuration}@{number}: name it with `ampora configs put {configuration} FILE --as {name}`"
+        "agents of this group use named files, such as {name:?}, and may ignore the file without a \
+         name in {configuration}@{number}: name it with `ampora configs put {configuration} FILE \
+         --as {name}`"
     ))
 }
 
-/// What the group is to run, if a file of it has no name.
+/// Returns the group's target version if it contains an unnamed file.
 fn with_unnamed_file<'a>(fleet: &Fleet, group: &'a Group) -> Option<&'a VersionRef> {
     let version = fleet.eventual(group)?;
     let configuration = fleet.configuration(&version.configuration)?;
@@ -36,7 +37,7 @@ fn with_unnamed_file<'a>(fleet: &Fleet, group: &'a Group) -> Option<&'a VersionR
     files.any(|file| file.name.is_empty()).then_some(version)
 }
 
-/// The name of a file in the effective configuration of a member whose files all have names.
+/// Returns a file name from a member whose effective configuration has only named files.
 async fn reported_name(api: &Api, fleet: &Fleet, group: &Group) -> Option<String> {
     let stride = fleet.search(Some(&group.selector)).stride(None, STRIDE);
     let mut read = Vec::new();

@@ -1,4 +1,4 @@
-//! Live numbers of groups: one pass over all agents, in strides, over one copy of the fleet.
+//! Counts group members and affected agents by scanning one view of the fleet.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,23 +11,23 @@ use crate::agents::confirmed::{accepts, is_confirmed, running};
 use crate::api::agents::STRIDE;
 use crate::api::backend::View;
 
-/// Uids in the answer of a dry run; the number is exact beyond it.
+/// Maximum number of UIDs listed in a dry run. The count is always exact.
 const WOULD_CHANGE_MAX: usize = 1000;
 
-/// Groups named that have agents which another one chooses too.
+/// Maximum number of groups listed in `taken_by`.
 const TAKEN_BY_MAX: usize = 5;
 
-/// How far the members of a group are with what it is to run in the end. Only members that can answer are counted as
-/// affected, confirmed or failed: records of agents that are gone say nothing about a change.
+/// The progress of a group's members toward its target version. Only connected members count as
+/// affected, confirmed or failed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Numbers {
-    /// Members.
+    /// All members.
     pub(super) matched: usize,
     /// Members that are not connected.
     pub(super) disconnected: usize,
-    /// Members that take configuration and do not run it.
+    /// Members that accept remote configuration but do not run the target version.
     pub(super) affected: usize,
-    /// Members that run it by their own word.
+    /// Members that have confirmed the target version.
     pub(super) confirmed: usize,
     /// Members on which the assigned version failed.
     pub(super) failed: usize,
@@ -35,12 +35,12 @@ pub(super) struct Numbers {
     running: BTreeMap<ConfigHash, usize>,
 }
 
-/// Agents that a selector chooses and that belong to other groups, by group.
+/// Counts agents that match a group's selector but belong to other groups, by group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct TakenBy(BTreeMap<Arc<str>, usize>);
 
 impl TakenBy {
-    /// Notes an agent that the selector of the group `name` chooses; `desired` is where it belongs.
+    /// Counts an agent that matches group `name` if `desired` places it in another group.
     pub(super) fn note(&mut self, name: &str, desired: &Desired) {
         let other = desired.group.as_ref();
         if let Some(other) = other.filter(|other| *other.name != *name) {
@@ -48,24 +48,24 @@ impl TakenBy {
         }
     }
 
-    /// The groups that have most of them.
+    /// Returns the groups with the most such agents.
     pub(super) fn most(self) -> Vec<(Arc<str>, usize)> {
         let mut groups: Vec<_> = self.0.into_iter().collect();
-        // stable: of two that have as many, the name decides
+        // The sort is stable, so ties stay in name order.
         groups.sort_by_key(|(_, agents)| std::cmp::Reverse(*agents));
         groups.truncate(TAKEN_BY_MAX);
         groups
     }
 }
 
-/// Whether an agent takes configuration and does not run what it is to run in the end.
+/// Returns whether an agent accepts remote configuration but does not run its target version.
 pub(super) fn falls_short(fleet: &Fleet, desired: &Desired, record: &AgentRecord) -> bool {
     let group = desired.group.as_deref();
     let version = group.and_then(|group| fleet.eventual(group));
     version.is_some_and(|version| accepts(record) && !is_confirmed(record, version.hash))
 }
 
-/// The numbers of every group that has members.
+/// Returns the counts of every group that has members.
 pub(super) async fn of_groups(view: &View) -> BTreeMap<Arc<str>, Numbers> {
     let mut groups: BTreeMap<Arc<str>, Numbers> = BTreeMap::new();
     let mut walk = Walk::default();
@@ -81,7 +81,7 @@ pub(super) async fn of_groups(view: &View) -> BTreeMap<Arc<str>, Numbers> {
     groups
 }
 
-/// How many members each group has.
+/// Returns the number of members of each group.
 pub(crate) async fn members(view: &View) -> BTreeMap<Arc<str>, usize> {
     let numbers = of_groups(view).await.into_iter();
     numbers
@@ -89,7 +89,7 @@ pub(crate) async fn members(view: &View) -> BTreeMap<Arc<str>, usize> {
         .collect()
 }
 
-/// The numbers of one group, and who has agents that it chooses too: looks at those alone whom its selector finds.
+/// Returns the counts of one group and its overlap with others. Visits only matching agents.
 pub(super) async fn of_group(view: &View, group: &Group) -> (Numbers, TakenBy) {
     let search = view.fleet.search(Some(&group.selector));
     let (mut numbers, mut taken, mut after) = (Numbers::default(), TakenBy::default(), None);
@@ -133,15 +133,15 @@ impl Numbers {
     }
 }
 
-/// Versions that a list names of what a group runs.
+/// Maximum number of versions listed in `running`.
 const RUNNING_MAX: usize = 5;
 
 impl Numbers {
-    /// The versions that most connected members run, each with their number. Configurations that are not stored here
-    /// have no version.
+    /// Returns the most common versions among connected members, with their counts. Hashes that
+    /// match no stored version are omitted.
     pub(super) fn running(&self, fleet: &Fleet, group: &Group) -> Vec<(VersionRef, usize)> {
         let mut running: Vec<_> = self.running.iter().collect();
-        // stable: of two that as many run, the hash decides
+        // The sort is stable, so ties stay in hash order.
         running.sort_by_key(|(_, agents)| std::cmp::Reverse(**agents));
         let named = running.into_iter().filter_map(|(hash, agents)| {
             let version = version_of(fleet, group, *hash)?;
@@ -151,7 +151,8 @@ impl Numbers {
     }
 }
 
-/// The version with a hash: one that the group knows, else the newest of the first configuration that has it.
+/// Resolves a hash to a version. Prefers the group's own versions, then the newest match in the
+/// first configuration that has one.
 fn version_of(fleet: &Fleet, group: &Group, hash: ConfigHash) -> Option<VersionRef> {
     let assignment = group.assignment.iter();
     let assigned = assignment.flat_map(|given| given.next.iter().chain(&given.settled));
@@ -164,7 +165,7 @@ fn version_of(fleet: &Fleet, group: &Group, hash: ConfigHash) -> Option<VersionR
     if let Some(known) = known.find(|version| version.hash == hash) {
         return Some(known.clone());
     }
-    // without a body here it is not one of ours, and no configuration has to be looked through
+    // Without a stored body no version can match, so skip the search.
     fleet.body(&hash).filter(|body| body.references > 0)?;
     fleet.configurations(None).find_map(|configuration| {
         let mut versions = configuration.versions.iter().rev();
@@ -177,7 +178,7 @@ fn version_of(fleet: &Fleet, group: &Group, hash: ConfigHash) -> Option<VersionR
     })
 }
 
-/// Whether the assigned version failed on the agent, or it turned unhealthy with it.
+/// Returns whether the assigned version failed on the agent or made it unhealthy.
 fn has_failed(fleet: &Fleet, group: &Group, record: &AgentRecord) -> bool {
     let assignment = group.assignment.as_ref();
     let assigned = assignment.and_then(|given| given.next.as_ref().or(given.settled.as_ref()));
@@ -187,18 +188,18 @@ fn has_failed(fleet: &Fleet, group: &Group, record: &AgentRecord) -> bool {
         || trial.is_some_and(|trial| trial.failed.contains(&record.uid))
 }
 
-/// What a change of the fleet does to agents.
+/// The agents that a change affects.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Change {
-    /// Connected agents that would end with something else than before and do not run it already.
+    /// Connected agents whose target changes to a version that they do not run yet.
     pub(crate) agents: usize,
-    /// The same of agents that are not connected: they change when they return.
+    /// Disconnected agents that would change when they reconnect.
     pub(crate) disconnected: usize,
-    /// The first of them, in uid order.
+    /// The first affected connected agents, in UID order.
     pub(crate) first: Vec<InstanceUid>,
 }
 
-/// Who would change between two copies of the fleet, in the end.
+/// Compares two states of the fleet and returns the agents that would eventually change.
 pub(crate) async fn change(before: &Fleet, after: &Fleet) -> Change {
     let mut change = Change::default();
     let mut walk = Walk::default();
@@ -220,10 +221,10 @@ pub(crate) async fn change(before: &Fleet, after: &Fleet) -> Change {
     change
 }
 
-/// Whether an agent would end with something else than before and does not run it already. What it wants at
-/// this moment counts too: a way back changes agents that a change has reached.
+/// Returns whether an agent's target changes to a version that it does not run yet. This includes a
+/// revert that reaches the agent in the middle of a rollout.
 pub(crate) fn changes(before: &Fleet, after: &Fleet, record: &AgentRecord) -> bool {
-    // its labels may have changed too
+    // The agent's labels may have changed too.
     let was = before.agent(record.uid);
     let was = was.map_or_else(Desired::default, |record| before.desired(record));
     let is = after.desired(record);
@@ -242,7 +243,7 @@ pub(crate) fn changes(before: &Fleet, after: &Fleet, record: &AgentRecord) -> bo
     (!is_same || is_turned) && !is_confirmed(record, end)
 }
 
-/// Strides over all agents; between them other tasks of the runtime get their turn.
+/// A scan over all agents that yields to the runtime between chunks.
 #[derive(Default)]
 pub(super) struct Walk {
     after: Option<InstanceUid>,

@@ -1,5 +1,5 @@
-//! `GET /groups/{name}/preview`: who belongs to a group and who would change, for the group as it is or as it
-//! is proposed to be. Nothing is changed.
+//! `GET /groups/{name}/preview`: lists the members and affected agents of a current or proposed
+//! group, without changing anything.
 
 use std::sync::Arc;
 
@@ -25,16 +25,16 @@ use crate::api::problem::{Code, Problem};
 use crate::api::reject::{checked_name, refused};
 use crate::view::redact;
 
-/// What is proposed, and the page.
+/// The proposed change and the pagination parameters.
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct PreviewQuery {
-    /// A selector that the group does not have yet.
+    /// The proposed selector.
     #[param(format = "ampora-selector", example = "env=prod")]
     selector: Option<String>,
-    /// A priority that it does not have yet.
+    /// The proposed priority.
     priority: Option<i32>,
-    /// `NAME` or `NAME@VERSION`; empty assigns nothing.
+    /// The proposed assignment as `NAME` or `NAME@VERSION`; empty to remove the assignment.
     #[param(
         pattern = "^([a-z0-9][a-z0-9._-]{0,62}(@[1-9][0-9]{0,8})?)?$",
         example = "edge@1"
@@ -45,7 +45,7 @@ pub(crate) struct PreviewQuery {
 }
 
 impl PreviewQuery {
-    /// The change that is proposed; `None` for the group as it is.
+    /// Returns the proposed change, or `None` to preview the current group.
     fn proposal(&self, name: &Arc<str>, known: bool) -> Result<Option<Proposal>, Problem> {
         let asks =
             self.selector.is_some() || self.priority.is_some() || self.configuration.is_some();
@@ -80,7 +80,7 @@ fn assign(text: &str) -> Result<Assign, Problem> {
                 Problem::at(
                     Code::InvalidParameter,
                     "/query/configuration",
-                    "configuration is NAME or NAME@VERSION",
+                    "configuration must be NAME or NAME@VERSION",
                 )
             })?;
             (name, Some(number))
@@ -92,43 +92,43 @@ fn assign(text: &str) -> Result<Assign, Problem> {
     })
 }
 
-/// Who belongs to a group and who would change, a page in uid order.
+/// A page of a group's members and affected agents, in UID order.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = GroupPreview)]
 pub(crate) struct Preview {
     applied_index: u64,
     r#continue: Option<String>,
-    /// Who would change beside `would_change`, but is not connected.
+    /// The number of disconnected agents that would change, in addition to `would_change`.
     disconnected: usize,
     items: Vec<Previewed>,
-    /// Who belongs.
+    /// The number of members.
     matched: usize,
     name: Arc<str>,
-    /// Other groups that have agents which the selector chooses, those with most first.
+    /// Other groups that contain agents matching the selector, largest overlap first.
     taken_by: Vec<GroupAgents>,
     warnings: Vec<String>,
     /// Connected agents that would change.
     would_change: usize,
 }
 
-/// One agent.
+/// An agent in a group preview.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct Previewed {
     changes: bool,
-    /// What it should run now.
+    /// The agent's current target version.
     from: Option<VersionShown>,
-    /// The group that it belongs to now.
+    /// The agent's current group.
     group: Option<Arc<str>>,
     #[schema(value_type = String, format = "uuid")]
     instance_uid: InstanceUid,
-    /// Whether it belongs to the group.
+    /// Whether the agent belongs to the previewed group.
     matches: bool,
     name: Arc<str>,
-    /// What it would run.
+    /// The agent's target version after the change.
     to: Option<VersionShown>,
 }
 
-/// Two copies of the fleet: as it is, and as it would be.
+/// The fleet before and after a proposed change.
 struct Both {
     before: Fleet,
     after: Fleet,
@@ -138,7 +138,7 @@ struct Both {
 }
 
 impl Both {
-    /// Whether the agent belongs to the group, and whether it changes.
+    /// Returns whether the agent belongs to the group, and whether it would change.
     fn judge(&self, record: &AgentRecord) -> (bool, bool) {
         let desired = self.after.desired(record);
         let group = desired.group.as_deref();
@@ -249,7 +249,8 @@ async fn both(
     let known = view.fleet.group(name).is_some();
     let Some(proposal) = query.proposal(name, known)? else {
         if !known {
-            let detail = format_args!("there is no group {name:?}: name a selector to preview it");
+            let detail =
+                format_args!("there is no group {name:?}: specify a selector to preview it");
             return Err(Problem::new(Code::GroupNotFound, detail));
         }
         return Ok(Both {

@@ -1,4 +1,4 @@
-//! A group as REST shows it.
+//! The API representation of groups.
 
 use std::sync::Arc;
 
@@ -20,69 +20,70 @@ pub(crate) struct GroupList {
     pub(super) items: Vec<GroupShown>,
 }
 
-/// A group with its numbers.
+/// A group with its member counts.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = Group)]
 pub(crate) struct GroupShown {
-    /// Connected members that do not run what they should.
+    /// Connected members that do not run the target version.
     affected: usize,
-    /// In answers about one group.
+    /// The last applied log index. Omitted from list items.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub(super) applied_index: Option<u64>,
     changed_at: String,
-    /// The name of a token.
+    /// The name of the token that made the last change.
     changed_by: Arc<str>,
-    /// What is assigned: `next`, else `settled`.
+    /// The assigned version: `next` if set, otherwise `settled`.
     configuration: Option<VersionShown>,
-    /// Connected members that run it by their own word.
+    /// Connected members that have confirmed the target version.
     confirmed: usize,
-    /// Members that are not connected; no other number but `matched` counts them.
+    /// Disconnected members. They count toward `matched`, but toward no other number.
     disconnected: usize,
-    /// True in answers that changed nothing.
+    /// True in the response to a dry run.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub(super) dry_run: Option<bool>,
-    /// Connected members on which it failed.
+    /// Connected members on which the assigned version failed.
     failed: usize,
-    /// Members.
+    /// The number of members.
     matched: usize,
     name: Arc<str>,
     next: Option<VersionShown>,
     /// `slow-start` or `all-at-once`.
     pace: &'static str,
-    /// What was settled before: where `revert` goes.
+    /// The previously settled version, which `revert` restores.
     previous: Option<VersionShown>,
     priority: i32,
-    /// The newest that is stopped here.
+    /// The most recently quarantined version.
     quarantined: Option<QuarantineShown>,
-    /// All that are stopped here.
+    /// The hashes of all versions quarantined in this group.
     quarantined_hashes: Vec<String>,
-    /// What the `ETag` is made of.
+    /// The revision, which is also the `ETag`.
     revision: u64,
     /// The id of the open rollout.
     rollout: Option<String>,
-    /// What connected members run by now: the 5 versions that most run.
+    /// The five most common versions among connected members.
     running: Vec<RunningShown>,
     selector: Arc<str>,
     settled: Option<VersionShown>,
-    /// In answers about one group: other groups that have agents which its selector chooses, those with most first.
+    /// Other groups that contain agents matching the selector, largest overlap first. Omitted from
+    /// list items.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub(super) taken_by: Option<Vec<GroupAgents>>,
-    /// In answers to `dry_run`.
+    /// The affected agents. Present only in a dry run.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub(super) would_change: Option<WouldChange>,
-    /// In answers about one group.
+    /// Warnings about the group. Omitted from list items.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub(super) warnings: Option<Vec<String>>,
-    /// How far a change that is under way has come.
+    /// The progress of a slow start.
     window: Option<Window>,
 }
 
-/// Agents of a group.
+/// A group name and a number of agents.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct GroupAgents {
     agents: usize,
@@ -90,7 +91,7 @@ pub(crate) struct GroupAgents {
 }
 
 impl GroupAgents {
-    /// Groups that have agents which another one chooses too.
+    /// Returns the groups with the largest overlap.
     pub(super) fn of(taken: TakenBy) -> Vec<GroupAgents> {
         let groups = taken.most().into_iter();
         groups
@@ -120,11 +121,11 @@ impl RunningShown {
     }
 }
 
-/// The open window of a change.
+/// The current batch of a slow start.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = GroupWindow)]
 pub(crate) struct Window {
-    /// How many may have it.
+    /// The number of agents that may receive the version so far.
     agents: u32,
     failed: usize,
     opened_at: String,
@@ -139,16 +140,16 @@ pub(crate) struct QuarantineShown {
     /// The same as `agents`.
     failures: u32,
     hash: String,
-    /// What the agent that failed last said.
+    /// The error of the agent that failed last.
     message: String,
     name: Arc<str>,
-    /// How many failed, and what the last one said.
+    /// A summary with the number of failures and the last error.
     reason: String,
     since: String,
     version: u32,
 }
 
-/// What a deletion would do.
+/// The result of a dry run of a deletion.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct DryDelete {
     pub(super) dry_run: bool,
@@ -165,20 +166,20 @@ pub(crate) struct VersionShown {
     version: u32,
 }
 
-/// Who would change.
+/// The agents that a change would affect.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct WouldChange {
-    /// The first 1000, in uid order.
+    /// The first 1000 connected agents that would change, in UID order.
     #[schema(value_type = Vec<String>)]
     pub(crate) agents: Vec<InstanceUid>,
-    /// All connected agents that would change.
+    /// The total number of connected agents that would change.
     pub(crate) count: usize,
     /// Agents that are not connected and would change when they return.
     pub(crate) disconnected: usize,
 }
 
 impl GroupShown {
-    /// A group with its numbers.
+    /// Builds the representation of a group from its record and counts.
     pub(super) fn of(fleet: &Fleet, group: &Group, numbers: &Numbers) -> GroupShown {
         let assignment = group.assignment.as_ref();
         let settled = assignment.and_then(|assignment| assignment.settled.as_ref());
@@ -228,7 +229,7 @@ impl GroupShown {
 }
 
 impl GroupShown {
-    /// As viewers see it. Operators see the selector as it is, because they write it back.
+    /// Redacts the selector for viewers. Operators see it unredacted because they write it back.
     pub(super) fn seen_by(mut self, role: Role) -> GroupShown {
         if role == Role::Viewer {
             self.selector = redact::selector(&self.selector);
@@ -238,7 +239,7 @@ impl GroupShown {
 }
 
 impl Window {
-    /// The open window of a change that is under way.
+    /// Returns the current batch, if a slow start is in progress.
     fn of(trial: &Trial) -> Option<Window> {
         (trial.settled_at_ms.is_none() && trial.size > 0).then(|| Window {
             agents: trial.size,
@@ -265,7 +266,7 @@ impl QuarantineShown {
 }
 
 impl VersionShown {
-    /// A version by name, number and hash.
+    /// Converts a version reference.
     pub(crate) fn of(version: &VersionRef) -> VersionShown {
         VersionShown {
             hash: version.hash.to_string(),
@@ -276,7 +277,7 @@ impl VersionShown {
 }
 
 impl WouldChange {
-    /// Who would change.
+    /// Converts the result of a comparison.
     pub(super) fn of(change: Change) -> WouldChange {
         WouldChange {
             agents: change.first,

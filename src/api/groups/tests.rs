@@ -1,4 +1,4 @@
-//! Groups through the real router.
+//! Tests of the group endpoints.
 
 use ampora_raft::records::{AgentUpdate, ConfigStatus};
 use http::Method;
@@ -18,7 +18,7 @@ async fn put(site: &Site, name: &str, body: Value) -> Answer {
 }
 
 #[tokio::test]
-async fn a_group_is_shown_with_every_field_and_live_numbers() {
+async fn group_has_all_fields_and_current_counts() {
     let site = Site::new();
     let agents: Vec<_> = (1..=4)
         .map(|number| site.agent(number, &[("env", "prod")]))
@@ -68,7 +68,7 @@ async fn a_group_is_shown_with_every_field_and_live_numbers() {
 }
 
 #[tokio::test]
-async fn a_group_without_agents_names_the_groups_that_have_them() {
+async fn shadowed_group_lists_the_groups_that_have_its_agents() {
     let site = Site::new();
     for number in 1..=3 {
         site.agent(number, &[("env", "prod")]);
@@ -86,7 +86,7 @@ async fn a_group_without_agents_names_the_groups_that_have_them() {
 }
 
 #[tokio::test]
-async fn a_group_that_agents_choose_themselves_is_warned_of() {
+async fn selector_on_reported_labels_causes_a_warning() {
     let site = Site::with(Settings {
         agents_enroll: true,
         ..Settings::default()
@@ -101,7 +101,7 @@ async fn a_group_that_agents_choose_themselves_is_warned_of() {
     };
     let warned = warnings("env=prod").await;
     let text = warned[0].as_str().unwrap();
-    assert!(text.contains("make enrollment tokens"), "{text}");
+    assert!(text.contains("create enrollment tokens"), "{text}");
     assert_eq!(warnings("server.env=prod").await, json!([]));
     for (name, labels) in [("labelled", json!({"env": "dev"})), ("bare", json!({}))] {
         let path = "/api/v1/enrollment-tokens";
@@ -120,7 +120,7 @@ async fn a_group_that_agents_choose_themselves_is_warned_of() {
 }
 
 #[tokio::test]
-async fn what_a_put_does_not_name_stays_and_null_unassigns() {
+async fn omitted_fields_are_unchanged_and_null_unassigns() {
     let site = Site::new();
     site.version("edge", "a: 1\n").await;
     site.version("edge", "a: 2\n").await;
@@ -164,7 +164,7 @@ async fn what_a_put_does_not_name_stays_and_null_unassigns() {
 }
 
 #[tokio::test]
-async fn preconditions_hold_changes_back() {
+async fn failed_preconditions_prevent_changes() {
     let site = Site::new();
     let with = |method: Method, header: &'static str, value: String| {
         site.write(method, "/groups/g")
@@ -209,7 +209,7 @@ async fn preconditions_hold_changes_back() {
 }
 
 #[tokio::test]
-async fn a_dry_run_says_who_would_change_and_changes_nothing() {
+async fn dry_run_reports_affected_agents_and_changes_nothing() {
     let site = Site::new();
     let done = site.agent(1, &[("env", "prod")]);
     site.agent(2, &[("env", "prod")]);
@@ -246,7 +246,7 @@ async fn a_dry_run_says_who_would_change_and_changes_nothing() {
 }
 
 #[tokio::test]
-async fn a_replayed_put_answers_the_group_and_changes_nothing() {
+async fn replayed_put_returns_the_group_and_changes_nothing() {
     let site = Site::new();
     let ask = || {
         site.write(Method::PUT, "/groups/g")
@@ -262,7 +262,7 @@ async fn a_replayed_put_answers_the_group_and_changes_nothing() {
 }
 
 #[tokio::test]
-async fn agents_that_know_files_by_name_are_warned_of_before_they_get_a_file_without_one() {
+async fn unnamed_file_for_agents_with_named_files_causes_a_warning() {
     let site = Site::new();
     let uid = site.agent(1, &[("env", "prod")]);
     site.agent(2, &[("env", "dev")]);
@@ -273,7 +273,7 @@ async fn agents_that_know_files_by_name_are_warned_of_before_they_get_a_file_wit
     assert_eq!(
         warnings(&form).await,
         json!([]),
-        "nothing is known of the agent"
+        "the agent has reported no files"
     );
     for (files, count) in [
         (&[("", "a: 1\n")][..], 0),

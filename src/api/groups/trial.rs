@@ -1,5 +1,4 @@
-//! What a proposal would do, tried on a copy of the fleet: the log does not hear of it. Every call that can
-//! change what agents run takes `dry_run` and `max_affected` through here.
+//! Implements `dry_run` and `max_affected` by applying a proposal to a local copy of the fleet.
 
 use ampora_raft::outcome::Outcome;
 use ampora_raft::proposal::{Entry, Origin, Proposal};
@@ -13,28 +12,28 @@ use crate::api::extract::Write;
 use crate::api::problem::{Code, Problem};
 use crate::api::reject::refused;
 
-/// The query of a change.
+/// Query parameters that preview or limit a change.
 #[derive(Clone, Copy, Debug, Default, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ChangeQuery {
-    /// Changes nothing and answers who would change.
+    /// Reports the affected agents without changing anything.
     dry_run: Option<bool>,
-    /// Refuses the change with 409 `too_many_affected` when more agents would change.
+    /// Fails the request with 409 `too_many_affected` if more agents would change.
     max_affected: Option<usize>,
 }
 
 impl ChangeQuery {
-    /// Nothing is to be changed.
+    /// Returns whether a dry run is requested.
     pub(crate) fn is_dry(self) -> bool {
         self.dry_run == Some(true)
     }
 
-    /// How many agents may change.
+    /// Returns the maximum number of agents that may change.
     pub(crate) fn max(self) -> Option<usize> {
         self.max_affected
     }
 
-    /// The same with the bound of the body, where the query gives none.
+    /// Falls back to the limit from the request body if the query has none.
     pub(crate) fn or_max(self, max_affected: Option<usize>) -> ChangeQuery {
         ChangeQuery {
             max_affected: self.max_affected.or(max_affected),
@@ -43,24 +42,24 @@ impl ChangeQuery {
     }
 }
 
-/// What a proposal would make of the fleet.
+/// The result of applying a proposal to a copy of the fleet.
 pub(crate) struct Trial {
-    /// The fleet after it.
+    /// The fleet after the proposal.
     pub(crate) view: View,
-    /// What `apply` would answer.
+    /// The result of `apply`.
     pub(crate) outcome: Outcome,
-    /// Who would change.
+    /// The affected agents.
     pub(crate) change: Change,
 }
 
-/// Tries a proposal when the query asks for it, and refuses it when it would change too many agents; `None`
-/// when nothing was asked.
+/// Performs a dry run if `dry_run` or `max_affected` is set.
 ///
-/// `max_affected` is judged by the fleet as it was before the proposal: an agent that enters in the same
-/// moment is not counted.
+/// The limit is checked before the proposal is submitted, so it does not count agents that connect
+/// in between.
 ///
 /// # Errors
-/// What the fleet would refuse, and 409 `too_many_affected`.
+///
+/// Returns the proposal's rejection, or 409 `too_many_affected`.
 pub(crate) async fn asked(
     api: &Api,
     query: ChangeQuery,
@@ -85,10 +84,11 @@ pub(crate) async fn asked(
     }
 }
 
-/// Applies a proposal to a copy of `view`, and compares.
+/// Applies a proposal to a copy of `view` and finds the affected agents.
 ///
 /// # Errors
-/// What the fleet would refuse.
+///
+/// Fails if the proposal would be rejected.
 pub(super) async fn run(
     api: &Api,
     view: &View,
@@ -104,10 +104,11 @@ pub(super) async fn run(
     })
 }
 
-/// The view after a proposal, and what `apply` would answer.
+/// Applies a proposal to a copy of `view`, and returns the copy and the outcome.
 ///
 /// # Errors
-/// What the fleet would refuse.
+///
+/// Fails if the proposal would be rejected.
 pub(crate) fn tried(
     api: &Api,
     view: &View,

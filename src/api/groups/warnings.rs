@@ -1,4 +1,4 @@
-//! What an operator should know of a group before its agents get a configuration.
+//! Warnings about a group's selector and assignment.
 
 use ampora_raft::fleet::Fleet;
 use ampora_raft::records::Group;
@@ -6,23 +6,23 @@ use ampora_raft::records::Group;
 use super::named_files;
 use crate::api::Api;
 
-/// Enrollment tokens that a warning names.
+/// Maximum number of enrollment tokens listed in a warning.
 const NAMED_MAX: usize = 3;
 
-/// Warnings about a group, each in one sentence.
+/// Returns the warnings about a group, one sentence each.
 pub(super) async fn of(api: &Api, fleet: &Fleet, group: &Group) -> Vec<String> {
     let unnamed = named_files::warning(api, fleet, group).await;
     let labels = reported_labels(fleet, group).filter(|_| api.settings.agents_enroll);
     unnamed.into_iter().chain(labels).collect()
 }
 
-/// Agents choose this group themselves, although their tokens could do it.
+/// Returns a warning if membership depends on reported labels instead of token labels.
 fn reported_labels(fleet: &Fleet, group: &Group) -> Option<String> {
     let mut tokens = fleet.enrollment_tokens(None).peekable();
     if tokens.peek().is_none() && group.selector.depends_on_reports(&[]) {
         return Some(
-            "agents decide by the labels that they report whether they are in this group: make enrollment tokens with a \
-             label and select it by server.KEY"
+            "agents decide by the labels that they report whether they are in this group: create \
+             enrollment tokens with a label and select it by server.KEY"
                 .to_owned(),
         );
     }

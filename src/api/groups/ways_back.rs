@@ -1,4 +1,4 @@
-//! `POST /groups/{name}/quarantine/lift` and `/revert`: an operator decides about a change that went wrong.
+//! `POST /groups/{name}/quarantine/lift` and `/revert`: retries or reverts a failed change.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::api::extract::{Params, Segments, Write};
 use crate::api::problem::Problem;
 use crate::api::{Api, precondition};
 
-/// Offers what is quarantined in the group again, to ten agents first.
+/// Offers the quarantined version again, starting with ten agents.
 pub(crate) async fn lift(
     State(api): State<Api>,
     Segments(name): Segments<String>,
@@ -25,7 +25,7 @@ pub(crate) async fn lift(
     change_group(&api, query, write, proposal).await
 }
 
-/// Back to what was settled before, for every agent at once.
+/// Reverts all agents at once to the previously settled version.
 pub(crate) async fn revert(
     State(api): State<Api>,
     Segments(name): Segments<String>,

@@ -1,4 +1,4 @@
-//! The whole document: every route of the table with its role, joined with what stands beside its handler.
+//! Builds the OpenAPI document from the route table and the operation descriptions.
 
 use std::collections::BTreeMap;
 
@@ -12,43 +12,38 @@ use crate::api::auth::{Access, role_name};
 use crate::api::problem::{Body, Code, MEDIA_TYPE};
 use crate::api::router::{Route, routes};
 
-const ABOUT: &str = "\
-Control plane of agents that speak OpAMP. Every call but the open ones needs a bearer token (`amp_…`) of at least the \
-role that `x-role` names: `viewer` reads, `operator` changes, `admin` does the rest.
-
-Lists come in pages: `limit` (1 to 1000), and `continue`, an opaque token of the page before. Answers say with \
-`applied_index` how far this node has applied the log. Writes take an `Idempotency-Key`; resources with an `ETag` take \
-`If-Match`. Times are RFC 3339 in UTC with milliseconds. Answers may get more fields with later versions.
-
-Every error is `application/problem+json`: `code` is stable, `retryable` says whether the same call may succeed later, \
-`may_have_taken_effect` whether something may have changed. A method that a path does not know is 405 with `Allow`, \
-whatever the path.";
+const ABOUT: &str = "The control plane for OpAMP agents. Unless it is marked as open, an operation requires a \
+     bearer token (`amp_…`) with at least the role in `x-role`: `viewer` to read, `operator` to \
+     make changes, and `admin` for everything else.\n\nLists are paginated with `limit` (1 to \
+     1000) and the opaque `continue` token from the previous page. `applied_index` is the last log \
+     entry that the responding node has applied. Writes accept an `Idempotency-Key`, and resources \
+     with an `ETag` accept `If-Match`. Times are RFC 3339 in UTC with milliseconds. Later versions \
+     may add fields to responses.\n\nErrors are `application/problem+json`. `code` is stable, \
+     `retryable` indicates whether the same request may succeed later, and `may_have_taken_effect` \
+     whether anything may have changed. An unsupported method returns 405 with an `Allow` header.";
 
 const HEADINGS: [(&str, &str); 12] = [
     (
         "agents",
-        "What runs where, and how it stands to what it should run.",
+        "Agents, their reports and their configuration state.",
     ),
     ("configurations", "Named containers of immutable versions."),
-    ("groups", "Which agents should run which version."),
+    ("groups", "Sets of agents and their assigned versions."),
     (
         "rollouts",
-        "Changes of what groups run, from their start to their end.",
+        "Changes of a group from one version to another.",
     ),
-    (
-        "dispatches",
-        "Instructions to agents, and what became of each.",
-    ),
-    ("cluster", "Nodes, leader, indexes."),
-    ("activity", "What happened, in one order."),
-    ("audit", "Who changed what: a chain of hashes."),
-    ("tokens", "Who may use this interface."),
-    ("enrollment-tokens", "With what agents may come."),
-    ("health", "What machines ask."),
+    ("dispatches", "Instructions to agents and their deliveries."),
+    ("cluster", "Membership, leadership and snapshots."),
+    ("activity", "Operator changes and fleet events."),
+    ("audit", "The hash-chained record of changes."),
+    ("tokens", "Credentials for this API."),
+    ("enrollment-tokens", "Credentials for agents."),
+    ("health", "Health probes and metrics."),
     ("about", "This document."),
 ];
 
-/// The document.
+/// Builds the OpenAPI document.
 pub(crate) fn document() -> Value {
     let mut described = super::operations();
     let mut paths: Map<String, Value> = Map::new();
@@ -78,7 +73,7 @@ pub(crate) fn document() -> Value {
             "description": ABOUT,
             "license": {"name": "Apache-2.0", "identifier": "Apache-2.0"},
         },
-        "servers": [{"url": "/", "description": "The node that this was asked of; any node serves any call."}],
+        "servers": [{"url": "/", "description": "The node that served this document. Any node accepts requests."}],
         "tags": tags,
         "paths": paths,
         "components": {
@@ -88,7 +83,8 @@ pub(crate) fn document() -> Value {
                     "type": "http",
                     "scheme": "bearer",
                     "bearerFormat": "amp_…",
-                    "description": "A token of the fleet. The first one is in `admin.token` of the data directory.",
+                    "description": "An API token. The initial token is in `admin.token` in the data \
+                         directory.",
                 },
             },
         },
@@ -102,7 +98,7 @@ fn problem_schemas() -> Schemas {
     schemas
 }
 
-/// Adds named schemas. What an answer may leave out is never null: where null is possible the field is always there.
+/// Adds named schemas. In responses, nullable fields are always present and so marked as required.
 fn collect(into: &mut BTreeMap<String, Value>, schemas: Schemas, shown: bool) {
     for (name, schema) in schemas {
         let mut schema = json!(schema);
@@ -128,7 +124,7 @@ fn require_nullable(schema: &mut Value) {
     schema["required"] = Value::from(required);
 }
 
-/// What every operation has by its route alone.
+/// Returns the security fields of an operation, which depend only on its route.
 fn bare(route: &Route) -> Value {
     match route.access {
         Access::Open => json!({"security": [], "x-open": true}),
@@ -167,7 +163,7 @@ fn whole(route: &Route, operation: &Operation) -> Value {
     described
 }
 
-/// A read of the fleet: it says how fresh it is.
+/// Returns whether a route is an authenticated read, which has freshness headers.
 fn is_read(route: &Route) -> bool {
     route.method == Method::GET && matches!(route.access, Access::Needs(_))
 }
@@ -229,7 +225,7 @@ fn responses(route: &Route, operation: &Operation) -> Value {
     Value::from(responses)
 }
 
-/// What the layers around every handler can answer.
+/// Returns the error codes that the middleware can produce for a route.
 fn everywhere(route: &Route) -> &'static [Code] {
     if route.access != Access::Open {
         &[
@@ -268,14 +264,14 @@ fn good(answer: &Answer) -> Value {
 fn bad(status: StatusCode, codes: &[Code]) -> Value {
     let mut headers = headers();
     if status == StatusCode::UNAUTHORIZED {
-        let text = "How to authenticate.";
+        let text = "The authentication challenge.";
         headers.insert(
             "WWW-Authenticate".to_owned(),
             parameters::of_answer(always(text)),
         );
     }
     if status == StatusCode::SERVICE_UNAVAILABLE || status == StatusCode::TOO_MANY_REQUESTS {
-        let text = "Seconds to wait before the call is repeated.";
+        let text = "Seconds to wait before retrying.";
         headers.insert(
             "Retry-After".to_owned(),
             parameters::of_answer(always(text)),
@@ -304,25 +300,27 @@ fn sometimes(text: &'static str) -> Header {
     Header { text, required }
 }
 
-/// What answers of reads have beside their bodies.
+/// The freshness headers of read responses.
 const FRESHNESS: [(&str, &str); 3] = [
     (
         "Ampora-Applied-Index",
-        "The last entry of the log that the answer has.",
+        "The log index up to which the response includes all changes.",
     ),
     (
         "Ampora-Leader-Contact-Ms",
-        "Milliseconds since this node heard of a leader with a quorum; absent when it never did.",
+        "Milliseconds since the last contact with a leader that had a quorum; absent if there was \
+         none.",
     ),
     (
         "Ampora-Stale",
-        "`true` when this node knows no leader with a quorum: others may know more.",
+        "`true` if the node knows no leader with a quorum, so that the response may be outdated.",
     ),
 ];
 
-/// What every answer has.
+/// Returns the headers that all responses have.
 fn headers() -> Map<String, Value> {
-    let text = "The id of the request: the one that was sent, when it is sane, else a new one. It stands in the log.";
+    let text = "The client's request ID if it is valid, or a generated one. It appears in the node's log \
+         output.";
     Map::from_iter([(
         "X-Request-Id".to_owned(),
         parameters::of_answer(always(text)),

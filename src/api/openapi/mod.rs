@@ -1,6 +1,7 @@
-//! The description of REST: `/api/v1/openapi.json`, made of the table of routes, of what stands beside each handler,
-//! and of the types that are read and answered; and `/api/docs`, one page that shows it to people without asking
-//! anything of another host.
+//! Serves the API documentation.
+//!
+//! `/api/v1/openapi.json` is generated from the route table, the operation descriptions, and the
+//! request and response types. `/api/docs` is a self-contained page that displays it.
 
 mod assemble;
 mod operation;
@@ -27,7 +28,7 @@ use super::{
     probes, rollouts, tokens,
 };
 
-/// What stands beside the handlers, room by room.
+/// Collects the operation descriptions of all modules.
 fn operations() -> Vec<Operation> {
     [
         agents::operations(),
@@ -50,20 +51,20 @@ fn operations() -> Vec<Operation> {
 
 fn own_operations() -> Vec<Operation> {
     vec![
-        Operation::get("/api/v1/openapi.json", "openapi", "This document")
+        Operation::get(
+            "/api/v1/openapi.json",
+            "openapi",
+            "Get the OpenAPI document",
+        )
+        .tag("about")
+        .answers_as::<serde_json::Value>(200, "application/json", "OpenAPI 3.1"),
+        Operation::get("/api/docs", "docs", "Browse the API documentation")
             .tag("about")
-            .answers_as::<serde_json::Value>(200, "application/json", "OpenAPI 3.1"),
-        Operation::get("/api/docs", "docs", "This document for people")
-            .tag("about")
-            .answers_as::<String>(
-                200,
-                "text/html",
-                "One page that asks nothing of another host",
-            ),
+            .answers_as::<String>(200, "text/html", "A self-contained HTML page"),
     ]
 }
 
-/// The document in bytes: it depends on the code alone.
+/// The serialized document, which never changes at run time.
 static DOCUMENT: LazyLock<Vec<u8>> = LazyLock::new(|| document().to_string().into_bytes());
 
 /// `GET /api/v1/openapi.json`.

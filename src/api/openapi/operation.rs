@@ -1,4 +1,4 @@
-//! What one operation takes and answers, as it is written down beside its handler.
+//! A builder that describes the parameters, request body and responses of an operation.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,10 +10,10 @@ use utoipa::{IntoParams, ToSchema};
 
 use crate::api::problem::Code;
 
-/// Named schemas that a type brings.
+/// The named schemas that a type refers to.
 pub(super) type Schemas = Vec<(String, RefOr<Schema>)>;
 
-/// What is known of one method of one path beyond what the table of routes says.
+/// The OpenAPI description of a route.
 pub(crate) struct Operation {
     pub(super) method: Method,
     pub(super) path: &'static str,
@@ -21,10 +21,10 @@ pub(crate) struct Operation {
     pub(super) tag: &'static str,
     pub(super) summary: &'static str,
     pub(super) text: &'static str,
-    /// From the types of queries; texts and bounds that all lists share come in when the document is made.
+    /// Query parameters. Common pagination details are added when the document is built.
     pub(super) query: Vec<Value>,
     pub(super) headers: Vec<&'static str>,
-    /// By media type.
+    /// Request bodies by media type.
     pub(super) body: BTreeMap<&'static str, Value>,
     pub(super) answers: BTreeMap<u16, Answer>,
     pub(super) codes: BTreeSet<Code>,
@@ -32,23 +32,23 @@ pub(crate) struct Operation {
     pub(super) shown: Schemas,
 }
 
-/// A good answer.
+/// A response other than a problem.
 pub(super) struct Answer {
     pub(super) text: &'static str,
     pub(super) content: Option<(&'static str, Value)>,
     pub(super) headers: BTreeMap<&'static str, Header>,
 }
 
-/// A header of an answer.
+/// A response header.
 #[derive(Clone, Copy)]
 pub(super) struct Header {
     pub(super) text: &'static str,
-    /// It is always there.
+    /// Whether the header is always present.
     pub(super) required: bool,
 }
 
 impl Operation {
-    /// An operation of a path that the table of routes has; `id` is its name in generated clients.
+    /// Describes a route. `id` is the operation's name in generated clients.
     pub(crate) fn new(
         method: Method,
         path: &'static str,
@@ -73,13 +73,12 @@ impl Operation {
         }
     }
 
-    /// An operation that reads.
+    /// Describes a `GET` operation.
     pub(crate) fn get(path: &'static str, id: &'static str, summary: &'static str) -> Operation {
         Operation::new(Method::GET, path, id, summary)
     }
 
-    /// An operation that changes something through the log: it takes an idempotency key and can meet whatever keeps
-    /// the log from answering.
+    /// Describes a mutating operation, with an idempotency key and the errors of a proposal.
     pub(crate) fn write(
         method: Method,
         path: &'static str,
@@ -99,7 +98,7 @@ impl Operation {
             .asks_the_log()
     }
 
-    /// It cannot answer without the log.
+    /// Adds the errors that submitting a proposal can cause.
     pub(crate) fn asks_the_log(self) -> Operation {
         self.fails(&[
             Code::NodeStopping,
@@ -110,19 +109,19 @@ impl Operation {
         ])
     }
 
-    /// The same under another heading.
+    /// Overrides the tag under which the operation is listed.
     pub(crate) fn tag(mut self, tag: &'static str) -> Operation {
         self.tag = tag;
         self
     }
 
-    /// The same with more to say than its summary.
+    /// Sets the long description.
     pub(crate) fn says(mut self, text: &'static str) -> Operation {
         self.text = text;
         self
     }
 
-    /// Parameters of the query, by the type that reads them.
+    /// Sets the query parameters from their type.
     pub(crate) fn query<T: IntoParams>(mut self) -> Operation {
         let parameters = T::into_params(|| Some(ParameterIn::Query));
         self.query = parameters.iter().map(|one| json!(one)).collect();
@@ -136,13 +135,13 @@ impl Operation {
         self.fails(&[Code::InvalidParameter])
     }
 
-    /// A header that it takes.
+    /// Adds a request header.
     pub(crate) fn header(mut self, name: &'static str) -> Operation {
         self.headers.push(name);
         self
     }
 
-    /// A JSON body, by the type that reads it.
+    /// Adds a JSON request body of type `T`.
     pub(crate) fn takes<T: ToSchema>(mut self, example: &Value) -> Operation {
         let content = json!({"schema": named::<T>(&mut self.taken), "example": example});
         self.body.insert("application/json", content);
@@ -153,19 +152,19 @@ impl Operation {
         ])
     }
 
-    /// A body that is text.
+    /// Adds a text request body.
     pub(crate) fn takes_text(mut self, media: &'static str, example: &str) -> Operation {
         let content = json!({"schema": {"type": "string"}, "example": example});
         self.body.insert(media, content);
         self
     }
 
-    /// A JSON answer, by the type that is written.
+    /// Adds a JSON response of type `T`.
     pub(crate) fn answers<T: ToSchema>(self, status: u16, text: &'static str) -> Operation {
         self.answers_as::<T>(status, "application/json", text)
     }
 
-    /// An answer of another media type.
+    /// Adds a response with the given media type.
     pub(crate) fn answers_as<T: ToSchema>(
         mut self,
         status: u16,
@@ -176,7 +175,7 @@ impl Operation {
         self.answer(status, text, Some((media, schema)))
     }
 
-    /// An answer without a body.
+    /// Adds a response without a body.
     pub(crate) fn answers_nothing(self, status: u16, text: &'static str) -> Operation {
         self.answer(status, text, None)
     }
@@ -197,13 +196,13 @@ impl Operation {
         self
     }
 
-    /// A header of its good answers.
+    /// Adds a required header to the responses declared so far.
     pub(crate) fn with(self, name: &'static str, text: &'static str) -> Operation {
         let required = true;
         self.headed(name, Header { text, required })
     }
 
-    /// A header that its good answers can have.
+    /// Adds an optional header to the responses declared so far.
     pub(crate) fn may_have(self, name: &'static str, text: &'static str) -> Operation {
         let required = false;
         self.headed(name, Header { text, required })
@@ -216,13 +215,13 @@ impl Operation {
         self
     }
 
-    /// Codes that it can answer beside those that its other parts bring.
+    /// Adds error codes.
     pub(crate) fn fails(mut self, codes: &[Code]) -> Operation {
         self.codes.extend(codes);
         self
     }
 
-    /// Its codes by status.
+    /// Returns the error codes grouped by status.
     pub(super) fn failures(&self) -> BTreeMap<StatusCode, Vec<Code>> {
         let mut failures: BTreeMap<StatusCode, Vec<Code>> = BTreeMap::new();
         for code in &self.codes {
@@ -232,7 +231,7 @@ impl Operation {
     }
 }
 
-/// A parameter that may be absent is never null: a query has no word for that.
+/// Removes `null` from the type of an optional parameter, because a query cannot express it.
 fn never_null(schema: &mut Value) {
     if let Some(types) = schema["type"].as_array() {
         let mut types = types.clone();
@@ -243,15 +242,15 @@ fn never_null(schema: &mut Value) {
     }
 }
 
-/// A number that cannot be negative is read into 64 bits.
+/// Limits an unsigned integer without a maximum to 64 bits.
 fn bounded(schema: &mut Value) {
     if schema["type"] == "integer" && schema["minimum"] == 0 && schema["maximum"].is_null() {
         schema["maximum"] = json!(u64::MAX);
     }
 }
 
-/// A reference to the schema of a type that has fields, which goes into `into` with all that it refers to; else the
-/// schema itself.
+/// Registers the schema of a struct or union and returns a reference to it. Other schemas are
+/// returned inline.
 fn named<T: ToSchema>(into: &mut Schemas) -> Value {
     let schema = T::schema();
     T::schemas(into);

@@ -1,5 +1,5 @@
 "use strict";
-// Everything is put in as text: nothing of the document is ever read as markup.
+// All content is inserted as text nodes and never parsed as markup.
 const page = document.getElementById("page");
 let spec;
 
@@ -10,7 +10,7 @@ function el(name, attributes, ...children) {
   return node;
 }
 
-// `code` in a text becomes code.
+// Renders text in backticks as code.
 function prose(text) {
   const parts = (text || "").split("`").map((part, at) => (at % 2 ? el("code", {}, part) : part));
   return el("p", {}, ...parts);
@@ -43,7 +43,7 @@ function bounds(schema) {
   return words.join(", ");
 }
 
-// The schemas that a schema names, itself first.
+// Collects a schema and the schemas that it refers to.
 function refs(schema, into) {
   if (!schema || typeof schema !== "object") return into;
   if (schema.$ref) {
@@ -123,7 +123,7 @@ function entry(method, path, operation) {
   const node = el("details", { id: operation.operationId || method + path },
     el("summary", {}, el("b", { class: method }, method.toUpperCase()), el("code", {}, path), operation.summary || "", el("span", { class: "role" }, role)));
   node.dataset.words = [method, path, operation.summary, role].join(" ").toLowerCase();
-  // Made when it is first opened: most never are.
+  // Rendered on first expansion, because most operations are never opened.
   node.addEventListener("toggle", () => { if (node.open && node.children.length === 1) node.append(el("div", {}, ...details(method, path, operation))); });
   return node;
 }

@@ -1,5 +1,5 @@
-//! `/api/docs`: one page that reads `openapi.json` of the same node. Nothing is loaded from elsewhere: the policy
-//! that goes with it forbids that, and names the script by its hash.
+//! `/api/docs`: a page that displays this node's `openapi.json`. Its content security policy allows
+//! only the inline script and style, and no external resources.
 
 use std::sync::LazyLock;
 

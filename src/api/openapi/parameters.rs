@@ -1,4 +1,4 @@
-//! Parameters that mean the same wherever they stand, and headers.
+//! Descriptions of the parameters and headers that operations share.
 
 use serde_json::{Value, json};
 
@@ -7,10 +7,10 @@ use crate::api::freshness::CONSISTENT;
 use crate::api::idempotency::KEY_BYTES_MAX;
 use crate::api::paging::{LIMIT_DEFAULT, LIMIT_MAX};
 
-/// Names in paths.
+/// The pattern of resource names in paths.
 const NAME: &str = "^[a-z0-9][a-z0-9._-]{0,62}$";
 
-/// A parameter of a path by its place; `None` for one that nobody has described.
+/// Describes a path parameter. Returns `None` for an unknown one.
 pub(super) fn of_path(path: &str, name: &str) -> Option<Value> {
     let (text, schema, example) = match name {
         "uid" => (
@@ -24,12 +24,12 @@ pub(super) fn of_path(path: &str, name: &str) -> Option<Value> {
             "edge",
         ),
         "version" => (
-            "The number of a version, from 1 on, or the word `newest`.",
+            "A version number, starting at 1, or `newest`.",
             json!({"type": "string", "pattern": "^([1-9][0-9]{0,8}|newest)$"}),
             "newest",
         ),
         "id" if path.contains("tokens/") => (
-            "The id of a token; it says nothing of its secret.",
+            "The ID of a token, which is unrelated to its secret.",
             json!({"type": "string", "minLength": 1}),
             "0123456789abcdef",
         ),
@@ -55,28 +55,29 @@ pub(super) fn of_path(path: &str, name: &str) -> Option<Value> {
     }))
 }
 
-/// What all reads share.
+/// Describes the `consistent` parameter of reads.
 pub(super) fn consistent() -> Value {
     json!({
         "name": CONSISTENT,
         "in": "query",
         "required": false,
-        "description": "Waits until this node has everything that was acknowledged anywhere before the call; 503 when no \
-                        leader has a quorum. Without it the answer is what this node knows, and headers say how fresh that is.",
+        "description": "Waits until the node has applied every change acknowledged before the request; \
+             returns 503 if no leader has a quorum. By default, the node responds from its local \
+             state and reports its freshness in headers.",
         "schema": {"type": "boolean", "default": false},
     })
 }
 
-/// What all lists share: the bounds of `limit` and the token.
+/// Completes the descriptions of `limit` and `continue`.
 pub(super) fn of_lists(parameter: &mut Value) {
     let (text, schema) = match parameter["name"].as_str() {
         Some("limit") => (
-            "Items of a page.",
+            "The maximum number of items per page.",
             json!({"type": "integer", "minimum": 1, "maximum": LIMIT_MAX, "default": LIMIT_DEFAULT}),
         ),
         Some("continue") => (
-            "The `continue` of the page before, asked with the same filters. Opaque; `null` in an answer means that \
-             nothing follows.",
+            "The opaque `continue` token from the previous page. The filters must be the same. The \
+             last page has a `null` token.",
             json!({"type": "string", "format": "ampora-continue"}),
         ),
         _ => return,
@@ -85,22 +86,25 @@ pub(super) fn of_lists(parameter: &mut Value) {
     parameter["schema"] = schema;
 }
 
-/// A header of a request by its name.
+/// Describes a request header. Returns `None` for an unknown one.
 pub(super) fn of_header(name: &str) -> Option<Value> {
     let (text, schema, example) = match name {
         "Idempotency-Key" => (
-            "Makes a repetition safe: the same key with the same request answers what the first answered, with \
-             another request 409 `idempotency_key_reused`. Kept for 24 hours. Without it the server makes one.",
+            "Makes retries safe. Repeating a request with the same key returns the original \
+             result; using the key for another request returns 409 `idempotency_key_reused`. Keys \
+             are retained for 24 hours. By default, the server generates one.",
             json!({"type": "string", "pattern": format!("^[!-~]([ -~]{{0,{}}}[!-~])?$", KEY_BYTES_MAX - 2)}),
             "deploy-2026-11-26",
         ),
         "If-Match" => (
-            "The `ETag` that the resource must still have, or `*` for any that is there; else 412.",
+            "The `ETag` that the resource must have, or `*` to require that it exists. A mismatch \
+             returns 412.",
             json!({"anyOf": [{"const": "*"}, {"type": "string", "pattern": "^\"[1-9][0-9]{0,18}\"$"}]}),
             "\"1\"",
         ),
         "If-None-Match" => (
-            "`*`: the resource must not be there yet; else 412.",
+            "`*` requires that the resource does not exist yet. If it does, the request returns \
+             412.",
             json!({"type": "string", "const": "*"}),
             "*",
         ),
@@ -111,7 +115,7 @@ pub(super) fn of_header(name: &str) -> Option<Value> {
     }))
 }
 
-/// A header of an answer.
+/// Describes a response header.
 pub(super) fn of_answer(header: Header) -> Value {
     json!({"description": header.text, "required": header.required, "schema": {"type": "string"}})
 }

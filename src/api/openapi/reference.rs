@@ -1,14 +1,15 @@
-//! The document in short, for `docs/rest.md`: a change of what is promised shows there.
+//! Summarizes the OpenAPI document for `docs/rest.md`, where API changes become visible in review.
 
 use std::fmt::Write;
 
 use serde_json::{Map, Value};
 
-/// Every call with its role, parameters and answers, and every shape with its fields.
+/// Renders Markdown tables of all operations and schemas.
 #[must_use]
 pub fn reference() -> String {
     let document = super::document();
-    let mut text = String::from("\n| call | role | parameters | answers |\n|---|---|---|---|\n");
+    let mut text =
+        String::from("\n| operation | role | parameters | responses |\n|---|---|---|---|\n");
     for (path, item) in fields(&document["paths"]) {
         for (method, operation) in fields(item) {
             let method = method.to_ascii_uppercase();
@@ -18,14 +19,14 @@ pub fn reference() -> String {
                 .map(|(status, _)| status.as_str())
                 .collect();
             let answers = answers.join(" ");
-            // writing to a string does not fail
+            // Writing to a string cannot fail.
             let _ = writeln!(
                 text,
                 "| {method} `{path}` | {role} | {parameters} | {answers} |"
             );
         }
     }
-    text.push_str("\nA field with `?` may be left out.\n\n| shape | fields |\n|---|---|\n");
+    text.push_str("\nA field with `?` is optional.\n\n| schema | fields |\n|---|---|\n");
     for (name, schema) in fields(&document["components"]["schemas"]) {
         let _ = writeln!(text, "| {name} | {} |", shape(schema));
     }
@@ -37,7 +38,7 @@ fn fields(value: &Value) -> impl Iterator<Item = (&String, &Value)> {
     value.as_object().into_iter().flat_map(Map::iter)
 }
 
-/// Parameters of query and headers, and media types of the body.
+/// Lists the query parameters, headers and request media types of an operation.
 fn parameters(operation: &Value) -> String {
     let parameters = operation["parameters"].as_array().into_iter().flatten();
     let named = parameters
@@ -69,7 +70,7 @@ fn shape(schema: &Value) -> String {
     }
 }
 
-/// The type of a value in a word or two.
+/// Returns a short name for the type of a schema.
 fn kind(schema: &Value) -> String {
     if let Some(reference) = schema["$ref"].as_str() {
         return reference.rsplit('/').next().unwrap_or_default().to_owned();

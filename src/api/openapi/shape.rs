@@ -1,10 +1,11 @@
-//! Whether a value has the shape that a schema of the document tells: the part of JSON Schema that the document uses,
-//! and stricter in one thing: a field that the document does not know is a fault of the document.
+//! Validates responses against the OpenAPI document in tests.
+//!
+//! Supports the subset of JSON Schema that the document uses, and also rejects undocumented fields.
 
 use http::HeaderMap;
 use serde_json::Value;
 
-/// The operation of the document that a request belongs to, when it is one of its paths and methods.
+/// Finds the operation that matches a method and path.
 pub(crate) fn operation<'a>(document: &'a Value, method: &str, path: &str) -> Option<&'a Value> {
     let given: Vec<&str> = path.split('?').next()?.split('/').collect();
     let paths = document["paths"].as_object()?;
@@ -15,14 +16,14 @@ pub(crate) fn operation<'a>(document: &'a Value, method: &str, path: &str) -> Op
         };
         parts.len() == given.len() && parts.iter().zip(&given).all(fits)
     };
-    // fixed parts before parameters, as the router does
+    // Like the router, prefer literal segments to parameters.
     let mut found: Vec<_> = paths.iter().filter(|(path, _)| is_it(path)).collect();
     found.sort_by_key(|(path, _)| path.matches('{').count());
     let (_, item) = found.first()?;
     item.get(method.to_ascii_lowercase())
 }
 
-/// Checks an answer against what the document tells of its operation; says where it differs first.
+/// Validates a response against its operation, and reports the first mismatch.
 pub(crate) fn check_answer(
     document: &Value,
     operation: &Value,
@@ -43,7 +44,7 @@ pub(crate) fn check_answer(
         return if body.is_empty() {
             Ok(())
         } else {
-            Err("no body is in the document".to_owned())
+            Err("the document declares no body".to_owned())
         };
     };
     let media = headers
@@ -66,7 +67,7 @@ pub(crate) fn check_answer(
     check(document, &content["schema"], &body)
 }
 
-/// Checks `value` against `schema`, whose references are looked up in `document`; says where it differs first.
+/// Validates `value` against `schema`, resolving references in `document`.
 fn check(document: &Value, schema: &Value, value: &Value) -> Result<(), String> {
     at(document, schema, value, "$")
 }
@@ -75,7 +76,7 @@ fn at(document: &Value, schema: &Value, value: &Value, place: &str) -> Result<()
     if let Some(reference) = schema["$ref"].as_str() {
         let pointer = reference.trim_start_matches('#');
         let found = document.pointer(pointer);
-        let found = found.ok_or_else(|| format!("{place}: {reference} leads nowhere"))?;
+        let found = found.ok_or_else(|| format!("{place}: {reference} is undefined"))?;
         return at(document, found, value, place);
     }
     if let Some(either) = schema["oneOf"].as_array() {
@@ -89,7 +90,10 @@ fn at(document: &Value, schema: &Value, value: &Value, place: &str) -> Result<()
         return Err(format!("{place}: {value} is not one of {tried:?}"));
     }
     if !has_type(&schema["type"], value) {
-        return Err(format!("{place}: {value} is no {}", schema["type"]));
+        return Err(format!(
+            "{place}: {value} is not of type {}",
+            schema["type"]
+        ));
     }
     if schema["enum"]
         .as_array()

@@ -1,4 +1,4 @@
-//! That the document tells of every route and of nothing else, and that it is whole.
+//! Tests that the OpenAPI document is complete and matches the routes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,7 +25,11 @@ fn every_route_is_described_and_nothing_else_is() {
         .map(|one| by_method(one.path, &one.method))
         .collect();
     let once: BTreeSet<_> = described.iter().cloned().collect();
-    assert_eq!(once.len(), described.len(), "one is described twice");
+    assert_eq!(
+        once.len(),
+        described.len(),
+        "an operation is described twice"
+    );
     assert_eq!(routes, once);
 }
 
@@ -64,7 +68,7 @@ fn every_operation_has_the_role_of_its_route_or_is_one_of_the_open_ones() {
     assert_eq!(open.into_iter().collect::<Vec<_>>(), expected);
 }
 
-/// Every operation with its path and method.
+/// Returns all operations with their paths and methods.
 fn each_operation(document: &Value) -> Vec<(&String, &String, &Value)> {
     let paths = document["paths"].as_object().unwrap();
     paths
@@ -77,12 +81,15 @@ fn each_operation(document: &Value) -> Vec<(&String, &String, &Value)> {
 }
 
 #[test]
-fn every_operation_is_whole() {
+fn every_operation_is_fully_described() {
     let document = document();
     let mut ids = BTreeMap::new();
     for (path, method, operation) in each_operation(&document) {
         let id = operation["operationId"].as_str().expect(path);
-        assert!(ids.insert(id, path).is_none(), "{id} stands for two");
+        assert!(
+            ids.insert(id, path).is_none(),
+            "duplicate operation ID {id}"
+        );
         for parameter in operation["parameters"].as_array().expect(path) {
             let text = parameter["description"].as_str();
             assert!(
@@ -119,7 +126,7 @@ fn every_operation_is_whole() {
 }
 
 #[test]
-fn every_reference_leads_somewhere_and_every_schema_is_used() {
+fn every_reference_resolves_and_every_schema_is_used() {
     let document = document();
     let mut used = BTreeSet::new();
     references(&document, &mut used);
@@ -143,7 +150,7 @@ fn references(value: &Value, into: &mut BTreeSet<String>) {
 }
 
 #[tokio::test]
-async fn document_and_page_are_open_and_ask_nothing_of_another_host() {
+async fn document_and_page_are_public_and_self_contained() {
     let site = Site::new();
     let answer = site.ask(Method::GET, "/api/v1/openapi.json").send().await;
     assert_eq!(answer.ok(200), document());

@@ -1,4 +1,4 @@
-//! What `/rollouts` takes and answers, for the document.
+//! OpenAPI operations for `/rollouts`.
 
 use http::Method;
 
@@ -7,43 +7,47 @@ use super::shape::{RolloutList, RolloutShown};
 use crate::api::openapi::Operation;
 use crate::api::problem::Code;
 
-/// The operations of this module.
+/// Returns the OpenAPI operations of this module.
 pub(crate) fn operations() -> Vec<Operation> {
     vec![
-        Operation::get("/api/v1/rollouts", "list_rollouts", "Rollouts, the newest first")
-            .says(
-                "Every change of what a group runs is a rollout; a group has one open rollout at most. Those that have \
-                 ended stay for 90 days, at most 10000.",
-            )
-            .query::<ListQuery>()
-            .answers::<RolloutList>(200, "A page of results"),
-        Operation::get("/api/v1/rollouts/{id}", "show_rollout", "One rollout")
+        Operation::get(
+            "/api/v1/rollouts",
+            "list_rollouts",
+            "List rollouts, newest first",
+        )
+        .says(
+            "Every change of a group's version is a rollout. A group has at most one open \
+                 rollout. Up to 10000 finished rollouts are retained for 90 days.",
+        )
+        .query::<ListQuery>()
+        .answers::<RolloutList>(200, "A page of results"),
+        Operation::get("/api/v1/rollouts/{id}", "show_rollout", "Get a rollout")
             .answers::<RolloutShown>(200, "The rollout")
             .fails(&[Code::InvalidParameter, Code::RolloutNotFound]),
         steer(
             "/api/v1/rollouts/{id}/pause",
             "pause_rollout",
-            "Make no further offers",
+            "Pause a rollout",
         )
         .says(
-            "Agents that were sent the version keep it; no other agent gets it, also if it connects later. 409 \
-             `rollout_settled` when every agent may have it already.",
+            "Agents that received the version keep it. No other agent receives it, even if it \
+             connects later. Returns 409 `rollout_settled` if every agent may already have it.",
         )
         .fails(&[Code::RolloutSettled]),
         steer(
             "/api/v1/rollouts/{id}/resume",
             "resume_rollout",
-            "Let a paused rollout go on",
+            "Resume a paused rollout",
         )
-        .says("Failures count from zero."),
+        .says("The failure count is reset."),
         steer(
             "/api/v1/rollouts/{id}/rollback",
             "roll_back_rollout",
-            "Return every agent to the version before",
+            "Roll back to the previous version",
         )
         .says(
-            "Connected agents now, others when they connect. If nothing was assigned before, offers stop and agents keep \
-             what they run.",
+            "Connected agents revert immediately, and others when they connect. If there is no \
+             previous version, offers stop and agents keep their current configuration.",
         )
         .fails(&[Code::NothingToRevert]),
     ]

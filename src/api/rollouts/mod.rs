@@ -1,4 +1,4 @@
-//! `/rollouts`: every change of what a group runs, from its start to its end, and what operators do to one.
+//! `/rollouts`: lists, pauses, resumes and rolls back rollouts.
 
 mod described;
 mod shape;
@@ -22,14 +22,14 @@ use super::paging::{List, Page, take};
 use super::problem::{Code, Problem};
 use super::reject::refused;
 
-/// A page of rollouts.
+/// The query of `GET /rollouts`.
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ListQuery {
-    /// The name of a group, exactly.
+    /// The exact name of a group.
     #[param(example = "edge")]
     group: Option<String>,
-    /// One of the states.
+    /// Lists only rollouts in this state.
     #[param(
         example = "running",
         pattern = "^(scheduled|running|soaking|waiting|paused|rolling_back|succeeded|rolled_back|cancelled|replaced)$"
@@ -46,7 +46,7 @@ pub(crate) async fn list(
 ) -> Result<Json<RolloutList>, Problem> {
     let wanted = query.state.as_deref();
     if wanted.is_some_and(|state| !STATES.contains(&state)) {
-        let detail = format!("state is one of {}", STATES.join(", "));
+        let detail = format!("state must be one of {}", STATES.join(", "));
         return Err(Problem::at(Code::InvalidParameter, "/query/state", detail));
     }
     let filters = [query.group.as_deref(), wanted];
@@ -92,7 +92,7 @@ pub(crate) async fn show(
     Ok(Json(shown))
 }
 
-/// `POST /rollouts/{id}/pause`: no further offers.
+/// `POST /rollouts/{id}/pause`: stops further offers.
 pub(crate) async fn pause(
     State(api): State<Api>,
     Segments(id): Segments<String>,
@@ -101,7 +101,7 @@ pub(crate) async fn pause(
     steer(&api, &id, RolloutOrder::Pause, &write).await
 }
 
-/// `POST /rollouts/{id}/resume`: goes on, and failures count from zero.
+/// `POST /rollouts/{id}/resume`: continues the rollout and resets its failure count.
 pub(crate) async fn resume(
     State(api): State<Api>,
     Segments(id): Segments<String>,
@@ -110,7 +110,7 @@ pub(crate) async fn resume(
     steer(&api, &id, RolloutOrder::Resume, &write).await
 }
 
-/// `POST /rollouts/{id}/rollback`: back to the version before.
+/// `POST /rollouts/{id}/rollback`: restores the previous version.
 pub(crate) async fn rollback(
     State(api): State<Api>,
     Segments(id): Segments<String>,
@@ -140,7 +140,7 @@ async fn steer(
 
 fn parse_id(text: &str) -> Result<RolloutId, Problem> {
     text.parse().map(RolloutId).map_err(|_| {
-        let detail = "the id of a rollout is a number";
+        let detail = "the rollout ID must be a number";
         Problem::at(Code::InvalidParameter, "/path/id", detail)
     })
 }

@@ -1,4 +1,4 @@
-//! A rollout as REST shows it.
+//! The API representation of rollouts.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use crate::api::groups::VersionShown;
 use crate::view::redact;
 use crate::view::timestamp::rfc3339;
 
-/// Every state that a rollout can be shown in.
+/// The API names of all rollout states.
 pub(super) const STATES: [&str; 10] = [
     "scheduled",
     "running",
@@ -29,7 +29,7 @@ pub(super) const STATES: [&str; 10] = [
     "replaced",
 ];
 
-/// In place of the text where failed agents said more than a rollout keeps.
+/// The label for failures beyond the number of distinct messages that a rollout stores.
 const OTHER_MESSAGES: &str = "other messages";
 
 /// A page of rollouts, the newest first.
@@ -40,65 +40,67 @@ pub(crate) struct RolloutList {
     pub(super) items: Vec<RolloutShown>,
 }
 
-/// One change of what a group runs.
+/// The change of a group from one version to another.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = Rollout)]
 pub(crate) struct RolloutShown {
-    /// In answers about one rollout.
+    /// The last applied log index. Omitted from list items.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub(super) applied_index: Option<u64>,
     counts: CountsShown,
     ended_at: Option<String>,
-    /// What failed agents said, the most frequent first.
+    /// The errors that agents reported, most frequent first.
     failures: Vec<FailureShown>,
-    /// What the group ran before.
+    /// The group's previous version.
     from: Option<VersionShown>,
-    /// The name of a group; it may be gone.
+    /// The name of the group, which may have been deleted since.
     group: Arc<str>,
     #[schema(example = "1042")]
     id: String,
-    /// `slow-start`: from ten agents on, doubling as they confirm. `all-at-once`: every agent.
+    /// `slow-start` begins with ten agents and doubles as they confirm. `all-at-once` reaches all
+    /// agents immediately.
     plan: &'static str,
-    /// Why it is in this state, where the state does not say it all.
+    /// The reason for the current state, if any.
     reason: Option<String>,
     /// Planned stages; there are none in `slow-start` and `all-at-once`.
     #[schema(value_type = Vec<Object>)]
     stages: [(); 0],
     started_at: String,
-    /// The name of a token.
+    /// The name of the token that started the rollout.
     started_by: Arc<str>,
     /// `running`, `soaking` (every agent has answered, and failures still count), `paused`, `rolling_back`, `succeeded`,
     /// `rolled_back`, `cancelled` or `replaced`.
     pub(super) state: &'static str,
     to: VersionShown,
-    /// Until when failures with a version that has settled count.
+    /// The time until which failures of the settled version still count.
     until: Option<String>,
 }
 
-/// Agents of a rollout. Those that are in none of the other numbers have not got the version yet, or have not answered.
+/// Agent counts of a rollout. Agents that appear only in `agents` have not received the version or
+/// not responded yet.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = RolloutCounts)]
 struct CountsShown {
-    /// All that the rollout is for: members of the group that accept configuration and are connected, or were sent the
-    /// version.
+    /// All targeted agents: members that accept remote configuration and are connected or were sent
+    /// the version.
     agents: u32,
-    /// Run the version by their own word.
+    /// Agents that confirmed the version.
     confirmed: u32,
-    /// Reported that it failed.
+    /// Agents that reported a failure.
     failed: u32,
-    /// Were sent it and neither confirmed nor failed in time.
+    /// Agents that were sent the version but did not report a result in time.
     silent: u32,
-    /// Stayed unhealthy after they were sent it.
+    /// Agents that stayed unhealthy after they were sent the version.
     unhealthy: u32,
 }
 
-/// A message of failed agents; numbers, addresses and identifiers in it may differ from agent to agent.
+/// An error that agents reported. Numbers, addresses and identifiers in it may vary by agent.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = RolloutFailure)]
 struct FailureShown {
     agents: u32,
-    /// At most three of them.
+    /// Up to three of the agents.
     #[schema(value_type = Vec<String>)]
     examples: Vec<InstanceUid>,
     message: String,
@@ -154,7 +156,7 @@ impl FailureShown {
     }
 }
 
-/// Whether every agent has said how it went.
+/// Returns whether every agent has a result and at least one has confirmed.
 fn has_answered(counts: RolloutCounts) -> bool {
     let RolloutCounts {
         agents,
@@ -167,7 +169,7 @@ fn has_answered(counts: RolloutCounts) -> bool {
     confirmed > 0 && answered.iter().sum::<u64>() >= u64::from(agents)
 }
 
-/// Wall time until which failures with a version count that has settled.
+/// Returns the wall time until which failures of a settled version still count.
 fn until_ms(fleet: &Fleet, record: &RolloutRecord, now: Now) -> Option<u64> {
     if record.state != RolloutState::Running {
         return None;

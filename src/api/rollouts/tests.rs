@@ -1,4 +1,4 @@
-//! Rollouts as operators meet them.
+//! Tests of the rollout endpoints.
 
 use ampora_raft::fleet::FEATURE_LEVEL;
 use ampora_raft::ids::RolloutId;
@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::api::testing::{Answer, Site};
 
-/// Three agents of one group, whose first version runs.
+/// Creates three agents and two configuration versions.
 async fn site() -> (Site, Vec<Value>) {
     let site = Site::new();
     site.apply(Proposal::SetFeatureLevel {
@@ -50,7 +50,7 @@ fn note(site: &Site, id: &str, counts: RolloutCounts) {
 }
 
 #[tokio::test]
-async fn a_change_answers_its_rollout_which_is_shown_and_listed() {
+async fn group_change_creates_a_rollout_that_is_shown_and_listed() {
     let (site, versions) = site().await;
     let first = put(&site, 1, "all-at-once").await;
     let second = put(&site, 2, "slow-start").await;
@@ -157,7 +157,11 @@ async fn a_rollout_is_paused_resumed_and_rolled_back() {
     assert_eq!(back["state"], "rolling_back");
     let group = site.get("/groups/prod").await.ok(200);
     assert_eq!(group["configuration"]["version"], 1);
-    assert_eq!(group["rollout"], json!(id), "agents are on their way back");
+    assert_eq!(
+        group["rollout"],
+        json!(id),
+        "the rollback is still in progress"
+    );
     steer(&site, &id, "pause")
         .await
         .problem(409, "rollout_over");

@@ -1,4 +1,4 @@
-//! Who may ask what, and what every answer has, through the real router.
+//! Tests of authorization, limits and common response headers.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +12,7 @@ use crate::api::testing::Site;
 
 mod refusals;
 
-/// A path with its parameters filled in.
+/// Replaces the parameters of a path with sample values.
 fn filled(path: &str) -> String {
     path.replace("{uid}", "00000000-0000-0000-0000-000000000001")
         .replace("{name}", "edge")
@@ -69,7 +69,7 @@ async fn every_route_needs_a_role_or_is_one_of_the_open_ones() {
 }
 
 #[tokio::test]
-async fn a_route_that_changes_something_needs_an_operator_and_access_an_admin() {
+async fn writes_require_an_operator_and_administration_an_admin() {
     for route in routes() {
         let guarded = [
             "/api/v1/audit",
@@ -84,7 +84,7 @@ async fn a_route_that_changes_something_needs_an_operator_and_access_an_admin() 
         let needs = if is_guarded || changes_cluster {
             Role::Admin
         } else if route.method == Method::GET || route.path == "/api/v1/configurations/check" {
-            // the check changes nothing, and its question is too long for an address
+            // The check is read-only; it uses POST because its input does not fit in a URL.
             Role::Viewer
         } else {
             Role::Operator
@@ -141,7 +141,7 @@ async fn tokens_that_are_unknown_expired_or_malformed_are_refused_with_a_challen
 }
 
 #[tokio::test]
-async fn unknown_paths_and_methods_are_problems_for_those_who_may_know() {
+async fn unknown_paths_and_methods_are_revealed_only_after_authentication() {
     let site = Site::new();
     site.get("/nothing").await.problem(404, "not_found");
     site.get("/agents/").await.problem(404, "not_found");
@@ -166,7 +166,7 @@ async fn unknown_paths_and_methods_are_problems_for_those_who_may_know() {
 }
 
 #[tokio::test]
-async fn a_sane_request_id_is_echoed_and_another_is_replaced() {
+async fn valid_request_id_is_echoed_and_invalid_one_is_replaced() {
     let site = Site::new();
     let ask = |id: String| {
         site.ask(Method::GET, "/health/live")
@@ -186,7 +186,7 @@ async fn a_sane_request_id_is_echoed_and_another_is_replaced() {
 }
 
 #[tokio::test]
-async fn long_addresses_large_bodies_and_crowds_are_refused() {
+async fn long_uris_large_bodies_and_excess_requests_are_rejected() {
     let site = Site::with(Settings {
         limits: Limits {
             uri_bytes: 100,
@@ -230,7 +230,7 @@ async fn long_addresses_large_bodies_and_crowds_are_refused() {
 }
 
 #[tokio::test]
-async fn a_body_that_does_not_arrive_is_given_up() {
+async fn stalled_body_times_out() {
     let site = Site::with(Settings {
         limits: Limits {
             body_timeout: std::time::Duration::from_millis(1),
@@ -250,7 +250,7 @@ async fn a_body_that_does_not_arrive_is_given_up() {
 }
 
 #[tokio::test]
-async fn the_front_leads_to_the_page_about_the_api() {
+async fn entry_paths_redirect_to_the_api_documentation() {
     let site = Site::new();
     for path in super::FRONT_PATHS {
         let answer = site.ask(Method::GET, path).send().await;
@@ -269,7 +269,7 @@ fn no_leader() -> ProposeError {
 }
 
 #[tokio::test]
-async fn each_failure_of_the_log_has_its_code() {
+async fn each_proposal_error_has_its_code() {
     let site = Site::new();
     let body = serde_json::json!({"selector": "*"});
     for (error, status, code, effect) in [
@@ -302,7 +302,7 @@ async fn each_failure_of_the_log_has_its_code() {
 }
 
 #[tokio::test]
-async fn a_body_that_is_encoded_is_not_taken_for_another() {
+async fn encoded_body_is_rejected() {
     let site = Site::new();
     for method in [Method::PUT, Method::DELETE] {
         let answer = site
@@ -317,7 +317,7 @@ async fn a_body_that_is_encoded_is_not_taken_for_another() {
 }
 
 #[tokio::test]
-async fn bad_keys_bodies_and_parameters_point_at_their_place() {
+async fn invalid_keys_bodies_and_parameters_report_their_location() {
     let site = Site::new();
     let answer = site
         .write(Method::PUT, "/groups/edge")
@@ -398,22 +398,22 @@ async fn health_names_each_part_and_fails_only_when_one_failed() {
         storage: Part::ok(),
         history: Part {
             state: PartState::Degraded,
-            reason: "postgres is away".to_owned(),
+            reason: "postgres is down".to_owned(),
         },
         opamp: Part::ok(),
     };
     site.health(health.clone());
     let ready = ask("/health/ready").await.ok(200);
     assert_eq!(ready["status"], "degraded");
-    assert_eq!(ready["parts"]["history"]["reason"], "postgres is away");
+    assert_eq!(ready["parts"]["history"]["reason"], "postgres is down");
     for part in ["raft", "storage", "opamp"] {
         assert_eq!(ready["parts"][part]["status"], "ok");
     }
-    let away = "Postgres at db.internal:5432/ampora lets nobody in with this URL: no user \"ann\"";
+    let away = "Postgres at db.internal:5432/ampora rejected the login: no user \"ann\"";
     health.history.reason = away.to_owned();
     site.health(health.clone());
     let ready = ask("/health/ready").await.ok(200);
-    let told = "Postgres lets nobody in with this URL: no user \"…\"";
+    let told = "Postgres rejected the login: no user \"…\"";
     assert_eq!(ready["parts"]["history"]["reason"], told);
     let known = site.ask(Method::GET, "/health/ready").role("viewer").send();
     let known = known.await.ok(200);
@@ -460,7 +460,7 @@ async fn the_cluster_shows_its_nodes() {
 }
 
 #[tokio::test]
-async fn reads_say_how_fresh_they_are_and_wait_when_asked() {
+async fn reads_report_freshness_and_can_be_consistent() {
     let site = Site::new();
     let local = site.get("/agents").await;
     assert_eq!(local.status, 200);

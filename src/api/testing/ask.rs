@@ -1,4 +1,4 @@
-//! Requests to a node in memory, and its answers.
+//! Test requests and responses.
 
 use std::sync::LazyLock;
 
@@ -14,7 +14,7 @@ use super::Site;
 use crate::api::extract::ClientAddr;
 use crate::api::openapi::{self, shape};
 
-/// An answer, read whole.
+/// A fully buffered response.
 #[derive(Debug)]
 pub(crate) struct Answer {
     pub(crate) status: StatusCode,
@@ -29,14 +29,14 @@ impl Answer {
             .unwrap_or_else(|error| panic!("{error}: {:?}", self.body))
     }
 
-    /// The JSON of an answer that must have this status.
+    /// Asserts the status and returns the JSON body.
     #[track_caller]
     pub(crate) fn ok(&self, status: u16) -> Value {
         assert_eq!(self.status.as_u16(), status, "{:?}", self.body);
         self.json()
     }
 
-    /// Checks that the answer is a whole problem with this status and code.
+    /// Asserts that the response is a well-formed problem with this status and code.
     #[track_caller]
     pub(crate) fn problem(&self, status: u16, code: &str) -> Value {
         let body = self.ok(status);
@@ -59,7 +59,7 @@ impl Answer {
         body
     }
 
-    /// Checks that the answer is one that the document tells of.
+    /// Asserts that the response conforms to the OpenAPI document.
     fn check(&self, method: &Method, path: &str) {
         let Some(operation) = shape::operation(&DOCUMENT, method.as_str(), path) else {
             return;
@@ -68,7 +68,7 @@ impl Answer {
         let checked = shape::check_answer(&DOCUMENT, operation, status, headers, &self.body);
         if let Err(why) = checked {
             panic!(
-                "{method} {path} answers {status} and {why}: {:?}",
+                "{method} {path} returned {status}, but {why}: {:?}",
                 self.body
             );
         }
@@ -79,7 +79,7 @@ impl Answer {
     }
 }
 
-/// The document, which every answer of every test has to be true to.
+/// The OpenAPI document, against which every test response is validated.
 static DOCUMENT: LazyLock<Value> = LazyLock::new(openapi::document);
 
 /// A request under construction.
@@ -103,7 +103,7 @@ impl<'a> Ask<'a> {
         self
     }
 
-    /// Asks with the token of a role.
+    /// Authenticates with the token of a role.
     pub(crate) fn role(self, role: &str) -> Self {
         self.header("authorization", &format!("Bearer amp_{role}"))
     }
@@ -122,7 +122,7 @@ impl<'a> Ask<'a> {
         self.send_whole().await.unwrap()
     }
 
-    /// The answer, unless it breaks off.
+    /// Sends the request. Fails if the response body is aborted.
     pub(crate) async fn send_whole(self) -> Result<Answer, axum::Error> {
         let request = self.request.extension(ClientAddr::LOCAL);
         let request: Request<Body> = request.body(self.body).unwrap();

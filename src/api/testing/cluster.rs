@@ -1,4 +1,4 @@
-//! A node in memory among others: who votes, and what it was told to do about it.
+//! Simulates cluster membership for the in-memory backend.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,23 +11,23 @@ use ampora_raft::records::{MemberRole, Peer};
 use super::{Memory, Site};
 use crate::api::backend::{ClusterError, MemberStep, Progress};
 
-/// What a node is among others, and was told to do about it.
+/// The simulated membership, and the changes that handlers requested.
 #[derive(Default)]
 pub(super) struct Among {
-    /// Who votes, who listens; node 1 leads at first.
+    /// The voters and learners.
     pub(super) members: Option<(Vec<NodeId>, Vec<NodeId>)>,
     pub(super) steps: Vec<MemberStep>,
-    /// Who leads since, and how often that changed.
+    /// The leader after a transfer. Initially, node 1 leads.
     pub(super) leader: Option<NodeId>,
     pub(super) terms: u64,
-    /// What the leader says of how far all are.
+    /// The replication progress that the leader reports.
     pub(super) progress: Option<Progress>,
-    /// Where this node was told to move.
+    /// The address and token of the last join request.
     pub(super) moved: Option<(String, String)>,
     pub(super) refuses: Option<ClusterError>,
 }
 
-/// A node as others reach it.
+/// Returns the peer record of a test node.
 fn peer(id: u64) -> Peer {
     Peer {
         id: NodeId(id),
@@ -67,7 +67,7 @@ impl Memory {
         state.among.steps.push(step);
     }
 
-    /// What the leader's duty does about what the fleet says.
+    /// Carries out a role change as the leader would.
     pub(super) fn settles(&self, node: NodeId, role: MemberRole) -> bool {
         let (voters, _) = self.state.lock().among.members.clone().unwrap_or_default();
         let mut after: BTreeSet<NodeId> = voters.into_iter().collect();
@@ -93,19 +93,19 @@ impl Memory {
 }
 
 impl Site {
-    /// The fleet says that this node has the agent's session, and its registry does not know the agent.
+    /// Removes an agent from the node's registry while leaving its session in the fleet.
     pub(crate) fn absent(&self, uid: InstanceUid) {
         self.memory.state.lock().presence.remove(&uid);
     }
 
-    /// Nodes 1 to `voters` vote, and those after them listen; all are live.
+    /// Creates live members: nodes 1 to `voters` are voters, and the rest are learners.
     pub(crate) fn members(&self, voters: u64, learners: u64) {
         let level = FEATURE_LEVEL;
         self.apply(Proposal::SetFeatureLevel { level });
         self.members_as_they_are(voters, learners);
     }
 
-    /// The same in a fleet that was not told that every node knows more.
+    /// Creates members without raising the feature level.
     pub(crate) fn members_as_they_are(&self, voters: u64, learners: u64) {
         for id in 2..=voters + learners {
             self.apply(Proposal::RegisterNode(RegisterNode {
@@ -122,22 +122,22 @@ impl Site {
         self.memory.state.lock().among.members = Some(members);
     }
 
-    /// The steps of membership that were asked for.
+    /// Returns the membership changes that handlers requested.
     pub(crate) fn steps(&self) -> Vec<MemberStep> {
         self.memory.state.lock().among.steps.clone()
     }
 
-    /// The leader is another node, which says how far all are.
+    /// Sets the replication progress that the leader reports.
     pub(crate) fn says(&self, progress: Progress) {
         self.memory.state.lock().among.progress = Some(progress);
     }
 
-    /// Where the node was told to move.
+    /// Returns the address and token of the last join request.
     pub(crate) fn moved(&self) -> Option<(String, String)> {
         self.memory.state.lock().among.moved.clone()
     }
 
-    /// What concerns other nodes fails so.
+    /// Makes subsequent peer operations fail with `error`.
     pub(crate) fn refuse(&self, error: ClusterError) {
         self.memory.state.lock().among.refuses = Some(error);
     }

@@ -1,4 +1,4 @@
-//! Agents that came with an enrollment token.
+//! Enrolls test agents.
 
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::outcome::OpOutcome;

@@ -1,4 +1,4 @@
-//! What happened to agents, as tests tell it.
+//! An in-memory history store for tests.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use ampora_storage::history::query::{AgentThen, Item, Part, Query};
 use super::Site;
 use crate::history::past::{FleetThen, History, HistoryError};
 
-/// The past.
+/// The events of each agent, and an optional injected error.
 #[derive(Default)]
 pub(super) struct Past {
     items: BTreeMap<InstanceUid, Vec<Item>>,
@@ -74,12 +74,12 @@ impl Past {
 }
 
 impl Site {
-    /// What happened to an agent.
+    /// Sets the history of an agent.
     pub(crate) fn happened(&self, uid: InstanceUid, items: Vec<Item>) {
         self.memory.state.lock().past.items.insert(uid, items);
     }
 
-    /// The past cannot be told.
+    /// Makes subsequent history queries fail with `error`.
     pub(crate) fn past_fails(&self, error: HistoryError) {
         self.memory.state.lock().past.fails = Some(error);
     }

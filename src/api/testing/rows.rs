@@ -1,4 +1,4 @@
-//! Rows that are not in memory, as a test damages them.
+//! Lets tests corrupt stored rows.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use ampora_raft::rows::{Row, RowKey};
 use super::Site;
 
 impl Site {
-    /// Changes a stored audit record, or takes it away.
+    /// Modifies or deletes a stored audit record.
     pub(crate) fn tamper(&self, seq: u64, change: impl FnOnce(AuditRecord) -> Option<AuditRecord>) {
         let mut state = self.memory.state.lock();
         let key = RowKey::Audit(seq);
@@ -20,7 +20,7 @@ impl Site {
         }
     }
 
-    /// Takes away what is not in memory.
+    /// Deletes all stored rows, leaving only the in-memory fleet.
     pub(crate) fn forget_rows_beside_memory(&self) {
         self.memory.state.lock().beside.clear();
     }

@@ -1,24 +1,24 @@
-//! Time of the node in memory: it passes when a test says so.
+//! Manual clocks for the in-memory backend.
 
 use super::{Now, Site};
 
 impl Site {
-    /// Sets its clocks.
+    /// Sets all clocks.
     pub(crate) fn set_now(&self, now: Now) {
         self.memory.state.lock().now = now;
     }
 
-    /// Lets fleet time pass, and no other.
+    /// Advances only fleet time.
     pub(crate) fn fleet_passes(&self, ms: u64) {
         self.memory.state.lock().now.fleet_ms += ms;
     }
 
-    /// Lets boot time go on, and no other.
+    /// Advances only boot time.
     pub(crate) fn boot_passes(&self, ms: u64) {
         self.memory.state.lock().now.boot_ms += ms;
     }
 
-    /// Lets the wall clock go on, and no other.
+    /// Advances only wall time.
     pub(crate) fn wall_passes(&self, ms: u64) {
         self.memory.state.lock().now.wall_ms += ms;
     }

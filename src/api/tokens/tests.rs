@@ -1,4 +1,4 @@
-//! Tokens of both kinds through the real router.
+//! Tests of API tokens and enrollment tokens.
 
 use ampora_raft::records::Role;
 use http::Method;
@@ -40,7 +40,7 @@ async fn a_token_is_shown_once_and_works_until_it_is_revoked() {
     assert!(!text.contains("amp_") && !text.contains("hash"), "{text}");
     let items = listed.ok(200)["items"].as_array().cloned().expect("items");
     let found = items.iter().find(|item| item["id"] == made["id"]);
-    assert_eq!(found.expect("listed")["role"], "viewer");
+    assert_eq!(found.expect("the token is listed")["role"], "viewer");
     let path = format!("/tokens/{}", made["id"].as_str().expect("an id"));
     let revoked = site.as_admin(Method::DELETE, &path).send().await;
     assert_eq!(revoked.status, 204);
@@ -52,7 +52,7 @@ async fn a_token_is_shown_once_and_works_until_it_is_revoked() {
 }
 
 #[tokio::test]
-async fn a_repeated_call_answers_without_the_secret() {
+async fn replay_omits_the_secret() {
     let site = Site::new();
     for (path, form) in [
         ("/tokens", json!({"name": "a", "role": "operator"})),
@@ -76,7 +76,7 @@ async fn a_repeated_call_answers_without_the_secret() {
 }
 
 #[tokio::test]
-async fn the_last_admin_token_stays() {
+async fn last_admin_token_cannot_be_revoked() {
     let site = Site::new();
     let delete = |id: &str| {
         site.as_admin(Method::DELETE, &format!("/tokens/{id}"))
@@ -91,7 +91,7 @@ async fn the_last_admin_token_stays() {
 }
 
 #[tokio::test]
-async fn what_makes_no_token_is_said_with_its_place() {
+async fn invalid_token_requests_are_rejected_with_a_pointer() {
     let site = Site::new();
     let refused = |form: Value, pointer: &'static str| {
         let asked = site.make("/tokens", form);
@@ -135,7 +135,7 @@ async fn what_makes_no_token_is_said_with_its_place() {
 }
 
 #[tokio::test]
-async fn an_enrollment_token_is_no_token_of_this_interface() {
+async fn enrollment_token_is_not_an_api_token() {
     let site = Site::new();
     let made = site
         .make("/enrollment-tokens", json!({"name": "edge"}))
@@ -180,7 +180,7 @@ async fn lists_are_paged_by_id() {
 }
 
 #[tokio::test]
-async fn whoever_guesses_is_told_to_wait_and_a_valid_token_is_not() {
+async fn invalid_tokens_are_rate_limited_but_valid_ones_are_not() {
     let site = Site::new();
     let guess = || {
         let asked = site.ask(Method::GET, "/api/v1/agents");
@@ -198,7 +198,7 @@ async fn whoever_guesses_is_told_to_wait_and_a_valid_token_is_not() {
         .await
         .problem(429, "too_many_attempts");
     site.get("/agents").await.ok(200);
-    // who shows nothing guesses nothing
+    // A request without credentials is not a failed attempt.
     let nobody = site.ask(Method::GET, "/api/v1/agents").send().await;
     nobody.problem(401, "unauthenticated");
 }

@@ -1,4 +1,4 @@
-//! What is found in pipelines, and what is not judged.
+//! Tests of the pipeline checks.
 
 use crate::collector::check::{Report, Severity, Source, check};
 
@@ -21,7 +21,7 @@ fn report(text: &str) -> Report {
     check(&[Source { name: "", body }], |_, _| false)
 }
 
-/// The errors of a text, each with its place.
+/// Returns the errors in a text, with their lines and columns.
 fn errors(text: &str) -> Vec<(String, usize, usize)> {
     let findings = report(text).findings.into_iter();
     findings
@@ -55,7 +55,7 @@ fn complete_configurations_and_other_files_have_no_findings() {
 }
 
 #[test]
-fn undefined_components_are_found_at_their_place() {
+fn undefined_components_are_reported_with_their_position() {
     for (from, to, message) in [
         (
             "[otlp, ",
@@ -89,7 +89,7 @@ fn undefined_components_are_found_at_their_place() {
 }
 
 #[test]
-fn pipelines_need_two_ends_and_connectors_two_sides() {
+fn incomplete_pipelines_and_one_sided_connectors_are_errors() {
     for (from, to, message) in [
         (
             "receivers: [otlp, hostmetrics / a], ",
@@ -119,7 +119,7 @@ fn pipelines_need_two_ends_and_connectors_two_sides() {
 }
 
 #[test]
-fn a_limit_on_memory_comes_before_batches() {
+fn memory_limiter_must_precede_batch() {
     let with = |order: &str| {
         let text = COMPLETE.replace("  batch:\n", "  batch:\n  memory_limiter/a:\n");
         rules(&text.replace("[batch]", order))
@@ -149,7 +149,7 @@ fn configurations_without_pipelines_are_found() {
 }
 
 #[test]
-fn components_that_may_come_from_elsewhere_are_not_judged() {
+fn unresolvable_components_are_accepted() {
     for (from, to) in [
         (
             "receivers: {otlp: , hostmetrics/a: }",

@@ -1,5 +1,5 @@
-//! Decodes parsed YAML by the rules of go-yaml without building values: keys of a map differ, `<<` merges maps, the keys at
-//! the top are text.
+//! Validates parsed YAML by the rules of go-yaml without building values: keys must be unique, `<<`
+//! must merge maps, and top-level keys must be strings.
 
 use std::cell::Cell;
 use std::collections::HashSet;
@@ -10,10 +10,10 @@ use serde::de::{
     VariantAccess, Visitor,
 };
 
-/// Nodes that are decoded, including those that aliases repeat. A file of 1 MiB without aliases has fewer.
+/// Maximum number of nodes after alias expansion. A 1 MiB file without aliases has fewer.
 const NODES_MAX: usize = 1024 * 1024;
 
-/// A decoded node.
+/// A summary of a decoded node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Found {
     Null,
@@ -24,7 +24,7 @@ pub(super) enum Found {
     },
     Map {
         is_empty: bool,
-        /// A value is neither null nor an empty collection.
+        /// Whether any value is neither null nor an empty collection.
         has_values: bool,
     },
 }
@@ -55,10 +55,11 @@ pub(super) struct Node<'a> {
 }
 
 impl<'a> Node<'a> {
-    /// Decodes a document. A root of a configuration must be a map or nothing.
+    /// Decodes a document. The root of a configuration must be a map or null.
     ///
     /// # Errors
-    /// The first fault, with the number of nodes up to it.
+    ///
+    /// Returns the first error and the number of nodes decoded up to it.
     pub(super) fn read(
         document: yaml_serde::Deserializer<'_>,
         is_root: bool,
@@ -87,7 +88,7 @@ impl<'a> Node<'a> {
         Ok(())
     }
 
-    /// A scalar or a list.
+    /// Accepts a scalar or a list, except at the root.
     fn other<E: Error>(self, found: Found) -> Result<Found, E> {
         if self.is_root {
             return Err(E::custom(
@@ -150,7 +151,7 @@ impl<'de> Visitor<'de> for Node<'_> {
         self.other(Found::Scalar)
     }
 
-    /// A node with a tag of its own, such as `!env`.
+    /// Decodes a node with a custom tag, such as `!env`.
     fn visit_enum<A: EnumAccess<'de>>(self, tagged: A) -> Result<Found, A::Error> {
         let (IgnoredAny, node) = tagged.variant()?;
         node.newtype_variant_seed(self)
@@ -192,7 +193,7 @@ impl<'de> Visitor<'de> for Node<'_> {
     }
 }
 
-/// Decodes a key, which is a scalar that the map does not have yet.
+/// Decodes a map key, which must be a unique scalar.
 struct Key<'a> {
     known: &'a HashSet<String>,
     map: Node<'a>,
@@ -202,15 +203,17 @@ impl Key<'_> {
     fn new_key<E: Error>(&self, key: String) -> Result<String, E> {
         self.map.count()?;
         if self.known.contains(&key) {
-            return Err(E::custom(format_args!("the key {key:?} is there twice")));
+            return Err(E::custom(format_args!("the key {key:?} is defined twice")));
         }
         Ok(key)
     }
 
-    /// A key that is not text.
+    /// Accepts a non-string key, except at the top level.
     fn other<E: Error>(&self, key: impl fmt::Display) -> Result<String, E> {
         if self.map.is_root {
-            return Err(E::custom("a key at the top is not text: put it in quotes"));
+            return Err(E::custom(
+                "a top-level key is not a string: put it in quotes",
+            ));
         }
         self.new_key(key.to_string())
     }

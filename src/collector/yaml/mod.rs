@@ -1,9 +1,10 @@
-//! YAML as the collector reads it.
+//! Parses YAML the way the collector does.
 //!
-//! go-yaml decodes the first document of a file, and the result must be a map with text as keys. It descends from libyaml, and so
-//! does the parser used here; `tests/interop/yaml.rs` compares the two.
+//! go-yaml decodes the first document of a file, which must be a map with string keys. Both go-yaml
+//! and the parser used here derive from libyaml; `tests/interop/yaml.rs` compares them.
 //!
-//! Time and memory are bounded: nesting is checked before a file is parsed, the number of nodes while it is decoded.
+//! Time and memory are bounded: nesting is checked before parsing, and the number of nodes during
+//! decoding.
 
 mod decode;
 #[cfg(test)]
@@ -12,22 +13,22 @@ mod text;
 
 use self::decode::{Found, Node};
 
-/// What a collector finds in a file.
+/// A summary of a valid YAML file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Reading {
-    /// At least one key of the map has a value that is not empty.
+    /// Whether any top-level key has a non-empty value.
     pub has_content: bool,
-    /// Something follows the first document. A collector ignores it.
+    /// Whether anything follows the first document. A collector ignores it.
     pub has_more_documents: bool,
 }
 
-/// Why a collector cannot read a file.
+/// An error that prevents a collector from reading a file.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("line {line}, column {column}: {message}")]
 pub struct Fault {
-    /// The line, from 1 on.
+    /// The line, starting at 1.
     pub line: usize,
-    /// The column in characters, from 1 on.
+    /// The column in characters, starting at 1.
     pub column: usize,
     /// The cause.
     pub message: String,
@@ -36,7 +37,8 @@ pub struct Fault {
 /// Reads a file as a collector would.
 ///
 /// # Errors
-/// The first fault for which a collector refuses the file.
+///
+/// Returns the first error for which a collector rejects the file.
 pub fn read(file: &[u8]) -> Result<Reading, Fault> {
     let text = text::decode(file)?;
     text::check_version(&text)?;
@@ -64,8 +66,8 @@ pub fn read(file: &[u8]) -> Result<Reading, Fault> {
     })
 }
 
-/// go-yaml scans two tokens beyond the first document, and so refuses a file for a fault there. If less indented text
-/// follows without a marker between, it notices nothing and ignores that text.
+/// Emulates go-yaml, which scans two tokens past the first document and fails on errors there. It
+/// ignores less-indented text that follows without a document marker.
 fn look_ahead(next: yaml_serde::Deserializer<'_>, text: &str) -> Result<(), Fault> {
     let Err((error, nodes)) = Node::read(next, false) else {
         return Ok(());
@@ -87,7 +89,7 @@ fn look_ahead(next: yaml_serde::Deserializer<'_>, text: &str) -> Result<(), Faul
 fn fault(error: &yaml_serde::Error) -> Fault {
     let place = error.location();
     let (line, column) = place.map_or((1, 1), |place| (place.line(), place.column()));
-    // the library repeats the place within its message
+    // The library's message repeats the position.
     let place = format!(" at line {line} column {column}");
     Fault {
         line,

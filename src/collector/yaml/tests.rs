@@ -1,4 +1,4 @@
-//! What collectors read and refuse. The verdicts are those of go-yaml.
+//! Tests of YAML parsing. The expected results are those of go-yaml.
 
 use super::*;
 
@@ -7,7 +7,7 @@ fn has_content(file: &str) -> bool {
 }
 
 #[test]
-fn files_without_content_are_told_from_others() {
+fn empty_files_are_detected() {
     for empty in [
         "",
         " \n \n",
@@ -64,20 +64,28 @@ fn files_that_collectors_read_pass() {
             "{file:?}"
         );
     }
-    assert!(read(b"a: 1\n---\nb: 2\n").expect("two").has_more_documents);
-    assert!(!read(b"---\na: 1\n...\n").expect("one").has_more_documents);
+    assert!(
+        read(b"a: 1\n---\nb: 2\n")
+            .expect("two documents")
+            .has_more_documents
+    );
+    assert!(
+        !read(b"---\na: 1\n...\n")
+            .expect("one document")
+            .has_more_documents
+    );
 }
 
 #[test]
-fn files_that_collectors_refuse_have_a_fault_at_its_place() {
+fn invalid_files_are_rejected_with_a_position() {
     for (file, line, column, message) in [
         (
             "a: 1\nb:\n  c: 1\n  d: 2\n  c: 3\n",
             5,
             3,
-            "the key \"c\" is there twice",
+            "the key \"c\" is defined twice",
         ),
-        ("a: 1\n\"a\": 2\n", 2, 1, "the key \"a\" is there twice"),
+        ("a: 1\n\"a\": 2\n", 2, 1, "the key \"a\" is defined twice"),
         (
             "a:\n\t- b\n",
             2,
@@ -86,7 +94,7 @@ fn files_that_collectors_refuse_have_a_fault_at_its_place() {
         ),
         ("a: {<<: 1}\n", 1, 4, "`<<` merges maps"),
         ("a: *b\n", 1, 4, "unknown anchor"),
-        ("1: a\n", 1, 1, "not text"),
+        ("1: a\n", 1, 1, "not a string"),
         ("hello\n", 1, 1, "a collector's configuration is a map"),
         ("- a\n", 1, 1, "a collector's configuration is a map"),
         (
@@ -120,7 +128,7 @@ fn files_that_collectors_refuse_have_a_fault_at_its_place() {
         );
         assert!(fault.message.contains(message), "{file:?}: {fault}");
     }
-    let fault = read(b"a: 1\nb: \xff").expect_err("no UTF-8");
+    let fault = read(b"a: 1\nb: \xff").expect_err("invalid UTF-8");
     assert_eq!((fault.line, fault.column), (2, 4));
     assert!(read(&[0xff, 0xfe, b'a']).is_err());
 }

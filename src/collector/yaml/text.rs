@@ -1,5 +1,5 @@
-//! What is done to the text of a file before it is parsed: its encoding, its YAML version, its nesting, and characters that
-//! the parser and go-yaml treat differently.
+//! Prepares a file for parsing: decodes it, checks its YAML version and nesting depth, and
+//! translates characters that the parser and go-yaml treat differently.
 
 use std::borrow::Cow;
 
@@ -7,14 +7,14 @@ use serde_saphyr::granit_parser::{Event, Parser};
 
 use super::Fault;
 
-/// Collections within each other. The decoder has the same limit.
+/// Maximum nesting depth. The decoder has the same limit.
 const DEPTH_MAX: usize = 128;
-/// Brackets in the rest of a text that [`check_depth`] cannot read.
+/// Maximum number of opening brackets after the point where [`check_depth`] fails to parse.
 const BRACKETS_MAX: usize = 1024;
-/// Stands for a character that is plain text to go-yaml and not to the parser.
+/// A substitute for characters that are plain text to go-yaml but not to the parser.
 const PLAIN: char = '\u{a789}';
 
-/// The text of a file: UTF-8, or UTF-16 behind a byte order mark, which some editors write.
+/// Decodes UTF-8, or UTF-16 with a byte order mark, which some editors write.
 pub(super) fn decode(file: &[u8]) -> Result<Cow<'_, str>, Fault> {
     let wide = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
         let (pairs, rest) = bytes.as_chunks::<2>();
@@ -39,7 +39,7 @@ pub(super) fn decode(file: &[u8]) -> Result<Cow<'_, str>, Fault> {
     })
 }
 
-/// go-yaml reads YAML 1.1 and no other version, if a file names one.
+/// Rejects a `%YAML` directive for any version but 1.1, as go-yaml does.
 pub(super) fn check_version(text: &str) -> Result<(), Fault> {
     for (at, line) in text.lines().enumerate() {
         if let Some(version) = line.strip_prefix("%YAML") {
@@ -58,7 +58,7 @@ pub(super) fn check_version(text: &str) -> Result<(), Fault> {
     Ok(())
 }
 
-/// Refuses deep nesting before the parser sees it, because its time grows with the length times the depth of brackets.
+/// Rejects deep nesting up front, because parse time grows with length times bracket depth.
 pub(super) fn check_depth(text: &str) -> Result<(), Fault> {
     let mut depth = 0_usize;
     for event in Parser::new_from_str(text) {
@@ -76,7 +76,7 @@ pub(super) fn check_depth(text: &str) -> Result<(), Fault> {
                 continue;
             }
             Ok(_) => continue,
-            // This parser knows another version of YAML: collectors may still read the file.
+            // This parser implements another YAML version, so collectors may still read the file.
             Err(error) => {
                 let rest = text.get(error.marker().byte_offset().unwrap_or(0)..);
                 let rest = rest.unwrap_or(text).bytes();
@@ -96,14 +96,16 @@ pub(super) fn check_depth(text: &str) -> Result<(), Fault> {
     Ok(())
 }
 
-/// Makes the parser treat some characters as go-yaml does. In plain text within brackets, go-yaml takes a `:` before a comma
-/// or a bracket as text, which the parser refuses, and refuses a `?`, which the parser takes. A byte order mark is text to
-/// go-yaml unless the file begins with it. Everywhere else the replacements are text like the originals.
+/// Replaces characters so that the parser treats them as go-yaml does.
+///
+/// In a plain scalar inside brackets, go-yaml accepts `:` before a comma or bracket and rejects
+/// `?`; the parser does the opposite. go-yaml also treats a byte order mark after the start as
+/// text. In all other contexts, the replacements are ordinary text like the originals.
 pub(super) fn translate(text: &str) -> Cow<'_, str> {
     let mut translated = String::new();
     let mut copied = 0;
     let mut before = ' ';
-    // the last character on the line that is not blank
+    // The last non-blank character on the line.
     let mut last = '\n';
     let mut characters = text.char_indices().peekable();
     while let Some((at, character)) = characters.next() {

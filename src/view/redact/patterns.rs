@@ -1,5 +1,5 @@
-//! Secrets in any text: credentials of HTTP, passwords in addresses, private keys, `key=value`, and lines of
-//! documents that cannot be parsed.
+//! Finds secrets in unstructured text: HTTP credentials, passwords in URLs, private keys,
+//! `key=value` pairs, and lines of unparsable documents.
 
 use super::words::Telling;
 use super::{Span, shapes, words};
@@ -16,7 +16,7 @@ const PROSE: [&str; 8] = [
     "usage",
 ];
 
-/// What is a secret wherever it stands.
+/// Finds secrets that are recognizable without context.
 pub(super) fn anywhere(text: &str, region: Span, out: &mut Vec<Span>) {
     credentials(text, &region, out);
     addresses(text, &region, out);
@@ -24,7 +24,7 @@ pub(super) fn anywhere(text: &str, region: Span, out: &mut Vec<Span>) {
     shapes::anywhere(text, &region, out);
 }
 
-/// `Bearer …` and `Basic …`.
+/// Finds the credentials after `Bearer` and `Basic`.
 fn credentials(text: &str, region: &Span, out: &mut Vec<Span>) {
     let bytes = text.as_bytes();
     for scheme in ["bearer", "basic"] {
@@ -55,12 +55,12 @@ fn credentials(text: &str, region: &Span, out: &mut Vec<Span>) {
     }
 }
 
-/// Bytes of the longest prefix whose characters all pass.
+/// Returns the byte length of the longest prefix whose characters satisfy `passes`.
 fn run(text: &str, passes: impl Fn(char) -> bool) -> usize {
     text.find(|letter| !passes(letter)).unwrap_or(text.len())
 }
 
-/// `scheme://user:password@host`.
+/// Finds credentials in URLs such as `scheme://user:password@host`.
 fn addresses(text: &str, region: &Span, out: &mut Vec<Span>) {
     let mut from = region.start;
     while let Some(found) = text[from..region.end].find("://") {
@@ -74,7 +74,7 @@ fn addresses(text: &str, region: &Span, out: &mut Vec<Span>) {
                     out.push(password);
                 }
             } else if !is_user(&text[..from + found], user_info) {
-                // services take a token in place of a user
+                // Some services expect a token in place of the user name.
                 out.push(start..start + at);
             }
         }
@@ -82,13 +82,14 @@ fn addresses(text: &str, region: &Span, out: &mut Vec<Span>) {
     }
 }
 
-/// Whether what stands before the host of an address without a password is the name of a user.
+/// Returns whether URL user information without a password is a user name rather than a token.
 fn is_user(before: &str, user_info: &str) -> bool {
     let is_shell = before.ends_with("ssh") || before.ends_with("git") || before.ends_with("sftp");
     is_shell || words::is_harmless(user_info)
 }
 
-/// Bytes up to the end of an authority; where a password holds an unescaped slash, up to the end of the word.
+/// Returns the length of the URL authority, or of the whole word if the password contains an
+/// unescaped slash.
 fn user_info_and_host(text: &str) -> usize {
     let end = authority(text);
     let found = &text[..end];
@@ -108,7 +109,7 @@ fn user_info_and_host(text: &str) -> usize {
     }
 }
 
-/// Bytes up to the end of an authority; references may hold what would end it.
+/// Returns the length of the URL authority, ignoring delimiters inside references.
 fn authority(text: &str) -> usize {
     let mut at = 0;
     while at < text.len() {
@@ -143,7 +144,7 @@ fn colon_outside_references(text: &str) -> Option<usize> {
     None
 }
 
-/// PEM blocks of private keys, to their end or that of the text.
+/// Finds PEM private keys. An unterminated block extends to the end of the region.
 fn private_keys(text: &str, region: &Span, out: &mut Vec<Span>) {
     const BEGIN: &str = "-----BEGIN ";
     let mut from = region.start;
@@ -165,7 +166,7 @@ fn private_keys(text: &str, region: &Span, out: &mut Vec<Span>) {
     }
 }
 
-/// `key=value`, `key: value` and `--key value` whose key tells of a secret.
+/// Finds the values of sensitive keys in `key=value`, `key: value` and `--key value`.
 pub(super) fn pairs(text: &str, region: Span, out: &mut Vec<Span>) {
     shapes::flags(text, &region, out);
     let bytes = text.as_bytes();
@@ -194,7 +195,7 @@ pub(super) fn pairs(text: &str, region: Span, out: &mut Vec<Span>) {
     }
 }
 
-/// The name that ends before a sign, perhaps in quotes.
+/// Returns the optionally quoted key before a separator.
 fn key_before(text: &str, from: usize, sign: usize) -> &str {
     let before = text[from..sign].trim_end_matches([' ', '\t']);
     let before = before.trim_end_matches(['"', '\'', '\\']);
@@ -206,7 +207,7 @@ fn key_before(text: &str, from: usize, sign: usize) -> &str {
     &before[start..]
 }
 
-/// The value that begins after a sign; `None` when there is none or it is harmless.
+/// Returns the span of the value after a separator, unless it is empty or harmless.
 fn value_after(text: &str, from: usize, to: usize, is_colon: bool) -> Option<Span> {
     let line_end = from + run(&text[from..to], |letter| letter != '\n' && letter != '\r');
     let rest = &text[from..line_end];
@@ -238,11 +239,11 @@ fn value_after(text: &str, from: usize, to: usize, is_colon: bool) -> Option<Spa
         .trim_end()
         .trim_end_matches(['}', ']', ',', '"', '\'', '\\']);
     let is_bare_harmless = words::is_harmless(bare) || words::is_harmless(without_comment);
-    // What follows a harmless value on the line is judged by its own key.
+    // After a harmless value, the caller scans the rest of the line for more keys.
     (!span.is_empty() && !is_bare_harmless).then_some(span)
 }
 
-/// Where a quoted text ends; a backslash takes the next character with it.
+/// Returns the position of the closing quote, skipping backslash escapes.
 fn closing(text: &str, quote: char) -> Option<usize> {
     let mut escaped = false;
     for (at, letter) in text.char_indices() {
@@ -257,7 +258,8 @@ fn closing(text: &str, quote: char) -> Option<usize> {
     None
 }
 
-/// A document that cannot be parsed: pairs of each line, and everything indented deeper than a telling key.
+/// Finds secrets in an unparsable document: key-value pairs, and lines indented under a sensitive
+/// key.
 pub(super) fn lines(text: &str, out: &mut Vec<Span>) {
     pairs(text, 0..text.len(), out);
     let mut below: Option<Below> = None;
@@ -296,10 +298,10 @@ pub(super) fn lines(text: &str, out: &mut Vec<Span>) {
     }
 }
 
-/// Lines between `name: API_TOKEN` and `value: …` of the same pair at most.
+/// Maximum distance in lines between `name: API_TOKEN` and its `value: …`.
 const PAIR_LINES: usize = 2;
 
-/// Values of pairs such as `name: API_TOKEN`, `value: …`, in either order.
+/// Finds the values of pairs such as `name: API_TOKEN`, `value: …`, in either order.
 fn named(text: &str, out: &mut Vec<Span>) {
     let mut lines: Vec<(&str, Span)> = Vec::new();
     let mut at = 0;
@@ -323,7 +325,7 @@ fn named(text: &str, out: &mut Vec<Span>) {
     }
 }
 
-/// Lines that belong to a telling key by their indentation.
+/// The block of lines indented under a sensitive key.
 #[derive(Clone, Copy, Debug)]
 struct Below {
     indent: usize,
@@ -335,7 +337,7 @@ impl Below {
         indent > self.indent || indent == self.indent && indented.starts_with("- ")
     }
 
-    /// Of headers the value, of secrets the line, because a line of a secret may look like anything.
+    /// Redacts the value of a header, or else the whole line, since a secret can resemble a key.
     fn hide(self, body: &str, body_at: usize, out: &mut Vec<Span>) {
         let value = value_of(body);
         if words::is_harmless(&body[value.clone()]) {
@@ -346,7 +348,7 @@ impl Below {
     }
 }
 
-/// The value of a line; the whole line when it has no key.
+/// Returns the span of a line's value, or the whole line if it has no key.
 fn value_of(line: &str) -> Span {
     let after_key = line.find(": ").map(|at| at + 1);
     let from = after_key.or_else(|| line.ends_with(':').then_some(line.len()));

@@ -1,9 +1,9 @@
-//! Secrets that are known by their shape, whatever they are called: tokens of well-known services, addresses of
-//! webhooks, `user:password@host` without a scheme, and arguments such as `--password x`.
+//! Finds secrets by their format: tokens of well-known services, webhook URLs, `user:password@host`
+//! without a scheme, and arguments such as `--password x`.
 
 use super::{Span, words};
 
-/// What tokens of well-known services begin with, and how many more characters they have at least.
+/// Token prefixes of well-known services, with the minimum number of characters that follow.
 const PREFIXES: [(&str, usize); 30] = [
     ("AIza", 20),
     ("AKIA", 12),
@@ -37,10 +37,10 @@ const PREFIXES: [(&str, usize); 30] = [
     ("ya29.", 12),
 ];
 
-/// The same for Slack, whose fifth character differs: `xoxb-`.
+/// The prefix of Slack tokens such as `xoxb-`, whose fourth character varies.
 const SLACK: &str = "xox";
 
-/// All of them within a region of a text.
+/// Finds tokens, webhook URLs and credentials in a region of a text.
 pub(super) fn anywhere(text: &str, region: &Span, out: &mut Vec<Span>) {
     tokens(text, region, out);
     for word in runs(text, region) {
@@ -74,7 +74,7 @@ fn tokens(text: &str, region: &Span, out: &mut Vec<Span>) {
     }
 }
 
-/// Words between white space and quotes.
+/// Splits a region into words at whitespace and quotes.
 fn runs<'a>(text: &'a str, region: &Span) -> impl Iterator<Item = Span> + use<'a> {
     let (start, end) = (region.start, region.end);
     let mut at = start;
@@ -88,7 +88,7 @@ fn runs<'a>(text: &'a str, region: &Span) -> impl Iterator<Item = Span> + use<'a
     })
 }
 
-/// Whoever knows the address of a webhook can post to it: its path is a secret.
+/// Finds the path of a webhook URL, which is all that a client needs to post to it.
 fn webhook(text: &str, word: &Span, out: &mut Vec<Span>) {
     let address = &text[word.clone()];
     let Some(scheme) = address.find("://") else {
@@ -112,7 +112,7 @@ fn webhook(text: &str, word: &Span, out: &mut Vec<Span>) {
     }
 }
 
-/// `user:password@tcp(host)`, as databases of Go are addressed.
+/// Finds the password in a Go data source name such as `user:password@tcp(host)`.
 fn bare_credentials(text: &str, word: &Span, out: &mut Vec<Span>) {
     let whole = &text[word.clone()];
     let (Some(colon), Some(at)) = (whole.find(':'), whole.rfind('@')) else {
@@ -120,7 +120,7 @@ fn bare_credentials(text: &str, word: &Span, out: &mut Vec<Span>) {
     };
     let host = &whole[at + 1..];
     let is_host = host.starts_with(|letter: char| letter.is_alphanumeric() || letter == '[');
-    // a digest of an image is no host
+    // An image digest is not a host.
     let is_digest = host.starts_with("sha256:") || host.starts_with("sha512:");
     if colon == 0 || colon + 1 >= at || !is_host || is_digest || whole[colon..].starts_with("://") {
         return;
@@ -131,7 +131,7 @@ fn bare_credentials(text: &str, word: &Span, out: &mut Vec<Span>) {
     }
 }
 
-/// What follows `--password` in a command or a list of arguments.
+/// Finds the argument after a flag such as `--password`.
 pub(super) fn flags(text: &str, region: &Span, out: &mut Vec<Span>) {
     if !text[region.clone()].contains('-') {
         return;

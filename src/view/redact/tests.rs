@@ -1,4 +1,4 @@
-//! Planted secrets never survive, and text without secrets is not touched.
+//! Tests that secrets are always redacted and other text is unchanged.
 
 use proptest::prelude::*;
 use serde_json::json;
@@ -15,7 +15,7 @@ fn check(given: &str, expected: &str) {
 }
 
 #[test]
-fn values_of_telling_keys_are_hidden_and_layout_stays() {
+fn values_of_sensitive_keys_are_redacted_and_layout_is_preserved() {
     check(
         "exporters:\n  otlp:   # to the backend\n    endpoint: a:4317\n    api_key:  \"s3cret\"   # old\n    password: hunter2\n",
         "exporters:\n  otlp:   # to the backend\n    endpoint: a:4317\n    api_key:  \"[REDACTED]\"   # old\n    password: \"[REDACTED]\"\n",
@@ -35,13 +35,13 @@ fn everything_in_a_map_of_headers_is_hidden() {
 }
 
 #[test]
-fn references_switches_and_files_stay() {
+fn references_booleans_and_file_paths_are_preserved() {
     let text = "token: ${env:TOKEN}\npassword: ${file:/run/p}\nsecret: $SECRET\nuse_token: true\ntoken_file: /run/t\nauthorization: Bearer ${env:T}\npasswd:\ncredentials: {}\n";
     check(text, text);
 }
 
 #[test]
-fn block_scalars_flow_maps_and_lists_below_telling_keys_are_hidden() {
+fn nested_values_of_sensitive_keys_are_redacted() {
     check(
         "secret: |\n  one\n  two\n\nafter: x\n",
         "secret: |\n  [REDACTED]\n\nafter: x\n",
@@ -97,7 +97,7 @@ fn commented_out_secrets_are_hidden() {
 }
 
 #[test]
-fn what_cannot_be_parsed_is_judged_by_lines() {
+fn unparsable_documents_are_redacted_by_line() {
     check(
         "a: [\npassword: hunter2 x\nheaders:\n  k: v1\n  l: v2\nsecret: |\n  deep: er\nb: c\n",
         "a: [\npassword: \"[REDACTED]\"\nheaders:\n  k: \"[REDACTED]\"\n  l: \"[REDACTED]\"\nsecret: \"[REDACTED]\"\n  [REDACTED]\nb: c\n",
@@ -109,7 +109,7 @@ fn what_cannot_be_parsed_is_judged_by_lines() {
 }
 
 #[test]
-fn the_settings_of_a_token_component_are_judged_one_by_one() {
+fn settings_of_auth_components_are_checked_individually() {
     check(
         "extensions:\n  bearertokenauth/x:\n    scheme: Bearer\n    token: abc1\n",
         "extensions:\n  bearertokenauth/x:\n    scheme: Bearer\n    token: \"[REDACTED]\"\n",
@@ -117,7 +117,7 @@ fn the_settings_of_a_token_component_are_judged_one_by_one() {
 }
 
 #[test]
-fn json_texts_are_judged_and_component_names_are_not() {
+fn json_strings_are_redacted_regardless_of_component_names() {
     let mut value =
         json!({"bearertokenauth": {"status": "ok", "e": "GET http://u:pw@h failed: password=abc"}});
     json(&mut value);
@@ -133,7 +133,7 @@ fn bytes_that_are_not_text_do_not_panic() {
     assert!(!shown.contains("abc"), "{shown}");
 }
 
-/// Each with a secret `S3CRETx9` that must not be shown, and what else must stay readable in it.
+/// Documents with the secret `S3CRETx9`, each with a text that must remain readable.
 const PLACES: &[(&str, &str)] = &[
     ("api: {key: S3CRETx9, url: a}", "url: a"),
     ("api:\n  key: S3CRETx9", "api:"),
@@ -182,21 +182,17 @@ const PLACES: &[(&str, &str)] = &[
 ];
 
 #[test]
-fn secrets_go_by_name_or_shape_and_yaml_stays_yaml() {
+fn secrets_are_found_by_name_or_format_and_yaml_stays_valid() {
     for (given, stays) in PLACES {
         let shown = shown(given);
         assert!(!shown.contains("S3CRETx9"), "{given}\n----\n{shown}");
         assert!(shown.contains(stays), "{given}\n----\n{shown}");
         assert_eq!(shape(&shown), shape(given), "{given}\n----\n{shown}");
-        assert_eq!(
-            self::shown(&shown),
-            shown,
-            "what is shown is shown again as it is"
-        );
+        assert_eq!(self::shown(&shown), shown, "redaction is idempotent");
     }
 }
 
-/// A document with every scalar alike: what redaction must not change.
+/// Parses a document with all scalars set to null, leaving the structure that must be preserved.
 fn shape(text: &str) -> Value {
     fn alike(value: &mut Value) {
         match value {
@@ -214,7 +210,7 @@ fn shape(text: &str) -> Value {
 }
 
 #[test]
-fn texts_labels_and_selectors_are_judged_like_documents() {
+fn messages_labels_and_selectors_are_redacted() {
     let text = |given: &str| text(given).into_owned();
     assert_eq!(
         text("has invalid keys: endpointt"),
@@ -232,12 +228,16 @@ fn texts_labels_and_selectors_are_judged_like_documents() {
 }
 
 #[test]
-fn a_text_that_was_shown_is_known_again() {
+fn redacted_text_is_recognized() {
     let shown = shown("a: 1\nexporters:\n  x: {password: p}\n");
     assert_eq!(placeholder(&shown), Some(3));
     assert_eq!(placeholder("url: http://u:[REDACTED]@h/"), Some(1));
     let wanted = "- action: update\n  key: password\n  value: \"[REDACTED]\"\n";
-    assert_eq!(placeholder(wanted), None, "processors hide secrets too");
+    assert_eq!(
+        placeholder(wanted),
+        None,
+        "processors may use the placeholder as a value"
+    );
 }
 
 /// One entry of a generated document.
@@ -259,7 +259,7 @@ const SECRET_KEYS: [&str; 8] = [
     "private_key",
 ];
 
-/// The ways in which a secret is planted; `K` is a telling key, `S` the secret, `~` the indent.
+/// Templates that embed a secret: `K` is a sensitive key, `S` the secret, `~` the indentation.
 const FORMS: [&str; 14] = [
     "K: S",
     "K: \"S\"",
@@ -329,7 +329,7 @@ fn write(entries: &[Entry], indent: usize, secret: Option<&str>, text: &mut Stri
 
 proptest! {
     #[test]
-    fn no_planted_secret_survives(
+    fn embedded_secrets_are_always_redacted(
         entries in entries(),
         secret in "[A-Za-z0-9]{2}[A-Z0-9][A-Za-z0-9]{9,20}",
         broken in any::<bool>(),
@@ -351,7 +351,7 @@ proptest! {
     }
 
     #[test]
-    fn any_bytes_are_survived(bytes in prop::collection::vec(any::<u8>(), 0..300), text in "[a-z:=\"'#\\[{}$ \n\t-]{0,200}") {
+    fn arbitrary_bytes_do_not_panic(bytes in prop::collection::vec(any::<u8>(), 0..300), text in "[a-z:=\"'#\\[{}$ \n\t-]{0,200}") {
         let _ = body(&bytes);
         let _ = body(text.as_bytes());
         let keyed = format!("password: {text}");

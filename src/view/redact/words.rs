@@ -1,6 +1,6 @@
-//! Which names tell of secrets, and which values are none.
+//! Classifies setting names as sensitive, and values as harmless.
 
-/// Parts of a name, in lower case and without separators, that tell of a secret in everything below it.
+/// Substrings of a normalized name that make all nested values secret.
 const DEEP: [&str; 21] = [
     "accesskey",
     "apikey",
@@ -25,7 +25,7 @@ const DEEP: [&str; 21] = [
     "userpass",
 ];
 
-/// Last words of a name that tell of a secret where its value is a text, or a list of texts.
+/// Final words of a name that make a string or a list of strings secret.
 const SHALLOW: [&str; 23] = [
     "auth",
     "authkey",
@@ -52,7 +52,7 @@ const SHALLOW: [&str; 23] = [
     "signature",
 ];
 
-/// Ends of names that are or end with `key` and hold no secret.
+/// Suffixes that end in `key` but do not indicate a secret.
 const HARMLESS_KEYS: [&str; 14] = [
     "attributekey",
     "cachekey",
@@ -70,13 +70,13 @@ const HARMLESS_KEYS: [&str; 14] = [
     "sortkey",
 ];
 
-/// Ends of a name that say where a secret is or what it is for, not what it is.
+/// Suffixes of settings that hold the location of a secret rather than the secret.
 const HARMLESS_ENDS: [&str; 6] = ["file", "filename", "path", "url", "uri", "endpoint"];
 
-/// Components of collectors whose type sounds like a secret; their settings are judged one by one.
+/// Collector component types with sensitive-looking names. Their settings are checked individually.
 const COMPONENTS: [&str; 3] = ["apikeyauth", "bearertokenauth", "webhookevent"];
 
-/// Names that mean a secret in a document and anything in a sentence: `unknown key: endpoint`.
+/// Names that are sensitive in a document but common in messages, as in `unknown key: endpoint`.
 const EVERYDAY: [&str; 9] = [
     "auth",
     "key",
@@ -89,19 +89,19 @@ const EVERYDAY: [&str; 9] = [
     "signature",
 ];
 
-/// What a name tells of its value.
+/// The extent to which a setting's name marks its value as secret.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Telling {
-    /// Nothing.
+    /// The name does not indicate a secret.
     #[default]
     Nothing,
-    /// A text here is a secret, and so is a list of texts; a map is judged by its own names.
+    /// A string or list of strings is secret. The keys of a nested map are checked individually.
     Shallow,
-    /// Everything below is a secret.
+    /// All nested values are secret.
     Deep,
 }
 
-/// A name in lower case without the separators that spellings differ by.
+/// Normalizes a name to lower case without word separators.
 fn plain(name: &str) -> String {
     name.chars()
         .filter(|letter| letter.is_alphanumeric() || matches!(letter, '/' | ':'))
@@ -109,13 +109,13 @@ fn plain(name: &str) -> String {
         .collect()
 }
 
-/// Bytes of the shortest name that tells something.
+/// Length of the shortest sensitive name.
 const SHORTEST: usize = 2;
 
-/// A longer text is no name.
+/// Longer strings are not treated as names.
 const NAME_BYTES_MAX: usize = 512;
 
-/// What a name tells of its value in a document.
+/// Returns the sensitivity of a key in a document.
 pub(super) fn telling(name: &str) -> Telling {
     if name.len() < SHORTEST || name.len() > NAME_BYTES_MAX {
         return Telling::Nothing;
@@ -129,7 +129,7 @@ pub(super) fn telling(name: &str) -> Telling {
     if !is_place && DEEP.iter().any(|part| whole.contains(part)) {
         return Telling::Deep;
     }
-    // the address of a webhook is its secret
+    // The URL of a webhook is itself a credential.
     let is_webhook = whole.contains("webhook");
     if is_webhook || !is_place && (ends_with_key(&whole) || SHALLOW.contains(&&*last_word(name))) {
         return Telling::Shallow;
@@ -137,7 +137,7 @@ pub(super) fn telling(name: &str) -> Telling {
     Telling::Nothing
 }
 
-/// The same for `name=value` and `name: value` in any text.
+/// Returns whether the name in `name=value` or `name: value` is sensitive in free text.
 pub(super) fn tells_in_prose(name: &str, is_colon: bool) -> bool {
     let is_everyday = || EVERYDAY.contains(&&*plain(name));
     telling(name) != Telling::Nothing && !(is_colon && is_everyday())
@@ -148,7 +148,8 @@ fn ends_with_key(plain: &str) -> bool {
     one.ends_with("key") && !HARMLESS_KEYS.iter().any(|end| one.ends_with(end))
 }
 
-/// The last word of a name, in lower case: `pass` of `smtp_pass` and of `dbPass`, not of `compass`.
+/// Returns the last word of a name in lower case: `pass` for `smtp_pass` and `dbPass`, but not for
+/// `compass`.
 fn last_word(name: &str) -> String {
     let end = name.trim_end_matches(|letter: char| !letter.is_alphanumeric());
     let start = end
@@ -167,19 +168,19 @@ fn last_word(name: &str) -> String {
     end[start.unwrap_or(end.len())..].to_lowercase()
 }
 
-/// Whether a key of this name holds headers, all of whose values are hidden.
+/// Returns whether a key holds headers, all of whose values are redacted.
 pub(super) fn is_headers(name: &str) -> bool {
     plain(name).ends_with("headers")
 }
 
-/// Whether an argument of a command says that the next one is a secret: `--password`.
+/// Returns whether an argument is a flag, such as `--password`, that is followed by a secret.
 pub(super) fn is_flag(argument: &str) -> bool {
     argument.starts_with('-')
         && !argument.contains(['=', ':', ' '])
         && telling(argument) != Telling::Nothing
 }
 
-/// Whether `key` beside a setting of this name is the name of an attribute, a label or a header.
+/// Returns whether this sibling implies that `key` names an attribute, label or header.
 pub(super) fn names_attribute(sibling: &str) -> bool {
     const SIBLINGS: [&str; 15] = [
         "action",
@@ -201,10 +202,10 @@ pub(super) fn names_attribute(sibling: &str) -> bool {
     SIBLINGS.contains(&&*plain(sibling))
 }
 
-/// What the replacement begins with: a pattern may see no more of it.
+/// The placeholder without its closing bracket, which some patterns strip.
 const SHOWN: &str = "[REDACTED";
 
-/// Whether a value cannot be a secret: nothing, a switch, or only references.
+/// Returns whether a value is empty, a boolean, only references, or already redacted.
 pub(super) fn is_harmless(value: &str) -> bool {
     let value = value.trim();
     matches!(
@@ -214,7 +215,7 @@ pub(super) fn is_harmless(value: &str) -> bool {
         || value.trim_start_matches(['"', '\'']).starts_with(SHOWN)
 }
 
-/// Whether a value is made of references alone, perhaps after the word of a scheme.
+/// Returns whether a value consists only of references, optionally after `Bearer` or `Basic`.
 fn is_reference(value: &str) -> bool {
     let mut rest = value;
     for scheme in ["Bearer ", "Basic ", "bearer ", "basic "] {
@@ -231,8 +232,9 @@ fn is_reference(value: &str) -> bool {
     seen
 }
 
-/// What follows the reference that a text begins with: `${env:NAME}`, `${file:/path}`, `${NAME}`, `$NAME`. One
-/// with a default (`:-`) is none, because the default may be the secret.
+/// Strips a leading reference: `${env:NAME}`, `${file:/path}`, `${NAME}` or `$NAME`.
+///
+/// A reference with a default (`:-`) does not count, because the default may be a secret.
 pub(super) fn reference(text: &str) -> Option<&str> {
     let rest = text.strip_prefix('$')?;
     if let Some(braced) = rest.strip_prefix('{') {
@@ -264,7 +266,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_judged_whatever_their_spelling() {
+    fn names_are_classified_in_any_spelling() {
         for secret in [
             "password",
             "api_key",
@@ -328,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn sentences_have_keys_that_are_none() {
+    fn common_words_in_messages_are_not_sensitive() {
         assert!(!tells_in_prose("keys", true) && tells_in_prose("key", false));
         assert!(tells_in_prose("license_key", true) && tells_in_prose("password", true));
         assert!(is_flag("--password") && is_flag("-api-key") && !is_flag("--password=x"));
@@ -336,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn references_are_no_secrets_but_defaults_are() {
+    fn references_are_harmless_unless_they_have_a_default() {
         for reference in [
             "${env:TOKEN}",
             "${file:/run/token}",

@@ -1,4 +1,4 @@
-//! Secrets of a YAML text by its structure: a walk over parser events that keeps one frame per open collection.
+//! Finds secrets in YAML by its structure, keeping a stack of open collections over parser events.
 
 use std::collections::BTreeMap;
 
@@ -8,25 +8,25 @@ use super::edit::{Edit, Form};
 use super::words::Telling;
 use super::{REPLACEMENT, Span, patterns, words};
 
-/// What a document has.
+/// The result of scanning a document.
 pub(super) struct Found {
     pub(super) edits: Vec<Edit>,
-    /// Where the replacement stands in place of a secret.
+    /// The byte offset of the first placeholder that stands in for a secret.
     pub(super) placeholder: Option<usize>,
 }
 
-/// Why the scalars of a collection are hidden, or not.
+/// The reasons, if any, to redact the scalars of a collection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Shade {
-    /// Below a key that tells of a secret in everything below it.
+    /// Inside a key whose nested values are all secret.
     deep: bool,
-    /// The value of a key that tells of a secret in a text or a list of texts.
+    /// Inside a key whose string or list of strings is secret.
     shallow: bool,
-    /// Below a key of headers.
+    /// Inside a key that holds headers.
     headers: bool,
 }
 
-/// One scalar that is a value.
+/// The position and style of a scalar.
 #[derive(Clone, Debug)]
 struct Leaf {
     span: Span,
@@ -35,7 +35,7 @@ struct Leaf {
 }
 
 impl Leaf {
-    /// What is within the quotes.
+    /// Returns the span without quotes.
     fn inside(&self) -> Span {
         match self.style {
             ScalarStyle::SingleQuoted | ScalarStyle::DoubleQuoted if self.span.len() >= 2 => {
@@ -49,7 +49,7 @@ impl Leaf {
         }
     }
 
-    /// Whether a part of it can be replaced so that it stays the scalar that it is.
+    /// Returns whether `part` can be replaced without breaking the scalar's syntax.
     fn takes_part(&self, text: &str, part: &Span) -> bool {
         let inside = &text[self.inside()];
         match self.style {
@@ -67,22 +67,22 @@ struct Frame {
     shade: Shade,
     is_map: bool,
     in_flow: bool,
-    /// The key whose value comes next; in a map alone.
+    /// In a map, the key whose value comes next.
     key: Option<String>,
-    /// A key that is a collection is under way; its parts are judged like values.
+    /// In a map, whether the next node is a value rather than a key.
     expects_value: bool,
-    /// A sibling such as `name: API_TOKEN` tells that `value` is a secret.
+    /// Whether a sibling such as `name: API_TOKEN` marks `value` as secret.
     names_secret: bool,
-    /// Where `value` of such a pair is.
+    /// The scalars of `value` entries.
     values: Vec<Leaf>,
-    /// A sibling such as `action: insert` tells that `key` is the name of an attribute.
+    /// Whether a sibling such as `action: insert` marks `key` as an attribute name.
     names_attribute: bool,
-    /// Where `key` is.
+    /// The scalars of `key` entries.
     keys: Vec<Leaf>,
-    /// The argument before, `--password`, tells that the next one is a secret; in a list alone.
+    /// In a list, whether the previous item was a flag such as `--password`.
     after_flag: bool,
     anchor: usize,
-    /// How many leaves there were when it was opened.
+    /// The number of leaves before this collection.
     leaves_before: usize,
     in_sequence: bool,
 }
@@ -96,11 +96,11 @@ struct Walk {
     anchors: BTreeMap<usize, std::ops::Range<usize>>,
     found: Vec<Edit>,
     placeholder: Option<usize>,
-    /// Where the scalar before ended: comments are in the gaps.
+    /// The end of the previous scalar. Comments lie in the gaps between scalars.
     gap_from: usize,
 }
 
-/// Secrets of a document; `None` when the text is not YAML.
+/// Scans a document for secrets. Returns `None` if the text is not a YAML map or list.
 pub(super) fn read(text: &str) -> Option<Found> {
     let mut walk = Walk::default();
     let mut is_structured = false;
@@ -136,21 +136,21 @@ pub(super) fn read(text: &str) -> Option<Found> {
         }
     }
     walk.gap(text, text.len());
-    // One scalar is what any text at all looks like: lines judge it better.
+    // Almost any text parses as a single scalar, and is better redacted line by line.
     is_structured.then_some(Found {
         edits: walk.found,
         placeholder: walk.placeholder,
     })
 }
 
-/// Without the white space that ends a block scalar.
+/// Removes the trailing whitespace of a block scalar from a span.
 fn trimmed(text: &str, span: Span) -> Span {
     let end = span.start + text[span.clone()].trim_end().len();
     span.start..end
 }
 
 impl Walk {
-    /// What the next node is shaded by, and the key that it belongs to.
+    /// Returns the redaction scope of the next node, from its parents and its key.
     fn shade(&self) -> Shade {
         let Some(frame) = self.frames.last() else {
             return Shade::default();
@@ -206,7 +206,7 @@ impl Walk {
         self.value_done();
     }
 
-    /// Whether a list has an argument before this one that says so: `["--password", "x"]`.
+    /// Returns whether a list item follows a sensitive flag, as in `["--password", "x"]`.
     fn follows_flag(&mut self, value: &str) -> bool {
         let Some(frame) = self.frames.last_mut().filter(|frame| !frame.is_map) else {
             return false;
@@ -214,14 +214,14 @@ impl Walk {
         std::mem::replace(&mut frame.after_flag, words::is_flag(value))
     }
 
-    /// In lists such as `headers: [{key: X, value: Y}]` the name of a header is no secret.
+    /// Returns whether the scalar is a header name in a list like `headers: [{key: X, value: Y}]`.
     fn is_header_name(&self) -> bool {
         self.frames.last().is_some_and(|frame| {
             frame.in_sequence && matches!(frame.key.as_deref(), Some("key" | "name" | "action"))
         })
     }
 
-    /// Pairs such as `{name: API_TOKEN, value: …}`.
+    /// Tracks pairs such as `{name: API_TOKEN, value: …}`.
     fn named(&mut self, value: &str, leaf: &Leaf) {
         let Some(frame) = self.frames.last_mut().filter(|frame| frame.is_map) else {
             return;
@@ -241,14 +241,14 @@ impl Walk {
             span: leaf.span.clone(),
             form: if is_block { Form::Part } else { Form::Scalar },
         });
-        // a tag such as `!!int` would say that the replacement is a number
+        // A tag such as `!!int` would be invalid for the placeholder.
         if let Some(span) = tag_before(text, leaf.span.start) {
             let form = Form::Gone;
             self.found.push(Edit { span, form });
         }
     }
 
-    /// Secrets within a text; it may be a document of its own.
+    /// Redacts secrets inside a scalar, which may be an embedded document.
     fn embedded(&mut self, text: &str, leaf: &Leaf) {
         let inside = leaf.inside();
         let mut parts = Vec::new();
@@ -271,7 +271,7 @@ impl Walk {
         }
     }
 
-    /// Comments in the gap between two scalars: what was a document before it was commented out.
+    /// Redacts the comments between two scalars, which may be commented-out settings.
     fn gap(&mut self, text: &str, to: usize) {
         if to <= self.gap_from || !text[self.gap_from..to].contains('#') {
             return;
@@ -324,7 +324,7 @@ impl Walk {
         self.value_done();
     }
 
-    /// An alias where a secret belongs hides what it stands for, wherever that is.
+    /// Redacts the anchored value of an alias that is used as a secret.
     fn alias(&mut self, text: &str, anchor: usize) {
         let shade = self.shade();
         let frame = self.frames.last();
@@ -338,8 +338,7 @@ impl Walk {
         self.value_done();
     }
 
-    /// A node of the innermost collection is complete: in a map the next one is a key, or the value of a key
-    /// that was a collection itself.
+    /// Completes a node. In a map, this alternates between keys and values.
     fn value_done(&mut self) {
         if let Some(frame) = self.frames.last_mut().filter(|frame| frame.is_map) {
             frame.expects_value = !frame.expects_value;
@@ -350,7 +349,7 @@ impl Walk {
     }
 }
 
-/// Whether a text has the replacement in place of a password within it.
+/// Returns whether a value has the placeholder as its URL password or HTTP credentials.
 fn is_shown_part(value: &str) -> bool {
     let credentials = ["Bearer ", "Basic "];
     let mut bare = credentials
@@ -359,7 +358,7 @@ fn is_shown_part(value: &str) -> bool {
     value.contains("[REDACTED]@") || bare.any(|bare| bare == REPLACEMENT)
 }
 
-/// The tag of the scalar that begins at `start`, perhaps before an anchor or the mark of a block.
+/// Returns the tag of the scalar at `start`, skipping an anchor and a block indicator.
 fn tag_before(text: &str, start: usize) -> Option<Span> {
     let mut end = start;
     for _ in 0..3 {
@@ -377,7 +376,7 @@ fn tag_before(text: &str, start: usize) -> Option<Span> {
     None
 }
 
-/// What comments say, each byte in its place, and spaces in place of all else.
+/// Replaces everything but comment text with spaces, preserving byte offsets.
 fn comments(gap: &str) -> String {
     let mut comments = String::with_capacity(gap.len());
     for line in gap.split_inclusive('\n') {

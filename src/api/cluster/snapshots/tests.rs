@@ -1,4 +1,4 @@
-//! Snapshots through the real router, over a node in memory.
+//! Tests of the snapshot endpoints.
 
 use std::time::Duration;
 
@@ -30,14 +30,14 @@ fn rows(answer: &Answer) -> Vec<(RowKey, Row)> {
     assert_eq!(answer.status, 200);
     let mut reader = Reader::open(&*answer.body).expect("a backup");
     let mut rows = Vec::new();
-    while let Some(chunk) = reader.rows().expect("whole") {
+    while let Some(chunk) = reader.rows().expect("a complete backup") {
         rows.extend(chunk);
     }
     rows
 }
 
 #[tokio::test]
-async fn a_snapshot_is_the_fleet_when_it_was_taken() {
+async fn snapshot_excludes_later_changes() {
     let site = Site::new();
     site.version("edge", "a: 1\n").await;
     site.agent(1, &[("env", "prod")]);
@@ -70,14 +70,14 @@ async fn a_snapshot_is_the_fleet_when_it_was_taken() {
     assert_eq!(count(|key| matches!(key, RowKey::Agent(_))), 1);
     assert_eq!(count(|key| matches!(key, RowKey::BodyMeta(_))), 1);
     assert_eq!(count(|key| matches!(key, RowKey::BodyPart(..))), 1);
-    // the version, and the snapshot itself
+    // One record for the version and one for the snapshot.
     assert_eq!(count(|key| matches!(key, RowKey::Audit(_))), 2);
-    // a copy is read as often as is wanted while it is held
+    // A retained snapshot can be downloaded repeatedly.
     assert_eq!(self::rows(&get(&site, &shown["id"]).await), rows);
 }
 
 #[tokio::test]
-async fn taking_and_reading_are_recorded_and_repeating_is_the_same() {
+async fn snapshots_are_audited_and_idempotent() {
     let site = Site::new();
     let keyed = || post(&site).header("idempotency-key", "nightly").send();
     let first = keyed().await.ok(201);
@@ -96,7 +96,7 @@ async fn taking_and_reading_are_recorded_and_repeating_is_the_same() {
 }
 
 #[tokio::test]
-async fn few_are_held_and_not_for_long() {
+async fn snapshots_are_evicted_and_expire() {
     let site = Site::new();
     let [one, two, three] = [take(&site).await, take(&site).await, take(&site).await];
     get(&site, &one["id"])
@@ -112,7 +112,7 @@ async fn few_are_held_and_not_for_long() {
 }
 
 #[tokio::test]
-async fn readers_are_few_and_bodies_that_mean_nothing_are_refused() {
+async fn excess_downloads_and_unknown_fields_are_rejected() {
     let site = Site::with(Settings {
         limits: Limits {
             snapshot_readers: 0,
@@ -128,24 +128,24 @@ async fn readers_are_few_and_bodies_that_mean_nothing_are_refused() {
     answer.problem(422, "validation_failed");
 }
 
-/// A reader that went to sleep holds neither a copy nor a thread.
+/// A stalled client must not pin a snapshot or a thread.
 #[tokio::test]
-async fn a_reader_that_takes_nothing_is_given_up() {
+async fn stalled_download_is_aborted() {
     let (pieces, mut made) = tokio::sync::mpsc::channel(1);
     let piece = || super::Piece::Bytes(bytes::Bytes::new());
     let stall = Duration::from_millis(10);
-    super::hand_over(&pieces, piece(), stall).expect("room");
-    let given_up = super::hand_over(&pieces, piece(), stall).expect_err("no room");
+    super::hand_over(&pieces, piece(), stall).expect("the buffer has space");
+    let given_up = super::hand_over(&pieces, piece(), stall).expect_err("the buffer is full");
     assert!(given_up.to_string().contains("too long"), "{given_up}");
     assert!(made.recv().await.is_some());
     drop(made);
-    let gone = super::hand_over(&pieces, piece(), stall).expect_err("gone");
+    let gone = super::hand_over(&pieces, piece(), stall).expect_err("the reader is closed");
     assert!(gone.to_string().contains("gone"), "{gone}");
 }
 
-/// What is not whole never looks as if it were: the answer breaks off.
+/// An incomplete backup must never look complete.
 #[tokio::test]
-async fn a_body_that_left_meanwhile_breaks_the_answer() {
+async fn missing_body_aborts_the_download() {
     let site = Site::new();
     site.version("edge", "a: 1\n").await;
     let taken = take(&site).await;

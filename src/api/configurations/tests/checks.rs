@@ -1,4 +1,4 @@
-//! What is refused and what is warned of when a version is made.
+//! Tests of errors and findings when a version is created.
 
 use http::Method;
 use serde_json::{Value, json};
@@ -7,7 +7,7 @@ use super::post;
 use crate::api::testing::Site;
 
 #[tokio::test]
-async fn broken_yaml_is_refused_with_its_place_and_other_types_are_not_read() {
+async fn invalid_yaml_is_rejected_with_its_position_and_other_types_are_accepted() {
     let site = Site::new();
     let problem = post(&site, "edge")
         .raw("text/yaml", "a: 1\nb: 2\nc: d: e\n")
@@ -42,7 +42,7 @@ async fn broken_yaml_is_refused_with_its_place_and_other_types_are_not_read() {
 }
 
 #[tokio::test]
-async fn files_without_content_must_be_meant() {
+async fn empty_files_require_allow_empty() {
     let site = Site::new();
     let file = |name: &str, content_type: &str, body: &str| json!({"name": name, "content_type": content_type, "body": body});
     let mut forms = vec![
@@ -156,7 +156,7 @@ async fn files_are_checked_by_their_content_type_which_follows_from_the_name() {
 }
 
 #[tokio::test]
-async fn probable_mistakes_are_warnings_and_stop_nothing() {
+async fn findings_do_not_prevent_an_upload() {
     let site = Site::new();
     let text = "receivers: {otlp: }\nexporters: {debug: }\nservice:\n  pipelines:\n    logs: {receivers: [otlp], exporters: [dbug]}\n";
     let made = post(&site, "edge")

@@ -1,4 +1,4 @@
-//! What the list of configurations says of each, how one is found, and how one is deleted.
+//! Tests of listing, searching and deleting configurations.
 
 use http::Method;
 use serde_json::{Value, json};
@@ -12,7 +12,7 @@ async fn put(site: &Site, group: &str, body: Value) {
 }
 
 #[tokio::test]
-async fn a_list_says_what_is_new_and_which_groups_use_it() {
+async fn list_includes_the_latest_comment_and_assigned_groups() {
     let site = Site::new();
     for number in 1..=2 {
         site.agent(number, &[("env", "prod")]);

@@ -1,4 +1,4 @@
-//! Changes that start slowly, what they look like from outside, and the ways back.
+//! Tests of slow start, quarantine, revert and preview.
 
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::proposal::{MoveRollout, Proposal, RolloutMove};
@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::put;
 use crate::api::testing::Site;
 
-/// Six agents of `prod` that run version 1, and version 2 on its way; the hashes of both.
+/// Creates six agents on version 1 and starts a rollout of version 2. Also returns both hashes.
 async fn changing() -> (Site, Vec<InstanceUid>, [String; 2]) {
     let site = Site::new();
     let agents: Vec<_> = (1..=6)
@@ -58,11 +58,11 @@ async fn way(site: &Site, path: &str) -> Value {
 }
 
 #[tokio::test]
-async fn a_new_group_starts_slowly_unless_told_otherwise() {
+async fn new_group_defaults_to_slow_start() {
     let site = Site::new();
     for number in 1..=3 {
         let uid = site.agent(number, &[]);
-        // they run something: others would get the first version at once
+        // Agents without any configuration would get the first version immediately.
         site.report_config(uid, &"09".repeat(32), ConfigStatus::Applied, "");
     }
     site.version("edge", "a: 1\n").await;
@@ -91,7 +91,7 @@ async fn a_new_group_starts_slowly_unless_told_otherwise() {
 }
 
 #[tokio::test]
-async fn a_change_is_seen_failing_and_lifted() {
+async fn failing_version_is_quarantined_and_can_be_lifted() {
     let (site, agents, hashes) = changing().await;
     let group = site.get("/groups/prod").await.ok(200);
     assert_eq!(
@@ -137,7 +137,7 @@ async fn a_change_is_seen_failing_and_lifted() {
         (&group["quarantined"]["failures"], &group["failed"]),
         (&json!(3), &json!(3))
     );
-    assert_eq!(group["affected"], 3, "those that have to go back");
+    assert_eq!(group["affected"], 3, "the failed agents must revert");
     let (held, config) = why(&site, agents[5]).await;
     assert_eq!(held, "quarantined");
     assert!(
@@ -159,7 +159,7 @@ async fn a_change_is_seen_failing_and_lifted() {
 }
 
 #[tokio::test]
-async fn a_revert_goes_back_once_and_can_be_tried() {
+async fn revert_works_once_and_supports_dry_run() {
     let (site, agents, hashes) = changing().await;
     step(&site, ALL);
     for uid in &agents {
@@ -208,7 +208,7 @@ async fn a_revert_counts_agents_that_the_change_has_reached() {
 }
 
 #[tokio::test]
-async fn deleting_a_group_counts_those_who_get_another_configuration() {
+async fn group_deletion_counts_agents_that_get_another_configuration() {
     let (site, _, _) = changing().await;
     let body = json!({"selector": "*", "priority": -1, "pace": "all-at-once", "configuration": {"name": "edge", "version": 2}});
     put(&site, "rest", body).await.ok(201);
@@ -220,7 +220,7 @@ async fn deleting_a_group_counts_those_who_get_another_configuration() {
     let dry = delete("dry_run=true").await.ok(200);
     assert_eq!(
         dry["would_change"]["count"], 0,
-        "they are on their way to it"
+        "both groups have the same target"
     );
     way(&site, "revert").await;
     assert_eq!(
@@ -234,7 +234,7 @@ async fn deleting_a_group_counts_those_who_get_another_configuration() {
 }
 
 #[tokio::test]
-async fn a_preview_tells_who_matches_and_who_changes_page_by_page() {
+async fn preview_paginates_members_and_affected_agents() {
     let (site, agents, _) = changing().await;
     site.agent(9, &[("env", "dev")]);
     let as_it_is = site.get("/groups/prod/preview?limit=4").await.ok(200);

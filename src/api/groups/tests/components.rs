@@ -1,4 +1,4 @@
-//! Components that agents lack: what a check says of them, and that such a version is not assigned by accident.
+//! Tests that missing components are reported and prevent an assignment.
 
 use ampora_raft::records::AgentUpdate;
 use http::Method;
@@ -13,7 +13,7 @@ exporters: {kafka/a: }
 service: {pipelines: {logs: {receivers: [otlp], exporters: [kafka/a]}}}
 ";
 
-/// Three agents in production: two were built without Kafka, the third has not said what it has.
+/// Creates three agents: two lack the Kafka exporter, and one reports no components.
 fn site() -> Site {
     let site = Site::new();
     let list = json!({
@@ -39,7 +39,7 @@ async fn check(site: &Site, query: &str, body: Value) -> Answer {
 }
 
 #[tokio::test]
-async fn a_check_describes_the_pipelines_and_says_who_lacks_what() {
+async fn check_reports_pipelines_and_missing_components() {
     let site = site();
     put(&site, "prod", json!({"selector": "env=prod"}))
         .await
@@ -77,7 +77,7 @@ async fn a_check_describes_the_pipelines_and_says_who_lacks_what() {
 }
 
 #[tokio::test]
-async fn a_version_whose_components_agents_lack_is_assigned_only_on_purpose() {
+async fn assignment_with_missing_components_requires_allow_missing() {
     let site = site();
     site.version("edge", KAFKA).await;
     let mut body = json!({"selector": "env=prod", "configuration": {"name": "edge"}});

@@ -1,4 +1,4 @@
-//! Who is refused before any handler, and what keeps others from being served.
+//! Tests of requests that the middleware rejects or isolates.
 
 use std::convert::Infallible;
 
@@ -9,7 +9,7 @@ use crate::api::settings::{Limits, Settings};
 use crate::api::testing::Site;
 
 #[tokio::test]
-async fn names_that_a_web_page_gave_to_this_node_are_refused() {
+async fn dns_rebinding_is_rejected() {
     let site = Site::new();
     for path in ["/api/v1/cluster", "/health/live", "/metrics", "/api/docs"] {
         let ask = |host: &str| {
@@ -36,7 +36,7 @@ async fn metrics_may_need_a_token_and_probes_never_do() {
 }
 
 #[tokio::test]
-async fn bodies_that_do_not_arrive_keep_no_call_waiting() {
+async fn stalled_bodies_do_not_block_other_requests() {
     let site = Site::with(Settings {
         limits: Limits {
             concurrent_calls: 1,
