@@ -1,5 +1,6 @@
-//! One agent on the node that serves it: its session, who holds its uid, where pushes go, and under which
-//! fence this node acts. The lock is never held across an await.
+//! The state of one agent on the node that serves it: session, connection and ownership.
+//!
+//! The state lock is never held across an await.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -18,43 +19,44 @@ use super::wake::Wake;
 /// An agent that is served here.
 #[derive(Debug)]
 pub struct Agent {
-    /// The key.
+    /// The agent's instance UID.
     pub uid: InstanceUid,
-    /// One exchange at a time: copies of a poll that overlap are answered one after the other (C-049).
+    /// Serializes exchanges, so that overlapping copies of a poll are answered in turn (C-049).
     pub turn: tokio::sync::Mutex<()>,
     state: Mutex<State>,
 }
 
-/// What changes.
+/// The mutable state of an [`Agent`].
 #[derive(Debug)]
 pub struct State {
-    /// The conversation.
+    /// The OpAMP session.
     pub session: Session,
     /// Which connection may use the uid.
     pub holder: Holder,
-    /// Under which fence this node owns the session; none while the claim is on its way.
+    /// The fence under which this node owns the session; `None` until a claim is granted.
     pub fence: Option<Fence>,
-    /// A claim is on its way to the log.
+    /// Whether a claim is pending.
     pub claiming: bool,
-    /// The session knows what a record holds: when the record is gone, the agent must say it again.
+    /// Whether the session relies on a fleet record. If that record is deleted, the agent must
+    /// report its full state again.
     pub recorded: bool,
-    /// Where the agent speaks from; none while there is no transport.
+    /// The agent's current connection, if any.
     pub link: Option<Link>,
-    /// The offer that was written last and its boot time, until the agent says that it is applied.
+    /// The hash and boot time of the last offer, until the agent reports it as applied.
     pub offered: Option<([u8; 32], u64)>,
-    /// The enrollment token that it came with last.
+    /// The ID of the agent's latest enrollment token.
     pub token: Option<Arc<str>>,
-    /// The address that it came from last.
+    /// The agent's latest address.
     pub client: Option<IpAddr>,
-    /// The description that it sent last, until the fleet has it.
+    /// The latest description, until it is committed to the fleet.
     pub latest: Option<Arc<Description>>,
-    /// What the fleet knows of it came from another agent, which used the uid meanwhile.
+    /// Whether the fleet record describes another agent that used this uid in the meantime.
     pub is_mistaken: bool,
-    /// How the agent came last.
+    /// The agent's latest transport.
     pub transport: Transport,
-    /// Whether a transport is up, or polls come.
+    /// Whether the agent has an open socket or is polling.
     pub connected: bool,
-    /// The socket over which it spoke until another node took the session; somebody may go on speaking there.
+    /// The socket that the agent used before another node took the session. It may still be active.
     pub displaced: Option<ConnectionKey>,
     /// Boot time at which another live agent was found to use this uid.
     pub shared_ms: Option<u64>,
@@ -62,39 +64,39 @@ pub struct State {
     pub heard_ms: u64,
     /// Boot time at which the connection was last seen to be alive, by a message or a pong.
     pub alive_ms: u64,
-    /// Wall time of the last message, for people.
+    /// Wall time of the last message, for display.
     pub seen_wall_ms: u64,
     /// The connection of its last message.
     pub heard_on: ConnectionKey,
     /// The time between its last messages.
     pub intervals: Intervals,
-    /// Whether silence says something: heartbeats are announced, polled, or were seen twice.
+    /// Whether heartbeats are expected: the agent announces them, polls, or has sent two.
     pub heartbeats: bool,
     /// Messages without content on this connection.
     pub empty_messages: u8,
-    /// What was set aside for the full state that the agent was asked for.
+    /// The budget reserved for an outstanding full state request.
     pub asked: SetAside,
-    /// What history has heard of it last.
+    /// The reports last recorded in history.
     pub words: Words,
 }
 
-/// Where an agent speaks from: a socket, or polls.
+/// An agent's connection: a socket, or polling.
 #[derive(Clone, Debug)]
 pub struct Link {
-    /// Which one; all polls are one.
+    /// The connection key; all polls share [`POLLS`].
     pub connection: ConnectionKey,
-    /// How a socket's task is told that there is something to write; none for polls.
+    /// Wakes the socket's task; `None` for polls.
     pub wake: Option<Arc<Wake>>,
 }
 
-/// The key under which all polls of an agent stand.
+/// The connection key shared by all polls.
 pub const POLLS: ConnectionKey = ConnectionKey(0);
 
 /// The key of a connection to another node.
 pub const ELSEWHERE: ConnectionKey = ConnectionKey(u64::MAX);
 
 impl Agent {
-    /// An agent that was not served here before.
+    /// Creates a disconnected agent whose session is not owned yet.
     pub fn new(uid: InstanceUid, session: Session, transport: Transport) -> Self {
         Self {
             uid,
@@ -145,7 +147,8 @@ impl Agent {
         }
     }
 
-    /// The fence under which commands may be given; none without an owned session or a transport.
+    /// Returns the fence for sending instructions, if the agent is connected and owned by this
+    /// node.
     pub fn acting_fence(&self) -> Option<Fence> {
         let state = self.state.lock();
         state.fence.filter(|_| state.connected)
@@ -154,7 +157,7 @@ impl Agent {
     /// Queues a restart that is already marked as sent.
     ///
     /// # Errors
-    /// When the agent does not take it, or its mailbox is full.
+    /// Fails if the agent does not accept restarts or its mailbox is full.
     pub fn restart(&self, token: Token) -> Result<(), Refused> {
         self.state.lock().session.restart(token)?;
         self.wake();
@@ -164,7 +167,7 @@ impl Agent {
     /// Queues a custom message that is already marked as sent.
     ///
     /// # Errors
-    /// When the agent does not understand it, or its mailbox is full.
+    /// Fails if the agent lacks the capability or its mailbox is full.
     pub fn custom_message(
         &self,
         token: Token,
@@ -183,14 +186,14 @@ impl Agent {
     /// Offers the desired configuration again.
     ///
     /// # Errors
-    /// When the agent cannot take one, none is desired, or its mailbox is full.
+    /// Fails if the agent does not accept configuration, none is assigned, or its mailbox is full.
     pub fn push_config(&self, token: Token) -> Result<(), Refused> {
         self.state.lock().session.push_config(token)?;
         self.wake();
         Ok(())
     }
 
-    /// A version that failed on the agent gets another chance.
+    /// Allows a version that failed on the agent to be offered again.
     pub fn forget_failure(&self, hash: [u8; 32]) {
         self.state.lock().session.forget_failure(hash);
         self.wake();
@@ -208,7 +211,7 @@ impl Agent {
         here.then(|| state.session.next_push(now_ms)).flatten()
     }
 
-    /// Lets time pass for the session.
+    /// Handles the session's expired timers. Returns the resulting events and the next deadline.
     pub fn handle_timeout(&self, now_ms: u64) -> (Vec<Event>, Option<u64>) {
         let mut state = self.state.lock();
         let events = state.session.handle_timeout(now_ms);

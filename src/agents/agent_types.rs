@@ -1,5 +1,6 @@
-//! Agent types as metric labels: the first few that are seen have a label of their own, all others share
-//! one, so that no fleet can make the number of series grow without end.
+//! Limits the cardinality of the `agent_type` metric label.
+//!
+//! The first types seen get their own label value; all others share one.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -9,7 +10,7 @@ use parking_lot::Mutex;
 /// A fleet runs a handful of distributions; each label costs one histogram.
 const LABELS_MAX: usize = 20;
 
-/// What stands for all types beyond the limit, and for none.
+/// The label for an empty type and for types beyond the limit.
 const OTHER: &str = "other";
 
 /// The types that have a label.

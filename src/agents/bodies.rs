@@ -1,8 +1,8 @@
-//! Bodies that agents report, on their way to files.
+//! Writes the bodies that agents report to files.
 //!
-//! A connection never waits for the disk: one thread writes, and what it has not written is read from memory. When it
-//! falls behind by more than a bound, the connection that brings the next body writes it itself. What one agent may bring
-//! in a minute is bounded, and files that nothing needs any more go at once.
+//! A background thread does the writing, and unwritten bodies are served from memory. If the
+//! backlog is full, the reporting connection writes its body itself. Each agent is rate limited,
+//! and replaced files are deleted immediately.
 
 mod ledger;
 
@@ -23,10 +23,11 @@ use self::ledger::Ledger;
 pub use self::ledger::{BodyKind, Reporter};
 use crate::telemetry::names;
 
-/// A first report brings three bodies of a few KiB: some thousand agents may arrive at once.
+/// The capacity of the job queue. A first report has three bodies, and thousands of agents may
+/// connect at once.
 const WAITING_MAX: usize = 16_384;
 
-/// Beyond this much memory bodies are written by whoever brings them.
+/// The backlog size above which callers write bodies themselves.
 const WAITING_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// The reported bodies of the agents of this node.
@@ -36,7 +37,7 @@ pub struct ReportedBodies {
     jobs: SyncSender<Job>,
 }
 
-/// What the writing thread is to do.
+/// A job for the writer thread.
 #[derive(Clone, Copy, Debug)]
 enum Job {
     Write(BodyHash),
@@ -82,7 +83,7 @@ impl ReportedBodies {
         Ok(Self { inner, jobs })
     }
 
-    /// Keeps a body and returns the hash by which it is found; `None` if the agent brings too much.
+    /// Stores a body and returns its hash, or `None` if the agent exceeds its rate limit.
     pub fn put(&self, reporter: &Reporter, kind: BodyKind, body: Bytes) -> Option<BodyHash> {
         let hash = Bodies::hash(&body);
         let mut ledger = self.inner.ledger.lock();
@@ -123,10 +124,11 @@ impl ReportedBodies {
         }
     }
 
-    /// Removes what is old and not kept; see [`Bodies::sweep`]. Agents that are not here any more are forgotten.
+    /// Deletes old, unreferenced files (see [`Bodies::sweep`]) and stops tracking agents that left
+    /// this node.
     ///
     /// # Errors
-    /// Fails when the directory cannot be read.
+    /// Fails if the directory cannot be read.
     pub fn sweep(
         &self,
         bytes_max: u64,
@@ -161,7 +163,7 @@ impl Inner {
         }
     }
 
-    /// Writes on the thread of whoever brings the body, which slows that one down and holds up nobody else.
+    /// Writes on the caller's thread, which slows down only that connection.
     fn write_here(&self, body: &[u8]) {
         let flavor = Handle::try_current().map(|handle| handle.runtime_flavor());
         if matches!(flavor, Ok(RuntimeFlavor::MultiThread)) {
@@ -171,8 +173,8 @@ impl Inner {
         }
     }
 
-    /// A body that cannot be written is lost, not fatal: the agent can be asked for it again. The last room of the disk
-    /// is for the log.
+    /// Writes a body unless disk space is low; the remaining space is reserved for the log. A lost
+    /// body can be requested from the agent again.
     fn write(&self, body: &[u8]) {
         if !self.disk.has_spare_room() {
             dropped("disk");
@@ -183,7 +185,7 @@ impl Inner {
             Ok((_, false)) => {}
             Err(error) => {
                 dropped("disk");
-                tracing::warn!(%error, "cannot keep a body that an agent reported");
+                tracing::warn!(%error, "cannot store a body that an agent reported");
             }
         }
     }
@@ -225,7 +227,7 @@ mod tests {
         (dir, ReportedBodies::start_on(files, disk).expect("starts"))
     }
 
-    /// All files, once nothing is left to write or remove.
+    /// Waits for the writer to finish and returns the sizes of all files.
     async fn settled(dir: &tempfile::TempDir, bodies: &ReportedBodies, files: usize) -> Vec<u64> {
         let mut found = Vec::new();
         for _ in 0..500 {
@@ -241,7 +243,7 @@ mod tests {
         found
     }
 
-    /// What one agent with changing reports leaves on the disk.
+    /// An agent whose reports keep changing must not fill the disk.
     #[tokio::test]
     async fn changing_reports_of_one_agent_keep_few_files_and_bytes() {
         let (dir, bodies) = start(Some(1));
@@ -262,7 +264,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_last_room_of_the_disk_is_left_to_the_log() {
+    async fn remaining_disk_space_is_reserved_for_the_log() {
         let free = Disk::new(&std::env::temp_dir(), None).state();
         let free = free.expect("answers").free_bytes;
         let (dir, bodies) = start(Some(free / 2));

@@ -1,13 +1,13 @@
-//! A token bucket as a value: so many a second, and no more than a second's worth saved up.
+//! A token bucket whose burst size is one second's worth of tokens.
 
-/// Seconds' worth that a bucket may owe at most.
+/// The maximum debt, in seconds' worth of tokens.
 const DEBT_SECONDS_MAX: i64 = 60;
 
-/// The bucket.
+/// A token bucket that can go into debt.
 #[derive(Clone, Copy, Debug)]
 pub struct Budget {
     per_second: i64,
-    /// Thousandths, so that a slow drip is not rounded away; below zero it owes.
+    /// The balance in thousandths of a token, to avoid rounding away small refills.
     saved_milli: i64,
     at_ms: u64,
 }
@@ -23,7 +23,7 @@ impl Budget {
         }
     }
 
-    /// Takes `count` if there are as many.
+    /// Takes `count` tokens if they are available.
     pub fn take(&mut self, count: u32, now_ms: u64) -> bool {
         let enough = self.has(count, now_ms);
         if enough {
@@ -32,7 +32,7 @@ impl Budget {
         enough
     }
 
-    /// Whether there are `count`.
+    /// Refills the bucket and returns whether `count` tokens are available.
     pub fn has(&mut self, count: u32, now_ms: u64) -> bool {
         let passed_ms = now_ms.saturating_sub(self.at_ms);
         self.at_ms = self.at_ms.max(now_ms);
@@ -44,21 +44,21 @@ impl Budget {
         self.saved_milli >= i64::from(count) * 1000
     }
 
-    /// Takes `count`, or all there is.
+    /// Takes up to `count` tokens without going into debt.
     pub fn spend(&mut self, count: u32, now_ms: u64) {
         self.has(count, now_ms);
         let left = self.saved_milli.saturating_sub(i64::from(count) * 1000);
         self.saved_milli = left.max(self.saved_milli.min(0));
     }
 
-    /// Takes `count` that was used without having been there: the bucket owes it.
+    /// Takes `count` tokens, going into debt if necessary.
     pub fn owe(&mut self, count: u32, now_ms: u64) {
         self.has(count, now_ms);
         let left = self.saved_milli.saturating_sub(i64::from(count) * 1000);
         self.saved_milli = left.max(self.per_second * 1000 * -DEBT_SECONDS_MAX);
     }
 
-    /// Gives back `count` that was taken and not used.
+    /// Returns `count` unused tokens to the bucket.
     pub fn give_back(&mut self, count: u32) {
         self.saved_milli = self
             .saved_milli
@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_second_gives_its_worth_and_nothing_is_hoarded() {
+    fn burst_is_limited_to_one_second_of_tokens() {
         let mut budget = Budget::new(2, 0);
         assert!(budget.take(1, 0) && budget.take(1, 0) && !budget.take(1, 0));
         assert!(!budget.take(1, 499) && budget.take(1, 500));
@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_owed_is_earned_first_and_has_a_bound() {
+    fn debt_is_bounded_and_repaid_first() {
         let mut budget = Budget::new(10, 0);
         budget.owe(30, 0);
         assert!(!budget.take(1, 2_000) && budget.take(1, 2_100));

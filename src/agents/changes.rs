@@ -1,7 +1,7 @@
-//! What `apply` said has changed, folded into sets until the tasks of this room have time to look.
+//! Collects the effects of `apply` into sets and wakes the tasks that handle them.
 //!
-//! The sets only say where to look: a task reads the fleet and acts on what it finds there, so folding,
-//! repeating or losing the order of effects is harmless.
+//! The sets are only hints. Each task reads the current fleet, so merged, repeated or reordered
+//! effects are harmless.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,14 +12,13 @@ use ampora_raft::ids::{ConfigHash, Fence, InstanceUid, NodeId};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-/// Beyond this many named agents a set says "all" instead: looking at every connected agent of a node is
-/// then no dearer than looking each of them up.
+/// Above this size a set turns into "all agents", which is no more expensive to process.
 const NAMED_AGENTS_MAX: usize = 16_384;
 
-/// Agents to look at.
+/// The agents that a task has to check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Agents {
-    /// These.
+    /// Only these agents.
     Named(BTreeSet<InstanceUid>),
     /// Every agent of this node.
     All,
@@ -41,7 +40,7 @@ impl Agents {
         }
     }
 
-    /// Whether there is nothing to look at.
+    /// Whether the set is empty.
     pub fn is_empty(&self) -> bool {
         matches!(self, Self::Named(uids) if uids.is_empty())
     }
@@ -50,10 +49,10 @@ impl Agents {
 /// Sessions that were taken from a node: at most one per agent and fence.
 pub type Moved = BTreeSet<(InstanceUid, Fence)>;
 
-/// Agents that are to get a version once more on which they failed.
+/// Failed versions that may be offered to an agent again.
 pub type Forgotten = BTreeSet<(InstanceUid, ConfigHash)>;
 
-/// The folded effects, one set for each task that waits for them.
+/// Unprocessed effects, grouped by the task that waits for them.
 #[derive(Debug)]
 pub struct Changes {
     node: NodeId,
@@ -77,7 +76,7 @@ struct State {
 }
 
 impl Changes {
-    /// Nothing has changed yet for `node`.
+    /// Creates empty change sets for `node`.
     pub fn new(node: NodeId) -> Arc<Self> {
         Arc::new(Self {
             node,
@@ -113,13 +112,12 @@ impl Changes {
         }
     }
 
-    /// Waits until a change that is under way may have got further.
+    /// Waits until a rollout may have progressed.
     pub async fn next_rollout(&self) {
         self.rollout.notified().await;
     }
 
-    /// Waits until deliveries may have something to do, and takes the set; the flag says that a dispatch
-    /// was made or changed.
+    /// Waits for delivery changes. Returns the affected agents and whether any dispatch changed.
     pub async fn next_deliveries(&self) -> (Agents, bool) {
         loop {
             {
@@ -135,12 +133,12 @@ impl Changes {
         }
     }
 
-    /// Waits until dispatches or nodes changed since the last wait: something may be to do for all of them.
+    /// Waits until dispatches or nodes have changed since the last call.
     pub async fn next_deliveries_duty(&self) {
         self.deliveries_duty.notified().await;
     }
 
-    /// Waits until nodes came, went or changed since the last wait.
+    /// Waits until nodes have changed since the last call.
     pub async fn next_nodes(&self) {
         self.nodes.notified().await;
     }
@@ -150,24 +148,24 @@ impl Changes {
         self.tokens.notified().await;
     }
 
-    /// The same for whoever has the fleet forget tokens.
+    /// Like [`Self::next_tokens`], for the duty that deletes expired tokens.
     pub async fn next_spent_tokens(&self) {
         self.spent_tokens.notified().await;
     }
 
-    /// An agent has just got a session here: deliveries may be waiting for it.
+    /// Schedules a delivery check for an agent whose claim was just granted.
     pub fn agent_arrived(&self, uid: InstanceUid) {
         self.state.lock().deliveries.add(uid);
         self.deliveries.notify_one();
     }
 
-    /// Dispatches are to be looked at.
+    /// Schedules a check of the dispatches.
     pub fn look_at_dispatches(&self) {
         self.state.lock().dispatches = true;
         self.deliveries.notify_one();
     }
 
-    /// Everything is to be looked at, as after a start.
+    /// Schedules a check of all agents and dispatches, as after startup.
     pub fn everything(&self) {
         {
             let mut state = self.state.lock();
@@ -261,7 +259,7 @@ impl EffectSink for Changes {
         }
     }
 
-    /// Whatever the entries that were skipped did had effects that nobody hears of.
+    /// Wakes every task, because the effects of entries covered by a snapshot are never published.
     fn replaced(&self, _index: u64) {
         self.everything();
         self.rollout.notify_one();
@@ -272,7 +270,7 @@ impl EffectSink for Changes {
     }
 }
 
-/// Whether a change that is under way may have got further.
+/// Whether the effect may advance a rollout.
 fn moves_a_change(effect: &Effect) -> bool {
     match effect {
         Effect::AgentChanged { .. } | Effect::GroupChanged { .. } => true,
@@ -303,7 +301,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn after_a_snapshot_everybody_looks_again() {
+    async fn snapshot_wakes_every_task() {
         let changes = Changes::new(NodeId(1));
         changes.replaced(9);
         let (agents, ..) = changes.next_desired().await;
@@ -318,7 +316,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_changed_before_the_wait_is_not_missed() {
+    async fn changes_before_the_wait_are_not_missed() {
         let changes = Changes::new(NodeId(1));
         let uid = InstanceUid::from_u128(7);
         changes.publish(

@@ -1,8 +1,9 @@
-//! How this node comes to own the sessions of its agents, and how it loses them.
+//! Acquires and gives up ownership of agents' sessions.
 //!
-//! A claim is a compare-and-set on the fence that was seen. Of two nodes the later live connection wins: whoever
-//! meets another owner looks whether its own connection still answers before it tries again. Who loses a session
-//! detaches the agent, and leaves its socket open: if somebody goes on speaking there, two agents use one uid.
+//! A claim is a compare-and-set on the last known fence. Between two nodes, the later live
+//! connection wins: after a conflict, a node pings its socket before it retries. A node that loses
+//! a session detaches the agent but leaves the socket open, because further traffic on it reveals
+//! two agents with the same uid.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -26,16 +27,16 @@ use crate::telemetry::names;
 /// The first reply of a connection waits this long for its claim; some clients give up after a second.
 pub(super) const CLAIM_WAIT: Duration = Duration::from_millis(250);
 
-/// A claim that meets a newer session each time gives up: the next message claims again.
+/// Attempts per claim. After that, the agent's next message starts a new claim.
 const CLAIM_TRIES: u32 = 3;
 
-/// How long the socket of a claim that met another owner has to answer a ping.
+/// The time that a socket has to answer a ping after a claim conflict.
 const ANSWER_WAIT_MS: u64 = 3_000;
 
-/// Between two looks at whether it has.
+/// The interval between checks for that answer.
 const ANSWER_LOOK: Duration = Duration::from_millis(50);
 
-/// Agents that are claimed again together: what a batch holds.
+/// The number of agents reclaimed concurrently, which fills one batch.
 const CLAIMED_TOGETHER: usize = 512;
 
 /// Whether an agent may be served.
@@ -43,23 +44,23 @@ const CLAIMED_TOGETHER: usize = 512;
 pub enum Entered {
     /// This node owns the session.
     Owned(Fence),
-    /// The claim is still on its way, or another node owns the session: acknowledge, and act on nothing.
+    /// The claim is pending, or another node owns the session. Messages are only acknowledged.
     NotYet,
-    /// The cluster has as many agents as it may.
+    /// The cluster has reached `agents.max`.
     Refused,
 }
 
-/// How a session is claimed.
+/// The parameters of a claim.
 struct Claim {
     transport: Transport,
-    /// From another live node too, if one has it.
+    /// Whether the session may be taken from another live node.
     takes_over: bool,
     /// See [`desired::first_report`].
     first: Option<Box<AgentUpdate>>,
 }
 
 impl Claim {
-    /// Of an agent that is connected, without a message of it.
+    /// Creates a claim for an agent that is already connected.
     fn again(transport: Transport) -> Self {
         Self {
             transport,
@@ -69,16 +70,18 @@ impl Claim {
     }
 }
 
-/// What a grant comes to.
+/// The result of handling a granted claim.
 enum Granted {
     Settled(Entered),
-    /// It was of an incarnation that is over.
+    /// The grant belongs to an epoch that has ended.
     Stale,
 }
 
 impl AgentServer {
-    /// Makes sure that this node owns the session, waiting a moment for a claim. A claim that takes longer
-    /// goes on by itself: its offer follows then. The claim takes the `first` report of a new agent along.
+    /// Claims the session unless this node owns it, and waits up to [`CLAIM_WAIT`].
+    ///
+    /// A slower claim continues in the background, and any offer follows when it is granted. The
+    /// `first` report of a new agent is committed with the claim.
     pub async fn enter(
         self: &Arc<Self>,
         agent: &Arc<Agent>,
@@ -118,7 +121,7 @@ impl AgentServer {
         }
     }
 
-    /// Claims the session without anybody who waits for it.
+    /// Claims the session in the background.
     pub(super) fn claim_soon(self: &Arc<Self>, agent: &Arc<Agent>) {
         let claims = agent.with(|state| {
             let claims = state.connected && state.fence.is_none() && !state.claiming;
@@ -132,7 +135,8 @@ impl AgentServer {
         }
     }
 
-    /// The session that a claim has to name, if there is one; `None` when there is no room for the agent.
+    /// Returns the session that a claim must expect. The outer `None` means that the agent is new
+    /// and the cluster is full.
     fn expected(&self, uid: InstanceUid) -> Option<Option<Session>> {
         let view = self.consensus.view();
         match view.fleet.agent_record(uid) {
@@ -156,7 +160,7 @@ impl AgentServer {
         let mut seen = self.expected(uid);
         for _ in 0..CLAIM_TRIES {
             let Some(held) = seen else {
-                // whoever is refused comes back: the log is spared the question
+                // Refused agents retry, so refuse them without writing to the log.
                 acquired("agent_limit");
                 agent.with(|state| self.settled(uid, state));
                 return Entered::Refused;
@@ -203,13 +207,15 @@ impl AgentServer {
         Entered::NotYet
     }
 
-    /// The claim is over. In one step, so that the next one cannot begin between.
+    /// Ends the claim. Runs under the state lock, so that the next claim cannot start halfway
+    /// through.
     fn settled(&self, uid: InstanceUid, state: &mut State) {
         state.claiming = false;
         self.batches.claim_settled(uid);
     }
 
-    /// Waits until the session may be taken from a live owner; false when the connection went meanwhile.
+    /// Waits until the session may be taken from a live owner. Returns whether the agent is still
+    /// connected.
     async fn turn_to_take(&self, agent: &Agent) -> bool {
         let now_ms = self.clock.boot_ms();
         let wait_ms = self.takeovers.wait_ms(agent.uid, now_ms);
@@ -219,8 +225,8 @@ impl AgentServer {
         agent.with(|state| state.connected)
     }
 
-    /// Whether the connection of a claim that met another owner is alive: it was the later one then. A poll has been
-    /// answered long since, and the next one claims anew.
+    /// Pings the agent's socket after a claim conflict and returns whether it answers. Returns
+    /// `false` for a polling agent, whose next poll claims again.
     async fn still_answers(&self, agent: &Agent) -> bool {
         let asked_ms = self.clock.boot_ms();
         let Some(wake) = agent.with(|state| state.link.as_ref().and_then(|link| link.wake.clone()))
@@ -241,7 +247,8 @@ impl AgentServer {
         false
     }
 
-    /// `created` says that the claim made the record, `reported` that it took a first report along.
+    /// Handles a granted claim. `created` means that it created the record, `reported` that it
+    /// included a first report.
     fn granted(&self, agent: &Agent, fence: Fence, (created, reported): (bool, bool)) -> Granted {
         let owned = agent.with(|state| {
             let view = self.consensus.view();
@@ -280,7 +287,8 @@ impl AgentServer {
         match owned {
             None => self.overtaken(agent),
             Some(false) => {
-                // the connection went while its claim was on the way: nobody else would give the session up
+                // The connection closed while the claim was pending, so the session must be
+                // released here.
                 let last_sequence = agent.with(|state| state.session.complete_to());
                 self.batches
                     .release(agent.uid, fence, ReleaseReason::Lost, last_sequence);
@@ -295,7 +303,8 @@ impl AgentServer {
         }
     }
 
-    /// A grant that is over already when it is heard of: another node took the session, or this one began again.
+    /// Handles a grant that is already obsolete: another node took the session, or a new epoch
+    /// began.
     fn overtaken(&self, agent: &Agent) -> Granted {
         let Some(owner) = self.owned_elsewhere(agent.uid) else {
             return Granted::Stale;
@@ -305,10 +314,10 @@ impl AgentServer {
         Granted::Settled(Entered::NotYet)
     }
 
-    /// Another connection or node has the session under a newer fence.
+    /// Handles the loss of the session that this node held under `fence`.
     pub fn session_moved(self: &Arc<Self>, uid: InstanceUid, fence: Fence) {
         if self.batches.forget(uid) {
-            // it may have come back meanwhile, and wait for its next session
+            // The agent may have reconnected and be waiting for its next session.
             self.ask_again(BTreeSet::from([uid]));
         }
         let Some(agent) = self.registry.get(uid) else {
@@ -336,7 +345,7 @@ impl AgentServer {
         }
         match self.owned_elsewhere(uid) {
             Some(owner) => self.detach(&agent, owner),
-            // the new owner has let it go again, and this connection is there
+            // The new owner has already released the session, and this connection is still open.
             None if is_known => {
                 agent.with(|state| {
                     state.session.set_owned(false);
@@ -348,7 +357,7 @@ impl AgentServer {
         }
     }
 
-    /// The agent was forgotten: it comes back as a new one, over another socket.
+    /// Disconnects an agent whose record was deleted. It reconnects as a new agent.
     fn let_go(&self, agent: &Agent) {
         let link = agent.with(|state| {
             state.connected = false;
@@ -361,8 +370,9 @@ impl AgentServer {
         self.drop_if_idle(agent.uid);
     }
 
-    /// Lets an agent go that another node serves. Its socket stays: a live one shows that two agents use the uid,
-    /// and one that is dead is cut for its silence.
+    /// Detaches an agent that another node now owns.
+    ///
+    /// Its socket stays open: traffic on it reveals a duplicate uid, and a dead socket times out.
     fn detach(&self, agent: &Agent, owner: Session) {
         let uid = agent.uid;
         let now_ms = self.clock.boot_ms();
@@ -379,7 +389,7 @@ impl AgentServer {
             match connection {
                 Some(connection) if connection != POLLS && !is_newcomer => {
                     state.displaced = Some(connection);
-                    // whoever it is, it speaks from somewhere else now
+                    // Record that a connection to another node now uses the uid.
                     state.holder.message(
                         Sender {
                             connection: ELSEWHERE,
@@ -406,7 +416,7 @@ impl AgentServer {
         self.drop_if_idle(uid);
     }
 
-    /// The incarnation is over: nothing that was decided in it may leave.
+    /// Clears all fences at the end of an epoch, so that nothing queued in it is sent.
     pub(super) async fn forget_fences(&self) {
         for some in self.registry.uids().chunks(CLAIMED_TOGETHER) {
             for agent in some.iter().filter_map(|uid| self.registry.get(*uid)) {
@@ -422,7 +432,7 @@ impl AgentServer {
         }
     }
 
-    /// Claims everybody who is connected here, in batches. Who is another node's by now went there later.
+    /// Reclaims all connected agents in batches, except those that have moved to another node.
     pub(super) async fn claim_again(self: Arc<Self>) {
         for some in self.registry.uids().chunks(CLAIMED_TOGETHER) {
             let mut claims = Vec::new();
@@ -449,7 +459,7 @@ impl AgentServer {
         }
     }
 
-    /// What these agents said last was lost here: they are asked for everything, as far as the budget goes.
+    /// Requests the full state of agents whose reports were lost, subject to the rate limit.
     pub(super) fn ask_again(&self, uids: BTreeSet<InstanceUid>) {
         for uid in uids {
             let Some(agent) = self.registry.get(uid) else {

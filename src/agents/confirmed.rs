@@ -1,10 +1,11 @@
-//! Whether an agent runs a version by its own word.
+//! Derives from an agent's record which configuration version it runs.
 
 use ampora_proto::capabilities::agent;
 use ampora_raft::ids::ConfigHash;
 use ampora_raft::records::{AgentRecord, ConfigStatus};
 
-/// The hash that the agent runs by its own word; where it cannot say, the hash that was sent stands for it.
+/// Returns the hash that the agent reports as applied, or the last hash sent if it cannot report
+/// one.
 pub fn running(record: &AgentRecord) -> Option<ConfigHash> {
     let config = &record.config;
     if record.capabilities & agent::REPORTS_REMOTE_CONFIG == 0 {
@@ -13,7 +14,7 @@ pub fn running(record: &AgentRecord) -> Option<ConfigHash> {
     let reported = config.reported_hash.as_deref();
     let reported = reported.filter(|_| config.status == ConfigStatus::Applied);
     let hash = reported.and_then(|hash| hash.try_into().ok().map(ConfigHash));
-    // a supervisor says APPLIED of what it has, also while its collector crashes with it
+    // A supervisor reports APPLIED even while its collector crashes with that configuration.
     hash.filter(|hash| config.failed_hash != Some(*hash))
 }
 
@@ -22,7 +23,7 @@ pub fn is_confirmed(record: &AgentRecord, hash: ConfigHash) -> bool {
     running(record) == Some(hash)
 }
 
-/// Whether it takes configuration at all.
+/// Whether the agent accepts remote configuration.
 pub fn accepts(record: &AgentRecord) -> bool {
     record.capabilities & agent::ACCEPTS_REMOTE_CONFIG != 0
 }

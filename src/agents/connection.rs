@@ -1,5 +1,6 @@
-//! The agents' side of the transports: a socket that may carry many agents, and polls. Everything is
-//! routed by uid, never by connection (C-277).
+//! Connects the WebSocket and polling transports to the agent server.
+//!
+//! A socket may carry many agents, so messages are routed by uid, never by connection (C-277).
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -27,23 +28,23 @@ use crate::clock::SystemClock;
 use crate::opamp::{AgentConnection, Agents, Answer, Closed, Denied, Later, Peer, Push};
 use crate::telemetry::frames::{Rejected, rejected};
 
-/// Agents on one socket: gateways carry hundreds; more would make one socket a node of its own.
+/// The maximum number of agents on one socket. Gateways typically carry hundreds.
 const AGENTS_PER_SOCKET_MAX: usize = 4096;
 
 /// Close code for a socket whose agents were all forgotten, or whose token is gone (RFC 6455: policy violation).
 const POLICY: u16 = 1008;
 
-/// Polls that nobody can answer come back after one second, and up to so many more.
+/// The range of the jitter, in seconds, added to the one-second retry delay of an unanswered poll.
 const POLL_LATER_SPREAD: u64 = 4;
 
-/// The room as transports see it.
+/// The agent server's interface to the transports.
 #[derive(Clone, Debug)]
 pub struct Door {
     server: Arc<AgentServer>,
 }
 
 impl Door {
-    /// The door of `room`.
+    /// Creates the endpoint of a server.
     pub fn new(server: Arc<AgentServer>) -> Self {
         Self { server }
     }
@@ -78,7 +79,7 @@ impl Agents for Door {
             self.server
                 .sockets
                 .add(token, peer.connection, wake.clone());
-            // it may have been revoked since the door was opened
+            // The token may have been revoked since the request was authenticated.
             if self
                 .server
                 .consensus
@@ -93,7 +94,7 @@ impl Agents for Door {
         Socket {
             server: self.server.clone(),
             caller: Caller {
-                // 0 stands for polls
+                // Key 0 is reserved for polls.
                 connection: ConnectionKey(peer.connection + 1),
                 transport: Transport::WebSocket,
                 wake: Some(wake.clone()),
@@ -127,7 +128,7 @@ impl Agents for Door {
                 Heard::Later => return Err(come_back(&self.server)),
             }
         }
-        // who is served here is answered here: what is large of it is gone before anything is waited for
+        // Keep the body across the await only if the poll may still have to be forwarded.
         let unserved = incoming.as_ref().ok().map(|incoming| incoming.uid);
         let unserved = unserved.filter(|uid| !forward::is_here(&self.server, *uid));
         let unserved = unserved.map(|uid| (uid, body.clone()));
@@ -152,7 +153,7 @@ impl Agents for Door {
                 None => Err(come_back(&self.server)),
             };
         }
-        // a reply that is lost shows as a repetition of the same message, which is offered again
+        // If the reply is lost, the agent repeats its message and gets the offer again.
         if let Some(written) = reply.written {
             exchange::written(&self.server, written);
         }
@@ -164,7 +165,7 @@ impl Agents for Door {
     }
 }
 
-/// What the owner of a session has answered.
+/// Wraps the reply of the session's owner.
 fn forwarded(bytes: Bytes) -> Answer {
     Answer {
         bytes,
@@ -172,12 +173,12 @@ fn forwarded(bytes: Bytes) -> Answer {
     }
 }
 
-/// The message was not heard: it comes again as it is.
+/// Asks the agent to retry a message that was not processed.
 fn come_back(server: &AgentServer) -> Later {
     Later(1 + server.entropy.number() % POLL_LATER_SPREAD)
 }
 
-/// One WebSocket with the agents that speak over it.
+/// One WebSocket and the agents that use it.
 #[derive(Debug)]
 pub struct Socket {
     server: Arc<AgentServer>,
@@ -188,7 +189,7 @@ pub struct Socket {
 }
 
 impl Socket {
-    /// Decodes and handles a message; what is large of it is gone before anything is waited for.
+    /// Decodes and handles a message. Also returns whether it was malformed.
     fn begin(&self, payload: Bytes) -> (Begun, bool) {
         let incoming = frame::decode_websocket(payload).and_then(|incoming| {
             let known = self.carried.contains_key(&incoming.uid);
@@ -209,14 +210,14 @@ impl Socket {
         let agent = self.carried.get(&uid)?.clone();
         let now_ms = self.server.clock.boot_ms();
         if !self.server.liveness.may_act(now_ms) && !mutants::is_active(Mutant::ActsPastLease) {
-            // everybody is rung for once it may
+            // All sockets are woken when the lease is renewed.
             return None;
         }
         let outgoing = agent.next_push(self.caller.connection, now_ms)?;
-        // there may be another one behind it
+        // More pushes may be queued.
         self.wake.push(uid);
         let transport = self.caller.transport;
-        // rare, and too large to be part of every idle socket
+        // Boxed, so that this rare, large future does not enlarge every idle socket.
         let push = Box::pin(exchange::build(&self.server, &agent, transport, outgoing)).await;
         self.keep(push.written);
         Some(Push::Message(push.bytes))
@@ -236,7 +237,7 @@ impl AgentConnection for Socket {
             if agent.with(|state| state.connected) {
                 self.carried.insert(agent.uid, agent);
             } else {
-                // it said goodbye: its place on the socket is another's
+                // The agent disconnected, which frees its slot on the socket.
                 self.carried.remove(&agent.uid);
             }
         }
@@ -293,7 +294,7 @@ impl AgentConnection for Socket {
 
     async fn closed(mut self, how: Closed) {
         if let Some(token) = &self.caller.token {
-            // the key counts from 1, connections from 0
+            // Keys count from 1, connections from 0.
             let connection = self.caller.connection.0 - 1;
             self.server.sockets.remove(token, connection);
         }
@@ -319,7 +320,7 @@ impl AgentConnection for Socket {
     }
 }
 
-/// The answer to an agent that is one too many for its socket: the others go on.
+/// Builds the error for an agent above the per-socket limit. Other agents are unaffected.
 fn too_many_agents(uid: InstanceUid) -> Box<Malformed> {
     Box::new(Malformed {
         reason: Reason::Uid,

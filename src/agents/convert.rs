@@ -1,5 +1,6 @@
-//! From what an agent says to what the fleet remembers: wire messages become deciding fields, and the
-//! bodies behind them become files. A record stays under its limit whatever an agent sends.
+//! Converts agents' reports into record updates, and stores their bodies.
+//!
+//! All fields are truncated, so that a record stays within its size limit whatever an agent sends.
 
 use std::sync::Arc;
 
@@ -20,21 +21,22 @@ use super::bodies::{BodyKind, ReportedBodies, Reporter};
 use super::labels;
 use crate::view::redact;
 
-/// What is searched for secrets around the parts of a long error that stay: a cut may part a secret from its name.
+/// Bytes of a long error that are redacted before the final truncation, which could separate a
+/// secret from its key.
 const SEARCHED_BYTES_MAX: usize = 8 * 1024;
 
 /// Opaque hashes of agents: SHA-512 is the longest in use.
 const HASH_BYTES_MAX: usize = 64;
 
-/// All names of custom capabilities in a record together. The session knows all that its agent announced.
+/// The total size of custom capability names in a record. The session keeps the complete list.
 const CUSTOM_CAPABILITIES_BYTES_MAX: usize = 384;
 
-/// A host name may have 253 bytes; types, versions and words for health are short.
+/// A host name has up to 253 bytes; types, versions and health statuses are shorter.
 const NAME_BYTES_MAX: usize = 256;
 const TYPE_BYTES_MAX: usize = 128;
 const WORD_BYTES_MAX: usize = 64;
 
-/// The bodies of a report as they were put away.
+/// The encoded bodies of a report.
 #[derive(Debug, Default)]
 pub struct Encoded {
     /// `ComponentHealth`.
@@ -43,7 +45,8 @@ pub struct Encoded {
     pub effective: Option<Bytes>,
 }
 
-/// What a report changes, with the bodies put away. `wall_ms` stamps a health that `apply` finds changed.
+/// Converts a report into an update and stores its bodies. `wall_ms` is recorded if the health has
+/// changed.
 pub fn update(
     reporter: &Reporter,
     report: &Report,
@@ -58,7 +61,7 @@ pub fn update(
     let health_body = encoded.health.clone();
     let health_body = health_body.and_then(|body| put(BodyKind::Health, body));
     let effective = encoded.effective.clone().map(|body| {
-        // also one that is not kept says that the agent runs something else
+        // Even if the body is dropped, its hash shows that the configuration changed.
         put(BodyKind::Effective, body.clone()).unwrap_or_else(|| Bodies::hash(&body))
     });
     let components = report.available_components.as_ref();
@@ -96,7 +99,8 @@ fn encode(message: &impl Message) -> Bytes {
     message.encode_to_vec().into()
 }
 
-/// As many names as a record has room for, and whether there are more. Longer names than a message may have are none.
+/// Returns the names that fit into a record, plus a marker if there are more. Skips names that are
+/// too long for a custom message.
 fn custom_capabilities(said: &wire::CustomCapabilities) -> Vec<Arc<str>> {
     let names = said.capabilities.iter();
     let names = names.filter(|name| (1..=KEY_BYTES_MAX).contains(&name.len()));
@@ -114,7 +118,7 @@ fn custom_capabilities(said: &wire::CustomCapabilities) -> Vec<Arc<str>> {
     kept
 }
 
-/// The description as selectors and people see it, cut to what a record may hold.
+/// Converts a description, truncated to fit into a record.
 pub fn description(uid: InstanceUid, reported: &wire::AgentDescription) -> Description {
     let attributes = attributes::merged(reported);
     let identity = attributes::identity(&attributes, uid);
@@ -174,8 +178,8 @@ fn packages(statuses: &wire::PackageStatuses) -> PackageAggregate {
     sum
 }
 
-/// An error as records keep it: both ends of a long one, because its reason is mostly in the last lines. Health, history
-/// and the agent's own log have all of it.
+/// Truncates an error for a record. Keeps both ends, because the cause is usually in the last
+/// lines.
 pub fn clip(text: &str) -> Arc<str> {
     if text.len() <= REPORTED_ERROR_BYTES_MAX {
         return text.into();
@@ -215,7 +219,7 @@ mod tests {
         assert_eq!(&*clip("short"), "short");
     }
 
-    /// An agent that says as much as it can of everything.
+    /// Returns a report in which every field is oversized.
     fn verbose() -> Report {
         let text = || "x".repeat(5_000);
         let string = |key: String| wire::KeyValue {
@@ -265,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn whatever_an_agent_says_its_record_is_taken() {
+    fn oversized_report_still_fits_into_a_record() {
         use ampora_raft::fleet::limits::SERVER_LABELS_MAX;
         use ampora_raft::fleet::sizes::record_bytes;
         use ampora_raft::records::ConfigState;

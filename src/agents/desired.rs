@@ -1,8 +1,8 @@
-//! What an agent of this node should run, by the description that it sent last.
+//! Selects an agent's desired configuration from its latest description.
 //!
-//! The fleet has a description some milliseconds after the agent sent it, or some seconds if the agent changes it often.
-//! Meanwhile the agent must not be offered what its old labels stand for. An agent that never sent a description is
-//! offered nothing and keeps what it runs.
+//! A description takes milliseconds to be committed, or seconds if it changes often. In the
+//! meantime, the agent must not get an offer based on its old labels. An agent without a
+//! description gets no offer.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -17,8 +17,8 @@ use super::agent::{Agent, State};
 use super::convert;
 use super::server::AgentServer;
 
-/// Notes the description of a message, which may move the agent to another group: the offer then is in the reply to
-/// that message (C-138).
+/// Applies the description in a message. If the agent changes groups, the reply already carries the
+/// new offer (C-138).
 pub fn describe(server: &AgentServer, agent: &Agent, message: &wire::AgentToServer) {
     let Some(description) = &message.agent_description else {
         return;
@@ -32,7 +32,8 @@ pub fn describe(server: &AgentServer, agent: &Agent, message: &wire::AgentToServ
     if let Some(effective) = &message.effective_config
         && record.effective.is_none()
     {
-        // whether it runs anything decides about the first version of a group
+        // Whether the agent gets a group's first version depends on whether it already runs a
+        // configuration.
         record.to_mut().effective = Some(convert::body_hash(effective));
     }
     agent.with(|state| {
@@ -42,7 +43,8 @@ pub fn describe(server: &AgentServer, agent: &Agent, message: &wire::AgentToServ
     });
 }
 
-/// Tells the session what the agent should run, unless its description is not known. Whether nothing is assigned to it.
+/// Sets the session's desired configuration if the agent's description is known. Returns `true` if
+/// it was set to none.
 pub fn choose(fleet: &Fleet, record: &AgentRecord, state: &mut State) -> bool {
     if state.is_mistaken {
         return false;
@@ -66,8 +68,10 @@ pub fn choose(fleet: &Fleet, record: &AgentRecord, state: &mut State) -> bool {
     desired.is_none()
 }
 
-/// What a claim takes to the fleet, so that a new agent is there with all that it sent, or not at all. `None` if the
-/// message has no description, or the fleet has one.
+/// Builds the report that is committed with a claim, so that a new agent appears atomically with
+/// all its data.
+///
+/// Returns `None` if the message has no description or the fleet already has one.
 pub fn first_report(
     server: &AgentServer,
     uid: InstanceUid,

@@ -1,5 +1,6 @@
-//! With which token agents come: who is let in at the door, whose uid a message may use, and the first time of an agent.
-//! Where no token is asked for, nobody has one and everybody is let in.
+//! Enrollment: checks agents' tokens, binds an instance UID to its first token, enrolls new agents.
+//!
+//! If tokens are not required, every agent is admitted.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,28 +26,29 @@ use crate::telemetry::frames::{Rejected, rejected};
 /// `ServerToAgent.flags`: report everything.
 const REPORT_FULL_STATE: u64 = 0x1;
 
-/// Bytes of a token's text at most: `amp_` and 256 bits are 47 characters.
+/// The maximum length of a token. Generated tokens have 47 characters.
 const TOKEN_BYTES_MAX: usize = 256;
 
-/// How many agents are looked at before other tasks get their turn.
+/// The number of agents processed before yielding to other tasks.
 const AGENTS_PER_TURN: usize = 256;
 
 /// The interval between two checks for connections whose token no longer exists.
 const TOKEN_CHECK_PERIOD: Duration = Duration::from_secs(60);
 
-/// Who has a place, and whose, does not depend on time; asking for it with every message would cost a lock.
+/// A placeholder for checks that do not depend on time. Reading fleet time would take a lock per
+/// message.
 const NO_TIME: u64 = 0;
 
-/// Why an agent is not served.
+/// The reason why an agent is not enrolled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Turned {
-    /// It may not come.
+    /// The agent may not enroll.
     Away(EnrollmentRefusal),
-    /// The log has not answered yet.
+    /// The enrollment is not committed yet.
     Later,
 }
 
-/// The id of the enrollment token in the `Authorization` header; `None` when there is none that works.
+/// Returns the ID of the enrollment token in the `Authorization` header, if it is known.
 pub fn token(server: &AgentServer, headers: &HeaderMap) -> Option<Arc<str>> {
     let text = bearer(headers)?;
     let hash = secrets::hash(text);
@@ -66,13 +68,13 @@ fn bearer(headers: &HeaderMap) -> Option<&str> {
     (scheme.eq_ignore_ascii_case("bearer") && token.len() <= TOKEN_BYTES_MAX).then_some(token)
 }
 
-/// Whether the uid belongs to somebody who came with another token.
+/// Whether the uid is bound to a different token.
 pub fn is_foreign(server: &AgentServer, caller: &Caller, uid: InstanceUid) -> bool {
     let foreign = Standing::Refused(EnrollmentRefusal::Foreign);
     standing(server, caller, uid, NO_TIME) == Some(foreign)
 }
 
-/// Whether the agent may be served without asking the log.
+/// Whether the agent is already enrolled or needs no token.
 pub fn is_enrolled(server: &AgentServer, caller: &Caller, uid: InstanceUid) -> bool {
     standing(server, caller, uid, NO_TIME).is_none_or(|standing| standing == Standing::Enrolled)
 }
@@ -97,16 +99,16 @@ fn standing(
     )
 }
 
-/// The time by which tokens end.
+/// Returns the current deadline time, against which tokens expire.
 pub(crate) fn deadline_ms(server: &AgentServer) -> u64 {
     let fleet_ms = server.consensus.fleet_time_ms();
     server.consensus.view().fleet.deadline_ms(fleet_ms)
 }
 
-/// Makes sure that the agent has its place of the token, waiting a moment for the log.
+/// Enrolls the agent if necessary, waiting briefly for the commit.
 ///
 /// # Errors
-/// It has none, or not yet.
+/// Fails if the enrollment is refused or still pending.
 pub async fn enroll(server: &AgentServer, caller: &Caller, uid: InstanceUid) -> Result<(), Turned> {
     let Some(token) = &caller.token else {
         return Ok(());
@@ -138,7 +140,7 @@ pub async fn enroll(server: &AgentServer, caller: &Caller, uid: InstanceUid) -> 
     }
 }
 
-/// The answer to an agent that is not served; its socket stays open.
+/// Builds the reply to an agent that is not enrolled. Its socket stays open.
 pub fn answer(
     server: &AgentServer,
     caller: &Caller,
@@ -147,7 +149,7 @@ pub fn answer(
 ) -> wire::ServerToAgent {
     let why = match turned {
         Turned::Away(why) => why,
-        // it says everything again, and by then the log will have answered
+        // The agent resends its state, which gives the enrollment time to commit.
         Turned::Later => {
             return wire::ServerToAgent {
                 instance_uid: Bytes::copy_from_slice(uid.as_bytes()),
@@ -166,7 +168,7 @@ pub fn answer(
                 server,
                 caller,
                 uid,
-                "as many agents came with this enrollment token as may (agents.max_per_token)",
+                "the enrollment token has reached its agent limit (agents.max_per_token)",
             );
         }
         EnrollmentRefusal::Revoked => "the enrollment token was revoked",
@@ -195,7 +197,7 @@ fn overload(
     exchange::unavailable(server, uid, text)
 }
 
-/// Ends sockets whose token is gone, until `stop`.
+/// Disconnects agents whose token was revoked, until `stop` is cancelled.
 pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
     let mut tick = tokio::time::interval(TOKEN_CHECK_PERIOD);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -209,7 +211,7 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
     }
 }
 
-/// Closes sockets whose token is gone, and gives up the sessions of agents that poll: their next one is refused.
+/// Closes the sockets and releases the polling sessions of revoked tokens.
 async fn end_revoked(server: &AgentServer) {
     if !server.settings.needs_token {
         return;
@@ -237,7 +239,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_token_stands_in_one_bearer_header_of_any_case() {
+    fn token_requires_exactly_one_case_insensitive_bearer_header() {
         let of = |values: &[&str]| {
             let mut headers = HeaderMap::new();
             for value in values {

@@ -1,5 +1,6 @@
-//! One message in, one reply out: decode, find the agent, own its session, let the session decide, and
-//! carry out what it asks for. The reply to an ordinary message never waits for the log.
+//! Handles one agent message: finds the agent, claims and runs its session, and builds the reply.
+//!
+//! The reply to an ordinary message never waits for the log.
 
 use std::net::IpAddr;
 use std::pin::Pin;
@@ -28,31 +29,32 @@ use crate::telemetry::frames::{self, Kind, Rejected};
 use crate::telemetry::names;
 use crate::telemetry::refusals::refused_with;
 
-/// How long an agent that is one too many should wait: the protocol's recommended minimum (C-304).
+/// The retry delay for an agent above a limit: the protocol's recommended minimum (C-304).
 const REFUSED_RETRY: Duration = Duration::from_secs(30);
 
-/// What an agent hears when there are as many as may be.
-pub const AGENTS_MAX: &str = "the cluster has as many agents as it may (agents.max)";
+/// The error message for agents above `agents.max`.
+pub const AGENTS_MAX: &str = "the cluster has reached its agent limit (agents.max)";
 
-/// Who brings a message.
+/// The connection on which a message arrived.
 #[derive(Clone, Debug)]
 pub struct Caller {
-    /// The socket, or all polls.
+    /// The socket's key, or the key shared by all polls.
     pub connection: ConnectionKey,
     /// The transport.
     pub transport: Transport,
-    /// The bell of the socket.
+    /// Wakes the socket's task; `None` for polls.
     pub wake: Option<Arc<Wake>>,
     /// The address of the client, if it is known.
     pub client: Option<IpAddr>,
-    /// The id of the enrollment token that it came with; none where none is asked for.
+    /// The ID of the enrollment token; `None` if tokens are not required.
     pub token: Option<Arc<str>>,
-    /// Whether it takes the session from another live node: a socket does, a poll only if that node did not answer it.
+    /// Whether the session may be taken from another live node. Always true for a socket; true for
+    /// a poll only if forwarding failed.
     pub takes_over: bool,
 }
 
 impl Caller {
-    /// Logs that its agent is refused, unless that was logged lately.
+    /// Logs the refusal of an agent, with rate limiting.
     pub fn refused(&self, reason: &'static str, detail: &str) {
         if let Some(client) = self.client {
             refused_with(client, reason, detail);
@@ -60,18 +62,18 @@ impl Caller {
     }
 }
 
-/// A reply or a push, with what is to be done once it was handed to the transport.
+/// An encoded reply or push.
 #[derive(Debug)]
 pub struct Message {
     /// The bytes, framed for the transport.
     pub bytes: Bytes,
-    /// What its writing means.
+    /// The bookkeeping to do after the write.
     pub written: Option<Written>,
-    /// Nobody has heard the message: another node took the session while this one asked for it.
+    /// Whether the agent's message was skipped because another node won the claim.
     pub unheard: bool,
 }
 
-/// What the writing of a message means.
+/// The offer and instructions in a message, to be recorded once it is written.
 #[derive(Debug)]
 pub struct Written {
     agent: Arc<Agent>,
@@ -82,12 +84,13 @@ pub struct Written {
 /// The answer to a message, and the agent when it may be served.
 pub type Answered = (Message, Option<Arc<Agent>>);
 
-/// A message that is answered, or what its answer waits for. What waits is boxed: it is rare, and its state
-/// would otherwise be part of every idle socket.
+/// A reply that is either ready or pending.
+///
+/// The rare pending case is boxed, so that its future does not enlarge every idle socket.
 pub enum Begun {
-    /// Nearly every message.
+    /// The reply is available immediately, as for most messages.
     Answered(Answered),
-    /// The session, a delivery, or the body of an offer comes first.
+    /// The reply waits for a claim, a delivery, or the body of an offer.
     Waits(Pin<Box<dyn Future<Output = Answered> + Send>>),
 }
 
@@ -105,7 +108,7 @@ impl Begun {
         Self::Answered((message, agent))
     }
 
-    /// The answer, when it is there.
+    /// Waits for the reply.
     pub async fn answer(self) -> Answered {
         match self {
             Self::Answered(answered) => answered,
@@ -124,10 +127,7 @@ pub fn begin(
         Ok(incoming) => incoming,
         Err(malformed) => {
             frames::rejected(Rejected::Malformed);
-            caller.refused(
-                "its message is not OpAMP as it is spoken here",
-                &malformed.to_string(),
-            );
+            caller.refused("its message is not valid OpAMP", &malformed.to_string());
             return Begun::now(encode(caller.transport, &malformed.reply), None);
         }
     };
@@ -167,7 +167,7 @@ pub fn begin(
     }))
 }
 
-/// Handles one message that has to wait: for its turn, its session, or the log.
+/// Handles a message that has to wait for an earlier exchange, a claim, or the log.
 async fn handle(
     server: &Arc<AgentServer>,
     caller: &Caller,
@@ -194,7 +194,8 @@ async fn handle(
             let reply = unavailable(server, uid, AGENTS_MAX);
             return (encode(caller.transport, &reply), None);
         }
-        // the poll of before was another node's, which this one did not know yet
+        // Another node claimed the session on an earlier poll, which this node has only just
+        // learned.
         Entered::NotYet
             if caller.transport == Transport::Http
                 && server.owned_elsewhere(agent.uid).is_some() =>
@@ -218,7 +219,8 @@ async fn handle(
     (message, Some(agent.clone()))
 }
 
-/// Lets the session speak and carries out what it asks for; an error is a reply whose offer has to be fetched.
+/// Passes a message to the session and acts on the result. `Err` holds a reply whose offer still
+/// has to be loaded.
 fn speak(
     server: &Arc<AgentServer>,
     agent: &Arc<Agent>,
@@ -305,7 +307,7 @@ fn converse(
     })
 }
 
-/// From the writing of an offer to the agent's word that it is in use.
+/// Records the time from writing an offer until the agent reports it as applied.
 fn measure_apply(server: &AgentServer, agent: &Agent, report: &Report) {
     let Some(status) = &report.remote_config_status else {
         return;
@@ -331,8 +333,8 @@ fn measure_apply(server: &AgentServer, agent: &Agent, report: &Report) {
     }
 }
 
-/// Attaches the body of an offer and frames the message. What cannot be offered is left out: the agent is
-/// acknowledged all the same (C-034, C-059).
+/// Attaches the body of an offer and frames the message. An oversized or unreadable offer is
+/// omitted, but the agent is still acknowledged (C-034, C-059).
 pub async fn build(
     server: &Arc<AgentServer>,
     agent: &Arc<Agent>,
@@ -352,20 +354,20 @@ pub async fn build(
                     agent.id = %agent.uid,
                     offer_bytes = encoded.len(),
                     limit_bytes = server.settings.message_bytes_max,
-                    "an offer is larger than a message may be and was not sent"
+                    "an offer exceeds the message size limit and was not sent"
                 );
             }
             Err(error) => {
                 outgoing.offer = None;
                 metrics::counter!(names::OFFERS_DISCARDED, "reason" => "unreadable").increment(1);
-                tracing::error!(agent.id = %agent.uid, error = ?error, "an offer could not be made");
+                tracing::error!(agent.id = %agent.uid, error = ?error, "cannot load an offer");
             }
         }
     }
     framed(agent, transport, outgoing, body.as_ref())
 }
 
-/// A message in the frame of its transport, with what its writing means.
+/// Frames a message for its transport.
 fn framed(
     agent: &Arc<Agent>,
     transport: Transport,
@@ -393,7 +395,7 @@ fn fits(server: &AgentServer, message: &wire::ServerToAgent, offer: &Bytes) -> b
     frame::encoded_len(message, Some(offer)) <= server.settings.message_bytes_max
 }
 
-/// A message was handed to its transport in full.
+/// Records that a message was completely handed to its transport.
 pub fn written(server: &AgentServer, written: Written) {
     let now_ms = server.clock.boot_ms();
     let agent = &written.agent;
@@ -414,7 +416,7 @@ pub fn written(server: &AgentServer, written: Written) {
         .report(agent.uid, update, &server.consensus, now_ms);
 }
 
-/// The smallest whole answer, for who is acknowledged and nothing more.
+/// Builds a minimal acknowledgement.
 fn plain(uid: InstanceUid) -> wire::ServerToAgent {
     wire::ServerToAgent {
         instance_uid: Bytes::copy_from_slice(uid.as_bytes()),
@@ -423,7 +425,7 @@ fn plain(uid: InstanceUid) -> wire::ServerToAgent {
     }
 }
 
-/// A message without an offer.
+/// Encodes a message that has no offer.
 fn encode(transport: Transport, reply: &wire::ServerToAgent) -> Message {
     let bytes = match transport {
         Transport::WebSocket => frame::encode_websocket(reply, None),
@@ -436,7 +438,8 @@ fn encode(transport: Transport, reply: &wire::ServerToAgent) -> Message {
     }
 }
 
-/// The refusal of an agent that is one too many; spread, so that a refused fleet does not return at once.
+/// Builds the refusal for an agent above a limit. The delay has jitter, so that refused agents do
+/// not all retry at once.
 pub fn unavailable(server: &AgentServer, uid: InstanceUid, text: &str) -> wire::ServerToAgent {
     let spread = Duration::from_millis(server.entropy.number() % 30_000);
     let retry_after = u64::try_from((REFUSED_RETRY + spread).as_nanos()).unwrap_or(u64::MAX);
@@ -448,7 +451,7 @@ pub fn unavailable(server: &AgentServer, uid: InstanceUid, text: &str) -> wire::
     )
 }
 
-/// What a message carries, for the counter: the most telling part.
+/// Classifies a message by its most significant field, for metrics.
 fn kind(message: &wire::AgentToServer) -> Kind {
     if message.agent_disconnect.is_some() {
         Kind::Disconnect
@@ -475,7 +478,7 @@ fn kind(message: &wire::AgentToServer) -> Kind {
     }
 }
 
-/// One message was handled: from its arrival to its reply.
+/// Records the time from the arrival of a message to its reply.
 pub fn measured(started: u64) {
     frames::answered(SystemClock.elapsed(started));
 }

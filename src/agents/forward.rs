@@ -1,7 +1,7 @@
-//! Plain-HTTP exchanges that reach another node than the one that owns the session.
+//! Forwards HTTP polls to the node that owns the session.
 //!
-//! They are handed to the owner in one hop, so that one agent keeps one session, one sequence and one offer behind any
-//! load balancer.
+//! Forwarding takes at most one hop. It lets an agent keep a single session behind any load
+//! balancer.
 
 use std::io;
 use std::sync::Arc;
@@ -20,22 +20,22 @@ use crate::cluster::peer::{Exchange, Exchanged, Peers, Seen};
 use crate::opamp::Peer;
 use crate::telemetry::names;
 
-/// How long the owner of a session has to answer an exchange that another node heard.
+/// The time that the owner has to answer a forwarded poll.
 const WITHIN: Duration = Duration::from_millis(400);
 
-/// It was answered.
+/// The poll was answered.
 const OK: u16 = 200;
 /// The message is malformed.
 const BAD_REQUEST: u16 = 400;
-/// Another node owns the session, and this one does not ask it: one hop is all.
+/// This node does not own the session, and a poll is never forwarded twice.
 const MISDIRECTED: u16 = 421;
 
-/// Other nodes, as far as serving agents needs them.
+/// The calls to other nodes that serving agents requires.
 pub trait Elsewhere: Send + Sync + 'static {
-    /// Hands an exchange to the owner of the session.
+    /// Forwards an exchange to the owner of the session.
     ///
     /// # Errors
-    /// It was not answered.
+    /// Fails if the node does not answer in time.
     fn exchange(
         &self,
         node: NodeId,
@@ -43,10 +43,10 @@ pub trait Elsewhere: Send + Sync + 'static {
         within: Duration,
     ) -> BoxFuture<'_, io::Result<Exchanged>>;
 
-    /// Asks when agents were heard last.
+    /// Asks a node when it last saw the given agents.
     ///
     /// # Errors
-    /// It was not answered.
+    /// Fails if the node does not answer in time.
     fn last_seen(
         &self,
         node: NodeId,
@@ -75,16 +75,16 @@ impl Elsewhere for Peers {
     }
 }
 
-/// What becomes of a poll before this node serves it.
+/// The result of trying to forward a poll.
 #[derive(Debug)]
 pub(super) enum Heard {
-    /// The session is this node's, or becomes it.
+    /// No other node owns the session, so this node serves the poll.
     Here,
-    /// The owner has not answered: the session becomes this node's.
+    /// The owner did not answer, so this node takes the session over.
     Unanswered,
     /// The owner has answered.
     Answered(Bytes),
-    /// The owner does not answer, and the session was taken from somebody a moment ago: the agent comes back.
+    /// The owner did not answer, and the last takeover is too recent. The agent must retry.
     Later,
 }
 
@@ -100,7 +100,7 @@ pub(super) async fn hear(
     };
     let (outcome, heard) = match ask(server, owner.node, peer, body).await {
         Some(bytes) => ("answered", Heard::Answered(bytes)),
-        // it is claimed here instead, but not with every poll
+        // Take the session over, but not on every poll.
         None if !server.takeovers.is_recent(uid, server.clock.boot_ms()) => {
             ("claimed", Heard::Unanswered)
         }
@@ -110,7 +110,7 @@ pub(super) async fn hear(
     heard
 }
 
-/// Hands a poll to the node that took the session while this one asked for it.
+/// Forwards a poll to the node that won a concurrent claim.
 pub(super) async fn pass_on(
     server: &AgentServer,
     peer: &Peer,
@@ -168,7 +168,7 @@ async fn ask(server: &AgentServer, owner: NodeId, peer: &Peer, body: &Bytes) -> 
     }
 }
 
-/// Answers a poll that another node heard, if the session is this one's.
+/// Answers a forwarded poll if this node owns the session.
 pub async fn answer(server: &Arc<AgentServer>, asked: Exchange) -> Exchanged {
     let without = |status| Exchanged {
         status,
@@ -182,7 +182,7 @@ pub async fn answer(server: &Arc<AgentServer>, asked: Exchange) -> Exchanged {
         return without(MISDIRECTED);
     };
     if !is_here(server, agent.uid) {
-        // the other node may know sooner than this one that the claim of the first message was granted
+        // The other node may have seen the grant first, so wait for the exchange that is claiming.
         drop(agent.turn.lock().await);
     }
     if !is_here(server, agent.uid) {

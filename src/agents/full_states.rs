@@ -1,20 +1,21 @@
-//! How much full state may be asked for: so many agents and so many bytes a second (design §3, C-310). What an
-//! agent will send is estimated when it is asked, and set right when it has come.
+//! Rate limits full state requests by agents and bytes per second (C-310).
+//!
+//! The size of a response is estimated at the time of the request and corrected when it arrives.
 
 use parking_lot::Mutex;
 
 use super::budget::Budget;
 use crate::telemetry::names;
 
-/// What the first agents are thought to send.
+/// The initial estimate of the size of a full state.
 const FIRST_ESTIMATE_KIB: u16 = 32;
 
-/// A full state moves the estimate by this part of the difference.
+/// Each response moves the estimate by the difference divided by this number.
 const ESTIMATE_STEPS: i32 = 8;
 
 const KIB: u32 = 1024;
 
-/// The budget of a node.
+/// A node's rate limiter for full state requests.
 #[derive(Debug)]
 pub struct FullStates(Mutex<Budgets>);
 
@@ -26,7 +27,7 @@ struct Budgets {
     estimate_kib: u16,
 }
 
-/// What was set aside for one agent that was asked, in KiB; zero for one that was not.
+/// The budget reserved for one request, in KiB; zero if no request is outstanding.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SetAside(u16);
 
@@ -38,7 +39,7 @@ impl SetAside {
 }
 
 impl FullStates {
-    /// Full budgets.
+    /// Creates a limiter with its whole budget available.
     pub fn new(agents_per_second: u32, bytes_per_second: u32, now_ms: u64) -> Self {
         Self(Mutex::new(Budgets::new(
             agents_per_second,
@@ -47,7 +48,7 @@ impl FullStates {
         )))
     }
 
-    /// Sets aside what one more agent will send; `None` when it has to be asked later.
+    /// Reserves budget for one request. Returns `None` if the request must be deferred.
     pub fn ask(&self, now_ms: u64) -> Option<SetAside> {
         let granted = self.0.lock().ask(now_ms);
         let name = if granted.is_some() {
@@ -59,12 +60,12 @@ impl FullStates {
         granted
     }
 
-    /// Whether nobody can be asked now.
+    /// Whether the budget is exhausted.
     pub fn is_spent(&self, now_ms: u64) -> bool {
         !self.0.lock().has_one(now_ms)
     }
 
-    /// An agent that was asked has answered with so many bytes.
+    /// Settles a reservation with the actual size of the response.
     pub fn arrived(&self, set_aside: SetAside, bytes: usize, now_ms: u64) {
         metrics::counter!(names::FULL_STATE_BYTES).increment(bytes as u64);
         self.0.lock().arrived(set_aside, bytes, now_ms);
@@ -82,7 +83,7 @@ impl Budgets {
     }
 
     fn has_one(&mut self, now_ms: u64) -> bool {
-        // who sends more than a second's worth is asked when all of it is there
+        // An estimate above the bucket's capacity only requires a full bucket.
         let bytes = (u32::from(self.estimate_kib) * KIB).min(self.bytes_per_second);
         self.bytes.has(bytes, now_ms) && self.agents.has(1, now_ms)
     }
@@ -105,7 +106,7 @@ impl Budgets {
         }
         let kib = u16::try_from(bytes.div_ceil(KIB)).unwrap_or(u16::MAX);
         let (old, new) = (i32::from(self.estimate_kib), i32::from(kib));
-        // away from zero, so that it arrives
+        // Round away from zero, so that the estimate converges.
         let step = (new - old) / ESTIMATE_STEPS + (new - old).signum();
         let estimate = if (new - old).abs() <= step.abs() {
             new
@@ -120,7 +121,7 @@ impl Budgets {
 mod tests {
     use super::*;
 
-    /// Bytes that come in `seconds` when everybody is asked as soon as it may be and sends `size`.
+    /// Requests states of `size` bytes as fast as allowed. Returns the total bytes and agents.
     fn bytes_of(size: usize, seconds: u64, budgets: &mut Budgets) -> (usize, u32) {
         let (mut bytes, mut agents) = (0, 0);
         for now_ms in 0..seconds * 1000 {
@@ -151,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn who_never_answers_costs_what_was_expected_of_it() {
+    fn unanswered_request_costs_its_estimate() {
         let mut budgets = Budgets::new(1_000_000, 1 << 20, 0);
         let asked = (0..).take_while(|_| budgets.ask(0).is_some()).count();
         assert_eq!(asked, 32);
@@ -159,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_set_aside_follows_what_comes() {
+    fn estimate_converges_to_the_actual_size() {
         let mut budgets = Budgets::new(1_000_000, u32::MAX, 0);
         for (size, kib) in [(5 << 20, 5 << 10), (1_000, 1)] {
             for _ in 0..200 {

@@ -1,5 +1,7 @@
-//! Under which uid a message is served, and which connection holds that uid. The decisions are those of
-//! `ampora_proto::identity`; this file gives them connections, time and chance, and moves the link.
+//! Resolves the uid under which a message is served, and the connection that holds that uid.
+//!
+//! `ampora_proto::identity` makes the decisions; this module supplies connections, time and
+//! randomness.
 
 use std::sync::Arc;
 
@@ -22,22 +24,22 @@ const REQUEST_INSTANCE_UID: u64 = 0x1;
 /// How a message is to be treated.
 #[derive(Debug)]
 pub enum Route {
-    /// Served as this agent; the uid to hand out with the reply, if any.
+    /// Serve it as this agent, and assign the new uid in the reply if there is one.
     Serve(Arc<Agent>, Option<InstanceUid>),
-    /// Answered plainly: another connection holds the uid, and nothing of this one counts.
+    /// Only acknowledge it, because another connection holds the uid.
     Bystander,
-    /// Refused: the uid belongs to an agent that came with another enrollment token.
+    /// Refuse it, because the uid is bound to another enrollment token.
     Foreign,
 }
 
-/// Finds the agent that a message is served as, and makes its connection the one that speaks for it.
+/// Finds the agent for a message and links it to the caller's connection.
 pub fn route(server: &AgentServer, caller: &Caller, incoming: &Incoming) -> Route {
     let asks = incoming.message.flags & REQUEST_INSTANCE_UID != 0;
     if enrollment::is_foreign(server, caller, incoming.uid) {
         return Route::Foreign;
     }
     if let Some(new) = alias(server, caller, incoming.uid, asks) {
-        // the uid that was given out for this one has an owner as well
+        // The replacement uid is bound to a token too.
         if enrollment::is_foreign(server, caller, new) {
             return Route::Foreign;
         }
@@ -68,7 +70,8 @@ pub fn route(server: &AgentServer, caller: &Caller, incoming: &Incoming) -> Rout
     }
 }
 
-/// A pong over a socket that carries this agent alone: the holder of the uid may be alive after all.
+/// Handles a pong on a single-agent socket, which may prove that the uid's previous holder is
+/// alive.
 pub fn pong(server: &Arc<AgentServer>, caller: &Caller, agent: &Arc<Agent>) {
     let now_ms = server.clock.boot_ms();
     let verdict = agent.with(|state| {
@@ -84,7 +87,7 @@ pub fn pong(server: &Arc<AgentServer>, caller: &Caller, agent: &Arc<Agent>) {
         fingerprint,
     }) = verdict
     {
-        // there is no message to answer: the request is pushed
+        // There is no message to reply to, so the full state request is pushed.
         server.unasked.lock().insert(agent.uid);
         if is_elsewhere(newcomer) {
             server.claim_soon(agent);
@@ -94,7 +97,7 @@ pub fn pong(server: &Arc<AgentServer>, caller: &Caller, agent: &Arc<Agent>) {
     }
 }
 
-/// The uid that was given out for `old`, or is given now because the agent asks for one.
+/// Returns the replacement for `old`, issuing one if the agent asks for it.
 fn alias(
     server: &AgentServer,
     caller: &Caller,
@@ -113,7 +116,7 @@ fn alias(
     aliases.resolve(caller.connection, old, now_ms)
 }
 
-/// Gives somebody who may not use `old` a uid of its own.
+/// Issues a new uid to an agent that may not use `old`.
 pub(super) fn issue(
     server: &AgentServer,
     old: InstanceUid,
@@ -121,7 +124,7 @@ pub(super) fn issue(
     fingerprint: Option<u64>,
 ) -> InstanceUid {
     let mut scopes = Vec::new();
-    // all polls share one key: they are told apart by their descriptions alone
+    // Polls share one key, so only their descriptions distinguish them.
     if connection != POLLS {
         scopes.push(Scope::Connection(connection));
     }
@@ -140,7 +143,7 @@ fn fresh(server: &AgentServer) -> InstanceUid {
     uuid_v7(server.clock.wall_ms(), server.entropy.bytes())
 }
 
-/// Judges who may use the uid, and moves the link to the connection that may.
+/// Decides which connection may use the uid, and links the agent to it.
 fn judge(
     server: &AgentServer,
     caller: &Caller,
@@ -182,7 +185,7 @@ fn judge(
     (agent, verdict)
 }
 
-/// The agent that has its uid back says everything again: what is known under the uid is the newcomer's.
+/// Resets an agent that regains its uid, because the stored state describes the newcomer.
 fn keep(state: &mut State) {
     state.session.speaker_changed();
     state.latest = None;

@@ -1,10 +1,9 @@
-//! How often an agent sends messages by itself, learned from those that it has sent: one that polls every ten minutes is
-//! not gone after three. Pure: time is an argument.
+//! Learns an agent's message interval, so that an agent that polls rarely is not considered stale.
 
-/// Gaps between messages that count. One long gap, as a lost network leaves it, is forgotten after so many more.
+/// The number of gaps remembered. An outlier is forgotten after this many messages.
 const GAPS: usize = 8;
 
-/// No agent is waited for longer than this would allow.
+/// The upper limit of a recorded gap.
 const GAP_SECONDS_MAX: u16 = 3_600;
 
 /// The last gaps between messages of one agent, in seconds, the newest first.
@@ -12,7 +11,7 @@ const GAP_SECONDS_MAX: u16 = 3_600;
 pub struct Intervals([u16; GAPS]);
 
 impl Intervals {
-    /// Notes the time between two messages of which the second followed the first.
+    /// Records the time between two consecutive messages.
     pub fn note(&mut self, gap_ms: u64) {
         let seconds = u16::try_from(gap_ms.div_ceil(1000)).unwrap_or(GAP_SECONDS_MAX);
         self.0.rotate_right(1);
@@ -20,13 +19,14 @@ impl Intervals {
         *newest = seconds.min(GAP_SECONDS_MAX);
     }
 
-    /// The silence after which the agent is stale: `window_ms`, or half as long again as its longest interval.
+    /// Returns the silence after which the agent is stale: 1.5 times its longest interval, but at
+    /// least `window_ms`.
     pub fn window_ms(&self, window_ms: u64) -> u64 {
         let longest = self.0.iter().max().copied().unwrap_or_default();
         window_ms.max(u64::from(longest) * 1_500)
     }
 
-    /// Silence as it compares with `window_ms`: the same share of that window as of the agent's own.
+    /// Scales `silent_ms` from the agent's own window to `window_ms`.
     pub fn relative_ms(&self, silent_ms: u64, window_ms: u64) -> u64 {
         let own_ms = u128::from(self.window_ms(window_ms).max(1));
         let relative = u128::from(silent_ms) * u128::from(window_ms) / own_ms;
@@ -53,7 +53,7 @@ mod tests {
     fn agent_that_polls_rarely_is_waited_for() {
         let mut intervals = Intervals::default();
         intervals.note(600_000);
-        // what it says about a new configuration comes at once
+        // Status reports for a new configuration come in quick succession.
         for _ in 0..4 {
             intervals.note(50);
         }

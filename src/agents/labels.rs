@@ -1,7 +1,8 @@
-//! Which attributes of an agent become labels of its record, where there is no room for all of them.
+//! Selects the attributes that become labels when not all of them fit into a record.
 //!
-//! Identifying attributes come first, then short ones: those are what groups are made of. Arrays and maps, which
-//! selectors do not see, come last. Of what is cut the key is kept, so that people can see what is missing.
+//! Identifying attributes come first, then short ones, which selectors typically use. Arrays and
+//! maps come last, because selectors ignore them. The keys of dropped attributes are kept to show
+//! what is missing.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,13 +15,13 @@ use ampora_raft::records::Label;
 /// All labels of a record together: 64 attributes of 64 bytes, with their framing.
 pub const LABELS_BYTES_MAX: usize = 4_416;
 
-/// Longer values are no labels, but documents.
+/// The maximum size of a label value.
 const VALUE_BYTES_MAX: usize = 512;
 
-/// Keys of labels that were cut.
+/// The total size of the keys kept for dropped labels.
 pub const CUT_BYTES_MAX: usize = 256;
 
-/// The labels, sorted by key, and whether any was cut.
+/// Returns the labels that fit, sorted by key, and whether any were dropped.
 pub fn fitting(
     attributes: Vec<Attribute>,
     reported: &wire::AgentDescription,
@@ -35,7 +36,7 @@ pub fn fitting(
             ((!is_identifying, !attribute.scalar, bytes), attribute)
         })
         .collect();
-    // stable: of two that are as long, the key decides
+    // The sort is stable, so ties stay in key order.
     ranked.sort_by_key(|(rank, _)| *rank);
     let (mut labels, mut server, mut cut_room) = (Vec::new(), LABELS_BYTES_MAX, CUT_BYTES_MAX);
     let mut is_cut = false;
@@ -77,7 +78,7 @@ mod tests {
         }
     }
 
-    /// Keys that stay, and keys that are cut.
+    /// Returns the keys of the kept and of the dropped labels.
     fn split(description: &wire::AgentDescription) -> (Vec<String>, Vec<String>) {
         let (labels, is_cut) = fitting(merged(description), description);
         assert!(labels.is_sorted_by(|a, b| a.key < b.key));
@@ -101,7 +102,7 @@ mod tests {
         }
     }
 
-    /// What an agent on ECS reports: long names of resources, which the alphabet puts before its environment.
+    /// Agents on ECS report long resource names whose keys sort before `env`.
     #[test]
     fn identifying_and_short_attributes_stay() {
         let arn = |n: usize| text(&format!("aws.ecs.resource.{n}"), &"a".repeat(400));

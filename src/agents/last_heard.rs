@@ -1,4 +1,4 @@
-//! Notes the last message of an agent, and how often it sends one.
+//! Tracks the time of an agent's last message and its message interval.
 
 use ampora_proto::capabilities::agent::REPORTS_HEARTBEAT;
 use ampora_raft::ids::InstanceUid;
@@ -9,12 +9,12 @@ use super::exchange::Caller;
 use super::server::AgentServer;
 use crate::telemetry::frames::Kind;
 
-/// Notes a sign of life, and whether silence would say something from here on.
+/// Records the arrival of a message and updates whether heartbeats are expected.
 pub fn note(server: &AgentServer, agent: &Agent, caller: &Caller, kind: Kind, sequence: u64) {
     let now_ms = server.clock.boot_ms();
     let wall_ms = server.clock.wall_ms();
     agent.with(|state| {
-        // a process that polls and goes on counting was there all the time, however long it was silent
+        // A consecutive sequence number shows that the process kept running, however long the gap.
         let last = state.session.last_sequence();
         let goes_on = last.is_some_and(|last| last.checked_add(1) == Some(sequence));
         let before = std::mem::replace(&mut state.heard_on, caller.connection);
@@ -37,7 +37,7 @@ pub fn note(server: &AgentServer, agent: &Agent, caller: &Caller, kind: Kind, se
     });
 }
 
-/// How long an agent was silent that was given up because it did not poll; 0 if it left otherwise.
+/// Estimates the silence of an agent whose session was released as lost; 0 for other agents.
 fn away_ms(server: &AgentServer, uid: InstanceUid) -> u64 {
     let view = server.consensus.view();
     let released = view

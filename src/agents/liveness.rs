@@ -1,8 +1,9 @@
-//! Whether this node may act for its agents, and the incarnation in which it does.
+//! Maintains this node's liveness lease and epoch.
 //!
-//! A node holds one lease, its liveness, however many agents it has. It renews it every quarter of its time, counted
-//! by its own boot time from before the renewal was sent, so that it stops before the fleet can think that it has. A
-//! node that was thought dead takes a new incarnation and claims again whoever is connected: there is no other path.
+//! One lease covers all agents of a node, and is renewed four times per TTL. The node measures the
+//! TTL in boot time from before it sent the renewal, so it stops acting before the fleet considers
+//! the lease expired. A node that was declared dead registers a new epoch and reclaims its
+//! connected agents.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -22,7 +23,7 @@ use tokio_util::sync::CancellationToken;
 use super::server::AgentServer;
 use crate::cluster::origin;
 
-/// A node alone has nobody who could think it dead.
+/// The lease of a single node never expires, because no other node could declare it dead.
 const FOR_EVER: u64 = u64::MAX;
 
 /// Renewals in one lease time: three may be lost in a row.
@@ -31,15 +32,15 @@ const RENEWALS_PER_TTL: u32 = 4;
 /// A renewal waits for the leader's next entry, which comes twice a second.
 const ANSWER_WAIT_MIN: Duration = Duration::from_secs(1);
 
-/// After a renewal or registration that came to nothing.
+/// The delay after a failed renewal or registration.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
-/// Who renews the lease of this node: the log, through its leader.
+/// Renews this node's lease through the leader.
 pub trait Renewals: Send + Sync + 'static {
-    /// One renewal; false when this incarnation is over.
+    /// Renews the lease once. Returns `false` if the epoch has ended.
     ///
     /// # Errors
-    /// Nobody could be asked, or nobody answered.
+    /// Fails if the leader is unknown or does not answer.
     fn renew(&self, epoch: Epoch) -> BoxFuture<'_, Result<bool, ProposeError>>;
 }
 
@@ -49,29 +50,29 @@ impl Renewals for Consensus {
     }
 }
 
-/// This node's word about itself, read by everybody who acts.
+/// This node's epoch and lease, checked before every action on an agent.
 #[derive(Debug)]
 pub struct Liveness {
     ttl: Duration,
     epoch: AtomicU64,
-    /// Boot time until which the node may act, as the lease says, or for ever.
+    /// Boot time at which the lease expires.
     until_ms: AtomicU64,
     lease: Mutex<LeaseClock>,
     wake: Notify,
 }
 
-/// What a look at the lease led to.
+/// The result of checking the lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Looked {
-    /// It holds, or nobody could be asked.
+    /// The epoch is not known to have ended.
     On,
-    /// The fleet thinks that this incarnation is over.
+    /// The fleet has ended the epoch.
     Fenced,
 }
 
 impl Liveness {
-    /// An incarnation that has just been registered; it may act once the first renewal is answered, or at once when
-    /// the node is alone.
+    /// Creates the state for a newly registered epoch. The node may act after the first renewal, or
+    /// immediately if it is alone.
     pub fn new(epoch: Epoch, ttl: Duration) -> Self {
         Self {
             ttl,
@@ -82,7 +83,7 @@ impl Liveness {
         }
     }
 
-    /// The incarnation.
+    /// Returns the current epoch.
     pub fn epoch(&self) -> Epoch {
         Epoch(self.epoch.load(Ordering::Acquire))
     }
@@ -92,12 +93,12 @@ impl Liveness {
         now_ms < self.until_ms.load(Ordering::Acquire)
     }
 
-    /// Whether no other node is there that could act or judge.
+    /// Whether this is the only node of the cluster.
     pub fn is_alone(&self) -> bool {
         self.until_ms.load(Ordering::Acquire) == FOR_EVER
     }
 
-    /// Somebody was told that this incarnation is over: it is looked at now.
+    /// Triggers a lease check after a proposal from `epoch` was fenced.
     pub fn doubt(&self, epoch: Epoch) {
         if self.epoch() == epoch {
             self.wake.notify_one();
@@ -115,7 +116,7 @@ impl Liveness {
         self.until_ms.store(FOR_EVER, Ordering::Release);
     }
 
-    /// Nothing may be done until the next renewal is answered.
+    /// Invalidates the lease until the next successful renewal.
     fn over(&self) {
         let mut lease = self.lease.lock();
         lease.fenced();
@@ -131,13 +132,13 @@ fn ms(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Whether no other node can act or judge: nobody votes or learns beside this one, and nobody else ever registered.
+/// Whether `node` is the only member and the only registered node.
 fn is_alone(status: &RaftStatus, fleet: &Fleet, node: NodeId) -> bool {
     let members = status.voters.iter().chain(&status.learners);
     members.copied().all(|member| member == node) && fleet.nodes().all(|known| known.id == node)
 }
 
-/// Whether the fleet, as it is known here, has ended this incarnation: for good, whatever is not known here yet.
+/// Whether the epoch has ended. This is final, even if the local fleet lags behind.
 fn is_over(fleet: &Fleet, node: NodeId, epoch: Epoch) -> bool {
     fleet
         .node(node)
@@ -153,7 +154,7 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
             looked = look(&server) => looked,
             () = stop.cancelled() => return,
         };
-        // what was held back between the end of one lease and the next waits to be woken
+        // After a gap between two leases, deferred work has to be woken.
         acted &= !server.may_act() || server.clock.boot_ms() < ended_ms;
         let pause = match looked {
             Looked::On => server.liveness.ttl / RENEWALS_PER_TTL,
@@ -162,14 +163,14 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
                     () = begin_again(&server) => {}
                     () = stop.cancelled() => return,
                 }
-                // that was said
+                // The loss of the lease has already been logged.
                 acted = false;
                 Duration::ZERO
             }
         };
         acted = note(&server, acted);
         let until_ms = server.liveness.until_ms.load(Ordering::Acquire);
-        // while nothing may be done, a renewal that fails is tried again soon
+        // Retry quickly while there is no valid lease.
         let pause = if acted { pause } else { pause.min(RETRY_PAUSE) };
         tokio::select! {
             () = tokio::time::sleep(pause) => {}
@@ -181,7 +182,7 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
     }
 }
 
-/// Waits until the lease is over.
+/// Waits until the lease expires.
 async fn lapse(server: &AgentServer, until_ms: u64) {
     loop {
         let left_ms = until_ms.saturating_sub(server.clock.boot_ms());
@@ -192,14 +193,15 @@ async fn lapse(server: &AgentServer, until_ms: u64) {
     }
 }
 
-/// Says a change once, and wakes what waited for it.
+/// Logs the loss of the lease, or wakes deferred work when it is regained. Returns whether the node
+/// may act.
 fn note(server: &AgentServer, acted: bool) -> bool {
     let acts = server.may_act();
     match (acted, acts) {
         (false, true) => server.changes.everything(),
         (true, false) => tracing::warn!(
             epoch = server.liveness.epoch().0,
-            "no quorum renews this node: agents stay connected and are acknowledged, and nothing is offered to them"
+            "cannot renew the liveness lease without a quorum: agents stay connected and are acknowledged, but get no offers"
         ),
         (true, true) | (false, false) => {}
     }
@@ -218,7 +220,7 @@ async fn look(server: &AgentServer) -> Looked {
             return Looked::On;
         }
         if liveness.is_alone() {
-            // nobody is alone any more
+            // Another node has joined, so a real lease is required.
             liveness.over();
         }
     }
@@ -228,7 +230,7 @@ async fn look(server: &AgentServer) -> Looked {
     let within = (liveness.ttl / RENEWALS_PER_TTL).max(ANSWER_WAIT_MIN);
     match tokio::time::timeout(within, renewal).await {
         Ok(Ok(true)) => {
-            // a leader that is configured otherwise may grant less
+            // A leader with a different configuration may grant a shorter TTL.
             let view = server.consensus.view();
             let granted = view.fleet.liveness(server.author.node);
             let granted_ms = granted.map(|granted| granted.ttl_ms).filter(|ms| *ms > 0);
@@ -238,23 +240,23 @@ async fn look(server: &AgentServer) -> Looked {
         }
         Ok(Ok(false)) => Looked::Fenced,
         Ok(Err(error)) => {
-            tracing::debug!(%error, "a renewal was not answered");
+            tracing::debug!(%error, "cannot renew the liveness lease");
             Looked::On
         }
         Err(_elapsed) => Looked::On,
     }
 }
 
-/// Takes a new incarnation: what was decided in the old one is over, and everybody who is connected is claimed again.
+/// Registers a new epoch, discards the work of the old one, and reclaims all connected agents.
 async fn begin_again(server: &Arc<AgentServer>) {
     let over = server.liveness.epoch();
     tracing::warn!(
         epoch = over.0,
-        "the fleet thought this node dead: it begins again"
+        "this node was declared dead; registering a new epoch"
     );
     server.liveness.over();
     server.batches.suspend();
-    // a repetition that comes late must not end the incarnation that an earlier try was given
+    // Idempotent, so that a late retry cannot end the epoch that an earlier attempt registered.
     let origin = origin::of_node_once(server.author.node, server.entropy.bytes());
     let epoch = loop {
         if let Some(epoch) = register(&server.consensus, server.author.node, &origin).await {
@@ -262,22 +264,19 @@ async fn begin_again(server: &Arc<AgentServer>) {
         }
         tokio::time::sleep(RETRY_PAUSE).await;
     };
-    // from here on no grant of the old incarnation is believed, and then none is left
+    // First reject further grants of the old epoch, then clear the existing ones.
     server.liveness.begin(epoch);
     server.forget_fences().await;
     let unsaid = server.batches.resume(epoch);
     server.ask_again(unsaid);
-    tracing::info!(
-        epoch = epoch.0,
-        "a new incarnation of this node is registered"
-    );
+    tracing::info!(epoch = epoch.0, "registered a new epoch");
     let claimer = server.clone();
     server
         .tasks
         .spawn(async move { claimer.claim_again().await });
 }
 
-/// The new incarnation; none while it cannot be had.
+/// Tries to register a new epoch.
 async fn register(consensus: &Consensus, node: NodeId, origin: &Origin) -> Option<Epoch> {
     let known = consensus.view().fleet.node(node).cloned();
     let Some(known) = known else {
@@ -296,11 +295,11 @@ async fn register(consensus: &Consensus, node: NodeId, origin: &Origin) -> Optio
             if let Outcome::Registered { epoch } = committed.outcome {
                 return Some(epoch);
             }
-            tracing::debug!(outcome = ?committed.outcome, "a new incarnation was refused");
+            tracing::debug!(outcome = ?committed.outcome, "the new epoch was rejected");
             None
         }
         Err(error) => {
-            tracing::debug!(%error, "a new incarnation was not committed");
+            tracing::debug!(%error, "cannot commit a new epoch");
             None
         }
     }

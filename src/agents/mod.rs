@@ -1,8 +1,9 @@
-//! The agents that this node serves: who is there, what they said, what they should run and be told.
+//! Serves the agents connected to this node: ownership, sessions, reports and deliveries.
 //!
-//! Transports bring messages to [`connection`]; [`exchange`] lets the pure session of
-//! `ampora_proto` decide and carries out what it asks for. [`batches`] takes claims, releases and reports
-//! to the log; [`reconcile`] and [`delivery`] bring the fleet's wishes to sessions; [`timers`] lets time pass.
+//! Transports pass messages to [`connection`], and [`exchange`] runs them through the pure session
+//! of `ampora_proto`. [`batches`] proposes claims, releases and reports. [`reconcile`] and
+//! [`delivery`] pass configurations and instructions from the fleet to sessions, and [`timers`]
+//! handles their deadlines.
 
 pub mod agent;
 pub mod agent_types;

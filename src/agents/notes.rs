@@ -1,13 +1,13 @@
-//! What becomes history: when a session begins and ends, and what its agent says that is other than before.
+//! Records history events: the start and end of sessions, and reports that differ from the last
+//! one.
 //!
-//! "Before" is what was noted last in this session, as a hash: the record of the fleet lags behind and leaves out what
-//! decides nothing. Where nothing was noted yet, the record is asked, so that an agent that comes back and says
-//! everything again says nothing new.
+//! A report is compared by hash with the last one recorded in this session, because the fleet
+//! record lags behind and omits details. The first report of each kind is compared with the record,
+//! so a reconnecting agent that repeats its state adds no events.
 //!
-//! Everything is noted under the fence of a session. What an agent says while its claim is on its way is kept, the
-//! newest of each kind, and noted when the claim is granted: after the beginning of the session, with the time at which
-//! it was said. It goes unnoted with the reports that the fleet never hears (`AgentServer::unsay`); the agent is asked for
-//! everything then, and what it says is compared with the record again.
+//! Every event carries the fence of its session. While a claim is pending, the newest report of
+//! each kind is held. It is recorded after the start of the session, with its original time. If the
+//! agent disconnects first, held reports are dropped and its full state is requested later.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::num::NonZeroU64;
@@ -31,18 +31,18 @@ use crate::history::queue::{Kept, Note};
 use crate::history::said::{Ended, Said};
 use crate::telemetry::history::Dropped;
 
-/// Kinds of events that are words of the agent: the sum of what is kept for one.
+/// The number of event kinds that come from reports.
 const KINDS: usize = 5;
 
-/// What history has heard of an agent last.
+/// The hashes of an agent's last recorded reports.
 #[derive(Debug, Default)]
 pub struct Words {
-    /// By [`place`]; `None` where the record is to be asked.
+    /// Indexed by [`place`]; `None` means that the fleet record is the baseline.
     said: [Option<NonZeroU64>; KINDS],
-    /// Said without a session; nearly always none.
+    /// Reports held until a claim is granted; usually `None`.
     #[expect(
         clippy::box_collection,
-        reason = "eight bytes of an idle agent, not twenty-four"
+        reason = "takes 8 bytes per idle agent instead of 24"
     )]
     kept: Option<Box<Vec<KeptWord>>>,
 }
@@ -52,37 +52,38 @@ struct KeptWord {
     word: Word,
     at_ms: u64,
     said: Said,
-    /// Its room.
+    /// The memory reserved in the history queue.
     _kept: Kept,
 }
 
-/// Something that an agent said, in hashes.
+/// The hashes of one part of a report.
 #[derive(Clone, Copy, Debug)]
 struct Word {
     kind: EventKind,
-    /// Of all of it that is not time or progress.
+    /// The hash of everything except timestamps and progress.
     full: NonZeroU64,
-    /// Of as much of it as a record holds.
+    /// The hash of the fields that a fleet record stores.
     brief: u64,
 }
 
 impl Words {
-    /// The next words are compared with the record, and what was kept is not noted.
+    /// Resets the baseline to the fleet record and drops held reports.
     pub fn forget(&mut self) {
         *self = Self::default();
     }
 
-    /// The next words are compared with the record.
+    /// Resets the baseline to the fleet record.
     pub fn forget_said(&mut self) {
         self.said = Default::default();
     }
 
-    /// The fleet got the first report with a claim: its record says nothing of what history has heard.
+    /// Treats the next report of each kind as a change. Used when a claim carried the first report,
+    /// so that the record is ahead of history.
     pub fn expect_all(&mut self) {
         self.said = [Some(NonZeroU64::MIN); KINDS];
     }
 
-    /// Whether it is other than before; it is what comes before the next.
+    /// Makes the report the new baseline and returns whether it differs from the old one.
     fn is_news(&mut self, word: Word, record: Option<&AgentRecord>) -> bool {
         let Some(before) = place(word.kind).and_then(|place| self.said.get_mut(place)) else {
             return true;
@@ -93,7 +94,7 @@ impl Words {
         }
     }
 
-    /// Whether these words were the last of their kind already.
+    /// Whether the report equals the last one of its kind.
     fn is_repeated(&self, word: Word) -> bool {
         let kept = self.kept.iter().flat_map(|kept| kept.iter());
         let kept = kept.map(|kept| kept.word);
@@ -102,7 +103,7 @@ impl Words {
         before.map(|before| before.full).or_else(said) == Some(word.full)
     }
 
-    /// Keeps words until it is known what session they belong to.
+    /// Holds a report until the fence of its session is known.
     fn keep(&mut self, word: KeptWord) {
         let kept = self.kept.get_or_insert_default();
         let before = kept.len();
@@ -114,7 +115,7 @@ impl Words {
     }
 }
 
-/// The place of a kind among the words of an agent.
+/// Returns the array index for a kind of report.
 fn place(kind: EventKind) -> Option<usize> {
     match kind {
         EventKind::Connected | EventKind::Disconnected => None,
@@ -127,7 +128,7 @@ fn place(kind: EventKind) -> Option<usize> {
 }
 
 impl AgentServer {
-    /// A claim was granted to a live connection.
+    /// Records the start of a session, followed by the reports held during the claim.
     pub(super) fn began(
         &self,
         uid: InstanceUid,
@@ -146,14 +147,16 @@ impl AgentServer {
         }
     }
 
-    /// A session is over. Whoever has the next one may have said newer things by then.
+    /// Records the end of a session. Resets the baseline, because the next owner may get newer
+    /// reports.
     pub(super) fn ended(&self, uid: InstanceUid, state: &mut State, fence: Fence, why: Ended) {
         state.words.forget();
         self.note(uid, fence, self.clock.wall_ms(), Said::Disconnected(why));
     }
 
-    /// Owners of sessions died, and their agents have not come back: whoever had the fleet note that says it. `before`
-    /// is the fleet before `given` was applied. Nothing is said of agents that came back meanwhile.
+    /// Records the end of the sessions that retention released because their owner died.
+    ///
+    /// `before` is the fleet before `given` was applied. Agents that have reconnected are skipped.
     pub fn owners_died(&self, before: &Fleet, given: &Retention) {
         let Retention::ForgetAgents { agents, .. } = given else {
             return;
@@ -185,7 +188,8 @@ impl AgentServer {
     }
 }
 
-/// Notes what of a report is other than before. `update` and `encoded` are what was made of the report.
+/// Records the parts of a report that have changed. `update` and `encoded` are derived from
+/// `report`.
 pub(super) fn said(
     server: &AgentServer,
     agent: &Agent,
@@ -252,7 +256,7 @@ pub(super) fn said(
     });
 }
 
-/// Description and capabilities are one kind: who says one of them says both.
+/// Records description and capabilities as one event when either is reported.
 fn described(
     report: &Report,
     update: &AgentUpdate,
@@ -263,7 +267,7 @@ fn described(
     if report.description.is_none() && report.capabilities.is_none() {
         return;
     }
-    // capabilities alone say nothing of an agent that has still to say who it is
+    // Capabilities are not recorded until the agent has a description.
     let recorded = record.filter(|record| record.is_described());
     let known = recorded.map(|record| &record.description);
     let Some(description) = update.description.as_ref().or(known) else {
@@ -287,7 +291,7 @@ impl Word {
     }
 }
 
-/// The `brief` that the words would have which the record knows; 0 where it knows none.
+/// Computes the `brief` hash from a fleet record; 0 if the record has no such data.
 fn brief_of(record: &AgentRecord, kind: EventKind) -> u64 {
     let brief = match kind {
         EventKind::Connected | EventKind::Disconnected => None,
@@ -329,7 +333,7 @@ fn description(description: &Description, capabilities: u64) -> u64 {
     hasher.finish()
 }
 
-/// The fleet keeps the text of a failure alone, and beyond the failure.
+/// Hashes a status. The error only counts for a failure, because the record keeps it afterwards.
 fn reported(config: &ConfigReport) -> u64 {
     let error = match config.status {
         ConfigStatus::Failed => &*config.error,
@@ -348,14 +352,14 @@ fn aggregate(sum: &PackageAggregate) -> u64 {
     hash(&(offered_hash, installed, pending, failed))
 }
 
-/// A tree without its times, which change with every start and every look.
+/// Hashes a health tree without its timestamps, which change constantly.
 fn health(tree: &wire::ComponentHealth) -> u64 {
     let mut hasher = DefaultHasher::new();
     hash_tree(tree, &mut hasher);
     hasher.finish()
 }
 
-/// As deep as the decoder lets a message nest, which is 100 levels.
+/// The recursion is bounded by the decoder's nesting limit of 100.
 fn hash_tree(tree: &wire::ComponentHealth, hasher: &mut DefaultHasher) {
     (tree.healthy, &tree.status, &tree.last_error).hash(hasher);
     for attribute in &tree.attributes {
@@ -368,7 +372,7 @@ fn hash_tree(tree: &wire::ComponentHealth, hasher: &mut DefaultHasher) {
     }
 }
 
-/// Statuses without the progress of downloads.
+/// Hashes package statuses without download progress.
 fn packages(statuses: &wire::PackageStatuses) -> u64 {
     let mut hasher = DefaultHasher::new();
     statuses.server_provided_all_packages_hash.hash(&mut hasher);

@@ -1,5 +1,4 @@
-//! Encoded offers by hash: one configuration version is read and encoded once, however many agents are
-//! offered it. The cache is bounded by bytes; what was used longest ago leaves first.
+//! A size-limited LRU cache of encoded offers, so that each version is read and encoded only once.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -14,7 +13,7 @@ use parking_lot::Mutex;
 /// A few dozen versions of the largest size (1 MiB); fleets run far fewer at a time.
 const CACHE_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// The cache.
+/// Encoded offers by configuration hash.
 #[derive(Debug, Default)]
 pub struct Offers {
     cached: Mutex<Cached>,
@@ -34,10 +33,10 @@ pub enum OfferError {
     /// The rows cannot be read.
     #[error("cannot read the body of configuration {0}")]
     Read(ConfigHash, #[source] io::Error),
-    /// The version left the fleet meanwhile.
+    /// The version has been deleted.
     #[error("there is no body of configuration {0}")]
     Missing(ConfigHash),
-    /// The body is not what was stored.
+    /// The stored body cannot be decoded.
     #[error("the body of configuration {0} is damaged")]
     Damaged(ConfigHash, #[source] ampora_proto::config::FilesError),
 }
@@ -97,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_used_longest_ago_leaves_first() {
+    fn least_recently_used_offer_is_evicted_first() {
         let mut cached = Cached::default();
         let half = Bytes::from(vec![0; CACHE_BYTES_MAX / 2]);
         let hash = |n| ConfigHash([n; 32]);

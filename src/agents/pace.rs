@@ -1,16 +1,16 @@
-//! How fast this node may bring reports to the log (design §4).
+//! Rate limits the reports that this node proposes.
 //!
-//! Beyond it reports wait: each agent has one at most, the newest, so that the time between two of them stretches and nothing piles up. Pure: time is an argument.
+//! Each agent has at most one pending report, so throttling delays reports without growing a queue.
 
 use super::budget::Budget;
 
-/// Updates of a node in a second.
+/// The maximum number of updates per second and node.
 const UPDATES_PER_SECOND: u32 = 2_000;
 
-/// Bytes of updates of a node in a second.
+/// The maximum size of updates per second and node.
 const BYTES_PER_SECOND: u32 = 1024 * 1024;
 
-/// The pace of one node.
+/// A node's rate limiter for reports.
 #[derive(Debug)]
 pub struct Pace {
     updates: Budget,
@@ -27,12 +27,12 @@ impl Default for Pace {
 }
 
 impl Pace {
-    /// Whether one more report may go.
+    /// Whether another report may be proposed.
     pub fn allows(&mut self, now_ms: u64) -> bool {
         self.updates.has(1, now_ms) && self.bytes.has(1, now_ms)
     }
 
-    /// A report of so many bytes went; the last one of a second may be larger than what was left.
+    /// Charges a report to the budget. It may be larger than the remaining bytes.
     pub fn went(&mut self, bytes: usize, now_ms: u64) {
         self.updates.spend(1, now_ms);
         self.bytes

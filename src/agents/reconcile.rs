@@ -1,5 +1,4 @@
-//! Keeps what sessions should offer in step with the fleet: the desired configuration of an agent is a
-//! function of the fleet, and this task tells the sessions of this node when it may have changed.
+//! Updates the desired configuration of this node's sessions when the fleet changes.
 
 use std::sync::Arc;
 
@@ -11,7 +10,7 @@ use super::changes::Agents;
 use super::desired;
 use super::server::AgentServer;
 
-/// How many agents are looked at before other tasks get their turn: some hundred microseconds.
+/// The number of agents processed before yielding, which takes a few hundred microseconds.
 const AGENTS_PER_TURN: usize = 256;
 
 /// Runs until `stop`.
@@ -39,15 +38,15 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
                 let Some(agent) = server.registry.get(*uid) else {
                     continue;
                 };
-                // a snapshot brings no word of the sessions that were lost on its way
+                // Installing a snapshot produces no effects for lost sessions.
                 if let Some(fence) = agent.with(|state| state.fence)
                     && !is_held(&view.fleet, *uid, fence)
-                    // a grant may be newer than the copy that was looked at
+                    // The grant may be newer than `view`.
                     && !is_held(&server.consensus.view().fleet, *uid, fence)
                 {
                     server.session_moved(*uid, fence);
                 }
-                // the agent may have described itself since the copy was taken
+                // The agent may have sent a description since `view` was taken.
                 let view = server.consensus.view();
                 let Some(record) = view.fleet.agent_record(*uid) else {
                     continue;
@@ -56,7 +55,7 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
                     let is_over = desired::choose(&view.fleet, record, state);
                     is_over.then(|| state.session.poll_timeout()).flatten()
                 });
-                // a push that waited for what is not assigned any more has come to its end
+                // A pending push ends if its configuration is no longer assigned.
                 server.arm(*uid, over_ms);
                 agent.wake();
             }

@@ -1,5 +1,6 @@
-//! The agents that this node serves, by uid. Sharded so that connections seldom wait for one another;
-//! ordered within a shard, so that whoever walks it does so in the same order each time.
+//! The agents that this node serves, by uid.
+//!
+//! The map is sharded to reduce lock contention, and ordered to make iteration deterministic.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,29 +11,29 @@ use parking_lot::RwLock;
 
 use super::agent::Agent;
 
-/// Enough that two cores seldom meet in one, few enough to walk.
+/// Enough to make contention rare, and few enough to iterate quickly.
 const SHARDS: usize = 64;
 
 type Shard = RwLock<BTreeMap<InstanceUid, Arc<Agent>>>;
 
-/// The registry.
+/// A concurrent map from uid to agent.
 #[derive(Debug)]
 pub struct Registry {
     shards: [Shard; SHARDS],
 }
 
-/// What this node knows of an agent beside the fleet.
+/// The connection state of an agent, which is not replicated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Presence {
     /// Whether its transport is up, or it polls.
     pub connected: bool,
-    /// Which transport.
+    /// The transport in use.
     pub transport: Transport,
     /// Wall time of its last message.
     pub seen_wall_ms: u64,
-    /// How long it has been silent. Of one that polls rarely, the share of the window that this is of its own.
+    /// The time since its last sign of life, scaled down for an agent that polls rarely.
     pub silent_ms: u64,
-    /// Whether silence says something.
+    /// Whether heartbeats are expected.
     pub heartbeats: bool,
 }
 
@@ -46,7 +47,7 @@ impl Default for Registry {
 
 impl Registry {
     fn shard(&self, uid: InstanceUid) -> &Shard {
-        // uids of version 7 share their first bytes and differ in their last
+        // Version 7 UUIDs start with a timestamp, so use the last byte.
         &self.shards[usize::from(uid.as_bytes()[15]) % SHARDS]
     }
 
@@ -55,8 +56,10 @@ impl Registry {
         self.shard(uid).read().get(&uid).cloned()
     }
 
-    /// Runs `f` on the agent, made by `make` when it is not served yet. Nobody forgets the agent meanwhile,
-    /// so that a connection never holds one that others no longer find.
+    /// Runs `f` on the agent, creating it with `make` if necessary.
+    ///
+    /// The agent cannot be removed while `f` runs, so a connection never attaches to an
+    /// unregistered agent.
     pub fn with<T>(
         &self,
         uid: InstanceUid,
@@ -70,14 +73,14 @@ impl Registry {
                 return (agent.clone(), f(agent));
             }
         }
-        // the fleet is asked without the lock
+        // `make` reads the fleet, so call it without the lock.
         let made = Arc::new(make());
         let mut shard = shard.write();
         let agent = shard.entry(uid).or_insert(made);
         (agent.clone(), f(agent))
     }
 
-    /// Forgets an agent unless somebody has begun to serve it again.
+    /// Removes the agent if `gone` returns `true` under the lock.
     pub fn remove_if(&self, uid: InstanceUid, gone: impl FnOnce(&Agent) -> bool) {
         let mut shard = self.shard(uid).write();
         if shard.get(&uid).is_some_and(|agent| gone(agent)) {
@@ -99,7 +102,7 @@ impl Registry {
             .collect()
     }
 
-    /// What this node knows of an agent; one with usual intervals is stale when it was silent for `window_ms`.
+    /// Returns the connection state of an agent. `window_ms` is the configured heartbeat window.
     pub fn presence(&self, uid: InstanceUid, now_ms: u64, window_ms: u64) -> Option<Presence> {
         let agent = self.get(uid)?;
         Some(agent.with(|state| {

@@ -1,18 +1,17 @@
-//! Which changes of deciding fields are due to be proposed.
+//! Merges and throttles each agent's updates before they are proposed.
 //!
-//! Newest wins, the first at once, then one for each agent every five seconds, so that a crash-looping
-//! fleet cannot fill the log. Pure: time and the
-//! record that the fleet holds are arguments.
+//! The first update is due immediately. Later ones are merged and, unless urgent, proposed at most
+//! every five seconds, so that crash-looping agents cannot flood the log.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::records::{AgentRecord, AgentUpdate, ConfigReport, ConfigStatus};
 
-/// An agent's deciding fields are proposed at most this often (design §4).
+/// The minimum interval between updates of fields that affect decisions.
 const DECIDING_INTERVAL_MS: u64 = 5_000;
 
-/// Texts alone are proposed at most this often (design §4).
+/// The minimum interval between updates that only change text.
 const TEXT_INTERVAL_MS: u64 = 60_000;
 
 /// One pending update for each agent at most: bounded by the agents of this node.
@@ -21,21 +20,22 @@ pub struct Reports {
     pending: BTreeMap<InstanceUid, Pending>,
     due: BTreeSet<(u64, InstanceUid)>,
     proposed: BTreeMap<InstanceUid, Proposed>,
-    /// Agents whose claim is on its way: what they said waits until it is known what came of it.
+    /// Agents whose updates are held until their claim is settled.
     held: BTreeSet<InstanceUid>,
-    /// How many updates of an agent were taken and have not landed: the fleet's record does not show them yet.
+    /// The number of proposed but uncommitted updates per agent.
     in_flight: BTreeMap<InstanceUid, u32>,
 }
 
 #[derive(Debug)]
 struct Pending {
-    /// A failure that a later status would hide: the fleet remembers it with its text.
+    /// A failure that a later status has replaced. It is proposed first, so that the fleet records
+    /// it.
     failed: Option<ConfigReport>,
     update: AgentUpdate,
     due_ms: u64,
 }
 
-/// What was proposed of an agent last.
+/// An agent's last proposed update.
 #[derive(Clone, Copy, Debug)]
 struct Proposed {
     at_ms: u64,
@@ -46,19 +46,19 @@ struct Proposed {
 /// How soon an update has to reach the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Urgency {
-    /// What the fleet has already.
+    /// The update changes nothing.
     Nothing,
-    /// Texts, times and bodies that decide nothing.
+    /// Only informational text or bodies changed.
     Text,
-    /// A deciding field.
+    /// A field that affects decisions changed.
     Deciding,
     /// Configuration status: an operator waits for it, and the next offer depends on it.
     Now,
 }
 
 impl Reports {
-    /// Folds `update` into what is pending for the agent. `record` is what the fleet holds, without what is
-    /// in flight for this agent.
+    /// Merges `update` into the agent's pending update. `record` is the committed state, without
+    /// updates in flight.
     pub fn add(
         &mut self,
         uid: InstanceUid,
@@ -79,7 +79,7 @@ impl Reports {
         let urgency = if failed.is_some() || turns_unhealthy(&update, record, last) {
             Urgency::Now
         } else if self.in_flight.contains_key(&uid) {
-            // whatever it is compared with is about to change
+            // The record is about to change, so matching it proves nothing.
             urgency(&update, record).max(urgency(&update, None))
         } else {
             urgency(&update, record)
@@ -118,7 +118,7 @@ impl Reports {
         Some((uid, update))
     }
 
-    /// One update that was taken is in the fleet now.
+    /// Marks one of the agent's updates as no longer in flight.
     pub fn landed(&mut self, uid: InstanceUid) {
         if let Some(count) = self.in_flight.get_mut(&uid) {
             *count -= 1;
@@ -128,7 +128,7 @@ impl Reports {
         }
     }
 
-    /// Takes the next of what is pending for one agent, due or not: before its session is released.
+    /// Takes the agent's next pending update, even if it is not due.
     pub fn take(&mut self, uid: InstanceUid) -> Option<AgentUpdate> {
         let failed = self.pending.get_mut(&uid)?.failed.take();
         *self.in_flight.entry(uid).or_default() += 1;
@@ -143,7 +143,7 @@ impl Reports {
         Some(pending.update)
     }
 
-    /// Holds back what is pending for one agent, and what comes.
+    /// Holds the agent's current and future updates.
     pub fn hold(&mut self, uid: InstanceUid) {
         self.held.insert(uid);
         if let Some(pending) = self.pending.get(&uid) {
@@ -151,7 +151,7 @@ impl Reports {
         }
     }
 
-    /// What was held back for one agent is due when it would have been.
+    /// Ends the hold. A pending update keeps its original due time.
     pub fn let_on(&mut self, uid: InstanceUid) {
         if self.held.remove(&uid)
             && let Some(pending) = self.pending.get(&uid)
@@ -160,8 +160,7 @@ impl Reports {
         }
     }
 
-    /// Drops what is pending for one agent: another node speaks for it, or its claim came too late. Whether there was
-    /// anything.
+    /// Drops the agent's pending update. Returns whether there was one.
     pub fn drop_pending(&mut self, uid: InstanceUid) -> bool {
         let pending = self.pending.remove(&uid);
         if let Some(pending) = &pending {
@@ -170,19 +169,19 @@ impl Reports {
         pending.is_some()
     }
 
-    /// Drops everything that is pending, and whose it was.
+    /// Drops all pending updates and returns their agents.
     pub fn drop_all(&mut self) -> BTreeSet<InstanceUid> {
         self.due.clear();
         self.proposed.clear();
         std::mem::take(&mut self.pending).into_keys().collect()
     }
 
-    /// Forgets when the agent was last proposed: its session here is over.
+    /// Resets the throttling of an agent whose session has ended.
     pub fn forget(&mut self, uid: InstanceUid) {
         self.proposed.remove(&uid);
     }
 
-    /// Whether nothing waits or is on its way.
+    /// Whether no update is pending or in flight.
     #[cfg(test)]
     pub(super) fn is_idle(&self) -> bool {
         self.pending.is_empty() && self.in_flight.is_empty()
@@ -212,7 +211,7 @@ fn merged(earlier: AgentUpdate, later: AgentUpdate) -> AgentUpdate {
         sent_hash: later.sent_hash.or(earlier.sent_hash),
         effective: later.effective.or(earlier.effective),
         components: later.components.or_else(|| {
-            // a list belongs to its hash: another hash forgets an earlier list
+            // A new hash invalidates the earlier list.
             let hash = later.components_hash.as_ref();
             let same = hash.is_none() || hash == earlier.components_hash.as_ref();
             same.then_some(earlier.components).flatten()
@@ -282,7 +281,7 @@ fn urgency(update: &AgentUpdate, record: Option<&AgentRecord>) -> Urgency {
     }
 }
 
-/// A failure that the fleet does not remember.
+/// Whether the update reports a failure that the record does not have.
 fn is_news(update: &AgentUpdate, record: &AgentRecord) -> bool {
     update.config.as_ref().is_some_and(|report| {
         let hash = <[u8; 32]>::try_from(report.hash.as_slice()).ok();
@@ -292,8 +291,10 @@ fn is_news(update: &AgentUpdate, record: &AgentRecord) -> bool {
     })
 }
 
-/// The agent is not well any more, and nothing proposed says so: a change that is under way must not go
-/// further before it is heard. One that goes up and down costs one proposal more than its pace.
+/// Whether the update turns a healthy agent unhealthy.
+///
+/// This is urgent, because a rollout must see it before it advances. A flapping agent costs one
+/// extra proposal per interval.
 fn turns_unhealthy(
     update: &AgentUpdate,
     record: Option<&AgentRecord>,
@@ -307,7 +308,7 @@ fn turns_unhealthy(
     was_healthy == Some(true) && is_unhealthy
 }
 
-/// Whether a value was given and is another one than the fleet has.
+/// Whether a value is given and differs from the stored one.
 fn differs<T: PartialEq>(given: Option<&T>, held: Option<&T>) -> bool {
     given.is_some() && given != held
 }

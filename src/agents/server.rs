@@ -1,5 +1,6 @@
-//! The room in which agents are served: what its parts share, and how an agent enters and leaves. It does
-//! not know sockets or HTTP; transports bring bytes through [`super::exchange`].
+//! The state shared by all tasks that serve agents, and the handling of disconnects.
+//!
+//! This module is independent of the transports, which pass messages through [`super::exchange`].
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
@@ -34,10 +35,10 @@ use crate::history::queue::Queue;
 use crate::history::said::Ended;
 use crate::tasks::Tasks;
 
-/// Between two looks at whether a release has reached the fleet.
+/// The interval between checks whether a release has been committed.
 const RELEASE_LOOK_MS: u64 = 500;
 
-/// What the configuration says about serving agents.
+/// The settings for serving agents.
 #[derive(Clone, Copy, Debug)]
 pub struct Settings {
     /// `opamp.max_message_bytes`, both directions.
@@ -50,7 +51,7 @@ pub struct Settings {
     pub agents_per_token_max: Option<u32>,
 }
 
-/// Everything that serving agents needs.
+/// Serves the agents connected to this node.
 pub struct AgentServer {
     /// The log and the fleet.
     pub consensus: Consensus,
@@ -58,13 +59,13 @@ pub struct AgentServer {
     pub clock: Arc<dyn Clock>,
     /// Random numbers.
     pub entropy: Entropy,
-    /// Claims on their way to the log, and the tasks that keep this node alive in it.
+    /// Background tasks, such as pending claims and lease renewal.
     pub tasks: Tasks,
     /// This node.
     pub author: Author,
-    /// Its incarnation, and whether it may act in it.
+    /// This node's epoch and liveness lease.
     pub liveness: Liveness,
-    /// Who renews it.
+    /// Renews the liveness lease.
     pub renewals: Arc<dyn Renewals>,
     /// The configuration.
     pub settings: Settings,
@@ -72,9 +73,9 @@ pub struct AgentServer {
     pub registry: Registry,
     /// Claims, releases and reports on their way to the log.
     pub batches: Arc<Batches>,
-    /// What `apply` changed.
+    /// Unprocessed effects of `apply`.
     pub changes: Arc<Changes>,
-    /// What sessions concluded about deliveries.
+    /// Delivery outcomes that are not committed yet.
     pub evidence: Evidence,
     /// Dispatches that are still to be counted.
     pub accepted: Accepted,
@@ -82,25 +83,25 @@ pub struct AgentServer {
     pub offers: Offers,
     /// Bodies that agents reported.
     pub bodies: ReportedBodies,
-    /// Sessions that wait for a time: at most one entry for each agent, and outdated ones are harmless.
+    /// Session deadlines in boot time. Outdated entries are harmless.
     pub timers: Mutex<BTreeSet<(u64, InstanceUid)>>,
-    /// The way to other nodes, once there is one.
+    /// The client for other nodes, once it is available.
     pub elsewhere: OnceLock<Arc<dyn Elsewhere>>,
-    /// Sessions that were taken from other nodes a moment ago.
+    /// Sessions recently taken from other nodes.
     pub takeovers: Takeovers,
-    /// Uids given out in place of others.
+    /// Replacement uids issued to agents.
     pub aliases: Mutex<Aliases>,
     /// Agent types that have a metric label.
     pub agent_types: AgentTypes,
-    /// Sockets by the token that they came with.
+    /// Open sockets by enrollment token.
     pub sockets: Sockets,
-    /// Who failed to show a token.
+    /// Failed authentication attempts by client.
     pub attempts: Attempts,
-    /// Full reports that may still be asked for.
+    /// The rate limiter for full state requests.
     pub full_states: FullStates,
-    /// Agents whose full state could not be asked for yet: each is there once.
+    /// Agents whose full state request was deferred.
     pub unasked: Mutex<BTreeSet<InstanceUid>>,
-    /// What happens to agents, on its way to history.
+    /// Events waiting to be written to history.
     pub history: Queue,
 }
 
@@ -114,20 +115,21 @@ impl std::fmt::Debug for AgentServer {
 }
 
 impl AgentServer {
-    /// Whether offers, commands and marks may go out: past its lease a node acknowledges what agents say, and no more.
+    /// Whether offers, commands and marks may be sent. Without a valid lease, a node only
+    /// acknowledges messages.
     pub fn may_act(&self) -> bool {
         self.liveness.may_act(self.clock.boot_ms())
     }
 
-    /// An agent as it brings bodies.
+    /// Returns the context for storing the agent's bodies.
     pub fn reporter(&self, uid: InstanceUid) -> Reporter {
         let view = self.consensus.view();
         let record = view.fleet.agent_record(uid);
         Reporter::new(uid, record.map(|record| &**record), self.clock.boot_ms())
     }
 
-    /// Runs `f` on the agent, with a session made from what the fleet remembers when it is not served yet.
-    /// What `f` sees stays in the registry unless it leaves the agent idle.
+    /// Runs `f` on the agent's state, first restoring its session from the fleet if necessary. The
+    /// agent stays registered unless `f` leaves it idle.
     pub fn with_agent<T>(
         &self,
         uid: InstanceUid,
@@ -149,8 +151,7 @@ impl AgentServer {
         )
     }
 
-    /// The transport of an agent is gone, or it said goodbye: gives the session up unless the agent has
-    /// come back over another connection.
+    /// Handles a disconnect. Releases the session unless the agent already uses another connection.
     pub fn leave(&self, agent: &Agent, connection: ConnectionKey, reason: ReleaseReason) {
         let released = agent.with(|state| {
             state.holder.connection_gone(connection);
@@ -186,8 +187,8 @@ impl AgentServer {
         self.drop_if_idle(agent.uid);
     }
 
-    /// Drops what an agent without session said here: by the time its claim is granted, if ever, another node may have
-    /// heard newer things. Whoever serves it next asks for everything.
+    /// Drops the reports of an agent that disconnected before its claim was granted, since another
+    /// node may get newer ones. The next owner requests the full state.
     pub(super) fn unsay(&self, uid: InstanceUid, state: &mut State) {
         state.words.forget();
         if self.batches.unsay(uid) {
@@ -195,7 +196,7 @@ impl AgentServer {
         }
     }
 
-    /// A pong: the socket that the agent speaks over is alive.
+    /// Records a pong on the agent's socket.
     pub fn sign_of_life(&self, agent: &Agent, connection: ConnectionKey) {
         let now_ms = self.clock.boot_ms();
         agent.with(|state| {
@@ -203,20 +204,21 @@ impl AgentServer {
             if here {
                 state.alive_ms = now_ms;
             }
-            // a socket whose agents are not known to heartbeat is judged by its pongs alone
+            // Pongs keep an agent from going stale only if no heartbeats are expected.
             if here && !state.heartbeats {
                 state.heard_ms = now_ms;
             }
         });
     }
 
-    /// What this node knows of an agent.
+    /// Returns the connection state of an agent.
     pub fn presence(&self, uid: InstanceUid) -> Option<Presence> {
         let window_ms = self.settings.heartbeat_window_ms;
         self.registry.presence(uid, self.clock.boot_ms(), window_ms)
     }
 
-    /// An agent that polls was told to come back later: until then its silence says nothing (C-306).
+    /// Keeps a polling agent from going stale during a retry delay that the server requested
+    /// (C-306).
     pub fn excuse(&self, agent: &Agent, wait: Duration) {
         let wait_ms = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX);
         let until_ms = self.clock.boot_ms().saturating_add(wait_ms);
@@ -227,8 +229,8 @@ impl AgentServer {
         });
     }
 
-    /// Forgets a session that nobody waits for: the fleet remembers what matters, once the release has
-    /// reached it. An agent that comes back sooner finds its session as it was.
+    /// Removes an idle agent from the registry once its release is committed. An agent that
+    /// reconnects earlier keeps its session state.
     pub fn drop_if_idle(&self, uid: InstanceUid) {
         let view = self.consensus.view();
         let session = view
@@ -255,13 +257,13 @@ impl AgentServer {
         }
     }
 
-    /// Moves what the fleet knows of an agent to the uid that it was given (C-068).
+    /// Moves an agent's record to its new uid (C-068).
     pub fn rename(&self, from: InstanceUid, to: InstanceUid) {
-        // whoever renamed it first has done it: the answer changes nothing here
+        // The outcome is irrelevant: a concurrent rename has the same result.
         drop(self.batches.rename(from, to));
     }
 
-    /// Notes when the session of an agent wants to be woken.
+    /// Schedules a timer for the agent's session.
     pub fn arm(&self, uid: InstanceUid, at_ms: Option<u64>) {
         if let Some(at_ms) = at_ms {
             self.timers.lock().insert((at_ms, uid));
@@ -269,7 +271,7 @@ impl AgentServer {
     }
 }
 
-/// What the fleet remembers, as far as a session asks.
+/// Extracts the initial session state from a fleet record.
 fn known(record: &AgentRecord) -> Known {
     let config = &record.config;
     Known {

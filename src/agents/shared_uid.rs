@@ -1,7 +1,7 @@
-//! Why a configuration failed on an agent whose uid another connection uses.
+//! Explains configuration failures caused by a collector that shares its supervisor's uid.
 //!
-//! A collector that connects here by itself, with the uid of its supervisor, tells that supervisor nothing, which then
-//! reports that the collector was not healthy in time.
+//! A collector that connects directly to the server does not report to its supervisor, which then
+//! fails the configuration with a health timeout.
 
 use ampora_proto::session::Report;
 use ampora_proto::wire;
@@ -9,14 +9,14 @@ use ampora_proto::wire;
 use super::agent::Agent;
 use super::server::AgentServer;
 
-/// What was seen longer ago does not explain a failure.
+/// The time for which a uid conflict is a plausible cause.
 const RECENT_MS: u64 = 600_000;
 
-/// Is added to what the agent reports.
+/// The hint appended to the agent's error message.
 const CAUSE: &str = " (another connection used the uid of this agent, probably its own collector: remove `server` of the \
     extension `opamp` from the configuration, so that the collector reports to its supervisor)";
 
-/// Adds the cause to a failure that is reported, if it was seen here.
+/// Appends the hint to a reported failure if there was a recent uid conflict.
 pub fn explain(server: &AgentServer, agent: &Agent, report: &mut Report) {
     let Some(status) = &mut report.remote_config_status else {
         return;

@@ -1,4 +1,4 @@
-//! Open sockets by the enrollment token that they came with, so that a token's end is theirs as well.
+//! Indexes open sockets by enrollment token, so that revoking a token closes them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,24 +8,24 @@ use parking_lot::Mutex;
 
 use super::wake::Wake;
 
-/// Bells by connection.
+/// Wakeup handles by connection.
 type Bells = BTreeMap<u64, Arc<Wake>>;
 
-/// Bells of sockets by token and connection; at most one for each connection of the door.
+/// The wakeup handles of open sockets, by token and connection.
 #[derive(Debug, Default)]
 pub struct Sockets {
     by_token: Mutex<BTreeMap<Arc<str>, Bells>>,
 }
 
 impl Sockets {
-    /// A socket came with a token.
+    /// Registers a socket that authenticated with `token`.
     pub fn add(&self, token: &Arc<str>, connection: u64, wake: Arc<Wake>) {
         let mut by_token = self.by_token.lock();
         let sockets = by_token.entry(token.clone()).or_default();
         sockets.insert(connection, wake);
     }
 
-    /// It has ended.
+    /// Unregisters a closed socket.
     pub fn remove(&self, token: &Arc<str>, connection: u64) {
         let mut by_token = self.by_token.lock();
         if let Some(sockets) = by_token.get_mut(token) {
@@ -36,7 +36,7 @@ impl Sockets {
         }
     }
 
-    /// Tells every socket whose token is gone.
+    /// Tells every socket whose token no longer exists to close.
     pub fn end_revoked(&self, fleet: &Fleet) {
         let by_token = self.by_token.lock();
         let gone = by_token
@@ -54,7 +54,7 @@ mod tests {
     use crate::agents::wake::Call;
 
     #[test]
-    fn sockets_of_a_token_that_is_gone_are_told_once() {
+    fn sockets_of_a_revoked_token_are_woken_once() {
         let sockets = Sockets::default();
         let wakes = [(); 3].map(|()| Arc::new(Wake::default()));
         let token: Arc<str> = "gone".into();

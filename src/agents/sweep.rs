@@ -1,4 +1,4 @@
-//! Removes the files of bodies that no record names any more: each report of another body leaves one behind.
+//! Periodically deletes body files that no record refers to.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -10,13 +10,14 @@ use tokio_util::sync::CancellationToken;
 
 use super::server::AgentServer;
 
-/// Between two sweeps.
+/// The interval between sweeps.
 const PERIOD: Duration = Duration::from_secs(300);
 
 /// A younger file may belong to a report that is still on its way to the log.
 const YOUNG: Duration = Duration::from_secs(600);
 
-/// All bodies of a node; beyond it the oldest go, and their agents are asked again when somebody wants them.
+/// The total size of a node's bodies. Above it the oldest are deleted, and requested from their
+/// agents on demand.
 const BODIES_BYTES_MAX: u64 = 8 * 1024 * 1024 * 1024;
 
 /// Runs until `stop`.
@@ -52,7 +53,7 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
     }
 }
 
-/// The bodies that records name.
+/// Returns the bodies that records refer to.
 fn named(fleet: &Fleet) -> BTreeSet<BodyHash> {
     let mut named = BTreeSet::new();
     for agent in fleet.agent_records(None) {

@@ -1,7 +1,8 @@
-//! Sessions that this node took from a live one.
+//! Remembers the sessions that this node recently took from other live nodes.
 //!
-//! They tell a newcomer from a reconnect: who takes a session back within a minute was there first, and whoever has it
-//! here gets a uid of its own. And they keep one uid from going to and fro as fast as two nodes can write.
+//! If the previous owner takes a session back within a minute, two agents share the uid, and the
+//! one on this node gets a new one. The entries also limit how fast a session can bounce between
+//! nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,10 +10,10 @@ use ampora_proto::identity::{CONTEST_MS, TAKEOVER_MS};
 use ampora_raft::ids::{InstanceUid, NodeId};
 use parking_lot::Mutex;
 
-/// About 4 MiB; what was taken longest ago goes first.
+/// The maximum number of entries, about 4 MiB. The oldest is evicted first.
 const TAKEOVERS_MAX: usize = 65_536;
 
-/// The last minute.
+/// The takeovers of the last minute.
 #[derive(Debug, Default)]
 pub struct Takeovers(Mutex<Taken>);
 
@@ -23,7 +24,7 @@ struct Taken {
 }
 
 impl Takeovers {
-    /// The session of an agent was taken from `from`.
+    /// Records that the agent's session was taken from the node `from`.
     pub fn took(&self, uid: InstanceUid, from: NodeId, now_ms: u64) {
         let mut taken = self.0.lock();
         taken.expire(now_ms);
@@ -37,7 +38,7 @@ impl Takeovers {
         taken.by_time.insert((now_ms, uid));
     }
 
-    /// How long a session that was just taken has to wait until it may be taken again.
+    /// Returns the time until the session may be taken over again.
     pub fn wait_ms(&self, uid: InstanceUid, now_ms: u64) -> u64 {
         let taken = self.0.lock();
         let at_ms = taken.by_uid.get(&uid).map(|(at_ms, _)| *at_ms);
@@ -46,14 +47,14 @@ impl Takeovers {
         })
     }
 
-    /// Whether the session was taken from anybody within the last minute.
+    /// Whether the session was taken from any node within the last minute.
     pub fn is_recent(&self, uid: InstanceUid, now_ms: u64) -> bool {
         let mut taken = self.0.lock();
         taken.expire(now_ms);
         taken.by_uid.contains_key(&uid)
     }
 
-    /// Whether the session was taken from `node` within the last minute; asked once, when it goes back there.
+    /// Whether the session was taken from `node` within the last minute.
     pub fn goes_back(&self, uid: InstanceUid, node: NodeId, now_ms: u64) -> bool {
         let mut taken = self.0.lock();
         taken.expire(now_ms);
@@ -85,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_session_goes_back_within_a_minute_and_is_taken_once_in_five_seconds() {
+    fn takeovers_are_remembered_for_a_minute_and_five_seconds_apart() {
         let takeovers = Takeovers::default();
         let uid = InstanceUid::from_u128(1);
         assert_eq!(takeovers.wait_ms(uid, 0), 0);
@@ -98,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn only_so_many_are_remembered() {
+    fn oldest_takeover_is_evicted_at_the_limit() {
         let takeovers = Takeovers::default();
         let uid = |n: usize| InstanceUid::from_u128(n as u128 + 1);
         for n in 0..=TAKEOVERS_MAX {

@@ -1,5 +1,5 @@
-//! Several nodes for tests over one log, which does not care who proposes: rooms as the product wires them, agents
-//! that speak in memory, and a clock that tests move.
+//! Test support: several agent servers that share one log, in-memory agents, and an adjustable
+//! clock.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -44,16 +44,16 @@ use crate::entropy::Entropy;
 use crate::history::queue::Queue;
 use crate::tasks::Tasks;
 
-/// Liveness of the nodes of a test.
+/// The TTL of liveness leases in tests.
 pub(crate) const TTL: Duration = Duration::from_secs(10);
 
-/// How long a test waits for what must come.
+/// The time after which a test is considered to hang.
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// What every agent of a test can: report status, take and report configuration, restart.
+/// The capabilities of test agents: status, remote configuration and restart.
 const CAPABLE: u64 = 0x1 | 0x2 | 0x400 | 0x1000;
 
-/// Everybody hears of everything.
+/// Publishes effects to every node.
 struct Fan(Vec<Arc<Changes>>);
 
 impl EffectSink for Fan {
@@ -70,7 +70,7 @@ impl Timings for Untimed {
     fn proposed(&self, _took: Duration) {}
 }
 
-/// The real clocks, and whatever a test adds.
+/// The system clock, with an adjustable offset on boot time.
 #[derive(Default)]
 pub(crate) struct Ahead(AtomicU64);
 
@@ -124,7 +124,7 @@ pub(crate) struct Nodes {
     pub(crate) consensus: Consensus,
     pub(crate) servers: Vec<Arc<AgentServer>>,
     clock: Arc<Ahead>,
-    /// What keeps each node alive, while it reaches the others.
+    /// The lease renewal task of each node.
     alive: Mutex<Vec<Tasks>>,
     _dir: tempfile::TempDir,
 }
@@ -253,29 +253,29 @@ impl Nodes {
         committed.expect("committed").outcome
     }
 
-    /// The node of this number, from 1.
+    /// Returns a node by its number, starting at 1.
     pub(crate) fn node(&self, number: usize) -> &Arc<AgentServer> {
         &self.servers[number - 1]
     }
 
-    /// Lets time pass for everybody.
+    /// Advances the clock of all nodes.
     pub(crate) fn pass(&self, ms: u64) {
         self.clock.0.fetch_add(ms, Ordering::Relaxed);
     }
 
-    /// The node reaches the others no more.
+    /// Stops the node's lease renewals, as a partition would.
     pub(crate) async fn cut_off(&self, number: usize) {
         let tasks = self.alive.lock()[number - 1].clone();
         tasks.stop();
         assert!(tasks.finished(PATIENCE).await);
     }
 
-    /// It reaches them again.
+    /// Resumes the node's lease renewals.
     pub(crate) fn reconnect(&self, number: usize) {
         self.alive.lock()[number - 1] = kept_alive(self.node(number));
     }
 
-    /// Lets fleet time pass, with renewals of the first node alone, until `number` is thought dead.
+    /// Advances time, renewing only the other nodes, until node `number` is declared dead.
     pub(crate) async fn let_die(&self, number: usize) {
         self.cut_off(number).await;
         let id = NodeId(number as u64);
@@ -295,7 +295,7 @@ impl Nodes {
             let renewals = others.map(|server| (server.author.node, server.liveness.epoch()));
             tick(&self.consensus, renewals.collect()).await;
         }
-        panic!("node {number} does not die");
+        panic!("node {number} was not declared dead");
     }
 
     /// The valid session of an agent.
@@ -374,7 +374,7 @@ impl Speaker {
         wire::ServerToAgent::decode(&answer.bytes[1..]).expect("a reply")
     }
 
-    /// Everything there is to say.
+    /// Sends the agent's description.
     pub(crate) async fn introduce(&mut self) -> wire::ServerToAgent {
         let host = wire::KeyValue {
             key: "host.name".to_owned(),
@@ -393,14 +393,15 @@ impl Speaker {
         .await
     }
 
-    /// The same, and waits for as long as it takes until the session is this node's: an answer does not.
+    /// Sends the description and waits until the node owns the session, which may be after the
+    /// reply.
     pub(crate) async fn arrive(&mut self) -> wire::ServerToAgent {
         let reply = self.introduce().await;
         self.is_served().await;
         reply
     }
 
-    /// Waits until the session is this node's.
+    /// Waits until the node owns the session.
     pub(crate) async fn is_served(&self) {
         let agents = &self.server.registry;
         until(|| {
@@ -437,18 +438,20 @@ impl Speaker {
         .await
     }
 
-    /// Whether the socket was told to look for itself.
+    /// Consumes the socket's wakeups until the given one is found.
     pub(crate) fn is_called(&self, call: Call) -> bool {
         std::iter::from_fn(|| self.wake.take()).any(|heard| heard == call)
     }
 }
 
-/// Waits until something holds.
+/// Waits until the condition holds.
 pub(crate) async fn until(mut holds: impl FnMut() -> bool) {
     let waited = tokio::time::timeout(PATIENCE, async {
         while !holds() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     });
-    waited.await.expect("it never came");
+    waited
+        .await
+        .expect("the condition holds before the timeout");
 }

@@ -1,5 +1,4 @@
-//! Lets time pass for sessions: deadlines of restarts and pushes, offers that nobody answered, and agents
-//! that stopped polling.
+//! Runs session timers: deadlines of restarts and pushes, unanswered offers, and polling timeouts.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,16 +13,16 @@ use super::undescribed::Undescribed;
 /// Deadlines are stated in seconds.
 const TICK: Duration = Duration::from_millis(250);
 
-/// More than the largest budget would give in a tick of a healthy node; the rest comes with the next.
+/// The maximum number of deferred full state requests processed per tick.
 const ASKED_PER_TICK_MAX: usize = 4_096;
 
-/// Every so many ticks all polled agents are looked at; the window is tens of seconds.
+/// Ticks between checks of all polling agents. Their timeout is tens of seconds.
 const TICKS_PER_SWEEP: u32 = 20;
 
-/// Every so many ticks agents without a description are looked at.
+/// Ticks between checks for agents without a description.
 const TICKS_PER_SECOND: u32 = 4;
 
-/// What was marked as sent and not written waits so long for its agent to come back to this node.
+/// How long an instruction that is marked as sent but unwritten waits for its agent to reconnect.
 const MAIL_KEPT_MS: u64 = 10 * 60 * 1000;
 
 /// Runs until `stop`.
@@ -69,14 +68,14 @@ fn fire(server: &AgentServer) {
         };
         let (events, next_ms) = agent.handle_timeout(now_ms);
         server.conclude(&agent, events);
-        // never again at the same instant, so that a session cannot hold this loop
+        // Always schedule in the future, so that this loop terminates.
         server.arm(uid, next_ms.map(|at_ms| at_ms.max(now_ms + 1)));
         server.drop_if_idle(uid);
     }
 }
 
-/// Asks agents for their full state that could not be asked with a reply, as far as the budget goes. Otherwise those
-/// that heartbeat in phase would leave most of the budget unused.
+/// Pushes deferred full state requests as the budget allows. If requests were only sent in replies,
+/// agents with synchronized heartbeats would leave most of the budget unused.
 fn ask_waiting(server: &AgentServer) {
     let now_ms = server.clock.boot_ms();
     if !server.liveness.may_act(now_ms) {
@@ -110,7 +109,7 @@ fn ask_waiting(server: &AgentServer) {
     }
 }
 
-/// An agent that polls has gone when it was silent for two windows: stale for longer than one.
+/// Releases polling agents that have been silent for two heartbeat windows.
 pub(super) fn release_silent_polls(server: &AgentServer) {
     let now_ms = server.clock.boot_ms();
     let window_ms = server.settings.heartbeat_window_ms;
@@ -130,8 +129,10 @@ pub(super) fn release_silent_polls(server: &AgentServer) {
     }
 }
 
-/// Ends what waits for agents that are another node's by now, or that stay away: it can leave from nowhere else, and the
-/// fleet would show it as sent for ever. An agent that gave its session up and came to another node moves none.
+/// Ends the queued instructions of agents that have moved or stay disconnected.
+///
+/// No other node can send them, so they would remain `Sent` forever. A periodic check is needed
+/// because claiming a released session does not notify its previous owner.
 fn give_up_mail(server: &AgentServer) {
     let now_ms = server.clock.boot_ms();
     for uid in server.registry.uids() {

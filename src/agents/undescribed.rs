@@ -1,5 +1,4 @@
-//! Connected agents that have not described themselves. No list shows them and they get no configuration, so a metric
-//! counts them and the log names them.
+//! Counts and logs connected agents without a description, which are neither listed nor configured.
 
 use std::collections::BTreeMap;
 
@@ -8,16 +7,16 @@ use ampora_raft::ids::InstanceUid;
 use super::server::AgentServer;
 use crate::telemetry::names;
 
-/// How long an agent may take: one that is asked for its description answers within milliseconds.
+/// The time that an agent has to send its description. It normally takes milliseconds.
 const PATIENCE_MS: u64 = 10_000;
 
-/// Agents named within a minute; others follow in the next ones, if they are still there.
+/// The maximum number of agents logged per minute. The rest are logged later.
 const NAMED_MAX: u32 = 10;
 
 /// See [`NAMED_MAX`].
 const MINUTE_MS: u64 = 60_000;
 
-/// Agents that were there without a description at the last look: bounded by the agents of this node.
+/// This node's agents that had no description at the last check.
 #[derive(Debug, Default)]
 pub struct Undescribed {
     agents: BTreeMap<InstanceUid, Seen>,
@@ -32,7 +31,7 @@ struct Seen {
 }
 
 impl Undescribed {
-    /// Looks at the agents of this node, sets the gauge and names those that are due.
+    /// Updates the gauge and logs overdue agents.
     pub fn look(&mut self, server: &AgentServer, now_ms: u64) {
         let view = server.consensus.view();
         let own = view.fleet.undescribed().filter(|record| {
@@ -59,7 +58,7 @@ impl Undescribed {
         metrics::gauge!(names::AGENTS_UNDESCRIBED).set(f64::from(late));
     }
 
-    /// Takes up who is there and answers whom to name.
+    /// Replaces the set of tracked agents and returns those to log now.
     fn due(&mut self, there: impl Iterator<Item = InstanceUid>, now_ms: u64) -> Vec<InstanceUid> {
         if now_ms >= self.minute_ms + MINUTE_MS {
             (self.minute_ms, self.named) = (now_ms, 0);
@@ -93,21 +92,21 @@ mod tests {
     }
 
     #[test]
-    fn an_agent_is_named_once_while_it_stays() {
+    fn agent_is_logged_once_per_connection() {
         let mut undescribed = Undescribed::default();
         assert!(undescribed.due(uids(1), 0).is_empty());
         assert!(undescribed.due(uids(1), PATIENCE_MS - 1).is_empty());
         let named: Vec<_> = uids(1).collect();
         assert_eq!(undescribed.due(uids(1), PATIENCE_MS), named);
         assert!(undescribed.due(uids(1), 10 * PATIENCE_MS).is_empty());
-        // it went, and came again
+        // The agent disconnects and reconnects.
         assert!(undescribed.due(uids(0), 11 * PATIENCE_MS).is_empty());
         assert!(undescribed.due(uids(1), 12 * PATIENCE_MS).is_empty());
         assert_eq!(undescribed.due(uids(1), 13 * PATIENCE_MS), named);
     }
 
     #[test]
-    fn many_agents_are_named_in_turn() {
+    fn logging_is_rate_limited() {
         let mut undescribed = Undescribed::default();
         undescribed.due(uids(25), 0);
         let named = [10_000, 20_000, 60_000, 120_000, 180_000].map(|now_ms| {

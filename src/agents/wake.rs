@@ -1,7 +1,7 @@
-//! How a socket's task is told that agents on it have something to write, or that it should let them go.
+//! Wakes a socket's task to push a message, ping, detach an agent, or close.
 //!
-//! Bounded by the agents of the socket: each is named once however often it is woken. Looking whether the bell was
-//! rung costs next to nothing, because it is looked at with every message.
+//! Repeated wakeups for an agent are merged. The check for a wakeup is one atomic load, because it
+//! runs for every message.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,7 +11,7 @@ use ampora_raft::ids::InstanceUid;
 use futures_util::task::AtomicWaker;
 use parking_lot::Mutex;
 
-/// The bell of one socket.
+/// The pending wakeups of one socket.
 #[derive(Debug, Default)]
 pub struct Wake {
     rung: AtomicBool,
@@ -27,28 +27,28 @@ struct State {
     ping: bool,
 }
 
-/// Why the bell was rung.
+/// The reason for a wakeup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Call {
-    /// The credential of the socket is gone.
+    /// The socket's token was revoked.
     Revoked,
-    /// This agent is not this socket's from now on.
+    /// The agent no longer belongs to this socket.
     Detached(InstanceUid),
-    /// Somebody wants to know whether the socket is alive.
+    /// The socket should send a ping.
     Ping,
-    /// This agent has something to write.
+    /// A message for this agent may be ready.
     Agent(InstanceUid),
 }
 
 impl Wake {
-    /// An agent has something to write.
+    /// Signals that a message for the agent may be ready.
     pub fn push(&self, uid: InstanceUid) {
         self.ring(|state| {
             state.agents.insert(uid);
         });
     }
 
-    /// An agent is not this socket's from now on.
+    /// Signals that the agent no longer belongs to this socket.
     pub fn detach(&self, uid: InstanceUid) {
         self.ring(|state| {
             state.agents.remove(&uid);
@@ -56,12 +56,12 @@ impl Wake {
         });
     }
 
-    /// Somebody wants to know whether the socket is alive.
+    /// Asks the socket to send a ping.
     pub fn ping(&self) {
         self.ring(|state| state.ping = true);
     }
 
-    /// The credential of the socket is gone.
+    /// Signals that the socket's token was revoked.
     pub fn revoke(&self) {
         self.ring(|state| state.revoked = true);
     }
@@ -74,18 +74,18 @@ impl Wake {
         self.waker.wake();
     }
 
-    /// Whether somebody waits to be heard.
+    /// Whether a wakeup is pending.
     pub fn is_rung(&self) -> bool {
         self.rung.load(Ordering::Acquire)
     }
 
-    /// Ready when somebody waits to be heard; one task alone may wait.
+    /// Polls for a pending wakeup. Only one task may wait at a time.
     pub fn poll_rung(&self, cx: &mut Context<'_>) -> Poll<()> {
         if self.is_rung() {
             return Poll::Ready(());
         }
         self.waker.register(cx.waker());
-        // it may have been rung before the waker was there
+        // A wakeup may have arrived before the waker was registered.
         if self.is_rung() {
             return Poll::Ready(());
         }
@@ -97,7 +97,7 @@ impl Wake {
         std::mem::take(&mut self.state.lock().detached)
     }
 
-    /// Takes one call; ends come first.
+    /// Takes the next wakeup. Revocation and detachments come first.
     pub fn take(&self) -> Option<Call> {
         let mut state = self.state.lock();
         let revoked = std::mem::take(&mut state.revoked).then_some(Call::Revoked);
@@ -119,7 +119,7 @@ mod tests {
     use crate::tasks::Tasks;
 
     #[tokio::test]
-    async fn every_call_is_heard_once_and_leavers_first() {
+    async fn wakeups_are_merged_and_detachments_come_first() {
         let wake = Arc::new(Wake::default());
         let bell = wake.clone();
         let waiting = Tasks::new().spawn(async move {

@@ -1,7 +1,7 @@
-//! The duty `deliveries`: what is to be done once for all of them, by whoever holds the lease of that name.
+//! The `deliveries` duty, which runs on the node that holds the lease of that name.
 //!
-//! It makes the deliveries of dispatches by selector, ends those that were not sent in time, and those whose sender is
-//! no more.
+//! It expands selector dispatches, expires overdue deliveries, and finishes deliveries whose
+//! sending node has failed.
 
 use std::time::Duration;
 
@@ -15,10 +15,10 @@ use ampora_raft::records::DispatchState;
 use crate::agents::delivery::{MARKS_MAX, verdict};
 use crate::duties::leases::LeaseGuard;
 
-/// Deadlines of deliveries are looked at this often; they are stated in seconds.
+/// The interval between expiry checks. Deadlines have a resolution of seconds.
 const EXPIRY_PERIOD: Duration = Duration::from_secs(1);
 
-/// What one entry may expire.
+/// The maximum number of deliveries expired per log entry.
 const EXPIRED_MAX: u16 = 256;
 
 /// Performs the duty while the lease is held.
@@ -26,7 +26,7 @@ pub async fn perform(lease: LeaseGuard) {
     let server = lease.server().clone();
     let mut tick = tokio::time::interval(EXPIRY_PERIOD);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    // whoever had the lease before may have left something of each
+    // The previous lease holder may have left work unfinished.
     let mut due = true;
     loop {
         if due {
@@ -40,7 +40,7 @@ pub async fn perform(lease: LeaseGuard) {
     }
 }
 
-/// Makes the deliveries of dispatches by selector, entry by entry; false when that failed.
+/// Expands all selector dispatches, one entry at a time. Returns `false` on failure.
 async fn expand(lease: &LeaseGuard) -> bool {
     loop {
         let view = lease.server().consensus.view();
@@ -83,8 +83,10 @@ async fn expire(lease: &LeaseGuard) {
     }
 }
 
-/// Ends what was sent by incarnations that are over; false when that failed. A restart may or may not have happened,
-/// and is never sent again; a push is judged by what the agent said last.
+/// Finishes deliveries that were sent in an epoch that has ended. Returns `false` on failure.
+///
+/// A restart has an unknown outcome and is never resent. The outcome of a push follows from the
+/// agent's last report.
 async fn finish_of_the_dead(lease: &LeaseGuard) -> bool {
     let server = lease.server();
     loop {
@@ -101,14 +103,11 @@ async fn finish_of_the_dead(lease: &LeaseGuard) -> bool {
         match lease.propose(step).await.map(|done| done.outcome) {
             Ok(Outcome::Deliveries { taken, .. }) if !taken.is_empty() => {}
             Ok(outcome) => {
-                tracing::debug!(
-                    ?outcome,
-                    "deliveries of a node that is gone were not finished"
-                );
+                tracing::debug!(?outcome, "cannot finish the deliveries of a failed node");
                 return false;
             }
             Err(error) => {
-                tracing::debug!(%error, "deliveries of a node that is gone were not finished");
+                tracing::debug!(%error, "cannot finish the deliveries of a failed node");
                 return false;
             }
         }

@@ -1,6 +1,7 @@
-//! What the fleet keeps of its own, on its way into Postgres: audit records and finished deliveries.
+//! Exports audit records and finished deliveries from the fleet to Postgres.
 //!
-//! One node does it, under a lease, and Postgres looks at the fence as well. Both wait in the fleet for as long as it takes.
+//! One node does this under a lease, whose fence Postgres checks too. Retention waits for the
+//! export.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,16 +20,16 @@ use crate::history::postgres::{External, Part};
 use crate::telemetry::history::Dropped;
 use crate::view::names::{delivery_error, delivery_state};
 
-/// Between two looks at the fleet.
+/// The interval between export passes.
 const LOOK: Duration = Duration::from_secs(2);
 
-/// Audit records of one transaction: each is read from the store.
+/// Audit records per transaction. Each is read from the store.
 const RECORDS: u64 = 256;
 
-/// Deliveries of one transaction.
+/// Deliveries per transaction.
 const DELIVERIES: usize = 2_000;
 
-/// Deliveries of a dispatch that are looked at before other tasks get their turn.
+/// The number of deliveries examined before yielding to other tasks.
 const DELIVERIES_PER_TURN: usize = 4_096;
 
 /// Performs the duty while the lease is held.
@@ -49,13 +50,14 @@ pub async fn perform(lease: LeaseGuard, external: External) {
                 tokio::time::sleep(LOOK).await;
             }
             Err(Error::StaleFence { name, fence }) => {
-                // whoever holds it now has shown a newer one
+                // Postgres has seen the fence of a newer lease holder.
                 tracing::debug!(lease = name, fence, "another node exports the audit");
                 tokio::time::sleep(LOOK).await;
             }
             Err(error) => {
                 external.fails(Part::Ledger, error.reason());
-                // what failed may have been written, and what was written may be gone
+                // Reload the cursors: a failed write may have succeeded, and a successful one may
+                // be lost.
                 ledger = Ledger {
                     fleet: ledger.fleet,
                     overdue: ledger.overdue,
@@ -67,21 +69,21 @@ pub async fn perform(lease: LeaseGuard, external: External) {
     }
 }
 
-/// What is known of the tables.
+/// The cached export position.
 #[derive(Debug, Default)]
 struct Ledger {
     /// The lineage of the fleet.
     fleet: u128,
-    /// Under which its rows are written; none before it was asked for.
+    /// The lineage under which rows are written; `None` until it is loaded.
     lineage: Option<u128>,
-    /// Where the cursor of audit records stands; none before it was asked for.
+    /// The audit cursor; `None` until it is loaded.
     audit: Option<u64>,
-    /// Up to which record those are counted that left before they were there.
+    /// The last record counted as deleted before its export.
     overdue: u64,
     deliveries: Option<Deliveries>,
 }
 
-/// Brings everything over that is there at this moment.
+/// Exports everything that is currently pending.
 async fn pass(lease: &LeaseGuard, external: &External, ledger: &mut Ledger) -> Result<(), Error> {
     let held = lease.for_postgres();
     let fleet = held.lineage;
@@ -102,11 +104,13 @@ async fn pass(lease: &LeaseGuard, external: &External, ledger: &mut Ledger) -> R
     Ok(())
 }
 
-/// The lineage under which the rows of the fleet are written: another one once the last record that is there is not the
-/// one that the fleet has under its number. Then the node was set back to an older copy of its disk.
+/// Returns the lineage under which to write rows.
+///
+/// Starts a new lineage if the last exported audit record is missing from the fleet or differs from
+/// it, which means that an older disk was restored.
 async fn lineage_of(lease: &LeaseGuard, external: &External, fleet: u128) -> Result<u128, Error> {
     let consensus = &lease.server().consensus;
-    // a node that has taken the duty over may lack what the one before has written
+    // A new lease holder may not have applied everything that its predecessor exported.
     let is_current = consensus.read_barrier().await.is_ok();
     let mut connection = external.servers.primary().await?;
     let known = lineage::current(&mut connection, fleet).await?;
@@ -129,12 +133,12 @@ async fn lineage_of(lease: &LeaseGuard, external: &External, fleet: u128) -> Res
     tracing::warn!(
         last,
         exported = done,
-        "Postgres has audit records that this fleet does not have, as after a restored disk: the fleet goes on there as another lineage"
+        "Postgres has audit records that this fleet does not have, as after a restored disk: the export continues as another lineage"
     );
     lineage::set_back(&mut connection, fleet).await
 }
 
-/// Brings the next audit records over; false when there are none.
+/// Exports the next audit records. Returns `false` if there are none.
 async fn audit_step(
     lease: &LeaseGuard,
     external: &External,
@@ -154,7 +158,7 @@ async fn audit_step(
     ledger.audit = Some(done);
     let first = (done + 1).max(head.first);
     if done > 0 {
-        // beyond what a fleet may hold, the oldest go although they wait
+        // At the fleet's size limit, the oldest records are deleted even if not exported.
         Dropped::Overdue.count((first - 1).saturating_sub(done.max(ledger.overdue)));
         ledger.overdue = ledger.overdue.max(first - 1);
     }
@@ -167,10 +171,10 @@ async fn audit_step(
     for (seq, read) in (first..=last).zip(consensus.read_audit(first..=last).await) {
         match read {
             Ok(Some(record)) => records.push(record),
-            // it left while it was read
+            // The record was deleted concurrently.
             Ok(None) => {}
             Err(error) => {
-                tracing::error!(seq, %error, "a damaged audit record does not go to Postgres");
+                tracing::error!(seq, %error, "skipping the export of a damaged audit record");
                 damaged += 1;
             }
         }
@@ -185,7 +189,7 @@ async fn audit_step(
     Ok(true)
 }
 
-/// Brings the next finished deliveries over; false when there are none.
+/// Exports the next finished deliveries. Returns `false` if there are none.
 async fn deliveries_step(
     lease: &LeaseGuard,
     external: &External,
@@ -218,18 +222,18 @@ async fn deliveries_step(
     Ok(true)
 }
 
-/// Which deliveries are there: all of the dispatches up to a number, and some of those behind it.
+/// The exported deliveries: all of the dispatches up to `upto`, and some of later ones.
 #[derive(Debug)]
 struct Deliveries {
     upto: DispatchId,
     beyond: BTreeMap<DispatchId, BTreeSet<InstanceUid>>,
 }
 
-/// What is to be written.
+/// The deliveries for one transaction.
 #[derive(Debug, Default)]
 struct Batch {
     envelopes: Vec<Envelope>,
-    /// Afterwards all deliveries of dispatches up to this one are there.
+    /// The last dispatch that is completely exported after this batch.
     upto: DispatchId,
 }
 
@@ -247,7 +251,7 @@ impl Deliveries {
         }
     }
 
-    /// At most [`DELIVERIES`] deliveries that have finished and are not there.
+    /// Collects up to [`DELIVERIES`] finished deliveries that are not exported yet.
     async fn next(&self, fleet: &Fleet) -> Batch {
         let newest_first = fleet.dispatches(None);
         let mut dispatches: Vec<&Arc<Dispatch>> = newest_first
@@ -259,7 +263,7 @@ impl Deliveries {
             upto: self.upto,
             ..Batch::default()
         };
-        // a dispatch that was retired has no deliveries left: the numbers up to the first that is there are over
+        // Retired dispatches have no deliveries left, so gaps in the IDs count as exported.
         let mut is_contiguous = true;
         for dispatch in dispatches {
             let there = self.beyond.get(&dispatch.id).unwrap_or(&none);
@@ -275,7 +279,7 @@ impl Deliveries {
         batch
     }
 
-    /// Adds what is not there of one dispatch; false when there is no room for all of it.
+    /// Adds the unexported deliveries of one dispatch. Returns `false` if they do not all fit.
     async fn collect(
         &self,
         fleet: &Fleet,
@@ -316,7 +320,7 @@ impl Deliveries {
     }
 }
 
-/// A delivery as its row; nothing before it has finished.
+/// Converts a delivery into its row; `None` if it has not finished.
 fn envelope(dispatch: &Dispatch, delivery: &Delivery) -> Option<Envelope> {
     let finished_ms = delivery.finished_ms?;
     Some(Envelope {

@@ -1,10 +1,8 @@
-//! What agents say, and when they come and go, on its way to history.
+//! Records and queries the history of agents: connections and changes of reported state.
 //!
-//! ```text
-//! sessions ──note──▶ [`queue`] (memory, bounded) ──▶ [`writer`] (a thread) ──[`said`] makes JSON──▶ spool (disk)
-//! spool ──▶ [`mod@postgres`], where there is one       operators ◀── [`past`] ◀── Postgres, and the spools of all nodes
-//! ```
-//! Nothing here is on the path of an agent: a session leaves a note and goes on, whatever becomes of it.
+//! Sessions push events to a bounded [`queue`] and never wait for storage. The [`writer`] thread
+//! converts them to JSON ([`said`]) and appends them to the spool, from which they are exported to
+//! [`mod@postgres`] if it is configured. [`past`] answers queries from all spools and Postgres.
 
 pub mod past;
 pub mod postgres;

@@ -1,5 +1,4 @@
-//! The past, as it is asked for: from Postgres where there is one, from the spools of all nodes, and from both while
-//! events are on their way from one to the other.
+//! Answers history queries by merging the spools of all nodes with Postgres, if it is configured.
 
 use std::io;
 use std::sync::Arc;
@@ -17,75 +16,75 @@ use crate::clock::SystemClock;
 use crate::cluster::peer::Peers;
 use crate::telemetry::names;
 
-/// A page of what happened to an agent.
+/// A page of an agent's history.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct History {
     /// The page.
     pub page: Part,
-    /// Whether everybody who keeps some of it was heard.
+    /// Whether every source answered and was up to date.
     pub complete: bool,
 }
 
-/// A page of agents as they were.
+/// A page of the fleet at a past time.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FleetThen {
     /// In uid order; a page may be short, or empty.
     pub agents: Vec<AgentThen>,
-    /// Behind whom the next page begins; nothing when this was the last.
+    /// The cursor for the next page; `None` on the last page.
     pub next: Option<InstanceUid>,
-    /// Whether whoever answered had all that was there a moment ago.
+    /// Whether the answering server was up to date.
     pub complete: bool,
 }
 
-/// Why the past cannot be told.
+/// The reason why a history query failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum HistoryError {
-    /// The store is away, or does not answer in time.
+    /// The store is unreachable or does not answer in time.
     #[error("{0}")]
     Away(String),
-    /// The store cannot answer such a question, whenever it is asked.
+    /// The store does not support this query.
     #[error("{0}")]
     Unsupported(String),
 }
 
-/// How long other nodes are waited for that keep all there is of what happened to their agents.
+/// The timeout for other nodes when their spools hold the only copy of history.
 const OTHERS_WITHIN: Duration = Duration::from_secs(2);
 
-/// How long they are waited for where they keep the last moments alone.
+/// The timeout for other nodes when their spools only hold events not yet exported.
 const MOMENTS_WITHIN: Duration = Duration::from_millis(300);
 
-/// How long Postgres is waited for.
+/// The timeout for Postgres.
 const POSTGRES_WITHIN: Duration = Duration::from_secs(12);
 
-/// Who keeps the past.
+/// Reads history from all places that store it.
 #[derive(Debug)]
 pub struct Past {
     /// This node.
     pub node: NodeId,
-    /// What it keeps.
+    /// This node's spool.
     pub spool: Arc<Spool>,
-    /// Who else there is.
+    /// Provides the list of peers.
     pub consensus: Consensus,
-    /// How they are asked.
+    /// The client for other nodes.
     pub others: Peers,
-    /// Postgres, where there is one.
+    /// Postgres, if it is configured.
     pub external: Option<External>,
-    /// Why there is none although it is asked for.
+    /// The error, if the Postgres configuration is unusable.
     pub broken: Option<String>,
 }
 
 impl Past {
-    /// Why history does not go where it should; nothing while it does.
+    /// Returns the current problem with writing history to Postgres, if any.
     pub fn trouble(&self) -> Option<String> {
         let external = self.external.as_ref();
         let trouble = external.and_then(External::trouble);
         trouble.or_else(|| self.broken.clone())
     }
 
-    /// A page of what this node itself keeps. A disk is read.
+    /// Reads a page from this node's spool.
     ///
     /// # Errors
-    /// Fails when the spool does.
+    /// Fails if the spool cannot be read.
     pub async fn here(&self, query: Query) -> io::Result<Part> {
         let spool = self.spool.clone();
         let begun = SystemClock.micros();
@@ -95,10 +94,10 @@ impl Past {
         read.map_err(io::Error::other)?
     }
 
-    /// A page of what all keep.
+    /// Reads a page merged from all sources.
     ///
     /// # Errors
-    /// When nobody at all answers.
+    /// Fails if neither the local spool nor Postgres can be read.
     pub async fn page(&self, query: Query) -> Result<History, HistoryError> {
         let limit = usize::from(query.limit);
         let (here, there, kept) = tokio::join!(
@@ -140,7 +139,7 @@ impl Past {
         })
     }
 
-    /// A document that events name: of this node's, or of those in Postgres.
+    /// Reads a document that events refer to, from the local spool or from Postgres.
     pub async fn document(&self, hash: BodyHash) -> Option<String> {
         let spool = self.spool.clone();
         let here = tokio::task::spawn_blocking(move || spool.document(hash)).await;
@@ -154,11 +153,11 @@ impl Past {
         };
         let answered = within(asked).await;
         answered
-            .inspect_err(|reason| tracing::debug!(reason, "a document was not had"))
+            .inspect_err(|reason| tracing::debug!(reason, "cannot read a document from Postgres"))
             .ok()?
     }
 
-    /// What the other nodes keep; nothing of those that were not heard.
+    /// Queries all other nodes. A node that does not answer yields `None`.
     async fn elsewhere(&self, query: &Query) -> Vec<Option<Part>> {
         let view = self.consensus.view();
         let within = if self.external.is_some() {
@@ -172,14 +171,14 @@ impl Past {
             let asked = self.others.history(node, query.clone(), within).await;
             asked
                 .inspect_err(|error| {
-                    tracing::debug!(peer.id = node.0, %error, "a node does not tell its history");
+                    tracing::debug!(peer.id = node.0, %error, "cannot read the history of a peer");
                 })
                 .ok()
         });
         join_all(asked).await
     }
 
-    /// What Postgres keeps, and whether whoever answered has all of it; `None` where nobody asked for one.
+    /// Queries Postgres, if configured. Also returns whether the answering server is up to date.
     async fn in_postgres(&self, query: &Query) -> Option<Result<(Part, bool), String>> {
         if let Some(reason) = &self.broken {
             return Some(Err(reason.clone()));
@@ -199,10 +198,10 @@ impl Past {
         Some(answered.map(|(items, is_fresh)| (Part::of(items, limit), is_fresh)))
     }
 
-    /// A page of agents as they were, and the one behind which the next page begins.
+    /// Reads a page of the fleet as it was at `at_ms`.
     ///
     /// # Errors
-    /// When Postgres does not answer, or there is none.
+    /// Fails if Postgres is not configured or does not answer.
     pub async fn fleet_at(
         &self,
         at_ms: u64,
@@ -210,7 +209,7 @@ impl Past {
         limit: u16,
     ) -> Result<FleetThen, HistoryError> {
         let Some(external) = &self.external else {
-            let text = "the fleet of a past time is told from Postgres (`postgres.url`)";
+            let text = "querying the fleet at a past time requires Postgres (`postgres.url`)";
             return Err(HistoryError::Unsupported(text.to_owned()));
         };
         let asked = async {
@@ -227,7 +226,7 @@ impl Past {
     }
 }
 
-/// An answer of Postgres, or why there is none.
+/// Runs a Postgres query with a timeout.
 async fn within<T>(
     asked: impl Future<Output = Result<T, ampora_storage::postgres::Error>>,
 ) -> Result<T, String> {

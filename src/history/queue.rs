@@ -1,5 +1,6 @@
-//! Notes of sessions on their way to the writer. Who leaves one never waits and never fails: what there is no room
-//! for is dropped and counted.
+//! The bounded queue of events between sessions and the history writer.
+//!
+//! Pushing never blocks or fails. Events that do not fit are dropped and counted.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -12,32 +13,32 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use super::said::Said;
 use crate::telemetry::history::Dropped;
 
-/// Notes that wait at most: some seconds of a fleet that comes back at once.
+/// The maximum number of queued events: a few seconds of a reconnect storm.
 const NOTES_MAX: usize = 16_384;
 
-/// Bytes that notes hold at most.
+/// The maximum size of all queued events.
 const BYTES_MAX: usize = 32 * 1024 * 1024;
 
-/// Of notes that agents keep until it is known which session they belong to.
+/// The maximum size of events held outside the queue while their claims are pending.
 const KEPT_BYTES_MAX: usize = 8 * 1024 * 1024;
 
-/// What a note costs beside what was said.
+/// The overhead of an event, in addition to its payload.
 const NOTE_BYTES: usize = 256;
 
-/// Something that happened to an agent, as its session leaves it.
+/// An event that is waiting to be written.
 #[derive(Clone, Debug)]
 pub struct Note {
     /// Wall time in milliseconds since 1970.
     pub at_ms: u64,
     /// The agent.
     pub agent: InstanceUid,
-    /// Under which ownership.
+    /// The fence of the agent's session.
     pub fence: Fence,
-    /// What happened.
+    /// The event itself.
     pub said: Said,
 }
 
-/// The queue; clones are the same one. The default has no writer: what is noted there is gone, and not counted.
+/// A shared handle to the queue. The default value has no writer and silently discards events.
 #[derive(Clone, Debug, Default)]
 pub struct Queue(Option<Arc<Shared>>);
 
@@ -46,7 +47,7 @@ struct Shared {
     state: Mutex<State>,
     wake: Condvar,
     kept_bytes: Mutex<usize>,
-    /// The writer is gone.
+    /// Cancelled when the writer has stopped.
     written: CancellationToken,
 }
 
@@ -54,12 +55,12 @@ struct Shared {
 struct State {
     notes: VecDeque<Note>,
     bytes: usize,
-    /// How many the writer waits for: it is not woken for each.
+    /// The queue length at which the writer is woken.
     wanted: usize,
     closed: bool,
 }
 
-/// Room for something that is kept elsewhere until it becomes a note; given back when it goes.
+/// Memory reserved for an event held outside the queue. Released on drop.
 #[derive(Debug)]
 pub struct Kept {
     shared: Arc<Shared>,
@@ -77,12 +78,12 @@ fn cost(said: &Said) -> usize {
 }
 
 impl Queue {
-    /// A queue whose notes a writer takes.
+    /// Creates a queue for a writer to drain.
     pub fn new() -> Self {
         Self(Some(Arc::default()))
     }
 
-    /// Leaves a note. What there is no room for is counted.
+    /// Queues an event, or counts it as dropped if the queue is full or closed.
     pub fn note(&self, note: Note) {
         let Some(shared) = &self.0 else { return };
         let bytes = cost(&note.said);
@@ -105,7 +106,8 @@ impl Queue {
         dropped.count(1);
     }
 
-    /// Room for something that becomes a note later; `None` when there is none, which is counted where it was said.
+    /// Reserves memory for an event that is queued later. At the limit, counts it as dropped and
+    /// returns `None`.
     pub fn keep(&self, said: &Said) -> Option<Kept> {
         let shared = self.0.as_ref()?;
         let bytes = cost(said);
@@ -123,7 +125,7 @@ impl Queue {
         })
     }
 
-    /// Nothing is taken any more; the writer writes what is there and ends.
+    /// Closes the queue. The writer drains it and stops.
     pub fn close(&self) {
         if let Some(shared) = &self.0 {
             shared.state.lock().closed = true;
@@ -131,25 +133,26 @@ impl Queue {
         }
     }
 
-    /// Waits until everything in a closed queue is written, as far as it could be.
+    /// Waits until the writer has stopped.
     pub async fn written(&self) {
         if let Some(shared) = &self.0 {
             shared.written.cancelled().await;
         }
     }
 
-    /// What whoever writes holds as long as it does.
+    /// Returns the guard that the writer holds while it runs.
     pub(super) fn writing(&self) -> Option<DropGuard> {
         let shared = self.0.as_ref()?;
         Some(shared.written.clone().drop_guard())
     }
 
-    /// Waits at most `patience` until there is a note; false when the queue is closed and empty.
+    /// Waits up to `patience` for an event. Returns `false` if the queue is closed and empty.
     pub(super) fn wait(&self, patience: Duration) -> bool {
         self.gather(1, patience)
     }
 
-    /// Waits at most `patience` until there are `wanted` notes; false when the queue is closed and empty.
+    /// Waits up to `patience` for `wanted` events. Returns `false` if the queue is closed and
+    /// empty.
     pub(super) fn gather(&self, wanted: usize, patience: Duration) -> bool {
         let Some(shared) = &self.0 else { return false };
         let mut state = shared.state.lock();
@@ -162,7 +165,7 @@ impl Queue {
         !(state.closed && state.notes.is_empty())
     }
 
-    /// Takes the oldest notes, at most `most`.
+    /// Takes up to `most` events, oldest first.
     pub(super) fn take(&self, most: usize) -> Vec<Note> {
         let Some(shared) = &self.0 else {
             return Vec::new();
@@ -174,14 +177,14 @@ impl Queue {
         taken
     }
 
-    /// How much waits.
+    /// Returns the number of queued events.
     #[cfg(test)]
     pub(crate) fn len(&self) -> usize {
         let shared = self.0.as_ref();
         shared.map_or(0, |shared| shared.state.lock().notes.len())
     }
 
-    /// What is kept elsewhere.
+    /// Returns the bytes reserved for events outside the queue.
     #[cfg(test)]
     pub(crate) fn kept_bytes(&self) -> usize {
         self.0
@@ -189,7 +192,7 @@ impl Queue {
             .map_or(0, |shared| *shared.kept_bytes.lock())
     }
 
-    /// What waits, for tests of those who leave notes.
+    /// Takes all queued events.
     #[cfg(test)]
     pub(crate) fn take_all(&self) -> Vec<Note> {
         self.take(usize::MAX)
@@ -217,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn notes_beyond_the_bounds_are_dropped_and_the_next_are_taken_again() {
+    fn full_queue_drops_events_and_recovers() {
         let queue = Queue::new();
         let recorder = PrometheusBuilder::new().build_recorder();
         let shown = recorder.handle();
@@ -238,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_kept_elsewhere_is_bounded_and_given_back() {
+    fn reservations_are_bounded_and_released_on_drop() {
         let queue = Queue::new();
         let half = health(KEPT_BYTES_MAX / 2);
         let first = queue.keep(&half);
@@ -249,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn a_closed_queue_gives_what_it_has_and_takes_nothing() {
+    fn closed_queue_drains_and_rejects_new_events() {
         let queue = Queue::new();
         queue.note(note(1));
         queue.close();
@@ -260,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_writer_nothing_waits() {
+    fn queue_without_a_writer_discards_events() {
         let queue = Queue::default();
         queue.note(note(1));
         assert!(queue.take_all().is_empty() && queue.keep(&health(1)).is_none());

@@ -1,5 +1,6 @@
-//! What happened to an agent, and how history shows it: JSON with the names of `GET /agents/{uid}`, without secrets,
-//! within the bounds of history whatever the agent sent.
+//! Agent events and their JSON form in history.
+//!
+//! The JSON uses the field names of `GET /agents/{uid}`. It is redacted and limited in size.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,32 +20,32 @@ use crate::view::names::{status_name, transport_name};
 use crate::view::redact;
 use crate::view::reported;
 
-/// What happened. Bodies are protobuf as the agent sent them, shared with whoever writes them to files.
+/// An event in the life of an agent. Bodies are encoded protobuf, shared with the body store.
 #[derive(Clone, Debug)]
 pub enum Said {
     /// This node took the session.
     Connected {
-        /// Over which transport it came.
+        /// The transport of the connection.
         transport: Transport,
     },
     /// The session ended.
     Disconnected(Ended),
     /// `ComponentHealth`.
     Health(Bytes),
-    /// What it says it is, and can do.
+    /// The agent's description or capabilities changed.
     Description {
-        /// As selectors see it.
+        /// The description as stored in the fleet.
         description: Arc<Description>,
-        /// The bits.
+        /// The capability bits.
         capabilities: u64,
     },
-    /// What became of an offer.
+    /// The agent reported the status of a configuration.
     ConfigStatus {
         /// The hash that it concerns; empty when there is none.
         hash: Box<[u8]>,
-        /// The word.
+        /// The reported status.
         status: ConfigStatus,
-        /// Its text, not cut.
+        /// The complete error message.
         error: Box<str>,
     },
     /// `EffectiveConfig`.
@@ -61,17 +62,17 @@ pub enum Said {
 /// Why a session ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ended {
-    /// The agent said goodbye.
+    /// The agent sent a disconnect message.
     Goodbye,
     /// The transport is gone, or polls stopped.
     Lost,
     /// The node stopped.
     Drained,
-    /// Another node took it.
+    /// Another node took the session.
     Moved,
-    /// An operator had the agent forgotten.
+    /// An operator deleted the agent's record.
     Forgotten,
-    /// This node died, and the agent has not come back.
+    /// The given owner died, and the agent has not reconnected.
     OwnerDied(NodeId),
 }
 
@@ -87,7 +88,7 @@ impl Ended {
         }
     }
 
-    /// The end of a session that its owner released.
+    /// Converts the reason of a release.
     pub fn released(reason: ReleaseReason, owner: NodeId) -> Self {
         match reason {
             ReleaseReason::Goodbye => Self::Goodbye,
@@ -99,7 +100,7 @@ impl Ended {
 }
 
 impl Said {
-    /// What kind of event it is.
+    /// Returns the kind of the event.
     pub fn kind(&self) -> EventKind {
         match self {
             Self::Connected { .. } => EventKind::Connected,
@@ -112,7 +113,7 @@ impl Said {
         }
     }
 
-    /// About what it holds in memory.
+    /// Returns the approximate size of the payload in memory.
     pub fn bytes(&self) -> usize {
         match self {
             Self::Connected { .. } | Self::Disconnected(_) => 0,
@@ -129,7 +130,7 @@ impl Said {
     }
 }
 
-/// A note as an event, and the document that belongs to it.
+/// Converts a pending event into its stored form and its document, if any.
 pub fn event(note: &Note) -> (Event, Option<Document>) {
     let mut fields = fields(note);
     let mut document = None;
@@ -195,7 +196,7 @@ fn fields(note: &Note) -> Map<String, Value> {
 }
 
 fn description(description: &Description, capabilities: u64) -> Value {
-    // as REST shows them, and without what looks like a secret even so: history is kept for long
+    // Labels are redacted too, because history is kept for a long time.
     let labels: BTreeMap<_, _> = description
         .whole()
         .map(|label| (&*label.key, redact::labelled(&label.key, &label.value)))
@@ -225,9 +226,9 @@ fn effective(hash: BodyHash, body: &Bytes) -> Value {
     json!({ "hash": hash.to_string(), "files": files })
 }
 
-/// What `GET /agents/{uid}/effective-config` answers; `None` when it is too large for history.
+/// Builds the document as in `GET /agents/{uid}/effective-config`; `None` if it is too large.
 fn document(hash: BodyHash, body: &Bytes) -> Option<Document> {
-    // nothing that is larger as it came gets smaller by much, and reading it would take long
+    // An oversized body is slow to redact and would hardly shrink.
     if body.len() > DOCUMENT_BYTES_MAX {
         return None;
     }
@@ -249,10 +250,11 @@ fn document(hash: BodyHash, body: &Bytes) -> Option<Document> {
     })
 }
 
-/// Long texts are shortened to this, one after the other, until the event is small enough.
+/// The limits for long strings, tried in order until the event fits.
 const SHORTENED_BYTES: [usize; 3] = [16 * 1024, 4 * 1024, 1024];
 
-/// The JSON of an event. Of long texts both ends stay; what is too large even so goes without its largest parts.
+/// Serializes an event within the size limit: first shortens long strings, then drops the largest
+/// fields.
 fn bounded(mut fields: Map<String, Value>) -> String {
     let mut shorter = SHORTENED_BYTES.iter();
     loop {

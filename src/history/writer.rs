@@ -1,7 +1,7 @@
-//! Takes notes from the queue, makes events of them and appends them to the spool, many with one flush.
+//! The thread that appends queued events to the spool, with one flush per group.
 //!
-//! One thread, which ends when the queue is closed and everything in it is flushed. A spool that fails costs events,
-//! which are counted, and nothing else: the next ones are tried again.
+//! It stops once the queue is closed and drained. If the spool fails, the affected events are
+//! counted as dropped and the writer continues.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -18,81 +18,81 @@ use super::said;
 use crate::telemetry::history::{self as counted, Dropped};
 use crate::telemetry::names;
 
-/// Events that share a flush at most, and how long the first of them waits for the others.
+/// The maximum number of events per flush. The first waits up to [`GROUP_WAIT`] for the others.
 const GROUP_EVENTS: usize = 1_000;
 const GROUP_WAIT: Duration = Duration::from_millis(100);
 
-/// Bytes of JSON in one append at most, beside the last event and its document. A spool is above its cap by no more.
+/// The size at which a group is appended. This bounds how far a spool can exceed its limit.
 const GROUP_BYTES: usize = 1024 * 1024;
 
-/// Between two looks at what a spool that is not full has to let go.
+/// The interval at which a spool that is not full is trimmed.
 const UPKEEP_PERIOD_MS: u64 = 2_000;
 
-/// Steps of one look: what is left then has to wait until what was said meanwhile is written.
+/// The maximum number of trim steps before the writer returns to new events.
 const UPKEEP_STEPS: u32 = 64;
 
-/// Where events go.
+/// The storage to which events are written.
 pub trait EventSink: Send + Sync + 'static {
-    /// Adds events in their order, with the documents that they name.
+    /// Appends events in order, with the documents that they refer to.
     ///
     /// # Errors
-    /// Fails when the disk does; some of the events may have been added then.
+    /// Fails on an I/O error, possibly after appending some of the events.
     fn append(&self, events: &[Event], documents: &[Document]) -> io::Result<()>;
 
-    /// Waits until everything so far has reached the disk, and answers the number of the last event, from 1 and
-    /// without gaps.
+    /// Makes all appended events durable and returns the number of the last one. Numbers are
+    /// consecutive from 1.
     ///
     /// # Errors
-    /// Fails when the disk does.
+    /// Fails on an I/O error.
     fn flush(&self) -> io::Result<u64>;
 
-    /// Whether it has more than it may have.
+    /// Whether the sink exceeds its size limit.
     fn is_full(&self) -> bool;
 
-    /// Lets go of some of what is too old at this wall time or too much; `more` when there may be more of it.
+    /// Removes some events that are expired at `wall_ms` or exceed the size limit.
     ///
     /// # Errors
-    /// Fails when the disk does.
+    /// Fails on an I/O error.
     fn let_go(&self, wall_ms: u64) -> io::Result<LetGo>;
 
-    /// Bytes that what is kept takes on the disk, roughly.
+    /// Returns the approximate size on disk.
     fn bytes(&self) -> u64;
 
-    /// Whether this is history itself, and not the way to it.
+    /// Whether the sink is the final storage rather than a buffer for Postgres.
     fn is_history(&self) -> bool;
 }
 
-/// What a spool let go in one step.
+/// The result of one trim step.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LetGo {
-    /// Events in whose place a later one of their agent and kind stays.
+    /// Events removed in favor of a later one of the same agent and kind.
     pub collapsed: u64,
-    /// Events that went because they were the oldest of too much.
+    /// Events removed, oldest first, to meet the size limit.
     pub dropped: u64,
-    /// There may be more to let go.
+    /// Whether another step may remove more.
     pub more: bool,
 }
 
-/// The number of the last event of this start that is durable; it ends with the writer.
+/// Watches the number of the last event that this process has made durable.
 #[derive(Clone, Debug)]
 pub struct Flushed(watch::Receiver<u64>);
 
 impl Flushed {
-    /// The number.
+    /// Returns the current number.
     pub fn number(&self) -> u64 {
         *self.0.borrow()
     }
 
-    /// Waits until there is more than at the last wait; false when there will be no more.
+    /// Waits for newly flushed events. Returns `false` if the writer has stopped.
     pub async fn more(&mut self) -> bool {
         self.0.changed().await.is_ok()
     }
 }
 
-/// Starts the thread.
+/// Starts the writer thread.
 ///
 /// # Errors
-/// Fails when there can be no more threads.
+/// Fails if the thread cannot be spawned.
 pub fn start(queue: Queue, sink: Arc<dyn EventSink>, clock: Arc<dyn Clock>) -> io::Result<Flushed> {
     let (writer, flushed) = Writer::new(queue, sink, clock);
     std::thread::Builder::new()
@@ -109,15 +109,15 @@ struct Writer {
     sink: Arc<dyn EventSink>,
     clock: Arc<dyn Clock>,
     flushed: watch::Sender<u64>,
-    /// Wall and boot time of the start: a wall clock that jumps ahead makes nothing old.
+    /// Wall and boot time at startup, used so that a clock jump does not expire events.
     began_ms: (u64, u64),
-    /// Boot time of the next look at what is to be let go.
+    /// Boot time of the next trim.
     upkeep_ms: u64,
     /// Events that were handed to the spool since it was flushed last.
     offered: u64,
-    /// Some of them were taken.
+    /// Whether an append has succeeded since the last flush.
     appends: bool,
-    /// Said already.
+    /// Whether the current failure has been logged.
     failing: bool,
 }
 
@@ -154,7 +154,7 @@ impl Writer {
         }
     }
 
-    /// Appends notes and flushes them.
+    /// Appends and flushes events.
     fn write(&mut self, notes: &[Note]) {
         let mut group = Group::default();
         for note in notes {
@@ -176,7 +176,7 @@ impl Writer {
         }
         match self.sink.flush() {
             Ok(number) => self.durable(number),
-            // what was added is counted with the next flush
+            // The appended events are counted after the next flush.
             Err(error) => self.failed(&error),
         }
         if self.sink.is_full() {
@@ -184,7 +184,7 @@ impl Writer {
         }
     }
 
-    /// Everything up to this number is durable. What has no number was not taken, in whole appends or their ends.
+    /// Accounts for a flush up to `number`. Events that got no number are counted as dropped.
     fn durable(&mut self, number: u64) {
         let written = number.saturating_sub(*self.flushed.borrow());
         let dropped = self.offered.saturating_sub(written);
@@ -231,7 +231,7 @@ impl Writer {
     }
 }
 
-/// What is appended together.
+/// The events and documents of one append.
 #[derive(Default)]
 struct Group {
     events: Vec<Event>,

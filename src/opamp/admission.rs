@@ -1,25 +1,27 @@
-//! Who may come in: a bound on connections, a rate of new ones, and for who is turned away a time to come back
-//! that spreads the crowd (design §4). Pure: time and chance are arguments.
+//! Admission control: limits the number and the rate of connections.
+//!
+//! Refused clients get a retry delay that spreads them over time. Time and randomness are
+//! arguments.
 
-/// Admission of new connections to one door.
+/// The admission state of one listener.
 #[derive(Debug)]
 pub(super) struct Admission {
     connections_max: usize,
     rate_per_second: u32,
     open: usize,
-    /// New connections that may still come, in thousandths.
+    /// The budget for new connections, in thousandths.
     credit: u64,
-    /// Peers that were turned away and are not expected back yet, in thousandths: the door takes in as many
-    /// as its rate allows, so the crowd shrinks by that rate.
+    /// The estimated backlog of refused clients, in thousandths. It shrinks at the accept rate.
     crowd: u64,
-    /// Refusals that may still cost a handshake of TLS, in thousandths.
+    /// The budget for TLS handshakes with refused clients, in thousandths.
     telling: u64,
-    /// Handshakes of clients that showed no valid token lately, in thousandths.
+    /// The budget for TLS handshakes with clients that recently failed to authenticate, in
+    /// thousandths.
     suspects: u64,
     last_ms: u64,
 }
 
-/// A new connection was turned away.
+/// A new connection was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Refusal {
     /// Whole seconds after which the peer may try again (`Retry-After`).
@@ -29,14 +31,15 @@ pub(super) struct Refusal {
 /// One connection in thousandths.
 const ONE: u64 = 1000;
 
-/// One handshake of TLS to so many admitted connections is spent on telling a peer when to come back.
+/// The accept rate divided by this is the rate of handshakes that only deliver a refusal.
 const TELLING_SHARE: u64 = 2;
 
-/// Clients that showed no valid token lately have one handshake of TLS to so many admitted connections.
+/// The accept rate divided by this is the rate of handshakes for clients that recently failed to
+/// authenticate.
 const SUSPECT_SHARE: u64 = 10;
 
 impl Admission {
-    /// Nobody has come yet at `now_ms`.
+    /// Creates the state with full budgets and no connections.
     pub(super) fn new(connections_max: usize, rate_per_second: u32, now_ms: u64) -> Self {
         Self {
             connections_max,
@@ -50,10 +53,10 @@ impl Admission {
         }
     }
 
-    /// Lets a connection in, or says when to come back; `chance` spreads the answers.
+    /// Admits a connection. `chance` is a random number for the retry delay.
     ///
     /// # Errors
-    /// When the bound or the rate is reached.
+    /// Fails if the connection limit or the accept rate is reached.
     pub(super) fn enter(&mut self, now_ms: u64, chance: u64) -> Result<(), Refusal> {
         self.pass_time(now_ms);
         if self.open < self.connections_max && self.credit >= ONE {
@@ -63,7 +66,7 @@ impl Admission {
         }
         self.crowd += ONE;
         let rate = u64::from(self.rate_per_second);
-        // 1.5 times as long as the door needs for everybody who was turned away
+        // Spread retries over 1.5 times the time needed to admit the backlog.
         let spread_ms = self.crowd.saturating_mul(3) / (2 * rate);
         let wait_ms = 1000 + chance % (spread_ms + 1);
         Err(Refusal {
@@ -71,8 +74,8 @@ impl Admission {
         })
     }
 
-    /// Whether a peer that was turned away may have a handshake of TLS, to be told when to come back. A handshake
-    /// costs more than a request, so that in a storm most are turned away without.
+    /// Whether a refused client gets a TLS handshake, so that it can be told when to retry.
+    /// Handshakes are expensive, so in a storm most connections are just closed.
     pub(super) fn tells(&mut self, now_ms: u64) -> bool {
         self.pass_time(now_ms);
         let may = self.telling >= ONE;
@@ -82,8 +85,8 @@ impl Admission {
         may
     }
 
-    /// Whether a client that showed no valid token lately may have a handshake. It takes no place from others, and asks
-    /// for one when it has shown a token.
+    /// Whether a client that recently failed to authenticate gets a handshake. It is only admitted
+    /// after it sends a valid token.
     pub(super) fn lets_suspect_speak(&mut self, now_ms: u64) -> bool {
         self.pass_time(now_ms);
         let may = self.suspects >= ONE;
@@ -93,18 +96,18 @@ impl Admission {
         may
     }
 
-    /// A connection that was let in before its handshake showed no valid token: others may come in its stead.
+    /// Refunds the rate budget of an admitted connection that failed to authenticate.
     pub(super) fn give_back(&mut self) {
         let burst = u64::from(self.rate_per_second) * ONE;
         self.credit = (self.credit + ONE).min(burst);
     }
 
-    /// A connection that was let in has ended.
+    /// Records that an admitted connection has closed.
     pub(super) fn leave(&mut self) {
         self.open = self.open.saturating_sub(1);
     }
 
-    /// Connections that are in.
+    /// Returns the number of admitted connections.
     pub(super) fn open(&self) -> usize {
         self.open
     }
@@ -132,7 +135,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_bound_holds_and_who_leaves_makes_room() {
+    fn closing_a_connection_frees_capacity() {
         let mut admission = Admission::new(2, 100, 0);
         assert!(admission.enter(0, 0).is_ok() && admission.enter(0, 0).is_ok());
         assert!(admission.enter(0, 0).is_err());
@@ -153,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refused_crowd_is_spread_over_the_time_that_it_needs() {
+    fn retry_delays_grow_with_the_backlog() {
         let mut admission = Admission::new(usize::MAX, 2000, 0);
         let mut chance = 1_u64;
         let mut waits = std::collections::BTreeMap::<u64, u32>::new();
@@ -166,14 +169,14 @@ mod tests {
                 *waits.entry(refusal.retry_after_seconds).or_default() += 1;
             }
         }
-        let last = *waits.keys().next_back().expect("somebody was refused");
+        let last = *waits.keys().next_back().expect("a client was refused");
         assert!((9..=13).contains(&last), "{waits:?}");
-        // later refusals know of a larger crowd, so no second gets much more than the rate
+        // Later refusals see a larger backlog, which flattens the peak.
         assert!(waits.values().all(|count| *count < 6000), "{waits:?}");
     }
 
     #[test]
-    fn half_as_many_are_told_as_are_let_in() {
+    fn refusal_handshakes_are_limited_to_half_the_accept_rate() {
         let mut admission = Admission::new(usize::MAX, 100, 0);
         let told =
             |admission: &mut Admission, ms| (0..1000).filter(|_| admission.tells(ms)).count();
@@ -199,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn a_quiet_door_asks_for_about_a_second() {
+    fn retry_delay_is_short_without_a_backlog() {
         let mut admission = Admission::new(0, 2000, 0);
         assert_eq!(
             admission

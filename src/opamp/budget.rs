@@ -1,7 +1,8 @@
-//! One budget of bytes for all large messages of the node that are on their way in. A message beyond
-//! [`LARGE_BYTES`] holds its size until it was answered; who finds the budget spent waits, and is cut when its
-//! message takes too long. Messages come in pieces, so that all of them may hold a part and none the rest: one at a
-//! time then goes on without the budget.
+//! A node-wide memory budget for large incoming messages.
+//!
+//! A message above [`LARGE_BYTES`] reserves its size until it is answered. If the budget is
+//! exhausted, the message waits and may time out. Partially received messages could deadlock each
+//! other, so one at a time may exceed the budget.
 
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -22,7 +23,7 @@ const BUDGET_BYTES_MIN: u64 = 256 * 1024 * 1024;
 #[derive(Clone, Debug)]
 pub(super) struct Budget {
     units: Arc<Semaphore>,
-    /// Whoever holds it may finish its message without asking.
+    /// The single permit to finish a message in excess of the budget.
     beyond: Arc<Semaphore>,
     total: u32,
 }
@@ -41,7 +42,7 @@ impl Budget {
         }
     }
 
-    /// A message that has just begun.
+    /// Creates an empty reservation for a new message.
     pub(super) fn reservation(&self) -> Reservation {
         Reservation {
             budget: PollSemaphore::new(self.units.clone()),
@@ -53,7 +54,7 @@ impl Budget {
     }
 }
 
-/// What one message holds of the budget.
+/// One message's share of the budget.
 #[derive(Debug)]
 pub(super) struct Reservation {
     budget: PollSemaphore,
@@ -78,7 +79,7 @@ impl Reservation {
         if wanted <= held || self.goes_beyond.is_some() {
             return Poll::Ready(());
         }
-        // the semaphores are never closed
+        // The semaphores are never closed.
         match self.budget.poll_acquire_many(cx, wanted - held) {
             Poll::Ready(Some(more)) => match &mut self.held {
                 Some(permit) => permit.merge(more),
@@ -104,13 +105,13 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn messages_that_hold_all_of_it_together_end_one_after_the_other() {
+    async fn partial_messages_do_not_deadlock() {
         let budget = Budget::new(64 * 1024 * 1024);
         let mut all: Vec<_> = (0..8).map(|_| budget.reservation()).collect();
         for reservation in &mut all {
             reservation.cover(32 * 1024 * 1024).await;
         }
-        // each of them wants as much again, and nobody has finished
+        // The budget is exhausted, and every message needs more.
         let mut rest = futures_util::stream::FuturesUnordered::new();
         for mut reservation in all {
             rest.push(async move {

@@ -1,5 +1,5 @@
-//! HTTP content codings: what a request's body is packed in, whether the reply may be packed, and the packing
-//! itself, always within a bound (RFC 9110 §8.4 and §12.5.3; C-039 to C-043, C-056).
+//! HTTP content codings: negotiation and size-limited gzip (RFC 9110 §8.4 and §12.5.3; C-039 to
+//! C-043, C-056).
 
 use std::io::{Read, Write};
 
@@ -10,16 +10,16 @@ use flate2::write::GzEncoder;
 use http::HeaderMap;
 use http::header::{ACCEPT_ENCODING, CONTENT_ENCODING};
 
-/// What a body is packed in.
+/// The content coding of a body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Coding {
-    /// Nothing.
+    /// No compression.
     Identity,
     /// gzip.
     Gzip,
 }
 
-/// The coding of a request's body; `None` for one that is not understood here.
+/// Returns the coding of a request body, or `None` if it is unsupported.
 pub(super) fn of_request(headers: &HeaderMap) -> Option<Coding> {
     let mut coding = Coding::Identity;
     for value in headers.get_all(CONTENT_ENCODING) {
@@ -27,7 +27,7 @@ pub(super) fn of_request(headers: &HeaderMap) -> Option<Coding> {
             if token.is_empty() || token.eq_ignore_ascii_case("identity") {
                 continue;
             }
-            // packed twice is legal and nobody does it
+            // Double compression is legal but unsupported.
             if !is_gzip(token) || coding == Coding::Gzip {
                 return None;
             }
@@ -37,7 +37,7 @@ pub(super) fn of_request(headers: &HeaderMap) -> Option<Coding> {
     Some(coding)
 }
 
-/// Whether the peer takes a reply in gzip, and likes it at least as much as an unpacked one.
+/// Whether the client accepts gzip with at least the weight of `identity`.
 pub(super) fn accepts_gzip(headers: &HeaderMap) -> bool {
     let (mut gzip, mut any, mut identity) = (None, None, None);
     for value in headers.get_all(ACCEPT_ENCODING) {
@@ -57,7 +57,7 @@ pub(super) fn accepts_gzip(headers: &HeaderMap) -> bool {
     quality > 0 && quality >= identity.unwrap_or(0)
 }
 
-/// A token and its weight in thousandths; a weight that is not one counts as 0.
+/// Parses a token and its weight in thousandths. An invalid weight counts as 0.
 fn weighted(item: &str) -> (&str, u16) {
     let mut parts = item.split(';').map(str::trim);
     let token = parts.next().unwrap_or_default();
@@ -82,19 +82,19 @@ fn is_gzip(token: &str) -> bool {
     token.eq_ignore_ascii_case("gzip") || token.eq_ignore_ascii_case("x-gzip")
 }
 
-/// Why a packed body was not taken.
+/// The reason why a body cannot be decompressed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Unpacked {
-    /// It is not whole gzip.
+    /// The data is invalid or truncated.
     Broken,
-    /// It unpacks to more than the limit.
+    /// The decompressed size exceeds the limit.
     TooLarge,
 }
 
-/// Unpacks gzip, and stops reading where it passes `limit` bytes.
+/// Decompresses gzip, stopping as soon as the output exceeds `limit` bytes.
 ///
 /// # Errors
-/// When it is broken or too large; no more than `limit` bytes and one buffer were held.
+/// Fails if the data is invalid or too large.
 pub(super) fn gunzip(packed: &[u8], limit: usize) -> Result<Bytes, Unpacked> {
     let most = u64::try_from(limit).unwrap_or(u64::MAX).saturating_add(1);
     let mut body = Vec::with_capacity(packed.len().saturating_mul(2).min(limit));
@@ -108,7 +108,7 @@ pub(super) fn gunzip(packed: &[u8], limit: usize) -> Result<Bytes, Unpacked> {
     Ok(Bytes::from(body))
 }
 
-/// Packs a reply; `None` when memory would not do, which a reply survives.
+/// Compresses a reply. On `None`, the caller sends it uncompressed.
 pub(super) fn gzip(body: &[u8]) -> Option<Bytes> {
     let mut packed = GzEncoder::new(Vec::with_capacity(body.len() / 2 + 32), Compression::fast());
     packed.write_all(body).ok()?;
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn accept_encoding_is_weighed() {
+    fn accept_encoding_respects_weights() {
         for (values, expected) in [
             (&[][..], false),
             (&["gzip"], true),
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn packing_is_undone_and_bounded() {
+    fn gzip_round_trips_within_the_limit() {
         let body = vec![42; 100_000];
         let packed = gzip(&body).expect("packs");
         assert!(packed.len() < 1000);

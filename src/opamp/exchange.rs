@@ -1,6 +1,7 @@
-//! The seam between the transports and the room that understands agents: bytes on one side, sessions on the
-//! other. Transports frame, bound and time bytes and know nothing of their meaning; [`Agents`] knows nothing
-//! of sockets.
+//! The interface between the transports and the agent server.
+//!
+//! Transports handle framing, limits and timeouts without interpreting messages. [`Agents`]
+//! interprets messages without knowing about sockets.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -10,12 +11,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::HeaderMap;
 
-/// How a peer talks to us.
+/// The transport that a client uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Transport {
-    /// A WebSocket: full duplex, the server may speak at any time.
+    /// A WebSocket, on which the server may send at any time.
     WebSocket,
-    /// Plain HTTP: one request, one reply; nothing hangs on the TCP connection (C-050).
+    /// Plain HTTP: one reply per request, with no state tied to the TCP connection (C-050).
     Http,
 }
 
@@ -30,55 +31,55 @@ impl Transport {
     }
 }
 
-/// Who is at the other end of a connection.
+/// The client at the other end of a connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Peer {
-    /// Who it is: the peer, or whom trusted proxies named.
+    /// The client's address, as reported by trusted proxies if there are any.
     pub client: IpAddr,
-    /// How they come.
+    /// The transport in use.
     pub transport: Transport,
     /// Number of the TCP connection, unique within the process.
     pub connection: u64,
-    /// What [`Agents::admit`] found: the id of its credential, if one is asked for.
+    /// The token ID returned by [`Agents::admit`]; `None` if tokens are not required.
     pub token: Option<Arc<str>>,
 }
 
-/// Why a peer is not let in.
+/// The reason why authentication failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Denied {
-    /// It shows no credential that works.
+    /// The client sent no valid token.
     Unknown,
-    /// It failed too often; it may try again after so many seconds.
+    /// The client failed too often and may retry after this many seconds.
     TooMany(u64),
 }
 
-/// How a WebSocket came to its end.
+/// The reason why a WebSocket closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Closed {
     /// The peer sent a Close frame.
     ByPeer,
     /// The connection was lost without a Close frame: end of stream, reset, or a failed read or write.
     Lost,
-    /// Neither a frame nor a pong was heard for two ping intervals.
+    /// No frame arrived for two ping intervals.
     Silent,
-    /// The peer stopped reading and was cut after the write timeout (C-028).
+    /// The peer stopped reading, and the write timed out (C-028).
     SlowReader,
     /// The peer broke the WebSocket protocol or a limit and was told so by 1002, 1003, 1008 or 1009.
     Violation,
-    /// The agents room asked for it by [`Push::Close`].
+    /// The agent server requested it with [`Push::Close`].
     ByUs,
     /// This node is draining; the peer was told 1001.
     Draining,
 }
 
-/// What the server says without having been asked.
+/// A server-initiated action on a socket.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Push {
     /// A whole message with its header byte.
     Message(Bytes),
-    /// The peer is asked whether it is there.
+    /// A ping, to check that the client is alive.
     Ping,
-    /// The socket is to be closed: revoked.
+    /// Closes the socket, for example because its token was revoked.
     Close {
         /// Close code of RFC 6455, such as 1008.
         code: u16,
@@ -96,65 +97,70 @@ pub struct Answer {
     pub malformed: bool,
 }
 
-/// A poll is to be repeated after so many seconds.
+/// Tells a polling client to retry after this many seconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Later(pub u64);
 
-/// The room that understands agents, as the transports see it.
+/// The handler to which the transports pass agents' messages.
 pub trait Agents: Send + Sync + 'static {
     /// The state of one WebSocket.
     type Connection: AgentConnection;
 
-    /// Looks at the credential of a request before anything else of it, polls included: credentials may change
-    /// between them (C-285).
+    /// Authenticates a request. Called for every poll too, because credentials may change between
+    /// them (C-285).
     ///
     /// # Errors
-    /// When the peer is not let in.
+    /// Fails if a token is required and the request has no valid one.
     fn admit(&self, client: IpAddr, headers: &HeaderMap) -> Result<Option<Arc<str>>, Denied>;
 
-    /// Whether a client has shown no valid credential several times lately.
+    /// Whether the client recently failed to authenticate several times.
     fn is_suspect(&self, client: IpAddr) -> bool;
 
-    /// Meets a peer whose WebSocket was accepted.
+    /// Creates the state for an accepted WebSocket.
     fn connect(&self, peer: Peer) -> Self::Connection;
 
-    /// Answers one plain-HTTP exchange: an uncompressed body without a header byte in, the body of the 200
-    /// reply out. There is something to answer for a malformed body too (C-037, C-293). The future is dropped
-    /// when the peer goes away.
+    /// Answers one poll with the body of a 200 response, even if the request is malformed (C-037,
+    /// C-293).
+    ///
+    /// `body` is uncompressed and has no header byte. The future is dropped if the client
+    /// disconnects.
     ///
     /// # Errors
-    /// Nobody can answer at this moment, and nothing has happened: the peer is to come back.
+    /// Fails if the poll cannot be served now and the client should retry.
     fn poll(&self, peer: Peer, body: Bytes) -> impl Future<Output = Result<Answer, Later>> + Send;
 
-    /// Hears that a poll was turned away and told to come back after `wait`; `uid` is what its header says.
+    /// Reports that a poll was refused with the retry delay `wait`. `uid` comes from its header.
     fn told_to_wait(&self, uid: &str, wait: Duration);
 }
 
-/// The far side of one WebSocket. One task owns it and calls one method at a time; the futures of
-/// [`AgentConnection::message`] are never dropped before they are done.
+/// The handler of one WebSocket.
+///
+/// One task owns it and calls one method at a time. Futures of [`AgentConnection::message`] always
+/// run to completion.
 pub trait AgentConnection: Send + Sync + 'static {
-    /// Answers one binary message, header byte included on both ways. Messages come in the order of the wire,
-    /// the next one after the reply to the last (C-024). A reply above `opamp.max_message_bytes` is not sent
-    /// and counted (C-034): the callee keeps below it.
+    /// Answers one binary message. Both directions include the header byte.
+    ///
+    /// Messages are handled one at a time, in order (C-024). A reply must not exceed
+    /// `opamp.max_message_bytes`, or it is dropped and counted (C-034).
     fn message(&mut self, payload: Bytes) -> impl Future<Output = Answer> + Send;
 
-    /// Whether there may be something to say unasked.
+    /// Whether a push may be pending.
     fn has_push(&self) -> bool;
 
-    /// Ready when there may be something to say unasked.
+    /// Polls until a push may be pending.
     fn poll_push(&self, cx: &mut Context<'_>) -> Poll<()>;
 
-    /// Takes the next of it; nothing when it has become needless meanwhile. The future is never dropped before
-    /// it is done.
+    /// Takes the next push; `None` if it has become unnecessary. The future always runs to
+    /// completion.
     fn next_push(&mut self) -> impl Future<Output = Option<Push>> + Send;
 
-    /// Hears that every reply and push taken so far was handed to the socket in full. Not called for those
-    /// that a failing socket swallowed; then [`AgentConnection::closed`] follows.
+    /// Called when all replies and pushes so far have been written. If a write fails,
+    /// [`AgentConnection::closed`] is called instead.
     fn written(&mut self);
 
-    /// Hears a sign of life that is not a message: a pong, or the peer's own ping.
+    /// Called when a ping or pong arrives.
     fn pong(&mut self);
 
-    /// Hears the end, exactly once.
+    /// Called exactly once, when the socket has closed.
     fn closed(self, how: Closed) -> impl Future<Output = ()> + Send;
 }

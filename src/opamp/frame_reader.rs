@@ -1,9 +1,9 @@
-//! A reader that never hands out bytes past the end of the current WebSocket frame.
+//! A reader that never returns bytes past the end of the current WebSocket frame.
 //!
-//! The library's buffer is then empty between messages, so that it may be tiny for a hundred thousand idle
-//! sockets and be thrown away after a large message. Bytes are read once per readiness into a buffer of the
-//! thread; only those of a following frame are kept here. The reader understands lengths alone (RFC 6455
-//! §5.2): everything else is for the library to judge.
+//! This leaves the WebSocket library's buffer empty between messages, so it can be tiny for idle
+//! sockets and replaced after a large message. Reads go through a thread-local buffer, and only
+//! surplus bytes are stored per socket. The reader parses only frame lengths (RFC 6455 §5.2); the
+//! library validates the rest.
 
 use std::cell::RefCell;
 use std::io;
@@ -26,12 +26,12 @@ thread_local! {
     static SCRATCH: RefCell<Vec<u8>> = RefCell::new(vec![0; SCRATCH_BYTES]);
 }
 
-/// What of a frame is still to come.
+/// The position within the current frame.
 #[derive(Clone, Copy, Debug)]
 enum Frame {
-    /// Its header, of which so many bytes are there.
+    /// Inside the header: the bytes read so far and their number.
     Header([u8; HEADER_BYTES_MAX], usize),
-    /// So many bytes of its payload.
+    /// Inside the payload: the number of remaining bytes.
     Payload(u64),
 }
 
@@ -49,7 +49,7 @@ pub(super) struct FrameReader<S> {
     message_bytes: u64,
     /// The message has frames to come.
     unfinished: bool,
-    /// Made for large messages only.
+    /// Allocated only for large messages.
     reservation: Option<Box<Reservation>>,
 }
 
@@ -67,12 +67,12 @@ impl<S> FrameReader<S> {
         }
     }
 
-    /// The message was handled: what it held of the budget is free again.
+    /// Releases the budget of a message that has been handled.
     pub(super) fn message_done(&mut self) {
         self.reservation = None;
     }
 
-    /// Whether a whole frame that ends something was read ahead: the next message will not wait.
+    /// Whether a complete final frame is buffered, so that the next read will not block.
     pub(super) fn has_frame_ahead(&self) -> bool {
         let header = &self.ahead[..self.ahead.len().min(HEADER_BYTES_MAX)];
         let frame_bytes = || {
@@ -93,7 +93,7 @@ impl<S> FrameReader<S> {
         self.reservation.is_some()
     }
 
-    /// Copies from `source` to `buf` up to the end of the frame, and says how many bytes.
+    /// Copies from `source` to `buf` up to the end of the frame. Returns the number of bytes.
     fn hand_out(&mut self, source: &[u8], buf: &mut ReadBuf<'_>) -> usize {
         let mut taken = 0;
         while taken < source.len() && buf.remaining() > 0 {
@@ -130,7 +130,7 @@ impl<S> FrameReader<S> {
         taken
     }
 
-    /// A whole header was seen.
+    /// Starts a frame whose header is complete.
     fn begin(&mut self, first: u8, payload: u64) {
         const OPCODE: u8 = 0x0F;
         const CONTROL: u8 = 0x08;
@@ -176,14 +176,14 @@ fn length_bytes(second: u8) -> usize {
     }
 }
 
-/// The length of the header that begins so, when its second byte is there.
+/// Returns the length of a header, given at least its first two bytes.
 fn header_bytes(header: &[u8]) -> Option<usize> {
     let second = *header.get(1)?;
     let mask_bytes = if second & MASKED == 0 { 0 } else { 4 };
     Some(2 + length_bytes(second) + mask_bytes)
 }
 
-/// The length of the payload, when the header is whole.
+/// Returns the length of the payload, given a complete header.
 fn payload_bytes(header: &[u8]) -> Option<u64> {
     if header.len() < header_bytes(header)? {
         return None;
@@ -207,7 +207,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for FrameReader<S> {
         let this = &mut *self;
         ready!(this.poll_budget(cx));
         if !this.ahead.is_empty() {
-            // one read of the socket may have brought thousands of tiny frames: others have their turn in between
+            // One read may contain thousands of tiny frames, so yield to other tasks.
             ready!(poll_proceed(cx)).made_progress();
             let ahead = this.ahead.clone();
             let taken = this.hand_out(&ahead, buf);

@@ -1,5 +1,7 @@
-//! The opening of a WebSocket (RFC 6455 §4.2): is the request one, and the answer to it. No extension is ever
-//! agreed to: declining compression is legal, and agreeing to it badly breaks the Go client (C-026).
+//! The WebSocket opening handshake (RFC 6455 §4.2).
+//!
+//! Extensions are never negotiated: declining compression is legal, and negotiating it incorrectly
+//! breaks the Go client (C-026).
 
 use base64::Engine;
 use bytes::Bytes;
@@ -12,20 +14,20 @@ use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 
 use super::reply;
 
-/// The only version there is.
+/// The only standardized protocol version.
 const VERSION: &str = "13";
 
-/// Whether a request wants a WebSocket, rightly or not.
+/// Whether a request asks for a WebSocket upgrade, valid or not.
 pub(super) fn is_wanted(headers: &HeaderMap) -> bool {
     has_token(headers, &UPGRADE, "websocket")
 }
 
-/// Why a request opens no WebSocket.
+/// The reason why an upgrade is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Refused {
-    /// It is not an opening, and the text says why.
+    /// The request is invalid for the given reason.
     Opening(&'static str),
-    /// It speaks another version.
+    /// The protocol version is missing or unsupported.
     Version,
 }
 
@@ -48,10 +50,10 @@ impl Refused {
     }
 }
 
-/// Checks the request; the answer to it is the switch of protocols.
+/// Validates an upgrade request and builds the 101 response.
 ///
 /// # Errors
-/// When it is not an opening that may be answered.
+/// Fails if the request is not a valid opening handshake.
 pub(super) fn accept<B>(request: &http::Request<B>) -> Result<Response<Full<Bytes>>, Refused> {
     let headers = request.headers();
     if request.method() != Method::GET || request.version() != Version::HTTP_11 {
@@ -121,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn the_example_of_the_rfc_is_answered_as_it_says() {
+    fn accept_key_matches_the_rfc_example() {
         let response = accept(&request(|_| {})).expect("accepted");
         let accepted = response.headers().get(SEC_WEBSOCKET_ACCEPT);
         assert_eq!(
@@ -132,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_opening_is_refused_with_the_reason() {
+    fn invalid_upgrades_are_refused() {
         let set = |name: &'static str, value: &'static str| {
             move |request: &mut http::Request<()>| {
                 let value = HeaderValue::from_static(value);

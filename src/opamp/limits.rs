@@ -1,34 +1,34 @@
-//! The bounds of the agents' door, those of the configuration and those that are fixed, each with its reason.
+//! The fixed and the configurable limits of the OpAMP listener.
 
 use std::time::Duration;
 
 use crate::config::Config;
 
-/// A request line and its headers may have this many bytes; what is longer is answered 431.
+/// The maximum size of the request line and headers. Larger requests get a 431.
 pub(super) const HEADER_BYTES_MAX: usize = 64 * 1024;
 
-/// A new connection has to bring its first request within this while many wait.
+/// The timeout for the first request while many connections are pending.
 pub(super) const FIRST_REQUEST_TIMEOUT_CROWDED: Duration = Duration::from_secs(1);
 
-/// Connections that have not brought their first request yet; beyond it the oldest of them is cut for a new one.
+/// The maximum number of connections that have not sent a request. Above it, the oldest is closed.
 pub(super) const NEWCOMERS_MAX: usize = 4096;
 
-/// Beyond this many newcomers the door is crowded.
+/// The number of pending connections above which the shorter timeout applies.
 pub(super) const NEWCOMERS_CROWDED: usize = NEWCOMERS_MAX / 2;
 
-/// Between two requests of a connection; longer than the usual polling interval of 30 s.
+/// The idle timeout between requests; longer than the usual polling interval of 30 s.
 pub(super) const KEEP_ALIVE: Duration = Duration::from_secs(120);
 
-/// How long a peer that was told Close may take to answer; some never do.
+/// The time that a client has to answer a Close frame. Some never do.
 pub(super) const CLOSE_WAIT: Duration = Duration::from_secs(1);
 
-/// A message has to leave with at least this many bytes a second, beside the write timeout.
+/// The minimum write rate, by which the write timeout is extended for large messages.
 pub(super) const WRITE_BYTES_PER_SECOND_MIN: u64 = 32 * 1024;
 
 /// Share of the drain time over which sockets are closed, so that their agents do not return at once.
 pub(super) const DRAIN_SHARE: f64 = 0.6;
 
-/// Bounds that come from the configuration.
+/// The configurable limits.
 #[derive(Clone, Debug)]
 pub(super) struct Limits {
     /// `opamp.path`.

@@ -1,4 +1,4 @@
-//! The accept loop of the agents' door and the life of one connection until it is a WebSocket or ends.
+//! Accepts agents' connections and serves HTTP on them until they close or upgrade to WebSocket.
 
 use std::net::{IpAddr, SocketAddr};
 use std::pin::{Pin, pin};
@@ -30,10 +30,10 @@ use crate::telemetry::frames::{Rejected, rejected};
 use crate::telemetry::names;
 use crate::telemetry::refusals::{refused, refused_with};
 
-/// This door in metrics.
+/// The name of this listener in metrics.
 const DOOR: &str = "opamp";
 
-/// What all connections of this door share.
+/// The state shared by all connections of the OpAMP listener.
 #[derive(Debug)]
 pub(super) struct Door<A> {
     pub(super) agents: A,
@@ -68,8 +68,8 @@ impl<A: Agents> Door<A> {
         }
     }
 
-    /// How long one socket waits before it is closed in a drain, so that all together keep the pace at which
-    /// their agents can be taken in again.
+    /// Returns a random delay for closing a socket during a drain, so that agents reconnect at
+    /// about the accept rate.
     pub(super) fn drain_delay(&self) -> Duration {
         let open = u64::try_from(self.admission.lock().open()).unwrap_or(u64::MAX);
         let pace = u64::from(self.limits.accept_rate.max(1));
@@ -85,8 +85,10 @@ impl<A: Agents> Door<A> {
         Ok(Place { door: self.clone() })
     }
 
-    /// What becomes of a connection that asks for a handshake: a place, or one that is only to tell it when to come
-    /// back, or neither. A client that showed no valid token lately gets its place when it has shown one.
+    /// Decides admission before the TLS handshake. `None` closes the connection without one.
+    ///
+    /// For a client that recently failed to authenticate, admission is deferred until it sends a
+    /// valid token.
     fn before_handshake(self: &Arc<Self>, client: IpAddr) -> Option<Standing<A>> {
         if self.agents.is_suspect(client) {
             let now_ms = SystemClock.boot_ms();
@@ -103,7 +105,7 @@ impl<A: Agents> Door<A> {
     }
 }
 
-/// The place of an admitted connection; free again when it is dropped.
+/// The permit of an admitted connection, released on drop.
 #[derive(Debug)]
 pub(super) struct Place<A: Agents> {
     door: Arc<Door<A>>,
@@ -115,11 +117,11 @@ impl<A: Agents> Drop for Place<A> {
     }
 }
 
-/// One connection while it speaks HTTP.
+/// A connection that is serving HTTP.
 #[derive(Debug)]
 pub(super) struct Connection<A: Agents> {
     pub(super) door: Arc<Door<A>>,
-    /// Who it is from; its requests may be from others, behind trusted proxies.
+    /// The source address. Behind a trusted proxy, each request may have a different client.
     client: IpAddr,
     /// Unique within the process.
     pub(super) number: u64,
@@ -134,22 +136,22 @@ struct State<A: Agents> {
     patience: Patience,
 }
 
-/// How a connection stands with admission.
+/// The admission state of a connection.
 #[derive(Debug)]
 enum Standing<A: Agents> {
-    /// It will ask with its next request.
+    /// The next request decides admission.
     Unasked,
-    /// It is in; the place is shared with the WebSocket that the connection may become.
+    /// The connection is admitted. An upgraded WebSocket inherits the permit.
     In(Arc<Place<A>>),
-    /// It was turned away before its handshake, and hears so with its next request.
+    /// The connection was refused before its handshake; its next request gets the refusal.
     Refused(Refusal),
 }
 
 impl<A: Agents> Connection<A> {
-    /// The place of this connection, which it gets with its first request or before its handshake.
+    /// Returns the connection's permit, acquiring it if necessary.
     ///
     /// # Errors
-    /// When the door is too crowded.
+    /// Fails if the connection limit or the accept rate is reached.
     pub(super) fn place(&self) -> Result<Arc<Place<A>>, Refusal> {
         let mut state = self.state.lock();
         state.newcomer = None;
@@ -170,7 +172,7 @@ impl<A: Agents> Connection<A> {
         }
     }
 
-    /// A request without a valid token came: what its connection took before the handshake is left to agents.
+    /// Refunds a permit taken before the handshake, after the first request failed to authenticate.
     pub(super) fn give_back(&self) {
         let place = {
             let mut state = self.state.lock();
@@ -183,13 +185,13 @@ impl<A: Agents> Connection<A> {
         self.door.admission.lock().give_back();
     }
 
-    /// Who a request with these headers is from.
+    /// Returns the client address of a request with these headers.
     pub(super) fn client(&self, headers: &HeaderMap) -> IpAddr {
         self.door.entrance.client(self.client, headers)
     }
 
-    /// How long the answer to a malformed message of a client has to wait. The connection of a proxy is not made to
-    /// wait for one of those behind it.
+    /// Returns the delay for the reply to a malformed message. Clients behind a proxy are throttled
+    /// individually.
     pub(super) fn impatience(&self, client: IpAddr) -> Duration {
         let now_ms = SystemClock.boot_ms();
         Duration::from_millis(if client == self.client {
@@ -222,11 +224,11 @@ pub fn serve<A: Agents>(
     });
 }
 
-/// Gives a connection its seat and its time.
+/// Assigns a slot and a first-request timeout to a new connection, and spawns its task.
 fn welcome<A: Agents>(door: &Arc<Door<A>>, stream: TcpStream, peer: SocketAddr) {
     let crowded = door.newcomers.taken() > NEWCOMERS_CROWDED;
     let Some(newcomer) = door.newcomers.take() else {
-        // all others are being served: there is no request yet that could be answered
+        // No slot can be freed, and there is no request to answer yet.
         rejected(Rejected::Overload);
         return;
     };
@@ -243,35 +245,35 @@ fn welcome<A: Agents>(door: &Arc<Door<A>>, stream: TcpStream, peer: SocketAddr) 
     door.tasks.spawn(await_bytes(door.clone(), arrival));
 }
 
-/// A connection that has not said anything yet.
+/// An accepted connection that has not sent any data.
 struct Arrival {
     newcomer: Seat,
     stream: TcpStream,
     peer: SocketAddr,
-    /// How long it may take to its first request.
+    /// The timeout for its first request.
     patience: Duration,
 }
 
-/// Waits for the first bytes, which cost nothing while they do not come.
+/// Waits for the first byte before allocating any TLS or HTTP state.
 async fn await_bytes<A: Agents>(door: Arc<Door<A>>, arrival: Arrival) {
     let stopping = door.tasks.stopping();
     let mut no_request = pin!(no_request_within(arrival.patience, &arrival.newcomer));
     let mut first_byte = [0];
     tokio::select! {
-        // a look, because readiness alone is assumed at first; what is wrong with the stream shows when it is read
+        // Peek, because a new stream is assumed to be readable. Errors surface on the next read.
         _ = arrival.stream.peek(&mut first_byte) => {
             if door.entrance.is_plain() && net::begins_tls(&first_byte) {
-                refused(arrival.peer.ip().to_canonical(), "it speaks TLS, and opamp.tls is not set");
+                refused(arrival.peer.ip().to_canonical(), "it uses TLS, but opamp.tls is not set");
             }
         }
         why = &mut no_request => return no_request_came(why),
         () = stopping.cancelled() => return,
     }
-    // the future of HTTP is large, and what it became lives on without it
+    // Boxed, so that silent connections do not pay for this large future.
     Box::pin(meet(door, arrival, no_request)).await;
 }
 
-/// Ends when the time for a first request is over, or others need the seat.
+/// Completes when the first request times out or the slot is reclaimed.
 fn no_request_within(patience: Duration, newcomer: &Seat) -> impl Future<Output = Cut> + use<> {
     let given_away = newcomer.cut();
     async move {
@@ -282,7 +284,7 @@ fn no_request_within(patience: Duration, newcomer: &Seat) -> impl Future<Output 
     }
 }
 
-/// Brings a connection in and lets it speak.
+/// Performs the PROXY and TLS handshakes, then serves HTTP.
 async fn meet<A: Agents>(
     door: Arc<Door<A>>,
     arrival: Arrival,
@@ -303,7 +305,7 @@ async fn meet<A: Agents>(
         standing = before.unwrap_or(Standing::Unasked);
         has_room
     });
-    // what was let in is not hurried: a handshake that is cut was work for nothing
+    // A handshake in progress gets the full timeout, because aborting it wastes the work done.
     let overdue = async {
         let why = no_request.as_mut().await;
         if why == Cut::Silent && asked.load(Ordering::Relaxed) {
@@ -357,15 +359,15 @@ fn turned_away(peer: SocketAddr, why: &Unwelcome) {
     tracing::debug!(
         client.address = %peer.ip(),
         cause = source.map(ToString::to_string),
-        "an agent's connection did not come in: {why}"
+        "an agent's handshake failed: {why}"
     );
 }
 
-/// Why a connection did not come in, in words for the log; none where it ended by itself or will come back.
+/// Returns the log text for a failed handshake; `None` for disconnects and overload.
 fn reason(why: &Unwelcome) -> Option<&'static str> {
     match why {
         Unwelcome::ProxyHeader => Some("its PROXY header is broken"),
-        Unwelcome::NotTls => Some("it speaks without TLS, and opamp.tls is set"),
+        Unwelcome::NotTls => Some("it does not use TLS, but opamp.tls is set"),
         Unwelcome::Stranger(_) => Some("its client certificate is missing or not trusted"),
         Unwelcome::Handshake(error) if is_alert(error) => Some(
             "it ended the TLS handshake: it may not trust the authority of this node's certificate",
@@ -379,7 +381,7 @@ fn is_alert(error: &std::io::Error) -> bool {
     matches!(inner, Some(rustls::Error::AlertReceived(_)))
 }
 
-/// Speaks HTTP until the connection ends or becomes a WebSocket.
+/// Serves HTTP until the connection closes or upgrades to WebSocket.
 async fn converse<A: Agents>(
     connection: Arc<Connection<A>>,
     entered: net::Entered,
@@ -420,14 +422,14 @@ async fn converse<A: Agents>(
             %error,
             connection = connection.number,
             client.address = %connection.client,
-            "an agent's connection ended badly"
+            "an agent's connection failed"
         );
     }
 }
 
 fn no_request_came(why: Cut) {
     match why {
-        // counted as cut by who needed its place
+        // The eviction itself was counted when the slot was reclaimed.
         Cut::Crowded => rejected(Rejected::Overload),
         Cut::Silent | Cut::Unread => cut(DOOR, why),
     }

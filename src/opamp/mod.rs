@@ -1,5 +1,6 @@
-//! The agents' door: a listener, the WebSocket and plain-HTTP transports. Bytes in, bytes out; what a message
-//! means is known behind [`Agents`].
+//! The OpAMP listener with its WebSocket and plain HTTP transports.
+//!
+//! This module only moves bytes. An implementation of [`Agents`] interprets them.
 
 mod admission;
 mod budget;

@@ -1,10 +1,12 @@
-//! How much nonsense one connection may send before its answers are slowed down (C-298). Pure: time is an
-//! argument. Slowed down and not cut, because one broken agent may share its socket with healthy ones.
+//! Throttles clients that send malformed messages (C-298).
+//!
+//! Replies are delayed but the connection stays open, because a broken agent may share its socket
+//! with healthy ones.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-/// Clients behind proxies that are remembered one by one; beyond it new ones share their patience.
+/// The number of proxied clients tracked individually. Further clients share one limiter.
 const CLIENTS_MAX: usize = 4096;
 
 /// Malformed messages that are answered at once.
@@ -13,7 +15,7 @@ const BURST: u64 = 16;
 /// Milliseconds that each further one costs: four a second.
 const COST_MS: u64 = 250;
 
-/// The patience with one connection.
+/// The rate limiter for malformed messages of one connection or client.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Patience {
     /// When everything so far would have been sent at the allowed rate.
@@ -21,7 +23,7 @@ pub(super) struct Patience {
 }
 
 impl Patience {
-    /// Notes a malformed message and returns how long its answer has to wait.
+    /// Records a malformed message and returns the delay for its reply.
     pub(super) fn delay_ms(&mut self, now_ms: u64) -> u64 {
         self.paid_until_ms = self.paid_until_ms.max(now_ms) + COST_MS;
         self.paid_until_ms
@@ -30,7 +32,7 @@ impl Patience {
     }
 }
 
-/// The patience with clients that come over the connections of proxies.
+/// The limiters of clients behind proxies, by address.
 #[derive(Debug, Default)]
 pub(super) struct Patients {
     clients: BTreeMap<IpAddr, Patience>,
@@ -38,7 +40,7 @@ pub(super) struct Patients {
 }
 
 impl Patients {
-    /// Notes a malformed message of a client and returns how long its answer has to wait.
+    /// Records a client's malformed message and returns the delay for its reply.
     pub(super) fn delay_ms(&mut self, client: IpAddr, now_ms: u64) -> u64 {
         if self.clients.len() >= CLIENTS_MAX && !self.clients.contains_key(&client) {
             self.clients
@@ -70,20 +72,20 @@ mod tests {
             patients.delay_ms(client(number), 0);
         }
         assert_eq!(patients.clients.len(), CLIENTS_MAX);
-        assert!(patients.delay_ms(client(30_000), 0) > 0, "a crowd shares");
-        assert!(patients.delay_ms(client(1), 0) > 0, "who is known stays so");
+        assert!(patients.delay_ms(client(30_000), 0) > 0, "shared limiter");
+        assert!(patients.delay_ms(client(1), 0) > 0, "still tracked");
         assert_eq!(patients.delay_ms(client(30_000), 60_000), 0);
         assert_eq!(patients.clients.len(), 1);
     }
 
     #[test]
-    fn a_burst_is_free_and_a_flood_is_four_a_second() {
+    fn replies_are_limited_to_four_a_second_after_a_burst() {
         let mut patience = Patience::default();
         for _ in 0..BURST {
             assert_eq!(patience.delay_ms(1_000), 0);
         }
         assert_eq!(patience.delay_ms(1_000), COST_MS);
         assert_eq!(patience.delay_ms(1_000 + COST_MS), COST_MS);
-        assert_eq!(patience.delay_ms(60_000), 0, "patience comes back");
+        assert_eq!(patience.delay_ms(60_000), 0, "the budget refills");
     }
 }

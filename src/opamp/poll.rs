@@ -1,4 +1,4 @@
-//! One plain-HTTP exchange: the body within its limits, unpacked; the answer, packed when the peer takes that.
+//! Handles one HTTP poll: reads and decompresses the body within its limits, and encodes the reply.
 
 use bytes::{Bytes, BytesMut};
 use http::header::CONTENT_LENGTH;
@@ -13,11 +13,11 @@ use super::listener::Door;
 use super::reply;
 use crate::telemetry::frames::{Rejected, rejected};
 
-/// Packed bodies beyond this are unpacked on a thread that may be held: gzip packs at most 1032 to 1, so a
-/// smaller one takes a millisecond or two at worst.
+/// Larger compressed bodies are decompressed on a blocking thread. Gzip expands at most 1032 times,
+/// so smaller ones take about 2 ms at worst.
 const UNPACK_INLINE_BYTES: usize = 2 * 1024;
 
-/// Answers one exchange. True when the message was malformed.
+/// Answers one poll. Also returns whether it was malformed.
 pub(super) async fn answer<A: Agents>(
     door: &Door<A>,
     peer: Peer,
@@ -34,7 +34,7 @@ pub(super) async fn answer<A: Agents>(
         Err(Later(seconds)) => return (reply::unanswered(seconds), false),
     };
     if answer.bytes.len() > door.limits.message_bytes_max {
-        // the callee keeps below it: what got here is better lost than sent
+        // The handler should never exceed the limit. If it does, drop the reply.
         rejected(Rejected::Oversize);
         tracing::error!(
             bytes = answer.bytes.len(),
@@ -53,7 +53,7 @@ pub(super) async fn answer<A: Agents>(
     (reply::protobuf(body, is_packed), answer.malformed)
 }
 
-/// Why a body was not taken.
+/// The reason why a request body was refused.
 #[derive(Clone, Copy, Debug)]
 enum Refused {
     TooLarge,
@@ -77,12 +77,12 @@ impl Refused {
                 Rejected::Malformed,
                 reply::text(
                     StatusCode::UNSUPPORTED_MEDIA_TYPE,
-                    "Content-Encoding: gzip and identity are understood",
+                    "Content-Encoding must be gzip or identity",
                 ),
             ),
             Self::BrokenGzip => (
                 Rejected::Malformed,
-                reply::text(StatusCode::BAD_REQUEST, "the body is not whole gzip"),
+                reply::text(StatusCode::BAD_REQUEST, "the body is not valid gzip"),
             ),
             Self::BrokenBody => (
                 Rejected::Malformed,
@@ -135,7 +135,7 @@ async fn collect(
             return Err(Refused::TooLarge);
         }
         reservation.cover(bytes as u64).await;
-        // most bodies are one piece, and are not copied
+        // Most bodies arrive in one chunk, which needs no copy.
         if first.is_empty() && all.is_empty() {
             first = data;
         } else {
@@ -158,7 +158,7 @@ async fn unpack<A: Agents>(
     let unpacked = if packed.len() <= UNPACK_INLINE_BYTES {
         coding::gunzip(&packed, limit)
     } else {
-        // the size is known only afterwards
+        // The decompressed size is unknown, so reserve the maximum.
         reservation.cover(limit as u64).await;
         let unpacking = door
             .tasks

@@ -1,5 +1,7 @@
-//! The shapes of this door's HTTP replies. Refusals are short texts: a large or packed error body harms some
-//! clients (C-307).
+//! The HTTP responses of the OpAMP listener.
+//!
+//! Errors are short plain text, because some clients mishandle large or compressed error bodies
+//! (C-307).
 
 use bytes::Bytes;
 use http::header::{
@@ -13,7 +15,7 @@ use super::exchange::Denied;
 /// The content type of both directions; some clients compare it exactly.
 pub(super) const PROTOBUF: &str = "application/x-protobuf";
 
-/// A short text.
+/// Builds a plain text response.
 pub(super) fn text(status: StatusCode, text: &'static str) -> Response<Full<Bytes>> {
     let mut response = Response::new(Full::new(Bytes::from_static(text.as_bytes())));
     *response.status_mut() = status;
@@ -22,7 +24,7 @@ pub(super) fn text(status: StatusCode, text: &'static str) -> Response<Full<Byte
     response
 }
 
-/// A short text after which the connection ends: the rest of the request is not read.
+/// Builds a plain text response that closes the connection without reading the rest of the request.
 pub(super) fn last(status: StatusCode, message: &'static str) -> Response<Full<Bytes>> {
     let mut response = text(status, message);
     let close = HeaderValue::from_static("close");
@@ -30,11 +32,11 @@ pub(super) fn last(status: StatusCode, message: &'static str) -> Response<Full<B
     response
 }
 
-/// The door is too crowded; the peer may come back after so many seconds.
+/// Builds the 503 for a connection that was not admitted.
 pub(super) fn later(seconds: u64) -> Response<Full<Bytes>> {
     let mut response = last(
         StatusCode::SERVICE_UNAVAILABLE,
-        "too many connections, come back later",
+        "too many connections, retry later",
     );
     response
         .headers_mut()
@@ -42,11 +44,11 @@ pub(super) fn later(seconds: u64) -> Response<Full<Bytes>> {
     response
 }
 
-/// The node that serves the agent does not answer; the same message may be sent again after so many seconds.
+/// Builds the 503 for a poll that the agent's owner did not answer.
 pub(super) fn unanswered(seconds: u64) -> Response<Full<Bytes>> {
     let mut response = text(
         StatusCode::SERVICE_UNAVAILABLE,
-        "the node that serves this agent does not answer, come back later",
+        "the node that serves this agent does not answer, retry later",
     );
     response
         .headers_mut()
@@ -54,7 +56,7 @@ pub(super) fn unanswered(seconds: u64) -> Response<Full<Bytes>> {
     response
 }
 
-/// The peer shows no credential that works (C-283, C-284), or has done so too often (C-290).
+/// Builds the 401 for an invalid token (C-283, C-284), or the 429 after repeated failures (C-290).
 pub(super) fn denied(denied: Denied) -> Response<Full<Bytes>> {
     let (status, text) = match denied {
         Denied::Unknown => (
@@ -63,7 +65,7 @@ pub(super) fn denied(denied: Denied) -> Response<Full<Bytes>> {
         ),
         Denied::TooMany(_) => (
             StatusCode::TOO_MANY_REQUESTS,
-            "too many requests without a valid enrollment token, come back later",
+            "too many requests without a valid enrollment token, retry later",
         ),
     };
     let mut response = last(status, text);
@@ -78,7 +80,7 @@ pub(super) fn denied(denied: Denied) -> Response<Full<Bytes>> {
     response
 }
 
-/// A method that the path does not have.
+/// Builds the 405 for an unsupported method.
 pub(super) fn wrong_method() -> Response<Full<Bytes>> {
     let mut response = text(
         StatusCode::METHOD_NOT_ALLOWED,
@@ -89,7 +91,7 @@ pub(super) fn wrong_method() -> Response<Full<Bytes>> {
     response
 }
 
-/// A GET that opens no WebSocket.
+/// Builds the 426 for a GET without an upgrade.
 pub(super) fn upgrade_required() -> Response<Full<Bytes>> {
     let mut response = text(
         StatusCode::UPGRADE_REQUIRED,
@@ -101,7 +103,7 @@ pub(super) fn upgrade_required() -> Response<Full<Bytes>> {
     response
 }
 
-/// The reply of an exchange.
+/// Builds the response to a successful poll.
 pub(super) fn protobuf(body: Bytes, packed: bool) -> Response<Full<Bytes>> {
     let mut response = Response::new(Full::new(body));
     let headers = response.headers_mut();

@@ -1,4 +1,4 @@
-//! What a request at the agents' door is: an exchange, the opening of a WebSocket, or neither (C-002 to C-009).
+//! Routes a request to the polling or the WebSocket transport, or rejects it (C-002 to C-009).
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -18,13 +18,13 @@ use super::{handshake, poll, reply, socket};
 use crate::telemetry::frames::{Rejected, rejected};
 use crate::telemetry::refusals::{refused, refused_with};
 
-/// From where a page asks, in browsers' words.
+/// A header that only browsers send.
 const SEC_FETCH_SITE: &str = "sec-fetch-site";
 
-/// Who polls, in clients that say so.
+/// The header in which some polling clients send their uid.
 const INSTANCE_UID: &str = "opamp-instance-uid";
 
-/// What the log shows of a path that no agent should ask for.
+/// The maximum length of an unknown path in the log.
 const PATH_BYTES_MAX: usize = 128;
 
 /// Answers one request. The content type decides which transport is meant (C-004, C-006).
@@ -39,13 +39,13 @@ pub(super) async fn answer<A: Agents>(
         refused(client, "it comes from a web page");
         return reply::last(
             StatusCode::FORBIDDEN,
-            "web pages do not speak to the agents' port",
+            "requests from web pages are not allowed on the agents' port",
         );
     }
-    // what is refused takes no place from agents, and its connection ends with the answer
+    // Refusals come before admission and close the connection, so they use no capacity.
     let path = request.uri().path();
     if path != connection.door.limits.path {
-        // health checks of load balancers ask for other paths, too
+        // Only log likely agents; health checks of load balancers use other paths too.
         if is_protobuf(headers) || handshake::is_wanted(headers) {
             refused_with(
                 client,
@@ -95,7 +95,7 @@ pub(super) async fn answer<A: Agents>(
     }
 }
 
-/// Why a request is denied, in words for the log.
+/// Returns the log text for an authentication failure.
 fn reason(denied: Denied, headers: &HeaderMap) -> &'static str {
     match denied {
         Denied::TooMany(_) => "too many requests without a valid enrollment token",
@@ -106,7 +106,7 @@ fn reason(denied: Denied, headers: &HeaderMap) -> &'static str {
     }
 }
 
-/// An agent that polls and was told to come back later is not missed until then.
+/// Tells the handler about a refused poll, so that the agent does not go stale while it waits.
 fn excuse<A: Agents>(connection: &Connection<A>, headers: &HeaderMap, refusal: Refusal) {
     let agents = &connection.door.agents;
     let uid = headers.get(INSTANCE_UID).and_then(|uid| uid.to_str().ok());
@@ -134,7 +134,7 @@ async fn exchange<A: Agents>(
     response
 }
 
-/// Who is at the other end of a connection.
+/// Describes the client of a request.
 pub(super) fn peer<A: Agents>(
     connection: &Connection<A>,
     client: IpAddr,
@@ -149,8 +149,8 @@ pub(super) fn peer<A: Agents>(
     }
 }
 
-/// Agents send neither header, browsers one of them at least: a page that a person happens to look at must not speak to
-/// a port that trusts its network, whatever name the page has given it.
+/// Whether the request comes from a browser, which sends at least one of these headers. A web page
+/// must not reach a port that trusts its network, even by DNS rebinding.
 fn is_from_page(headers: &HeaderMap) -> bool {
     headers.contains_key(ORIGIN) || headers.contains_key(SEC_FETCH_SITE)
 }

@@ -1,5 +1,4 @@
-//! One WebSocket: messages in the order of the wire, replies and pushes written whole and one at a time, pings
-//! to who is silent, and an end that the peer is told about.
+//! Serves one WebSocket: handles messages in order, writes replies and pushes, pings, and closes.
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -32,19 +31,19 @@ use crate::net::Held;
 use crate::telemetry::frames::{Rejected, rejected};
 use crate::telemetry::names;
 
-/// The library's read buffer; the bytes wait in the buffer of the thread instead.
+/// The size of the library's read buffer. It is small because [`FrameReader`] does the buffering.
 const READ_BUFFER_BYTES: usize = 256;
 
-/// Larger messages leave in frames of this size, so that no write buffer grows; clients send them alike.
+/// Larger messages are fragmented to this size, which bounds the write buffer.
 const FRAME_BYTES: usize = 4096;
 
 /// After a message of this size the buffers that grew for it are thrown away.
 const REWRAP_BYTES: usize = 16 * 1024;
 
-/// So many ping intervals without a frame, or inside one message, and the socket is cut.
+/// The socket is closed after this many ping intervals without a frame, or inside one message.
 const QUIET_INTERVALS_MAX: u8 = 2;
 
-/// Takes the connection over once the switch of protocols was written.
+/// Spawns the task that takes over the connection after the 101 response.
 pub(super) fn open<A: Agents>(
     connection: &Arc<Connection<A>>,
     place: Arc<Place<A>>,
@@ -60,18 +59,18 @@ pub(super) fn open<A: Agents>(
             return;
         };
         let Ok(parts) = upgraded.downcast::<TokioIo<Held>>() else {
-            tracing::error!("an upgraded connection is not one of this listener");
+            tracing::error!("an upgraded connection has an unexpected stream type");
             return;
         };
         let peer = route::peer(&connection, client, Transport::WebSocket, token);
         tracing::debug!(connection = peer.connection, client.address = %client, "a socket opened");
         let door = connection.door.clone();
-        // what HTTP needed is not kept for the hours that a socket lives
+        // Free the HTTP state, since a socket lives for hours.
         drop(connection);
         let agents = door.agents.connect(peer);
         let reader = FrameReader::new(parts.io.into_inner(), parts.read_buf, door.budget.clone());
         let mut socket = Socket::new(reader, agents, &door).await;
-        // what is rare is boxed: the state of this task is what an idle agent costs
+        // Rare paths are boxed, because every idle agent pays for the size of this future.
         while socket.serve(&door).await == Next::Rewrap {
             socket = Box::pin(socket.rewrapped()).await;
         }
@@ -80,7 +79,7 @@ pub(super) fn open<A: Agents>(
     });
 }
 
-/// One WebSocket and whoever speaks over it.
+/// One WebSocket and its handler.
 struct Socket<C, S> {
     stream: WebSocketStream<FrameReader<S>>,
     agents: C,
@@ -93,18 +92,18 @@ struct Socket<C, S> {
     unfinished: u8,
     /// The buffers have grown for a large message.
     grown: bool,
-    /// Messages wait in the library: replies to messages that are here already leave together.
+    /// Whether written messages are still buffered. Replies to pipelined messages share a flush.
     unflushed: bool,
-    /// How it ended, once it has.
+    /// The close reason, valid once the socket has closed.
     how: Closed,
 }
 
-/// Why a socket stopped speaking.
+/// The step after [`Socket::serve`] returns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Next {
-    /// It goes on with new buffers.
+    /// Continue with new buffers.
     Rewrap,
-    /// It has ended.
+    /// The socket has closed.
     End,
 }
 
@@ -129,7 +128,7 @@ where
         }
     }
 
-    /// Speaks until the connection ends, or its buffers have grown and nothing is in them.
+    /// Serves until the connection closes, or until grown buffers are empty and can be replaced.
     async fn serve<A: Agents>(&mut self, door: &Door<A>) -> Next {
         let stopping = door.tasks.stopping();
         let mut draining = pin!(async {
@@ -146,13 +145,13 @@ where
             if self.grown {
                 return Next::Rewrap;
             }
-            // what the agent says comes first, so that an answer costs as little as it can: pushes were looked
-            // at above, and the runtime makes a socket that never rests give way to the others
+            // Incoming messages are polled first, as they are the hot path. This starves nothing:
+            // pushes were handled above, and the runtime makes a busy socket yield.
             let went = tokio::select! {
                 biased;
                 incoming = self.stream.next() => self.incoming(incoming).await,
                 () = poll_fn(|cx| self.agents.poll_push(cx)) => Ok(()),
-                // a peer that never rests spends the turns of this task, and time passes all the same
+                // Timers must fire even if a busy client exhausts the task's cooperative budget.
                 _ = unconstrained(ping.tick()) => self.tick().await,
                 () = unconstrained(&mut draining) => {
                     self.close(CloseCode::Away, "this node is stopping").await;
@@ -167,16 +166,16 @@ where
         Next::End
     }
 
-    /// Ends the session at once, and the connection politely.
+    /// Notifies the handler immediately, then shuts the connection down gracefully.
     async fn finish(self) {
         self.agents.closed(self.how).await;
         let mut reader = self.stream.into_inner();
         drop(tokio::time::timeout(CLOSE_WAIT, reader.shutdown()).await);
     }
 
-    /// Before waiting: what there is to say is said, and what was said leaves.
+    /// Writes a pending push, and flushes unless another message is already buffered.
     async fn settle(&mut self) -> Result<(), Closed> {
-        // whoever rang may have nothing to say after all
+        // A wakeup may be spurious.
         if self.agents.has_push()
             && let Some(push) = self.agents.next_push().await
         {
@@ -201,7 +200,7 @@ where
                     .await;
                 Err(Closed::Violation)
             }
-            // the library answers a ping with the next read
+            // The library answers a ping on the next read.
             Some(Ok(Message::Ping(_) | Message::Pong(_))) => {
                 self.agents.pong();
                 Ok(())
@@ -210,7 +209,7 @@ where
                 self.until_closed().await;
                 Err(Closed::ByPeer)
             }
-            // the library hands out no raw frames
+            // The library never returns raw frames.
             Some(Ok(Message::Frame(_))) => Ok(()),
             Some(Err(error)) => Err(self.failed(&error).await),
             None => Err(Closed::Lost),
@@ -243,7 +242,7 @@ where
         }
     }
 
-    /// A ping interval has passed.
+    /// Checks the timeouts and sends a ping, once per ping interval.
     async fn tick(&mut self) -> Result<(), Closed> {
         let reader = self.stream.get_ref();
         if !reader.is_inside_message() {
@@ -268,7 +267,8 @@ where
         within(self.write_timeout, ping).await
     }
 
-    /// Takes one message on its way, whole. What is too large is left out (C-034), who does not read is cut (C-028).
+    /// Writes one message. Drops it if it is too large (C-034), and fails if the client does not
+    /// read (C-028).
     async fn write(&mut self, bytes: Bytes) -> Result<(), Closed> {
         if bytes.len() > self.message_bytes_max {
             rejected(Rejected::Oversize);
@@ -290,7 +290,7 @@ where
         Ok(())
     }
 
-    /// Says why the connection ends, and waits a moment for the peer to agree.
+    /// Sends a Close frame and waits briefly for the client's.
     async fn close(&mut self, code: CloseCode, reason: &'static str) {
         let frame = CloseFrame {
             code,
@@ -302,13 +302,13 @@ where
         }
     }
 
-    /// Reads on until both sides have said Close; some clients never do.
+    /// Reads until the closing handshake completes or times out.
     async fn until_closed(&mut self) {
         let closing = async { while let Some(Ok(_)) = self.stream.next().await {} };
         drop(tokio::time::timeout(CLOSE_WAIT, closing).await);
     }
 
-    /// The library stopped reading; tells the peer why when it is the peer's fault.
+    /// Handles a read error. Sends a Close frame if the client caused it.
     async fn failed(&mut self, error: &Error) -> Closed {
         tracing::debug!(%error, "a socket failed");
         let (reason, code, text) = match error {
@@ -317,7 +317,7 @@ where
                 CloseCode::Size,
                 "larger than opamp.max_message_bytes",
             ),
-            // only text is checked for UTF-8, and text is refused whatever it says
+            // Only text messages are checked for UTF-8, and those are always refused.
             Error::Utf8(_) => (
                 Rejected::Malformed,
                 CloseCode::Unsupported,
@@ -344,8 +344,8 @@ where
         Closed::Violation
     }
 
-    /// The same socket in new buffers: those of the library never shrink. [`Self::settle`] has flushed, and
-    /// the reader holds what was read ahead.
+    /// Replaces the library's buffers, which never shrink. No data is lost: [`Self::settle`] has
+    /// flushed, and the reader keeps what it read ahead.
     async fn rewrapped(mut self) -> Self {
         let limit = self.message_bytes_max;
         self.stream = wrapped(self.stream.into_inner(), limit).await;
@@ -366,7 +366,7 @@ async fn wrapped<S: AsyncRead + AsyncWrite + Unpin>(
     WebSocketStream::from_raw_socket(reader, Role::Server, Some(config)).await
 }
 
-/// Hands a message to the library; the peer has to take each part of it within `stall`.
+/// Writes a message in fragments, each of which must be accepted within `stall`.
 async fn feed<S: AsyncRead + AsyncWrite + Unpin>(
     stream: &mut WebSocketStream<FrameReader<S>>,
     bytes: Bytes,
@@ -388,7 +388,7 @@ async fn feed<S: AsyncRead + AsyncWrite + Unpin>(
     Ok(())
 }
 
-/// Waits for a write.
+/// Runs a write with a timeout.
 async fn within(
     limit: Duration,
     write: impl Future<Output = Result<(), Error>>,

@@ -1,4 +1,4 @@
-//! One simulated agent: what it says, and what it does with what it is told. Pure: the time is an argument.
+//! The state machine of one simulated agent. It does no I/O.
 
 use std::collections::HashMap;
 
@@ -10,7 +10,7 @@ use uuid::Uuid;
 
 use super::plan::{BAD, Plan, Profile};
 
-/// What a simulated agent can do: what a supervisor with everything switched on can, so far.
+/// The capabilities of a simulated agent, modeled on a supervisor.
 const CAPABILITIES: u64 = bits::REPORTS_STATUS
     | bits::ACCEPTS_REMOTE_CONFIG
     | bits::REPORTS_EFFECTIVE_CONFIG
@@ -22,7 +22,7 @@ const CAPABILITIES: u64 = bits::REPORTS_STATUS
 /// The header byte of a WebSocket message.
 const HEADER: u8 = 0;
 
-/// What came of a message of the server.
+/// The agent's reaction to a message from the server.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Heard {
     /// Messages to send now, in order.
@@ -33,11 +33,11 @@ pub(super) struct Heard {
     pub(super) bad: bool,
     /// A restart was carried out.
     pub(super) restarted: bool,
-    /// The server asked for everything again.
+    /// The server requested the full state.
     pub(super) asked_again: bool,
-    /// The server refused the message before.
+    /// The server rejected the previous message.
     pub(super) refused: bool,
-    /// The agent has another uid from here on.
+    /// The server assigned a new uid.
     pub(super) renamed: bool,
 }
 
@@ -57,7 +57,7 @@ pub(super) struct SimulatedAgent {
 }
 
 impl SimulatedAgent {
-    /// The agent with this number; the same seed gives the same one.
+    /// Creates agent `number`. Its uid is derived from the plan's seed.
     pub(super) fn new(plan: &Plan, number: usize, wall_ms: u64) -> Self {
         let mut effective = format!("# agent {number}\n").into_bytes();
         effective.resize(plan.effective_bytes.max(effective.len()), b'#');
@@ -75,12 +75,12 @@ impl SimulatedAgent {
         }
     }
 
-    /// The uid under which it speaks.
+    /// Returns the agent's current uid.
     pub(super) fn uid(&self) -> Uuid {
         self.uid
     }
 
-    /// What it says first on a connection.
+    /// Builds the first message of a connection.
     pub(super) fn hello(&mut self, plan: &Plan) -> Vec<u8> {
         if plan.resume && self.sequence > 0 {
             self.heartbeat()
@@ -89,7 +89,7 @@ impl SimulatedAgent {
         }
     }
 
-    /// Everything about it.
+    /// Builds a full state report.
     pub(super) fn full_state(&mut self, plan: &Plan) -> Vec<u8> {
         let text = |key: &str, value: &str| wire::KeyValue {
             key: key.to_owned(),
@@ -122,12 +122,12 @@ impl SimulatedAgent {
         framed(&message)
     }
 
-    /// A heartbeat: nothing but who it is.
+    /// Builds a heartbeat.
     pub(super) fn heartbeat(&mut self) -> Vec<u8> {
         framed(&self.message())
     }
 
-    /// What the agent says on its own when the clock has moved on by a step of its profile.
+    /// Builds the next periodic message of the profile.
     pub(super) fn step(&mut self, profile: Profile) -> Vec<u8> {
         self.round += 1;
         let mut message = self.message();
@@ -154,7 +154,7 @@ impl SimulatedAgent {
         framed(&message)
     }
 
-    /// What it does with a message of the server.
+    /// Handles a message from the server.
     pub(super) fn hear(&mut self, plan: &Plan, message: wire::ServerToAgent) -> Heard {
         const REPORT_FULL_STATE: u64 = 0x1;
         let mut heard = Heard {
@@ -186,8 +186,9 @@ impl SimulatedAgent {
         heard
     }
 
-    /// As a supervisor: APPLYING at once, then what is in use with APPLIED, or what its profile makes of a bad
-    /// configuration. The first value says whether it is one.
+    /// Applies an offer like a supervisor: APPLYING, then APPLIED with the effective configuration.
+    /// The profile decides the reaction to a bad configuration. Returns whether it is bad, and the
+    /// messages to send.
     fn apply(&mut self, profile: Profile, offer: wire::AgentRemoteConfig) -> (bool, Vec<Vec<u8>>) {
         let files = offer.config.unwrap_or_default().config_map;
         let mut bodies: Vec<_> = files.into_iter().collect();
@@ -225,7 +226,7 @@ impl SimulatedAgent {
         (bad, answers)
     }
 
-    /// The next message, with nothing in it yet.
+    /// Returns an empty message with the next sequence number.
     fn message(&mut self) -> wire::AgentToServer {
         let sequence_num = self.sequence;
         self.sequence += 1;
@@ -281,7 +282,7 @@ fn framed(message: &wire::AgentToServer) -> Vec<u8> {
     out
 }
 
-/// A uid that looks like version 7, so that the fleet sees keys as they are in life.
+/// Derives a uid in UUID version 7 format, as real agents use.
 fn uid(seed: u64, number: usize) -> Uuid {
     let number = u64::try_from(number).unwrap_or(u64::MAX);
     let mixed = (seed ^ number.rotate_left(32)).wrapping_mul(0x9E37_79B9_7F4A_7C15);
@@ -321,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn uids_are_many_and_stay_the_same() {
+    fn uids_are_unique_and_deterministic() {
         let some: BTreeSet<_> = (0..10_000).map(|number| uid(1, number)).collect();
         assert_eq!(some.len(), 10_000);
         assert_eq!(uid(3, 5), uid(3, 5));
@@ -329,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn an_offer_is_applied_and_said_so_in_order() {
+    fn offer_is_reported_as_applying_then_applied() {
         let plan = plan();
         let mut agent = SimulatedAgent::new(&plan, 0, 1);
         let first = decode(&agent.full_state(&plan));
@@ -366,7 +367,7 @@ mod tests {
     }
 
     #[test]
-    fn an_agent_that_resumes_says_everything_once_and_when_it_is_asked() {
+    fn resuming_agent_repeats_its_full_state_only_on_request() {
         let plan = Plan {
             resume: true,
             ..plan()
@@ -386,7 +387,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bad_configuration_is_met_by_profile() {
+    fn profile_decides_the_reaction_to_a_bad_configuration() {
         let offer = |body: &'static [u8]| wire::ServerToAgent {
             remote_config: Some(wire::AgentRemoteConfig {
                 config: Some(wire::AgentConfigMap {

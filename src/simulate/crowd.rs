@@ -1,4 +1,4 @@
-//! The run: sockets are opened at the pace of the plan and kept until it ends.
+//! Runs a simulation: opens sockets at the planned rate and keeps them connected.
 
 use std::io;
 use std::net::SocketAddr;
@@ -15,16 +15,16 @@ use crate::clock::SystemClock;
 use crate::net::trust::Trust;
 use crate::tasks::Tasks;
 
-/// How often sockets are opened: a fraction of the pace each time.
+/// The interval at which the next sockets are opened.
 const OPENING_PERIOD: Duration = Duration::from_millis(20);
 
-/// How often somebody is told how far a run has come.
+/// The interval between progress callbacks.
 const PROGRESS_PERIOD: Duration = Duration::from_millis(250);
 
-/// How long the goodbyes may take.
+/// The timeout for closing all sockets.
 const GOODBYE: Duration = Duration::from_secs(10);
 
-/// Hears how far a run has come.
+/// A callback that receives the progress of a run.
 pub type Progress = Box<dyn Fn(&Summary) + Send>;
 
 /// Simulated agents that are running.
@@ -46,10 +46,10 @@ impl Crowd {
         Self::trusting(plan, &Trust::System).await
     }
 
-    /// Begins to open sockets to a server that shows a certificate.
+    /// Like [`Self::start`], but verifies servers with the given certificate authorities.
     ///
     /// # Errors
-    /// Fails when the host of the plan has no address, or the authorities cannot be read.
+    /// Fails if a host cannot be resolved or the authorities cannot be read.
     pub async fn trusting(plan: Plan, trust: &Trust) -> io::Result<Self> {
         let plan = Arc::new(plan);
         let mut doors = Vec::new();
@@ -73,13 +73,14 @@ impl Crowd {
         Ok(crowd)
     }
 
-    /// What was seen so far.
+    /// Returns the statistics so far.
     pub fn summary(&self) -> Summary {
         self.tally
             .summary(self.plan.agents, self.connected_after_ms)
     }
 
-    /// Runs for `length`, or until all sockets are open when there is none, and tells `progress` meanwhile.
+    /// Runs for `length`, or until all sockets are open if it is `None`. Calls `progress`
+    /// periodically.
     pub async fn run(&mut self, length: Option<Duration>, progress: &Progress) {
         let sockets = u64::try_from(self.plan.sockets()).unwrap_or(u64::MAX);
         let mut tick = tokio::time::interval(PROGRESS_PERIOD);
@@ -101,7 +102,7 @@ impl Crowd {
         }
     }
 
-    /// Closes all sockets, and says what was seen.
+    /// Closes all sockets and returns the final statistics.
     pub async fn stop(self) -> Summary {
         let summary = self.summary();
         self.tasks.stop();

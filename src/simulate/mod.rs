@@ -1,7 +1,7 @@
-//! Simulated agents over real sockets: load, and a fleet to try things on.
+//! Simulated agents on real sockets, for load tests and demos.
 //!
-//! They speak as a supervisor does, apply
-//! what they are offered, and restart when told. They know nothing of the server but its address.
+//! They behave like supervisors: they apply offers and restart on request. They only need the
+//! server's address.
 
 mod agent;
 mod crowd;

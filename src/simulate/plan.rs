@@ -1,4 +1,4 @@
-//! What is to be simulated: how many agents, how they behave, and how fast they come. Pure.
+//! The parameters of a simulation: number of agents, behavior and connection rate.
 
 use std::net::Ipv4Addr;
 use std::time::Duration;
@@ -28,16 +28,16 @@ pub enum Profile {
     Silent,
 }
 
-/// What a configuration contains that [`Profile::Refusing`] and its like do not stand.
+/// The marker of a bad configuration for [`Profile::Refusing`] and similar profiles.
 pub const BAD: &str = "simulate-bad";
 
-/// Everything that a run needs to know.
+/// The parameters of a run.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// Where the server is: `ws://host:port/path`, or `wss`. Over several, the doors of one cluster, sockets are spread,
-    /// and one that is not let in goes to the next.
+    /// The `ws://` or `wss://` URLs of a cluster's nodes. Sockets are spread over them, and try the
+    /// next one after a failure.
     pub urls: Vec<Url>,
-    /// Agents in all.
+    /// The total number of agents.
     pub agents: usize,
     /// Agents on one socket.
     pub per_socket: usize,
@@ -45,24 +45,25 @@ pub struct Plan {
     pub profile: Profile,
     /// New sockets in a second.
     pub connects_per_second: u32,
-    /// Between two heartbeats of an agent.
+    /// The heartbeat interval of each agent.
     pub heartbeat: Duration,
-    /// Heartbeats under way on one socket, for [`Profile::FlatOut`].
+    /// Heartbeats in flight per socket, for [`Profile::FlatOut`].
     pub in_flight: usize,
     /// Bytes of the effective configuration that each agent reports when it connects.
     pub effective_bytes: usize,
-    /// After a lost connection the agents go on where they were, as clients from opamp-go 0.23 on do; else they send everything again.
+    /// Whether agents resume after a reconnect, as opamp-go does since 0.23, instead of resending
+    /// their full state.
     pub resume: bool,
     /// Further attributes of each agent.
     pub labels: Vec<(String, String)>,
-    /// Uids and chance come from this number: the same fleet comes back with it.
+    /// The seed for uids. The same seed produces the same fleet.
     pub seed: u64,
 }
 
 /// A plan that cannot be carried out.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum PlanError {
-    /// Another scheme.
+    /// The URL scheme is unsupported.
     #[error("`{0}` is not simulated: use ws:// or wss://")]
     Scheme(String),
     /// No host or port.
@@ -74,10 +75,10 @@ pub enum PlanError {
 }
 
 impl Plan {
-    /// Checks what the types do not.
+    /// Validates the plan.
     ///
     /// # Errors
-    /// Names the first thing that cannot be done.
+    /// Returns the first invalid parameter.
     pub fn check(&self) -> Result<(), PlanError> {
         for url in &self.urls {
             if !["ws", "wss"].contains(&url.scheme()) {
@@ -106,7 +107,7 @@ impl Plan {
         self.agents.div_ceil(self.per_socket.max(1))
     }
 
-    /// Which agents speak over a socket.
+    /// Returns the numbers of the agents on a socket.
     pub fn agents_of(&self, socket: usize) -> std::ops::Range<usize> {
         let first = socket * self.per_socket;
         first..(first + self.per_socket).min(self.agents)
@@ -162,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_done_is_named() {
+    fn invalid_parameters_are_reported() {
         assert_eq!(plan().check(), Ok(()));
         let https = Url::parse("https://127.0.0.1/").expect("a URL");
         let other = Plan {

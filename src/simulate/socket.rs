@@ -1,4 +1,4 @@
-//! One socket of the crowd: it connects, comes back when it is lost or refused, and carries its agents.
+//! One simulated socket, which carries its agents' messages and reconnects when necessary.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -36,19 +36,19 @@ use crate::net::trust::{self, Trust};
 /// The library's buffer for reading.
 const READ_BUFFER_BYTES: usize = 4096;
 
-/// Before another try after a failure; doubled up to the second.
+/// The initial reconnect delay. It doubles up to [`RETRY_LAST`].
 const RETRY_FIRST: Duration = Duration::from_millis(500);
 const RETRY_LAST: Duration = Duration::from_secs(60);
 
-/// Replies that are waited for: the oldest are forgotten beyond it, so that a silent server costs no memory.
+/// The maximum number of outstanding messages timed, which bounds memory if the server is silent.
 const WAITING_MAX: usize = 1024;
 
-/// Messages that are taken in before the answers to them leave together.
+/// The maximum number of messages read before their answers are sent.
 const AT_ONCE_MAX: usize = 64;
 
 type Stream = WebSocketStream<Either<TcpStream, TlsStream<TcpStream>>>;
 
-/// Where sockets go.
+/// A server that sockets connect to.
 pub(super) struct Door {
     url: Url,
     address: SocketAddr,
@@ -56,7 +56,7 @@ pub(super) struct Door {
 }
 
 impl Door {
-    /// The door that a plan names, at the address that its host has.
+    /// Creates the endpoint for a URL and its resolved address.
     pub(super) fn of(url: &Url, address: SocketAddr, trust: &Trust) -> io::Result<Self> {
         let secure = || -> io::Result<_> {
             let mut settings = trust::client_settings(trust, None).map_err(io::Error::other)?;
@@ -73,7 +73,7 @@ impl Door {
     }
 }
 
-/// Why a socket is not there.
+/// The reason why a connection attempt failed.
 enum Away {
     /// Refused with a time to wait.
     Refused(Duration),
@@ -177,7 +177,7 @@ async fn connect(plan: &Plan, door: &Door, number: usize) -> Result<Stream, Away
 /// The agents of one socket, and the replies that they wait for.
 struct Carried {
     agents: BTreeMap<Uuid, SimulatedAgent>,
-    /// When each message left: replies come in the order of the messages.
+    /// The send times of unanswered messages. Replies arrive in the same order.
     waiting: VecDeque<u64>,
 }
 
@@ -189,7 +189,7 @@ impl Carried {
         }
     }
 
-    /// Speaks until the connection ends; true when it was `stop`.
+    /// Exchanges messages until the connection ends. Returns whether `stop` ended it.
     async fn converse(
         &mut self,
         mut stream: Stream,
@@ -225,7 +225,7 @@ impl Carried {
                     self.agents.values_mut().map(|agent| agent.step(plan.profile)).collect()
                 }
                 () = stop.cancelled() => {
-                    // a server that has gone does not want to hear it
+                    // The server may already have closed the connection.
                     drop(stream.close(None).await);
                     return true;
                 }
@@ -236,8 +236,8 @@ impl Carried {
         }
     }
 
-    /// Takes in what has come, and what is there behind it; returns what is to be sent together, or `None` when
-    /// the connection has ended.
+    /// Handles `first` and any messages that are already available. Returns the answers, or `None`
+    /// if the connection has closed.
     fn hear_all(
         &mut self,
         stream: &mut Stream,
@@ -287,7 +287,7 @@ impl Carried {
         stream.flush().await
     }
 
-    /// Takes one message in, and returns what is to be sent.
+    /// Handles one message and returns the answers.
     fn hear(&mut self, plan: &Plan, tally: &Tally, payload: &[u8]) -> Vec<Vec<u8>> {
         let body = payload.get(1..).unwrap_or_default();
         let Ok(message) = wire::ServerToAgent::decode(body) else {
@@ -331,7 +331,7 @@ impl Carried {
     }
 }
 
-/// Between two steps of a profile.
+/// Returns the interval between the periodic messages of the plan's profile.
 fn period(plan: &Plan) -> Duration {
     match plan.profile {
         Profile::Idle

@@ -1,4 +1,4 @@
-//! What a run has seen, counted by all sockets together, and the summary of it.
+//! The statistics of a simulation, shared by all sockets.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -57,7 +57,7 @@ impl Tally {
         }
     }
 
-    /// A reply came after so long.
+    /// Records a reply and its latency.
     pub(super) fn replied(&self, took_us: u64) {
         count(&self.replies);
         if let Some(latency) = &mut *self.latency.lock() {
@@ -65,7 +65,7 @@ impl Tally {
         }
     }
 
-    /// The state of things.
+    /// Returns a snapshot of the counters.
     pub(super) fn summary(&self, agents: usize, connected_after_ms: Option<u64>) -> Summary {
         let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         let latency = self.latency.lock();
@@ -97,28 +97,28 @@ impl Tally {
     }
 }
 
-/// What a run has seen.
+/// The statistics of a run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Summary {
-    /// Agents in all.
+    /// The total number of agents.
     pub agents: usize,
     /// Sockets that are open at this moment.
     pub sockets_connected: u64,
     /// When all sockets were open for the first time, from the start of the run.
     pub connected_after_ms: Option<u64>,
-    /// Sockets that were opened, again ones too.
+    /// Successful connections, including reconnects.
     pub connects: u64,
-    /// Openings that were answered 503 or 429.
+    /// Connection attempts refused with an HTTP status, such as 503 or 429.
     pub connects_refused: u64,
-    /// Openings that failed otherwise.
+    /// Connection attempts that failed otherwise.
     pub connects_failed: u64,
-    /// Sockets that ended without having been asked to.
+    /// Connections that closed unexpectedly.
     pub connections_lost: u64,
-    /// Messages of agents.
+    /// Messages sent by agents.
     pub messages_sent: u64,
     /// Replies to them.
     pub replies: u64,
-    /// Replies that refused.
+    /// Replies that contained an error.
     pub replies_refusing: u64,
     /// Configurations that agents were offered and applied.
     pub offers_applied: u64,
@@ -128,13 +128,13 @@ pub struct Summary {
     pub bad_offers: u64,
     /// Restarts that were carried out.
     pub restarts: u64,
-    /// Times that an agent was asked for everything again.
+    /// Full state requests received.
     pub full_states_asked: u64,
     /// Agents that were given another uid.
     pub renamed: u64,
-    /// Half of the replies came within this time.
+    /// The median reply latency.
     pub reply_p50_us: Option<u64>,
-    /// 99 of 100 replies came within this time.
+    /// The 99th percentile of the reply latency.
     pub reply_p99_us: Option<u64>,
     /// The slowest reply.
     pub reply_max_us: Option<u64>,

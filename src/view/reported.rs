@@ -1,4 +1,4 @@
-//! What the files of reported bodies hold: protobuf as the agents sent it, read for people.
+//! Decodes stored protobuf bodies for display.
 
 use std::io;
 
@@ -7,38 +7,38 @@ use bytes::Bytes;
 use prost::Message;
 use serde_json::{Value, json};
 
-/// The files of an effective configuration, by name.
+/// Returns the files of an effective configuration, by name.
 ///
 /// # Errors
-/// Fails when the body is none.
+/// Fails if the body cannot be decoded.
 pub fn files(body: Vec<u8>) -> io::Result<Vec<(String, wire::AgentConfigFile)>> {
     let config = wire::EffectiveConfig::decode(Bytes::from(body)).map_err(io::Error::other)?;
     let files = config.config_map.unwrap_or_default().config_map;
     Ok(files.into_iter().collect())
 }
 
-/// A health tree as JSON.
+/// Returns a health tree as JSON.
 ///
 /// # Errors
-/// Fails when the body is none.
+/// Fails if the body cannot be decoded.
 pub fn health(body: Vec<u8>) -> io::Result<Value> {
     let tree = wire::ComponentHealth::decode(Bytes::from(body)).map_err(io::Error::other)?;
     Ok(attributes::health_json(&tree))
 }
 
-/// The available components of a list as JSON, by kind; their hash is a field of the record.
+/// Returns the available components as JSON, by kind and without their hash.
 ///
 /// # Errors
-/// Fails when the body is none.
+/// Fails if the body cannot be decoded.
 pub fn components(body: Vec<u8>) -> io::Result<Value> {
     let list = wire::AvailableComponents::decode(Bytes::from(body)).map_err(io::Error::other)?;
     Ok(attributes::components_json(&list)["components"].take())
 }
 
-/// Package statuses as JSON, by name; how far a download has got is left out.
+/// Returns package statuses as JSON, without download progress.
 ///
 /// # Errors
-/// Fails when the body is none.
+/// Fails if the body cannot be decoded.
 pub fn packages(body: Vec<u8>) -> io::Result<Value> {
     let list = wire::PackageStatuses::decode(Bytes::from(body)).map_err(io::Error::other)?;
     let packages = list.packages.iter().map(|(name, package)| {
@@ -57,7 +57,7 @@ pub fn packages(body: Vec<u8>) -> io::Result<Value> {
     }))
 }
 
-/// The word for the status of a package.
+/// Returns the name of a package status.
 fn package_status(number: i32) -> &'static str {
     use wire::PackageStatusEnum as Status;
     match Status::try_from(number) {

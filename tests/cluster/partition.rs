@@ -13,7 +13,7 @@ use crate::support::eventually;
 const SETTINGS: [&str; 1] = ["dispatch.ownership_ttl_seconds=4"];
 
 /// The log message of a node whose lease has ended.
-const LAPSED: &str = "no quorum renews this node";
+const LAPSED: &str = "cannot renew the liveness lease without a quorum";
 
 /// Number of messages that a node without a quorum must answer.
 const BEATS: usize = 5;

@@ -82,7 +82,10 @@ fn taken_over(all: &Cluster) -> f64 {
 
 /// Returns how often nodes lost their lease because the machine was busy.
 fn lapses(all: &Cluster) -> usize {
-    let words = ["no quorum renews this node", "it begins again"];
+    let words = [
+        "cannot renew the liveness lease without a quorum",
+        "registering a new epoch",
+    ];
     let logs = [1, 2, 3].map(|slot| all.node(slot).log());
     let lapses = logs.iter().flat_map(|log| log.lines());
     lapses

@@ -147,9 +147,9 @@ async fn a_failed_tls_handshake_is_logged_with_the_reason() {
     let _stranger = Supervisor::secure(&secure.client("stranger"), opamp, by, &authority);
     let _with = Supervisor::secure(&plain.client("with"), &plain.server.opamp, by, &authority);
     for (stage, reason) in [
-        (&secure, "it speaks without TLS"),
+        (&secure, "it does not use TLS"),
         (&secure, "it may not trust the authority"),
-        (&plain, "it speaks TLS, and opamp.tls is not set"),
+        (&plain, "it uses TLS, but opamp.tls is not set"),
     ] {
         until(reason, POLLED, async || {
             let refusals = stage.server.refusals();

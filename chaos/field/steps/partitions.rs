@@ -27,7 +27,7 @@ const BEFORE: Duration = Duration::from_secs(2);
 const LATE: usize = 5;
 
 /// The log message of a node whose lease has ended.
-const LAPSED: &str = "no quorum renews this node";
+const LAPSED: &str = "cannot renew the liveness lease without a quorum";
 
 /// Interval between attempted writes.
 const BETWEEN_WRITES: Duration = Duration::from_millis(100);

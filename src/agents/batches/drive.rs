@@ -1,5 +1,6 @@
-//! Brings batch after batch to the log, numbered within an incarnation, until the node stops. Without a quorum it
-//! waits and says so once.
+//! The task that proposes batches, one at a time and numbered within an epoch.
+//!
+//! Without a quorum it logs one warning and keeps retrying.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,11 +19,11 @@ use super::{AT_THE_END, Batch, Done, Waiting};
 use crate::agents::server::AgentServer;
 use crate::cluster::origin;
 
-/// How long to wait before the same batch is proposed again after a failure; it doubles up to the last.
+/// The first delay before a failed batch is retried. It doubles up to [`RETRY_LAST`].
 const RETRY_FIRST: Duration = Duration::from_millis(100);
 const RETRY_LAST: Duration = Duration::from_secs(1);
 
-/// Proposes batch after batch until `stop`, then what is left, and ends.
+/// Proposes batches until `stop` is cancelled, then flushes the queue.
 pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
     let batches = &server.batches;
     let (mut epoch, mut number) = (server.liveness.epoch(), 1);
@@ -70,25 +71,28 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
     }
 }
 
-/// What became of a batch.
+/// The result of proposing a batch.
 enum Went {
-    /// It is applied; agents of whom the fleet took no report, because their claim is still on its way.
+    /// The batch was applied. The set holds the agents whose reports were ignored because this node
+    /// does not own them yet.
     Landed(Vec<Done>, BTreeSet<InstanceUid>),
-    /// Its incarnation is over, and nothing of it happened.
+    /// The batch's epoch has ended, so it had no effect.
     Over(Batch),
-    /// The fleet will never take it: a fault of ours, and agents say everything again.
+    /// The fleet rejected the batch, which indicates a bug. Its agents must report their full
+    /// state.
     Unwelcome(Vec<Done>),
     Stopped,
 }
 
-/// A bug on purpose: reports that were left behind come again behind what is newer.
+/// Supports [`Mutant::ReportsOutOfOrder`]: returns the withheld reports that newer ones have
+/// overtaken.
 fn come_late(done: &[Done], late: &mut Vec<Waiting>) -> Vec<Waiting> {
     let newer: BTreeSet<_> = done.iter().filter_map(Done::reported).collect();
     let is_due = |op: &mut Waiting| op.reports_of().is_some_and(|uid| newer.contains(&uid));
     late.extract_if(.., is_due).collect()
 }
 
-/// Proposes one batch until it is applied, and hands out the answers.
+/// Retries one batch until it has an outcome, and passes the results to the waiting callers.
 async fn commit(
     server: &AgentServer,
     number: u64,
@@ -110,21 +114,22 @@ async fn commit(
         match proposed.await {
             Ok(committed) => {
                 if pause != RETRY_FIRST {
-                    tracing::info!(batch = number, "batches of sessions reach the log again");
+                    tracing::info!(batch = number, "session batches are being committed again");
                 }
                 let outcome = committed.outcome;
                 let outcomes = if let Outcome::Batch(outcomes) = outcome {
                     outcomes
                 } else if matches!(outcome, Outcome::Rejected(Rejection::Gap { last }) if last >= number)
                 {
-                    // an earlier try was applied although its answer was lost: the fleet says what came of it
+                    // An earlier attempt was applied but its response was lost. Derive the outcomes
+                    // from the fleet.
                     let ops = batch.ops.iter();
                     ops.map(|waiting| read_back(server, batch.epoch, &waiting.op))
                         .collect()
                 } else if matches!(outcome, Outcome::Rejected(Rejection::Fenced(_))) {
                     return Went::Over(batch);
                 } else {
-                    tracing::error!(?outcome, batch = number, "a batch of sessions was refused");
+                    tracing::error!(?outcome, batch = number, "a session batch was rejected");
                     return Went::Unwelcome(done(&batch));
                 };
                 let done = done(&batch);
@@ -136,7 +141,7 @@ async fn commit(
             Err(ProposeError::Stopped) => return Went::Stopped,
             Err(error) => {
                 if pause == RETRY_FIRST {
-                    tracing::warn!(%error, batch = number, "batches of sessions wait for the log");
+                    tracing::warn!(%error, batch = number, "cannot commit a session batch; retrying");
                 }
                 if stop.is_cancelled() {
                     return Went::Stopped;
@@ -160,7 +165,7 @@ fn answer_all(
 ) {
     for (answer, outcome) in answers.zip(outcomes) {
         if let Some(answer) = answer {
-            // whoever asked may have given up after its 250 ms; the session is in the fleet all the same
+            // The caller may have timed out; the operation took effect regardless.
             drop(answer.send(outcome));
         }
     }
@@ -176,7 +181,7 @@ fn read_back(server: &AgentServer, epoch: Epoch, op: &SessionOp) -> OpOutcome {
     let is_ours = |held: &Session| held.node == server.author.node && held.epoch == epoch;
     let uid = match op {
         SessionOp::Claim { uid, .. } | SessionOp::ClaimDescribed { uid, .. } => *uid,
-        // whoever asked looks at the fleet with its next message
+        // The caller checks the fleet again on the agent's next message.
         SessionOp::Enroll { .. } => return OpOutcome::NotOwner,
         SessionOp::Report { uid, .. } => {
             return match session(*uid) {

@@ -1,7 +1,7 @@
-//! Claims, releases and reports of this node on their way to the log.
+//! Batches this node's claims, releases and reports for the log.
 //!
-//! One numbered batch at a time, so that no retry overtakes and the fleet never holds an older word of an
-//! agent than its owner proposed last. What waits is bounded by the agents of this node: one update and a few session changes for each.
+//! Only one numbered batch is in flight at a time, so a retry can never overwrite a newer report.
+//! The queue holds at most one update and a few session changes per agent.
 
 mod drive;
 
@@ -26,19 +26,19 @@ use super::pace::Pace;
 use super::reports::Reports;
 use crate::telemetry::names;
 
-/// What a batch is filled to: one operation more, at most a record with its tags, stays under the limit.
+/// The size at which a batch is closed. One more operation still fits into a log entry.
 const BATCH_BYTES_MAX: usize = ENTRY_BYTES_MAX - 2 * AgentRecord::BYTES_MAX;
 
-/// Rows that one operation may touch: a rename moves a record and its place of an enrollment token.
+/// The most rows that one operation touches: a rename moves a record and its enrollment.
 const ROWS_OF_AN_OP_MAX: usize = 4;
 
-/// The time at which everything is due and nothing is paced: the node stops.
+/// Used as the current time during shutdown: every report is due and no rate limit applies.
 const AT_THE_END: u64 = u64::MAX;
 
-/// How long reports wait before the pace is looked at again.
+/// The minimum delay before the rate limit is checked again.
 const PACE_PAUSE_MS: u64 = 10;
 
-/// This node as the author of what it proposes; in which incarnation says [`super::liveness`].
+/// This node's identity in its proposals. The epoch is kept in [`super::liveness`].
 #[derive(Clone, Copy, Debug)]
 pub struct Author {
     /// The node.
@@ -47,7 +47,7 @@ pub struct Author {
     pub agents_max: u32,
 }
 
-/// The queue in front of the log.
+/// The queue of session operations waiting to be proposed.
 #[derive(Debug, Default)]
 pub struct Batches {
     queue: Mutex<Queue>,
@@ -56,34 +56,34 @@ pub struct Batches {
 
 #[derive(Debug, Default)]
 struct Queue {
-    /// The incarnation that what waits here is proposed in.
+    /// The epoch in which queued operations are proposed.
     epoch: Epoch,
-    /// That incarnation is over, and the next one has not begun.
+    /// Whether `epoch` has ended and the next one has not begun.
     suspended: bool,
     session_ops: VecDeque<Waiting>,
-    /// Who waits for a place of a token or another uid: each asks once, however often its agent speaks meanwhile.
+    /// Outstanding enrollments and renames, so that each is queued only once.
     asking: BTreeSet<Asking>,
     reports: Reports,
-    /// Agents of whom something was dropped with an incarnation: they have to say it again.
+    /// Agents whose reports were dropped at the end of an epoch and must be requested again.
     unsaid: BTreeSet<InstanceUid>,
     pace: Pace,
 }
 
-/// What an agent waits for, besides its session.
+/// Identifies an outstanding enrollment or rename.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Asking {
     Place(InstanceUid),
     OtherUid(InstanceUid),
 }
 
-/// A batch with the incarnation that it belongs to.
+/// A batch of operations and its epoch.
 #[derive(Debug)]
 struct Batch {
     epoch: Epoch,
     ops: Vec<Waiting>,
 }
 
-/// An operation with whoever waits for its answer.
+/// An operation and the channel for its outcome.
 #[derive(Debug)]
 struct Waiting {
     op: SessionOp,
@@ -91,7 +91,7 @@ struct Waiting {
 }
 
 impl Waiting {
-    /// The agent, when this is a report.
+    /// Returns the agent if this operation is a report.
     fn reports_of(&self) -> Option<InstanceUid> {
         match self.op {
             SessionOp::Report { uid, .. } => Some(uid),
@@ -114,8 +114,8 @@ impl Waiting {
         }
     }
 
-    /// Whether it may be proposed in another incarnation than the one it was decided in: a report or release says
-    /// something of a session that is over.
+    /// Whether the operation stays valid in a new epoch. Reports and releases do not, because their
+    /// session has ended.
     fn outlives(&self) -> bool {
         match self.op {
             SessionOp::Claim { .. }
@@ -128,21 +128,22 @@ impl Waiting {
 }
 
 impl Batches {
-    /// What is decided from here on belongs to this incarnation.
+    /// Creates an empty queue for `epoch`.
     pub fn new(epoch: Epoch) -> Self {
         let batches = Self::default();
         batches.queue.lock().epoch = epoch;
         batches
     }
 
-    /// The incarnation is over: nothing is proposed until the next begins.
+    /// Stops proposing until [`Self::resume`] is called with a new epoch.
     pub fn suspend(&self) {
         let mut queue = self.queue.lock();
         queue.suspended = true;
         queue.purge();
     }
 
-    /// A new incarnation has begun, and the agents have forgotten their fences. Agents of whom something was dropped.
+    /// Resumes proposing in a new epoch; all fences must have been cleared. Returns the agents
+    /// whose reports were dropped.
     pub fn resume(&self, epoch: Epoch) -> BTreeSet<InstanceUid> {
         let mut queue = self.queue.lock();
         queue.purge();
@@ -154,8 +155,8 @@ impl Batches {
         unsaid
     }
 
-    /// The session is another node's: nothing that waits here may be said of the agent any more. Whether there was
-    /// anything.
+    /// Drops the queued reports of an agent whose session has moved. Returns whether there were
+    /// any.
     pub fn forget(&self, uid: InstanceUid) -> bool {
         let mut queue = self.queue.lock();
         let ops =
@@ -164,8 +165,10 @@ impl Batches {
         queue.reports.drop_pending(uid) || ops.contains(&uid)
     }
 
-    /// Asks for the session of an agent, whose reports wait for [`Self::claim_settled`]: a grant may find the connection
-    /// gone on which they came. The receiver fails when the node stops first.
+    /// Queues a claim. The receiver fails if the node stops first.
+    ///
+    /// The agent's reports are held until [`Self::claim_settled`], because their connection may
+    /// have closed by the time the claim is granted.
     pub fn claim(
         &self,
         uid: InstanceUid,
@@ -197,19 +200,19 @@ impl Batches {
         outcome
     }
 
-    /// It is known what came of the claim of an agent.
+    /// Releases the reports that were held during the agent's claim.
     pub fn claim_settled(&self, uid: InstanceUid) {
         self.queue.lock().reports.let_on(uid);
         self.wake.notify_one();
     }
 
-    /// The agent is gone without a session: it may have told another node newer things by the time its claim is granted.
-    /// Whether anything it said is dropped.
+    /// Drops the pending report of an agent that disconnected before its claim was granted, since
+    /// another node may get newer data. Returns whether there was one.
     pub fn unsay(&self, uid: InstanceUid) -> bool {
         self.queue.lock().reports.drop_pending(uid)
     }
 
-    /// Gives a session up, after what is still pending for the agent.
+    /// Queues the release of a session, after the agent's pending reports.
     pub fn release(
         &self,
         uid: InstanceUid,
@@ -238,7 +241,7 @@ impl Batches {
         self.wake.notify_one();
     }
 
-    /// Asks for a place of an enrollment token.
+    /// Queues the enrollment of an agent with a token.
     pub fn enroll(
         &self,
         uid: InstanceUid,
@@ -267,10 +270,10 @@ impl Batches {
         outcome
     }
 
-    /// Folds a change of deciding fields into what is pending for the agent.
+    /// Merges an update into the agent's pending report.
     pub fn report(&self, uid: InstanceUid, update: AgentUpdate, fleet: &Consensus, now_ms: u64) {
         let mut queue = self.queue.lock();
-        // under the lock: what has landed before is in this view
+        // Taken under the lock, so that the view includes every batch marked as committed.
         let view = fleet.view();
         let record = view.fleet.agent_record(uid).map(|record| &**record);
         queue.reports.add(uid, update, record, now_ms);
@@ -278,7 +281,7 @@ impl Batches {
         self.wake.notify_one();
     }
 
-    /// How many session changes wait.
+    /// Returns the number of queued session operations.
     pub fn waiting(&self) -> usize {
         self.queue.lock().session_ops.len()
     }
@@ -290,7 +293,7 @@ impl Batches {
         queue.session_ops.is_empty() && queue.reports.is_idle()
     }
 
-    /// Lets nothing out, as if the log were slow, or everything again.
+    /// Pauses or resumes proposing, to simulate a slow log.
     #[cfg(test)]
     pub(super) fn hold_back(&self, held: bool) {
         self.queue.lock().suspended = held;
@@ -302,7 +305,7 @@ impl Batches {
         if let Some(asking) = waiting.asking()
             && !queue.asking.insert(asking)
         {
-            // an earlier message of the agent asks already
+            // An earlier message has already queued this request.
             return;
         }
         queue.session_ops.push_back(waiting);
@@ -310,7 +313,7 @@ impl Batches {
         self.wake.notify_one();
     }
 
-    /// Waits for an operation, the next due report, or the end.
+    /// Waits for a new operation, the next due report, or shutdown.
     async fn wait(&self, clock: &dyn Clock, stop: &CancellationToken) {
         let due_ms = {
             let queue = self.queue.lock();
@@ -336,7 +339,7 @@ impl Batches {
         }
     }
 
-    /// Session changes in the order they came, then the reports that are due.
+    /// Takes the next batch: session operations in arrival order, then due reports.
     fn next_batch(&self, now_ms: u64) -> Batch {
         let mut queue = self.queue.lock();
         let mut batch = Vec::new();
@@ -362,7 +365,7 @@ impl Batches {
         }
     }
 
-    /// A batch is in the log.
+    /// Marks the operations of a batch as no longer in flight.
     fn landed(&self, done: &[Done]) {
         let mut queue = self.queue.lock();
         for done in done {
@@ -375,8 +378,10 @@ impl Batches {
         }
     }
 
-    /// The incarnation of a batch is over. What outlives it waits again, in its order; agents of whom something was
-    /// dropped, unless the next incarnation is still to begin and asks them.
+    /// Requeues the operations of a fenced batch that survive a new epoch.
+    ///
+    /// Returns the agents whose reports were dropped. If the new epoch has not begun yet,
+    /// [`Self::resume`] returns them instead.
     fn refused(&self, batch: Batch) -> BTreeSet<InstanceUid> {
         let mut queue = self.queue.lock();
         for waiting in batch.ops.into_iter().rev() {
@@ -395,7 +400,7 @@ impl Batches {
     }
 }
 
-/// What is to be noted once an operation is in the log.
+/// The bookkeeping to do once an operation is committed.
 enum Done {
     Reported(InstanceUid),
     Asked(Asking),
@@ -418,14 +423,15 @@ impl Waiting {
 }
 
 impl Queue {
-    /// Drops what does not outlive an incarnation.
+    /// Drops the operations that do not survive a new epoch.
     fn purge(&mut self) {
         let mut unsaid = self.drop_ops(Waiting::outlives);
         unsaid.extend(self.reports.drop_all());
         self.unsaid.append(&mut unsaid);
     }
 
-    /// Drops operations that are not to stay; whose reports went with them.
+    /// Keeps only the operations that satisfy `stays`. Returns the agents whose reports were
+    /// dropped.
     fn drop_ops(&mut self, stays: impl Fn(&Waiting) -> bool) -> BTreeSet<InstanceUid> {
         let mut unsaid = BTreeSet::new();
         self.session_ops.retain(|waiting| {
@@ -442,7 +448,7 @@ impl Queue {
         unsaid
     }
 
-    /// The next report that is due and within the pace.
+    /// Takes the next due report, if the rate limit allows it.
     fn next_report(&mut self, now_ms: u64) -> Option<Waiting> {
         if now_ms != AT_THE_END && !self.pace.allows(now_ms) {
             return None;

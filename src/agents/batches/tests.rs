@@ -1,11 +1,11 @@
-//! What is proposed together, and what waits.
+//! Tests of batch size and ordering.
 
 use ampora_raft::records::Health;
 
 use super::*;
 
 #[test]
-fn a_batch_is_never_larger_than_the_fleet_takes() {
+fn batches_stay_within_the_entry_limits() {
     let batches = Batches::default();
     let uid = |n: u16| InstanceUid::from_u128(u128::from(n) + 1);
     for n in 0..2_000 {
@@ -41,7 +41,7 @@ fn a_batch_is_never_larger_than_the_fleet_takes() {
 }
 
 #[test]
-fn what_an_agent_says_does_not_go_with_its_claim() {
+fn reports_are_held_while_a_claim_is_pending() {
     let batches = Batches::new(Epoch(1));
     let (claimed, owned) = (InstanceUid::from_u128(1), InstanceUid::from_u128(2));
     let says = |uid, status: &str| {

@@ -1,8 +1,8 @@
-//! The ledger of reported bodies: how much each agent may bring, and which files nothing needs any more.
+//! Rate limits reported bodies per agent and tracks which files are still referenced.
 //!
-//! Pure: time is an argument, and files are named, not touched. Of the bodies of one kind an agent keeps the newest two,
-//! because the log may not have the newest yet, and the one that its record names. Files that were there before this
-//! process are left to the sweep, because records of other agents may name them.
+//! For each kind of body, an agent keeps the one in its record and the newest two, which may not be
+//! committed yet. Files from before this process started are left to the sweep, because other
+//! records may refer to them. This module does no I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,10 +17,10 @@ const BYTES_PER_MINUTE: u64 = 16 * 1024 * 1024;
 
 const MINUTE_MS: u64 = 60_000;
 
-/// Bodies of one kind that an agent keeps beside the one that its record names.
+/// Bodies kept per agent and kind, in addition to the one in the agent's record.
 const NEWEST: usize = 2;
 
-/// What a body is.
+/// The kind of a reported body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BodyKind {
     /// An effective configuration.
@@ -31,7 +31,7 @@ pub enum BodyKind {
     Components,
 }
 
-/// The agent that brings a body.
+/// The agent that reports a body, and the bodies that its record refers to.
 #[derive(Clone, Copy, Debug)]
 pub struct Reporter {
     /// Its uid.
@@ -44,7 +44,7 @@ pub struct Reporter {
 }
 
 impl Reporter {
-    /// An agent with its record.
+    /// Creates a reporter from the agent's record, if it has one.
     pub fn new(uid: InstanceUid, record: Option<&AgentRecord>, now_ms: u64) -> Self {
         Self {
             uid,
@@ -55,7 +55,7 @@ impl Reporter {
         }
     }
 
-    /// The body of this kind that the record of the agent names.
+    /// Returns the body of this kind that the agent's record refers to.
     fn named(&self, kind: BodyKind) -> Option<BodyHash> {
         match kind {
             BodyKind::Effective => self.effective,
@@ -65,11 +65,11 @@ impl Reporter {
     }
 }
 
-/// Who brought which bodies, and which files this process made for them.
+/// The bodies of each agent, and the files that this process created for them.
 #[derive(Debug, Default)]
 pub(super) struct Ledger {
     agents: BTreeMap<InstanceUid, Account>,
-    /// How many entries of agents have a hash.
+    /// Reference counts by hash.
     needed: BTreeMap<BodyHash, u32>,
     own: BTreeSet<BodyHash>,
 }
@@ -77,14 +77,15 @@ pub(super) struct Ledger {
 /// The bodies of one agent.
 #[derive(Debug, Default)]
 struct Account {
-    /// When all that it brought would have come at the allowed rate.
+    /// The time at which all accepted bodies would have arrived at the allowed rate.
     paid_until_ms: u64,
     /// Oldest first.
     bodies: Vec<(BodyKind, BodyHash)>,
 }
 
 impl Ledger {
-    /// Enters a body and returns those that it replaces and no agent needs; `None` if the agent brings too much.
+    /// Adds a body. Returns the replaced bodies that are now unreferenced, or `None` if the agent
+    /// exceeds its rate limit.
     pub(super) fn enter(
         &mut self,
         reporter: &Reporter,
@@ -106,17 +107,19 @@ impl Ledger {
         Some(self.release(replaced))
     }
 
-    /// A file was made for a body.
+    /// Records that this process created the file for `hash`.
     pub(super) fn made(&mut self, hash: BodyHash) {
         self.own.insert(hash);
     }
 
-    /// Whether a file may be removed: this process made it, and no agent has brought the same body again.
+    /// Stops tracking a file if this process created it and it is unreferenced. Returns whether it
+    /// may be deleted.
     pub(super) fn gives_up(&mut self, hash: BodyHash) -> bool {
         !self.needed.contains_key(&hash) && self.own.remove(&hash)
     }
 
-    /// Forgets agents that are not here any more. Their records may name the files, so that these are left to the sweep.
+    /// Stops tracking agents that left this node. Their files are left to the sweep, because their
+    /// records may refer to them.
     pub(super) fn retain(&mut self, is_here: impl Fn(InstanceUid) -> bool) {
         let mut left = Vec::new();
         self.agents.retain(|uid, account| {
@@ -134,7 +137,7 @@ impl Ledger {
         self.own.retain(|hash| needed.contains_key(hash));
     }
 
-    /// The bodies among these that no agent needs.
+    /// Decrements reference counts and returns the bodies that reach zero.
     fn release(&mut self, bodies: Vec<(BodyKind, BodyHash)>) -> Vec<BodyHash> {
         let mut gone = Vec::new();
         for (_, hash) in bodies {
@@ -150,8 +153,8 @@ impl Ledger {
 }
 
 impl Account {
-    /// Whether a new body is within the rate. One that is larger than the rate of a minute is taken, and those after it
-    /// wait.
+    /// Charges a body to the rate limit and returns whether it is allowed. A body larger than a
+    /// minute's allowance is accepted, but delays later ones.
     fn pays(&mut self, bytes: u64, now_ms: u64) -> bool {
         let from_ms = self.paid_until_ms.max(now_ms);
         if from_ms - now_ms >= MINUTE_MS {
@@ -162,7 +165,7 @@ impl Account {
         true
     }
 
-    /// Takes out what newer bodies of the kind replace.
+    /// Removes and returns the superseded bodies of this kind.
     fn replaced(&mut self, kind: BodyKind, named: Option<BodyHash>) -> Vec<(BodyKind, BodyHash)> {
         let of_kind = self.bodies.iter().filter(|(of, _)| *of == kind);
         let mut older = of_kind.count().saturating_sub(NEWEST);
@@ -192,7 +195,7 @@ mod tests {
         }
     }
 
-    /// An agent brings a body whose file is made. Returns the files that may go.
+    /// Reports a new body and returns the files that may be deleted.
     fn enter(ledger: &mut Ledger, reporter: &Reporter, n: u8) -> Vec<BodyHash> {
         let replaced = ledger.enter(reporter, (BodyKind::Effective, hash(n)), 1_000);
         ledger.made(hash(n));
@@ -202,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn replaced_files_go_at_once_unless_something_names_them() {
+    fn replaced_files_are_deleted_unless_referenced() {
         let mut ledger = Ledger::default();
         for n in 1..=3 {
             assert_eq!(enter(&mut ledger, &agent(1, Some(1)), n), [], "{n}");
@@ -219,9 +222,9 @@ mod tests {
     }
 
     #[test]
-    fn files_that_others_may_name_are_left_alone() {
+    fn files_that_other_records_may_reference_are_kept() {
         let mut ledger = Ledger::default();
-        // these were there before this process
+        // These files predate this process.
         for n in 100..=110 {
             let body = (BodyKind::Effective, hash(n));
             let replaced = ledger.enter(&agent(1, None), body, 1_000);
@@ -243,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn one_agent_brings_so_many_files_and_bytes_a_minute() {
+    fn files_and_bytes_are_rate_limited_per_agent() {
         let bring = |bytes: u64, minutes: u64| {
             let mut account = Account::default();
             let times = (0..minutes * 60).flat_map(|second| [second * 1_000; 100]);

@@ -1,4 +1,4 @@
-//! Sessions between nodes: who has them after reconnects, deaths and quarrels.
+//! Tests of session ownership across reconnects, node failures and conflicts.
 
 use ampora_raft::ids::NodeId;
 use ampora_raft::outcome::Outcome;
@@ -22,7 +22,7 @@ fn agent(server: &AgentServer, speaker: &Speaker) -> std::sync::Arc<Agent> {
 }
 
 #[test]
-fn the_later_connection_has_the_session_and_the_other_node_lets_go() {
+fn later_connection_wins_and_the_previous_owner_detaches() {
     run(async {
         let nodes = Nodes::start(2).await;
         let mut first = Speaker::new(nodes.node(1), 1, 10);
@@ -34,10 +34,10 @@ fn the_later_connection_has_the_session_and_the_other_node_lets_go() {
         let there = agent(nodes.node(1), &first);
         until(|| there.with(|state| state.fence.is_none() && !state.connected)).await;
         until(|| first.is_called(Call::Ping)).await;
-        // a late word of the old socket changes nothing
+        // A late message on the old socket changes nothing.
         first.beat().await;
         assert_eq!(nodes.owner(first.uid), Some(2));
-        // and its end does not either
+        // Neither does closing that socket.
         nodes
             .node(1)
             .leave(&there, first.caller.connection, ReleaseReason::Lost);
@@ -56,7 +56,7 @@ fn of_two_live_agents_with_one_uid_the_first_keeps_it_and_the_newcomer_gets_anot
         second.arrive().await;
         let there = agent(nodes.node(1), &first);
         until(|| there.with(|state| !state.connected)).await;
-        // messages that were under way, then two signs of life
+        // One message that was in flight, then two signs of life.
         for (pause_ms, owner) in [(0, 2), (2_000, 2), (2_000, 1)] {
             nodes.pass(pause_ms);
             assert_eq!(new_uid(&first.beat().await), None);
@@ -73,7 +73,7 @@ fn of_two_live_agents_with_one_uid_the_first_keeps_it_and_the_newcomer_gets_anot
 }
 
 #[test]
-fn an_agent_that_moves_to_and_fro_never_loses_its_uid() {
+fn agent_that_alternates_between_nodes_keeps_its_uid() {
     run(async {
         let nodes = Nodes::start(2).await;
         let mut speaker = Speaker::new(nodes.node(1), 1, 1);
@@ -91,7 +91,7 @@ fn an_agent_that_moves_to_and_fro_never_loses_its_uid() {
     });
 }
 
-/// A claim of `late` that meets the newer session of another node.
+/// Delays a claim until another node owns the session. Returns the late and the newer agent.
 async fn overtaken(nodes: &Nodes) -> (Speaker, Speaker) {
     let server = nodes.node(1);
     server.batches.suspend();
@@ -130,7 +130,7 @@ fn a_late_claim_of_a_live_connection_wins() {
 }
 
 #[test]
-fn a_node_that_was_thought_dead_begins_again_and_claims_whoever_is_there() {
+fn node_declared_dead_starts_a_new_epoch_and_reclaims_its_agents() {
     run(async {
         let nodes = Nodes::start(2).await;
         let (mut stays, mut goes) = (
@@ -143,7 +143,7 @@ fn a_node_that_was_thought_dead_begins_again_and_claims_whoever_is_there() {
         nodes.let_die(2).await;
         assert_eq!(nodes.owner(stays.uid), None);
         assert!(!nodes.node(2).may_act());
-        // one of them has found another node meanwhile
+        // One agent has moved to another node in the meantime.
         let mut elsewhere = goes.again(nodes.node(1), 30);
         elsewhere.arrive().await;
         assert_eq!(nodes.owner(goes.uid), Some(1));
@@ -156,7 +156,7 @@ fn a_node_that_was_thought_dead_begins_again_and_claims_whoever_is_there() {
         assert_eq!(nodes.owner(goes.uid), Some(1));
         let gone = agent(nodes.node(2), &goes);
         until(|| gone.with(|state| !state.connected)).await;
-        // what was said goes on from there
+        // Reports are committed again.
         stays.report_health("well").await;
         until(|| {
             let view = nodes.consensus.view();
@@ -168,7 +168,7 @@ fn a_node_that_was_thought_dead_begins_again_and_claims_whoever_is_there() {
 }
 
 #[test]
-fn what_waited_when_another_node_took_the_session_is_never_said() {
+fn pending_reports_are_dropped_when_the_session_moves() {
     run(async {
         let nodes = Nodes::start(2).await;
         let mut first = Speaker::new(nodes.node(1), 1, 10);
@@ -183,7 +183,7 @@ fn what_waited_when_another_node_took_the_session_is_never_said() {
                 .map(|health| health.status.to_string())
         };
         until(|| status().as_deref() == Some("one")).await;
-        // paced: it waits for a minute
+        // This report is throttled for a minute.
         first.report_health("old").await;
         let mut second = first.again(nodes.node(2), 20);
         second.introduce().await;
@@ -200,7 +200,7 @@ fn what_waited_when_another_node_took_the_session_is_never_said() {
         assert_eq!(reply.flags & 1, 1, "it is asked for everything");
         until(|| nodes.owner(first.uid) == Some(1)).await;
         nodes.pass(120_000);
-        // whoever comes now brings along what is due
+        // A new agent triggers a batch, which includes all due reports.
         let mut other = Speaker::new(nodes.node(1), 2, 12);
         other.introduce().await;
         until(|| nodes.owner(other.uid) == Some(1)).await;
@@ -263,7 +263,7 @@ fn without_renewals_nothing_is_offered_and_everything_is_acknowledged() {
 }
 
 #[test]
-fn a_forgotten_agent_is_let_go() {
+fn forgotten_agent_is_detached() {
     run(async {
         let nodes = Nodes::start(1).await;
         let mut speaker = Speaker::new(nodes.node(1), 1, 10);
@@ -279,26 +279,26 @@ fn a_forgotten_agent_is_let_go() {
 }
 
 #[test]
-fn what_is_said_before_the_claim_is_granted_is_asked_for_again() {
+fn reports_ignored_before_the_grant_are_requested_again() {
     run(async {
         let nodes = Nodes::start(2).await;
         let mut first = Speaker::new(nodes.node(1), 1, 10);
         first.introduce().await;
         until(|| nodes.owner(first.uid) == Some(1)).await;
         let server = nodes.node(2);
-        // as if node 2 had taken the uid from somebody: it waits before it takes it again
+        // Simulate a recent takeover, so that node 2 delays its claim.
         let later_ms = server.clock.boot_ms() + 600_000;
         server.takeovers.took(first.uid, NodeId(3), later_ms);
         let mut second = first.again(server, 20);
         second.introduce().await;
         until(|| server.batches.is_idle()).await;
         let reply = second.introduce().await;
-        assert_eq!(reply.flags & 1, 0, "it has just said everything");
-        second.report_health("said too early").await;
+        assert_eq!(reply.flags & 1, 0, "the agent has just sent its full state");
+        second.report_health("sent too early").await;
         until(|| server.batches.is_idle()).await;
         assert_eq!(nodes.owner(first.uid), Some(1));
         let reply = second.beat().await;
-        assert_eq!(reply.flags & 1, 1, "and nobody has taken it");
+        assert_eq!(reply.flags & 1, 1, "the fleet ignored the report");
     });
 }
 
@@ -309,13 +309,13 @@ fn health(nodes: &Nodes, speaker: &Speaker) -> Option<String> {
 }
 
 #[test]
-fn what_came_over_a_dead_connection_is_not_said_when_its_claim_is_granted_late() {
+fn late_grant_drops_reports_from_a_closed_connection() {
     run(async {
         let nodes = Nodes::start(2).await;
         let mut agent_there = Speaker::new(nodes.node(1), 1, 10);
         agent_there.introduce().await;
         until(|| nodes.owner(agent_there.uid) == Some(1)).await;
-        // its hello was read late, and its claim is slow
+        // The first message is read late, and the claim is slow.
         let slow = nodes.node(2);
         slow.batches.hold_back(true);
         let mut dead = agent_there.again(slow, 20);
@@ -332,7 +332,7 @@ fn what_came_over_a_dead_connection_is_not_said_when_its_claim_is_granted_late()
 }
 
 #[test]
-fn whoever_serves_an_agent_after_its_words_were_dropped_asks_for_everything() {
+fn next_owner_requests_full_state_after_reports_were_dropped() {
     run(async {
         let nodes = Nodes::start(3).await;
         let mut speaker = Speaker::new(nodes.node(1), 1, 10);
@@ -360,7 +360,7 @@ fn whoever_serves_an_agent_after_its_words_were_dropped_asks_for_everything() {
 }
 
 #[test]
-fn what_is_said_before_a_late_claim_is_granted_is_said_then() {
+fn held_reports_are_committed_after_a_late_grant() {
     run(async {
         let nodes = Nodes::start(1).await;
         let slow = nodes.node(1);
@@ -374,7 +374,7 @@ fn what_is_said_before_a_late_claim_is_granted_is_said_then() {
 }
 
 #[test]
-fn what_was_said_before_an_earlier_session_moved_is_asked_for_again() {
+fn reports_dropped_when_an_earlier_session_moves_are_requested_again() {
     run(async {
         let nodes = Nodes::start(2).await;
         let slow = nodes.node(1);
@@ -386,7 +386,7 @@ fn what_was_said_before_an_earlier_session_moved_is_asked_for_again() {
         slow.leave(&here, speaker.caller.connection, ReleaseReason::Lost);
         let mut back = speaker.again(slow, 11);
         back.report_health("back").await;
-        // meanwhile another node takes the session that this one has not given up yet
+        // Another node takes the session before the release is committed.
         let mut passing = speaker.again(nodes.node(2), 20);
         passing.introduce().await;
         until(|| nodes.owner(speaker.uid) == Some(2)).await;

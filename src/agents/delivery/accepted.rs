@@ -1,6 +1,7 @@
-//! Dispatches by selector that operators gave to this node, until their deliveries are counted.
+//! Counts the deliveries of selector dispatches that this node accepted.
 //!
-//! Whether an instruction came to the node that serves its agent is known when there is a delivery, whoever makes it.
+//! The metric distinguishes local from remote agents, which is only known after a dispatch has been
+//! expanded.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +12,7 @@ use parking_lot::Mutex;
 use crate::agents::server::AgentServer;
 use crate::telemetry::dispatches;
 
-/// Dispatches whose deliveries are still to be made; one that is too many is not counted.
+/// The maximum number of tracked dispatches. Further ones are not counted.
 const ACCEPTED_MAX: usize = 4_096;
 
 /// By dispatch, the last agent that was counted.
@@ -19,7 +20,7 @@ const ACCEPTED_MAX: usize = 4_096;
 pub struct Accepted(Mutex<BTreeMap<DispatchId, Option<InstanceUid>>>);
 
 impl Accepted {
-    /// A dispatch was accepted here.
+    /// Starts tracking a dispatch that this node accepted.
     pub fn add(&self, dispatch: DispatchId) {
         let mut accepted = self.0.lock();
         if accepted.len() < ACCEPTED_MAX {
@@ -28,7 +29,7 @@ impl Accepted {
     }
 }
 
-/// Counts the deliveries that were made since the last look.
+/// Counts the deliveries created since the last call.
 pub(super) fn count(server: &AgentServer) {
     let mut accepted = server.accepted.0.lock();
     let view = server.consensus.view();

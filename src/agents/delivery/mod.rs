@@ -1,8 +1,8 @@
-//! The delivery task: hands queued deliveries to the sessions that this node owns.
+//! Hands queued deliveries to the sessions that this node owns.
 //!
-//! Level-triggered: an activation takes no instruction, it reads the fleet; a crash at any
-//! point is repaired by the next activation. A restart is marked as sent before it is written (at most
-//! once), a push of configuration is marked after (at least once).
+//! The task is level-triggered: each run reads the fleet, so the next run repairs a crash at any
+//! point. A restart or custom message is marked as sent before it is written (at most once); a
+//! configuration push is marked afterwards (at least once).
 
 pub mod accepted;
 mod restarts;
@@ -31,24 +31,23 @@ use crate::telemetry::names;
 
 use unsure::{Found, Unsure};
 
-/// What an entry may carry.
+/// The maximum number of marks per log entry.
 pub(crate) const MARKS_MAX: usize = 256;
 
-/// Between two tries of marks that could not be proposed.
+/// The retry interval for marks that could not be committed.
 const MARKS_PERIOD: Duration = Duration::from_secs(1);
 
-/// Marks that follow from what agents did, until they are in the log. Bounded by the deliveries that were
-/// sent, of which each gives one.
+/// Delivery outcomes that are not committed yet. Each sent delivery adds at most one.
 #[derive(Debug, Default)]
 pub struct Evidence {
     marks: Mutex<Vec<Mark>>,
     wake: Notify,
-    /// Marks of what is to be written that were not answered.
+    /// Deliveries whose `Sent` mark may or may not have been committed.
     unsure: Unsure,
 }
 
 impl Evidence {
-    /// Keeps what a session concluded about a delivery.
+    /// Queues a mark for each session event that ends a delivery.
     pub fn conclude(&self, agent: InstanceUid, events: Vec<Event>) {
         let marks: Vec<_> = events
             .into_iter()
@@ -60,7 +59,7 @@ impl Evidence {
         }
     }
 
-    /// How many marks wait.
+    /// Returns the number of pending marks.
     pub fn waiting(&self) -> usize {
         self.marks.lock().len()
     }
@@ -72,8 +71,8 @@ impl Evidence {
 }
 
 impl AgentServer {
-    /// Takes what time led a session to conclude. An agent that is served elsewhere by now has said there how a push
-    /// went.
+    /// Turns session events into marks. If this node no longer owns the agent, the outcome of a
+    /// push is read from the fleet.
     pub fn conclude(&self, agent: &Agent, events: Vec<Event>) {
         let events = self.explain_restarts(agent.uid, events);
         if events.is_empty() {
@@ -105,7 +104,7 @@ impl AgentServer {
 }
 
 impl AgentServer {
-    /// Concludes restarts whose time is over with what was seen of the agent, and returns all other events.
+    /// Fails timed-out restarts with an explanation, and returns all other events.
     fn explain_restarts(&self, agent: InstanceUid, mut events: Vec<Event>) -> Vec<Event> {
         for event in events.extract_if(.., |event| matches!(event, Event::RestartTimedOut(_))) {
             let view = self.consensus.view();
@@ -182,14 +181,14 @@ pub async fn drive_deliveries(server: Arc<AgentServer>, stop: CancellationToken)
     }
 }
 
-/// Runs until `stop`: proposes what the evidence says of deliveries.
+/// Proposes pending marks until `stop` is cancelled.
 pub async fn drive_marks(server: Arc<AgentServer>, stop: CancellationToken) {
     let mut tick = tokio::time::interval(MARKS_PERIOD);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         tokio::select! {
             () = server.evidence.wake.notified() => {}
-            // what could not be proposed waits for better times
+            // Retry marks that could not be committed.
             _ = tick.tick() => {}
             () = stop.cancelled() => return,
         }
@@ -224,8 +223,9 @@ pub fn is_waiting(server: &AgentServer, uid: InstanceUid) -> bool {
             .is_some()
 }
 
-/// Hands the queued deliveries of one agent to its session. Called by the task for sockets, and by a poll
-/// for agents that poll, because only then is there somebody to write to.
+/// Hands an agent's queued deliveries to its session.
+///
+/// The delivery task calls this for WebSocket agents. For polling agents, each poll calls it.
 pub async fn hand_over(server: &AgentServer, uid: InstanceUid) {
     let Some(agent) = server.registry.get(uid) else {
         return;
@@ -233,7 +233,7 @@ pub async fn hand_over(server: &AgentServer, uid: InstanceUid) {
     let view = server.consensus.view();
     let mut waiting: Vec<_> = server.evidence.unsure.of(uid);
     waiting.extend(view.fleet.queued_for(uid));
-    // in the order in which they were given, each once
+    // Deliver in creation order, without duplicates.
     waiting.sort_unstable();
     waiting.dedup();
     for dispatch in waiting {
@@ -265,7 +265,7 @@ pub async fn hand_over(server: &AgentServer, uid: InstanceUid) {
                 message_type,
                 data,
             } => {
-                // the rest waits for the mailbox, in order
+                // Later deliveries wait too, to preserve the order.
                 if !agent.has_room_for_message() {
                     return;
                 }
@@ -285,7 +285,8 @@ pub async fn hand_over(server: &AgentServer, uid: InstanceUid) {
     }
 }
 
-/// Marks something as sent that is to be written once at most; whether this node, and nobody else, writes it now.
+/// Marks an at-most-once delivery as sent. Returns whether the caller has the exclusive right to
+/// write it.
 async fn may_write(
     server: &AgentServer,
     dispatch: DispatchId,
@@ -302,12 +303,12 @@ async fn may_write(
                 asking.answered();
                 return true;
             }
-            // a proposal that reached the leader twice is answered for the second time
+            // If the proposal reached the leader twice, this is the outcome of the duplicate.
             Some(false) => {}
             None => return false,
         }
     }
-    // this turn, or an earlier one that was not answered, has marked it, and nobody else had one since
+    // A mark from this attempt, or from an earlier one in doubt, has not been followed by a write.
     let is_unwritten = asking.answered() || was_queued;
     is_unwritten && unsure::look(server, dispatch, uid, Some(fence)) == Found::Ours
 }
@@ -324,7 +325,7 @@ async fn push(
         return;
     };
     if asking.again && unsure::look(server, dispatch, uid, Some(fence)) != Found::Queued {
-        // marked and pushed: the session waits for what the agent says
+        // Already pushed and marked; the session is waiting for the agent's status.
         asking.answered();
         return;
     }
@@ -337,7 +338,7 @@ async fn push(
         return;
     };
     match agent.push_config(Token(dispatch.0)) {
-        // a crash between the write and the mark pushes once more
+        // A crash between the write and the mark repeats the push.
         Ok(()) => {
             let taken = mark_sent(server, dispatch, uid, fence, Some(version.hash)).await;
             if taken == Some(true) {
@@ -362,7 +363,7 @@ fn fail(server: &AgentServer, dispatch: DispatchId, agent: InstanceUid, error: D
     });
 }
 
-/// Whether the mark was taken; `None` when that is not known.
+/// Returns whether the mark took effect, or `None` if that is unknown.
 async fn mark_sent(
     server: &AgentServer,
     dispatch: DispatchId,
@@ -403,15 +404,15 @@ async fn propose_marks(server: &AgentServer, marks: Vec<Mark>) -> Option<Vec<u16
                 return Some(taken);
             }
             if let Outcome::Rejected(Rejection::Fenced(_)) = outcome {
-                // what this incarnation knows may still be said by the next
+                // The marks can be proposed again in the next epoch.
                 server.liveness.doubt(epoch);
                 return None;
             }
-            tracing::error!(?outcome, "marks of deliveries were refused");
+            tracing::error!(?outcome, "delivery marks were rejected");
             Some(Vec::new())
         }
         Err(error) => {
-            tracing::debug!(%error, "marks of deliveries were not committed");
+            tracing::debug!(%error, "cannot commit delivery marks");
             None
         }
     }

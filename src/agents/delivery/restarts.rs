@@ -1,4 +1,4 @@
-//! Why a restart was not confirmed in time, by what the fleet knows of the agent.
+//! Explains, from the agent's record, why a restart was not confirmed in time.
 
 use ampora_proto::session::RESTART_CONFIRM_MS;
 use ampora_raft::fleet::Fleet;
@@ -7,10 +7,10 @@ use ampora_raft::records::{AgentRecord, DeliveryError};
 
 use crate::agents::convert::clip;
 
-/// The process may have been new a moment before the node noted that the command was written.
+/// Tolerance for a new process that appears just before the command is recorded as written.
 const EARLY_MS: u64 = 2_000;
 
-/// Agents of one name that are looked at.
+/// The maximum number of agents with the same name to examine.
 const NAMESAKES_MAX: usize = 64;
 
 /// The error of a restart that was not confirmed within [`RESTART_CONFIRM_MS`].
@@ -39,7 +39,7 @@ pub(super) fn error(fleet: &Fleet, uid: InstanceUid, wall_ms: u64) -> DeliveryEr
     DeliveryError::AgentFailed(clip(&text))
 }
 
-/// An agent that looks the same and appeared since the restart.
+/// Finds an agent with the same name and type that first appeared after the restart.
 fn successor<'a>(fleet: &'a Fleet, agent: &AgentRecord, wall_ms: u64) -> Option<&'a AgentRecord> {
     let since_ms = wall_ms.saturating_sub(RESTART_CONFIRM_MS + EARLY_MS);
     let namesakes = fleet.namesakes(&agent.description.name);

@@ -1,7 +1,7 @@
-//! Marks that the log did not answer: they may have been taken, and nothing was written for them yet.
+//! Tracks deliveries in doubt: their `Sent` mark was proposed, but the outcome is unknown.
 //!
-//! Nothing else would look at these deliveries again, because nothing about them changes. They are proposed again until
-//! the log answers; then it is known whether the mark is there, and that this node alone may still write.
+//! No effect would trigger another check of these deliveries, so the mark is retried until the log
+//! answers. Only then does this node know whether it may write the instruction.
 
 use std::collections::BTreeSet;
 
@@ -11,8 +11,8 @@ use parking_lot::Mutex;
 
 use super::{AgentServer, fail};
 
-/// Deliveries of this process that are being marked, and those whose mark is not known. Bounded by the deliveries that were
-/// queued for its agents.
+/// Deliveries that are being marked or are in doubt. Bounded by the deliveries queued for this
+/// node's agents.
 #[derive(Debug, Default)]
 pub(super) struct Unsure(Mutex<Deliveries>);
 
@@ -22,18 +22,18 @@ struct Deliveries {
     unknown: BTreeSet<(InstanceUid, DispatchId)>,
 }
 
-/// The marking of a delivery. One that ends without an answer, whoever waited for it or went, leaves it unsure.
+/// An attempt to mark a delivery. Dropping it without an answer leaves the delivery in doubt.
 #[derive(Debug)]
 pub(super) struct Asking<'a> {
     unsure: &'a Unsure,
     delivery: (InstanceUid, DispatchId),
-    /// Whether an earlier try was not answered.
+    /// Whether an earlier attempt left the delivery in doubt.
     pub(super) again: bool,
     answered: bool,
 }
 
 impl Unsure {
-    /// Begins to mark a delivery, if nobody else does.
+    /// Starts an attempt to mark a delivery, unless one is in progress.
     pub(super) fn ask(&self, uid: InstanceUid, dispatch: DispatchId) -> Option<Asking<'_>> {
         let delivery = (uid, dispatch);
         let mut deliveries = self.0.lock();
@@ -48,7 +48,7 @@ impl Unsure {
         })
     }
 
-    /// Nothing is to be known about it any more.
+    /// Stops tracking a delivery.
     pub(super) fn forget(&self, uid: InstanceUid, dispatch: DispatchId) {
         self.0.lock().unknown.remove(&(uid, dispatch));
     }
@@ -72,7 +72,7 @@ impl Unsure {
 }
 
 impl Asking<'_> {
-    /// The log has answered.
+    /// Ends the attempt with a known outcome. Returns whether the delivery was in doubt before.
     pub(super) fn answered(mut self) -> bool {
         self.answered = true;
         self.again
@@ -89,18 +89,18 @@ impl Drop for Asking<'_> {
     }
 }
 
-/// What has become of a delivery whose mark was not answered.
+/// The state of a delivery in doubt, according to the fleet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Found {
-    /// It waits: the mark is proposed again.
+    /// The delivery is still queued, so the mark must be proposed again.
     Queued,
-    /// It is marked by this very session, and nobody has written it.
+    /// The current session marked the delivery as sent.
     Ours,
-    /// Nothing of it may be written any more.
+    /// The delivery must not be written any more.
     Over,
 }
 
-/// Looks what the fleet says by now. What this node marked in a session that is over was never written, and ends.
+/// Looks up a delivery in the fleet. Fails it if this node marked it in a session that has ended.
 pub(super) fn look(
     server: &AgentServer,
     dispatch: DispatchId,
@@ -131,7 +131,7 @@ pub(super) fn look(
     Found::Over
 }
 
-/// Ends what was marked for agents that are not served here any more.
+/// Resolves the deliveries in doubt of agents that this node no longer serves.
 pub(super) fn leave_to_others(server: &AgentServer) {
     for (uid, dispatch) in server.evidence.unsure.all() {
         let agent = server.registry.get(uid);
@@ -147,18 +147,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_not_answered_is_unsure_and_asked_by_one_at_a_time() {
+    fn attempts_are_exclusive_and_stay_in_doubt_until_answered() {
         let unsure = Unsure::default();
         let uid = InstanceUid::from_u128;
         for (agent, dispatch) in [(1, 7), (2, 1), (2, u64::MAX), (3, 0)] {
             drop(unsure.ask(uid(agent), DispatchId(dispatch)));
         }
         assert_eq!(unsure.of(uid(2)), [DispatchId(1), DispatchId(u64::MAX)]);
-        let asking = unsure.ask(uid(2), DispatchId(1)).expect("nobody asks");
+        let asking = unsure
+            .ask(uid(2), DispatchId(1))
+            .expect("no attempt is in progress");
         assert!(asking.again);
         assert!(unsure.ask(uid(2), DispatchId(1)).is_none());
         assert!(asking.answered());
-        let asking = unsure.ask(uid(2), DispatchId(1)).expect("nobody asks");
+        let asking = unsure
+            .ask(uid(2), DispatchId(1))
+            .expect("no attempt is in progress");
         assert!(!asking.again);
         assert!(!asking.answered());
         unsure.forget(uid(3), DispatchId(0));

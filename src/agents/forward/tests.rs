@@ -1,4 +1,4 @@
-//! Polls that come to either of two nodes, whatever the way between them does.
+//! Tests of polls that alternate between two nodes.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -12,7 +12,7 @@ use crate::agents::testing::{Nodes, run, until};
 use crate::agents::timers::release_silent_polls;
 use crate::opamp::{Agents, Transport as By};
 
-/// The way from one node to another.
+/// An in-memory link to another node.
 struct Way {
     to: Arc<AgentServer>,
     open: AtomicBool,
@@ -53,7 +53,7 @@ struct Poller {
 }
 
 impl Poller {
-    /// What the agent hears, or that it is to come back.
+    /// Returns the reply, or `None` if the agent is told to retry.
     async fn poll(&mut self, server: &Arc<AgentServer>) -> Option<wire::ServerToAgent> {
         let mut message = wire::AgentToServer {
             instance_uid: Bytes::copy_from_slice(self.uid.as_bytes()),
@@ -78,7 +78,7 @@ impl Poller {
     }
 }
 
-/// Two nodes that reach each other.
+/// Links two nodes in both directions.
 fn joined(nodes: &Nodes) -> [Arc<Way>; 2] {
     [(1, 2), (2, 1)].map(|(from, to)| {
         let way = Arc::new(Way {
@@ -115,10 +115,10 @@ fn polls_to_either_node_are_one_session() {
     });
 }
 
-/// The second poll of a new agent is heard by a node that does not know yet whose the first one was. A machine that stalls
-/// may let the claim of the second come first: of some agents one is enough.
+/// A new agent's second poll reaches a node that has not seen the first claim yet. On a stalled
+/// machine the second claim may win, so one success among several agents is enough.
 #[test]
-fn polls_that_overtake_the_news_of_their_session_are_one_session() {
+fn poll_that_races_with_the_first_claim_joins_its_session() {
     run(async {
         let nodes = Nodes::start(2).await;
         let [there, _back] = joined(&nodes);
@@ -127,7 +127,7 @@ fn polls_that_overtake_the_news_of_their_session_are_one_session() {
             let [mut first, mut second] = [0, 1].map(|sequence| Poller { uid, sequence });
             let hops = there.hops.load(Ordering::Relaxed);
             let polls = tokio::join!(first.poll(nodes.node(2)), second.poll(nodes.node(1)));
-            // who is to come back has met a claim that took long
+            // A request to retry means that the claim was slow.
             let flags = [polls.0, polls.1].map(|reply| reply.map_or(u64::MAX, |reply| reply.flags));
             if flags == [0, 0] && nodes.owner(uid) == Some(2) {
                 assert_eq!(there.hops.load(Ordering::Relaxed), hops + 1);
@@ -154,12 +154,15 @@ fn an_owner_that_does_not_answer_loses_the_session_once_in_a_minute() {
         until(|| nodes.owner(agent.uid) == Some(1)).await;
         let left = nodes.node(2);
         until(|| left.registry.get(agent.uid).is_none()).await;
-        // the other node may take it back, once
+        // The other node may take the session back once.
         assert!(agent.poll(left).await.is_some());
         until(|| nodes.owner(agent.uid) == Some(2)).await;
         let left = nodes.node(1);
         until(|| left.registry.get(agent.uid).is_none()).await;
-        assert!(agent.poll(left).await.is_none(), "it comes back later");
+        assert!(
+            agent.poll(left).await.is_none(),
+            "the agent is told to retry"
+        );
         assert_eq!(nodes.owner(agent.uid), Some(2));
         nodes.pass(60_000);
         assert!(agent.poll(left).await.is_some());
@@ -168,7 +171,7 @@ fn an_owner_that_does_not_answer_loses_the_session_once_in_a_minute() {
 }
 
 #[test]
-fn who_does_not_own_the_session_asks_nobody_else() {
+fn forwarded_poll_is_never_forwarded_again() {
     run(async {
         let nodes = Nodes::start(1).await;
         let exchange = Exchange {
@@ -193,9 +196,9 @@ fn who_does_not_own_the_session_asks_nobody_else() {
     });
 }
 
-/// It is given up once, because nobody could know; from then on its silence is its interval.
+/// The agent times out once, before its polling interval is known.
 #[test]
-fn agent_that_polls_every_ten_minutes_is_given_up_once() {
+fn agent_that_polls_every_ten_minutes_times_out_only_once() {
     run(async {
         let nodes = Nodes::start(1).await;
         let server = nodes.node(1);
@@ -214,7 +217,7 @@ fn agent_that_polls_every_ten_minutes_is_given_up_once() {
                 until(|| nodes.owner(agent.uid).is_none()).await;
             }
         }
-        // three times its interval is too long for any agent
+        // Any agent times out after three of its intervals.
         nodes.pass(1_300_000);
         release_silent_polls(server);
         until(|| nodes.owner(agent.uid).is_none()).await;

@@ -1,4 +1,4 @@
-//! What is noted of agents: each thing once, under the session that it was said in.
+//! Tests that each change is recorded once, under the right session.
 
 use ampora_raft::ids::NodeId;
 use ampora_raft::proposal::{Proposal, Retention};
@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::*;
 use crate::agents::testing::{Nodes, Speaker, run, until};
 
-/// Kinds of what a node has noted since the last look.
+/// Drains the history queue and returns the kinds of its events.
 fn kinds(server: &AgentServer) -> Vec<EventKind> {
     let notes = server.history.take_all();
     notes.iter().map(|note| note.said.kind()).collect()
@@ -89,7 +89,7 @@ fn packages(version: &str, percent: f64) -> wire::AgentToServer {
     }
 }
 
-/// A message with all that the others say.
+/// Merges four messages into one.
 fn everything(parts: [wire::AgentToServer; 4]) -> wire::AgentToServer {
     let [health, status, effective, packages] = parts;
     wire::AgentToServer {
@@ -112,7 +112,7 @@ fn usual(at: u64) -> wire::AgentToServer {
 }
 
 #[test]
-fn each_thing_is_noted_once_however_often_it_is_said() {
+fn repeated_reports_are_recorded_once() {
     run(async {
         let nodes = Nodes::start(1).await;
         let server = nodes.node(1);
@@ -134,13 +134,13 @@ fn each_thing_is_noted_once_however_often_it_is_said() {
             kinds(server),
             [Health, ConfigStatus, EffectiveConfig, Packages]
         );
-        // times and progress are no news, and nor is who it is
+        // Timestamps, progress and a repeated description are not changes.
         agent.say(usual(2)).await;
         agent.introduce().await;
         agent.beat().await;
         assert_eq!(kinds(server), []);
 
-        // one thing at a time, and back: whatever the record shows by then
+        // Each change and its reversal are recorded, even if the fleet record lags.
         for _ in 0..2 {
             agent.say(health("StatusRecoverableError", 3)).await;
             assert_eq!(kinds(server), [Health]);
@@ -160,12 +160,12 @@ fn each_thing_is_noted_once_however_often_it_is_said() {
 }
 
 #[test]
-fn capabilities_are_noted_with_the_description() {
+fn capabilities_are_recorded_with_the_description() {
     run(async {
         let nodes = Nodes::start(1).await;
         let server = nodes.node(1);
         let mut agent = Speaker::new(server, 1, 10);
-        // it has still to say who it is
+        // The agent has no description yet.
         agent.beat().await;
         agent.is_served().await;
         assert_eq!(kinds(server), [EventKind::Connected]);
@@ -195,7 +195,7 @@ fn capabilities_are_noted_with_the_description() {
 }
 
 #[test]
-fn an_agent_that_comes_back_says_nothing_new() {
+fn reconnect_with_unchanged_state_records_only_the_connection() {
     run(async {
         let nodes = Nodes::start(2).await;
         let mut agent = Speaker::new(nodes.node(1), 1, 10);
@@ -222,7 +222,7 @@ fn an_agent_that_comes_back_says_nothing_new() {
 }
 
 #[test]
-fn what_changed_meanwhile_is_news() {
+fn baseline_follows_changes_made_on_another_node() {
     run(async {
         let nodes = Nodes::start(2).await;
         let mut first = Speaker::new(nodes.node(1), 1, 10);
@@ -235,7 +235,7 @@ fn what_changed_meanwhile_is_news() {
         until(|| nodes.node(2).batches.is_idle()).await;
         let mut third = second.again(nodes.node(1), 30);
         third.introduce().await;
-        // what this node heard before says nothing any more
+        // The baseline from this node's earlier session no longer applies.
         third.say(effective("x: 1")).await;
         until(|| nodes.owner(third.uid) == Some(1)).await;
         until(|| {
@@ -249,7 +249,7 @@ fn what_changed_meanwhile_is_news() {
 }
 
 #[test]
-fn every_end_has_its_reason() {
+fn disconnect_events_carry_their_reason() {
     run(async {
         let nodes = Nodes::start(1).await;
         let server = nodes.node(1);
@@ -262,7 +262,7 @@ fn every_end_has_its_reason() {
             })
             .await;
         assert_eq!(ends(server), [Ended::Goodbye]);
-        // the socket of one that said goodbye says nothing more
+        // Closing the socket after a goodbye adds no event.
         if let Some(served) = server.registry.get(agent.uid) {
             server.leave(&served, agent.caller.connection, ReleaseReason::Lost);
         }
@@ -291,7 +291,7 @@ fn every_end_has_its_reason() {
 }
 
 #[test]
-fn what_is_said_before_the_session_is_noted_after_it() {
+fn reports_during_a_claim_are_recorded_after_the_grant() {
     run(async {
         let nodes = Nodes::start(1).await;
         let server = nodes.node(1);
@@ -314,7 +314,7 @@ fn what_is_said_before_the_session_is_noted_after_it() {
         let noted: Vec<_> = notes.iter().map(|note| note.said.kind()).collect();
         use EventKind::{Connected, Description, Health};
         assert_eq!(noted, [Connected, Description, Health]);
-        // the newest of its kind, and it is not news once more
+        // The newest held report has become the baseline.
         agent.say(health("StatusRecoverableError", 2)).await;
         assert_eq!(kinds(server), []);
         assert_eq!(server.history.kept_bytes(), 0);
@@ -322,7 +322,7 @@ fn what_is_said_before_the_session_is_noted_after_it() {
 }
 
 #[test]
-fn what_was_said_without_a_session_goes_with_the_connection() {
+fn held_reports_are_dropped_on_disconnect() {
     run(async {
         let nodes = Nodes::start(1).await;
         let server = nodes.node(1);
@@ -346,7 +346,7 @@ fn what_was_said_without_a_session_goes_with_the_connection() {
 }
 
 #[test]
-fn the_end_of_a_session_whose_owner_died_is_noted_by_who_finds_it() {
+fn retention_records_the_end_of_sessions_whose_owner_died() {
     run(async {
         let nodes = Nodes::start(2).await;
         let mut agent = Speaker::new(nodes.node(2), 1, 10);
@@ -371,7 +371,7 @@ fn the_end_of_a_session_whose_owner_died_is_noted_by_who_finds_it() {
             panic!("{notes:?}");
         };
         assert_eq!(why, Ended::OwnerDied(NodeId(2)));
-        // the next pass finds nothing
+        // The next pass finds nothing.
         let before = nodes.consensus.view();
         nodes.propose(Proposal::Retention(given.clone())).await;
         server.owners_died(&before.fleet, &given);

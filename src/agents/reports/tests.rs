@@ -1,4 +1,4 @@
-//! The pace at which deciding fields reach the log.
+//! Tests of merging and throttling updates.
 
 use std::sync::Arc;
 
@@ -59,7 +59,7 @@ fn status(status: ConfigStatus) -> AgentUpdate {
 }
 
 #[test]
-fn first_change_goes_at_once_and_the_next_waits_five_seconds() {
+fn first_change_is_immediate_and_the_next_waits_five_seconds() {
     let (mut reports, record) = (Reports::default(), record());
     reports.add(UID, says(health(false, "a")), Some(&record), 1_000);
     assert!(reports.next_due(1_000).is_some());
@@ -77,7 +77,7 @@ fn first_change_goes_at_once_and_the_next_waits_five_seconds() {
 }
 
 #[test]
-fn turning_unhealthy_goes_at_once_and_only_the_way_back_waits() {
+fn turning_unhealthy_is_immediate_and_recovery_is_throttled() {
     let (mut reports, record) = (Reports::default(), record());
     reports.add(UID, status(ConfigStatus::Applied), Some(&record), 0);
     assert!(reports.next_due(0).is_some());
@@ -90,7 +90,7 @@ fn turning_unhealthy_goes_at_once_and_only_the_way_back_waits() {
 }
 
 #[test]
-fn a_failure_that_was_forgiven_is_news_again() {
+fn cleared_failure_is_proposed_again() {
     let (mut reports, mut record) = (Reports::default(), record());
     let failed = || AgentUpdate {
         config: Some(ConfigReport {
@@ -111,7 +111,7 @@ fn a_failure_that_was_forgiven_is_news_again() {
 }
 
 #[test]
-fn texts_alone_go_once_a_minute() {
+fn text_changes_are_proposed_once_a_minute() {
     let (mut reports, record) = (Reports::default(), record());
     reports.add(UID, says(health(true, "a")), Some(&record), 0);
     assert!(reports.next_due(0).is_some());
@@ -130,14 +130,14 @@ fn configuration_status_never_waits() {
 }
 
 #[test]
-fn what_the_fleet_has_is_not_proposed() {
+fn unchanged_state_is_not_proposed() {
     let (mut reports, record) = (Reports::default(), record());
     reports.add(UID, says(health(true, "")), Some(&record), 0);
     assert!(reports.next_due(u64::MAX).is_none());
 }
 
 #[test]
-fn a_change_that_is_taken_back_in_time_is_not_proposed() {
+fn change_reverted_while_pending_is_not_proposed() {
     let (mut reports, record) = (Reports::default(), record());
     reports.add(UID, says(health(false, "")), Some(&record), 0);
     reports.add(UID, says(health(true, "")), Some(&record), 0);
@@ -152,11 +152,11 @@ fn a_status_is_compared_with_what_is_in_flight() {
     applied.config.status = ConfigStatus::Applied;
     reports.add(UID, status(ConfigStatus::Applying), Some(&applied), 0);
     assert!(reports.next_due(0).is_some());
-    // the fleet does not show the first word yet, and the second takes it back
+    // The second status reverts the first, which is still in flight.
     reports.add(UID, status(ConfigStatus::Applied), Some(&applied), 1);
     assert!(
         reports.next_due(1).is_some(),
-        "not taken for news of yesterday"
+        "must not be dropped as unchanged"
     );
     reports.landed(UID);
     reports.landed(UID);
@@ -165,7 +165,7 @@ fn a_status_is_compared_with_what_is_in_flight() {
 }
 
 #[test]
-fn a_failure_is_not_hidden_by_the_word_that_follows() {
+fn failure_is_not_hidden_by_the_next_status() {
     let (mut reports, record) = (Reports::default(), record());
     for word in [
         ConfigStatus::Applying,

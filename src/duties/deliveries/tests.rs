@@ -1,4 +1,4 @@
-//! Deliveries between nodes: who ends what a dead node has sent, and what never leaves any more.
+//! Tests of deliveries when agents move and nodes fail.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -49,7 +49,7 @@ fn perform_on(server: &Arc<AgentServer>, tasks: &Tasks) {
 }
 
 #[test]
-fn what_a_dead_node_has_sent_is_ended_by_the_holder_and_never_leaves() {
+fn lease_holder_fails_deliveries_of_a_dead_node_without_resending() {
     run(async {
         let nodes = Nodes::start(2).await;
         let tasks = Tasks::new();
@@ -100,7 +100,7 @@ fn a_restart_of_an_agent_that_comes_to_another_node_has_succeeded() {
 }
 
 #[test]
-fn what_waits_for_an_agent_that_left_in_order_and_came_to_another_node_ends() {
+fn unwritten_delivery_fails_when_the_agent_moves_to_another_node() {
     run(async {
         let nodes = Nodes::start(2).await;
         let tasks = Tasks::new();
@@ -125,7 +125,7 @@ fn what_waits_for_an_agent_that_left_in_order_and_came_to_another_node_ends() {
     });
 }
 
-/// Who is written a restart, on a node whose time passes.
+/// Dispatches a restart to an agent on node 1 and waits until it is written.
 async fn told_to_restart(nodes: &Nodes, speaker: &Speaker) -> DispatchId {
     let dispatch = restart(nodes, Target::Agent(speaker.uid)).await;
     let agent = nodes.node(1).registry.get(speaker.uid).expect("is served");
@@ -145,7 +145,7 @@ async fn told_to_restart(nodes: &Nodes, speaker: &Speaker) -> DispatchId {
 }
 
 #[test]
-fn restart_that_is_not_confirmed_says_what_was_seen() {
+fn unconfirmed_restart_explains_the_cause() {
     run(async {
         let nodes = Nodes::start(1).await;
         let server = nodes.node(1);

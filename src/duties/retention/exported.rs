@@ -1,4 +1,4 @@
-//! What may leave the fleet because Postgres has it. Without Postgres everything may.
+//! Tracks export progress, so that retention only deletes what Postgres already has.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -12,14 +12,14 @@ use tokio_util::sync::CancellationToken;
 use crate::agents::server::AgentServer;
 use crate::history::postgres::External;
 
-/// Between two looks: what may leave has been there for days.
+/// The polling interval. Retention periods are days, so it can be long.
 const LOOK: Duration = Duration::from_secs(60);
 
-/// How far the fleet has been exported, as this node knows it; clones know the same.
+/// The export progress known to this node. Clones share their state.
 #[derive(Clone, Debug, Default)]
 pub struct Exported(Option<Arc<Marks>>);
 
-/// Nothing before somebody has asked.
+/// The export cursors; zero until they have been read.
 #[derive(Debug, Default)]
 struct Marks {
     audit: AtomicU64,
@@ -27,26 +27,28 @@ struct Marks {
 }
 
 impl Exported {
-    /// Where Postgres is asked for, and only there, things wait for it: also while what is configured cannot work.
+    /// Creates the tracker. If Postgres is configured, even incorrectly, retention waits for the
+    /// export.
     pub fn new(is_asked_for: bool) -> Self {
         Self(is_asked_for.then(Arc::default))
     }
 
-    /// Whether an audit record may go.
+    /// Whether an audit record may be deleted.
     pub fn has_audit(&self, seq: u64) -> bool {
         self.0
             .as_ref()
             .is_none_or(|marks| seq <= marks.audit.load(Ordering::Relaxed))
     }
 
-    /// Whether the deliveries of a finished dispatch may go.
+    /// Whether the deliveries of a finished dispatch may be deleted.
     pub fn has_dispatch(&self, id: DispatchId) -> bool {
         self.0
             .as_ref()
             .is_none_or(|marks| id.0 <= marks.dispatches.load(Ordering::Relaxed))
     }
 
-    /// Keeps up with what Postgres has until `stop`: any node may come to let go of rows.
+    /// Polls the cursors until `stop` is cancelled. Runs on every node, because any of them may
+    /// take over retention.
     pub async fn follow(
         self,
         server: Arc<AgentServer>,
@@ -57,7 +59,7 @@ impl Exported {
             loop {
                 let lineage = server.consensus.view().fleet.meta().lineage;
                 if let Err(error) = self.refresh(&external, lineage).await {
-                    tracing::debug!(%error, "what Postgres has of the fleet is not known anew");
+                    tracing::debug!(%error, "cannot read the export progress from Postgres");
                 }
                 tokio::time::sleep(LOOK).await;
             }
@@ -68,7 +70,7 @@ impl Exported {
         }
     }
 
-    /// Asks Postgres anew for a lineage. What it does not answer stays as it was known.
+    /// Reads the cursors of a lineage. On failure, the previous values remain.
     async fn refresh(&self, external: &External, lineage: u128) -> Result<(), Error> {
         let Some(marks) = &self.0 else {
             return Ok(());
@@ -91,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn without_postgres_nothing_waits_and_with_it_all_that_it_has_not() {
+    fn retention_waits_for_the_export_only_with_postgres() {
         let embedded = Exported::default();
         assert!(embedded.has_audit(9) && embedded.has_dispatch(DispatchId(9)));
         let marks = Arc::new(Marks::default());

@@ -1,5 +1,4 @@
-//! Retention in Postgres, and what may leave the fleet because it is there. One node does it, under a lease whose fence
-//! Postgres looks at as well.
+//! Retention in Postgres. One node runs it under a lease, whose fence Postgres checks too.
 
 use std::time::Duration;
 
@@ -10,13 +9,13 @@ use crate::duties::leases::LeaseGuard;
 use crate::history::postgres::pause::Pause;
 use crate::history::postgres::{External, Part};
 
-/// Between two looks at the tables: what is kept for days may stay some minutes longer.
+/// The interval between passes. Retention periods are days, so it can be long.
 const PERIOD: Duration = Duration::from_secs(600);
 
-/// Steps of one look; the next ones are of the next look.
+/// The maximum number of steps per pass.
 const STEPS_MAX: usize = 1_000;
 
-/// What is kept.
+/// The retention periods in days.
 #[derive(Clone, Copy, Debug)]
 pub struct Days {
     /// `history.retention_days`.
@@ -38,7 +37,7 @@ pub async fn perform(lease: LeaseGuard, external: External, days: Days) {
                 PERIOD
             }
             Err(error) => {
-                // where it is merely away, whoever exports says so
+                // The exporter already reports an unreachable server.
                 if !error.is_away() {
                     external.fails(Part::Upkeep, error.reason());
                 }
@@ -64,7 +63,7 @@ async fn pass(lease: &LeaseGuard, external: &External, days: Days) -> Result<(),
         };
         let swept = sweep(&mut connection, held, kept).await?;
         if swept.partitions + swept.audit + swept.deliveries > 0 {
-            tracing::info!(?swept, "what has had its time left Postgres");
+            tracing::info!(?swept, "deleted expired data from Postgres");
         }
         busy = swept.busy;
         if !swept.more {
@@ -74,7 +73,7 @@ async fn pass(lease: &LeaseGuard, external: &External, days: Days) -> Result<(),
     if busy > 0 {
         tracing::warn!(
             days = busy,
-            "days that have had their time are read for long: they stay until nobody does"
+            "cannot drop expired partitions while long queries read them; retrying later"
         );
     }
     Ok(())

@@ -1,5 +1,5 @@
-//! Who belongs to a group whose change is on trial or whose rollout is open, and how they stand: one pass over a copy of
-//! the fleet, in strides, for all such groups together.
+//! Collects the members of all groups with an active rollout, and their status, in one pass over
+//! the fleet.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,25 +13,25 @@ use super::judge::{Member, Stand};
 use super::tally::{Standing, Tally};
 use crate::agents::confirmed::{accepts, is_confirmed};
 
-/// Records looked at before other tasks get their turn: some hundred microseconds.
+/// The number of records processed before yielding, which takes a few hundred microseconds.
 const STRIDE: usize = 1024;
 
 /// The members of one group.
 #[derive(Debug, Default)]
 pub struct Census {
-    /// Members that can answer, or that went away with the version, in the order of their placement.
+    /// Members that are connected, or that disconnected after receiving the version, by placement.
     pub members: Vec<Member>,
     /// How many of them are connected.
     pub connected: u32,
     /// Connected members that are unhealthy since they were sent the version.
     pub unhealthy: Vec<(InstanceUid, Spell)>,
-    /// Members that carry a failure with this version from an earlier trial, by placement.
+    /// Members that failed with this version in an earlier rollout, by placement.
     pub stale: Vec<(u64, InstanceUid)>,
-    /// The same members as the open rollout counts them.
+    /// The progress counts of the open rollout.
     pub tally: Tally,
 }
 
-/// The members of every such group.
+/// Takes the census of every group with a candidate version or an open rollout.
 pub async fn take(fleet: &Fleet, now_ms: u64) -> BTreeMap<Arc<str>, Census> {
     let mut groups: BTreeMap<Arc<str>, Census> = fleet
         .on_trial(now_ms)
@@ -96,7 +96,7 @@ fn note(groups: &mut BTreeMap<Arc<str>, Census>, fleet: &Fleet, record: &AgentRe
     census.members.extend(member);
 }
 
-/// How a member stands to the version of the open rollout, which may have no trial any more.
+/// Returns a member's progress in an open rollout, whose version may no longer be a candidate.
 fn standing(fleet: &Fleet, open: &RolloutRecord, record: &AgentRecord, now_ms: u64) -> Standing {
     let hash = open.to.hash;
     let rollout = fleet.rollout(&open.group);
@@ -132,8 +132,10 @@ fn stand(record: &AgentRecord, session: Session, trial: &Trial, is_unhealthy: bo
     }
 }
 
-/// An agent that is away counts only if it left while the window was open and had the version: it may be away because
-/// of it. Records of agents that are gone for longer, and of short jobs that ended in order, say nothing.
+/// Returns the status of a disconnected member.
+///
+/// It only counts if it received the version and left during the current batch, since the version
+/// may be the cause. A confirmed agent that disconnected cleanly stays confirmed.
 fn stand_of_absent(record: &AgentRecord, trial: &Trial) -> Option<Stand> {
     let left_ms = record.released.map(|released| released.at_ms);
     let is_gone = left_ms.is_some_and(|left_ms| left_ms < trial.opened_at_ms);
@@ -149,8 +151,8 @@ fn stand_of_absent(record: &AgentRecord, trial: &Trial) -> Option<Stand> {
     })
 }
 
-/// The bad health of an agent that has the version, if it began after the window was opened. An agent that was
-/// unhealthy before is not so because of the version.
+/// Returns the unhealthy period of an agent that has the version, if it began after the batch was
+/// opened. Earlier problems are not caused by the version.
 fn spell_of(record: &AgentRecord, session: Session, trial: &Trial) -> Option<Spell> {
     let health = record.health.as_ref().filter(|health| !health.healthy)?;
     let is_opened = trial.opened_ms > 0 && health.since_ms >= trial.opened_ms;
@@ -160,7 +162,7 @@ fn spell_of(record: &AgentRecord, session: Session, trial: &Trial) -> Option<Spe
     })
 }
 
-/// Whether the agent was sent the version, or speaks of it.
+/// Whether the agent was sent the version or reports it.
 fn has_seen(record: &AgentRecord, hash: ConfigHash) -> bool {
     record.config.sent_hash == Some(hash) || record.config.reported_hash.as_deref() == Some(&hash.0)
 }

@@ -1,33 +1,33 @@
-//! How long agents stay unhealthy. A reboot, a reconnect or a moment of bad health says nothing about a configuration;
-//! bad health that lasts does.
+//! Tracks how long agents stay unhealthy, so that brief problems do not count against a rollout.
 
 use std::collections::BTreeMap;
 
 use ampora_raft::ids::{Fence, InstanceUid};
 
-/// Bad health counts after so long, or after `rollout.confirm_timeout_seconds` if that is shorter.
+/// The time after which an unhealthy agent counts as failed, unless
+/// `rollout.confirm_timeout_seconds` is shorter.
 pub const UNHEALTHY_MS: u64 = 30_000;
 
-/// Names one period of bad health of an agent on one session.
+/// Identifies an uninterrupted unhealthy period of an agent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Spell {
     /// Wall time at which it began.
     pub since_ms: u64,
-    /// The session: another one begins another period.
+    /// The session's fence. A new session starts a new period.
     pub fence: Fence,
 }
 
-/// The members of a group that are unhealthy, each with the fleet time at which that was seen first.
+/// The unhealthy members of a group, with the fleet time at which each was first observed.
 ///
-/// A duty that begins on another node begins to count again, which costs half a minute.
+/// The timers restart when the duty moves to another node.
 #[derive(Debug, Default)]
 pub struct HealthWatch {
     seen: BTreeMap<InstanceUid, (Spell, u64)>,
 }
 
 impl HealthWatch {
-    /// Notes who is unhealthy now. Returns the agents that have been so for `limit_ms`, and the time at which the next
-    /// one will have been.
+    /// Updates the set of unhealthy agents. Returns those that have been unhealthy for `limit_ms`,
+    /// and the time at which the next one reaches it.
     pub fn observe(
         &mut self,
         unhealthy: &[(InstanceUid, Spell)],
@@ -69,7 +69,7 @@ mod tests {
             (uid(3), spell(5, 3)),
         ];
         assert_eq!(watch.observe(&all, 30, 100), (vec![], Some(130)));
-        // the second reconnected, the third was healthy for a moment
+        // The second agent reconnected, and the third was briefly healthy.
         let later = [
             (uid(1), spell(5, 1)),
             (uid(2), spell(5, 9)),

@@ -1,100 +1,100 @@
-//! The next step of a change: a pure function of who belongs to the group, how each of them stands, and time.
+//! Plans the next step of a rollout, as a pure function of the members' status and time.
 //!
-//! It is slow start as TCP has it. A window is open: ten agents first, in a small group one. When no agent in it is
-//! waited for any more, the threshold moves on by as many agents as it covers times the share of the window that
-//! confirmed, so that it doubles when all did and stands still when none did. Windows below ten agents, which agents
-//! that went away leave behind, are judged with those before them.
+//! The algorithm resembles TCP slow start. The first batch has ten agents, or one in a small group.
+//! When a batch is complete, the number of covered agents grows by the share of the batch that
+//! confirmed: it doubles if all did, and stays the same if none did. A batch that has shrunk below
+//! ten agents is evaluated together with the preceding agents.
 //!
-//! Only agents that can answer count. One that polls may be dead for minutes before that shows, so that it counts from
-//! its first request after the window was opened.
+//! A polling agent can be dead for minutes without being noticed, so it only counts from its first
+//! request after the batch was opened.
 
 use ampora_raft::proposal::RolloutMove;
 use ampora_raft::records::Trial;
 
-/// The first window.
+/// The size of the first batch.
 pub const FIRST_WINDOW: usize = 10;
 
-/// A group with fewer members begins with one of them: ten would be most of it.
+/// Groups below this size start with a single agent.
 pub const SMALL_GROUP: usize = 2 * FIRST_WINDOW;
 
-/// A window that is complete stays open this long: an agent that breaks right after it has applied a version
-/// says so within it.
+/// The pause after a complete batch, to catch agents that break right after applying the version.
 pub const PAUSE_MS: u64 = 2_000;
 
-/// A window in which no agent has been heard waits this long before it gives its places to others.
+/// The time after which a batch in which no agent has polled is extended to other agents.
 pub const QUIET_MS: u64 = 10_000;
 
-/// How a member of the group stands to the next version.
+/// A member's status with respect to the next version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stand {
-    /// It runs it.
+    /// The agent runs the version.
     Confirmed,
-    /// It failed in this trial.
+    /// The agent failed in this rollout.
     Failed,
-    /// It is connected and has not said how it went, or is unhealthy with it.
+    /// The agent is connected, but has not reported a result or is unhealthy.
     Waiting,
-    /// It polls, and has not asked since the version reached it.
+    /// The agent has not polled since it became eligible.
     Unheard,
-    /// It got the version and went away, maybe because of it.
+    /// The agent received the version and disconnected, possibly because of it.
     Gone,
 }
 
-/// A member that takes configuration.
+/// A member that accepts remote configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Member {
-    /// Where it stands in the order of this version.
+    /// Its position in the rollout order.
     pub placement: u64,
-    /// How it stands.
+    /// Its status.
     pub stand: Stand,
 }
 
-/// What the judgement is about.
+/// The input of the planner.
 #[derive(Clone, Copy, Debug)]
 pub struct Case<'a> {
     /// Members in the order of their placement.
     pub members: &'a [Member],
-    /// Agents below it want the next version.
+    /// Agents placed below this value are offered the next version.
     pub threshold: u64,
-    /// The window.
+    /// The candidate version and its current batch.
     pub trial: &'a Trial,
-    /// How long a window waits.
+    /// The time that a batch has to confirm.
     pub timeout_ms: u64,
-    /// Fleet time since when agents could answer: the window was open and somebody watched it.
+    /// Fleet time since which the batch has been open and observed by this duty.
     pub since_ms: u64,
-    /// Fleet time since when nobody is waited for, as far as it was seen.
+    /// Fleet time at which the batch was first seen to be complete.
     pub complete_since_ms: Option<u64>,
     /// Fleet time.
     pub now_ms: u64,
 }
 
-/// What to do now.
+/// The planner's decision.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
     /// This step is due.
     Move(RolloutMove),
-    /// Nothing before that fleet time, unless something changes. `is_complete`: nobody is waited for.
+    /// No step is due yet.
     Wait {
-        /// When to look again; `None` when time alone changes nothing.
+        /// Fleet time of the next check; `None` if only a change of the fleet can make a step due.
         until_ms: Option<u64>,
-        /// Whether nobody in the window is waited for.
+        /// Whether no agent of the batch is outstanding.
         is_complete: bool,
     },
 }
 
-/// The window in numbers.
+/// The member counts of the current batch.
 struct Window {
     covered: usize,
-    /// Who came with this window.
+    /// Agents added by this batch.
     own: usize,
-    /// How many of those have been heard.
+    /// Agents added by this batch, except those that have not polled.
     own_heard: usize,
-    /// Whose words count: these, and as many before them as make ten; without those that were not heard.
+    /// Agents evaluated: the batch, padded to ten with preceding agents, except those that have not
+    /// polled.
     heard: usize,
     confirmed: usize,
     waiting: usize,
 }
 
-/// Judges a change that is under way.
+/// Decides the next step of a rollout.
 pub fn judge(case: &Case<'_>) -> Verdict {
     let total = case.members.len();
     let window = count(case);
@@ -116,7 +116,7 @@ pub fn judge(case: &Case<'_>) -> Verdict {
         if has(Stand::Unheard) && !is_over {
             return wait(Some(ends_ms), true);
         }
-        // a version that nobody runs is not settled: whoever comes next is the first to try it
+        // A version that no agent runs is untested and must not settle.
         return if has(Stand::Confirmed) {
             Verdict::Move(RolloutMove::Settle)
         } else {
@@ -154,7 +154,7 @@ fn count(case: &Case<'_>) -> Window {
     };
     let covered = below(case.threshold);
     let base = below(case.trial.base).min(covered);
-    // the words of one agent decide nothing: a small window is judged together with those before it
+    // A small batch is too small a sample, so include preceding agents.
     let from = base.min(covered.saturating_sub(FIRST_WINDOW));
     let of = |from: usize, stand: Stand| {
         let members = case.members[from..covered].iter();
@@ -170,10 +170,10 @@ fn count(case: &Case<'_>) -> Window {
     }
 }
 
-/// How many agents the next window may cover.
+/// Returns the total number of agents that the next step may cover.
 ///
-/// Agents that were not heard leave their places to others, because they did not get the version; those that got it
-/// and went silent do not. Until one agent has confirmed, agents of a small group try the version one after another.
+/// Agents that never polled are replaced, because they did not receive the version. Agents that
+/// received it and went silent are not. A small group tries one agent at a time until one confirms.
 fn target(window: &Window, total: usize, is_opened: bool, is_over: bool) -> usize {
     let first = if total < SMALL_GROUP { 1 } else { FIRST_WINDOW };
     if !is_opened || window.covered == 0 {

@@ -1,11 +1,11 @@
-//! The duty `rollout`: moves what changes of groups may reach.
+//! The `rollout` duty, which advances rollouts.
 //!
-//! Level-triggered: a round takes no instruction, it looks at a copy of the fleet and proposes the steps that
-//! are due, each as a compare-and-set on what it saw. So it may be woken too often or run twice without harm;
-//! the lease under which it runs spares work, and no more than that.
+//! The duty is level-triggered: each round reads the fleet and proposes the due steps as
+//! compare-and-set operations. Extra or concurrent rounds are harmless, so the lease only avoids
+//! duplicate work.
 //!
-//! Agents that refuse a version while it is on its way are counted by the entry that carries their report. This duty
-//! counts those that stay unhealthy, and judges a version that has settled, because both need time or the size of the
+//! `apply` counts agents that reject a version during a rollout. This duty counts agents that stay
+//! unhealthy and evaluates settled versions, because both depend on time or on the size of the
 //! group.
 
 pub mod census;
@@ -31,28 +31,27 @@ use self::judge::{Case, Verdict, judge};
 use self::notices::Notices;
 use crate::duties::leases::LeaseGuard;
 
-/// At least this long between two rounds: what arrives meanwhile is looked at together.
+/// The minimum pause between rounds, during which changes accumulate.
 const ROUND_PAUSE: Duration = Duration::from_millis(50);
 
-/// A look that took long is followed by a pause so many times as long, so that the duty costs a twentieth of
-/// a processor at most.
+/// The pause after a round as a multiple of its duration. Limits the duty to 5% of a core.
 const REST_FACTOR: u32 = 20;
 
-/// After a proposal that was not committed.
+/// The retry delay after a failed proposal.
 const RETRY_MS: u64 = 1_000;
 
-/// What a round remembers for the next.
+/// The state carried from one round to the next.
 #[derive(Debug, Default)]
 struct Seen {
     groups: BTreeMap<Arc<str>, GroupWatch>,
-    /// Fleet time at which the last notes of rollouts were proposed.
+    /// Fleet time at which rollout progress was last proposed.
     noted_ms: u64,
 }
 
-/// What a round remembers of one group.
+/// The state of one group between rounds.
 #[derive(Debug, Default)]
 struct GroupWatch {
-    /// The revision of the rollout, and since when its window is complete.
+    /// The rollout's revision, and the time at which its batch became complete.
     complete: Option<(u64, u64)>,
     health: HealthWatch,
 }
@@ -76,8 +75,11 @@ pub async fn perform(lease: LeaseGuard) {
     }
 }
 
-/// Looks at every change that is on trial once; the fleet time at which to look again at the latest, and how long
-/// this node had to work for it. Waiting for the log is no work: a leader that dies then would cost minutes of rest.
+/// Checks every active rollout once. Returns the fleet time of the next check and the duration of
+/// the census.
+///
+/// The duration excludes waiting for the log; otherwise a leader failure would cause a pause of
+/// minutes.
 async fn round(
     lease: &LeaseGuard,
     seen: &mut Seen,
@@ -115,7 +117,7 @@ async fn round(
     (wake, took)
 }
 
-/// Does what is due for one group; when to look again.
+/// Advances the rollout of one group. Returns the time of the next check.
 async fn look(
     lease: &LeaseGuard,
     fleet: &Fleet,
@@ -140,7 +142,7 @@ async fn look(
             seen: rollout.revision,
             to,
         });
-        // what became of it wakes the duty
+        // The effect of the step wakes the duty again.
         let is_done = propose(lease, name, step).await;
         return (!is_done).then_some(now_ms + RETRY_MS);
     }
@@ -188,7 +190,7 @@ fn count(
     (is_due && is_known).then_some(RolloutMove::Count { unhealthy, members })
 }
 
-/// Proposes what is due; when to look again.
+/// Carries out the planner's decision. Returns the time of the next check.
 async fn act(
     lease: &LeaseGuard,
     name: &Arc<str>,
@@ -225,19 +227,19 @@ async fn act(
     }
 }
 
-/// Whether the proposal is in the log, or is no longer wanted.
+/// Proposes a step. Returns `false` if it should be retried.
 async fn propose(lease: &LeaseGuard, name: &str, proposal: Proposal) -> bool {
     match lease.propose(proposal).await {
         Ok(committed) => {
             let outcome = committed.outcome;
             let moved = matches!(outcome, Outcome::Rejected(Rejection::RolloutMoved(_)));
             if outcome != Outcome::Done && !moved {
-                tracing::error!(group = name, ?outcome, "a step of a change was refused");
+                tracing::error!(group = name, ?outcome, "a rollout step was rejected");
             }
             true
         }
         Err(error) => {
-            tracing::debug!(group = name, %error, "a step of a change was not committed");
+            tracing::debug!(group = name, %error, "cannot commit a rollout step");
             false
         }
     }

@@ -1,4 +1,4 @@
-//! Tells the log of this node about versions that were taken back: one warning each, from the node that has the duty.
+//! Logs one warning for each quarantined version, on the node that runs the rollout duty.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -8,10 +8,10 @@ use ampora_raft::ids::ConfigHash;
 
 use crate::view::redact;
 
-/// What the duty finds when it begins may have happened while no node had it; what is older was told.
+/// When the duty starts, older quarantines are assumed to have been logged by the previous holder.
 const UNTOLD_MS: u64 = 60_000;
 
-/// The quarantines that were told. It is as large as what groups keep in quarantine.
+/// The quarantines already logged. Bounded by the quarantines in the fleet.
 #[derive(Debug, Default)]
 pub struct Notices {
     told: Option<BTreeSet<(Arc<str>, ConfigHash, u64)>>,

@@ -1,5 +1,7 @@
-//! How far rollouts have come, for people: counted with the census, and noted in the log so that every node shows the
-//! same and a rollout keeps its numbers when its agents are gone.
+//! Counts the progress of rollouts for display.
+//!
+//! The counts are written to the log, so that all nodes show the same numbers and keep them after
+//! agents are deleted.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,10 +15,10 @@ use super::census::Census;
 use super::{RETRY_MS, propose};
 use crate::duties::leases::LeaseGuard;
 
-/// Notes of all rollouts are one entry, at most once in so long.
+/// The minimum interval between progress entries. One entry covers all rollouts.
 const NOTE_EVERY_MS: u64 = 1_000;
 
-/// Members of a group by how they stand to the version of its open rollout.
+/// The member counts of a group's open rollout.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
     /// Members that are connected, or were sent the version.
@@ -31,14 +33,14 @@ pub struct Tally {
     pub holding: u32,
 }
 
-/// How one member stands to the version.
+/// One member's progress with the version.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Standing {
     /// It is connected.
     pub is_connected: bool,
     /// It was sent the version, or reports it.
     pub has_seen: bool,
-    /// It reports the version, whatever became of it.
+    /// It reports the version, with any status.
     pub reports: bool,
     /// It runs the version.
     pub is_confirmed: bool,
@@ -68,7 +70,7 @@ impl Tally {
             ..
         } = known.counts;
         if known.state == RolloutState::RollingBack {
-            // agents that went back had come so far
+            // Keep the highest counts, since agents are now leaving the version.
             return RolloutCounts {
                 agents: agents.max(self.agents),
                 confirmed: confirmed.max(self.confirmed),
@@ -85,18 +87,18 @@ impl Tally {
     }
 }
 
-/// What a rollout waits for.
+/// The condition that an open rollout is waiting for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Wait {
-    /// Nothing.
+    /// The rollout has finished.
     Over,
-    /// Time: nothing before then.
+    /// The rollout cannot finish before this fleet time.
     Until(u64),
-    /// Agents, or an operator.
+    /// The rollout is waiting for agents or an operator.
     Others,
 }
 
-/// What an open rollout waits for at this time. `settled_ms` is when its version settled.
+/// Determines what an open rollout is waiting for. `settled_ms` is when its version settled.
 fn wait(
     known: &RolloutRecord,
     tally: Tally,
@@ -104,7 +106,7 @@ fn wait(
     (timeout_ms, now_ms): (u64, u64),
 ) -> Wait {
     let (from_ms, is_done) = match known.state {
-        // a version that no connected agent runs has not succeeded
+        // A version that no connected agent runs has not succeeded.
         RolloutState::Running => (settled_ms, tally.confirmed > 0 || tally.connected == 0),
         RolloutState::RollingBack if tally.holding == 0 => return Wait::Over,
         RolloutState::RollingBack => (Some(known.changed_at_ms), true),
@@ -134,7 +136,7 @@ fn settled_ms(fleet: &Fleet, known: &RolloutRecord) -> Option<u64> {
     is_settled.then(|| at_ms.unwrap_or(known.changed_at_ms))
 }
 
-/// Notes what is new of all open rollouts; the time at which to look again.
+/// Proposes the changed progress of all open rollouts. Returns the time of the next check.
 pub async fn note(
     lease: &LeaseGuard,
     fleet: &Fleet,
@@ -173,7 +175,7 @@ pub async fn note(
     }
     *noted_ms = now_ms;
     let is_more = notes.len() > ROLLOUT_NOTES_MAX;
-    // rollouts that end go first: they leave their places to others
+    // Finished rollouts go first, because they need no space in later entries.
     notes.sort_by_key(|note| !note.is_over);
     notes.truncate(ROLLOUT_NOTES_MAX);
     let is_done = propose(lease, "*", Proposal::NoteRollouts(notes)).await;
@@ -213,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn members_are_counted_by_how_they_stand() {
+    fn members_are_counted_by_progress() {
         let connected = Standing {
             is_connected: true,
             ..Standing::default()
@@ -260,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rollout_is_over_when_its_time_is_and_an_agent_runs_it() {
+    fn rollout_finishes_after_the_timeout_if_an_agent_runs_it() {
         let running = record(RolloutState::Running);
         let at = |tally, settled_ms, now_ms| wait(&running, tally, settled_ms, (60, now_ms));
         let (nobody, mut some) = (Tally::default(), Tally::default());
@@ -276,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rollout_is_back_when_no_connected_agent_has_the_version() {
+    fn rollback_finishes_when_no_connected_agent_has_the_version() {
         let back = record(RolloutState::RollingBack);
         let mut tally = Tally {
             agents: 9,

@@ -1,4 +1,4 @@
-//! The events of this node on their way from its spool into Postgres.
+//! Exports this node's events from its spool to Postgres.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -18,29 +18,29 @@ use crate::history::writer::Flushed;
 use crate::telemetry::history::{self as counted, Dropped};
 use crate::telemetry::names;
 
-/// Between two looks while nothing is flushed.
+/// The polling interval while no events are flushed.
 const LOOK: Duration = Duration::from_secs(1);
 
-/// After so long without a word Postgres is asked whether it is there: readiness tells of it although nothing happens.
+/// The interval of health checks while idle, which keep the readiness status current.
 const ASKED_EVERY_MS: u64 = 5_000;
 
 /// The latest state is written at least this often while events come one by one.
 const SETTLES_EVERY_MS: u64 = 1_000;
 
-/// Between two looks at whether the schema and the partitions are there.
+/// The interval between checks of the schema and partitions.
 const PREPARED_FOR_MS: u64 = 60_000;
 
-/// What an export is about.
+/// The dependencies of the export task.
 pub struct Export {
-    /// Where to.
+    /// The destination.
     pub external: External,
-    /// Where from.
+    /// The source.
     pub spool: Arc<Spool>,
-    /// That there is more.
+    /// Signals newly flushed events.
     pub flushed: Flushed,
     /// The clocks.
     pub clock: Arc<dyn Clock>,
-    /// Knows which cluster this is.
+    /// Provides the cluster's lineage.
     pub consensus: Consensus,
     /// Days of history that are kept: older events share the oldest partition.
     pub kept_days: u32,
@@ -54,9 +54,9 @@ impl std::fmt::Debug for Export {
     }
 }
 
-/// Exports until `stop`.
+/// Exports until `stop` is cancelled.
 ///
-/// On a thread of its own, because the spool is a disk.
+/// Runs on its own thread, because reading the spool blocks.
 pub async fn drive(export: Export, stop: CancellationToken) {
     let runtime = tokio::runtime::Handle::current();
     let work = move || {
@@ -68,24 +68,23 @@ pub async fn drive(export: Export, stop: CancellationToken) {
         });
     };
     if let Err(error) = tokio::task::spawn_blocking(work).await {
-        tracing::error!(%error, "the export of history has ended");
+        tracing::error!(%error, "the history export task failed");
     }
 }
 
-/// Boot times at which Postgres answered.
+/// The cached results of checking Postgres.
 #[derive(Debug, Default)]
 struct Contact {
-    /// That tables and partitions are there.
+    /// Boot time of the last successful schema check.
     prepared_ms: Option<u64>,
-    /// At all.
+    /// Boot time of the last response of any kind.
     last_ms: Option<u64>,
-    /// A lineage and its number there. A node that joins another cluster goes on in this process.
+    /// The lineage and its number in Postgres. It changes when this node joins another cluster.
     lineage: Option<(u128, u64)>,
 }
 
 impl Contact {
-    /// Makes sure that all is ready, as often as that is worth it, and that Postgres is there; answers the number of the
-    /// cluster.
+    /// Runs the schema and health checks that are due. Returns the cluster's number in Postgres.
     async fn keep(&mut self, export: &Export) -> Result<u64, Error> {
         let now_ms = export.clock.boot_ms();
         let within = |at_ms: Option<u64>, ms| at_ms.is_some_and(|at_ms| now_ms < at_ms + ms);
@@ -125,7 +124,7 @@ async fn work(mut export: Export) -> Infallible {
         match run(&export, &mut exporter, &mut contact).await {
             Ok(()) => {
                 pause.reset();
-                // when the writer has ended, what it left is exported by the next start
+                // If the writer has stopped, remaining events are exported after the next start.
                 let more = tokio::time::timeout(LOOK, export.flushed.more());
                 if let Ok(false) = more.await {
                     tokio::time::sleep(LOOK).await;
@@ -141,7 +140,7 @@ async fn work(mut export: Export) -> Infallible {
     }
 }
 
-/// Exports what is there.
+/// Exports all flushed events.
 async fn run(
     export: &Export,
     exporter: &mut Exporter,
@@ -161,14 +160,14 @@ async fn run(
         if set_back > 0 {
             tracing::warn!(
                 events = set_back,
-                "Postgres has less than it had, and the spool has not either"
+                "Postgres lost events that are no longer in the spool"
             );
             Dropped::SetBack.count(set_back);
         }
         if exported > 0 {
             contact.last_ms = Some(export.clock.boot_ms());
         }
-        // it may be long until there is nothing more to do
+        // Report success after each step, because a backlog can take long to drain.
         export.external.goes(Part::Export);
         if !more {
             metrics::gauge!(names::HISTORY_LAG).set(0.0);
@@ -178,7 +177,7 @@ async fn run(
     }
 }
 
-/// How old the oldest event is that waits.
+/// Sets the lag gauge to the age of the oldest unexported event.
 fn show_lag(export: &Export) {
     match export.spool.oldest_at_ms() {
         Ok(Some(at_ms)) => {
@@ -186,11 +185,11 @@ fn show_lag(export: &Export) {
             metrics::gauge!(names::HISTORY_LAG).set(lag.as_secs_f64());
         }
         Ok(None) => metrics::gauge!(names::HISTORY_LAG).set(0.0),
-        Err(error) => tracing::debug!(%error, "the spool does not say how old it is"),
+        Err(error) => tracing::debug!(%error, "cannot read the age of the oldest spooled event"),
     }
 }
 
-/// The whole chain of reasons in one line.
+/// Formats an error and its causes as one line.
 fn reason(error: &(dyn std::error::Error + 'static)) -> String {
     match error.downcast_ref::<Error>() {
         Some(error) => error.reason(),

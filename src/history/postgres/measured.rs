@@ -1,4 +1,4 @@
-//! Queries of Postgres as metrics.
+//! Metrics for Postgres queries.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use ampora_storage::postgres::{Observer, Target};
 use crate::clock::SystemClock;
 use crate::telemetry::names;
 
-/// Times with the clock of this process, and tells the metrics.
+/// Records the duration of queries in a histogram.
 pub(super) struct Measured;
 
 impl Observer for Measured {

@@ -1,8 +1,7 @@
-//! History in Postgres, as a node uses it: its events leave the spool, one node exports what the fleet keeps of its own,
-//! and one looks after the tables.
+//! A node's handle to Postgres, and the status of the tasks that write to it.
 //!
-//! Every node runs the [`exporter`].
-//! Postgres may be away at any moment and for as long as it likes: what waits for it waits where it is.
+//! Every node runs the [`exporter`]. The audit export and retention are duties under a lease. While
+//! Postgres is unavailable, data waits in the spool or the fleet.
 
 pub mod exporter;
 mod measured;
@@ -18,17 +17,17 @@ use tokio::sync::watch;
 use self::measured::Measured;
 use crate::config::{self, PostgresTls};
 
-/// Postgres with what is known of how it goes; clones are the same one.
+/// The Postgres servers and the status of the tasks that use them. Clones share their state.
 #[derive(Clone, Debug)]
 pub struct External {
     /// Its servers.
     pub servers: Arc<Postgres>,
     standing: Arc<Mutex<Standing>>,
-    /// The tables are those of this program.
+    /// Whether the schema has the version that this build expects.
     prepared: Arc<watch::Sender<bool>>,
 }
 
-/// How the last tries went.
+/// The current error of each task.
 #[derive(Debug)]
 struct Standing {
     export: Option<String>,
@@ -37,24 +36,24 @@ struct Standing {
     upkeep: Option<String>,
 }
 
-/// Who tries.
+/// A task that writes to Postgres.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Part {
     /// The export of the spool.
     Export,
-    /// Partitions for the days to come.
+    /// The creation of partitions for the coming days.
     Days,
-    /// That of audit and deliveries.
+    /// The export of audit records and deliveries.
     Ledger,
     /// Retention.
     Upkeep,
 }
 
 impl External {
-    /// What is configured; `None` where history stays with the nodes. Connects to nobody yet.
+    /// Creates the handle without connecting. Returns `None` if Postgres is not configured.
     ///
     /// # Errors
-    /// When what is configured can never work, such as a file of authorities that is none.
+    /// Fails if the configuration is unusable, for example because the CA file is invalid.
     pub fn of(config: &config::Postgres) -> Result<Option<Self>, Error> {
         let Some(options) = options(config) else {
             return Ok(None);
@@ -71,7 +70,7 @@ impl External {
         }))
     }
 
-    /// Why history does not go to Postgres as it should; nothing while it does.
+    /// Returns the error of the first failing task, if any.
     pub fn trouble(&self) -> Option<String> {
         let standing = self.standing.lock();
         let all = [
@@ -83,28 +82,28 @@ impl External {
         all.into_iter().flatten().next().cloned()
     }
 
-    /// Waits until the tables are those of this program, as far as this node knows.
+    /// Waits until the schema is known to be current.
     pub(crate) async fn prepared(&self) {
-        // the sender is in `self`: it is not closed
+        // Cannot fail, because `self` owns the sender.
         drop(self.prepared.subscribe().wait_for(|ready| *ready).await);
     }
 
-    /// A part does what it should.
+    /// Clears a task's error and logs the recovery.
     pub(crate) fn goes(&self, part: Part) {
         if self.note(part, None).is_some() {
-            tracing::info!(?part, "history goes to Postgres");
+            tracing::info!(?part, "writing history to Postgres");
         }
     }
 
-    /// A part does not.
+    /// Sets a task's error and logs it if it is new.
     pub(crate) fn fails(&self, part: Part, reason: String) {
         let before = self.note(part, Some(reason.clone()));
         if before.as_ref() != Some(&reason) {
-            tracing::warn!(?part, %reason, "history does not go to Postgres: it waits");
+            tracing::warn!(?part, %reason, "cannot write history to Postgres; retrying");
         }
     }
 
-    /// Notes how it goes, and answers how it went before.
+    /// Replaces a task's error and returns the previous one.
     fn note(&self, part: Part, trouble: Option<String>) -> Option<String> {
         let mut standing = self.standing.lock();
         let noted = match part {
@@ -116,13 +115,13 @@ impl External {
         std::mem::replace(noted, trouble)
     }
 
-    /// While this is kept, the duty is this node's, and its troubles are.
+    /// Returns a guard to hold while this node performs a duty.
     pub(crate) fn performs(&self, part: Part) -> Performs {
         Performs(self.clone(), part)
     }
 }
 
-/// A duty that this node performs.
+/// Clears a duty's error when this node stops performing it.
 pub(crate) struct Performs(External, Part);
 
 impl Drop for Performs {
@@ -131,7 +130,7 @@ impl Drop for Performs {
     }
 }
 
-/// How to reach Postgres by this configuration.
+/// Returns the connection options, or `None` if Postgres is not configured.
 pub fn options(config: &config::Postgres) -> Option<Options> {
     let url = config.url.as_ref()?.expose().clone();
     Some(Options {
@@ -148,13 +147,13 @@ pub fn options(config: &config::Postgres) -> Option<Options> {
     })
 }
 
-/// Makes the schema ready: the tables of this program, and partitions for the days to come.
+/// Migrates the schema and creates partitions for the coming days.
 async fn prepare(external: &External) -> Result<(), Error> {
     let servers = &external.servers;
     match servers.check().await {
         Ok(_version) => {}
         Err(error @ Error::SchemaNewer { .. }) => {
-            // nobody here writes to it any more
+            // Stop all writers on this node.
             external.prepared.send_replace(false);
             return Err(error);
         }
@@ -163,18 +162,18 @@ async fn prepare(external: &External) -> Result<(), Error> {
             tracing::info!(
                 from = migrated.from,
                 to = migrated.to,
-                "the tables of history are those of this program"
+                "migrated the history schema"
             );
         }
         Err(error) => return Err(error),
     }
     let mut connection = servers.primary().await?;
-    // not of this node's clock: days that nobody asked for would stay
+    // Use the database's clock: a wrong local one would leave stray partitions.
     let now_ms = postgres::partitions::now_ms(&mut connection).await?;
     match postgres::partitions::ensure_ahead(&mut connection, now_ms).await {
         Ok(_made) => external.goes(Part::Days),
         Err(error) if error.is_away() => return Err(error),
-        // rows go to the nearest day meanwhile
+        // In the meantime, rows go to the nearest partition.
         Err(error) => external.fails(Part::Days, error.reason()),
     }
     external.prepared.send_replace(true);

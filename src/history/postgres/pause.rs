@@ -1,16 +1,16 @@
-//! How long one waits who was refused: longer each time, and not all at the same moment.
+//! Exponential backoff with jitter.
 
 use std::time::Duration;
 
 use crate::entropy::Entropy;
 
-/// After the first failure.
+/// The delay after the first failure.
 const FIRST: Duration = Duration::from_millis(500);
 
-/// Between two tries at most: a server that comes back is found within this.
+/// The maximum delay, which bounds the time to notice a recovery.
 const LONGEST: Duration = Duration::from_secs(15);
 
-/// The next pause.
+/// The state of an exponential backoff.
 #[derive(Debug)]
 pub(crate) struct Pause {
     next: Duration,
@@ -25,12 +25,12 @@ impl Pause {
         }
     }
 
-    /// It works again.
+    /// Resets the delay after a success.
     pub(crate) fn reset(&mut self) {
         self.next = FIRST;
     }
 
-    /// How long to wait now: between half of the time and all of it.
+    /// Returns 50 to 100% of the current delay, then doubles it.
     pub(crate) fn take(&mut self) -> Duration {
         let [drawn]: [u8; 1] = self.entropy.bytes();
         let pause = self.next.mul_f64(0.5 + f64::from(drawn) / 512.0);
@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pauses_grow_to_their_longest_and_begin_anew() {
+    fn delay_grows_to_the_maximum_and_resets() {
         let mut pause = Pause::new();
         let mut bound = FIRST;
         for _ in 0..20 {

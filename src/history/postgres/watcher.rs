@@ -1,4 +1,4 @@
-//! Looks at Postgres again and again: whether the replica is fresh enough for readers, and how full the pool is.
+//! Monitors the lag of the Postgres replica and the usage of the connection pool.
 
 use ampora_storage::postgres::PoolStatus;
 use ampora_storage::postgres::reader::LOOK_EVERY;
@@ -7,7 +7,7 @@ use tokio_util::sync::CancellationToken;
 use super::External;
 use crate::telemetry::names;
 
-/// Looks until `stop`.
+/// Runs until `stop` is cancelled.
 pub async fn drive(external: External, stop: CancellationToken) {
     let watching = async {
         loop {

@@ -1,4 +1,4 @@
-//! Whatever an agent says is JSON within the bounds, and what it means is there.
+//! Tests of the content, redaction and size of events.
 
 use ampora_proto::wire;
 use ampora_raft::ids::{Fence, InstanceUid};
@@ -55,7 +55,7 @@ fn effective(files: &[(&str, &[u8])]) -> Said {
 }
 
 #[test]
-fn comings_and_goings_name_transport_reason_and_fence() {
+fn connection_events_include_transport_reason_and_fence() {
     let (body, _) = shown(Said::Connected {
         transport: Transport::WebSocket,
     });
@@ -114,7 +114,7 @@ fn a_long_error_keeps_both_ends() {
 }
 
 #[test]
-fn a_large_tree_goes_without_its_components_and_says_so() {
+fn oversized_health_tree_drops_components_and_is_marked_truncated() {
     let below = wire::ComponentHealth {
         status: "x".repeat(1_000),
         ..Default::default()
@@ -135,7 +135,7 @@ fn a_large_tree_goes_without_its_components_and_says_so() {
 }
 
 #[test]
-fn descriptions_statuses_and_packages_have_the_names_of_rest() {
+fn events_use_the_field_names_of_the_rest_api() {
     let label = |key: &str, value: &str| Label {
         key: key.into(),
         value: value.into(),
@@ -193,7 +193,7 @@ fn descriptions_statuses_and_packages_have_the_names_of_rest() {
 }
 
 #[test]
-fn an_effective_configuration_is_a_redacted_document_that_its_event_names() {
+fn effective_configuration_is_stored_as_a_redacted_document() {
     let (body, document) = shown(effective(&[
         (
             "collector.yaml",
@@ -217,7 +217,8 @@ fn an_effective_configuration_is_a_redacted_document_that_its_event_names() {
     let text = document["files"][0]["body"].as_str().expect("a text");
     assert!(text.contains("otlp") && !text.contains("hunter2"), "{text}");
 
-    // as it came, and what it becomes: two bytes that are no text are six as replacement characters
+    // Too large before and after conversion: an invalid byte becomes a three-byte replacement
+    // character.
     for large in [
         vec![b'x'; DOCUMENT_BYTES_MAX + 1],
         vec![0xff; DOCUMENT_BYTES_MAX / 2],
@@ -229,7 +230,7 @@ fn an_effective_configuration_is_a_redacted_document_that_its_event_names() {
     }
 }
 
-/// Bytes as agents might send them: well-formed messages and noise, with texts from none to very long.
+/// Generates strings from empty to very long, including control characters.
 fn any_text() -> impl Strategy<Value = String> {
     prop_oneof![
         ".{0,40}",
@@ -301,7 +302,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn whatever_is_said_is_json_within_the_bounds(said in any_said()) {
+    fn every_event_is_valid_json_within_the_size_limit(said in any_said()) {
         shown(said);
     }
 }

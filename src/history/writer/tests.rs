@@ -1,4 +1,4 @@
-//! What reaches a spool: everything once and in order, also when it fails meanwhile, also what waits at the end.
+//! Tests of ordering, spool failures and shutdown.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -22,11 +22,11 @@ struct Memory {
     documents: Mutex<Vec<Document>>,
     flushes: Mutex<Vec<usize>>,
     full: AtomicBool,
-    /// As many events as are taken at most.
+    /// The number of events after which appends fail.
     takes: Option<usize>,
     /// Flushes wait until this is unlocked.
     slow: Mutex<()>,
-    /// Events that it may hold, and that it holds; and the most that it ever held.
+    /// The size limit in events. `held` has the current and the peak count.
     cap: Option<usize>,
     held: Mutex<(usize, usize)>,
 }
@@ -106,7 +106,7 @@ async fn until(flushed: &mut Flushed, number: u64) {
 }
 
 #[tokio::test]
-async fn a_spool_that_is_full_lets_go_before_it_takes_more() {
+async fn full_spool_is_trimmed_before_the_next_append() {
     let (queue, memory) = (
         Queue::new(),
         Arc::new(Memory {
@@ -126,7 +126,7 @@ async fn a_spool_that_is_full_lets_go_before_it_takes_more() {
 }
 
 #[tokio::test]
-async fn notes_become_events_in_order_and_many_share_a_flush() {
+async fn events_are_written_in_order_and_share_flushes() {
     let (queue, memory, mut flushed) = started();
     let held = memory.slow.lock();
     for number in 1..=5_000 {
@@ -146,7 +146,7 @@ async fn notes_become_events_in_order_and_many_share_a_flush() {
 }
 
 #[tokio::test]
-async fn what_a_full_disk_does_not_take_is_left_and_the_next_is_written() {
+async fn writer_recovers_after_a_full_disk() {
     let (queue, memory, mut flushed) = started();
     queue.note(note(1));
     until(&mut flushed, 1).await;
@@ -176,7 +176,7 @@ async fn what_a_full_disk_does_not_take_is_left_and_the_next_is_written() {
 }
 
 #[tokio::test]
-async fn what_waits_at_the_end_is_flushed_before_the_writer_ends() {
+async fn queued_events_are_flushed_on_shutdown() {
     let (queue, memory, _flushed) = started();
     for number in 1..=2_500 {
         queue.note(note(number));
@@ -214,7 +214,7 @@ fn each_event_is_counted_as_written_or_as_dropped() {
 }
 
 #[test]
-fn a_document_that_many_events_name_is_given_once_with_them() {
+fn shared_document_is_appended_once() {
     let memory = Arc::new(Memory::default());
     let (mut writer, _flushed) = Writer::new(Queue::new(), memory.clone(), Arc::new(SystemClock));
     let body = encoded(&ampora_proto::wire::EffectiveConfig::default());

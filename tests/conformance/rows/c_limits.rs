@@ -191,7 +191,7 @@ fn c_035_discarded_offer_is_recorded() {
         server
             .log()
             .lines()
-            .any(|line| line.contains("larger than a message") && line.contains(&uid))
+            .any(|line| line.contains("exceeds the message size limit") && line.contains(&uid))
     });
     let shown = server.agent("the agent", agent.uid, |_| true);
     assert_eq!(shown["config"]["drifted"], true, "{shown}");

@@ -1,4 +1,4 @@
-//! The steps of a change, by hand and at random.
+//! Example and property tests of the rollout planner.
 
 use ampora_raft::ids::ConfigHash;
 use proptest::prelude::*;
@@ -27,8 +27,8 @@ fn members(stands: &[Stand]) -> Vec<Member> {
         .collect()
 }
 
-/// What is done about `stands`, of which the first `covered` are below the threshold and the first `done`
-/// belong to earlier windows; long after the pause, or after the timeout.
+/// Runs the planner. The first `covered` members are below the threshold, and the first `done`
+/// belong to earlier batches.
 fn judged(stands: &[Stand], done: u64, covered: u64, now_ms: u64) -> Verdict {
     let members = members(stands);
     judge(&Case {
@@ -65,7 +65,7 @@ fn then(parts: &[(Stand, usize)]) -> Vec<Stand> {
 }
 
 #[test]
-fn ten_come_first_and_it_doubles_when_all_confirm() {
+fn starts_with_ten_agents_and_doubles_when_all_confirm() {
     assert_eq!(judged(&then(&[(WAITS, 400)]), 0, 0, SOON), window(10));
     let confirmed = |n| then(&[(DONE, n), (WAITS, 400 - n)]);
     assert_eq!(judged(&confirmed(10), 0, 10, SOON), window(20));
@@ -76,7 +76,7 @@ fn ten_come_first_and_it_doubles_when_all_confirm() {
 }
 
 #[test]
-fn nobody_comes_while_one_is_waited_for_or_the_window_is_fresh() {
+fn waits_for_outstanding_agents_and_for_the_pause() {
     let one_waits = then(&[(DONE, 9), (WAITS, 391)]);
     let waits = Verdict::Wait {
         until_ms: Some(TIMEOUT_MS),
@@ -104,9 +104,9 @@ fn silence_widens_nothing() {
     ));
 }
 
-/// Agents that poll may be dead for minutes: one that was heard is enough to go on.
+/// Polling agents may have been dead for minutes, so one confirmation is enough to continue.
 #[test]
-fn agents_that_were_not_heard_are_not_waited_for() {
+fn agents_that_have_not_polled_are_not_awaited() {
     let one = then(&[(QUIET, 9), (DONE, 1), (QUIET, 390)]);
     assert_eq!(judged(&one, 0, 10, SOON), window(20));
     let asks = then(&[(QUIET, 9), (WAITS, 1), (QUIET, 390)]);
@@ -143,7 +143,7 @@ fn a_small_group_begins_with_one_agent() {
     assert_eq!(judged(&confirmed, 0, 1, SOON), window(6));
     let confirmed = then(&[(DONE, 1), (WAITS, 18)]);
     assert_eq!(judged(&confirmed, 0, 1, SOON), window(10));
-    // one that fails stops the rest for a while, then another one tries
+    // A failure blocks the rollout until the timeout; then the next agent tries.
     let fails = then(&[(Stand::Failed, 1), (WAITS, 5)]);
     assert!(matches!(judged(&fails, 0, 1, SOON), Verdict::Wait { .. }));
     assert_eq!(judged(&fails, 0, 1, TIMEOUT_MS), window(2));
@@ -152,8 +152,8 @@ fn a_small_group_begins_with_one_agent() {
 }
 
 #[test]
-fn one_agent_stops_nothing_where_those_before_it_confirmed() {
-    // nine of the second ten went away before it reached them
+fn single_failure_does_not_block_after_earlier_confirmations() {
+    // Nine agents of the second batch left before they received the version.
     let fails = then(&[(DONE, 10), (Stand::Failed, 1), (WAITS, 389)]);
     assert_eq!(judged(&fails, 10, 11, SOON), window(21));
     let alone = then(&[(Stand::Failed, 10), (DONE, 1), (WAITS, 389)]);
@@ -161,7 +161,7 @@ fn one_agent_stops_nothing_where_those_before_it_confirmed() {
 }
 
 #[test]
-fn what_nobody_runs_is_not_settled() {
+fn version_that_no_agent_runs_does_not_settle() {
     for stand in [QUIET, Stand::Gone, Stand::Failed, WAITS] {
         let verdict = judged(&[stand; 3], 0, 3, TIMEOUT_MS);
         assert!(matches!(verdict, Verdict::Wait { .. }), "{stand:?}");
@@ -184,10 +184,10 @@ fn stand() -> impl Strategy<Value = Stand> {
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// Whatever members do: a window covers exactly the first of them, never more than twice as many as
-    /// before (or ten), never while one is waited for in time, and never without a reason.
+    /// A step covers a prefix of the members and at most doubles it (or adds ten). It never comes
+    /// before the timeout while an agent is outstanding.
     #[test]
-    fn a_window_is_earned(
+    fn rollout_advances_only_when_justified(
         stands in prop::collection::vec(stand(), 0..120),
         (done, covered) in (0..60_u64, 0..80_u64),
         now_ms in prop_oneof![0..5_000_u64, TIMEOUT_MS..TIMEOUT_MS + 10],
@@ -215,7 +215,7 @@ proptest! {
                 prop_assert!(stands.contains(&Stand::Confirmed));
                 prop_assert!(now_ms >= TIMEOUT_MS || !has(Stand::Waiting));
             }
-            Verdict::Move(RolloutMove::Count { .. }) => prop_assert!(false, "it only moves"),
+            Verdict::Move(RolloutMove::Count { .. }) => prop_assert!(false, "the planner does not count failures"),
             Verdict::Wait { until_ms, .. } => prop_assert!(until_ms.is_none_or(|until| until > now_ms)),
         }
     }
