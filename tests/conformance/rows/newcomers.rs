@@ -5,7 +5,7 @@
 use std::thread;
 
 use ampora_proto::wire::RemoteConfigStatuses::Applied;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::agent::{Agent, BOTH, Via};
 use crate::deadline::until_true;
