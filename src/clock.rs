@@ -1,5 +1,5 @@
-//! The clocks of this process: the only file that reads one. Everybody else takes the time as an argument
-//! or holds this clock behind `ampora_raft::time::Clock`.
+//! The system clocks. No other module reads a clock: they take the time as an argument or use
+//! `ampora_raft::time::Clock`.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use time::macros::format_description;
 pub struct SystemClock;
 
 impl SystemClock {
-    /// Microseconds of boot time: for measuring how long something took, never for deciding.
+    /// Returns boot time in microseconds. Use it only for measurements, not for decisions.
     pub fn micros(self) -> u64 {
         let now = clock_gettime(ClockId::Boottime);
         let seconds = u64::try_from(now.tv_sec).unwrap_or(0);
@@ -24,7 +24,7 @@ impl SystemClock {
             .saturating_add(nanos / 1000)
     }
 
-    /// How long ago [`SystemClock::micros`] answered `since`.
+    /// Returns the time elapsed since a reading of [`SystemClock::micros`].
     pub fn elapsed(self, since: u64) -> Duration {
         Duration::from_micros(self.micros().saturating_sub(since))
     }
@@ -40,7 +40,7 @@ impl Clock for SystemClock {
     }
 }
 
-/// A clock that stands before 1970 reads as 0.
+/// Reads a clock in milliseconds. Negative seconds count as 0.
 fn read_ms(id: ClockId) -> u64 {
     let now = clock_gettime(id);
     let seconds = u64::try_from(now.tv_sec).unwrap_or(0);
@@ -54,8 +54,7 @@ fn read_ms(id: ClockId) -> u64 {
 const RFC3339_MS: &[BorrowedFormatItem<'static>] =
     format_description!("[year]-[month]-[day]T[hour]:[minute]:[second].[subsecond digits:3]Z");
 
-/// Wall time as RFC 3339 in UTC with milliseconds; what lies beyond the year 9999 is shown as its last
-/// millisecond.
+/// Formats wall time as RFC 3339 in UTC with milliseconds, clamped to the end of the year 9999.
 pub fn rfc3339(wall_ms: u64) -> String {
     const LAST_MS: u64 = 253_402_300_799_999;
     let nanos = i128::from(wall_ms.min(LAST_MS)) * 1_000_000;

@@ -1,11 +1,11 @@
-//! Randomness of this process: the only file that draws any. Pure rooms take what they need as arguments.
+//! The only source of randomness in the process. Pure modules take random values as arguments.
 
 use std::fmt;
 use std::sync::Arc;
 
 use rand::RngCore;
 
-/// Where a part of the node takes random numbers from: the operating system, or the seed of a simulated world.
+/// A source of random numbers: the system's generator, or a seeded one in simulations.
 #[derive(Clone)]
 pub struct Entropy(Arc<dyn Fn() -> u64 + Send + Sync>);
 
@@ -15,7 +15,7 @@ impl Entropy {
         Self(Arc::new(number))
     }
 
-    /// Whatever `draw` answers.
+    /// Creates a source that calls `draw` for each number.
     pub fn drawn(draw: impl Fn() -> u64 + Send + Sync + 'static) -> Self {
         Self(Arc::new(draw))
     }

@@ -1,5 +1,7 @@
-//! Ampora: a control plane for fleets of telemetry agents that speak OpAMP. This crate is the edges and the
-//! wiring of one node; what is decided is decided in the rooms below it.
+//! Ampora: a control plane for fleets of telemetry agents that speak OpAMP.
+//!
+//! This crate contains the I/O and wiring of a node. The pure logic is in `ampora_proto` and
+//! `ampora_raft`.
 
 pub mod access;
 pub mod agents;

@@ -1,5 +1,5 @@
-//! The `ampora` binary: takes what the process has (arguments, environment, host name, terminals) and hands it
-//! to the command line. The one place that reads the environment.
+//! The `ampora` binary: passes arguments, environment, host name and terminal properties to the
+//! command line. No other module reads the environment.
 
 use std::{
     collections::BTreeMap,
@@ -16,7 +16,8 @@ use ampora::{
 };
 use clap::FromArgMatches;
 
-/// glibc keeps the pages of large messages once some were freed: 200 kB for each agent that ever sent 256 KiB.
+/// The glibc allocator retains the pages of freed large messages: 200 kB for each agent that ever
+/// sent 256 KiB.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
@@ -25,12 +26,12 @@ fn main() -> ExitCode {
         return ExitCode::SUCCESS;
     };
     let code = error.exit_code();
-    // Who closed standard error does not want to read it.
+    // A failure to write to standard error cannot be reported.
     let _ = writeln!(std::io::stderr(), "{:#}", anyhow::Error::from(error));
     code
 }
 
-/// What was typed. Wrong usage ends the process here.
+/// Parses the arguments. Exits the process on a usage error.
 fn typed() -> Cli {
     let mut command = args::command();
     let matches = command.get_matches_mut();
@@ -38,7 +39,8 @@ fn typed() -> Cli {
 }
 
 fn surroundings() -> Surroundings {
-    // A variable that is not UTF-8 is none of ours; its value is carried only so that it is not mistaken for unset.
+    // A name that is not UTF-8 cannot be ours. Values are converted lossily, so that a variable is
+    // not mistaken for unset.
     let environment: BTreeMap<String, String> = std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value)))
         .map(|(name, value)| (name, value.to_string_lossy().into_owned()))

@@ -1,7 +1,7 @@
-//! The one place that starts tasks: a tracker that knows when all have ended, and a signal that asks them to.
+//! Task groups with cancellation. All tasks are spawned through this module.
 //!
-//! Knows nothing of what the tasks do. A task that ignores the signal holds a drain up until its caller's
-//! deadline, so every task started here selects on [`Tasks::stopping`] or is bounded by itself.
+//! A task that ignores cancellation delays a drain until its deadline, so every task must select on
+//! [`Tasks::stopping`] or have its own time limit.
 
 use std::io;
 use std::time::Duration;
@@ -11,23 +11,23 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// Pieces of heavy work at once: a machine has at least two cores, and agents need one.
+/// The maximum number of concurrent CPU-heavy jobs, so that they do not starve agents.
 const HEAVY_MAX: usize = 2;
 
 static HEAVY: Semaphore = Semaphore::const_new(HEAVY_MAX);
 
-/// Runs work that takes long for large input, such as reading a reported body, where it holds up no agent: on a blocking
-/// thread, two pieces at a time in the whole process.
+/// Runs CPU-heavy work, such as parsing a reported body, on a blocking thread. At most two such
+/// jobs run at a time in the process.
 ///
 /// # Errors
-/// The work panicked.
+/// Fails if the work panics.
 pub async fn heavy<F, T>(work: F) -> io::Result<T>
 where
     F: FnOnce() -> T + Send + 'static,
     T: Send + 'static,
 {
     let turn = HEAVY.acquire().await.map_err(io::Error::other)?;
-    // the turn ends with the work, not with the one who waits for it
+    // The job holds the permit, even if the caller stops waiting.
     let worked = Tasks::new().spawn_blocking(move || {
         let _turn = turn;
         work()
@@ -35,7 +35,7 @@ where
     worked.await.map_err(io::Error::other)
 }
 
-/// A handle to start tasks and to end them; clones speak of the same tasks.
+/// A handle to spawn and stop a group of tasks. Clones share the group.
 #[derive(Clone, Debug, Default)]
 pub struct Tasks {
     tracker: TaskTracker,
@@ -43,7 +43,7 @@ pub struct Tasks {
 }
 
 impl Tasks {
-    /// Makes a group without tasks.
+    /// Creates an empty group.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
@@ -58,7 +58,7 @@ impl Tasks {
         self.tracker.spawn(task)
     }
 
-    /// Runs work that holds its thread, on the threads kept for it.
+    /// Runs `work` on the blocking thread pool.
     pub fn spawn_blocking<F, T>(&self, work: F) -> JoinHandle<T>
     where
         F: FnOnce() -> T + Send + 'static,
@@ -67,8 +67,8 @@ impl Tasks {
         self.tracker.spawn_blocking(work)
     }
 
-    /// Returns a group of its own inside this one: stopping this one stops it too, but not the other way
-    /// round, and both wait for their own tasks only.
+    /// Creates a child group. Stopping the parent stops the child, but not vice versa. Each group
+    /// waits only for its own tasks.
     #[must_use]
     pub fn group(&self) -> Self {
         Self {
@@ -83,7 +83,7 @@ impl Tasks {
         self.stop.clone()
     }
 
-    /// Asks all tasks of this group and of the groups inside it to end.
+    /// Asks all tasks of this group and its children to end.
     pub fn stop(&self) {
         self.stop.cancel();
     }
@@ -94,8 +94,8 @@ impl Tasks {
         self.tracker.len()
     }
 
-    /// Waits until no task of this group runs, at most `within`; true when none is left. Tasks may still be
-    /// started meanwhile, so callers stop first.
+    /// Waits up to `within` for the tasks of this group to end, and returns whether they did. Call
+    /// [`Tasks::stop`] first, because new tasks can still be spawned.
     pub async fn finished(&self, within: Duration) -> bool {
         self.tracker.close();
         tokio::time::timeout(within, self.tracker.wait())

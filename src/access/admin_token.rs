@@ -1,5 +1,5 @@
-//! The first admin token: made at the first start, kept in a file that only its owner reads, replaced when
-//! the file is missing. The fleet holds its hash alone.
+//! The node's initial admin token. It is stored in a file that only its owner can read, and
+//! replaced if the file is missing. The fleet stores only its hash.
 
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
@@ -14,18 +14,19 @@ use crate::access::secrets::{PREFIX, hash, text};
 /// The file in the data directory.
 pub const FILE: &str = "admin.token";
 
-/// Where the token of a data directory is.
+/// Returns the path of the token file.
 pub fn path(data_dir: &Path) -> PathBuf {
     data_dir.join(FILE)
 }
 
-/// The token to propose at start, if the file is missing or names a token that the fleet does not have.
-/// Proposing it replaces the one before, which thereby stops working.
+/// Returns the token to propose at startup, if the file is missing or the fleet does not know its
+/// token. The proposal invalidates the node's previous token.
 ///
-/// What an operator revoked never comes back: only a file that was there at the first start is taken as it is.
+/// An unknown token in the file is adopted only at the first start, so a revoked token never
+/// becomes valid again.
 ///
 /// # Errors
-/// Fails when the file cannot be read or written.
+/// Fails if the file cannot be read or written.
 pub fn renew(
     data_dir: &Path,
     node: NodeId,
@@ -42,7 +43,7 @@ pub fn renew(
     let is_first = fleet.node(node).is_none_or(|node| node.epoch.0 <= 1);
     let text = match kept {
         Some(kept) if fleet.token(&hash(&kept)).is_some() => return Ok(None),
-        // laid there beforehand, or written just before a crash and never proposed
+        // The file was provisioned in advance, or written just before a crash.
         Some(kept) if is_first && kept.starts_with(PREFIX) && kept.len() == text([0; 32]).len() => {
             kept
         }
@@ -62,7 +63,7 @@ pub fn renew(
     }))
 }
 
-/// Writes the token and a newline beside the file and renames it, so that nobody reads half a token.
+/// Writes the token and a newline atomically.
 fn write(path: &Path, text: &str) -> io::Result<()> {
     let fresh = path.with_extension("token.new");
     match std::fs::remove_file(&fresh) {

@@ -1,24 +1,24 @@
-//! Failed attempts to prove who one is, counted for each client address: whoever guesses waits longer and longer, and
-//! who shows a valid token never does.
+//! Rate-limits failed authentication attempts per client address. A valid token is never delayed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv6Addr};
 
 use parking_lot::Mutex;
 
-/// Failures that a client may have at once: somebody who mistypes, or a fleet behind one address that is set up wrong.
+/// The burst of failures allowed per client, enough for typing errors or misconfigured agents
+/// behind one address.
 const BURST: u64 = 60;
 
-/// A client with so many failures is treated as one that guesses.
+/// A client with this many recent failures is suspected of guessing.
 const SUSPECT: u64 = 10;
 
-/// After them one failure is forgiven in this time.
+/// One failure expires in each such interval.
 const FORGIVEN_MS: u64 = 1_000;
 
-/// Clients that are remembered; beyond it those go first who would be forgotten first.
+/// The maximum number of clients tracked. Entries closest to expiry are evicted first.
 const CLIENTS_MAX: usize = 16_384;
 
-/// The failures of all clients of one door.
+/// The failed authentication attempts on one listener.
 #[derive(Debug, Default)]
 pub struct Attempts {
     table: Mutex<Table>,
@@ -26,7 +26,7 @@ pub struct Attempts {
 
 #[derive(Debug, Default)]
 struct Table {
-    /// When all failures of a client will be forgiven.
+    /// The time at which all failures of a client will have expired.
     clear_ms: BTreeMap<IpAddr, u64>,
     order: BTreeSet<(u64, IpAddr)>,
 }
@@ -39,10 +39,11 @@ pub struct TooMany {
 }
 
 impl Attempts {
-    /// A client has failed.
+    /// Records a failed attempt.
     ///
     /// # Errors
-    /// It has failed too often: the failure is answered with the time to wait instead of a reason.
+    /// Returns the time to wait if the client has failed too often. The response should then carry
+    /// that time instead of the reason.
     pub fn failed(&self, client: IpAddr, now_ms: u64) -> Result<(), TooMany> {
         let client = network(client);
         let mut table = self.table.lock();
@@ -58,7 +59,7 @@ impl Attempts {
         Ok(())
     }
 
-    /// Whether a client has failed several times lately.
+    /// Returns whether a client has failed several times recently.
     pub fn is_suspect(&self, client: IpAddr, now_ms: u64) -> bool {
         let table = self.table.lock();
         let clear_ms = table.clear_ms.get(&network(client)).copied().unwrap_or(0);
@@ -80,7 +81,7 @@ impl Table {
     }
 }
 
-/// What one client can change at will is one client: the lower half of an IPv6 address.
+/// Reduces an IPv6 address to its /64 prefix, because a client can choose the rest freely.
 fn network(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V4(address) => IpAddr::V4(address),

@@ -1,10 +1,10 @@
-//! Secrets of tokens: how their text is made, what is kept of it, and how it is compared.
+//! Generates, hashes and compares token secrets.
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use sha2::{Digest, Sha256};
 
-/// Every token starts with this, so that scanners of leaked secrets know it.
+/// The prefix of every token, by which secret scanners recognize it.
 pub const PREFIX: &str = "amp_";
 
 /// The text of a token made from fresh random bytes.
@@ -13,13 +13,14 @@ pub fn text(random: [u8; 32]) -> String {
     format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(random))
 }
 
-/// What the fleet keeps of a token's text. A secret of 256 random bits needs no slow hash.
+/// Returns the hash that the fleet stores for a token. A secret of 256 random bits needs no slow
+/// hash.
 #[must_use]
 pub fn hash(text: &str) -> [u8; 32] {
     Sha256::digest(text.as_bytes()).into()
 }
 
-/// Compares without stopping at the first difference, so that time says nothing about how much matched.
+/// Compares two hashes in constant time.
 #[must_use]
 pub fn equal(left: &[u8; 32], right: &[u8; 32]) -> bool {
     let difference = left
@@ -34,7 +35,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_text_is_recognised_and_no_two_are_alike() {
+    fn tokens_have_the_prefix_and_distinct_hashes() {
         assert_eq!(text([0; 32]).len(), 47);
         assert!(text([1; 32]).starts_with(PREFIX));
         let (one, two) = (hash(&text([1; 32])), hash(&text([2; 32])));

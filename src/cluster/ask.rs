@@ -1,4 +1,4 @@
-//! How a newcomer asks to be let in: by what its token says, at one member after the other.
+//! The client side of joining: tries the members listed in a join token in turn.
 
 use std::io;
 use std::sync::Arc;
@@ -14,96 +14,98 @@ use crate::cluster::peer::{
     Hello, Join, Joined, KeyError, NodeKey, NotLetIn, Redeemed, Refusal, greet, join,
 };
 
-/// How long one member is asked: it commits that the newcomer belongs to it, through an election if need be.
+/// The timeout per member, long enough for an election and a commit.
 const WITHIN: Duration = Duration::from_secs(20);
 
-/// Members are asked again after so long: by then they have applied what others have. It doubles up to the longest.
+/// The initial backoff, which gives members time to apply a new token. It doubles with each
+/// attempt.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// The longest pause between two tries.
+/// The maximum backoff.
 const PAUSE_MAX: Duration = Duration::from_secs(8);
 
-/// Largest file of a token that is read, in bytes.
+/// The maximum size of a token file in bytes.
 pub(super) const FILE_BYTES_MAX: u64 = 16 * 1024;
 
-/// Why a node was not let in. Nothing has changed, here or there.
+/// An error in joining a cluster.
 #[derive(Debug, thiserror::Error)]
 pub enum JoinError {
-    /// The token is none.
+    /// The token is invalid.
     #[error(transparent)]
     Token(#[from] TokenError),
-    /// The configuration has an address alone.
+    /// The configuration has an address but no token.
     #[error(
         "`cluster.join` is an address: name the file of the join token with `cluster.join_token_file`, or give the token itself"
     )]
     NoToken,
-    /// The token is not where it should be.
+    /// The token file cannot be read.
     #[error("cannot read the join token from {path} (`cluster.join_token_file`)")]
     File {
         /// The file.
         path: std::path::PathBuf,
-        /// Why.
+        /// The I/O error.
         source: std::io::Error,
     },
-    /// The cluster says no, and why.
-    #[error("the cluster does not let this node in: {text}")]
+    /// The cluster refused the request.
+    #[error("the cluster refused this node: {text}")]
     Refused {
-        /// A word for programs.
+        /// A machine-readable code.
         code: Arc<str>,
-        /// A sentence for people.
+        /// A human-readable message.
         text: Arc<str>,
     },
-    /// No member could be asked.
-    #[error("no member of the cluster could be asked: {text}")]
+    /// No member could handle the request.
+    #[error("no member of the cluster could be reached: {text}")]
     Unreachable {
-        /// Why each could not.
+        /// The error for each address.
         text: String,
-        /// Whether one of them is away and may come.
+        /// Whether at least one failure may be temporary.
         is_away: bool,
     },
-    /// A member that holds one of the keys of the token does not let its bearer in.
+    /// A member listed in the token rejected it in the handshake.
     #[error(
-        "the cluster does not know this join token: it was revoked, or forgotten after its end, or is wrong; make a new one with `ampora cluster join-token` ({text})"
+        "the cluster does not know this join token: it was revoked, has expired, or is wrong; \
+         create a new one with `ampora cluster join-token` ({text})"
     )]
     UnknownToken {
-        /// Who said so.
+        /// The error for each address.
         text: String,
     },
-    /// The token makes no key.
-    #[error("cannot make the key of the join token")]
+    /// Deriving the key from the token failed.
+    #[error("cannot derive a key from the join token")]
     Key(#[from] KeyError),
-    /// The token is of another cluster than the node that it names.
+    /// The contacted node belongs to a different cluster than the token.
     #[error(
         "the token is for cluster {expected:032x}, and the node that it names belongs to {found:032x}: make a new token"
     )]
     OtherCluster {
-        /// What the token says.
+        /// The cluster in the token.
         expected: u128,
-        /// What the node says.
+        /// The cluster of the contacted node.
         found: u128,
     },
 }
 
-/// Who asks.
+/// A node that requests to join.
 #[derive(Clone, Debug)]
 pub struct Newcomer {
-    /// What it is known by.
+    /// The node's key.
     pub key: Arc<NodeKey>,
-    /// Where others reach it.
+    /// The advertised peer address.
     pub address: Arc<str>,
-    /// Shown to people.
+    /// The display name.
     pub name: Arc<str>,
-    /// The id that it is configured with.
+    /// The configured node ID, if any.
     pub wanted: Option<NodeId>,
 }
 
-/// Asks to be let in; `first` is asked before those of the token.
+/// Requests to join the cluster, trying `first` before the addresses in the token.
 ///
-/// While no member can be reached it is tried again, for so long as `patience`; members that have not heard of the token yet
-/// are asked once more in any case.
+/// Temporary failures are retried for `patience`. An unknown token is retried once, because members
+/// may not have applied it yet.
 ///
 /// # Errors
-/// [`JoinError`] says who refused and why.
+/// Fails if no member is reachable or the cluster refuses.
 pub async fn ask(
     token: &JoinToken,
     first: Option<&str>,
@@ -124,19 +126,19 @@ pub async fn ask(
         if tries > 1 && is_over {
             return Err(error);
         }
-        tracing::warn!(%error, again_in_seconds = pause.as_secs(), "not let in yet");
+        tracing::warn!(%error, again_in_seconds = pause.as_secs(), "could not join the cluster yet");
         tokio::time::sleep(pause).await;
         pause = pause.saturating_mul(2).min(PAUSE_MAX);
     }
 }
 
-/// Why a member could not be asked.
+/// A failed attempt at one address.
 struct Missed<'a> {
     address: &'a str,
     why: String,
-    /// It does not let the bearer of the token in.
+    /// The member rejected the token.
     is_closed: bool,
-    /// It is away, or cannot take anybody in, and may change.
+    /// The failure may be temporary.
     is_away: bool,
 }
 
@@ -146,7 +148,7 @@ impl<'a> Missed<'a> {
             address,
             why: error.to_string(),
             is_closed: error.get_ref().is_some_and(|inner| inner.is::<NotLetIn>()),
-            // another key answers, or something that is no node, or a node that does not serve this
+            // A wrong key, a wrong protocol and an explicit refusal are permanent.
             is_away: error.kind() != io::ErrorKind::InvalidData
                 && !error.get_ref().is_some_and(|inner| inner.is::<Refusal>()),
         }
@@ -174,7 +176,7 @@ fn missed(all: &[Missed<'_>]) -> JoinError {
     JoinError::Unreachable { text, is_away }
 }
 
-/// Asks one member after the other.
+/// Tries each member once.
 async fn ask_all(
     token: &JoinToken,
     bearer: &NodeKey,
@@ -187,7 +189,7 @@ async fn ask_all(
         if tried.iter().any(|before| before.address == address) {
             continue;
         }
-        // nothing may happen in another cluster than the one that is meant
+        // Verify the cluster before changing anything in it.
         let greeted = greet(
             address,
             &token.keys,
@@ -226,7 +228,7 @@ async fn ask_all(
     Err(missed(&tried))
 }
 
-/// How a node greets that is no member, or does not know whether it is.
+/// Returns the hello of a node that is not known to be a member.
 pub(super) fn greeting(cluster: u128) -> Hello {
     Hello {
         version: env!("CARGO_PKG_VERSION").into(),
@@ -236,7 +238,7 @@ pub(super) fn greeting(cluster: u128) -> Hello {
     }
 }
 
-/// What is asked; the proof comes with the session.
+/// Builds a join request. The proof is added once the TLS session exists.
 fn request(newcomer: &Newcomer) -> Join {
     Join {
         public_key: Bytes::new(),

@@ -1,5 +1,7 @@
-//! What the leader does about its members next: a joiner first learns, and votes once it has caught up and
-//! the number of voters stays odd. One step at a time, decided from what is there now.
+//! Plans the leader's next membership change from the current state.
+//!
+//! A new node starts as a learner. It is promoted when it has caught up and the number of voters
+//! stays odd.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,38 +9,38 @@ use ampora_raft::ids::NodeId;
 
 use super::quorum::Voters;
 
-/// A learner that is no further behind has caught up: some seconds of a busy log.
+/// A learner within this many entries has caught up. That is a few seconds of a busy log.
 pub const CAUGHT_UP_LAG: u64 = 1_000;
 
-/// What the leader sees.
+/// The leader's view of the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Members {
-    /// Who votes, and who is live.
+    /// The current voters and live nodes.
     pub now: Voters,
-    /// Who follows without a vote.
+    /// The current learners.
     pub learners: BTreeSet<NodeId>,
-    /// Who was let in and has a row.
+    /// The nodes that have a peer record in the fleet.
     pub peers: BTreeSet<NodeId>,
-    /// How far each follower is behind, as far as is known.
+    /// The lag of each follower in entries, where known.
     pub lag: BTreeMap<NodeId, u64>,
-    /// Who leads.
+    /// The current leader.
     pub leader: NodeId,
-    /// Whom an operator wants to listen, whether they still vote or not.
+    /// The nodes that an operator has demoted, including those that still vote.
     pub held: BTreeSet<NodeId>,
     /// `cluster.voters`, odd.
     pub voters_max: usize,
 }
 
-/// What is to be done.
+/// A planned membership change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// A node that was let in is no member yet.
+    /// Add a node that has joined as a learner.
     AddLearner(NodeId),
-    /// These are to vote from now on, and all that vote already.
+    /// Replace the set of voters.
     Vote(BTreeSet<NodeId>),
-    /// A member was removed from the fleet and still follows the log.
+    /// Remove a learner that is no longer in the fleet.
     Remove(NodeId),
-    /// The leader is to listen: another one has to lead first.
+    /// Transfer leadership, because the leader is being demoted.
     HandOver,
 }
 
@@ -50,7 +52,7 @@ pub fn next(members: &Members) -> Option<Step> {
     if let Some(joined) = members.peers.iter().find(|node| !is_member(node)) {
         return Some(Step::AddLearner(*joined));
     }
-    // a fleet of one has no rows of peers before its first token
+    // A single node has no peer records before its first join token.
     if !members.peers.is_empty()
         && let Some(gone) = members
             .learners
@@ -62,7 +64,7 @@ pub fn next(members: &Members) -> Option<Step> {
     demoted(members).or_else(|| promoted(members).map(Step::Vote))
 }
 
-/// Whoever is to listen stops voting, unless that would lose the quorum: then it waits.
+/// Plans the next demotion that does not lose the quorum.
 fn demoted(members: &Members) -> Option<Step> {
     let voting = members.held.intersection(&members.now.voters);
     let mut may_go = voting.filter(|node| members.now.may_lose(**node, "demoting").is_ok());
@@ -74,7 +76,7 @@ fn demoted(members: &Members) -> Option<Step> {
     Some(Step::Vote(rest.copied().collect()))
 }
 
-/// The voters with as many ready learners as make their number odd.
+/// Returns the voters plus enough ready learners to reach the next odd number, if possible.
 fn promoted(members: &Members) -> Option<BTreeSet<NodeId>> {
     let mut ready: Vec<NodeId> = members
         .learners
@@ -82,7 +84,7 @@ fn promoted(members: &Members) -> Option<BTreeSet<NodeId>> {
         .copied()
         .filter(|node| is_ready(members, *node))
         .collect();
-    // who is furthest comes first
+    // Prefer the smallest lag.
     ready.sort_by_key(|node| (members.lag.get(node).copied(), *node));
     let have = members.now.voters.len();
     let missing = if have.is_multiple_of(2) { 1 } else { 2 };
@@ -110,7 +112,7 @@ mod tests {
         ids.iter().copied().map(NodeId).collect()
     }
 
-    /// Everybody is live and caught up.
+    /// Returns a cluster in which all nodes are live and caught up.
     fn members(voters: &[u64], learners: &[u64]) -> Members {
         let all: BTreeSet<NodeId> = ids(&[voters, learners].concat());
         Members {
@@ -128,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn who_was_let_in_learns_first() {
+    fn a_joined_node_starts_as_a_learner() {
         let mut joining = members(&[1], &[]);
         joining.peers = ids(&[1, 2, 3]);
         assert_eq!(next(&joining), Some(Step::AddLearner(NodeId(2))));
@@ -146,14 +148,14 @@ mod tests {
     }
 
     #[test]
-    fn one_is_enough_after_one_has_gone() {
+    fn one_promotion_restores_an_odd_number() {
         let step = next(&members(&[1, 2], &[4]));
         assert_eq!(step, Some(Step::Vote(ids(&[1, 2, 4]))));
         assert_eq!(next(&members(&[1, 2], &[])), None);
     }
 
     #[test]
-    fn there_are_never_more_voters_than_may_be() {
+    fn voters_never_exceed_the_maximum() {
         let mut five = members(&[1, 2, 3], &[4, 5]);
         five.voters_max = 3;
         assert_eq!(next(&five), None);
@@ -163,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn the_slow_the_dead_and_the_held_back_wait() {
+    fn lagging_dead_and_demoted_learners_are_not_promoted() {
         let ready = members(&[1], &[2, 3]);
         let mut slow = ready.clone();
         slow.lag.insert(NodeId(3), CAUGHT_UP_LAG + 1);
@@ -180,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_to_listen_stops_voting_and_a_leader_hands_over_first() {
+    fn a_demoted_node_stops_voting_and_a_leader_hands_over_first() {
         let mut three = members(&[1, 2, 3], &[]);
         three.held.insert(NodeId(3));
         assert_eq!(next(&three), Some(Step::Vote(ids(&[1, 2]))));
@@ -191,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_needed_for_the_quorum_votes_on() {
+    fn demotion_waits_while_the_quorum_needs_the_voter() {
         let mut three = members(&[1, 2, 3], &[]);
         three.held.insert(NodeId(2));
         three.now.live.remove(&NodeId(3));
@@ -202,14 +204,14 @@ mod tests {
     }
 
     #[test]
-    fn who_is_furthest_is_promoted_first() {
+    fn the_learner_with_the_smallest_lag_is_promoted_first() {
         let mut four = members(&[1, 2], &[3, 4]);
         four.lag.insert(NodeId(3), 9);
         assert_eq!(next(&four), Some(Step::Vote(ids(&[1, 2, 4]))));
     }
 
     #[test]
-    fn a_learner_that_the_fleet_forgot_stops_following() {
+    fn a_learner_without_a_peer_record_is_removed() {
         let mut gone = members(&[1, 2, 3], &[4]);
         gone.peers.remove(&NodeId(4));
         assert_eq!(next(&gone), Some(Step::Remove(NodeId(4))));

@@ -1,4 +1,5 @@
-//! What a node keeps outside the log: its id, its cluster, and where it can be reached while it runs.
+//! The files that identify a node outside the log: its ID and cluster, and its addresses while it
+//! runs.
 
 use std::io::{self, Write};
 use std::net::SocketAddr;
@@ -7,10 +8,10 @@ use std::path::{Path, PathBuf};
 use ampora_raft::ids::NodeId;
 use serde::{Deserialize, Serialize};
 
-/// Holds the node's id for ever: an id is never reused with an empty disk.
+/// Stores the node's permanent ID. An ID is never reused with an empty disk.
 const IDENTITY_FILE: &str = "identity.json";
 
-/// The id of the first node when nobody says otherwise.
+/// The default ID of the first node.
 pub const FOUNDER: u64 = 1;
 
 /// Holds the process id and the real addresses while the node serves.
@@ -19,65 +20,66 @@ const RUNNING_FILE: &str = "node.json";
 #[derive(Debug, Serialize, Deserialize)]
 struct Kept {
     node_id: u64,
-    /// 32 hexadecimal digits; a node that was never in a cluster, or of an older version, has none.
+    /// 32 hexadecimal digits. Absent before the cluster is founded, and in files of older versions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     cluster_id: Option<String>,
 }
 
-/// Who a node is.
+/// The persistent identity of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Identity {
-    /// Its id.
+    /// The node ID.
     pub node: NodeId,
     /// The lineage of its cluster, once it is known.
     pub cluster: Option<u128>,
 }
 
-/// Where a running node is reached: written once it is ready, removed when it stops.
+/// The contents of `node.json`, which is written when the node is ready and removed when it stops.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Running {
-    /// The process.
+    /// The process ID.
     pub pid: u32,
     /// The Raft id.
     pub node_id: u64,
     /// The program's version.
     pub version: String,
-    /// Agents: the address that the listener has, also when port 0 was asked for.
+    /// The bound address of the OpAMP listener.
     pub opamp_address: SocketAddr,
-    /// Operators.
+    /// The bound address of the admin listener.
     pub admin_address: SocketAddr,
-    /// The certificate file of their door when it has TLS: whoever may read this file may trust that one.
+    /// The certificate file of the admin listener, if it uses TLS. Local clients pin that
+    /// certificate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub admin_certificate: Option<PathBuf>,
 }
 
-/// Why the node has no id.
+/// An error in reading or writing the node's identity.
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
     /// The file cannot be read or written.
-    #[error("cannot keep the node's identity in {IDENTITY_FILE}")]
+    #[error("cannot read or write the node's identity in {IDENTITY_FILE}")]
     Io(#[from] io::Error),
-    /// The file is not ours.
+    /// The file cannot be parsed.
     #[error("{IDENTITY_FILE} is damaged: restore it, or start with an empty data directory")]
     Damaged(#[source] serde_json::Error),
-    /// The cluster in the file is none.
-    #[error("{IDENTITY_FILE} is damaged: `{0}` is no cluster id")]
+    /// The cluster ID in the file is invalid.
+    #[error("{IDENTITY_FILE} is damaged: `{0}` is not a cluster ID")]
     NoCluster(String),
     /// The configuration names another node.
     #[error("node.id is {configured}, but this data directory belongs to node {kept}")]
     OtherNode {
-        /// What the configuration says.
+        /// The configured node ID.
         configured: u64,
-        /// What the directory says.
+        /// The stored node ID.
         kept: u64,
     },
 }
 
 impl Identity {
-    /// Who the directory belongs to; nobody when it is fresh.
+    /// Reads the identity, or returns `None` for a new data directory.
     ///
     /// # Errors
-    /// Fails when the file is not ours, or says another node than the configuration.
+    /// Fails if the file is unreadable or damaged, or its node ID differs from `configured`.
     pub fn read(data_dir: &Path, configured: Option<u64>) -> Result<Option<Self>, IdentityError> {
         let bytes = match std::fs::read(data_dir.join(IDENTITY_FILE)) {
             Ok(bytes) => bytes,
@@ -106,10 +108,10 @@ impl Identity {
         }))
     }
 
-    /// Keeps it, for ever.
+    /// Stores the identity durably.
     ///
     /// # Errors
-    /// Fails when the file cannot be written.
+    /// Fails if the file cannot be written.
     pub fn write(&self, data_dir: &Path) -> Result<(), IdentityError> {
         let kept = Kept {
             node_id: self.node.0,
@@ -119,7 +121,7 @@ impl Identity {
         Ok(replace(&data_dir.join(IDENTITY_FILE), &bytes)?)
     }
 
-    /// The founder of a cluster that is not founded yet: with the configured id, else 1.
+    /// Returns the identity of a node that is about to found a cluster. The ID defaults to 1.
     #[must_use]
     pub fn founder(configured: Option<u64>) -> Self {
         Self {
@@ -130,19 +132,19 @@ impl Identity {
 }
 
 impl Running {
-    /// Says that the node is ready.
+    /// Writes `node.json`, which signals that the node is ready.
     ///
     /// # Errors
-    /// Fails when the file cannot be written.
+    /// Fails if the file cannot be written.
     pub fn write(&self, data_dir: &Path) -> io::Result<()> {
         let bytes = serde_json::to_vec_pretty(self).map_err(io::Error::from)?;
         replace(&data_dir.join(RUNNING_FILE), &bytes)
     }
 
-    /// Takes the file of an earlier process away, so that nobody reads old addresses.
+    /// Removes `node.json`, so that clients do not read stale addresses.
     ///
     /// # Errors
-    /// Fails when there is a file that cannot be removed.
+    /// Fails if the file exists and cannot be removed.
     pub fn remove(data_dir: &Path) -> io::Result<()> {
         match std::fs::remove_file(data_dir.join(RUNNING_FILE)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
@@ -151,7 +153,7 @@ impl Running {
     }
 }
 
-/// Writes beside the file and renames, so that a reader sees all or nothing.
+/// Replaces a file atomically and durably.
 pub(crate) fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let fresh = path.with_extension("json.new");
     let mut file = std::fs::File::create(&fresh)?;

@@ -1,8 +1,7 @@
-//! The duty of the leader about its members: whoever was let in learns, and votes when it has caught up and the
-//! number of voters stays odd; whoever is to listen stops voting; whoever was removed follows no more.
+//! The leader's membership task: adds learners, and promotes, demotes and removes members.
 //!
-//! No named lease is needed: only the leader can change members, and its term and the membership that it saw fence each
-//! step.
+//! It needs no named lease. Only the leader can change the membership, and each step is conditional
+//! on the term and membership that it observed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -16,27 +15,29 @@ use tokio_util::sync::CancellationToken;
 use super::duty::{self, Members, Step};
 use super::quorum::Voters;
 
-/// Between two looks.
+/// The interval between checks.
 const PERIOD: Duration = Duration::from_millis(250);
 
-/// A removed node follows for so many looks at least, so that it hears of it,
+/// The minimum number of checks for which a removed node still receives the log, so that it learns
+/// of its removal.
 const LEAVING_LOOKS_MIN: u32 = 3;
 
-/// and for so many at most, when it does not answer.
+/// The maximum number of such checks, for a node that does not respond.
 const LEAVING_LOOKS_MAX: u32 = 12;
 
-/// How long a change of who votes is waited for: some looks, a handover of leadership and two entries.
+/// The time limit for a role change, which may take a leadership transfer and two entries.
 const SETTLE_WITHIN: Duration = Duration::from_secs(10);
 const SETTLE_LOOK: Duration = Duration::from_millis(10);
 
-/// What the leader remembers from one look to the next.
+/// The state that the leader keeps between checks.
 #[derive(Debug, Default)]
 struct Memory {
-    /// Who voted at the last look.
+    /// The voters at the previous check.
     voters: BTreeSet<NodeId>,
-    /// Who was told to listen in a fleet whose level does not let it note that: forgotten with the leadership.
+    /// The demoted nodes, for feature levels at which the fleet cannot store them. Lost when the
+    /// leader changes.
     held: BTreeSet<NodeId>,
-    /// Looks at which a removed node still followed.
+    /// The number of checks for which each removed node has remained a learner.
     leaving: BTreeMap<NodeId, u32>,
 }
 
@@ -51,7 +52,7 @@ impl Memory {
         self.voters = status.voters.iter().copied().collect();
     }
 
-    /// Whether a removed node has had its time to hear of it.
+    /// Counts a check and returns whether a removed node has had time to learn of its removal.
     fn has_heard(&mut self, node: NodeId, lag: Option<u64>) -> bool {
         let looks = self.leaving.entry(node).or_default();
         *looks += 1;
@@ -60,7 +61,7 @@ impl Memory {
     }
 }
 
-/// Waits until a member votes, or only listens, as the fleet wants it; false when it does not in time.
+/// Waits until a member has `role`. Returns `false` on timeout.
 pub async fn settled(consensus: &Consensus, node: NodeId, role: MemberRole) -> bool {
     let mut waited = Duration::ZERO;
     loop {
@@ -76,7 +77,7 @@ pub async fn settled(consensus: &Consensus, node: NodeId, role: MemberRole) -> b
     }
 }
 
-/// Who votes and who is live, as the fleet knows it.
+/// Returns the current voters and the nodes that the fleet considers live.
 #[must_use]
 pub fn voters(status: &RaftStatus, fleet: &Fleet) -> Voters {
     let live = fleet.nodes().filter(|node| node.live).map(|node| node.id);
@@ -123,7 +124,7 @@ pub async fn drive(consensus: Consensus, voters_max: u32, stop: CancellationToke
             Step::Remove(_) => continue,
             Step::HandOver => MemberStep::Lead(None),
         };
-        // a leader that is none any more, or saw members that are others by now, changes nothing
+        // The step has no effect if the leader or the membership has changed since the check.
         match consensus.step_if(step.clone(), standing).await {
             Ok(()) => tracing::info!(?step, "the membership changed"),
             Err(error) => tracing::warn!(?step, %error, "the membership could not be changed yet"),
@@ -175,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn who_was_told_to_listen_is_not_promoted_again() {
+    fn a_demoted_node_is_not_promoted_again() {
         let mut memory = Memory::default();
         memory.look(&status(&[1], &[2]));
         assert!(memory.held.is_empty(), "a newcomer is not held back");
@@ -188,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn a_removed_node_hears_of_it_or_is_waited_for_no_longer() {
+    fn removal_waits_a_limited_time_for_the_node_to_catch_up() {
         let mut memory = Memory::default();
         let heard = |memory: &mut Memory, lag| {
             (1..=LEAVING_LOOKS_MAX).find(|_| memory.has_heard(NodeId(2), lag))

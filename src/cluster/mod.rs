@@ -1,5 +1,5 @@
-//! How nodes become a cluster and stay one: the join token, the place that a joiner is given, who may vote,
-//! and what would cost the quorum.
+//! Cluster membership: RPC between nodes, joining, promotion and removal of members, and quorum
+//! checks.
 
 mod ask;
 pub mod duty;

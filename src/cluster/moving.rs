@@ -1,5 +1,7 @@
-//! How a node that runs alone moves into another cluster: it is let in while it runs, notes the place that it
-//! was given, starts again, and sets aside what it had. A crash at any point is repaired by the next start.
+//! Moves a standalone node into another cluster.
+//!
+//! The running node joins, saves its new identity to a file and restarts. The next start sets the
+//! old data aside, and can repeat that after a crash.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -15,36 +17,36 @@ use super::place::all;
 use crate::cluster::identity::{Identity, IdentityError, replace};
 use crate::cluster::peer::{AddressBook, BookError, Joined, KeyHash, Known};
 
-/// Holds the place that the next start takes.
+/// The file that holds a pending move.
 const FILE: &str = "moving.json";
 
-/// What a node has of its own cluster; the key stays, because the other cluster knows the node by it.
+/// The files of the old cluster. The key stays, because it identifies the node in the new cluster.
 const OLD: [&str; 4] = ["store", "bodies", "history", "identity.json"];
 
-/// Why the place was not taken.
+/// An error in completing a move.
 #[derive(Debug, thiserror::Error)]
 pub enum MoveError {
     /// Files of the directory could not be moved.
-    #[error("cannot set aside what this node had before it joined")]
+    #[error("cannot set aside the data that this node had before it joined")]
     Io(#[from] io::Error),
-    /// The note is not ours.
-    #[error("{FILE} is damaged: remove it to stay alone, or join once more")]
+    /// The file of the pending move is damaged.
+    #[error("{FILE} is damaged: remove it to stay standalone, or join again")]
     Damaged(#[source] serde_json::Error),
-    /// The new identity could not be kept.
+    /// The new identity could not be saved.
     #[error(transparent)]
     Identity(#[from] IdentityError),
-    /// The other nodes could not be kept.
+    /// The address book could not be saved.
     #[error(transparent)]
     Book(#[from] BookError),
 }
 
-/// A place in another cluster.
+/// A pending move: this node's identity and peers in the new cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Moving {
     node_id: u64,
     cluster_id: u128,
     members: Vec<Other>,
-    /// Wall time, in the name of the directory that takes what was.
+    /// The wall time in the name of the directory for the old data.
     noted_ms: u64,
 }
 
@@ -56,7 +58,7 @@ struct Other {
 }
 
 impl Moving {
-    /// The place that a cluster gave.
+    /// Creates a pending move from the response to a join request.
     #[must_use]
     pub fn to(joined: &Joined, newcomer: &Newcomer, wall_ms: u64) -> Self {
         let all = all(joined, newcomer).into_iter();
@@ -73,19 +75,20 @@ impl Moving {
         }
     }
 
-    /// Notes it for the next start.
+    /// Saves the move for the next start.
     ///
     /// # Errors
-    /// The file cannot be written.
+    /// Fails if the file cannot be written.
     pub fn note(&self, data_dir: &Path) -> io::Result<()> {
         let bytes = serde_json::to_vec(self).map_err(io::Error::from)?;
         replace(&data_dir.join(FILE), &bytes)
     }
 
-    /// Takes the place that was noted, before the store is opened; says where what was before is now.
+    /// Completes a pending move, if any, and returns the path of the old data. Call this before
+    /// opening the store.
     ///
     /// # Errors
-    /// The directory cannot be changed, or the note is not ours.
+    /// Fails if the directory cannot be changed or the file is damaged.
     pub fn finish(data_dir: &Path) -> Result<Option<PathBuf>, MoveError> {
         let bytes = match std::fs::read(data_dir.join(FILE)) {
             Ok(bytes) => bytes,
@@ -93,7 +96,7 @@ impl Moving {
             Err(error) => return Err(error.into()),
         };
         if matches!(check_empty(data_dir), Err(OpenError::Locked { .. })) {
-            // whoever has it open is told so when the store is opened
+            // Opening the store will report the process that holds the lock.
             return Ok(None);
         }
         let moving: Self = serde_json::from_slice(&bytes).map_err(MoveError::Damaged)?;
@@ -104,7 +107,7 @@ impl Moving {
         }
         for name in OLD {
             let (from, to) = (data_dir.join(name), aside.join(name));
-            // what is there already was moved before a crash: what stands in its place is new
+            // If the target exists, it was moved before a crash, and the source is already new.
             if !to.try_exists()? && from.try_exists()? {
                 std::fs::rename(from, to)?;
             }
@@ -176,14 +179,14 @@ mod tests {
     }
 
     #[test]
-    fn nothing_moves_without_a_note() {
+    fn nothing_changes_without_a_pending_move() {
         let dir = alone();
         assert_eq!(Moving::finish(dir.path()).unwrap(), None);
         assert!(there(&dir.path().join("store/rows")));
     }
 
     #[test]
-    fn what_was_is_set_aside_and_the_place_taken() {
+    fn old_data_is_set_aside_and_the_new_identity_is_stored() {
         let dir = alone();
         Moving::to(&joined(), &newcomer(), 5)
             .note(dir.path())
@@ -208,7 +211,7 @@ mod tests {
             .unwrap();
         let note = std::fs::read(dir.path().join(FILE)).unwrap();
         let aside = Moving::finish(dir.path()).unwrap().unwrap();
-        // as if it had crashed just before the note was removed, and the new identity was there
+        // Simulate a crash after the new identity was written, but before the file was removed.
         std::fs::write(dir.path().join(FILE), note).unwrap();
         assert_eq!(Moving::finish(dir.path()).unwrap(), Some(aside.clone()));
         let identity = Identity::read(dir.path(), None).unwrap().unwrap();

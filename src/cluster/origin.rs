@@ -1,11 +1,11 @@
-//! Who stands behind a proposal.
+//! The origins of proposals that a node makes itself.
 
 use std::sync::Arc;
 
 use ampora_raft::ids::NodeId;
 use ampora_raft::proposal::{Idempotency, Origin};
 
-/// The system itself, acting through one node.
+/// Returns the origin of a proposal made by `node`.
 pub fn of_node(node: NodeId) -> Origin {
     Origin {
         actor: format!("node:{node}").into(),
@@ -14,8 +14,8 @@ pub fn of_node(node: NodeId) -> Origin {
     }
 }
 
-/// The same for what must take effect once, however often it is tried: a delayed repetition answers what the first
-/// one did. `chance` is fresh for each wish, not for each try.
+/// Like [`of_node`], with an idempotency key. Use the same `chance` for all retries of one
+/// operation.
 pub fn of_node_once(node: NodeId, chance: [u8; 16]) -> Origin {
     let key = format!("node:{node}:{}", hex::encode(chance)).into();
     let digest = [0; 32];

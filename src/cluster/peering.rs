@@ -1,5 +1,4 @@
-//! What this node has for talking with others: its key, who they are, whether its door is open. Follows the
-//! fleet, so that whoever is let in or removed there is known here at once.
+//! The node's key, peer listener and list of peers, kept in sync with the fleet.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -25,67 +24,66 @@ use crate::config::Config;
 use crate::entropy::Entropy;
 use crate::tasks::Tasks;
 
-/// Between two looks at who belongs to the cluster.
+/// The interval at which peers are synchronized with the fleet.
 const PERIOD: Duration = Duration::from_millis(100);
 
-/// Why this node cannot talk with others.
+/// An error in setting up communication with peers.
 #[derive(Debug, thiserror::Error)]
 pub enum PeeringError {
-    /// It has no key.
+    /// The node's key is unavailable.
     #[error(transparent)]
     Key(#[from] KeyError),
-    /// It does not know who the others are.
+    /// The address book cannot be loaded.
     #[error(transparent)]
     Book(#[from] BookError),
-    /// Its door cannot be opened.
+    /// The peer listener cannot be opened.
     #[error("cannot listen on {address} (`peer.listen`)")]
     Listen {
         /// The address.
         address: SocketAddr,
-        /// Why.
+        /// The I/O error.
         source: io::Error,
     },
-    /// Nobody could be told where it is.
-    #[error(
-        "`peer.listen` is {0}, which is no address to be reached at: say it with `peer.advertise`"
-    )]
+    /// The address to advertise cannot be determined.
+    #[error("`peer.listen` is {0}, which other nodes cannot connect to: set `peer.advertise`")]
     Nowhere(SocketAddr),
 }
 
-/// The address of a member that has a new one.
+/// An address change that the fleet has not recorded yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Moved {
-    /// What the fleet knows, until the member has told it.
+    /// The old address, as recorded in the fleet.
     from: Arc<str>,
     to: Arc<str>,
 }
 
-/// The doors and the knowledge; one for each node.
+/// The state for communicating with peers. Each node has one.
 #[derive(Debug)]
 pub struct Peering {
     /// The key of this node.
     pub key: Arc<NodeKey>,
-    /// Calls to others.
+    /// The client for calls to peers.
     pub peers: Peers,
     book: AddressBook,
     trust: Trust,
     listen: SocketAddr,
     advertise: Option<String>,
     data_dir: PathBuf,
-    /// Where connections are served: beside the log, which waits for nothing else.
+    /// The dedicated Raft runtime, which also serves peer connections.
     runtime: Handle,
     tasks: Tasks,
-    /// Members that have said that they are reached elsewhere than the fleet knows.
+    /// Members whose announced address differs from the one in the fleet.
     moved: parking_lot::Mutex<BTreeMap<NodeId, Moved>>,
-    /// What the open door has, and what others are told.
+    /// The advertised address, once the listener is open.
     opened: Mutex<Option<Arc<str>>>,
 }
 
 impl Peering {
-    /// Reads what the directory keeps; makes the key at the first start. The door is closed. Holds its thread.
+    /// Loads the key and the address book, generating the key at the first start. Does not open the
+    /// listener. Blocks.
     ///
     /// # Errors
-    /// The files cannot be read or are not ours.
+    /// Fails if the files are unreadable or damaged.
     pub fn new(config: &Config, runtime: Option<&Handle>) -> Result<Arc<Self>, PeeringError> {
         let data_dir = config.node.data_dir.clone();
         let key = Arc::new(NodeKey::load_or_make(&data_dir)?);
@@ -108,7 +106,8 @@ impl Peering {
         Ok(Arc::new(peering))
     }
 
-    /// Where nodes were reached when it was kept last, this one among them; nobody while the door was never open.
+    /// Returns the last known addresses, including this node's. Empty if the peer listener has
+    /// never been opened.
     #[must_use]
     pub fn addresses(&self) -> BTreeMap<NodeId, Arc<str>> {
         let all = self.book.all();
@@ -118,11 +117,13 @@ impl Peering {
         addresses.collect()
     }
 
-    /// Opens the door, if it is not open, and says where others reach it. `near` is an address of somebody
-    /// who will: it settles which of its own addresses a node means that listens on all of them.
+    /// Opens the peer listener if necessary and returns the advertised address.
+    ///
+    /// With a wildcard listen address, the route to the peer at `near` determines the advertised IP
+    /// address.
     ///
     /// # Errors
-    /// The address is in use, or is none that others could use.
+    /// Fails if the address cannot be bound or no address can be advertised.
     pub async fn open(
         &self,
         own: Option<NodeId>,
@@ -148,12 +149,12 @@ impl Peering {
             }
             (None, _) => real.to_string().into(),
         };
-        tracing::info!(%real, advertised = %address, "the door for other nodes is open");
+        tracing::info!(%real, advertised = %address, "the peer listener is open");
         *opened = Some(address.clone());
         Ok(address)
     }
 
-    /// A node that let the system choose its port takes the one that the others know, if it is free.
+    /// Binds the listener. With port 0, prefers the port that peers already know.
     async fn listen_on(
         &self,
         own: Option<NodeId>,
@@ -189,7 +190,7 @@ impl Peering {
             .map_err(io::Error::other)?
     }
 
-    /// How this node is known to others, where its door is open.
+    /// Returns this node's peer record, if its listener is open.
     pub async fn own(&self, id: NodeId) -> Option<Peer> {
         let address = self.opened.lock().await.clone()?;
         Some(Peer {
@@ -200,7 +201,7 @@ impl Peering {
         })
     }
 
-    /// Takes up who the others are, and keeps it for the next start. Holds its thread for a moment.
+    /// Replaces the known peers and saves them for the next start. Blocks briefly.
     pub fn know(&self, known: BTreeMap<NodeId, Known>) {
         if *self.book.all() == known {
             return;
@@ -208,7 +209,7 @@ impl Peering {
         self.book.set(known);
         self.trust_the_book();
         if let Err(error) = self.book.save(&self.data_dir) {
-            tracing::error!(%error, "the addresses of other nodes could not be kept");
+            tracing::error!(%error, "the peer addresses could not be saved");
         }
     }
 
@@ -218,8 +219,8 @@ impl Peering {
         self.trust.set_members(&members.collect());
     }
 
-    /// Takes up what the fleet says. Whoever still follows the log is known until it does not: a node that is
-    /// being removed hears of it.
+    /// Updates peers and trusted keys from the fleet. A removed node stays known while it is a Raft
+    /// member, so that it learns of its removal.
     fn follow(&self, consensus: &Consensus) {
         let view = consensus.view();
         let status = consensus.status();
@@ -234,7 +235,7 @@ impl Peering {
             }
         }
         self.know(known);
-        // those that are spent or over among them: whoever bears one hears that it is
+        // Include spent and expired tokens, so that their holders get a precise error.
         let tokens = view.fleet.join_tokens();
         let bearers: BTreeSet<_> = tokens.map(|token| token.hash).collect();
         self.trust.set_bearers(&bearers);
@@ -244,7 +245,7 @@ impl Peering {
         self.trust.set_removed(&removed.collect());
     }
 
-    /// Members that have new addresses stay there until the fleet knows another address than it did.
+    /// Applies each announced address until the fleet records a change for that member.
     fn keep_moved(&self, known: &mut BTreeMap<NodeId, Known>) {
         self.moved.lock().retain(|node, moved| {
             let member = known
@@ -258,7 +259,7 @@ impl Peering {
         });
     }
 
-    /// Takes up where a member is reached, as it has said itself: it is known by its key. Holds its thread for a moment.
+    /// Records the address that a member announced, if `key` is its key. Blocks briefly.
     fn learn(&self, node: NodeId, key: KeyHash, address: Arc<str>) {
         let mut known = BTreeMap::clone(&self.book.all());
         let member = known.get_mut(&node).filter(|known| known.key == key);
@@ -282,14 +283,14 @@ impl Peering {
         self.know(known);
     }
 
-    /// The same, on a thread that may wait.
+    /// Records the address that a member announced, on a blocking thread.
     pub async fn learn_now(self: Arc<Self>, node: NodeId, key: KeyHash, address: Arc<str>) {
         let tasks = self.tasks.clone();
         let learning = tasks.spawn_blocking(move || self.learn(node, key, address));
         drop(learning.await);
     }
 
-    /// This node and the members that have new addresses, for others that look for them.
+    /// Returns this node and the members that have announced new addresses.
     pub async fn moved(&self, node: NodeId) -> Vec<Member> {
         let own = self.own(node).await.map(|own| Member {
             node,
@@ -309,14 +310,14 @@ impl Peering {
         moved.chain(own).collect()
     }
 
-    /// By which keys members are known, this one among them.
+    /// Returns the keys of all members, including this node.
     #[must_use]
     pub fn keys(&self) -> BTreeMap<NodeId, KeyHash> {
         let all = self.book.all();
         all.iter().map(|(node, known)| (*node, known.key)).collect()
     }
 
-    /// Runs a task until connections end.
+    /// Spawns a task that is cancelled by [`Peering::stop`].
     pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         let stopping = self.tasks.stopping();
         self.tasks.spawn(async move {
@@ -327,13 +328,13 @@ impl Peering {
         });
     }
 
-    /// The same, on a thread that may wait: a change is written to a file.
+    /// Updates peers and trusted keys from the fleet, on a blocking thread.
     pub async fn follow_now(self: Arc<Self>, consensus: Consensus) {
         let tasks = self.tasks.clone();
         drop(tasks.spawn_blocking(move || self.follow(&consensus)).await);
     }
 
-    /// Follows the fleet until `stop`.
+    /// Keeps the peers in sync with the fleet until `stop`.
     pub async fn drive(self: Arc<Self>, consensus: Consensus, stop: CancellationToken) {
         let mut tick = tokio::time::interval(PERIOD);
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -345,25 +346,25 @@ impl Peering {
         }
     }
 
-    /// Where connections to other nodes run.
+    /// Returns the runtime of peer connections.
     #[must_use]
     pub fn runtime(&self) -> &Handle {
         &self.runtime
     }
 
-    /// Ends all connections.
+    /// Closes all connections.
     pub fn stop(&self) {
         self.tasks.stop();
     }
 
-    /// Where the directory is.
+    /// Returns the data directory.
     #[must_use]
     pub fn data_dir(&self) -> &Path {
         &self.data_dir
     }
 }
 
-/// The nodes that the fleet knows, as others reach them.
+/// Returns address book entries for the fleet's peers.
 fn known(fleet: &Fleet) -> BTreeMap<NodeId, Known> {
     let known = fleet.peers().map(|peer| {
         let known = Known {
@@ -375,7 +376,7 @@ fn known(fleet: &Fleet) -> BTreeMap<NodeId, Known> {
     known.collect()
 }
 
-/// The address of this machine on the way to `near`; nothing is sent.
+/// Returns the local address of the route to `near`, without sending a packet.
 async fn own_address(near: &str, like: IpAddr) -> Option<IpAddr> {
     let socket = tokio::net::UdpSocket::bind(SocketAddr::new(like, 0))
         .await

@@ -1,5 +1,5 @@
-//! Which place a starting node has: the one that its directory keeps, one that a cluster gives it, or that of a
-//! founder.
+//! Determines the identity of a starting node: from its data directory, by joining a cluster, or by
+//! founding one.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read};
@@ -18,29 +18,29 @@ use crate::cluster::peer::PeerCalls;
 use crate::cluster::peer::{Joined, Known};
 use crate::config::{Config, JoinBy};
 
-/// How long a starting node tries to reach a member that would let it in: whoever starts both does not mind the order.
+/// The time for which a starting node retries joining, so that nodes can start in any order.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Why a node has no place.
+/// An error in determining the node's identity.
 #[derive(Debug, thiserror::Error)]
 pub enum PlaceError {
-    /// The directory belongs to somebody else.
+    /// The identity cannot be stored.
     #[error(transparent)]
     Identity(#[from] IdentityError),
-    /// It cannot talk with others.
+    /// The peer listener cannot be opened.
     #[error(transparent)]
     Peering(#[from] PeeringError),
-    /// The cluster did not let it in.
+    /// Joining the cluster failed.
     #[error("cannot join the cluster")]
     Join(#[from] JoinError),
 }
 
-/// A place.
+/// The identity of a starting node and the way in which its log begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Place {
-    /// Who the node is.
+    /// The node's identity.
     pub identity: Identity,
-    /// What it does without a log.
+    /// Whether a node with an empty log founds a cluster or joins one.
     pub begin: Begin,
 }
 
@@ -54,10 +54,10 @@ impl Place {
     }
 }
 
-/// Finds the place of this node. One that has a place keeps it, whatever the configuration says of joining.
+/// Determines this node's identity. A stored identity takes precedence over `cluster.join`.
 ///
 /// # Errors
-/// It was to join and was not let in: nothing is kept then, and the next start asks again.
+/// Fails if listening, joining or storing the identity fails. The next start tries again.
 pub async fn find(
     config: &Config,
     kept: Option<Identity>,
@@ -87,12 +87,12 @@ pub async fn find(
     tracing::info!(
         node = identity.node.0,
         cluster = %format_args!("{:032x}", joined.cluster_id),
-        "let in by the cluster"
+        "joined the cluster"
     );
     Ok(Place::of(identity))
 }
 
-/// This node as it asks to be let in.
+/// Describes this node for a join request.
 fn newcomer(config: &Config, peering: &Peering, address: Arc<str>) -> Newcomer {
     Newcomer {
         key: peering.key.clone(),
@@ -102,7 +102,8 @@ fn newcomer(config: &Config, peering: &Peering, address: Arc<str>) -> Newcomer {
     }
 }
 
-/// Takes the place that a cluster gave, for ever. First who the others are: without them the id is worth nothing.
+/// Stores the result of a join. The peers are stored first, because the identity is useless without
+/// them.
 fn take(
     joined: &Joined,
     newcomer: &Newcomer,
@@ -117,7 +118,7 @@ fn take(
     Ok(identity)
 }
 
-/// Everybody, the newcomer among them: it listens where it said that it does, for ever.
+/// Returns the address book entries of all members, including the new node.
 pub(super) fn all(joined: &Joined, newcomer: &Newcomer) -> BTreeMap<NodeId, Known> {
     let others = joined.members.iter().map(|member| {
         let known = Known {
@@ -133,7 +134,7 @@ pub(super) fn all(joined: &Joined, newcomer: &Newcomer) -> BTreeMap<NodeId, Know
     others.chain([(joined.node, own)]).collect()
 }
 
-/// The token, and the address that is asked first.
+/// Returns the join token and the address to try first.
 fn read_token<'a>(
     by: &'a JoinBy,
     file: Option<&Path>,

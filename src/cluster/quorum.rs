@@ -1,11 +1,11 @@
-//! The arithmetic of voters: whether a cluster that changed its voters so could still decide anything.
+//! Checks whether a change of voters or leadership keeps the quorum.
 
 use std::collections::BTreeSet;
 
 use ampora_raft::consensus::RaftStatus;
 use ampora_raft::ids::NodeId;
 
-/// Who votes and who of all nodes answers.
+/// The voters and the live nodes of a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Voters {
     /// Members that vote.
@@ -14,81 +14,81 @@ pub struct Voters {
     pub live: BTreeSet<NodeId>,
 }
 
-/// Why voters cannot be changed so: the text is the whole calculation.
+/// The reason why a change is refused. The message includes the calculation.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum QuorumError {
-    /// Nobody would be left to decide.
-    #[error("node {0} is the only voter: without it nobody could decide anything")]
+    /// No voter would be left.
+    #[error("node {0} is the only voter: a cluster needs at least one")]
     LastVoter(NodeId),
-    /// Too few voters live to decide about the change itself.
+    /// Too few voters are live to commit the change.
     #[error("{voters} {}, {live} live: quorum needs {needs}", many(*voters))]
     NoQuorum {
-        /// How many vote now.
+        /// The current number of voters.
         voters: usize,
-        /// How many of them live.
+        /// The current number of live voters.
         live: usize,
-        /// How many would have to.
+        /// The number of live voters required.
         needs: usize,
     },
-    /// Too few of those that would vote are live.
+    /// Too few voters would be live after the change.
     #[error(
         "{before} {}, {live_before} live; {change} leaves {after} {} of which {live_after} {} live: quorum needs {needs}",
         many(*before), many(*after), are(*live_after)
     )]
     WouldLose {
-        /// How many vote now.
+        /// The current number of voters.
         before: usize,
-        /// How many of them live.
+        /// The current number of live voters.
         live_before: usize,
-        /// What would be done.
+        /// A description of the change.
         change: String,
-        /// How many would vote.
+        /// The number of voters after the change.
         after: usize,
-        /// How many of them live.
+        /// The number of live voters after the change.
         live_after: usize,
-        /// How many would have to.
+        /// The number of live voters required.
         needs: usize,
     },
-    /// It has to vote and to be live.
+    /// The proposed leader is not a live voter.
     #[error(
         "{voters} {}, {live} live; node {node} {}: only a live voter can lead", many(*voters), unfit(*why)
     )]
     CannotLead {
-        /// Who was to lead.
+        /// The proposed leader.
         node: NodeId,
-        /// What it lacks.
+        /// The condition that it does not meet.
         why: Unfit,
-        /// How many vote.
+        /// The current number of voters.
         voters: usize,
-        /// How many of them live.
+        /// The current number of live voters.
         live: usize,
     },
     /// There is no other live voter.
     #[error("{voters} {}, {live} live: no other node could lead", many(*voters))]
     NobodyElse {
-        /// How many vote.
+        /// The current number of voters.
         voters: usize,
-        /// How many of them live.
+        /// The current number of live voters.
         live: usize,
     },
 }
 
-/// Why a node cannot lead.
+/// The reason why a node cannot become the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unfit {
-    /// It has no vote.
+    /// The node is not a voter.
     Listens,
-    /// It does not answer.
+    /// The node is not live.
     NotLive,
 }
 
-/// How many voters of so many decide.
+/// Returns the size of a quorum.
 #[must_use]
 pub const fn majority(voters: usize) -> usize {
     voters / 2 + 1
 }
 
-/// Why a node knows no leader that takes changes, with the calculation where too few voters answer it.
+/// Explains why this node has no working leader, with the numbers if too few voters are reachable.
 #[must_use]
 pub fn no_leader(status: &RaftStatus, unreachable: &BTreeSet<NodeId>) -> String {
     let voters = status.voters.len();
@@ -108,16 +108,17 @@ pub fn no_leader(status: &RaftStatus, unreachable: &BTreeSet<NodeId>) -> String 
 }
 
 impl Voters {
-    /// Whether enough voters are live to decide.
+    /// Returns whether a majority of the voters is live.
     #[must_use]
     pub fn has_quorum(&self) -> bool {
         !self.voters.is_empty() && self.live_of(&self.voters) >= majority(self.voters.len())
     }
 
-    /// Whether this voter may stop voting; `change` is the doing, as in "removing node 3".
+    /// Checks that `node` can stop voting. `change` describes the operation, such as "removing node
+    /// 3".
     ///
     /// # Errors
-    /// [`QuorumError`] with the calculation.
+    /// Fails if there is no quorum before or after the change.
     pub fn may_lose(&self, node: NodeId, change: &str) -> Result<(), QuorumError> {
         if !self.voters.contains(&node) {
             return Ok(());
@@ -130,10 +131,10 @@ impl Voters {
         self.may_become(&after, change)
     }
 
-    /// Whether the voters may become these.
+    /// Checks that the voters can be replaced by `after`.
     ///
     /// # Errors
-    /// [`QuorumError`] with the calculation.
+    /// Fails if there is no quorum before or after the change.
     pub fn may_become(&self, after: &BTreeSet<NodeId>, change: &str) -> Result<(), QuorumError> {
         let live_before = self.live_of(&self.voters);
         if !self.has_quorum() {
@@ -157,10 +158,10 @@ impl Voters {
         Ok(())
     }
 
-    /// Whether this node may lead from here on, or anybody but who leads now.
+    /// Checks that leadership can move to `to`, or to any other node if `to` is `None`.
     ///
     /// # Errors
-    /// [`QuorumError`] with the calculation.
+    /// Fails without a quorum or a suitable live voter.
     pub fn may_lead(&self, to: Option<NodeId>, leader: Option<NodeId>) -> Result<(), QuorumError> {
         let (voters, live) = (self.voters.len(), self.live_of(&self.voters));
         if to.is_some() && to == leader {
@@ -255,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn refusal_is_the_whole_calculation() {
+    fn errors_include_the_calculation() {
         let three = voters(&[1, 2, 3], &[1, 2]);
         assert_eq!(
             removing(&three, 2),
@@ -272,12 +273,12 @@ mod tests {
         let one = voters(&[1], &[1]);
         assert_eq!(
             removing(&one, 1),
-            Err("node 1 is the only voter: without it nobody could decide anything".to_owned())
+            Err("node 1 is the only voter: a cluster needs at least one".to_owned())
         );
     }
 
     #[test]
-    fn the_dead_may_go_and_the_living_while_enough_stay() {
+    fn a_voter_can_be_removed_if_a_live_majority_remains() {
         assert_eq!(removing(&voters(&[1, 2, 3], &[1, 2]), 3), Ok(()));
         assert_eq!(removing(&voters(&[1, 2, 3], &[1, 2, 3]), 3), Ok(()));
         assert_eq!(removing(&voters(&[1, 2], &[1, 2]), 2), Ok(()));
@@ -286,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn learners_count_for_nothing() {
+    fn learners_do_not_count_toward_the_quorum() {
         let learner = voters(&[1], &[1, 2]);
         assert_eq!(removing(&learner, 2), Ok(()));
         assert!(removing(&learner, 1).is_err());
@@ -326,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_who_is_dead_is_counted_on_by_promotion() {
+    fn promotion_requires_a_live_majority_afterwards() {
         let one = voters(&[1], &[1]);
         assert!(one.may_become(&ids(&[1, 2, 3]), "promoting").is_err());
         assert!(
@@ -338,7 +339,7 @@ mod tests {
 
     #[test]
     fn no_change_that_is_allowed_leaves_less_than_a_majority() {
-        // every set of up to five voters, every set of live ones, every voter to go
+        // Try every set of up to five voters, every live subset, and every voter to remove.
         for all in 1u32..32 {
             for live in 0u32..32 {
                 let pick = |mask: u32| {

@@ -1,6 +1,8 @@
-//! Rebuilds a member that has lost entries: its data is set aside, and it begins again as an empty learner.
+//! Rebuilds a member that has lost log entries: its store is set aside, and it restarts as an empty
+//! learner.
 //!
-//! The leader removes the member from the membership first, because it may have voted for the entries that it has lost.
+//! The leader first removes it from the membership, because it may have acknowledged the lost
+//! entries.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -15,45 +17,46 @@ use serde::{Deserialize, Serialize};
 use super::peering::Peering;
 use crate::cluster::identity::replace;
 
-/// Says that the store is not to be used. It stays until the leader has taken the node out of the membership.
+/// Marks the store as unusable until the leader has removed this node from the membership.
 const FILE: &str = "begin-again.json";
 
-/// What the log and the rows are in.
+/// The directory with the log and the rows.
 const STORE: &str = "store";
 
-/// Where they go, with the time at which it was decided. Only the last one stays: the cluster has what was in them.
+/// The name prefix of a store that was set aside. Only the latest is kept, because the cluster has
+/// the data.
 const ASIDE: &str = "set-aside-store-";
 
-/// How long the leader may take: it commits two changes of the membership and an entry.
+/// The time limit for the leader to commit two membership changes and an entry.
 const ASK_WITHIN: Duration = Duration::from_secs(20);
 
-/// Between two rounds in which all members are asked.
+/// The pause between rounds of requests to all members.
 const ASK_PAUSE: Duration = Duration::from_millis(250);
 
-/// After how many rounds the log says again that the node waits.
+/// The number of rounds between warnings.
 const ROUNDS_PER_WORD: u32 = 40;
 
 #[derive(Debug, Serialize, Deserialize)]
 struct Note {
-    /// Wall time, in the name of the directory that takes the store.
+    /// The wall time in the name of the directory for the old data.
     noted_ms: u64,
 }
 
-/// Notes that this node begins again at its next start.
+/// Schedules a rebuild for the next start.
 ///
 /// # Errors
-/// The file cannot be written.
+/// Fails if the marker file cannot be written.
 pub fn note(data_dir: &Path, wall_ms: u64) -> io::Result<()> {
     let note = Note { noted_ms: wall_ms };
     let bytes = serde_json::to_vec(&note).map_err(io::Error::from)?;
     replace(&data_dir.join(FILE), &bytes)
 }
 
-/// Sets the store aside if that was noted, before it is opened; says where it is now. After a crash the next start goes
-/// on with it.
+/// Sets the store aside if a rebuild is scheduled, and returns its new path. Call this before
+/// opening the store. It can be repeated after a crash.
 ///
 /// # Errors
-/// The directory cannot be changed, or the note is damaged.
+/// Fails if the directory cannot be changed or the marker file is damaged.
 pub fn set_aside(data_dir: &Path) -> io::Result<Option<PathBuf>> {
     let bytes = match std::fs::read(data_dir.join(FILE)) {
         Ok(bytes) => bytes,
@@ -61,13 +64,14 @@ pub fn set_aside(data_dir: &Path) -> io::Result<Option<PathBuf>> {
         Err(error) => return Err(error),
     };
     if matches!(check_empty(data_dir), Err(OpenError::Locked { .. })) {
-        // opening the store says which process has it
+        // Opening the store will report the process that holds the lock.
         return Ok(None);
     }
     let note: Note = serde_json::from_slice(&bytes).map_err(io::Error::from)?;
     let name = format!("{ASIDE}{}", note.noted_ms);
     let (from, to) = (data_dir.join(STORE), data_dir.join(&name));
-    // what is there already was moved before a crash: the store of now is new, and nothing was confirmed with it
+    // If the target exists, the store was moved before a crash. The current one is new and has
+    // acknowledged nothing.
     if !to.try_exists()? && from.try_exists()? {
         std::fs::rename(from, &to)?;
     }
@@ -88,11 +92,11 @@ fn remove_older(data_dir: &Path, kept: &str) -> io::Result<()> {
     Ok(())
 }
 
-/// Asks members until the leader has taken this node out of the membership, and forgets the note. `tell` hears why it
-/// has not happened yet.
+/// Asks the members until the leader has removed this node from the membership, then deletes the
+/// marker file. `tell` receives the reason for each failed round.
 ///
 /// # Errors
-/// The note cannot be removed.
+/// Fails if the marker file cannot be removed.
 pub async fn leave_membership(
     peering: &Arc<Peering>,
     node: NodeId,
@@ -101,7 +105,7 @@ pub async fn leave_membership(
     let mut rounds = 0_u32;
     loop {
         let asking = peering.clone();
-        // the connections serve the log afterwards
+        // Use the Raft runtime, because Raft reuses these connections.
         let asked = peering
             .runtime()
             .spawn(async move { ask_all(&asking, node).await });
@@ -109,7 +113,8 @@ pub async fn leave_membership(
             break;
         };
         let text = format!(
-            "this node has lost entries of the log that it had confirmed, and waits until the cluster lets it begin again: {why}"
+            "this node has lost entries of the log that it had confirmed, and is waiting for \
+             the leader to allow a rebuild: {why}"
         );
         if rounds.is_multiple_of(ROUNDS_PER_WORD) {
             tracing::warn!("{text}");
@@ -133,7 +138,7 @@ async fn ask_all(peering: &Peering, node: NodeId) -> Result<(), String> {
             Ok(Ok(())) => return Ok(()),
             Ok(Err(ProposeError::NotLeader { hint: Some(_) })) => {}
             Ok(Err(ProposeError::NotLeader { hint: None })) => {
-                "no node leads the cluster".clone_into(&mut why);
+                "the cluster has no leader".clone_into(&mut why);
             }
             Ok(Err(error)) => why = error.to_string(),
             Err(error) => why = format!("node {}: {error}", other.0),
@@ -157,12 +162,12 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let dir = dir.path();
         store(dir, "old");
-        assert_eq!(set_aside(dir).unwrap(), None, "nothing was noted");
+        assert_eq!(set_aside(dir).unwrap(), None, "no rebuild is scheduled");
         note(dir, 5).unwrap();
         let aside = set_aside(dir).unwrap().unwrap();
         assert_eq!(std::fs::read(aside.join("rows")).unwrap(), b"old");
         assert!(!dir.join(STORE).try_exists().unwrap());
-        // as after a crash while the node waits for the leader
+        // Simulate a crash while the node waits for the leader.
         store(dir, "fresh");
         assert_eq!(set_aside(dir).unwrap(), Some(aside));
         assert_eq!(

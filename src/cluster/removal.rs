@@ -1,5 +1,7 @@
-//! How a node hears that it was removed while it was away: as long as no quorum speaks to it, it greets those whom it
-//! knew. They know its key and say nothing else to it.
+//! Detects that this node was removed while it was offline.
+//!
+//! A node without a quorum sends a hello to its known peers, which answer a removed node with a
+//! removal notice.
 
 use std::time::Duration;
 
@@ -12,13 +14,13 @@ use super::peering::Peering;
 use crate::cluster::identity::Identity;
 use crate::cluster::peer::{PeerAnswer, PeerCall, Removed};
 
-/// Between two rounds of greetings, and how long one may take.
+/// The interval between rounds, and the timeout of each call.
 const PERIOD: Duration = Duration::from_secs(2);
 
-/// Nodes that are greeted in one round; the next round goes on with others.
+/// The number of peers contacted per round. The next round continues with the others.
 const GREETED_MAX: usize = 8;
 
-/// Waits until a member of the cluster says that this node was removed from it; for ever when none does.
+/// Completes when a member reports that this node was removed.
 pub async fn told_removed(peering: &Peering, consensus: &Consensus, identity: Identity) {
     let mut tick = tokio::time::interval(PERIOD);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);

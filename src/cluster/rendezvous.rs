@@ -15,18 +15,18 @@ use super::token::JoinToken;
 use crate::cluster::peer::{KeyHash, Member, say_address};
 use crate::config::{Config, JoinBy};
 
-/// Between two rounds, and how long one may take.
+/// The interval between rounds, and the timeout of each call.
 const PERIOD: Duration = Duration::from_secs(2);
 
-/// Rounds without a quorum before the log says what to do, and between two such lines.
+/// The number of rounds without a quorum between warnings.
 const ROUNDS_PER_WORD: u32 = 10;
 
-/// Where a node looks for others besides their last known addresses.
+/// Returns the addresses in `cluster.join`, which are tried in addition to the last known ones.
 #[must_use]
 pub fn named(config: &Config) -> Vec<Arc<str>> {
     match &config.cluster.join {
         Some(JoinBy::Address(address)) => vec![address.as_str().into()],
-        // a member does not need its token any more, and an old one may not be readable
+        // A member no longer needs its token, so an obsolete one is not an error.
         Some(JoinBy::Token(text)) => {
             let token = JoinToken::decode(text.expose());
             token.map(|token| token.addresses).unwrap_or_default()
@@ -35,7 +35,7 @@ pub fn named(config: &Config) -> Vec<Arc<str>> {
     }
 }
 
-/// Never ends; the caller drops it.
+/// Announces this node's address while it has no quorum. Runs until it is dropped.
 pub async fn find_others(
     peering: Arc<Peering>,
     consensus: Consensus,
@@ -51,7 +51,7 @@ pub async fn find_others(
             rounds = 0;
             continue;
         }
-        // others cannot reach a node whose door is closed
+        // There is no address to announce while the peer listener is closed.
         let Some(own) = peering.own(node).await else {
             continue;
         };
@@ -77,7 +77,7 @@ pub async fn find_others(
     }
 }
 
-/// Says where this node is reached; where others are that were heard of.
+/// Announces this node's address and returns the addresses that peers report.
 async fn say(peering: &Peering, node: NodeId, own: &Arc<str>, named: &[Arc<str>]) -> Vec<Member> {
     let others = peering.keys();
     let others: Vec<(NodeId, KeyHash)> = others.into_iter().filter(|(id, _)| *id != node).collect();

@@ -1,5 +1,5 @@
-//! What a member finds out before it starts its log again: whether another process runs with its identity, and whether
-//! its data directory has everything that it had confirmed. Both follow when people restore or copy disks.
+//! Checks before a member restarts its log: whether another process uses its identity, and whether
+//! it has lost acknowledged entries. Both happen when disks are copied or restored.
 
 use std::io;
 use std::sync::Arc;
@@ -18,50 +18,51 @@ use crate::cluster::peer::greet;
 /// How long one member may take to answer.
 const ASK_WITHIN: Duration = Duration::from_secs(1);
 
-/// Between two rounds in which all members are asked.
+/// The pause between rounds of requests to all members.
 const ASK_PAUSE: Duration = Duration::from_millis(250);
 
-/// When no member has answered by then, the whole cluster starts, and this node with it.
+/// If no member responds within this time, the whole cluster is assumed to be starting.
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 
-/// A node that has lost entries waits so long for a leader that can let it begin again. Without one, the cluster may need
-/// its vote: then all of it was restored, or more nodes have failed than it can bear.
+/// The time for which a node that has lost entries waits for a leader. Without one, the cluster may
+/// need its vote, because all nodes were restored or too many have failed.
 const LEADER_WITHIN: Duration = Duration::from_secs(15);
 
-/// How long a process at the address of this node may take to say that it is this node.
+/// The timeout for probing this node's own address for a duplicate process.
 const GREET_WITHIN: Duration = Duration::from_millis(1_500);
 
-/// Between two looks at the lease of this node, where its address does not answer,
+/// The interval between checks of this node's lease when that probe is inconclusive.
 const LEASE_PAUSE: Duration = Duration::from_millis(500);
 
-/// how many there are: more than a lease lasts that nobody renews,
+/// The number of such checks, enough to outlast a lease that is not renewed.
 const LEASE_LOOKS: u32 = 40;
 
-/// and how many renewals another process makes for certain: one may have been on its way when this node was killed.
+/// The number of renewals that prove a duplicate process. One may have been in flight when this
+/// node was killed.
 const RENEWALS_MIN: u32 = 2;
 
-/// What a member does that has a log.
+/// The result of the restart checks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Finding {
-    /// It goes on with its log.
+    /// The node can continue with its log.
     Resume,
-    /// It has lost entries that it had confirmed, and must not vote with this log.
+    /// The node has lost acknowledged entries and must not vote with this log.
     Lost {
-        /// The last index that it has.
+        /// The last index in its log.
         last_index: u64,
-        /// The last index that it is known to have had.
+        /// The last index that it is known to have acknowledged.
         confirmed_index: u64,
     },
     /// Another process runs with its identity: the directory is a copy.
     Copied {
-        /// Where it runs.
+        /// The peer address of that process.
         address: Arc<str>,
     },
 }
 
 /// Asks the other members about this node, whose log ends at `last_index`.
 pub async fn look(peering: Arc<Peering>, identity: Identity, last_index: u64) -> Finding {
-    // the connections serve the log afterwards
+    // Use the Raft runtime, because Raft reuses these connections.
     let runtime = peering.runtime().clone();
     let looking = runtime.spawn(async move { look_at(&peering, identity, last_index).await });
     looking.await.unwrap_or_else(|error| {
@@ -106,7 +107,7 @@ async fn look_at(peering: &Peering, identity: Identity, last_index: u64) -> Find
     }
 }
 
-/// What the answers mean after so much time; none while it is worth asking again.
+/// Decides from the members' responses, or returns `None` to ask again.
 fn judge(last_index: u64, states: &[MemberState], waited: Duration) -> Option<Finding> {
     if states.is_empty() {
         return (waited >= ANSWER_WITHIN).then_some(Finding::Resume);
@@ -138,8 +139,8 @@ async fn ask_all(peering: &Peering, others: &[NodeId]) -> Vec<MemberState> {
         .collect()
 }
 
-/// Where another process runs with the identity of this node, which the fleet takes for live. The door of this node is
-/// still closed, so that it does not meet itself.
+/// Returns the address of another process with this node's identity, if any. The peer listener must
+/// still be closed, so that the node does not find itself.
 async fn copied(
     peering: &Peering,
     identity: Identity,
@@ -152,7 +153,7 @@ async fn copied(
     let greeted = greet(&address, &[own], key, hello, GREET_WITHIN).await;
     let is_there = match greeted {
         Ok(_) => true,
-        // the machine may be gone, or be behind a firewall
+        // The machine may be down or behind a firewall.
         Err(error) if is_unclear(&error) => is_renewed(peering, others).await,
         Err(_) => false,
     };
@@ -207,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_with_everything_resumes_at_once() {
+    fn a_member_with_a_complete_log_resumes_immediately() {
         let resumes = Some(Finding::Resume);
         assert_eq!(judge(7, &[state(7, true), state(5, true)], NOW), resumes);
         assert_eq!(judge(9, &[state(7, false)], NOW), resumes);
@@ -219,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn one_that_lost_entries_waits_for_a_leader_and_not_for_ever() {
+    fn a_member_that_lost_entries_waits_a_limited_time_for_a_leader() {
         let lost = Finding::Lost {
             last_index: 6,
             confirmed_index: 7,
@@ -234,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_that_starts_as_a_whole_waits_for_a_moment_alone() {
+    fn a_member_resumes_soon_if_no_peer_responds() {
         assert_eq!(judge(6, &[], NOW), None);
         assert_eq!(judge(6, &[], ANSWER_WITHIN), Some(Finding::Resume));
     }

@@ -1,5 +1,5 @@
-//! The text of a join token: where members are, by which keys they are known, the secret that lets a new node
-//! in, and which cluster it is for. Whoever holds the text trusts nobody else for it.
+//! The encoding of join tokens: the cluster ID, a secret, and the addresses and keys of members. A
+//! joining node trusts only those keys.
 
 use std::sync::Arc;
 
@@ -10,64 +10,65 @@ use sha2::{Digest, Sha256};
 use crate::cluster::peer::{KeyError, NodeKey};
 use crate::config::Secret;
 
-/// Every join token starts with this, so that people and scanners of leaked secrets know it.
+/// The prefix of every join token, by which people and secret scanners recognize it.
 const PREFIX: &str = crate::config::JOIN_TOKEN_PREFIX;
 
-/// Addresses in one token at most: one that answers is enough.
+/// The maximum number of addresses in a token. One reachable address is enough.
 pub const ADDRESSES_MAX: usize = 5;
 
-/// Keys in one token at most: those of a cluster of seven voters and of some learners.
+/// The maximum number of keys in a token, enough for seven voters and some learners.
 pub const KEYS_MAX: usize = 16;
 
-/// Bytes of an address: a host name has 253, and a port follows.
+/// The maximum length of a `host:port`.
 const ADDRESS_BYTES_MAX: usize = 255;
 
-/// Bytes of the whole text; a longer one is not looked at.
+/// The maximum length of an encoded token.
 const TEXT_BYTES_MAX: usize = 4_096;
 
-/// The form of the binary, and what the secret is good for; another one is another version of the program.
+/// The version of the binary format and of the key derivation.
 const VERSION: u8 = 2;
 
-/// Up to it the fleet kept the hash of the secret, and no key was made of it.
+/// The last version in which the fleet stored a hash of the secret instead of a derived key.
 const VERSION_WITHOUT_KEY: u8 = 1;
 
-/// Bytes of the checksum at the end: it tells a text that was cut or mistyped from one that is refused.
+/// The size of the trailing checksum, which detects truncated or mistyped tokens.
 const SUM_BYTES: usize = 4;
 
-/// What a join token says.
+/// A decoded join token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JoinToken {
     /// The lineage of the cluster.
     pub cluster: u128,
-    /// Where members are reached, 1 to 5.
+    /// The peer addresses of 1 to 5 members.
     pub addresses: Vec<Arc<str>>,
     /// SHA-256 of the public keys of the members, 1 to 16.
     pub keys: Vec<[u8; 32]>,
-    /// What lets a new node in; the fleet knows the hash of the key that it makes.
+    /// The secret. The fleet stores only the hash of the public key derived from it.
     pub secret: Secret<[u8; 32]>,
 }
 
-/// Why a text is no join token.
+/// An error in decoding a join token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TokenError {
-    /// Something else altogether.
+    /// The text lacks the prefix.
     #[error("a join token begins with `{PREFIX}`")]
     Foreign,
-    /// Cut, mistyped or made up.
+    /// The token is truncated or corrupt.
     #[error("the join token is damaged: copy it whole")]
     Damaged,
-    /// Made by a version whose tokens are not taken any more.
+    /// The token has an obsolete format.
     #[error("the join token was made by an older version: make a new one")]
     Older,
-    /// Made by a version that this one does not understand.
+    /// The token has a newer format.
     #[error(
-        "the join token has form {0}, which this version does not know: use the version of the cluster"
+        "the join token has format {0}, which this version does not support: use the version \
+         of the cluster"
     )]
     Newer(u8),
 }
 
 impl JoinToken {
-    /// The text. More addresses or keys than may be are left out.
+    /// Encodes the token. Addresses and keys above the limits are omitted.
     #[must_use]
     pub fn encode(&self) -> String {
         let mut bytes = vec![VERSION];
@@ -88,10 +89,10 @@ impl JoinToken {
         format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(bytes))
     }
 
-    /// Reads a text; space around it is what copying adds.
+    /// Decodes a token, ignoring surrounding whitespace.
     ///
     /// # Errors
-    /// [`TokenError`] says what to do about it.
+    /// Fails if the text is not a valid token of the current format.
     pub fn decode(text: &str) -> Result<Self, TokenError> {
         let text = text.trim();
         let coded = text.strip_prefix(PREFIX).ok_or(TokenError::Foreign)?;
@@ -114,10 +115,10 @@ impl JoinToken {
         }
     }
 
-    /// With what whoever holds the token shows it; the fleet keeps the hash of this key.
+    /// Derives the key with which the token's holder authenticates.
     ///
     /// # Errors
-    /// There are none, unless the cryptography of this process does not work.
+    /// Fails only if the cryptographic library fails.
     pub fn key(&self) -> Result<NodeKey, KeyError> {
         NodeKey::of_bearer(self.secret.expose())
     }
@@ -130,7 +131,7 @@ fn sum(bytes: &[u8]) -> [u8; SUM_BYTES] {
     sum
 }
 
-/// What is not read yet.
+/// A reader over the remaining bytes of a token.
 struct Rest<'a>(&'a [u8]);
 
 impl Rest<'_> {
@@ -169,7 +170,7 @@ impl Rest<'_> {
         (is_sane && length <= ADDRESS_BYTES_MAX).then(|| text.into())
     }
 
-    /// At least one, at most so many.
+    /// Reads a list of 1 to `most` items.
     fn many<T>(&mut self, most: usize, one: impl Fn(&mut Self) -> Option<T>) -> Option<Vec<T>> {
         let count = usize::from(self.byte()?);
         if !(1..=most).contains(&count) {

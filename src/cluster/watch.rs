@@ -1,4 +1,4 @@
-//! Logs when no leader with a quorum has been in contact for some seconds, and when one is again.
+//! Logs the loss and the recovery of the quorum.
 
 use std::time::Duration;
 
@@ -10,22 +10,22 @@ use super::quorum::no_leader;
 use crate::clock::SystemClock;
 use crate::cluster::peer::Peers;
 
-/// Between two looks.
+/// The interval between checks.
 const PERIOD: Duration = Duration::from_secs(1);
 
-/// An election takes less.
+/// A loss is logged after this time, which is longer than an election.
 const LOGGED_AFTER: Duration = Duration::from_secs(5);
 
-/// What is worth a line.
+/// An event to log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Line {
     /// There has been no quorum for some time.
     Lost,
-    /// There is one again, after this time.
+    /// The quorum is back after this time.
     Back(Duration),
 }
 
-/// A time without a quorum.
+/// Tracks a period without a quorum.
 #[derive(Clone, Copy, Debug, Default)]
 struct Loss {
     since_ms: Option<u64>,

@@ -1,7 +1,7 @@
-//! Named leases: what a cluster does once, one node does while it holds the lease of that name.
+//! Named leases, which let one node at a time perform a duty.
 //!
-//! A holder looks before each step whether it may still act, and everything that it proposes carries its fence, which
-//! the fleet refuses once somebody else holds the lease. So two holders do not act together, and never write together.
+//! The holder checks its lease before each step. Its proposals carry a fence that the fleet rejects
+//! once the lease has a new holder, so a former holder cannot write.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,24 +19,25 @@ use crate::agents::server::AgentServer;
 use crate::cluster::origin;
 use crate::telemetry::names;
 
-/// Between two looks at who holds a lease: at a copy of the fleet, so that looking costs nothing.
+/// The interval between checks of a lease in the local copy of the fleet.
 const LOOK: Duration = Duration::from_millis(200);
 
-/// After a lease was refused or could not be asked for.
+/// The pause after a failed attempt to acquire a lease.
 const REFUSED_PAUSE: Duration = Duration::from_secs(1);
 
-/// The feature level from which on a fleet knows leases.
+/// The feature level that introduced leases.
 const LEASES_LEVEL: u16 = 2;
 
-/// Moves changes of configuration on.
+/// The lease for advancing rollouts.
 pub const ROLLOUT: &str = "rollout";
-/// Expands, expires and finishes deliveries for which nobody else does.
+/// The lease for expanding dispatches, and for expiring and finishing deliveries that no owner
+/// handles.
 pub const DELIVERIES: &str = "deliveries";
-/// Lets go of what has had its time.
+/// The lease for removing expired data from the fleet.
 pub const RETENTION: &str = "retention";
-/// Brings audit and finished deliveries into Postgres.
+/// The lease for exporting audit records and finished deliveries to Postgres.
 pub const HISTORY_EXPORT: &str = "history-export";
-/// Lets go of what has had its time in Postgres.
+/// The lease for removing expired data from Postgres.
 pub const HISTORY_RETENTION: &str = "history-retention";
 
 /// A lease that this node holds.
@@ -44,19 +45,19 @@ pub const HISTORY_RETENTION: &str = "history-retention";
 pub struct LeaseGuard {
     server: Arc<AgentServer>,
     name: &'static str,
-    /// None in a fleet that knows no leases yet: it has one node.
+    /// `None` below the feature level of leases, where the fleet has only one node.
     fence: Option<Fence>,
     epoch: Epoch,
     over: CancellationToken,
 }
 
 impl LeaseGuard {
-    /// The room that the duty is about.
+    /// Returns the agent server of this node.
     pub fn server(&self) -> &Arc<AgentServer> {
         &self.server
     }
 
-    /// The proof of the lease; none in a fleet that knows no leases yet.
+    /// Returns the fence, or `None` below the feature level of leases.
     pub fn fence(&self) -> Option<Fence> {
         self.fence
     }
@@ -71,9 +72,9 @@ impl LeaseGuard {
         }
     }
 
-    /// Whether the next step may be taken.
+    /// Returns whether this node may still act under the lease.
     pub fn holds(&self) -> bool {
-        // a fleet that has learnt of leases has other holders from the same entry on
+        // A guard without a fence is void as soon as the fleet supports leases.
         let is_kept = self.fence.is_some() || !knows_leases(&self.server.consensus.view().fleet);
         if mutants::is_active(Mutant::HolderSure) {
             return is_kept && !self.over.is_cancelled();
@@ -84,14 +85,14 @@ impl LeaseGuard {
             && self.server.may_act()
     }
 
-    /// Proposes in the name of the lease.
+    /// Submits a proposal fenced by the lease.
     ///
     /// # Errors
-    /// As any proposal; `Unavailable` when the lease may not be acted under at this moment.
+    /// Fails like any proposal, and with `Unavailable` if the lease is not held.
     pub async fn propose(&self, proposal: Proposal) -> Result<Committed, ProposeError> {
         if !self.holds() {
             return Err(ProposeError::Unavailable(format!(
-                "the lease {} may not be acted under",
+                "the lease {} is not held at the moment",
                 self.name
             )));
         }
@@ -107,7 +108,7 @@ impl LeaseGuard {
         ) {
             self.over.cancel();
             return Err(ProposeError::Unavailable(format!(
-                "the lease {} is another node's",
+                "the lease {} was lost",
                 self.name
             )));
         }
@@ -133,8 +134,8 @@ impl LeaseGuard {
     }
 }
 
-/// Acquires the lease whenever it can be had and performs the duty while it is held, until `stop`. `lock_delay` is
-/// how long a lease stays unheld whose holder ended without a word.
+/// Acquires the lease whenever possible and runs `duty` while it is held, until `stop`. After the
+/// holder fails, other nodes must wait for `lock_delay`.
 pub async fn hold<F>(
     server: Arc<AgentServer>,
     name: &'static str,
@@ -152,7 +153,7 @@ pub async fn hold<F>(
             () = stop.cancelled() => return,
         };
         held.set(1.0);
-        tracing::debug!(lease = name, fence = ?lease.fence, "a lease is held");
+        tracing::debug!(lease = name, fence = ?lease.fence, "acquired a lease");
         tokio::select! {
             () = duty(lease.clone()) => {}
             () = lease.lost() => {}
@@ -160,10 +161,10 @@ pub async fn hold<F>(
         }
         held.set(0.0);
         if stop.is_cancelled() {
-            // a node that shuts down gives up everything in one entry
+            // The drain releases all leases in one entry.
             return;
         }
-        tracing::debug!(lease = name, fence = ?lease.fence, "a lease is lost");
+        tracing::debug!(lease = name, fence = ?lease.fence, "lost a lease");
     }
 }
 
@@ -205,9 +206,9 @@ async fn acquire(
                 if matches!(committed.outcome, Outcome::Rejected(Rejection::Fenced(_))) {
                     server.liveness.doubt(epoch);
                 }
-                tracing::debug!(lease = name, outcome = ?committed.outcome, "a lease was not had");
+                tracing::debug!(lease = name, outcome = ?committed.outcome, "a lease was not granted");
             }
-            Err(error) => tracing::debug!(lease = name, %error, "a lease was not asked for"),
+            Err(error) => tracing::debug!(lease = name, %error, "a lease request failed"),
         }
         tokio::time::sleep(REFUSED_PAUSE).await;
     }
@@ -217,7 +218,7 @@ fn knows_leases(fleet: &Fleet) -> bool {
     fleet.meta().feature_level >= LEASES_LEVEL
 }
 
-/// Whether it is worth asking for a lease, as far as this node knows.
+/// Returns whether the lease appears to be available to this node.
 fn is_free(server: &AgentServer, name: &str, epoch: Epoch) -> bool {
     let view = server.consensus.view();
     let Some(lease) = view.fleet.lease(name) else {
@@ -227,7 +228,7 @@ fn is_free(server: &AgentServer, name: &str, epoch: Epoch) -> bool {
     if view.fleet.is_lease_held(lease) {
         return own && lease.epoch == epoch;
     }
-    // what this node was before is over: nobody needs to be waited for
+    // The lock delay does not apply to this node's own earlier epoch.
     own || server.consensus.fleet_time_ms() >= lease.not_before_ms
 }
 

@@ -1,4 +1,4 @@
-//! The accept loop of every listener: it ends with its tasks, and rests when the system has no descriptor left.
+//! The accept loop shared by all listeners.
 
 use std::io;
 use std::net::SocketAddr;
@@ -8,10 +8,10 @@ use tokio::net::{TcpListener, TcpStream};
 
 use crate::tasks::Tasks;
 
-/// How long to wait after `accept` failed, as it does while there is no free descriptor.
+/// The pause after a failed `accept`, for example when file descriptors are exhausted.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// Hands each connection to `meet`, and each failure to `failed`, until `tasks` is stopped.
+/// Passes each connection to `meet` and each error to `failed`, until `tasks` is stopped.
 pub fn accept(
     listener: TcpListener,
     tasks: &Tasks,
@@ -23,7 +23,7 @@ pub fn accept(
         loop {
             match listener.accept().await {
                 Ok((stream, peer)) => {
-                    // messages are small and answers are waited for
+                    // Messages are small and sensitive to latency.
                     drop(stream.set_nodelay(true));
                     meet(stream, peer);
                 }

@@ -1,5 +1,7 @@
-//! The certificates of one door, as they are now: files are looked at again and again, a good change is taken up for
-//! new connections, a bad one is refused and named, and what worked before goes on.
+//! Reloads the TLS certificates of a listener when their files change.
+//!
+//! A valid change applies to new connections. An invalid one is logged, and the previous
+//! certificates stay in use.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,11 +19,11 @@ use crate::config::Tls;
 use crate::tasks::Tasks;
 use crate::telemetry::names;
 
-/// Between two looks at the files. They are read whole: a link that is turned to other files, as Kubernetes does it,
-/// changes neither the time nor the size of any of them for sure.
+/// The interval between checks of the files. Each check reads them completely, because Kubernetes
+/// swaps a symlink, which need not change their modification time or size.
 const LOOK_PERIOD: Duration = Duration::from_secs(2);
 
-/// The certificates of a door.
+/// The TLS certificates of a listener.
 #[derive(Debug)]
 pub struct Certificates {
     door: &'static str,
@@ -30,28 +32,28 @@ pub struct Certificates {
     seen: Mutex<Seen>,
 }
 
-/// What the files held.
+/// The results of previous checks of the files.
 #[derive(Debug)]
 struct Seen {
-    /// What is in use.
+    /// The fingerprint of the contents in use.
     used: [u8; 32],
-    /// What was found by the last look; not yet judged when it is neither used nor refused: somebody may be
-    /// writing one file after the other.
+    /// The fingerprint at the last check. New contents are loaded only when two checks agree,
+    /// because the files may be written one after the other.
     last: [u8; 32],
-    /// What was refused, so that it is said once.
+    /// The fingerprint of invalid contents, so that the error is logged once.
     refused: Option<[u8; 32]>,
-    /// For how many looks the files could not be read.
+    /// The number of consecutive checks that could not read the files.
     unreadable: u32,
-    /// From when to when what is in use is valid.
+    /// The validity period of the certificates in use.
     validity: Validity,
 }
 
-/// What became of a look.
+/// The result of checking the files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Look {
-    /// Nothing is new.
+    /// The files have not changed.
     Same,
-    /// Something may be under way.
+    /// The files may still be changing.
     Waiting,
     /// The new contents are in use.
     TakenUp,
@@ -60,10 +62,10 @@ enum Look {
 }
 
 impl Certificates {
-    /// Reads the certificates of a door; `None` when it has no TLS. Holds its thread.
+    /// Reads the certificates of a listener, or returns `None` if it has no TLS. Blocks.
     ///
     /// # Errors
-    /// When they cannot be used; nothing stands in for them.
+    /// Fails if the files cannot be read or are invalid.
     pub fn load(door: &'static str, tls: &Tls) -> Result<Option<Arc<Self>>, TlsError> {
         let Some(files) = Files::of(door, tls) else {
             return Ok(None);
@@ -92,7 +94,7 @@ impl Certificates {
         self.current.load_full()
     }
 
-    /// Looks at the files until `tasks` is stopped, and at each SIGHUP at once.
+    /// Checks the files periodically and on SIGHUP, until `tasks` is stopped.
     pub fn watch(self: &Arc<Self>, tasks: &Tasks) {
         let validity = self.seen.lock().validity;
         self.measure(validity);
@@ -117,20 +119,20 @@ impl Certificates {
                 };
                 let this = this.clone();
                 let look = looking.spawn_blocking(move || this.look(at_once));
-                // a look that panicked has said so; the next one may go better
+                // A panic has been logged already, and the next check may succeed.
                 drop(look.await);
             }
         });
     }
 
-    /// Looks at the files. What is new has to stay the same from one look to the next, unless somebody said that it
-    /// is complete.
+    /// Reloads the files if they have changed. Unless `is_complete` is set, new contents must be
+    /// the same in two consecutive checks.
     fn look(&self, is_complete: bool) -> Look {
         let mut seen = self.seen.lock();
         let contents = match self.files.read() {
             Ok(contents) => contents,
             Err(error) => {
-                // a file that is replaced may be missing for a moment
+                // A file may be missing briefly while it is replaced.
                 let looks = if is_complete {
                     2
                 } else {
@@ -207,7 +209,7 @@ impl Certificates {
         if let Some(why) = validity.objection(now_s) {
             tracing::warn!(
                 door = self.door,
-                "clients will refuse the certificate of this door: {why}"
+                "clients will refuse the certificate of this listener: {why}"
             );
         }
     }

@@ -1,4 +1,4 @@
-//! The way in: from an accepted connection to a stream that speaks HTTP, with the address of who is behind it.
+//! Prepares an accepted connection for HTTP: reads the PROXY header and performs the TLS handshake.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -18,21 +18,21 @@ use super::stream::{Stream, Wire};
 use crate::config::Network;
 use crate::telemetry::names;
 
-/// How a TLS record that begins a handshake begins.
+/// The first byte of a TLS handshake record.
 const HANDSHAKE: u8 = 0x16;
 
-/// What is answered to a PROXY header that cannot be read.
+/// The response to a malformed PROXY header.
 const BAD_PROXY_HEADER: &str = "the PROXY header cannot be read\n";
 
-/// What is answered on a door with TLS to who speaks without.
+/// The response to a plaintext request on a TLS listener.
 const SPEAK_TLS: &str = "this port speaks TLS: use https:// or wss://\n";
 
-/// Whether a connection with these first bytes speaks TLS.
+/// Returns whether `bytes` start a TLS handshake.
 pub fn begins_tls(bytes: &[u8]) -> bool {
     bytes.first() == Some(&HANDSHAKE)
 }
 
-/// The way in of one door.
+/// Prepares the connections of one listener for HTTP.
 #[derive(Clone, Debug)]
 pub struct Entrance {
     door: &'static str,
@@ -40,36 +40,38 @@ pub struct Entrance {
     trusted: Arc<[Network]>,
 }
 
-/// A connection that came in.
+/// A connection that is ready for HTTP.
 #[derive(Debug)]
 pub struct Entered {
-    /// Its bytes, inside TLS where the door has it.
+    /// The byte stream, decrypted if the listener uses TLS.
     pub stream: Stream,
-    /// What is spoken.
+    /// The negotiated HTTP version.
     pub protocol: Protocol,
-    /// Who it is from: the peer, or who a trusted proxy named at its start. Its requests may name somebody else.
+    /// The address of the peer, or the one in the PROXY header of a trusted proxy.
+    /// `X-Forwarded-For` may override it for a request.
     pub client: IpAddr,
 }
 
-/// Why a connection did not come in.
+/// The reason why a connection was not established.
 #[derive(Debug, thiserror::Error)]
 pub enum Unwelcome {
-    /// It ended before it had said enough.
+    /// The client closed the connection early.
     #[error("the connection ended")]
     Gone(#[source] io::Error),
     /// A trusted proxy sent a header that cannot be read.
-    #[error("its PROXY header is broken")]
+    #[error("the PROXY header is malformed")]
     ProxyHeader,
-    /// It does not speak TLS.
-    #[error("it does not speak TLS")]
+    /// The client sent plaintext to a TLS listener.
+    #[error("the client does not use TLS")]
     NotTls,
-    /// The door is too crowded for a handshake.
-    #[error("the door is too crowded for another handshake")]
+    /// The listener has no capacity for another handshake.
+    #[error("the listener is too busy for another handshake")]
     Crowded,
-    /// It showed no certificate where one is asked for, or one that is not known.
-    #[error("it showed no certificate that is known here")]
+    /// The required client certificate is missing or not trusted.
+    #[error("the client certificate is missing or not trusted")]
     Stranger(#[source] io::Error),
-    /// The handshake failed otherwise: no common version, or the other side does not trust this one.
+    /// The handshake failed for another reason, for example because the client does not trust the
+    /// server.
     #[error("the TLS handshake failed")]
     Handshake(#[source] io::Error),
 }
@@ -89,7 +91,7 @@ impl Unwelcome {
 }
 
 impl Entrance {
-    /// A door by its name in the configuration.
+    /// Creates the acceptor for the listener with this name in the configuration.
     pub fn new(
         door: &'static str,
         certificates: Option<Arc<Certificates>>,
@@ -105,12 +107,12 @@ impl Entrance {
         }
     }
 
-    /// Whether connections speak without TLS.
+    /// Returns whether the listener has no TLS.
     pub fn is_plain(&self) -> bool {
         self.certificates.is_none()
     }
 
-    /// Who a request is from, when its connection is from `nearest`.
+    /// Returns the client address of a request on a connection from `nearest`.
     pub fn client(&self, nearest: IpAddr, headers: &HeaderMap) -> IpAddr {
         forwarded::client(nearest, headers, |address| self.is_trusted(address))
     }
@@ -119,11 +121,14 @@ impl Entrance {
         self.trusted.iter().any(|network| network.contains(address))
     }
 
-    /// Brings a connection in. `has_room` is asked when a client wants a handshake that has not cost anything yet.
-    /// The caller bounds the time.
+    /// Reads the PROXY header and performs the TLS handshake, where they apply.
+    ///
+    /// `has_room` is called after the `ClientHello`, before any expensive work. The caller must
+    /// apply a timeout.
     ///
     /// # Errors
-    /// When there is nothing to speak HTTP on; who speaks without TLS or sends a broken PROXY header has been told.
+    /// Fails if the connection cannot carry HTTP. Unexpected plaintext and malformed PROXY headers
+    /// get a 400 response first.
     pub async fn enter(
         &self,
         tcp: TcpStream,
@@ -186,7 +191,7 @@ async fn secure(
     Ok((Stream::Right(Box::new(stream)), protocol))
 }
 
-/// Who a trusted proxy speaks for, when it says so first.
+/// Reads the optional PROXY header and returns its client address.
 async fn proxied(wire: &mut Wire) -> Result<Option<IpAddr>, Unwelcome> {
     loop {
         match proxy_header::read(wire.ahead()) {
@@ -207,14 +212,14 @@ async fn proxied(wire: &mut Wire) -> Result<Option<IpAddr>, Unwelcome> {
     }
 }
 
-/// Says in plain HTTP why nothing else will be said.
+/// Sends a plaintext 400 response and closes the connection.
 async fn refuse(wire: &mut Wire, why: &str) {
     let length = why.len();
     let answer = format!(
         "HTTP/1.1 400 Bad Request\r\nConnection: close\r\nContent-Type: text/plain; charset=utf-8\r\n\
          Content-Length: {length}\r\n\r\n{why}"
     );
-    // whoever does not listen is not told
+    // Best effort: the client may be gone.
     drop(wire.write_all(answer.as_bytes()).await);
     drop(wire.shutdown().await);
 }

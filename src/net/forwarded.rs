@@ -1,18 +1,20 @@
-//! Who a proxy speaks for, by its `X-Forwarded-For`: read from the right, where the nearest proxy wrote, as far as
-//! the writers are trusted. What stands further left anybody could have written. Pure.
+//! Determines the client address from `X-Forwarded-For`.
+//!
+//! The header is read from the right, for as long as each entry was added by a trusted proxy.
+//! Entries further left may be forged.
 
 use std::net::{IpAddr, SocketAddr};
 
 use http::{HeaderMap, HeaderName};
 
-/// Each proxy adds who it heard from at the right end.
+/// Each proxy appends the address from which it received the request.
 const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 
-/// Proxies behind each other that are looked through at most.
+/// The maximum number of entries to examine.
 const HOPS_MAX: usize = 32;
 
-/// The client behind the trusted proxies, when the connection comes from `nearest`. Where a trusted proxy names
-/// nobody, or nothing that is an address, it stands for its client itself.
+/// Returns the client behind the trusted proxies, for a connection from `nearest`. A trusted proxy
+/// that gives no valid address counts as the client itself.
 pub(super) fn client(
     nearest: IpAddr,
     headers: &HeaderMap,
@@ -31,7 +33,7 @@ pub(super) fn client(
     client
 }
 
-/// An address, with or without a port: some balancers write it.
+/// Parses an address with an optional port, which some load balancers add.
 fn address(text: &[u8]) -> Option<IpAddr> {
     let text = std::str::from_utf8(text).ok()?.trim();
     let bare = text
@@ -62,14 +64,14 @@ mod tests {
     }
 
     #[test]
-    fn the_nearest_that_is_not_trusted_is_the_client() {
+    fn the_client_is_the_nearest_untrusted_address() {
         assert_eq!(seen("10.0.0.1", &["192.0.2.7"]), "192.0.2.7");
         assert_eq!(seen("10.0.0.1", &["192.0.2.7, 10.0.0.2"]), "192.0.2.7");
         assert_eq!(seen("10.0.0.1", &["192.0.2.7", "10.0.0.2"]), "192.0.2.7");
         assert_eq!(
             seen("10.0.0.1", &["198.51.100.1, 192.0.2.7"]),
             "192.0.2.7",
-            "whoever came to the proxy had written the first one"
+            "the client itself wrote the first entry"
         );
         assert_eq!(
             seen("fd00::1", &["2001:db8::7,::ffff:10.0.0.2"]),
@@ -82,13 +84,13 @@ mod tests {
     }
 
     #[test]
-    fn who_is_not_trusted_names_nobody() {
+    fn the_header_of_an_untrusted_peer_is_ignored() {
         assert_eq!(seen("192.0.2.1", &["198.51.100.1"]), "192.0.2.1");
         assert_eq!(seen("192.0.2.1", &["10.0.0.1"]), "192.0.2.1");
     }
 
     #[test]
-    fn what_is_no_address_ends_the_search_at_who_wrote_it() {
+    fn an_invalid_entry_ends_the_search_at_its_proxy() {
         for line in [
             "unknown",
             "",
@@ -103,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_line_is_not_read_for_ever() {
+    fn the_number_of_hops_is_limited() {
         let line = ["10.0.0.9"; 10_000].join(",");
         assert_eq!(seen("10.0.0.1", &["192.0.2.7", &line]), "10.0.0.9");
     }

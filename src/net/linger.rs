@@ -1,5 +1,7 @@
-//! A byte stream that ends politely: after its own end it reads for a moment what the peer still sends.
-//! Otherwise the kernel answers unread bytes with a reset, and the peer never sees the reply that says why.
+//! Lingering close: after shutdown, a stream briefly discards the bytes that the peer still sends.
+//!
+//! Otherwise the kernel answers unread bytes with a reset, and the peer may never see the error
+//! response.
 
 use std::io;
 use std::pin::Pin;
@@ -9,13 +11,13 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Sleep;
 
-/// How long the end is held open.
+/// The time for which the stream is read after shutdown.
 const LINGER: Duration = Duration::from_secs(1);
 
-/// Bytes that are read and thrown away at most.
+/// The maximum number of bytes to discard.
 const DISCARDED_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// A stream with a polite end.
+/// A stream with a lingering close.
 #[derive(Debug)]
 pub struct Linger<S> {
     stream: S,
@@ -29,7 +31,7 @@ struct End {
 }
 
 impl<S> Linger<S> {
-    /// Gives a stream a polite end.
+    /// Wraps `stream`.
     pub fn new(stream: S) -> Self {
         Self { stream, end: None }
     }
@@ -86,7 +88,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Linger<S> {
                 Poll::Ready(Ok(())) if !buf.filled().is_empty() => {
                     end.discarded += buf.filled().len();
                 }
-                // the peer has ended too, or is gone: either way there is nothing to wait for
+                // The peer has closed its side or is gone.
                 Poll::Ready(Ok(()) | Err(_)) => return Poll::Ready(Ok(())),
                 Poll::Pending => return end.until.as_mut().poll(cx).map(Ok),
             }

@@ -1,7 +1,7 @@
-//! What every listener needs before anybody speaks HTTP, and the HTTP that is then spoken.
+//! Networking shared by all listeners: connection limits, client addresses behind trusted proxies,
+//! TLS with certificate reloading, and HTTP/1.1 and HTTP/2.
 //!
-//! Connections within their bound, the client's address from trusted proxies alone, TLS with certificates that are
-//! taken up while the node runs, and HTTP/1.1 or HTTP/2. Knows neither agents nor operators: who comes in is served by the room that opened the door.
+//! The module that opens a listener handles its requests.
 
 mod accept;
 mod certificates;

@@ -1,4 +1,5 @@
-//! Files in PEM made into what TLS needs. A message names the key of the configuration, the file, and what is wrong.
+//! Builds a TLS server configuration from PEM files. Errors name the configuration key and the
+//! file.
 
 use std::fmt;
 use std::io::{self, Read};
@@ -15,13 +16,13 @@ use sha2::{Digest, Sha256};
 use super::validity::Validity;
 use crate::config::Tls;
 
-/// Largest file that is read, in bytes: the authorities of a whole operating system have 250 kB.
+/// The maximum file size in bytes. The CA bundle of an operating system has about 250 kB.
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
 
-/// Certificates in one file at most.
+/// The maximum number of certificates in one file.
 const CERTIFICATES_MAX: usize = 1000;
 
-/// A file of the configuration.
+/// A file path and the configuration key that names it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Named {
     key: String,
@@ -34,42 +35,42 @@ impl fmt::Display for Named {
     }
 }
 
-/// Why certificates cannot be used.
+/// An error in the TLS files of a listener.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
     /// A file cannot be read.
     #[error("{0} cannot be read")]
     Read(Named, #[source] io::Error),
-    /// A file is no certificate or key.
-    #[error("{0} has more than {FILE_BYTES_MAX} bytes: it is no certificate or key")]
+    /// A file exceeds the size limit.
+    #[error("{0} has more than {FILE_BYTES_MAX} bytes, too many for a certificate or key")]
     TooLarge(Named),
     /// A file is not PEM.
     #[error("{0} is not PEM")]
     NotPem(Named, #[source] pem::Error),
-    /// Nothing is in it.
+    /// A file contains no certificate.
     #[error("{0} holds no certificate in PEM")]
     NoCertificate(Named),
-    /// Too much is in it.
+    /// A file contains too many certificates.
     #[error("{0} holds more than {CERTIFICATES_MAX} certificates")]
     TooMany(Named),
-    /// No key, or one behind a password.
+    /// The key is missing or encrypted.
     #[error("{0} holds no private key in PEM that can be read without a password")]
     NoKey(Named),
     /// The key is for another certificate.
-    #[error("{0} does not match {1}: the certificate is of another key")]
+    #[error("{0} does not match {1}: the certificate belongs to a different key")]
     Mismatch(Named, Named),
-    /// The library refuses it.
+    /// The TLS library rejects the certificate or key.
     #[error("{0} cannot be used")]
     Unusable(Named, #[source] rustls::Error),
-    /// The bytes are PEM and no certificate.
-    #[error("{0} holds something that is no certificate")]
+    /// A PEM section is not a valid X.509 certificate.
+    #[error("{0} contains an invalid certificate")]
     NotCertificate(Named),
-    /// The authorities cannot be used.
+    /// The client CA certificates cannot be used.
     #[error("{0} cannot be used")]
     Authorities(Named, #[source] rustls::server::VerifierBuilderError),
 }
 
-/// The files of one door, as the configuration names them.
+/// The configured TLS files of a listener.
 #[derive(Clone, Debug)]
 pub(super) struct Files {
     certificate: Named,
@@ -77,7 +78,7 @@ pub(super) struct Files {
     authorities: Option<Named>,
 }
 
-/// Their bytes at one time.
+/// The contents of the TLS files.
 pub(super) struct Contents {
     certificate: Vec<u8>,
     key: Vec<u8>,
@@ -85,7 +86,7 @@ pub(super) struct Contents {
 }
 
 impl Files {
-    /// The files of a door; `None` when it has no TLS.
+    /// Returns the files of a listener, or `None` if it has no TLS.
     pub(super) fn of(door: &str, tls: &Tls) -> Option<Self> {
         let named = |key: &str, path: &Path| Named {
             key: format!("{door}.tls.{key}"),
@@ -98,7 +99,7 @@ impl Files {
         })
     }
 
-    /// Reads all of them. Holds its thread.
+    /// Reads all files. Blocks.
     pub(super) fn read(&self) -> Result<Contents, TlsError> {
         Ok(Contents {
             certificate: read(&self.certificate)?,
@@ -107,7 +108,7 @@ impl Files {
         })
     }
 
-    /// Makes the settings of TLS out of them.
+    /// Builds the TLS configuration from `contents`.
     pub(super) fn settings(
         &self,
         contents: &Contents,
@@ -153,7 +154,7 @@ impl Files {
 }
 
 impl Contents {
-    /// What tells these contents from others.
+    /// Returns a hash of the contents, to detect changes.
     pub(super) fn fingerprint(&self) -> [u8; 32] {
         let mut hash = Sha256::new();
         let authorities = self.authorities.as_deref().unwrap_or_default();

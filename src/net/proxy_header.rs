@@ -1,42 +1,42 @@
-//! The PROXY protocol, versions 1 and 2: a proxy that passes bytes on says first whose they are. Pure; the caller
-//! decides whose word counts.
+//! Parses the PROXY protocol header (versions 1 and 2), in which a TCP proxy sends the client
+//! address. The caller decides which proxies to trust.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-/// Bytes of a header at most, its options (names, certificates) included. The longest of version 1 has 107.
+/// The maximum size of a header in bytes, including the TLV extensions of version 2.
 pub(super) const BYTES_MAX: usize = 2048;
 
-/// How version 1 begins; no HTTP method and no TLS record does.
+/// The signature of version 1. No HTTP request or TLS record starts with it.
 const TEXT_START: &[u8] = b"PROXY ";
 
-/// Bytes of a line of version 1, its end included.
+/// The maximum size of a version 1 header, including CRLF.
 const TEXT_BYTES_MAX: usize = 107;
 
-/// How version 2 begins, chosen so that no other protocol does.
+/// The signature of version 2.
 const BINARY_START: &[u8] = b"\r\n\r\n\0\r\nQUIT\n";
 
-/// Bytes of version 2 before addresses and options.
+/// The size of the fixed part of a version 2 header.
 const BINARY_HEAD: usize = 16;
 
-/// What the first bytes of a connection are.
+/// The result of parsing the first bytes of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Header {
-    /// Not enough of them to tell.
+    /// More bytes are needed.
     More,
-    /// Those of the protocol itself: there is no header.
+    /// The connection has no PROXY header.
     Absent,
-    /// A header.
+    /// A complete header.
     Present {
-        /// Its length.
+        /// The length of the header.
         bytes: usize,
-        /// Who connected to the proxy; nobody when the proxy speaks for itself, as in its health checks.
+        /// The client address, or `None` if the proxy gives none, as in its health checks.
         client: Option<IpAddr>,
     },
-    /// The beginning of a header that is none.
+    /// The header is malformed.
     Broken,
 }
 
-/// Reads the header at the start of what has come so far.
+/// Parses the header at the start of the bytes received so far.
 pub(super) fn read(bytes: &[u8]) -> Header {
     if bytes.starts_with(TEXT_START) {
         return text(bytes);
@@ -72,7 +72,7 @@ fn text(bytes: &[u8]) -> Header {
         }
         (Some(_) | None, _) => return Header::Broken,
     };
-    // the destination and both ports
+    // The destination address and both ports must follow.
     let is_whole = family == Some("UNKNOWN") || words.count() == 3;
     match client {
         Ok(client) if is_whole => Header::Present {
@@ -83,7 +83,7 @@ fn text(bytes: &[u8]) -> Header {
     }
 }
 
-/// `None` while bytes are missing.
+/// Parses a version 2 header. Returns `None` if it is incomplete.
 fn binary(bytes: &[u8]) -> Option<Header> {
     let head = bytes.get(BINARY_START.len()..BINARY_HEAD)?;
     let length = usize::from(u16::from_be_bytes([head[2], head[3]]));
@@ -93,7 +93,7 @@ fn binary(bytes: &[u8]) -> Option<Header> {
     }
     let body = bytes.get(BINARY_HEAD..end)?;
     let client = match (head[0], head[1] >> 4) {
-        // said by the proxy itself
+        // LOCAL: the proxy's own connection.
         (0x20, _) => None,
         (0x21, 0x1) => {
             let Some(source) = body.first_chunk::<4>().filter(|_| length >= 12) else {
@@ -107,7 +107,7 @@ fn binary(bytes: &[u8]) -> Option<Header> {
             };
             Some(IpAddr::from(*source).to_canonical())
         }
-        // unspecified, or a socket in a file
+        // AF_UNSPEC or AF_UNIX.
         (0x21, 0x0 | 0x3) => None,
         _ => return Some(Header::Broken),
     };
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn each_missing_byte_is_waited_for() {
+    fn a_partial_header_needs_more_bytes() {
         for header in [
             b"PROXY TCP4 192.0.2.7 10.0.0.1 51234 4320\r\n".to_vec(),
             tcp4(),
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_and_handshakes_are_no_headers() {
+    fn requests_and_handshakes_are_not_headers() {
         for start in [
             &b"GET /v1/opamp HTTP/1.1\r\n"[..],
             b"POST / HTTP/1.1\r\n",
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn broken_headers_are_not_waited_for() {
+    fn malformed_headers_are_rejected_immediately() {
         for line in [
             &b"PROXY TCP4 192.0.2.7\r\n"[..],
             b"PROXY TCP4 192.0.2.700 10.0.0.1 1 2\r\n",

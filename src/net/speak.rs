@@ -1,4 +1,4 @@
-//! HTTP on a stream that came in, in the version that was agreed on, with bounds on what a peer can hold.
+//! Serves HTTP/1.1 or HTTP/2 on an accepted connection, with limits on time and memory.
 
 use std::convert::Infallible;
 use std::error::Error;
@@ -23,55 +23,57 @@ use super::stream::Stream;
 use crate::net::limits::Unread;
 use crate::tasks::Tasks;
 
-/// Requests of one HTTP/2 connection at once: a proxy sends the polls of many agents over one.
+/// The maximum number of concurrent requests on an HTTP/2 connection. A proxy multiplexes the polls
+/// of many agents.
 const STREAMS_MAX: u32 = 128;
 
-/// Bytes of one HTTP/2 request that may come unasked for.
+/// The HTTP/2 flow control window of a stream.
 const STREAM_WINDOW_BYTES: u32 = 64 * 1024;
 
-/// Bytes of all requests of an HTTP/2 connection that may come unasked for.
+/// The HTTP/2 flow control window of a connection.
 const CONNECTION_WINDOW_BYTES: u32 = 1024 * 1024;
 
-/// Bytes of one HTTP/2 answer that wait for the peer.
+/// The send buffer size of an HTTP/2 stream.
 const STREAM_SEND_BYTES: usize = 64 * 1024;
 
-/// What a connection that is told to end may still take.
+/// The time limit for the graceful shutdown of an HTTP/2 connection.
 const LAST_WORDS: Duration = Duration::from_secs(10);
 
-/// Answers in a row that end an HTTP/1.1 connection each, until they end an HTTP/2 connection.
+/// The number of consecutive `Connection: close` responses that close an HTTP/2 connection.
 const FAREWELLS_MAX: u32 = 32;
 
-/// The version that is spoken.
+/// The HTTP version of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Protocol {
-    /// HTTP/1.1, the only one that opens a `WebSocket` here.
+    /// HTTP/1.1. `WebSocket` upgrades are supported only in this version.
     Http1,
-    /// HTTP/2, agreed on in TLS.
+    /// HTTP/2, negotiated by ALPN.
     Http2,
 }
 
-/// Bounds of one connection.
+/// The limits of one connection.
 #[derive(Clone, Copy, Debug)]
 pub struct HttpLimits {
-    /// A request line and its headers have to arrive within this, counted from the answer before.
+    /// The time limit for a request line and its headers, counted from the previous response.
     pub head_timeout: Duration,
-    /// Bytes of a request line and its headers.
+    /// The maximum size of a request line and its headers.
     pub head_bytes: usize,
-    /// An HTTP/2 connection without a byte for this long is ended.
+    /// An HTTP/2 connection without traffic for this long is closed.
     pub idle_timeout: Duration,
-    /// Whoever takes nothing of an answer for this long is cut.
+    /// A connection is closed if a write makes no progress for this long.
     pub write_timeout: Duration,
-    /// The listener in metrics.
+    /// The name of the listener in metrics.
     pub door: &'static str,
 }
 
-/// What an HTTP/1.1 connection is held by: also when it becomes something else.
+/// The stream under an HTTP/1.1 connection, which an upgrade takes over.
 pub type Held = Linger<Unread<Stream>>;
 
-/// Serves a connection until it ends, becomes something else, or `tasks` is stopped and what is under way is done.
+/// Serves a connection until it is closed or upgraded. When `tasks` is stopped, requests in
+/// progress are completed first.
 ///
 /// # Errors
-/// When the peer breaks the protocol or is lost.
+/// Fails if the peer violates the protocol or the connection is lost.
 pub async fn speak<A, F, B>(
     stream: Stream,
     protocol: Protocol,
@@ -140,15 +142,15 @@ where
                 () = stopping.cancelled() => {}
             }
             connection.as_mut().graceful_shutdown();
-            // whoever went silent in the middle is not waited for
+            // A stalled peer must not keep the connection open.
             let last_words = tokio::time::timeout(LAST_WORDS, connection);
             last_words.await.unwrap_or(Ok(()))
         }
     }
 }
 
-/// Answers with `Connection: close` on an HTTP/2 connection, which has no such header. One proxy sends the requests of many
-/// clients over it, so that it ends only after many such answers in a row.
+/// Emulates `Connection: close` for HTTP/2, which has no such header. A proxy multiplexes many
+/// clients on one connection, so only a long run of such responses closes it.
 #[derive(Debug, Default)]
 struct Farewell {
     in_a_row: AtomicU32,
@@ -166,7 +168,7 @@ impl Farewell {
     }
 }
 
-/// Ends when no byte has gone either way for `timeout`, or for a little longer.
+/// Completes when the connection has had no traffic for between one and two times `timeout`.
 async fn idle(bytes: &AtomicU64, timeout: Duration) {
     let mut seen = None;
     loop {
@@ -178,7 +180,7 @@ async fn idle(bytes: &AtomicU64, timeout: Duration) {
     }
 }
 
-/// Spawns what an HTTP/2 connection does beside itself.
+/// Spawns the tasks of an HTTP/2 connection in a [`Tasks`] group.
 #[derive(Clone, Debug)]
 struct Tracked(Tasks);
 
@@ -247,7 +249,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn many_last_answers_in_a_row_end_an_http2_connection() {
+    fn consecutive_close_responses_end_an_http2_connection() {
         let farewell = Farewell::default();
         let answer = |close: bool| {
             let mut headers = HeaderMap::new();

@@ -1,5 +1,5 @@
-//! A connection as the layers above see it: bytes, with or without TLS, and what was read of them before it was
-//! known whose they are.
+//! The byte stream of a connection, with optional TLS and a read-ahead buffer for protocol
+//! detection.
 
 use std::io;
 use std::pin::Pin;
@@ -14,7 +14,7 @@ use tokio_util::either::Either;
 #[derive(Debug)]
 pub struct Wire {
     tcp: TcpStream,
-    /// Boxed, and gone once it was read: an idle agent is not to pay for it.
+    /// Boxed, and freed once consumed, to keep idle connections small.
     ahead: Option<Box<Ahead>>,
 }
 
@@ -29,16 +29,16 @@ impl Wire {
         Self { tcp, ahead: None }
     }
 
-    /// What was read ahead and not taken.
+    /// Returns the buffered bytes that have not been consumed.
     pub(super) fn ahead(&self) -> &[u8] {
         let rest = self.ahead.as_ref().map(|ahead| &ahead.bytes[ahead.taken..]);
         rest.unwrap_or_default()
     }
 
-    /// Reads more ahead, up to `limit` in all.
+    /// Reads more bytes into the buffer, up to a total of `limit`.
     ///
     /// # Errors
-    /// When the connection fails or ends.
+    /// Fails if the connection fails or is closed.
     pub(super) async fn read_ahead(&mut self, limit: usize) -> io::Result<()> {
         let ahead = self.ahead.get_or_insert_default();
         let room = limit.saturating_sub(ahead.bytes.len());
@@ -49,7 +49,7 @@ impl Wire {
         }
     }
 
-    /// Takes bytes that were read ahead away.
+    /// Consumes `count` buffered bytes.
     pub(super) fn discard(&mut self, count: usize) {
         if let Some(ahead) = &mut self.ahead {
             ahead.taken = ahead.bytes.len().min(ahead.taken + count);
@@ -106,5 +106,5 @@ impl AsyncWrite for Wire {
     }
 }
 
-/// A connection that came in: readable for whoever carries it, or inside TLS.
+/// An accepted connection, either plaintext or TLS.
 pub type Stream = Either<Wire, Box<TlsStream<Wire>>>;

@@ -1,4 +1,4 @@
-//! Certificates made for tests, and the files that hold them.
+//! Certificates and certificate files for tests.
 
 use std::path::{Path, PathBuf};
 
@@ -6,7 +6,7 @@ use rcgen::{CertificateParams, IsCa, Issuer, KeyPair};
 
 use crate::config::Tls;
 
-/// An authority, and the certificates that it signs.
+/// A certificate authority.
 pub(super) struct Authority {
     issuer: Issuer<'static, KeyPair>,
     /// Its own certificate, PEM.
@@ -29,7 +29,7 @@ impl Authority {
         Self { issuer, pem }
     }
 
-    /// A certificate for a name.
+    /// Issues a certificate for `name`.
     pub(super) fn sign(&self, name: &str) -> Pair {
         let params = CertificateParams::new(vec![name.to_owned()]).unwrap();
         let key = KeyPair::generate().unwrap();
@@ -41,7 +41,7 @@ impl Authority {
     }
 }
 
-/// A directory with the files of a door.
+/// A temporary directory with the TLS files of a listener.
 pub(super) struct Shelf {
     dir: tempfile::TempDir,
 }

@@ -1,5 +1,4 @@
-//! Whose certificates a client of ours accepts, and which one it shows: for commands that ask a node, and for
-//! simulated agents.
+//! TLS client configuration for the command line and for simulated agents.
 
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
@@ -14,23 +13,23 @@ use rustls::{
     SignatureScheme,
 };
 
-/// Largest file that is read, in bytes: the authorities of a whole operating system have 250 kB.
+/// The maximum file size in bytes. The CA bundle of an operating system has about 250 kB.
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
 
-/// Whose word counts for who a server is.
+/// The way in which a client verifies the server's certificate.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Trust {
-    /// The authorities of the operating system.
+    /// Trusts the CAs of the operating system.
     #[default]
     System,
-    /// The authorities in this file, PEM, and no others.
+    /// Trusts only the CAs in this PEM file.
     Authorities(PathBuf),
-    /// Only the very certificate at the start of this file, whatever names and dates it has: that of a node on this
-    /// machine, read where the node reads it.
+    /// Trusts only the first certificate in this file, regardless of names and dates. Used with the
+    /// certificate file of a local node.
     Exactly(PathBuf),
 }
 
-/// Why TLS cannot be spoken.
+/// An error in building a TLS client configuration.
 #[derive(Debug, thiserror::Error)]
 pub enum TrustError {
     /// A file cannot be read.
@@ -38,29 +37,29 @@ pub enum TrustError {
     Read {
         /// The file.
         path: PathBuf,
-        /// Why.
+        /// The I/O error.
         source: io::Error,
     },
-    /// A file does not hold what it should.
+    /// A file lacks the expected PEM section.
     #[error("{} holds no {what} in PEM", path.display())]
     Holds {
         /// The file.
         path: PathBuf,
-        /// What is missing.
+        /// The kind of section that is missing.
         what: &'static str,
-        /// What the library says.
+        /// The parse error.
         source: pem::Error,
     },
-    /// The library refuses what is in a file, or that of the operating system.
-    #[error("TLS cannot be spoken")]
+    /// The TLS library rejects a certificate, a key or the system's trust store.
+    #[error("cannot set up TLS")]
     Library(#[from] Error),
 }
 
-/// The settings of TLS for a client that trusts so, and shows the certificate of the file `identity`, which holds a
-/// chain and its key. Both versions of HTTP are offered.
+/// Builds a TLS client configuration that offers HTTP/2 and HTTP/1.1. `identity` is a PEM file with
+/// a client certificate chain and its key.
 ///
 /// # Errors
-/// When a file cannot be used.
+/// Fails if a file cannot be read or is invalid.
 pub fn client_settings(trust: &Trust, identity: Option<&Path>) -> Result<ClientConfig, TrustError> {
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let versions = [&rustls::version::TLS13, &rustls::version::TLS12];
@@ -79,7 +78,7 @@ pub fn client_settings(trust: &Trust, identity: Option<&Path>) -> Result<ClientC
             builder.with_root_certificates(roots)
         }
         Trust::Exactly(path) => {
-            // a file that cannot be read is told now, not as a failed handshake
+            // Report an unreadable file now instead of as a failed handshake.
             certificates(path)?;
             let pinned = Pinned {
                 path: path.clone(),
@@ -139,10 +138,10 @@ struct Pinned {
     provider: Arc<CryptoProvider>,
 }
 
-/// The server shows another certificate.
+/// The server presented a different certificate.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "the server does not show the certificate of {}: a changed one is taken up within seconds",
+    "the server does not present the certificate in {}; it reloads a changed file within seconds",
     .0.display()
 )]
 struct AnotherCertificate(PathBuf);

@@ -1,20 +1,20 @@
-//! From when to when a certificate chain is valid. Read for people and metrics: this side of a connection never
-//! refuses its own certificate for its dates.
+//! The validity period of a certificate chain, for logs and metrics. An expired certificate stays
+//! in use.
 
 use rustls::pki_types::CertificateDer;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-/// The time in which every certificate of a chain is valid, in seconds since 1970.
+/// The period in which every certificate of a chain is valid, in Unix seconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Validity {
-    /// The latest beginning.
+    /// The latest `notBefore`.
     pub(super) from_s: i64,
-    /// The earliest end.
+    /// The earliest `notAfter`.
     pub(super) until_s: i64,
 }
 
 impl Validity {
-    /// Reads the dates; `None` when a certificate is none.
+    /// Returns the period, or `None` if the chain is empty or contains an invalid certificate.
     pub(super) fn of(chain: &[CertificateDer<'_>]) -> Option<Self> {
         let mut all: Option<Self> = None;
         for der in chain {
@@ -29,7 +29,7 @@ impl Validity {
         all
     }
 
-    /// What is wrong with it at a time, if anything.
+    /// Returns the reason why the chain is not valid at `now_s`, if any.
     pub(super) fn objection(&self, now_s: i64) -> Option<&'static str> {
         if now_s >= self.until_s {
             Some("it has expired")
@@ -54,7 +54,7 @@ mod tests {
     }
 
     #[test]
-    fn a_chain_is_valid_while_all_of_it_is() {
+    fn a_chain_is_valid_while_all_its_certificates_are() {
         let chain = [certificate(2020..2040), certificate(2010..2030)];
         let valid = Validity::of(&chain).unwrap();
         assert_eq!(valid.from_s, 1_577_836_800);
@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_certificate_has_no_dates() {
+    fn an_invalid_or_empty_chain_has_no_validity() {
         let other = CertificateDer::from(vec![0x30, 3, 1, 2, 3]);
         assert_eq!(Validity::of(&[other]), None);
         assert_eq!(Validity::of(&[]), None);

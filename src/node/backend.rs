@@ -1,5 +1,4 @@
-//! This node as the REST rooms see it: the fleet and the log through consensus, reported bodies and
-//! presence through the agents' room.
+//! Implements the backend of the REST API on top of consensus, the store and the agent server.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -42,20 +41,20 @@ use crate::tasks::heavy;
 use crate::telemetry::metrics::Metrics;
 use crate::view::reported;
 
-/// How long the owners of a page of agents are waited for.
+/// The timeout for fetching last-seen times from the owners of agents.
 const HEARD_WITHIN: Duration = Duration::from_millis(100);
 
-/// How long the home of a reported body is waited for: some megabytes.
+/// The timeout for fetching a reported body of several megabytes from another node.
 const BODY_WITHIN: Duration = Duration::from_secs(3);
 
-/// How long the leader is waited for that knows how far all are.
+/// The timeout for fetching replication progress from the leader.
 const PROGRESS_WITHIN: Duration = Duration::from_millis(250);
 
-/// How long a transfer of leadership is waited for until this node has heard of it.
+/// The time to wait for this node to observe a leadership transfer.
 const LEADER_WAIT: Duration = Duration::from_secs(2);
 const LEADER_LOOK: Duration = Duration::from_millis(10);
 
-/// What a node has before it serves agents.
+/// The parts of a node that exist before it serves agents.
 pub(super) struct Backstage {
     /// The log.
     pub(super) consensus: Consensus,
@@ -67,20 +66,20 @@ pub(super) struct Backstage {
     pub(super) metrics: Metrics,
     /// Other nodes.
     pub(super) peering: Arc<Peering>,
-    /// What they are answered.
+    /// The handler of peer calls.
     pub(super) answers: Arc<Answers>,
-    /// As it was loaded.
+    /// The configuration at startup.
     pub(super) config: Config,
-    /// Whether this node has what the cluster has.
+    /// Whether this node lags behind the cluster.
     pub(super) behind: Behind,
 }
 
-/// What the admin listener asks.
+/// The backend of the admin listener.
 pub struct NodeBackend {
     stage: Backstage,
-    /// Agents; none while the node waits for its cluster.
+    /// The agent server, unset while the node waits for its cluster.
     server: OnceLock<Arc<AgentServer>>,
-    /// What happened to them; likewise.
+    /// The history reader, set together with the agent server.
     past: OnceLock<Arc<Past>>,
     started: AtomicBool,
     draining: AtomicBool,
@@ -96,7 +95,7 @@ impl fmt::Debug for NodeBackend {
 }
 
 impl NodeBackend {
-    /// A node that is not ready yet.
+    /// Creates the backend of a node that is not ready yet.
     pub(super) fn new(stage: Backstage) -> Arc<Self> {
         Arc::new(Self {
             stage,
@@ -108,7 +107,7 @@ impl NodeBackend {
         })
     }
 
-    /// Agents are served from here on.
+    /// Makes agents and their history available.
     pub(super) fn set_room(&self, server: Arc<AgentServer>, past: Arc<Past>) {
         drop(self.past.set(past));
         drop(self.server.set(server));
@@ -119,22 +118,22 @@ impl NodeBackend {
         self.past.get().map(|past| &**past).ok_or_else(starting)
     }
 
-    /// Waits until the node was let in by another cluster.
+    /// Waits until the node has joined another cluster.
     pub(super) async fn moves(&self) {
         self.moves.cancelled().await;
     }
 
-    /// The listeners are open.
+    /// Marks the node as started.
     pub fn set_started(&self) {
         self.started.store(true, Ordering::Release);
     }
 
-    /// The node is stopping.
+    /// Marks the node as draining.
     pub fn set_draining(&self) {
         self.draining.store(true, Ordering::Release);
     }
 
-    /// A refusal of the log; where no leader takes changes, with the reason that this node knows.
+    /// Converts a consensus error, adding the reason if there is no leader.
     fn refusal(&self, error: consensus::ProposeError) -> ProposeError {
         let mut refusal = refused(error);
         if let ProposeError::NotLeader { why, .. } = &mut refusal {
@@ -147,7 +146,7 @@ impl NodeBackend {
         &self.stage.consensus
     }
 
-    /// A body from the files of this node, else from its home.
+    /// Reads a body locally, or from the node that received it.
     async fn body(&self, reported: Reported) -> io::Result<Option<Vec<u8>>> {
         let Some(server) = self.server.get() else {
             return Ok(None);
@@ -161,12 +160,12 @@ impl NodeBackend {
         }
         let peers = &self.stage.peering.peers;
         match peers.body(reported.home, reported.hash, BODY_WITHIN).await {
-            // another node may be wrong about what it keeps
+            // Verify the hash, since the peer's copy may be corrupt.
             Ok(body) => Ok(body
                 .filter(|body| Bodies::hash(body) == reported.hash)
                 .map(Vec::from)),
             Err(error) => {
-                tracing::debug!(peer.id = reported.home.0, %error, "the home of a body did not give it");
+                tracing::debug!(peer.id = reported.home.0, %error, "could not fetch a body from another node");
                 Ok(None)
             }
         }
@@ -196,7 +195,7 @@ impl NodeBackend {
         let leads = matches!(step, consensus::MemberStep::Lead(_));
         let stepped = self.consensus().step(step).await;
         stepped.map_err(|error| self.refusal(error))?;
-        // whoever asks here afterwards hears of the new leader
+        // Wait, so that later requests to this node see the new leader.
         let mut waited = Duration::ZERO;
         while leads && waited < LEADER_WAIT {
             let leader = self.consensus().status().leader;
@@ -242,7 +241,7 @@ impl NodeBackend {
     }
 }
 
-/// An error with everything behind it, in one line.
+/// Formats an error and its sources on one line.
 fn said(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut behind = error.source();
@@ -291,7 +290,7 @@ impl Backend for NodeBackend {
     fn accepted(&self, dispatch: DispatchId) {
         if let Some(server) = self.server.get() {
             server.accepted.add(dispatch);
-            // deliveries of it may have been made already
+            // Its deliveries may already exist.
             server.changes.look_at_dispatches();
         }
     }

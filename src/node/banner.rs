@@ -1,9 +1,9 @@
-//! What a started node prints for the person who started it: its addresses, and the next command to type.
+//! The startup banner: the node's addresses and a suggested next command.
 
 use crate::cluster::identity::Running;
 use crate::config::{Auth, Config};
 
-/// The next command, with the data directory where the command line would not find the node without it.
+/// Returns the suggested command, with `--data-dir` unless it is the default.
 fn next(config: &Config) -> String {
     let command = if config.opamp.auth == Some(Auth::Token) {
         "enrollment create my-agents"
@@ -44,7 +44,7 @@ pub(super) fn print(running: &Running, config: &Config) {
         token = crate::access::admin_token::path(data_dir).display(),
         next = next(config),
     );
-    // whoever closed the terminal does not want to read it
+    // A closed standard output is not an error.
     drop(std::io::Write::write_all(
         &mut std::io::stdout().lock(),
         text.as_bytes(),

@@ -1,5 +1,5 @@
-//! Whether this node has what the cluster has committed: a starting node waits for it, and a node that falls behind for
-//! long is not ready any more.
+//! Tracks whether this node has applied the committed log. A starting node waits to catch up, and a
+//! node that lags for too long becomes unready.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,44 +11,44 @@ use tokio_util::sync::CancellationToken;
 
 use crate::clock::SystemClock;
 
-/// Between two looks of a starting node,
+/// The interval between checks during startup.
 const START_LOOK: Duration = Duration::from_millis(100);
 
-/// and how many there are between two lines of the log.
+/// The number of such checks between warnings.
 const LOOKS_PER_WORD: u32 = 100;
 
-/// Between two looks of a node that serves.
+/// The interval between checks after startup.
 const LOOK: Duration = Duration::from_secs(5);
 
 /// A node is ready as long as it applies every entry within this time after its commit.
 const BEHIND_MAX_MS: u64 = 30_000;
 
-/// Why this node does not have what the cluster has; clones speak of the same.
+/// The reason why this node is behind its cluster, if it is. Clones share the state.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Behind(Arc<Mutex<Option<String>>>);
 
 impl Behind {
-    /// The reason for operators; none when the node has caught up.
+    /// Returns the reason, or `None` if the node has caught up.
     pub(super) fn reason(&self) -> Option<String> {
         self.0.lock().clone()
     }
 
-    /// Says why, or that it has caught up.
+    /// Sets or clears the reason.
     pub(super) fn set(&self, reason: Option<String>) {
         *self.0.lock() = reason;
     }
 }
 
-/// Waits until this node has applied what was committed when it was called, however long that takes.
+/// Waits without a time limit until this node has applied the entries committed so far.
 ///
 /// # Errors
-/// The log has stopped.
+/// Fails if the log has stopped.
 pub(super) async fn caught_up(consensus: &Consensus, behind: &Behind) -> Result<(), ProposeError> {
     let goal = loop {
         match consensus.committed_index().await {
             Ok(index) => break index,
             Err(ProposeError::Stopped) => return Err(ProposeError::Stopped),
-            Err(error) => tracing::debug!(%error, "what is committed is not known yet"),
+            Err(error) => tracing::debug!(%error, "the commit index is not known yet"),
         }
         tokio::time::sleep(START_LOOK).await;
     };
@@ -74,7 +74,7 @@ pub(super) async fn caught_up(consensus: &Consensus, behind: &Behind) -> Result<
     }
 }
 
-/// An index that was committed, and when that was seen first.
+/// A commit index and the time at which it was first seen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Mark {
     committed: u64,
@@ -82,7 +82,8 @@ struct Mark {
 }
 
 impl Mark {
-    /// How long this node has been without an entry that was committed; 0 when it has applied the mark, which moves on.
+    /// Returns for how many milliseconds the marked index has been waiting to be applied. Once it
+    /// is applied, marks `committed` and returns 0.
     fn look(&mut self, now_ms: u64, committed: u64, applied: u64) -> u64 {
         if applied >= self.committed {
             *self = Self {
@@ -95,7 +96,7 @@ impl Mark {
     }
 }
 
-/// Watches a node that serves, until `stop`. While no node leads, nothing is committed, and nothing changes here.
+/// Updates `behind` until `stop`. The state does not change while there is no leader.
 pub(super) async fn watch(consensus: Consensus, behind: Behind, stop: CancellationToken) {
     let mut tick = tokio::time::interval(LOOK);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -140,7 +141,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_busy_node_is_not_late_and_one_that_stands_is() {
+    fn a_stalled_node_lags_and_a_busy_one_does_not() {
         let mut mark = Mark {
             committed: 0,
             seen_ms: 0,
@@ -149,7 +150,7 @@ mod tests {
         assert_eq!(
             mark.look(2_000, 90, 60),
             0,
-            "it has what was committed before"
+            "the previous commit index is applied"
         );
         assert_eq!(mark.look(7_000, 200, 80), 5_000);
         assert_eq!(mark.look(12_000, 300, 89), 10_000);

@@ -1,5 +1,5 @@
-//! The listeners of a node, opened before anything else can fail late, with the addresses that they really
-//! have when port 0 was asked for.
+//! Binds the OpAMP and admin listeners and loads their certificates. This happens early, so that a
+//! bad configuration fails fast.
 
 use std::io;
 use std::net::SocketAddr;
@@ -13,10 +13,11 @@ use crate::config::{Config, Tls};
 use crate::net::{Certificates, Entrance, TlsError};
 use crate::tasks::Tasks;
 
-/// The longest queue that the kernel grants by default; beyond it a SYN waits a second (`somaxconn`).
+/// The kernel's default limit for the accept queue (`somaxconn`). A SYN above it is retried after a
+/// second.
 const BACKLOG: u32 = 4096;
 
-/// The certificates of both doors; none where there is no TLS.
+/// The certificates of the listeners that use TLS.
 #[derive(Debug)]
 pub(super) struct Protection {
     opamp: Option<Arc<Certificates>>,
@@ -24,10 +25,10 @@ pub(super) struct Protection {
 }
 
 impl Protection {
-    /// Reads the certificates. Holds its thread.
+    /// Reads the certificates. Blocks.
     ///
     /// # Errors
-    /// When one cannot be used: nobody is served without the protection that was asked for.
+    /// Fails if any cannot be used. There is no fallback to plaintext.
     pub(super) fn load(config: &Config) -> Result<Self, TlsError> {
         Ok(Self {
             opamp: Certificates::load("opamp", &config.opamp.tls)?,
@@ -35,56 +36,57 @@ impl Protection {
         })
     }
 
-    /// Takes up changed certificates until `tasks` is stopped.
+    /// Reloads changed certificates until `tasks` is stopped.
     pub(super) fn watch(&self, tasks: &Tasks) {
         for certificates in self.opamp.iter().chain(&self.admin) {
             certificates.watch(tasks);
         }
     }
 
-    /// The way in for agents.
+    /// Returns the acceptor of the OpAMP listener.
     pub(super) fn opamp_entrance(&self, config: &Config) -> Entrance {
         Entrance::new("opamp", self.opamp.clone(), &config.opamp.trusted_proxies)
     }
 
-    /// The way in for operators.
+    /// Returns the acceptor of the admin listener.
     pub(super) fn admin_entrance(&self, config: &Config) -> Entrance {
         Entrance::new("admin", self.admin.clone(), &config.admin.trusted_proxies)
     }
 }
 
-/// The certificate file of a door, as others of this machine find it.
+/// Returns the absolute path of a listener's certificate file, for local clients.
 pub(super) fn certificate_file(tls: &Tls) -> Option<PathBuf> {
     let path = tls.cert_file.as_ref()?;
     Some(std::path::absolute(path).unwrap_or_else(|_| path.clone()))
 }
 
-/// Both doors, open and not yet served.
+/// Both listeners, bound but not yet served.
 #[derive(Debug)]
 pub(super) struct Doors {
-    /// Agents.
+    /// The OpAMP listener.
     pub(super) opamp: TcpListener,
-    /// Where that is.
+    /// The bound address of the OpAMP listener.
     pub(super) opamp_address: SocketAddr,
-    /// Operators.
+    /// The admin listener.
     pub(super) admin: TcpListener,
-    /// Where that is.
+    /// The bound address of the admin listener.
     pub(super) admin_address: SocketAddr,
 }
 
-/// What is left when the operators' door is served: theirs opens first.
+/// The OpAMP listener and both addresses. The admin listener is split off because it is served
+/// first.
 #[derive(Debug)]
 pub(super) struct AgentsDoor {
-    /// Agents.
+    /// The OpAMP listener.
     pub(super) opamp: TcpListener,
-    /// Where that is.
+    /// The bound address of the OpAMP listener.
     pub(super) opamp_address: SocketAddr,
-    /// Where operators are served.
+    /// The bound address of the admin listener.
     pub(super) admin_address: SocketAddr,
 }
 
 impl Doors {
-    /// Parts the operators' door from the rest.
+    /// Splits off the admin listener.
     pub(super) fn part(self) -> (AgentsDoor, TcpListener) {
         let rest = AgentsDoor {
             opamp: self.opamp,
@@ -94,10 +96,10 @@ impl Doors {
         (rest, self.admin)
     }
 
-    /// Opens both.
+    /// Binds both listeners.
     ///
     /// # Errors
-    /// Fails when an address is in use or not ours.
+    /// Fails if an address is in use or not local.
     pub(super) fn open(config: &Config) -> Result<Self, RunError> {
         let (opamp, opamp_address) = listen("opamp.listen", config.opamp.listen)?;
         let (admin, admin_address) = listen("admin.listen", config.admin.listen)?;
@@ -117,7 +119,7 @@ fn listen(key: &'static str, address: SocketAddr) -> Result<(TcpListener, Socket
         } else {
             TcpSocket::new_v6()?
         };
-        // a restarted node takes its port back although old connections linger in TIME_WAIT
+        // Allow a restart while old connections are in TIME_WAIT.
         socket.set_reuseaddr(true)?;
         socket.bind(address)?;
         let listener = socket.listen(BACKLOG)?;

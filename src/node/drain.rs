@@ -1,6 +1,7 @@
-//! How a node leaves: first leadership and leases, which others have within milliseconds, then the doors, the sessions,
-//! and the log; the membership stays as it is. Everything together ends within
-//! `node.drain_seconds`; a second signal ends it at once.
+//! Graceful shutdown: hands over leadership and leases, then closes listeners and sessions. The
+//! node remains a member.
+//!
+//! `node.drain_seconds` limits the drain, and a second signal ends it immediately.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,23 +21,23 @@ use crate::config::Config;
 /// The sockets get this share of the drain time, the log the rest.
 const SOCKETS_SHARE: f64 = 0.8;
 
-/// Between two looks whether the cluster goes on without this node.
+/// The interval between checks for this node's removal.
 const LOOK: Duration = Duration::from_millis(250);
 
-/// Why a node ends.
+/// The reason why a node stops.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Why {
     /// A signal.
     Told,
-    /// It was let in by another cluster.
+    /// The node has joined another cluster.
     Moves,
-    /// It was removed from its cluster.
+    /// The node was removed from its cluster.
     Removed,
     /// Its fleet differs from the leader's.
     Differs,
 }
 
-/// Waits for SIGTERM or SIGINT, or for the end of membership, then closes what the node serves in order.
+/// Waits for SIGTERM, SIGINT or another reason to stop, then drains the node.
 pub(super) async fn until_stopped(
     config: &Config,
     server: &Arc<AgentServer>,
@@ -50,7 +51,7 @@ pub(super) async fn until_stopped(
         name = signals.stop() => (Why::Told, name),
         () = backend.moves() => (Why::Moves, "none: the node joins another cluster"),
         () = told_removed => (Why::Removed, "none: the node was removed from its cluster"),
-        () = differs(&server.consensus) => (Why::Differs, "none: the node begins again with what the leader has"),
+        () = differs(&server.consensus) => (Why::Differs, "none: the node rebuilds its state from the leader"),
         () = removed(server) => (Why::Removed, "none: the node was removed from its cluster"),
     };
     notify(&[sd_notify::NotifyState::Stopping]);
@@ -86,12 +87,13 @@ pub(super) async fn differs(consensus: &Consensus) {
     let index = consensus.differs().await;
     tracing::error!(
         index,
-        "the fleet of this node differs from the leader's at the same index of the log: it stops serving and begins again with what the leader has"
+        "the fleet of this node differs from the leader's at the same index of the log: it \
+         stops serving and rebuilds its state from the leader"
     );
 }
 
 async fn drain(within: Duration, server: &AgentServer, parts: Parts, why: Why) {
-    // nobody listens to one that was removed
+    // A removed node cannot propose anything.
     let is_alone = server.liveness.is_alone() || why == Why::Removed;
     parts.duties.stop();
     if !is_alone
@@ -124,20 +126,20 @@ async fn drain(within: Duration, server: &AgentServer, parts: Parts, why: Why) {
     if !parts.batches.finished(rest).await {
         tracing::warn!("the last sessions could not be released in time");
     }
-    // nothing happens to agents any more
+    // No more agent events can occur.
     server.history.close();
     let written = tokio::time::timeout(rest / 2, server.history.written());
     let left = async { is_alone || tokio::time::timeout(rest / 2, leave(server)).await.is_ok() };
     let (written, is_told) = tokio::join!(written, left);
     if written.is_err() {
-        tracing::warn!("the last of history could not be written in time");
+        tracing::warn!("the last history events could not be written in time");
     }
     if !is_told {
-        tracing::warn!("the cluster was not told that this node is gone");
+        tracing::warn!("the shutdown of this node could not be recorded in the cluster");
     }
 }
 
-/// Others lead and hold the leases from here on; the sessions stay until each is closed.
+/// Releases the named leases and transfers leadership. Sessions stay valid until they are closed.
 async fn hand_over(server: &AgentServer) {
     let (node, epoch) = (server.author.node, server.liveness.epoch());
     let drain = Proposal::DrainNode { node, epoch };
@@ -152,24 +154,24 @@ async fn hand_over(server: &AgentServer) {
     }
 }
 
-/// The last word of this incarnation: nobody waits for its time to be over.
+/// Ends this node's epoch, so that peers need not wait for its liveness lease to expire.
 async fn leave(server: &AgentServer) {
     let (node, epoch) = (server.author.node, server.liveness.epoch());
     let leave = Proposal::LeaveNode { node, epoch };
     let origin = origin::of_node(node);
     if let Err(error) = server.consensus.propose(origin, leave).await {
-        tracing::warn!(%error, "the cluster was not told that this node is gone");
+        tracing::warn!(%error, "the shutdown of this node could not be recorded in the cluster");
     }
 }
 
-/// The signals that say stop; SIGHUP is the command line's.
+/// The signals that stop the node. SIGHUP is handled elsewhere.
 pub(super) struct Signals {
     terminate: Option<Signal>,
     interrupt: Option<Signal>,
 }
 
 impl Signals {
-    /// Listens from here on: what comes before somebody waits for it is kept.
+    /// Installs the handlers. Signals that arrive before they are awaited are not lost.
     pub(super) fn listen() -> Self {
         let listen = |kind| {
             signal(kind)
@@ -182,7 +184,7 @@ impl Signals {
         }
     }
 
-    /// The name of the signal that says stop.
+    /// Waits for a signal and returns its name.
     async fn stop(&mut self) -> &'static str {
         tokio::select! {
             () = next(&mut self.terminate) => "SIGTERM",
@@ -200,7 +202,7 @@ async fn next(signal: &mut Option<Signal>) {
     }
 }
 
-/// Tells systemd, where it asked to be told.
+/// Notifies systemd if `NOTIFY_SOCKET` is set.
 fn notify(states: &[sd_notify::NotifyState<'_>]) {
     if let Err(error) = sd_notify::notify(states) {
         tracing::debug!(%error, "systemd could not be notified");

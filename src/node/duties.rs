@@ -1,5 +1,5 @@
-//! What runs beside the doors while a node serves: what every node does for its own agents, and what one node does for
-//! all, under a lease.
+//! Starts the background tasks: those of every node, and the duties that run once per cluster under
+//! a lease.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ use crate::duties::rollout;
 use crate::history::postgres::External;
 use crate::tasks::Tasks;
 
-/// Starts what every node does, and what is done under leases: that part ends first when the node leaves.
+/// Starts all background tasks. Returns the group of the duties, which a drain stops first.
 pub(super) fn start(
     config: &Config,
     server: &Arc<AgentServer>,
@@ -36,7 +36,7 @@ pub(super) fn start(
     ));
     background.spawn(delivery::drive_marks(server.clone(), background.stopping()));
     background.spawn(wall_time::drive(server.clone(), background.stopping()));
-    // what ends last: the node is alive until nothing is left to take to the log
+    // These tasks stop last, because the node must stay live until all batches are committed.
     let last = &server.tasks;
     last.spawn(batches::drive(server.clone(), last.stopping()));
     last.spawn(liveness::drive(server.clone(), last.stopping()));
@@ -50,7 +50,7 @@ pub(super) fn start(
     duties
 }
 
-/// Starts what is done once in a cluster.
+/// Starts the duties of every cluster.
 fn under_leases(config: &Config, server: &Arc<AgentServer>, exported: &Exported, duties: &Tasks) {
     let lock_delay = config.dispatch.leader_lease;
     let hold = |name| (server.clone(), name, lock_delay, duties.stopping());
@@ -80,7 +80,7 @@ fn under_leases(config: &Config, server: &Arc<AgentServer>, exported: &Exported,
     ));
 }
 
-/// Starts what is done once in a cluster that keeps its history in Postgres.
+/// Starts the duties of a cluster that stores history in Postgres.
 fn of_postgres(
     config: &Config,
     server: &Arc<AgentServer>,

@@ -10,7 +10,7 @@ use ampora_storage::disk::DiskState;
 use crate::api::backend::{Health, Part, PartState};
 use crate::cluster::no_leader;
 
-/// Health from what the parts say of themselves.
+/// Computes the node's health from the state of its parts.
 pub(super) fn of(
     (status, unreachable): (&RaftStatus, &BTreeSet<NodeId>),
     disk: &io::Result<DiskState>,
@@ -21,7 +21,7 @@ pub(super) fn of(
 ) -> Health {
     Health {
         started,
-        // agents would get what the cluster has given up long ago
+        // A node that is behind would offer outdated configurations.
         raft: behind.map_or_else(|| raft(status, unreachable), |reason| failed(&reason)),
         storage: match disk {
             Ok(state) => state
@@ -29,24 +29,24 @@ pub(super) fn of(
                 .map_or_else(Part::ok, |reason| degraded(&reason)),
             Err(error) => failed(&format!("the disk does not answer: {error}")),
         },
-        // history lags and is read from the nodes meanwhile: never a failure
+        // Never a failure: history is read from the nodes until Postgres is back.
         history: history.map_or_else(Part::ok, |reason| degraded(&reason)),
         opamp: match (started, draining) {
             (true, false) => Part::ok(),
             (false, _) if is_member(status) => failed("the node is starting"),
-            (false, _) => failed("the node joins a cluster and learns what it has"),
+            (false, _) => failed("the node is joining a cluster and catching up"),
             (true, true) => failed("the node is stopping"),
         },
     }
 }
 
-/// Whether the log that this node has names it.
+/// Returns whether this node is a member according to its own log.
 fn is_member(status: &RaftStatus) -> bool {
     let mut members = status.voters.iter().chain(&status.learners);
     members.any(|member| *member == status.node)
 }
 
-/// Agents are served with and without a leader, so that this is never a failure.
+/// A missing quorum only degrades the node, because it still serves agents.
 fn raft(status: &RaftStatus, unreachable: &BTreeSet<NodeId>) -> Part {
     if status.quorum {
         return Part::ok();

@@ -25,31 +25,32 @@ use crate::tasks::Tasks;
 
 const DAY: Duration = Duration::from_secs(86_400);
 
-/// Pages of the spool that stay in memory: its end, which is written and exported.
+/// The size of the spool's page cache, enough for the tail that is being written and exported.
 const CACHE_BYTES: u64 = 16 * 1024 * 1024;
 
-/// What a byte of the spool takes on the disk, measured at three to nine: the store gives back late what was removed.
+/// The estimated disk usage per byte in the spool. Measurements range from 3 to 9, because sled
+/// reclaims space late.
 const DISK_BYTES: u64 = 4;
 
-/// What was started.
+/// The running history components.
 #[derive(Debug)]
 pub(super) struct History {
-    /// Where sessions leave their notes.
+    /// The queue to which sessions add events.
     pub(super) queue: Queue,
-    /// What they become.
+    /// The spool to which events are written.
     pub(super) spool: Arc<Spool>,
-    /// Postgres, where there is one.
+    /// Postgres, if configured.
     pub(super) external: Option<External>,
-    /// Why there can be no Postgres although it is asked for.
+    /// The reason why the Postgres configuration is unusable, if it is.
     pub(super) broken: Option<String>,
-    /// How far the spool is durable; ends with its writer.
+    /// The durable position of the spool. Closed when the writer ends.
     pub(super) flushed: Flushed,
 }
 
-/// Opens the spool and begins a stream of this start.
+/// Opens the spool with a new stream ID and starts the writer.
 ///
 /// # Errors
-/// Fails when the spool cannot be opened, or there can be no more threads.
+/// Fails if the spool cannot be opened or the thread cannot be started.
 pub(super) fn start(config: &Config, node: NodeId, clock: Arc<dyn Clock>) -> io::Result<History> {
     let path = config.node.data_dir.join("history");
     let fatal = Arc::new(|error: &io::Error| super::fatal("the disk failed", error));
@@ -81,7 +82,7 @@ pub(super) fn start(config: &Config, node: NodeId, clock: Arc<dyn Clock>) -> io:
 }
 
 impl History {
-    /// What operators and other nodes ask.
+    /// Creates the reader for queries by operators and peers.
     pub(super) fn past(&self, server: &AgentServer, others: Peers) -> Past {
         Past {
             node: server.author.node,
@@ -93,7 +94,7 @@ impl History {
         }
     }
 
-    /// Starts the way to Postgres, where there is one.
+    /// Starts the export to Postgres, if configured.
     pub(super) fn export(&self, config: &Config, server: &AgentServer, background: &Tasks) {
         let Some(external) = &self.external else {
             return;
@@ -111,12 +112,12 @@ impl History {
     }
 }
 
-/// What the spool lets go, and when.
+/// The retention rules of the spool.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Rules {
     bytes_max: u64,
     keep: Keep,
-    /// Milliseconds; none where another store keeps what was exported.
+    /// The maximum age of events, or `None` if they are exported to Postgres.
     age_ms: Option<u64>,
 }
 
@@ -136,7 +137,8 @@ impl Rules {
     }
 }
 
-/// The spool as the writer sees it. At the watermark of the disk it takes nothing: the log comes first.
+/// The writer's interface to the spool. It rejects events at the disk watermark, to leave space for
+/// the log.
 struct Kept {
     spool: Arc<Spool>,
     disk: Disk,
@@ -161,7 +163,7 @@ impl EventSink for Kept {
 
     fn let_go(&self, wall_ms: u64) -> io::Result<LetGo> {
         if self.disk.refusal().is_some() {
-            // letting go is writing too
+            // Removing events also writes to the disk.
             return Ok(LetGo::default());
         }
         if let Some(age_ms) = self.rules.age_ms
@@ -225,18 +227,18 @@ mod tests {
     fn let_all_go(kept: &Kept, wall_ms: u64) -> LetGo {
         let mut sum = LetGo::default();
         for _ in 0..100 {
-            let gone = kept.let_go(wall_ms).expect("lets go");
+            let gone = kept.let_go(wall_ms).expect("trims");
             sum.collapsed += gone.collapsed;
             sum.dropped += gone.dropped;
             if !gone.more {
                 return sum;
             }
         }
-        panic!("it does not end");
+        panic!("trimming does not end");
     }
 
     #[test]
-    fn what_is_too_old_or_too_much_goes_and_a_queue_keeps_the_latest() {
+    fn trimming_enforces_age_and_size_and_an_export_queue_keeps_the_latest() {
         let embedded = Rules {
             bytes_max: 64 * 1024,
             keep: Keep::Oldest,
@@ -247,7 +249,7 @@ mod tests {
             age_ms: None,
             ..embedded
         };
-        // 10 are too old; 200 of ten agents are too much
+        // 10 events are too old, and the other 200 exceed the size limit.
         let events: Vec<_> = (0..210)
             .map(|n| event(if n < 10 { 1 } else { 10_000 + n }, u128::from(n % 10) + 1))
             .collect();
@@ -269,14 +271,14 @@ mod tests {
     }
 
     #[test]
-    fn at_the_watermark_nothing_is_taken() {
+    fn events_are_rejected_at_the_disk_watermark() {
         let rules = Rules {
             bytes_max: 1,
             keep: Keep::Oldest,
             age_ms: None,
         };
         let (kept, _dir) = kept(rules, Some(u64::MAX));
-        let refused = kept.append(&[event(1, 1)], &[]).expect_err("no room");
+        let refused = kept.append(&[event(1, 1)], &[]).expect_err("no space");
         assert_eq!(refused.kind(), io::ErrorKind::StorageFull);
         assert_eq!(kept.spool.events(), 0);
     }

@@ -1,5 +1,5 @@
-//! How a starting node takes its place: the log on a small runtime of its own, the lineage at the very
-//! first start, a new epoch at each, and the admin token.
+//! Starts the log on a dedicated runtime and registers the node in the fleet: a lineage at the
+//! first start, a new epoch at every start, and the admin token.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -26,17 +26,17 @@ use crate::config::Config;
 use crate::entropy;
 use crate::telemetry::names;
 
-/// A starting node may be ahead of its own leadership by a moment: how often and how long it tries.
+/// The number of retries of a startup proposal while a single node is still becoming the leader.
 const FIRST_PROPOSAL_TRIES: u32 = 50;
 const FIRST_PROPOSAL_PAUSE: Duration = Duration::from_millis(100);
 
-/// The first word about a cluster that does not answer comes after so long, each next one after twice the time,
+/// The delay before the first warning about a missing leader. It doubles with each warning.
 const BELONG_WORD: Duration = Duration::from_secs(2);
 
-/// and none after longer than this.
+/// The maximum interval between those warnings.
 const BELONG_WORD_MAX: Duration = Duration::from_secs(32);
 
-/// Where the log says how long things took.
+/// Records proposal durations as metrics.
 struct Measured;
 
 impl Timings for Measured {
@@ -45,7 +45,7 @@ impl Timings for Measured {
     }
 }
 
-/// The log with the runtime that nothing else holds: heartbeats of the log wait for nobody (design §3).
+/// The replicated log and its dedicated runtime, on which no other work delays heartbeats.
 #[derive(Debug)]
 pub(super) struct Log {
     /// The handle.
@@ -53,15 +53,15 @@ pub(super) struct Log {
     threads: Threads,
 }
 
-/// The threads of the log and of what it says to other nodes: nothing else holds them up.
+/// The dedicated runtime for Raft and peer connections.
 #[derive(Debug)]
 pub(super) struct Threads(Option<Runtime>);
 
 impl Threads {
-    /// Starts them.
+    /// Starts the runtime.
     ///
     /// # Errors
-    /// There are none.
+    /// Fails if its thread cannot be created.
     pub(super) fn start() -> Result<Self, RunError> {
         let runtime = Builder::new_multi_thread()
             .worker_threads(1)
@@ -75,7 +75,7 @@ impl Threads {
         Ok(Self(Some(runtime)))
     }
 
-    /// What starts tasks there; none once they have ended.
+    /// Returns the handle of the runtime, unless it has been shut down.
     pub(super) fn handle(&self) -> Option<&Handle> {
         self.0.as_ref().map(Runtime::handle)
     }
@@ -83,7 +83,7 @@ impl Threads {
 
 impl Drop for Threads {
     fn drop(&mut self) {
-        // a runtime must not be dropped inside another one's task
+        // Dropping a runtime inside an async task would panic.
         if let Some(runtime) = self.0.take() {
             runtime.shutdown_background();
         }
@@ -130,7 +130,7 @@ impl Log {
     }
 }
 
-/// How the log begins on this node.
+/// Builds the consensus configuration of this node.
 pub(super) fn consensus(
     config: &Config,
     place: Place,
@@ -148,10 +148,11 @@ pub(super) fn consensus(
     }
 }
 
-/// Waits until this node knows the cluster that it belongs to and who leads it. A founder has nobody to wait for.
+/// Waits until this node has its cluster's lineage and knows a leader. A founder returns
+/// immediately.
 ///
 /// # Errors
-/// The cluster is another one, or this node was removed from it.
+/// Fails if the log belongs to another cluster or this node was removed.
 pub(super) async fn belong(consensus: &Consensus, place: Place) -> Result<(), RunError> {
     let Some(cluster) = place.identity.cluster else {
         return Ok(());
@@ -176,7 +177,7 @@ pub(super) async fn belong(consensus: &Consensus, place: Place) -> Result<(), Ru
             (waited, word) = (Duration::ZERO, (word * 2).min(BELONG_WORD_MAX));
             tracing::warn!(
                 applied = view.applied_index,
-                "no leader of the cluster speaks to this node yet"
+                "this node has not heard from a leader yet"
             );
         }
         tokio::time::sleep(FIRST_PROPOSAL_PAUSE).await;
@@ -184,13 +185,13 @@ pub(super) async fn belong(consensus: &Consensus, place: Place) -> Result<(), Ru
     }
 }
 
-/// Adds to deadline time what passed while nobody led, before anything is judged by it.
+/// Adds the time without a leader to deadline time, before any deadline is checked.
 ///
 /// # Errors
-/// Fails when the proposal is not committed.
+/// Fails if the proposal is not committed.
 async fn begin(consensus: &Consensus, node: NodeId) -> Result<(), RunError> {
     let Some(correction_ms) = consensus.clocks().await.correction_ms else {
-        // the leader notes it as soon as a majority agrees
+        // The leader records it as soon as a majority of the clocks agree.
         return Ok(());
     };
     let outcome = first(consensus, node, consensus.clock_note(true, correction_ms)).await?;
@@ -200,11 +201,11 @@ async fn begin(consensus: &Consensus, node: NodeId) -> Result<(), RunError> {
     Err(RunError::Refused(Box::new(outcome)))
 }
 
-/// Adds the downtime to deadline time, founds the fleet if it has no lineage, and gives this node its
-/// incarnation.
+/// Records the downtime, founds the fleet if it has no lineage, and registers a new epoch for this
+/// node.
 ///
 /// # Errors
-/// Fails when the proposals are not committed or are refused.
+/// Fails if a proposal is rejected or not committed.
 pub(super) async fn register(
     config: &Config,
     consensus: &Consensus,
@@ -232,7 +233,7 @@ pub(super) async fn register(
         opamp_address: advertised(config.opamp.advertise.as_deref(), doors.opamp_address),
         admin_address: doors.admin_address.to_string().into(),
     });
-    // a repetition that comes late must not end the incarnation that an earlier try was given
+    // A delayed retry must not end the epoch that an earlier attempt started.
     let origin = origin::of_node_once(node, entropy::bytes());
     let outcome = tried(consensus, node, origin, proposal).await?;
     if let Outcome::Registered { epoch } = outcome {
@@ -241,10 +242,10 @@ pub(super) async fn register(
     Err(RunError::Refused(Box::new(outcome)))
 }
 
-/// Keeps the cluster beside the id, once it is known.
+/// Stores the cluster's lineage in the identity file.
 ///
 /// # Errors
-/// The file cannot be written, or the log is of another cluster.
+/// Fails if the file cannot be written.
 pub(super) fn keep_cluster(
     consensus: &Consensus,
     place: Place,
@@ -261,10 +262,10 @@ pub(super) fn keep_cluster(
     Ok(identity.write(data_dir)?)
 }
 
-/// Tells the fleet where this node is reached by others, where its door is open.
+/// Records this node's peer address in the fleet, if its peer listener is open.
 ///
 /// # Errors
-/// The proposal is not committed or refused.
+/// Fails if the proposal is rejected or not committed.
 pub(super) async fn announce(
     consensus: &Consensus,
     peering: &Peering,
@@ -283,10 +284,10 @@ pub(super) async fn announce(
     Err(RunError::Refused(Box::new(outcome)))
 }
 
-/// Tells the fleet when a change of configuration counts as failed, if it knows otherwise.
+/// Stores the configured rollout rules in the fleet if they differ.
 ///
 /// # Errors
-/// Fails when the proposal is not committed.
+/// Fails if the proposal is rejected or not committed.
 pub(super) async fn tell_rules(
     config: &Config,
     consensus: &Consensus,
@@ -307,10 +308,10 @@ pub(super) async fn tell_rules(
     Err(RunError::Refused(Box::new(outcome)))
 }
 
-/// Makes sure that the file of the admin token names a token that works.
+/// Ensures that the admin token file contains a valid token.
 ///
 /// # Errors
-/// Fails when the file cannot be written or the proposal is not committed.
+/// Fails if the file cannot be written or the proposal is not committed.
 pub(super) async fn renew_token(
     config: &Config,
     consensus: &Consensus,
@@ -337,8 +338,8 @@ pub(super) async fn renew_token(
     Err(RunError::Refused(Box::new(outcome)))
 }
 
-/// Proposes what may be proposed twice, while the node is still finding its leadership. A member of a cluster of
-/// several waits for as long as it takes: ending would help nobody.
+/// Submits an idempotent proposal and retries temporary failures. Only a sole voter gives up; other
+/// nodes wait for their cluster.
 async fn first(
     consensus: &Consensus,
     node: NodeId,

@@ -1,5 +1,5 @@
-//! A node from start to stop: opens its store, joins its log, registers its incarnation, serves agents and
-//! operators, and leaves in order. The one place where the rooms are wired together.
+//! The life cycle of a node: opens the store, starts the log, registers in the fleet, serves agents
+//! and operators, and drains. All other modules are wired together here.
 
 mod backend;
 mod banner;
@@ -20,11 +20,11 @@ pub use backend::NodeBackend;
 pub use restore::{RestoreError, Restored, restore};
 pub use run::{Ended, RunError, run};
 
-/// Ends the process because going on could corrupt what was acknowledged. The log has everything; the next
-/// start goes on from there.
+/// Exits the process, because continuing could corrupt acknowledged data. The next start recovers
+/// from the log.
 fn fatal(what: &str, why: &dyn std::fmt::Display) -> ! {
-    tracing::error!(reason = %why, "{what}: the process ends so that nothing half works");
-    // the log writer is given no chance to block: this line is for whoever reads standard error
+    tracing::error!(reason = %why, "{what}: exiting");
+    // Write directly, because the log queue is not flushed.
     drop(std::io::Write::write_all(
         &mut std::io::stderr().lock(),
         format!("ampora: {what}: {why}\n").as_bytes(),

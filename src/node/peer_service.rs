@@ -1,4 +1,4 @@
-//! What this node answers other nodes: the log's requests, who it is, and whether a newcomer may join.
+//! Handles calls from other nodes: Raft requests, joins, forwarded polls and reads of local data.
 
 use std::sync::{Arc, OnceLock};
 
@@ -23,11 +23,11 @@ use crate::cluster::peer::{
 };
 use crate::history::past::Past;
 
-/// The answer to an exchange that cannot be served here: the agent repeats it elsewhere.
+/// The status of a forwarded poll that this node cannot serve. The agent retries.
 const UNAVAILABLE: u16 = 503;
 
-/// This node as others ask it. What it cannot do yet it does when it can: a newcomer's door is open before it
-/// has a log.
+/// The handler of peer calls. Its parts are set during startup, because the peer listener opens
+/// before the log starts.
 #[derive(Debug)]
 pub struct Answers {
     log: watch::Sender<Option<(Consensus, Arc<Peering>)>>,
@@ -36,7 +36,7 @@ pub struct Answers {
 }
 
 impl Answers {
-    /// Nobody yet.
+    /// Creates the service without a log or agent server.
     #[must_use]
     pub fn new() -> Arc<Self> {
         Arc::new(Self {
@@ -46,12 +46,12 @@ impl Answers {
         })
     }
 
-    /// The log is there.
+    /// Starts serving the calls that need the log.
     pub fn set_log(&self, consensus: Consensus, peering: Arc<Peering>) {
         self.log.send_replace(Some((consensus, peering)));
     }
 
-    /// Agents are served from here on.
+    /// Starts serving the calls about agents and their history.
     pub fn set_room(&self, server: Arc<AgentServer>, past: Arc<Past>) {
         drop(self.past.set(past));
         drop(self.server.set(server));
@@ -65,7 +65,7 @@ impl Answers {
                 return log;
             }
             if changes.changed().await.is_err() {
-                // cannot be: the sender is in `self`
+                // Unreachable, because `self` owns the sender.
                 std::future::pending::<()>().await;
             }
         }
@@ -87,14 +87,14 @@ impl Answers {
         let proposed = consensus.propose(origin::of_node(node), proposal).await;
         let refused = match proposed.map(|committed| committed.outcome) {
             Ok(Outcome::Joined { node, lineage }) => {
-                // before the newcomer is told that it may come
+                // Trust the new node's key before responding.
                 peering.clone().follow_now(consensus.clone()).await;
                 tracing::info!(
                     joined.node = node.0,
                     joined.name = %join.name,
                     joined.address = %join.peer_address,
                     joined.version = %join.version,
-                    "a node was let in"
+                    "a node joined the cluster"
                 );
                 let view = consensus.view();
                 return Redeemed::Joined(Joined {
@@ -105,8 +105,8 @@ impl Answers {
             }
             Ok(Outcome::Rejected(rejection)) => refusal(&rejection),
             Ok(other) => {
-                tracing::error!(?other, "the fleet answered something else than was asked");
-                ("internal", "the cluster failed".to_owned())
+                tracing::error!(?other, "unexpected outcome of a join proposal");
+                ("internal", "internal error in the cluster".to_owned())
             }
             Err(error) => ("unavailable", unavailable(&error)),
         };
@@ -115,7 +115,7 @@ impl Answers {
             joining.name = %join.name,
             joining.address = %join.peer_address,
             joining.version = %join.version,
-            "a node was not let in: {}",
+            "a join request was refused: {}",
             refused.1
         );
         Redeemed::Refused {
@@ -125,7 +125,7 @@ impl Answers {
     }
 }
 
-/// Everybody but the newcomer.
+/// Returns all members except the joining node.
 fn members(fleet: &Fleet, newcomer: NodeId) -> Vec<Member> {
     let others = fleet.peers().filter(|peer| peer.id != newcomer);
     let members = others.map(|peer| Member {
@@ -136,11 +136,12 @@ fn members(fleet: &Fleet, newcomer: NodeId) -> Vec<Member> {
     members.collect()
 }
 
-/// A word for programs and a sentence for people.
+/// Returns the error code and message for a rejected join.
 fn refusal(rejection: &Rejection) -> (&'static str, String) {
     if let Rejection::LevelTooLow { level, current } = rejection {
         let text = format!(
-            "the cluster uses feature level {current}, and this program knows {level} at most: use a newer version"
+            "the cluster uses feature level {current}, but this node supports at most \
+             {level}: use a newer version"
         );
         return ("incompatible_version", text);
     }
@@ -159,7 +160,7 @@ fn refusal(rejection: &Rejection) -> (&'static str, String) {
 }
 
 fn unavailable(error: &ProposeError) -> String {
-    format!("the cluster cannot take anybody in at this moment: {error}")
+    format!("the cluster cannot accept new nodes at the moment: {error}")
 }
 
 impl PeerCalls for Answers {
@@ -185,7 +186,7 @@ impl PeerCalls for Answers {
             tracing::warn!(
                 reason = "foreign_cluster",
                 joining.version = %hello.version,
-                "a node was not let in: its token names another cluster"
+                "a join request was refused: its token names another cluster"
             );
         }
         let hello = Hello {
@@ -258,7 +259,7 @@ impl PeerCalls for Answers {
     fn body(&self, _from: NodeId, hash: BodyHash) -> BoxFuture<'_, Option<Bytes>> {
         async move {
             let server = self.server.get()?.clone();
-            // a file is read
+            // Reading the file blocks.
             let read = tokio::task::spawn_blocking(move || server.bodies.get(hash)).await;
             match read.map_err(std::io::Error::other).and_then(|read| read) {
                 Ok(body) => body.map(Bytes::from),

@@ -1,4 +1,4 @@
-//! A data directory from a backup, for the node that is to start there.
+//! Creates a data directory from a backup.
 
 use std::fs::File;
 use std::path::Path;
@@ -12,12 +12,12 @@ use ampora_storage::store::{StoreOptions, check_empty};
 use crate::cluster::identity::{FOUNDER, Identity, IdentityError};
 use crate::entropy;
 
-/// What was restored.
+/// The result of a restore.
 #[derive(Debug)]
 pub struct Restored {
-    /// Of what.
+    /// The header of the backup.
     pub header: Header,
-    /// What was in it.
+    /// A summary of its contents.
     pub summary: Summary,
     /// The lineage of the new cluster.
     pub lineage: u128,
@@ -25,28 +25,30 @@ pub struct Restored {
     pub node: NodeId,
 }
 
-/// Why nothing was restored.
+/// An error in restoring a backup.
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreError {
-    /// The file or the directory is no use.
+    /// The backup or the directory cannot be used.
     #[error(transparent)]
     Restore(#[from] ampora_storage::restore::RestoreError),
-    /// The node's id could not be kept.
+    /// The node's identity could not be saved.
     #[error(transparent)]
     Identity(#[from] IdentityError),
 }
 
-/// Makes the data directory of a new cluster of one node from a backup. The node has the configured id, else 1.
+/// Creates the data directory of a new single-node cluster from a backup. The node ID defaults to
+/// 1.
 ///
 /// # Errors
-/// The file is not whole, newer or foreign, or the directory is in use, not empty or cannot be written.
+/// Fails if the file is not a complete backup of a supported version, or the directory is in use,
+/// not empty or not writable.
 pub fn restore(
     file: File,
     data_dir: &Path,
     configured: Option<u64>,
     clock: &dyn Clock,
 ) -> Result<Restored, RestoreError> {
-    // before a large file is read for nothing
+    // Check this before reading a large file.
     check_empty(data_dir).map_err(ampora_storage::restore::RestoreError::from)?;
     let checked = Checked::read(file)?;
     let begin = Begin {

@@ -1,5 +1,5 @@
-//! How a member with a data directory starts again: what it must not use is set aside, another process with the same
-//! identity is refused, and a log that has lost entries is given up before it says anything to others.
+//! Restarts a member from its data directory: sets obsolete data aside, detects a duplicate
+//! process, and discards a log that has lost entries before it takes part in Raft.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -16,44 +16,44 @@ use crate::cluster::identity::Identity;
 use crate::cluster::{self, Finding, Moving, Peering, rebuild, rendezvous};
 use crate::config::Config;
 
-/// What is to happen with the log of this start.
+/// The state of the log at startup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Start {
-    /// It goes on, or begins for the first time.
+    /// The log continues, or starts for the first time.
     Normal,
-    /// It is empty, and the cluster has to hear of it before it is used.
+    /// The log was emptied. The node must leave the membership before using it.
     Emptied,
 }
 
-/// Sets aside what an earlier start has noted, before the store is opened.
+/// Sets data aside for a pending move or rebuild. Call this before opening the store.
 ///
 /// # Errors
-/// The directory cannot be changed.
+/// Fails if the directory cannot be changed.
 pub(super) fn set_aside(data_dir: &Path) -> Result<Start, RunError> {
     if let Some(aside) = Moving::finish(data_dir)? {
         tracing::warn!(
-            "what this node held before it joined was set aside in {}",
+            "the data that this node had before it joined was set aside in {}",
             aside.display()
         );
     }
     let aside = rebuild::set_aside(data_dir).map_err(|source| RunError::File {
-        what: "room for a new store",
+        what: "a new store",
         source,
     })?;
     let Some(aside) = aside else {
         return Ok(Start::Normal);
     };
     tracing::warn!(
-        "this node begins again with an empty log: what it had is in {}",
+        "this node is rebuilding from an empty log; its previous store is in {}",
         aside.display()
     );
     Ok(Start::Emptied)
 }
 
-/// Whether this node may start the log that it has. If not, it was noted that the next start sets it aside.
+/// Returns whether the existing log is safe to use. If not, schedules a rebuild for the next start.
 ///
 /// # Errors
-/// Another process runs with the identity of this node, or the log cannot be read.
+/// Fails if another process has this node's identity or the log cannot be read.
 pub(super) async fn may_use_log(
     start: Start,
     kept: Option<Identity>,
@@ -65,9 +65,7 @@ pub(super) async fn may_use_log(
         return Ok(true);
     };
     let file = |what| move |source| RunError::File { what, source };
-    let last = last_index(store.log())
-        .await
-        .map_err(file("sense of the log"))?;
+    let last = last_index(store.log()).await.map_err(file("the log"))?;
     match cluster::look(peering.clone(), identity, last).await {
         Finding::Resume => Ok(true),
         Finding::Copied { address } => Err(RunError::Copied {
@@ -81,7 +79,8 @@ pub(super) async fn may_use_log(
             tracing::error!(
                 last_index,
                 confirmed_index,
-                "this node has lost entries of the log that it had confirmed, as with an old copy of its disk: it begins again with what the cluster has"
+                "this node has lost entries of the log that it had confirmed, as with an old \
+                 copy of its disk: it rebuilds its state from the cluster"
             );
             note_rebuild(peering.data_dir())?;
             Ok(false)
@@ -89,10 +88,10 @@ pub(super) async fn may_use_log(
     }
 }
 
-/// Notes that the next start sets the store aside.
+/// Schedules a rebuild for the next start.
 ///
 /// # Errors
-/// The file cannot be written.
+/// Fails if the marker file cannot be written.
 pub(super) fn note_rebuild(data_dir: &Path) -> Result<(), RunError> {
     let noted = rebuild::note(data_dir, SystemClock.wall_ms());
     noted.map_err(|source| RunError::File {
@@ -101,10 +100,10 @@ pub(super) fn note_rebuild(data_dir: &Path) -> Result<(), RunError> {
     })
 }
 
-/// Lets other nodes speak to the log; one that was emptied first gives up its vote.
+/// Starts serving Raft calls from peers. A node with an emptied log first leaves the membership.
 ///
 /// # Errors
-/// The directory cannot be changed.
+/// Fails if the directory cannot be changed.
 pub(super) async fn open_log(
     start: Start,
     config: &Config,
@@ -117,10 +116,10 @@ pub(super) async fn open_log(
     if start == Start::Emptied {
         let left = rebuild::leave_membership(peering, node, |why| behind.set(Some(why))).await;
         left.map_err(|source| RunError::File {
-            what: "a new beginning",
+            what: "the rebuild of this node",
             source,
         })?;
-        tracing::info!("the cluster lets this node begin again");
+        tracing::info!("the leader allowed this node to rebuild");
         behind.set(None);
     }
     answers.set_log(consensus.clone(), peering.clone());

@@ -1,5 +1,5 @@
-//! The order of a start. Each step says what failed and what to do about it; nothing is served before the
-//! fleet is loaded, and `node.json` appears when everything works.
+//! The startup sequence. Requests are served only after the fleet is loaded, and `node.json` is
+//! written when the node is ready.
 
 use std::io;
 use std::net::SocketAddr;
@@ -42,37 +42,38 @@ use crate::tasks::Tasks;
 use crate::telemetry::metrics::{Metrics, UPKEEP_PERIOD};
 use crate::telemetry::names;
 
-/// Why a node did not start.
+/// An error that keeps a node from running.
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
-    /// The store is locked, foreign, damaged or cannot be made.
+    /// The store is locked, damaged, of an unknown format, or cannot be created.
     #[error("cannot open the data directory")]
     Store(#[from] OpenError),
     /// The directory belongs to another node.
     #[error(transparent)]
     Identity(#[from] IdentityError),
-    /// The node has no place in a cluster.
+    /// The node could not join or found a cluster.
     #[error(transparent)]
     Place(#[from] PlaceError),
-    /// It cannot talk with other nodes.
+    /// Communication with peers could not be set up.
     #[error(transparent)]
     Peering(#[from] PeeringError),
-    /// It could not go over to another cluster.
+    /// A move to another cluster could not be completed.
     #[error(transparent)]
     Move(#[from] MoveError),
-    /// The log is of another cluster than the identity.
+    /// The log and the identity file belong to different clusters.
     #[error(
         "this data directory belongs to cluster {kept:032x}, and its log to {found:032x}: restore one of them, or start with an empty directory"
     )]
     OtherCluster {
-        /// What the identity says.
+        /// The cluster in the identity file.
         kept: u128,
-        /// What the log says.
+        /// The cluster in the log.
         found: u128,
     },
-    /// The cluster goes on without this node.
+    /// The node was removed from its cluster.
     #[error(
-        "node {0} was removed from its cluster: its data directory is of no use any more; join with an empty one"
+        "node {0} was removed from its cluster: its data directory can no longer be used; \
+         join with an empty one"
     )]
     Removed(NodeId),
     /// The data directory is a copy of one that is in use.
@@ -82,7 +83,7 @@ pub enum RunError {
     Copied {
         /// The node.
         node: NodeId,
-        /// Where the other process is reached by nodes.
+        /// The peer address of the other process.
         address: Arc<str>,
     },
     /// The log did not start.
@@ -91,7 +92,7 @@ pub enum RunError {
     /// The log panicked while it started.
     #[error("the replicated log panicked at start")]
     Panicked {
-        /// Where.
+        /// The panic.
         source: tokio::task::JoinError,
     },
     /// The first proposals were not committed.
@@ -100,25 +101,25 @@ pub enum RunError {
     /// The fleet refused this node.
     #[error("the fleet refused this node: {0:?}")]
     Refused(Box<Outcome>),
-    /// TLS was asked for and cannot be had.
+    /// The configured TLS files cannot be used.
     #[error("cannot serve TLS")]
     Tls(#[from] TlsError),
     /// A listener could not be opened.
     #[error("cannot listen on {address}: choose another address with `{key}`")]
     Listen {
-        /// The key of the configuration.
+        /// The configuration key.
         key: &'static str,
         /// The address.
         address: SocketAddr,
-        /// Why.
+        /// The I/O error.
         source: io::Error,
     },
-    /// Something of the operating system could not be had.
-    #[error("cannot make {what}")]
+    /// A file, directory or thread could not be set up.
+    #[error("cannot set up {what}")]
     File {
-        /// What.
+        /// The resource concerned.
         what: &'static str,
-        /// Why.
+        /// The I/O error.
         source: io::Error,
     },
     /// The metrics recorder could not be installed.
@@ -126,20 +127,20 @@ pub enum RunError {
     Metrics(#[from] metrics_exporter_prometheus::BuildError),
 }
 
-/// How a node ended.
+/// The way in which a node's run ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ended {
-    /// It was told to stop.
+    /// The node was stopped by a signal.
     Stopped,
-    /// It is to start again: as a member of another cluster, or with an empty log.
+    /// The node must restart, as a member of another cluster or with an empty log.
     Again,
 }
 
-/// Runs a node until it is told to stop, and leaves in order.
+/// Runs a node until it is stopped, then drains it.
 ///
 /// # Errors
-/// Fails when the node cannot start, or is no member of its cluster any more. What stops a running node for
-/// good (a failing disk, a panic of the log) ends the process instead, so that nothing half works.
+/// Fails if the node cannot start or was removed from its cluster. A fatal error at run time, such
+/// as a disk failure, exits the process instead.
 pub async fn run(config: Config) -> Result<Ended, RunError> {
     let clock: Arc<dyn Clock> = Arc::new(SystemClock);
     let data_dir = config.node.data_dir.clone();
@@ -197,7 +198,7 @@ pub async fn run(config: Config) -> Result<Ended, RunError> {
     let parts = serve(&config, doors, admin, &protection, of, metrics);
     follow(&config, &server, &peering, behind, &parts.background);
     let running = parts.running(node, &config);
-    // whoever reads that this node runs may tell it to stop
+    // Install the handlers first, because a signal may arrive as soon as `node.json` exists.
     let signals = drain::Signals::listen();
     running.write(&data_dir).map_err(cannot("node.json"))?;
     backend.set_started();
@@ -222,7 +223,7 @@ fn ended(why: Why, node: NodeId, data_dir: &Path) -> Result<Ended, RunError> {
     }
 }
 
-/// Makes this node one of its cluster, or founds one; waits for as long as nobody answers.
+/// Registers this node in its cluster, or founds one. Waits indefinitely for a leader.
 async fn take_place(
     (config, doors): (&Config, &AgentsDoor),
     consensus: &Consensus,
@@ -234,7 +235,7 @@ async fn take_place(
     let node = place.identity.node;
     join::belong(consensus, place).await?;
     if place.identity.cluster.is_some() {
-        // it registers when it can serve: what it reads here, it reads of the cluster as it is
+        // Catch up first, because the following steps read the local copy of the fleet.
         catch_up::caught_up(consensus, behind).await?;
     }
     let epoch = join::register(config, consensus, node, doors).await?;
@@ -245,7 +246,7 @@ async fn take_place(
     Ok(epoch)
 }
 
-/// Keeps up with who belongs to the cluster, and does what the leader has to do about it.
+/// Starts the tasks that track lag, peers and the quorum, and the leader's membership task.
 fn follow(
     config: &Config,
     server: &Arc<AgentServer>,
@@ -273,7 +274,7 @@ fn follow(
     ));
 }
 
-/// The store with what it tells this process: a failing disk ends it, and each flush is measured.
+/// Returns store options that exit the process on a disk failure and measure each flush.
 fn store_options() -> StoreOptions {
     StoreOptions {
         watermark_bytes: None,
@@ -343,27 +344,27 @@ fn server(
     Ok((server, history))
 }
 
-/// What runs while the node serves, in the groups in which it ends.
+/// The tasks of a running node, grouped in the way that a drain stops them.
 #[derive(Debug)]
 pub(super) struct Parts {
     /// The agents' listener and its sockets.
     pub(super) opamp: Tasks,
-    /// Where agents connect.
+    /// The bound address of the OpAMP listener.
     pub(super) opamp_address: SocketAddr,
     /// The operators' listener.
     pub(super) admin: Tasks,
-    /// Where operators connect.
+    /// The bound address of the admin listener.
     pub(super) admin_address: SocketAddr,
-    /// What is done under leases.
+    /// The duties that run under leases.
     pub(super) duties: Tasks,
     /// Reconciliation, delivery, time and upkeep.
     pub(super) background: Tasks,
-    /// What takes sessions and reports to the log; ends last, when nothing is left to take.
+    /// The tasks that propose sessions and reports. They stop last.
     pub(super) batches: Tasks,
 }
 
 impl Parts {
-    /// Where this node is reached, for programs on its machine.
+    /// Returns the contents of `node.json`.
     fn running(&self, node: NodeId, config: &Config) -> Running {
         Running {
             pid: std::process::id(),
@@ -406,7 +407,8 @@ fn serve(
     }
 }
 
-/// Opens the operators' door: it tells how a node that waits for its cluster is doing.
+/// Serves the admin listener. It starts early, to report health while the node waits for its
+/// cluster.
 fn serve_operators(
     config: &Config,
     admin: TcpListener,
@@ -435,7 +437,7 @@ fn api_settings(config: &Config) -> api::settings::Settings {
     }
 }
 
-/// By which names operators may ask: those that are listed, and those that this node gives to others.
+/// Returns the allowed host names: `admin.hosts`, the node's name and its advertised addresses.
 fn hosts(config: &Config) -> Hosts {
     if config.admin.tls.is_stated() {
         return Hosts::Certified;

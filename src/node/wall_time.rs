@@ -1,6 +1,8 @@
-//! Keeps noted how wall time stands to fleet time, so that the next leader can tell how long no node led. Wall time is
-//! what a majority of the voters has on its clocks. While both run alike nothing is written; a step of the wall clock, or a
-//! new leadership, is one entry.
+//! Records the offset between wall time and fleet time, so that the next leader can compute the
+//! time without a leader.
+//!
+//! Wall time is taken from a majority of the voters. An entry is written only for a new leader or
+//! when the offset changes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,13 +15,13 @@ use tokio_util::sync::CancellationToken;
 use crate::agents::server::AgentServer;
 use crate::cluster::origin;
 
-/// Between two looks at the clocks.
+/// The interval between checks of the clocks.
 const PERIOD: Duration = Duration::from_secs(1);
 
-/// What the clocks may differ from the note before it is written again.
+/// The drift above which the offset is recorded again.
 const STRAY_MAX_MS: u64 = 1_000;
 
-/// For how long a leader believes what the clocks of others said.
+/// The time for which the leader reuses the clock readings of other voters.
 const ASK_PERIOD_MS: u64 = 30_000;
 
 /// Runs until `stop`.
@@ -27,7 +29,7 @@ pub(super) async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
     let mut tick = tokio::time::interval(PERIOD);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let status = server.consensus.status();
-    // the start of a node alone was the beginning of this leadership
+    // A sole voter has already recorded the start of this term during startup.
     let mut begun = (status.voters == [status.node]).then_some(status.term);
     let (mut corrected, mut told) = (None, Vec::new());
     loop {
@@ -61,7 +63,7 @@ pub(super) async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
             continue;
         }
         if known.is_some() {
-            // the clock of this node may have been set since the others were asked
+            // Ask the voters again, because this node's clock may have been set in the meantime.
             corrected = None;
             continue;
         }
@@ -69,12 +71,12 @@ pub(super) async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
         let origin = origin::of_node(server.author.node);
         match server.consensus.propose(origin, proposal).await {
             Ok(_) => begun = Some(status.term),
-            Err(error) => tracing::warn!(%error, "wall time could not be noted"),
+            Err(error) => tracing::warn!(%error, "wall time could not be recorded"),
         }
     }
 }
 
-/// Names the nodes whose clocks are wrong, once.
+/// Logs the nodes with wrong clocks whenever that set changes.
 fn tell(clocks: &Clocks, told: &mut Vec<NodeId>) {
     let wrong: Vec<NodeId> = clocks.wrong.iter().map(|(node, _)| *node).collect();
     if wrong == *told {
@@ -85,13 +87,14 @@ fn tell(clocks: &Clocks, told: &mut Vec<NodeId>) {
             peer.id = node.0,
             ahead_seconds = ahead_ms / 1_000,
             is_majority_known = clocks.correction_ms.is_some(),
-            "the clock of this node differs from those of the other voters: set it right"
+            "the clock of this node differs from those of the other voters: check its time \
+             synchronization"
         );
     }
     *told = wrong;
 }
 
-/// Whether the clocks stand to each other otherwise than when it was noted.
+/// Returns whether the offset between the clocks has drifted from the recorded one.
 fn has_strayed(noted: Downtime, fleet_ms: u64, wall_ms: u64) -> bool {
     let ahead = |wall_ms: u64, fleet_ms: u64| i128::from(wall_ms) - i128::from(fleet_ms);
     let difference = ahead(wall_ms, fleet_ms) - ahead(noted.wall_ms, noted.at_ms);
@@ -103,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn clocks_that_run_alike_are_not_noted_again() {
+    fn a_stable_offset_is_not_recorded_again() {
         let noted = Downtime {
             total_ms: 0,
             wall_ms: 1_000_000,

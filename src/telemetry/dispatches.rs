@@ -1,11 +1,12 @@
-//! Where accepted deliveries have to go: the counters by which broken load balancing shows.
+//! Counts accepted deliveries by the location of the agent's session, which reveals faulty load
+//! balancing.
 
 use ampora_raft::ids::NodeId;
 use metrics::counter;
 
 use super::names;
 
-/// Counts a delivery that `own` accepted for an agent whose session `owner` has.
+/// Counts a delivery that node `own` accepted for an agent owned by `owner`.
 pub fn accepted(owner: Option<NodeId>, own: NodeId) {
     let name = match owner {
         Some(owner) if owner == own => names::DISPATCH_LOCAL,

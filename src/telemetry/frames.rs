@@ -1,5 +1,5 @@
-//! Counters of the path that every frame takes. Their handles are looked up once, because a lookup for each
-//! heartbeat costs more than the heartbeat's protobuf.
+//! Metrics that are updated for every frame. Their handles are cached, because a lookup costs more
+//! than decoding a heartbeat.
 
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -8,33 +8,33 @@ use metrics::{Counter, Histogram};
 
 use super::names;
 
-/// What a message carries: the most telling part.
+/// The kind of a message, by its most significant content.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// Nothing but who it is.
+    /// A message without any report.
     Heartbeat,
-    /// The agent says goodbye.
+    /// The agent is disconnecting.
     Disconnect,
-    /// What the agent is.
+    /// The agent's description.
     Description,
-    /// What became of an offered configuration.
+    /// The status of an offered configuration.
     ConfigStatus,
-    /// What the agent runs.
+    /// The effective configuration.
     EffectiveConfig,
-    /// How it feels.
+    /// The agent's health.
     Health,
-    /// What became of offered packages.
+    /// The status of offered packages.
     PackageStatuses,
-    /// What it is built of.
+    /// The available components.
     Components,
     /// A custom message or its capabilities.
     Custom,
-    /// Connection settings, asked for or reported on.
+    /// A request for connection settings, or their status.
     ConnectionSettings,
 }
 
 impl Kind {
-    /// All kinds, in the order of their numbers.
+    /// All kinds, ordered by discriminant.
     const ALL: [Self; 10] = [
         Self::Heartbeat,
         Self::Disconnect,
@@ -64,16 +64,16 @@ impl Kind {
     }
 }
 
-/// Why a frame, body or connection was refused.
+/// The reason why a frame, body or connection was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rejected {
     /// Larger than `opamp.max_message_bytes`, in either direction.
     Oversize,
-    /// Not understood: framing, text, content coding, protobuf, uid.
+    /// Invalid framing, frame type, content coding, protobuf or instance UID.
     Malformed,
-    /// Something that the peer must not ask for.
+    /// The request needs a capability that is not available.
     Capability,
-    /// Whoever sent it may not.
+    /// The sender is not authorized.
     Auth,
     /// Refused to protect the node.
     Overload,
@@ -113,22 +113,22 @@ static HANDLES: LazyLock<Handles> = LazyLock::new(|| Handles {
     duration: metrics::histogram!(names::FRAME_DURATION),
 });
 
-/// Makes all counters visible at 0, once the recorder is there.
+/// Makes all counters visible at 0. The recorder must be installed first.
 pub(super) fn register() {
     LazyLock::force(&HANDLES);
 }
 
-/// A message was received.
+/// Counts a received message.
 pub fn received(kind: Kind) {
     HANDLES.received[kind as usize].increment(1);
 }
 
-/// Something was refused.
+/// Counts a rejection.
 pub fn rejected(reason: Rejected) {
     HANDLES.rejected[reason as usize].increment(1);
 }
 
-/// A message was answered after so long.
+/// Records the time taken to answer a message.
 pub fn answered(took: Duration) {
     HANDLES.duration.record(took.as_secs_f64());
 }
@@ -138,7 +138,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_are_places_in_the_tables() {
+    fn discriminants_index_the_tables() {
         for (place, kind) in Kind::ALL.into_iter().enumerate() {
             assert_eq!(kind as usize, place, "{}", kind.label());
         }

@@ -1,27 +1,27 @@
-//! Events of history that were kept, and those that were not, counted by reason.
+//! Metrics of history: events written, and events dropped by reason.
 
 use metrics::{Unit, counter, describe_counter, describe_gauge, describe_histogram};
 
 use super::names;
 
-/// Why an event is not in history.
+/// The reason why an event was dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Dropped {
-    /// More was said than is written: the queue in memory was full.
+    /// The queue in memory was full.
     QueueFull,
-    /// A later event of its agent and kind took its place.
+    /// A later event of the same agent and kind replaced it.
     Collapsed,
-    /// The spool was at its cap, and it was among the oldest.
+    /// The spool was full, and the event was among the oldest.
     SpoolFull,
-    /// The disk did not take it.
+    /// Writing to the spool failed.
     SpoolFailed,
     /// The process ended before it was written.
     Stopped,
-    /// It cannot be read any more.
+    /// The stored event is corrupt.
     Damaged,
-    /// Postgres had it and has it no more: it was set back to an older copy.
+    /// Postgres lost the event because it was restored to an earlier state.
     SetBack,
-    /// It left the fleet before Postgres had it, because it had waited for too long.
+    /// Retention removed it from the fleet before it was exported to Postgres.
     Overdue,
 }
 
@@ -50,7 +50,7 @@ impl Dropped {
         }
     }
 
-    /// Counts so many.
+    /// Counts `events` as dropped for this reason.
     pub fn count(self, events: u64) {
         counter!(names::HISTORY_DROPPED, "reason" => self.label()).increment(events);
     }
@@ -61,12 +61,12 @@ pub fn written(events: u64) {
     counter!(names::HISTORY_WRITTEN).increment(events);
 }
 
-/// Says what the metrics mean, and shows every reason from the first scrape on.
+/// Describes the metrics and makes all counters visible at 0.
 pub(super) fn register() {
     describe_gauge!(
         names::HISTORY_SPOOL_BYTES,
         Unit::Bytes,
-        "Disk that the spool of this node takes, estimated as four times what it holds"
+        "Disk space used by this node's spool, estimated as four times the size of its contents"
     );
     describe_gauge!(
         names::HISTORY_LAG,
@@ -75,21 +75,18 @@ pub(super) fn register() {
     );
     describe_counter!(
         names::HISTORY_WRITTEN,
-        "Events that this node has brought into history: into Postgres, or its own where there is none"
+        "Events that this node has written to Postgres, or to its local history without Postgres"
     );
     describe_histogram!(
         names::DB_QUERY_DURATION,
         Unit::Seconds,
-        "Time of queries of the history store, by name and server"
+        "Duration of history queries, by query and target"
     );
     describe_gauge!(
         names::DB_POOL,
-        "Connections to Postgres, by state; `waiting` are callers without one"
+        "Connections to Postgres, by state; `waiting` counts callers that wait for one"
     );
-    describe_counter!(
-        names::HISTORY_DROPPED,
-        "Events that are not kept, by reason"
-    );
+    describe_counter!(names::HISTORY_DROPPED, "History events dropped, by reason");
     counter!(names::HISTORY_WRITTEN).absolute(0);
     for reason in Dropped::ALL {
         counter!(names::HISTORY_DROPPED, "reason" => reason.label()).absolute(0);

@@ -1,16 +1,16 @@
-//! Log lines about refused requests and connections, at a bounded rate: metrics count all of them.
+//! Rate-limits log lines about refused requests and connections. Metrics still count all of them.
 
 use std::time::Duration;
 
 use parking_lot::Mutex;
 
-/// In each such time
+/// The period of the rate limit.
 const PERIOD: Duration = Duration::from_secs(10);
 
-/// so many are told of at most.
+/// The maximum number of lines per period.
 const TOLD_MAX: u32 = 20;
 
-/// Which refusals of a door are told of.
+/// The rate limiter for the refusals that one listener logs.
 #[derive(Debug, Default)]
 pub(crate) struct Told {
     period: Mutex<Period>,
@@ -18,14 +18,15 @@ pub(crate) struct Told {
 
 #[derive(Debug, Default)]
 struct Period {
-    /// Milliseconds of boot time at which it ends.
+    /// The end of the period, in milliseconds of boot time.
     ends_ms: u64,
     told: u32,
     untold: u64,
 }
 
 impl Told {
-    /// Whether to tell of a refusal at this moment, and then of how many before it nothing was told.
+    /// Returns the number of refusals suppressed before this one, or `None` if it must not be
+    /// logged.
     pub(crate) fn next(&self, now_ms: u64) -> Option<u64> {
         let mut period = self.period.lock();
         if now_ms >= period.ends_ms {
@@ -47,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn few_are_told_of_and_the_others_are_counted() {
+    fn lines_are_limited_and_suppressed_ones_are_counted() {
         let told = Told::default();
         for _ in 0..TOLD_MAX {
             assert_eq!(told.next(1_000), Some(0));

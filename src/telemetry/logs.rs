@@ -1,7 +1,7 @@
-//! Log lines to standard error: text on a terminal, else JSON.
+//! Logging to standard error: text on a terminal, JSON otherwise.
 //!
-//! They go through a bounded queue, so that a stuck reader of standard error never stalls the node. Lines that find
-//! the queue full are lost and counted. This file knows no room.
+//! Lines pass through a bounded queue, so that a blocked standard error never stalls the node. When
+//! the queue is full, lines are dropped and counted.
 
 use std::{
     io::{self, Write},
@@ -22,35 +22,35 @@ use tracing_subscriber::{
 
 use crate::config::{Log, LogFormat};
 
-/// Lines that wait for standard error: two seconds of a node that logs each of 2 000 new connections a second.
+/// The queue capacity: two seconds of logging 2 000 new connections per second.
 const LINES_QUEUED_MAX: usize = 4096;
 
-/// Longest line, in bytes; the rest is cut. With the number above it bounds the queue to 32 MiB.
+/// Longer lines are truncated, which limits the queue to 32 MiB.
 const LINE_BYTES_MAX: usize = 8 * 1024;
 
-/// What the process knows of its standard error.
+/// The properties of standard error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Outlet {
-    /// It is a terminal, so that people read along.
+    /// Standard error is a terminal.
     pub is_terminal: bool,
     /// Colours may be used on a terminal (`NO_COLOR` is unset).
     pub allows_color: bool,
 }
 
-/// Why logging did not start or change.
+/// An error in starting or reconfiguring logging.
 #[derive(Debug, thiserror::Error)]
 pub enum LogsError {
     /// The directives do not parse.
-    #[error("`{directives}` is no log level")]
+    #[error("`{directives}` is not a valid log level")]
     Level {
-        /// As given.
+        /// The invalid directives.
         directives: String,
-        /// Where it went wrong.
+        /// The parse error.
         #[source]
         source: tracing_subscriber::filter::ParseError,
     },
     /// Logging was started before.
-    #[error("cannot take over logging")]
+    #[error("logging is already initialized")]
     Taken(#[from] tracing_subscriber::util::TryInitError),
     /// The thread that writes could not be started.
     #[error("cannot start the log writer")]
@@ -60,7 +60,7 @@ pub enum LogsError {
     Reload(#[from] reload::Error),
 }
 
-/// The running log: change its level, ask what it lost, flush it before the end.
+/// A handle to change the log level and flush the log.
 #[derive(Debug, Clone)]
 pub struct Logs {
     filter: reload::Handle<EnvFilter, Registry>,
@@ -78,10 +78,10 @@ impl Logs {
         Ok(logs)
     }
 
-    /// Changes what is logged from the next line on.
+    /// Changes the log level.
     ///
     /// # Errors
-    /// When the directives do not parse; then nothing changes.
+    /// Fails without any change if the directives do not parse.
     pub fn set_level(&self, directives: &str) -> Result<(), LogsError> {
         self.filter.reload(parse(directives)?)?;
         Ok(())
@@ -92,7 +92,7 @@ impl Logs {
         self.queue.counts.lost.load(Ordering::Acquire)
     }
 
-    /// Waits until all lines so far are written, at most for the given time. Tells whether they were.
+    /// Waits up to `wait_max` for all queued lines to be written. Returns whether they were.
     pub fn flush(&self, wait_max: Duration) -> bool {
         let taken = self.queue.counts.taken.load(Ordering::Acquire);
         let mut written = self.queue.counts.written.lock();
@@ -106,12 +106,12 @@ impl Logs {
     }
 }
 
-/// What is logged where no directive says otherwise. Libraries log each step at `info`, and openraft each lost heartbeat
-/// at `warn`: the peer module logs once that a node does not answer.
+/// The default directives. Libraries log every step at `info`, and openraft logs every lost
+/// heartbeat at `warn`, although Ampora already logs each outage once.
 const DEFAULTS: &str = "info,openraft=error,sled=warn,hyper=warn,h2=warn,refinery_core=warn";
 
-/// Below `info` a level alone means this program: libraries tell what they carry then, configurations with their
-/// secrets among it. A directive that names a library still gets its lines.
+/// Restricts a bare `debug` or `trace` to Ampora's crates, because libraries log payloads at those
+/// levels, including secrets. A directive that names a library still applies.
 fn own(directive: &str) -> String {
     match directive.trim().parse::<LevelFilter>() {
         Ok(level) if level > LevelFilter::INFO => format!("info,ampora={level}"),
@@ -168,12 +168,12 @@ fn build(
     ))
 }
 
-/// How far the lines have got.
+/// The counters of the log queue.
 #[derive(Debug, Default)]
 struct Counts {
-    /// Lines that the queue took.
+    /// Lines queued.
     taken: AtomicU64,
-    /// Lines that found it full.
+    /// Lines dropped because the queue was full.
     lost: AtomicU64,
     /// Lines that were handed to standard error.
     written: Mutex<u64>,
@@ -181,7 +181,7 @@ struct Counts {
     progress: Condvar,
 }
 
-/// The way to the writing thread.
+/// The queue to the writer thread.
 #[derive(Debug, Clone)]
 struct Queue {
     lines: SyncSender<Vec<u8>>,
@@ -189,8 +189,8 @@ struct Queue {
 }
 
 impl Queue {
-    /// Starts the thread that writes. It is a thread of its own because a write to standard error may block for
-    /// ever; it ends when the last sender is gone.
+    /// Starts the writer on a dedicated thread, because a write to standard error may block
+    /// indefinitely. The thread ends when the last sender is dropped.
     fn start(out: impl Write + Send + 'static, format: LogFormat) -> Result<Self, io::Error> {
         let (lines, queued) = sync_channel(LINES_QUEUED_MAX);
         let counts = Arc::new(Counts::default());
@@ -214,8 +214,8 @@ impl Queue {
     }
 }
 
-/// Writes what arrives, and says how many lines were lost since it said so last. Errors of standard error have
-/// nowhere to go.
+/// Writes queued lines and reports dropped ones. Write errors are ignored, since they cannot be
+/// logged.
 fn write_all(mut out: impl Write, queued: &Receiver<Vec<u8>>, counts: &Counts, format: LogFormat) {
     let mut told = 0;
     while let Ok(line) = queued.recv() {
@@ -292,7 +292,7 @@ mod tests {
 
     const PATIENCE: Duration = Duration::from_secs(20);
 
-    /// Takes what is written, once it is let; until then a write blocks.
+    /// A writer that blocks until it is opened.
     struct Gate {
         open: Receiver<()>,
         is_open: bool,
@@ -336,7 +336,7 @@ mod tests {
     }
 
     #[test]
-    fn stuck_standard_error_stalls_nobody_and_losses_are_told() {
+    fn blocked_standard_error_does_not_stall_and_losses_are_reported() {
         let text = gated(LogFormat::Json, |logs, opener| {
             for _ in 0..LINES_QUEUED_MAX + 100 {
                 tracing::info!("line");
@@ -394,7 +394,7 @@ mod tests {
     }
 
     #[test]
-    fn libraries_say_nothing_below_info_unless_they_are_named() {
+    fn libraries_log_nothing_below_info_unless_they_are_named() {
         let text = gated(LogFormat::Text, |logs, opener| {
             opener.send(()).unwrap();
             for level in ["trace", "DEBUG", "5", "warn,trace"] {
@@ -412,7 +412,7 @@ mod tests {
     }
 
     #[test]
-    fn fields_stand_beside_the_message_in_json() {
+    fn json_fields_are_flattened() {
         let text = gated(LogFormat::Json, |_, opener| {
             opener.send(()).unwrap();
             tracing::info!(agent.id = "a", "agent connected");
@@ -424,7 +424,7 @@ mod tests {
     }
 
     #[test]
-    fn long_line_is_cut_and_still_ends() {
+    fn a_long_line_is_truncated_and_terminated() {
         let text = gated(LogFormat::Text, |_, opener| {
             opener.send(()).unwrap();
             tracing::info!("{}", "x".repeat(10 * LINE_BYTES_MAX));

@@ -1,5 +1,5 @@
-//! The Prometheus side: every metric with its kind, unit and help text, the recorder behind `/metrics`, and
-//! the buckets. What is sampled at scrape time is set by the caller just before.
+//! The Prometheus recorder behind `/metrics`, with the units, help texts and buckets of all
+//! metrics. The caller sets sampled gauges just before each scrape.
 
 use std::time::Duration;
 
@@ -9,7 +9,8 @@ use metrics_process::Collector;
 
 use super::{dispatches, frames, history, names, peers};
 
-/// Histograms are folded this often; without it they would grow until somebody scrapes.
+/// The interval at which histogram samples are aggregated. Otherwise they accumulate until the next
+/// scrape.
 pub const UPKEEP_PERIOD: Duration = Duration::from_secs(5);
 
 /// From 50 µs (a heartbeat) to 10 s (a time-out), about three for each decade.
@@ -18,13 +19,14 @@ const SECONDS_BUCKETS: [f64; 16] = [
     1.0, 2.5, 10.0,
 ];
 
-/// From milliseconds to an hour: what it takes a dispatch to be sent. It should be 50 ms; an agent that is away makes it long.
+/// Buckets for the time until a dispatch is sent. The target is 50 ms; a disconnected agent takes
+/// much longer.
 const DISPATCH_BUCKETS: [f64; 16] = [
     0.002_5, 0.005, 0.01, 0.025, 0.05, 0.075, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0, 60.0, 300.0, 900.0,
     3600.0,
 ];
 
-/// From a second to an hour: what it takes a configuration to be applied.
+/// Buckets for the time until a configuration is applied, from 10 ms to an hour.
 const LONG_BUCKETS: [f64; 12] = [
     0.01, 0.1, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0, 300.0, 900.0, 3600.0,
 ];
@@ -81,7 +83,7 @@ impl Metrics {
         Ok(Self { handle, process })
     }
 
-    /// Folds histograms; to be called every [`UPKEEP_PERIOD`].
+    /// Aggregates histogram samples. Call it every [`UPKEEP_PERIOD`].
     pub fn run_upkeep(&self) {
         self.handle.run_upkeep();
     }
@@ -96,7 +98,7 @@ impl Metrics {
 fn describe_bounds() {
     describe_counter!(
         names::BODIES_DROPPED,
-        "Bodies of reports that were not kept, by reason"
+        "Reported bodies that were dropped, by reason"
     );
     describe_counter!(
         names::FULL_STATES_ASKED,
@@ -104,15 +106,15 @@ fn describe_bounds() {
     );
     describe_counter!(
         names::FULL_STATES_DEFERRED,
-        "Times that a needed full state was not asked for yet, because its budget was spent"
+        "Requests for full state that were deferred because the budget was exhausted"
     );
     describe_counter!(
         names::FULL_STATE_BYTES,
-        "Bytes of full state that came because they were asked for"
+        "Bytes of full state received on request"
     );
     describe_counter!(
         names::CONNECTIONS_CUT,
-        "Connections that were cut before they cost more, by listener and reason"
+        "Connections that the server closed to protect its resources, by listener and reason"
     );
 }
 
@@ -123,11 +125,11 @@ fn describe_opamp() {
     );
     describe_gauge!(
         names::MAX_SESSIONS,
-        "The most connections that this node admits"
+        "Maximum number of agent connections on this node"
     );
     describe_counter!(
         names::FRAMES_RECEIVED,
-        "Messages received from agents, by what they carry"
+        "Messages received from agents, by kind"
     );
     describe_counter!(
         names::FRAMES_REJECTED,
@@ -149,7 +151,7 @@ fn describe_opamp() {
     );
     describe_counter!(
         names::DISPATCH_FORWARDED,
-        "Deliveries accepted on another node than the one that owns the session"
+        "Deliveries accepted on a node that does not own the session"
     );
     describe_counter!(
         names::DISPATCH_NO_SESSION,
@@ -163,15 +165,15 @@ fn describe_opamp() {
     describe_gauge!(
         names::REPORT_LAG,
         Unit::Seconds,
-        "How late the oldest report is that waits for the pace at which this node may write to the log"
+        "Delay of the oldest report held back by this node's rate limit for log writes"
     );
     describe_counter!(
         names::SLOW_READERS,
-        "Sockets that were cut because their peer stopped reading"
+        "Connections closed because the agent stopped reading"
     );
     describe_counter!(
         names::ACCEPT_ERRORS,
-        "Failures to accept a connection of an agent"
+        "Failures to accept an agent connection"
     );
     describe_counter!(
         names::OFFERS_DISCARDED,
@@ -204,7 +206,7 @@ fn describe_fleet() {
     describe_gauge!(names::AGENTS, "Agents known to the fleet, by state");
     describe_gauge!(
         names::AGENTS_UNDESCRIBED,
-        "Agents connected to this node that have sent no description for 10 s and are in no list"
+        "Agents connected to this node that have sent no description for 10 s and are not listed"
     );
     describe_gauge!(
         names::AGENTS_CONFIG,
@@ -227,7 +229,7 @@ fn describe_fleet() {
 
 fn describe_raft() {
     describe_gauge!(names::RAFT_TERM, "The Raft term of this node");
-    describe_gauge!(names::RAFT_LEADER, "Whether this node leads");
+    describe_gauge!(names::RAFT_LEADER, "Whether this node is the leader");
     describe_gauge!(
         names::RAFT_LAST_LOG_INDEX,
         "The index of the last entry in this node's log"
@@ -256,15 +258,15 @@ fn describe_tls() {
     describe_gauge!(
         names::TLS_EXPIRY,
         Unit::Seconds,
-        "Seconds since 1970 at which the certificate in use on a door is over, by door"
+        "Unix time at which the certificate in use expires, by listener"
     );
     describe_counter!(
         names::TLS_RELOADS,
-        "Changed certificates that were taken up or refused, by door and result"
+        "Certificate reloads, by listener and result"
     );
     describe_counter!(
         names::TLS_HANDSHAKE_FAILURES,
-        "Connections whose TLS handshake came to nothing, by door"
+        "Failed TLS handshakes, by listener"
     );
 }
 

@@ -1,4 +1,4 @@
-//! How a node speaks about itself: logs, and its metrics with their names.
+//! Logs and metrics.
 
 pub mod dispatches;
 pub mod frames;

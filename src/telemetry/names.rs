@@ -1,10 +1,10 @@
-//! Names of metrics and values of their labels, each written once; what they mean is promised in the contract.
+//! The names of all metrics, with their types and labels.
 
 /// Counter, `reason`: frames, bodies and connections that were refused.
 pub const FRAMES_REJECTED: &str = "ampora_opamp_frames_rejected_total";
 /// Counter, `reason`: `rate`, `disk`: bodies of reports that were not kept.
 pub const BODIES_DROPPED: &str = "ampora_reported_bodies_dropped_total";
-/// Counter: peers that were cut because they stopped reading.
+/// Counter: connections closed because the agent stopped reading.
 pub const SLOW_READERS: &str = "ampora_opamp_slow_readers_total";
 /// Counter: failures of `accept`, such as no free file descriptor.
 pub const ACCEPT_ERRORS: &str = "ampora_opamp_accept_errors_total";
@@ -27,7 +27,7 @@ pub const DISPATCH_FORWARDED: &str = "ampora_dispatch_forwarded_total";
 pub const DISPATCH_NO_SESSION: &str = "ampora_dispatch_no_session_total";
 /// Histogram.
 pub const DISPATCH_ENVELOPE_AGE: &str = "ampora_dispatch_envelope_age_seconds";
-/// Gauge: how late the oldest report is that waits for the pace of the node, in seconds.
+/// Gauge: the delay in seconds of the oldest report held back by the node's rate limit.
 pub const REPORT_LAG: &str = "ampora_opamp_report_lag_seconds";
 /// Counter, `outcome`.
 pub const OWNERSHIP_ACQUIRES: &str = "ampora_session_ownership_acquires_total";
@@ -35,13 +35,13 @@ pub const OWNERSHIP_ACQUIRES: &str = "ampora_session_ownership_acquires_total";
 pub const POLLS_FORWARDED: &str = "ampora_opamp_polls_forwarded_total";
 /// Counter, `leader`: the lease's name.
 pub const LEADER_LEASE_ACQUISITIONS: &str = "ampora_leader_lease_acquisitions_total";
-/// The same in the spelling of the system before.
+/// The same counter under its legacy name.
 pub const LEADER_LEASE_ACQUISITIONS_OLD: &str = "leader_lease_acquisitions_total";
 /// Gauge, `leader`: 1 while this node holds the lease.
 pub const LEADER_LEASE_HELD: &str = "ampora_leader_lease_held";
 /// Gauge, `state`.
 pub const AGENTS: &str = "ampora_agents";
-/// Gauge: connected agents that have sent no description for 10 s; no other gauge of agents has them.
+/// Gauge: connected agents that have sent no description for 10 s. Other agent gauges exclude them.
 pub const AGENTS_UNDESCRIBED: &str = "ampora_agents_undescribed";
 /// Gauge, `status`.
 pub const AGENTS_CONFIG: &str = "ampora_agents_config";
@@ -71,21 +71,22 @@ pub const RAFT_PROPOSE_DURATION: &str = "ampora_raft_propose_duration_seconds";
 pub const OFFERS_DISCARDED: &str = "ampora_opamp_offers_discarded_total";
 /// Counter: agents that were asked for their full state.
 pub const FULL_STATES_ASKED: &str = "ampora_opamp_full_states_asked_total";
-/// Counter: times that an agent's full state was needed and not asked for, because the budget was spent.
+/// Counter: requests for full state deferred because the budget was exhausted.
 pub const FULL_STATES_DEFERRED: &str = "ampora_opamp_full_states_deferred_total";
-/// Counter: bytes of full state that came because it was asked for.
+/// Counter: bytes of full state received on request.
 pub const FULL_STATE_BYTES: &str = "ampora_opamp_full_state_bytes_total";
-/// Counter, `door`: `opamp`, `admin`, `peer`; `reason`: `silent`, `crowded`, `unread`: connections that were cut before they cost more.
+/// Counter, `listener`: `opamp`, `admin`, `peer`; `reason`: `silent`, `crowded`, `unread`:
+/// connections that the server closed to protect its resources.
 pub const CONNECTIONS_CUT: &str = "ampora_connections_cut_total";
-/// Gauge, `door`: seconds since 1970 at which the certificate in use is over.
+/// Gauge, `listener`: the Unix time at which the certificate in use expires.
 pub const TLS_EXPIRY: &str = "ampora_tls_certificate_expiry_seconds";
 /// Counter, `door`, `result`: `taken_up`, `refused`.
 pub const TLS_RELOADS: &str = "ampora_tls_reloads_total";
-/// Counter, `door`: handshakes of TLS that came to nothing.
+/// Counter, `listener`: failed TLS handshakes.
 pub const TLS_HANDSHAKE_FAILURES: &str = "ampora_tls_handshake_failures_total";
 /// Counter, `reason`: `token`, `role`, `host`, `attempts`, `overload`: requests that the admin listener refused.
 pub const ADMIN_REFUSED: &str = "ampora_admin_refused_total";
-/// Counter, `reason`: connections and messages of other nodes, or of who claims to be one, that were refused.
+/// Counter, `reason`: refused peer connections and messages.
 pub const PEER_REFUSED: &str = "ampora_peer_refused_total";
 /// Gauge.
 pub const HISTORY_SPOOL_BYTES: &str = "ampora_history_spool_bytes";

@@ -1,25 +1,25 @@
-//! What was refused between nodes, counted by reason.
+//! Counts refused peer connections and messages by reason.
 
 use super::names;
 
-/// Why something was refused.
+/// The reason why a peer connection or message was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refused {
-    /// It came with a key that is not let in, or with none.
+    /// The key is missing or not trusted.
     Key,
-    /// Its handshake came to nothing otherwise: no TLS, no common version, too slow.
+    /// The handshake failed for another reason: no TLS, no common version, or a timeout.
     Handshake,
-    /// There was no place for it.
+    /// A connection limit was reached.
     Crowded,
-    /// It was larger than anything that is said here.
+    /// The message exceeds a size limit.
     Oversize,
-    /// It could not be decoded.
+    /// The message could not be decoded.
     Malformed,
-    /// Its number had been used on its connection.
+    /// The call number was already used on this connection.
     Replayed,
-    /// It asked for what members alone may ask for.
+    /// A non-member made a call that is reserved for members.
     Stranger,
-    /// It answered what nobody had asked.
+    /// The response matches no pending call.
     Unasked,
 }
 
@@ -48,13 +48,13 @@ impl Refused {
         }
     }
 
-    /// Counts one.
+    /// Counts one refusal.
     pub fn count(self) {
         metrics::counter!(names::PEER_REFUSED, "reason" => self.label()).increment(1);
     }
 }
 
-/// Shows every reason from the first scrape on.
+/// Makes all counters visible at 0.
 pub fn register() {
     for reason in Refused::ALL {
         metrics::counter!(names::PEER_REFUSED, "reason" => reason.label()).absolute(0);

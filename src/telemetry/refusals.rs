@@ -1,5 +1,7 @@
-//! Warnings about agents that are refused. An agent tries again for ever, so each address is named once in a while for
-//! each reason, and a fleet with a wrong token does not fill the log.
+//! Rate-limited warnings about refused agents.
+//!
+//! Agents retry indefinitely, so each address is logged at most once per hour and reason. A fleet
+//! with a wrong token cannot flood the log.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -12,18 +14,18 @@ use crate::clock::SystemClock;
 /// The same reason from the same address is logged again after this time.
 const REPEAT_MS: u64 = 3_600_000;
 
-/// Lines in a minute.
+/// The maximum number of lines per minute.
 const LINES_MAX: u32 = 10;
 const MINUTE_MS: u64 = 60_000;
 
 static REFUSALS: Mutex<Refusals> = Mutex::new(Refusals::new());
 
-/// Logs that an agent was refused, unless that was logged lately.
+/// Logs that an agent was refused, unless that was logged recently.
 pub fn refused(client: IpAddr, reason: &'static str) {
     refused_with(client, reason, "");
 }
 
-/// The same with what the reason does not say, such as the path that was asked for.
+/// Like [`refused`], with a detail such as the requested path.
 pub fn refused_with(client: IpAddr, reason: &'static str, detail: &str) {
     let logged = REFUSALS.lock().log(client, reason, SystemClock.boot_ms());
     if let Some(left_out) = logged {
@@ -37,14 +39,14 @@ pub fn refused_with(client: IpAddr, reason: &'static str, detail: &str) {
     }
 }
 
-/// What was logged lately.
+/// The recently logged refusals.
 #[derive(Debug)]
 struct Refusals {
-    /// Forgotten after [`REPEAT_MS`]: never more than that time has lines.
+    /// Entries expire after [`REPEAT_MS`], so the rate limit bounds the size.
     logged: BTreeMap<(IpAddr, &'static str), u64>,
     minute_began_ms: u64,
     lines: u32,
-    /// Refusals without a line because there were too many in a minute.
+    /// Refusals suppressed by the rate limit.
     left_out: u64,
 }
 
@@ -58,7 +60,8 @@ impl Refusals {
         }
     }
 
-    /// Whether to log this refusal, and how many were left out before it.
+    /// Returns the number of refusals suppressed before this one, or `None` if it must not be
+    /// logged.
     fn log(&mut self, client: IpAddr, reason: &'static str, now_ms: u64) -> Option<u64> {
         let key = (client, reason);
         let is_fresh = |at_ms: &u64| now_ms.saturating_sub(*at_ms) < REPEAT_MS;
@@ -101,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn whole_fleet_has_a_few_lines_a_minute_and_the_rest_is_counted() {
+    fn lines_per_minute_are_limited_and_the_rest_is_counted() {
         let mut refusals = Refusals::new();
         let lines = (0..1_000).filter_map(|number| refusals.log(address(number), "token", 5));
         assert_eq!(lines.count(), LINES_MAX as usize);

@@ -183,7 +183,7 @@ fn requests_that_would_lose_the_quorum_are_rejected_with_an_explanation() {
         let said = all.fails(1, &[&["cluster"], args].concat());
         assert!(said.contains(why), "{args:?}: {said}");
     };
-    let only = "node 1 is the only voter: without it nobody could decide anything";
+    let only = "node 1 is the only voter: a cluster needs at least one";
     refused(&all, &["demote", "1"], only);
     refused(&all, &["remove", "1"], only);
     refused(

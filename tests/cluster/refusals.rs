@@ -62,7 +62,12 @@ fn unauthorized_nodes_cannot_join_and_both_sides_report_the_reason() {
     let foreign = forged(&good, |token| token.cluster ^= 1);
     says(&foreign, 14, &[], "make a new token");
     let unknown = forged(&good, |token| token.keys = vec![[1; 32]]);
-    says(&unknown, 15, &[], "no member of the cluster could be asked");
+    says(
+        &unknown,
+        15,
+        &[],
+        "no member of the cluster could be reached",
+    );
     says(&good, 16, &["--set", "node.id=1"], "node id 1 is taken");
     eventually("the token has expired", SOON, || {
         (issued.elapsed() > Duration::from_millis(1_500)).then_some(())
@@ -78,9 +83,9 @@ fn unauthorized_nodes_cannot_join_and_both_sides_report_the_reason() {
     assert!(said.contains("the join token is damaged"), "{said}");
 
     for reason in [
-        "its key is neither a member's nor that of a join token",
+        "its key belongs to neither a member nor a join token",
         "foreign_cluster",
-        "the other side does not go on",
+        "the client aborted the handshake",
         "join_token_expired",
         "node_id_taken",
     ] {

@@ -37,7 +37,7 @@ fn an_unreachable_node_learns_of_its_removal_later() {
     );
     assert!(said.contains("was removed from its cluster"), "{said}");
     let other = all.other(leader);
-    let words = "a node that was removed from this cluster is told so";
+    let words = "notifying a node that it was removed from this cluster";
     eventually("the contacted node logs it", SOON, || {
         let mut told = [leader, other].map(|slot| all.node(slot).log()).into_iter();
         told.any(|log| log.contains(words)).then_some(())

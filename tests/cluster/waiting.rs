@@ -43,11 +43,11 @@ fn a_joining_node_is_not_ready_until_it_has_caught_up() {
             assert_eq!(said["parts"]["opamp"]["status"], "failed", "{said}");
             Some(reason)
         });
-        assert_eq!(why, "the node joins a cluster and learns what it has");
+        assert_eq!(why, "the node is joining a cluster and catching up");
         let log = || std::fs::read_to_string(home.join("serve.log")).unwrap_or_default();
         eventually("a log message about what the node waits for", SOON, || {
             log()
-                .contains("no leader of the cluster speaks to this node yet")
+                .contains("this node has not heard from a leader yet")
                 .then_some(())
         });
         assert_eq!(all.fetch(&format!("http://{admin}/health/live")).0, 200);

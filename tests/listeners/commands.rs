@@ -74,7 +74,7 @@ fn the_local_node_is_found_automatically_and_others_by_their_authority() {
     home.write("cert.pem", &Authority::new().sign(2040).certificate);
     let changed = run(home.dir(), &here).unwrap_err();
     assert!(
-        changed.contains("does not show the certificate of"),
+        changed.contains("does not present the certificate in"),
         "{changed}"
     );
 }

@@ -75,7 +75,7 @@ async fn an_invalid_certificate_is_rejected_and_the_old_one_stays_in_use() {
         (
             "key.pem",
             other.key.as_str(),
-            "the certificate is of another key",
+            "the certificate belongs to a different key",
         ),
         ("key.pem", "nonsense", "holds no private key in PEM"),
         ("cert.pem", "nonsense", "holds no certificate in PEM"),

@@ -1,7 +1,8 @@
-//! How a join token is shown: its secret makes a key, and whoever holds that key shakes hands as the bearer of the token.
-//! Inside that session the newcomer proves that it holds the key by which it will be known.
+//! Authentication with a join token.
 //!
-//! The proof is a signature over what this one session of TLS alone can export, so that it is worth nothing in another.
+//! The joining node derives a key from the token's secret and uses it in the TLS handshake. It then
+//! proves possession of its own key by signing keying material exported from that session, so the
+//! proof cannot be replayed in another session.
 
 use std::io;
 
@@ -13,40 +14,41 @@ use sha2::{Digest, Sha256};
 
 use super::key::{KeyError, KeyHash, NodeKey};
 
-/// What the seed of a bearer's key is the hash of, before the secret; another text is another key.
+/// The domain separator for deriving a key from a secret. Changing it invalidates all tokens.
 const SEED_DOMAIN: &[u8] = b"ampora join token: seed of its bearer's Ed25519 key, 1\0";
 
-/// What a newcomer signs, before what its session exports.
+/// The domain separator for the proof of key possession.
 const PROOF_DOMAIN: &[u8] = b"ampora join: proof of a newcomer's key, 1\0";
 
-/// Under which name a session exports.
+/// The TLS exporter label.
 const EXPORT_LABEL: &[u8] = b"EXPORTER-ampora-join-1";
 
-/// An Ed25519 key in PKCS#8 (RFC 8410), before its seed.
+/// The PKCS#8 prefix of an Ed25519 key (RFC 8410). The seed follows.
 const ED25519_PKCS8: [u8; 16] = [
     0x30, 0x2e, 0x02, 0x01, 0x00, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x04, 0x22, 0x04, 0x20,
 ];
 
-/// A P-256 key as `SubjectPublicKeyInfo` (RFC 5480), before its uncompressed point: what keys of nodes are, in one way.
+/// The `SubjectPublicKeyInfo` prefix of a P-256 key (RFC 5480). The uncompressed point follows.
+/// Node keys must have exactly this encoding.
 const P256_SPKI: [u8; 26] = [
     0x30, 0x59, 0x30, 0x13, 0x06, 0x07, 0x2a, 0x86, 0x48, 0xce, 0x3d, 0x02, 0x01, 0x06, 0x08, 0x2a,
     0x86, 0x48, 0xce, 0x3d, 0x03, 0x01, 0x07, 0x03, 0x42, 0x00,
 ];
 
-/// Where its algorithm is in it.
+/// The position of the algorithm identifier in that prefix.
 const P256_ALGORITHM: std::ops::Range<usize> = 4..23;
 
-/// And the bytes of a point.
+/// The size of an uncompressed point.
 const P256_POINT_BYTES: usize = 65;
 
-/// What one session of TLS exports to both of its ends and to nobody else.
+/// Keying material that only the two ends of one TLS session know.
 pub(super) type Channel = [u8; 32];
 
 impl NodeKey {
-    /// The key with which the bearer of a join token shakes hands; the same secret makes the same key.
+    /// Derives the handshake key from the secret of a join token.
     ///
     /// # Errors
-    /// There are none, unless the cryptography of this process does not work.
+    /// Fails only if the cryptographic library fails.
     pub fn of_bearer(secret: &[u8; 32]) -> Result<Self, KeyError> {
         let seed = Sha256::new().chain_update(SEED_DOMAIN).chain_update(secret);
         let der = [&ED25519_PKCS8[..], &seed.finalize()].concat();
@@ -55,10 +57,10 @@ impl NodeKey {
         Self::of(&pair.map_err(KeyError::Make)?)
     }
 
-    /// This key, and that it is held at this end of a session.
+    /// Returns the public key and a signature that proves its possession in this session.
     pub(super) fn prove(&self, channel: &Channel) -> io::Result<(Bytes, Bytes)> {
         let certified = self.certified();
-        let unfit = || io::Error::other("the key of this node is no ECDSA key on P-256");
+        let unfit = || io::Error::other("the key of this node is not an ECDSA P-256 key");
         let public = certified.key.public_key().ok_or_else(unfit)?;
         let schemes = [SignatureScheme::ECDSA_NISTP256_SHA256];
         let signer = certified.key.choose_scheme(&schemes).ok_or_else(unfit)?;
@@ -67,7 +69,7 @@ impl NodeKey {
     }
 }
 
-/// The key that a newcomer has proven to hold at the other end of a session; none when the proof is none.
+/// Verifies a proof of key possession. Returns the key's hash if the proof is valid.
 pub(super) fn proven(public: &[u8], signature: &[u8], channel: &Channel) -> Option<KeyHash> {
     let point = public.strip_prefix(&P256_SPKI)?;
     if point.len() != P256_POINT_BYTES {
@@ -90,7 +92,7 @@ fn signed(channel: &Channel) -> Vec<u8> {
     [PROOF_DOMAIN, channel].concat()
 }
 
-/// What a session exports once its handshake is done.
+/// Exports the channel binding of a session after its handshake.
 pub(super) fn channel<Data>(session: &rustls::ConnectionCommon<Data>) -> io::Result<Channel> {
     let exported = session.export_keying_material([0; 32], EXPORT_LABEL, None);
     exported.map_err(io::Error::other)
@@ -107,9 +109,9 @@ mod tests {
         NodeKey::load_or_make(dir.path()).expect("a key")
     }
 
-    /// Nodes of two versions and tokens in files have to agree on it.
+    /// Stored tokens and nodes of other versions depend on this derivation.
     #[test]
-    fn a_secret_makes_the_same_key_for_ever() {
+    fn key_derivation_is_stable() {
         let hash = NodeKey::of_bearer(&[7; 32]).expect("a key").key_hash();
         assert_eq!(
             hex::encode(hash),
@@ -120,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn a_proof_holds_for_its_key_and_its_session_alone() {
+    fn a_proof_is_valid_only_for_its_key_and_session() {
         let (one, two) = (node(), node());
         let (public, signature) = one.prove(&CHANNEL).expect("a proof");
         assert_eq!(proven(&public, &signature, &CHANNEL), Some(one.key_hash()));
@@ -130,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_cut_changed_or_of_another_kind_is_no_proof() {
+    fn truncated_altered_and_foreign_proofs_are_rejected() {
         let (public, signature) = node().prove(&CHANNEL).expect("a proof");
         for end in 0..public.len() {
             assert_eq!(proven(&public[..end], &signature, &CHANNEL), None, "{end}");
@@ -144,7 +146,7 @@ mod tests {
         assert_eq!(proven(&longer, &signature, &CHANNEL), None);
         assert_eq!(proven(&public, &[], &CHANNEL), None);
         assert_eq!(proven(&public, &signature[1..], &CHANNEL), None);
-        // the bearer's own key is no key of a node
+        // A key derived from a token cannot be a node key.
         let bearer = NodeKey::of_bearer(&[7; 32]).expect("a key");
         bearer.prove(&CHANNEL).expect_err("no proof");
     }

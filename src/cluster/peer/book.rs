@@ -1,5 +1,5 @@
-//! Where other nodes are and by which key they are known, kept beside the log: a node that starts has to find the others
-//! before it can learn from them.
+//! The addresses and keys of peers. They are stored outside the log, because a starting node must
+//! reach its peers before it can catch up.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -12,38 +12,38 @@ use serde::{Deserialize, Serialize};
 
 use super::key::{KeyHash, replace};
 
-/// What was known last.
+/// The file in the data directory.
 const BOOK_FILE: &str = "peers.json";
 
-/// Largest file that is read, in bytes: a thousand nodes with the longest addresses.
+/// The maximum file size in bytes, enough for 1000 nodes with the longest addresses.
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
 
-/// What is known of a node.
+/// The address and key of a peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Known {
-    /// `host:port` of its peer listener.
+    /// The `host:port` of the node's peer listener.
     pub address: Arc<str>,
-    /// What it is known by.
+    /// The hash of the node's public key.
     pub key: KeyHash,
 }
 
-/// What is known of all of them; clones speak of the same.
+/// The addresses and keys of all peers. Clones share the state.
 #[derive(Clone, Debug, Default)]
 pub struct AddressBook {
     known: Arc<ArcSwap<BTreeMap<NodeId, Known>>>,
 }
 
-/// Why what was known cannot be had or kept.
+/// An error in loading or saving the address book.
 #[derive(Debug, thiserror::Error)]
 pub enum BookError {
     /// The file cannot be read or written.
-    #[error("cannot keep the addresses of other nodes in {BOOK_FILE}")]
+    #[error("cannot read or write the peer addresses in {BOOK_FILE}")]
     Io(#[from] io::Error),
-    /// The file is not ours.
+    /// The file cannot be parsed.
     #[error("{BOOK_FILE} is damaged: remove it, and give `cluster.join` an address of the cluster")]
     Damaged(#[source] serde_json::Error),
-    /// A key in it is none.
-    #[error("{BOOK_FILE} is damaged: `{0}` is no hash of a key")]
+    /// The file contains an invalid key hash.
+    #[error("{BOOK_FILE} is damaged: `{0}` is not a key hash")]
     NoKey(String),
 }
 
@@ -55,31 +55,31 @@ struct Line {
 }
 
 impl AddressBook {
-    /// Knows nobody yet.
+    /// Creates an empty address book.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// What is known now.
+    /// Returns all entries.
     pub fn all(&self) -> Arc<BTreeMap<NodeId, Known>> {
         self.known.load_full()
     }
 
-    /// What is known of one node.
+    /// Returns the entry of one node.
     pub fn of(&self, node: NodeId) -> Option<Known> {
         self.known.load().get(&node).cloned()
     }
 
-    /// Replaces all of it; connections to a node that changed are made anew with the next call.
+    /// Replaces all entries. The next call to a node whose entry changed reconnects.
     pub fn set(&self, known: BTreeMap<NodeId, Known>) {
         self.known.store(Arc::new(known));
     }
 
-    /// What the directory keeps; nobody when it keeps nothing. Holds its thread.
+    /// Loads the address book, which is empty if the file does not exist. Blocks.
     ///
     /// # Errors
-    /// Fails when there is a file that cannot be read.
+    /// Fails if the file is unreadable or damaged.
     pub fn load(data_dir: &Path) -> Result<Self, BookError> {
         let mut bytes = Vec::new();
         match std::fs::File::open(data_dir.join(BOOK_FILE)) {
@@ -104,10 +104,10 @@ impl AddressBook {
         Ok(book)
     }
 
-    /// Keeps what is known now. Holds its thread.
+    /// Saves the address book. Blocks.
     ///
     /// # Errors
-    /// Fails when the file cannot be written.
+    /// Fails if the file cannot be written.
     pub fn save(&self, data_dir: &Path) -> Result<(), BookError> {
         let known = self.all();
         let lines: Vec<Line> = known
@@ -130,7 +130,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_known_is_known_again() {
+    fn a_saved_book_loads_again() {
         let dir = tempfile::tempdir().expect("a directory");
         assert!(
             AddressBook::load(dir.path())

@@ -1,5 +1,7 @@
-//! What nodes ask of each other and answer. Variants and fields are persistent on the wire while a cluster is upgraded:
-//! append variants at the end, never change a struct.
+//! The calls and responses between nodes.
+//!
+//! Different versions exchange these types during an upgrade: append variants at the end, and never
+//! change a struct.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -15,150 +17,147 @@ use serde::{Deserialize, Serialize};
 use super::key::KeyHash;
 use super::trust::Caller;
 
-/// Agents that one [`PeerCall::LastSeen`] asks for at most: a page of a list.
+/// The maximum number of agents in a [`PeerCall::LastSeen`]: one page of a list.
 pub(super) const UIDS_MAX: usize = 1000;
 
-/// Headers of a forwarded exchange at most.
+/// The maximum number of headers in a forwarded poll.
 pub(super) const HEADERS_MAX: usize = 16;
 
-/// Bytes of the names and values of those headers at most.
+/// The maximum total size of the names and values of those headers.
 pub(super) const HEADER_BYTES_MAX: usize = 16 * 1024;
 
-/// Bytes of a text that somebody says of itself who may be no member: it stands in logs.
+/// The maximum size of a name, version or address. These are logged and may come from non-members.
 const TEXT_BYTES_MAX: usize = 1024;
 
-/// What a node asks of another one.
+/// A request from one node to another.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum PeerCall {
-    /// For consensus; answered by [`PeerAnswer::Raft`].
+    /// A Raft request; answered by [`PeerAnswer::Raft`].
     Raft(RaftRequest),
-    /// Who are you? Bearers of a join token may ask; answered by [`PeerAnswer::Hello`].
+    /// Requests the node's identity, also with a join token; answered by [`PeerAnswer::Hello`].
     Hello(Hello),
-    /// How nodes asked to become members before bearers of a token had a key; not served any more.
+    /// The obsolete join request, which is always refused.
     Redeem(Redeem),
-    /// One plain-HTTP exchange of an agent whose session the called node owns; answered by
-    /// [`PeerAnswer::Exchanged`].
+    /// A poll of an agent that the called node owns; answered by [`PeerAnswer::Exchanged`].
     Exchange(Exchange),
-    /// When these agents, at most a thousand, were heard last; answered by [`PeerAnswer::LastSeen`].
+    /// Requests the last-seen times of up to 1000 agents; answered by [`PeerAnswer::LastSeen`].
     LastSeen(Vec<InstanceUid>),
-    /// A body that an agent reported, from its home; answered by [`PeerAnswer::Body`].
+    /// Fetches a reported body from the node that stores it; answered by [`PeerAnswer::Body`].
     Body(BodyHash),
-    /// To become a member; bearers of a join token alone may ask; answered by [`PeerAnswer::Redeemed`].
+    /// Requests membership, which needs a join token; answered by [`PeerAnswer::Redeemed`].
     Join(Join),
-    /// What history the called node itself has of an agent; answered by [`PeerAnswer::History`].
+    /// Queries the node's local history of an agent; answered by [`PeerAnswer::History`].
     History(Query),
-    /// The calling member is reached at this `host:port`; answered by [`PeerAnswer::Members`].
+    /// Announces the caller's `host:port`; answered by [`PeerAnswer::Members`].
     ReachedAt(Arc<str>),
 }
 
-/// What the other one answers.
+/// The response to a [`PeerCall`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum PeerAnswer {
-    /// From consensus.
+    /// A Raft response.
     Raft(RaftResponse),
-    /// Who answers.
+    /// The identity of the responding node.
     Hello(Hello),
-    /// What became of a try to join.
+    /// The result of a join request.
     Redeemed(Redeemed),
-    /// What the agent is answered.
+    /// The response to relay to the agent.
     Exchanged(Exchanged),
-    /// In the order of the question; nothing of agents that are not known here.
+    /// One item per requested agent, in order; `None` for unknown agents.
     LastSeen(Vec<Option<Seen>>),
-    /// At most 8 MiB; nothing when it is not here.
+    /// The body of at most 8 MiB, or `None` if the node does not have it.
     Body(Option<Bytes>),
     /// The call was not served.
     Refused(Refusal),
-    /// Nothing is served to the node that asks: it is no member any more.
+    /// The caller has been removed from the cluster.
     Removed(Removed),
-    /// At most what a page may have.
+    /// At most one page of history.
     History(Part),
-    /// Members that have said themselves where they are reached, the one that answers among them.
+    /// The members that have announced their address, including the responding node.
     Members(Vec<Member>),
 }
 
-/// Why a call was not served.
+/// The reason why a call was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Refusal {
-    /// Members alone may ask that.
-    #[error("the node there serves members of its cluster alone")]
+    /// Only members may make this call.
+    #[error("the peer only serves members of its cluster")]
     NotAMember,
-    /// It could not be decoded: damaged, or of a newer version.
-    #[error("the node there does not understand this: it may run an older version")]
+    /// The call is corrupt or comes from a newer version.
+    #[error("the peer does not understand the call; it may run an older version")]
     Unreadable,
-    /// It asks for more than is given at once, or its answer would be larger than anything that is said here.
+    /// The call or its response exceeds a size limit.
     #[error("the call, or its answer, is too large to be sent between nodes")]
     TooLarge,
-    /// It was not answered within the time that its caller waits.
-    #[error("the node there did not answer in time")]
+    /// The call did not complete within the caller's timeout.
+    #[error("the peer did not answer in time")]
     TooLate,
-    /// Whoever asks has shown no join token.
-    #[error("only the bearer of a join token may ask that")]
+    /// The caller did not authenticate with a join token.
+    #[error("this call requires a join token")]
     NoToken,
-    /// It asks to join in the way of an older version.
-    #[error(
-        "the node there does not let nodes of this version join: use the version of the cluster"
-    )]
+    /// The caller used the obsolete join request.
+    #[error("the peer does not let nodes of this version join; use the version of the cluster")]
     Retired,
-    /// The newcomer does not hold the key by which it wants to be known.
-    #[error("the newcomer has not proven that it holds its key")]
+    /// The joining node's proof of key possession is invalid.
+    #[error("the joining node has not proven that it holds its key")]
     Unproven,
 }
 
-/// Who a node is.
+/// The identity and version of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hello {
-    /// Of its program.
+    /// The software version.
     pub version: Arc<str>,
-    /// The highest feature level that it knows.
+    /// The highest supported feature level.
     pub level: u16,
-    /// The lineage of its cluster; none when it belongs to none yet.
+    /// The lineage of the node's cluster, if it has joined one.
     pub cluster_id: Option<u128>,
-    /// Its id; none when it has none yet.
+    /// The node ID, if one has been assigned.
     pub node: Option<NodeId>,
 }
 
-/// A try to join by the bearer of a token. Again with the same key it is the same join.
+/// A request to join the cluster. Repeating it with the same key is idempotent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Join {
-    /// The `SubjectPublicKeyInfo` of the key by which the newcomer will be known.
+    /// The `SubjectPublicKeyInfo` of the joining node's key.
     pub public_key: Bytes,
-    /// That it holds this key, in this session alone.
+    /// The proof of possession of that key, valid only in this TLS session.
     pub signature: Bytes,
-    /// `host:port` at which the newcomer is reached.
+    /// The `host:port` of the node's peer listener.
     pub peer_address: Arc<str>,
-    /// Shown to people.
+    /// The display name.
     pub name: Arc<str>,
-    /// Of its program.
+    /// The software version.
     pub version: Arc<str>,
-    /// The highest feature level that it knows.
+    /// The highest supported feature level.
     pub level: u16,
-    /// The id that it is configured with.
+    /// The configured node ID, if any.
     pub wanted: Option<NodeId>,
 }
 
-/// What a node that was removed has to know.
+/// Tells a node that it has been removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Removed {
-    /// The lineage of the cluster that it was a member of.
+    /// The lineage of the cluster that removed it.
     pub cluster_id: u128,
-    /// Its id there.
+    /// The ID that the node had in that cluster.
     pub node: NodeId,
 }
 
-/// What a try to join was before [`Join`].
+/// The obsolete predecessor of [`Join`].
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Redeem {
-    /// Of the join token.
+    /// The secret of the join token.
     pub secret: [u8; 32],
-    /// `host:port` at which the newcomer is reached.
+    /// The `host:port` of the node's peer listener.
     pub peer_address: Arc<str>,
-    /// Shown to people.
+    /// The display name.
     pub name: Arc<str>,
-    /// Of its program.
+    /// The software version.
     pub version: Arc<str>,
-    /// The highest feature level that it knows.
+    /// The highest supported feature level.
     pub level: u16,
-    /// The id that it is configured with.
+    /// The configured node ID, if any.
     pub wanted: Option<NodeId>,
 }
 
@@ -174,77 +173,77 @@ impl std::fmt::Debug for Redeem {
     }
 }
 
-/// What became of a try to join.
+/// The result of a join request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Redeemed {
-    /// The newcomer belongs to the cluster.
+    /// The node has joined the cluster.
     Joined(Joined),
-    /// It does not, and nothing changed.
+    /// The request was refused without any change.
     Refused {
-        /// A word for programs, such as `join_token_spent`.
+        /// A machine-readable code, such as `join_token_spent`.
         code: Arc<str>,
-        /// A sentence for people.
+        /// A human-readable message.
         text: Arc<str>,
     },
 }
 
-/// What a newcomer has to know.
+/// The information that a node receives when it joins.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Joined {
-    /// Its id, for ever.
+    /// The node's permanent ID.
     pub node: NodeId,
     /// The lineage of the cluster.
     pub cluster_id: u128,
-    /// Where the others are.
+    /// The members of the cluster.
     pub members: Vec<Member>,
 }
 
-/// A member of the cluster, as a newcomer has to know it.
+/// The information needed to connect to a member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
-    /// Its id.
+    /// The node ID.
     pub node: NodeId,
-    /// What it is known by.
+    /// The hash of the node's public key.
     pub key: KeyHash,
-    /// `host:port` at which it is reached.
+    /// The `host:port` of the node's peer listener.
     pub address: Arc<str>,
 }
 
-/// A plain-HTTP exchange that is forwarded to the owner of its session.
+/// An agent's HTTP poll, forwarded to the owner of its session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Exchange {
-    /// Who the agent's request is from, as the node that took it judged.
+    /// The client address, as determined by the forwarding node.
     pub client: IpAddr,
-    /// The id of the credential that the agent showed there.
+    /// The ID of the token that the agent presented.
     pub token: Option<Arc<str>>,
-    /// Headers that matter to the owner, at most sixteen and 16 KiB.
+    /// The headers that the owner needs: at most 16, and 16 KiB in total.
     pub headers: Vec<(Arc<str>, Bytes)>,
-    /// The message, unpacked.
+    /// The uncompressed message.
     pub body: Bytes,
 }
 
-/// The answer to a forwarded exchange.
+/// The response to a forwarded poll.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Exchanged {
-    /// Status of HTTP.
+    /// The HTTP status code.
     pub status: u16,
-    /// Headers that matter to the agent, within the bounds of the request's.
+    /// The headers for the agent, with the same limits as in the request.
     pub headers: Vec<(Arc<str>, Bytes)>,
-    /// The answer, unpacked.
+    /// The uncompressed message.
     pub body: Bytes,
 }
 
-/// When an agent was heard last.
+/// The time of an agent's last message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Seen {
-    /// By the wall clock of the node that heard it, for people.
+    /// The wall time on the receiving node, for display only.
     pub seen_wall_ms: u64,
-    /// For how long it has been silent there.
+    /// The time elapsed since then.
     pub silent_ms: u64,
 }
 
 impl PeerCall {
-    /// Whether it asks for no more than may be asked at once.
+    /// Returns whether the call is within the size limits.
     pub(super) fn is_bounded(&self) -> bool {
         match self {
             Self::Exchange(exchange) => bounded(&exchange.headers),
@@ -261,7 +260,7 @@ impl PeerCall {
         }
     }
 
-    /// Whether somebody may ask it who is no member yet.
+    /// Returns whether a non-member may make this call.
     pub(super) fn is_open(&self) -> bool {
         match self {
             Self::Hello(_) | Self::Redeem(_) | Self::Join(_) => true,
@@ -284,32 +283,34 @@ fn bounded(headers: &[(Arc<str>, Bytes)]) -> bool {
     headers.len() <= HEADERS_MAX && bytes.sum::<usize>() <= HEADER_BYTES_MAX
 }
 
-/// The node, as other nodes ask it. A future is dropped when nobody waits for its answer any more.
+/// Handles calls from other nodes. A future is dropped when its call times out or the connection
+/// closes.
 pub trait PeerCalls: Send + Sync + 'static {
-    /// For consensus.
+    /// Handles a Raft request.
     fn raft(&self, from: NodeId, request: RaftRequest) -> BoxFuture<'_, RaftResponse>;
 
-    /// Says who this node is.
+    /// Returns this node's identity.
     fn hello(&self, from: Caller, hello: Hello) -> BoxFuture<'_, Hello>;
 
-    /// Lets a node join whose key is `key`, which it has proven to hold; `token` is the key of the token that it bears.
+    /// Handles a join request. The caller has proven that it holds `key`; `token` identifies its
+    /// join token.
     fn join(&self, token: KeyHash, key: KeyHash, join: Join) -> BoxFuture<'_, Redeemed>;
 
-    /// Answers an agent that another node heard.
+    /// Handles an agent's poll that another node received.
     fn exchange(&self, from: NodeId, exchange: Exchange) -> BoxFuture<'_, Exchanged>;
 
-    /// When agents were heard last by this node, in the order of the question.
+    /// Returns the last-seen times of agents, in the order of `uids`.
     fn last_seen(&self, from: NodeId, uids: Vec<InstanceUid>) -> BoxFuture<'_, Vec<Option<Seen>>>;
 
-    /// A body that this node keeps.
+    /// Returns a body stored on this node.
     fn body(&self, from: NodeId, hash: BodyHash) -> BoxFuture<'_, Option<Bytes>>;
 
-    /// A member says where it is reached; which others have done so.
+    /// Records a member's address and returns all announced addresses.
     fn reached_at(&self, _from: NodeId, _address: Arc<str>) -> BoxFuture<'_, Vec<Member>> {
         Box::pin(std::future::ready(Vec::new()))
     }
 
-    /// What history this node itself has of an agent; nothing where none is kept.
+    /// Queries this node's local history of an agent. The default is an empty page.
     fn history(&self, _from: NodeId, _query: Query) -> BoxFuture<'_, Part> {
         Box::pin(std::future::ready(Part::default()))
     }

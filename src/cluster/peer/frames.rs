@@ -1,6 +1,6 @@
-//! Frames on the wire between nodes: a head of fixed size, then as many bytes as it says.
+//! The framing between nodes: a fixed-size header followed by an opaque payload.
 //!
-//! `[length u32][number u64][within_ms u32][what u8]`, big-endian. What the bytes mean is not known here.
+//! The header is `[length u32][number u64][within_ms u32][kind u8]`, big-endian.
 
 use std::io;
 use std::time::Duration;
@@ -8,54 +8,55 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-/// Largest frame, in bytes behind the head: a body of 8 MiB, what stands around it, and the envelope.
+/// The maximum payload size: a body of 8 MiB plus its message and envelope.
 pub(super) const FRAME_BYTES_MAX: usize = 8 * 1024 * 1024 + 64 * 1024;
 
 const HEAD_BYTES: usize = 17;
 
-/// Memory is taken as bytes come, not as they are announced.
+/// The initial buffer size. The buffer grows with the bytes received, not with the announced
+/// length.
 const READ_BYTES: usize = 64 * 1024;
 
-/// What a frame is.
+/// The kind of a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(super) enum What {
-    /// Something is asked.
+    /// A call.
     Call = 1,
-    /// What was asked is answered, under its number.
+    /// The response to the call with the same number.
     Answer = 2,
-    /// Something is asked for consensus: it does not share the memory that other calls hold.
+    /// A Raft call, which has a separate memory budget.
     Urgent = 3,
 }
 
-/// The head of a frame.
+/// The header of a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Head {
-    /// Bytes that follow.
+    /// The payload length.
     pub(super) bytes: usize,
-    /// Number of the call on its connection; numbers grow.
+    /// The call number, which increases on each connection.
     pub(super) number: u64,
     /// How long the caller waits; zero in an answer.
     pub(super) within: Duration,
     pub(super) what: What,
 }
 
-/// Why a frame was not read.
+/// An error in reading a frame.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum FrameError {
     /// The connection ended or failed.
     #[error("the connection failed")]
     Io(#[from] io::Error),
-    /// More bytes were announced than are taken.
+    /// The announced length exceeds the limit.
     #[error("a frame of {0} bytes is too large")]
     Oversize(usize),
-    /// The head makes no sense.
-    #[error("the head of a frame cannot be read")]
+    /// The header is invalid.
+    #[error("the frame header is malformed")]
     Malformed,
 }
 
 impl FrameError {
-    /// The same for callers, who know of failed connections alone.
+    /// Converts this error to an I/O error.
     pub(super) fn into_io(self) -> io::Error {
         match self {
             Self::Io(error) => error,
@@ -81,10 +82,10 @@ impl Head {
     }
 }
 
-/// Reads a head; none when the connection ends between two frames.
+/// Reads a header. Returns `None` if the connection is closed between frames.
 ///
 /// # Errors
-/// When more than `bytes_max` are announced, or nothing sensible is said.
+/// Fails on an I/O error, a malformed header, or a length above `bytes_max`.
 pub(super) async fn read_head(
     stream: &mut (impl AsyncRead + Unpin),
     bytes_max: usize,
@@ -117,7 +118,7 @@ pub(super) async fn read_head(
     }))
 }
 
-/// Reads what follows a head; `heard` is called whenever something came.
+/// Reads a payload, calling `heard` whenever bytes arrive.
 pub(super) async fn read_body(
     stream: &mut (impl AsyncRead + Unpin),
     bytes: usize,
@@ -134,7 +135,7 @@ pub(super) async fn read_body(
     Ok(body.freeze())
 }
 
-/// Writes a frame and sends it on its way.
+/// Writes a frame and flushes the stream.
 pub(super) async fn write(
     stream: &mut (impl AsyncWrite + Unpin),
     number: u64,
@@ -167,7 +168,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_written_is_read_and_its_bytes_stay() {
+    async fn frames_round_trip_and_their_encoding_is_stable() {
         let bytes = written(b"body").await;
         assert_eq!(
             hex::encode(&bytes),
@@ -191,7 +192,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_cut_or_nonsense_or_too_large_is_an_error() {
+    async fn truncated_malformed_and_oversize_frames_are_errors() {
         let bytes = written(b"body").await;
         for end in 1..bytes.len() {
             let mut stream = &bytes[..end];

@@ -1,5 +1,7 @@
-//! The key of this node: made once, kept in a file, known to other nodes by its hash. The certificate around it is made
-//! at each start and says nothing: names and dates are read by nobody.
+//! The node's private key, generated once and stored in a file. Peers identify the node by the hash
+//! of its public key.
+//!
+//! A self-signed certificate is generated at each start. Its names and dates are never checked.
 
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
@@ -12,13 +14,13 @@ use rustls::sign::CertifiedKey;
 use sha2::{Digest, Sha256};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-/// Holds the key for ever: other nodes know this one by it.
+/// The key file in the data directory. It is never replaced, because the key identifies the node.
 const KEY_FILE: &str = "peer.key";
 
-/// Largest key file that is read, in bytes.
+/// The maximum size of the key file in bytes.
 const FILE_BYTES_MAX: u64 = 16 * 1024;
 
-/// Who a node is to others: SHA-256 of the `SubjectPublicKeyInfo` of its certificate.
+/// The identity of a node: the SHA-256 hash of its `SubjectPublicKeyInfo`.
 pub type KeyHash = [u8; 32];
 
 /// The key of a node, and a certificate for it.
@@ -28,19 +30,19 @@ pub struct NodeKey {
     hash: KeyHash,
 }
 
-/// Why the node has no key.
+/// An error in loading or generating the node's key.
 #[derive(Debug, thiserror::Error)]
 pub enum KeyError {
     /// The file cannot be read or written.
-    #[error("cannot keep the node's key in {KEY_FILE}")]
+    #[error("cannot read or write the node's key in {KEY_FILE}")]
     Io(#[from] io::Error),
-    /// The file is no key.
+    /// The file does not contain a valid key.
     #[error(
         "{KEY_FILE} is damaged: restore it, or join with an empty data directory as another node"
     )]
     Damaged(#[source] rcgen::Error),
-    /// No key can be made, or no certificate for it.
-    #[error("cannot make a key for this node")]
+    /// Generating the key or its certificate failed.
+    #[error("cannot generate a key for this node")]
     Make(#[source] rcgen::Error),
     /// TLS cannot use the key.
     #[error("cannot use the key of this node")]
@@ -48,10 +50,11 @@ pub enum KeyError {
 }
 
 impl NodeKey {
-    /// The key that the directory keeps; made and kept when there is none. Holds its thread.
+    /// Loads the key from the data directory, or generates and stores one. Blocks.
     ///
     /// # Errors
-    /// Fails when the file cannot be read or written, or is not ours; it is never replaced.
+    /// Fails if the file cannot be read or written, or is damaged. A damaged file is never
+    /// replaced.
     pub fn load_or_make(data_dir: &Path) -> Result<Self, KeyError> {
         let path = data_dir.join(KEY_FILE);
         match read(&path) {
@@ -79,18 +82,18 @@ impl NodeKey {
         })
     }
 
-    /// What other nodes know this one by.
+    /// Returns the hash by which peers identify this node.
     pub fn key_hash(&self) -> KeyHash {
         self.hash
     }
 
-    /// What is shown in a handshake.
+    /// Returns the certificate and signing key for handshakes.
     pub(super) fn certified(&self) -> Arc<CertifiedKey> {
         self.certified.clone()
     }
 }
 
-/// What a node that shows this certificate is known by.
+/// Returns the hash of the certificate's public key.
 pub(super) fn hash_of(certificate: &CertificateDer<'_>) -> Result<KeyHash, rustls::Error> {
     let (_, parsed) = X509Certificate::from_der(certificate)
         .map_err(|_| rustls::Error::InvalidCertificate(rustls::CertificateError::BadEncoding))?;
@@ -104,10 +107,10 @@ fn read(path: &Path) -> io::Result<String> {
     Ok(text)
 }
 
-/// Writes beside the file and renames, so that a crash leaves all or nothing; readable by its owner alone.
+/// Replaces a file atomically and durably. Only its owner can read it.
 pub(super) fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let fresh = path.with_added_extension("new");
-    // an older one may have been made with another mode
+    // A leftover temporary file may have other permissions.
     match std::fs::remove_file(&fresh) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         Ok(()) | Err(_) => {}
@@ -135,7 +138,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_is_made_once_and_readable_by_its_owner_alone() {
+    fn a_key_is_generated_once_and_only_its_owner_can_read_it() {
         let dir = tempfile::tempdir().expect("a directory");
         let made = NodeKey::load_or_make(dir.path()).expect("made");
         let again = NodeKey::load_or_make(dir.path()).expect("kept");
@@ -156,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_key_is_named_and_stays() {
+    fn a_damaged_key_is_reported_and_not_replaced() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join(KEY_FILE);
         for damaged in ["", "-----BEGIN PRIVATE KEY-----\nAAAA\n"] {

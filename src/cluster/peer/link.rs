@@ -1,5 +1,6 @@
-//! One connection to one node, for calls of one kind: made when it is needed, made anew after a pause when it failed.
-//! Calls wait for their answers side by side; when the connection ends, all of them are told at once.
+//! The connection to one peer for one lane, opened on demand and reopened with backoff.
+//!
+//! Calls are multiplexed. When the connection closes, all pending calls fail immediately.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -32,47 +33,46 @@ use crate::entropy::Entropy;
 use crate::net::limits::Unread;
 use crate::telemetry::peers::Refused;
 
-/// Calls that wait for their turn.
+/// The maximum number of queued calls.
 const WAITING_MAX: usize = 64;
 
-/// Bytes of calls that wait for their turn: two of the largest.
+/// The maximum total size of queued calls.
 const WAITING_BYTES_MAX: usize = 2 * FRAME_BYTES_MAX;
 
-/// A connection and its handshake.
+/// The time limit for connecting, including the handshake.
 const CONNECT_WITHIN: Duration = Duration::from_secs(2);
 
-/// The first pause after a failure; it doubles up to the longest.
+/// The initial backoff, which doubles with each failure.
 const PAUSE_FIRST: Duration = Duration::from_millis(50);
 
-/// The longest pause.
+/// The maximum backoff.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// A connection that is not needed for this long is ended, before the other side does it.
+/// An idle connection is closed after this time, which is shorter than the server's timeout.
 const IDLE: Duration = Duration::from_secs(30);
 
-/// However short calls wait, a silence below this does not cost the connection.
+/// A shorter silence never closes the connection, even if calls have shorter timeouts.
 const SILENCE_MIN: Duration = Duration::from_secs(1);
 
-/// Says that a call has not left this node; after any other error it may have been served.
+/// The error kind of a call that was not sent. After any other error, it may have been processed.
 pub(super) const UNSENT: io::ErrorKind = io::ErrorKind::NotConnected;
 
-/// The other side has ended the handshake because of the key that it was shown.
+/// The peer rejected this node's key in the handshake.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
-#[error(
-    "the node there does not let this key in: it is neither a member's nor that of a join token it knows"
-)]
+#[error("the peer rejects this key: it belongs to neither a member nor a known join token")]
 pub struct NotLetIn;
 
-/// What calls are for; each has a connection of its own, so that none waits behind bytes that are less urgent.
+/// A class of calls. Each lane has its own connection, so that urgent calls never queue behind
+/// others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Lane {
-    /// Of consensus: what makes and keeps a leader. None of them waits for anything but a disk.
+    /// Elections and replication, which wait only for the disk.
     Raft,
-    /// Of consensus: what waits for the log, and without a quorum for nothing.
+    /// Raft calls that wait for the log, and therefore stall without a quorum.
     Log,
-    /// Small calls of everybody else.
+    /// All other small calls.
     Calls,
-    /// What is large, or is answered by something large.
+    /// Calls with a large request or response.
     Bulk,
 }
 
@@ -85,7 +85,7 @@ impl Lane {
     }
 }
 
-/// What a link needs of its node.
+/// The state shared by all links of a node.
 #[derive(Clone)]
 pub(super) struct Ground {
     pub(super) key: Arc<NodeKey>,
@@ -94,7 +94,7 @@ pub(super) struct Ground {
     pub(super) outages: Outages,
 }
 
-/// A way to one node.
+/// A handle for sending calls to one peer on one lane.
 #[derive(Clone, Debug)]
 pub(super) struct Link {
     calls: mpsc::Sender<Outgoing>,
@@ -102,7 +102,7 @@ pub(super) struct Link {
     late: Arc<Notify>,
 }
 
-/// A call that waits for its turn.
+/// A queued call.
 #[derive(Debug)]
 struct Outgoing {
     body: Vec<u8>,
@@ -120,7 +120,7 @@ struct Waiting {
 }
 
 impl Link {
-    /// A link, and what has to run for it to work: until every clone of the link is gone.
+    /// Creates a link and the future that drives it. The future ends when all clones are dropped.
     pub(super) fn new(
         node: NodeId,
         lane: Lane,
@@ -133,7 +133,7 @@ impl Link {
             bytes: Arc::new(Semaphore::new(WAITING_BYTES_MAX / BUDGET_UNIT_BYTES)),
             late: late.clone(),
         };
-        // only this lane is always in use while a node leads or looks for a leader
+        // Only this lane is in constant use on a leader or candidate.
         let is_watched = lane == Lane::Raft;
         let watch = is_watched.then(|| OutageWatch::new(node, ground.outages.clone()));
         let runner = Runner {
@@ -148,12 +148,12 @@ impl Link {
         (link, runner.run(waiting))
     }
 
-    /// Whether what runs for it has ended.
+    /// Returns whether the link's task has ended.
     pub(super) fn is_over(&self) -> bool {
         self.calls.is_closed()
     }
 
-    /// Sends a call and waits for its answer, all of it within the time.
+    /// Sends a call and waits for its response. `within` includes the time in the queue.
     pub(super) async fn ask(&self, body: Vec<u8>, within: Duration) -> io::Result<Bytes> {
         if body.len() > FRAME_BYTES_MAX {
             return Err(io::ErrorKind::InvalidInput.into());
@@ -182,17 +182,17 @@ impl Link {
     }
 }
 
-/// Makes the connection and runs it.
+/// Opens and drives the connection of a link.
 struct Runner {
     node: NodeId,
     lane: Lane,
     ground: Ground,
     late: Arc<Notify>,
-    /// Connections in a row over which nothing was heard.
+    /// The number of consecutive connection attempts without any response.
     failures: u32,
     /// A call that was taken and not sent yet.
     held: Option<Outgoing>,
-    /// Hears of failures and of the first answer after them.
+    /// Tracks outages of the peer.
     watch: Option<OutageWatch>,
 }
 
@@ -231,12 +231,12 @@ impl Runner {
             }
             self.failures = self.failures.saturating_add(1);
             let pause = pause(self.failures, self.ground.entropy.number());
-            // an end of the pause is the only end: calls are refused for ever otherwise
+            // Fail all calls until the backoff has passed.
             drop(timeout(pause, refuse(&mut calls, &why)).await);
         }
     }
 
-    /// Connects. While a node is known to be away, calls do not wait for another try.
+    /// Connects to the peer. After a failure, new calls fail instead of waiting for the attempt.
     async fn connect(
         &self,
         calls: &mut mpsc::Receiver<Outgoing>,
@@ -247,7 +247,7 @@ impl Runner {
         let connected = if self.failures == 0 {
             connecting.await
         } else {
-            let away = io::Error::new(UNSENT, "the other node is away");
+            let away = io::Error::new(UNSENT, "the other node is unreachable");
             tokio::select! {
                 connected = connecting => connected,
                 never = refuse(calls, &away) => match never {},
@@ -256,7 +256,7 @@ impl Runner {
         connected.map(|(stream, _)| (stream, known))
     }
 
-    /// Speaks over a connection until it ends, or is not needed any more.
+    /// Sends calls until the connection fails or is no longer needed.
     async fn converse<S: AsyncRead + AsyncWrite>(
         &mut self,
         talk: &Talk,
@@ -280,7 +280,7 @@ impl Runner {
                         Err(_) => continue,
                     };
                 }
-                // somebody else may answer under this address by now, or this node under another one
+                // The peer's address or key may have changed.
                 if !is_as_known() {
                     return Ok(());
                 }
@@ -300,14 +300,14 @@ impl Runner {
     }
 }
 
-/// What is said over one connection.
+/// The pending calls of one connection.
 struct Talk {
     known: Known,
     slots: Arc<Semaphore>,
     waiting: Mutex<BTreeMap<u64, Waiting>>,
-    /// When bytes came last, in milliseconds of boot time; 0 before any.
+    /// The boot time in milliseconds at which bytes last arrived, or 0 if none have.
     heard: AtomicU64,
-    /// Hears of the first answer.
+    /// Notified of the first response.
     watch: Option<OutageWatch>,
 }
 
@@ -338,7 +338,7 @@ impl Talk {
         self.waiting.lock().insert(number, waiting);
     }
 
-    /// Hands answers to those who wait for them.
+    /// Reads responses and passes them to their callers.
     async fn listen(&self, stream: &mut (impl AsyncRead + Unpin)) -> io::Result<()> {
         let heard = || {
             let now_ms = SystemClock.boot_ms();
@@ -366,18 +366,19 @@ impl Talk {
             let is_asked = self.waiting.lock().contains_key(&head.number);
             if head.what != What::Answer || !is_asked {
                 Refused::Unasked.count();
-                let why = "the other node answers what was not asked";
+                let why = "the peer sent a frame that matches no pending call";
                 return Err(io::Error::new(io::ErrorKind::InvalidData, why));
             }
             let body = frames::read_body(stream, head.bytes, heard).await?;
             if let Some(waiting) = self.waiting.lock().remove(&head.number) {
-                // it may wait no longer
+                // The caller may have timed out.
                 drop(waiting.answer.send(Ok(body)));
             }
         }
     }
 
-    /// Ends when nothing was heard for as long as one of the calls waits: each is answered in time, if only by a refusal.
+    /// Fails when the peer has been silent for the whole timeout of a call. A live peer always
+    /// responds in time, if only with a refusal.
     async fn watch(&self, late: &Notify) -> io::Result<()> {
         loop {
             late.notified().await;
@@ -393,13 +394,13 @@ impl Talk {
         }
     }
 
-    /// Tells all who wait that no answer comes. Their calls have left this node.
+    /// Fails all pending calls with an error that marks them as possibly processed.
     fn end(&self, why: Option<&io::Error>) {
         let aborted = io::ErrorKind::ConnectionAborted;
         let kind = why.map_or(aborted, io::Error::kind);
         let kind = if kind == UNSENT { aborted } else { kind };
         let text = why.map_or_else(
-            || "the connection was ended".to_owned(),
+            || "the connection was closed".to_owned(),
             ToString::to_string,
         );
         let waiting = std::mem::take(&mut *self.waiting.lock());
@@ -410,7 +411,7 @@ impl Talk {
 }
 
 impl Outgoing {
-    /// Tells the caller that the call has not left this node.
+    /// Fails the call as not sent.
     fn fail(self, why: &io::Error) {
         drop(
             self.answer
@@ -419,7 +420,7 @@ impl Outgoing {
     }
 }
 
-/// Tells everybody who calls that nobody is there; ends never.
+/// Fails every queued call until the future is dropped.
 async fn refuse(calls: &mut mpsc::Receiver<Outgoing>, why: &io::Error) -> Infallible {
     while let Some(call) = calls.recv().await {
         call.fail(why);
@@ -427,7 +428,7 @@ async fn refuse(calls: &mut mpsc::Receiver<Outgoing>, why: &io::Error) -> Infall
     std::future::pending().await
 }
 
-/// Connects to whoever holds one of the expected keys.
+/// Connects to `address` and verifies that the node there holds one of the expected keys.
 pub(super) async fn connect(
     address: &str,
     key: &NodeKey,
@@ -449,7 +450,7 @@ pub(super) async fn connect(
     timeout(CONNECT_WITHIN, connecting).await?
 }
 
-/// How long to pause after so many failures: doubling, and between half and all of it, so that nodes do not call in step.
+/// Exponential backoff with jitter: between half and all of the nominal delay.
 fn pause(failures: u32, random: u64) -> Duration {
     let doublings = failures.saturating_sub(1).min(10);
     let whole = PAUSE_FIRST.saturating_mul(1 << doublings).min(PAUSE_MAX);
@@ -457,7 +458,7 @@ fn pause(failures: u32, random: u64) -> Duration {
     Duration::from_millis(half_ms + random % (half_ms + 1))
 }
 
-/// An error of TLS in words for operators.
+/// Replaces TLS errors about keys with messages that an operator understands.
 pub(super) fn plain(error: io::Error) -> io::Error {
     let inner = error.get_ref().and_then(|inner| inner.downcast_ref());
     match inner {
@@ -480,7 +481,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pauses_double_up_to_a_second_and_differ() {
+    fn backoff_doubles_up_to_a_second_with_jitter() {
         let ends = |failures| {
             let one = |random| u64::try_from(pause(failures, random).as_millis()).expect("short");
             (one(0), one(u64::MAX).max(one(500)).max(one(25)))

@@ -1,4 +1,4 @@
-//! The door for other nodes: who is let in by its key, and how many connections they may hold.
+//! The peer listener: authenticates connections by key and limits their number.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -30,37 +30,37 @@ use crate::tasks::Tasks;
 use crate::telemetry::log_limiter::Told;
 use crate::telemetry::peers::Refused;
 
-/// Connections of all kinds. Beyond it the one that has waited longest for the end of its handshake makes room.
+/// The total connection limit. Above it, the oldest connection without a member's key is evicted.
 const CONNECTIONS_MAX: usize = 256;
 
-/// Connections of one address that have not shown a member's key.
+/// The limit per address for connections that have not presented a member's key.
 const UNKNOWN_OF_ADDRESS_MAX: usize = 16;
 
-/// Connections of one member: four, once more while it makes them anew, and two to spare. Beyond it the oldest is
-/// ended: the member may have lost it without a word.
+/// The connection limit per member: four lanes, twice during reconnects, and two spare. Above it,
+/// the oldest connection is closed, since it may be half-open.
 const OF_MEMBER_MAX: usize = 10;
 
-/// Connections of bearers of a join token, and of nodes that were removed, that are served.
+/// The connection limit for non-members: joining and removed nodes.
 const STRANGERS_MAX: usize = 8;
 
-/// What one of them may ask before its connection is ended: a greeting, a try to join, and each once more.
+/// The call limit per non-member connection: a hello, a join request, and one retry of each.
 const STRANGER_CALLS_MAX: u64 = 4;
 
-/// For how long such a connection may live: as long as it takes to commit that it joins.
+/// The lifetime of a non-member connection, long enough to commit a join.
 const STRANGER_WITHIN: Duration = Duration::from_secs(30);
 
 const HANDSHAKE_WITHIN: Duration = Duration::from_secs(5);
 
-/// Whoever takes nothing of an answer for this long is cut.
+/// A connection is closed if a write makes no progress for this long.
 pub(super) const WRITE_WITHIN: Duration = Duration::from_secs(10);
 
 /// How long a refused connection is read, so that the refusal is not lost in a reset.
 const LINGER: Duration = Duration::from_secs(1);
 
-/// And how many bytes of it.
+/// The maximum number of bytes to read from a refused connection.
 const LINGER_BYTES_MAX: u64 = 256 * 1024;
 
-/// This door in metrics.
+/// The name of this listener in metrics.
 const DOOR: &str = "peer";
 
 /// The listener for other nodes.
@@ -82,11 +82,11 @@ struct Door {
 }
 
 impl PeerListener {
-    /// Listens on `address` until `tasks` is stopped, and answers the address that it has. Connections are served on the
-    /// runtime of the caller.
+    /// Listens on `address` until `tasks` is stopped, and returns the bound address. Connections
+    /// run on the caller's runtime.
     ///
     /// # Errors
-    /// Fails when the address cannot be listened on, or TLS cannot use the key.
+    /// Fails if the address cannot be bound or TLS cannot use the key.
     pub async fn open(
         address: SocketAddr,
         key: &NodeKey,
@@ -110,7 +110,7 @@ impl PeerListener {
             members: Mutex::default(),
         });
         let failed = |error: &io::Error| {
-            tracing::warn!(%error, "the listener for other nodes cannot accept");
+            tracing::warn!(%error, "the peer listener cannot accept a connection");
         };
         let connections = tasks.clone();
         net::accept(listener, tasks, failed, move |stream, peer| {
@@ -120,7 +120,7 @@ impl PeerListener {
     }
 }
 
-/// Gives a connection a place, if there is one.
+/// Spawns a task for a new connection if the limits allow it.
 fn welcome(door: &Arc<Door>, stream: TcpStream, peer: SocketAddr, tasks: &Tasks) {
     let Some(unknown) = Unknown::of(door, peer.ip()) else {
         return Refused::Crowded.count();
@@ -145,7 +145,7 @@ fn welcome(door: &Arc<Door>, stream: TcpStream, peer: SocketAddr, tasks: &Tasks)
     });
 }
 
-/// What the other side of a handshake has shown.
+/// The key and channel binding established by a handshake.
 #[derive(Clone, Copy)]
 struct Shown {
     key: KeyHash,
@@ -160,7 +160,7 @@ impl Shown {
     }
 }
 
-/// Shakes hands; nothing when the other side is not let in.
+/// Performs the TLS handshake. Returns `None` if it fails.
 async fn greet(
     door: &Door,
     stream: Unread<TcpStream>,
@@ -190,7 +190,7 @@ async fn greet(
                     peer.address = %peer,
                     %error,
                     untold,
-                    "a connection to the door for other nodes was refused: {why}"
+                    "a connection to the peer listener was refused: {why}"
                 );
             }
             linger(&mut stream).await;
@@ -199,23 +199,23 @@ async fn greet(
     }
 }
 
-/// What a handshake failed of, for metrics and for people.
+/// Returns the metric label and log text for a failed handshake.
 fn why(error: Option<&rustls::Error>) -> (Refused, &'static str) {
     match error {
         Some(rustls::Error::InvalidCertificate(_)) => (
             Refused::Key,
-            "its key is neither a member's nor that of a join token",
+            "its key belongs to neither a member nor a join token",
         ),
-        Some(rustls::Error::NoCertificatesPresented) => (Refused::Key, "it shows no key"),
+        Some(rustls::Error::NoCertificatesPresented) => (Refused::Key, "it presented no key"),
         Some(rustls::Error::AlertReceived(_)) => (
             Refused::Handshake,
-            "the other side does not go on: it expects another node here",
+            "the client aborted the handshake because it expects a different node here",
         ),
-        Some(_) | None => (Refused::Handshake, "it does not speak as nodes do"),
+        Some(_) | None => (Refused::Handshake, "it does not use the peer protocol"),
     }
 }
 
-/// Reads on for a moment: bytes that nobody reads would be answered by a reset, and the alert would be lost.
+/// Drains the stream briefly. Unread bytes would cause a reset, and the TLS alert would be lost.
 async fn linger(stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) {
     drop(stream.shutdown().await);
     let mut rest = stream.take(LINGER_BYTES_MAX);
@@ -223,7 +223,7 @@ async fn linger(stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) {
     drop(timeout(LINGER, tokio::io::copy(&mut rest, &mut nowhere)).await);
 }
 
-/// Serves a connection as what its key makes of it.
+/// Serves a connection with the limits that apply to its key.
 async fn admit(
     door: &Arc<Door>,
     stream: TlsStream<Unread<TcpStream>>,
@@ -260,7 +260,7 @@ async fn admit(
             if key == door.own {
                 tell_copied(door, peer);
             }
-            // not to be cut for somebody who has shown nothing
+            // Unauthenticated connections must not evict a member.
             seat.serve();
             let place = OfMember::take(door, key);
             let terms = terms(FRAME_BYTES_MAX, u64::MAX);
@@ -271,17 +271,19 @@ async fn admit(
         }
     };
     if let Err(error) = ended {
-        tracing::debug!(peer.address = %peer, %error, "a connection of another node ended badly");
+        tracing::debug!(peer.address = %peer, %error, "a peer connection failed");
     }
 }
 
-/// A node never calls itself.
+/// Logs a connection with this node's own key. It comes from a copy, since a node never calls
+/// itself.
 fn tell_copied(door: &Door, peer: SocketAddr) {
     if let Some(untold) = door.told.next(SystemClock.boot_ms()) {
         tracing::warn!(
             peer.address = %peer,
             untold,
-            "another process has started there with a copy of the data directory of this node: it is refused, and this node goes on"
+            "refusing another process that was started with a copy of the data directory of \
+             this node; this node keeps running"
         );
     }
 }
@@ -292,12 +294,12 @@ fn tell_removed(door: &Door, peer: SocketAddr, removed: Removed) {
             peer.address = %peer,
             peer.id = %removed.node,
             untold,
-            "a node that was removed from this cluster is told so"
+            "notifying a node that it was removed from this cluster"
         );
     }
 }
 
-/// The place of a connection that has not shown a member's key, among those of its address.
+/// Counts a connection without a member's key against the limit of its address.
 struct Unknown {
     door: Arc<Door>,
     address: IpAddr,
@@ -331,7 +333,7 @@ impl Drop for Unknown {
     }
 }
 
-/// The place of a connection among those of its member.
+/// Counts a connection against the limit of its member.
 struct OfMember {
     door: Arc<Door>,
     key: KeyHash,

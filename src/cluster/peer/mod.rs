@@ -1,7 +1,7 @@
-//! What nodes say to each other: mutual TLS between pinned keys, and framed calls with their answers inside it.
+//! RPC between nodes: framed calls over mutual TLS with pinned keys.
 //!
-//! Knows neither consensus nor agents: [`PeerCalls`] is who answers here, [`Peers`] asks elsewhere. It decides nothing
-//! but who is let in and how much may be under way.
+//! [`PeerCalls`] handles incoming calls and [`Peers`] makes outgoing ones. This module only
+//! authenticates peers and enforces limits.
 
 mod bearer;
 mod book;

@@ -1,4 +1,4 @@
-//! How this node asks others: a connection of each kind to each node, made when it is needed.
+//! The RPC client: one connection per peer and lane, opened on demand.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -32,7 +32,7 @@ use crate::entropy::Entropy;
 use crate::tasks::Tasks;
 use crate::telemetry::peers::Refused;
 
-/// The other nodes; clones share their connections.
+/// A client for calls to other nodes. Clones share their connections.
 #[derive(Clone)]
 pub struct Peers {
     shared: Arc<Shared>,
@@ -52,7 +52,8 @@ impl fmt::Debug for Peers {
 }
 
 impl Peers {
-    /// The nodes in `book`, called with `key`. Connections run in `tasks`, each on the runtime that first needs it.
+    /// Creates a client for the nodes in `book` that authenticates with `key`. Each connection runs
+    /// in `tasks`, on the runtime that first needs it.
     pub fn new(key: Arc<NodeKey>, book: AddressBook, tasks: &Tasks, entropy: Entropy) -> Self {
         Self {
             shared: Arc::new(Shared {
@@ -68,12 +69,12 @@ impl Peers {
         }
     }
 
-    /// Asks for something and waits for the answer, all of it within the time.
+    /// Sends a call and waits up to `within` for the response.
     ///
     /// # Errors
-    /// When the node is not known, cannot be reached, or does not answer; at once while it is known to be away.
-    /// [`io::ErrorKind::NotConnected`] says that the call has not left this node; after any other error it may have been
-    /// served.
+    /// Fails if the node is unknown, unreachable or does not respond, and fails immediately while
+    /// it is known to be down. [`io::ErrorKind::NotConnected`] means that the call was not sent.
+    /// After any other error, it may have been processed.
     pub async fn ask(
         &self,
         node: NodeId,
@@ -86,10 +87,10 @@ impl Peers {
         decode(&answer)
     }
 
-    /// Asks for consensus.
+    /// Sends a Raft request.
     ///
     /// # Errors
-    /// Like [`Peers::ask`], and when the node refuses.
+    /// Fails like [`Peers::ask`], or if the node refuses.
     pub async fn raft(
         &self,
         node: NodeId,
@@ -103,10 +104,10 @@ impl Peers {
         Err(unexpected(&answer))
     }
 
-    /// Asks who the node is.
+    /// Requests the node's identity and version.
     ///
     /// # Errors
-    /// Like [`Peers::ask`], and when the node refuses.
+    /// Fails like [`Peers::ask`], or if the node refuses.
     pub async fn hello(&self, node: NodeId, hello: Hello, within: Duration) -> io::Result<Hello> {
         let answer = self.ask(node, &PeerCall::Hello(hello), within).await?;
         if let PeerAnswer::Hello(hello) = answer {
@@ -115,10 +116,10 @@ impl Peers {
         Err(unexpected(&answer))
     }
 
-    /// Hands an exchange of an agent to the owner of its session.
+    /// Forwards an agent's poll to the owner of its session.
     ///
     /// # Errors
-    /// Like [`Peers::ask`], and when the node refuses, or the exchange is too large to be sent between nodes.
+    /// Fails like [`Peers::ask`], or if the node refuses or the poll is too large.
     pub async fn exchange(
         &self,
         node: NodeId,
@@ -134,10 +135,10 @@ impl Peers {
         Err(unexpected(&answer))
     }
 
-    /// Asks when agents, at most a thousand, were heard last.
+    /// Requests the last-seen times of up to 1000 agents.
     ///
     /// # Errors
-    /// Like [`Peers::ask`], and when the node refuses.
+    /// Fails like [`Peers::ask`], or if the node refuses.
     pub async fn last_seen(
         &self,
         node: NodeId,
@@ -154,10 +155,10 @@ impl Peers {
         Err(unexpected(&answer))
     }
 
-    /// Asks for a body that an agent reported there.
+    /// Fetches a body that an agent reported to the node.
     ///
     /// # Errors
-    /// Like [`Peers::ask`], and when the node refuses.
+    /// Fails like [`Peers::ask`], or if the node refuses.
     pub async fn body(
         &self,
         node: NodeId,
@@ -171,10 +172,10 @@ impl Peers {
         Err(unexpected(&answer))
     }
 
-    /// Asks what history the node itself has of an agent.
+    /// Queries the node's local history of an agent.
     ///
     /// # Errors
-    /// Like [`Peers::ask`], and when the node refuses: one of an older version does not understand it.
+    /// Fails like [`Peers::ask`], or if the node refuses, as older versions do.
     pub async fn history(&self, node: NodeId, query: Query, within: Duration) -> io::Result<Part> {
         let answer = self.ask(node, &PeerCall::History(query), within).await?;
         if let PeerAnswer::History(part) = answer {
@@ -183,17 +184,18 @@ impl Peers {
         Err(unexpected(&answer))
     }
 
-    /// The nodes that do not answer, as far as this node knows: it has to lead, or to look for a leader, to know it.
+    /// Returns the peers that are known to be unreachable. Only a leader or candidate has this
+    /// information.
     #[must_use]
     pub fn unreachable(&self) -> BTreeSet<NodeId> {
         let outages = &self.shared.ground.outages;
         outages.unreachable(SystemClock.boot_ms())
     }
 
-    /// Says where this node is reached; where others are that have said so to the node there.
+    /// Announces this node's address. Returns the addresses that have been announced to `node`.
     ///
     /// # Errors
-    /// Like [`Peers::ask`], and when the node refuses: one of an older version does not understand it.
+    /// Fails like [`Peers::ask`], or if the node refuses, as older versions do.
     pub async fn say_address(
         &self,
         node: NodeId,
@@ -207,7 +209,8 @@ impl Peers {
         Err(unexpected(&answer))
     }
 
-    /// The link to a node; those to nodes that are known no more go.
+    /// Returns the link to a node. Creating one also drops the links to nodes that are no longer
+    /// known.
     fn link(&self, node: NodeId, lane: Lane) -> io::Result<Link> {
         let known = self.shared.ground.book.all();
         let mut links = self.shared.links.lock();
@@ -274,12 +277,12 @@ fn lane(call: &PeerCall, bytes: usize) -> Lane {
     }
 }
 
-/// Tries to join as the bearer of a token, through a node that is known by its address and, from the token, by the keys
-/// of its cluster alone. The proof that this node holds `own` is put into `join`.
+/// Requests to join the cluster through the node at `address`, which must hold one of the
+/// `expected` keys. Adds the proof that this node holds `own` to the request.
 ///
 /// # Errors
-/// When the address cannot be reached, whoever answers there holds none of the keys, or does not know the token
-/// ([`io::ErrorKind::PermissionDenied`]); the message says which.
+/// Fails if the address is unreachable, or the node there has an unexpected key or does not know
+/// the token ([`io::ErrorKind::PermissionDenied`]).
 pub async fn join(
     address: &str,
     expected: &[KeyHash],
@@ -299,10 +302,10 @@ pub async fn join(
     Err(unexpected(&answer))
 }
 
-/// Asks who is at an address, as the bearer of a join token.
+/// Requests the identity of the node at `address`, authenticating with a join token.
 ///
 /// # Errors
-/// Like [`join`].
+/// Fails like [`join`].
 pub async fn greet(
     address: &str,
     expected: &[KeyHash],
@@ -318,10 +321,11 @@ pub async fn greet(
     Err(unexpected(&answer))
 }
 
-/// Says to the member at an address, which holds one of these keys, where this node is reached; where others are.
+/// Announces this node's address to the member at `address`, which must hold one of the `expected`
+/// keys. Returns the addresses that have been announced to that member.
 ///
 /// # Errors
-/// When the address cannot be reached, or no member answers there.
+/// Fails if no member responds at the address.
 pub async fn say_address(
     address: &str,
     expected: &[KeyHash],
@@ -337,7 +341,7 @@ pub async fn say_address(
     Err(unexpected(&answer))
 }
 
-/// One call over a connection of its own.
+/// Makes one call on a dedicated connection.
 async fn ask_at(
     address: &str,
     expected: &[KeyHash],
@@ -349,7 +353,7 @@ async fn ask_at(
         let (mut stream, _) = connect(address, key, expected.to_vec()).await?;
         let call = call(&channel(stream.get_ref().1)?)?;
         let call = encode_message(Kind::PeerCall, &call)?;
-        // a refusal by the other side comes after the handshake, and may cut the call
+        // A rejection arrives after the handshake and may fail the write, so read the alert first.
         let sent = frames::write(&mut stream, 1, within, What::Call, &call).await;
         let head = match frames::read_head(&mut stream, frames::FRAME_BYTES_MAX).await {
             Ok(Some(head)) => head,
@@ -375,7 +379,7 @@ fn unexpected(answer: &PeerAnswer) -> io::Error {
         PeerAnswer::Refused(refusal) => io::Error::other(*refusal),
         PeerAnswer::Removed(_) => io::Error::new(
             io::ErrorKind::PermissionDenied,
-            "this node was removed from the cluster of the node there",
+            "this node was removed from the peer's cluster",
         ),
         PeerAnswer::Raft(_)
         | PeerAnswer::Hello(_)
@@ -386,7 +390,7 @@ fn unexpected(answer: &PeerAnswer) -> io::Error {
         | PeerAnswer::History(_)
         | PeerAnswer::Members(_) => io::Error::new(
             io::ErrorKind::InvalidData,
-            "the other node answers something else than was asked",
+            "the peer's response does not match the call",
         ),
     }
 }

@@ -1,4 +1,4 @@
-//! Which other nodes do not answer, and for how long. The log names each outage once, and its end once.
+//! Tracks unreachable peers. The start and end of each outage are logged once.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -15,8 +15,8 @@ use crate::clock::SystemClock;
 /// An outage is logged once it has lasted this long: a node that restarts is back sooner.
 const LOGGED_AFTER: Duration = Duration::from_secs(5);
 
-/// Attempts are seldom this far apart. After a longer pause the node may have answered others meanwhile, so that a failure
-/// begins another outage.
+/// A failure after a longer gap between attempts starts a new outage, because the peer may have
+/// been up in between.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(15);
 
 /// Records the outages of one node, and logs them.
@@ -31,7 +31,7 @@ impl OutageWatch {
         Self { node, outages }
     }
 
-    /// An attempt to reach the node failed.
+    /// Records a failed attempt to reach the node.
     pub(super) fn failed(&self, book: &AddressBook, why: &io::Error) {
         let node = self.node;
         let Some(lasted) = self.outages.failed(node, SystemClock.boot_ms()) else {
@@ -46,7 +46,7 @@ impl OutageWatch {
         );
     }
 
-    /// The node answered.
+    /// Records a response from the node.
     pub(super) fn answered(&self, address: &str) {
         let node = self.node;
         if let Some(lasted) = self.outages.answered(node, SystemClock.boot_ms()) {
@@ -59,7 +59,7 @@ impl OutageWatch {
     }
 }
 
-/// The nodes that did not answer the last attempt; clones share it. At most one entry for each member of the cluster.
+/// The current outages, at most one per member. Clones share the state.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Outages {
     nodes: Arc<Mutex<BTreeMap<NodeId, Outage>>>,
@@ -74,7 +74,8 @@ struct Outage {
 }
 
 impl Outages {
-    /// Records a failed attempt. Returns how long the node has not answered when the log should say so: once for each outage.
+    /// Records a failed attempt. Returns the duration of the outage when it should be logged, which
+    /// happens once.
     fn failed(&self, node: NodeId, now_ms: u64) -> Option<Duration> {
         let mut nodes = self.nodes.lock();
         let fresh = Outage {
@@ -95,7 +96,7 @@ impl Outages {
         Some(lasted)
     }
 
-    /// Records an answer. Returns how long the outage lasted when the log has named it.
+    /// Records a response. Returns the duration of the outage if its start was logged.
     fn answered(&self, node: NodeId, now_ms: u64) -> Option<Duration> {
         let outage = self.nodes.lock().remove(&node)?;
         outage.is_logged.then(|| passed(outage.since_ms, now_ms))
@@ -110,7 +111,7 @@ impl Outages {
         recent.map(|(node, _)| *node).collect()
     }
 
-    /// Forgets the nodes that are no members any more.
+    /// Forgets nodes that are no longer members.
     pub(super) fn retain(&self, is_member: impl Fn(&NodeId) -> bool) {
         self.nodes.lock().retain(|node, _| is_member(node));
     }
@@ -143,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn a_restart_is_not_worth_a_line() {
+    fn a_short_outage_is_not_logged() {
         let outages = Outages::default();
         assert_eq!(outages.failed(NODE, 0), None);
         assert_eq!(outages.failed(NODE, 4_999), None);
@@ -151,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_long_ago_is_another_outage() {
+    fn a_failure_after_a_long_gap_starts_a_new_outage() {
         let outages = Outages::default();
         assert_eq!(outages.failed(NODE, 0), None);
         assert!(outages.unreachable(15_001).is_empty());

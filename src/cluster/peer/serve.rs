@@ -1,4 +1,5 @@
-//! One connection that came in: calls are read, served side by side within bounds, and answered as they are done.
+//! Serves one incoming peer connection. Calls run concurrently within limits and are answered as
+//! they complete.
 
 use std::io;
 use std::pin::pin;
@@ -20,46 +21,46 @@ use super::key::KeyHash;
 use super::trust::{Caller, Trust};
 use crate::telemetry::peers::Refused;
 
-/// Calls of one connection that are served side by side; more wait unread.
+/// The maximum number of concurrent calls per connection. Further calls stay unread.
 pub(super) const IN_FLIGHT_MAX: usize = 64;
 
-/// Frames up to this size are within the bound of calls alone.
+/// Frames up to this size do not count against the memory budget.
 pub(super) const SMALL_BYTES: usize = 64 * 1024;
 
-/// Bytes of larger frames, and of bodies that are asked for, that a listener holds at one time.
+/// The listener's memory budget for large frames and requested bodies.
 const HELD_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// Bytes of larger frames of consensus that it holds besides.
+/// The separate memory budget for large Raft frames.
 const HELD_URGENT_BYTES_MAX: usize = 32 * 1024 * 1024;
 
-/// Budgets of bytes are counted in these.
+/// The number of bytes that one semaphore permit represents.
 pub(super) const BUDGET_UNIT_BYTES: usize = 1024;
 
-/// Nobody waits longer for an answer: the end of a snapshot is answered when it is installed.
+/// The maximum timeout of a call. The last chunk of a snapshot is answered only after installation.
 const CALL_WITHIN_MAX: Duration = Duration::from_secs(300);
 
-/// A frame that began has to be whole within this.
+/// The time limit for a payload, counted from its header.
 const FRAME_WITHIN: Duration = Duration::from_secs(30);
 
-/// A connection on which nothing is asked or served for this long is ended; who called ends it earlier.
+/// A connection is closed after this long without calls. The client normally closes it earlier.
 const IDLE: Duration = Duration::from_secs(90);
 
-/// What a connection may do.
+/// The identity, handler and limits of one connection.
 pub(super) struct Terms {
-    /// What it is known by.
+    /// The key that the client presented.
     pub(super) key: KeyHash,
-    /// What its session exports.
+    /// The channel binding of the TLS session.
     pub(super) channel: Channel,
     pub(super) trust: Trust,
     pub(super) calls: Arc<dyn PeerCalls>,
     pub(super) held: Held,
-    /// Largest frame.
+    /// The maximum payload size.
     pub(super) frame_bytes_max: usize,
-    /// Calls that it may make in all.
+    /// The maximum number of calls over the lifetime of the connection.
     pub(super) calls_max: u64,
 }
 
-/// What the connections of a listener may hold together; clones share it.
+/// The memory budgets shared by all connections of a listener.
 #[derive(Clone)]
 pub(super) struct Held {
     calls: Arc<Semaphore>,
@@ -93,26 +94,26 @@ struct Job {
     permits: Permits,
 }
 
-/// What a call holds until its answer is written.
+/// The permits that a call holds until its response is written.
 struct Permits {
     _slot: OwnedSemaphorePermit,
     _bytes: Option<OwnedSemaphorePermit>,
     _answer: Option<OwnedSemaphorePermit>,
 }
 
-/// An answer on its way.
+/// A response that is ready to be written.
 struct Done {
     number: u64,
     answer: Vec<u8>,
     _permits: Permits,
 }
 
-/// How many units of the budget so many bytes take.
+/// Returns the number of permits needed for `bytes`.
 pub(super) fn units(bytes: usize) -> u32 {
     u32::try_from(bytes.div_ceil(BUDGET_UNIT_BYTES)).unwrap_or(u32::MAX)
 }
 
-/// Serves until the connection ends, or what came over it cannot be gone on with.
+/// Serves calls until the connection closes or the peer violates the protocol.
 pub(super) async fn serve<S: AsyncRead + AsyncWrite>(stream: S, terms: &Terms) -> io::Result<()> {
     let (mut incoming, mut outgoing) = split(stream);
     let (jobs_in, jobs) = mpsc::channel(IN_FLIGHT_MAX);
@@ -128,14 +129,14 @@ pub(super) async fn serve<S: AsyncRead + AsyncWrite>(stream: S, terms: &Terms) -
         work(terms, jobs, done_in).await;
         Ok(())
     };
-    // when the other side ends, what it asked for is not done
+    // Closing the connection cancels its calls.
     tokio::select! {
         ended = read(&mut incoming, terms, jobs_in) => ended,
         ended = async { tokio::try_join!(working, writing) } => ended.map(|((), ())| ()),
     }
 }
 
-/// Reads calls until the other side ends.
+/// Reads calls until the peer closes the connection.
 async fn read(
     stream: &mut (impl AsyncRead + Unpin),
     terms: &Terms,
@@ -152,11 +153,11 @@ async fn read(
         };
         if head.what == What::Answer {
             Refused::Unasked.count();
-            return Err(broken("an answer came that nobody had asked for"));
+            return Err(broken("received a response instead of a call"));
         }
         if head.number <= last {
             Refused::Replayed.count();
-            return Err(broken("the number of a call was used before"));
+            return Err(broken("the call number was already used"));
         }
         last = head.number;
         let job = timeout(FRAME_WITHIN, take(stream, terms, &head, slot)).await??;
@@ -164,12 +165,12 @@ async fn read(
             return Ok(());
         }
     }
-    // all of its calls are made; they are answered before the end
+    // The call limit is reached. Let the remaining calls finish.
     drop(jobs);
     std::future::pending().await
 }
 
-/// The next head; none when the other side ends, or nothing is under way any more.
+/// Reads the next header. Returns `None` if the connection is closed or has been idle too long.
 async fn next(
     stream: &mut (impl AsyncRead + Unpin),
     bytes_max: usize,
@@ -185,7 +186,7 @@ async fn next(
     }
 }
 
-/// Reads what follows a head, and judges who asks.
+/// Reads the payload of a call and authorizes it.
 async fn take(
     stream: &mut (impl AsyncRead + Unpin),
     terms: &Terms,
@@ -197,7 +198,7 @@ async fn take(
         bytes => Some(terms.held.take(head.what, bytes).await?),
     };
     let body = frames::read_body(stream, head.bytes, || {}).await?;
-    // members change while connections are open
+    // Membership can change while a connection is open.
     let Some(caller) = terms.trust.caller(&terms.key) else {
         Refused::Key.count();
         return Err(io::ErrorKind::PermissionDenied.into());
@@ -239,14 +240,14 @@ fn judge(caller: Caller, body: &Bytes) -> Result<(Caller, PeerCall), Refusal> {
     }
 }
 
-/// Serves calls side by side, until no more come and all are answered.
+/// Runs calls concurrently until `jobs` is closed and all are answered.
 async fn work(terms: &Terms, mut jobs: mpsc::Receiver<Job>, done: mpsc::Sender<Done>) {
     let mut running = FuturesUnordered::new();
     loop {
         tokio::select! {
             Some(job) = jobs.recv() => running.push(answer(terms, job)),
             Some(answered) = running.next() => {
-                // there is room: each holds a slot until it is written
+                // This never waits, because each call holds a slot until its response is written.
                 if done.send(answered).await.is_err() {
                     break;
                 }
@@ -281,7 +282,7 @@ async fn answer(terms: &Terms, job: Job) -> Done {
 async fn ask(terms: &Terms, caller: Caller, call: PeerCall) -> PeerAnswer {
     let calls = &terms.calls;
     match (caller, call) {
-        // whatever it asks: nothing else is said to it
+        // A removed node gets this response to every call.
         (Caller::Removed(removed), _) => PeerAnswer::Removed(removed),
         (caller, PeerCall::Hello(hello)) => PeerAnswer::Hello(calls.hello(caller, hello).await),
         (Caller::Bearer(token), PeerCall::Join(join)) => admit(terms, token, join).await,
@@ -309,7 +310,7 @@ async fn ask(terms: &Terms, caller: Caller, call: PeerCall) -> PeerAnswer {
     }
 }
 
-/// Lets a newcomer join that holds its key at the other end of this very session.
+/// Handles a join request after verifying its proof of key possession for this session.
 async fn admit(terms: &Terms, token: KeyHash, join: Join) -> PeerAnswer {
     match proven(&join.public_key, &join.signature, &terms.channel) {
         Some(key) => PeerAnswer::Redeemed(terms.calls.join(token, key, join).await),

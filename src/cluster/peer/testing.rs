@@ -1,4 +1,4 @@
-//! Nodes that answer each other in tests, and a wire between them that can be held.
+//! Test nodes, and a TCP proxy that can stall the traffic between them.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -20,10 +20,10 @@ use super::*;
 use crate::net;
 use crate::tasks::Tasks;
 
-/// Long enough for a busy machine; nothing that goes well waits for it.
+/// A timeout that only a hang reaches, even on a busy machine.
 pub(super) const LONG: Duration = Duration::from_secs(25);
 
-/// Waits until a value is as it should be.
+/// Waits until the value satisfies the predicate.
 pub(super) async fn until<T>(watched: &watch::Sender<T>, is_so: impl FnMut(&T) -> bool) {
     let mut values = watched.subscribe();
     let seen = tokio::time::timeout(LONG * 2, values.wait_for(is_so)).await;
@@ -34,15 +34,15 @@ pub(super) async fn until<T>(watched: &watch::Sender<T>, is_so: impl FnMut(&T) -
 #[derive(Debug)]
 pub(super) struct Answers {
     node: NodeId,
-    /// Exchanges that began.
+    /// The number of forwarded polls received.
     pub(super) began: watch::Sender<usize>,
-    /// Bodies that were asked for.
+    /// The number of bodies requested.
     pub(super) bodies: watch::Sender<usize>,
-    /// Exchanges with the body `wait` take one each.
+    /// Each poll with the body `wait` consumes one permit.
     pub(super) gate: Semaphore,
-    /// Who called last.
+    /// The last caller.
     pub(super) caller: watch::Sender<Option<Caller>>,
-    /// Which token was shown with which key.
+    /// The token and node key of each join request.
     pub(super) joined: watch::Sender<Vec<(KeyHash, KeyHash)>>,
 }
 
@@ -63,27 +63,27 @@ impl Answers {
     }
 }
 
-/// A request of consensus that waits for the log.
+/// Returns a Raft request that waits for the log.
 pub(super) fn read_index() -> RaftRequest {
     serde_json::from_value(json!("ReadIndex")).expect("a request")
 }
 
-/// A request of consensus that waits for nothing.
+/// Returns a Raft request that is answered immediately.
 pub(super) fn vote() -> RaftRequest {
     let vote = json!({"leader_id": {"term": 1, "node_id": 1}, "committed": false});
     let asked = json!({"Vote": {"vote": vote, "last_log_id": null, "leader_transfer": false}});
     serde_json::from_value(asked).expect("a request")
 }
 
-/// An answer of consensus.
+/// Returns a Raft response.
 pub(super) fn response(index: u64) -> RaftResponse {
     serde_json::from_value(json!({"ReadIndex": {"Ok": index}})).expect("a response")
 }
 
-/// A body that fills what may be said at once.
+/// The size of the largest body.
 pub(super) const LARGE_BYTES: usize = 8 * 1024 * 1024;
 
-/// The hash of the body that is larger than what may be said.
+/// The hash of a body that exceeds the frame limit.
 pub(super) const TOO_LARGE: BodyHash = BodyHash([9; 32]);
 
 impl PeerCalls for Answers {
@@ -173,7 +173,7 @@ pub(super) fn key() -> NodeKey {
     NodeKey::load_or_make(dir.path()).expect("a key")
 }
 
-/// A node that knows nobody.
+/// Starts a node without peers.
 pub(super) async fn node(id: u64) -> Node {
     let (id, tasks) = (NodeId(id), Tasks::new());
     let (key, trust, book) = (Arc::new(key()), Trust::new(), AddressBook::new());
@@ -202,7 +202,7 @@ pub(super) async fn node(id: u64) -> Node {
 }
 
 impl Node {
-    /// Lets others in, and knows where they are.
+    /// Trusts `others` and records their addresses.
     pub(super) fn meet(&self, others: &[&Node]) {
         let keys = others.iter().map(|node| (node.key.key_hash(), node.id));
         self.trust.set_members(&keys.collect());
@@ -212,7 +212,7 @@ impl Node {
         self.book.set(known.collect());
     }
 
-    /// This node, reached by another way.
+    /// Returns an address book entry for this node at `address`.
     pub(super) fn known(&self, address: SocketAddr) -> Known {
         Known {
             address: address.to_string().into(),
@@ -220,7 +220,7 @@ impl Node {
         }
     }
 
-    /// An exchange with another node.
+    /// Forwards a poll to another node.
     pub(super) async fn says(&self, to: &Node, body: &'static str) -> std::io::Result<Bytes> {
         let exchanged = self.peers.exchange(to.id, exchange(body), LONG).await;
         exchanged.map(|exchanged| exchanged.body)
@@ -256,20 +256,20 @@ pub(super) fn try_to_join() -> Join {
     }
 }
 
-/// What a wire lets through from the node behind it.
+/// The traffic that the proxy passes back from its node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Flow {
-    /// All.
+    /// All traffic.
     Open,
-    /// So many bytes of each connection.
+    /// About this many bytes per connection.
     Bytes(usize),
 }
 
-/// A wire to a node.
+/// A TCP proxy in front of a node.
 pub(super) struct Wire {
     pub(super) address: SocketAddr,
     pub(super) flow: watch::Sender<Flow>,
-    /// Bytes that came over each connection, in the order of their beginning.
+    /// The bytes passed back on each connection, oldest connection first.
     pub(super) carried: Arc<watch::Sender<Vec<usize>>>,
     tasks: Tasks,
 }
@@ -355,7 +355,7 @@ async fn back(
     }
 }
 
-/// What is known of several nodes.
+/// Collects address book entries.
 pub(super) fn known<const N: usize>(all: [(NodeId, Known); N]) -> BTreeMap<NodeId, Known> {
     all.into()
 }

@@ -1,4 +1,4 @@
-//! Nodes on loopback that call each other, well and badly.
+//! Tests of RPC between nodes on loopback.
 
 use std::io;
 use std::sync::Arc;
@@ -23,10 +23,10 @@ use crate::tasks::Tasks;
 
 mod impostor;
 
-/// More than what one connection serves side by side.
+/// More than the limit of concurrent calls per connection.
 const MANY: usize = 200;
 
-/// Calls that pass beside something that is stuck: few enough that it is not given up meanwhile.
+/// The number of calls made beside a stalled one, few enough that it does not time out.
 const SOME: usize = 20;
 
 fn kind<T: std::fmt::Debug>(answer: io::Result<T>) -> io::ErrorKind {
@@ -87,11 +87,11 @@ async fn a_key_that_is_not_known_is_refused_in_the_handshake() {
     assert_eq!(kind(refused), io::ErrorKind::PermissionDenied);
     assert_eq!(*one.answers.began.borrow(), 0);
     let (address, keys) = (one.address.to_string(), [one.key.key_hash()]);
-    // a node's own key is none of a bearer, and a token that nobody made is none either
+    // Neither the key of a non-member nor that of an unknown token is accepted.
     let nobodys = NodeKey::of_bearer(&[9; 32]).expect("a key");
     for key in [&*two.key, &nobodys] {
         let greeted = greet(&address, &keys, key, hello(), LONG).await;
-        let refused = greeted.expect_err("not let in");
+        let refused = greeted.expect_err("rejected");
         assert!(
             refused.get_ref().is_some_and(|why| why.is::<NotLetIn>()),
             "{refused}"
@@ -103,7 +103,7 @@ async fn a_key_that_is_not_known_is_refused_in_the_handshake() {
 }
 
 #[tokio::test]
-async fn bearers_of_a_token_join_with_their_own_key_and_do_nothing_else() {
+async fn a_join_token_only_allows_hello_and_join() {
     let member = node(1).await;
     let newcomer = node(2).await;
     let bearer = NodeKey::of_bearer(&[3; 32]).expect("a key");
@@ -115,7 +115,7 @@ async fn bearers_of_a_token_join_with_their_own_key_and_do_nothing_else() {
     assert_eq!(greeted.expect("may greet").node, Some(member.id));
     let shown = Some(Caller::Bearer(token));
     assert_eq!(*member.answers.caller.borrow(), shown);
-    // over links as members have them
+    // Try a call that is reserved for members.
     newcomer.meet(&[&member]);
     let entropy = Entropy::drawn(|| u64::MAX / 2);
     let as_bearer = Peers::new(
@@ -125,7 +125,7 @@ async fn bearers_of_a_token_join_with_their_own_key_and_do_nothing_else() {
         entropy,
     );
     let polled = as_bearer.exchange(member.id, exchange("poll"), LONG).await;
-    let refused = polled.expect_err("no member");
+    let refused = polled.expect_err("not a member");
     assert!(refused.to_string().contains("members"), "{refused}");
     assert_eq!(*member.answers.began.borrow(), 0);
 
@@ -136,11 +136,11 @@ async fn bearers_of_a_token_join_with_their_own_key_and_do_nothing_else() {
     assert_eq!((joined.node, joined.cluster_id), (NodeId(4), 7));
     let own = newcomer.key.key_hash();
     assert_eq!(*member.answers.joined.borrow(), [(token, own)]);
-    // nobody is trusted blindly: the keys of the token decide
+    // The joining node accepts only the keys listed in the token.
     let other = [[8; 32]];
     let refused = join(address, &other, &bearer, &newcomer.key, try_to_join(), LONG).await;
     assert_eq!(kind(refused), io::ErrorKind::InvalidData);
-    // the token goes, and its bearer with it
+    // A deleted token is rejected.
     member.trust.set_bearers(&[].into());
     let refused = join(address, keys, &bearer, &newcomer.key, try_to_join(), LONG).await;
     assert_eq!(kind(refused), io::ErrorKind::PermissionDenied);
@@ -148,7 +148,7 @@ async fn bearers_of_a_token_join_with_their_own_key_and_do_nothing_else() {
 }
 
 #[tokio::test]
-async fn a_node_that_was_removed_hears_that_and_nothing_else() {
+async fn a_removed_node_gets_only_the_removal_notice() {
     let (one, two) = pair().await;
     let removed = Removed {
         cluster_id: 7,
@@ -171,14 +171,14 @@ async fn a_node_that_was_removed_hears_that_and_nothing_else() {
             "{answer:?}"
         );
     }
-    let refused = two.says(&one, "poll").await.expect_err("no member");
+    let refused = two.says(&one, "poll").await.expect_err("not a member");
     assert!(refused.to_string().contains("was removed"), "{refused}");
     assert_eq!(*one.answers.caller.borrow(), None);
     assert_eq!(*one.answers.began.borrow(), 0);
-    // one that came back under its key is a member
+    // A node that joins again with the same key is a member.
     one.trust
         .set_members(&[(two.key.key_hash(), NodeId(9))].into());
-    // once the connection that it had is over
+    // Retry until its previous connection has closed.
     let again = async { while two.says(&one, "poll").await.is_err() {} };
     let answered = tokio::time::timeout(LONG, again).await;
     answered.expect("a member");
@@ -189,7 +189,7 @@ async fn another_node_under_a_known_address_gets_nothing() {
     let (one, two) = pair().await;
     let three = node(3).await;
     three.meet(&[&one]);
-    // node 3 listens where node 2 is said to be
+    // Node 3 listens at the address recorded for node 2.
     let moved = Known {
         address: three.address.to_string().into(),
         key: two.key.key_hash(),
@@ -197,18 +197,18 @@ async fn another_node_under_a_known_address_gets_nothing() {
     one.book.set(known([(two.id, moved)]));
     let refused = one.says(&two, "poll").await.expect_err("another key");
     let text = refused.to_string();
-    assert!(text.contains("another node answers there"), "{text}");
+    assert!(text.contains("a different node answers"), "{text}");
     assert_eq!(refused.kind(), io::ErrorKind::NotConnected);
     assert_eq!(*three.answers.began.borrow(), 0);
     assert_eq!(*two.answers.began.borrow(), 0);
 }
 
 #[tokio::test]
-async fn who_is_no_member_any_more_is_refused_on_open_connections() {
+async fn a_former_member_is_refused_on_open_connections() {
     let (one, two) = pair().await;
     one.says(&two, "poll").await.expect("a member");
     two.trust.set_members(&[].into());
-    one.says(&two, "poll").await.expect_err("no member");
+    one.says(&two, "poll").await.expect_err("not a member");
     assert_eq!(*two.answers.began.borrow(), 1);
 }
 
@@ -229,7 +229,7 @@ async fn a_node_that_moved_is_found_with_the_next_call() {
 }
 
 #[tokio::test]
-async fn many_calls_are_under_way_and_no_more_than_the_bound() {
+async fn concurrent_calls_are_limited() {
     let (one, two) = pair().await;
     let all = join_all((0..MANY).map(|_| one.says(&two, "wait")));
     let served = async {
@@ -250,7 +250,7 @@ async fn many_calls_are_under_way_and_no_more_than_the_bound() {
 }
 
 #[tokio::test]
-async fn a_call_that_nobody_waits_for_is_given_up_on_both_sides() {
+async fn a_timed_out_call_is_cancelled_on_both_sides() {
     let (one, two) = pair().await;
     let short = Duration::from_millis(20);
     let calls = join_all((0..MANY).map(|_| one.peers.exchange(two.id, exchange("wait"), short)));
@@ -265,7 +265,7 @@ async fn a_call_that_nobody_waits_for_is_given_up_on_both_sides() {
 }
 
 #[tokio::test]
-async fn calls_under_way_fail_when_their_node_goes() {
+async fn pending_calls_fail_when_the_peer_stops() {
     let (one, two) = pair().await;
     let calls = join_all((0..10).map(|_| one.says(&two, "wait")));
     let going = async {
@@ -276,14 +276,14 @@ async fn calls_under_way_fail_when_their_node_goes() {
     for answer in answers {
         assert_ne!(kind(answer), io::ErrorKind::TimedOut);
     }
-    // and what is asked of it then does not wait either
+    // Later calls fail immediately too.
     for _ in 0..50 {
         assert_ne!(kind(one.says(&two, "poll").await), io::ErrorKind::TimedOut);
     }
 }
 
 #[tokio::test]
-async fn a_node_that_is_away_is_not_tried_with_each_call() {
+async fn an_unreachable_node_is_retried_with_backoff() {
     let (one, two) = pair().await;
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = listener.local_addr().expect("bound");
@@ -310,7 +310,7 @@ async fn a_node_that_is_away_is_not_tried_with_each_call() {
 }
 
 #[tokio::test]
-async fn a_connection_without_progress_is_made_anew() {
+async fn a_stalled_connection_is_reopened() {
     let (one, two) = pair().await;
     let wire = Wire::to(&two).await;
     one.book.set(known([(two.id, two.known(wire.address))]));
@@ -326,14 +326,14 @@ async fn a_connection_without_progress_is_made_anew() {
     let anew = tokio::time::timeout(LONG, stuck).await;
     anew.expect("another connection");
     wire.flow.send_replace(Flow::Open);
-    // tries that were under way meanwhile may fail once more
+    // Attempts that were already in progress may still fail.
     let again = async { while one.says(&two, "poll").await.is_err() {} };
     let answered = tokio::time::timeout(LONG, again).await;
     answered.expect("over a new connection");
 }
 
 #[tokio::test]
-async fn a_large_body_holds_nothing_else_up() {
+async fn a_large_body_does_not_delay_other_calls() {
     let (one, two) = pair().await;
     let wire = Wire::to(&two).await;
     one.book.set(known([(two.id, two.known(wire.address))]));
@@ -358,7 +358,7 @@ async fn a_large_body_holds_nothing_else_up() {
     tokio::pin!(large);
     tokio::select! {
         biased;
-        body = &mut large => panic!("came through a held wire: {body:?}"),
+        body = &mut large => panic!("passed a stalled proxy: {body:?}"),
         () = small => {}
     }
     let body = large.await.expect("answered").expect("there");
@@ -366,7 +366,7 @@ async fn a_large_body_holds_nothing_else_up() {
 }
 
 #[tokio::test]
-async fn what_is_too_large_is_refused_and_the_connection_stays() {
+async fn oversize_calls_are_refused_and_the_connection_stays_open() {
     let (one, two) = pair().await;
     let (peers, id) = (&one.peers, two.id);
     let answer = peers

@@ -1,5 +1,7 @@
-//! Who is let in: whoever holds a private key whose public half is pinned, or that a join token makes. No names, no dates, no authorities: clocks
-//! lie, and addresses are reused.
+//! Authenticates peers by pinned public keys and by keys derived from join tokens.
+//!
+//! Certificate names, dates and issuers are ignored, because clocks can be wrong and addresses are
+//! reused.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,21 +23,21 @@ use rustls::{
 use super::calls::Removed;
 use super::key::{KeyHash, NodeKey, hash_of};
 
-/// What both sides say they speak; a framing that does not fit this one gets another name.
+/// The ALPN protocol name. An incompatible framing needs a new name.
 const PROTOCOL: &[u8] = b"ampora-peer/1";
 
-/// Who is at the other end of a connection that came in.
+/// The authenticated identity of an incoming connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Caller {
     /// A member of the cluster.
     Member(NodeId),
-    /// Who holds a join token, known by the key that the token makes: it may try to join and do nothing else.
+    /// The holder of a join token, identified by the derived key. It may only say hello and join.
     Bearer(KeyHash),
-    /// Who was a member: it hears that it is none any more, whatever it asks.
+    /// A former member. Every call is answered with a notice of its removal.
     Removed(Removed),
 }
 
-/// Whose keys are let in; clones speak of the same.
+/// The keys that the peer listener accepts. Clones share the state.
 #[derive(Clone, Debug, Default)]
 pub struct Trust {
     known: Arc<ArcSwap<Known>>,
@@ -49,13 +51,13 @@ struct Known {
 }
 
 impl Trust {
-    /// Trusts nobody yet.
+    /// Creates an empty set of keys.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Says who is a member. Holds for the next call on connections that are open, too.
+    /// Sets the keys of the members. Also applies to the next call on open connections.
     pub fn set_members(&self, members: &BTreeMap<KeyHash, NodeId>) {
         self.known.rcu(|known| Known {
             members: members.clone(),
@@ -63,9 +65,10 @@ impl Trust {
         });
     }
 
-    /// Says which join tokens there are, those that are spent or over among them: their bearers hear why they may not join.
+    /// Sets the keys of the join tokens. Include spent and expired tokens, so that their holders
+    /// learn why they cannot join.
     pub fn set_bearers(&self, bearers: &BTreeSet<KeyHash>) {
-        // said again and again, and nearly always the same
+        // This is called often and rarely changes anything.
         if self.known.load().bearers == *bearers {
             return;
         }
@@ -75,7 +78,7 @@ impl Trust {
         });
     }
 
-    /// Says who was a member, so that it hears of it.
+    /// Sets the keys of removed nodes, so that they can be notified.
     pub fn set_removed(&self, removed: &BTreeMap<KeyHash, Removed>) {
         if self.known.load().removed == *removed {
             return;
@@ -86,23 +89,23 @@ impl Trust {
         });
     }
 
-    /// Who comes with this key; none when it is not let in.
+    /// Returns the identity for `key`, or `None` if it is not trusted.
     pub fn caller(&self, key: &KeyHash) -> Option<Caller> {
         let known = self.known.load();
         let member = known.members.get(key).copied().map(Caller::Member);
         let bearer = || known.bearers.contains(key).then_some(Caller::Bearer(*key));
-        // one that came back is a member before all
+        // Checked last, because a removed node may have joined again.
         let removed = || known.removed.get(key).copied().map(Caller::Removed);
         member.or_else(bearer).or_else(removed)
     }
 }
 
-/// The other side holds another key than the one that is known.
+/// The server presented an unexpected key.
 #[derive(Debug, thiserror::Error)]
-#[error("another node answers there: its key is none of those expected")]
+#[error("a different node answers at this address: its key is not the expected one")]
 struct AnotherKey;
 
-/// How this node speaks TLS where it is called.
+/// Builds the TLS configuration of the peer listener.
 pub(super) fn server_settings(key: &NodeKey, trust: Trust) -> Result<ServerConfig, Error> {
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let callers = Callers {
@@ -114,13 +117,13 @@ pub(super) fn server_settings(key: &NodeKey, trust: Trust) -> Result<ServerConfi
         .with_client_cert_verifier(Arc::new(callers))
         .with_cert_resolver(Arc::new(SingleCertAndKey::from(key.certified())));
     settings.alpn_protocols = vec![PROTOCOL.to_vec()];
-    // a session that is taken up again shows no certificate: whoever was let in once would be let in for ever
+    // A resumed session presents no certificate, so a revoked key would stay accepted.
     settings.session_storage = Arc::new(NoServerSessionStorage {});
     settings.send_tls13_tickets = 0;
     Ok(settings)
 }
 
-/// How this node speaks TLS to whoever holds one of `expected`.
+/// Builds the TLS configuration for connecting to a node with one of the `expected` keys.
 pub(super) fn client_settings(
     key: &NodeKey,
     expected: Vec<KeyHash>,
@@ -141,14 +144,14 @@ pub(super) fn client_settings(
     Ok(settings)
 }
 
-/// The key that the other side of a finished handshake has proven to hold.
+/// Returns the peer's key after a completed handshake, if it negotiated the peer protocol.
 pub(super) fn key_shown(connection: &rustls::CommonState) -> Option<KeyHash> {
     let speaks = connection.alpn_protocol() == Some(PROTOCOL);
     let shown = connection.peer_certificates()?.first()?;
     hash_of(shown).ok().filter(|_| speaks)
 }
 
-/// Judges who is called.
+/// Verifies the key of the server.
 #[derive(Debug)]
 struct Called {
     expected: Vec<KeyHash>,
@@ -196,7 +199,7 @@ impl ServerCertVerifier for Called {
     }
 }
 
-/// Judges who calls.
+/// Verifies the key of the client.
 #[derive(Debug)]
 struct Callers {
     trust: Trust,
@@ -218,7 +221,7 @@ impl ClientCertVerifier for Callers {
             Some(Caller::Member(_) | Caller::Bearer(_) | Caller::Removed(_)) => {
                 Ok(ClientCertVerified::assertion())
             }
-            // told as `access_denied`
+            // The client receives an `access_denied` alert.
             None => Err(Error::InvalidCertificate(
                 CertificateError::ApplicationVerificationFailure,
             )),
@@ -251,5 +254,5 @@ impl ClientCertVerifier for Callers {
 }
 
 fn old_version() -> Error {
-    Error::General("nodes speak TLS 1.3 alone".to_owned())
+    Error::General("peer connections require TLS 1.3".to_owned())
 }

@@ -1,4 +1,4 @@
-//! Whatever is pasted where a join token belongs is read or refused, and never believed in part.
+//! Tests that any input is either decoded as a complete join token or rejected.
 
 use proptest::prelude::*;
 
@@ -13,7 +13,7 @@ fn token() -> JoinToken {
     }
 }
 
-/// A text whose checksum is right, whatever it says.
+/// Encodes an arbitrary payload with a valid checksum.
 fn signed(said: &[u8]) -> String {
     let whole = [said, &sum(said)].concat();
     format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(whole))
@@ -27,7 +27,7 @@ fn said(token: &JoinToken) -> Vec<u8> {
 }
 
 #[test]
-fn a_token_reads_as_it_was_written_with_space_around_it() {
+fn a_token_round_trips_and_surrounding_whitespace_is_ignored() {
     let text = token().encode();
     assert_eq!(JoinToken::decode(&text), Ok(token()));
     assert_eq!(JoinToken::decode(&format!("  {text}\n")), Ok(token()));
@@ -49,7 +49,7 @@ fn the_largest_token_fits_and_more_is_left_out() {
 }
 
 #[test]
-fn what_is_no_token_says_so() {
+fn invalid_text_is_rejected() {
     for text in ["", "amp_x", "127.0.0.1:4322", "ampj", " "] {
         assert_eq!(JoinToken::decode(text), Err(TokenError::Foreign), "{text}");
     }
@@ -61,7 +61,7 @@ fn what_is_no_token_says_so() {
 }
 
 #[test]
-fn every_cut_and_every_changed_character_is_noticed() {
+fn every_truncation_and_changed_character_is_detected() {
     let text = token().encode();
     for end in PREFIX.len()..text.len() {
         assert_eq!(JoinToken::decode(&text[..end]), Err(TokenError::Damaged));
@@ -75,7 +75,7 @@ fn every_cut_and_every_changed_character_is_noticed() {
 }
 
 #[test]
-fn a_form_of_another_version_is_named() {
+fn other_format_versions_are_reported() {
     let mut bytes = said(&token());
     for (version, why) in [
         (0, TokenError::Older),
@@ -89,7 +89,7 @@ fn a_form_of_another_version_is_named() {
 }
 
 #[test]
-fn counts_lengths_and_texts_are_checked_where_the_sum_is_right() {
+fn fields_are_validated_even_if_the_checksum_matches() {
     let whole = said(&token());
     let addresses = 1 + 16 + 32;
     for (at, value) in [

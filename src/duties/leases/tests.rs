@@ -1,4 +1,4 @@
-//! Leases between nodes: one holder at a time, the next after the delay, and nothing from who has lost it.
+//! Tests of leases across nodes: mutual exclusion, lock delay and fencing.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -13,7 +13,7 @@ use crate::tasks::Tasks;
 /// Longer than a lease lives without renewals.
 const DELAY: Duration = Duration::from_secs(5);
 
-/// Who held the lease, one after the other, and the last tenure.
+/// The successive holders of the lease, and the number of duties that ended.
 #[derive(Default)]
 struct Held {
     by: Mutex<Vec<(u64, LeaseGuard)>>,
@@ -57,7 +57,7 @@ impl Drop for Ended<'_> {
     }
 }
 
-/// What every duty may propose.
+/// Returns a proposal without effect that any duty may make.
 fn nothing(node: u64, epoch: Epoch) -> Proposal {
     Proposal::MarkDeliveries(MarkDeliveries {
         node: NodeId(node),
@@ -67,7 +67,7 @@ fn nothing(node: u64, epoch: Epoch) -> Proposal {
 }
 
 #[test]
-fn the_next_holder_comes_after_the_delay_and_the_one_before_does_nothing_more() {
+fn the_next_holder_waits_for_the_lock_delay_and_the_previous_one_is_fenced() {
     run(async {
         let nodes = Nodes::start(2).await;
         let held = Arc::new(Held::default());
@@ -79,11 +79,11 @@ fn the_next_holder_comes_after_the_delay_and_the_one_before_does_nothing_more() 
         let epoch = nodes.node(2).liveness.epoch();
         assert!(before.propose(nothing(2, epoch)).await.is_ok());
         nodes.let_die(2).await;
-        assert!(!before.holds(), "its own clock has told it");
+        assert!(!before.holds(), "the lease expired on its own clock");
         let died_ms = nodes.consensus.fleet_time_ms();
         let delay_ms = u64::try_from(DELAY.as_millis()).expect("fits");
         while held.nodes() == [2] {
-            // slower once it may come: whoever takes it over does so in real time
+            // Slow down near the end of the delay, because the takeover runs in real time.
             let is_due = nodes.consensus.fleet_time_ms() - died_ms + 200 > delay_ms;
             nodes.pass(if is_due { 20 } else { 200 });
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -94,7 +94,7 @@ fn the_next_holder_comes_after_the_delay_and_the_one_before_does_nothing_more() 
             "{waited_ms}"
         );
         assert_eq!(held.nodes(), [2, 1]);
-        // whatever the clock of the one before says, it is not listened to any more
+        // The previous holder is fenced regardless of its clock.
         let fence = before.fence.expect("a fence");
         let late = nothing(1, nodes.node(1).liveness.epoch()).under_lease("test".into(), fence);
         let refused = nodes.propose(late).await;
@@ -112,7 +112,7 @@ fn the_next_holder_comes_after_the_delay_and_the_one_before_does_nothing_more() 
 }
 
 #[test]
-fn a_node_that_begins_again_has_its_lease_back_at_once() {
+fn a_restarted_node_reacquires_its_lease_immediately() {
     run(async {
         let nodes = Nodes::start(2).await;
         let held = Arc::new(Held::default());
@@ -131,7 +131,7 @@ fn a_node_that_begins_again_has_its_lease_back_at_once() {
 }
 
 #[test]
-fn whoever_drains_gives_the_lease_away() {
+fn a_draining_node_releases_its_lease() {
     run(async {
         let nodes = Nodes::start(2).await;
         let held = Arc::new(Held::default());

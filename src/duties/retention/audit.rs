@@ -1,4 +1,4 @@
-//! Drops audit records that are older than they are kept, oldest first and in steps.
+//! Removes audit records after their retention period, oldest first and in bounded steps.
 
 use std::io;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use ampora_raft::records::AuditRecord;
 use crate::duties::leases::LeaseGuard;
 use crate::duties::retention::exported::Exported;
 
-/// Between two looks: what is kept for days may stay some minutes longer.
+/// The interval between checks. A few minutes do not matter for records that are kept for days.
 const PERIOD: Duration = Duration::from_secs(600);
 
 const DAY_MS: u64 = 86_400_000;
@@ -39,7 +39,7 @@ pub(crate) async fn perform(lease: LeaseGuard, retention_days: u32, exported: Ex
     }
 }
 
-/// The first step of old records, and how many they are.
+/// Returns the first sequence number and the count of the next records to remove.
 async fn due(consensus: &Consensus, retention_ms: u64, exported: &Exported) -> Option<(u64, u16)> {
     let view = consensus.view();
     let head = view.fleet.audit();
@@ -48,7 +48,7 @@ async fn due(consensus: &Consensus, retention_ms: u64, exported: &Exported) -> O
         return None;
     }
     let last = head.last.min(first + u64::from(AUDIT_TRIM_MAX) - 1);
-    // what Postgres has not got stays, however old it is
+    // Records stay until they are exported to Postgres, regardless of age.
     let last = (first..=last).rfind(|seq| exported.has_audit(*seq))?;
     let records = consensus.read_audit(first..=last).await;
     let now_ms = view.fleet.deadline_ms(consensus.fleet_time_ms());
@@ -56,8 +56,8 @@ async fn due(consensus: &Consensus, retention_ms: u64, exported: &Exported) -> O
     (count > 0).then_some((first, count))
 }
 
-/// How many of the oldest records were made before this deadline time. Deadline time only grows, so that one that
-/// cannot be read is as old as those behind it.
+/// Counts the leading records older than `before_ms`. Deadline time is monotonic, so an unreadable
+/// record is at least as old as its successors.
 fn old(records: &[io::Result<Option<Arc<AuditRecord>>>], before_ms: u64) -> u16 {
     let is_old = |read: &io::Result<Option<Arc<AuditRecord>>>| matches!(read, Ok(Some(record)) if record.deadline_ms < before_ms);
     let newest = records.iter().rposition(is_old);

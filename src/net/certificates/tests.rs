@@ -1,4 +1,4 @@
-//! What is taken up of changing files, and when.
+//! Tests of certificate reloading.
 
 use super::*;
 use crate::net::testing::{Authority, Shelf};
@@ -12,12 +12,12 @@ impl Watched {
     fn start(shelf: Shelf) -> Self {
         let certificates = Certificates::load("opamp", &shelf.tls()).expect("a good pair");
         Self {
-            certificates: certificates.expect("TLS is stated"),
+            certificates: certificates.expect("TLS is configured"),
             shelf,
         }
     }
 
-    /// Looks, and tells whether other certificates are in use than before.
+    /// Checks the files. Also returns whether the certificates in use have changed.
     fn look(&self, is_complete: bool) -> (Look, bool) {
         let before = self.certificates.current();
         let look = self.certificates.look(is_complete);
@@ -27,7 +27,7 @@ impl Watched {
 }
 
 #[test]
-fn a_new_pair_is_taken_up_once_it_stays() {
+fn a_new_pair_is_loaded_once_it_is_stable() {
     let authority = Authority::new();
     let watched = Watched::start(Shelf::new(&authority.sign("a.example")));
     assert_eq!(watched.look(false), (Look::Same, false));
@@ -41,7 +41,7 @@ fn a_new_pair_is_taken_up_once_it_stays() {
 }
 
 #[test]
-fn a_signal_takes_up_at_once() {
+fn sighup_reloads_immediately() {
     let authority = Authority::new();
     let watched = Watched::start(Shelf::new(&authority.sign("a.example")));
     watched.shelf.put(&authority.sign("a.example"));
@@ -59,11 +59,11 @@ fn a_bad_pair_is_refused_once_and_the_old_one_stays() {
         .write("cert.pem", authority.sign("a.example").certificate);
     assert_eq!(watched.look(false), (Look::Waiting, false));
     assert_eq!(watched.look(false), (Look::Refused, false));
-    assert_eq!(watched.look(false), (Look::Same, false), "said once");
+    assert_eq!(watched.look(false), (Look::Same, false), "logged only once");
     assert_eq!(
         watched.look(true),
         (Look::Refused, false),
-        "who asks is told"
+        "SIGHUP logs the error again"
     );
     watched.shelf.put(&old);
     assert_eq!(watched.look(false), (Look::Same, false));
@@ -72,7 +72,7 @@ fn a_bad_pair_is_refused_once_and_the_old_one_stays() {
 }
 
 #[test]
-fn a_file_that_is_gone_is_told_once_and_forgiven() {
+fn a_missing_file_is_reported_once_and_loaded_when_it_returns() {
     let authority = Authority::new();
     let watched = Watched::start(Shelf::new(&authority.sign("a.example")));
     std::fs::remove_file(watched.shelf.path("key.pem")).unwrap();
@@ -85,10 +85,10 @@ fn a_file_that_is_gone_is_told_once_and_forgiven() {
 }
 
 #[test]
-fn a_turned_link_is_seen() {
+fn a_changed_symlink_is_detected() {
     let authority = Authority::new();
     let shelf = Shelf::new(&authority.sign("a.example"));
-    // as Kubernetes mounts a secret: files are links into a directory, which is a link itself
+    // Kubernetes mounts a secret as symlinks into a directory that is itself a symlink.
     for name in ["one", "two"] {
         let pair = authority.sign("a.example");
         std::fs::create_dir(shelf.path(name)).unwrap();
@@ -108,7 +108,7 @@ fn a_turned_link_is_seen() {
 }
 
 #[test]
-fn authorities_of_clients_are_taken_up_too() {
+fn client_cas_are_reloaded() {
     let authority = Authority::new();
     let shelf = Shelf::new(&authority.sign("a.example"));
     shelf.write("ca.pem", &authority.pem);

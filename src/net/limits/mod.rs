@@ -1,6 +1,4 @@
-//! What a socket may cost before it has earned anything, the same for every listener. It knows no HTTP.
-//!
-//! Those that wait are cut, the longest first, when there are too many; a peer takes what it is sent within a time.
+//! Limits shared by all listeners: connection slots with eviction, and a write timeout.
 
 mod seats;
 mod unread;
@@ -10,18 +8,18 @@ pub use unread::Unread;
 
 use crate::telemetry::names;
 
-/// Why a connection was cut before it cost more.
+/// The reason why the server closed a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cut {
-    /// It brought no whole request within its time.
+    /// The peer sent no complete request in time.
     Silent,
-    /// Others needed its place, or there was none.
+    /// The connection was evicted, or no slot was free.
     Crowded,
-    /// Its peer took nothing of an answer within its time.
+    /// The peer stopped reading.
     Unread,
 }
 
-/// Counts a connection of a listener that was cut.
+/// Counts a connection that the server closed.
 pub fn cut(door: &'static str, why: Cut) {
     let reason = match why {
         Cut::Silent => "silent",

@@ -1,5 +1,7 @@
-//! A bound on connections that lets newcomers in: when all seats are taken, the one that has waited longest for its
-//! peer to ask for something is cut. Whoever asks at once is served however many others say nothing.
+//! Limits the number of connections by evicting idle ones.
+//!
+//! When all slots are taken, a new connection replaces the one that has been idle longest. Silent
+//! connections therefore cannot lock out a client that sends its request promptly.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{Cut, cut};
 
-/// The seats of one listener.
+/// The connection slots of one listener.
 #[derive(Debug)]
 pub struct Seats {
     door: &'static str,
@@ -20,9 +22,9 @@ pub struct Seats {
 #[derive(Debug, Default)]
 struct State {
     taken: usize,
-    /// Counts up each time that somebody begins to wait.
+    /// Incremented whenever a connection becomes idle.
     turn: u64,
-    /// Who waits, the longest first.
+    /// The idle connections, longest idle first.
     waiting: BTreeMap<u64, CancellationToken>,
 }
 
@@ -34,7 +36,7 @@ impl State {
     }
 }
 
-/// The seat of one connection; free again when it is dropped.
+/// The slot of one connection, released on drop.
 #[derive(Debug)]
 pub struct Seat {
     seats: Arc<Seats>,
@@ -42,17 +44,17 @@ pub struct Seat {
     turn: Mutex<Turn>,
 }
 
-/// What its peer waits for, or we for it.
+/// Tracks whether a connection is idle or busy.
 #[derive(Debug)]
 struct Turn {
-    /// Its place among those that wait; none while it is served.
+    /// The key among the idle connections, or `None` while busy.
     place: Option<u64>,
-    /// Calls that are answered at this moment.
+    /// The number of requests in progress.
     calls: usize,
 }
 
 impl Seats {
-    /// So many seats; `door` names the listener in metrics.
+    /// Creates `max` slots. `door` is the label in metrics.
     pub fn new(door: &'static str, max: usize) -> Arc<Self> {
         Arc::new(Self {
             door,
@@ -61,12 +63,12 @@ impl Seats {
         })
     }
 
-    /// How many are taken.
+    /// Returns the number of slots in use.
     pub fn taken(&self) -> usize {
         self.state.lock().taken
     }
 
-    /// A seat for a connection that has not asked for anything yet; none when all others are being served.
+    /// Takes a slot for a new, idle connection. Returns `None` if all slots hold busy connections.
     pub fn take(self: &Arc<Self>) -> Option<Seat> {
         let mut state = self.state.lock();
         if state.taken >= self.max {
@@ -90,12 +92,12 @@ impl Seats {
 }
 
 impl Seat {
-    /// Ends when the seat was given to somebody else.
+    /// Returns a token that is cancelled when the connection is evicted.
     pub fn cut(&self) -> CancellationToken {
         self.cut.clone()
     }
 
-    /// The peer has asked for something.
+    /// Marks the start of a request. A busy connection is not evicted.
     pub fn serve(&self) {
         let mut turn = self.turn.lock();
         turn.calls += 1;
@@ -104,7 +106,7 @@ impl Seat {
         }
     }
 
-    /// The peer has its answer.
+    /// Marks the end of a request.
     pub fn wait(&self) {
         let mut turn = self.turn.lock();
         turn.calls = turn.calls.saturating_sub(1);
@@ -121,7 +123,7 @@ impl Drop for Seat {
         if let Some(place) = self.turn.get_mut().place {
             state.waiting.remove(&place);
         }
-        // whoever was cut has given up its seat already
+        // Eviction has released the slot already.
         if !self.cut.is_cancelled() {
             state.taken -= 1;
         }
@@ -137,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn the_longest_wait_ends_and_who_is_served_stays() {
+    fn the_longest_idle_connection_is_evicted() {
         let seats = Seats::new("test", 3);
         let [a, b, c] = [(); 3].map(|()| seats.take().expect("a seat"));
         a.serve();
@@ -154,21 +156,21 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_cut_in_the_middle_of_an_answer() {
+    fn a_busy_connection_is_never_evicted() {
         let seats = Seats::new("test", 2);
         let all = [(); 2].map(|()| seats.take().expect("a seat"));
         all.iter().for_each(Seat::serve);
         assert!(seats.take().is_none());
         all[0].wait();
         assert!(seats.take().is_some() && all[0].cut.is_cancelled());
-        // its task has not noticed yet
+        // The evicted task has not noticed yet.
         all[0].serve();
         all[0].wait();
         assert_eq!(seats.state.lock().waiting.len(), 0);
     }
 
     #[test]
-    fn a_connection_with_several_calls_waits_when_the_last_is_answered() {
+    fn a_connection_is_idle_after_its_last_request_ends() {
         let seats = Seats::new("test", 1);
         let seat = seats.take().expect("a seat");
         seat.serve();

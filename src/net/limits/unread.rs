@@ -1,5 +1,5 @@
-//! A byte stream whose peer has to take what it is sent: a write that gets nowhere for a time fails. Otherwise an
-//! answer that nobody reads is held for as long as its peer likes.
+//! A write timeout for streams. Without it, a peer that stops reading keeps a response in memory
+//! indefinitely.
 
 use std::io;
 use std::pin::Pin;
@@ -17,12 +17,13 @@ pub struct Unread<S> {
     stream: S,
     door: &'static str,
     limit: Duration,
-    /// Runs while a write gets nowhere.
+    /// Runs while a write is blocked.
     stalled: Option<Pin<Box<Sleep>>>,
 }
 
 impl<S> Unread<S> {
-    /// A write that gets nowhere for `limit` fails; `door` names the listener in metrics.
+    /// Wraps `stream` so that a write fails after `limit` without progress. `door` is the label in
+    /// metrics.
     pub fn new(stream: S, limit: Duration, door: &'static str) -> Self {
         Self {
             stream,
@@ -112,15 +113,18 @@ mod tests {
             }
         };
         let (written, ()) = tokio::join!(stream.write_all(&[7; 100]), slow);
-        written.expect("somebody reads");
+        written.expect("the peer reads");
         assert!(stream.stalled.is_none());
     }
 
     #[tokio::test]
-    async fn a_peer_that_stops_reading_is_given_up() {
+    async fn a_write_times_out_if_the_peer_stops_reading() {
         let (_peer, stream) = tokio::io::duplex(10);
         let mut stream = Unread::new(stream, Duration::from_millis(10), "test");
-        let failed = stream.write_all(&[7; 100]).await.expect_err("nobody reads");
+        let failed = stream
+            .write_all(&[7; 100])
+            .await
+            .expect_err("the peer does not read");
         assert_eq!(failed.kind(), io::ErrorKind::TimedOut);
     }
 }

@@ -1,10 +1,10 @@
-//! What files are taken, and what is said about others.
+//! Tests of loading PEM files and of the error messages.
 
 use super::*;
 use crate::net::testing::{Authority, Shelf};
 
 fn made(tls: &Tls) -> Result<Validity, TlsError> {
-    let files = Files::of("opamp", tls).expect("TLS is stated");
+    let files = Files::of("opamp", tls).expect("TLS is configured");
     let (settings, validity) = files.settings(&files.read()?)?;
     assert_eq!(settings.alpn_protocols, [&b"h2"[..], b"http/1.1"]);
     Ok(validity)
@@ -16,7 +16,7 @@ fn refused(shelf: &Shelf, tls: &Tls) -> String {
 }
 
 #[test]
-fn a_pair_is_taken_with_and_without_authorities_of_clients() {
+fn a_pair_loads_with_and_without_client_cas() {
     let authority = Authority::new();
     let shelf = Shelf::new(&authority.sign("a.example"));
     let validity = made(&shelf.tls()).expect("a good pair");
@@ -31,7 +31,7 @@ fn a_pair_is_taken_with_and_without_authorities_of_clients() {
 }
 
 #[test]
-fn what_cannot_be_used_is_named_with_its_key_and_file() {
+fn errors_name_the_configuration_key_and_the_file() {
     let authority = Authority::new();
     let (pair, other) = (authority.sign("a.example"), authority.sign("b.example"));
     let shelf = Shelf::new(&pair);
@@ -39,8 +39,8 @@ fn what_cannot_be_used_is_named_with_its_key_and_file() {
     shelf.write("key.pem", &other.key);
     assert_eq!(
         refused(&shelf, &tls),
-        "`opamp.tls.cert_file` (D/cert.pem) does not match `opamp.tls.key_file` (D/key.pem): the certificate is of \
-         another key"
+        "`opamp.tls.cert_file` (D/cert.pem) does not match `opamp.tls.key_file` (D/key.pem): \
+         the certificate belongs to a different key"
     );
     shelf.write("key.pem", "not a key");
     let no_key = "`opamp.tls.key_file` (D/key.pem) holds no private key in PEM that can be read without a password";
@@ -62,7 +62,7 @@ fn what_cannot_be_used_is_named_with_its_key_and_file() {
         "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n",
     );
     let not_one = refused(&shelf, &tls);
-    assert!(not_one.ends_with("holds something that is no certificate"));
+    assert!(not_one.ends_with("contains an invalid certificate"));
     shelf.write("cert.pem", pair.certificate.repeat(CERTIFICATES_MAX + 1));
     assert!(refused(&shelf, &tls).ends_with("holds more than 1000 certificates"));
     shelf.write("cert.pem", vec![b'x'; 1024 * 1024 + 1]);
@@ -75,7 +75,7 @@ fn what_cannot_be_used_is_named_with_its_key_and_file() {
 }
 
 #[test]
-fn authorities_of_clients_have_to_be_there() {
+fn an_empty_client_ca_file_is_an_error() {
     let shelf = Shelf::new(&Authority::new().sign("a.example"));
     shelf.write("ca.pem", "");
     let tls = Tls {

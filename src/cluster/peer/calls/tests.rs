@@ -1,4 +1,4 @@
-//! The bytes of calls and answers: nodes of two versions speak while a cluster is upgraded.
+//! Golden bytes of calls and responses.
 
 use ampora_raft::ids::Fence;
 use ampora_storage::codec::{Kind, encode_message};
@@ -138,9 +138,9 @@ fn body(kind: Kind, value: &impl Serialize) -> String {
     hex::encode(&bytes[9..bytes.len() - 4])
 }
 
-/// Nodes of two versions understand each other while a cluster is upgraded: lines are added, none is changed.
+/// Different versions communicate during an upgrade, so add lines but never change one.
 #[test]
-fn the_bytes_of_calls_and_answers_stay() {
+fn the_encoding_of_calls_and_responses_is_stable() {
     let calls = calls().map(|call| body(Kind::PeerCall, &call));
     assert_eq!(calls, CALLS.map(str::to_owned));
     let answers = answers().map(|answer| body(Kind::PeerAnswer, &answer));
@@ -179,7 +179,7 @@ const ANSWERS: [&str; 17] = [
 ];
 
 #[test]
-fn a_secret_is_not_shown() {
+fn debug_output_omits_the_secret() {
     let [_, _, redeem, ..] = calls();
     assert!(!format!("{redeem:?}").contains("secret"));
 }

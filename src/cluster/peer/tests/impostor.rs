@@ -1,4 +1,4 @@
-//! A node that answers wrongly, or is not who it shows to be: calls to it fail, and that is all.
+//! Tests with a peer that sends invalid responses or presents a stolen certificate.
 
 use std::io;
 use std::net::SocketAddr;
@@ -23,27 +23,27 @@ use crate::cluster::peer::trust::server_settings;
 use crate::net;
 use crate::tasks::Tasks;
 
-/// What is done instead of an answer.
+/// The fault to inject into a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Misdeed {
     None,
     /// Another call is answered.
     Unasked,
-    /// More is announced than may be said.
+    /// The announced length exceeds the limit.
     Oversize,
-    /// No frame at all.
+    /// The frame kind is invalid.
     Nonsense,
-    /// Something is asked back.
+    /// A call is sent instead of a response.
     Call,
-    /// Half of the answer, and the end.
+    /// The response is truncated and the connection closed.
     Cut,
     /// A whole frame that cannot be decoded.
     Garbage,
-    /// A whole answer to another question.
+    /// A valid response of the wrong type.
     Other,
 }
 
-/// What does it.
+/// A peer that injects faults.
 struct Impostor {
     address: SocketAddr,
     misdeed: Arc<Mutex<Misdeed>>,
@@ -109,7 +109,7 @@ impl Impostor {
 }
 
 impl Misdeed {
-    /// What is sent to answer an exchange.
+    /// Returns the bytes to send in response to a poll.
     async fn bytes(self, number: u64) -> Vec<u8> {
         let exchanged = PeerAnswer::Exchanged(Exchanged {
             status: 200,
@@ -141,7 +141,7 @@ impl Misdeed {
 }
 
 #[tokio::test]
-async fn an_answer_that_makes_no_sense_costs_a_call() {
+async fn an_invalid_response_fails_only_its_call() {
     let (one, two) = pair().await;
     let settings = server_settings(&two.key, two.trust.clone()).expect("settings");
     let impostor = Impostor::with(settings).await;
@@ -175,7 +175,7 @@ async fn an_answer_that_makes_no_sense_costs_a_call() {
 }
 
 #[tokio::test]
-async fn a_certificate_without_its_key_is_worth_nothing() {
+async fn a_certificate_without_its_private_key_is_rejected() {
     let (one, two) = pair().await;
     let thief = node(3).await;
     let shown = CertifiedKey::new(

@@ -1,4 +1,4 @@
-//! The log of a node over restarts: what is dropped, what stays, and what time did meanwhile.
+//! Tests of audit retention and deadline time across restarts.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -30,7 +30,7 @@ impl Timings for Deaf {
     fn proposed(&self, _took: Duration) {}
 }
 
-/// Clocks that tests set; boot time begins anew with each start.
+/// A manually set clock. Boot time restarts at zero with each start.
 #[derive(Default)]
 struct Set {
     boot_ms: AtomicU64,
@@ -47,7 +47,7 @@ impl Clock for Set {
     }
 }
 
-/// Starts the log on this disk when the wall clock says so, as a node does before it serves.
+/// Starts the log on `kv` at the given wall time and records the downtime.
 async fn start(kv: &CrashKv, wall_ms: u64) -> Consensus {
     let kv: Arc<dyn Kv> = Arc::new(kv.clone());
     let flusher = Flusher::start(kv.clone(), untimed()).expect("starts");
@@ -96,7 +96,7 @@ fn run<T>(test: impl Future<Output = T>) -> T {
     runtime.block_on(Runtime::scope(7, test))
 }
 
-/// The chain as the store has it: numbers in order, each hash over the one before.
+/// Verifies the stored hash chain and returns its first and last sequence numbers.
 async fn whole(consensus: &Consensus) -> (u64, u64) {
     let head = consensus.view().fleet.audit().clone();
     let mut previous = None;
@@ -110,7 +110,7 @@ async fn whole(consensus: &Consensus) -> (u64, u64) {
     (head.first, head.last)
 }
 
-/// Drops one step as the holder of the lease would; whether it was a whole one.
+/// Performs one retention step. Returns whether it removed the maximum number of records.
 async fn trim(
     consensus: &Consensus,
     node: NodeId,
@@ -174,7 +174,7 @@ fn the_time_that_a_node_was_off_counts_for_deadlines() {
         let passed = now_ms(&second) - before;
         assert!((3_600_000..3_600_500).contains(&passed), "{passed}");
         second.shutdown().await;
-        // a clock that went back
+        // The wall clock has gone backward.
         let third = start(&kv, hours(1)).await;
         let passed = now_ms(&third) - before;
         assert!((3_600_000..3_601_000).contains(&passed), "{passed}");
@@ -183,7 +183,7 @@ fn the_time_that_a_node_was_off_counts_for_deadlines() {
 }
 
 #[test]
-fn a_record_that_cannot_be_read_is_as_old_as_those_behind_it() {
+fn an_unreadable_record_is_as_old_as_its_successors() {
     let record = |deadline_ms| {
         let record = AuditRecord {
             seq: 1,

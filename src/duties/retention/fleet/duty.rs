@@ -1,4 +1,4 @@
-//! What is due, as a value: a fleet and its time go in, the next proposal comes out. It knows no clock and no log.
+//! The pure retention planner: computes the next proposal from the fleet and its time.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,28 +11,29 @@ use ampora_raft::records::{AgentRecord, Session};
 
 use crate::duties::retention::exported::Exported;
 
-/// Records looked at before other tasks get their turn: some milliseconds.
+/// The number of records scanned before yielding, which takes a few milliseconds.
 const LOOKED_AT_MAX: usize = 4_096;
 
-/// How long agents stay known when nothing is configured: a week, and a day for bare ones.
+/// The default retention of disconnected agents: one week.
 const FORGET_DEFAULT_MS: u64 = 604_800_000;
 
-/// Agents without a configuration or a label never stay longer than this.
+/// The maximum retention of agents without a configuration or label.
 const BARE_MAX_MS: u64 = 86_400_000;
 
-/// Beyond the liveness of a dead owner: the time in which its agents are expected elsewhere.
+/// The time, in addition to the liveness TTL, that the agents of a dead node get to reconnect.
 const RETURN_MS: u64 = 30_000;
 
-/// An upload that no version came to use stays this long at least.
+/// The minimum retention of an upload that no version uses.
 const STAGED_KEPT_MS: u64 = 3_600_000;
 
-/// Dispatches among which some may wait for Postgres beyond their time: half of those that there may be.
+/// Above this many dispatches, expired ones no longer wait for their export to Postgres.
 const DISPATCHES_WAITING_MAX: usize = DISPATCHES_MAX / 2;
 
-/// What the configuration says.
+/// The configured retention rules.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Rules {
-    /// Fleet time after which an agent that is gone is forgotten, and the same for bare ones; `None` is never.
+    /// The retention of disconnected agents in fleet time: in general, and without a configuration
+    /// or label. `None` keeps them forever.
     forget: Option<(u64, u64)>,
     /// `dispatch.ownership_ttl_seconds`.
     ttl_ms: u64,
@@ -58,25 +59,25 @@ impl Rules {
         self.ttl_ms.saturating_add(RETURN_MS)
     }
 
-    /// Between two passes: a minute, less where agents are to be forgotten sooner.
+    /// Returns the interval between passes: one minute, or less for short retention periods.
     pub(crate) fn period(self) -> Duration {
         let shortest_ms = self.forget.map_or(u64::MAX, |(_, bare_ms)| bare_ms / 4);
         Duration::from_millis(shortest_ms.clamp(1_000, 60_000))
     }
 }
 
-/// What a look at the fleet found.
+/// The result of one planning step.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Step {
-    /// To be proposed.
+    /// Propose this removal.
     Propose(Retention),
-    /// Nothing yet; there is more to look at.
+    /// The step found nothing to remove, and the pass continues.
     Looked,
     /// The pass is over.
     Done,
 }
 
-/// Where a pass is.
+/// The position of a pass.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Stage {
     /// Agents after this one.
@@ -89,19 +90,20 @@ enum Stage {
     Over,
 }
 
-/// The duty between its steps.
+/// The state of the planner between steps.
 #[derive(Debug)]
 pub(super) struct Duty {
     rules: Rules,
     exported: Exported,
-    /// When incarnations that are over, and have agents yet, were first found so; no more than there are such agents.
+    /// The time at which each ended epoch that still has sessions was first seen. Bounded by the
+    /// number of agents.
     over: BTreeMap<(NodeId, Epoch), u64>,
-    /// The same as the pass before left it.
+    /// The same map from the previous pass.
     over_before: BTreeMap<(NodeId, Epoch), u64>,
     stage: Stage,
-    /// What an entry had no rows for is proposed again.
+    /// A proposal to repeat because it reached the row limit of an entry.
     again: Option<Retention>,
-    /// A fleet time with the index that the fleet had then: what was uploaded before it is as old.
+    /// A fleet time and the log index at that time. Uploads up to that index are at least that old.
     uploads: Option<(u64, u64)>,
 }
 
@@ -125,12 +127,13 @@ impl Duty {
         self.over_before = std::mem::take(&mut self.over);
     }
 
-    /// A proposal was applied; `more` says that it left some of what it asked for.
+    /// Records that a proposal was applied. `more` means that it must be repeated.
     pub(super) fn answered(&mut self, given: Retention, more: bool) {
         self.again = more.then_some(given);
     }
 
-    /// Finished deliveries that left the fleet with a proposal, and that Postgres was not known to have.
+    /// Counts the finished deliveries that a proposal removed before they were known to be
+    /// exported.
     pub(super) fn overdue(&self, before: &Fleet, after: &Fleet, given: &Retention) -> u64 {
         let Retention::RetireDispatches { dispatches } = given else {
             return 0;
@@ -146,7 +149,7 @@ impl Duty {
         finished.sum()
     }
 
-    /// Looks on.
+    /// Advances the pass by one step.
     pub(super) fn next(&mut self, fleet: &Fleet, index: u64, now_ms: u64) -> Step {
         if let Some(given) = self.again.take() {
             return Step::Propose(given);
@@ -176,8 +179,8 @@ impl Duty {
         }
     }
 
-    /// The next finished dispatches that have had their time. Those that Postgres has not got wait for it; where there is
-    /// no room for all of them, the oldest do not.
+    /// Returns the next expired dispatches. Unexported ones are included only above the limit,
+    /// oldest first.
     fn due_dispatches(&self, fleet: &Fleet, now_ms: u64) -> Vec<DispatchId> {
         let mut kept: usize = 0;
         let (mut due, mut waiting) = (Vec::new(), Vec::new());
@@ -191,7 +194,7 @@ impl Duty {
             }
         }
         let excess = (kept + waiting.len()).saturating_sub(DISPATCHES_WAITING_MAX);
-        // the newest come first
+        // `waiting` is ordered newest first.
         due.extend(waiting.into_iter().rev().take(excess));
         due.truncate(DISPATCHES_STEP);
         due
@@ -238,7 +241,8 @@ impl Duty {
         }
     }
 
-    /// How long the incarnation that had a session has been known to be over: of one that began anew the fleet has no time.
+    /// Returns for how long the epoch of a session has been known to be over. The fleet does not
+    /// record that time for a restarted node.
     fn over_for_ms(&mut self, session: Session, now_ms: u64) -> u64 {
         let incarnation = (session.node, session.epoch);
         let before = self.over_before.get(&incarnation).copied();
@@ -265,7 +269,8 @@ impl Duty {
         Step::Looked
     }
 
-    /// Uploads have no fleet time: what stands in the log before an index that the fleet had long ago is older.
+    /// Finds expired uploads. They have no timestamp, so their age is inferred from their log
+    /// index.
     fn uploads(&mut self, fleet: &Fleet, index: u64, now_ms: u64) -> Step {
         let Some(oldest) = fleet.oldest_staged_index() else {
             self.uploads = None;

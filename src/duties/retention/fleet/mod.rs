@@ -1,8 +1,7 @@
-//! The duty of retention: proposes that what has had its time leaves the fleet. It says where to look; whether
-//! something goes is decided by `apply`.
+//! Removes expired data from the fleet. This duty proposes candidates, and `apply` makes the final
+//! decision.
 //!
-//! Every pass goes through the collections one after the other, a bounded number of records at a time, and proposes
-//! nothing when there is nothing to do.
+//! Each pass scans the collections in bounded steps. It makes no proposal if nothing has expired.
 
 mod duty;
 #[cfg(test)]
@@ -19,7 +18,7 @@ use crate::duties::leases::LeaseGuard;
 use crate::duties::retention::exported::Exported;
 use crate::telemetry::history::Dropped;
 
-/// Between two entries of this duty: operators and agents come first.
+/// The pause between proposals, which gives operators and agents priority.
 const ENTRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// Performs the duty while the lease is held.
@@ -33,7 +32,7 @@ pub(crate) async fn perform(lease: LeaseGuard, rules: Rules, exported: Exported)
     }
 }
 
-/// Goes through the whole fleet once. A proposal that fails ends the pass; the next one begins anew.
+/// Scans the whole fleet once. A failed proposal ends the pass, and the next one starts over.
 async fn pass(lease: &LeaseGuard, duty: &mut Duty) {
     let consensus = &lease.server().consensus;
     duty.begin();
@@ -58,7 +57,7 @@ async fn pass(lease: &LeaseGuard, duty: &mut Duty) {
     }
 }
 
-/// Proposes, and says whether the entry left some of it; `None` when it was not applied.
+/// Submits a proposal. Returns whether it must be repeated, or `None` if it failed.
 async fn propose(lease: &LeaseGuard, given: Retention) -> Option<bool> {
     let what = name(&given);
     let server = lease.server();
@@ -72,7 +71,7 @@ async fn propose(lease: &LeaseGuard, given: Retention) -> Option<bool> {
                 return None;
             };
             if count > 0 {
-                tracing::info!(what, count, "what has had its time left the fleet");
+                tracing::info!(what, count, "removed expired data from the fleet");
             }
             Some(more)
         }

@@ -1,4 +1,4 @@
-//! Each collection stays small as fleet time passes, and an idle fleet is left alone.
+//! Tests that each collection stays bounded over time and that an idle fleet causes no entries.
 
 use std::time::Duration;
 
@@ -26,7 +26,7 @@ const MINUTE_MS: u64 = 60_000;
 const HOUR_MS: u64 = 3_600_000;
 const DAY_MS: u64 = 24 * HOUR_MS;
 
-/// A fleet with its duty, in a time that tests let pass.
+/// A fleet and its retention planner, with simulated time.
 struct World {
     fleet: Fleet,
     index: u64,
@@ -35,7 +35,7 @@ struct World {
     duty: Duty,
     /// Entries that the duty made.
     entries: usize,
-    /// Deliveries that left before Postgres had them.
+    /// Deliveries removed before they were exported.
     overdue: u64,
 }
 
@@ -136,7 +136,7 @@ impl World {
         assert_eq!(released, OpOutcome::Done);
     }
 
-    /// An order that an agent may get, whose time is over.
+    /// Creates a dispatch and lets it expire.
     fn order(&mut self, n: u64) {
         let order = Proposal::CreateDispatch(CreateDispatch {
             action: Action::Restart,
@@ -183,7 +183,7 @@ impl World {
         panic!("a pass does not end");
     }
 
-    /// Lets time pass with a pass at each step.
+    /// Advances time and runs a pass at each step.
     fn wait(&mut self, ms: u64, step_ms: u64) {
         for _ in 0..ms / step_ms {
             self.now_ms += step_ms;
@@ -197,7 +197,7 @@ fn uid(n: u128) -> InstanceUid {
 }
 
 #[test]
-fn an_agent_that_comes_with_a_new_uid_each_time_leaves_one() {
+fn abandoned_uids_are_forgotten() {
     let mut world = World::new(None);
     for n in 1..=10_000 {
         world.come(n);
@@ -211,13 +211,13 @@ fn an_agent_that_comes_with_a_new_uid_each_time_leaves_one() {
     assert_eq!(world.fleet.agent_records_len(), 1);
     assert!(
         world.fleet.agent_record(uid(10_000)).is_some(),
-        "the one that is there"
+        "the connected agent"
     );
     assert!(world.entries < 100, "{} entries", world.entries);
 }
 
 #[test]
-fn an_agent_with_a_label_stays_a_week_and_one_whose_node_died_counts_from_its_return() {
+fn labeled_agents_stay_a_week_and_agents_of_a_dead_node_get_time_to_reconnect() {
     let mut world = World::new(None);
     for n in 1..=3 {
         world.come(n);
@@ -228,7 +228,7 @@ fn an_agent_with_a_label_stays_a_week_and_one_whose_node_died_counts_from_its_re
         labels: vec![label],
     }));
     world.go(1);
-    // the duty has been at it for long when the node dies
+    // The duty has been running for a while when the node dies.
     world.wait(HOUR_MS, MINUTE_MS);
     world.register();
     world.come(3);
@@ -250,7 +250,7 @@ fn an_agent_with_a_label_stays_a_week_and_one_whose_node_died_counts_from_its_re
 }
 
 #[test]
-fn zero_is_never_and_a_number_is_for_all() {
+fn zero_disables_forgetting_and_other_values_set_the_retention() {
     let mut world = World::new(Some(0));
     world.come(1);
     world.go(1);
@@ -273,7 +273,7 @@ fn zero_is_never_and_a_number_is_for_all() {
 }
 
 #[test]
-fn versions_stay_few() {
+fn the_number_of_versions_is_bounded() {
     let mut world = World::new(None);
     for n in 0..200 {
         let hash = world.stage(n);
@@ -294,12 +294,12 @@ fn versions_stay_few() {
     assert_eq!(
         bodies.count(),
         2 * VERSIONS_KEPT,
-        "bodies of versions that are there"
+        "bodies of the remaining versions"
     );
 }
 
 #[test]
-fn finished_dispatches_and_keys_leave() {
+fn finished_dispatches_and_keys_are_removed() {
     let mut world = World::new(None);
     world.come(1);
     for n in 0..3_000 {
@@ -332,7 +332,7 @@ fn finished_dispatches_and_keys_leave() {
 }
 
 #[test]
-fn deliveries_wait_for_postgres_while_there_is_room_and_are_counted_beyond_it() {
+fn deliveries_wait_for_export_up_to_a_limit_and_losses_are_counted() {
     let mut world = World::new(None);
     world.duty = Duty::new(Rules::new(None, TTL), Exported::new(true));
     world.come(1);
@@ -362,7 +362,7 @@ fn deliveries_wait_for_postgres_while_there_is_room_and_are_counted_beyond_it() 
 }
 
 #[test]
-fn uploads_that_no_version_used_leave_after_an_hour() {
+fn unused_uploads_are_removed_after_an_hour() {
     let mut world = World::new(None);
     for n in 0..600 {
         world.stage(n);
@@ -405,7 +405,7 @@ fn nothing_is_proposed_when_there_is_nothing_to_do() {
 }
 
 #[test]
-fn agents_whose_owner_died_are_noted_by_who_finds_them_gone() {
+fn retention_records_the_disconnect_of_agents_whose_owner_died() {
     run(async {
         let nodes = Nodes::start(2).await;
         let mut agent = Speaker::new(nodes.node(2), 1, 10);
@@ -424,7 +424,7 @@ fn agents_whose_owner_died_are_noted_by_who_finds_them_gone() {
                 lease.server().history.take_all();
                 let view = lease.server().consensus.view();
                 duty.begin();
-                // owners that died are expected back for a while from when they are first found dead
+                // The grace period starts when a pass first sees the dead owner.
                 while duty.next(&view.fleet, 1, now_ms) != Step::Done {}
                 let returned_ms = now_ms + DAY_MS;
                 duty.begin();
