@@ -1,6 +1,6 @@
-# One gate, two verbs: `verify` reads, `fix` edits. `test` installs what the tests need and runs all of them.
+# `verify` checks the sources and `fix` edits them. `test` installs what the tests need and runs them. See docs/testing.md.
 .DEFAULT_GOAL := verify
-.PHONY: verify fmt clippy doc tidy policy advisories lock fix test interop fuzz chaos chaos-ci nightly simulator field trouble hotpath hotpath-accept run demo
+.PHONY: verify fmt clippy doc tidy policy advisories lock fix clean test-build test interop fuzz chaos chaos-ci nightly simulator field trouble hotpath hotpath-accept run demo
 
 TARGET := $(or $(CARGO_TARGET_DIR),target)
 DENY_VERSION := 0.20.2
@@ -9,7 +9,9 @@ FUZZ_VERSION := 0.13.2
 FUZZER := $(TARGET)/tools/cargo-fuzz-$(FUZZ_VERSION)/bin/cargo-fuzz
 FUZZ_SECONDS ?= 30
 # More than there are cores: most tests wait for other processes.
-TEST_THREADS ?= --test-threads 6
+export RUST_TEST_THREADS ?= 6
+# System tests that `nightly` runs and `test` leaves out.
+NIGHTLY_TESTS := crash::power_cuts:: interop::schemathesis::
 
 verify: lock fmt clippy doc tidy policy
 
@@ -26,7 +28,7 @@ doc:
 tidy:
 	cargo test --locked --test tidy
 
-# Advisories are a target of their own: they need a database that not every place can reach.
+# Advisories are a separate target, because they need network access to a database.
 policy: $(DENY)
 	$(DENY) check bans licenses sources
 
@@ -34,11 +36,11 @@ policy: $(DENY)
 advisories: $(DENY)
 	.ci/advisories $(DENY)
 
-# Built once per checkout, beside everything else that is built.
+# Tools run for seconds, so they are not worth the minutes of an optimized build.
 $(DENY):
-	cargo install cargo-deny --version $(DENY_VERSION) --locked --root $(TARGET)/tools/cargo-deny-$(DENY_VERSION)
+	CARGO_PROFILE_DEV_DEBUG=0 cargo install --debug --target-dir $(TARGET)/tools/build cargo-deny --version $(DENY_VERSION) --locked --root $(TARGET)/tools/cargo-deny-$(DENY_VERSION)
 
-# The lock file says what the manifests say.
+# Checks that the lock files match the manifests.
 lock:
 	cargo metadata --locked --format-version 1 > /dev/null
 	cargo metadata --locked --format-version 1 --manifest-path tests/fuzz/Cargo.toml > /dev/null
@@ -49,29 +51,39 @@ fix:
 	AMPORA_REWRITE=1 cargo test --test tidy generated
 	AMPORA_REWRITE=1 cargo test --test conformance
 
-test: tests/interop/build.sh tests/listeners/proxies.sh tests/postgres/servers.sh
+# Removes the build output of this repository's crates, and keeps that of dependencies.
+clean:
+	cargo clean --workspace
+	cargo clean --workspace --profile dist
+	CARGO_TARGET_DIR=$(TARGET)/sim cargo clean --workspace --profile sim
+	rm -rf $(TARGET)/tmp
+
+test-build:
 	tests/interop/build.sh
 	tests/listeners/proxies.sh
 	tests/postgres/servers.sh
-	cargo test --workspace --locked
+	cargo test --workspace --locked --no-run
+
+test: test-build
+	cargo test --workspace --locked --no-fail-fast -- $(addprefix --skip ,$(NIGHTLY_TESTS))
 
 interop: tests/interop/build.sh
 	tests/interop/build.sh
-	cargo test --locked --test system -- interop:: $(TEST_THREADS)
+	cargo test --locked --test system -- interop::
 
-# Each target from the corpus that is kept; FUZZ_SECONDS=600 for a long look.
+# Fuzzes each target for FUZZ_SECONDS, starting from the stored corpus.
 fuzz: $(FUZZER)
 	FUZZER=$(FUZZER) tests/fuzz/run.sh $(FUZZ_SECONDS)
 
 $(FUZZER):
-	cargo install cargo-fuzz --version $(FUZZ_VERSION) --locked --root $(TARGET)/tools/cargo-fuzz-$(FUZZ_VERSION)
+	CARGO_PROFILE_DEV_DEBUG=0 cargo install --debug --target-dir $(TARGET)/tools/build cargo-fuzz --version $(FUZZ_VERSION) --locked --root $(TARGET)/tools/cargo-fuzz-$(FUZZ_VERSION)
 
-# Simulated clusters: SEEDS of them from FIRST on, and every mutant; or one, SEED, with its trace.
+# Simulates SEEDS clusters, starting at seed FIRST, and every mutant. With SEED, simulates one cluster and prints its trace.
 SEEDS ?= 200
 FIRST ?= 1
 SIMULATOR := $(TARGET)/sim/sim/ampora-chaos
 
-# A runtime that can be seeded is a build of its own of everything.
+# Tokio accepts a seed only with `tokio_unstable`, which needs a separate build.
 simulator:
 	CARGO_TARGET_DIR=$(TARGET)/sim RUSTFLAGS="--cfg tokio_unstable" \
 		cargo build --locked --profile sim -p ampora-chaos --bin ampora-chaos --features mutants
@@ -83,16 +95,17 @@ else
 	$(SIMULATOR) sweep --seeds $(SEEDS) --first $(FIRST) --mutants
 endif
 
-# The part that checks each change: ten seeds, every mutant, and two seeds that have to repeat to the byte.
+# For every change: ten seeds, every mutant, and two seeds that must give the same trace twice.
 CI_SEEDS ?= 10
 chaos-ci: simulator
 	$(SIMULATOR) same 1 2
 	$(SIMULATOR) sweep --seeds $(CI_SEEDS) --first 1 --mutants
 
-# What takes too long for every change; docs/testing.md says what each part would catch.
+# Checks that take too long for every change.
 NIGHTLY_SEEDS ?= 300
 NIGHTLY_FUZZ_SECONDS ?= 300
-nightly: simulator $(FUZZER) advisories
+nightly: test-build simulator $(FUZZER) advisories
+	cargo test --workspace --locked --test system -- $(NIGHTLY_TESTS)
 	$(SIMULATOR) same 1 2 3 4 5 6 7 8
 	$(SIMULATOR) sweep --seeds $(NIGHTLY_SEEDS) --first 1 --mutants
 	FUZZER=$(FUZZER) tests/fuzz/run.sh $(NIGHTLY_FUZZ_SECONDS)
@@ -103,13 +116,13 @@ field:
 	cargo build --locked --release -p ampora -p ampora-chaos --bin ampora --bin field
 	$(TARGET)/release/field $(FIELD)
 
-# What tests/history does to Postgres, while ten thousand agents report, one trouble after the other.
+# Runs the Postgres failures of tests/history one at a time, while ten thousand agents report.
 TROUBLE_AGENTS ?= 10000
 trouble: tests/postgres/servers.sh
 	tests/postgres/servers.sh
 	TROUBLE_AGENTS=$(TROUBLE_AGENTS) cargo test --locked --release --test system history::trouble -- --test-threads 1
 
-# Instructions of the hot path against the numbers that are kept.
+# Compares the instruction count of the hot path with the stored baseline.
 hotpath:
 	benches/hotpath/count.sh
 
