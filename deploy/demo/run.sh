@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# The main job, end to end, on this machine: a stock opampsupervisor with a stock collector connects to `ampora serve`,
-# is given a configuration through its group, applies it, and is restarted by command. Each step prints what is typed.
+# An end-to-end demo on this machine: a stock opampsupervisor with a stock collector connects to `ampora serve`, is
+# given a configuration through its group, applies it, and is restarted by command. Each step prints its commands.
 # Nothing is left running. When a step fails, the script says where the logs are.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
-readonly PATIENCE_SECONDS=60
+readonly TIMEOUT_SECONDS=60
 target="${CARGO_TARGET_DIR:-target}"
 case "$target" in /*) ;; *) target="$PWD/$target" ;; esac
 dir=""
@@ -14,7 +14,7 @@ supervisor=""
 step="start"
 number=0
 
-# --- what is printed ---
+# --- output ---
 
 step() {
 	step="$1"
@@ -24,7 +24,7 @@ step() {
 
 note() { printf '   %s\n' "$*"; }
 
-# show COMMAND…: prints a command as a person types it, runs it, and indents what it says
+# show COMMAND…: prints a command, runs it, and indents its output
 show() {
 	printf '\n   $'
 	printf ' %s' "$@" | sed 's/ \*/ '"'*'"'/'
@@ -75,7 +75,7 @@ trap finish EXIT
 trap 'exit 130' INT
 trap 'exit 143' TERM
 
-# until_true WHAT COMMAND…: looks until the command succeeds
+# until_true WHAT COMMAND…: polls until the command succeeds
 until_true() {
 	local what="$1" began=$SECONDS
 	shift
@@ -84,18 +84,18 @@ until_true() {
 			echo "The server has stopped." >&2
 			return 1
 		}
-		if [ $((SECONDS - began)) -ge "$PATIENCE_SECONDS" ]; then
-			echo "Waited $PATIENCE_SECONDS s in vain: $what." >&2
+		if [ $((SECONDS - began)) -ge "$TIMEOUT_SECONDS" ]; then
+			echo "Timed out after $TIMEOUT_SECONDS s waiting until $what." >&2
 			return 1
 		fi
 		sleep 0.2
 	done
 }
 
-# --- what is looked at ---
+# --- checks ---
 
-# says TEXT COMMAND…: whether the answer of a command holds a text, as JSON without blanks
-says() {
+# prints TEXT COMMAND…: whether the command's JSON output, without whitespace, contains TEXT
+prints() {
 	local text="$1"
 	shift
 	"$@" --output json | tr -d ' \n' | grep -qF -- "$text"
@@ -121,7 +121,7 @@ dir="$(mktemp -d "$target/demo-XXXXXX")"
 step "Start the server"
 cat >"$dir/ampora.yaml" <<'YAML'
 node: {data_dir: data}
-opamp: {listen: "127.0.0.1:0"} # any free port, so that the demo meets nothing that runs here
+opamp: {listen: "127.0.0.1:0"} # any free port, to avoid conflicts with running services
 admin: {listen: "127.0.0.1:0"}
 YAML
 # the server and every command below read the same file
@@ -152,12 +152,12 @@ YAML
 note "$ opampsupervisor --config supervisor.yaml"
 launch supervisor "$clients/opampsupervisor" --config supervisor.yaml
 supervisor="$launched"
-until_true "the agent is connected" says '"state":"connected"' ampora agents list
-until_true "the agent is healthy" says '"healthy":true' ampora agents list
+until_true "the agent is connected" prints '"state":"connected"' ampora agents list
+until_true "the agent is healthy" prints '"healthy":true' ampora agents list
 show ampora agents list
 uid="$(ampora agents list --output name)"
 
-step "Keep a configuration"
+step "Store a configuration"
 cat >"$dir/edge.yaml" <<'YAML'
 receivers:
   otlp: {protocols: {http: {endpoint: "127.0.0.1:0"}}}
@@ -171,25 +171,25 @@ cd "$dir"
 show cat edge.yaml
 show ampora configs put edge edge.yaml
 
-step "Give it to everybody"
+step "Assign it to all agents"
 show ampora groups put everyone --selector '*' --config edge
 
 step "The agent applies it"
-until_true "the agent has applied its configuration" says '"status":"applied"' ampora agents show "$uid"
-until_true "the agent runs what it should" says '"drifted":false' ampora agents show "$uid"
-until_true "the agent is healthy" says '"healthy":true' ampora agents show "$uid"
+until_true "the agent has applied its configuration" prints '"status":"applied"' ampora agents show "$uid"
+until_true "the agent runs its desired configuration" prints '"drifted":false' ampora agents show "$uid"
+until_true "the agent is healthy" prints '"healthy":true' ampora agents show "$uid"
 show ampora agents show "$uid"
-until_true "the agent tells what it runs" says 'otlp' ampora agents show "$uid" --effective-config
+until_true "the agent reports its effective configuration" prints 'otlp' ampora agents show "$uid" --effective-config
 show ampora agents show "$uid" --effective-config
 
 step "Restart the agent"
 show ampora agents restart "$uid"
-says '"succeeded":1' ampora dispatch show "$(ampora dispatch list --output name)"
-until_true "the agent is healthy" says '"healthy":true' ampora agents show "$uid"
+prints '"succeeded":1' ampora dispatch show "$(ampora dispatch list --output name)"
+until_true "the agent is healthy" prints '"healthy":true' ampora agents show "$uid"
 
 step "Stop everything"
 end "$supervisor" INT
-until_true "the agent has said goodbye" says '"state":"disconnected"' ampora agents list
+until_true "the agent has disconnected" prints '"state":"disconnected"' ampora agents list
 show ampora agents list
 end "$server" TERM
 

@@ -44,14 +44,14 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical}
             exp_annotations:
-              summary: No node leads. Agents stay connected; changes are refused.
+              summary: The cluster has no leader. Agents stay connected; changes are refused.
               action: ampora cluster status
       - eval_time: 10m
         alertname: AmporaNodeFull
         exp_alerts:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations:
-              summary: a has nearly as many sessions as it accepts.
+              summary: a is close to its session limit.
               action: raise opamp.max_connections, or add a node
       - eval_time: 35m
         alertname: AmporaConfigNotApplied
@@ -59,4 +59,4 @@ tests:
           - exp_labels: {severity: warning}
             exp_annotations:
               summary: 2 agents do not run the configuration of their group.
-              action: ampora groups list names the groups; ampora agents show AGENT says why
+              action: ampora groups list names the groups; ampora agents show AGENT shows the reason

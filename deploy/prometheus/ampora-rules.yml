@@ -29,22 +29,22 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} agents report that they are unhealthy."
-          action: ampora agents list -o wide; ampora agents show AGENT says why
+          action: ampora agents list -o wide; ampora agents show AGENT shows the reason
 
-      # an agent that failed counts as drifted while it is to run a configuration
+      # A failed agent also counts as drifted while it has a desired configuration.
       - alert: AmporaConfigNotApplied
         expr: sum(ampora:agents_config:max{status=~"drifted|failed"}) > 0
         for: 30m
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} agents do not run the configuration of their group."
-          action: ampora groups list names the groups; ampora agents show AGENT says why
+          action: ampora groups list names the groups; ampora agents show AGENT shows the reason
 
       - alert: AmporaVersionQuarantined
         expr: max(ampora_config_quarantined) > 0
         labels: {severity: warning}
         annotations:
-          summary: A configuration version failed on too many agents of a group and is held back.
+          summary: A configuration version failed on too many agents of a group and is quarantined.
           action: ampora groups list; ampora groups show GROUP; then ampora groups revert GROUP or a corrected version
 
   - name: ampora-nodes
@@ -62,7 +62,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: No node leads. Agents stay connected; changes are refused.
+          summary: The cluster has no leader. Agents stay connected; changes are refused.
           action: ampora cluster status
 
       - alert: AmporaNodeDegraded
@@ -71,14 +71,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.part }} of {{ $labels.instance }} is degraded or failed."
-          action: ampora status says why
+          action: ampora status shows the reason
 
       - alert: AmporaNodeFull
         expr: sum by (instance) (ampora_opamp_active_sessions) > on (instance) 0.9 * ampora_opamp_max_sessions
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has nearly as many sessions as it accepts."
+          summary: "{{ $labels.instance }} is close to its session limit."
           action: raise opamp.max_connections, or add a node
 
       - alert: AmporaHistoryLost
