@@ -3,7 +3,7 @@
 use ampora_proto::InstanceUid;
 use ampora_proto::capabilities::agent;
 use ampora_proto::frame::{decode_websocket, encode_websocket};
-use ampora_proto::session::{ConnectionKey, Context, Known, Session, Transport};
+use ampora_proto::session::{ConnectionKey, MessageContext, Session, StoredState, Transport};
 use ampora_proto::wire;
 use bytes::Bytes;
 use prost::Message;
@@ -31,7 +31,7 @@ impl Heartbeats {
             now_ms: 1_000_000,
         };
         for n in 0..AGENTS {
-            let mut session = Session::new(uid(n), &Known::default());
+            let mut session = Session::new(uid(n), &StoredState::default());
             session.set_owned(true);
             heartbeats.sessions.push(session);
             let reply = heartbeats.answer(n, &frame(n, 0, true));
@@ -58,7 +58,7 @@ impl Heartbeats {
     fn answer(&mut self, agent: u64, frame: &Bytes) -> Bytes {
         let incoming = decode_websocket(frame.clone()).expect("a frame of ours");
         self.now_ms += 1;
-        let mut context = Context {
+        let mut context = MessageContext {
             now_ms: self.now_ms,
             connection: ConnectionKey(agent),
             transport: Transport::WebSocket,

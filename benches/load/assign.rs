@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use ampora::clock::SystemClock;
-use ampora::simulate::{Crowd, Plan, Profile, Progress};
+use ampora::simulate::{Plan, Profile, Progress, SimulatedFleet};
 use anyhow::ensure;
 use clap::Args;
 use reqwest::Method;
@@ -32,7 +32,7 @@ const DEADLINE: Duration = Duration::from_secs(120);
 impl Assign {
     pub(crate) async fn answer(&self) -> anyhow::Result<Value> {
         let server = Server::ampora(None, &[]).await?;
-        let mut crowd = Crowd::start(Plan {
+        let mut crowd = SimulatedFleet::start(Plan {
             urls: vec![server.agents.clone()],
             agents: self.agents,
             per_socket: 1,

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use ampora::simulate::{Crowd, Plan, Profile, Progress, Summary};
+use ampora::simulate::{Plan, Profile, Progress, SimulatedFleet, Summary};
 use clap::Args;
 use serde_json::{Value, json};
 
@@ -58,7 +58,7 @@ impl Idle {
 
     async fn cost(&self, agents: usize) -> anyhow::Result<Cost> {
         let server = Server::ampora(None, &[]).await?;
-        let mut crowd = Crowd::start(Plan {
+        let mut crowd = SimulatedFleet::start(Plan {
             urls: vec![server.agents.clone()],
             agents,
             per_socket: 1,

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use ampora::clock::SystemClock;
-use ampora::simulate::{Crowd, Plan, Profile, Progress};
+use ampora::simulate::{Plan, Profile, Progress, SimulatedFleet};
 use clap::Args;
 use serde_json::{Value, json};
 
@@ -38,7 +38,7 @@ const BYTES: &str = "ampora_opamp_full_state_bytes_total";
 impl Returning {
     pub(crate) async fn answer(&self) -> anyhow::Result<Value> {
         let mut server = Server::ampora(None, &[]).await?;
-        let mut crowd = Crowd::start(Plan {
+        let mut crowd = SimulatedFleet::start(Plan {
             urls: vec![server.agents.clone()],
             agents: self.agents,
             per_socket: 1,

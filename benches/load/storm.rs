@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use ampora::simulate::{Crowd, Plan, Profile, Progress};
+use ampora::simulate::{Plan, Profile, Progress, SimulatedFleet};
 use anyhow::Context;
 use clap::Args;
 use serde_json::{Value, json};
@@ -72,7 +72,7 @@ impl Storm {
 
     async fn cost(&self, kind: Kind, sockets: usize) -> anyhow::Result<Value> {
         let server = Server::ampora(None, &[]).await?;
-        let mut crowd = Crowd::start(Plan {
+        let mut crowd = SimulatedFleet::start(Plan {
             urls: vec![server.agents.clone()],
             agents: self.agents,
             per_socket: 1,

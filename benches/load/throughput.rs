@@ -6,7 +6,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use ampora::simulate::{Crowd, Plan, Profile, Progress};
+use ampora::simulate::{Plan, Profile, Progress, SimulatedFleet};
 use clap::Args;
 use serde_json::{Value, json};
 
@@ -72,7 +72,7 @@ impl Throughput {
     }
 
     async fn measure(&self, server: Server, in_flight: usize) -> anyhow::Result<f64> {
-        let mut crowd = Crowd::start(Plan {
+        let mut crowd = SimulatedFleet::start(Plan {
             urls: vec![server.agents.clone()],
             agents: self.connections,
             per_socket: 1,

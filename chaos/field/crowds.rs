@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use ampora::simulate::{Crowd, Plan, Profile};
+use ampora::simulate::{Plan, Profile, SimulatedFleet};
 
 use crate::lab;
 
@@ -38,16 +38,24 @@ fn plan(slots: &[u64], agents: usize, rate: u32, role: &str, seed: u64) -> anyho
 }
 
 /// Starts agents that are spread over these nodes and switch to the next one if theirs fails.
-pub(crate) async fn crowd(slots: &[u64], agents: usize, rate: u32) -> anyhow::Result<Crowd> {
+pub(crate) async fn crowd(
+    slots: &[u64],
+    agents: usize,
+    rate: u32,
+) -> anyhow::Result<SimulatedFleet> {
     let plan = plan(slots, agents, rate, "crowd", CROWD_SEED)?;
-    Ok(Crowd::start(plan).await?)
+    Ok(SimulatedFleet::start(plan).await?)
 }
 
 /// Starts agents that know only one node and send a message every second. Each `seed` results in different agents.
-pub(crate) async fn witnesses(slot: u64, agents: usize, seed: u64) -> anyhow::Result<Crowd> {
+pub(crate) async fn witnesses(
+    slot: u64,
+    agents: usize,
+    seed: u64,
+) -> anyhow::Result<SimulatedFleet> {
     let plan = Plan {
         heartbeat: Duration::from_secs(1),
         ..plan(&[slot], agents, 1000, "witness", CROWD_SEED + seed)?
     };
-    Ok(Crowd::start(plan).await?)
+    Ok(SimulatedFleet::start(plan).await?)
 }

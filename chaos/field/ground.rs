@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use ampora::simulate::Crowd;
+use ampora::simulate::SimulatedFleet;
 use anyhow::Context;
 use reqwest::Method;
 use serde_json::json;
@@ -31,9 +31,9 @@ pub(crate) struct Ground {
     home: PathBuf,
     nodes: BTreeMap<u64, Node>,
     join: Option<String>,
-    pub(crate) crowd: Option<Crowd>,
+    pub(crate) crowd: Option<SimulatedFleet>,
     /// Small crowds, each with the only node that it knows.
-    pub(crate) witnesses: Vec<(u64, Crowd)>,
+    pub(crate) witnesses: Vec<(u64, SimulatedFleet)>,
     pub(crate) targets: Targets,
     /// Restarts that agents carried out before they were stopped.
     restarts: u64,

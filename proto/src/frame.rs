@@ -47,7 +47,7 @@ impl Incoming {
 
 /// Why a message is malformed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
-pub enum Reason {
+pub enum MalformedReason {
     /// The message has no bytes (C-015).
     #[error("the message is empty")]
     Empty,
@@ -70,7 +70,7 @@ pub enum Reason {
 #[error("{reason}")]
 pub struct Malformed {
     /// The reason, for metrics.
-    pub reason: Reason,
+    pub reason: MalformedReason,
     /// The decoder's error. It contains field names, but never their values.
     pub detail: Option<String>,
     /// The reply: only the uid and a `BadRequest` error (C-086).
@@ -83,14 +83,14 @@ pub struct Malformed {
 /// Returns [`Malformed`] as C-010 to C-016, C-061, C-062 and C-117 require.
 pub fn decode_websocket(payload: Bytes) -> Result<Incoming, Box<Malformed>> {
     match payload.first() {
-        None => Err(malformed(Reason::Empty, None, Bytes::new())),
+        None => Err(malformed(MalformedReason::Empty, None, Bytes::new())),
         Some(&HEADERLESS) => decode_http(payload),
         Some(_) => match header(&payload) {
-            None => Err(malformed(Reason::Header, None, Bytes::new())),
+            None => Err(malformed(MalformedReason::Header, None, Bytes::new())),
             Some((0, length)) => decode_http(payload.slice(length..)),
             Some((_, length)) => {
                 let uid = scan::uid(&payload.slice(length..));
-                Err(malformed(Reason::UnknownHeader, None, uid))
+                Err(malformed(MalformedReason::UnknownHeader, None, uid))
             }
         },
     }
@@ -105,7 +105,11 @@ pub fn decode_http(body: Bytes) -> Result<Incoming, Box<Malformed>> {
         Ok(message) => message,
         Err(error) => {
             let detail = Some(error.to_string());
-            return Err(malformed(Reason::Protobuf, detail, scan::uid(&body)));
+            return Err(malformed(
+                MalformedReason::Protobuf,
+                detail,
+                scan::uid(&body),
+            ));
         }
     };
     match Uuid::from_slice(&message.instance_uid) {
@@ -114,7 +118,7 @@ pub fn decode_http(body: Bytes) -> Result<Incoming, Box<Malformed>> {
             digest: digest(&body),
             message,
         }),
-        Ok(_) | Err(_) => Err(malformed(Reason::Uid, None, message.instance_uid)),
+        Ok(_) | Err(_) => Err(malformed(MalformedReason::Uid, None, message.instance_uid)),
     }
 }
 
@@ -123,7 +127,7 @@ fn header(payload: &[u8]) -> Option<(u64, usize)> {
     scan::varint(payload.get(..payload.len().min(VARINT_BYTES_MAX))?)
 }
 
-fn malformed(reason: Reason, detail: Option<String>, uid: Bytes) -> Box<Malformed> {
+fn malformed(reason: MalformedReason, detail: Option<String>, uid: Bytes) -> Box<Malformed> {
     let uid = if uid.len() > ECHO_BYTES_MAX {
         Bytes::new()
     } else {

@@ -190,7 +190,7 @@ impl Aliases {
     }
 }
 
-/// What to do with a message.
+/// The action to take for a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
     /// Pass the message to the session.
@@ -247,7 +247,7 @@ pub struct Holder {
     newcomer: Option<Box<Newcomer>>,
 }
 
-/// What is known about a message before the session processes it.
+/// The facts known about a message before the session processes it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Sender {
     /// The connection that it arrived on. Each agent on plain HTTP has its own key.

@@ -6,15 +6,17 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use ampora_proto::identity::Holder;
-use ampora_proto::session::{ConnectionKey, Event, Outgoing, Refused, Session, Token};
+use ampora_proto::session::{
+    ConnectionKey, InstructionError, InstructionId, Outgoing, Session, SessionEvent,
+};
 use ampora_raft::ids::{Fence, InstanceUid};
 use ampora_raft::records::{Description, Transport};
 use parking_lot::Mutex;
 
-use super::full_states::SetAside;
+use super::full_states::ReservedKib;
 use super::interval::Intervals;
-use super::notes::Words;
-use super::wake::Wake;
+use super::recorder::LastReported;
+use super::wake::SocketWakeup;
 
 /// An agent that is served here.
 #[derive(Debug)]
@@ -23,12 +25,12 @@ pub struct Agent {
     pub uid: InstanceUid,
     /// Serializes exchanges, so that overlapping copies of a poll are answered in turn (C-049).
     pub turn: tokio::sync::Mutex<()>,
-    state: Mutex<State>,
+    state: Mutex<ConnectionState>,
 }
 
 /// The mutable state of an [`Agent`].
 #[derive(Debug)]
-pub struct State {
+pub struct ConnectionState {
     /// The OpAMP session.
     pub session: Session,
     /// Which connection may use the uid.
@@ -41,7 +43,7 @@ pub struct State {
     /// report its full state again.
     pub recorded: bool,
     /// The agent's current connection, if any.
-    pub link: Option<Link>,
+    pub link: Option<AgentLink>,
     /// The hash and boot time of the last offer, until the agent reports it as applied.
     pub offered: Option<([u8; 32], u64)>,
     /// The ID of the agent's latest enrollment token.
@@ -51,7 +53,7 @@ pub struct State {
     /// The latest description, until it is committed to the fleet.
     pub latest: Option<Arc<Description>>,
     /// Whether the fleet record describes another agent that used this uid in the meantime.
-    pub is_mistaken: bool,
+    pub record_is_foreign: bool,
     /// The agent's latest transport.
     pub transport: Transport,
     /// Whether the agent has an open socket or is polling.
@@ -61,13 +63,13 @@ pub struct State {
     /// Boot time at which another live agent was found to use this uid.
     pub shared_ms: Option<u64>,
     /// Boot time of the last sign of life.
-    pub heard_ms: u64,
+    pub last_seen_ms: u64,
     /// Boot time at which the connection was last seen to be alive, by a message or a pong.
     pub alive_ms: u64,
     /// Wall time of the last message, for display.
     pub seen_wall_ms: u64,
     /// The connection of its last message.
-    pub heard_on: ConnectionKey,
+    pub last_connection: ConnectionKey,
     /// The time between its last messages.
     pub intervals: Intervals,
     /// Whether heartbeats are expected: the agent announces them, polls, or has sent two.
@@ -75,25 +77,25 @@ pub struct State {
     /// Messages without content on this connection.
     pub empty_messages: u8,
     /// The budget reserved for an outstanding full state request.
-    pub asked: SetAside,
+    pub full_state_reserved: ReservedKib,
     /// The reports last recorded in history.
-    pub words: Words,
+    pub last_reported: LastReported,
 }
 
 /// An agent's connection: a socket, or polling.
 #[derive(Clone, Debug)]
-pub struct Link {
+pub struct AgentLink {
     /// The connection key; all polls share [`POLLS`].
     pub connection: ConnectionKey,
     /// Wakes the socket's task; `None` for polls.
-    pub wake: Option<Arc<Wake>>,
+    pub wake: Option<Arc<SocketWakeup>>,
 }
 
 /// The connection key shared by all polls.
 pub const POLLS: ConnectionKey = ConnectionKey(0);
 
 /// The key of a connection to another node.
-pub const ELSEWHERE: ConnectionKey = ConnectionKey(u64::MAX);
+pub const OTHER_NODE: ConnectionKey = ConnectionKey(u64::MAX);
 
 impl Agent {
     /// Creates a disconnected agent whose session is not owned yet.
@@ -101,7 +103,7 @@ impl Agent {
         Self {
             uid,
             turn: tokio::sync::Mutex::new(()),
-            state: Mutex::new(State {
+            state: Mutex::new(ConnectionState {
                 session,
                 holder: Holder::default(),
                 fence: None,
@@ -112,26 +114,26 @@ impl Agent {
                 token: None,
                 client: None,
                 latest: None,
-                is_mistaken: false,
+                record_is_foreign: false,
                 transport,
                 connected: false,
                 displaced: None,
                 shared_ms: None,
-                heard_ms: 0,
+                last_seen_ms: 0,
                 alive_ms: 0,
                 seen_wall_ms: 0,
-                heard_on: POLLS,
+                last_connection: POLLS,
                 intervals: Intervals::default(),
                 heartbeats: false,
                 empty_messages: 0,
-                asked: SetAside::default(),
-                words: Words::default(),
+                full_state_reserved: ReservedKib::default(),
+                last_reported: LastReported::default(),
             }),
         }
     }
 
     /// Runs `f` on the state.
-    pub fn with<T>(&self, f: impl FnOnce(&mut State) -> T) -> T {
+    pub fn with<T>(&self, f: impl FnOnce(&mut ConnectionState) -> T) -> T {
         let mut state = self.state.lock();
         f(&mut state)
     }
@@ -158,7 +160,7 @@ impl Agent {
     ///
     /// # Errors
     /// Fails if the agent does not accept restarts or its mailbox is full.
-    pub fn restart(&self, token: Token) -> Result<(), Refused> {
+    pub fn restart(&self, token: InstructionId) -> Result<(), InstructionError> {
         self.state.lock().session.restart(token)?;
         self.wake();
         Ok(())
@@ -170,24 +172,24 @@ impl Agent {
     /// Fails if the agent lacks the capability or its mailbox is full.
     pub fn custom_message(
         &self,
-        token: Token,
+        token: InstructionId,
         message: ampora_proto::wire::CustomMessage,
-    ) -> Result<(), Refused> {
+    ) -> Result<(), InstructionError> {
         self.state.lock().session.custom_message(token, message)?;
         self.wake();
         Ok(())
     }
 
     /// Whether the mailbox takes one more custom message.
-    pub fn has_room_for_message(&self) -> bool {
-        self.state.lock().session.has_room_for_message()
+    pub fn can_queue_message(&self) -> bool {
+        self.state.lock().session.can_queue_message()
     }
 
     /// Offers the desired configuration again.
     ///
     /// # Errors
     /// Fails if the agent does not accept configuration, none is assigned, or its mailbox is full.
-    pub fn push_config(&self, token: Token) -> Result<(), Refused> {
+    pub fn push_config(&self, token: InstructionId) -> Result<(), InstructionError> {
         self.state.lock().session.push_config(token)?;
         self.wake();
         Ok(())
@@ -212,7 +214,7 @@ impl Agent {
     }
 
     /// Handles the session's expired timers. Returns the resulting events and the next deadline.
-    pub fn handle_timeout(&self, now_ms: u64) -> (Vec<Event>, Option<u64>) {
+    pub fn handle_timeout(&self, now_ms: u64) -> (Vec<SessionEvent>, Option<u64>) {
         let mut state = self.state.lock();
         let events = state.session.handle_timeout(now_ms);
         let next = state.session.poll_timeout();

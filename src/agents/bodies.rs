@@ -4,7 +4,7 @@
 //! backlog is full, the reporting connection writes its body itself. Each agent is rate limited,
 //! and replaced files are deleted immediately.
 
-mod ledger;
+mod tracker;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -19,8 +19,8 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::runtime::{Handle, RuntimeFlavor};
 
-use self::ledger::Ledger;
-pub use self::ledger::{BodyKind, Reporter};
+use self::tracker::BodyTracker;
+pub use self::tracker::{BodyKind, Reporter};
 use crate::telemetry::names;
 
 /// The capacity of the job queue. A first report has three bodies, and thousands of agents may
@@ -33,27 +33,27 @@ const WAITING_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// The reported bodies of the agents of this node.
 #[derive(Clone, Debug)]
 pub struct ReportedBodies {
-    inner: Arc<Inner>,
-    jobs: SyncSender<Job>,
+    inner: Arc<BodyWriter>,
+    jobs: SyncSender<BodyJob>,
 }
 
 /// A job for the writer thread.
 #[derive(Clone, Copy, Debug)]
-enum Job {
+enum BodyJob {
     Write(BodyHash),
     Remove(BodyHash),
 }
 
 #[derive(Debug)]
-struct Inner {
+struct BodyWriter {
     files: Bodies,
     disk: Disk,
-    waiting: Mutex<Waiting>,
-    ledger: Mutex<Ledger>,
+    waiting: Mutex<Backlog>,
+    tracker: Mutex<BodyTracker>,
 }
 
 #[derive(Debug, Default)]
-struct Waiting {
+struct Backlog {
     bodies: BTreeMap<BodyHash, Bytes>,
     bytes: usize,
 }
@@ -69,11 +69,11 @@ impl ReportedBodies {
     }
 
     fn start_on(files: Bodies, disk: Disk) -> io::Result<Self> {
-        let inner = Arc::new(Inner {
+        let inner = Arc::new(BodyWriter {
             files,
             disk,
             waiting: Mutex::default(),
-            ledger: Mutex::default(),
+            tracker: Mutex::default(),
         });
         let (jobs, receiver) = sync_channel(WAITING_MAX);
         let writer = inner.clone();
@@ -86,16 +86,16 @@ impl ReportedBodies {
     /// Stores a body and returns its hash, or `None` if the agent exceeds its rate limit.
     pub fn put(&self, reporter: &Reporter, kind: BodyKind, body: Bytes) -> Option<BodyHash> {
         let hash = Bodies::hash(&body);
-        let mut ledger = self.inner.ledger.lock();
-        let replaced = ledger.enter(reporter, (kind, hash), body.len());
-        drop(ledger);
+        let mut tracker = self.inner.tracker.lock();
+        let replaced = tracker.add(reporter, (kind, hash), body.len());
+        drop(tracker);
         let Some(replaced) = replaced else {
             dropped("rate");
             return None;
         };
         self.write(hash, body);
         for hash in replaced {
-            if self.jobs.try_send(Job::Remove(hash)).is_err() {
+            if self.jobs.try_send(BodyJob::Remove(hash)).is_err() {
                 self.inner.remove(hash);
             }
         }
@@ -110,13 +110,13 @@ impl ReportedBodies {
             }
             if waiting.bytes + body.len() > WAITING_BYTES_MAX {
                 drop(waiting);
-                self.inner.write_here(&body);
+                self.inner.write_inline(&body);
                 return;
             }
             waiting.bytes += body.len();
             waiting.bodies.insert(hash, body);
         }
-        match self.jobs.try_send(Job::Write(hash)) {
+        match self.jobs.try_send(BodyJob::Write(hash)) {
             Ok(()) => {}
             Err(TrySendError::Full(_) | TrySendError::Disconnected(_)) => {
                 self.inner.write_waiting(hash);
@@ -136,7 +136,7 @@ impl ReportedBodies {
         keep: impl Fn(BodyHash) -> bool,
         is_here: impl Fn(InstanceUid) -> bool,
     ) -> io::Result<Swept> {
-        self.inner.ledger.lock().retain(is_here);
+        self.inner.tracker.lock().retain(is_here);
         self.inner.files.sweep(bytes_max, older_than, keep)
     }
 
@@ -152,7 +152,7 @@ impl ReportedBodies {
     }
 }
 
-impl Inner {
+impl BodyWriter {
     fn write_waiting(&self, hash: BodyHash) {
         let body = self.waiting.lock().bodies.get(&hash).cloned();
         let Some(body) = body else { return };
@@ -164,7 +164,7 @@ impl Inner {
     }
 
     /// Writes on the caller's thread, which slows down only that connection.
-    fn write_here(&self, body: &[u8]) {
+    fn write_inline(&self, body: &[u8]) {
         let flavor = Handle::try_current().map(|handle| handle.runtime_flavor());
         if matches!(flavor, Ok(RuntimeFlavor::MultiThread)) {
             tokio::task::block_in_place(|| self.write(body));
@@ -181,7 +181,7 @@ impl Inner {
             return;
         }
         match self.files.put(body) {
-            Ok((hash, true)) => self.ledger.lock().made(hash),
+            Ok((hash, true)) => self.tracker.lock().mark_created(hash),
             Ok((_, false)) => {}
             Err(error) => {
                 dropped("disk");
@@ -192,7 +192,7 @@ impl Inner {
 
     /// Removes a file that was replaced, if nothing else may need it.
     fn remove(&self, hash: BodyHash) {
-        if !self.ledger.lock().gives_up(hash) {
+        if !self.tracker.lock().take_unreferenced(hash) {
             return;
         }
         if let Err(error) = self.files.remove(hash) {
@@ -201,11 +201,11 @@ impl Inner {
     }
 }
 
-fn drive(inner: &Inner, jobs: &Receiver<Job>) {
+fn drive(inner: &BodyWriter, jobs: &Receiver<BodyJob>) {
     while let Ok(job) = jobs.recv() {
         match job {
-            Job::Write(hash) => inner.write_waiting(hash),
-            Job::Remove(hash) => inner.remove(hash),
+            BodyJob::Write(hash) => inner.write_waiting(hash),
+            BodyJob::Remove(hash) => inner.remove(hash),
         }
     }
 }

@@ -5,14 +5,14 @@ const DEBT_SECONDS_MAX: i64 = 60;
 
 /// A token bucket that can go into debt.
 #[derive(Clone, Copy, Debug)]
-pub struct Budget {
+pub struct TokenBucket {
     per_second: i64,
     /// The balance in thousandths of a token, to avoid rounding away small refills.
     saved_milli: i64,
     at_ms: u64,
 }
 
-impl Budget {
+impl TokenBucket {
     /// A full bucket.
     pub fn new(per_second: u32, now_ms: u64) -> Self {
         let per_second = i64::from(per_second);
@@ -52,14 +52,14 @@ impl Budget {
     }
 
     /// Takes `count` tokens, going into debt if necessary.
-    pub fn owe(&mut self, count: u32, now_ms: u64) {
+    pub fn overdraw(&mut self, count: u32, now_ms: u64) {
         self.has(count, now_ms);
         let left = self.saved_milli.saturating_sub(i64::from(count) * 1000);
         self.saved_milli = left.max(self.per_second * 1000 * -DEBT_SECONDS_MAX);
     }
 
     /// Returns `count` unused tokens to the bucket.
-    pub fn give_back(&mut self, count: u32) {
+    pub fn refund(&mut self, count: u32) {
         self.saved_milli = self
             .saved_milli
             .saturating_add(i64::from(count) * 1000)
@@ -73,7 +73,7 @@ mod tests {
 
     #[test]
     fn burst_is_limited_to_one_second_of_tokens() {
-        let mut budget = Budget::new(2, 0);
+        let mut budget = TokenBucket::new(2, 0);
         assert!(budget.take(1, 0) && budget.take(1, 0) && !budget.take(1, 0));
         assert!(!budget.take(1, 499) && budget.take(1, 500));
         assert!(budget.take(2, 1_000_000) && !budget.take(1, 1_000_000));
@@ -81,12 +81,12 @@ mod tests {
 
     #[test]
     fn debt_is_bounded_and_repaid_first() {
-        let mut budget = Budget::new(10, 0);
-        budget.owe(30, 0);
+        let mut budget = TokenBucket::new(10, 0);
+        budget.overdraw(30, 0);
         assert!(!budget.take(1, 2_000) && budget.take(1, 2_100));
-        budget.give_back(1_000);
+        budget.refund(1_000);
         assert!(budget.take(10, 2_100) && !budget.take(1, 2_100));
-        budget.owe(1_000_000, 2_100);
+        budget.overdraw(1_000_000, 2_100);
         assert!(!budget.take(10, 60_000) && budget.take(10, 63_100));
     }
 }

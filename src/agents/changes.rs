@@ -17,20 +17,20 @@ const NAMED_AGENTS_MAX: usize = 16_384;
 
 /// The agents that a task has to check.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Agents {
+pub enum AgentSet {
     /// Only these agents.
     Named(BTreeSet<InstanceUid>),
     /// Every agent of this node.
     All,
 }
 
-impl Default for Agents {
+impl Default for AgentSet {
     fn default() -> Self {
         Self::Named(BTreeSet::new())
     }
 }
 
-impl Agents {
+impl AgentSet {
     fn add(&mut self, uid: InstanceUid) {
         if let Self::Named(uids) = self {
             uids.insert(uid);
@@ -47,32 +47,32 @@ impl Agents {
 }
 
 /// Sessions that were taken from a node: at most one per agent and fence.
-pub type Moved = BTreeSet<(InstanceUid, Fence)>;
+pub type MovedSessions = BTreeSet<(InstanceUid, Fence)>;
 
 /// Failed versions that may be offered to an agent again.
-pub type Forgotten = BTreeSet<(InstanceUid, ConfigHash)>;
+pub type ClearedFailures = BTreeSet<(InstanceUid, ConfigHash)>;
 
 /// Unprocessed effects, grouped by the task that waits for them.
 #[derive(Debug)]
 pub struct Changes {
     node: NodeId,
-    state: Mutex<State>,
+    state: Mutex<ChangeSets>,
     desired: Notify,
     deliveries: Notify,
     deliveries_duty: Notify,
     nodes: Notify,
     rollout: Notify,
     tokens: Notify,
-    spent_tokens: Notify,
+    token_sweep: Notify,
 }
 
 #[derive(Debug, Default)]
-struct State {
-    desired: Agents,
-    deliveries: Agents,
+struct ChangeSets {
+    desired: AgentSet,
+    deliveries: AgentSet,
     dispatches: bool,
-    moved: Moved,
-    forgotten: Forgotten,
+    moved: MovedSessions,
+    forgotten: ClearedFailures,
 }
 
 impl Changes {
@@ -87,13 +87,13 @@ impl Changes {
             nodes: Notify::new(),
             rollout: Notify::new(),
             tokens: Notify::new(),
-            spent_tokens: Notify::new(),
+            token_sweep: Notify::new(),
         })
     }
 
     /// Waits until desired configurations may differ, sessions moved or failures were forgotten, and takes the
     /// sets.
-    pub async fn next_desired(&self) -> (Agents, Moved, Forgotten) {
+    pub async fn next_desired(&self) -> (AgentSet, MovedSessions, ClearedFailures) {
         loop {
             {
                 let mut state = self.state.lock();
@@ -118,7 +118,7 @@ impl Changes {
     }
 
     /// Waits for delivery changes. Returns the affected agents and whether any dispatch changed.
-    pub async fn next_deliveries(&self) -> (Agents, bool) {
+    pub async fn next_deliveries(&self) -> (AgentSet, bool) {
         loop {
             {
                 let mut state = self.state.lock();
@@ -149,8 +149,8 @@ impl Changes {
     }
 
     /// Like [`Self::next_tokens`], for the duty that deletes expired tokens.
-    pub async fn next_spent_tokens(&self) {
-        self.spent_tokens.notified().await;
+    pub async fn next_token_sweep(&self) {
+        self.token_sweep.notified().await;
     }
 
     /// Schedules a delivery check for an agent whose claim was just granted.
@@ -160,17 +160,17 @@ impl Changes {
     }
 
     /// Schedules a check of the dispatches.
-    pub fn look_at_dispatches(&self) {
+    pub fn check_dispatches(&self) {
         self.state.lock().dispatches = true;
         self.deliveries.notify_one();
     }
 
     /// Schedules a check of all agents and dispatches, as after startup.
-    pub fn everything(&self) {
+    pub fn check_all(&self) {
         {
             let mut state = self.state.lock();
-            state.desired = Agents::All;
-            state.deliveries = Agents::All;
+            state.desired = AgentSet::All;
+            state.deliveries = AgentSet::All;
             state.dispatches = true;
         }
         self.desired.notify_one();
@@ -192,7 +192,7 @@ impl Changes {
                 (true, false)
             }
             Effect::GroupChanged { .. } => {
-                state.desired = Agents::All;
+                state.desired = AgentSet::All;
                 (true, false)
             }
             Effect::DeliveryChanged { agent, .. } => {
@@ -230,7 +230,7 @@ impl EffectSink for Changes {
             match effect {
                 Effect::TokensChanged => {
                     self.tokens.notify_one();
-                    self.spent_tokens.notify_one();
+                    self.token_sweep.notify_one();
                 }
                 Effect::DispatchChanged { .. } => self.deliveries_duty.notify_one(),
                 Effect::NodeChanged { .. } => {
@@ -254,24 +254,24 @@ impl EffectSink for Changes {
         if deliveries {
             self.deliveries.notify_one();
         }
-        if effects.iter().any(moves_a_change) {
+        if effects.iter().any(affects_rollout) {
             self.rollout.notify_one();
         }
     }
 
     /// Wakes every task, because the effects of entries covered by a snapshot are never published.
     fn replaced(&self, _index: u64) {
-        self.everything();
+        self.check_all();
         self.rollout.notify_one();
         self.deliveries_duty.notify_one();
         self.nodes.notify_one();
         self.tokens.notify_one();
-        self.spent_tokens.notify_one();
+        self.token_sweep.notify_one();
     }
 }
 
 /// Whether the effect may advance a rollout.
-fn moves_a_change(effect: &Effect) -> bool {
+fn affects_rollout(effect: &Effect) -> bool {
     match effect {
         Effect::AgentChanged { .. } | Effect::GroupChanged { .. } => true,
         Effect::SessionMoved { .. }
@@ -293,11 +293,11 @@ mod tests {
 
     #[test]
     fn many_named_agents_become_all() {
-        let mut agents = Agents::default();
+        let mut agents = AgentSet::default();
         for n in 0..=NAMED_AGENTS_MAX {
             agents.add(InstanceUid::from_u128(n as u128 + 1));
         }
-        assert_eq!(agents, Agents::All);
+        assert_eq!(agents, AgentSet::All);
     }
 
     #[tokio::test]
@@ -305,14 +305,14 @@ mod tests {
         let changes = Changes::new(NodeId(1));
         changes.replaced(9);
         let (agents, ..) = changes.next_desired().await;
-        assert_eq!(agents, Agents::All);
+        assert_eq!(agents, AgentSet::All);
         let (agents, dispatches) = changes.next_deliveries().await;
-        assert!(agents == Agents::All && dispatches);
+        assert!(agents == AgentSet::All && dispatches);
         changes.next_rollout().await;
         changes.next_deliveries_duty().await;
         changes.next_nodes().await;
         changes.next_tokens().await;
-        changes.next_spent_tokens().await;
+        changes.next_token_sweep().await;
     }
 
     #[tokio::test]
@@ -327,7 +327,7 @@ mod tests {
             }],
         );
         let (agents, moved, forgotten) = changes.next_desired().await;
-        assert_eq!(agents, Agents::Named(BTreeSet::from([uid])));
+        assert_eq!(agents, AgentSet::Named(BTreeSet::from([uid])));
         assert!(moved.is_empty() && forgotten.is_empty());
     }
 }

@@ -17,11 +17,11 @@ use ampora_raft::outcome::OpOutcome;
 use ampora_raft::records::{AgentUpdate, ReleaseReason, Session, Transport};
 use futures_util::future::join_all;
 
-use super::agent::{Agent, ELSEWHERE, POLLS, State};
-use super::exchange::Caller;
+use super::agent::{Agent, ConnectionState, OTHER_NODE, POLLS};
+use super::exchange::MessageSource;
 use super::server::AgentServer;
 use super::{desired, identity};
-use crate::history::said::Ended;
+use crate::history::event::DisconnectReason;
 use crate::telemetry::names;
 
 /// The first reply of a connection waits this long for its claim; some clients give up after a second.
@@ -31,21 +31,21 @@ pub(super) const CLAIM_WAIT: Duration = Duration::from_millis(250);
 const CLAIM_TRIES: u32 = 3;
 
 /// The time that a socket has to answer a ping after a claim conflict.
-const ANSWER_WAIT_MS: u64 = 3_000;
+const PONG_TIMEOUT_MS: u64 = 3_000;
 
 /// The interval between checks for that answer.
-const ANSWER_LOOK: Duration = Duration::from_millis(50);
+const PONG_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The number of agents reclaimed concurrently, which fills one batch.
-const CLAIMED_TOGETHER: usize = 512;
+const RECLAIM_CHUNK: usize = 512;
 
 /// Whether an agent may be served.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Entered {
+pub enum ClaimStatus {
     /// This node owns the session.
     Owned(Fence),
     /// The claim is pending, or another node owns the session. Messages are only acknowledged.
-    NotYet,
+    Pending,
     /// The cluster has reached `agents.max`.
     Refused,
 }
@@ -71,8 +71,8 @@ impl Claim {
 }
 
 /// The result of handling a granted claim.
-enum Granted {
-    Settled(Entered),
+enum GrantResult {
+    Settled(ClaimStatus),
     /// The grant belongs to an epoch that has ended.
     Stale,
 }
@@ -82,15 +82,15 @@ impl AgentServer {
     ///
     /// A slower claim continues in the background, and any offer follows when it is granted. The
     /// `first` report of a new agent is committed with the claim.
-    pub async fn enter(
+    pub async fn ensure_owned(
         self: &Arc<Self>,
         agent: &Arc<Agent>,
-        caller: &Caller,
+        source: &MessageSource,
         first: Option<Box<AgentUpdate>>,
-    ) -> Entered {
+    ) -> ClaimStatus {
         let owned = agent.with(|state| match state.fence {
-            Some(fence) => Some(Entered::Owned(fence)),
-            None if state.claiming => Some(Entered::NotYet),
+            Some(fence) => Some(ClaimStatus::Owned(fence)),
+            None if state.claiming => Some(ClaimStatus::Pending),
             None => {
                 state.claiming = true;
                 None
@@ -101,8 +101,8 @@ impl AgentServer {
         }
         let (server, claimer) = (self.clone(), agent.clone());
         let claim = Claim {
-            transport: caller.transport,
-            takes_over: caller.takes_over,
+            transport: source.transport,
+            takes_over: source.takes_over,
             first,
         };
         let claim = self
@@ -112,11 +112,11 @@ impl AgentServer {
             Ok(Ok(entered)) => entered,
             Ok(Err(panicked)) => {
                 tracing::error!(agent.id = %agent.uid, error = %panicked, "a claim panicked");
-                Entered::NotYet
+                ClaimStatus::Pending
             }
             Err(_elapsed) => {
-                acquired("late");
-                Entered::NotYet
+                count_claim("late");
+                ClaimStatus::Pending
             }
         }
     }
@@ -137,12 +137,12 @@ impl AgentServer {
 
     /// Returns the session that a claim must expect. The outer `None` means that the agent is new
     /// and the cluster is full.
-    fn expected(&self, uid: InstanceUid) -> Option<Option<Session>> {
+    fn expected_session(&self, uid: InstanceUid) -> Option<Option<Session>> {
         let view = self.consensus.view();
         match view.fleet.agent_record(uid) {
             Some(record) => Some(record.session),
             None => {
-                (view.fleet.agent_records_len() < self.author.agents_max as usize).then_some(None)
+                (view.fleet.agent_records_len() < self.proposer.agents_max as usize).then_some(None)
             }
         }
     }
@@ -151,22 +151,22 @@ impl AgentServer {
     pub fn owned_elsewhere(&self, uid: InstanceUid) -> Option<Session> {
         let view = self.consensus.view();
         let session = view.fleet.valid_session(view.fleet.agent_record(uid)?)?;
-        (session.node != self.author.node).then_some(session)
+        (session.node != self.proposer.node).then_some(session)
     }
 
     /// Claims the session until it is granted or refused, or the connection is gone.
-    async fn claim(&self, agent: &Agent, claim: Claim) -> Entered {
+    async fn claim(&self, agent: &Agent, claim: Claim) -> ClaimStatus {
         let uid = agent.uid;
-        let mut seen = self.expected(uid);
+        let mut seen = self.expected_session(uid);
         for _ in 0..CLAIM_TRIES {
             let Some(held) = seen else {
                 // Refused agents retry, so refuse them without writing to the log.
-                acquired("agent_limit");
-                agent.with(|state| self.settled(uid, state));
-                return Entered::Refused;
+                count_claim("agent_limit");
+                agent.with(|state| self.finish_claim(uid, state));
+                return ClaimStatus::Refused;
             };
             let owner = self.owned_elsewhere(uid);
-            if owner.is_some() && !(claim.takes_over && self.turn_to_take(agent).await) {
+            if owner.is_some() && !(claim.takes_over && self.wait_for_takeover(agent).await) {
                 break;
             }
             let expect = held.map(|session| session.fence);
@@ -174,19 +174,19 @@ impl AgentServer {
             let claimed = self.batches.claim(uid, expect, (claim.transport, first));
             match claimed.await {
                 Ok(OpOutcome::Granted { fence, created, .. }) => {
-                    acquired("granted");
+                    count_claim("granted");
                     if let Some(owner) = owner {
                         let now_ms = self.clock.boot_ms();
-                        self.takeovers.took(uid, owner.node, now_ms);
+                        self.takeovers.record(uid, owner.node, now_ms);
                     }
-                    match self.granted(agent, fence, (created, claim.first.is_some())) {
-                        Granted::Settled(entered) => return entered,
-                        Granted::Stale => seen = self.expected(uid),
+                    match self.on_granted(agent, fence, (created, claim.first.is_some())) {
+                        GrantResult::Settled(entered) => return entered,
+                        GrantResult::Stale => seen = self.expected_session(uid),
                     }
                 }
                 Ok(OpOutcome::Conflict(held)) => {
-                    acquired("conflict");
-                    if !self.still_answers(agent).await {
+                    count_claim("conflict");
+                    if !self.answers_ping(agent).await {
                         break;
                     }
                     seen = Some(Some(held));
@@ -201,22 +201,22 @@ impl AgentServer {
                 | Err(_) => break,
             }
         }
-        acquired("failed");
-        agent.with(|state| self.settled(uid, state));
+        count_claim("failed");
+        agent.with(|state| self.finish_claim(uid, state));
         self.drop_if_idle(uid);
-        Entered::NotYet
+        ClaimStatus::Pending
     }
 
     /// Ends the claim. Runs under the state lock, so that the next claim cannot start halfway
     /// through.
-    fn settled(&self, uid: InstanceUid, state: &mut State) {
+    fn finish_claim(&self, uid: InstanceUid, state: &mut ConnectionState) {
         state.claiming = false;
         self.batches.claim_settled(uid);
     }
 
     /// Waits until the session may be taken from a live owner. Returns whether the agent is still
     /// connected.
-    async fn turn_to_take(&self, agent: &Agent) -> bool {
+    async fn wait_for_takeover(&self, agent: &Agent) -> bool {
         let now_ms = self.clock.boot_ms();
         let wait_ms = self.takeovers.wait_ms(agent.uid, now_ms);
         if wait_ms > 0 {
@@ -227,14 +227,14 @@ impl AgentServer {
 
     /// Pings the agent's socket after a claim conflict and returns whether it answers. Returns
     /// `false` for a polling agent, whose next poll claims again.
-    async fn still_answers(&self, agent: &Agent) -> bool {
+    async fn answers_ping(&self, agent: &Agent) -> bool {
         let asked_ms = self.clock.boot_ms();
         let Some(wake) = agent.with(|state| state.link.as_ref().and_then(|link| link.wake.clone()))
         else {
             return false;
         };
         wake.ping();
-        while self.clock.boot_ms() < asked_ms + ANSWER_WAIT_MS {
+        while self.clock.boot_ms() < asked_ms + PONG_TIMEOUT_MS {
             let (connected, alive_ms) = agent.with(|state| (state.connected, state.alive_ms));
             if !connected {
                 return false;
@@ -242,14 +242,19 @@ impl AgentServer {
             if alive_ms > asked_ms {
                 return true;
             }
-            tokio::time::sleep(ANSWER_LOOK).await;
+            tokio::time::sleep(PONG_CHECK_INTERVAL).await;
         }
         false
     }
 
     /// Handles a granted claim. `created` means that it created the record, `reported` that it
     /// included a first report.
-    fn granted(&self, agent: &Agent, fence: Fence, (created, reported): (bool, bool)) -> Granted {
+    fn on_granted(
+        &self,
+        agent: &Agent,
+        fence: Fence,
+        (created, reported): (bool, bool),
+    ) -> GrantResult {
         let owned = agent.with(|state| {
             let view = self.consensus.view();
             let record = view.fleet.agent_record(agent.uid);
@@ -260,32 +265,32 @@ impl AgentServer {
                 return None;
             }
             if !state.connected {
-                self.unsay(agent.uid, state);
+                self.discard_pending(agent.uid, state);
             }
-            self.settled(agent.uid, state);
+            self.finish_claim(agent.uid, state);
             let is_forgotten = created && state.recorded;
             state.recorded = true;
             if is_forgotten {
-                state.words.forget_said();
+                state.last_reported.reset_baseline();
                 state.session.request_full_state();
             }
             if reported {
-                state.words.expect_all();
+                state.last_reported.expect_all();
             }
             if !state.connected {
                 return Some(false);
             }
             state.fence = Some(fence);
-            self.began(agent.uid, state, fence, record.map(|record| &**record));
+            self.record_connected(agent.uid, state, fence, record.map(|record| &**record));
             state.session.set_owned(true);
             if let Some(record) = record {
                 desired::choose(&view.fleet, record, state);
             }
-            self.arm(agent.uid, state.session.poll_timeout());
+            self.schedule(agent.uid, state.session.poll_timeout());
             Some(true)
         });
         match owned {
-            None => self.overtaken(agent),
+            None => self.on_obsolete_grant(agent),
             Some(false) => {
                 // The connection closed while the claim was pending, so the session must be
                 // released here.
@@ -293,32 +298,32 @@ impl AgentServer {
                 self.batches
                     .release(agent.uid, fence, ReleaseReason::Lost, last_sequence);
                 self.drop_if_idle(agent.uid);
-                Granted::Settled(Entered::NotYet)
+                GrantResult::Settled(ClaimStatus::Pending)
             }
             Some(true) => {
                 agent.wake();
                 self.changes.agent_arrived(agent.uid);
-                Granted::Settled(Entered::Owned(fence))
+                GrantResult::Settled(ClaimStatus::Owned(fence))
             }
         }
     }
 
     /// Handles a grant that is already obsolete: another node took the session, or a new epoch
     /// began.
-    fn overtaken(&self, agent: &Agent) -> Granted {
+    fn on_obsolete_grant(&self, agent: &Agent) -> GrantResult {
         let Some(owner) = self.owned_elsewhere(agent.uid) else {
-            return Granted::Stale;
+            return GrantResult::Stale;
         };
-        agent.with(|state| self.settled(agent.uid, state));
+        agent.with(|state| self.finish_claim(agent.uid, state));
         self.detach(agent, owner);
-        Granted::Settled(Entered::NotYet)
+        GrantResult::Settled(ClaimStatus::Pending)
     }
 
     /// Handles the loss of the session that this node held under `fence`.
     pub fn session_moved(self: &Arc<Self>, uid: InstanceUid, fence: Fence) {
         if self.batches.forget(uid) {
             // The agent may have reconnected and be waiting for its next session.
-            self.ask_again(BTreeSet::from([uid]));
+            self.request_full_states(BTreeSet::from([uid]));
         }
         let Some(agent) = self.registry.get(uid) else {
             return;
@@ -326,17 +331,17 @@ impl AgentServer {
         let is_known = self.consensus.view().fleet.agent_record(uid).is_some();
         let had = agent.with(|state| {
             if state.fence.is_none() {
-                state.words.forget();
+                state.last_reported.forget();
             }
             let had = state.fence == Some(fence);
             if had {
                 state.fence = None;
                 let why = if is_known {
-                    Ended::Moved
+                    DisconnectReason::Moved
                 } else {
-                    Ended::Forgotten
+                    DisconnectReason::Forgotten
                 };
-                self.ended(uid, state, fence, why);
+                self.record_disconnected(uid, state, fence, why);
             }
             had
         });
@@ -353,12 +358,12 @@ impl AgentServer {
                 });
                 self.claim_soon(&agent);
             }
-            None => self.let_go(&agent),
+            None => self.disconnect_forgotten(&agent),
         }
     }
 
     /// Disconnects an agent whose record was deleted. It reconnects as a new agent.
-    fn let_go(&self, agent: &Agent) {
+    fn disconnect_forgotten(&self, agent: &Agent) {
         let link = agent.with(|state| {
             state.connected = false;
             state.session.set_owned(false);
@@ -376,13 +381,13 @@ impl AgentServer {
     fn detach(&self, agent: &Agent, owner: Session) {
         let uid = agent.uid;
         let now_ms = self.clock.boot_ms();
-        let is_newcomer = self.takeovers.goes_back(uid, owner.node, now_ms);
+        let is_newcomer = self.takeovers.was_taken_from(uid, owner.node, now_ms);
         let (events, link) = agent.with(|state| {
             state.fence = None;
             state.connected = false;
             state.latest = None;
-            state.words.forget();
-            let events = state.session.give_up(true);
+            state.last_reported.forget();
+            let events = state.session.abandon_instructions(true);
             state.session.request_full_state();
             let link = state.link.take();
             let connection = link.as_ref().map(|link| link.connection);
@@ -392,7 +397,7 @@ impl AgentServer {
                     // Record that a connection to another node now uses the uid.
                     state.holder.message(
                         Sender {
-                            connection: ELSEWHERE,
+                            connection: OTHER_NODE,
                             fingerprint: None,
                             sequence_broken: true,
                         },
@@ -417,14 +422,14 @@ impl AgentServer {
     }
 
     /// Clears all fences at the end of an epoch, so that nothing queued in it is sent.
-    pub(super) async fn forget_fences(&self) {
-        for some in self.registry.uids().chunks(CLAIMED_TOGETHER) {
+    pub(super) async fn clear_fences(&self) {
+        for some in self.registry.uids().chunks(RECLAIM_CHUNK) {
             for agent in some.iter().filter_map(|uid| self.registry.get(*uid)) {
                 let events = agent.with(|state| {
                     state.fence = None;
-                    state.words.forget();
+                    state.last_reported.forget();
                     state.claiming |= mutants::is_active(Mutant::AgentForgotten);
-                    state.session.give_up(false)
+                    state.session.abandon_instructions(false)
                 });
                 self.conclude(&agent, events);
             }
@@ -433,8 +438,8 @@ impl AgentServer {
     }
 
     /// Reclaims all connected agents in batches, except those that have moved to another node.
-    pub(super) async fn claim_again(self: Arc<Self>) {
-        for some in self.registry.uids().chunks(CLAIMED_TOGETHER) {
+    pub(super) async fn reclaim_all(self: Arc<Self>) {
+        for some in self.registry.uids().chunks(RECLAIM_CHUNK) {
             let mut claims = Vec::new();
             for agent in some.iter().filter_map(|uid| self.registry.get(*uid)) {
                 if let Some(owner) = self.owned_elsewhere(agent.uid) {
@@ -460,23 +465,23 @@ impl AgentServer {
     }
 
     /// Requests the full state of agents whose reports were lost, subject to the rate limit.
-    pub(super) fn ask_again(&self, uids: BTreeSet<InstanceUid>) {
+    pub(super) fn request_full_states(&self, uids: BTreeSet<InstanceUid>) {
         for uid in uids {
             let Some(agent) = self.registry.get(uid) else {
                 continue;
             };
             agent.with(|state| state.session.request_full_state());
-            self.unasked.lock().insert(uid);
+            self.deferred_full_states.lock().insert(uid);
         }
     }
 }
 
 /// Whether a connection key stands for another node.
-pub(super) fn is_elsewhere(connection: ConnectionKey) -> bool {
-    connection == ELSEWHERE
+pub(super) fn is_other_node(connection: ConnectionKey) -> bool {
+    connection == OTHER_NODE
 }
 
-fn acquired(outcome: &'static str) {
+fn count_claim(outcome: &'static str) {
     metrics::counter!(names::OWNERSHIP_ACQUIRES, "outcome" => outcome).increment(1);
 }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use ampora_proto::frame::{self, Malformed, Reason};
+use ampora_proto::frame::{self, Malformed, MalformedReason};
 use ampora_proto::session::ConnectionKey;
 use ampora_proto::wire;
 use ampora_raft::ids::InstanceUid;
@@ -19,13 +19,16 @@ use http::HeaderMap;
 
 use super::agent::{Agent, POLLS};
 use super::enrollment;
-use super::exchange::{self, Begun, Caller, Written};
-use super::forward::{self, Heard};
+use super::exchange::{self, MessageSource, Reply, WriteReceipt};
+use super::forward::{self, ForwardResult};
 use super::identity;
 use super::server::AgentServer;
-use super::wake::{Call, Wake};
+use super::wake::{SocketWakeup, Wakeup};
 use crate::clock::SystemClock;
-use crate::opamp::{AgentConnection, Agents, Answer, Closed, Denied, Later, Peer, Push};
+use crate::opamp::{
+    AgentConnection, AgentHandler, AuthFailure, ClientInfo, CloseReason, MessageReply, Push,
+    RetryAfter,
+};
 use crate::telemetry::frames::{Rejected, rejected};
 
 /// The maximum number of agents on one socket. Gateways typically carry hundreds.
@@ -39,21 +42,21 @@ const POLL_LATER_SPREAD: u64 = 4;
 
 /// The agent server's interface to the transports.
 #[derive(Clone, Debug)]
-pub struct Door {
+pub struct AgentEndpoint {
     server: Arc<AgentServer>,
 }
 
-impl Door {
+impl AgentEndpoint {
     /// Creates the endpoint of a server.
     pub fn new(server: Arc<AgentServer>) -> Self {
         Self { server }
     }
 }
 
-impl Agents for Door {
-    type Connection = Socket;
+impl AgentHandler for AgentEndpoint {
+    type Connection = AgentSocket;
 
-    fn admit(&self, client: IpAddr, headers: &HeaderMap) -> Result<Option<Arc<str>>, Denied> {
+    fn admit(&self, client: IpAddr, headers: &HeaderMap) -> Result<Option<Arc<str>>, AuthFailure> {
         if !self.server.settings.needs_token {
             return Ok(None);
         }
@@ -63,8 +66,8 @@ impl Agents for Door {
         rejected(Rejected::Auth);
         let now_ms = self.server.clock.boot_ms();
         match self.server.attempts.failed(client, now_ms) {
-            Ok(()) => Err(Denied::Unknown),
-            Err(too_many) => Err(Denied::TooMany(too_many.retry_after_seconds)),
+            Ok(()) => Err(AuthFailure::Unknown),
+            Err(too_many) => Err(AuthFailure::TooMany(too_many.retry_after_seconds)),
         }
     }
 
@@ -73,8 +76,8 @@ impl Agents for Door {
         self.server.attempts.is_suspect(client, now_ms)
     }
 
-    fn connect(&self, peer: Peer) -> Socket {
-        let wake = Arc::new(Wake::default());
+    fn connect(&self, peer: ClientInfo) -> AgentSocket {
+        let wake = Arc::new(SocketWakeup::default());
         if let Some(token) = &peer.token {
             self.server
                 .sockets
@@ -91,9 +94,9 @@ impl Agents for Door {
                 wake.revoke();
             }
         }
-        Socket {
+        AgentSocket {
             server: self.server.clone(),
-            caller: Caller {
+            source: MessageSource {
                 // Key 0 is reserved for polls.
                 connection: ConnectionKey(peer.connection + 1),
                 transport: Transport::WebSocket,
@@ -108,32 +111,32 @@ impl Agents for Door {
         }
     }
 
-    fn told_to_wait(&self, uid: &str, wait: Duration) {
+    fn poll_deferred(&self, uid: &str, wait: Duration) {
         let uid = InstanceUid::try_parse(uid).ok();
         let agent = uid.and_then(|uid| self.server.registry.get(uid));
         if let Some(agent) = agent {
-            self.server.excuse(&agent, wait);
+            self.server.extend_deadline(&agent, wait);
         }
     }
 
-    async fn poll(&self, peer: Peer, body: Bytes) -> Result<Answer, Later> {
+    async fn poll(&self, peer: ClientInfo, body: Bytes) -> Result<MessageReply, RetryAfter> {
         let started = SystemClock.micros();
         let incoming = frame::decode_http(body.clone());
         let mut takes_over = false;
         if let Ok(incoming) = &incoming {
-            match forward::hear(&self.server, &peer, incoming.uid, &body).await {
-                Heard::Here => {}
-                Heard::Unanswered => takes_over = true,
-                Heard::Answered(bytes) => return Ok(forwarded(bytes)),
-                Heard::Later => return Err(come_back(&self.server)),
+            match forward::try_forward(&self.server, &peer, incoming.uid, &body).await {
+                ForwardResult::Local => {}
+                ForwardResult::Unanswered => takes_over = true,
+                ForwardResult::Answered(bytes) => return Ok(forwarded(bytes)),
+                ForwardResult::RetryLater => return Err(retry_later(&self.server)),
             }
         }
         // Keep the body across the await only if the poll may still have to be forwarded.
         let unserved = incoming.as_ref().ok().map(|incoming| incoming.uid);
-        let unserved = unserved.filter(|uid| !forward::is_here(&self.server, *uid));
+        let unserved = unserved.filter(|uid| !forward::is_owned_here(&self.server, *uid));
         let unserved = unserved.map(|uid| (uid, body.clone()));
         drop(body);
-        let caller = Caller {
+        let source = MessageSource {
             connection: POLLS,
             transport: Transport::Http,
             wake: None,
@@ -142,23 +145,23 @@ impl Agents for Door {
             takes_over,
         };
         let malformed = incoming.is_err();
-        let begun = exchange::begin(&self.server, &caller, incoming);
-        let (reply, _) = begun.answer().await;
-        if reply.unheard {
+        let reply = exchange::begin(&self.server, &source, incoming);
+        let (reply, _) = reply.resolve().await;
+        if reply.not_processed {
             let Some((uid, body)) = unserved else {
-                return Err(come_back(&self.server));
+                return Err(retry_later(&self.server));
             };
-            return match forward::pass_on(&self.server, &peer, uid, &body).await {
+            return match forward::forward_to_winner(&self.server, &peer, uid, &body).await {
                 Some(bytes) => Ok(forwarded(bytes)),
-                None => Err(come_back(&self.server)),
+                None => Err(retry_later(&self.server)),
             };
         }
         // If the reply is lost, the agent repeats its message and gets the offer again.
         if let Some(written) = reply.written {
             exchange::written(&self.server, written);
         }
-        exchange::measured(started);
-        Ok(Answer {
+        exchange::record_latency(started);
+        Ok(MessageReply {
             bytes: reply.bytes,
             malformed,
         })
@@ -166,31 +169,31 @@ impl Agents for Door {
 }
 
 /// Wraps the reply of the session's owner.
-fn forwarded(bytes: Bytes) -> Answer {
-    Answer {
+fn forwarded(bytes: Bytes) -> MessageReply {
+    MessageReply {
         bytes,
         malformed: false,
     }
 }
 
 /// Asks the agent to retry a message that was not processed.
-fn come_back(server: &AgentServer) -> Later {
-    Later(1 + server.entropy.number() % POLL_LATER_SPREAD)
+fn retry_later(server: &AgentServer) -> RetryAfter {
+    RetryAfter(1 + server.entropy.number() % POLL_LATER_SPREAD)
 }
 
 /// One WebSocket and the agents that use it.
 #[derive(Debug)]
-pub struct Socket {
+pub struct AgentSocket {
     server: Arc<AgentServer>,
-    caller: Caller,
-    wake: Arc<Wake>,
+    source: MessageSource,
+    wake: Arc<SocketWakeup>,
     carried: BTreeMap<InstanceUid, Arc<Agent>>,
-    unwritten: Vec<Written>,
+    unwritten: Vec<WriteReceipt>,
 }
 
-impl Socket {
+impl AgentSocket {
     /// Decodes and handles a message. Also returns whether it was malformed.
-    fn begin(&self, payload: Bytes) -> (Begun, bool) {
+    fn begin(&self, payload: Bytes) -> (Reply, bool) {
         let incoming = frame::decode_websocket(payload).and_then(|incoming| {
             let known = self.carried.contains_key(&incoming.uid);
             if known || self.carried.len() < AGENTS_PER_SOCKET_MAX {
@@ -201,7 +204,7 @@ impl Socket {
         });
         let malformed = incoming.is_err();
         (
-            exchange::begin(&self.server, &self.caller, incoming),
+            exchange::begin(&self.server, &self.source, incoming),
             malformed,
         )
     }
@@ -213,26 +216,26 @@ impl Socket {
             // All sockets are woken when the lease is renewed.
             return None;
         }
-        let outgoing = agent.next_push(self.caller.connection, now_ms)?;
+        let outgoing = agent.next_push(self.source.connection, now_ms)?;
         // More pushes may be queued.
         self.wake.push(uid);
-        let transport = self.caller.transport;
+        let transport = self.source.transport;
         // Boxed, so that this rare, large future does not enlarge every idle socket.
         let push = Box::pin(exchange::build(&self.server, &agent, transport, outgoing)).await;
         self.keep(push.written);
         Some(Push::Message(push.bytes))
     }
 
-    fn keep(&mut self, written: Option<Written>) {
+    fn keep(&mut self, written: Option<WriteReceipt>) {
         self.unwritten.extend(written);
     }
 }
 
-impl AgentConnection for Socket {
-    async fn message(&mut self, payload: Bytes) -> Answer {
+impl AgentConnection for AgentSocket {
+    async fn message(&mut self, payload: Bytes) -> MessageReply {
         let started = SystemClock.micros();
-        let (begun, malformed) = self.begin(payload);
-        let (reply, agent) = begun.answer().await;
+        let (reply, malformed) = self.begin(payload);
+        let (reply, agent) = reply.resolve().await;
         if let Some(agent) = agent {
             if agent.with(|state| state.connected) {
                 self.carried.insert(agent.uid, agent);
@@ -242,36 +245,36 @@ impl AgentConnection for Socket {
             }
         }
         self.keep(reply.written);
-        exchange::measured(started);
-        Answer {
+        exchange::record_latency(started);
+        MessageReply {
             bytes: reply.bytes,
             malformed,
         }
     }
 
     fn has_push(&self) -> bool {
-        self.wake.is_rung()
+        self.wake.is_set()
     }
 
     fn poll_push(&self, cx: &mut Context<'_>) -> Poll<()> {
-        self.wake.poll_rung(cx)
+        self.wake.poll_set(cx)
     }
 
     async fn next_push(&mut self) -> Option<Push> {
         match self.wake.take()? {
-            Call::Revoked => Some(Push::Close {
+            Wakeup::Revoked => Some(Push::Close {
                 code: POLICY,
                 reason: "the enrollment token was revoked",
             }),
-            Call::Detached(uid) => {
+            Wakeup::Detached(uid) => {
                 self.carried.remove(&uid);
                 self.carried.is_empty().then_some(Push::Close {
                     code: POLICY,
                     reason: "the agent was forgotten",
                 })
             }
-            Call::Ping => Some(Push::Ping),
-            Call::Agent(uid) => self.push_of(uid).await,
+            Wakeup::Ping => Some(Push::Ping),
+            Wakeup::Agent(uid) => self.push_of(uid).await,
         }
     }
 
@@ -283,47 +286,47 @@ impl AgentConnection for Socket {
 
     fn pong(&mut self) {
         for agent in self.carried.values() {
-            self.server.sign_of_life(agent, self.caller.connection);
+            self.server.record_pong(agent, self.source.connection);
         }
         if self.carried.len() == 1
             && let Some(agent) = self.carried.values().next()
         {
-            identity::pong(&self.server, &self.caller, agent);
+            identity::pong(&self.server, &self.source, agent);
         }
     }
 
-    async fn closed(mut self, how: Closed) {
-        if let Some(token) = &self.caller.token {
+    async fn closed(mut self, how: CloseReason) {
+        if let Some(token) = &self.source.token {
             // Keys count from 1, connections from 0.
-            let connection = self.caller.connection.0 - 1;
+            let connection = self.source.connection.0 - 1;
             self.server.sockets.remove(token, connection);
         }
         for uid in self.wake.take_detached() {
             self.carried.remove(&uid);
         }
         let reason = match how {
-            Closed::Draining => ReleaseReason::Drained,
-            Closed::ByPeer
-            | Closed::Lost
-            | Closed::Silent
-            | Closed::SlowReader
-            | Closed::Violation
-            | Closed::ByUs => ReleaseReason::Lost,
+            CloseReason::Draining => ReleaseReason::Drained,
+            CloseReason::ByPeer
+            | CloseReason::Lost
+            | CloseReason::Silent
+            | CloseReason::SlowReader
+            | CloseReason::Violation
+            | CloseReason::ByUs => ReleaseReason::Lost,
         };
         for agent in self.carried.values() {
-            self.server.leave(agent, self.caller.connection, reason);
+            self.server.leave(agent, self.source.connection, reason);
         }
         self.server
             .aliases
             .lock()
-            .connection_gone(self.caller.connection);
+            .connection_gone(self.source.connection);
     }
 }
 
 /// Builds the error for an agent above the per-socket limit. Other agents are unaffected.
 fn too_many_agents(uid: InstanceUid) -> Box<Malformed> {
     Box::new(Malformed {
-        reason: Reason::Uid,
+        reason: MalformedReason::Uid,
         detail: None,
         reply: Box::new(frame::refusal(
             Bytes::copy_from_slice(uid.as_bytes()),

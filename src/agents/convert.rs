@@ -34,11 +34,11 @@ const CUSTOM_CAPABILITIES_BYTES_MAX: usize = 384;
 /// A host name has up to 253 bytes; types, versions and health statuses are shorter.
 const NAME_BYTES_MAX: usize = 256;
 const TYPE_BYTES_MAX: usize = 128;
-const WORD_BYTES_MAX: usize = 64;
+const SHORT_TEXT_BYTES_MAX: usize = 64;
 
 /// The encoded bodies of a report.
 #[derive(Debug, Default)]
-pub struct Encoded {
+pub struct EncodedBodies {
     /// `ComponentHealth`.
     pub health: Option<Bytes>,
     /// `EffectiveConfig`.
@@ -52,8 +52,8 @@ pub fn update(
     report: &Report,
     bodies: &ReportedBodies,
     wall_ms: u64,
-) -> (AgentUpdate, Encoded) {
-    let encoded = Encoded {
+) -> (AgentUpdate, EncodedBodies) {
+    let encoded = EncodedBodies {
         health: report.health.as_ref().map(encode),
         effective: report.effective_config.as_ref().map(encode),
     };
@@ -101,8 +101,8 @@ fn encode(message: &impl Message) -> Bytes {
 
 /// Returns the names that fit into a record, plus a marker if there are more. Skips names that are
 /// too long for a custom message.
-fn custom_capabilities(said: &wire::CustomCapabilities) -> Vec<Arc<str>> {
-    let names = said.capabilities.iter();
+fn custom_capabilities(reported: &wire::CustomCapabilities) -> Vec<Arc<str>> {
+    let names = reported.capabilities.iter();
     let names = names.filter(|name| (1..=KEY_BYTES_MAX).contains(&name.len()));
     let (mut kept, mut has_more) = (Vec::new(), false);
     let mut server = CUSTOM_CAPABILITIES_BYTES_MAX - 1;
@@ -126,7 +126,7 @@ pub fn description(uid: InstanceUid, reported: &wire::AgentDescription) -> Descr
     Description {
         name: clip_to(&identity.name, NAME_BYTES_MAX),
         agent_type: clip_to(&identity.agent_type, TYPE_BYTES_MAX),
-        agent_version: clip_to(&identity.agent_version, WORD_BYTES_MAX),
+        agent_version: clip_to(&identity.agent_version, SHORT_TEXT_BYTES_MAX),
         labels,
         truncated,
     }
@@ -135,7 +135,7 @@ pub fn description(uid: InstanceUid, reported: &wire::AgentDescription) -> Descr
 fn health(tree: &wire::ComponentHealth, body: Option<BodyHash>, wall_ms: u64) -> Health {
     Health {
         healthy: tree.healthy,
-        status: excerpt(&tree.status, 2 * WORD_BYTES_MAX).into(),
+        status: excerpt(&tree.status, 2 * SHORT_TEXT_BYTES_MAX).into(),
         last_error: clip(&tree.last_error),
         since_ms: wall_ms,
         body,

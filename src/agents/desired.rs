@@ -13,7 +13,7 @@ use ampora_raft::fleet::{Fleet, SAFETY_LEVEL};
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::records::{AgentRecord, AgentUpdate};
 
-use super::agent::{Agent, State};
+use super::agent::{Agent, ConnectionState};
 use super::convert;
 use super::server::AgentServer;
 
@@ -38,15 +38,15 @@ pub fn describe(server: &AgentServer, agent: &Agent, message: &wire::AgentToServ
     }
     agent.with(|state| {
         state.latest = Some(latest);
-        state.is_mistaken = false;
+        state.record_is_foreign = false;
         choose(&view.fleet, &record, state);
     });
 }
 
 /// Sets the session's desired configuration if the agent's description is known. Returns `true` if
 /// it was set to none.
-pub fn choose(fleet: &Fleet, record: &AgentRecord, state: &mut State) -> bool {
-    if state.is_mistaken {
+pub fn choose(fleet: &Fleet, record: &AgentRecord, state: &mut ConnectionState) -> bool {
+    if state.record_is_foreign {
         return false;
     }
     state

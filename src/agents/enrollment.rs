@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::agent::POLLS;
 use super::claims::CLAIM_WAIT;
-use super::exchange::{self, Caller};
+use super::exchange::{self, MessageSource};
 use super::server::AgentServer;
 use crate::access::secrets;
 use crate::telemetry::frames::{Rejected, rejected};
@@ -41,11 +41,11 @@ const NO_TIME: u64 = 0;
 
 /// The reason why an agent is not enrolled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Turned {
+pub enum EnrollError {
     /// The agent may not enroll.
-    Away(EnrollmentRefusal),
+    Refused(EnrollmentRefusal),
     /// The enrollment is not committed yet.
-    Later,
+    Pending,
 }
 
 /// Returns the ID of the enrollment token in the `Authorization` header, if it is known.
@@ -69,25 +69,25 @@ fn bearer(headers: &HeaderMap) -> Option<&str> {
 }
 
 /// Whether the uid is bound to a different token.
-pub fn is_foreign(server: &AgentServer, caller: &Caller, uid: InstanceUid) -> bool {
+pub fn is_foreign(server: &AgentServer, source: &MessageSource, uid: InstanceUid) -> bool {
     let foreign = Standing::Refused(EnrollmentRefusal::Foreign);
-    standing(server, caller, uid, NO_TIME) == Some(foreign)
+    standing(server, source, uid, NO_TIME) == Some(foreign)
 }
 
 /// Whether the agent is already enrolled or needs no token.
-pub fn is_enrolled(server: &AgentServer, caller: &Caller, uid: InstanceUid) -> bool {
-    standing(server, caller, uid, NO_TIME).is_none_or(|standing| standing == Standing::Enrolled)
+pub fn is_enrolled(server: &AgentServer, source: &MessageSource, uid: InstanceUid) -> bool {
+    standing(server, source, uid, NO_TIME).is_none_or(|standing| standing == Standing::Enrolled)
 }
 
 fn standing(
     server: &AgentServer,
-    caller: &Caller,
+    source: &MessageSource,
     uid: InstanceUid,
     now_ms: u64,
 ) -> Option<Standing> {
-    let token = caller.token.as_ref()?;
+    let token = source.token.as_ref()?;
     let limits = EnrollmentLimits {
-        agents: server.author.agents_max,
+        agents: server.proposer.agents_max,
         per_token: server.settings.agents_per_token_max,
     };
     Some(
@@ -109,13 +109,17 @@ pub(crate) fn deadline_ms(server: &AgentServer) -> u64 {
 ///
 /// # Errors
 /// Fails if the enrollment is refused or still pending.
-pub async fn enroll(server: &AgentServer, caller: &Caller, uid: InstanceUid) -> Result<(), Turned> {
-    let Some(token) = &caller.token else {
+pub async fn enroll(
+    server: &AgentServer,
+    source: &MessageSource,
+    uid: InstanceUid,
+) -> Result<(), EnrollError> {
+    let Some(token) = &source.token else {
         return Ok(());
     };
-    match standing(server, caller, uid, deadline_ms(server)) {
+    match standing(server, source, uid, deadline_ms(server)) {
         None | Some(Standing::Enrolled) => return Ok(()),
-        Some(Standing::Refused(why)) => return Err(Turned::Away(why)),
+        Some(Standing::Refused(why)) => return Err(EnrollError::Refused(why)),
         Some(Standing::Welcome) => {}
     }
     let per_token_max = server.settings.agents_per_token_max;
@@ -125,7 +129,7 @@ pub async fn enroll(server: &AgentServer, caller: &Caller, uid: InstanceUid) -> 
             tracing::debug!(agent.id = %uid, token.id = %token, "an agent enrolled");
             Ok(())
         }
-        Ok(Ok(OpOutcome::NotEnrolled(why))) => Err(Turned::Away(why)),
+        Ok(Ok(OpOutcome::NotEnrolled(why))) => Err(EnrollError::Refused(why)),
         Ok(
             Ok(
                 OpOutcome::Granted { .. }
@@ -136,21 +140,21 @@ pub async fn enroll(server: &AgentServer, caller: &Caller, uid: InstanceUid) -> 
             )
             | Err(_),
         )
-        | Err(_) => Err(Turned::Later),
+        | Err(_) => Err(EnrollError::Pending),
     }
 }
 
 /// Builds the reply to an agent that is not enrolled. Its socket stays open.
 pub fn answer(
     server: &AgentServer,
-    caller: &Caller,
+    source: &MessageSource,
     uid: InstanceUid,
-    turned: Turned,
+    error: EnrollError,
 ) -> wire::ServerToAgent {
-    let why = match turned {
-        Turned::Away(why) => why,
+    let why = match error {
+        EnrollError::Refused(why) => why,
         // The agent resends its state, which gives the enrollment time to commit.
-        Turned::Later => {
+        EnrollError::Pending => {
             return wire::ServerToAgent {
                 instance_uid: Bytes::copy_from_slice(uid.as_bytes()),
                 capabilities: ANNOUNCED,
@@ -161,12 +165,12 @@ pub fn answer(
     };
     let text = match why {
         EnrollmentRefusal::AgentLimit => {
-            return overload(server, caller, uid, exchange::AGENTS_MAX);
+            return overload(server, source, uid, exchange::AGENTS_MAX);
         }
         EnrollmentRefusal::TokenLimit => {
             return overload(
                 server,
-                caller,
+                source,
                 uid,
                 "the enrollment token has reached its agent limit (agents.max_per_token)",
             );
@@ -177,7 +181,7 @@ pub fn answer(
         EnrollmentRefusal::Spent => "the enrollment token is spent: it takes no new agents",
     };
     rejected(Rejected::Auth);
-    caller.refused(text, "");
+    source.refused(text, "");
     frame::refusal(
         Bytes::copy_from_slice(uid.as_bytes()),
         wire::ServerErrorResponseType::BadRequest,
@@ -188,11 +192,11 @@ pub fn answer(
 
 fn overload(
     server: &AgentServer,
-    caller: &Caller,
+    source: &MessageSource,
     uid: InstanceUid,
     text: &'static str,
 ) -> wire::ServerToAgent {
-    caller.refused(text, "");
+    source.refused(text, "");
     rejected(Rejected::Overload);
     exchange::unavailable(server, uid, text)
 }
@@ -207,17 +211,17 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
             _ = tick.tick() => {}
             () = stop.cancelled() => return,
         }
-        end_revoked(&server).await;
+        disconnect_revoked(&server).await;
     }
 }
 
 /// Closes the sockets and releases the polling sessions of revoked tokens.
-async fn end_revoked(server: &AgentServer) {
+async fn disconnect_revoked(server: &AgentServer) {
     if !server.settings.needs_token {
         return;
     }
     let fleet = server.consensus.view().fleet.clone();
-    server.sockets.end_revoked(&fleet);
+    server.sockets.close_revoked(&fleet);
     for some in server.registry.uids().chunks(AGENTS_PER_TURN) {
         for agent in some.iter().filter_map(|uid| server.registry.get(*uid)) {
             let polls = agent.with(|state| {

@@ -9,7 +9,9 @@ use std::time::Duration;
 
 use ampora_proto::capabilities::server::ANNOUNCED;
 use ampora_proto::frame::{self, Incoming, Malformed};
-use ampora_proto::session::{self, ConnectionKey, Context, Handled, Outgoing, Report, Token};
+use ampora_proto::session::{
+    self, ConnectionKey, InstructionId, MessageContext, MessageOutcome, Outgoing, Report,
+};
 use ampora_proto::wire;
 use ampora_raft::ids::{ConfigHash, InstanceUid};
 use ampora_raft::outcome::EnrollmentRefusal;
@@ -18,12 +20,12 @@ use bytes::Bytes;
 use prost::Message as _;
 
 use super::agent::Agent;
-use super::claims::Entered;
-use super::enrollment::{self, Turned};
+use super::claims::ClaimStatus;
+use super::enrollment::{self, EnrollError};
 use super::identity::{self, Route};
 use super::server::AgentServer;
-use super::wake::Wake;
-use super::{convert, delivery, desired, last_heard, notes, shared_uid};
+use super::wake::SocketWakeup;
+use super::{convert, delivery, desired, last_seen, recorder, shared_uid};
 use crate::clock::SystemClock;
 use crate::telemetry::frames::{self, Kind, Rejected};
 use crate::telemetry::names;
@@ -37,13 +39,13 @@ pub const AGENTS_MAX: &str = "the cluster has reached its agent limit (agents.ma
 
 /// The connection on which a message arrived.
 #[derive(Clone, Debug)]
-pub struct Caller {
+pub struct MessageSource {
     /// The socket's key, or the key shared by all polls.
     pub connection: ConnectionKey,
     /// The transport.
     pub transport: Transport,
     /// Wakes the socket's task; `None` for polls.
-    pub wake: Option<Arc<Wake>>,
+    pub wake: Option<Arc<SocketWakeup>>,
     /// The address of the client, if it is known.
     pub client: Option<IpAddr>,
     /// The ID of the enrollment token; `None` if tokens are not required.
@@ -53,7 +55,7 @@ pub struct Caller {
     pub takes_over: bool,
 }
 
-impl Caller {
+impl MessageSource {
     /// Logs the refusal of an agent, with rate limiting.
     pub fn refused(&self, reason: &'static str, detail: &str) {
         if let Some(client) = self.client {
@@ -64,55 +66,55 @@ impl Caller {
 
 /// An encoded reply or push.
 #[derive(Debug)]
-pub struct Message {
+pub struct EncodedMessage {
     /// The bytes, framed for the transport.
     pub bytes: Bytes,
     /// The bookkeeping to do after the write.
-    pub written: Option<Written>,
+    pub written: Option<WriteReceipt>,
     /// Whether the agent's message was skipped because another node won the claim.
-    pub unheard: bool,
+    pub not_processed: bool,
 }
 
 /// The offer and instructions in a message, to be recorded once it is written.
 #[derive(Debug)]
-pub struct Written {
+pub struct WriteReceipt {
     agent: Arc<Agent>,
     offer: Option<[u8; 32]>,
-    marks: Vec<Token>,
+    marks: Vec<InstructionId>,
 }
 
 /// The answer to a message, and the agent when it may be served.
-pub type Answered = (Message, Option<Arc<Agent>>);
+pub type ExchangeResult = (EncodedMessage, Option<Arc<Agent>>);
 
 /// A reply that is either ready or pending.
 ///
 /// The rare pending case is boxed, so that its future does not enlarge every idle socket.
-pub enum Begun {
+pub enum Reply {
     /// The reply is available immediately, as for most messages.
-    Answered(Answered),
+    Ready(ExchangeResult),
     /// The reply waits for a claim, a delivery, or the body of an offer.
-    Waits(Pin<Box<dyn Future<Output = Answered> + Send>>),
+    Pending(Pin<Box<dyn Future<Output = ExchangeResult> + Send>>),
 }
 
-impl std::fmt::Debug for Begun {
+impl std::fmt::Debug for Reply {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::Answered(answered) => f.debug_tuple("Answered").field(answered).finish(),
-            Self::Waits(_) => f.write_str("Waits"),
+            Self::Ready(answered) => f.debug_tuple("Ready").field(answered).finish(),
+            Self::Pending(_) => f.write_str("Pending"),
         }
     }
 }
 
-impl Begun {
-    fn now(message: Message, agent: Option<Arc<Agent>>) -> Self {
-        Self::Answered((message, agent))
+impl Reply {
+    fn ready(message: EncodedMessage, agent: Option<Arc<Agent>>) -> Self {
+        Self::Ready((message, agent))
     }
 
     /// Waits for the reply.
-    pub async fn answer(self) -> Answered {
+    pub async fn resolve(self) -> ExchangeResult {
         match self {
-            Self::Answered(answered) => answered,
-            Self::Waits(answer) => answer.await,
+            Self::Ready(answered) => answered,
+            Self::Pending(answer) => answer.await,
         }
     }
 }
@@ -120,116 +122,119 @@ impl Begun {
 /// Handles one message.
 pub fn begin(
     server: &Arc<AgentServer>,
-    caller: &Caller,
+    source: &MessageSource,
     incoming: Result<Incoming, Box<Malformed>>,
-) -> Begun {
+) -> Reply {
     let incoming = match incoming {
         Ok(incoming) => incoming,
         Err(malformed) => {
             frames::rejected(Rejected::Malformed);
-            caller.refused("its message is not valid OpAMP", &malformed.to_string());
-            return Begun::now(encode(caller.transport, &malformed.reply), None);
+            source.refused("its message is not valid OpAMP", &malformed.to_string());
+            return Reply::ready(encode(source.transport, &malformed.reply), None);
         }
     };
     let kind = kind(&incoming.message);
     frames::received(kind);
-    let (agent, new_uid) = match identity::route(server, caller, &incoming) {
+    let (agent, new_uid) = match identity::route(server, source, &incoming) {
         Route::Serve(agent, new_uid) => (agent, new_uid),
         Route::Bystander => {
-            return Begun::now(encode(caller.transport, &plain(incoming.uid)), None);
+            return Reply::ready(
+                encode(source.transport, &acknowledgement(incoming.uid)),
+                None,
+            );
         }
         Route::Foreign => {
-            let away = Turned::Away(EnrollmentRefusal::Foreign);
-            let reply = enrollment::answer(server, caller, incoming.uid, away);
-            return Begun::now(encode(caller.transport, &reply), None);
+            let refusal = EnrollError::Refused(EnrollmentRefusal::Foreign);
+            let reply = enrollment::answer(server, source, incoming.uid, refusal);
+            return Reply::ready(encode(source.transport, &reply), None);
         }
     };
     let waits = !agent.with(|state| state.fence.is_some())
-        || !enrollment::is_enrolled(server, caller, agent.uid)
-        || caller.transport == Transport::Http && delivery::is_waiting(server, agent.uid);
+        || !enrollment::is_enrolled(server, source, agent.uid)
+        || source.transport == Transport::Http && delivery::is_waiting(server, agent.uid);
     if !waits && let Ok(_turn) = agent.turn.try_lock() {
-        last_heard::note(server, &agent, caller, kind, incoming.message.sequence_num);
-        let concluded = speak(server, &agent, caller, new_uid, incoming);
+        last_seen::record(server, &agent, source, kind, incoming.message.sequence_num);
+        let concluded = process(server, &agent, source, new_uid, incoming);
         return match concluded {
-            Ok(message) => Begun::now(message, Some(agent.clone())),
+            Ok(message) => Reply::ready(message, Some(agent.clone())),
             Err(outgoing) => {
-                let (server, agent, transport) = (server.clone(), agent.clone(), caller.transport);
-                Begun::Waits(Box::pin(async move {
+                let (server, agent, transport) = (server.clone(), agent.clone(), source.transport);
+                Reply::Pending(Box::pin(async move {
                     let message = build(&server, &agent, transport, *outgoing).await;
                     (message, Some(agent))
                 }))
             }
         };
     }
-    let (server, caller) = (server.clone(), caller.clone());
-    Begun::Waits(Box::pin(async move {
-        handle(&server, &caller, agent, new_uid, incoming, kind).await
+    let (server, source) = (server.clone(), source.clone());
+    Reply::Pending(Box::pin(async move {
+        handle(&server, &source, agent, new_uid, incoming, kind).await
     }))
 }
 
 /// Handles a message that has to wait for an earlier exchange, a claim, or the log.
 async fn handle(
     server: &Arc<AgentServer>,
-    caller: &Caller,
+    source: &MessageSource,
     agent: Arc<Agent>,
     new_uid: Option<InstanceUid>,
     incoming: Incoming,
     kind: Kind,
-) -> Answered {
+) -> ExchangeResult {
     let uid = incoming.uid;
     let _turn = agent.turn.lock().await;
-    last_heard::note(server, &agent, caller, kind, incoming.message.sequence_num);
-    if let Err(turned) = enrollment::enroll(server, caller, agent.uid).await {
-        server.leave(&agent, caller.connection, ReleaseReason::Lost);
-        let reply = enrollment::answer(server, caller, uid, turned);
-        return (encode(caller.transport, &reply), None);
+    last_seen::record(server, &agent, source, kind, incoming.message.sequence_num);
+    if let Err(error) = enrollment::enroll(server, source, agent.uid).await {
+        server.leave(&agent, source.connection, ReleaseReason::Lost);
+        let reply = enrollment::answer(server, source, uid, error);
+        return (encode(source.transport, &reply), None);
     }
     let first = desired::first_report(server, agent.uid, &incoming.message);
-    match server.enter(&agent, caller, first).await {
-        Entered::Owned(_) => {}
-        Entered::Refused => {
+    match server.ensure_owned(&agent, source, first).await {
+        ClaimStatus::Owned(_) => {}
+        ClaimStatus::Refused => {
             frames::rejected(Rejected::Overload);
-            server.leave(&agent, caller.connection, ReleaseReason::Lost);
-            caller.refused(AGENTS_MAX, "");
+            server.leave(&agent, source.connection, ReleaseReason::Lost);
+            source.refused(AGENTS_MAX, "");
             let reply = unavailable(server, uid, AGENTS_MAX);
-            return (encode(caller.transport, &reply), None);
+            return (encode(source.transport, &reply), None);
         }
         // Another node claimed the session on an earlier poll, which this node has only just
         // learned.
-        Entered::NotYet
-            if caller.transport == Transport::Http
+        ClaimStatus::Pending
+            if source.transport == Transport::Http
                 && server.owned_elsewhere(agent.uid).is_some() =>
         {
-            server.leave(&agent, caller.connection, ReleaseReason::Lost);
-            let unheard = Message {
-                unheard: true,
-                ..encode(caller.transport, &plain(uid))
+            server.leave(&agent, source.connection, ReleaseReason::Lost);
+            let not_processed = EncodedMessage {
+                not_processed: true,
+                ..encode(source.transport, &acknowledgement(uid))
             };
-            return (unheard, None);
+            return (not_processed, None);
         }
-        Entered::NotYet => {}
+        ClaimStatus::Pending => {}
     }
-    if caller.transport == Transport::Http {
+    if source.transport == Transport::Http {
         delivery::hand_over(server, agent.uid).await;
     }
-    let message = match speak(server, &agent, caller, new_uid, incoming) {
+    let message = match process(server, &agent, source, new_uid, incoming) {
         Ok(message) => message,
-        Err(outgoing) => build(server, &agent, caller.transport, *outgoing).await,
+        Err(outgoing) => build(server, &agent, source.transport, *outgoing).await,
     };
     (message, Some(agent.clone()))
 }
 
 /// Passes a message to the session and acts on the result. `Err` holds a reply whose offer still
 /// has to be loaded.
-fn speak(
+fn process(
     server: &Arc<AgentServer>,
     agent: &Arc<Agent>,
-    caller: &Caller,
+    source: &MessageSource,
     new_uid: Option<InstanceUid>,
     incoming: Incoming,
-) -> Result<Message, Box<Outgoing>> {
+) -> Result<EncodedMessage, Box<Outgoing>> {
     desired::describe(server, agent, &incoming.message);
-    let handled = converse(server, agent, caller.connection, new_uid, incoming);
+    let handled = run_session(server, agent, source.connection, new_uid, incoming);
     if let Some(mut report) = handled.report {
         measure_apply(server, agent, &report);
         shared_uid::explain(server, agent, &mut report);
@@ -240,41 +245,41 @@ fn speak(
             &server.bodies,
             wall_ms,
         );
-        notes::said(server, agent, &report, &update, encoded);
+        recorder::record_report(server, agent, &report, &update, encoded);
         let now_ms = server.clock.boot_ms();
         server
             .batches
             .report(agent.uid, update, &server.consensus, now_ms);
     }
-    server.evidence.conclude(agent.uid, handled.events);
+    server.pending_marks.conclude(agent.uid, handled.events);
     if handled.goodbye {
-        server.leave(agent, caller.connection, ReleaseReason::Goodbye);
+        server.leave(agent, source.connection, ReleaseReason::Goodbye);
     }
     if handled.reply.offer.is_some() {
         return Err(Box::new(handled.reply));
     }
-    Ok(framed(agent, caller.transport, handled.reply, None))
+    Ok(framed(agent, source.transport, handled.reply, None))
 }
 
-fn converse(
+fn run_session(
     server: &AgentServer,
     agent: &Agent,
     connection: ConnectionKey,
     new_uid: Option<InstanceUid>,
     incoming: Incoming,
-) -> Handled {
+) -> MessageOutcome {
     let now_ms = server.clock.boot_ms();
     agent.with(|state| {
-        if state.asked.is_open() && incoming.message.agent_description.is_some() {
-            let set_aside = std::mem::take(&mut state.asked);
+        if state.full_state_reserved.is_open() && incoming.message.agent_description.is_some() {
+            let reserved = std::mem::take(&mut state.full_state_reserved);
             let bytes = incoming.message.encoded_len();
-            server.full_states.arrived(set_aside, bytes, now_ms);
+            server.full_states.settle(reserved, bytes, now_ms);
         }
         let mut asked = None;
         let mut full_state_allowed = || {
-            asked = server.full_states.ask(now_ms);
+            asked = server.full_states.reserve(now_ms);
             if asked.is_none() {
-                server.unasked.lock().insert(agent.uid);
+                server.deferred_full_states.lock().insert(agent.uid);
             }
             asked.is_some()
         };
@@ -285,7 +290,7 @@ fn converse(
                 record.components.is_some() && record.components_hash.as_deref() == Some(hash)
             })
         };
-        let mut context = Context {
+        let mut context = MessageContext {
             now_ms,
             connection,
             transport: match state.transport {
@@ -300,9 +305,9 @@ fn converse(
         state.session.set_owned(acts);
         let handled = state.session.handle_message(incoming, &mut context);
         if let Some(asked) = asked {
-            state.asked = asked;
+            state.full_state_reserved = asked;
         }
-        server.arm(agent.uid, state.session.poll_timeout());
+        server.schedule(agent.uid, state.session.poll_timeout());
         handled
     })
 }
@@ -340,7 +345,7 @@ pub async fn build(
     agent: &Arc<Agent>,
     transport: Transport,
     outgoing: Outgoing,
-) -> Message {
+) -> EncodedMessage {
     let mut outgoing = outgoing;
     let mut body = None;
     if let Some(hash) = outgoing.offer {
@@ -373,21 +378,21 @@ fn framed(
     transport: Transport,
     outgoing: Outgoing,
     body: Option<&Bytes>,
-) -> Message {
+) -> EncodedMessage {
     let bytes = match transport {
         Transport::WebSocket => frame::encode_websocket(&outgoing.message, body),
         Transport::Http => frame::encode_http(&outgoing.message, body),
     };
-    let means = outgoing.offer.is_some() || !outgoing.marks.is_empty();
-    let written = means.then(|| Written {
+    let needs_receipt = outgoing.offer.is_some() || !outgoing.marks.is_empty();
+    let written = needs_receipt.then(|| WriteReceipt {
         agent: agent.clone(),
         offer: outgoing.offer,
         marks: outgoing.marks,
     });
-    Message {
+    EncodedMessage {
         bytes,
         written,
-        unheard: false,
+        not_processed: false,
     }
 }
 
@@ -396,7 +401,7 @@ fn fits(server: &AgentServer, message: &wire::ServerToAgent, offer: &Bytes) -> b
 }
 
 /// Records that a message was completely handed to its transport.
-pub fn written(server: &AgentServer, written: Written) {
+pub fn written(server: &AgentServer, written: WriteReceipt) {
     let now_ms = server.clock.boot_ms();
     let agent = &written.agent;
     agent.with(|state| {
@@ -404,7 +409,7 @@ pub fn written(server: &AgentServer, written: Written) {
         if let Some(hash) = written.offer {
             state.offered = Some((hash, now_ms));
         }
-        server.arm(agent.uid, state.session.poll_timeout());
+        server.schedule(agent.uid, state.session.poll_timeout());
     });
     let Some(hash) = written.offer else { return };
     let update = AgentUpdate {
@@ -417,7 +422,7 @@ pub fn written(server: &AgentServer, written: Written) {
 }
 
 /// Builds a minimal acknowledgement.
-fn plain(uid: InstanceUid) -> wire::ServerToAgent {
+fn acknowledgement(uid: InstanceUid) -> wire::ServerToAgent {
     wire::ServerToAgent {
         instance_uid: Bytes::copy_from_slice(uid.as_bytes()),
         capabilities: ANNOUNCED,
@@ -426,15 +431,15 @@ fn plain(uid: InstanceUid) -> wire::ServerToAgent {
 }
 
 /// Encodes a message that has no offer.
-fn encode(transport: Transport, reply: &wire::ServerToAgent) -> Message {
+fn encode(transport: Transport, reply: &wire::ServerToAgent) -> EncodedMessage {
     let bytes = match transport {
         Transport::WebSocket => frame::encode_websocket(reply, None),
         Transport::Http => frame::encode_http(reply, None),
     };
-    Message {
+    EncodedMessage {
         bytes,
         written: None,
-        unheard: false,
+        not_processed: false,
     }
 }
 
@@ -479,6 +484,6 @@ fn kind(message: &wire::AgentToServer) -> Kind {
 }
 
 /// Records the time from the arrival of a message to its reply.
-pub fn measured(started: u64) {
+pub fn record_latency(started: u64) {
     frames::answered(SystemClock.elapsed(started));
 }

@@ -14,14 +14,14 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 
 use super::agent::POLLS;
-use super::exchange::{self, Caller};
+use super::exchange::{self, MessageSource};
 use super::server::AgentServer;
 use crate::cluster::peer::{Exchange, Exchanged, Peers, Seen};
-use crate::opamp::Peer;
+use crate::opamp::ClientInfo;
 use crate::telemetry::names;
 
 /// The time that the owner has to answer a forwarded poll.
-const WITHIN: Duration = Duration::from_millis(400);
+const FORWARD_TIMEOUT: Duration = Duration::from_millis(400);
 
 /// The poll was answered.
 const OK: u16 = 200;
@@ -31,7 +31,7 @@ const BAD_REQUEST: u16 = 400;
 const MISDIRECTED: u16 = 421;
 
 /// The calls to other nodes that serving agents requires.
-pub trait Elsewhere: Send + Sync + 'static {
+pub trait RemoteNodes: Send + Sync + 'static {
     /// Forwards an exchange to the owner of the session.
     ///
     /// # Errors
@@ -55,7 +55,7 @@ pub trait Elsewhere: Send + Sync + 'static {
     ) -> BoxFuture<'_, io::Result<Vec<Option<Seen>>>>;
 }
 
-impl Elsewhere for Peers {
+impl RemoteNodes for Peers {
     fn exchange(
         &self,
         node: NodeId,
@@ -77,48 +77,48 @@ impl Elsewhere for Peers {
 
 /// The result of trying to forward a poll.
 #[derive(Debug)]
-pub(super) enum Heard {
+pub(super) enum ForwardResult {
     /// No other node owns the session, so this node serves the poll.
-    Here,
+    Local,
     /// The owner did not answer, so this node takes the session over.
     Unanswered,
     /// The owner has answered.
     Answered(Bytes),
     /// The owner did not answer, and the last takeover is too recent. The agent must retry.
-    Later,
+    RetryLater,
 }
 
 /// Hands a poll to the owner of the session, if that is another node.
-pub(super) async fn hear(
+pub(super) async fn try_forward(
     server: &AgentServer,
-    peer: &Peer,
+    peer: &ClientInfo,
     uid: InstanceUid,
     body: &Bytes,
-) -> Heard {
+) -> ForwardResult {
     let Some(owner) = owner(server, uid) else {
-        return Heard::Here;
+        return ForwardResult::Local;
     };
-    let (outcome, heard) = match ask(server, owner.node, peer, body).await {
-        Some(bytes) => ("answered", Heard::Answered(bytes)),
+    let (outcome, result) = match send_to_owner(server, owner.node, peer, body).await {
+        Some(bytes) => ("answered", ForwardResult::Answered(bytes)),
         // Take the session over, but not on every poll.
         None if !server.takeovers.is_recent(uid, server.clock.boot_ms()) => {
-            ("claimed", Heard::Unanswered)
+            ("claimed", ForwardResult::Unanswered)
         }
-        None => ("refused", Heard::Later),
+        None => ("refused", ForwardResult::RetryLater),
     };
     metrics::counter!(names::POLLS_FORWARDED, "outcome" => outcome).increment(1);
-    heard
+    result
 }
 
 /// Forwards a poll to the node that won a concurrent claim.
-pub(super) async fn pass_on(
+pub(super) async fn forward_to_winner(
     server: &AgentServer,
-    peer: &Peer,
+    peer: &ClientInfo,
     uid: InstanceUid,
     body: &Bytes,
 ) -> Option<Bytes> {
     let owner = server.owned_elsewhere(uid)?;
-    let answered = ask(server, owner.node, peer, body).await;
+    let answered = send_to_owner(server, owner.node, peer, body).await;
     let outcome = if answered.is_some() {
         "answered"
     } else {
@@ -129,28 +129,33 @@ pub(super) async fn pass_on(
 }
 
 /// Whether this node owns the session.
-pub(super) fn is_here(server: &AgentServer, uid: InstanceUid) -> bool {
+pub(super) fn is_owned_here(server: &AgentServer, uid: InstanceUid) -> bool {
     let served = server.registry.get(uid);
     served.is_some_and(|agent| agent.with(|state| state.fence.is_some()))
 }
 
 fn owner(server: &AgentServer, uid: InstanceUid) -> Option<Session> {
-    if is_here(server, uid) {
+    if is_owned_here(server, uid) {
         return None;
     }
     server.owned_elsewhere(uid)
 }
 
-async fn ask(server: &AgentServer, owner: NodeId, peer: &Peer, body: &Bytes) -> Option<Bytes> {
-    let elsewhere = server.elsewhere.get()?;
+async fn send_to_owner(
+    server: &AgentServer,
+    owner: NodeId,
+    peer: &ClientInfo,
+    body: &Bytes,
+) -> Option<Bytes> {
+    let remote_nodes = server.remote_nodes.get()?;
     let exchange = Exchange {
         client: peer.client,
         token: peer.token.clone(),
         headers: Vec::new(),
         body: body.clone(),
     };
-    let asked = elsewhere.exchange(owner, exchange, WITHIN);
-    match tokio::time::timeout(WITHIN, asked).await {
+    let asked = remote_nodes.exchange(owner, exchange, FORWARD_TIMEOUT);
+    match tokio::time::timeout(FORWARD_TIMEOUT, asked).await {
         Ok(Ok(answer)) if answer.status == OK => Some(answer.body),
         Ok(Ok(answer)) => {
             tracing::debug!(
@@ -181,14 +186,14 @@ pub async fn answer(server: &Arc<AgentServer>, asked: Exchange) -> Exchanged {
     let Some(agent) = server.registry.get(incoming.uid) else {
         return without(MISDIRECTED);
     };
-    if !is_here(server, agent.uid) {
+    if !is_owned_here(server, agent.uid) {
         // The other node may have seen the grant first, so wait for the exchange that is claiming.
         drop(agent.turn.lock().await);
     }
-    if !is_here(server, agent.uid) {
+    if !is_owned_here(server, agent.uid) {
         return without(MISDIRECTED);
     }
-    let caller = Caller {
+    let source = MessageSource {
         connection: POLLS,
         transport: Transport::Http,
         wake: None,
@@ -196,9 +201,9 @@ pub async fn answer(server: &Arc<AgentServer>, asked: Exchange) -> Exchanged {
         token: asked.token,
         takes_over: false,
     };
-    let begun = exchange::begin(server, &caller, Ok(incoming));
-    let (reply, _) = begun.answer().await;
-    if reply.unheard {
+    let reply = exchange::begin(server, &source, Ok(incoming));
+    let (reply, _) = reply.resolve().await;
+    if reply.not_processed {
         return without(MISDIRECTED);
     }
     if let Some(written) = reply.written {

@@ -4,7 +4,7 @@
 
 use parking_lot::Mutex;
 
-use super::budget::Budget;
+use super::budget::TokenBucket;
 use crate::telemetry::names;
 
 /// The initial estimate of the size of a full state.
@@ -17,28 +17,28 @@ const KIB: u32 = 1024;
 
 /// A node's rate limiter for full state requests.
 #[derive(Debug)]
-pub struct FullStates(Mutex<Budgets>);
+pub struct FullStateLimiter(Mutex<Budgets>);
 
 #[derive(Debug)]
 struct Budgets {
-    agents: Budget,
-    bytes: Budget,
+    agents: TokenBucket,
+    bytes: TokenBucket,
     bytes_per_second: u32,
     estimate_kib: u16,
 }
 
 /// The budget reserved for one request, in KiB; zero if no request is outstanding.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct SetAside(u16);
+pub struct ReservedKib(u16);
 
-impl SetAside {
+impl ReservedKib {
     /// Whether the agent was asked and has not answered.
     pub fn is_open(self) -> bool {
         self.0 != 0
     }
 }
 
-impl FullStates {
+impl FullStateLimiter {
     /// Creates a limiter with its whole budget available.
     pub fn new(agents_per_second: u32, bytes_per_second: u32, now_ms: u64) -> Self {
         Self(Mutex::new(Budgets::new(
@@ -49,8 +49,8 @@ impl FullStates {
     }
 
     /// Reserves budget for one request. Returns `None` if the request must be deferred.
-    pub fn ask(&self, now_ms: u64) -> Option<SetAside> {
-        let granted = self.0.lock().ask(now_ms);
+    pub fn reserve(&self, now_ms: u64) -> Option<ReservedKib> {
+        let granted = self.0.lock().reserve(now_ms);
         let name = if granted.is_some() {
             names::FULL_STATES_ASKED
         } else {
@@ -61,22 +61,22 @@ impl FullStates {
     }
 
     /// Whether the budget is exhausted.
-    pub fn is_spent(&self, now_ms: u64) -> bool {
+    pub fn is_exhausted(&self, now_ms: u64) -> bool {
         !self.0.lock().has_one(now_ms)
     }
 
     /// Settles a reservation with the actual size of the response.
-    pub fn arrived(&self, set_aside: SetAside, bytes: usize, now_ms: u64) {
+    pub fn settle(&self, reserved: ReservedKib, bytes: usize, now_ms: u64) {
         metrics::counter!(names::FULL_STATE_BYTES).increment(bytes as u64);
-        self.0.lock().arrived(set_aside, bytes, now_ms);
+        self.0.lock().settle(reserved, bytes, now_ms);
     }
 }
 
 impl Budgets {
     fn new(agents_per_second: u32, bytes_per_second: u32, now_ms: u64) -> Self {
         Self {
-            agents: Budget::new(agents_per_second, now_ms),
-            bytes: Budget::new(bytes_per_second, now_ms),
+            agents: TokenBucket::new(agents_per_second, now_ms),
+            bytes: TokenBucket::new(bytes_per_second, now_ms),
             bytes_per_second,
             estimate_kib: FIRST_ESTIMATE_KIB,
         }
@@ -88,21 +88,22 @@ impl Budgets {
         self.bytes.has(bytes, now_ms) && self.agents.has(1, now_ms)
     }
 
-    fn ask(&mut self, now_ms: u64) -> Option<SetAside> {
+    fn reserve(&mut self, now_ms: u64) -> Option<ReservedKib> {
         if !self.has_one(now_ms) {
             return None;
         }
         self.agents.spend(1, now_ms);
-        self.bytes.owe(u32::from(self.estimate_kib) * KIB, now_ms);
-        Some(SetAside(self.estimate_kib))
+        self.bytes
+            .overdraw(u32::from(self.estimate_kib) * KIB, now_ms);
+        Some(ReservedKib(self.estimate_kib))
     }
 
-    fn arrived(&mut self, set_aside: SetAside, bytes: usize, now_ms: u64) {
+    fn settle(&mut self, reserved: ReservedKib, bytes: usize, now_ms: u64) {
         let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
-        let expected = u32::from(set_aside.0) * KIB;
+        let expected = u32::from(reserved.0) * KIB;
         match bytes.checked_sub(expected) {
-            Some(more) => self.bytes.owe(more, now_ms),
-            None => self.bytes.give_back(expected - bytes),
+            Some(more) => self.bytes.overdraw(more, now_ms),
+            None => self.bytes.refund(expected - bytes),
         }
         let kib = u16::try_from(bytes.div_ceil(KIB)).unwrap_or(u16::MAX);
         let (old, new) = (i32::from(self.estimate_kib), i32::from(kib));
@@ -125,10 +126,10 @@ mod tests {
     fn bytes_of(size: usize, seconds: u64, budgets: &mut Budgets) -> (usize, u32) {
         let (mut bytes, mut agents) = (0, 0);
         for now_ms in 0..seconds * 1000 {
-            while let Some(set_aside) = budgets.ask(now_ms) {
+            while let Some(reserved) = budgets.reserve(now_ms) {
                 agents += 1;
                 bytes += size;
-                budgets.arrived(set_aside, size, now_ms);
+                budgets.settle(reserved, size, now_ms);
             }
         }
         (bytes, agents)
@@ -154,9 +155,9 @@ mod tests {
     #[test]
     fn unanswered_request_costs_its_estimate() {
         let mut budgets = Budgets::new(1_000_000, 1 << 20, 0);
-        let asked = (0..).take_while(|_| budgets.ask(0).is_some()).count();
+        let asked = (0..).take_while(|_| budgets.reserve(0).is_some()).count();
         assert_eq!(asked, 32);
-        assert!(budgets.ask(500).is_some());
+        assert!(budgets.reserve(500).is_some());
     }
 
     #[test]
@@ -164,9 +165,9 @@ mod tests {
         let mut budgets = Budgets::new(1_000_000, u32::MAX, 0);
         for (size, kib) in [(5 << 20, 5 << 10), (1_000, 1)] {
             for _ in 0..200 {
-                let set_aside = budgets.ask(0).expect("allowed");
-                budgets.arrived(set_aside, size, 0);
-                budgets.bytes.give_back(u32::MAX);
+                let reserved = budgets.reserve(0).expect("allowed");
+                budgets.settle(reserved, size, 0);
+                budgets.bytes.refund(u32::MAX);
             }
             assert_eq!(budgets.estimate_kib, kib);
         }

@@ -12,10 +12,10 @@ use ampora_proto::session::ConnectionKey;
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::records::Transport;
 
-use super::agent::{Agent, Link, POLLS, State};
-use super::claims::is_elsewhere;
+use super::agent::{Agent, AgentLink, ConnectionState, POLLS};
+use super::claims::is_other_node;
 use super::enrollment;
-use super::exchange::Caller;
+use super::exchange::MessageSource;
 use super::server::AgentServer;
 
 /// `AgentToServer.flags`: the agent asks for a uid (C-065).
@@ -33,14 +33,14 @@ pub enum Route {
 }
 
 /// Finds the agent for a message and links it to the caller's connection.
-pub fn route(server: &AgentServer, caller: &Caller, incoming: &Incoming) -> Route {
+pub fn route(server: &AgentServer, source: &MessageSource, incoming: &Incoming) -> Route {
     let asks = incoming.message.flags & REQUEST_INSTANCE_UID != 0;
-    if enrollment::is_foreign(server, caller, incoming.uid) {
+    if enrollment::is_foreign(server, source, incoming.uid) {
         return Route::Foreign;
     }
-    if let Some(new) = alias(server, caller, incoming.uid, asks) {
+    if let Some(new) = alias(server, source, incoming.uid, asks) {
         // The replacement uid is bound to a token too.
-        if enrollment::is_foreign(server, caller, new) {
+        if enrollment::is_foreign(server, source, new) {
             return Route::Foreign;
         }
         if asks
@@ -53,18 +53,18 @@ pub fn route(server: &AgentServer, caller: &Caller, incoming: &Incoming) -> Rout
         {
             server.rename(incoming.uid, new);
         }
-        let (agent, _) = judge(server, caller, incoming, new);
+        let (agent, _) = resolve_holder(server, source, incoming, new);
         return Route::Serve(agent, Some(new));
     }
-    let (agent, verdict) = judge(server, caller, incoming, incoming.uid);
+    let (agent, verdict) = resolve_holder(server, source, incoming, incoming.uid);
     match verdict {
         Verdict::Serve | Verdict::TakeOver { .. } | Verdict::Keep { .. } => {
             Route::Serve(agent, None)
         }
         Verdict::Bystander => Route::Bystander,
         Verdict::NewUid { fingerprint } => {
-            let new = issue(server, incoming.uid, caller.connection, Some(fingerprint));
-            let (agent, _) = judge(server, caller, incoming, new);
+            let new = issue(server, incoming.uid, source.connection, Some(fingerprint));
+            let (agent, _) = resolve_holder(server, source, incoming, new);
             Route::Serve(agent, Some(new))
         }
     }
@@ -72,13 +72,13 @@ pub fn route(server: &AgentServer, caller: &Caller, incoming: &Incoming) -> Rout
 
 /// Handles a pong on a single-agent socket, which may prove that the uid's previous holder is
 /// alive.
-pub fn pong(server: &Arc<AgentServer>, caller: &Caller, agent: &Arc<Agent>) {
+pub fn pong(server: &Arc<AgentServer>, source: &MessageSource, agent: &Arc<Agent>) {
     let now_ms = server.clock.boot_ms();
     let verdict = agent.with(|state| {
-        let verdict = state.holder.pong(caller.connection, now_ms);
+        let verdict = state.holder.pong(source.connection, now_ms);
         if matches!(verdict, Some(Verdict::Keep { .. })) {
-            link(state, caller);
-            keep(state);
+            link(state, source);
+            reset_after_conflict(state);
         }
         verdict
     });
@@ -88,8 +88,8 @@ pub fn pong(server: &Arc<AgentServer>, caller: &Caller, agent: &Arc<Agent>) {
     }) = verdict
     {
         // There is no message to reply to, so the full state request is pushed.
-        server.unasked.lock().insert(agent.uid);
-        if is_elsewhere(newcomer) {
+        server.deferred_full_states.lock().insert(agent.uid);
+        if is_other_node(newcomer) {
             server.claim_soon(agent);
         } else {
             issue(server, agent.uid, newcomer, fingerprint);
@@ -100,7 +100,7 @@ pub fn pong(server: &Arc<AgentServer>, caller: &Caller, agent: &Arc<Agent>) {
 /// Returns the replacement for `old`, issuing one if the agent asks for it.
 fn alias(
     server: &AgentServer,
-    caller: &Caller,
+    source: &MessageSource,
     old: InstanceUid,
     asks: bool,
 ) -> Option<InstanceUid> {
@@ -113,7 +113,7 @@ fn alias(
     if aliases.is_empty() {
         return None;
     }
-    aliases.resolve(caller.connection, old, now_ms)
+    aliases.resolve(source.connection, old, now_ms)
 }
 
 /// Issues a new uid to an agent that may not use `old`.
@@ -144,9 +144,9 @@ fn fresh(server: &AgentServer) -> InstanceUid {
 }
 
 /// Decides which connection may use the uid, and links the agent to it.
-fn judge(
+fn resolve_holder(
     server: &AgentServer,
-    caller: &Caller,
+    source: &MessageSource,
     incoming: &Incoming,
     uid: InstanceUid,
 ) -> (Arc<Agent>, Verdict) {
@@ -155,30 +155,30 @@ fn judge(
     let fingerprint =
         description.map(|reported| attributes::fingerprint(&attributes::merged(reported)));
     let sequence = incoming.message.sequence_num;
-    let judged = |state: &mut State| {
+    let judged = |state: &mut ConnectionState| {
         let last = state.session.last_sequence();
         let sender = Sender {
-            connection: caller.connection,
+            connection: source.connection,
             fingerprint,
             sequence_broken: last.is_some_and(|last| last.checked_add(1) != Some(sequence)),
         };
         let verdict = state.holder.message(sender, now_ms);
         match verdict {
-            Verdict::Serve | Verdict::TakeOver { .. } => link(state, caller),
+            Verdict::Serve | Verdict::TakeOver { .. } => link(state, source),
             Verdict::Keep { .. } => {
-                link(state, caller);
-                keep(state);
+                link(state, source);
+                reset_after_conflict(state);
             }
             Verdict::Bystander | Verdict::NewUid { .. } => {}
         }
         verdict
     };
-    let (agent, verdict) = server.with_agent(uid, caller.transport, judged);
+    let (agent, verdict) = server.with_agent(uid, source.transport, judged);
     if let Verdict::Keep {
         newcomer,
         fingerprint,
     } = verdict
-        && !is_elsewhere(newcomer)
+        && !is_other_node(newcomer)
     {
         issue(server, uid, newcomer, fingerprint);
     }
@@ -186,32 +186,32 @@ fn judge(
 }
 
 /// Resets an agent that regains its uid, because the stored state describes the newcomer.
-fn keep(state: &mut State) {
-    state.session.speaker_changed();
+fn reset_after_conflict(state: &mut ConnectionState) {
+    state.session.sender_changed();
     state.latest = None;
-    state.is_mistaken = true;
+    state.record_is_foreign = true;
 }
 
-fn link(state: &mut State, caller: &Caller) {
+fn link(state: &mut ConnectionState, source: &MessageSource) {
     let same = state
         .link
         .as_ref()
-        .is_some_and(|link| link.connection == caller.connection);
+        .is_some_and(|link| link.connection == source.connection);
     if !same {
         state.empty_messages = 0;
-        state.link = Some(Link {
-            connection: caller.connection,
-            wake: caller.wake.clone(),
+        state.link = Some(AgentLink {
+            connection: source.connection,
+            wake: source.wake.clone(),
         });
     }
     state
         .displaced
-        .take_if(|displaced| *displaced == caller.connection);
-    state.token.clone_from(&caller.token);
-    state.client = caller.client;
-    state.transport = caller.transport;
+        .take_if(|displaced| *displaced == source.connection);
+    state.token.clone_from(&source.token);
+    state.client = source.client;
+    state.transport = source.transport;
     state.connected = true;
-    if caller.transport == Transport::Http {
+    if source.transport == Transport::Http {
         state.heartbeats = true;
     }
 }

@@ -12,7 +12,7 @@ pub struct Intervals([u16; GAPS]);
 
 impl Intervals {
     /// Records the time between two consecutive messages.
-    pub fn note(&mut self, gap_ms: u64) {
+    pub fn record(&mut self, gap_ms: u64) {
         let seconds = u16::try_from(gap_ms.div_ceil(1000)).unwrap_or(GAP_SECONDS_MAX);
         self.0.rotate_right(1);
         let [newest, ..] = &mut self.0;
@@ -44,7 +44,7 @@ mod tests {
     fn agent_that_polls_often_has_the_window_of_the_node() {
         let mut intervals = Intervals::default();
         assert_eq!(intervals.window_ms(WINDOW_MS), WINDOW_MS);
-        intervals.note(30_000);
+        intervals.record(30_000);
         assert_eq!(intervals.window_ms(WINDOW_MS), WINDOW_MS);
         assert_eq!(intervals.relative_ms(90_001, WINDOW_MS), 90_001);
     }
@@ -52,10 +52,10 @@ mod tests {
     #[test]
     fn agent_that_polls_rarely_is_waited_for() {
         let mut intervals = Intervals::default();
-        intervals.note(600_000);
+        intervals.record(600_000);
         // Status reports for a new configuration come in quick succession.
         for _ in 0..4 {
-            intervals.note(50);
+            intervals.record(50);
         }
         assert_eq!(intervals.window_ms(WINDOW_MS), 900_000);
         assert_eq!(intervals.relative_ms(600_000, WINDOW_MS), 60_000);
@@ -65,10 +65,10 @@ mod tests {
     #[test]
     fn one_long_gap_is_forgotten() {
         let mut intervals = Intervals::default();
-        intervals.note(u64::MAX);
+        intervals.record(u64::MAX);
         assert_eq!(intervals.window_ms(WINDOW_MS), 5_400_000);
         for _ in 0..GAPS {
-            intervals.note(30_000);
+            intervals.record(30_000);
         }
         assert_eq!(intervals.window_ms(WINDOW_MS), WINDOW_MS);
     }

@@ -24,7 +24,7 @@ use super::server::AgentServer;
 use crate::cluster::origin;
 
 /// The lease of a single node never expires, because no other node could declare it dead.
-const FOR_EVER: u64 = u64::MAX;
+const NEVER_EXPIRES: u64 = u64::MAX;
 
 /// Renewals in one lease time: three may be lost in a row.
 const RENEWALS_PER_TTL: u32 = 4;
@@ -63,9 +63,9 @@ pub struct Liveness {
 
 /// The result of checking the lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Looked {
+enum LeaseCheck {
     /// The epoch is not known to have ended.
-    On,
+    Current,
     /// The fleet has ended the epoch.
     Fenced,
 }
@@ -95,11 +95,11 @@ impl Liveness {
 
     /// Whether this is the only node of the cluster.
     pub fn is_alone(&self) -> bool {
-        self.until_ms.load(Ordering::Acquire) == FOR_EVER
+        self.until_ms.load(Ordering::Acquire) == NEVER_EXPIRES
     }
 
     /// Triggers a lease check after a proposal from `epoch` was fenced.
-    pub fn doubt(&self, epoch: Epoch) {
+    pub fn recheck(&self, epoch: Epoch) {
         if self.epoch() == epoch {
             self.wake.notify_one();
         }
@@ -112,12 +112,12 @@ impl Liveness {
             .store(lease.valid_until_ms(), Ordering::Release);
     }
 
-    fn alone(&self) {
-        self.until_ms.store(FOR_EVER, Ordering::Release);
+    fn set_alone(&self) {
+        self.until_ms.store(NEVER_EXPIRES, Ordering::Release);
     }
 
     /// Invalidates the lease until the next successful renewal.
-    fn over(&self) {
+    fn invalidate(&self) {
         let mut lease = self.lease.lock();
         lease.fenced();
         self.until_ms.store(0, Ordering::Release);
@@ -139,7 +139,7 @@ fn is_alone(status: &RaftStatus, fleet: &Fleet, node: NodeId) -> bool {
 }
 
 /// Whether the epoch has ended. This is final, even if the local fleet lags behind.
-fn is_over(fleet: &Fleet, node: NodeId, epoch: Epoch) -> bool {
+fn has_epoch_ended(fleet: &Fleet, node: NodeId, epoch: Epoch) -> bool {
     fleet
         .node(node)
         .is_some_and(|known| known.epoch > epoch || (known.epoch == epoch && !known.live))
@@ -150,17 +150,17 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
     let mut acted = false;
     loop {
         let ended_ms = server.liveness.until_ms.load(Ordering::Acquire);
-        let looked = tokio::select! {
-            looked = look(&server) => looked,
+        let checked = tokio::select! {
+            checked = check_lease(&server) => checked,
             () = stop.cancelled() => return,
         };
         // After a gap between two leases, deferred work has to be woken.
         acted &= !server.may_act() || server.clock.boot_ms() < ended_ms;
-        let pause = match looked {
-            Looked::On => server.liveness.ttl / RENEWALS_PER_TTL,
-            Looked::Fenced => {
+        let pause = match checked {
+            LeaseCheck::Current => server.liveness.ttl / RENEWALS_PER_TTL,
+            LeaseCheck::Fenced => {
                 tokio::select! {
-                    () = begin_again(&server) => {}
+                    () = start_new_epoch(&server) => {}
                     () = stop.cancelled() => return,
                 }
                 // The loss of the lease has already been logged.
@@ -168,7 +168,7 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
                 Duration::ZERO
             }
         };
-        acted = note(&server, acted);
+        acted = handle_transition(&server, acted);
         let until_ms = server.liveness.until_ms.load(Ordering::Acquire);
         // Retry quickly while there is no valid lease.
         let pause = if acted { pause } else { pause.min(RETRY_PAUSE) };
@@ -176,14 +176,14 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
             () = tokio::time::sleep(pause) => {}
             () = server.liveness.wake.notified() => {}
             () = server.changes.next_nodes() => {}
-            () = lapse(&server, until_ms), if acted => {}
+            () = wait_for_expiry(&server, until_ms), if acted => {}
             () = stop.cancelled() => return,
         }
     }
 }
 
 /// Waits until the lease expires.
-async fn lapse(server: &AgentServer, until_ms: u64) {
+async fn wait_for_expiry(server: &AgentServer, until_ms: u64) {
     loop {
         let left_ms = until_ms.saturating_sub(server.clock.boot_ms());
         if left_ms == 0 {
@@ -195,10 +195,10 @@ async fn lapse(server: &AgentServer, until_ms: u64) {
 
 /// Logs the loss of the lease, or wakes deferred work when it is regained. Returns whether the node
 /// may act.
-fn note(server: &AgentServer, acted: bool) -> bool {
+fn handle_transition(server: &AgentServer, acted: bool) -> bool {
     let acts = server.may_act();
     match (acted, acts) {
-        (false, true) => server.changes.everything(),
+        (false, true) => server.changes.check_all(),
         (true, false) => tracing::warn!(
             epoch = server.liveness.epoch().0,
             "cannot renew the liveness lease without a quorum: agents stay connected and are acknowledged, but get no offers"
@@ -208,20 +208,24 @@ fn note(server: &AgentServer, acted: bool) -> bool {
     acts
 }
 
-async fn look(server: &AgentServer) -> Looked {
+async fn check_lease(server: &AgentServer) -> LeaseCheck {
     let liveness = &server.liveness;
     {
         let view = server.consensus.view();
-        if is_over(&view.fleet, server.author.node, liveness.epoch()) {
-            return Looked::Fenced;
+        if has_epoch_ended(&view.fleet, server.proposer.node, liveness.epoch()) {
+            return LeaseCheck::Fenced;
         }
-        if is_alone(&server.consensus.status(), &view.fleet, server.author.node) {
-            liveness.alone();
-            return Looked::On;
+        if is_alone(
+            &server.consensus.status(),
+            &view.fleet,
+            server.proposer.node,
+        ) {
+            liveness.set_alone();
+            return LeaseCheck::Current;
         }
         if liveness.is_alone() {
             // Another node has joined, so a real lease is required.
-            liveness.over();
+            liveness.invalidate();
         }
     }
     let epoch = liveness.epoch();
@@ -232,48 +236,48 @@ async fn look(server: &AgentServer) -> Looked {
         Ok(Ok(true)) => {
             // A leader with a different configuration may grant a shorter TTL.
             let view = server.consensus.view();
-            let granted = view.fleet.liveness(server.author.node);
+            let granted = view.fleet.liveness(server.proposer.node);
             let granted_ms = granted.map(|granted| granted.ttl_ms).filter(|ms| *ms > 0);
             let ttl_ms = ms(liveness.ttl);
             liveness.renewed(sent, granted_ms.unwrap_or(ttl_ms).min(ttl_ms));
-            Looked::On
+            LeaseCheck::Current
         }
-        Ok(Ok(false)) => Looked::Fenced,
+        Ok(Ok(false)) => LeaseCheck::Fenced,
         Ok(Err(error)) => {
             tracing::debug!(%error, "cannot renew the liveness lease");
-            Looked::On
+            LeaseCheck::Current
         }
-        Err(_elapsed) => Looked::On,
+        Err(_elapsed) => LeaseCheck::Current,
     }
 }
 
 /// Registers a new epoch, discards the work of the old one, and reclaims all connected agents.
-async fn begin_again(server: &Arc<AgentServer>) {
+async fn start_new_epoch(server: &Arc<AgentServer>) {
     let over = server.liveness.epoch();
     tracing::warn!(
         epoch = over.0,
         "this node was declared dead; registering a new epoch"
     );
-    server.liveness.over();
+    server.liveness.invalidate();
     server.batches.suspend();
     // Idempotent, so that a late retry cannot end the epoch that an earlier attempt registered.
-    let origin = origin::of_node_once(server.author.node, server.entropy.bytes());
+    let origin = origin::of_node_once(server.proposer.node, server.entropy.bytes());
     let epoch = loop {
-        if let Some(epoch) = register(&server.consensus, server.author.node, &origin).await {
+        if let Some(epoch) = register(&server.consensus, server.proposer.node, &origin).await {
             break epoch;
         }
         tokio::time::sleep(RETRY_PAUSE).await;
     };
     // First reject further grants of the old epoch, then clear the existing ones.
     server.liveness.begin(epoch);
-    server.forget_fences().await;
-    let unsaid = server.batches.resume(epoch);
-    server.ask_again(unsaid);
+    server.clear_fences().await;
+    let dropped = server.batches.resume(epoch);
+    server.request_full_states(dropped);
     tracing::info!(epoch = epoch.0, "registered a new epoch");
     let claimer = server.clone();
     server
         .tasks
-        .spawn(async move { claimer.claim_again().await });
+        .spawn(async move { claimer.reclaim_all().await });
 }
 
 /// Tries to register a new epoch.

@@ -15,12 +15,12 @@ const CACHE_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// Encoded offers by configuration hash.
 #[derive(Debug, Default)]
-pub struct Offers {
-    cached: Mutex<Cached>,
+pub struct OfferCache {
+    cached: Mutex<OfferLru>,
 }
 
 #[derive(Debug, Default)]
-struct Cached {
+struct OfferLru {
     by_hash: BTreeMap<ConfigHash, (Bytes, u64)>,
     by_use: BTreeMap<u64, ConfigHash>,
     uses: u64,
@@ -41,7 +41,7 @@ pub enum OfferError {
     Damaged(ConfigHash, #[source] ampora_proto::config::FilesError),
 }
 
-impl Offers {
+impl OfferCache {
     /// The encoded `remote_config` field for a version.
     ///
     /// # Errors
@@ -62,7 +62,7 @@ impl Offers {
     }
 }
 
-impl Cached {
+impl OfferLru {
     fn find(&mut self, hash: ConfigHash) -> Option<Bytes> {
         let (offer, used) = self.by_hash.get_mut(&hash)?;
         self.by_use.remove(used);
@@ -97,7 +97,7 @@ mod tests {
 
     #[test]
     fn least_recently_used_offer_is_evicted_first() {
-        let mut cached = Cached::default();
+        let mut cached = OfferLru::default();
         let half = Bytes::from(vec![0; CACHE_BYTES_MAX / 2]);
         let hash = |n| ConfigHash([n; 32]);
         cached.insert(hash(1), half.clone());

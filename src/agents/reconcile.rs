@@ -6,7 +6,7 @@ use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::{Fence, InstanceUid};
 use tokio_util::sync::CancellationToken;
 
-use super::changes::Agents;
+use super::changes::AgentSet;
 use super::desired;
 use super::server::AgentServer;
 
@@ -29,8 +29,8 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
             }
         }
         let uids = match agents {
-            Agents::Named(uids) => uids.into_iter().collect(),
-            Agents::All => server.registry.uids(),
+            AgentSet::Named(uids) => uids.into_iter().collect(),
+            AgentSet::All => server.registry.uids(),
         };
         for some in uids.chunks(AGENTS_PER_TURN) {
             let view = server.consensus.view();
@@ -56,7 +56,7 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
                     is_over.then(|| state.session.poll_timeout()).flatten()
                 });
                 // A pending push ends if its configuration is no longer assigned.
-                server.arm(*uid, over_ms);
+                server.schedule(*uid, over_ms);
                 agent.wake();
             }
             tokio::task::yield_now().await;

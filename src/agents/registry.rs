@@ -112,7 +112,7 @@ impl Registry {
                 seen_wall_ms: state.seen_wall_ms,
                 silent_ms: state
                     .intervals
-                    .relative_ms(now_ms.saturating_sub(state.heard_ms), window_ms),
+                    .relative_ms(now_ms.saturating_sub(state.last_seen_ms), window_ms),
                 heartbeats: state.heartbeats,
             }
         }))

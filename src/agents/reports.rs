@@ -16,10 +16,10 @@ const TEXT_INTERVAL_MS: u64 = 60_000;
 
 /// One pending update for each agent at most: bounded by the agents of this node.
 #[derive(Debug, Default)]
-pub struct Reports {
-    pending: BTreeMap<InstanceUid, Pending>,
+pub struct PendingReports {
+    pending: BTreeMap<InstanceUid, PendingUpdate>,
     due: BTreeSet<(u64, InstanceUid)>,
-    proposed: BTreeMap<InstanceUid, Proposed>,
+    proposed: BTreeMap<InstanceUid, LastProposed>,
     /// Agents whose updates are held until their claim is settled.
     held: BTreeSet<InstanceUid>,
     /// The number of proposed but uncommitted updates per agent.
@@ -27,7 +27,7 @@ pub struct Reports {
 }
 
 #[derive(Debug)]
-struct Pending {
+struct PendingUpdate {
     /// A failure that a later status has replaced. It is proposed first, so that the fleet records
     /// it.
     failed: Option<ConfigReport>,
@@ -37,7 +37,7 @@ struct Pending {
 
 /// An agent's last proposed update.
 #[derive(Clone, Copy, Debug)]
-struct Proposed {
+struct LastProposed {
     at_ms: u64,
     /// The healthy bit, once one was proposed.
     healthy: Option<bool>,
@@ -56,7 +56,7 @@ enum Urgency {
     Now,
 }
 
-impl Reports {
+impl PendingReports {
     /// Merges `update` into the agent's pending update. `record` is the committed state, without
     /// updates in flight.
     pub fn add(
@@ -93,7 +93,7 @@ impl Reports {
         if !self.held.contains(&uid) {
             self.due.insert((due_ms, uid));
         }
-        let pending = Pending {
+        let pending = PendingUpdate {
             failed,
             update,
             due_ms,
@@ -110,7 +110,7 @@ impl Reports {
         let update = self.take(uid)?;
         let health = update.health.as_ref().map(|health| health.healthy);
         let before = self.proposed.get(&uid).and_then(|last| last.healthy);
-        let proposed = Proposed {
+        let proposed = LastProposed {
             at_ms: now_ms,
             healthy: health.or(before),
         };
@@ -119,7 +119,7 @@ impl Reports {
     }
 
     /// Marks one of the agent's updates as no longer in flight.
-    pub fn landed(&mut self, uid: InstanceUid) {
+    pub fn mark_committed(&mut self, uid: InstanceUid) {
         if let Some(count) = self.in_flight.get_mut(&uid) {
             *count -= 1;
             if *count == 0 {
@@ -152,7 +152,7 @@ impl Reports {
     }
 
     /// Ends the hold. A pending update keeps its original due time.
-    pub fn let_on(&mut self, uid: InstanceUid) {
+    pub fn release_hold(&mut self, uid: InstanceUid) {
         if self.held.remove(&uid)
             && let Some(pending) = self.pending.get(&uid)
         {
@@ -240,7 +240,7 @@ fn urgency(update: &AgentUpdate, record: Option<&AgentRecord>) -> Urgency {
                     .filter(|hash| !hash.is_empty())
     });
     if status_differs
-        || is_news(update, record)
+        || is_new_failure(update, record)
         || differs(update.sent_hash.as_ref(), config.sent_hash.as_ref())
     {
         return Urgency::Now;
@@ -282,7 +282,7 @@ fn urgency(update: &AgentUpdate, record: Option<&AgentRecord>) -> Urgency {
 }
 
 /// Whether the update reports a failure that the record does not have.
-fn is_news(update: &AgentUpdate, record: &AgentRecord) -> bool {
+fn is_new_failure(update: &AgentUpdate, record: &AgentRecord) -> bool {
     update.config.as_ref().is_some_and(|report| {
         let hash = <[u8; 32]>::try_from(report.hash.as_slice()).ok();
         report.status == ConfigStatus::Failed
@@ -298,7 +298,7 @@ fn is_news(update: &AgentUpdate, record: &AgentRecord) -> bool {
 fn turns_unhealthy(
     update: &AgentUpdate,
     record: Option<&AgentRecord>,
-    last: Option<&Proposed>,
+    last: Option<&LastProposed>,
 ) -> bool {
     let held = record.and_then(|record| record.health.as_ref());
     let was_healthy = last

@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use ampora_proto::identity::Aliases;
-use ampora_proto::session::{ConnectionKey, Known, Session, still_unhealthy};
+use ampora_proto::session::{ConnectionKey, Session, StoredState, still_unhealthy};
 use ampora_proto::wire;
 use ampora_raft::consensus::Consensus;
 use ampora_raft::ids::InstanceUid;
@@ -15,32 +15,32 @@ use ampora_raft::records::{AgentRecord, ConfigStatus, ReleaseReason, Transport};
 use ampora_raft::time::Clock;
 use parking_lot::Mutex;
 
-use super::agent::{Agent, State};
+use super::agent::{Agent, ConnectionState};
 use super::agent_types::AgentTypes;
-use super::batches::{Author, Batches};
+use super::batches::{Batcher, Proposer};
 use super::bodies::{ReportedBodies, Reporter};
 use super::changes::Changes;
-use super::delivery::Evidence;
-use super::delivery::accepted::Accepted;
-use super::forward::Elsewhere;
-use super::full_states::FullStates;
+use super::delivery::PendingMarks;
+use super::delivery::accepted::AcceptedDispatches;
+use super::forward::RemoteNodes;
+use super::full_states::FullStateLimiter;
 use super::liveness::{Liveness, Renewals};
-use super::offers::Offers;
+use super::offers::OfferCache;
 use super::registry::{Presence, Registry};
-use super::sockets::Sockets;
+use super::sockets::SocketsByToken;
 use super::takeovers::Takeovers;
 use crate::access::attempts::Attempts;
 use crate::entropy::Entropy;
-use crate::history::queue::Queue;
-use crate::history::said::Ended;
+use crate::history::event::DisconnectReason;
+use crate::history::queue::HistoryQueue;
 use crate::tasks::Tasks;
 
 /// The interval between checks whether a release has been committed.
-const RELEASE_LOOK_MS: u64 = 500;
+const RELEASE_CHECK_MS: u64 = 500;
 
 /// The settings for serving agents.
 #[derive(Clone, Copy, Debug)]
-pub struct Settings {
+pub struct AgentSettings {
     /// `opamp.max_message_bytes`, both directions.
     pub message_bytes_max: usize,
     /// `opamp.heartbeat_window_seconds`.
@@ -62,31 +62,31 @@ pub struct AgentServer {
     /// Background tasks, such as pending claims and lease renewal.
     pub tasks: Tasks,
     /// This node.
-    pub author: Author,
+    pub proposer: Proposer,
     /// This node's epoch and liveness lease.
     pub liveness: Liveness,
     /// Renews the liveness lease.
     pub renewals: Arc<dyn Renewals>,
     /// The configuration.
-    pub settings: Settings,
+    pub settings: AgentSettings,
     /// Agents served here.
     pub registry: Registry,
     /// Claims, releases and reports on their way to the log.
-    pub batches: Arc<Batches>,
+    pub batches: Arc<Batcher>,
     /// Unprocessed effects of `apply`.
     pub changes: Arc<Changes>,
     /// Delivery outcomes that are not committed yet.
-    pub evidence: Evidence,
+    pub pending_marks: PendingMarks,
     /// Dispatches that are still to be counted.
-    pub accepted: Accepted,
+    pub accepted: AcceptedDispatches,
     /// Encoded configurations.
-    pub offers: Offers,
+    pub offers: OfferCache,
     /// Bodies that agents reported.
     pub bodies: ReportedBodies,
     /// Session deadlines in boot time. Outdated entries are harmless.
     pub timers: Mutex<BTreeSet<(u64, InstanceUid)>>,
     /// The client for other nodes, once it is available.
-    pub elsewhere: OnceLock<Arc<dyn Elsewhere>>,
+    pub remote_nodes: OnceLock<Arc<dyn RemoteNodes>>,
     /// Sessions recently taken from other nodes.
     pub takeovers: Takeovers,
     /// Replacement uids issued to agents.
@@ -94,21 +94,21 @@ pub struct AgentServer {
     /// Agent types that have a metric label.
     pub agent_types: AgentTypes,
     /// Open sockets by enrollment token.
-    pub sockets: Sockets,
+    pub sockets: SocketsByToken,
     /// Failed authentication attempts by client.
     pub attempts: Attempts,
     /// The rate limiter for full state requests.
-    pub full_states: FullStates,
+    pub full_states: FullStateLimiter,
     /// Agents whose full state request was deferred.
-    pub unasked: Mutex<BTreeSet<InstanceUid>>,
+    pub deferred_full_states: Mutex<BTreeSet<InstanceUid>>,
     /// Events waiting to be written to history.
-    pub history: Queue,
+    pub history: HistoryQueue,
 }
 
 impl std::fmt::Debug for AgentServer {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Room")
-            .field("author", &self.author)
+            .field("proposer", &self.proposer)
             .field("settings", &self.settings)
             .finish_non_exhaustive()
     }
@@ -134,7 +134,7 @@ impl AgentServer {
         &self,
         uid: InstanceUid,
         transport: Transport,
-        f: impl FnOnce(&mut State) -> T,
+        f: impl FnOnce(&mut ConnectionState) -> T,
     ) -> (Arc<Agent>, T) {
         self.registry.with(
             uid,
@@ -142,7 +142,7 @@ impl AgentServer {
                 let view = self.consensus.view();
                 let record = view.fleet.agent_record(uid);
                 let is_recorded = record.is_some();
-                let known = record.map_or_else(Known::default, |record| known(record));
+                let known = record.map_or_else(StoredState::default, |record| stored_state(record));
                 let agent = Agent::new(uid, Session::new(uid, &known), transport);
                 agent.with(|state| state.recorded = is_recorded);
                 agent
@@ -166,16 +166,16 @@ impl AgentServer {
             state.latest = None;
             state.empty_messages = 0;
             state.session.connection_lost(connection);
-            self.arm(agent.uid, state.session.poll_timeout());
+            self.schedule(agent.uid, state.session.poll_timeout());
             let Some(fence) = state.fence.take() else {
-                self.unsay(agent.uid, state);
+                self.discard_pending(agent.uid, state);
                 return None;
             };
-            self.ended(
+            self.record_disconnected(
                 agent.uid,
                 state,
                 fence,
-                Ended::released(reason, self.author.node),
+                DisconnectReason::released(reason, self.proposer.node),
             );
             state.session.set_owned(false);
             Some((fence, state.session.complete_to()))
@@ -189,15 +189,15 @@ impl AgentServer {
 
     /// Drops the reports of an agent that disconnected before its claim was granted, since another
     /// node may get newer ones. The next owner requests the full state.
-    pub(super) fn unsay(&self, uid: InstanceUid, state: &mut State) {
-        state.words.forget();
-        if self.batches.unsay(uid) {
+    pub(super) fn discard_pending(&self, uid: InstanceUid, state: &mut ConnectionState) {
+        state.last_reported.forget();
+        if self.batches.discard_pending(uid) {
             state.session.request_full_state();
         }
     }
 
     /// Records a pong on the agent's socket.
-    pub fn sign_of_life(&self, agent: &Agent, connection: ConnectionKey) {
+    pub fn record_pong(&self, agent: &Agent, connection: ConnectionKey) {
         let now_ms = self.clock.boot_ms();
         agent.with(|state| {
             let here = state.link.as_ref().map(|link| link.connection) == Some(connection);
@@ -206,7 +206,7 @@ impl AgentServer {
             }
             // Pongs keep an agent from going stale only if no heartbeats are expected.
             if here && !state.heartbeats {
-                state.heard_ms = now_ms;
+                state.last_seen_ms = now_ms;
             }
         });
     }
@@ -219,12 +219,12 @@ impl AgentServer {
 
     /// Keeps a polling agent from going stale during a retry delay that the server requested
     /// (C-306).
-    pub fn excuse(&self, agent: &Agent, wait: Duration) {
+    pub fn extend_deadline(&self, agent: &Agent, wait: Duration) {
         let wait_ms = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX);
         let until_ms = self.clock.boot_ms().saturating_add(wait_ms);
         agent.with(|state| {
             if state.connected && state.transport == Transport::Http {
-                state.heard_ms = state.heard_ms.max(until_ms);
+                state.last_seen_ms = state.last_seen_ms.max(until_ms);
             }
         });
     }
@@ -238,7 +238,7 @@ impl AgentServer {
             .agent_record(uid)
             .and_then(|record| record.session);
         let held = session.is_some_and(|session| {
-            session.node == self.author.node && session.epoch == self.liveness.epoch()
+            session.node == self.proposer.node && session.epoch == self.liveness.epoch()
         });
         let mut waits = false;
         self.registry.remove_if(uid, |agent| {
@@ -253,7 +253,7 @@ impl AgentServer {
             })
         });
         if waits {
-            self.arm(uid, Some(self.clock.boot_ms() + RELEASE_LOOK_MS));
+            self.schedule(uid, Some(self.clock.boot_ms() + RELEASE_CHECK_MS));
         }
     }
 
@@ -264,7 +264,7 @@ impl AgentServer {
     }
 
     /// Schedules a timer for the agent's session.
-    pub fn arm(&self, uid: InstanceUid, at_ms: Option<u64>) {
+    pub fn schedule(&self, uid: InstanceUid, at_ms: Option<u64>) {
         if let Some(at_ms) = at_ms {
             self.timers.lock().insert((at_ms, uid));
         }
@@ -272,9 +272,9 @@ impl AgentServer {
 }
 
 /// Extracts the initial session state from a fleet record.
-fn known(record: &AgentRecord) -> Known {
+fn stored_state(record: &AgentRecord) -> StoredState {
     let config = &record.config;
-    Known {
+    StoredState {
         known: true,
         last_sequence: record.released.and_then(|released| released.last_sequence),
         capabilities: record.capabilities,

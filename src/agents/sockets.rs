@@ -6,20 +6,20 @@ use std::sync::Arc;
 use ampora_raft::fleet::Fleet;
 use parking_lot::Mutex;
 
-use super::wake::Wake;
+use super::wake::SocketWakeup;
 
 /// Wakeup handles by connection.
-type Bells = BTreeMap<u64, Arc<Wake>>;
+type WakeupsByConnection = BTreeMap<u64, Arc<SocketWakeup>>;
 
 /// The wakeup handles of open sockets, by token and connection.
 #[derive(Debug, Default)]
-pub struct Sockets {
-    by_token: Mutex<BTreeMap<Arc<str>, Bells>>,
+pub struct SocketsByToken {
+    by_token: Mutex<BTreeMap<Arc<str>, WakeupsByConnection>>,
 }
 
-impl Sockets {
+impl SocketsByToken {
     /// Registers a socket that authenticated with `token`.
-    pub fn add(&self, token: &Arc<str>, connection: u64, wake: Arc<Wake>) {
+    pub fn add(&self, token: &Arc<str>, connection: u64, wake: Arc<SocketWakeup>) {
         let mut by_token = self.by_token.lock();
         let sockets = by_token.entry(token.clone()).or_default();
         sockets.insert(connection, wake);
@@ -37,7 +37,7 @@ impl Sockets {
     }
 
     /// Tells every socket whose token no longer exists to close.
-    pub fn end_revoked(&self, fleet: &Fleet) {
+    pub fn close_revoked(&self, fleet: &Fleet) {
         let by_token = self.by_token.lock();
         let gone = by_token
             .iter()
@@ -51,21 +51,21 @@ impl Sockets {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::agents::wake::Call;
+    use crate::agents::wake::Wakeup;
 
     #[test]
     fn sockets_of_a_revoked_token_are_woken_once() {
-        let sockets = Sockets::default();
-        let wakes = [(); 3].map(|()| Arc::new(Wake::default()));
+        let sockets = SocketsByToken::default();
+        let wakes = [(); 3].map(|()| Arc::new(SocketWakeup::default()));
         let token: Arc<str> = "gone".into();
         for (connection, wake) in (0..).zip(&wakes) {
             sockets.add(&token, connection, wake.clone());
         }
         sockets.remove(&token, 2);
-        sockets.end_revoked(&Fleet::default());
-        let heard = wakes.each_ref().map(|wake| wake.take());
-        assert_eq!(heard, [Some(Call::Revoked), Some(Call::Revoked), None]);
-        assert!(!wakes[0].is_rung());
+        sockets.close_revoked(&Fleet::default());
+        let taken = wakes.each_ref().map(|wake| wake.take());
+        assert_eq!(taken, [Some(Wakeup::Revoked), Some(Wakeup::Revoked), None]);
+        assert!(!wakes[0].is_set());
         for connection in 0..2 {
             sockets.remove(&token, connection);
         }

@@ -14,7 +14,7 @@ use super::server::AgentServer;
 const PERIOD: Duration = Duration::from_secs(300);
 
 /// A younger file may belong to a report that is still on its way to the log.
-const YOUNG: Duration = Duration::from_secs(600);
+const AGE_MIN: Duration = Duration::from_secs(600);
 
 /// The total size of a node's bodies. Above it the oldest are deleted, and requested from their
 /// agents on demand.
@@ -33,8 +33,8 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
         let now = UNIX_EPOCH + Duration::from_millis(server.clock.wall_ms());
         let sweeper = server.clone();
         let swept = server.tasks.spawn_blocking(move || {
-            let named = named(&view.fleet);
-            let older_than = now.checked_sub(YOUNG).unwrap_or(SystemTime::UNIX_EPOCH);
+            let named = referenced_bodies(&view.fleet);
+            let older_than = now.checked_sub(AGE_MIN).unwrap_or(SystemTime::UNIX_EPOCH);
             let is_here = |uid| sweeper.registry.get(uid).is_some();
             let keep = |hash| named.contains(&hash);
             let bodies = &sweeper.bodies;
@@ -54,7 +54,7 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
 }
 
 /// Returns the bodies that records refer to.
-fn named(fleet: &Fleet) -> BTreeSet<BodyHash> {
+fn referenced_bodies(fleet: &Fleet) -> BTreeSet<BodyHash> {
     let mut named = BTreeSet::new();
     for agent in fleet.agent_records(None) {
         named.extend(agent.effective);

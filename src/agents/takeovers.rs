@@ -15,17 +15,17 @@ const TAKEOVERS_MAX: usize = 65_536;
 
 /// The takeovers of the last minute.
 #[derive(Debug, Default)]
-pub struct Takeovers(Mutex<Taken>);
+pub struct Takeovers(Mutex<TakeoverIndex>);
 
 #[derive(Debug, Default)]
-struct Taken {
+struct TakeoverIndex {
     by_uid: BTreeMap<InstanceUid, (u64, NodeId)>,
     by_time: BTreeSet<(u64, InstanceUid)>,
 }
 
 impl Takeovers {
     /// Records that the agent's session was taken from the node `from`.
-    pub fn took(&self, uid: InstanceUid, from: NodeId, now_ms: u64) {
+    pub fn record(&self, uid: InstanceUid, from: NodeId, now_ms: u64) {
         let mut taken = self.0.lock();
         taken.expire(now_ms);
         taken.remove(uid);
@@ -55,7 +55,7 @@ impl Takeovers {
     }
 
     /// Whether the session was taken from `node` within the last minute.
-    pub fn goes_back(&self, uid: InstanceUid, node: NodeId, now_ms: u64) -> bool {
+    pub fn was_taken_from(&self, uid: InstanceUid, node: NodeId, now_ms: u64) -> bool {
         let mut taken = self.0.lock();
         taken.expire(now_ms);
         taken
@@ -65,7 +65,7 @@ impl Takeovers {
     }
 }
 
-impl Taken {
+impl TakeoverIndex {
     fn remove(&mut self, uid: InstanceUid) {
         if let Some((at_ms, _)) = self.by_uid.remove(&uid) {
             self.by_time.remove(&(at_ms, uid));
@@ -90,12 +90,12 @@ mod tests {
         let takeovers = Takeovers::default();
         let uid = InstanceUid::from_u128(1);
         assert_eq!(takeovers.wait_ms(uid, 0), 0);
-        takeovers.took(uid, NodeId(2), 1_000);
+        takeovers.record(uid, NodeId(2), 1_000);
         assert_eq!(takeovers.wait_ms(uid, 3_000), 3_000);
         assert_eq!(takeovers.wait_ms(uid, 6_000), 0);
-        assert!(!takeovers.goes_back(uid, NodeId(3), 30_000));
-        assert!(takeovers.goes_back(uid, NodeId(2), 60_999));
-        assert!(!takeovers.goes_back(uid, NodeId(2), 61_000));
+        assert!(!takeovers.was_taken_from(uid, NodeId(3), 30_000));
+        assert!(takeovers.was_taken_from(uid, NodeId(2), 60_999));
+        assert!(!takeovers.was_taken_from(uid, NodeId(2), 61_000));
     }
 
     #[test]
@@ -103,10 +103,10 @@ mod tests {
         let takeovers = Takeovers::default();
         let uid = |n: usize| InstanceUid::from_u128(n as u128 + 1);
         for n in 0..=TAKEOVERS_MAX {
-            takeovers.took(uid(n), NodeId(2), n as u64 / 10_000);
+            takeovers.record(uid(n), NodeId(2), n as u64 / 10_000);
         }
         assert_eq!(takeovers.0.lock().by_uid.len(), TAKEOVERS_MAX);
         assert_eq!(takeovers.0.lock().by_time.len(), TAKEOVERS_MAX);
-        assert!(!takeovers.goes_back(uid(0), NodeId(2), 10));
+        assert!(!takeovers.was_taken_from(uid(0), NodeId(2), 10));
     }
 }

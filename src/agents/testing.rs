@@ -29,34 +29,34 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use prost::Message as _;
 
-use super::batches::{Author, Batches};
+use super::batches::{Batcher, Proposer};
 use super::bodies::ReportedBodies;
 use super::changes::Changes;
-use super::exchange::{self, Caller};
-use super::full_states::FullStates;
+use super::exchange::{self, MessageSource};
+use super::full_states::FullStateLimiter;
 use super::liveness::{Liveness, Renewals};
-use super::server::{AgentServer, Settings};
-use super::wake::{Call, Wake};
+use super::server::{AgentServer, AgentSettings};
+use super::wake::{SocketWakeup, Wakeup};
 use super::{batches, delivery, liveness, reconcile};
 use crate::clock::SystemClock;
 use crate::cluster::origin;
 use crate::entropy::Entropy;
-use crate::history::queue::Queue;
+use crate::history::queue::HistoryQueue;
 use crate::tasks::Tasks;
 
 /// The TTL of liveness leases in tests.
 pub(crate) const TTL: Duration = Duration::from_secs(10);
 
 /// The time after which a test is considered to hang.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The capabilities of test agents: status, remote configuration and restart.
-const CAPABLE: u64 = 0x1 | 0x2 | 0x400 | 0x1000;
+const CAPABILITIES: u64 = 0x1 | 0x2 | 0x400 | 0x1000;
 
 /// Publishes effects to every node.
-struct Fan(Vec<Arc<Changes>>);
+struct FanOut(Vec<Arc<Changes>>);
 
-impl EffectSink for Fan {
+impl EffectSink for FanOut {
     fn publish(&self, index: u64, effects: Vec<Effect>) {
         for changes in &self.0 {
             changes.publish(index, effects.clone());
@@ -72,9 +72,9 @@ impl Timings for Untimed {
 
 /// The system clock, with an adjustable offset on boot time.
 #[derive(Default)]
-pub(crate) struct Ahead(AtomicU64);
+pub(crate) struct OffsetClock(AtomicU64);
 
-impl Clock for Ahead {
+impl Clock for OffsetClock {
     fn boot_ms(&self) -> u64 {
         SystemClock.boot_ms() + self.0.load(Ordering::Relaxed)
     }
@@ -85,12 +85,12 @@ impl Clock for Ahead {
 }
 
 /// Renewals of one node, as the leader's ticks would carry them.
-struct Ticks {
+struct TickRenewals {
     consensus: Consensus,
     node: NodeId,
 }
 
-impl Renewals for Ticks {
+impl Renewals for TickRenewals {
     fn renew(&self, epoch: Epoch) -> BoxFuture<'_, Result<bool, ProposeError>> {
         Box::pin(async move {
             let fenced = tick(&self.consensus, vec![(self.node, epoch)]).await;
@@ -120,10 +120,10 @@ async fn tick(consensus: &Consensus, renewals: Vec<(NodeId, Epoch)>) -> Vec<Node
 }
 
 /// The nodes 1, 2 and so on.
-pub(crate) struct Nodes {
+pub(crate) struct TestNodes {
     pub(crate) consensus: Consensus,
     pub(crate) servers: Vec<Arc<AgentServer>>,
-    clock: Arc<Ahead>,
+    clock: Arc<OffsetClock>,
     /// The lease renewal task of each node.
     alive: Mutex<Vec<Tasks>>,
     _dir: tempfile::TempDir,
@@ -139,9 +139,9 @@ pub(crate) fn run<T>(test: impl Future<Output = T>) -> T {
     runtime.block_on(Runtime::scope(7, test))
 }
 
-impl Nodes {
+impl TestNodes {
     pub(crate) async fn start(count: u64) -> Self {
-        let clock = Arc::new(Ahead::default());
+        let clock = Arc::new(OffsetClock::default());
         let kv: Arc<dyn Kv> = Arc::new(CrashKv::default());
         let flusher = Flusher::start(kv.clone(), untimed()).expect("starts");
         let rows =
@@ -152,7 +152,7 @@ impl Nodes {
             Log::new(kv, flusher),
             rows,
             clock.clone(),
-            Arc::new(Fan(changes.clone())),
+            Arc::new(FanOut(changes.clone())),
             Arc::new(Untimed),
         );
         let consensus = consensus.await.expect("starts");
@@ -188,7 +188,7 @@ impl Nodes {
         let Outcome::Registered { epoch } = registered.await else {
             panic!("not registered");
         };
-        let renewals = Arc::new(Ticks {
+        let renewals = Arc::new(TickRenewals {
             consensus: self.consensus.clone(),
             node,
         });
@@ -215,35 +215,35 @@ impl Nodes {
             clock: self.clock.clone(),
             entropy: Entropy::system(),
             tasks: Tasks::new(),
-            author: Author {
+            proposer: Proposer {
                 node,
                 agents_max: 1_000,
             },
             liveness: Liveness::new(epoch, TTL),
             renewals,
-            settings: Settings {
+            settings: AgentSettings {
                 message_bytes_max: 1 << 20,
                 heartbeat_window_ms: 90_000,
                 needs_token: false,
                 agents_per_token_max: None,
             },
             registry: Default::default(),
-            batches: Arc::new(Batches::new(epoch)),
+            batches: Arc::new(Batcher::new(epoch)),
             changes,
-            evidence: Default::default(),
+            pending_marks: Default::default(),
             accepted: Default::default(),
             offers: Default::default(),
             bodies: ReportedBodies::start(files).expect("starts"),
             timers: Default::default(),
-            elsewhere: Default::default(),
+            remote_nodes: Default::default(),
             takeovers: Default::default(),
             aliases: Default::default(),
             agent_types: Default::default(),
             sockets: Default::default(),
             attempts: Default::default(),
-            full_states: FullStates::new(200, 8 << 20, 0),
-            unasked: Default::default(),
-            history: Queue::new(),
+            full_states: FullStateLimiter::new(200, 8 << 20, 0),
+            deferred_full_states: Default::default(),
+            history: HistoryQueue::new(),
         })
     }
 
@@ -259,7 +259,7 @@ impl Nodes {
     }
 
     /// Advances the clock of all nodes.
-    pub(crate) fn pass(&self, ms: u64) {
+    pub(crate) fn advance(&self, ms: u64) {
         self.clock.0.fetch_add(ms, Ordering::Relaxed);
     }
 
@@ -267,7 +267,7 @@ impl Nodes {
     pub(crate) async fn cut_off(&self, number: usize) {
         let tasks = self.alive.lock()[number - 1].clone();
         tasks.stop();
-        assert!(tasks.finished(PATIENCE).await);
+        assert!(tasks.finished(TIMEOUT).await);
     }
 
     /// Resumes the node's lease renewals.
@@ -276,7 +276,7 @@ impl Nodes {
     }
 
     /// Advances time, renewing only the other nodes, until node `number` is declared dead.
-    pub(crate) async fn let_die(&self, number: usize) {
+    pub(crate) async fn expire_lease(&self, number: usize) {
         self.cut_off(number).await;
         let id = NodeId(number as u64);
         let is_live = || {
@@ -287,12 +287,12 @@ impl Nodes {
             if !is_live() {
                 return;
             }
-            self.pass(1_000);
+            self.advance(1_000);
             let others = self
                 .servers
                 .iter()
-                .filter(|server| server.author.node != id);
-            let renewals = others.map(|server| (server.author.node, server.liveness.epoch()));
+                .filter(|server| server.proposer.node != id);
+            let renewals = others.map(|server| (server.proposer.node, server.liveness.epoch()));
             tick(&self.consensus, renewals.collect()).await;
         }
         panic!("node {number} was not declared dead");
@@ -310,7 +310,7 @@ impl Nodes {
     }
 }
 
-impl Drop for Nodes {
+impl Drop for TestNodes {
     fn drop(&mut self) {
         for server in &self.servers {
             server.tasks.stop();
@@ -322,23 +322,23 @@ impl Drop for Nodes {
 }
 
 /// An agent on a socket to one node.
-pub(crate) struct Speaker {
+pub(crate) struct TestAgent {
     pub(crate) uid: InstanceUid,
     pub(crate) server: Arc<AgentServer>,
-    pub(crate) caller: Caller,
-    pub(crate) wake: Arc<Wake>,
+    pub(crate) source: MessageSource,
+    pub(crate) wake: Arc<SocketWakeup>,
     pub(crate) capabilities: u64,
     sequence: u64,
     host: String,
 }
 
-impl Speaker {
+impl TestAgent {
     pub(crate) fn new(server: &Arc<AgentServer>, uid: u128, connection: u64) -> Self {
-        let wake = Arc::new(Wake::default());
+        let wake = Arc::new(SocketWakeup::default());
         Self {
             uid: InstanceUid::from_u128(uid | 7 << 76 | 8 << 60),
             server: server.clone(),
-            caller: Caller {
+            source: MessageSource {
                 connection: ConnectionKey(connection),
                 transport: Transport::WebSocket,
                 wake: Some(wake.clone()),
@@ -347,21 +347,21 @@ impl Speaker {
                 takes_over: true,
             },
             wake,
-            capabilities: CAPABLE,
+            capabilities: CAPABILITIES,
             sequence: 0,
             host: "host".to_owned(),
         }
     }
 
     /// The same agent over another socket, maybe to another node.
-    pub(crate) fn again(&self, server: &Arc<AgentServer>, connection: u64) -> Self {
-        let mut speaker = Self::new(server, 0, connection);
-        speaker.uid = self.uid;
-        speaker.sequence = self.sequence;
-        speaker
+    pub(crate) fn reconnect_to(&self, server: &Arc<AgentServer>, connection: u64) -> Self {
+        let mut client = Self::new(server, 0, connection);
+        client.uid = self.uid;
+        client.sequence = self.sequence;
+        client
     }
 
-    pub(crate) async fn say(&mut self, mut message: wire::AgentToServer) -> wire::ServerToAgent {
+    pub(crate) async fn send(&mut self, mut message: wire::AgentToServer) -> wire::ServerToAgent {
         message.instance_uid = Bytes::copy_from_slice(self.uid.as_bytes());
         message.sequence_num = self.sequence;
         message.capabilities = self.capabilities;
@@ -369,13 +369,13 @@ impl Speaker {
         let mut bytes = vec![0];
         bytes.extend(message.encode_to_vec());
         let incoming = frame::decode_websocket(bytes.into());
-        let begun = exchange::begin(&self.server, &self.caller, incoming);
-        let (answer, _) = begun.answer().await;
+        let reply = exchange::begin(&self.server, &self.source, incoming);
+        let (answer, _) = reply.resolve().await;
         wire::ServerToAgent::decode(&answer.bytes[1..]).expect("a reply")
     }
 
     /// Sends the agent's description.
-    pub(crate) async fn introduce(&mut self) -> wire::ServerToAgent {
+    pub(crate) async fn send_description(&mut self) -> wire::ServerToAgent {
         let host = wire::KeyValue {
             key: "host.name".to_owned(),
             value: Some(wire::AnyValue {
@@ -386,7 +386,7 @@ impl Speaker {
             identifying_attributes: vec![host],
             ..Default::default()
         };
-        self.say(wire::AgentToServer {
+        self.send(wire::AgentToServer {
             agent_description: Some(description),
             ..Default::default()
         })
@@ -395,14 +395,14 @@ impl Speaker {
 
     /// Sends the description and waits until the node owns the session, which may be after the
     /// reply.
-    pub(crate) async fn arrive(&mut self) -> wire::ServerToAgent {
-        let reply = self.introduce().await;
-        self.is_served().await;
+    pub(crate) async fn connect(&mut self) -> wire::ServerToAgent {
+        let reply = self.send_description().await;
+        self.wait_until_owned().await;
         reply
     }
 
     /// Waits until the node owns the session.
-    pub(crate) async fn is_served(&self) {
+    pub(crate) async fn wait_until_owned(&self) {
         let agents = &self.server.registry;
         until(|| {
             let agent = agents.get(self.uid);
@@ -411,12 +411,12 @@ impl Speaker {
         .await;
     }
 
-    pub(crate) async fn beat(&mut self) -> wire::ServerToAgent {
-        self.say(wire::AgentToServer::default()).await
+    pub(crate) async fn heartbeat(&mut self) -> wire::ServerToAgent {
+        self.send(wire::AgentToServer::default()).await
     }
 
     pub(crate) async fn report_health(&mut self, status: &str) -> wire::ServerToAgent {
-        self.say(wire::AgentToServer {
+        self.send(wire::AgentToServer {
             health: Some(wire::ComponentHealth {
                 healthy: true,
                 status: status.to_owned(),
@@ -427,8 +427,8 @@ impl Speaker {
         .await
     }
 
-    pub(crate) async fn report_unwell(&mut self, error: &str) -> wire::ServerToAgent {
-        self.say(wire::AgentToServer {
+    pub(crate) async fn report_unhealthy(&mut self, error: &str) -> wire::ServerToAgent {
+        self.send(wire::AgentToServer {
             health: Some(wire::ComponentHealth {
                 last_error: error.to_owned(),
                 ..Default::default()
@@ -439,14 +439,14 @@ impl Speaker {
     }
 
     /// Consumes the socket's wakeups until the given one is found.
-    pub(crate) fn is_called(&self, call: Call) -> bool {
-        std::iter::from_fn(|| self.wake.take()).any(|heard| heard == call)
+    pub(crate) fn was_woken(&self, wakeup: Wakeup) -> bool {
+        std::iter::from_fn(|| self.wake.take()).any(|taken| taken == wakeup)
     }
 }
 
 /// Waits until the condition holds.
 pub(crate) async fn until(mut holds: impl FnMut() -> bool) {
-    let waited = tokio::time::timeout(PATIENCE, async {
+    let waited = tokio::time::timeout(TIMEOUT, async {
         while !holds() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use ampora_raft::records::{ReleaseReason, Transport};
 use tokio_util::sync::CancellationToken;
 
-use super::agent::{POLLS, State};
+use super::agent::{ConnectionState, POLLS};
 use super::server::AgentServer;
 use super::undescribed::Undescribed;
 
@@ -23,7 +23,7 @@ const TICKS_PER_SWEEP: u32 = 20;
 const TICKS_PER_SECOND: u32 = 4;
 
 /// How long an instruction that is marked as sent but unwritten waits for its agent to reconnect.
-const MAIL_KEPT_MS: u64 = 10 * 60 * 1000;
+const INSTRUCTION_TTL_MS: u64 = 10 * 60 * 1000;
 
 /// Runs until `stop`.
 pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
@@ -37,14 +37,14 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
             () = stop.cancelled() => return,
         }
         fire(&server);
-        ask_waiting(&server);
+        request_deferred_states(&server);
         ticks = ticks.wrapping_add(1);
         if ticks.is_multiple_of(TICKS_PER_SWEEP) {
             release_silent_polls(&server);
-            give_up_mail(&server);
+            abandon_stranded_instructions(&server);
         }
         if ticks.is_multiple_of(TICKS_PER_SECOND) {
-            undescribed.look(&server, server.clock.boot_ms());
+            undescribed.check(&server, server.clock.boot_ms());
         }
     }
 }
@@ -69,23 +69,23 @@ fn fire(server: &AgentServer) {
         let (events, next_ms) = agent.handle_timeout(now_ms);
         server.conclude(&agent, events);
         // Always schedule in the future, so that this loop terminates.
-        server.arm(uid, next_ms.map(|at_ms| at_ms.max(now_ms + 1)));
+        server.schedule(uid, next_ms.map(|at_ms| at_ms.max(now_ms + 1)));
         server.drop_if_idle(uid);
     }
 }
 
 /// Pushes deferred full state requests as the budget allows. If requests were only sent in replies,
 /// agents with synchronized heartbeats would leave most of the budget unused.
-fn ask_waiting(server: &AgentServer) {
+fn request_deferred_states(server: &AgentServer) {
     let now_ms = server.clock.boot_ms();
     if !server.liveness.may_act(now_ms) {
         return;
     }
     for _ in 0..ASKED_PER_TICK_MAX {
-        if server.full_states.is_spent(now_ms) {
+        if server.full_states.is_exhausted(now_ms) {
             return;
         }
-        let Some(uid) = server.unasked.lock().pop_first() else {
+        let Some(uid) = server.deferred_full_states.lock().pop_first() else {
             return;
         };
         let Some(agent) = server.registry.get(uid) else {
@@ -94,12 +94,12 @@ fn ask_waiting(server: &AgentServer) {
         let asked = agent.with(|state| {
             let mut asked = None;
             let mut allowed = || {
-                asked = server.full_states.ask(now_ms);
+                asked = server.full_states.reserve(now_ms);
                 asked.is_some()
             };
             state.session.push_full_state(now_ms, &mut allowed);
             if let Some(asked) = asked {
-                state.asked = asked;
+                state.full_state_reserved = asked;
             }
             asked.is_some()
         });
@@ -120,7 +120,7 @@ pub(super) fn release_silent_polls(server: &AgentServer) {
         let silent = agent.with(|state| {
             state.transport == Transport::Http
                 && state.connected
-                && now_ms.saturating_sub(state.heard_ms)
+                && now_ms.saturating_sub(state.last_seen_ms)
                     > state.intervals.window_ms(window_ms).saturating_mul(2)
         });
         if silent {
@@ -133,25 +133,25 @@ pub(super) fn release_silent_polls(server: &AgentServer) {
 ///
 /// No other node can send them, so they would remain `Sent` forever. A periodic check is needed
 /// because claiming a released session does not notify its previous owner.
-fn give_up_mail(server: &AgentServer) {
+fn abandon_stranded_instructions(server: &AgentServer) {
     let now_ms = server.clock.boot_ms();
     for uid in server.registry.uids() {
         let Some(agent) = server.registry.get(uid) else {
             continue;
         };
-        let is_left = |state: &State| {
+        let is_left = |state: &ConnectionState| {
             let is_here = state.connected || state.claiming || state.fence.is_some();
             !is_here && !state.session.is_idle()
         };
         let away_ms =
-            agent.with(|state| is_left(state).then_some(now_ms.saturating_sub(state.heard_ms)));
+            agent.with(|state| is_left(state).then_some(now_ms.saturating_sub(state.last_seen_ms)));
         let Some(away_ms) = away_ms else {
             continue;
         };
         let moved = server.owned_elsewhere(uid).is_some();
-        if moved || away_ms > MAIL_KEPT_MS {
+        if moved || away_ms > INSTRUCTION_TTL_MS {
             let events = agent.with(|state| match is_left(state) {
-                true => state.session.give_up(moved),
+                true => state.session.abandon_instructions(moved),
                 false => Vec::new(),
             });
             server.conclude(&agent, events);

@@ -8,35 +8,35 @@ use super::server::AgentServer;
 use crate::telemetry::names;
 
 /// The time that an agent has to send its description. It normally takes milliseconds.
-const PATIENCE_MS: u64 = 10_000;
+const GRACE_MS: u64 = 10_000;
 
 /// The maximum number of agents logged per minute. The rest are logged later.
-const NAMED_MAX: u32 = 10;
+const LOGGED_MAX: u32 = 10;
 
-/// See [`NAMED_MAX`].
+/// See [`LOGGED_MAX`].
 const MINUTE_MS: u64 = 60_000;
 
 /// This node's agents that had no description at the last check.
 #[derive(Debug, Default)]
 pub struct Undescribed {
-    agents: BTreeMap<InstanceUid, Seen>,
+    agents: BTreeMap<InstanceUid, UndescribedAgent>,
     minute_ms: u64,
-    named: u32,
+    logged: u32,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Seen {
+struct UndescribedAgent {
     since_ms: u64,
-    is_named: bool,
+    is_logged: bool,
 }
 
 impl Undescribed {
     /// Updates the gauge and logs overdue agents.
-    pub fn look(&mut self, server: &AgentServer, now_ms: u64) {
+    pub fn check(&mut self, server: &AgentServer, now_ms: u64) {
         let view = server.consensus.view();
         let own = view.fleet.undescribed().filter(|record| {
             let session = view.fleet.valid_session(record);
-            session.is_some_and(|session| session.node == server.author.node)
+            session.is_some_and(|session| session.node == server.proposer.node)
         });
         let connected = own.filter_map(|record| {
             let agent = server.registry.get(record.uid)?;
@@ -53,28 +53,32 @@ impl Undescribed {
             );
         }
         let waiting = self.agents.values();
-        let late = waiting.filter(|seen| now_ms >= seen.since_ms + PATIENCE_MS);
+        let late = waiting.filter(|seen| now_ms >= seen.since_ms + GRACE_MS);
         let late = u32::try_from(late.count()).unwrap_or(u32::MAX);
         metrics::gauge!(names::AGENTS_UNDESCRIBED).set(f64::from(late));
     }
 
     /// Replaces the set of tracked agents and returns those to log now.
-    fn due(&mut self, there: impl Iterator<Item = InstanceUid>, now_ms: u64) -> Vec<InstanceUid> {
+    fn due(
+        &mut self,
+        connected: impl Iterator<Item = InstanceUid>,
+        now_ms: u64,
+    ) -> Vec<InstanceUid> {
         if now_ms >= self.minute_ms + MINUTE_MS {
-            (self.minute_ms, self.named) = (now_ms, 0);
+            (self.minute_ms, self.logged) = (now_ms, 0);
         }
         let before = std::mem::take(&mut self.agents);
         let mut due = Vec::new();
-        for uid in there {
-            let new = Seen {
+        for uid in connected {
+            let new = UndescribedAgent {
                 since_ms: now_ms,
-                is_named: false,
+                is_logged: false,
             };
             let mut seen = before.get(&uid).copied().unwrap_or(new);
-            let is_late = now_ms >= seen.since_ms + PATIENCE_MS;
-            if is_late && !seen.is_named && self.named < NAMED_MAX {
-                seen.is_named = true;
-                self.named += 1;
+            let is_late = now_ms >= seen.since_ms + GRACE_MS;
+            if is_late && !seen.is_logged && self.logged < LOGGED_MAX {
+                seen.is_logged = true;
+                self.logged += 1;
                 due.push(uid);
             }
             self.agents.insert(uid, seen);
@@ -95,24 +99,24 @@ mod tests {
     fn agent_is_logged_once_per_connection() {
         let mut undescribed = Undescribed::default();
         assert!(undescribed.due(uids(1), 0).is_empty());
-        assert!(undescribed.due(uids(1), PATIENCE_MS - 1).is_empty());
-        let named: Vec<_> = uids(1).collect();
-        assert_eq!(undescribed.due(uids(1), PATIENCE_MS), named);
-        assert!(undescribed.due(uids(1), 10 * PATIENCE_MS).is_empty());
+        assert!(undescribed.due(uids(1), GRACE_MS - 1).is_empty());
+        let logged: Vec<_> = uids(1).collect();
+        assert_eq!(undescribed.due(uids(1), GRACE_MS), logged);
+        assert!(undescribed.due(uids(1), 10 * GRACE_MS).is_empty());
         // The agent disconnects and reconnects.
-        assert!(undescribed.due(uids(0), 11 * PATIENCE_MS).is_empty());
-        assert!(undescribed.due(uids(1), 12 * PATIENCE_MS).is_empty());
-        assert_eq!(undescribed.due(uids(1), 13 * PATIENCE_MS), named);
+        assert!(undescribed.due(uids(0), 11 * GRACE_MS).is_empty());
+        assert!(undescribed.due(uids(1), 12 * GRACE_MS).is_empty());
+        assert_eq!(undescribed.due(uids(1), 13 * GRACE_MS), logged);
     }
 
     #[test]
     fn logging_is_rate_limited() {
         let mut undescribed = Undescribed::default();
         undescribed.due(uids(25), 0);
-        let named = [10_000, 20_000, 60_000, 120_000, 180_000].map(|now_ms| {
+        let logged = [10_000, 20_000, 60_000, 120_000, 180_000].map(|now_ms| {
             let due = undescribed.due(uids(25), now_ms);
             due.len()
         });
-        assert_eq!(named, [10, 0, 10, 5, 0]);
+        assert_eq!(logged, [10, 0, 10, 5, 0]);
     }
 }

@@ -13,14 +13,14 @@ use parking_lot::Mutex;
 
 /// The pending wakeups of one socket.
 #[derive(Debug, Default)]
-pub struct Wake {
-    rung: AtomicBool,
-    state: Mutex<State>,
+pub struct SocketWakeup {
+    pending: AtomicBool,
+    state: Mutex<PendingWakeups>,
     waker: AtomicWaker,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct PendingWakeups {
     agents: BTreeSet<InstanceUid>,
     detached: BTreeSet<InstanceUid>,
     revoked: bool,
@@ -29,7 +29,7 @@ struct State {
 
 /// The reason for a wakeup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Call {
+pub enum Wakeup {
     /// The socket's token was revoked.
     Revoked,
     /// The agent no longer belongs to this socket.
@@ -40,17 +40,17 @@ pub enum Call {
     Agent(InstanceUid),
 }
 
-impl Wake {
+impl SocketWakeup {
     /// Signals that a message for the agent may be ready.
     pub fn push(&self, uid: InstanceUid) {
-        self.ring(|state| {
+        self.signal(|state| {
             state.agents.insert(uid);
         });
     }
 
     /// Signals that the agent no longer belongs to this socket.
     pub fn detach(&self, uid: InstanceUid) {
-        self.ring(|state| {
+        self.signal(|state| {
             state.agents.remove(&uid);
             state.detached.insert(uid);
         });
@@ -58,35 +58,35 @@ impl Wake {
 
     /// Asks the socket to send a ping.
     pub fn ping(&self) {
-        self.ring(|state| state.ping = true);
+        self.signal(|state| state.ping = true);
     }
 
     /// Signals that the socket's token was revoked.
     pub fn revoke(&self) {
-        self.ring(|state| state.revoked = true);
+        self.signal(|state| state.revoked = true);
     }
 
-    fn ring(&self, note: impl FnOnce(&mut State)) {
+    fn signal(&self, note: impl FnOnce(&mut PendingWakeups)) {
         let mut state = self.state.lock();
         note(&mut state);
-        self.rung.store(true, Ordering::Release);
+        self.pending.store(true, Ordering::Release);
         drop(state);
         self.waker.wake();
     }
 
     /// Whether a wakeup is pending.
-    pub fn is_rung(&self) -> bool {
-        self.rung.load(Ordering::Acquire)
+    pub fn is_set(&self) -> bool {
+        self.pending.load(Ordering::Acquire)
     }
 
     /// Polls for a pending wakeup. Only one task may wait at a time.
-    pub fn poll_rung(&self, cx: &mut Context<'_>) -> Poll<()> {
-        if self.is_rung() {
+    pub fn poll_set(&self, cx: &mut Context<'_>) -> Poll<()> {
+        if self.is_set() {
             return Poll::Ready(());
         }
         self.waker.register(cx.waker());
         // A wakeup may have arrived before the waker was registered.
-        if self.is_rung() {
+        if self.is_set() {
             return Poll::Ready(());
         }
         Poll::Pending
@@ -98,16 +98,16 @@ impl Wake {
     }
 
     /// Takes the next wakeup. Revocation and detachments come first.
-    pub fn take(&self) -> Option<Call> {
+    pub fn take(&self) -> Option<Wakeup> {
         let mut state = self.state.lock();
-        let revoked = std::mem::take(&mut state.revoked).then_some(Call::Revoked);
-        let call = revoked.or_else(|| state.detached.pop_first().map(Call::Detached));
-        let ping = call.is_none() && std::mem::take(&mut state.ping);
-        let call = call.or_else(|| ping.then_some(Call::Ping));
-        let call = call.or_else(|| state.agents.pop_first().map(Call::Agent));
+        let revoked = std::mem::take(&mut state.revoked).then_some(Wakeup::Revoked);
+        let wakeup = revoked.or_else(|| state.detached.pop_first().map(Wakeup::Detached));
+        let ping = wakeup.is_none() && std::mem::take(&mut state.ping);
+        let wakeup = wakeup.or_else(|| ping.then_some(Wakeup::Ping));
+        let wakeup = wakeup.or_else(|| state.agents.pop_first().map(Wakeup::Agent));
         let more = state.ping || !state.detached.is_empty() || !state.agents.is_empty();
-        self.rung.store(more, Ordering::Release);
-        call
+        self.pending.store(more, Ordering::Release);
+        wakeup
     }
 }
 
@@ -120,10 +120,10 @@ mod tests {
 
     #[tokio::test]
     async fn wakeups_are_merged_and_detachments_come_first() {
-        let wake = Arc::new(Wake::default());
-        let bell = wake.clone();
+        let wake = Arc::new(SocketWakeup::default());
+        let waiter = wake.clone();
         let waiting = Tasks::new().spawn(async move {
-            std::future::poll_fn(|cx| bell.poll_rung(cx)).await;
+            std::future::poll_fn(|cx| waiter.poll_set(cx)).await;
         });
         let uid = InstanceUid::from_u128;
         wake.push(uid(2));
@@ -131,10 +131,10 @@ mod tests {
         wake.push(uid(3));
         wake.detach(uid(3));
         waiting.await.expect("was woken");
-        assert_eq!(wake.take(), Some(Call::Detached(uid(3))));
-        assert!(wake.is_rung());
-        assert_eq!(wake.take(), Some(Call::Agent(uid(2))));
-        assert!(!wake.is_rung());
+        assert_eq!(wake.take(), Some(Wakeup::Detached(uid(3))));
+        assert!(wake.is_set());
+        assert_eq!(wake.take(), Some(Wakeup::Agent(uid(2))));
+        assert!(!wake.is_set());
         assert_eq!(wake.take(), None);
     }
 }

@@ -20,7 +20,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use serde_json::Value;
 
-use crate::history::past::{FleetThen, History, HistoryError};
+use crate::history::reader::{FleetSnapshot, History, HistoryError};
 
 /// A node as seen by its admin listener.
 pub trait Backend: Send + Sync + 'static {
@@ -135,7 +135,7 @@ pub trait Backend: Send + Sync + 'static {
         at_ms: u64,
         after: Option<InstanceUid>,
         limit: u16,
-    ) -> BoxFuture<'_, Result<FleetThen, HistoryError>>;
+    ) -> BoxFuture<'_, Result<FleetSnapshot, HistoryError>>;
 
     /// Returns the connection state of an agent, or `None` if this node does not serve it.
     fn presence(&self, uid: InstanceUid) -> Option<Presence>;

@@ -38,7 +38,7 @@ use super::backend::{
 };
 use super::settings::Settings;
 use super::{Api, admin};
-use crate::history::past::{FleetThen, History, HistoryError};
+use crate::history::reader::{FleetSnapshot, History, HistoryError};
 
 /// The wall time at which every test starts.
 pub(crate) const WALL_MS: u64 = 1_700_000_000_000;
@@ -203,7 +203,7 @@ impl Backend for Memory {
         at_ms: u64,
         after: Option<InstanceUid>,
         limit: u16,
-    ) -> BoxFuture<'_, Result<FleetThen, HistoryError>> {
+    ) -> BoxFuture<'_, Result<FleetSnapshot, HistoryError>> {
         let answer = self.state.lock().past.fleet_at(at_ms, after, limit);
         Box::pin(std::future::ready(answer))
     }

@@ -8,7 +8,7 @@ use indicatif::{ProgressBar, ProgressStyle};
 
 use super::{CliError, print};
 use crate::net::trust::Trust;
-use crate::simulate::{Crowd, Plan, Profile, Progress, Summary};
+use crate::simulate::{Plan, Profile, Progress, SimulatedFleet, Summary};
 
 /// What can be simulated.
 #[derive(Debug, Subcommand)]
@@ -85,7 +85,7 @@ pub(super) fn agents(args: SimulateAgents) -> Result<(), CliError> {
         .map_err(CliError::Runtime)?;
     let summary = runtime.block_on(async {
         let progress = progress(&plan);
-        let mut crowd = Crowd::trusting(plan, &trust)
+        let mut crowd = SimulatedFleet::start_with_trust(plan, &trust)
             .await
             .map_err(CliError::Simulate)?;
         let interrupted = tokio::select! {

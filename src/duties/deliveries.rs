@@ -12,7 +12,7 @@ use ampora_raft::outcome::Outcome;
 use ampora_raft::proposal::{Mark, MarkDeliveries, Proposal};
 use ampora_raft::records::DispatchState;
 
-use crate::agents::delivery::{MARKS_MAX, verdict};
+use crate::agents::delivery::{MARKS_MAX, infer_outcome};
 use crate::duties::leases::LeaseGuard;
 
 /// The interval between expiry checks. Deadlines have a resolution of seconds.
@@ -30,7 +30,7 @@ pub async fn perform(lease: LeaseGuard) {
     let mut due = true;
     loop {
         if due {
-            due = !(expand(&lease).await && finish_of_the_dead(&lease).await);
+            due = !(expand(&lease).await && finish_orphaned(&lease).await);
         }
         expire(&lease).await;
         tokio::select! {
@@ -87,7 +87,7 @@ async fn expire(lease: &LeaseGuard) {
 ///
 /// A restart has an unknown outcome and is never resent. The outcome of a push follows from the
 /// agent's last report.
-async fn finish_of_the_dead(lease: &LeaseGuard) -> bool {
+async fn finish_orphaned(lease: &LeaseGuard) -> bool {
     let server = lease.server();
     loop {
         let view = server.consensus.view();
@@ -96,7 +96,7 @@ async fn finish_of_the_dead(lease: &LeaseGuard) -> bool {
             return true;
         }
         let step = Proposal::MarkDeliveries(MarkDeliveries {
-            node: server.author.node,
+            node: server.proposer.node,
             epoch: server.liveness.epoch(),
             marks,
         });
@@ -123,7 +123,7 @@ fn due(fleet: &Fleet, sent: impl Iterator<Item = (DispatchId, InstanceUid)>) -> 
         (!is_alive).then(|| Mark {
             dispatch,
             agent,
-            to: verdict(fleet, delivery),
+            to: infer_outcome(fleet, delivery),
         })
     });
     orphaned.take(MARKS_MAX).collect()

@@ -15,13 +15,13 @@ use ampora_storage::postgres::lease::Held;
 use ampora_storage::postgres::{Error, Move, audit, cursor, lineage};
 
 use crate::duties::leases::LeaseGuard;
-use crate::history::postgres::pause::Pause;
-use crate::history::postgres::{External, Part};
+use crate::history::postgres::backoff::Backoff;
+use crate::history::postgres::{PostgresHandle, PostgresTask};
 use crate::telemetry::history::Dropped;
 use crate::view::names::{delivery_error, delivery_state};
 
 /// The interval between export passes.
-const LOOK: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Audit records per transaction. Each is read from the store.
 const RECORDS: u64 = 256;
@@ -33,37 +33,37 @@ const DELIVERIES: usize = 2_000;
 const DELIVERIES_PER_TURN: usize = 4_096;
 
 /// Performs the duty while the lease is held.
-pub async fn perform(lease: LeaseGuard, external: External) {
-    let _performs = external.performs(Part::Ledger);
-    let mut pause = Pause::new();
-    let mut ledger = Ledger::default();
+pub async fn perform(lease: LeaseGuard, external: PostgresHandle) {
+    let _guard = external.duty_guard(PostgresTask::AuditExport);
+    let mut backoff = Backoff::new();
+    let mut position = ExportPosition::default();
     loop {
         external.prepared().await;
         if !lease.holds() {
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
             continue;
         }
-        match pass(&lease, &external, &mut ledger).await {
+        match pass(&lease, &external, &mut position).await {
             Ok(()) => {
-                external.goes(Part::Ledger);
-                pause.reset();
-                tokio::time::sleep(LOOK).await;
+                external.report_success(PostgresTask::AuditExport);
+                backoff.reset();
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
             Err(Error::StaleFence { name, fence }) => {
                 // Postgres has seen the fence of a newer lease holder.
                 tracing::debug!(lease = name, fence, "another node exports the audit");
-                tokio::time::sleep(LOOK).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
             Err(error) => {
-                external.fails(Part::Ledger, error.reason());
+                external.report_failure(PostgresTask::AuditExport, error.reason());
                 // Reload the cursors: a failed write may have succeeded, and a successful one may
                 // be lost.
-                ledger = Ledger {
-                    fleet: ledger.fleet,
-                    overdue: ledger.overdue,
-                    ..Ledger::default()
+                position = ExportPosition {
+                    fleet: position.fleet,
+                    overdue: position.overdue,
+                    ..ExportPosition::default()
                 };
-                tokio::time::sleep(pause.take()).await;
+                tokio::time::sleep(backoff.next_delay()).await;
             }
         }
     }
@@ -71,7 +71,7 @@ pub async fn perform(lease: LeaseGuard, external: External) {
 
 /// The cached export position.
 #[derive(Debug, Default)]
-struct Ledger {
+struct ExportPosition {
     /// The lineage of the fleet.
     fleet: u128,
     /// The lineage under which rows are written; `None` until it is loaded.
@@ -80,27 +80,31 @@ struct Ledger {
     audit: Option<u64>,
     /// The last record counted as deleted before its export.
     overdue: u64,
-    deliveries: Option<Deliveries>,
+    deliveries: Option<ExportedDeliveries>,
 }
 
 /// Exports everything that is currently pending.
-async fn pass(lease: &LeaseGuard, external: &External, ledger: &mut Ledger) -> Result<(), Error> {
+async fn pass(
+    lease: &LeaseGuard,
+    external: &PostgresHandle,
+    position: &mut ExportPosition,
+) -> Result<(), Error> {
     let held = lease.for_postgres();
     let fleet = held.lineage;
-    if ledger.fleet != fleet {
-        *ledger = Ledger {
+    if position.fleet != fleet {
+        *position = ExportPosition {
             fleet,
-            ..Ledger::default()
+            ..ExportPosition::default()
         };
     }
-    let lineage = match ledger.lineage {
+    let lineage = match position.lineage {
         Some(lineage) => lineage,
         None => lineage_of(lease, external, fleet).await?,
     };
-    ledger.lineage = Some(lineage);
+    position.lineage = Some(lineage);
     let held = Held { lineage, ..held };
-    while lease.holds() && audit_step(lease, external, held, ledger).await? {}
-    while lease.holds() && deliveries_step(lease, external, held, ledger).await? {}
+    while lease.holds() && audit_step(lease, external, held, position).await? {}
+    while lease.holds() && deliveries_step(lease, external, held, position).await? {}
     Ok(())
 }
 
@@ -108,7 +112,11 @@ async fn pass(lease: &LeaseGuard, external: &External, ledger: &mut Ledger) -> R
 ///
 /// Starts a new lineage if the last exported audit record is missing from the fleet or differs from
 /// it, which means that an older disk was restored.
-async fn lineage_of(lease: &LeaseGuard, external: &External, fleet: u128) -> Result<u128, Error> {
+async fn lineage_of(
+    lease: &LeaseGuard,
+    external: &PostgresHandle,
+    fleet: u128,
+) -> Result<u128, Error> {
     let consensus = &lease.server().consensus;
     // A new lease holder may not have applied everything that its predecessor exported.
     let is_current = consensus.read_barrier().await.is_ok();
@@ -119,13 +127,15 @@ async fn lineage_of(lease: &LeaseGuard, external: &External, fleet: u128) -> Res
     if done == 0 || !is_current {
         return Ok(known);
     }
-    let there = audit::hash_of(&mut connection, known, done).await?;
+    let exported = audit::hash_of(&mut connection, known, done).await?;
     let here = consensus.read_audit(done..=done).await.pop();
     let here = here
         .and_then(Result::ok)
         .flatten()
         .map(|record| record.hash);
-    let is_another = here.zip(there).is_some_and(|(here, there)| here != there);
+    let is_another = here
+        .zip(exported)
+        .is_some_and(|(here, exported)| here != exported);
     let last = consensus.view().fleet.audit().last;
     if last >= done && !is_another {
         return Ok(known);
@@ -141,13 +151,13 @@ async fn lineage_of(lease: &LeaseGuard, external: &External, fleet: u128) -> Res
 /// Exports the next audit records. Returns `false` if there are none.
 async fn audit_step(
     lease: &LeaseGuard,
-    external: &External,
+    external: &PostgresHandle,
     held: Held,
-    ledger: &mut Ledger,
+    position: &mut ExportPosition,
 ) -> Result<bool, Error> {
     let consensus = &lease.server().consensus;
     let head = consensus.view().fleet.audit().clone();
-    let done = match ledger.audit {
+    let done = match position.audit {
         Some(done) => done,
         None => {
             let mut connection = external.servers.primary().await?;
@@ -155,12 +165,12 @@ async fn audit_step(
             cursor::standing_at(&mut connection, &key).await?
         }
     };
-    ledger.audit = Some(done);
+    position.audit = Some(done);
     let first = (done + 1).max(head.first);
     if done > 0 {
         // At the fleet's size limit, the oldest records are deleted even if not exported.
-        Dropped::Overdue.count((first - 1).saturating_sub(done.max(ledger.overdue)));
-        ledger.overdue = ledger.overdue.max(first - 1);
+        Dropped::Overdue.count((first - 1).saturating_sub(done.max(position.overdue)));
+        position.overdue = position.overdue.max(first - 1);
     }
     if first > head.last {
         return Ok(false);
@@ -180,11 +190,11 @@ async fn audit_step(
         }
     }
     let mut connection = external.servers.primary().await?;
-    let way = Move {
+    let step = Move {
         from: done,
         upto: last,
     };
-    ledger.audit = Some(audit::write_audit(&mut connection, held, way, &records).await?);
+    position.audit = Some(audit::write_audit(&mut connection, held, step, &records).await?);
     Dropped::Damaged.count(damaged);
     Ok(true)
 }
@@ -192,59 +202,59 @@ async fn audit_step(
 /// Exports the next finished deliveries. Returns `false` if there are none.
 async fn deliveries_step(
     lease: &LeaseGuard,
-    external: &External,
+    external: &PostgresHandle,
     held: Held,
-    ledger: &mut Ledger,
+    position: &mut ExportPosition,
 ) -> Result<bool, Error> {
-    let known = match ledger.deliveries.take() {
+    let known = match position.deliveries.take() {
         Some(known) => known,
         None => {
             let mut connection = external.servers.primary().await?;
             let key = cursor::dispatch_key(held.lineage);
-            Deliveries::behind(DispatchId(
+            ExportedDeliveries::after(DispatchId(
                 cursor::standing_at(&mut connection, &key).await?,
             ))
         }
     };
-    let known = ledger.deliveries.insert(known);
+    let known = position.deliveries.insert(known);
     let view = lease.server().consensus.view();
     let batch = known.next(&view.fleet).await;
-    if batch.is_nothing(known) {
+    if batch.is_empty(known) {
         return Ok(false);
     }
-    let way = Move {
+    let step = Move {
         from: known.upto.0,
         upto: batch.upto.0,
     };
     let mut connection = external.servers.primary().await?;
-    write_envelopes(&mut connection, held, way, &batch.envelopes).await?;
+    write_envelopes(&mut connection, held, step, &batch.envelopes).await?;
     known.written(batch);
     Ok(true)
 }
 
 /// The exported deliveries: all of the dispatches up to `upto`, and some of later ones.
 #[derive(Debug)]
-struct Deliveries {
+struct ExportedDeliveries {
     upto: DispatchId,
     beyond: BTreeMap<DispatchId, BTreeSet<InstanceUid>>,
 }
 
 /// The deliveries for one transaction.
 #[derive(Debug, Default)]
-struct Batch {
+struct DeliveryBatch {
     envelopes: Vec<Envelope>,
     /// The last dispatch that is completely exported after this batch.
     upto: DispatchId,
 }
 
-impl Batch {
-    fn is_nothing(&self, known: &Deliveries) -> bool {
+impl DeliveryBatch {
+    fn is_empty(&self, known: &ExportedDeliveries) -> bool {
         self.envelopes.is_empty() && self.upto <= known.upto
     }
 }
 
-impl Deliveries {
-    fn behind(upto: DispatchId) -> Self {
+impl ExportedDeliveries {
+    fn after(upto: DispatchId) -> Self {
         Self {
             upto,
             beyond: BTreeMap::new(),
@@ -252,22 +262,22 @@ impl Deliveries {
     }
 
     /// Collects up to [`DELIVERIES`] finished deliveries that are not exported yet.
-    async fn next(&self, fleet: &Fleet) -> Batch {
+    async fn next(&self, fleet: &Fleet) -> DeliveryBatch {
         let newest_first = fleet.dispatches(None);
         let mut dispatches: Vec<&Arc<Dispatch>> = newest_first
             .take_while(|dispatch| dispatch.id > self.upto)
             .collect();
         dispatches.reverse();
         let none = BTreeSet::new();
-        let mut batch = Batch {
+        let mut batch = DeliveryBatch {
             upto: self.upto,
-            ..Batch::default()
+            ..DeliveryBatch::default()
         };
         // Retired dispatches have no deliveries left, so gaps in the IDs count as exported.
         let mut is_contiguous = true;
         for dispatch in dispatches {
-            let there = self.beyond.get(&dispatch.id).unwrap_or(&none);
-            let is_whole = self.collect(fleet, dispatch, there, &mut batch).await;
+            let exported = self.beyond.get(&dispatch.id).unwrap_or(&none);
+            let is_whole = self.collect(fleet, dispatch, exported, &mut batch).await;
             is_contiguous &= is_whole && matches!(dispatch.state, DispatchState::Done { .. });
             if is_contiguous {
                 batch.upto = dispatch.id;
@@ -284,19 +294,19 @@ impl Deliveries {
         &self,
         fleet: &Fleet,
         dispatch: &Dispatch,
-        there: &BTreeSet<InstanceUid>,
-        batch: &mut Batch,
+        exported: &BTreeSet<InstanceUid>,
+        batch: &mut DeliveryBatch,
     ) -> bool {
         let counts = &dispatch.counts;
         let finished = counts.succeeded + counts.failed + counts.expired + counts.cancelled;
-        if there.len() as u64 >= u64::from(finished) {
+        if exported.len() as u64 >= u64::from(finished) {
             return true;
         }
         for (number, delivery) in fleet.deliveries(dispatch.id, None).enumerate() {
             if number % DELIVERIES_PER_TURN == DELIVERIES_PER_TURN - 1 {
                 tokio::task::yield_now().await;
             }
-            if there.contains(&delivery.agent) {
+            if exported.contains(&delivery.agent) {
                 continue;
             }
             let Some(envelope) = envelope(dispatch, delivery) else {
@@ -310,10 +320,10 @@ impl Deliveries {
         true
     }
 
-    fn written(&mut self, batch: Batch) {
+    fn written(&mut self, batch: DeliveryBatch) {
         for envelope in batch.envelopes {
-            let there = self.beyond.entry(envelope.dispatch).or_default();
-            there.insert(envelope.agent);
+            let exported = self.beyond.entry(envelope.dispatch).or_default();
+            exported.insert(envelope.agent);
         }
         self.upto = batch.upto;
         self.beyond = self.beyond.split_off(&DispatchId(batch.upto.0 + 1));

@@ -100,7 +100,7 @@ impl LeaseGuard {
             Some(fence) => proposal.under_lease(self.name.into(), fence),
             None => proposal,
         };
-        let origin = origin::of_node(self.server.author.node);
+        let origin = origin::of_node(self.server.proposer.node);
         let committed = self.server.consensus.propose(origin, proposal).await?;
         if matches!(
             committed.outcome,
@@ -192,11 +192,11 @@ async fn acquire(
         }
         let proposal = Proposal::AcquireLease {
             name: name.into(),
-            node: server.author.node,
+            node: server.proposer.node,
             epoch,
             lock_delay_ms: u64::try_from(lock_delay.as_millis()).unwrap_or(u64::MAX),
         };
-        let origin = origin::of_node(server.author.node);
+        let origin = origin::of_node(server.proposer.node);
         match server.consensus.propose(origin, proposal).await {
             Ok(committed) => {
                 if let Outcome::Lease { fence } = committed.outcome {
@@ -204,7 +204,7 @@ async fn acquire(
                     return lease(Some(fence), epoch);
                 }
                 if matches!(committed.outcome, Outcome::Rejected(Rejection::Fenced(_))) {
-                    server.liveness.doubt(epoch);
+                    server.liveness.recheck(epoch);
                 }
                 tracing::debug!(lease = name, outcome = ?committed.outcome, "a lease was not granted");
             }
@@ -224,7 +224,7 @@ fn is_free(server: &AgentServer, name: &str, epoch: Epoch) -> bool {
     let Some(lease) = view.fleet.lease(name) else {
         return true;
     };
-    let own = lease.node == server.author.node;
+    let own = lease.node == server.proposer.node;
     if view.fleet.is_lease_held(lease) {
         return own && lease.epoch == epoch;
     }

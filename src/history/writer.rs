@@ -13,8 +13,8 @@ use ampora_raft::time::Clock;
 use ampora_storage::history::event::{Document, Event};
 use tokio::sync::watch;
 
-use super::queue::{Note, Queue};
-use super::said;
+use super::event;
+use super::queue::{HistoryQueue, PendingEvent};
 use crate::telemetry::history::{self as counted, Dropped};
 use crate::telemetry::names;
 
@@ -53,7 +53,7 @@ pub trait EventSink: Send + Sync + 'static {
     ///
     /// # Errors
     /// Fails on an I/O error.
-    fn let_go(&self, wall_ms: u64) -> io::Result<LetGo>;
+    fn trim(&self, wall_ms: u64) -> io::Result<TrimResult>;
 
     /// Returns the approximate size on disk.
     fn bytes(&self) -> u64;
@@ -64,7 +64,7 @@ pub trait EventSink: Send + Sync + 'static {
 
 /// The result of one trim step.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct LetGo {
+pub struct TrimResult {
     /// Events removed in favor of a later one of the same agent and kind.
     pub collapsed: u64,
     /// Events removed, oldest first, to meet the size limit.
@@ -75,9 +75,9 @@ pub struct LetGo {
 
 /// Watches the number of the last event that this process has made durable.
 #[derive(Clone, Debug)]
-pub struct Flushed(watch::Receiver<u64>);
+pub struct FlushWatch(watch::Receiver<u64>);
 
-impl Flushed {
+impl FlushWatch {
     /// Returns the current number.
     pub fn number(&self) -> u64 {
         *self.0.borrow()
@@ -93,8 +93,12 @@ impl Flushed {
 ///
 /// # Errors
 /// Fails if the thread cannot be spawned.
-pub fn start(queue: Queue, sink: Arc<dyn EventSink>, clock: Arc<dyn Clock>) -> io::Result<Flushed> {
-    let (writer, flushed) = Writer::new(queue, sink, clock);
+pub fn start(
+    queue: HistoryQueue,
+    sink: Arc<dyn EventSink>,
+    clock: Arc<dyn Clock>,
+) -> io::Result<FlushWatch> {
+    let (writer, flushed) = HistoryWriter::new(queue, sink, clock);
     std::thread::Builder::new()
         .name("history".to_owned())
         .spawn(move || {
@@ -104,8 +108,8 @@ pub fn start(queue: Queue, sink: Arc<dyn EventSink>, clock: Arc<dyn Clock>) -> i
     Ok(flushed)
 }
 
-struct Writer {
-    queue: Queue,
+struct HistoryWriter {
+    queue: HistoryQueue,
     sink: Arc<dyn EventSink>,
     clock: Arc<dyn Clock>,
     flushed: watch::Sender<u64>,
@@ -121,8 +125,12 @@ struct Writer {
     failing: bool,
 }
 
-impl Writer {
-    fn new(queue: Queue, sink: Arc<dyn EventSink>, clock: Arc<dyn Clock>) -> (Self, Flushed) {
+impl HistoryWriter {
+    fn new(
+        queue: HistoryQueue,
+        sink: Arc<dyn EventSink>,
+        clock: Arc<dyn Clock>,
+    ) -> (Self, FlushWatch) {
         let (flushed, receiver) = watch::channel(0);
         let writer = Self {
             queue,
@@ -135,16 +143,16 @@ impl Writer {
             appends: false,
             failing: false,
         };
-        (writer, Flushed(receiver))
+        (writer, FlushWatch(receiver))
     }
 
     fn run(mut self) {
         self.upkeep();
         while self.queue.wait(Duration::from_millis(UPKEEP_PERIOD_MS)) {
             self.queue.gather(GROUP_EVENTS, GROUP_WAIT);
-            let notes = self.queue.take(GROUP_EVENTS);
-            if !notes.is_empty() {
-                self.write(&notes);
+            let events = self.queue.take(GROUP_EVENTS);
+            if !events.is_empty() {
+                self.write(&events);
             }
             let now_ms = self.clock.boot_ms();
             if now_ms >= self.upkeep_ms {
@@ -155,10 +163,10 @@ impl Writer {
     }
 
     /// Appends and flushes events.
-    fn write(&mut self, notes: &[Note]) {
-        let mut group = Group::default();
-        for note in notes {
-            group.add(note);
+    fn write(&mut self, events: &[PendingEvent]) {
+        let mut group = EventGroup::default();
+        for pending in events {
+            group.add(pending);
             if group.bytes >= GROUP_BYTES {
                 self.append(&std::mem::take(&mut group));
             }
@@ -168,7 +176,7 @@ impl Writer {
         }
     }
 
-    fn append(&mut self, group: &Group) {
+    fn append(&mut self, group: &EventGroup) {
         self.offered += group.events.len() as u64;
         match self.sink.append(&group.events, &group.documents) {
             Ok(()) => self.appends = true,
@@ -206,7 +214,7 @@ impl Writer {
         let passed_ms = self.clock.boot_ms().saturating_sub(boot_ms);
         let wall_ms = self.clock.wall_ms().min(wall_ms.saturating_add(passed_ms));
         for _ in 0..UPKEEP_STEPS {
-            match self.sink.let_go(wall_ms) {
+            match self.sink.trim(wall_ms) {
                 Ok(gone) => {
                     Dropped::Collapsed.count(gone.collapsed);
                     Dropped::SpoolFull.count(gone.dropped);
@@ -233,16 +241,16 @@ impl Writer {
 
 /// The events and documents of one append.
 #[derive(Default)]
-struct Group {
+struct EventGroup {
     events: Vec<Event>,
     documents: Vec<Document>,
     named: BTreeSet<BodyHash>,
     bytes: usize,
 }
 
-impl Group {
-    fn add(&mut self, note: &Note) {
-        let (event, document) = said::event(note);
+impl EventGroup {
+    fn add(&mut self, pending: &PendingEvent) {
+        let (event, document) = event::to_stored(pending);
         self.bytes += event.body.len();
         self.events.push(event);
         if let Some(document) = document

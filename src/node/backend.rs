@@ -35,8 +35,8 @@ use crate::cluster::token::JoinToken;
 use crate::cluster::{self, JoinError, Moving, Newcomer, Peering};
 use crate::config::Config;
 use crate::entropy;
-use crate::history::past::Past;
-use crate::history::past::{FleetThen, History, HistoryError};
+use crate::history::reader::HistoryReader;
+use crate::history::reader::{FleetSnapshot, History, HistoryError};
 use crate::tasks::heavy;
 use crate::telemetry::metrics::Metrics;
 use crate::view::reported;
@@ -80,7 +80,7 @@ pub struct NodeBackend {
     /// The agent server, unset while the node waits for its cluster.
     server: OnceLock<Arc<AgentServer>>,
     /// The history reader, set together with the agent server.
-    past: OnceLock<Arc<Past>>,
+    past: OnceLock<Arc<HistoryReader>>,
     started: AtomicBool,
     draining: AtomicBool,
     moves: CancellationToken,
@@ -108,13 +108,13 @@ impl NodeBackend {
     }
 
     /// Makes agents and their history available.
-    pub(super) fn set_room(&self, server: Arc<AgentServer>, past: Arc<Past>) {
+    pub(super) fn set_room(&self, server: Arc<AgentServer>, past: Arc<HistoryReader>) {
         drop(self.past.set(past));
         drop(self.server.set(server));
     }
 
-    fn past(&self) -> Result<&Past, HistoryError> {
-        let starting = || HistoryError::Away("the node is starting".to_owned());
+    fn past(&self) -> Result<&HistoryReader, HistoryError> {
+        let starting = || HistoryError::Unavailable("the node is starting".to_owned());
         self.past.get().map(|past| &**past).ok_or_else(starting)
     }
 
@@ -155,7 +155,7 @@ impl NodeBackend {
         if let Some(body) = heavy(move || bodies.get(reported.hash)).await?? {
             return Ok(Some(body));
         }
-        if reported.home == server.author.node {
+        if reported.home == server.proposer.node {
             return Ok(None);
         }
         let peers = &self.stage.peering.peers;
@@ -291,7 +291,7 @@ impl Backend for NodeBackend {
         if let Some(server) = self.server.get() {
             server.accepted.add(dispatch);
             // Its deliveries may already exist.
-            server.changes.look_at_dispatches();
+            server.changes.check_dispatches();
         }
     }
 
@@ -300,7 +300,10 @@ impl Backend for NodeBackend {
         owners: BTreeMap<NodeId, Vec<InstanceUid>>,
     ) -> BoxFuture<'_, BTreeMap<InstanceUid, Heard>> {
         async move {
-            let Some(elsewhere) = self.server.get().and_then(|server| server.elsewhere.get())
+            let Some(elsewhere) = self
+                .server
+                .get()
+                .and_then(|server| server.remote_nodes.get())
             else {
                 return BTreeMap::new();
             };
@@ -391,7 +394,7 @@ impl Backend for NodeBackend {
         at_ms: u64,
         after: Option<InstanceUid>,
         limit: u16,
-    ) -> BoxFuture<'_, Result<FleetThen, HistoryError>> {
+    ) -> BoxFuture<'_, Result<FleetSnapshot, HistoryError>> {
         async move { self.past()?.fleet_at(at_ms, after, limit).await }.boxed()
     }
 
@@ -423,7 +426,7 @@ impl Backend for NodeBackend {
         health::of(
             (&self.consensus().status(), &self.unreachable()),
             &self.stage.store.disk(),
-            self.past.get().and_then(|past| past.trouble()),
+            self.past.get().and_then(|past| past.last_error()),
             self.stage.behind.reason(),
             self.started.load(Ordering::Acquire),
             self.draining.load(Ordering::Acquire),

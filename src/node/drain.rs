@@ -75,7 +75,12 @@ async fn removed(server: &AgentServer) {
     let mut tick = tokio::time::interval(LOOK);
     loop {
         tick.tick().await;
-        if server.consensus.view().fleet.is_removed(server.author.node) {
+        if server
+            .consensus
+            .view()
+            .fleet
+            .is_removed(server.proposer.node)
+        {
             tracing::error!("this node was removed from its cluster: it stops serving");
             return;
         }
@@ -141,7 +146,7 @@ async fn drain(within: Duration, server: &AgentServer, parts: Parts, why: Why) {
 
 /// Releases the named leases and transfers leadership. Sessions stay valid until they are closed.
 async fn hand_over(server: &AgentServer) {
-    let (node, epoch) = (server.author.node, server.liveness.epoch());
+    let (node, epoch) = (server.proposer.node, server.liveness.epoch());
     let drain = Proposal::DrainNode { node, epoch };
     let origin = origin::of_node(node);
     if let Err(error) = server.consensus.propose(origin, drain).await {
@@ -156,7 +161,7 @@ async fn hand_over(server: &AgentServer) {
 
 /// Ends this node's epoch, so that peers need not wait for its liveness lease to expire.
 async fn leave(server: &AgentServer) {
-    let (node, epoch) = (server.author.node, server.liveness.epoch());
+    let (node, epoch) = (server.proposer.node, server.liveness.epoch());
     let leave = Proposal::LeaveNode { node, epoch };
     let origin = origin::of_node(node);
     if let Err(error) = server.consensus.propose(origin, leave).await {

@@ -11,12 +11,12 @@ use crate::config::Config;
 use crate::duties::deliveries;
 use crate::duties::export;
 use crate::duties::leases::{self, LeaseGuard};
-use crate::duties::retention::exported::Exported;
+use crate::duties::retention::exported::ExportProgress;
 use crate::duties::retention::postgres;
 use crate::duties::retention::tokens;
 use crate::duties::retention::{audit, fleet};
 use crate::duties::rollout;
-use crate::history::postgres::External;
+use crate::history::postgres::PostgresHandle;
 use crate::tasks::Tasks;
 
 /// Starts all background tasks. Returns the group of the duties, which a drain stops first.
@@ -40,9 +40,9 @@ pub(super) fn start(
     let last = &server.tasks;
     last.spawn(batches::drive(server.clone(), last.stopping()));
     last.spawn(liveness::drive(server.clone(), last.stopping()));
-    server.changes.everything();
+    server.changes.check_all();
     let duties = background.group();
-    let exported = Exported::new(config.postgres.url.is_some());
+    let exported = ExportProgress::new(config.postgres.url.is_some());
     under_leases(config, server, &exported, &duties);
     if let Some(external) = &history.external {
         of_postgres(config, server, external, &exported, &duties);
@@ -51,7 +51,12 @@ pub(super) fn start(
 }
 
 /// Starts the duties of every cluster.
-fn under_leases(config: &Config, server: &Arc<AgentServer>, exported: &Exported, duties: &Tasks) {
+fn under_leases(
+    config: &Config,
+    server: &Arc<AgentServer>,
+    exported: &ExportProgress,
+    duties: &Tasks,
+) {
     let lock_delay = config.dispatch.leader_lease;
     let hold = |name| (server.clone(), name, lock_delay, duties.stopping());
     let (of, name, delay, stop) = hold(leases::ROLLOUT);
@@ -84,8 +89,8 @@ fn under_leases(config: &Config, server: &Arc<AgentServer>, exported: &Exported,
 fn of_postgres(
     config: &Config,
     server: &Arc<AgentServer>,
-    external: &External,
-    exported: &Exported,
+    external: &PostgresHandle,
+    exported: &ExportProgress,
     duties: &Tasks,
 ) {
     let lock_delay = config.dispatch.leader_lease;
@@ -99,7 +104,7 @@ fn of_postgres(
         stop,
         export,
     ));
-    let days = postgres::Days {
+    let days = postgres::RetentionDays {
         history: config.history.retention_days,
         audit: config.audit.retention_days,
     };

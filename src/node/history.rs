@@ -15,12 +15,12 @@ use crate::agents::server::AgentServer;
 use crate::cluster::peer::Peers;
 use crate::config::Config;
 use crate::entropy::Entropy;
-use crate::history::past::Past;
-use crate::history::postgres::External;
-use crate::history::postgres::exporter::{self, Export};
+use crate::history::postgres::PostgresHandle;
+use crate::history::postgres::exporter::{self, ExportContext};
 use crate::history::postgres::watcher;
-use crate::history::queue::Queue;
-use crate::history::writer::{self, EventSink, Flushed, LetGo};
+use crate::history::queue::HistoryQueue;
+use crate::history::reader::HistoryReader;
+use crate::history::writer::{self, EventSink, FlushWatch, TrimResult};
 use crate::tasks::Tasks;
 
 const DAY: Duration = Duration::from_secs(86_400);
@@ -36,15 +36,15 @@ const DISK_BYTES: u64 = 4;
 #[derive(Debug)]
 pub(super) struct History {
     /// The queue to which sessions add events.
-    pub(super) queue: Queue,
+    pub(super) queue: HistoryQueue,
     /// The spool to which events are written.
     pub(super) spool: Arc<Spool>,
     /// Postgres, if configured.
-    pub(super) external: Option<External>,
+    pub(super) external: Option<PostgresHandle>,
     /// The reason why the Postgres configuration is unusable, if it is.
     pub(super) broken: Option<String>,
     /// The durable position of the spool. Closed when the writer ends.
-    pub(super) flushed: Flushed,
+    pub(super) flushed: FlushWatch,
 }
 
 /// Opens the spool with a new stream ID and starts the writer.
@@ -62,7 +62,7 @@ pub(super) fn start(config: &Config, node: NodeId, clock: Arc<dyn Clock>) -> io:
         disk: Disk::new(&path, None),
         rules: Rules::of(config),
     };
-    let (external, broken) = match External::of(&config.postgres) {
+    let (external, broken) = match PostgresHandle::of(&config.postgres) {
         Ok(external) => (external, None),
         Err(error) => {
             let reason = error.reason();
@@ -70,7 +70,7 @@ pub(super) fn start(config: &Config, node: NodeId, clock: Arc<dyn Clock>) -> io:
             (None, Some(reason))
         }
     };
-    let queue = Queue::new();
+    let queue = HistoryQueue::new();
     let flushed = writer::start(queue.clone(), Arc::new(kept), clock)?;
     Ok(History {
         queue,
@@ -83,9 +83,9 @@ pub(super) fn start(config: &Config, node: NodeId, clock: Arc<dyn Clock>) -> io:
 
 impl History {
     /// Creates the reader for queries by operators and peers.
-    pub(super) fn past(&self, server: &AgentServer, others: Peers) -> Past {
-        Past {
-            node: server.author.node,
+    pub(super) fn past(&self, server: &AgentServer, others: Peers) -> HistoryReader {
+        HistoryReader {
+            node: server.proposer.node,
             spool: self.spool.clone(),
             consensus: server.consensus.clone(),
             others,
@@ -99,7 +99,7 @@ impl History {
         let Some(external) = &self.external else {
             return;
         };
-        let export = Export {
+        let export = ExportContext {
             external: external.clone(),
             spool: self.spool.clone(),
             flushed: self.flushed.clone(),
@@ -161,23 +161,23 @@ impl EventSink for Kept {
         self.spool.bytes() > self.rules.bytes_max
     }
 
-    fn let_go(&self, wall_ms: u64) -> io::Result<LetGo> {
+    fn trim(&self, wall_ms: u64) -> io::Result<TrimResult> {
         if self.disk.refusal().is_some() {
             // Removing events also writes to the disk.
-            return Ok(LetGo::default());
+            return Ok(TrimResult::default());
         }
         if let Some(age_ms) = self.rules.age_ms
             && self.spool.expire(wall_ms.saturating_sub(age_ms))?.more
         {
-            return Ok(LetGo {
+            return Ok(TrimResult {
                 more: true,
-                ..LetGo::default()
+                ..TrimResult::default()
             });
         }
         let shrunk = self
             .spool
             .shrink_to(self.rules.bytes_max, self.rules.keep)?;
-        Ok(LetGo {
+        Ok(TrimResult {
             collapsed: shrunk.collapsed,
             dropped: shrunk.dropped,
             more: shrunk.more,
@@ -224,10 +224,10 @@ mod tests {
         (kept, dir)
     }
 
-    fn let_all_go(kept: &Kept, wall_ms: u64) -> LetGo {
-        let mut sum = LetGo::default();
+    fn let_all_go(kept: &Kept, wall_ms: u64) -> TrimResult {
+        let mut sum = TrimResult::default();
         for _ in 0..100 {
-            let gone = kept.let_go(wall_ms).expect("trims");
+            let gone = kept.trim(wall_ms).expect("trims");
             sum.collapsed += gone.collapsed;
             sum.dropped += gone.dropped;
             if !gone.more {

@@ -21,7 +21,7 @@ use crate::cluster::origin;
 use crate::cluster::peer::{
     Caller, Exchange, Exchanged, Hello, Join, Joined, KeyHash, Member, PeerCalls, Redeemed, Seen,
 };
-use crate::history::past::Past;
+use crate::history::reader::HistoryReader;
 
 /// The status of a forwarded poll that this node cannot serve. The agent retries.
 const UNAVAILABLE: u16 = 503;
@@ -32,7 +32,7 @@ const UNAVAILABLE: u16 = 503;
 pub struct Answers {
     log: watch::Sender<Option<(Consensus, Arc<Peering>)>>,
     server: OnceLock<Arc<AgentServer>>,
-    past: OnceLock<Arc<Past>>,
+    past: OnceLock<Arc<HistoryReader>>,
 }
 
 impl Answers {
@@ -52,7 +52,7 @@ impl Answers {
     }
 
     /// Starts serving the calls about agents and their history.
-    pub fn set_room(&self, server: Arc<AgentServer>, past: Arc<Past>) {
+    pub fn set_room(&self, server: Arc<AgentServer>, past: Arc<HistoryReader>) {
         drop(self.past.set(past));
         drop(self.server.set(server));
     }
@@ -248,7 +248,7 @@ impl PeerCalls for Answers {
             let Some(past) = self.past.get() else {
                 return Part::default();
             };
-            past.here(query).await.unwrap_or_else(|error| {
+            past.read_local(query).await.unwrap_or_else(|error| {
                 tracing::warn!(%error, "history could not be read for another node");
                 Part::default()
             })

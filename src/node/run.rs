@@ -23,13 +23,13 @@ use super::history::{self, History};
 use super::join::{self, Log, Threads};
 use super::peer_service::Answers;
 use super::{banner, drain, duties, resume};
-use crate::agents::batches::{Author, Batches};
+use crate::agents::batches::{Batcher, Proposer};
 use crate::agents::bodies::ReportedBodies;
 use crate::agents::changes::Changes;
-use crate::agents::connection::Door;
-use crate::agents::full_states::FullStates;
+use crate::agents::connection::AgentEndpoint;
+use crate::agents::full_states::FullStateLimiter;
 use crate::agents::liveness::Liveness;
-use crate::agents::server::{AgentServer, Settings};
+use crate::agents::server::{AgentServer, AgentSettings};
 use crate::api::hosts::Hosts;
 use crate::api::{self, Api};
 use crate::clock::SystemClock;
@@ -190,7 +190,7 @@ pub async fn run(config: Config) -> Result<Ended, RunError> {
     };
 
     let (server, history) = server(&config, &log, clock, changes, (node, epoch))?;
-    drop(server.elsewhere.set(Arc::new(peering.peers.clone())));
+    drop(server.remote_nodes.set(Arc::new(peering.peers.clone())));
     let past = Arc::new(history.past(&server, peering.peers.clone()));
     answers.set_room(server.clone(), past.clone());
     backend.set_room(server.clone(), past);
@@ -301,7 +301,7 @@ fn server(
     let history = history::start(config, node, clock.clone()).map_err(cannot("history/"))?;
     let now_ms = clock.boot_ms();
     let window = config.opamp.heartbeat_window;
-    let settings = Settings {
+    let settings = AgentSettings {
         message_bytes_max: usize::try_from(config.opamp.max_message_bytes).unwrap_or(usize::MAX),
         heartbeat_window_ms: u64::try_from(window.as_millis()).unwrap_or(u64::MAX),
         needs_token: config.opamp.auth == Some(Auth::Token),
@@ -312,7 +312,7 @@ fn server(
         clock,
         entropy: Entropy::system(),
         tasks: Tasks::new(),
-        author: Author {
+        proposer: Proposer {
             node,
             agents_max: config.agents.max,
         },
@@ -320,22 +320,22 @@ fn server(
         renewals: Arc::new(log.consensus.clone()),
         settings,
         registry: Default::default(),
-        batches: Arc::new(Batches::new(epoch)),
+        batches: Arc::new(Batcher::new(epoch)),
         changes,
-        evidence: Default::default(),
+        pending_marks: Default::default(),
         accepted: Default::default(),
         offers: Default::default(),
         bodies,
         timers: Default::default(),
-        elsewhere: Default::default(),
+        remote_nodes: Default::default(),
         takeovers: Default::default(),
         aliases: Default::default(),
         agent_types: Default::default(),
         sockets: Default::default(),
         attempts: Default::default(),
-        unasked: Default::default(),
+        deferred_full_states: Default::default(),
         history: history.queue.clone(),
-        full_states: FullStates::new(
+        full_states: FullStateLimiter::new(
             config.opamp.full_states_per_second,
             config.opamp.full_state_bytes_per_second,
             now_ms,
@@ -393,7 +393,7 @@ fn serve(
 
     let opamp = Tasks::new();
     protection.watch(&background);
-    let agents = Door::new(server.clone());
+    let agents = AgentEndpoint::new(server.clone());
     let entrance = protection.opamp_entrance(config);
     crate::opamp::serve(doors.opamp, entrance, agents, config, &opamp);
     Parts {

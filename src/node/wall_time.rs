@@ -68,7 +68,7 @@ pub(super) async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
             continue;
         }
         let proposal = server.consensus.clock_note(begins, correction_ms);
-        let origin = origin::of_node(server.author.node);
+        let origin = origin::of_node(server.proposer.node);
         match server.consensus.propose(origin, proposal).await {
             Ok(_) => begun = Some(status.term),
             Err(error) => tracing::warn!(%error, "wall time could not be recorded"),

@@ -12,9 +12,9 @@ pub(super) struct Admission {
     /// The budget for new connections, in thousandths.
     credit: u64,
     /// The estimated backlog of refused clients, in thousandths. It shrinks at the accept rate.
-    crowd: u64,
+    backlog: u64,
     /// The budget for TLS handshakes with refused clients, in thousandths.
-    telling: u64,
+    refusals: u64,
     /// The budget for TLS handshakes with clients that recently failed to authenticate, in
     /// thousandths.
     suspects: u64,
@@ -23,7 +23,7 @@ pub(super) struct Admission {
 
 /// A new connection was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Refusal {
+pub(super) struct Overloaded {
     /// Whole seconds after which the peer may try again (`Retry-After`).
     pub(super) retry_after_seconds: u64,
 }
@@ -32,7 +32,7 @@ pub(super) struct Refusal {
 const ONE: u64 = 1000;
 
 /// The accept rate divided by this is the rate of handshakes that only deliver a refusal.
-const TELLING_SHARE: u64 = 2;
+const REFUSAL_SHARE: u64 = 2;
 
 /// The accept rate divided by this is the rate of handshakes for clients that recently failed to
 /// authenticate.
@@ -46,49 +46,49 @@ impl Admission {
             rate_per_second: rate_per_second.max(1),
             open: 0,
             credit: u64::from(rate_per_second.max(1)) * ONE,
-            crowd: 0,
-            telling: (u64::from(rate_per_second) * ONE / TELLING_SHARE).max(ONE),
+            backlog: 0,
+            refusals: (u64::from(rate_per_second) * ONE / REFUSAL_SHARE).max(ONE),
             suspects: suspects_max(rate_per_second),
             last_ms: now_ms,
         }
     }
 
-    /// Admits a connection. `chance` is a random number for the retry delay.
+    /// Admits a connection. `random` is a random number for the retry delay.
     ///
     /// # Errors
     /// Fails if the connection limit or the accept rate is reached.
-    pub(super) fn enter(&mut self, now_ms: u64, chance: u64) -> Result<(), Refusal> {
-        self.pass_time(now_ms);
+    pub(super) fn admit(&mut self, now_ms: u64, random: u64) -> Result<(), Overloaded> {
+        self.refill(now_ms);
         if self.open < self.connections_max && self.credit >= ONE {
             self.credit -= ONE;
             self.open += 1;
             return Ok(());
         }
-        self.crowd += ONE;
+        self.backlog += ONE;
         let rate = u64::from(self.rate_per_second);
         // Spread retries over 1.5 times the time needed to admit the backlog.
-        let spread_ms = self.crowd.saturating_mul(3) / (2 * rate);
-        let wait_ms = 1000 + chance % (spread_ms + 1);
-        Err(Refusal {
+        let spread_ms = self.backlog.saturating_mul(3) / (2 * rate);
+        let wait_ms = 1000 + random % (spread_ms + 1);
+        Err(Overloaded {
             retry_after_seconds: wait_ms.div_ceil(1000),
         })
     }
 
     /// Whether a refused client gets a TLS handshake, so that it can be told when to retry.
     /// Handshakes are expensive, so in a storm most connections are just closed.
-    pub(super) fn tells(&mut self, now_ms: u64) -> bool {
-        self.pass_time(now_ms);
-        let may = self.telling >= ONE;
+    pub(super) fn allows_refusal_handshake(&mut self, now_ms: u64) -> bool {
+        self.refill(now_ms);
+        let may = self.refusals >= ONE;
         if may {
-            self.telling -= ONE;
+            self.refusals -= ONE;
         }
         may
     }
 
     /// Whether a client that recently failed to authenticate gets a handshake. It is only admitted
     /// after it sends a valid token.
-    pub(super) fn lets_suspect_speak(&mut self, now_ms: u64) -> bool {
-        self.pass_time(now_ms);
+    pub(super) fn allows_suspect_handshake(&mut self, now_ms: u64) -> bool {
+        self.refill(now_ms);
         let may = self.suspects >= ONE;
         if may {
             self.suspects -= ONE;
@@ -97,13 +97,13 @@ impl Admission {
     }
 
     /// Refunds the rate budget of an admitted connection that failed to authenticate.
-    pub(super) fn give_back(&mut self) {
+    pub(super) fn refund(&mut self) {
         let burst = u64::from(self.rate_per_second) * ONE;
         self.credit = (self.credit + ONE).min(burst);
     }
 
     /// Records that an admitted connection has closed.
-    pub(super) fn leave(&mut self) {
+    pub(super) fn release(&mut self) {
         self.open = self.open.saturating_sub(1);
     }
 
@@ -112,15 +112,15 @@ impl Admission {
         self.open
     }
 
-    fn pass_time(&mut self, now_ms: u64) {
+    fn refill(&mut self, now_ms: u64) {
         let passed_ms = now_ms.saturating_sub(self.last_ms);
         self.last_ms = self.last_ms.max(now_ms);
         let earned = passed_ms.saturating_mul(u64::from(self.rate_per_second));
         let burst = u64::from(self.rate_per_second) * ONE;
         self.credit = self.credit.saturating_add(earned).min(burst);
-        self.crowd = self.crowd.saturating_sub(earned);
-        let told = self.telling.saturating_add(earned / TELLING_SHARE);
-        self.telling = told.min((burst / TELLING_SHARE).max(ONE));
+        self.backlog = self.backlog.saturating_sub(earned);
+        let told = self.refusals.saturating_add(earned / REFUSAL_SHARE);
+        self.refusals = told.min((burst / REFUSAL_SHARE).max(ONE));
         let suspects = self.suspects.saturating_add(earned / SUSPECT_SHARE);
         self.suspects = suspects.min(suspects_max(self.rate_per_second));
     }
@@ -137,20 +137,20 @@ mod tests {
     #[test]
     fn closing_a_connection_frees_capacity() {
         let mut admission = Admission::new(2, 100, 0);
-        assert!(admission.enter(0, 0).is_ok() && admission.enter(0, 0).is_ok());
-        assert!(admission.enter(0, 0).is_err());
-        admission.leave();
-        assert!(admission.enter(0, 0).is_ok());
+        assert!(admission.admit(0, 0).is_ok() && admission.admit(0, 0).is_ok());
+        assert!(admission.admit(0, 0).is_err());
+        admission.release();
+        assert!(admission.admit(0, 0).is_ok());
         assert_eq!(admission.open(), 2);
     }
 
     #[test]
     fn the_rate_holds_over_any_second() {
         let mut admission = Admission::new(usize::MAX, 100, 0);
-        let burst = (0..1000).filter(|_| admission.enter(0, 0).is_ok()).count();
+        let burst = (0..1000).filter(|_| admission.admit(0, 0).is_ok()).count();
         assert_eq!(burst, 100);
         let second: usize = (1..=1000)
-            .map(|ms| (0..10).filter(|_| admission.enter(ms, 0).is_ok()).count())
+            .map(|ms| (0..10).filter(|_| admission.admit(ms, 0).is_ok()).count())
             .sum();
         assert_eq!(second, 100);
     }
@@ -158,13 +158,13 @@ mod tests {
     #[test]
     fn retry_delays_grow_with_the_backlog() {
         let mut admission = Admission::new(usize::MAX, 2000, 0);
-        let mut chance = 1_u64;
+        let mut random = 1_u64;
         let mut waits = std::collections::BTreeMap::<u64, u32>::new();
         for _ in 0..18_000 {
-            chance = chance
+            random = random
                 .wrapping_mul(6_364_136_223_846_793_005)
                 .wrapping_add(1);
-            if let Err(refusal) = admission.enter(0, chance >> 16) {
+            if let Err(refusal) = admission.admit(0, random >> 16) {
                 assert!(refusal.retry_after_seconds >= 1);
                 *waits.entry(refusal.retry_after_seconds).or_default() += 1;
             }
@@ -178,27 +178,33 @@ mod tests {
     #[test]
     fn refusal_handshakes_are_limited_to_half_the_accept_rate() {
         let mut admission = Admission::new(usize::MAX, 100, 0);
-        let told =
-            |admission: &mut Admission, ms| (0..1000).filter(|_| admission.tells(ms)).count();
+        let told = |admission: &mut Admission, ms| {
+            (0..1000)
+                .filter(|_| admission.allows_refusal_handshake(ms))
+                .count()
+        };
         assert_eq!(told(&mut admission, 0), 50);
         assert_eq!(told(&mut admission, 100), 5);
         assert_eq!(told(&mut admission, 60_000), 50);
-        assert!(Admission::new(1, 1, 0).tells(1000), "at least one");
+        assert!(
+            Admission::new(1, 1, 0).allows_refusal_handshake(1000),
+            "at least one"
+        );
     }
 
     #[test]
     fn clients_without_a_token_take_nothing_from_agents() {
         let mut admission = Admission::new(usize::MAX, 100, 0);
         for _ in 0..1_000 {
-            assert!(admission.enter(0, 0).is_ok());
-            admission.leave();
-            admission.give_back();
+            assert!(admission.admit(0, 0).is_ok());
+            admission.release();
+            admission.refund();
         }
-        let handshakes = (0..1_000).filter(|_| admission.lets_suspect_speak(0));
+        let handshakes = (0..1_000).filter(|_| admission.allows_suspect_handshake(0));
         assert_eq!(handshakes.count(), 10);
-        let agents = (0..1_000).filter(|_| admission.enter(0, 0).is_ok());
+        let agents = (0..1_000).filter(|_| admission.admit(0, 0).is_ok());
         assert_eq!(agents.count(), 100);
-        assert!(admission.lets_suspect_speak(1_000));
+        assert!(admission.allows_suspect_handshake(1_000));
     }
 
     #[test]
@@ -206,7 +212,7 @@ mod tests {
         let mut admission = Admission::new(0, 2000, 0);
         assert_eq!(
             admission
-                .enter(0, u64::MAX)
+                .admit(0, u64::MAX)
                 .map_err(|r| r.retry_after_seconds <= 2),
             Err(true)
         );

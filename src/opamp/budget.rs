@@ -21,14 +21,14 @@ const BUDGET_BYTES_MIN: u64 = 256 * 1024 * 1024;
 
 /// The bytes that large messages may hold together.
 #[derive(Clone, Debug)]
-pub(super) struct Budget {
+pub(super) struct MemoryBudget {
     units: Arc<Semaphore>,
     /// The single permit to finish a message in excess of the budget.
-    beyond: Arc<Semaphore>,
+    overdraft: Arc<Semaphore>,
     total: u32,
 }
 
-impl Budget {
+impl MemoryBudget {
     /// A budget for messages of at most `message_bytes_max`.
     pub(super) fn new(message_bytes_max: usize) -> Self {
         let largest = u64::try_from(message_bytes_max).unwrap_or(u64::MAX);
@@ -37,7 +37,7 @@ impl Budget {
         let permits = usize::try_from(total).unwrap_or(Semaphore::MAX_PERMITS);
         Self {
             units: Arc::new(Semaphore::new(permits)),
-            beyond: Arc::new(Semaphore::new(1)),
+            overdraft: Arc::new(Semaphore::new(1)),
             total,
         }
     }
@@ -46,8 +46,8 @@ impl Budget {
     pub(super) fn reservation(&self) -> Reservation {
         Reservation {
             budget: PollSemaphore::new(self.units.clone()),
-            beyond: PollSemaphore::new(self.beyond.clone()),
-            goes_beyond: None,
+            overdraft: PollSemaphore::new(self.overdraft.clone()),
+            overdraft_permit: None,
             total: self.total,
             held: None,
         }
@@ -58,15 +58,15 @@ impl Budget {
 #[derive(Debug)]
 pub(super) struct Reservation {
     budget: PollSemaphore,
-    beyond: PollSemaphore,
-    goes_beyond: Option<OwnedSemaphorePermit>,
+    overdraft: PollSemaphore,
+    overdraft_permit: Option<OwnedSemaphorePermit>,
     total: u32,
     held: Option<OwnedSemaphorePermit>,
 }
 
 impl Reservation {
     /// Ready when a message of `bytes` fits.
-    pub(super) fn poll_cover(&mut self, bytes: u64, cx: &mut Context<'_>) -> Poll<()> {
+    pub(super) fn poll_reserve(&mut self, bytes: u64, cx: &mut Context<'_>) -> Poll<()> {
         if bytes <= LARGE_BYTES {
             return Poll::Ready(());
         }
@@ -76,7 +76,7 @@ impl Reservation {
         let held = self.held.as_ref().map_or(0, |permit| {
             u32::try_from(permit.num_permits()).unwrap_or(u32::MAX)
         });
-        if wanted <= held || self.goes_beyond.is_some() {
+        if wanted <= held || self.overdraft_permit.is_some() {
             return Poll::Ready(());
         }
         // The semaphores are never closed.
@@ -87,14 +87,14 @@ impl Reservation {
             },
             Poll::Ready(None) => {}
             Poll::Pending if self.held.is_none() => return Poll::Pending,
-            Poll::Pending => self.goes_beyond = ready!(self.beyond.poll_acquire(cx)),
+            Poll::Pending => self.overdraft_permit = ready!(self.overdraft.poll_acquire(cx)),
         }
         Poll::Ready(())
     }
 
     /// Waits until a message of `bytes` fits.
-    pub(super) async fn cover(&mut self, bytes: u64) {
-        std::future::poll_fn(|cx| self.poll_cover(bytes, cx)).await;
+    pub(super) async fn reserve(&mut self, bytes: u64) {
+        std::future::poll_fn(|cx| self.poll_reserve(bytes, cx)).await;
     }
 }
 
@@ -106,16 +106,16 @@ mod tests {
 
     #[tokio::test]
     async fn partial_messages_do_not_deadlock() {
-        let budget = Budget::new(64 * 1024 * 1024);
+        let budget = MemoryBudget::new(64 * 1024 * 1024);
         let mut all: Vec<_> = (0..8).map(|_| budget.reservation()).collect();
         for reservation in &mut all {
-            reservation.cover(32 * 1024 * 1024).await;
+            reservation.reserve(32 * 1024 * 1024).await;
         }
         // The budget is exhausted, and every message needs more.
         let mut rest = futures_util::stream::FuturesUnordered::new();
         for mut reservation in all {
             rest.push(async move {
-                reservation.cover(64 * 1024 * 1024).await;
+                reservation.reserve(64 * 1024 * 1024).await;
             });
         }
         let ended = async { while futures_util::StreamExt::next(&mut rest).await.is_some() {} };
@@ -127,17 +127,17 @@ mod tests {
 
     #[tokio::test]
     async fn large_messages_wait_for_each_other_and_small_ones_do_not() {
-        let budget = Budget::new(64 * 1024 * 1024);
+        let budget = MemoryBudget::new(64 * 1024 * 1024);
         let mut all = budget.reservation();
-        all.cover(256 * 1024 * 1024).await;
+        all.reserve(256 * 1024 * 1024).await;
         let mut small = budget.reservation();
-        small.cover(LARGE_BYTES).await;
+        small.reserve(LARGE_BYTES).await;
         let mut large = budget.reservation();
-        let waits = tokio::time::timeout(Duration::from_millis(20), large.cover(LARGE_BYTES + 1));
+        let waits = tokio::time::timeout(Duration::from_millis(20), large.reserve(LARGE_BYTES + 1));
         assert!(waits.await.is_err());
         drop(all);
-        large.cover(LARGE_BYTES + 1).await;
-        large.cover(10 * 1024 * 1024).await;
+        large.reserve(LARGE_BYTES + 1).await;
+        large.reserve(10 * 1024 * 1024).await;
         let held = large.held.as_ref().map(OwnedSemaphorePermit::num_permits);
         assert_eq!(
             held,

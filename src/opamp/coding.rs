@@ -84,7 +84,7 @@ fn is_gzip(token: &str) -> bool {
 
 /// The reason why a body cannot be decompressed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Unpacked {
+pub(super) enum GunzipError {
     /// The data is invalid or truncated.
     Broken,
     /// The decompressed size exceeds the limit.
@@ -95,24 +95,25 @@ pub(super) enum Unpacked {
 ///
 /// # Errors
 /// Fails if the data is invalid or too large.
-pub(super) fn gunzip(packed: &[u8], limit: usize) -> Result<Bytes, Unpacked> {
+pub(super) fn gunzip(compressed: &[u8], limit: usize) -> Result<Bytes, GunzipError> {
     let most = u64::try_from(limit).unwrap_or(u64::MAX).saturating_add(1);
-    let mut body = Vec::with_capacity(packed.len().saturating_mul(2).min(limit));
-    MultiGzDecoder::new(packed)
+    let mut body = Vec::with_capacity(compressed.len().saturating_mul(2).min(limit));
+    MultiGzDecoder::new(compressed)
         .take(most)
         .read_to_end(&mut body)
-        .map_err(|_| Unpacked::Broken)?;
+        .map_err(|_| GunzipError::Broken)?;
     if body.len() > limit {
-        return Err(Unpacked::TooLarge);
+        return Err(GunzipError::TooLarge);
     }
     Ok(Bytes::from(body))
 }
 
 /// Compresses a reply. On `None`, the caller sends it uncompressed.
 pub(super) fn gzip(body: &[u8]) -> Option<Bytes> {
-    let mut packed = GzEncoder::new(Vec::with_capacity(body.len() / 2 + 32), Compression::fast());
-    packed.write_all(body).ok()?;
-    packed.finish().ok().map(Bytes::from)
+    let mut compressed =
+        GzEncoder::new(Vec::with_capacity(body.len() / 2 + 32), Compression::fast());
+    compressed.write_all(body).ok()?;
+    compressed.finish().ok().map(Bytes::from)
 }
 
 #[cfg(test)]
@@ -175,15 +176,15 @@ mod tests {
     #[test]
     fn gzip_round_trips_within_the_limit() {
         let body = vec![42; 100_000];
-        let packed = gzip(&body).expect("packs");
-        assert!(packed.len() < 1000);
-        assert_eq!(gunzip(&packed, 100_000).expect("unpacks"), body);
-        assert_eq!(gunzip(&packed, 99_999), Err(Unpacked::TooLarge));
+        let compressed = gzip(&body).expect("packs");
+        assert!(compressed.len() < 1000);
+        assert_eq!(gunzip(&compressed, 100_000).expect("unpacks"), body);
+        assert_eq!(gunzip(&compressed, 99_999), Err(GunzipError::TooLarge));
         assert_eq!(
-            gunzip(&packed[..packed.len() - 1], 100_000),
-            Err(Unpacked::Broken)
+            gunzip(&compressed[..compressed.len() - 1], 100_000),
+            Err(GunzipError::Broken)
         );
-        assert_eq!(gunzip(b"junk", 100_000), Err(Unpacked::Broken));
-        assert_eq!(gunzip(b"", 100_000), Err(Unpacked::Broken));
+        assert_eq!(gunzip(b"junk", 100_000), Err(GunzipError::Broken));
+        assert_eq!(gunzip(b"", 100_000), Err(GunzipError::Broken));
     }
 }

@@ -1,6 +1,6 @@
 //! The interface between the transports and the agent server.
 //!
-//! Transports handle framing, limits and timeouts without interpreting messages. [`Agents`]
+//! Transports handle framing, limits and timeouts without interpreting messages. [`AgentHandler`]
 //! interprets messages without knowing about sockets.
 
 use std::net::IpAddr;
@@ -33,20 +33,20 @@ impl Transport {
 
 /// The client at the other end of a connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Peer {
+pub struct ClientInfo {
     /// The client's address, as reported by trusted proxies if there are any.
     pub client: IpAddr,
     /// The transport in use.
     pub transport: Transport,
     /// Number of the TCP connection, unique within the process.
     pub connection: u64,
-    /// The token ID returned by [`Agents::admit`]; `None` if tokens are not required.
+    /// The token ID returned by [`AgentHandler::admit`]; `None` if tokens are not required.
     pub token: Option<Arc<str>>,
 }
 
 /// The reason why authentication failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Denied {
+pub enum AuthFailure {
     /// The client sent no valid token.
     Unknown,
     /// The client failed too often and may retry after this many seconds.
@@ -55,7 +55,7 @@ pub enum Denied {
 
 /// The reason why a WebSocket closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Closed {
+pub enum CloseReason {
     /// The peer sent a Close frame.
     ByPeer,
     /// The connection was lost without a Close frame: end of stream, reset, or a failed read or write.
@@ -90,7 +90,7 @@ pub enum Push {
 
 /// The reply to one message.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Answer {
+pub struct MessageReply {
     /// The reply, framed for the transport.
     pub bytes: Bytes,
     /// The message was malformed: a peer that sends many is slowed down (C-298).
@@ -99,10 +99,10 @@ pub struct Answer {
 
 /// Tells a polling client to retry after this many seconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Later(pub u64);
+pub struct RetryAfter(pub u64);
 
 /// The handler to which the transports pass agents' messages.
-pub trait Agents: Send + Sync + 'static {
+pub trait AgentHandler: Send + Sync + 'static {
     /// The state of one WebSocket.
     type Connection: AgentConnection;
 
@@ -111,13 +111,13 @@ pub trait Agents: Send + Sync + 'static {
     ///
     /// # Errors
     /// Fails if a token is required and the request has no valid one.
-    fn admit(&self, client: IpAddr, headers: &HeaderMap) -> Result<Option<Arc<str>>, Denied>;
+    fn admit(&self, client: IpAddr, headers: &HeaderMap) -> Result<Option<Arc<str>>, AuthFailure>;
 
     /// Whether the client recently failed to authenticate several times.
     fn is_suspect(&self, client: IpAddr) -> bool;
 
     /// Creates the state for an accepted WebSocket.
-    fn connect(&self, peer: Peer) -> Self::Connection;
+    fn connect(&self, peer: ClientInfo) -> Self::Connection;
 
     /// Answers one poll with the body of a 200 response, even if the request is malformed (C-037,
     /// C-293).
@@ -127,10 +127,14 @@ pub trait Agents: Send + Sync + 'static {
     ///
     /// # Errors
     /// Fails if the poll cannot be served now and the client should retry.
-    fn poll(&self, peer: Peer, body: Bytes) -> impl Future<Output = Result<Answer, Later>> + Send;
+    fn poll(
+        &self,
+        peer: ClientInfo,
+        body: Bytes,
+    ) -> impl Future<Output = Result<MessageReply, RetryAfter>> + Send;
 
     /// Reports that a poll was refused with the retry delay `wait`. `uid` comes from its header.
-    fn told_to_wait(&self, uid: &str, wait: Duration);
+    fn poll_deferred(&self, uid: &str, wait: Duration);
 }
 
 /// The handler of one WebSocket.
@@ -142,7 +146,7 @@ pub trait AgentConnection: Send + Sync + 'static {
     ///
     /// Messages are handled one at a time, in order (C-024). A reply must not exceed
     /// `opamp.max_message_bytes`, or it is dropped and counted (C-034).
-    fn message(&mut self, payload: Bytes) -> impl Future<Output = Answer> + Send;
+    fn message(&mut self, payload: Bytes) -> impl Future<Output = MessageReply> + Send;
 
     /// Whether a push may be pending.
     fn has_push(&self) -> bool;
@@ -162,5 +166,5 @@ pub trait AgentConnection: Send + Sync + 'static {
     fn pong(&mut self);
 
     /// Called exactly once, when the socket has closed.
-    fn closed(self, how: Closed) -> impl Future<Output = ()> + Send;
+    fn closed(self, how: CloseReason) -> impl Future<Output = ()> + Send;
 }

@@ -14,7 +14,7 @@ use bytes::{Buf, Bytes};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::task::coop::poll_proceed;
 
-use super::budget::{Budget, Reservation};
+use super::budget::{MemoryBudget, Reservation};
 
 /// Bytes taken from a socket at once.
 const SCRATCH_BYTES: usize = 16 * 1024;
@@ -28,21 +28,21 @@ thread_local! {
 
 /// The position within the current frame.
 #[derive(Clone, Copy, Debug)]
-enum Frame {
+enum FramePosition {
     /// Inside the header: the bytes read so far and their number.
     Header([u8; HEADER_BYTES_MAX], usize),
     /// Inside the payload: the number of remaining bytes.
     Payload(u64),
 }
 
-const NOTHING: Frame = Frame::Header([0; HEADER_BYTES_MAX], 0);
+const FRAME_START: FramePosition = FramePosition::Header([0; HEADER_BYTES_MAX], 0);
 
 /// A stream that is aligned to frames.
 #[derive(Debug)]
 pub(super) struct FrameReader<S> {
     stream: S,
-    budget: Budget,
-    frame: Frame,
+    budget: MemoryBudget,
+    frame: FramePosition,
     /// Bytes of following frames, already read.
     ahead: Bytes,
     /// Bytes of the message so far, announced by the headers of its frames.
@@ -55,11 +55,11 @@ pub(super) struct FrameReader<S> {
 
 impl<S> FrameReader<S> {
     /// Reads from `ahead`, then from `stream`.
-    pub(super) fn new(stream: S, ahead: Bytes, budget: Budget) -> Self {
+    pub(super) fn new(stream: S, ahead: Bytes, budget: MemoryBudget) -> Self {
         Self {
             stream,
             budget,
-            frame: NOTHING,
+            frame: FRAME_START,
             ahead,
             message_bytes: 0,
             unfinished: false,
@@ -85,7 +85,7 @@ impl<S> FrameReader<S> {
 
     /// Whether a message has begun and not ended.
     pub(super) fn is_inside_message(&self) -> bool {
-        self.unfinished || !matches!(self.frame, Frame::Header(_, 0))
+        self.unfinished || !matches!(self.frame, FramePosition::Header(_, 0))
     }
 
     /// Whether the message in progress waits for the byte budget of the node.
@@ -94,23 +94,23 @@ impl<S> FrameReader<S> {
     }
 
     /// Copies from `source` to `buf` up to the end of the frame. Returns the number of bytes.
-    fn hand_out(&mut self, source: &[u8], buf: &mut ReadBuf<'_>) -> usize {
+    fn copy_frame(&mut self, source: &[u8], buf: &mut ReadBuf<'_>) -> usize {
         let mut taken = 0;
         while taken < source.len() && buf.remaining() > 0 {
             let rest = &source[taken..];
             match &mut self.frame {
-                Frame::Payload(left) => {
+                FramePosition::Payload(left) => {
                     let some = usize::try_from(*left).unwrap_or(usize::MAX);
                     let some = some.min(rest.len()).min(buf.remaining());
                     buf.put_slice(&rest[..some]);
                     taken += some;
                     *left -= some as u64;
                     if *left == 0 {
-                        self.frame = NOTHING;
+                        self.frame = FRAME_START;
                         break;
                     }
                 }
-                Frame::Header(header, length) => {
+                FramePosition::Header(header, length) => {
                     let byte = rest[0];
                     buf.put_slice(&[byte]);
                     taken += 1;
@@ -135,8 +135,8 @@ impl<S> FrameReader<S> {
         const OPCODE: u8 = 0x0F;
         const CONTROL: u8 = 0x08;
         self.frame = match payload {
-            0 => NOTHING,
-            bytes => Frame::Payload(bytes),
+            0 => FRAME_START,
+            bytes => FramePosition::Payload(bytes),
         };
         if first & CONTROL != 0 {
             return;
@@ -157,7 +157,7 @@ impl<S> FrameReader<S> {
         let reservation = self
             .reservation
             .get_or_insert_with(|| Box::new(budget.reservation()));
-        reservation.poll_cover(self.message_bytes, cx)
+        reservation.poll_reserve(self.message_bytes, cx)
     }
 }
 
@@ -210,7 +210,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for FrameReader<S> {
             // One read may contain thousands of tiny frames, so yield to other tasks.
             ready!(poll_proceed(cx)).made_progress();
             let ahead = this.ahead.clone();
-            let taken = this.hand_out(&ahead, buf);
+            let taken = this.copy_frame(&ahead, buf);
             this.ahead.advance(taken);
             if this.ahead.is_empty() {
                 this.ahead = Bytes::new();
@@ -221,7 +221,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for FrameReader<S> {
             let mut read = ReadBuf::new(scratch);
             ready!(Pin::new(&mut this.stream).poll_read(cx, &mut read))?;
             let source = read.filled();
-            let taken = this.hand_out(source, buf);
+            let taken = this.copy_frame(source, buf);
             if taken < source.len() {
                 this.ahead = Bytes::copy_from_slice(&source[taken..]);
             }
@@ -297,7 +297,7 @@ mod tests {
             .collect();
         for (step, room) in [(1, 256), (7, 3), (1000, 256), (all.len(), 4096)] {
             let (mut client, server) = tokio::io::duplex(1 << 20);
-            let mut reader = FrameReader::new(server, Bytes::new(), Budget::new(LIMIT));
+            let mut reader = FrameReader::new(server, Bytes::new(), MemoryBudget::new(LIMIT));
             let sent = all.clone();
             let sender = Tasks::new().spawn(async move {
                 for some in sent.chunks(step) {
@@ -332,7 +332,7 @@ mod tests {
     #[tokio::test]
     async fn a_message_is_open_until_its_last_frame() {
         let (mut client, server) = tokio::io::duplex(1 << 20);
-        let mut reader = FrameReader::new(server, Bytes::new(), Budget::new(LIMIT));
+        let mut reader = FrameReader::new(server, Bytes::new(), MemoryBudget::new(LIMIT));
         client.write_all(&frame(0x02, b"a")).await.expect("sends");
         assert!(step(&mut reader, 256).await > 0);
         assert!(reader.is_inside_message());
@@ -346,9 +346,9 @@ mod tests {
 
     #[tokio::test]
     async fn a_large_message_waits_for_the_budget() {
-        let budget = Budget::new(LIMIT);
+        let budget = MemoryBudget::new(LIMIT);
         let mut other = budget.reservation();
-        other.cover(256 * 1024 * 1024).await;
+        other.reserve(256 * 1024 * 1024).await;
         let (mut client, server) = tokio::io::duplex(1 << 20);
         let mut reader = FrameReader::new(server, Bytes::new(), budget);
         client

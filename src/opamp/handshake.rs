@@ -18,23 +18,23 @@ use super::reply;
 const VERSION: &str = "13";
 
 /// Whether a request asks for a WebSocket upgrade, valid or not.
-pub(super) fn is_wanted(headers: &HeaderMap) -> bool {
+pub(super) fn is_upgrade(headers: &HeaderMap) -> bool {
     has_token(headers, &UPGRADE, "websocket")
 }
 
 /// The reason why an upgrade is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Refused {
+pub(super) enum UpgradeError {
     /// The request is invalid for the given reason.
-    Opening(&'static str),
+    Invalid(&'static str),
     /// The protocol version is missing or unsupported.
     Version,
 }
 
-impl Refused {
+impl UpgradeError {
     pub(super) fn into_response(self) -> Response<Full<Bytes>> {
         match self {
-            Self::Opening(why) => reply::text(StatusCode::BAD_REQUEST, why),
+            Self::Invalid(why) => reply::text(StatusCode::BAD_REQUEST, why),
             Self::Version => {
                 let mut response = reply::text(
                     StatusCode::UPGRADE_REQUIRED,
@@ -54,25 +54,25 @@ impl Refused {
 ///
 /// # Errors
 /// Fails if the request is not a valid opening handshake.
-pub(super) fn accept<B>(request: &http::Request<B>) -> Result<Response<Full<Bytes>>, Refused> {
+pub(super) fn accept<B>(request: &http::Request<B>) -> Result<Response<Full<Bytes>>, UpgradeError> {
     let headers = request.headers();
     if request.method() != Method::GET || request.version() != Version::HTTP_11 {
-        return Err(Refused::Opening(
+        return Err(UpgradeError::Invalid(
             "a WebSocket is opened by GET over HTTP/1.1",
         ));
     }
     if !has_token(headers, &CONNECTION, "upgrade") {
-        return Err(Refused::Opening("`Connection: Upgrade` is missing"));
+        return Err(UpgradeError::Invalid("`Connection: Upgrade` is missing"));
     }
     let version = headers.get(SEC_WEBSOCKET_VERSION);
     if version.is_none_or(|version| version != VERSION) {
-        return Err(Refused::Version);
+        return Err(UpgradeError::Version);
     }
     let key = headers.get(SEC_WEBSOCKET_KEY).map(HeaderValue::as_bytes);
     let accepted = key
         .filter(|key| is_key(key))
         .and_then(|key| HeaderValue::from_str(&derive_accept_key(key)).ok())
-        .ok_or(Refused::Opening(
+        .ok_or(UpgradeError::Invalid(
             "`Sec-WebSocket-Key` is not 16 bytes in base64",
         ))?;
     let mut response = Response::new(Full::default());
@@ -118,7 +118,7 @@ mod tests {
 
     fn status(change: impl FnOnce(&mut http::Request<()>)) -> u16 {
         let answered = accept(&request(change));
-        let response = answered.unwrap_or_else(Refused::into_response);
+        let response = answered.unwrap_or_else(UpgradeError::into_response);
         response.status().as_u16()
     }
 

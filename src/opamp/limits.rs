@@ -8,13 +8,13 @@ use crate::config::Config;
 pub(super) const HEADER_BYTES_MAX: usize = 64 * 1024;
 
 /// The timeout for the first request while many connections are pending.
-pub(super) const FIRST_REQUEST_TIMEOUT_CROWDED: Duration = Duration::from_secs(1);
+pub(super) const FIRST_REQUEST_TIMEOUT_BUSY: Duration = Duration::from_secs(1);
 
 /// The maximum number of connections that have not sent a request. Above it, the oldest is closed.
-pub(super) const NEWCOMERS_MAX: usize = 4096;
+pub(super) const PENDING_MAX: usize = 4096;
 
 /// The number of pending connections above which the shorter timeout applies.
-pub(super) const NEWCOMERS_CROWDED: usize = NEWCOMERS_MAX / 2;
+pub(super) const PENDING_BUSY: usize = PENDING_MAX / 2;
 
 /// The idle timeout between requests; longer than the usual polling interval of 30 s.
 pub(super) const KEEP_ALIVE: Duration = Duration::from_secs(120);
@@ -30,7 +30,7 @@ pub(super) const DRAIN_SHARE: f64 = 0.6;
 
 /// The configurable limits.
 #[derive(Clone, Debug)]
-pub(super) struct Limits {
+pub(super) struct OpampLimits {
     /// `opamp.path`.
     pub(super) path: String,
     /// `opamp.max_message_bytes`, header byte included, after decompression.
@@ -51,7 +51,7 @@ pub(super) struct Limits {
     pub(super) drain: Duration,
 }
 
-impl Limits {
+impl OpampLimits {
     pub(super) fn of(config: &Config) -> Self {
         let opamp = &config.opamp;
         Self {

@@ -11,14 +11,14 @@ use http::HeaderMap;
 use parking_lot::Mutex;
 use tokio::net::{TcpListener, TcpStream};
 
-use super::admission::{Admission, Refusal};
-use super::budget::Budget;
-use super::exchange::Agents;
+use super::admission::{Admission, Overloaded};
+use super::budget::MemoryBudget;
+use super::exchange::AgentHandler;
 use super::limits::{
-    DRAIN_SHARE, FIRST_REQUEST_TIMEOUT_CROWDED, HEADER_BYTES_MAX, KEEP_ALIVE, Limits,
-    NEWCOMERS_CROWDED, NEWCOMERS_MAX,
+    DRAIN_SHARE, FIRST_REQUEST_TIMEOUT_BUSY, HEADER_BYTES_MAX, KEEP_ALIVE, OpampLimits,
+    PENDING_BUSY, PENDING_MAX,
 };
-use super::patience::{Patience, Patients};
+use super::malformed::{MalformedLimiter, PerClientLimiter};
 use super::route;
 use crate::clock::SystemClock;
 use crate::config::Config;
@@ -31,25 +31,25 @@ use crate::telemetry::names;
 use crate::telemetry::refusals::{refused, refused_with};
 
 /// The name of this listener in metrics.
-const DOOR: &str = "opamp";
+const LISTENER: &str = "opamp";
 
 /// The state shared by all connections of the OpAMP listener.
 #[derive(Debug)]
-pub(super) struct Door<A> {
+pub(super) struct OpampListener<A> {
     pub(super) agents: A,
-    pub(super) limits: Limits,
-    pub(super) budget: Budget,
+    pub(super) limits: OpampLimits,
+    pub(super) budget: MemoryBudget,
     pub(super) tasks: Tasks,
     entrance: Entrance,
     admission: Mutex<Admission>,
-    patients: Mutex<Patients>,
-    newcomers: Arc<Seats>,
+    client_limiters: Mutex<PerClientLimiter>,
+    pending_slots: Arc<Seats>,
     connections: AtomicU64,
 }
 
-impl<A: Agents> Door<A> {
+impl<A: AgentHandler> OpampListener<A> {
     fn new(agents: A, entrance: Entrance, config: &Config, tasks: &Tasks) -> Self {
-        let limits = Limits::of(config);
+        let limits = OpampLimits::of(config);
         let admission = Admission::new(
             limits.connections_max,
             limits.accept_rate,
@@ -57,13 +57,13 @@ impl<A: Agents> Door<A> {
         );
         Self {
             agents,
-            budget: Budget::new(limits.message_bytes_max),
+            budget: MemoryBudget::new(limits.message_bytes_max),
             limits,
             tasks: tasks.clone(),
             entrance,
             admission: Mutex::new(admission),
-            patients: Mutex::default(),
-            newcomers: Seats::new(DOOR, NEWCOMERS_MAX),
+            client_limiters: Mutex::default(),
+            pending_slots: Seats::new(LISTENER, PENDING_MAX),
             connections: AtomicU64::new(0),
         }
     }
@@ -79,26 +79,33 @@ impl<A: Agents> Door<A> {
         Duration::from_millis(entropy::number() % spread_ms.saturating_add(1))
     }
 
-    fn admit(self: &Arc<Self>) -> Result<Place<A>, Refusal> {
+    fn admit(self: &Arc<Self>) -> Result<AdmissionPermit<A>, Overloaded> {
         let now_ms = SystemClock.boot_ms();
-        self.admission.lock().enter(now_ms, entropy::number())?;
-        Ok(Place { door: self.clone() })
+        self.admission.lock().admit(now_ms, entropy::number())?;
+        Ok(AdmissionPermit {
+            shared: self.clone(),
+        })
     }
 
     /// Decides admission before the TLS handshake. `None` closes the connection without one.
     ///
     /// For a client that recently failed to authenticate, admission is deferred until it sends a
     /// valid token.
-    fn before_handshake(self: &Arc<Self>, client: IpAddr) -> Option<Standing<A>> {
+    fn before_handshake(self: &Arc<Self>, client: IpAddr) -> Option<AdmissionState<A>> {
         if self.agents.is_suspect(client) {
             let now_ms = SystemClock.boot_ms();
-            let may = self.admission.lock().lets_suspect_speak(now_ms);
-            return may.then_some(Standing::Unasked);
+            let may = self.admission.lock().allows_suspect_handshake(now_ms);
+            return may.then_some(AdmissionState::Undecided);
         }
         match self.admit() {
-            Ok(place) => Some(Standing::In(Arc::new(place))),
-            Err(refusal) if self.admission.lock().tells(SystemClock.boot_ms()) => {
-                Some(Standing::Refused(refusal))
+            Ok(permit) => Some(AdmissionState::Admitted(Arc::new(permit))),
+            Err(refusal)
+                if self
+                    .admission
+                    .lock()
+                    .allows_refusal_handshake(SystemClock.boot_ms()) =>
+            {
+                Some(AdmissionState::Refused(refusal))
             }
             Err(_) => None,
         }
@@ -107,63 +114,63 @@ impl<A: Agents> Door<A> {
 
 /// The permit of an admitted connection, released on drop.
 #[derive(Debug)]
-pub(super) struct Place<A: Agents> {
-    door: Arc<Door<A>>,
+pub(super) struct AdmissionPermit<A: AgentHandler> {
+    shared: Arc<OpampListener<A>>,
 }
 
-impl<A: Agents> Drop for Place<A> {
+impl<A: AgentHandler> Drop for AdmissionPermit<A> {
     fn drop(&mut self) {
-        self.door.admission.lock().leave();
+        self.shared.admission.lock().release();
     }
 }
 
 /// A connection that is serving HTTP.
 #[derive(Debug)]
-pub(super) struct Connection<A: Agents> {
-    pub(super) door: Arc<Door<A>>,
+pub(super) struct HttpConnection<A: AgentHandler> {
+    pub(super) shared: Arc<OpampListener<A>>,
     /// The source address. Behind a trusted proxy, each request may have a different client.
     client: IpAddr,
     /// Unique within the process.
     pub(super) number: u64,
-    state: Mutex<State<A>>,
+    state: Mutex<HttpState<A>>,
 }
 
 #[derive(Debug)]
-struct State<A: Agents> {
+struct HttpState<A: AgentHandler> {
     /// Held until the first request.
-    newcomer: Option<Seat>,
-    standing: Standing<A>,
-    patience: Patience,
+    slot: Option<Seat>,
+    admission: AdmissionState<A>,
+    limiter: MalformedLimiter,
 }
 
 /// The admission state of a connection.
 #[derive(Debug)]
-enum Standing<A: Agents> {
+enum AdmissionState<A: AgentHandler> {
     /// The next request decides admission.
-    Unasked,
+    Undecided,
     /// The connection is admitted. An upgraded WebSocket inherits the permit.
-    In(Arc<Place<A>>),
+    Admitted(Arc<AdmissionPermit<A>>),
     /// The connection was refused before its handshake; its next request gets the refusal.
-    Refused(Refusal),
+    Refused(Overloaded),
 }
 
-impl<A: Agents> Connection<A> {
+impl<A: AgentHandler> HttpConnection<A> {
     /// Returns the connection's permit, acquiring it if necessary.
     ///
     /// # Errors
     /// Fails if the connection limit or the accept rate is reached.
-    pub(super) fn place(&self) -> Result<Arc<Place<A>>, Refusal> {
+    pub(super) fn permit(&self) -> Result<Arc<AdmissionPermit<A>>, Overloaded> {
         let mut state = self.state.lock();
-        state.newcomer = None;
-        let asked = match std::mem::replace(&mut state.standing, Standing::Unasked) {
-            Standing::In(place) => Ok(place),
-            Standing::Refused(refusal) => Err(refusal),
-            Standing::Unasked => self.door.admit().map(Arc::new),
+        state.slot = None;
+        let asked = match std::mem::replace(&mut state.admission, AdmissionState::Undecided) {
+            AdmissionState::Admitted(permit) => Ok(permit),
+            AdmissionState::Refused(refusal) => Err(refusal),
+            AdmissionState::Undecided => self.shared.admit().map(Arc::new),
         };
         match asked {
-            Ok(place) => {
-                state.standing = Standing::In(place.clone());
-                Ok(place)
+            Ok(permit) => {
+                state.admission = AdmissionState::Admitted(permit.clone());
+                Ok(permit)
             }
             Err(refusal) => {
                 rejected(Rejected::Overload);
@@ -173,178 +180,178 @@ impl<A: Agents> Connection<A> {
     }
 
     /// Refunds a permit taken before the handshake, after the first request failed to authenticate.
-    pub(super) fn give_back(&self) {
-        let place = {
+    pub(super) fn refund(&self) {
+        let permit = {
             let mut state = self.state.lock();
-            if state.newcomer.is_none() || !matches!(state.standing, Standing::In(_)) {
+            if state.slot.is_none() || !matches!(state.admission, AdmissionState::Admitted(_)) {
                 return;
             }
-            std::mem::replace(&mut state.standing, Standing::Unasked)
+            std::mem::replace(&mut state.admission, AdmissionState::Undecided)
         };
-        drop(place);
-        self.door.admission.lock().give_back();
+        drop(permit);
+        self.shared.admission.lock().refund();
     }
 
     /// Returns the client address of a request with these headers.
     pub(super) fn client(&self, headers: &HeaderMap) -> IpAddr {
-        self.door.entrance.client(self.client, headers)
+        self.shared.entrance.client(self.client, headers)
     }
 
     /// Returns the delay for the reply to a malformed message. Clients behind a proxy are throttled
     /// individually.
-    pub(super) fn impatience(&self, client: IpAddr) -> Duration {
+    pub(super) fn malformed_delay(&self, client: IpAddr) -> Duration {
         let now_ms = SystemClock.boot_ms();
         Duration::from_millis(if client == self.client {
-            self.state.lock().patience.delay_ms(now_ms)
+            self.state.lock().limiter.delay_ms(now_ms)
         } else {
-            self.door.patients.lock().delay_ms(client, now_ms)
+            self.shared.client_limiters.lock().delay_ms(client, now_ms)
         })
     }
 
-    fn has_asked(&self) -> bool {
-        self.state.lock().newcomer.is_none()
+    fn has_sent_request(&self) -> bool {
+        self.state.lock().slot.is_none()
     }
 }
 
 /// Serves `agents` on `listener` until `tasks` is stopped.
-pub fn serve<A: Agents>(
+pub fn serve<A: AgentHandler>(
     listener: TcpListener,
     entrance: Entrance,
     agents: A,
     config: &Config,
     tasks: &Tasks,
 ) {
-    let door = Arc::new(Door::new(agents, entrance, config, tasks));
+    let shared = Arc::new(OpampListener::new(agents, entrance, config, tasks));
     let failed = |error: &std::io::Error| {
         metrics::counter!(names::ACCEPT_ERRORS).increment(1);
         tracing::warn!(%error, "the agents' listener cannot accept");
     };
     net::accept(listener, tasks, failed, move |stream, peer| {
-        welcome(&door, stream, peer);
+        on_accept(&shared, stream, peer);
     });
 }
 
 /// Assigns a slot and a first-request timeout to a new connection, and spawns its task.
-fn welcome<A: Agents>(door: &Arc<Door<A>>, stream: TcpStream, peer: SocketAddr) {
-    let crowded = door.newcomers.taken() > NEWCOMERS_CROWDED;
-    let Some(newcomer) = door.newcomers.take() else {
+fn on_accept<A: AgentHandler>(shared: &Arc<OpampListener<A>>, stream: TcpStream, peer: SocketAddr) {
+    let crowded = shared.pending_slots.taken() > PENDING_BUSY;
+    let Some(slot) = shared.pending_slots.take() else {
         // No slot can be freed, and there is no request to answer yet.
         rejected(Rejected::Overload);
         return;
     };
-    let patience = match door.limits.request_timeout {
-        timeout if crowded => timeout.min(FIRST_REQUEST_TIMEOUT_CROWDED),
+    let timeout = match shared.limits.request_timeout {
+        timeout if crowded => timeout.min(FIRST_REQUEST_TIMEOUT_BUSY),
         timeout => timeout,
     };
-    let arrival = Arrival {
-        newcomer,
+    let arrival = NewConnection {
+        slot,
         stream,
         peer,
-        patience,
+        timeout,
     };
-    door.tasks.spawn(await_bytes(door.clone(), arrival));
+    shared.tasks.spawn(await_bytes(shared.clone(), arrival));
 }
 
 /// An accepted connection that has not sent any data.
-struct Arrival {
-    newcomer: Seat,
+struct NewConnection {
+    slot: Seat,
     stream: TcpStream,
     peer: SocketAddr,
     /// The timeout for its first request.
-    patience: Duration,
+    timeout: Duration,
 }
 
 /// Waits for the first byte before allocating any TLS or HTTP state.
-async fn await_bytes<A: Agents>(door: Arc<Door<A>>, arrival: Arrival) {
-    let stopping = door.tasks.stopping();
-    let mut no_request = pin!(no_request_within(arrival.patience, &arrival.newcomer));
+async fn await_bytes<A: AgentHandler>(shared: Arc<OpampListener<A>>, arrival: NewConnection) {
+    let stopping = shared.tasks.stopping();
+    let mut no_request = pin!(first_request_deadline(arrival.timeout, &arrival.slot));
     let mut first_byte = [0];
     tokio::select! {
         // Peek, because a new stream is assumed to be readable. Errors surface on the next read.
         _ = arrival.stream.peek(&mut first_byte) => {
-            if door.entrance.is_plain() && net::begins_tls(&first_byte) {
+            if shared.entrance.is_plain() && net::begins_tls(&first_byte) {
                 refused(arrival.peer.ip().to_canonical(), "it uses TLS, but opamp.tls is not set");
             }
         }
-        why = &mut no_request => return no_request_came(why),
+        why = &mut no_request => return count_closed(why),
         () = stopping.cancelled() => return,
     }
     // Boxed, so that silent connections do not pay for this large future.
-    Box::pin(meet(door, arrival, no_request)).await;
+    Box::pin(handshake(shared, arrival, no_request)).await;
 }
 
 /// Completes when the first request times out or the slot is reclaimed.
-fn no_request_within(patience: Duration, newcomer: &Seat) -> impl Future<Output = Cut> + use<> {
-    let given_away = newcomer.cut();
+fn first_request_deadline(timeout: Duration, slot: &Seat) -> impl Future<Output = Cut> + use<> {
+    let given_away = slot.cut();
     async move {
         tokio::select! {
-            () = tokio::time::sleep(patience) => Cut::Silent,
+            () = tokio::time::sleep(timeout) => Cut::Silent,
             () = given_away.cancelled() => Cut::Crowded,
         }
     }
 }
 
 /// Performs the PROXY and TLS handshakes, then serves HTTP.
-async fn meet<A: Agents>(
-    door: Arc<Door<A>>,
-    arrival: Arrival,
+async fn handshake<A: AgentHandler>(
+    shared: Arc<OpampListener<A>>,
+    arrival: NewConnection,
     mut no_request: Pin<&mut impl Future<Output = Cut>>,
 ) {
-    let Arrival {
-        newcomer,
+    let NewConnection {
+        slot,
         stream,
         peer,
-        patience,
+        timeout,
     } = arrival;
-    let whole_patience = door.limits.request_timeout;
-    let (mut standing, asked) = (Standing::Unasked, AtomicBool::new(false));
-    let entering = door.entrance.enter(stream, peer, |client| {
+    let full_timeout = shared.limits.request_timeout;
+    let (mut admission, asked) = (AdmissionState::Undecided, AtomicBool::new(false));
+    let entering = shared.entrance.enter(stream, peer, |client| {
         asked.store(true, Ordering::Relaxed);
-        let before = door.before_handshake(client);
-        let has_room = before.is_some();
-        standing = before.unwrap_or(Standing::Unasked);
-        has_room
+        let before = shared.before_handshake(client);
+        let may_proceed = before.is_some();
+        admission = before.unwrap_or(AdmissionState::Undecided);
+        may_proceed
     });
     // A handshake in progress gets the full timeout, because aborting it wastes the work done.
     let overdue = async {
         let why = no_request.as_mut().await;
         if why == Cut::Silent && asked.load(Ordering::Relaxed) {
-            tokio::time::sleep(whole_patience.saturating_sub(patience)).await;
+            tokio::time::sleep(full_timeout.saturating_sub(timeout)).await;
         }
         why
     };
     let entered = tokio::select! {
         entered = entering => entered,
-        why = overdue => return no_request_came(why),
-        () = door.tasks.stopping().cancelled_owned() => return,
+        why = overdue => return count_closed(why),
+        () = shared.tasks.stopping().cancelled_owned() => return,
     };
     let entered = match entered {
         Ok(entered) => entered,
-        Err(why) => return turned_away(peer, &why),
+        Err(why) => return report_handshake_failure(peer, &why),
     };
-    let anew = match &standing {
-        Standing::Unasked => None,
-        Standing::In(_) | Standing::Refused(_) => {
-            Some(no_request_within(whole_patience, &newcomer))
+    let restarted = match &admission {
+        AdmissionState::Undecided => None,
+        AdmissionState::Admitted(_) | AdmissionState::Refused(_) => {
+            Some(first_request_deadline(full_timeout, &slot))
         }
     };
-    let connection = Arc::new(Connection {
+    let connection = Arc::new(HttpConnection {
         client: entered.client,
-        number: door.connections.fetch_add(1, Ordering::Relaxed),
-        state: Mutex::new(State {
-            newcomer: Some(newcomer),
-            standing,
-            patience: Patience::default(),
+        number: shared.connections.fetch_add(1, Ordering::Relaxed),
+        state: Mutex::new(HttpState {
+            slot: Some(slot),
+            admission,
+            limiter: MalformedLimiter::default(),
         }),
-        door,
+        shared,
     });
-    match anew {
-        Some(no_request) => converse(connection, entered, no_request).await,
-        None => converse(connection, entered, no_request).await,
+    match restarted {
+        Some(no_request) => serve_http(connection, entered, no_request).await,
+        None => serve_http(connection, entered, no_request).await,
     }
 }
 
-fn turned_away(peer: SocketAddr, why: &Unwelcome) {
+fn report_handshake_failure(peer: SocketAddr, why: &Unwelcome) {
     match why {
         Unwelcome::ProxyHeader | Unwelcome::NotTls => rejected(Rejected::Malformed),
         Unwelcome::Stranger(_) => rejected(Rejected::Auth),
@@ -382,8 +389,8 @@ fn is_alert(error: &std::io::Error) -> bool {
 }
 
 /// Serves HTTP until the connection closes or upgrades to WebSocket.
-async fn converse<A: Agents>(
-    connection: Arc<Connection<A>>,
+async fn serve_http<A: AgentHandler>(
+    connection: Arc<HttpConnection<A>>,
     entered: net::Entered,
     no_request: impl Future<Output = Cut>,
 ) {
@@ -398,25 +405,25 @@ async fn converse<A: Agents>(
         head_timeout: KEEP_ALIVE,
         head_bytes: HEADER_BYTES_MAX,
         idle_timeout: KEEP_ALIVE,
-        write_timeout: connection.door.limits.write_timeout,
-        door: DOOR,
+        write_timeout: connection.shared.limits.write_timeout,
+        door: LISTENER,
     };
-    let tasks = &connection.door.tasks;
-    let speaking = net::speak(entered.stream, entered.protocol, answer, limits, tasks);
+    let tasks = &connection.shared.tasks;
+    let serving = net::speak(entered.stream, entered.protocol, answer, limits, tasks);
     let no_request = async {
         let why = no_request.await;
-        if connection.has_asked() {
+        if connection.has_sent_request() {
             std::future::pending().await
         }
         why
     };
     let ended = tokio::select! {
-        ended = speaking => ended,
-        why = no_request => return no_request_came(why),
+        ended = serving => ended,
+        why = no_request => return count_closed(why),
     };
     if let Err(error) = ended {
         if error.is_timeout() {
-            cut(DOOR, Cut::Silent);
+            cut(LISTENER, Cut::Silent);
         }
         tracing::debug!(
             %error,
@@ -427,10 +434,10 @@ async fn converse<A: Agents>(
     }
 }
 
-fn no_request_came(why: Cut) {
+fn count_closed(why: Cut) {
     match why {
         // The eviction itself was counted when the slot was reclaimed.
         Cut::Crowded => rejected(Rejected::Overload),
-        Cut::Silent | Cut::Unread => cut(DOOR, why),
+        Cut::Silent | Cut::Unread => cut(LISTENER, why),
     }
 }

@@ -1,6 +1,6 @@
 //! The OpAMP listener with its WebSocket and plain HTTP transports.
 //!
-//! This module only moves bytes. An implementation of [`Agents`] interprets them.
+//! This module only moves bytes. An implementation of [`AgentHandler`] interprets them.
 
 mod admission;
 mod budget;
@@ -10,11 +10,14 @@ mod frame_reader;
 mod handshake;
 mod limits;
 mod listener;
-mod patience;
+mod malformed;
 mod poll;
 mod reply;
 mod route;
 mod socket;
 
-pub use exchange::{AgentConnection, Agents, Answer, Closed, Denied, Later, Peer, Push, Transport};
+pub use exchange::{
+    AgentConnection, AgentHandler, AuthFailure, ClientInfo, CloseReason, MessageReply, Push,
+    RetryAfter, Transport,
+};
 pub use listener::serve;

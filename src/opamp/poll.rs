@@ -7,33 +7,33 @@ use http_body_util::{BodyExt, Full};
 use hyper::body::{Body, Incoming};
 
 use super::budget::Reservation;
-use super::coding::{self, Coding, Unpacked};
-use super::exchange::{Agents, Later, Peer};
-use super::listener::Door;
+use super::coding::{self, Coding, GunzipError};
+use super::exchange::{AgentHandler, ClientInfo, RetryAfter};
+use super::listener::OpampListener;
 use super::reply;
 use crate::telemetry::frames::{Rejected, rejected};
 
 /// Larger compressed bodies are decompressed on a blocking thread. Gzip expands at most 1032 times,
 /// so smaller ones take about 2 ms at worst.
-const UNPACK_INLINE_BYTES: usize = 2 * 1024;
+const DECOMPRESS_INLINE_BYTES: usize = 2 * 1024;
 
 /// Answers one poll. Also returns whether it was malformed.
-pub(super) async fn answer<A: Agents>(
-    door: &Door<A>,
-    peer: Peer,
+pub(super) async fn answer<A: AgentHandler>(
+    shared: &OpampListener<A>,
+    peer: ClientInfo,
     request: Request<Incoming>,
 ) -> (Response<Full<Bytes>>, bool) {
-    let packs = coding::accepts_gzip(request.headers());
-    let mut reservation = door.budget.reservation();
-    let body = match read(door, &mut reservation, request).await {
+    let accepts_gzip = coding::accepts_gzip(request.headers());
+    let mut reservation = shared.budget.reservation();
+    let body = match read(shared, &mut reservation, request).await {
         Ok(body) => body,
         Err(refused) => return refused.into_response(),
     };
-    let answer = match door.agents.poll(peer, body).await {
+    let answer = match shared.agents.poll(peer, body).await {
         Ok(answer) => answer,
-        Err(Later(seconds)) => return (reply::unanswered(seconds), false),
+        Err(RetryAfter(seconds)) => return (reply::unanswered(seconds), false),
     };
-    if answer.bytes.len() > door.limits.message_bytes_max {
+    if answer.bytes.len() > shared.limits.message_bytes_max {
         // The handler should never exceed the limit. If it does, drop the reply.
         rejected(Rejected::Oversize);
         tracing::error!(
@@ -43,19 +43,19 @@ pub(super) async fn answer<A: Agents>(
         let status = StatusCode::SERVICE_UNAVAILABLE;
         return (reply::text(status, "the reply is too large"), false);
     }
-    let packed = if packs {
+    let compressed = if accepts_gzip {
         coding::gzip(&answer.bytes)
     } else {
         None
     };
-    let is_packed = packed.is_some();
-    let body = packed.unwrap_or(answer.bytes);
-    (reply::protobuf(body, is_packed), answer.malformed)
+    let is_compressed = compressed.is_some();
+    let body = compressed.unwrap_or(answer.bytes);
+    (reply::protobuf(body, is_compressed), answer.malformed)
 }
 
 /// The reason why a request body was refused.
 #[derive(Clone, Copy, Debug)]
-enum Refused {
+enum BodyError {
     TooLarge,
     UnknownCoding,
     BrokenGzip,
@@ -63,12 +63,12 @@ enum Refused {
     TooSlow,
 }
 
-impl Refused {
+impl BodyError {
     fn into_response(self) -> (Response<Full<Bytes>>, bool) {
         let (reason, response) = match self {
             Self::TooLarge => (
                 Rejected::Oversize,
-                reply::last(
+                reply::text_and_close(
                     StatusCode::PAYLOAD_TOO_LARGE,
                     "the message is larger than opamp.max_message_bytes",
                 ),
@@ -86,11 +86,11 @@ impl Refused {
             ),
             Self::BrokenBody => (
                 Rejected::Malformed,
-                reply::last(StatusCode::BAD_REQUEST, "the body ended early"),
+                reply::text_and_close(StatusCode::BAD_REQUEST, "the body ended early"),
             ),
             Self::TooSlow => (
                 Rejected::Malformed,
-                reply::last(StatusCode::REQUEST_TIMEOUT, "the body took too long"),
+                reply::text_and_close(StatusCode::REQUEST_TIMEOUT, "the body took too long"),
             ),
         };
         rejected(reason);
@@ -98,23 +98,23 @@ impl Refused {
     }
 }
 
-async fn read<A: Agents>(
-    door: &Door<A>,
+async fn read<A: AgentHandler>(
+    shared: &OpampListener<A>,
     reservation: &mut Reservation,
     request: Request<Incoming>,
-) -> Result<Bytes, Refused> {
-    let limit = door.limits.message_bytes_max;
-    let coding = coding::of_request(request.headers()).ok_or(Refused::UnknownCoding)?;
-    if announced(request.headers()).is_some_and(|bytes| bytes > limit as u64) {
-        return Err(Refused::TooLarge);
+) -> Result<Bytes, BodyError> {
+    let limit = shared.limits.message_bytes_max;
+    let coding = coding::of_request(request.headers()).ok_or(BodyError::UnknownCoding)?;
+    if content_length(request.headers()).is_some_and(|bytes| bytes > limit as u64) {
+        return Err(BodyError::TooLarge);
     }
     let within = collect(reservation, request.into_body(), limit);
-    let body = tokio::time::timeout(door.limits.body_timeout, within)
+    let body = tokio::time::timeout(shared.limits.body_timeout, within)
         .await
-        .map_err(|_| Refused::TooSlow)??;
+        .map_err(|_| BodyError::TooSlow)??;
     match coding {
         Coding::Identity => Ok(body),
-        Coding::Gzip => unpack(door, reservation, body, limit).await,
+        Coding::Gzip => decompress(shared, reservation, body, limit).await,
     }
 }
 
@@ -122,19 +122,19 @@ async fn collect(
     reservation: &mut Reservation,
     mut body: Incoming,
     limit: usize,
-) -> Result<Bytes, Refused> {
+) -> Result<Bytes, BodyError> {
     let mut first = Bytes::new();
     let mut all = BytesMut::new();
     while let Some(frame) = body.frame().await {
-        let frame = frame.map_err(|_| Refused::BrokenBody)?;
+        let frame = frame.map_err(|_| BodyError::BrokenBody)?;
         let Ok(data) = frame.into_data() else {
             continue;
         };
         let bytes = first.len() + all.len() + data.len();
         if bytes > limit {
-            return Err(Refused::TooLarge);
+            return Err(BodyError::TooLarge);
         }
-        reservation.cover(bytes as u64).await;
+        reservation.reserve(bytes as u64).await;
         // Most bodies arrive in one chunk, which needs no copy.
         if first.is_empty() && all.is_empty() {
             first = data;
@@ -149,28 +149,28 @@ async fn collect(
     Ok(if all.is_empty() { first } else { all.freeze() })
 }
 
-async fn unpack<A: Agents>(
-    door: &Door<A>,
+async fn decompress<A: AgentHandler>(
+    shared: &OpampListener<A>,
     reservation: &mut Reservation,
-    packed: Bytes,
+    compressed: Bytes,
     limit: usize,
-) -> Result<Bytes, Refused> {
-    let unpacked = if packed.len() <= UNPACK_INLINE_BYTES {
-        coding::gunzip(&packed, limit)
+) -> Result<Bytes, BodyError> {
+    let decompressed = if compressed.len() <= DECOMPRESS_INLINE_BYTES {
+        coding::gunzip(&compressed, limit)
     } else {
         // The decompressed size is unknown, so reserve the maximum.
-        reservation.cover(limit as u64).await;
-        let unpacking = door
+        reservation.reserve(limit as u64).await;
+        let unpacking = shared
             .tasks
-            .spawn_blocking(move || coding::gunzip(&packed, limit));
-        unpacking.await.unwrap_or(Err(Unpacked::Broken))
+            .spawn_blocking(move || coding::gunzip(&compressed, limit));
+        unpacking.await.unwrap_or(Err(GunzipError::Broken))
     };
-    unpacked.map_err(|why| match why {
-        Unpacked::Broken => Refused::BrokenGzip,
-        Unpacked::TooLarge => Refused::TooLarge,
+    decompressed.map_err(|why| match why {
+        GunzipError::Broken => BodyError::BrokenGzip,
+        GunzipError::TooLarge => BodyError::TooLarge,
     })
 }
 
-fn announced(headers: &HeaderMap) -> Option<u64> {
+fn content_length(headers: &HeaderMap) -> Option<u64> {
     headers.get(CONTENT_LENGTH)?.to_str().ok()?.parse().ok()
 }

@@ -10,7 +10,7 @@ use http::header::{
 use http::{HeaderValue, Response, StatusCode};
 use http_body_util::Full;
 
-use super::exchange::Denied;
+use super::exchange::AuthFailure;
 
 /// The content type of both directions; some clients compare it exactly.
 pub(super) const PROTOBUF: &str = "application/x-protobuf";
@@ -25,7 +25,7 @@ pub(super) fn text(status: StatusCode, text: &'static str) -> Response<Full<Byte
 }
 
 /// Builds a plain text response that closes the connection without reading the rest of the request.
-pub(super) fn last(status: StatusCode, message: &'static str) -> Response<Full<Bytes>> {
+pub(super) fn text_and_close(status: StatusCode, message: &'static str) -> Response<Full<Bytes>> {
     let mut response = text(status, message);
     let close = HeaderValue::from_static("close");
     response.headers_mut().insert(CONNECTION, close);
@@ -33,8 +33,8 @@ pub(super) fn last(status: StatusCode, message: &'static str) -> Response<Full<B
 }
 
 /// Builds the 503 for a connection that was not admitted.
-pub(super) fn later(seconds: u64) -> Response<Full<Bytes>> {
-    let mut response = last(
+pub(super) fn overloaded(seconds: u64) -> Response<Full<Bytes>> {
+    let mut response = text_and_close(
         StatusCode::SERVICE_UNAVAILABLE,
         "too many connections, retry later",
     );
@@ -57,24 +57,24 @@ pub(super) fn unanswered(seconds: u64) -> Response<Full<Bytes>> {
 }
 
 /// Builds the 401 for an invalid token (C-283, C-284), or the 429 after repeated failures (C-290).
-pub(super) fn denied(denied: Denied) -> Response<Full<Bytes>> {
+pub(super) fn denied(denied: AuthFailure) -> Response<Full<Bytes>> {
     let (status, text) = match denied {
-        Denied::Unknown => (
+        AuthFailure::Unknown => (
             StatusCode::UNAUTHORIZED,
             "agents need an enrollment token: Authorization: Bearer amp_...",
         ),
-        Denied::TooMany(_) => (
+        AuthFailure::TooMany(_) => (
             StatusCode::TOO_MANY_REQUESTS,
             "too many requests without a valid enrollment token, retry later",
         ),
     };
-    let mut response = last(status, text);
+    let mut response = text_and_close(status, text);
     let (name, value) = match denied {
-        Denied::Unknown => (
+        AuthFailure::Unknown => (
             WWW_AUTHENTICATE,
             HeaderValue::from_static("Bearer realm=\"ampora agents\""),
         ),
-        Denied::TooMany(seconds) => (RETRY_AFTER, HeaderValue::from(seconds)),
+        AuthFailure::TooMany(seconds) => (RETRY_AFTER, HeaderValue::from(seconds)),
     };
     response.headers_mut().insert(name, value);
     response
@@ -104,12 +104,12 @@ pub(super) fn upgrade_required() -> Response<Full<Bytes>> {
 }
 
 /// Builds the response to a successful poll.
-pub(super) fn protobuf(body: Bytes, packed: bool) -> Response<Full<Bytes>> {
+pub(super) fn protobuf(body: Bytes, compressed: bool) -> Response<Full<Bytes>> {
     let mut response = Response::new(Full::new(body));
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static(PROTOBUF));
     headers.insert(VARY, HeaderValue::from_static("Accept-Encoding"));
-    if packed {
+    if compressed {
         headers.insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
     }
     response

@@ -11,9 +11,9 @@ use http::{HeaderMap, Method, Request, Response, StatusCode};
 use http_body_util::Full;
 use hyper::body::Incoming;
 
-use super::admission::Refusal;
-use super::exchange::{Agents, Denied, Peer, Transport};
-use super::listener::Connection;
+use super::admission::Overloaded;
+use super::exchange::{AgentHandler, AuthFailure, ClientInfo, Transport};
+use super::listener::HttpConnection;
 use super::{handshake, poll, reply, socket};
 use crate::telemetry::frames::{Rejected, rejected};
 use crate::telemetry::refusals::{refused, refused_with};
@@ -28,46 +28,46 @@ const INSTANCE_UID: &str = "opamp-instance-uid";
 const PATH_BYTES_MAX: usize = 128;
 
 /// Answers one request. The content type decides which transport is meant (C-004, C-006).
-pub(super) async fn answer<A: Agents>(
-    connection: &Arc<Connection<A>>,
+pub(super) async fn answer<A: AgentHandler>(
+    connection: &Arc<HttpConnection<A>>,
     request: Request<Incoming>,
 ) -> Response<Full<Bytes>> {
     let headers = request.headers();
     let client = connection.client(headers);
-    if is_from_page(headers) {
+    if is_from_browser(headers) {
         rejected(Rejected::Auth);
         refused(client, "it comes from a web page");
-        return reply::last(
+        return reply::text_and_close(
             StatusCode::FORBIDDEN,
             "requests from web pages are not allowed on the agents' port",
         );
     }
     // Refusals come before admission and close the connection, so they use no capacity.
     let path = request.uri().path();
-    if path != connection.door.limits.path {
+    if path != connection.shared.limits.path {
         // Only log likely agents; health checks of load balancers use other paths too.
-        if is_protobuf(headers) || handshake::is_wanted(headers) {
+        if is_protobuf(headers) || handshake::is_upgrade(headers) {
             refused_with(
                 client,
                 "its path is not opamp.path",
                 &excerpt(path, PATH_BYTES_MAX),
             );
         }
-        return reply::last(StatusCode::NOT_FOUND, "agents connect at opamp.path");
+        return reply::text_and_close(StatusCode::NOT_FOUND, "agents connect at opamp.path");
     }
-    let token = match connection.door.agents.admit(client, headers) {
+    let token = match connection.shared.agents.admit(client, headers) {
         Ok(token) => token,
         Err(denied) => {
-            connection.give_back();
+            connection.refund();
             refused(client, reason(denied, headers));
             return reply::denied(denied);
         }
     };
-    let place = match connection.place() {
-        Ok(place) => place,
+    let permit = match connection.permit() {
+        Ok(permit) => permit,
         Err(refusal) => {
-            excuse(connection, headers, refusal);
-            return reply::later(refusal.retry_after_seconds);
+            report_deferred_poll(connection, headers, refusal);
+            return reply::overloaded(refusal.retry_after_seconds);
         }
     };
     if is_protobuf(headers) {
@@ -76,10 +76,10 @@ pub(super) async fn answer<A: Agents>(
         }
         return exchange(connection, token, request).await;
     }
-    if handshake::is_wanted(headers) {
+    if handshake::is_upgrade(headers) {
         return match handshake::accept(&request) {
             Ok(response) => {
-                socket::open(connection, place, token, request);
+                socket::open(connection, permit, token, request);
                 response
             }
             Err(refused) => refused.into_response(),
@@ -96,52 +96,56 @@ pub(super) async fn answer<A: Agents>(
 }
 
 /// Returns the log text for an authentication failure.
-fn reason(denied: Denied, headers: &HeaderMap) -> &'static str {
+fn reason(denied: AuthFailure, headers: &HeaderMap) -> &'static str {
     match denied {
-        Denied::TooMany(_) => "too many requests without a valid enrollment token",
-        Denied::Unknown if headers.contains_key(AUTHORIZATION) => {
+        AuthFailure::TooMany(_) => "too many requests without a valid enrollment token",
+        AuthFailure::Unknown if headers.contains_key(AUTHORIZATION) => {
             "its enrollment token is not valid"
         }
-        Denied::Unknown => "it sends no enrollment token",
+        AuthFailure::Unknown => "it sends no enrollment token",
     }
 }
 
 /// Tells the handler about a refused poll, so that the agent does not go stale while it waits.
-fn excuse<A: Agents>(connection: &Connection<A>, headers: &HeaderMap, refusal: Refusal) {
-    let agents = &connection.door.agents;
+fn report_deferred_poll<A: AgentHandler>(
+    connection: &HttpConnection<A>,
+    headers: &HeaderMap,
+    refusal: Overloaded,
+) {
+    let agents = &connection.shared.agents;
     let uid = headers.get(INSTANCE_UID).and_then(|uid| uid.to_str().ok());
     if let Some(uid) = uid {
-        agents.told_to_wait(uid, Duration::from_secs(refusal.retry_after_seconds));
+        agents.poll_deferred(uid, Duration::from_secs(refusal.retry_after_seconds));
     }
 }
 
-async fn exchange<A: Agents>(
-    connection: &Arc<Connection<A>>,
+async fn exchange<A: AgentHandler>(
+    connection: &Arc<HttpConnection<A>>,
     token: Option<Arc<str>>,
     request: Request<Incoming>,
 ) -> Response<Full<Bytes>> {
     let client = connection.client(request.headers());
     let peer = peer(connection, client, Transport::Http, token);
-    let (response, malformed) = poll::answer(&connection.door, peer, request).await;
+    let (response, malformed) = poll::answer(&connection.shared, peer, request).await;
     if malformed {
         tracing::debug!(
             connection = connection.number,
             client.address = %client,
             "a poll is malformed"
         );
-        tokio::time::sleep(connection.impatience(client)).await;
+        tokio::time::sleep(connection.malformed_delay(client)).await;
     }
     response
 }
 
 /// Describes the client of a request.
-pub(super) fn peer<A: Agents>(
-    connection: &Connection<A>,
+pub(super) fn peer<A: AgentHandler>(
+    connection: &HttpConnection<A>,
     client: IpAddr,
     transport: Transport,
     token: Option<Arc<str>>,
-) -> Peer {
-    Peer {
+) -> ClientInfo {
+    ClientInfo {
         client,
         transport,
         connection: connection.number,
@@ -151,7 +155,7 @@ pub(super) fn peer<A: Agents>(
 
 /// Whether the request comes from a browser, which sends at least one of these headers. A web page
 /// must not reach a port that trusts its network, even by DNS rebinding.
-fn is_from_page(headers: &HeaderMap) -> bool {
+fn is_from_browser(headers: &HeaderMap) -> bool {
     headers.contains_key(ORIGIN) || headers.contains_key(SEC_FETCH_SITE)
 }
 

@@ -20,11 +20,11 @@ use tokio_tungstenite::tungstenite::protocol::frame::coding::{CloseCode, Data, O
 use tokio_tungstenite::tungstenite::protocol::{CloseFrame, Role, WebSocketConfig};
 use tokio_tungstenite::tungstenite::{Error, Message};
 
-use super::exchange::{AgentConnection, Agents, Closed, Push, Transport};
+use super::exchange::{AgentConnection, AgentHandler, CloseReason, Push, Transport};
 use super::frame_reader::FrameReader;
 use super::limits::{CLOSE_WAIT, WRITE_BYTES_PER_SECOND_MIN};
-use super::listener::{Connection, Door, Place};
-use super::patience::Patience;
+use super::listener::{AdmissionPermit, HttpConnection, OpampListener};
+use super::malformed::MalformedLimiter;
 use super::route;
 use crate::clock::SystemClock;
 use crate::net::Held;
@@ -44,16 +44,16 @@ const REWRAP_BYTES: usize = 16 * 1024;
 const QUIET_INTERVALS_MAX: u8 = 2;
 
 /// Spawns the task that takes over the connection after the 101 response.
-pub(super) fn open<A: Agents>(
-    connection: &Arc<Connection<A>>,
-    place: Arc<Place<A>>,
+pub(super) fn open<A: AgentHandler>(
+    connection: &Arc<HttpConnection<A>>,
+    permit: Arc<AdmissionPermit<A>>,
     token: Option<Arc<str>>,
     mut request: http::Request<Incoming>,
 ) {
     let upgrading = hyper::upgrade::on(&mut request);
     let client = connection.client(request.headers());
     let connection = connection.clone();
-    let tasks = connection.door.tasks.clone();
+    let tasks = connection.shared.tasks.clone();
     tasks.spawn(async move {
         let Ok(upgraded) = upgrading.await else {
             return;
@@ -64,18 +64,18 @@ pub(super) fn open<A: Agents>(
         };
         let peer = route::peer(&connection, client, Transport::WebSocket, token);
         tracing::debug!(connection = peer.connection, client.address = %client, "a socket opened");
-        let door = connection.door.clone();
+        let shared = connection.shared.clone();
         // Free the HTTP state, since a socket lives for hours.
         drop(connection);
-        let agents = door.agents.connect(peer);
-        let reader = FrameReader::new(parts.io.into_inner(), parts.read_buf, door.budget.clone());
-        let mut socket = Socket::new(reader, agents, &door).await;
+        let agents = shared.agents.connect(peer);
+        let reader = FrameReader::new(parts.io.into_inner(), parts.read_buf, shared.budget.clone());
+        let mut socket = Socket::new(reader, agents, &shared).await;
         // Rare paths are boxed, because every idle agent pays for the size of this future.
-        while socket.serve(&door).await == Next::Rewrap {
+        while socket.serve(&shared).await == AfterServe::Rewrap {
             socket = Box::pin(socket.rewrapped()).await;
         }
         Box::pin(socket.finish()).await;
-        drop(place);
+        drop(permit);
     });
 }
 
@@ -85,7 +85,7 @@ struct Socket<C, S> {
     agents: C,
     message_bytes_max: usize,
     write_timeout: Duration,
-    patience: Patience,
+    limiter: MalformedLimiter,
     /// Ping intervals since the last frame.
     quiet: u8,
     /// Ping intervals inside one message.
@@ -95,12 +95,12 @@ struct Socket<C, S> {
     /// Whether written messages are still buffered. Replies to pipelined messages share a flush.
     unflushed: bool,
     /// The close reason, valid once the socket has closed.
-    how: Closed,
+    how: CloseReason,
 }
 
 /// The step after [`Socket::serve`] returns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Next {
+enum AfterServe {
     /// Continue with new buffers.
     Rewrap,
     /// The socket has closed.
@@ -112,30 +112,34 @@ where
     C: AgentConnection,
     S: AsyncRead + AsyncWrite + Unpin + Send,
 {
-    async fn new<A: Agents>(reader: FrameReader<S>, agents: C, door: &Door<A>) -> Self {
-        let message_bytes_max = door.limits.message_bytes_max;
+    async fn new<A: AgentHandler>(
+        reader: FrameReader<S>,
+        agents: C,
+        shared: &OpampListener<A>,
+    ) -> Self {
+        let message_bytes_max = shared.limits.message_bytes_max;
         Self {
             stream: wrapped(reader, message_bytes_max).await,
             agents,
             message_bytes_max,
-            write_timeout: door.limits.write_timeout,
-            patience: Patience::default(),
+            write_timeout: shared.limits.write_timeout,
+            limiter: MalformedLimiter::default(),
             quiet: 0,
             unfinished: 0,
             grown: false,
             unflushed: false,
-            how: Closed::Lost,
+            how: CloseReason::Lost,
         }
     }
 
     /// Serves until the connection closes, or until grown buffers are empty and can be replaced.
-    async fn serve<A: Agents>(&mut self, door: &Door<A>) -> Next {
-        let stopping = door.tasks.stopping();
+    async fn serve<A: AgentHandler>(&mut self, shared: &OpampListener<A>) -> AfterServe {
+        let stopping = shared.tasks.stopping();
         let mut draining = pin!(async {
             stopping.cancelled().await;
-            tokio::time::sleep(door.drain_delay()).await;
+            tokio::time::sleep(shared.drain_delay()).await;
         });
-        let mut ping = tokio::time::interval(door.limits.ping_interval);
+        let mut ping = tokio::time::interval(shared.limits.ping_interval);
         ping.set_missed_tick_behavior(MissedTickBehavior::Delay);
         ping.reset();
         let how = loop {
@@ -143,11 +147,11 @@ where
                 break how;
             }
             if self.grown {
-                return Next::Rewrap;
+                return AfterServe::Rewrap;
             }
             // Incoming messages are polled first, as they are the hot path. This starves nothing:
             // pushes were handled above, and the runtime makes a busy socket yield.
-            let went = tokio::select! {
+            let result = tokio::select! {
                 biased;
                 incoming = self.stream.next() => self.incoming(incoming).await,
                 () = poll_fn(|cx| self.agents.poll_push(cx)) => Ok(()),
@@ -155,15 +159,15 @@ where
                 _ = unconstrained(ping.tick()) => self.tick().await,
                 () = unconstrained(&mut draining) => {
                     self.close(CloseCode::Away, "this node is stopping").await;
-                    Err(Closed::Draining)
+                    Err(CloseReason::Draining)
                 }
             };
-            if let Err(how) = went {
+            if let Err(how) = result {
                 break how;
             }
         };
         self.how = how;
-        Next::End
+        AfterServe::End
     }
 
     /// Notifies the handler immediately, then shuts the connection down gracefully.
@@ -174,7 +178,7 @@ where
     }
 
     /// Writes a pending push, and flushes unless another message is already buffered.
-    async fn settle(&mut self) -> Result<(), Closed> {
+    async fn settle(&mut self) -> Result<(), CloseReason> {
         // A wakeup may be spurious.
         if self.agents.has_push()
             && let Some(push) = self.agents.next_push().await
@@ -190,7 +194,10 @@ where
         Ok(())
     }
 
-    async fn incoming(&mut self, incoming: Option<Result<Message, Error>>) -> Result<(), Closed> {
+    async fn incoming(
+        &mut self,
+        incoming: Option<Result<Message, Error>>,
+    ) -> Result<(), CloseReason> {
         self.quiet = 0;
         match incoming {
             Some(Ok(Message::Binary(payload))) => self.message(payload).await,
@@ -198,7 +205,7 @@ where
                 rejected(Rejected::Malformed);
                 self.close(CloseCode::Unsupported, "messages are binary")
                     .await;
-                Err(Closed::Violation)
+                Err(CloseReason::Violation)
             }
             // The library answers a ping on the next read.
             Some(Ok(Message::Ping(_) | Message::Pong(_))) => {
@@ -207,28 +214,28 @@ where
             }
             Some(Ok(Message::Close(_))) => {
                 self.until_closed().await;
-                Err(Closed::ByPeer)
+                Err(CloseReason::ByPeer)
             }
             // The library never returns raw frames.
             Some(Ok(Message::Frame(_))) => Ok(()),
             Some(Err(error)) => Err(self.failed(&error).await),
-            None => Err(Closed::Lost),
+            None => Err(CloseReason::Lost),
         }
     }
 
-    async fn message(&mut self, payload: Bytes) -> Result<(), Closed> {
+    async fn message(&mut self, payload: Bytes) -> Result<(), CloseReason> {
         self.unfinished = 0;
         self.grown = payload.len() > REWRAP_BYTES;
         let answer = self.agents.message(payload).await;
         self.stream.get_mut().message_done();
         if answer.malformed {
-            let delay_ms = self.patience.delay_ms(SystemClock.boot_ms());
+            let delay_ms = self.limiter.delay_ms(SystemClock.boot_ms());
             tokio::time::sleep(Duration::from_millis(delay_ms)).await;
         }
         self.write(answer.bytes).await
     }
 
-    async fn push(&mut self, push: Push) -> Result<(), Closed> {
+    async fn push(&mut self, push: Push) -> Result<(), CloseReason> {
         match push {
             Push::Message(bytes) => self.write(bytes).await,
             Push::Ping => {
@@ -237,13 +244,13 @@ where
             }
             Push::Close { code, reason } => {
                 self.close(CloseCode::from(code), reason).await;
-                Err(Closed::ByUs)
+                Err(CloseReason::ByUs)
             }
         }
     }
 
     /// Checks the timeouts and sends a ping, once per ping interval.
-    async fn tick(&mut self) -> Result<(), Closed> {
+    async fn tick(&mut self) -> Result<(), CloseReason> {
         let reader = self.stream.get_ref();
         if !reader.is_inside_message() {
             self.unfinished = 0;
@@ -257,10 +264,10 @@ where
             });
             self.close(CloseCode::Policy, "the message took too long")
                 .await;
-            return Err(Closed::Violation);
+            return Err(CloseReason::Violation);
         }
         if self.quiet >= QUIET_INTERVALS_MAX {
-            return Err(Closed::Silent);
+            return Err(CloseReason::Silent);
         }
         self.quiet += 1;
         let ping = self.stream.send(Message::Ping(Bytes::new()));
@@ -269,7 +276,7 @@ where
 
     /// Writes one message. Drops it if it is too large (C-034), and fails if the client does not
     /// read (C-028).
-    async fn write(&mut self, bytes: Bytes) -> Result<(), Closed> {
+    async fn write(&mut self, bytes: Bytes) -> Result<(), CloseReason> {
         if bytes.len() > self.message_bytes_max {
             rejected(Rejected::Oversize);
             tracing::error!(
@@ -309,7 +316,7 @@ where
     }
 
     /// Handles a read error. Sends a Close frame if the client caused it.
-    async fn failed(&mut self, error: &Error) -> Closed {
+    async fn failed(&mut self, error: &Error) -> CloseReason {
         tracing::debug!(%error, "a socket failed");
         let (reason, code, text) = match error {
             Error::Capacity(_) => (
@@ -323,7 +330,9 @@ where
                 CloseCode::Unsupported,
                 "messages are binary",
             ),
-            Error::Protocol(ProtocolError::ResetWithoutClosingHandshake) => return Closed::Lost,
+            Error::Protocol(ProtocolError::ResetWithoutClosingHandshake) => {
+                return CloseReason::Lost;
+            }
             Error::Protocol(_) => (
                 Rejected::Malformed,
                 CloseCode::Protocol,
@@ -337,11 +346,11 @@ where
             | Error::AttackAttempt
             | Error::Url(_)
             | Error::Http(_)
-            | Error::HttpFormat(_) => return Closed::Lost,
+            | Error::HttpFormat(_) => return CloseReason::Lost,
         };
         rejected(reason);
         self.close(code, text).await;
-        Closed::Violation
+        CloseReason::Violation
     }
 
     /// Replaces the library's buffers, which never shrink. No data is lost: [`Self::settle`] has
@@ -371,7 +380,7 @@ async fn feed<S: AsyncRead + AsyncWrite + Unpin>(
     stream: &mut WebSocketStream<FrameReader<S>>,
     bytes: Bytes,
     stall: Duration,
-) -> Result<(), Closed> {
+) -> Result<(), CloseReason> {
     if bytes.len() <= FRAME_BYTES {
         return within(stall, stream.feed(Message::Binary(bytes))).await;
     }
@@ -392,15 +401,15 @@ async fn feed<S: AsyncRead + AsyncWrite + Unpin>(
 async fn within(
     limit: Duration,
     write: impl Future<Output = Result<(), Error>>,
-) -> Result<(), Closed> {
+) -> Result<(), CloseReason> {
     match tokio::time::timeout(limit, write).await {
         Ok(Ok(())) => Ok(()),
-        Ok(Err(_)) => Err(Closed::Lost),
+        Ok(Err(_)) => Err(CloseReason::Lost),
         Err(_) => Err(slow_reader()),
     }
 }
 
-fn slow_reader() -> Closed {
+fn slow_reader() -> CloseReason {
     metrics::counter!(names::SLOW_READERS).increment(1);
-    Closed::SlowReader
+    CloseReason::SlowReader
 }

@@ -24,7 +24,7 @@ const HEADER: u8 = 0;
 
 /// The agent's reaction to a message from the server.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Heard {
+pub(super) struct Reaction {
     /// Messages to send now, in order.
     pub(super) answers: Vec<Vec<u8>>,
     /// A configuration was offered.
@@ -34,7 +34,7 @@ pub(super) struct Heard {
     /// A restart was carried out.
     pub(super) restarted: bool,
     /// The server requested the full state.
-    pub(super) asked_again: bool,
+    pub(super) full_state_requested: bool,
     /// The server rejected the previous message.
     pub(super) refused: bool,
     /// The server assigned a new uid.
@@ -155,35 +155,35 @@ impl SimulatedAgent {
     }
 
     /// Handles a message from the server.
-    pub(super) fn hear(&mut self, plan: &Plan, message: wire::ServerToAgent) -> Heard {
+    pub(super) fn receive(&mut self, plan: &Plan, message: wire::ServerToAgent) -> Reaction {
         const REPORT_FULL_STATE: u64 = 0x1;
-        let mut heard = Heard {
+        let mut reaction = Reaction {
             refused: message.error_response.is_some(),
-            ..Heard::default()
+            ..Reaction::default()
         };
         if let Some(new) = message.agent_identification
             && let Ok(uid) = Uuid::from_slice(&new.new_instance_uid)
         {
             self.uid = uid;
-            heard.renamed = true;
+            reaction.renamed = true;
         }
         if let Some(offer) = message.remote_config {
-            heard.offered = true;
-            (heard.bad, heard.answers) = self.apply(plan.profile, offer);
+            reaction.offered = true;
+            (reaction.bad, reaction.answers) = self.apply(plan.profile, offer);
         }
         if message.command.is_some() {
-            heard.restarted = true;
+            reaction.restarted = true;
             for healthy in [false, true] {
                 let mut report = self.message();
                 report.health = Some(self.health(healthy, "", ""));
-                heard.answers.push(framed(&report));
+                reaction.answers.push(framed(&report));
             }
         }
         if message.flags & REPORT_FULL_STATE != 0 {
-            heard.asked_again = true;
-            heard.answers.push(self.full_state(plan));
+            reaction.full_state_requested = true;
+            reaction.answers.push(self.full_state(plan));
         }
-        heard
+        reaction
     }
 
     /// Applies an offer like a supervisor: APPLYING, then APPLIED with the effective configuration.
@@ -351,15 +351,15 @@ mod tests {
             }),
             config_hash: Bytes::from_static(&[9; 32]),
         };
-        let heard = agent.hear(
+        let reaction = agent.receive(
             &plan,
             wire::ServerToAgent {
                 remote_config: Some(offer),
                 ..Default::default()
             },
         );
-        assert!(heard.offered && heard.answers.len() == 2);
-        let last = decode(&heard.answers[1]);
+        assert!(reaction.offered && reaction.answers.len() == 2);
+        let last = decode(&reaction.answers[1]);
         assert_eq!(last.sequence_num, 2);
         let status = last.remote_config_status.expect("a status");
         assert_eq!(status.status(), wire::RemoteConfigStatuses::Applied);
@@ -380,9 +380,9 @@ mod tests {
             flags: 1,
             ..Default::default()
         };
-        let heard = agent.hear(&plan, asks);
-        let answer = decode(&heard.answers[0]);
-        assert!(heard.asked_again && answer.agent_description.is_some());
+        let reaction = agent.receive(&plan, asks);
+        let answer = decode(&reaction.answers[0]);
+        assert!(reaction.full_state_requested && answer.agent_description.is_some());
         assert_eq!(answer.sequence_num, 2);
     }
 
@@ -406,7 +406,7 @@ mod tests {
             ..Default::default()
         };
         use wire::RemoteConfigStatuses::{Applied, Applying, Failed};
-        for (profile, words, healthy) in [
+        for (profile, expected, healthy) in [
             (Profile::Idle, &[Applying, Applied][..], None),
             (Profile::Refusing, &[Applying, Failed], None),
             (Profile::Breaking, &[Applying, Applied], Some(false)),
@@ -414,20 +414,20 @@ mod tests {
         ] {
             let plan = Plan { profile, ..plan() };
             let mut agent = SimulatedAgent::new(&plan, 0, 1);
-            let heard = agent.hear(&plan, offer(b"a: simulate-bad"));
-            assert!(heard.bad && heard.offered);
-            let said: Vec<_> = heard.answers.iter().map(|frame| decode(frame)).collect();
-            let statuses = said
+            let reaction = agent.receive(&plan, offer(b"a: simulate-bad"));
+            assert!(reaction.bad && reaction.offered);
+            let sent: Vec<_> = reaction.answers.iter().map(|frame| decode(frame)).collect();
+            let statuses = sent
                 .iter()
-                .filter_map(|said| said.remote_config_status.as_ref());
+                .filter_map(|sent| sent.remote_config_status.as_ref());
             let statuses: Vec<_> = statuses.map(|status| status.status()).collect();
-            assert_eq!(statuses, words, "{profile:?}");
-            let last = said
+            assert_eq!(statuses, expected, "{profile:?}");
+            let last = sent
                 .iter()
-                .filter_map(|said| said.health.as_ref())
+                .filter_map(|sent| sent.health.as_ref())
                 .next_back();
             assert_eq!(last.map(|health| health.healthy), healthy, "{profile:?}");
-            let good = agent.hear(&plan, offer(b"a: 1"));
+            let good = agent.receive(&plan, offer(b"a: 1"));
             assert!(!good.bad);
             let well = decode(good.answers.last().expect("an answer"));
             assert_eq!(
@@ -441,14 +441,14 @@ mod tests {
     fn a_restart_shows_in_its_health() {
         let plan = plan();
         let mut agent = SimulatedAgent::new(&plan, 0, 1);
-        let heard = agent.hear(
+        let reaction = agent.receive(
             &plan,
             wire::ServerToAgent {
                 command: Some(wire::ServerToAgentCommand::default()),
                 ..Default::default()
             },
         );
-        let healthy: Vec<_> = heard
+        let healthy: Vec<_> = reaction
             .answers
             .iter()
             .map(|frame| decode(frame).health.expect("health").healthy)

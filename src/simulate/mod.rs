@@ -4,11 +4,11 @@
 //! server's address.
 
 mod agent;
-mod crowd;
+mod fleet;
 mod plan;
 mod socket;
-mod tally;
+mod stats;
 
-pub use crowd::{Crowd, Progress};
+pub use fleet::{Progress, SimulatedFleet};
 pub use plan::{BAD, Plan, PlanError, Profile};
-pub use tally::Summary;
+pub use stats::Summary;

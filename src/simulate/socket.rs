@@ -28,7 +28,7 @@ use uuid::Uuid;
 
 use super::agent::SimulatedAgent;
 use super::plan::{Plan, Profile};
-use super::tally::{Tally, count};
+use super::stats::{RunStats, count};
 use crate::clock::SystemClock;
 use crate::entropy;
 use crate::net::trust::{self, Trust};
@@ -49,13 +49,13 @@ const AT_ONCE_MAX: usize = 64;
 type Stream = WebSocketStream<Either<TcpStream, TlsStream<TcpStream>>>;
 
 /// A server that sockets connect to.
-pub(super) struct Door {
+pub(super) struct ServerEndpoint {
     url: Url,
     address: SocketAddr,
     tls: Option<(TlsConnector, ServerName<'static>)>,
 }
 
-impl Door {
+impl ServerEndpoint {
     /// Creates the endpoint for a URL and its resolved address.
     pub(super) fn of(url: &Url, address: SocketAddr, trust: &Trust) -> io::Result<Self> {
         let secure = || -> io::Result<_> {
@@ -74,7 +74,7 @@ impl Door {
 }
 
 /// The reason why a connection attempt failed.
-enum Away {
+enum ConnectFailure {
     /// Refused with a time to wait.
     Refused(Duration),
     /// Anything else.
@@ -82,10 +82,10 @@ enum Away {
 }
 
 /// Keeps one socket connected until `stop`.
-pub(super) async fn keep(
+pub(super) async fn keep_connected(
     plan: Arc<Plan>,
-    tally: Arc<Tally>,
-    doors: Arc<[Door]>,
+    stats: Arc<RunStats>,
+    endpoints: Arc<[ServerEndpoint]>,
     number: usize,
     stop: CancellationToken,
 ) {
@@ -93,33 +93,33 @@ pub(super) async fn keep(
     let agents = plan
         .agents_of(number)
         .map(|number| SimulatedAgent::new(&plan, number, wall_ms));
-    let mut carried = Carried::new(agents);
+    let mut carried = SocketAgents::new(agents);
     let mut pause = RETRY_FIRST;
     let mut at = number;
     loop {
-        let Some(door) = doors.get(at % doors.len().max(1)) else {
+        let Some(endpoint) = endpoints.get(at % endpoints.len().max(1)) else {
             return;
         };
-        let wait = match connect(&plan, door, number).await {
+        let wait = match connect(&plan, endpoint, number).await {
             Ok(stream) => {
                 pause = RETRY_FIRST;
-                count(&tally.connects);
-                tally.connected.fetch_add(1, Ordering::Relaxed);
-                let stopped = carried.converse(stream, &plan, &tally, &stop).await;
-                tally.connected.fetch_sub(1, Ordering::Relaxed);
+                count(&stats.connects);
+                stats.connected.fetch_add(1, Ordering::Relaxed);
+                let stopped = carried.run(stream, &plan, &stats, &stop).await;
+                stats.connected.fetch_sub(1, Ordering::Relaxed);
                 if stopped {
                     return;
                 }
-                count(&tally.lost);
+                count(&stats.lost);
                 Duration::ZERO
             }
-            Err(Away::Refused(wait)) => {
-                count(&tally.refused);
+            Err(ConnectFailure::Refused(wait)) => {
+                count(&stats.refused);
                 at += 1;
                 wait
             }
-            Err(Away::Failed) => {
-                count(&tally.failed_connects);
+            Err(ConnectFailure::Failed) => {
+                count(&stats.failed_connects);
                 at += 1;
                 pause = (pause * 2).min(RETRY_LAST);
                 jittered(pause)
@@ -137,9 +137,13 @@ fn jittered(pause: Duration) -> Duration {
     Duration::from_millis(ms / 2 + entropy::number() % (ms + 1))
 }
 
-async fn connect(plan: &Plan, door: &Door, number: usize) -> Result<Stream, Away> {
+async fn connect(
+    plan: &Plan,
+    endpoint: &ServerEndpoint,
+    number: usize,
+) -> Result<Stream, ConnectFailure> {
     let open = async {
-        let socket = if door.address.is_ipv4() {
+        let socket = if endpoint.address.is_ipv4() {
             TcpSocket::new_v4()?
         } else {
             TcpSocket::new_v6()?
@@ -147,19 +151,19 @@ async fn connect(plan: &Plan, door: &Door, number: usize) -> Result<Stream, Away
         if let Some(source) = plan.source(number) {
             socket.bind(SocketAddr::from((source, 0)))?;
         }
-        let stream = socket.connect(door.address).await?;
+        let stream = socket.connect(endpoint.address).await?;
         stream.set_nodelay(true)?;
-        io::Result::Ok(match &door.tls {
+        io::Result::Ok(match &endpoint.tls {
             None => Either::Left(stream),
             Some((tls, name)) => Either::Right(tls.connect(name.clone(), stream).await?),
         })
     };
-    let stream = open.await.map_err(|_| Away::Failed)?;
-    let request = door
+    let stream = open.await.map_err(|_| ConnectFailure::Failed)?;
+    let request = endpoint
         .url
         .as_str()
         .into_client_request()
-        .map_err(|_| Away::Failed)?;
+        .map_err(|_| ConnectFailure::Failed)?;
     let config = WebSocketConfig::default()
         .read_buffer_size(READ_BUFFER_BYTES)
         .write_buffer_size(READ_BUFFER_BYTES);
@@ -168,20 +172,22 @@ async fn connect(plan: &Plan, door: &Door, number: usize) -> Result<Stream, Away
         Err(Error::Http(response)) => {
             let seconds = response.headers().get(RETRY_AFTER);
             let seconds = seconds.and_then(|value| value.to_str().ok()?.parse().ok());
-            Err(Away::Refused(Duration::from_secs(seconds.unwrap_or(30))))
+            Err(ConnectFailure::Refused(Duration::from_secs(
+                seconds.unwrap_or(30),
+            )))
         }
-        Err(_) => Err(Away::Failed),
+        Err(_) => Err(ConnectFailure::Failed),
     }
 }
 
 /// The agents of one socket, and the replies that they wait for.
-struct Carried {
+struct SocketAgents {
     agents: BTreeMap<Uuid, SimulatedAgent>,
     /// The send times of unanswered messages. Replies arrive in the same order.
     waiting: VecDeque<u64>,
 }
 
-impl Carried {
+impl SocketAgents {
     fn new(agents: impl Iterator<Item = SimulatedAgent>) -> Self {
         Self {
             agents: agents.map(|agent| (agent.uid(), agent)).collect(),
@@ -190,11 +196,11 @@ impl Carried {
     }
 
     /// Exchanges messages until the connection ends. Returns whether `stop` ended it.
-    async fn converse(
+    async fn run(
         &mut self,
         mut stream: Stream,
         plan: &Plan,
-        tally: &Tally,
+        stats: &RunStats,
         stop: &CancellationToken,
     ) -> bool {
         self.waiting.clear();
@@ -203,12 +209,12 @@ impl Carried {
             .values_mut()
             .map(|agent| agent.hello(plan))
             .collect();
-        if self.send(&mut stream, hello, tally).await.is_err() {
+        if self.send(&mut stream, hello, stats).await.is_err() {
             return false;
         }
         if plan.profile == Profile::FlatOut {
             let more = self.heartbeats(plan.in_flight.saturating_sub(1));
-            if self.send(&mut stream, more, tally).await.is_err() {
+            if self.send(&mut stream, more, stats).await.is_err() {
                 return false;
             }
         }
@@ -217,7 +223,7 @@ impl Carried {
         step.reset_after(jittered(period(plan)).min(period(plan)));
         loop {
             let out = tokio::select! {
-                incoming = stream.next() => match self.hear_all(&mut stream, incoming, plan, tally) {
+                incoming = stream.next() => match self.receive_all(&mut stream, incoming, plan, stats) {
                     Some(out) => out,
                     None => return false,
                 },
@@ -230,7 +236,7 @@ impl Carried {
                     return true;
                 }
             };
-            if self.send(&mut stream, out, tally).await.is_err() {
+            if self.send(&mut stream, out, stats).await.is_err() {
                 return false;
             }
         }
@@ -238,18 +244,18 @@ impl Carried {
 
     /// Handles `first` and any messages that are already available. Returns the answers, or `None`
     /// if the connection has closed.
-    fn hear_all(
+    fn receive_all(
         &mut self,
         stream: &mut Stream,
         first: Option<Result<Message, Error>>,
         plan: &Plan,
-        tally: &Tally,
+        stats: &RunStats,
     ) -> Option<Vec<Vec<u8>>> {
         let mut out = Vec::new();
         let mut incoming = first;
         for _ in 0..AT_ONCE_MAX {
             match incoming? {
-                Ok(Message::Binary(payload)) => out.extend(self.hear(plan, tally, &payload)),
+                Ok(Message::Binary(payload)) => out.extend(self.receive(plan, stats, &payload)),
                 Ok(_) => {}
                 Err(_) => return None,
             }
@@ -272,13 +278,13 @@ impl Carried {
         &mut self,
         stream: &mut Stream,
         frames: Vec<Vec<u8>>,
-        tally: &Tally,
+        stats: &RunStats,
     ) -> Result<(), Error> {
         if frames.is_empty() {
             return Ok(());
         }
         for frame in frames {
-            count(&tally.sent);
+            count(&stats.sent);
             if self.waiting.len() < WAITING_MAX {
                 self.waiting.push_back(SystemClock.micros());
             }
@@ -288,15 +294,15 @@ impl Carried {
     }
 
     /// Handles one message and returns the answers.
-    fn hear(&mut self, plan: &Plan, tally: &Tally, payload: &[u8]) -> Vec<Vec<u8>> {
+    fn receive(&mut self, plan: &Plan, stats: &RunStats, payload: &[u8]) -> Vec<Vec<u8>> {
         let body = payload.get(1..).unwrap_or_default();
         let Ok(message) = wire::ServerToAgent::decode(body) else {
-            count(&tally.failed_connects);
+            count(&stats.failed_connects);
             return Vec::new();
         };
         let pushed = message.remote_config.is_some() && self.waiting.is_empty();
         if !pushed && let Some(sent_us) = self.waiting.pop_front() {
-            tally.replied(SystemClock.micros().saturating_sub(sent_us));
+            stats.replied(SystemClock.micros().saturating_sub(sent_us));
         }
         let Ok(uid) = Uuid::from_slice(&message.instance_uid) else {
             return Vec::new();
@@ -304,25 +310,25 @@ impl Carried {
         let Some(mut agent) = self.agents.remove(&uid) else {
             return Vec::new();
         };
-        let heard = agent.hear(plan, message);
-        if heard.offered {
-            count(&tally.offers);
-            tally
+        let reaction = agent.receive(plan, message);
+        if reaction.offered {
+            count(&stats.offers);
+            stats
                 .last_offer_us
                 .fetch_max(SystemClock.micros(), Ordering::Relaxed);
         }
         for (happened, counter) in [
-            (heard.bad, &tally.bad_offers),
-            (heard.restarted, &tally.restarts),
-            (heard.asked_again, &tally.asked_again),
-            (heard.refused, &tally.refusals),
-            (heard.renamed, &tally.renamed),
+            (reaction.bad, &stats.bad_offers),
+            (reaction.restarted, &stats.restarts),
+            (reaction.full_state_requested, &stats.full_state_requested),
+            (reaction.refused, &stats.refusals),
+            (reaction.renamed, &stats.renamed),
         ] {
             if happened {
                 count(counter);
             }
         }
-        let mut out = heard.answers;
+        let mut out = reaction.answers;
         if plan.profile == Profile::FlatOut && out.is_empty() {
             out.push(agent.heartbeat());
         }

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use ampora::simulate::{Crowd, Plan, Profile, Progress, Summary};
+use ampora::simulate::{Plan, Profile, Progress, SimulatedFleet, Summary};
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
@@ -79,7 +79,7 @@ impl Writes {
 }
 
 /// Starts simulated agents at one node.
-fn crowd(runtime: &Runtime, opamp: std::net::SocketAddr) -> Crowd {
+fn crowd(runtime: &Runtime, opamp: std::net::SocketAddr) -> SimulatedFleet {
     let plan = Plan {
         urls: vec![format!("ws://{opamp}/v1/opamp").parse().expect("a URL")],
         agents: AGENTS,
@@ -94,7 +94,7 @@ fn crowd(runtime: &Runtime, opamp: std::net::SocketAddr) -> Crowd {
         seed: 1,
     };
     runtime.block_on(async {
-        let mut crowd = Crowd::start(plan).await.expect("an address");
+        let mut crowd = SimulatedFleet::start(plan).await.expect("an address");
         let silent: Progress = Box::new(|_| {});
         crowd.run(None, &silent).await;
         crowd

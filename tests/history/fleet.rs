@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use ampora::simulate::{Crowd, Plan, Profile, Progress, Summary};
+use ampora::simulate::{Plan, Profile, Progress, SimulatedFleet, Summary};
 use tokio::runtime::Runtime;
 
 /// Number of agents that share a connection.
@@ -17,7 +17,7 @@ const EFFECTIVE_BYTES: usize = 300;
 
 pub(crate) struct Fleet {
     runtime: Runtime,
-    crowd: Crowd,
+    crowd: SimulatedFleet,
 }
 
 impl Fleet {
@@ -58,7 +58,7 @@ impl Fleet {
         };
         let runtime = Runtime::new().expect("a runtime");
         let crowd = runtime.block_on(async {
-            let mut crowd = Crowd::start(plan).await.expect("an address");
+            let mut crowd = SimulatedFleet::start(plan).await.expect("an address");
             let silent: Progress = Box::new(|_| {});
             crowd.run(None, &silent).await;
             crowd

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use ampora::simulate::{Crowd, Plan, Profile, Summary};
+use ampora::simulate::{Plan, Profile, SimulatedFleet, Summary};
 use reqwest::{Client, Method, Response};
 use serde_json::{Value, json};
 
@@ -21,7 +21,7 @@ const LOOK: Duration = Duration::from_millis(50);
 /// A node and its agents.
 pub(crate) struct Fleet {
     node: Option<Node>,
-    crowd: Crowd,
+    crowd: SimulatedFleet,
     client: Client,
     home: tempfile::TempDir,
 }
@@ -210,7 +210,7 @@ impl Fleet {
 }
 
 /// Connects agents. Agents with the same numbers have the same identity.
-async fn crowd(node: &Node, agents: usize, profile: Profile) -> Crowd {
+async fn crowd(node: &Node, agents: usize, profile: Profile) -> SimulatedFleet {
     let url = format!("ws://{}/v1/opamp", node.opamp_addr);
     let plan = Plan {
         urls: vec![url.parse().expect("a URL")],
@@ -225,7 +225,7 @@ async fn crowd(node: &Node, agents: usize, profile: Profile) -> Crowd {
         seed: 1,
         resume: false,
     };
-    let mut crowd = Crowd::start(plan).await.expect("an address");
+    let mut crowd = SimulatedFleet::start(plan).await.expect("an address");
     let silent: ampora::simulate::Progress = Box::new(|_| {});
     crowd.run(None, &silent).await;
     crowd

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use ampora::agents::batches::{self, Author, Batches};
+use ampora::agents::batches::{self, Batcher, Proposer};
 use ampora::agents::bodies::ReportedBodies;
 use ampora::agents::changes::Changes;
-use ampora::agents::full_states::FullStates;
+use ampora::agents::full_states::FullStateLimiter;
 use ampora::agents::liveness::{self, Liveness};
-use ampora::agents::server::{AgentServer, Settings};
+use ampora::agents::server::{AgentServer, AgentSettings};
 use ampora::agents::{delivery, reconcile, timers};
 use ampora::cluster::origin;
 use ampora::duties::leases;
@@ -206,7 +206,7 @@ fn duties(server: &Arc<AgentServer>, place: &Place, tasks: &Tasks) {
     tasks.spawn(delivery::drive_marks(server.clone(), stop.clone()));
     tasks.spawn(batches::drive(server.clone(), server.tasks.stopping()));
     tasks.spawn(liveness::drive(server.clone(), server.tasks.stopping()));
-    server.changes.everything();
+    server.changes.check_all();
     let hold = |name| (server.clone(), name, LOCK_DELAY, stop.clone());
     let (of, name, delay, until) = hold(leases::ROLLOUT);
     tasks.spawn(leases::hold(of, name, delay, until, rollout::perform));
@@ -238,34 +238,34 @@ fn server(
         clock: place.clocks.clone(),
         entropy: entropy(Dice::new(place.dice.clone().number(), 2)),
         tasks: Tasks::new(),
-        author: Author {
+        proposer: Proposer {
             node,
             agents_max: 1_000,
         },
         liveness: Liveness::new(epoch, TTL),
         renewals: Arc::new(consensus.clone()),
-        settings: Settings {
+        settings: AgentSettings {
             message_bytes_max: 1024 * 1024,
             heartbeat_window_ms: 30_000,
             needs_token: false,
             agents_per_token_max: None,
         },
         registry: Default::default(),
-        batches: Arc::new(Batches::new(epoch)),
+        batches: Arc::new(Batcher::new(epoch)),
         changes,
-        evidence: Default::default(),
+        pending_marks: Default::default(),
         accepted: Default::default(),
         offers: Default::default(),
         bodies: ReportedBodies::start(files)?,
         timers: Default::default(),
         takeovers: Default::default(),
-        elsewhere: Default::default(),
+        remote_nodes: Default::default(),
         aliases: Default::default(),
         agent_types: Default::default(),
         sockets: Default::default(),
         attempts: Default::default(),
-        full_states: FullStates::new(200, 8 * 1024 * 1024, place.clocks.boot_ms()),
-        unasked: Default::default(),
+        full_states: FullStateLimiter::new(200, 8 * 1024 * 1024, place.clocks.boot_ms()),
+        deferred_full_states: Default::default(),
         history: Default::default(),
     }))
 }

@@ -5,16 +5,16 @@
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
-use ampora::agents::connection::Door;
+use ampora::agents::connection::AgentEndpoint;
 use ampora::agents::server::AgentServer;
-use ampora::opamp::{AgentConnection, Agents, Closed, Peer, Push, Transport};
+use ampora::opamp::{AgentConnection, AgentHandler, ClientInfo, CloseReason, Push, Transport};
 
 use crate::invariants::Oracle;
 use crate::seat::Knock;
 
 /// Serves a connection until either side closes it.
 pub(super) async fn serve(server: Arc<AgentServer>, oracle: Oracle, number: u64, mut knock: Knock) {
-    let mut socket = Door::new(server.clone()).connect(Peer {
+    let mut socket = AgentEndpoint::new(server.clone()).connect(ClientInfo {
         client: IpAddr::V4(Ipv4Addr::LOCALHOST),
         transport: Transport::WebSocket,
         connection: number,
@@ -24,32 +24,32 @@ pub(super) async fn serve(server: Arc<AgentServer>, oracle: Oracle, number: u64,
     let how = loop {
         let heard = tokio::select! {
             biased;
-            () = stopping.cancelled() => break Closed::Draining,
+            () = stopping.cancelled() => break CloseReason::Draining,
             heard = knock.from_agent.recv() => heard,
             () = std::future::poll_fn(|cx| socket.poll_push(cx)) => {
                 match socket.next_push().await {
                     Some(Push::Message(bytes)) => {
                         oracle.written(&server, knock.uid, &bytes);
                         if knock.to_agent.send(bytes).await.is_err() {
-                            break Closed::Lost;
+                            break CloseReason::Lost;
                         }
                         socket.written();
                     }
                     // a simulated agent is always responsive: a closed connection is detected by the closed channel
                     Some(Push::Ping) => socket.pong(),
-                    Some(Push::Close { .. }) => break Closed::ByUs,
+                    Some(Push::Close { .. }) => break CloseReason::ByUs,
                     None => {}
                 }
                 continue;
             }
         };
         let Some(payload) = heard else {
-            break Closed::Lost;
+            break CloseReason::Lost;
         };
         let answer = socket.message(payload).await;
         oracle.written(&server, knock.uid, &answer.bytes);
         if knock.to_agent.send(answer.bytes).await.is_err() {
-            break Closed::Lost;
+            break CloseReason::Lost;
         }
         socket.written();
     };

@@ -123,7 +123,7 @@ impl Oracle {
         }
         // the agent may have received another instance UID on this connection
         let uid = addressee(bytes).unwrap_or(uid);
-        let node = server.author.node;
+        let node = server.proposer.node;
         for act in acts {
             self.book
                 .note(&format!("n{node}"), format_args!("tells {uid} {act:?}"));

@@ -62,7 +62,7 @@ pub(super) fn acted(
     newest: &Fleet,
     within_bound: bool,
 ) {
-    let (node, epoch) = (server.author.node, server.liveness.epoch());
+    let (node, epoch) = (server.proposer.node, server.liveness.epoch());
     let agent = server.registry.get(uid);
     let Some(fence) = agent.and_then(|agent| agent.with(|state| state.fence)) else {
         let why = format_args!("n{node} acts for {uid} without a session");

@@ -25,7 +25,7 @@ fn websocket(parts: &[&[u8]]) -> Result<Incoming, Box<Malformed>> {
 }
 
 /// Checks for an error with this reason and uid. The reply contains nothing but a `BadRequest` (C-086, C-291).
-fn check_refused(result: Result<Incoming, Box<Malformed>>, reason: Reason, uid: &[u8]) {
+fn check_refused(result: Result<Incoming, Box<Malformed>>, reason: MalformedReason, uid: &[u8]) {
     let refused = result.unwrap_err();
     assert_eq!(refused.reason, reason);
     let mut reply = refused.reply;
@@ -65,12 +65,12 @@ fn an_unknown_header_is_rejected_with_the_uid_of_the_sender() {
     let body = body(&heartbeat());
     check_refused(
         websocket(&[&[0x01], &body]),
-        Reason::UnknownHeader,
+        MalformedReason::UnknownHeader,
         UID.as_bytes(),
     );
     check_refused(
         websocket(&[&[0x81, 0x01], &body]),
-        Reason::UnknownHeader,
+        MalformedReason::UnknownHeader,
         UID.as_bytes(),
     );
 }
@@ -78,18 +78,26 @@ fn an_unknown_header_is_rejected_with_the_uid_of_the_sender() {
 /// C-015, C-016.
 #[test]
 fn empty_messages_and_incomplete_headers_are_rejected() {
-    check_refused(websocket(&[]), Reason::Empty, &[]);
-    check_refused(websocket(&[&[0x80]]), Reason::Header, &[]);
-    check_refused(websocket(&[&[0xFF; 10]]), Reason::Header, &[]);
-    check_refused(websocket(&[&[0x80; 11], &[0x00]]), Reason::Header, &[]);
-    check_refused(websocket(&[&[0x80; 9], &[0x02]]), Reason::Header, &[]);
+    check_refused(websocket(&[]), MalformedReason::Empty, &[]);
+    check_refused(websocket(&[&[0x80]]), MalformedReason::Header, &[]);
+    check_refused(websocket(&[&[0xFF; 10]]), MalformedReason::Header, &[]);
+    check_refused(
+        websocket(&[&[0x80; 11], &[0x00]]),
+        MalformedReason::Header,
+        &[],
+    );
+    check_refused(
+        websocket(&[&[0x80; 9], &[0x02]]),
+        MalformedReason::Header,
+        &[],
+    );
 }
 
 /// C-014, C-061, C-062, C-063.
 #[test]
 fn a_uid_has_sixteen_bytes_and_is_not_zero() {
-    check_refused(websocket(&[&[0x00]]), Reason::Uid, &[]);
-    check_refused(decode_http(Bytes::new()), Reason::Uid, &[]);
+    check_refused(websocket(&[&[0x00]]), MalformedReason::Uid, &[]);
+    check_refused(decode_http(Bytes::new()), MalformedReason::Uid, &[]);
     for uid in [
         &[7; 15][..],
         &[7; 17],
@@ -100,13 +108,21 @@ fn a_uid_has_sixteen_bytes_and_is_not_zero() {
             instance_uid: Bytes::copy_from_slice(uid),
             ..heartbeat()
         };
-        check_refused(websocket(&[&[0x00], &body(&message)]), Reason::Uid, uid);
+        check_refused(
+            websocket(&[&[0x00], &body(&message)]),
+            MalformedReason::Uid,
+            uid,
+        );
     }
     let huge = wire::AgentToServer {
         instance_uid: Bytes::from(vec![7; 65]),
         ..heartbeat()
     };
-    check_refused(decode_http(Bytes::from(body(&huge))), Reason::Uid, &[]);
+    check_refused(
+        decode_http(Bytes::from(body(&huge))),
+        MalformedReason::Uid,
+        &[],
+    );
 }
 
 /// C-117, C-291, C-294.
@@ -115,17 +131,21 @@ fn an_invalid_body_is_rejected_with_the_uid_of_the_sender() {
     let cut = [body(&heartbeat()), vec![0x2A, 0x7F, 0x01]].concat();
     check_refused(
         websocket(&[&[0x00], &cut]),
-        Reason::Protobuf,
+        MalformedReason::Protobuf,
         UID.as_bytes(),
     );
     // health.last_error = 0xFF, which is not valid UTF-8.
     let text = [body(&heartbeat()), vec![0x2A, 0x03, 0x1A, 0x01, 0xFF]].concat();
     check_refused(
         websocket(&[&[0x00], &text]),
-        Reason::Protobuf,
+        MalformedReason::Protobuf,
         UID.as_bytes(),
     );
-    check_refused(websocket(&[&[0x00], &[0xFF; 40]]), Reason::Protobuf, &[]);
+    check_refused(
+        websocket(&[&[0x00], &[0xFF; 40]]),
+        MalformedReason::Protobuf,
+        &[],
+    );
     // Field 1 follows other fields of all wire types.
     let late = [
         &[
@@ -136,7 +156,7 @@ fn an_invalid_body_is_rejected_with_the_uid_of_the_sender() {
     ];
     check_refused(
         websocket(&[&[0x00], &late.concat()]),
-        Reason::Protobuf,
+        MalformedReason::Protobuf,
         UID.as_bytes(),
     );
 }
@@ -170,7 +190,7 @@ fn messages_that_nest_too_deeply_are_rejected() {
     for deep in [field(0x2A, tree), attribute] {
         check_refused(
             websocket(&[&[0x00], &body(&heartbeat()), &deep]),
-            Reason::Protobuf,
+            MalformedReason::Protobuf,
             UID.as_bytes(),
         );
     }

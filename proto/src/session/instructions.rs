@@ -3,8 +3,8 @@
 //! These functions only queue. Call [`Session::next_push`] to send.
 
 use super::Session;
-use super::errands::{Refused, Token};
-use super::outgoing::Event;
+use super::outgoing::SessionEvent;
+use super::queue::{InstructionError, InstructionId};
 use crate::capabilities::agent;
 use crate::wire;
 
@@ -12,15 +12,15 @@ impl Session {
     /// Sets the configuration that the agent should run, or `None` if none is assigned (C-135).
     pub fn set_desired(&mut self, hash: Option<[u8; 32]>) {
         self.offers.set_desired(hash);
-        self.drop_pushes_of_nothing();
+        self.drop_unassigned_pushes();
     }
 
     /// Ends waiting pushes if no configuration is desired. They wait for an offer, and there will be none.
-    pub(super) fn drop_pushes_of_nothing(&mut self) {
+    pub(super) fn drop_unassigned_pushes(&mut self) {
         if self.offers.desired().is_none()
-            && let Some(errands) = &mut self.errands
+            && let Some(instructions) = &mut self.instructions
         {
-            errands.drop_pushes();
+            instructions.drop_pushes();
         }
     }
 
@@ -28,17 +28,17 @@ impl Session {
     ///
     /// # Errors
     /// If the agent does not accept configurations, none is desired, or [`super::OUTSTANDING_MAX`] pushes are open.
-    pub fn push_config(&mut self, token: Token) -> Result<(), Refused> {
+    pub fn push_config(&mut self, id: InstructionId) -> Result<(), InstructionError> {
         if self.capabilities & agent::ACCEPTS_REMOTE_CONFIG == 0 {
-            return Err(Refused::Unsupported);
+            return Err(InstructionError::Unsupported);
         }
         if self.offers.desired().is_none() {
-            return Err(Refused::NothingDesired);
+            return Err(InstructionError::NothingDesired);
         }
-        let errands = self.errands.get_or_insert_default();
-        errands.queue_push(token)?;
-        if self.offers.is_discarded() && errands.cancel(token) {
-            errands.fail_push(token);
+        let instructions = self.instructions.get_or_insert_default();
+        instructions.queue_push(id)?;
+        if self.offers.is_discarded() && instructions.cancel(id) {
+            instructions.fail_push(id);
         }
         Ok(())
     }
@@ -52,11 +52,11 @@ impl Session {
     ///
     /// # Errors
     /// If the agent does not accept the command (C-239), or [`super::OUTSTANDING_MAX`] restarts are open.
-    pub fn restart(&mut self, token: Token) -> Result<(), Refused> {
+    pub fn restart(&mut self, id: InstructionId) -> Result<(), InstructionError> {
         if self.capabilities & agent::ACCEPTS_RESTART_COMMAND == 0 {
-            return Err(Refused::Unsupported);
+            return Err(InstructionError::Unsupported);
         }
-        self.errands.get_or_insert_default().queue_restart(token)
+        self.instructions.get_or_insert_default().queue_restart(id)
     }
 
     /// Queues a custom message. Messages are sent in order, each at most once (C-251).
@@ -65,48 +65,48 @@ impl Session {
     /// If the agent did not announce the capability (C-249), or [`super::OUTSTANDING_MAX`] messages are waiting.
     pub fn custom_message(
         &mut self,
-        token: Token,
+        id: InstructionId,
         message: wire::CustomMessage,
-    ) -> Result<(), Refused> {
+    ) -> Result<(), InstructionError> {
         let announced = self.custom_capabilities.as_ref();
         let is_known = announced.is_some_and(|names| names.contains(&message.capability));
         if !is_known && !self.has_more_custom_capabilities {
-            return Err(Refused::Unsupported);
+            return Err(InstructionError::Unsupported);
         }
-        self.errands
+        self.instructions
             .get_or_insert_default()
-            .queue_message(token, message)
+            .queue_message(id, message)
     }
 
     /// Returns `true` if another custom message can be queued.
-    pub fn has_room_for_message(&self) -> bool {
-        self.errands
+    pub fn can_queue_message(&self) -> bool {
+        self.instructions
             .as_ref()
-            .is_none_or(|errands| errands.has_room_for_message())
+            .is_none_or(|queue| queue.can_queue_message())
     }
 
     /// Cancels an instruction that was not sent yet. Returns `false` if it was sent or does not exist.
-    pub fn cancel(&mut self, token: Token) -> bool {
-        self.errands
+    pub fn cancel(&mut self, id: InstructionId) -> bool {
+        self.instructions
             .as_mut()
-            .is_some_and(|errands| errands.cancel(token))
+            .is_some_and(|queue| queue.cancel(id))
     }
 
     /// Ends the session on this node and all waiting instructions.
     ///
     /// `moved` means that the agent connected to another node. This also happens when it restarts, so it confirms
     /// restarts.
-    pub fn give_up(&mut self, moved: bool) -> Vec<Event> {
+    pub fn abandon_instructions(&mut self, moved: bool) -> Vec<SessionEvent> {
         self.owned = false;
         self.attached &= !moved;
         self.full_state_due = false;
         self.offers.connection_lost();
         let mut events = Vec::new();
-        if let Some(errands) = &mut self.errands {
+        if let Some(instructions) = &mut self.instructions {
             if moved {
-                errands.agent_came_back();
+                instructions.confirm_written_restarts();
             }
-            errands.give_up();
+            instructions.abandon_instructions();
         }
         self.drain_events(&mut events);
         events

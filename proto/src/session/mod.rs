@@ -11,12 +11,13 @@
 //!
 //! After each call that returns nothing, call [`Session::next_push`] until it returns `None`.
 
-mod errands;
 mod instructions;
 mod offers;
 mod outgoing;
+mod queue;
 mod report;
 mod sequence;
+mod stored;
 
 use bytes::Bytes;
 
@@ -25,19 +26,21 @@ use crate::capabilities::agent;
 use crate::frame::Incoming;
 use crate::wire;
 
-pub use errands::{
-    OUTSTANDING_MAX, PUSH_CONFIRM_MS, RESTART_CONFIRM_MS, Refused, Token, still_unhealthy,
-};
 pub use offers::{
     OFFER_RETRY_FIRST_MS, OFFER_RETRY_MAX_MS, OFFER_RETRY_POLL_MS, RECOVERED_AFTER_MS,
 };
-pub use outgoing::{Event, Handled, Outgoing};
+pub use outgoing::{MessageOutcome, Outgoing, SessionEvent};
+pub use queue::{
+    InstructionError, InstructionId, OUTSTANDING_MAX, PUSH_CONFIRM_MS, RESTART_CONFIRM_MS,
+    still_unhealthy,
+};
 pub use report::Report;
 pub use sequence::{FULL_STATE_FIRST_MS, FULL_STATE_MAX_MS};
+pub use stored::StoredState;
 
-use errands::Errands;
-use offers::{Offers, Recipient};
-use sequence::{Step, Stream};
+use offers::{OfferState, Recipient};
+use queue::InstructionQueue;
+use sequence::{SequenceStep, SequenceTracker};
 
 /// Identifies one connection of an agent. All HTTP polls of an agent share one key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -52,35 +55,8 @@ pub enum Transport {
     Http,
 }
 
-/// What the fleet knew about the agent before this session.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Known {
-    /// The fleet has a record of the agent.
-    pub known: bool,
-    /// The last sequence number, if the previous session ended cleanly (C-101).
-    pub last_sequence: Option<u64>,
-    /// The last capability bits that were not 0.
-    pub capabilities: u64,
-    /// The record contains a description.
-    pub has_description: bool,
-    /// The last hash that the agent reported. It can have any length.
-    pub reported_hash: Option<Bytes>,
-    /// The status that the agent reported for that hash.
-    pub status: wire::RemoteConfigStatuses,
-    /// The hash that failed on this agent and must not be offered again (C-131).
-    pub failed_hash: Option<[u8; 32]>,
-    /// The last offer that was written to the agent (C-124).
-    pub sent_hash: Option<[u8; 32]>,
-    /// The custom capabilities that the agent announced last (C-246).
-    pub custom_capabilities: Vec<String>,
-    /// The agent announced more custom capabilities than are stored.
-    pub has_more_custom_capabilities: bool,
-    /// The agent's last health text, if it was unhealthy.
-    pub unhealthy: Option<String>,
-}
-
 /// The circumstances in which a message arrived.
-pub struct Context<'a> {
+pub struct MessageContext<'a> {
     /// The node's monotonic clock, in milliseconds.
     pub now_ms: u64,
     /// The connection that the message arrived on.
@@ -127,15 +103,15 @@ pub struct Session {
         reason = "eight bytes of a healthy session, not twenty-four"
     )]
     unhealthy: Option<Box<String>>,
-    stream: Stream,
-    offers: Offers,
+    stream: SequenceTracker,
+    offers: OfferState,
     /// Waiting and watched instructions. Most agents never have any.
-    errands: Option<Box<Errands>>,
+    instructions: Option<Box<InstructionQueue>>,
 }
 
 impl Session {
     /// Creates a session from what is known. Initially the agent is not owned and has no desired configuration.
-    pub fn new(uid: InstanceUid, known: &Known) -> Self {
+    pub fn new(uid: InstanceUid, known: &StoredState) -> Self {
         Self {
             uid,
             capabilities: known.capabilities,
@@ -149,15 +125,19 @@ impl Session {
             custom_capabilities: boxed(&known.custom_capabilities),
             has_more_custom_capabilities: known.has_more_custom_capabilities,
             unhealthy: known.unhealthy.clone().map(Box::new),
-            stream: Stream::new(known),
-            offers: Offers::new(known),
-            errands: None,
+            stream: SequenceTracker::new(known),
+            offers: OfferState::new(known),
+            instructions: None,
         }
     }
 
     /// Processes one message and returns the reply (C-083). A byte-identical repetition gets a reply, but has no
     /// other effect (C-295, C-296).
-    pub fn handle_message(&mut self, incoming: Incoming, context: &mut Context<'_>) -> Handled {
+    pub fn handle_message(
+        &mut self,
+        incoming: Incoming,
+        context: &mut MessageContext<'_>,
+    ) -> MessageOutcome {
         let Incoming {
             uid,
             mut message,
@@ -179,40 +159,40 @@ impl Session {
         let step = self
             .stream
             .step(message.sequence_num, digest, described, complete);
-        if step == Step::Gap {
-            events.push(Event::GapSeen);
+        if step == SequenceStep::Gap {
+            events.push(SessionEvent::GapSeen);
         }
         let is_back = last.is_some_and(|last| message.sequence_num <= last);
-        if step == Step::Restart || step == Step::Gap && is_back {
-            self.offers.process_began_anew(self.recipient());
+        if step == SequenceStep::Restart || step == SequenceStep::Gap && is_back {
+            self.offers.process_restarted(self.recipient());
             let reports = self.capabilities & agent::REPORTS_REMOTE_CONFIG != 0;
             if described && reports && self.offers.has_report() {
                 // If a new process mentions no configuration, it has none.
                 message.remote_config_status.get_or_insert_default();
             }
         }
-        if reconnected || step == Step::Restart {
-            self.offers.agent_began_anew();
-            if let Some(errands) = &mut self.errands {
-                errands.agent_came_back();
+        if reconnected || step == SequenceStep::Restart {
+            self.offers.agent_reconnected();
+            if let Some(instructions) = &mut self.instructions {
+                instructions.confirm_written_restarts();
             }
         }
 
         let instance_uid = std::mem::take(&mut message.instance_uid);
         let goodbye = message.agent_disconnect.is_some();
-        let repeated = step == Step::Repeat;
+        let repeated = step == SequenceStep::Repeat;
         let components = self.wants_components(&message, context);
         let report = if repeated {
             None
         } else {
-            self.offers.heard();
-            self.take_in(message, context.now_ms)
+            self.offers.message_received();
+            self.apply_report(message, context.now_ms)
         };
         // The disconnect takes effect last. The rest of its message is processed as usual (C-264).
         self.attached = !goodbye;
         let reply = self.reply(instance_uid, repeated, components, context, &mut events);
         self.drain_events(&mut events);
-        Handled {
+        MessageOutcome {
             reply,
             report,
             goodbye: goodbye && !repeated,
@@ -230,13 +210,13 @@ impl Session {
         if let Some(command) = self.next_command(&uid, now_ms) {
             return Some(command);
         }
-        if let Some((token, custom)) = self.next_custom_message() {
+        if let Some((id, custom)) = self.next_custom_message() {
             let mut message = outgoing::ack(uid);
             message.custom_message = Some(custom);
             return Some(Outgoing {
                 message,
                 offer: None,
-                marks: vec![token],
+                marks: vec![id],
             });
         }
         if std::mem::take(&mut self.full_state_due) && self.stream.needs_full_state() {
@@ -272,18 +252,18 @@ impl Session {
     /// Notes that an offer was omitted because it exceeds the outbound limit. This hash is not offered again.
     pub fn offer_discarded(&mut self, hash: [u8; 32]) {
         self.offers.discard(hash);
-        if let Some(errands) = &mut self.errands {
-            errands.offer_discarded(hash);
+        if let Some(instructions) = &mut self.instructions {
+            instructions.offer_discarded(hash);
         }
     }
 
     /// Notes that a message was written completely. `offer` and `marks` are those of its [`Outgoing`].
-    pub fn written(&mut self, offer: Option<[u8; 32]>, marks: &[Token], now_ms: u64) {
+    pub fn written(&mut self, offer: Option<[u8; 32]>, marks: &[InstructionId], now_ms: u64) {
         if let Some(hash) = offer {
             self.offers.written(hash, now_ms);
         }
-        if let Some(errands) = &mut self.errands {
-            errands.written(marks, now_ms);
+        if let Some(instructions) = &mut self.instructions {
+            instructions.written(marks, now_ms);
         }
     }
 
@@ -294,32 +274,32 @@ impl Session {
         }
         self.attached = false;
         self.offers.connection_lost();
-        if let Some(errands) = &mut self.errands {
-            errands.connection_lost();
+        if let Some(instructions) = &mut self.instructions {
+            instructions.connection_lost();
         }
-        self.drop_pushes_of_nothing();
+        self.drop_unassigned_pushes();
     }
 
     /// When to call [`Self::handle_timeout`] and then [`Self::next_push`]. A time in the past means immediately.
     pub fn poll_timeout(&self) -> Option<u64> {
-        let errands = self.errands.as_ref();
-        let forced = errands.is_some_and(|errands| errands.has_pushes());
-        let errands = errands.and_then(|errands| errands.next_deadline_ms());
+        let instructions = self.instructions.as_ref();
+        let forced = instructions.is_some_and(|queue| queue.has_pushes());
+        let instructions = instructions.and_then(|queue| queue.next_deadline_ms());
         let offer = if self.can_push() {
             self.offers.due_at_ms(self.recipient(), forced)
         } else {
             None
         };
-        errands.into_iter().chain(offer).min()
+        instructions.into_iter().chain(offer).min()
     }
 
     /// Ends instructions whose deadline has passed.
-    pub fn handle_timeout(&mut self, now_ms: u64) -> Vec<Event> {
+    pub fn handle_timeout(&mut self, now_ms: u64) -> Vec<SessionEvent> {
         let mut events = Vec::new();
-        if let Some(errands) = &mut self.errands {
+        if let Some(instructions) = &mut self.instructions {
             let reports = self.capabilities & agent::REPORTS_REMOTE_CONFIG != 0;
             let in_use = |hash| !reports || self.offers.is_in_use(hash);
-            errands.expire(now_ms, in_use, self.unhealthy.as_deref());
+            instructions.expire(now_ms, in_use, self.unhealthy.as_deref());
         }
         self.drain_events(&mut events);
         events
@@ -347,7 +327,7 @@ impl Session {
 
     /// Returns `true` if no instruction is waiting or watched.
     pub fn is_idle(&self) -> bool {
-        self.errands.is_none()
+        self.instructions.is_none()
     }
 
     /// Returns `true` if the session can be dropped: it has no connection and no open instruction.
@@ -356,7 +336,7 @@ impl Session {
     }
 
     /// Notes the connection of a message. Returns `true` if the agent reconnected.
-    fn attach(&mut self, context: &Context<'_>) -> bool {
+    fn attach(&mut self, context: &MessageContext<'_>) -> bool {
         let before = self.connection.replace(context.connection);
         self.transport = context.transport;
         let changed = before != self.connection;
@@ -364,18 +344,18 @@ impl Session {
             self.components_asked = None;
             self.full_state_due = false;
             self.offers.connection_lost();
-            if let Some(errands) = &mut self.errands {
-                errands.connection_lost();
+            if let Some(instructions) = &mut self.instructions {
+                instructions.connection_lost();
             }
-            self.drop_pushes_of_nothing();
+            self.drop_unassigned_pushes();
         }
         changed && before.is_some()
     }
 
     fn change_capabilities(&mut self, capabilities: u64) {
         self.capabilities = capabilities;
-        if let Some(errands) = &mut self.errands {
-            errands.drop_unsupported(capabilities);
+        if let Some(instructions) = &mut self.instructions {
+            instructions.drop_unsupported(capabilities);
         }
     }
 
@@ -384,8 +364,8 @@ impl Session {
         uid: Bytes,
         repeated: bool,
         components: Option<u64>,
-        context: &mut Context<'_>,
-        events: &mut Vec<Event>,
+        context: &mut MessageContext<'_>,
+        events: &mut Vec<SessionEvent>,
     ) -> Outgoing {
         let now_ms = context.now_ms;
         let live = self.owned && self.attached;
@@ -401,22 +381,22 @@ impl Session {
                 .ask_full_state(now_ms, context.full_state_allowed)
         {
             message.flags |= outgoing::REPORT_FULL_STATE;
-            events.push(Event::FullStateRequested);
+            events.push(SessionEvent::FullStateRequested);
         } else if self.attached
             && let Some(digest) = components
         {
             // The full state includes the component list (C-260).
             message.flags |= outgoing::REPORT_AVAILABLE_COMPONENTS;
             self.components_asked = Some(digest);
-            events.push(Event::ComponentsRequested);
+            events.push(SessionEvent::ComponentsRequested);
         }
         message.agent_identification = context.new_uid.map(|new_uid| wire::AgentIdentification {
             new_instance_uid: Bytes::copy_from_slice(new_uid.as_bytes()),
         });
         let mut marks = Vec::new();
-        if command_first && let Some((token, custom)) = self.next_custom_message() {
+        if command_first && let Some((id, custom)) = self.next_custom_message() {
             message.custom_message = Some(custom);
-            marks.push(token);
+            marks.push(id);
         }
         let offer = if !live {
             None
@@ -441,7 +421,7 @@ impl Session {
     }
 
     fn next_command(&mut self, uid: &Bytes, now_ms: u64) -> Option<Outgoing> {
-        let token = self.errands.as_mut()?.next_restart(now_ms)?;
+        let id = self.instructions.as_mut()?.next_restart(now_ms)?;
         let mut message = outgoing::ack(uid.clone());
         message.command = Some(wire::ServerToAgentCommand {
             r#type: wire::CommandType::Restart.into(),
@@ -449,19 +429,19 @@ impl Session {
         Some(Outgoing {
             message,
             offer: None,
-            marks: vec![token],
+            marks: vec![id],
         })
     }
 
-    fn next_custom_message(&mut self) -> Option<(Token, wire::CustomMessage)> {
-        self.errands.as_mut()?.next_message()
+    fn next_custom_message(&mut self) -> Option<(InstructionId, wire::CustomMessage)> {
+        self.instructions.as_mut()?.next_message()
     }
 
     fn take_offer(&mut self, now_ms: u64) -> Option<[u8; 32]> {
         let forced = self
-            .errands
+            .instructions
             .as_ref()
-            .is_some_and(|errands| errands.has_pushes());
+            .is_some_and(|queue| queue.has_pushes());
         self.offers.take(now_ms, self.recipient(), forced)
     }
 
@@ -472,19 +452,19 @@ impl Session {
         }
     }
 
-    fn mark_pushes(&mut self, hash: [u8; 32], now_ms: u64) -> Vec<Token> {
-        match &mut self.errands {
-            Some(errands) => errands.mark_pushes(hash, now_ms),
+    fn mark_pushes(&mut self, hash: [u8; 32], now_ms: u64) -> Vec<InstructionId> {
+        match &mut self.instructions {
+            Some(instructions) => instructions.mark_pushes(hash, now_ms),
             None => Vec::new(),
         }
     }
 
     /// Moves out the events of the instructions, and frees the memory if none are left.
-    fn drain_events(&mut self, events: &mut Vec<Event>) {
-        if let Some(errands) = &mut self.errands {
-            events.append(errands.events());
-            if errands.is_empty() {
-                self.errands = None;
+    fn drain_events(&mut self, events: &mut Vec<SessionEvent>) {
+        if let Some(instructions) = &mut self.instructions {
+            events.append(instructions.events());
+            if instructions.is_empty() {
+                self.instructions = None;
             }
         }
     }

@@ -18,7 +18,7 @@
 //!
 //! For an agent that does not report its configuration status, the written hash counts as the reported one (C-124).
 
-use super::{Known, Transport};
+use super::{StoredState, Transport};
 use crate::capabilities::agent;
 use crate::wire;
 
@@ -72,7 +72,7 @@ enum Recovery {
 
 /// A configuration hash as reported by an agent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Echo {
+enum ReportedHash {
     /// The agent has no configuration (C-125), or has not reported one.
     Nothing,
     /// A hash of the right length; possibly from this server.
@@ -81,7 +81,7 @@ enum Echo {
     Foreign,
 }
 
-impl Echo {
+impl ReportedHash {
     fn of(bytes: &[u8]) -> Self {
         match <[u8; 32]>::try_from(bytes) {
             Ok(hash) => Self::Hash(hash),
@@ -93,12 +93,12 @@ impl Echo {
 
 /// A configuration that failed on the agent. It is not offered again automatically, except for one retry.
 #[derive(Clone, Copy, Debug)]
-struct Failure {
+struct FailedConfig {
     hash: [u8; 32],
     recovery: Recovery,
 }
 
-impl Failure {
+impl FailedConfig {
     fn of(hash: [u8; 32]) -> Box<Self> {
         Box::new(Self {
             hash,
@@ -109,7 +109,7 @@ impl Failure {
 
 /// The newest offer.
 #[derive(Clone, Copy, Debug)]
-struct Offered {
+struct LastOffer {
     hash: [u8; 32],
     at_ms: u64,
     /// How often the hash was offered; 0 if the offer was made in an earlier session.
@@ -120,11 +120,11 @@ struct Offered {
     /// That status was APPLIED.
     applied: bool,
     /// The agent sent a message after the offer was written.
-    heard: bool,
+    message_seen: bool,
     /// The connection closed before the agent sent another message.
     lost: bool,
     /// The agent reconnected or restarted after the offer.
-    anew: bool,
+    reconnected: bool,
     /// The agent's process restarted after the offer.
     restarted: bool,
     /// The agent reported that it no longer uses the offered configuration.
@@ -133,36 +133,36 @@ struct Offered {
 
 /// The desired, reported and offered configurations of an agent.
 #[derive(Debug)]
-pub(super) struct Offers {
+pub(super) struct OfferState {
     desired: Option<[u8; 32]>,
-    reported: Echo,
+    reported: ReportedHash,
     /// The last status was FAILED.
     reported_failed: bool,
     /// The last status was APPLYING.
     reported_applying: bool,
     /// Boxed because it is rare.
-    failure: Option<Box<Failure>>,
-    offered: Option<Offered>,
+    failure: Option<Box<FailedConfig>>,
+    offered: Option<LastOffer>,
     /// The hash of an offer that exceeds the outbound limit. Boxed because it is rare.
     discarded: Option<Box<[u8; 32]>>,
 }
 
-impl Offers {
-    pub(super) fn new(known: &Known) -> Self {
-        let offered = known.sent_hash.map(|hash| Offered {
+impl OfferState {
+    pub(super) fn new(known: &StoredState) -> Self {
+        let offered = known.sent_hash.map(|hash| LastOffer {
             tries: 0,
             written: true,
-            ..Offered::new(hash, 0)
+            ..LastOffer::new(hash, 0)
         });
         Self {
             desired: None,
             reported: known
                 .reported_hash
                 .as_deref()
-                .map_or(Echo::Nothing, Echo::of),
+                .map_or(ReportedHash::Nothing, ReportedHash::of),
             reported_failed: known.status == wire::RemoteConfigStatuses::Failed,
             reported_applying: known.status == wire::RemoteConfigStatuses::Applying,
-            failure: known.failed_hash.map(Failure::of),
+            failure: known.failed_hash.map(FailedConfig::of),
             offered,
             discarded: None,
         }
@@ -170,7 +170,7 @@ impl Offers {
 
     /// Returns `true` if the agent has reported a configuration.
     pub(super) fn has_report(&self) -> bool {
-        !matches!(self.reported, Echo::Nothing)
+        !matches!(self.reported, ReportedHash::Nothing)
     }
 
     pub(super) fn desired(&self) -> Option<[u8; 32]> {
@@ -193,24 +193,24 @@ impl Offers {
         status: &wire::RemoteConfigStatus,
         is_unhealthy: bool,
     ) -> Option<[u8; 32]> {
-        let word = status.status();
+        let state = status.status();
         let was_at = self.reported_applying.then_some(self.reported);
-        self.reported_applying = word == wire::RemoteConfigStatuses::Applying;
-        self.reported = Echo::of(&status.last_remote_config_hash);
-        self.reported_failed = word == wire::RemoteConfigStatuses::Failed;
-        let applied = word == wire::RemoteConfigStatuses::Applied;
-        let offered_hash = self.offered.map(|offered| Echo::Hash(offered.hash));
+        self.reported_applying = state == wire::RemoteConfigStatuses::Applying;
+        self.reported = ReportedHash::of(&status.last_remote_config_hash);
+        self.reported_failed = state == wire::RemoteConfigStatuses::Failed;
+        let applied = state == wire::RemoteConfigStatuses::Applied;
+        let offered_hash = self.offered.map(|offered| ReportedHash::Hash(offered.hash));
         if let Some(offered) = &mut self.offered {
             if offered_hash == Some(self.reported) {
                 offered.answered = true;
                 offered.applied = applied;
                 offered.stale = false;
-            } else if offered.anew || offered.applied {
+            } else if offered.reconnected || offered.applied {
                 offered.stale = true;
             }
         }
-        let Echo::Hash(hash) = self.reported else {
-            if self.reported == Echo::Nothing {
+        let ReportedHash::Hash(hash) = self.reported else {
+            if self.reported == ReportedHash::Nothing {
                 self.offered = self.offered.filter(|offered| !offered.restarted);
             }
             return None;
@@ -220,9 +220,9 @@ impl Offers {
             && applied
             && offered.hash != hash
             && self.desired == Some(offered.hash)
-            && was_at == Some(Echo::Hash(offered.hash))
+            && was_at == Some(ReportedHash::Hash(offered.hash))
         {
-            self.failure = Some(Failure::of(offered.hash));
+            self.failure = Some(FailedConfig::of(offered.hash));
         }
         let is_known = self.failed() == Some(hash);
         if applied && is_known && !is_unhealthy {
@@ -230,7 +230,7 @@ impl Offers {
         }
         let is_wanted = self.desired.is_none_or(|desired| desired == hash);
         if self.reported_failed && is_wanted && !is_known {
-            self.failure = Some(Failure::of(hash));
+            self.failure = Some(FailedConfig::of(hash));
         }
         self.reported_failed.then_some(hash)
     }
@@ -240,7 +240,7 @@ impl Offers {
         let Some(failure) = &mut self.failure else {
             return;
         };
-        if self.reported != Echo::Hash(failure.hash) {
+        if self.reported != ReportedHash::Hash(failure.hash) {
             return;
         }
         if !self.reported_failed {
@@ -264,19 +264,19 @@ impl Offers {
 
     /// Returns `true` if the agent reported this hash with a status other than FAILED.
     pub(super) fn is_in_use(&self, hash: [u8; 32]) -> bool {
-        self.reported == Echo::Hash(hash) && !self.reported_failed
+        self.reported == ReportedHash::Hash(hash) && !self.reported_failed
     }
 
     /// Notes that the agent reconnected or restarted.
-    pub(super) fn agent_began_anew(&mut self) {
+    pub(super) fn agent_reconnected(&mut self) {
         if let Some(offered) = &mut self.offered {
-            offered.anew = true;
+            offered.reconnected = true;
         }
     }
 
     /// Notes that the agent's process restarted. An agent that does not report its status may have lost its
     /// configuration.
-    pub(super) fn process_began_anew(&mut self, to: Recipient) {
+    pub(super) fn process_restarted(&mut self, to: Recipient) {
         self.offered = self.offered.filter(|_| to.reports());
         if let Some(offered) = &mut self.offered {
             offered.restarted = true;
@@ -284,9 +284,9 @@ impl Offers {
     }
 
     /// Notes that the agent sent a message.
-    pub(super) fn heard(&mut self) {
+    pub(super) fn message_received(&mut self) {
         if let Some(offered) = &mut self.offered {
-            offered.heard |= offered.written;
+            offered.message_seen |= offered.written;
         }
     }
 
@@ -305,7 +305,7 @@ impl Offers {
             return;
         };
         if offered.written {
-            offered.lost |= !offered.heard && !offered.answered && offered.tries > 0;
+            offered.lost |= !offered.message_seen && !offered.answered && offered.tries > 0;
             return;
         }
         if let Some(failure) = &mut self.failure
@@ -339,7 +339,7 @@ impl Offers {
         if let Some(failure) = self.failure.as_ref().filter(|known| known.hash == hash) {
             return self.recovered_at_ms(failure);
         }
-        if self.reported == Echo::Hash(hash) && !self.is_outdated(hash) {
+        if self.reported == ReportedHash::Hash(hash) && !self.is_outdated(hash) {
             return None;
         }
         match &self.offered {
@@ -349,10 +349,11 @@ impl Offers {
     }
 
     /// When an agent that runs a failed configuration counts as recovered.
-    fn recovered_at_ms(&self, failure: &Failure) -> Option<u64> {
-        let is_last_word = self.reported_failed && self.reported == Echo::Hash(failure.hash);
+    fn recovered_at_ms(&self, failure: &FailedConfig) -> Option<u64> {
+        let is_last_status =
+            self.reported_failed && self.reported == ReportedHash::Hash(failure.hash);
         match failure.recovery {
-            Recovery::Since(at_ms) if is_last_word => {
+            Recovery::Since(at_ms) if is_last_status => {
                 Some(at_ms.saturating_add(RECOVERED_AFTER_MS))
             }
             Recovery::Since(_) | Recovery::Awaited | Recovery::Spent => None,
@@ -387,7 +388,7 @@ impl Offers {
         let hash = self.desired?;
         let before = self.offered.filter(|offered| offered.hash == hash);
         // Retries are counted anew if a process used the configuration until it ended.
-        let before = before.filter(|offered| !offered.has_served(now_ms));
+        let before = before.filter(|offered| !offered.ran_before_restart(now_ms));
         let tries = before.map_or(0, |offered| offered.tries).saturating_add(1);
         if let Some(failure) = &mut self.failure
             && failure.hash == hash
@@ -395,9 +396,9 @@ impl Offers {
         {
             failure.recovery = Recovery::Spent;
         }
-        self.offered = Some(Offered {
+        self.offered = Some(LastOffer {
             tries,
-            ..Offered::new(hash, now_ms)
+            ..LastOffer::new(hash, now_ms)
         });
         Some(hash)
     }
@@ -411,7 +412,7 @@ impl Offers {
     }
 }
 
-impl Offered {
+impl LastOffer {
     fn new(hash: [u8; 32], at_ms: u64) -> Self {
         Self {
             hash,
@@ -420,16 +421,16 @@ impl Offered {
             written: false,
             answered: false,
             applied: false,
-            heard: false,
+            message_seen: false,
             lost: false,
-            anew: false,
+            reconnected: false,
             restarted: false,
             stale: false,
         }
     }
 
     /// Returns `true` if a process applied the offer and ran for a while before it restarted.
-    fn has_served(&self, now_ms: u64) -> bool {
+    fn ran_before_restart(&self, now_ms: u64) -> bool {
         let age_ms = now_ms.saturating_sub(self.at_ms);
         self.applied && self.restarted && age_ms >= OFFER_RETRY_FIRST_MS
     }

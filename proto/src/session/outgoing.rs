@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::{Report, Token};
+use super::{InstructionId, Report};
 use crate::capabilities::server;
 use crate::wire;
 
@@ -19,25 +19,25 @@ pub struct Outgoing {
     /// The hash of the offer to append to the message.
     pub offer: Option<[u8; 32]>,
     /// The instructions that this message carries or that its offer fulfils.
-    pub marks: Vec<Token>,
+    pub marks: Vec<InstructionId>,
 }
 
 /// The result of processing one message.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Handled {
+pub struct MessageOutcome {
     /// The reply.
     pub reply: Outgoing,
-    /// What the agent reported; `None` for a heartbeat or a repetition.
+    /// The reported state; `None` for a heartbeat or a repetition.
     pub report: Option<Box<Report>>,
     /// The agent disconnects (C-263).
     pub goodbye: bool,
     /// Events in the order in which they occurred.
-    pub events: Vec<Event>,
+    pub events: Vec<SessionEvent>,
 }
 
 /// Something the session detected while it processed messages or timeouts.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Event {
+pub enum SessionEvent {
     /// The sequence number is not the successor of the previous one (C-094).
     GapSeen,
     /// The reply requests the full state.
@@ -46,25 +46,25 @@ pub enum Event {
     ComponentsRequested,
     /// After the command was written, the agent became unhealthy and healthy again, reconnected, or restarted
     /// (C-243).
-    RestartConfirmed(Token),
+    RestartConfirmed(InstructionId),
     /// No sign of a restart was seen in time.
-    RestartTimedOut(Token),
+    RestartTimedOut(InstructionId),
     /// The connection closed before the command was written completely, or another node acts for the agent.
-    RestartUnconfirmed(Token),
+    RestartUnconfirmed(InstructionId),
     /// The agent uses the pushed configuration.
-    PushSucceeded(Token),
+    PushSucceeded(InstructionId),
     /// The agent rejected the configuration, with an excerpt of its error, or the configuration is too large to send.
-    PushFailed(Token, String),
+    PushFailed(InstructionId, String),
     /// The agent did not report a result in time.
-    PushUnconfirmed(Token),
+    PushUnconfirmed(InstructionId),
     /// The push was never sent, because no configuration is assigned any more.
-    PushUnassigned(Token),
+    PushUnassigned(InstructionId),
     /// A custom message was written completely.
-    MessageWritten(Token),
+    MessageWritten(InstructionId),
     /// The connection closed before a custom message was confirmed as written.
-    MessageLost(Token),
+    MessageLost(InstructionId),
     /// The instruction was never sent, because the agent no longer has the capability.
-    Unsupported(Token),
+    Unsupported(InstructionId),
 }
 
 /// The smallest complete reply (C-083): the uid as the agent sent it, and the server's capabilities (C-074).

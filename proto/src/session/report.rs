@@ -1,7 +1,7 @@
 //! Extracts what an agent reports in one message.
 
-use super::errands::still_unhealthy;
-use super::{Context, Session, boxed};
+use super::queue::still_unhealthy;
+use super::{MessageContext, Session, boxed};
 use crate::capabilities::agent;
 use crate::wire;
 
@@ -84,7 +84,7 @@ pub(super) fn is_complete(message: &wire::AgentToServer, capabilities: u64) -> b
 
 impl Session {
     /// Updates the session from the parts of a message, then moves them out.
-    pub(super) fn take_in(
+    pub(super) fn apply_report(
         &mut self,
         message: wire::AgentToServer,
         now_ms: u64,
@@ -92,8 +92,8 @@ impl Session {
         if let Some(custom) = &message.custom_capabilities {
             self.custom_capabilities = boxed(&custom.capabilities);
             self.has_more_custom_capabilities = false;
-            if let Some(errands) = &mut self.errands {
-                errands.drop_messages_beyond(&custom.capabilities);
+            if let Some(instructions) = &mut self.instructions {
+                instructions.drop_unsupported_messages(&custom.capabilities);
             }
         }
         let was_unhealthy = self.unhealthy.is_some();
@@ -103,8 +103,8 @@ impl Session {
         }
         if let Some(status) = &message.remote_config_status {
             let failed = self.offers.report(status, self.unhealthy.is_some());
-            if let (Some(hash), Some(errands)) = (failed, &mut self.errands) {
-                errands.config_failed(hash, &status.error_message);
+            if let (Some(hash), Some(instructions)) = (failed, &mut self.instructions) {
+                instructions.config_failed(hash, &status.error_message);
             }
         }
         if let Some(health) = &message.health {
@@ -113,8 +113,8 @@ impl Session {
             } else if was_unhealthy || message.remote_config_status.is_none() {
                 self.offers.agent_is_healthy(now_ms);
             }
-            if let Some(errands) = &mut self.errands {
-                errands.health_seen(health.healthy);
+            if let Some(instructions) = &mut self.instructions {
+                instructions.health_seen(health.healthy);
             }
         }
         extract(message)
@@ -127,7 +127,7 @@ impl Session {
     pub(super) fn wants_components(
         &self,
         message: &wire::AgentToServer,
-        context: &Context<'_>,
+        context: &MessageContext<'_>,
     ) -> Option<u64> {
         let components = message.available_components.as_ref()?;
         let wanted = self.capabilities & agent::REPORTS_AVAILABLE_COMPONENTS != 0

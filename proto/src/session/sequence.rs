@@ -1,6 +1,6 @@
 //! Tracks sequence numbers, and decides when to request an agent's full state.
 
-use super::{Known, Session};
+use super::{Session, StoredState};
 
 /// The delay before a request is repeated. An agent answers within milliseconds, or with its next poll.
 pub const FULL_STATE_FIRST_MS: u64 = 5_000;
@@ -9,7 +9,7 @@ pub const FULL_STATE_MAX_MS: u64 = 600_000;
 
 /// How a message relates to the previous one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Step {
+pub(super) enum SequenceStep {
     /// The next sequence number.
     Next,
     /// The same number and the same bytes.
@@ -27,7 +27,7 @@ impl Session {
     ///
     /// The full state of this agent is requested even if its next sequence number happens to match. It is offered
     /// nothing until its desired configuration is set again.
-    pub fn speaker_changed(&mut self) {
+    pub fn sender_changed(&mut self) {
         self.stream.forget_last();
         self.set_desired(None);
     }
@@ -44,7 +44,7 @@ impl Session {
 
 /// The state of one message sequence.
 #[derive(Debug)]
-pub(super) struct Stream {
+pub(super) struct SequenceTracker {
     last: Option<u64>,
     /// Digest of the newest message. It is 0 before the first one, which at worst causes one unnecessary full report.
     digest: u64,
@@ -55,8 +55,8 @@ pub(super) struct Stream {
     wait_ms: u64,
 }
 
-impl Stream {
-    pub(super) fn new(known: &Known) -> Self {
+impl SequenceTracker {
+    pub(super) fn new(known: &StoredState) -> Self {
         Self {
             last: known.last_sequence.filter(|_| known.known),
             digest: 0,
@@ -93,21 +93,21 @@ impl Stream {
         digest: u64,
         described: bool,
         complete: bool,
-    ) -> Step {
+    ) -> SequenceStep {
         let step = match self.last {
-            Some(last) if last.checked_add(1) == Some(number) => Step::Next,
-            Some(last) if last == number && self.digest == digest => Step::Repeat,
-            Some(_) | None if number == 0 && described => Step::Restart,
-            Some(_) => Step::Gap,
-            None => Step::First,
+            Some(last) if last.checked_add(1) == Some(number) => SequenceStep::Next,
+            Some(last) if last == number && self.digest == digest => SequenceStep::Repeat,
+            Some(_) | None if number == 0 && described => SequenceStep::Restart,
+            Some(_) => SequenceStep::Gap,
+            None => SequenceStep::First,
         };
         self.last = Some(number);
         self.digest = digest;
         match step {
-            Step::Next | Step::Restart if described => self.satisfied(),
-            Step::Gap | Step::First if complete => self.satisfied(),
-            Step::Gap | Step::First => self.needed = true,
-            Step::Next | Step::Restart | Step::Repeat => {}
+            SequenceStep::Next | SequenceStep::Restart if described => self.satisfied(),
+            SequenceStep::Gap | SequenceStep::First if complete => self.satisfied(),
+            SequenceStep::Gap | SequenceStep::First => self.needed = true,
+            SequenceStep::Next | SequenceStep::Restart | SequenceStep::Repeat => {}
         }
         step
     }

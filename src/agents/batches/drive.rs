@@ -15,7 +15,7 @@ use ampora_raft::records::Session;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
-use super::{AT_THE_END, Batch, Done, Waiting};
+use super::{Completion, OpBatch, QueuedOp, SHUTDOWN_MS};
 use crate::agents::server::AgentServer;
 use crate::cluster::origin;
 
@@ -31,7 +31,7 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
     loop {
         let stopping = stop.is_cancelled();
         let now_ms = if stopping {
-            AT_THE_END
+            SHUTDOWN_MS
         } else {
             server.clock.boot_ms()
         };
@@ -47,48 +47,48 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
             (epoch, number) = (batch.epoch, 1);
         }
         match commit(&server, number, batch, &mut late, &stop).await {
-            Went::Landed(done, unheard) => {
-                server.ask_again(unheard);
-                batches.landed(&done);
+            BatchResult::Committed(done, ignored) => {
+                server.request_full_states(ignored);
+                batches.mark_committed(&done);
                 number += 1;
-                let ops = come_late(&done, &mut late);
+                let ops = overtaken_reports(&done, &mut late);
                 if !ops.is_empty() {
-                    let batch = Batch { epoch, ops };
+                    let batch = OpBatch { epoch, ops };
                     drop(commit(&server, number, batch, &mut late, &stop).await);
                     number += 1;
                 }
             }
-            Went::Over(batch) => {
-                server.ask_again(batches.refused(batch));
-                server.liveness.doubt(epoch);
+            BatchResult::Fenced(batch) => {
+                server.request_full_states(batches.requeue(batch));
+                server.liveness.recheck(epoch);
             }
-            Went::Unwelcome(done) => {
-                batches.landed(&done);
-                server.ask_again(done.iter().filter_map(Done::reported).collect());
+            BatchResult::Rejected(done) => {
+                batches.mark_committed(&done);
+                server.request_full_states(done.iter().filter_map(Completion::reported).collect());
             }
-            Went::Stopped => return,
+            BatchResult::Stopped => return,
         }
     }
 }
 
 /// The result of proposing a batch.
-enum Went {
+enum BatchResult {
     /// The batch was applied. The set holds the agents whose reports were ignored because this node
     /// does not own them yet.
-    Landed(Vec<Done>, BTreeSet<InstanceUid>),
+    Committed(Vec<Completion>, BTreeSet<InstanceUid>),
     /// The batch's epoch has ended, so it had no effect.
-    Over(Batch),
+    Fenced(OpBatch),
     /// The fleet rejected the batch, which indicates a bug. Its agents must report their full
     /// state.
-    Unwelcome(Vec<Done>),
+    Rejected(Vec<Completion>),
     Stopped,
 }
 
 /// Supports [`Mutant::ReportsOutOfOrder`]: returns the withheld reports that newer ones have
 /// overtaken.
-fn come_late(done: &[Done], late: &mut Vec<Waiting>) -> Vec<Waiting> {
-    let newer: BTreeSet<_> = done.iter().filter_map(Done::reported).collect();
-    let is_due = |op: &mut Waiting| op.reports_of().is_some_and(|uid| newer.contains(&uid));
+fn overtaken_reports(done: &[Completion], late: &mut Vec<QueuedOp>) -> Vec<QueuedOp> {
+    let newer: BTreeSet<_> = done.iter().filter_map(Completion::reported).collect();
+    let is_due = |op: &mut QueuedOp| op.reporting_agent().is_some_and(|uid| newer.contains(&uid));
     late.extract_if(.., is_due).collect()
 }
 
@@ -96,21 +96,21 @@ fn come_late(done: &[Done], late: &mut Vec<Waiting>) -> Vec<Waiting> {
 async fn commit(
     server: &AgentServer,
     number: u64,
-    mut batch: Batch,
-    late: &mut Vec<Waiting>,
+    mut batch: OpBatch,
+    late: &mut Vec<QueuedOp>,
     stop: &CancellationToken,
-) -> Went {
-    let (consensus, author) = (&server.consensus, server.author);
+) -> BatchResult {
+    let (consensus, proposer) = (&server.consensus, server.proposer);
     let mut pause = RETRY_FIRST;
     loop {
         let proposal = Proposal::NodeBatch(NodeBatch {
-            node: author.node,
+            node: proposer.node,
             epoch: batch.epoch,
             number,
-            agents_max: author.agents_max,
+            agents_max: proposer.agents_max,
             ops: batch.ops.iter().map(|waiting| waiting.op.clone()).collect(),
         });
-        let proposed = consensus.propose(origin::of_node(author.node), proposal);
+        let proposed = consensus.propose(origin::of_node(proposer.node), proposal);
         match proposed.await {
             Ok(committed) => {
                 if pause != RETRY_FIRST {
@@ -127,28 +127,28 @@ async fn commit(
                     ops.map(|waiting| read_back(server, batch.epoch, &waiting.op))
                         .collect()
                 } else if matches!(outcome, Outcome::Rejected(Rejection::Fenced(_))) {
-                    return Went::Over(batch);
+                    return BatchResult::Fenced(batch);
                 } else {
                     tracing::error!(?outcome, batch = number, "a session batch was rejected");
-                    return Went::Unwelcome(done(&batch));
+                    return BatchResult::Rejected(completions(&batch));
                 };
-                let done = done(&batch);
-                let unheard = unheard(&batch, &outcomes);
+                let done = completions(&batch);
+                let ignored = ignored_reports(&batch, &outcomes);
                 let answers = batch.ops.into_iter().map(|waiting| waiting.answer);
                 answer_all(answers, outcomes);
-                return Went::Landed(done, unheard);
+                return BatchResult::Committed(done, ignored);
             }
-            Err(ProposeError::Stopped) => return Went::Stopped,
+            Err(ProposeError::Stopped) => return BatchResult::Stopped,
             Err(error) => {
                 if pause == RETRY_FIRST {
                     tracing::warn!(%error, batch = number, "cannot commit a session batch; retrying");
                 }
                 if stop.is_cancelled() {
-                    return Went::Stopped;
+                    return BatchResult::Stopped;
                 }
                 if mutants::is_active(Mutant::ReportsOutOfOrder) {
                     let ops = batch.ops.drain(..);
-                    let (reports, rest) = ops.partition(|op| op.reports_of().is_some());
+                    let (reports, rest) = ops.partition(|op| op.reporting_agent().is_some());
                     late.extend::<Vec<_>>(reports);
                     batch.ops = rest;
                 }
@@ -178,7 +178,7 @@ fn read_back(server: &AgentServer, epoch: Epoch, op: &SessionOp) -> OpOutcome {
             .agent_record(uid)
             .and_then(|record| record.session)
     };
-    let is_ours = |held: &Session| held.node == server.author.node && held.epoch == epoch;
+    let is_ours = |held: &Session| held.node == server.proposer.node && held.epoch == epoch;
     let uid = match op {
         SessionOp::Claim { uid, .. } | SessionOp::ClaimDescribed { uid, .. } => *uid,
         // The caller checks the fleet again on the agent's next message.
@@ -202,14 +202,14 @@ fn read_back(server: &AgentServer, epoch: Epoch, op: &SessionOp) -> OpOutcome {
     }
 }
 
-fn unheard(batch: &Batch, outcomes: &[OpOutcome]) -> BTreeSet<InstanceUid> {
+fn ignored_reports(batch: &OpBatch, outcomes: &[OpOutcome]) -> BTreeSet<InstanceUid> {
     let answered = batch.ops.iter().zip(outcomes);
     answered
         .filter(|(_, outcome)| **outcome == OpOutcome::NotOwner)
-        .filter_map(|(waiting, _)| waiting.reports_of())
+        .filter_map(|(waiting, _)| waiting.reporting_agent())
         .collect()
 }
 
-fn done(batch: &Batch) -> Vec<Done> {
-    batch.ops.iter().filter_map(Waiting::done).collect()
+fn completions(batch: &OpBatch) -> Vec<Completion> {
+    batch.ops.iter().filter_map(QueuedOp::done).collect()
 }

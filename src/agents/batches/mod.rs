@@ -22,8 +22,8 @@ use tokio::sync::{Notify, oneshot};
 use tokio_util::sync::CancellationToken;
 
 pub use self::drive::drive;
-use super::pace::Pace;
-use super::reports::Reports;
+use super::report_limiter::ReportLimiter;
+use super::reports::PendingReports;
 use crate::telemetry::names;
 
 /// The size at which a batch is closed. One more operation still fits into a log entry.
@@ -33,14 +33,14 @@ const BATCH_BYTES_MAX: usize = ENTRY_BYTES_MAX - 2 * AgentRecord::BYTES_MAX;
 const ROWS_OF_AN_OP_MAX: usize = 4;
 
 /// Used as the current time during shutdown: every report is due and no rate limit applies.
-const AT_THE_END: u64 = u64::MAX;
+const SHUTDOWN_MS: u64 = u64::MAX;
 
 /// The minimum delay before the rate limit is checked again.
 const PACE_PAUSE_MS: u64 = 10;
 
 /// This node's identity in its proposals. The epoch is kept in [`super::liveness`].
 #[derive(Clone, Copy, Debug)]
-pub struct Author {
+pub struct Proposer {
     /// The node.
     pub node: NodeId,
     /// New agents beyond this many are refused (`agents.max`).
@@ -49,50 +49,50 @@ pub struct Author {
 
 /// The queue of session operations waiting to be proposed.
 #[derive(Debug, Default)]
-pub struct Batches {
-    queue: Mutex<Queue>,
+pub struct Batcher {
+    queue: Mutex<OpQueue>,
     wake: Notify,
 }
 
 #[derive(Debug, Default)]
-struct Queue {
+struct OpQueue {
     /// The epoch in which queued operations are proposed.
     epoch: Epoch,
     /// Whether `epoch` has ended and the next one has not begun.
     suspended: bool,
-    session_ops: VecDeque<Waiting>,
+    session_ops: VecDeque<QueuedOp>,
     /// Outstanding enrollments and renames, so that each is queued only once.
-    asking: BTreeSet<Asking>,
-    reports: Reports,
+    requests: BTreeSet<RequestKey>,
+    reports: PendingReports,
     /// Agents whose reports were dropped at the end of an epoch and must be requested again.
-    unsaid: BTreeSet<InstanceUid>,
-    pace: Pace,
+    dropped: BTreeSet<InstanceUid>,
+    limiter: ReportLimiter,
 }
 
 /// Identifies an outstanding enrollment or rename.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Asking {
-    Place(InstanceUid),
-    OtherUid(InstanceUid),
+enum RequestKey {
+    Enroll(InstanceUid),
+    Rename(InstanceUid),
 }
 
 /// A batch of operations and its epoch.
 #[derive(Debug)]
-struct Batch {
+struct OpBatch {
     epoch: Epoch,
-    ops: Vec<Waiting>,
+    ops: Vec<QueuedOp>,
 }
 
 /// An operation and the channel for its outcome.
 #[derive(Debug)]
-struct Waiting {
+struct QueuedOp {
     op: SessionOp,
     answer: Option<oneshot::Sender<OpOutcome>>,
 }
 
-impl Waiting {
+impl QueuedOp {
     /// Returns the agent if this operation is a report.
-    fn reports_of(&self) -> Option<InstanceUid> {
+    fn reporting_agent(&self) -> Option<InstanceUid> {
         match self.op {
             SessionOp::Report { uid, .. } => Some(uid),
             SessionOp::Claim { .. }
@@ -103,10 +103,10 @@ impl Waiting {
         }
     }
 
-    fn asking(&self) -> Option<Asking> {
+    fn request_key(&self) -> Option<RequestKey> {
         match self.op {
-            SessionOp::Enroll { uid, .. } => Some(Asking::Place(uid)),
-            SessionOp::Rename { from, .. } => Some(Asking::OtherUid(from)),
+            SessionOp::Enroll { uid, .. } => Some(RequestKey::Enroll(uid)),
+            SessionOp::Rename { from, .. } => Some(RequestKey::Rename(from)),
             SessionOp::Claim { .. }
             | SessionOp::ClaimDescribed { .. }
             | SessionOp::Release { .. }
@@ -116,7 +116,7 @@ impl Waiting {
 
     /// Whether the operation stays valid in a new epoch. Reports and releases do not, because their
     /// session has ended.
-    fn outlives(&self) -> bool {
+    fn survives_epoch(&self) -> bool {
         match self.op {
             SessionOp::Claim { .. }
             | SessionOp::ClaimDescribed { .. }
@@ -127,7 +127,7 @@ impl Waiting {
     }
 }
 
-impl Batches {
+impl Batcher {
     /// Creates an empty queue for `epoch`.
     pub fn new(epoch: Epoch) -> Self {
         let batches = Self::default();
@@ -149,18 +149,19 @@ impl Batches {
         queue.purge();
         queue.epoch = epoch;
         queue.suspended = false;
-        let unsaid = std::mem::take(&mut queue.unsaid);
+        let dropped = std::mem::take(&mut queue.dropped);
         drop(queue);
         self.wake.notify_one();
-        unsaid
+        dropped
     }
 
     /// Drops the queued reports of an agent whose session has moved. Returns whether there were
     /// any.
     pub fn forget(&self, uid: InstanceUid) -> bool {
         let mut queue = self.queue.lock();
-        let ops =
-            queue.drop_ops(|waiting| waiting.outlives() || (waiting.reports_of() != Some(uid)));
+        let ops = queue.retain_ops(|waiting| {
+            waiting.survives_epoch() || (waiting.reporting_agent() != Some(uid))
+        });
         queue.reports.forget(uid);
         queue.reports.drop_pending(uid) || ops.contains(&uid)
     }
@@ -191,7 +192,7 @@ impl Batches {
         };
         let mut queue = self.queue.lock();
         queue.reports.hold(uid);
-        queue.session_ops.push_back(Waiting {
+        queue.session_ops.push_back(QueuedOp {
             op,
             answer: Some(answer),
         });
@@ -202,13 +203,13 @@ impl Batches {
 
     /// Releases the reports that were held during the agent's claim.
     pub fn claim_settled(&self, uid: InstanceUid) {
-        self.queue.lock().reports.let_on(uid);
+        self.queue.lock().reports.release_hold(uid);
         self.wake.notify_one();
     }
 
     /// Drops the pending report of an agent that disconnected before its claim was granted, since
     /// another node may get newer data. Returns whether there was one.
-    pub fn unsay(&self, uid: InstanceUid) -> bool {
+    pub fn discard_pending(&self, uid: InstanceUid) -> bool {
         self.queue.lock().reports.drop_pending(uid)
     }
 
@@ -222,13 +223,13 @@ impl Batches {
     ) {
         let mut queue = self.queue.lock();
         while let Some(update) = queue.reports.take(uid) {
-            queue.session_ops.push_back(Waiting {
+            queue.session_ops.push_back(QueuedOp {
                 op: report(uid, update),
                 answer: None,
             });
         }
         queue.reports.forget(uid);
-        queue.session_ops.push_back(Waiting {
+        queue.session_ops.push_back(QueuedOp {
             op: SessionOp::Release {
                 uid,
                 fence,
@@ -249,7 +250,7 @@ impl Batches {
         per_token_max: Option<u32>,
     ) -> oneshot::Receiver<OpOutcome> {
         let (answer, outcome) = oneshot::channel();
-        self.push(Waiting {
+        self.push(QueuedOp {
             op: SessionOp::Enroll {
                 uid,
                 token,
@@ -263,7 +264,7 @@ impl Batches {
     /// Moves a record to the uid that the agent was given.
     pub fn rename(&self, from: InstanceUid, to: InstanceUid) -> oneshot::Receiver<OpOutcome> {
         let (answer, outcome) = oneshot::channel();
-        self.push(Waiting {
+        self.push(QueuedOp {
             op: SessionOp::Rename { from, to },
             answer: Some(answer),
         });
@@ -295,15 +296,15 @@ impl Batches {
 
     /// Pauses or resumes proposing, to simulate a slow log.
     #[cfg(test)]
-    pub(super) fn hold_back(&self, held: bool) {
+    pub(super) fn set_paused(&self, held: bool) {
         self.queue.lock().suspended = held;
         self.wake.notify_one();
     }
 
-    fn push(&self, waiting: Waiting) {
+    fn push(&self, waiting: QueuedOp) {
         let mut queue = self.queue.lock();
-        if let Some(asking) = waiting.asking()
-            && !queue.asking.insert(asking)
+        if let Some(request_key) = waiting.request_key()
+            && !queue.requests.insert(request_key)
         {
             // An earlier message has already queued this request.
             return;
@@ -340,11 +341,11 @@ impl Batches {
     }
 
     /// Takes the next batch: session operations in arrival order, then due reports.
-    fn next_batch(&self, now_ms: u64) -> Batch {
+    fn next_batch(&self, now_ms: u64) -> OpBatch {
         let mut queue = self.queue.lock();
         let mut batch = Vec::new();
         if queue.suspended {
-            return Batch {
+            return OpBatch {
                 epoch: queue.epoch,
                 ops: batch,
             };
@@ -359,20 +360,20 @@ impl Batches {
             bytes += op_bytes(&waiting.op);
             batch.push(waiting);
         }
-        Batch {
+        OpBatch {
             epoch: queue.epoch,
             ops: batch,
         }
     }
 
     /// Marks the operations of a batch as no longer in flight.
-    fn landed(&self, done: &[Done]) {
+    fn mark_committed(&self, done: &[Completion]) {
         let mut queue = self.queue.lock();
         for done in done {
             match done {
-                Done::Reported(uid) => queue.reports.landed(*uid),
-                Done::Asked(asking) => {
-                    queue.asking.remove(asking);
+                Completion::Reported(uid) => queue.reports.mark_committed(*uid),
+                Completion::Requested(request_key) => {
+                    queue.requests.remove(request_key);
                 }
             }
         }
@@ -382,7 +383,7 @@ impl Batches {
     ///
     /// Returns the agents whose reports were dropped. If the new epoch has not begun yet,
     /// [`Self::resume`] returns them instead.
-    fn refused(&self, batch: Batch) -> BTreeSet<InstanceUid> {
+    fn requeue(&self, batch: OpBatch) -> BTreeSet<InstanceUid> {
         let mut queue = self.queue.lock();
         for waiting in batch.ops.into_iter().rev() {
             queue.session_ops.push_front(waiting);
@@ -390,73 +391,75 @@ impl Batches {
         if queue.epoch == batch.epoch {
             queue.suspended = true;
         }
-        let unsaid = queue.drop_ops(Waiting::outlives);
-        queue.unsaid.extend(unsaid);
+        let dropped = queue.retain_ops(QueuedOp::survives_epoch);
+        queue.dropped.extend(dropped);
         if queue.suspended {
             BTreeSet::new()
         } else {
-            std::mem::take(&mut queue.unsaid)
+            std::mem::take(&mut queue.dropped)
         }
     }
 }
 
 /// The bookkeeping to do once an operation is committed.
-enum Done {
+enum Completion {
     Reported(InstanceUid),
-    Asked(Asking),
+    Requested(RequestKey),
 }
 
-impl Done {
+impl Completion {
     fn reported(&self) -> Option<InstanceUid> {
         match self {
             Self::Reported(uid) => Some(*uid),
-            Self::Asked(_) => None,
+            Self::Requested(_) => None,
         }
     }
 }
 
-impl Waiting {
-    fn done(&self) -> Option<Done> {
-        let asked = || self.asking().map(Done::Asked);
-        self.reports_of().map(Done::Reported).or_else(asked)
+impl QueuedOp {
+    fn done(&self) -> Option<Completion> {
+        let asked = || self.request_key().map(Completion::Requested);
+        self.reporting_agent()
+            .map(Completion::Reported)
+            .or_else(asked)
     }
 }
 
-impl Queue {
+impl OpQueue {
     /// Drops the operations that do not survive a new epoch.
     fn purge(&mut self) {
-        let mut unsaid = self.drop_ops(Waiting::outlives);
-        unsaid.extend(self.reports.drop_all());
-        self.unsaid.append(&mut unsaid);
+        let mut dropped = self.retain_ops(QueuedOp::survives_epoch);
+        dropped.extend(self.reports.drop_all());
+        self.dropped.append(&mut dropped);
     }
 
     /// Keeps only the operations that satisfy `stays`. Returns the agents whose reports were
     /// dropped.
-    fn drop_ops(&mut self, stays: impl Fn(&Waiting) -> bool) -> BTreeSet<InstanceUid> {
-        let mut unsaid = BTreeSet::new();
+    fn retain_ops(&mut self, stays: impl Fn(&QueuedOp) -> bool) -> BTreeSet<InstanceUid> {
+        let mut dropped = BTreeSet::new();
         self.session_ops.retain(|waiting| {
             let stays = stays(waiting);
-            if let Some(uid) = waiting.reports_of().filter(|_| !stays) {
-                self.reports.landed(uid);
-                unsaid.insert(uid);
+            if let Some(uid) = waiting.reporting_agent().filter(|_| !stays) {
+                self.reports.mark_committed(uid);
+                dropped.insert(uid);
             }
-            if let Some(asking) = waiting.asking().filter(|_| !stays) {
-                self.asking.remove(&asking);
+            if let Some(request_key) = waiting.request_key().filter(|_| !stays) {
+                self.requests.remove(&request_key);
             }
             stays
         });
-        unsaid
+        dropped
     }
 
     /// Takes the next due report, if the rate limit allows it.
-    fn next_report(&mut self, now_ms: u64) -> Option<Waiting> {
-        if now_ms != AT_THE_END && !self.pace.allows(now_ms) {
+    fn next_report(&mut self, now_ms: u64) -> Option<QueuedOp> {
+        if now_ms != SHUTDOWN_MS && !self.limiter.allows(now_ms) {
             return None;
         }
         let (uid, update) = self.reports.next_due(now_ms)?;
         let op = report(uid, update);
-        self.pace.went(op_bytes(&op), now_ms);
-        Some(Waiting { op, answer: None })
+        self.limiter.charge(op_bytes(&op), now_ms);
+        Some(QueuedOp { op, answer: None })
     }
 }
 

@@ -6,7 +6,7 @@ use super::*;
 
 #[test]
 fn batches_stay_within_the_entry_limits() {
-    let batches = Batches::default();
+    let batches = Batcher::default();
     let uid = |n: u16| InstanceUid::from_u128(u128::from(n) + 1);
     for n in 0..2_000 {
         if n % 3 == 0 {
@@ -22,7 +22,7 @@ fn batches_stay_within_the_entry_limits() {
     for n in 0..300 {
         let op = report(uid(n), large());
         let mut queue = batches.queue.lock();
-        queue.session_ops.push_back(Waiting { op, answer: None });
+        queue.session_ops.push_back(QueuedOp { op, answer: None });
     }
     let (mut ops, mut rounds) = (0, 0);
     loop {
@@ -42,9 +42,9 @@ fn batches_stay_within_the_entry_limits() {
 
 #[test]
 fn reports_are_held_while_a_claim_is_pending() {
-    let batches = Batches::new(Epoch(1));
+    let batches = Batcher::new(Epoch(1));
     let (claimed, owned) = (InstanceUid::from_u128(1), InstanceUid::from_u128(2));
-    let says = |uid, status: &str| {
+    let add_report = |uid, status: &str| {
         let health = Health {
             healthy: true,
             status: status.into(),
@@ -60,29 +60,29 @@ fn reports_are_held_while_a_claim_is_pending() {
         queue.reports.add(uid, update, None, 1_000);
     };
     let next = || batches.next_batch(20_000).ops;
-    says(claimed, "before");
+    add_report(claimed, "before");
     drop(batches.claim(claimed, None, (Transport::WebSocket, None)));
-    says(claimed, "after");
-    says(owned, "well");
-    let reports: Vec<_> = next().iter().map(Waiting::reports_of).collect();
+    add_report(claimed, "after");
+    add_report(owned, "well");
+    let reports: Vec<_> = next().iter().map(QueuedOp::reporting_agent).collect();
     assert_eq!(reports, [None, Some(owned)]);
     batches.claim_settled(claimed);
-    let said = next();
+    let ops = next();
     let [
-        Waiting {
+        QueuedOp {
             op: SessionOp::Report { update, .. },
             ..
         },
-    ] = &said[..]
+    ] = &ops[..]
     else {
-        panic!("{said:?}");
+        panic!("{ops:?}");
     };
     let health = update.health.as_ref().expect("health");
     assert_eq!(&*health.status, "after");
-    assert!(!batches.unsay(claimed));
+    assert!(!batches.discard_pending(claimed));
     drop(batches.claim(claimed, None, (Transport::WebSocket, None)));
-    says(claimed, "gone");
-    assert!(batches.unsay(claimed));
+    add_report(claimed, "gone");
+    assert!(batches.discard_pending(claimed));
     batches.claim_settled(claimed);
     assert_eq!(next().len(), 1, "the claim alone");
     assert_eq!(next().len(), 0);

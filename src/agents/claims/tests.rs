@@ -8,8 +8,8 @@ use ampora_raft::records::{Action, DeliveryState, ReleaseReason, Target};
 use crate::agents::agent::Agent;
 use crate::agents::delivery::hand_over;
 use crate::agents::server::AgentServer;
-use crate::agents::testing::{Nodes, Speaker, run, until};
-use crate::agents::wake::Call;
+use crate::agents::testing::{TestAgent, TestNodes, run, until};
+use crate::agents::wake::Wakeup;
 
 /// `AgentIdentification` of a reply.
 fn new_uid(reply: &ampora_proto::wire::ServerToAgent) -> Option<Vec<u8>> {
@@ -17,30 +17,30 @@ fn new_uid(reply: &ampora_proto::wire::ServerToAgent) -> Option<Vec<u8>> {
     Some(identification.new_instance_uid.to_vec())
 }
 
-fn agent(server: &AgentServer, speaker: &Speaker) -> std::sync::Arc<Agent> {
-    server.registry.get(speaker.uid).expect("is served")
+fn agent(server: &AgentServer, client: &TestAgent) -> std::sync::Arc<Agent> {
+    server.registry.get(client.uid).expect("is served")
 }
 
 #[test]
 fn later_connection_wins_and_the_previous_owner_detaches() {
     run(async {
-        let nodes = Nodes::start(2).await;
-        let mut first = Speaker::new(nodes.node(1), 1, 10);
-        first.arrive().await;
+        let nodes = TestNodes::start(2).await;
+        let mut first = TestAgent::new(nodes.node(1), 1, 10);
+        first.connect().await;
         assert_eq!(nodes.owner(first.uid), Some(1));
-        let mut second = first.again(nodes.node(2), 20);
-        second.arrive().await;
+        let mut second = first.reconnect_to(nodes.node(2), 20);
+        second.connect().await;
         assert_eq!(nodes.owner(first.uid), Some(2));
         let there = agent(nodes.node(1), &first);
         until(|| there.with(|state| state.fence.is_none() && !state.connected)).await;
-        until(|| first.is_called(Call::Ping)).await;
+        until(|| first.was_woken(Wakeup::Ping)).await;
         // A late message on the old socket changes nothing.
-        first.beat().await;
+        first.heartbeat().await;
         assert_eq!(nodes.owner(first.uid), Some(2));
         // Neither does closing that socket.
         nodes
             .node(1)
-            .leave(&there, first.caller.connection, ReleaseReason::Lost);
+            .leave(&there, first.source.connection, ReleaseReason::Lost);
         assert!(nodes.node(1).registry.get(first.uid).is_none());
         assert_eq!(nodes.owner(first.uid), Some(2));
     });
@@ -49,24 +49,24 @@ fn later_connection_wins_and_the_previous_owner_detaches() {
 #[test]
 fn of_two_live_agents_with_one_uid_the_first_keeps_it_and_the_newcomer_gets_another() {
     run(async {
-        let nodes = Nodes::start(2).await;
-        let mut first = Speaker::new(nodes.node(1), 1, 10);
-        first.arrive().await;
-        let mut second = first.again(nodes.node(2), 20);
-        second.arrive().await;
+        let nodes = TestNodes::start(2).await;
+        let mut first = TestAgent::new(nodes.node(1), 1, 10);
+        first.connect().await;
+        let mut second = first.reconnect_to(nodes.node(2), 20);
+        second.connect().await;
         let there = agent(nodes.node(1), &first);
         until(|| there.with(|state| !state.connected)).await;
         // One message that was in flight, then two signs of life.
         for (pause_ms, owner) in [(0, 2), (2_000, 2), (2_000, 1)] {
-            nodes.pass(pause_ms);
-            assert_eq!(new_uid(&first.beat().await), None);
+            nodes.advance(pause_ms);
+            assert_eq!(new_uid(&first.heartbeat().await), None);
             until(|| nodes.owner(first.uid) == Some(owner)).await;
         }
         let here = nodes.node(2);
         until(|| here.registry.get(second.uid).is_none()).await;
-        let told = new_uid(&second.beat().await).expect("another uid");
+        let told = new_uid(&second.heartbeat().await).expect("another uid");
         assert_eq!(nodes.owner(first.uid), Some(1));
-        assert_eq!(new_uid(&first.beat().await), None);
+        assert_eq!(new_uid(&first.heartbeat().await), None);
         let uid = ampora_raft::ids::InstanceUid::from_slice(&told).expect("16 bytes");
         until(|| nodes.owner(uid) == Some(2)).await;
     });
@@ -75,40 +75,40 @@ fn of_two_live_agents_with_one_uid_the_first_keeps_it_and_the_newcomer_gets_anot
 #[test]
 fn agent_that_alternates_between_nodes_keeps_its_uid() {
     run(async {
-        let nodes = Nodes::start(2).await;
-        let mut speaker = Speaker::new(nodes.node(1), 1, 1);
+        let nodes = TestNodes::start(2).await;
+        let mut client = TestAgent::new(nodes.node(1), 1, 1);
         for connection in 2..8 {
-            assert_eq!(new_uid(&speaker.introduce().await), None);
-            assert_eq!(new_uid(&speaker.beat().await), None);
-            let server = speaker.server.clone();
-            if let Some(agent) = server.registry.get(speaker.uid) {
-                server.leave(&agent, speaker.caller.connection, ReleaseReason::Lost);
+            assert_eq!(new_uid(&client.send_description().await), None);
+            assert_eq!(new_uid(&client.heartbeat().await), None);
+            let server = client.server.clone();
+            if let Some(agent) = server.registry.get(client.uid) {
+                server.leave(&agent, client.source.connection, ReleaseReason::Lost);
             }
             let next = nodes.node(if connection % 2 == 0 { 1 } else { 2 });
-            speaker = speaker.again(next, connection);
-            nodes.pass(1_000);
+            client = client.reconnect_to(next, connection);
+            nodes.advance(1_000);
         }
     });
 }
 
 /// Delays a claim until another node owns the session. Returns the late and the newer agent.
-async fn overtaken(nodes: &Nodes) -> (Speaker, Speaker) {
+async fn overtaken(nodes: &TestNodes) -> (TestAgent, TestAgent) {
     let server = nodes.node(1);
     server.batches.suspend();
-    let mut late = Speaker::new(server, 1, 10);
-    late.introduce().await;
-    let mut newer = late.again(nodes.node(2), 20);
-    newer.arrive().await;
+    let mut late = TestAgent::new(server, 1, 10);
+    late.send_description().await;
+    let mut newer = late.reconnect_to(nodes.node(2), 20);
+    newer.connect().await;
     assert_eq!(nodes.owner(late.uid), Some(2));
     server.batches.resume(server.liveness.epoch());
-    until(|| late.is_called(Call::Ping)).await;
+    until(|| late.was_woken(Wakeup::Ping)).await;
     (late, newer)
 }
 
 #[test]
 fn a_late_claim_of_a_dead_connection_gives_up() {
     run(async {
-        let nodes = Nodes::start(2).await;
+        let nodes = TestNodes::start(2).await;
         let (late, _newer) = overtaken(&nodes).await;
         let agent = agent(nodes.node(1), &late);
         until(|| agent.with(|state| !state.claiming)).await;
@@ -119,11 +119,11 @@ fn a_late_claim_of_a_dead_connection_gives_up() {
 #[test]
 fn a_late_claim_of_a_live_connection_wins() {
     run(async {
-        let nodes = Nodes::start(2).await;
+        let nodes = TestNodes::start(2).await;
         let (late, _newer) = overtaken(&nodes).await;
         let agent = agent(nodes.node(1), &late);
-        nodes.pass(1);
-        nodes.node(1).sign_of_life(&agent, late.caller.connection);
+        nodes.advance(1);
+        nodes.node(1).record_pong(&agent, late.source.connection);
         until(|| nodes.owner(late.uid) == Some(1)).await;
         until(|| agent.with(|state| state.fence.is_some())).await;
     });
@@ -132,20 +132,20 @@ fn a_late_claim_of_a_live_connection_wins() {
 #[test]
 fn node_declared_dead_starts_a_new_epoch_and_reclaims_its_agents() {
     run(async {
-        let nodes = Nodes::start(2).await;
+        let nodes = TestNodes::start(2).await;
         let (mut stays, mut goes) = (
-            Speaker::new(nodes.node(2), 1, 10),
-            Speaker::new(nodes.node(2), 2, 11),
+            TestAgent::new(nodes.node(2), 1, 10),
+            TestAgent::new(nodes.node(2), 2, 11),
         );
-        stays.arrive().await;
-        goes.arrive().await;
+        stays.connect().await;
+        goes.connect().await;
         let before = nodes.node(2).liveness.epoch();
-        nodes.let_die(2).await;
+        nodes.expire_lease(2).await;
         assert_eq!(nodes.owner(stays.uid), None);
         assert!(!nodes.node(2).may_act());
         // One agent has moved to another node in the meantime.
-        let mut elsewhere = goes.again(nodes.node(1), 30);
-        elsewhere.arrive().await;
+        let mut elsewhere = goes.reconnect_to(nodes.node(1), 30);
+        elsewhere.connect().await;
         assert_eq!(nodes.owner(goes.uid), Some(1));
         nodes.reconnect(2);
         until(|| nodes.owner(stays.uid) == Some(2)).await;
@@ -170,9 +170,9 @@ fn node_declared_dead_starts_a_new_epoch_and_reclaims_its_agents() {
 #[test]
 fn pending_reports_are_dropped_when_the_session_moves() {
     run(async {
-        let nodes = Nodes::start(2).await;
-        let mut first = Speaker::new(nodes.node(1), 1, 10);
-        first.introduce().await;
+        let nodes = TestNodes::start(2).await;
+        let mut first = TestAgent::new(nodes.node(1), 1, 10);
+        first.send_description().await;
         first.report_health("one").await;
         let status = || {
             let view = nodes.consensus.view();
@@ -185,24 +185,24 @@ fn pending_reports_are_dropped_when_the_session_moves() {
         until(|| status().as_deref() == Some("one")).await;
         // This report is throttled for a minute.
         first.report_health("old").await;
-        let mut second = first.again(nodes.node(2), 20);
-        second.introduce().await;
+        let mut second = first.reconnect_to(nodes.node(2), 20);
+        second.send_description().await;
         let there = agent(nodes.node(1), &first);
         until(|| there.with(|state| !state.connected)).await;
         nodes.node(2).leave(
             &agent(nodes.node(2), &second),
-            second.caller.connection,
+            second.source.connection,
             ReleaseReason::Lost,
         );
         until(|| nodes.session(first.uid).is_none()).await;
-        let mut third = first.again(nodes.node(1), 11);
-        let reply = third.beat().await;
+        let mut third = first.reconnect_to(nodes.node(1), 11);
+        let reply = third.heartbeat().await;
         assert_eq!(reply.flags & 1, 1, "it is asked for everything");
         until(|| nodes.owner(first.uid) == Some(1)).await;
-        nodes.pass(120_000);
+        nodes.advance(120_000);
         // A new agent triggers a batch, which includes all due reports.
-        let mut other = Speaker::new(nodes.node(1), 2, 12);
-        other.introduce().await;
+        let mut other = TestAgent::new(nodes.node(1), 2, 12);
+        other.send_description().await;
         until(|| nodes.owner(other.uid) == Some(1)).await;
         let view = nodes.consensus.view();
         let record = view.fleet.agent_record(first.uid).expect("a record");
@@ -220,19 +220,19 @@ fn pending_reports_are_dropped_when_the_session_moves() {
 #[test]
 fn without_renewals_nothing_is_offered_and_everything_is_acknowledged() {
     run(async {
-        let nodes = Nodes::start(2).await;
-        let mut speaker = Speaker::new(nodes.node(2), 1, 10);
-        speaker.arrive().await;
+        let nodes = TestNodes::start(2).await;
+        let mut client = TestAgent::new(nodes.node(2), 1, 10);
+        client.connect().await;
         nodes.cut_off(2).await;
-        nodes.pass(9_500);
+        nodes.advance(9_500);
         assert!(!nodes.node(2).may_act());
         assert!(nodes.node(1).liveness.epoch().0 > 0);
-        let reply = speaker.beat().await;
-        assert_eq!(&reply.instance_uid[..], speaker.uid.as_bytes());
-        assert_eq!(nodes.owner(speaker.uid), Some(2), "nothing was given up");
+        let reply = client.heartbeat().await;
+        assert_eq!(&reply.instance_uid[..], client.uid.as_bytes());
+        assert_eq!(nodes.owner(client.uid), Some(2), "nothing was given up");
         let restart = Proposal::CreateDispatch(CreateDispatch {
             action: Action::Restart,
-            target: Target::Agent(speaker.uid),
+            target: Target::Agent(client.uid),
             requires: 0,
             expires_in_ms: 600_000,
         });
@@ -242,10 +242,10 @@ fn without_renewals_nothing_is_offered_and_everything_is_acknowledged() {
         };
         let state = || {
             let view = nodes.consensus.view();
-            let delivery = view.fleet.delivery(dispatch.id, speaker.uid);
+            let delivery = view.fleet.delivery(dispatch.id, client.uid);
             delivery.map(|delivery| delivery.state.clone())
         };
-        hand_over(nodes.node(2), speaker.uid).await;
+        hand_over(nodes.node(2), client.uid).await;
         assert_eq!(state(), Some(DeliveryState::Queued));
         nodes.reconnect(2);
         until(|| nodes.node(2).may_act()).await;
@@ -265,66 +265,66 @@ fn without_renewals_nothing_is_offered_and_everything_is_acknowledged() {
 #[test]
 fn forgotten_agent_is_detached() {
     run(async {
-        let nodes = Nodes::start(1).await;
-        let mut speaker = Speaker::new(nodes.node(1), 1, 10);
-        speaker.arrive().await;
-        let fence = nodes.session(speaker.uid).map(|session| session.fence);
+        let nodes = TestNodes::start(1).await;
+        let mut client = TestAgent::new(nodes.node(1), 1, 10);
+        client.connect().await;
+        let fence = nodes.session(client.uid).map(|session| session.fence);
         let forget = Proposal::ForgetAgent {
-            agent: speaker.uid,
+            agent: client.uid,
             fence,
         };
         nodes.propose(forget.asked("".into())).await;
-        until(|| speaker.is_called(Call::Detached(speaker.uid))).await;
+        until(|| client.was_woken(Wakeup::Detached(client.uid))).await;
     });
 }
 
 #[test]
 fn reports_ignored_before_the_grant_are_requested_again() {
     run(async {
-        let nodes = Nodes::start(2).await;
-        let mut first = Speaker::new(nodes.node(1), 1, 10);
-        first.introduce().await;
+        let nodes = TestNodes::start(2).await;
+        let mut first = TestAgent::new(nodes.node(1), 1, 10);
+        first.send_description().await;
         until(|| nodes.owner(first.uid) == Some(1)).await;
         let server = nodes.node(2);
         // Simulate a recent takeover, so that node 2 delays its claim.
         let later_ms = server.clock.boot_ms() + 600_000;
-        server.takeovers.took(first.uid, NodeId(3), later_ms);
-        let mut second = first.again(server, 20);
-        second.introduce().await;
+        server.takeovers.record(first.uid, NodeId(3), later_ms);
+        let mut second = first.reconnect_to(server, 20);
+        second.send_description().await;
         until(|| server.batches.is_idle()).await;
-        let reply = second.introduce().await;
+        let reply = second.send_description().await;
         assert_eq!(reply.flags & 1, 0, "the agent has just sent its full state");
         second.report_health("sent too early").await;
         until(|| server.batches.is_idle()).await;
         assert_eq!(nodes.owner(first.uid), Some(1));
-        let reply = second.beat().await;
+        let reply = second.heartbeat().await;
         assert_eq!(reply.flags & 1, 1, "the fleet ignored the report");
     });
 }
 
-fn health(nodes: &Nodes, speaker: &Speaker) -> Option<String> {
+fn health(nodes: &TestNodes, client: &TestAgent) -> Option<String> {
     let view = nodes.consensus.view();
-    let record = view.fleet.agent_record(speaker.uid)?;
+    let record = view.fleet.agent_record(client.uid)?;
     record.health.as_ref().map(|h| h.status.to_string())
 }
 
 #[test]
 fn late_grant_drops_reports_from_a_closed_connection() {
     run(async {
-        let nodes = Nodes::start(2).await;
-        let mut agent_there = Speaker::new(nodes.node(1), 1, 10);
-        agent_there.introduce().await;
+        let nodes = TestNodes::start(2).await;
+        let mut agent_there = TestAgent::new(nodes.node(1), 1, 10);
+        agent_there.send_description().await;
         until(|| nodes.owner(agent_there.uid) == Some(1)).await;
         // The first message is read late, and the claim is slow.
         let slow = nodes.node(2);
-        slow.batches.hold_back(true);
-        let mut dead = agent_there.again(slow, 20);
+        slow.batches.set_paused(true);
+        let mut dead = agent_there.reconnect_to(slow, 20);
         dead.report_health("old").await;
         let there = agent(slow, &dead);
-        slow.leave(&there, dead.caller.connection, ReleaseReason::Lost);
+        slow.leave(&there, dead.source.connection, ReleaseReason::Lost);
         agent_there.report_health("new").await;
         until(|| health(&nodes, &dead).as_deref() == Some("new")).await;
-        slow.batches.hold_back(false);
+        slow.batches.set_paused(false);
         until(|| there.with(|state| !state.claiming)).await;
         until(|| nodes.session(dead.uid).is_none()).await;
         assert_eq!(health(&nodes, &dead).as_deref(), Some("new"));
@@ -334,70 +334,70 @@ fn late_grant_drops_reports_from_a_closed_connection() {
 #[test]
 fn next_owner_requests_full_state_after_reports_were_dropped() {
     run(async {
-        let nodes = Nodes::start(3).await;
-        let mut speaker = Speaker::new(nodes.node(1), 1, 10);
-        speaker.introduce().await;
+        let nodes = TestNodes::start(3).await;
+        let mut client = TestAgent::new(nodes.node(1), 1, 10);
+        client.send_description().await;
         nodes.node(1).leave(
-            &agent(nodes.node(1), &speaker),
-            speaker.caller.connection,
+            &agent(nodes.node(1), &client),
+            client.source.connection,
             ReleaseReason::Lost,
         );
-        until(|| nodes.session(speaker.uid).is_none()).await;
+        until(|| nodes.session(client.uid).is_none()).await;
         let slow = nodes.node(2);
-        slow.batches.hold_back(true);
-        let mut speaker = speaker.again(slow, 20);
-        speaker.report_health("dropped").await;
-        let there = agent(slow, &speaker);
-        slow.leave(&there, speaker.caller.connection, ReleaseReason::Lost);
-        slow.batches.hold_back(false);
+        slow.batches.set_paused(true);
+        let mut client = client.reconnect_to(slow, 20);
+        client.report_health("dropped").await;
+        let there = agent(slow, &client);
+        slow.leave(&there, client.source.connection, ReleaseReason::Lost);
+        slow.batches.set_paused(false);
         until(|| there.with(|state| !state.claiming)).await;
-        until(|| nodes.session(speaker.uid).is_none()).await;
-        let mut speaker = speaker.again(nodes.node(3), 30);
-        let reply = speaker.beat().await;
+        until(|| nodes.session(client.uid).is_none()).await;
+        let mut client = client.reconnect_to(nodes.node(3), 30);
+        let reply = client.heartbeat().await;
         assert_eq!(reply.flags & 1, 1, "it is asked for everything");
-        assert_eq!(health(&nodes, &speaker), None);
+        assert_eq!(health(&nodes, &client), None);
     });
 }
 
 #[test]
 fn held_reports_are_committed_after_a_late_grant() {
     run(async {
-        let nodes = Nodes::start(1).await;
+        let nodes = TestNodes::start(1).await;
         let slow = nodes.node(1);
-        slow.batches.hold_back(true);
-        let mut speaker = Speaker::new(slow, 1, 10);
-        speaker.introduce().await;
-        speaker.report_health("early").await;
-        slow.batches.hold_back(false);
-        until(|| health(&nodes, &speaker).as_deref() == Some("early")).await;
+        slow.batches.set_paused(true);
+        let mut client = TestAgent::new(slow, 1, 10);
+        client.send_description().await;
+        client.report_health("early").await;
+        slow.batches.set_paused(false);
+        until(|| health(&nodes, &client).as_deref() == Some("early")).await;
     });
 }
 
 #[test]
 fn reports_dropped_when_an_earlier_session_moves_are_requested_again() {
     run(async {
-        let nodes = Nodes::start(2).await;
+        let nodes = TestNodes::start(2).await;
         let slow = nodes.node(1);
-        let mut speaker = Speaker::new(slow, 1, 10);
-        speaker.introduce().await;
-        until(|| nodes.owner(speaker.uid) == Some(1)).await;
-        slow.batches.hold_back(true);
-        let here = agent(slow, &speaker);
-        slow.leave(&here, speaker.caller.connection, ReleaseReason::Lost);
-        let mut back = speaker.again(slow, 11);
+        let mut client = TestAgent::new(slow, 1, 10);
+        client.send_description().await;
+        until(|| nodes.owner(client.uid) == Some(1)).await;
+        slow.batches.set_paused(true);
+        let here = agent(slow, &client);
+        slow.leave(&here, client.source.connection, ReleaseReason::Lost);
+        let mut back = client.reconnect_to(slow, 11);
         back.report_health("back").await;
         // Another node takes the session before the release is committed.
-        let mut passing = speaker.again(nodes.node(2), 20);
-        passing.introduce().await;
-        until(|| nodes.owner(speaker.uid) == Some(2)).await;
+        let mut passing = client.reconnect_to(nodes.node(2), 20);
+        passing.send_description().await;
+        until(|| nodes.owner(client.uid) == Some(2)).await;
         until(|| here.with(|state| state.session.complete_to().is_none())).await;
         let there = agent(nodes.node(2), &passing);
-        let connection = passing.caller.connection;
+        let connection = passing.source.connection;
         nodes.node(2).leave(&there, connection, ReleaseReason::Lost);
-        until(|| nodes.session(speaker.uid).is_none()).await;
-        slow.batches.hold_back(false);
-        until(|| nodes.owner(speaker.uid) == Some(1)).await;
-        let reply = back.beat().await;
+        until(|| nodes.session(client.uid).is_none()).await;
+        slow.batches.set_paused(false);
+        until(|| nodes.owner(client.uid) == Some(1)).await;
+        let reply = back.heartbeat().await;
         assert_eq!(reply.flags & 1, 1, "it is asked for everything");
     });
 }

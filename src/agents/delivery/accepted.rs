@@ -17,9 +17,9 @@ const ACCEPTED_MAX: usize = 4_096;
 
 /// By dispatch, the last agent that was counted.
 #[derive(Debug, Default)]
-pub struct Accepted(Mutex<BTreeMap<DispatchId, Option<InstanceUid>>>);
+pub struct AcceptedDispatches(Mutex<BTreeMap<DispatchId, Option<InstanceUid>>>);
 
-impl Accepted {
+impl AcceptedDispatches {
     /// Starts tracking a dispatch that this node accepted.
     pub fn add(&self, dispatch: DispatchId) {
         let mut accepted = self.0.lock();
@@ -41,7 +41,7 @@ pub(super) fn count(server: &AgentServer) {
             }
             let record = view.fleet.agent_record(delivery.agent);
             let session = record.and_then(|record| view.fleet.valid_session(record));
-            dispatches::accepted(session.map(|session| session.node), server.author.node);
+            dispatches::accepted(session.map(|session| session.node), server.proposer.node);
         }
         let record = view.fleet.dispatch(*dispatch);
         record.is_some_and(|record| matches!(record.state, DispatchState::Expanding { .. }))

@@ -5,13 +5,13 @@
 //! configuration push is marked afterwards (at least once).
 
 pub mod accepted;
+mod in_doubt;
 mod restarts;
-mod unsure;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use ampora_proto::session::{Event, Refused, Token, still_unhealthy};
+use ampora_proto::session::{InstructionError, InstructionId, SessionEvent, still_unhealthy};
 use ampora_proto::wire;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::{DispatchId, Fence, InstanceUid};
@@ -24,12 +24,12 @@ use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 use super::agent::Agent;
-use super::changes::Agents;
+use super::changes::AgentSet;
 use super::server::AgentServer;
 use crate::cluster::origin;
 use crate::telemetry::names;
 
-use unsure::{Found, Unsure};
+use in_doubt::{InDoubt, MarkStatus};
 
 /// The maximum number of marks per log entry.
 pub(crate) const MARKS_MAX: usize = 256;
@@ -39,16 +39,16 @@ const MARKS_PERIOD: Duration = Duration::from_secs(1);
 
 /// Delivery outcomes that are not committed yet. Each sent delivery adds at most one.
 #[derive(Debug, Default)]
-pub struct Evidence {
+pub struct PendingMarks {
     marks: Mutex<Vec<Mark>>,
     wake: Notify,
     /// Deliveries whose `Sent` mark may or may not have been committed.
-    unsure: Unsure,
+    in_doubt: InDoubt,
 }
 
-impl Evidence {
+impl PendingMarks {
     /// Queues a mark for each session event that ends a delivery.
-    pub fn conclude(&self, agent: InstanceUid, events: Vec<Event>) {
+    pub fn conclude(&self, agent: InstanceUid, events: Vec<SessionEvent>) {
         let marks: Vec<_> = events
             .into_iter()
             .filter_map(|event| mark_of(agent, event))
@@ -73,29 +73,32 @@ impl Evidence {
 impl AgentServer {
     /// Turns session events into marks. If this node no longer owns the agent, the outcome of a
     /// push is read from the fleet.
-    pub fn conclude(&self, agent: &Agent, events: Vec<Event>) {
+    pub fn conclude(&self, agent: &Agent, events: Vec<SessionEvent>) {
         let events = self.explain_restarts(agent.uid, events);
         if events.is_empty() {
             return;
         }
         let is_owned = agent.with(|state| state.fence.is_some());
         if is_owned {
-            self.evidence.conclude(agent.uid, events);
+            self.pending_marks.conclude(agent.uid, events);
             return;
         }
         let view = self.consensus.view();
         let (pushes, rest) = events.into_iter().partition(|event| {
-            matches!(event, Event::PushSucceeded(_) | Event::PushUnconfirmed(_))
+            matches!(
+                event,
+                SessionEvent::PushSucceeded(_) | SessionEvent::PushUnconfirmed(_)
+            )
         });
-        self.evidence.conclude(agent.uid, rest);
-        let pushes: Vec<Event> = pushes;
+        self.pending_marks.conclude(agent.uid, rest);
+        let pushes: Vec<SessionEvent> = pushes;
         for mark in pushes
             .into_iter()
             .filter_map(|event| mark_of(agent.uid, event))
         {
             let delivery = view.fleet.delivery(mark.dispatch, agent.uid);
-            let to = delivery.map(|delivery| verdict(&view.fleet, delivery));
-            self.evidence.add(Mark {
+            let to = delivery.map(|delivery| infer_outcome(&view.fleet, delivery));
+            self.pending_marks.add(Mark {
                 to: to.unwrap_or(mark.to),
                 ..mark
             });
@@ -105,12 +108,18 @@ impl AgentServer {
 
 impl AgentServer {
     /// Fails timed-out restarts with an explanation, and returns all other events.
-    fn explain_restarts(&self, agent: InstanceUid, mut events: Vec<Event>) -> Vec<Event> {
-        for event in events.extract_if(.., |event| matches!(event, Event::RestartTimedOut(_))) {
+    fn explain_restarts(
+        &self,
+        agent: InstanceUid,
+        mut events: Vec<SessionEvent>,
+    ) -> Vec<SessionEvent> {
+        for event in events.extract_if(.., |event| {
+            matches!(event, SessionEvent::RestartTimedOut(_))
+        }) {
             let view = self.consensus.view();
             let error = restarts::error(&view.fleet, agent, self.clock.wall_ms());
             if let Some(mark) = mark_of(agent, event) {
-                self.evidence.add(Mark {
+                self.pending_marks.add(Mark {
                     to: MarkTo::Failed(error),
                     ..mark
                 });
@@ -120,22 +129,28 @@ impl AgentServer {
     }
 }
 
-fn mark_of(agent: InstanceUid, event: Event) -> Option<Mark> {
+fn mark_of(agent: InstanceUid, event: SessionEvent) -> Option<Mark> {
     let (token, to) = match event {
-        Event::RestartConfirmed(token)
-        | Event::PushSucceeded(token)
-        | Event::MessageWritten(token) => (token, MarkTo::Succeeded),
-        Event::MessageLost(token) => (token, MarkTo::Failed(DeliveryError::OutcomeUnknown)),
-        Event::RestartTimedOut(token)
-        | Event::RestartUnconfirmed(token)
-        | Event::PushUnconfirmed(token) => (token, MarkTo::Failed(DeliveryError::Unconfirmed)),
-        Event::PushFailed(token, text) => {
+        SessionEvent::RestartConfirmed(token)
+        | SessionEvent::PushSucceeded(token)
+        | SessionEvent::MessageWritten(token) => (token, MarkTo::Succeeded),
+        SessionEvent::MessageLost(token) => (token, MarkTo::Failed(DeliveryError::OutcomeUnknown)),
+        SessionEvent::RestartTimedOut(token)
+        | SessionEvent::RestartUnconfirmed(token)
+        | SessionEvent::PushUnconfirmed(token) => {
+            (token, MarkTo::Failed(DeliveryError::Unconfirmed))
+        }
+        SessionEvent::PushFailed(token, text) => {
             let text = super::convert::clip(&text);
             (token, MarkTo::Failed(DeliveryError::AgentFailed(text)))
         }
-        Event::PushUnassigned(token) => (token, MarkTo::Failed(DeliveryError::NothingAssigned)),
-        Event::Unsupported(token) => (token, MarkTo::Failed(DeliveryError::LacksCapability)),
-        Event::GapSeen | Event::FullStateRequested | Event::ComponentsRequested => return None,
+        SessionEvent::PushUnassigned(token) => {
+            (token, MarkTo::Failed(DeliveryError::NothingAssigned))
+        }
+        SessionEvent::Unsupported(token) => (token, MarkTo::Failed(DeliveryError::LacksCapability)),
+        SessionEvent::GapSeen
+        | SessionEvent::FullStateRequested
+        | SessionEvent::ComponentsRequested => return None,
     };
     Some(Mark {
         dispatch: DispatchId(token.0),
@@ -145,24 +160,24 @@ fn mark_of(agent: InstanceUid, event: Event) -> Option<Mark> {
 }
 
 /// The error of a delivery that a session refused.
-fn refused(refused: &Refused) -> DeliveryError {
+fn refused(refused: &InstructionError) -> DeliveryError {
     match refused {
-        Refused::Unsupported => DeliveryError::LacksCapability,
-        Refused::NothingDesired => DeliveryError::NothingAssigned,
-        Refused::MailboxFull => DeliveryError::MailboxFull,
+        InstructionError::Unsupported => DeliveryError::LacksCapability,
+        InstructionError::NothingDesired => DeliveryError::NothingAssigned,
+        InstructionError::MailboxFull => DeliveryError::MailboxFull,
     }
 }
 
 /// Runs until `stop`: hands deliveries over as the fleet changes.
 pub async fn drive_deliveries(server: Arc<AgentServer>, stop: CancellationToken) {
     loop {
-        let is_unsure = !server.evidence.unsure.is_empty();
+        let is_in_doubt = !server.pending_marks.in_doubt.is_empty();
         let (agents, dispatches) = tokio::select! {
             taken = server.changes.next_deliveries() => taken,
-            () = tokio::time::sleep(MARKS_PERIOD), if is_unsure => {
-                unsure::leave_to_others(&server);
-                let again = server.evidence.unsure.all().into_iter();
-                (Agents::Named(again.map(|(uid, _)| uid).collect()), false)
+            () = tokio::time::sleep(MARKS_PERIOD), if is_in_doubt => {
+                in_doubt::resolve_departed(&server);
+                let again = server.pending_marks.in_doubt.all().into_iter();
+                (AgentSet::Named(again.map(|(uid, _)| uid).collect()), false)
             }
             () = stop.cancelled() => return,
         };
@@ -170,8 +185,8 @@ pub async fn drive_deliveries(server: Arc<AgentServer>, stop: CancellationToken)
             accepted::count(&server);
         }
         let uids = match agents {
-            Agents::Named(uids) => uids.into_iter().collect(),
-            Agents::All => server.registry.uids(),
+            AgentSet::Named(uids) => uids.into_iter().collect(),
+            AgentSet::All => server.registry.uids(),
         };
         for uid in uids {
             if server.registry.transport(uid) == Some(Transport::WebSocket) {
@@ -187,14 +202,14 @@ pub async fn drive_marks(server: Arc<AgentServer>, stop: CancellationToken) {
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         tokio::select! {
-            () = server.evidence.wake.notified() => {}
+            () = server.pending_marks.wake.notified() => {}
             // Retry marks that could not be committed.
             _ = tick.tick() => {}
             () = stop.cancelled() => return,
         }
         while server.may_act() {
             let marks: Vec<_> = {
-                let mut marks = server.evidence.marks.lock();
+                let mut marks = server.pending_marks.marks.lock();
                 let count = marks.len().min(MARKS_MAX);
                 marks.drain(..count).collect()
             };
@@ -202,7 +217,7 @@ pub async fn drive_marks(server: Arc<AgentServer>, stop: CancellationToken) {
                 break;
             }
             if propose_marks(&server, marks.clone()).await.is_none() {
-                server.evidence.marks.lock().extend(marks);
+                server.pending_marks.marks.lock().extend(marks);
                 break;
             }
         }
@@ -211,9 +226,9 @@ pub async fn drive_marks(server: Arc<AgentServer>, stop: CancellationToken) {
 
 /// Whether deliveries wait for this agent.
 pub fn is_waiting(server: &AgentServer, uid: InstanceUid) -> bool {
-    let is_unsure =
-        !server.evidence.unsure.is_empty() && !server.evidence.unsure.of(uid).is_empty();
-    is_unsure
+    let is_in_doubt = !server.pending_marks.in_doubt.is_empty()
+        && !server.pending_marks.in_doubt.of(uid).is_empty();
+    is_in_doubt
         || server
             .consensus
             .view()
@@ -231,7 +246,7 @@ pub async fn hand_over(server: &AgentServer, uid: InstanceUid) {
         return;
     };
     let view = server.consensus.view();
-    let mut waiting: Vec<_> = server.evidence.unsure.of(uid);
+    let mut waiting: Vec<_> = server.pending_marks.in_doubt.of(uid);
     waiting.extend(view.fleet.queued_for(uid));
     // Deliver in creation order, without duplicates.
     waiting.sort_unstable();
@@ -241,20 +256,20 @@ pub async fn hand_over(server: &AgentServer, uid: InstanceUid) {
             return;
         };
         let Some(action) = view.fleet.dispatch(dispatch).map(|d| d.action.clone()) else {
-            server.evidence.unsure.forget(uid, dispatch);
+            server.pending_marks.in_doubt.forget(uid, dispatch);
             continue;
         };
         match action {
             Action::Restart => {
                 if mutants::is_active(Mutant::RestartBeforeMark) {
-                    if agent.restart(Token(dispatch.0)).is_ok() {
+                    if agent.restart(InstructionId(dispatch.0)).is_ok() {
                         let _ = mark_sent(server, dispatch, uid, fence, None).await;
                     }
                     continue;
                 }
                 if may_write(server, dispatch, uid, fence).await {
                     sent_age(server, dispatch);
-                    if let Err(why) = agent.restart(Token(dispatch.0)) {
+                    if let Err(why) = agent.restart(InstructionId(dispatch.0)) {
                         fail(server, dispatch, uid, refused(&why));
                     }
                 }
@@ -266,7 +281,7 @@ pub async fn hand_over(server: &AgentServer, uid: InstanceUid) {
                 data,
             } => {
                 // Later deliveries wait too, to preserve the order.
-                if !agent.has_room_for_message() {
+                if !agent.can_queue_message() {
                     return;
                 }
                 if may_write(server, dispatch, uid, fence).await {
@@ -276,7 +291,7 @@ pub async fn hand_over(server: &AgentServer, uid: InstanceUid) {
                         r#type: message_type.to_string(),
                         data: data.into(),
                     };
-                    if let Err(why) = agent.custom_message(Token(dispatch.0), message) {
+                    if let Err(why) = agent.custom_message(InstructionId(dispatch.0), message) {
                         fail(server, dispatch, uid, refused(&why));
                     }
                 }
@@ -293,14 +308,14 @@ async fn may_write(
     uid: InstanceUid,
     fence: Fence,
 ) -> bool {
-    let Some(asking) = server.evidence.unsure.ask(uid, dispatch) else {
+    let Some(attempt) = server.pending_marks.in_doubt.begin(uid, dispatch) else {
         return false;
     };
-    let was_queued = unsure::look(server, dispatch, uid, Some(fence)) == Found::Queued;
+    let was_queued = in_doubt::check(server, dispatch, uid, Some(fence)) == MarkStatus::Queued;
     if was_queued {
         match mark_sent(server, dispatch, uid, fence, None).await {
             Some(true) => {
-                asking.answered();
+                attempt.answered();
                 return true;
             }
             // If the proposal reached the leader twice, this is the outcome of the duplicate.
@@ -309,8 +324,8 @@ async fn may_write(
         }
     }
     // A mark from this attempt, or from an earlier one in doubt, has not been followed by a write.
-    let is_unwritten = asking.answered() || was_queued;
-    is_unwritten && unsure::look(server, dispatch, uid, Some(fence)) == Found::Ours
+    let is_unwritten = attempt.answered() || was_queued;
+    is_unwritten && in_doubt::check(server, dispatch, uid, Some(fence)) == MarkStatus::SentHere
 }
 
 async fn push(
@@ -321,12 +336,12 @@ async fn push(
     fence: Fence,
 ) {
     let uid = agent.uid;
-    let Some(asking) = server.evidence.unsure.ask(uid, dispatch) else {
+    let Some(attempt) = server.pending_marks.in_doubt.begin(uid, dispatch) else {
         return;
     };
-    if asking.again && unsure::look(server, dispatch, uid, Some(fence)) != Found::Queued {
+    if attempt.again && in_doubt::check(server, dispatch, uid, Some(fence)) != MarkStatus::Queued {
         // Already pushed and marked; the session is waiting for the agent's status.
-        asking.answered();
+        attempt.answered();
         return;
     }
     let desired = fleet
@@ -334,10 +349,10 @@ async fn push(
         .and_then(|record| fleet.desired(record).version);
     let Some(version) = desired else {
         fail(server, dispatch, uid, DeliveryError::NothingAssigned);
-        asking.answered();
+        attempt.answered();
         return;
     };
-    match agent.push_config(Token(dispatch.0)) {
+    match agent.push_config(InstructionId(dispatch.0)) {
         // A crash between the write and the mark repeats the push.
         Ok(()) => {
             let taken = mark_sent(server, dispatch, uid, fence, Some(version.hash)).await;
@@ -345,18 +360,18 @@ async fn push(
                 sent_age(server, dispatch);
             }
             if taken.is_some() {
-                asking.answered();
+                attempt.answered();
             }
         }
         Err(why) => {
             fail(server, dispatch, uid, refused(&why));
-            asking.answered();
+            attempt.answered();
         }
     }
 }
 
 fn fail(server: &AgentServer, dispatch: DispatchId, agent: InstanceUid, error: DeliveryError) {
-    server.evidence.add(Mark {
+    server.pending_marks.add(Mark {
         dispatch,
         agent,
         to: MarkTo::Failed(error),
@@ -392,11 +407,11 @@ fn sent_age(server: &AgentServer, dispatch: DispatchId) {
 async fn propose_marks(server: &AgentServer, marks: Vec<Mark>) -> Option<Vec<u16>> {
     let epoch = server.liveness.epoch();
     let proposal = Proposal::MarkDeliveries(MarkDeliveries {
-        node: server.author.node,
+        node: server.proposer.node,
         epoch,
         marks,
     });
-    let origin = origin::of_node(server.author.node);
+    let origin = origin::of_node(server.proposer.node);
     match server.consensus.propose(origin, proposal).await {
         Ok(committed) => {
             let outcome = committed.outcome;
@@ -405,7 +420,7 @@ async fn propose_marks(server: &AgentServer, marks: Vec<Mark>) -> Option<Vec<u16
             }
             if let Outcome::Rejected(Rejection::Fenced(_)) = outcome {
                 // The marks can be proposed again in the next epoch.
-                server.liveness.doubt(epoch);
+                server.liveness.recheck(epoch);
                 return None;
             }
             tracing::error!(?outcome, "delivery marks were rejected");
@@ -419,7 +434,7 @@ async fn propose_marks(server: &AgentServer, marks: Vec<Mark>) -> Option<Vec<u16
 }
 
 /// Returns the final state of a sent delivery, as far as the fleet shows it.
-pub(crate) fn verdict(fleet: &Fleet, delivery: &Delivery) -> MarkTo {
+pub(crate) fn infer_outcome(fleet: &Fleet, delivery: &Delivery) -> MarkTo {
     let Some(hash) = delivery.sent_hash else {
         return MarkTo::Failed(DeliveryError::OutcomeUnknown);
     };

@@ -7,26 +7,26 @@ use ampora_proto::wire;
 use prost::Message as _;
 
 use super::*;
-use crate::agents::connection::Door;
-use crate::agents::testing::{Nodes, run, until};
+use crate::agents::connection::AgentEndpoint;
+use crate::agents::testing::{TestNodes, run, until};
 use crate::agents::timers::release_silent_polls;
-use crate::opamp::{Agents, Transport as By};
+use crate::opamp::{AgentHandler, Transport as By};
 
 /// An in-memory link to another node.
-struct Way {
+struct TestLink {
     to: Arc<AgentServer>,
     open: AtomicBool,
     hops: AtomicU64,
 }
 
-impl Elsewhere for Way {
+impl RemoteNodes for TestLink {
     fn exchange(
         &self,
         node: NodeId,
         exchange: Exchange,
         _: Duration,
     ) -> BoxFuture<'_, io::Result<Exchanged>> {
-        assert_eq!(node, self.to.author.node);
+        assert_eq!(node, self.to.proposer.node);
         self.hops.fetch_add(1, Ordering::Relaxed);
         Box::pin(async move {
             if self.open.load(Ordering::Relaxed) {
@@ -64,14 +64,14 @@ impl Poller {
         if self.sequence == 0 {
             message.agent_description = Some(wire::AgentDescription::default());
         }
-        let peer = Peer {
+        let peer = ClientInfo {
             client: IpAddr::V4(Ipv4Addr::LOCALHOST),
             transport: By::Http,
             connection: 1,
             token: None,
         };
-        let door = Door::new(server.clone());
-        let polled = door.poll(peer, message.encode_to_vec().into());
+        let endpoint = AgentEndpoint::new(server.clone());
+        let polled = endpoint.poll(peer, message.encode_to_vec().into());
         let answer = polled.await.ok()?;
         self.sequence += 1;
         Some(wire::ServerToAgent::decode(answer.bytes).expect("a reply"))
@@ -79,15 +79,15 @@ impl Poller {
 }
 
 /// Links two nodes in both directions.
-fn joined(nodes: &Nodes) -> [Arc<Way>; 2] {
+fn joined(nodes: &TestNodes) -> [Arc<TestLink>; 2] {
     [(1, 2), (2, 1)].map(|(from, to)| {
-        let way = Arc::new(Way {
+        let link = Arc::new(TestLink {
             to: nodes.node(to).clone(),
             open: AtomicBool::new(true),
             hops: AtomicU64::new(0),
         });
-        assert!(nodes.node(from).elsewhere.set(way.clone()).is_ok());
-        way
+        assert!(nodes.node(from).remote_nodes.set(link.clone()).is_ok());
+        link
     })
 }
 
@@ -102,7 +102,7 @@ fn poller() -> Poller {
 #[test]
 fn polls_to_either_node_are_one_session() {
     run(async {
-        let nodes = Nodes::start(2).await;
+        let nodes = TestNodes::start(2).await;
         let [there, _back] = joined(&nodes);
         let mut agent = poller();
         for turn in 0..20 {
@@ -120,7 +120,7 @@ fn polls_to_either_node_are_one_session() {
 #[test]
 fn poll_that_races_with_the_first_claim_joins_its_session() {
     run(async {
-        let nodes = Nodes::start(2).await;
+        let nodes = TestNodes::start(2).await;
         let [there, _back] = joined(&nodes);
         for number in 0..5 {
             let uid = InstanceUid::from_u128(poller().uid.as_u128() + number);
@@ -142,13 +142,13 @@ fn poll_that_races_with_the_first_claim_joins_its_session() {
 #[test]
 fn an_owner_that_does_not_answer_loses_the_session_once_in_a_minute() {
     run(async {
-        let nodes = Nodes::start(2).await;
-        let ways = joined(&nodes);
+        let nodes = TestNodes::start(2).await;
+        let links = joined(&nodes);
         let mut agent = poller();
         assert!(agent.poll(nodes.node(2)).await.is_some());
         until(|| nodes.owner(agent.uid) == Some(2)).await;
-        for way in &ways {
-            way.open.store(false, Ordering::Relaxed);
+        for link in &links {
+            link.open.store(false, Ordering::Relaxed);
         }
         assert!(agent.poll(nodes.node(1)).await.is_some());
         until(|| nodes.owner(agent.uid) == Some(1)).await;
@@ -164,7 +164,7 @@ fn an_owner_that_does_not_answer_loses_the_session_once_in_a_minute() {
             "the agent is told to retry"
         );
         assert_eq!(nodes.owner(agent.uid), Some(2));
-        nodes.pass(60_000);
+        nodes.advance(60_000);
         assert!(agent.poll(left).await.is_some());
         until(|| nodes.owner(agent.uid) == Some(1)).await;
     });
@@ -173,7 +173,7 @@ fn an_owner_that_does_not_answer_loses_the_session_once_in_a_minute() {
 #[test]
 fn forwarded_poll_is_never_forwarded_again() {
     run(async {
-        let nodes = Nodes::start(1).await;
+        let nodes = TestNodes::start(1).await;
         let exchange = Exchange {
             client: IpAddr::V4(Ipv4Addr::LOCALHOST),
             token: None,
@@ -200,14 +200,14 @@ fn forwarded_poll_is_never_forwarded_again() {
 #[test]
 fn agent_that_polls_every_ten_minutes_times_out_only_once() {
     run(async {
-        let nodes = Nodes::start(1).await;
+        let nodes = TestNodes::start(1).await;
         let server = nodes.node(1);
         let mut agent = poller();
         for turn in 0..4 {
             until(|| server.may_act()).await;
             assert!(agent.poll(server).await.is_some());
             until(|| nodes.owner(agent.uid) == Some(1)).await;
-            nodes.pass(600_000);
+            nodes.advance(600_000);
             release_silent_polls(server);
             let presence = server.presence(agent.uid);
             let is_there =
@@ -218,7 +218,7 @@ fn agent_that_polls_every_ten_minutes_times_out_only_once() {
             }
         }
         // Any agent times out after three of its intervals.
-        nodes.pass(1_300_000);
+        nodes.advance(1_300_000);
         release_silent_polls(server);
         until(|| nodes.owner(agent.uid).is_none()).await;
     });

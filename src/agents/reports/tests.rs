@@ -40,7 +40,7 @@ fn health(healthy: bool, error: &str) -> Health {
     }
 }
 
-fn says(health: Health) -> AgentUpdate {
+fn health_update(health: Health) -> AgentUpdate {
     AgentUpdate {
         health: Some(health),
         ..AgentUpdate::default()
@@ -60,11 +60,11 @@ fn status(status: ConfigStatus) -> AgentUpdate {
 
 #[test]
 fn first_change_is_immediate_and_the_next_waits_five_seconds() {
-    let (mut reports, record) = (Reports::default(), record());
-    reports.add(UID, says(health(false, "a")), Some(&record), 1_000);
+    let (mut reports, record) = (PendingReports::default(), record());
+    reports.add(UID, health_update(health(false, "a")), Some(&record), 1_000);
     assert!(reports.next_due(1_000).is_some());
-    reports.add(UID, says(health(false, "b")), Some(&record), 2_000);
-    reports.add(UID, says(health(false, "c")), Some(&record), 3_000);
+    reports.add(UID, health_update(health(false, "b")), Some(&record), 2_000);
+    reports.add(UID, health_update(health(false, "c")), Some(&record), 3_000);
     assert_eq!(reports.next_due_ms(), Some(6_000));
     assert!(reports.next_due(5_999).is_none());
     let (_, update) = reports.next_due(6_000).expect("due");
@@ -78,20 +78,20 @@ fn first_change_is_immediate_and_the_next_waits_five_seconds() {
 
 #[test]
 fn turning_unhealthy_is_immediate_and_recovery_is_throttled() {
-    let (mut reports, record) = (Reports::default(), record());
+    let (mut reports, record) = (PendingReports::default(), record());
     reports.add(UID, status(ConfigStatus::Applied), Some(&record), 0);
     assert!(reports.next_due(0).is_some());
-    reports.add(UID, says(health(false, "")), Some(&record), 1);
+    reports.add(UID, health_update(health(false, "")), Some(&record), 1);
     assert!(reports.next_due(1).is_some(), "whatever is in flight");
-    reports.add(UID, says(health(true, "")), Some(&record), 2);
+    reports.add(UID, health_update(health(true, "")), Some(&record), 2);
     assert_eq!(reports.next_due_ms(), Some(1 + DECIDING_INTERVAL_MS));
-    reports.add(UID, says(health(false, "")), Some(&record), 3);
+    reports.add(UID, health_update(health(false, "")), Some(&record), 3);
     assert_eq!(reports.next_due_ms(), Some(1 + DECIDING_INTERVAL_MS));
 }
 
 #[test]
 fn cleared_failure_is_proposed_again() {
-    let (mut reports, mut record) = (Reports::default(), record());
+    let (mut reports, mut record) = (PendingReports::default(), record());
     let failed = || AgentUpdate {
         config: Some(ConfigReport {
             hash: vec![1; 32],
@@ -112,17 +112,22 @@ fn cleared_failure_is_proposed_again() {
 
 #[test]
 fn text_changes_are_proposed_once_a_minute() {
-    let (mut reports, record) = (Reports::default(), record());
-    reports.add(UID, says(health(true, "a")), Some(&record), 0);
+    let (mut reports, record) = (PendingReports::default(), record());
+    reports.add(UID, health_update(health(true, "a")), Some(&record), 0);
     assert!(reports.next_due(0).is_some());
-    reports.landed(UID);
-    reports.add(UID, says(health(true, "pid 1")), Some(&record), 1_000);
+    reports.mark_committed(UID);
+    reports.add(
+        UID,
+        health_update(health(true, "pid 1")),
+        Some(&record),
+        1_000,
+    );
     assert_eq!(reports.next_due_ms(), Some(TEXT_INTERVAL_MS));
 }
 
 #[test]
 fn configuration_status_never_waits() {
-    let (mut reports, record) = (Reports::default(), record());
+    let (mut reports, record) = (PendingReports::default(), record());
     reports.add(UID, status(ConfigStatus::Applying), Some(&record), 0);
     assert!(reports.next_due(0).is_some());
     reports.add(UID, status(ConfigStatus::Applied), Some(&record), 1);
@@ -131,22 +136,22 @@ fn configuration_status_never_waits() {
 
 #[test]
 fn unchanged_state_is_not_proposed() {
-    let (mut reports, record) = (Reports::default(), record());
-    reports.add(UID, says(health(true, "")), Some(&record), 0);
+    let (mut reports, record) = (PendingReports::default(), record());
+    reports.add(UID, health_update(health(true, "")), Some(&record), 0);
     assert!(reports.next_due(u64::MAX).is_none());
 }
 
 #[test]
 fn change_reverted_while_pending_is_not_proposed() {
-    let (mut reports, record) = (Reports::default(), record());
-    reports.add(UID, says(health(false, "")), Some(&record), 0);
-    reports.add(UID, says(health(true, "")), Some(&record), 0);
+    let (mut reports, record) = (PendingReports::default(), record());
+    reports.add(UID, health_update(health(false, "")), Some(&record), 0);
+    reports.add(UID, health_update(health(true, "")), Some(&record), 0);
     assert!(reports.next_due(u64::MAX).is_none());
 }
 
 #[test]
 fn a_status_is_compared_with_what_is_in_flight() {
-    let (mut reports, record) = (Reports::default(), record());
+    let (mut reports, record) = (PendingReports::default(), record());
     let mut applied = record;
     applied.config.reported_hash = Some(vec![1]);
     applied.config.status = ConfigStatus::Applied;
@@ -158,44 +163,44 @@ fn a_status_is_compared_with_what_is_in_flight() {
         reports.next_due(1).is_some(),
         "must not be dropped as unchanged"
     );
-    reports.landed(UID);
-    reports.landed(UID);
+    reports.mark_committed(UID);
+    reports.mark_committed(UID);
     reports.add(UID, status(ConfigStatus::Applied), Some(&applied), 2);
     assert!(reports.next_due(u64::MAX).is_none());
 }
 
 #[test]
 fn failure_is_not_hidden_by_the_next_status() {
-    let (mut reports, record) = (Reports::default(), record());
-    for word in [
+    let (mut reports, record) = (PendingReports::default(), record());
+    for reported in [
         ConfigStatus::Applying,
         ConfigStatus::Failed,
         ConfigStatus::Applied,
     ] {
-        reports.add(UID, status(word), Some(&record), 0);
+        reports.add(UID, status(reported), Some(&record), 0);
     }
-    let words: Vec<_> = std::iter::from_fn(|| reports.next_due(0))
+    let statuses: Vec<_> = std::iter::from_fn(|| reports.next_due(0))
         .filter_map(|(_, update)| update.config)
         .map(|config| config.status)
         .collect();
-    assert_eq!(words, [ConfigStatus::Failed, ConfigStatus::Applied]);
+    assert_eq!(statuses, [ConfigStatus::Failed, ConfigStatus::Applied]);
 }
 
 #[test]
 fn the_same_components_hash_keeps_the_list() {
-    let (mut reports, record) = (Reports::default(), record());
-    let said = |hash: u8, list: Option<ampora_raft::ids::BodyHash>| AgentUpdate {
+    let (mut reports, record) = (PendingReports::default(), record());
+    let components = |hash: u8, list: Option<ampora_raft::ids::BodyHash>| AgentUpdate {
         components_hash: Some(vec![hash]),
         components: list,
         ..AgentUpdate::default()
     };
     let list = Some(ampora_raft::ids::BodyHash([7; 32]));
-    reports.add(UID, said(1, list), Some(&record), 0);
-    reports.add(UID, said(1, None), Some(&record), 0);
+    reports.add(UID, components(1, list), Some(&record), 0);
+    reports.add(UID, components(1, None), Some(&record), 0);
     let (_, update) = reports.next_due(0).expect("due");
     assert_eq!(update.components, list);
-    reports.add(UID, said(1, list), Some(&record), 9_000);
-    reports.add(UID, said(2, None), Some(&record), 9_000);
+    reports.add(UID, components(1, list), Some(&record), 9_000);
+    reports.add(UID, components(2, None), Some(&record), 9_000);
     let (_, update) = reports.next_due(20_000).expect("due");
     assert_eq!(update.components, None);
 }

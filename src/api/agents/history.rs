@@ -16,7 +16,7 @@ use crate::api::extract::{Params, Segments};
 use crate::api::paging::{List, Page};
 use crate::api::problem::{Code, Problem};
 use crate::api::reject::unreadable;
-use crate::history::past::HistoryError;
+use crate::history::reader::HistoryError;
 use crate::tasks::heavy;
 use crate::view::redact;
 use crate::view::timestamp::rfc3339;
@@ -207,7 +207,7 @@ fn position(page: &Page, key: &[u8]) -> Result<Position, Problem> {
 /// Converts a history error to a problem.
 pub(super) fn refused(error: HistoryError) -> Problem {
     match error {
-        HistoryError::Away(reason) => Problem::new(Code::HistoryUnavailable, reason),
+        HistoryError::Unavailable(reason) => Problem::new(Code::HistoryUnavailable, reason),
         HistoryError::Unsupported(reason) => Problem::new(Code::HistoryUnsupported, reason),
     }
 }

@@ -7,7 +7,7 @@ use ampora_storage::history::event::EventKind;
 use ampora_storage::history::query::{AgentThen, Item, Part, Query};
 
 use super::Site;
-use crate::history::past::{FleetThen, History, HistoryError};
+use crate::history::reader::{FleetSnapshot, History, HistoryError};
 
 /// The events of each agent, and an optional injected error.
 #[derive(Default)]
@@ -35,7 +35,7 @@ impl Past {
         at_ms: u64,
         after: Option<InstanceUid>,
         limit: u16,
-    ) -> Result<FleetThen, HistoryError> {
+    ) -> Result<FleetSnapshot, HistoryError> {
         if let Some(error) = &self.fails {
             return Err(error.clone());
         }
@@ -65,7 +65,7 @@ impl Past {
         let is_more = agents.len() > limit.into();
         agents.truncate(limit.into());
         let last = agents.last().filter(|_| is_more);
-        Ok(FleetThen {
+        Ok(FleetSnapshot {
             next: last.map(|then| then.agent),
             agents,
             complete: true,

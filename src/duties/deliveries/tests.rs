@@ -13,12 +13,12 @@ use ampora_raft::records::{
 use ampora_raft::selector::Selector;
 
 use crate::agents::server::AgentServer;
-use crate::agents::testing::{Nodes, Speaker, TTL, run, until};
+use crate::agents::testing::{TTL, TestAgent, TestNodes, run, until};
 use crate::agents::timers;
 use crate::duties::leases;
 use crate::tasks::Tasks;
 
-async fn restart(nodes: &Nodes, target: Target) -> DispatchId {
+async fn restart(nodes: &TestNodes, target: Target) -> DispatchId {
     let create = Proposal::CreateDispatch(CreateDispatch {
         action: Action::Restart,
         target,
@@ -32,7 +32,7 @@ async fn restart(nodes: &Nodes, target: Target) -> DispatchId {
     dispatch.id
 }
 
-fn state(nodes: &Nodes, dispatch: DispatchId, agent: InstanceUid) -> Option<DeliveryState> {
+fn state(nodes: &TestNodes, dispatch: DispatchId, agent: InstanceUid) -> Option<DeliveryState> {
     let view = nodes.consensus.view();
     let delivery = view.fleet.delivery(dispatch, agent)?;
     Some(delivery.state.clone())
@@ -51,24 +51,24 @@ fn perform_on(server: &Arc<AgentServer>, tasks: &Tasks) {
 #[test]
 fn lease_holder_fails_deliveries_of_a_dead_node_without_resending() {
     run(async {
-        let nodes = Nodes::start(2).await;
+        let nodes = TestNodes::start(2).await;
         let tasks = Tasks::new();
         perform_on(nodes.node(1), &tasks);
-        let mut speaker = Speaker::new(nodes.node(2), 1, 10);
-        speaker.introduce().await;
-        speaker.beat().await;
-        until(|| nodes.owner(speaker.uid) == Some(2)).await;
-        let dispatch = restart(&nodes, Target::Agent(speaker.uid)).await;
-        let now = || state(&nodes, dispatch, speaker.uid);
+        let mut client = TestAgent::new(nodes.node(2), 1, 10);
+        client.send_description().await;
+        client.heartbeat().await;
+        until(|| nodes.owner(client.uid) == Some(2)).await;
+        let dispatch = restart(&nodes, Target::Agent(client.uid)).await;
+        let now = || state(&nodes, dispatch, client.uid);
         until(|| now() == Some(DeliveryState::Sent)).await;
-        nodes.let_die(2).await;
+        nodes.expire_lease(2).await;
         let unknown = DeliveryState::Failed(DeliveryError::OutcomeUnknown);
         until(|| now() == Some(unknown.clone())).await;
         nodes.reconnect(2);
-        until(|| nodes.owner(speaker.uid) == Some(2)).await;
-        let agent = nodes.node(2).registry.get(speaker.uid).expect("is served");
+        until(|| nodes.owner(client.uid) == Some(2)).await;
+        let agent = nodes.node(2).registry.get(client.uid).expect("is served");
         until(|| agent.acting_fence().is_some()).await;
-        let pushed = agent.next_push(speaker.caller.connection, 0);
+        let pushed = agent.next_push(client.source.connection, 0);
         assert!(pushed.is_none_or(|push| push.message.command.is_none()));
         assert_eq!(now(), Some(unknown));
         tasks.stop();
@@ -79,45 +79,45 @@ fn lease_holder_fails_deliveries_of_a_dead_node_without_resending() {
 #[test]
 fn a_restart_of_an_agent_that_comes_to_another_node_has_succeeded() {
     run(async {
-        let nodes = Nodes::start(2).await;
-        let mut speaker = Speaker::new(nodes.node(2), 1, 10);
-        speaker.introduce().await;
-        until(|| nodes.owner(speaker.uid) == Some(2)).await;
-        let dispatch = restart(&nodes, Target::Agent(speaker.uid)).await;
-        let agent = nodes.node(2).registry.get(speaker.uid).expect("is served");
+        let nodes = TestNodes::start(2).await;
+        let mut client = TestAgent::new(nodes.node(2), 1, 10);
+        client.send_description().await;
+        until(|| nodes.owner(client.uid) == Some(2)).await;
+        let dispatch = restart(&nodes, Target::Agent(client.uid)).await;
+        let agent = nodes.node(2).registry.get(client.uid).expect("is served");
         let mut push = None;
         until(|| {
-            push = agent.next_push(speaker.caller.connection, 0);
+            push = agent.next_push(client.source.connection, 0);
             push.is_some()
         })
         .await;
         let marks = push.map(|push| push.marks).unwrap_or_default();
         agent.with(|state| state.session.written(None, &marks, 0));
-        let mut elsewhere = speaker.again(nodes.node(1), 20);
-        elsewhere.introduce().await;
-        until(|| state(&nodes, dispatch, speaker.uid) == Some(DeliveryState::Succeeded)).await;
+        let mut elsewhere = client.reconnect_to(nodes.node(1), 20);
+        elsewhere.send_description().await;
+        until(|| state(&nodes, dispatch, client.uid) == Some(DeliveryState::Succeeded)).await;
     });
 }
 
 #[test]
 fn unwritten_delivery_fails_when_the_agent_moves_to_another_node() {
     run(async {
-        let nodes = Nodes::start(2).await;
+        let nodes = TestNodes::start(2).await;
         let tasks = Tasks::new();
         tasks.spawn(timers::drive(nodes.node(2).clone(), tasks.stopping()));
-        let mut speaker = Speaker::new(nodes.node(2), 1, 10);
-        speaker.introduce().await;
-        until(|| nodes.owner(speaker.uid) == Some(2)).await;
-        let dispatch = restart(&nodes, Target::Agent(speaker.uid)).await;
-        let now = || state(&nodes, dispatch, speaker.uid);
+        let mut client = TestAgent::new(nodes.node(2), 1, 10);
+        client.send_description().await;
+        until(|| nodes.owner(client.uid) == Some(2)).await;
+        let dispatch = restart(&nodes, Target::Agent(client.uid)).await;
+        let now = || state(&nodes, dispatch, client.uid);
         until(|| now() == Some(DeliveryState::Sent)).await;
-        let agent = nodes.node(2).registry.get(speaker.uid).expect("is served");
+        let agent = nodes.node(2).registry.get(client.uid).expect("is served");
         nodes
             .node(2)
-            .leave(&agent, speaker.caller.connection, ReleaseReason::Lost);
-        until(|| nodes.owner(speaker.uid).is_none()).await;
-        let mut elsewhere = speaker.again(nodes.node(1), 20);
-        elsewhere.introduce().await;
+            .leave(&agent, client.source.connection, ReleaseReason::Lost);
+        until(|| nodes.owner(client.uid).is_none()).await;
+        let mut elsewhere = client.reconnect_to(nodes.node(1), 20);
+        elsewhere.send_description().await;
         let unconfirmed = DeliveryState::Failed(DeliveryError::Unconfirmed);
         until(|| now() == Some(unconfirmed.clone())).await;
         tasks.stop();
@@ -126,12 +126,12 @@ fn unwritten_delivery_fails_when_the_agent_moves_to_another_node() {
 }
 
 /// Dispatches a restart to an agent on node 1 and waits until it is written.
-async fn told_to_restart(nodes: &Nodes, speaker: &Speaker) -> DispatchId {
-    let dispatch = restart(nodes, Target::Agent(speaker.uid)).await;
-    let agent = nodes.node(1).registry.get(speaker.uid).expect("is served");
+async fn told_to_restart(nodes: &TestNodes, client: &TestAgent) -> DispatchId {
+    let dispatch = restart(nodes, Target::Agent(client.uid)).await;
+    let agent = nodes.node(1).registry.get(client.uid).expect("is served");
     let mut push = None;
     until(|| {
-        push = agent.next_push(speaker.caller.connection, nodes.node(1).clock.boot_ms());
+        push = agent.next_push(client.source.connection, nodes.node(1).clock.boot_ms());
         push.is_some()
     })
     .await;
@@ -140,60 +140,60 @@ async fn told_to_restart(nodes: &Nodes, speaker: &Speaker) -> DispatchId {
         nodes.node(1).clock.boot_ms(),
     );
     agent.with(|state| state.session.written(None, &marks, now_ms));
-    until(|| state(nodes, dispatch, speaker.uid) == Some(DeliveryState::Sent)).await;
+    until(|| state(nodes, dispatch, client.uid) == Some(DeliveryState::Sent)).await;
     dispatch
 }
 
 #[test]
 fn unconfirmed_restart_explains_the_cause() {
     run(async {
-        let nodes = Nodes::start(1).await;
+        let nodes = TestNodes::start(1).await;
         let server = nodes.node(1);
         let tasks = Tasks::new();
         tasks.spawn(timers::drive(server.clone(), tasks.stopping()));
-        for (number, words) in [
+        for (number, expected) in [
             (1, "not healthy again within 120 s: out of disk"),
             (2, "came back as another agent"),
             (3, "no restart was seen"),
         ] {
-            let mut speaker =
-                Speaker::new(server, number, 10 * u64::try_from(number).expect("small"));
-            speaker.arrive().await;
-            let dispatch = told_to_restart(&nodes, &speaker).await;
+            let mut client =
+                TestAgent::new(server, number, 10 * u64::try_from(number).expect("small"));
+            client.connect().await;
+            let dispatch = told_to_restart(&nodes, &client).await;
             match number {
                 1 => {
-                    speaker.report_unwell("out of disk").await;
-                    let is_unwell = |record: &AgentRecord| {
+                    client.report_unhealthy("out of disk").await;
+                    let is_unhealthy = |record: &AgentRecord| {
                         record.health.as_ref().is_some_and(|health| !health.healthy)
                     };
                     let view = || nodes.consensus.view();
                     until(|| {
                         view()
                             .fleet
-                            .agent(speaker.uid)
-                            .is_some_and(|record| is_unwell(record))
+                            .agent(client.uid)
+                            .is_some_and(|record| is_unhealthy(record))
                     })
                     .await;
                 }
                 2 => {
-                    let agent = server.registry.get(speaker.uid).expect("is served");
-                    server.leave(&agent, speaker.caller.connection, ReleaseReason::Lost);
-                    Speaker::new(server, 99, 99).arrive().await;
-                    until(|| nodes.owner(speaker.uid).is_none()).await;
+                    let agent = server.registry.get(client.uid).expect("is served");
+                    server.leave(&agent, client.source.connection, ReleaseReason::Lost);
+                    TestAgent::new(server, 99, 99).connect().await;
+                    until(|| nodes.owner(client.uid).is_none()).await;
                 }
-                _ => drop(speaker.beat().await),
+                _ => drop(client.heartbeat().await),
             }
-            nodes.pass(RESTART_CONFIRM_MS);
+            nodes.advance(RESTART_CONFIRM_MS);
             let mut seen = None;
             until(|| {
-                seen = state(&nodes, dispatch, speaker.uid);
+                seen = state(&nodes, dispatch, client.uid);
                 matches!(seen, Some(DeliveryState::Failed(_)))
             })
             .await;
             let Some(DeliveryState::Failed(DeliveryError::AgentFailed(text))) = &seen else {
                 panic!("{seen:?}");
             };
-            assert!(text.contains(words), "{text}");
+            assert!(text.contains(expected), "{text}");
         }
         tasks.stop();
         assert!(tasks.finished(TTL).await);
@@ -203,21 +203,21 @@ fn unconfirmed_restart_explains_the_cause() {
 #[test]
 fn a_selector_is_expanded_by_the_holder_and_delivered_by_the_owners() {
     run(async {
-        let nodes = Nodes::start(2).await;
+        let nodes = TestNodes::start(2).await;
         let tasks = Tasks::new();
         perform_on(nodes.node(1), &tasks);
-        let mut speakers = Vec::new();
+        let mut clients = Vec::new();
         for (number, uid) in [(1, 1_u64), (2, 2), (2, 3)] {
-            let mut speaker = Speaker::new(nodes.node(number), u128::from(uid), 10 + uid);
-            speaker.introduce().await;
-            until(|| nodes.owner(speaker.uid) == Some(uid.min(2))).await;
-            speakers.push(speaker);
+            let mut client = TestAgent::new(nodes.node(number), u128::from(uid), 10 + uid);
+            client.send_description().await;
+            until(|| nodes.owner(client.uid) == Some(uid.min(2))).await;
+            clients.push(client);
         }
         let dispatch = restart(&nodes, Target::Selector(Selector::everyone())).await;
         nodes.node(2).accepted.add(dispatch);
         until(|| {
-            let all = speakers.iter();
-            all.filter(|speaker| state(&nodes, dispatch, speaker.uid) == Some(DeliveryState::Sent))
+            let all = clients.iter();
+            all.filter(|client| state(&nodes, dispatch, client.uid) == Some(DeliveryState::Sent))
                 .count()
                 == 3
         })

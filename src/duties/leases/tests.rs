@@ -7,7 +7,7 @@ use ampora_raft::proposal::MarkDeliveries;
 use parking_lot::Mutex;
 
 use super::*;
-use crate::agents::testing::{Nodes, TTL, run, until};
+use crate::agents::testing::{TTL, TestNodes, run, until};
 use crate::tasks::Tasks;
 
 /// Longer than a lease lives without renewals.
@@ -31,7 +31,7 @@ impl Held {
 }
 
 fn hold_on(server: &Arc<AgentServer>, held: &Arc<Held>, tasks: &Tasks) {
-    let node = server.author.node.0;
+    let node = server.proposer.node.0;
     let held = held.clone();
     tasks.spawn(hold(
         server.clone(),
@@ -69,7 +69,7 @@ fn nothing(node: u64, epoch: Epoch) -> Proposal {
 #[test]
 fn the_next_holder_waits_for_the_lock_delay_and_the_previous_one_is_fenced() {
     run(async {
-        let nodes = Nodes::start(2).await;
+        let nodes = TestNodes::start(2).await;
         let held = Arc::new(Held::default());
         let tasks = Tasks::new();
         hold_on(nodes.node(2), &held, &tasks);
@@ -78,14 +78,14 @@ fn the_next_holder_waits_for_the_lock_delay_and_the_previous_one_is_fenced() {
         let before = held.last();
         let epoch = nodes.node(2).liveness.epoch();
         assert!(before.propose(nothing(2, epoch)).await.is_ok());
-        nodes.let_die(2).await;
+        nodes.expire_lease(2).await;
         assert!(!before.holds(), "the lease expired on its own clock");
         let died_ms = nodes.consensus.fleet_time_ms();
         let delay_ms = u64::try_from(DELAY.as_millis()).expect("fits");
         while held.nodes() == [2] {
             // Slow down near the end of the delay, because the takeover runs in real time.
             let is_due = nodes.consensus.fleet_time_ms() - died_ms + 200 > delay_ms;
-            nodes.pass(if is_due { 20 } else { 200 });
+            nodes.advance(if is_due { 20 } else { 200 });
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         let waited_ms = nodes.consensus.fleet_time_ms() - died_ms;
@@ -114,13 +114,13 @@ fn the_next_holder_waits_for_the_lock_delay_and_the_previous_one_is_fenced() {
 #[test]
 fn a_restarted_node_reacquires_its_lease_immediately() {
     run(async {
-        let nodes = Nodes::start(2).await;
+        let nodes = TestNodes::start(2).await;
         let held = Arc::new(Held::default());
         let tasks = Tasks::new();
         hold_on(nodes.node(2), &held, &tasks);
         until(|| held.nodes() == [2]).await;
         let before = held.last();
-        nodes.let_die(2).await;
+        nodes.expire_lease(2).await;
         nodes.reconnect(2);
         until(|| held.nodes() == [2, 2]).await;
         assert!(held.last().fence > before.fence);
@@ -133,7 +133,7 @@ fn a_restarted_node_reacquires_its_lease_immediately() {
 #[test]
 fn a_draining_node_releases_its_lease() {
     run(async {
-        let nodes = Nodes::start(2).await;
+        let nodes = TestNodes::start(2).await;
         let held = Arc::new(Held::default());
         let tasks = Tasks::new();
         hold_on(nodes.node(2), &held, &tasks);

@@ -10,7 +10,7 @@ use ampora_raft::proposal::Proposal;
 use ampora_raft::records::AuditRecord;
 
 use crate::duties::leases::LeaseGuard;
-use crate::duties::retention::exported::Exported;
+use crate::duties::retention::exported::ExportProgress;
 
 /// The interval between checks. A few minutes do not matter for records that are kept for days.
 const PERIOD: Duration = Duration::from_secs(600);
@@ -18,7 +18,7 @@ const PERIOD: Duration = Duration::from_secs(600);
 const DAY_MS: u64 = 86_400_000;
 
 /// Performs the duty while the lease is held.
-pub(crate) async fn perform(lease: LeaseGuard, retention_days: u32, exported: Exported) {
+pub(crate) async fn perform(lease: LeaseGuard, retention_days: u32, exported: ExportProgress) {
     let retention_ms = u64::from(retention_days).saturating_mul(DAY_MS);
     let mut tick = tokio::time::interval(PERIOD);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -40,7 +40,11 @@ pub(crate) async fn perform(lease: LeaseGuard, retention_days: u32, exported: Ex
 }
 
 /// Returns the first sequence number and the count of the next records to remove.
-async fn due(consensus: &Consensus, retention_ms: u64, exported: &Exported) -> Option<(u64, u16)> {
+async fn due(
+    consensus: &Consensus,
+    retention_ms: u64,
+    exported: &ExportProgress,
+) -> Option<(u64, u16)> {
     let view = consensus.view();
     let head = view.fleet.audit();
     let first = head.first.max(1);

@@ -10,27 +10,27 @@ use ampora_storage::postgres::{Error, cursor, lineage};
 use tokio_util::sync::CancellationToken;
 
 use crate::agents::server::AgentServer;
-use crate::history::postgres::External;
+use crate::history::postgres::PostgresHandle;
 
 /// The polling interval. Retention periods are days, so it can be long.
-const LOOK: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The export progress known to this node. Clones share their state.
 #[derive(Clone, Debug, Default)]
-pub struct Exported(Option<Arc<Marks>>);
+pub struct ExportProgress(Option<Arc<ExportCursors>>);
 
 /// The export cursors; zero until they have been read.
 #[derive(Debug, Default)]
-struct Marks {
+struct ExportCursors {
     audit: AtomicU64,
     dispatches: AtomicU64,
 }
 
-impl Exported {
+impl ExportProgress {
     /// Creates the tracker. If Postgres is configured, even incorrectly, retention waits for the
     /// export.
-    pub fn new(is_asked_for: bool) -> Self {
-        Self(is_asked_for.then(Arc::default))
+    pub fn new(is_configured: bool) -> Self {
+        Self(is_configured.then(Arc::default))
     }
 
     /// Whether an audit record may be deleted.
@@ -52,7 +52,7 @@ impl Exported {
     pub async fn follow(
         self,
         server: Arc<AgentServer>,
-        external: External,
+        external: PostgresHandle,
         stop: CancellationToken,
     ) {
         let following = async {
@@ -61,7 +61,7 @@ impl Exported {
                 if let Err(error) = self.refresh(&external, lineage).await {
                     tracing::debug!(%error, "cannot read the export progress from Postgres");
                 }
-                tokio::time::sleep(LOOK).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
         };
         tokio::select! {
@@ -71,7 +71,7 @@ impl Exported {
     }
 
     /// Reads the cursors of a lineage. On failure, the previous values remain.
-    async fn refresh(&self, external: &External, lineage: u128) -> Result<(), Error> {
+    async fn refresh(&self, external: &PostgresHandle, lineage: u128) -> Result<(), Error> {
         let Some(marks) = &self.0 else {
             return Ok(());
         };
@@ -94,10 +94,10 @@ mod tests {
 
     #[test]
     fn retention_waits_for_the_export_only_with_postgres() {
-        let embedded = Exported::default();
+        let embedded = ExportProgress::default();
         assert!(embedded.has_audit(9) && embedded.has_dispatch(DispatchId(9)));
-        let marks = Arc::new(Marks::default());
-        let exported = Exported(Some(marks.clone()));
+        let marks = Arc::new(ExportCursors::default());
+        let exported = ExportProgress(Some(marks.clone()));
         assert!(!exported.has_audit(1) && !exported.has_dispatch(DispatchId(1)));
         marks.audit.store(4, Ordering::Relaxed);
         marks.dispatches.store(2, Ordering::Relaxed);

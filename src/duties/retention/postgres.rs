@@ -6,8 +6,8 @@ use ampora_storage::postgres::Error;
 use ampora_storage::postgres::retention::{Kept, sweep};
 
 use crate::duties::leases::LeaseGuard;
-use crate::history::postgres::pause::Pause;
-use crate::history::postgres::{External, Part};
+use crate::history::postgres::backoff::Backoff;
+use crate::history::postgres::{PostgresHandle, PostgresTask};
 
 /// The interval between passes. Retention periods are days, so it can be long.
 const PERIOD: Duration = Duration::from_secs(600);
@@ -17,7 +17,7 @@ const STEPS_MAX: usize = 1_000;
 
 /// The retention periods in days.
 #[derive(Clone, Copy, Debug)]
-pub struct Days {
+pub struct RetentionDays {
     /// `history.retention_days`.
     pub history: u32,
     /// `audit.retention_days`.
@@ -25,30 +25,34 @@ pub struct Days {
 }
 
 /// Performs the duty while the lease is held.
-pub async fn perform(lease: LeaseGuard, external: External, days: Days) {
-    let _performs = external.performs(Part::Upkeep);
-    let mut pause = Pause::new();
+pub async fn perform(lease: LeaseGuard, external: PostgresHandle, days: RetentionDays) {
+    let _guard = external.duty_guard(PostgresTask::Retention);
+    let mut backoff = Backoff::new();
     loop {
         external.prepared().await;
         let again = match pass(&lease, &external, days).await {
             Ok(()) => {
-                external.goes(Part::Upkeep);
-                pause.reset();
+                external.report_success(PostgresTask::Retention);
+                backoff.reset();
                 PERIOD
             }
             Err(error) => {
                 // The exporter already reports an unreachable server.
                 if !error.is_away() {
-                    external.fails(Part::Upkeep, error.reason());
+                    external.report_failure(PostgresTask::Retention, error.reason());
                 }
-                pause.take()
+                backoff.next_delay()
             }
         };
         tokio::time::sleep(again).await;
     }
 }
 
-async fn pass(lease: &LeaseGuard, external: &External, days: Days) -> Result<(), Error> {
+async fn pass(
+    lease: &LeaseGuard,
+    external: &PostgresHandle,
+    days: RetentionDays,
+) -> Result<(), Error> {
     let held = lease.for_postgres();
     let mut connection = external.servers.primary().await?;
     let mut busy = 0;

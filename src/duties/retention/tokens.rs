@@ -17,7 +17,7 @@ pub async fn perform(lease: LeaseGuard) {
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         tokio::select! {
-            () = lease.server().changes.next_spent_tokens() => {}
+            () = lease.server().changes.next_token_sweep() => {}
             _ = tick.tick() => {}
         }
         sweep(&lease).await;

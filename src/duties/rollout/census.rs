@@ -8,9 +8,9 @@ use ampora_raft::fleet::{Fleet, placement};
 use ampora_raft::ids::{ConfigHash, InstanceUid};
 use ampora_raft::records::{AgentRecord, ReleaseReason, RolloutRecord, Session, Transport, Trial};
 
-use super::health::Spell;
-use super::judge::{Member, Stand};
-use super::tally::{Standing, Tally};
+use super::health::UnhealthyPeriod;
+use super::planner::{MemberStatus, RolloutMember};
+use super::progress::{MemberProgress, ProgressCounts};
 use crate::agents::confirmed::{accepts, is_confirmed};
 
 /// The number of records processed before yielding, which takes a few hundred microseconds.
@@ -20,15 +20,15 @@ const STRIDE: usize = 1024;
 #[derive(Debug, Default)]
 pub struct Census {
     /// Members that are connected, or that disconnected after receiving the version, by placement.
-    pub members: Vec<Member>,
+    pub members: Vec<RolloutMember>,
     /// How many of them are connected.
     pub connected: u32,
     /// Connected members that are unhealthy since they were sent the version.
-    pub unhealthy: Vec<(InstanceUid, Spell)>,
+    pub unhealthy: Vec<(InstanceUid, UnhealthyPeriod)>,
     /// Members that failed with this version in an earlier rollout, by placement.
     pub stale: Vec<(u64, InstanceUid)>,
     /// The progress counts of the open rollout.
-    pub tally: Tally,
+    pub tally: ProgressCounts,
 }
 
 /// Takes the census of every group with a candidate version or an open rollout.
@@ -43,7 +43,7 @@ pub async fn take(fleet: &Fleet, now_ms: u64) -> BTreeMap<Arc<str>, Census> {
     while !groups.is_empty() {
         let stride: Vec<_> = fleet.agents(after).take(STRIDE).collect();
         for record in &stride {
-            note(&mut groups, fleet, record, now_ms);
+            add_member(&mut groups, fleet, record, now_ms);
         }
         if stride.len() < STRIDE {
             break;
@@ -60,7 +60,12 @@ pub async fn take(fleet: &Fleet, now_ms: u64) -> BTreeMap<Arc<str>, Census> {
     groups
 }
 
-fn note(groups: &mut BTreeMap<Arc<str>, Census>, fleet: &Fleet, record: &AgentRecord, now_ms: u64) {
+fn add_member(
+    groups: &mut BTreeMap<Arc<str>, Census>,
+    fleet: &Fleet,
+    record: &AgentRecord,
+    now_ms: u64,
+) {
     if !accepts(record) {
         return;
     }
@@ -71,8 +76,8 @@ fn note(groups: &mut BTreeMap<Arc<str>, Census>, fleet: &Fleet, record: &AgentRe
         return;
     };
     if let Some(open) = fleet.open_rollout(&group.name) {
-        let standing = standing(fleet, open, record, now_ms);
-        census.tally.add(standing);
+        let member_progress = member_progress(fleet, open, record, now_ms);
+        census.tally.add(member_progress);
     }
     let rollout = fleet.rollout(&group.name);
     let Some(trial) = rollout.and_then(|rollout| rollout.trial.as_ref()) else {
@@ -83,21 +88,26 @@ fn note(groups: &mut BTreeMap<Arc<str>, Census>, fleet: &Fleet, record: &AgentRe
     if is_stale(record, trial) {
         census.stale.push((placement, record.uid));
     }
-    let spell = session.and_then(|session| spell_of(record, session, trial));
-    let stand = match session {
-        Some(session) => Some(stand(record, session, trial, spell.is_some())),
-        None => stand_of_absent(record, trial),
+    let period = session.and_then(|session| unhealthy_period(record, session, trial));
+    let status = match session {
+        Some(session) => Some(status(record, session, trial, period.is_some())),
+        None => status_of_absent(record, trial),
     };
     census.connected += u32::from(session.is_some());
     census
         .unhealthy
-        .extend(spell.map(|spell| (record.uid, spell)));
-    let member = stand.map(|stand| Member { placement, stand });
+        .extend(period.map(|period| (record.uid, period)));
+    let member = status.map(|status| RolloutMember { placement, status });
     census.members.extend(member);
 }
 
 /// Returns a member's progress in an open rollout, whose version may no longer be a candidate.
-fn standing(fleet: &Fleet, open: &RolloutRecord, record: &AgentRecord, now_ms: u64) -> Standing {
+fn member_progress(
+    fleet: &Fleet,
+    open: &RolloutRecord,
+    record: &AgentRecord,
+    now_ms: u64,
+) -> MemberProgress {
     let hash = open.to.hash;
     let rollout = fleet.rollout(&open.group);
     let trial = rollout.and_then(|rollout| rollout.trial.as_ref());
@@ -105,12 +115,12 @@ fn standing(fleet: &Fleet, open: &RolloutRecord, record: &AgentRecord, now_ms: u
     let session = fleet.valid_session(record);
     let is_unhealthy = session
         .zip(trial)
-        .is_some_and(|(session, trial)| spell_of(record, session, trial).is_some());
+        .is_some_and(|(session, trial)| unhealthy_period(record, session, trial).is_some());
     let has_failed = trial.is_some_and(|trial| trial.failed.contains(&record.uid));
     let since_ms = trial.map_or(open.changed_at_ms, |trial| trial.opened_at_ms);
     let is_earlier = trial.is_some_and(|trial| placement(record.uid, hash) < trial.base);
     let ends_ms = since_ms.saturating_add(fleet.rollout_rules().confirm_timeout_ms);
-    Standing {
+    MemberProgress {
         is_connected: session.is_some(),
         has_seen: has_seen(record, hash),
         reports: record.config.reported_hash.as_deref() == Some(&hash.0),
@@ -120,15 +130,20 @@ fn standing(fleet: &Fleet, open: &RolloutRecord, record: &AgentRecord, now_ms: u
     }
 }
 
-fn stand(record: &AgentRecord, session: Session, trial: &Trial, is_unhealthy: bool) -> Stand {
+fn status(
+    record: &AgentRecord,
+    session: Session,
+    trial: &Trial,
+    is_unhealthy: bool,
+) -> MemberStatus {
     if trial.failed.contains(&record.uid) {
-        Stand::Failed
+        MemberStatus::Failed
     } else if is_confirmed(record, trial.hash) && !is_unhealthy {
-        Stand::Confirmed
+        MemberStatus::Confirmed
     } else if session.transport == Transport::Http && !has_seen(record, trial.hash) {
-        Stand::Unheard
+        MemberStatus::NotPolled
     } else {
-        Stand::Waiting
+        MemberStatus::Waiting
     }
 }
 
@@ -136,7 +151,7 @@ fn stand(record: &AgentRecord, session: Session, trial: &Trial, is_unhealthy: bo
 ///
 /// It only counts if it received the version and left during the current batch, since the version
 /// may be the cause. A confirmed agent that disconnected cleanly stays confirmed.
-fn stand_of_absent(record: &AgentRecord, trial: &Trial) -> Option<Stand> {
+fn status_of_absent(record: &AgentRecord, trial: &Trial) -> Option<MemberStatus> {
     let left_ms = record.released.map(|released| released.at_ms);
     let is_gone = left_ms.is_some_and(|left_ms| left_ms < trial.opened_at_ms);
     if trial.size == 0 || is_gone || !has_seen(record, trial.hash) {
@@ -145,18 +160,22 @@ fn stand_of_absent(record: &AgentRecord, trial: &Trial) -> Option<Stand> {
     let reason = record.released.map(|released| released.reason);
     let is_done = is_confirmed(record, trial.hash) && reason == Some(ReleaseReason::Goodbye);
     Some(match trial.failed.contains(&record.uid) {
-        true => Stand::Failed,
-        false if is_done => Stand::Confirmed,
-        false => Stand::Gone,
+        true => MemberStatus::Failed,
+        false if is_done => MemberStatus::Confirmed,
+        false => MemberStatus::Gone,
     })
 }
 
 /// Returns the unhealthy period of an agent that has the version, if it began after the batch was
 /// opened. Earlier problems are not caused by the version.
-fn spell_of(record: &AgentRecord, session: Session, trial: &Trial) -> Option<Spell> {
+fn unhealthy_period(
+    record: &AgentRecord,
+    session: Session,
+    trial: &Trial,
+) -> Option<UnhealthyPeriod> {
     let health = record.health.as_ref().filter(|health| !health.healthy)?;
     let is_opened = trial.opened_ms > 0 && health.since_ms >= trial.opened_ms;
-    (is_opened && has_seen(record, trial.hash)).then_some(Spell {
+    (is_opened && has_seen(record, trial.hash)).then_some(UnhealthyPeriod {
         since_ms: health.since_ms,
         fence: session.fence,
     })

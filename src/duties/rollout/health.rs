@@ -10,7 +10,7 @@ pub const UNHEALTHY_MS: u64 = 30_000;
 
 /// Identifies an uninterrupted unhealthy period of an agent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Spell {
+pub struct UnhealthyPeriod {
     /// Wall time at which it began.
     pub since_ms: u64,
     /// The session's fence. A new session starts a new period.
@@ -22,7 +22,7 @@ pub struct Spell {
 /// The timers restart when the duty moves to another node.
 #[derive(Debug, Default)]
 pub struct HealthWatch {
-    seen: BTreeMap<InstanceUid, (Spell, u64)>,
+    seen: BTreeMap<InstanceUid, (UnhealthyPeriod, u64)>,
 }
 
 impl HealthWatch {
@@ -30,16 +30,16 @@ impl HealthWatch {
     /// and the time at which the next one reaches it.
     pub fn observe(
         &mut self,
-        unhealthy: &[(InstanceUid, Spell)],
+        unhealthy: &[(InstanceUid, UnhealthyPeriod)],
         limit_ms: u64,
         now_ms: u64,
     ) -> (Vec<InstanceUid>, Option<u64>) {
         let before = std::mem::take(&mut self.seen);
         let (mut lasting, mut next_ms) = (Vec::new(), None);
-        for (uid, spell) in unhealthy {
-            let known = before.get(uid).filter(|(known, _)| known == spell);
+        for (uid, period) in unhealthy {
+            let known = before.get(uid).filter(|(known, _)| known == period);
             let from_ms = known.map_or(now_ms, |(_, from_ms)| *from_ms);
-            self.seen.insert(*uid, (*spell, from_ms));
+            self.seen.insert(*uid, (*period, from_ms));
             let ends_ms = from_ms.saturating_add(limit_ms);
             if now_ms >= ends_ms {
                 lasting.push(*uid);
@@ -58,22 +58,22 @@ mod tests {
     #[test]
     fn only_bad_health_that_lasts_on_one_session_counts() {
         let uid = InstanceUid::from_u128;
-        let spell = |since_ms, fence| Spell {
+        let period = |since_ms, fence| UnhealthyPeriod {
             since_ms,
             fence: Fence(fence),
         };
         let mut watch = HealthWatch::default();
         let all = [
-            (uid(1), spell(5, 1)),
-            (uid(2), spell(5, 2)),
-            (uid(3), spell(5, 3)),
+            (uid(1), period(5, 1)),
+            (uid(2), period(5, 2)),
+            (uid(3), period(5, 3)),
         ];
         assert_eq!(watch.observe(&all, 30, 100), (vec![], Some(130)));
         // The second agent reconnected, and the third was briefly healthy.
         let later = [
-            (uid(1), spell(5, 1)),
-            (uid(2), spell(5, 9)),
-            (uid(3), spell(8, 3)),
+            (uid(1), period(5, 1)),
+            (uid(2), period(5, 9)),
+            (uid(3), period(8, 3)),
         ];
         assert_eq!(watch.observe(&later, 30, 129), (vec![], Some(130)));
         assert_eq!(watch.observe(&later, 30, 130), (vec![uid(1)], Some(159)));

@@ -10,9 +10,9 @@
 
 pub mod census;
 pub mod health;
-pub mod judge;
-pub mod notices;
-pub mod tally;
+pub mod planner;
+pub mod progress;
+pub mod quarantine_log;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,8 +27,8 @@ use ampora_raft::records::{Group, RolloutState, Trial};
 
 use self::census::Census;
 use self::health::{HealthWatch, UNHEALTHY_MS};
-use self::judge::{Case, Verdict, judge};
-use self::notices::Notices;
+use self::planner::{Decision, PlannerInput, plan};
+use self::quarantine_log::QuarantineLogger;
 use crate::duties::leases::LeaseGuard;
 
 /// The minimum pause between rounds, during which changes accumulate.
@@ -42,7 +42,7 @@ const RETRY_MS: u64 = 1_000;
 
 /// The state carried from one round to the next.
 #[derive(Debug, Default)]
-struct Seen {
+struct RoundState {
     groups: BTreeMap<Arc<str>, GroupWatch>,
     /// Fleet time at which rollout progress was last proposed.
     noted_ms: u64,
@@ -60,9 +60,9 @@ struct GroupWatch {
 pub async fn perform(lease: LeaseGuard) {
     let server = lease.server().clone();
     let watched_since_ms = server.consensus.fleet_time_ms();
-    let (mut seen, mut notices) = (Seen::default(), Notices::default());
+    let (mut seen, mut quarantine_log) = (RoundState::default(), QuarantineLogger::default());
     loop {
-        notices.look(&server.consensus.view().fleet, server.clock.wall_ms());
+        quarantine_log.log_new(&server.consensus.view().fleet, server.clock.wall_ms());
         let (until_ms, took) = round(&lease, &mut seen, watched_since_ms).await;
         let rest = ROUND_PAUSE.max(took.saturating_mul(REST_FACTOR));
         tokio::time::sleep(rest).await;
@@ -82,7 +82,7 @@ pub async fn perform(lease: LeaseGuard) {
 /// minutes.
 async fn round(
     lease: &LeaseGuard,
-    seen: &mut Seen,
+    seen: &mut RoundState,
     watched_since_ms: u64,
 ) -> (Option<u64>, Duration) {
     let server = lease.server();
@@ -101,7 +101,7 @@ async fn round(
     let mut wake: Option<u64> = None;
     for (name, census) in &groups {
         let watch = seen.groups.entry(Arc::clone(name)).or_default();
-        let until_ms = look(
+        let until_ms = advance_group(
             lease,
             fleet,
             (name, census),
@@ -112,13 +112,14 @@ async fn round(
         .await;
         wake = [wake, until_ms].into_iter().flatten().min();
     }
-    let until_ms = tally::note(lease, fleet, &groups, &mut seen.noted_ms, now_ms).await;
+    let until_ms =
+        progress::propose_progress(lease, fleet, &groups, &mut seen.noted_ms, now_ms).await;
     wake = [wake, until_ms].into_iter().flatten().min();
     (wake, took)
 }
 
 /// Advances the rollout of one group. Returns the time of the next check.
-async fn look(
+async fn advance_group(
     lease: &LeaseGuard,
     fleet: &Fleet,
     (name, census): (&Arc<str>, &Census),
@@ -136,7 +137,7 @@ async fn look(
     }
     let limit_ms = UNHEALTHY_MS.min(timeout_ms);
     let (lasting, next_ms) = watch.health.observe(&census.unhealthy, limit_ms, now_ms);
-    if let Some(to) = count(fleet, group, trial, census, lasting) {
+    if let Some(to) = failures_to_count(fleet, group, trial, census, lasting) {
         let step = Proposal::MoveRollout(MoveRollout {
             group: Arc::clone(name),
             seen: rollout.revision,
@@ -153,7 +154,7 @@ async fn look(
     let threshold = group.assignment.as_ref()?.threshold;
     let complete = watch.complete;
     let complete = complete.filter(|(revision, _)| *revision == rollout.revision);
-    let verdict = judge(&Case {
+    let decision = plan(&PlannerInput {
         members: &census.members,
         threshold,
         trial,
@@ -162,19 +163,19 @@ async fn look(
         complete_since_ms: complete.map(|(_, since_ms)| since_ms),
         now_ms,
     });
-    watch.complete = match &verdict {
-        Verdict::Wait {
+    watch.complete = match &decision {
+        Decision::Wait {
             is_complete: true, ..
         } => complete.or(Some((rollout.revision, now_ms))),
-        Verdict::Wait { .. } | Verdict::Move(_) => None,
+        Decision::Wait { .. } | Decision::Move(_) => None,
     };
     let seen = (rollout.revision, trial.hash);
-    let until_ms = act(lease, name, census, verdict, seen, now_ms).await;
+    let until_ms = carry_out(lease, name, census, decision, seen, now_ms).await;
     [until_ms, next_ms].into_iter().flatten().min()
 }
 
 /// The failures to count: agents that stay unhealthy, or those of a settled version when they are too many.
-fn count(
+fn failures_to_count(
     fleet: &Fleet,
     group: &Group,
     trial: &Trial,
@@ -191,17 +192,17 @@ fn count(
 }
 
 /// Carries out the planner's decision. Returns the time of the next check.
-async fn act(
+async fn carry_out(
     lease: &LeaseGuard,
     name: &Arc<str>,
     census: &Census,
-    verdict: Verdict,
+    decision: Decision,
     (revision, hash): (u64, ConfigHash),
     now_ms: u64,
 ) -> Option<u64> {
-    let to = match verdict {
-        Verdict::Wait { until_ms, .. } => return until_ms,
-        Verdict::Move(to) => to,
+    let to = match decision {
+        Decision::Wait { until_ms, .. } => return until_ms,
+        Decision::Move(to) => to,
     };
     if let RolloutMove::Window { threshold, .. } = to {
         let reached = census

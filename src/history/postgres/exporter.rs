@@ -12,32 +12,32 @@ use ampora_storage::postgres::sink::PostgresSink;
 use ampora_storage::postgres::{Error, lineage};
 use tokio_util::sync::CancellationToken;
 
-use super::pause::Pause;
-use super::{External, Part, prepare};
-use crate::history::writer::Flushed;
+use super::backoff::Backoff;
+use super::{PostgresHandle, PostgresTask, prepare};
+use crate::history::writer::FlushWatch;
 use crate::telemetry::history::{self as counted, Dropped};
 use crate::telemetry::names;
 
 /// The polling interval while no events are flushed.
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The interval of health checks while idle, which keep the readiness status current.
-const ASKED_EVERY_MS: u64 = 5_000;
+const HEALTH_CHECK_MS: u64 = 5_000;
 
 /// The latest state is written at least this often while events come one by one.
 const SETTLES_EVERY_MS: u64 = 1_000;
 
 /// The interval between checks of the schema and partitions.
-const PREPARED_FOR_MS: u64 = 60_000;
+const SCHEMA_CHECK_MS: u64 = 60_000;
 
 /// The dependencies of the export task.
-pub struct Export {
+pub struct ExportContext {
     /// The destination.
-    pub external: External,
+    pub external: PostgresHandle,
     /// The source.
     pub spool: Arc<Spool>,
     /// Signals newly flushed events.
-    pub flushed: Flushed,
+    pub flushed: FlushWatch,
     /// The clocks.
     pub clock: Arc<dyn Clock>,
     /// Provides the cluster's lineage.
@@ -46,9 +46,9 @@ pub struct Export {
     pub kept_days: u32,
 }
 
-impl std::fmt::Debug for Export {
+impl std::fmt::Debug for ExportContext {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Export")
+        f.debug_struct("ExportContext")
             .field("external", &self.external)
             .finish_non_exhaustive()
     }
@@ -57,7 +57,7 @@ impl std::fmt::Debug for Export {
 /// Exports until `stop` is cancelled.
 ///
 /// Runs on its own thread, because reading the spool blocks.
-pub async fn drive(export: Export, stop: CancellationToken) {
+pub async fn drive(export: ExportContext, stop: CancellationToken) {
     let runtime = tokio::runtime::Handle::current();
     let work = move || {
         runtime.block_on(async {
@@ -74,7 +74,7 @@ pub async fn drive(export: Export, stop: CancellationToken) {
 
 /// The cached results of checking Postgres.
 #[derive(Debug, Default)]
-struct Contact {
+struct PostgresChecks {
     /// Boot time of the last successful schema check.
     prepared_ms: Option<u64>,
     /// Boot time of the last response of any kind.
@@ -83,17 +83,17 @@ struct Contact {
     lineage: Option<(u128, u64)>,
 }
 
-impl Contact {
+impl PostgresChecks {
     /// Runs the schema and health checks that are due. Returns the cluster's number in Postgres.
-    async fn keep(&mut self, export: &Export) -> Result<u64, Error> {
+    async fn refresh(&mut self, export: &ExportContext) -> Result<u64, Error> {
         let now_ms = export.clock.boot_ms();
         let within = |at_ms: Option<u64>, ms| at_ms.is_some_and(|at_ms| now_ms < at_ms + ms);
-        if !within(self.prepared_ms, PREPARED_FOR_MS) {
+        if !within(self.prepared_ms, SCHEMA_CHECK_MS) {
             prepare(&export.external).await?;
             self.prepared_ms = Some(now_ms);
             self.last_ms = Some(now_ms);
             self.lineage = None;
-        } else if !within(self.last_ms, ASKED_EVERY_MS) {
+        } else if !within(self.last_ms, HEALTH_CHECK_MS) {
             export.external.servers.check().await?;
             self.last_ms = Some(now_ms);
         }
@@ -110,31 +110,33 @@ impl Contact {
     }
 }
 
-async fn work(mut export: Export) -> Infallible {
+async fn work(mut export: ExportContext) -> Infallible {
     let mut exporter = Exporter::new(ExportLimits::default());
-    let mut contact = Contact::default();
+    let mut checks = PostgresChecks::default();
     let mut settled_ms = 0;
-    let mut pause = Pause::new();
+    let mut backoff = Backoff::new();
     loop {
         let now_ms = export.clock.boot_ms();
         if now_ms >= settled_ms + SETTLES_EVERY_MS {
             settled_ms = now_ms;
             exporter.settle();
         }
-        match run(&export, &mut exporter, &mut contact).await {
+        match run(&export, &mut exporter, &mut checks).await {
             Ok(()) => {
-                pause.reset();
+                backoff.reset();
                 // If the writer has stopped, remaining events are exported after the next start.
-                let more = tokio::time::timeout(LOOK, export.flushed.more());
+                let more = tokio::time::timeout(POLL_INTERVAL, export.flushed.more());
                 if let Ok(false) = more.await {
-                    tokio::time::sleep(LOOK).await;
+                    tokio::time::sleep(POLL_INTERVAL).await;
                 }
             }
             Err(error) => {
-                export.external.fails(Part::Export, reason(&*error));
-                contact = Contact::default();
-                show_lag(&export);
-                tokio::time::sleep(pause.take()).await;
+                export
+                    .external
+                    .report_failure(PostgresTask::Export, reason(&*error));
+                checks = PostgresChecks::default();
+                update_lag(&export);
+                tokio::time::sleep(backoff.next_delay()).await;
             }
         }
     }
@@ -142,12 +144,12 @@ async fn work(mut export: Export) -> Infallible {
 
 /// Exports all flushed events.
 async fn run(
-    export: &Export,
+    export: &ExportContext,
     exporter: &mut Exporter,
-    contact: &mut Contact,
+    checks: &mut PostgresChecks,
 ) -> Result<(), SinkError> {
     loop {
-        let number = contact.keep(export).await?;
+        let number = checks.refresh(export).await?;
         let servers = export.external.servers.clone();
         let sink = PostgresSink::new(servers, export.kept_days, number);
         let progress = exporter.step(&export.spool, &sink).await?;
@@ -165,20 +167,20 @@ async fn run(
             Dropped::SetBack.count(set_back);
         }
         if exported > 0 {
-            contact.last_ms = Some(export.clock.boot_ms());
+            checks.last_ms = Some(export.clock.boot_ms());
         }
         // Report success after each step, because a backlog can take long to drain.
-        export.external.goes(Part::Export);
+        export.external.report_success(PostgresTask::Export);
         if !more {
             metrics::gauge!(names::HISTORY_LAG).set(0.0);
             return Ok(());
         }
-        show_lag(export);
+        update_lag(export);
     }
 }
 
 /// Sets the lag gauge to the age of the oldest unexported event.
-fn show_lag(export: &Export) {
+fn update_lag(export: &ExportContext) {
     match export.spool.oldest_at_ms() {
         Ok(Some(at_ms)) => {
             let lag = Duration::from_millis(export.clock.wall_ms().saturating_sub(at_ms));

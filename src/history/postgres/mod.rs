@@ -3,9 +3,9 @@
 //! Every node runs the [`exporter`]. The audit export and retention are duties under a lease. While
 //! Postgres is unavailable, data waits in the spool or the fleet.
 
+pub(crate) mod backoff;
 pub mod exporter;
-mod measured;
-pub(crate) mod pause;
+mod query_metrics;
 pub mod watcher;
 
 use std::sync::Arc;
@@ -14,42 +14,42 @@ use ampora_storage::postgres::{self, Error, Options, Postgres, Tls};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use self::measured::Measured;
+use self::query_metrics::QueryMetrics;
 use crate::config::{self, PostgresTls};
 
 /// The Postgres servers and the status of the tasks that use them. Clones share their state.
 #[derive(Clone, Debug)]
-pub struct External {
+pub struct PostgresHandle {
     /// Its servers.
     pub servers: Arc<Postgres>,
-    standing: Arc<Mutex<Standing>>,
+    errors: Arc<Mutex<TaskErrors>>,
     /// Whether the schema has the version that this build expects.
     prepared: Arc<watch::Sender<bool>>,
 }
 
 /// The current error of each task.
 #[derive(Debug)]
-struct Standing {
+struct TaskErrors {
     export: Option<String>,
-    days: Option<String>,
-    ledger: Option<String>,
-    upkeep: Option<String>,
+    partitions: Option<String>,
+    audit_export: Option<String>,
+    retention: Option<String>,
 }
 
 /// A task that writes to Postgres.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Part {
+pub enum PostgresTask {
     /// The export of the spool.
     Export,
     /// The creation of partitions for the coming days.
-    Days,
+    Partitions,
     /// The export of audit records and deliveries.
-    Ledger,
+    AuditExport,
     /// Retention.
-    Upkeep,
+    Retention,
 }
 
-impl External {
+impl PostgresHandle {
     /// Creates the handle without connecting. Returns `None` if Postgres is not configured.
     ///
     /// # Errors
@@ -60,24 +60,24 @@ impl External {
         };
         Ok(Some(Self {
             servers: Arc::new(Postgres::new(&options)?),
-            standing: Arc::new(Mutex::new(Standing {
+            errors: Arc::new(Mutex::new(TaskErrors {
                 export: Some("Postgres was not reached yet".to_owned()),
-                days: None,
-                ledger: None,
-                upkeep: None,
+                partitions: None,
+                audit_export: None,
+                retention: None,
             })),
             prepared: Arc::new(watch::Sender::new(false)),
         }))
     }
 
     /// Returns the error of the first failing task, if any.
-    pub fn trouble(&self) -> Option<String> {
-        let standing = self.standing.lock();
+    pub fn last_error(&self) -> Option<String> {
+        let errors = self.errors.lock();
         let all = [
-            &standing.export,
-            &standing.days,
-            &standing.ledger,
-            &standing.upkeep,
+            &errors.export,
+            &errors.partitions,
+            &errors.audit_export,
+            &errors.retention,
         ];
         all.into_iter().flatten().next().cloned()
     }
@@ -89,44 +89,44 @@ impl External {
     }
 
     /// Clears a task's error and logs the recovery.
-    pub(crate) fn goes(&self, part: Part) {
-        if self.note(part, None).is_some() {
-            tracing::info!(?part, "writing history to Postgres");
+    pub(crate) fn report_success(&self, task: PostgresTask) {
+        if self.replace_error(task, None).is_some() {
+            tracing::info!(?task, "writing history to Postgres");
         }
     }
 
     /// Sets a task's error and logs it if it is new.
-    pub(crate) fn fails(&self, part: Part, reason: String) {
-        let before = self.note(part, Some(reason.clone()));
+    pub(crate) fn report_failure(&self, task: PostgresTask, reason: String) {
+        let before = self.replace_error(task, Some(reason.clone()));
         if before.as_ref() != Some(&reason) {
-            tracing::warn!(?part, %reason, "cannot write history to Postgres; retrying");
+            tracing::warn!(?task, %reason, "cannot write history to Postgres; retrying");
         }
     }
 
     /// Replaces a task's error and returns the previous one.
-    fn note(&self, part: Part, trouble: Option<String>) -> Option<String> {
-        let mut standing = self.standing.lock();
-        let noted = match part {
-            Part::Export => &mut standing.export,
-            Part::Days => &mut standing.days,
-            Part::Ledger => &mut standing.ledger,
-            Part::Upkeep => &mut standing.upkeep,
+    fn replace_error(&self, task: PostgresTask, last_error: Option<String>) -> Option<String> {
+        let mut errors = self.errors.lock();
+        let noted = match task {
+            PostgresTask::Export => &mut errors.export,
+            PostgresTask::Partitions => &mut errors.partitions,
+            PostgresTask::AuditExport => &mut errors.audit_export,
+            PostgresTask::Retention => &mut errors.retention,
         };
-        std::mem::replace(noted, trouble)
+        std::mem::replace(noted, last_error)
     }
 
     /// Returns a guard to hold while this node performs a duty.
-    pub(crate) fn performs(&self, part: Part) -> Performs {
-        Performs(self.clone(), part)
+    pub(crate) fn duty_guard(&self, task: PostgresTask) -> DutyGuard {
+        DutyGuard(self.clone(), task)
     }
 }
 
 /// Clears a duty's error when this node stops performing it.
-pub(crate) struct Performs(External, Part);
+pub(crate) struct DutyGuard(PostgresHandle, PostgresTask);
 
-impl Drop for Performs {
+impl Drop for DutyGuard {
     fn drop(&mut self) {
-        self.0.note(self.1, None);
+        self.0.replace_error(self.1, None);
     }
 }
 
@@ -143,12 +143,12 @@ pub fn options(config: &config::Postgres) -> Option<Options> {
             PostgresTls::VerifyCa => Tls::VerifyCa,
             PostgresTls::VerifyFull => Tls::VerifyFull,
         }),
-        observer: Arc::new(Measured),
+        observer: Arc::new(QueryMetrics),
     })
 }
 
 /// Migrates the schema and creates partitions for the coming days.
-async fn prepare(external: &External) -> Result<(), Error> {
+async fn prepare(external: &PostgresHandle) -> Result<(), Error> {
     let servers = &external.servers;
     match servers.check().await {
         Ok(_version) => {}
@@ -171,10 +171,10 @@ async fn prepare(external: &External) -> Result<(), Error> {
     // Use the database's clock: a wrong local one would leave stray partitions.
     let now_ms = postgres::partitions::now_ms(&mut connection).await?;
     match postgres::partitions::ensure_ahead(&mut connection, now_ms).await {
-        Ok(_made) => external.goes(Part::Days),
+        Ok(_made) => external.report_success(PostgresTask::Partitions),
         Err(error) if error.is_away() => return Err(error),
         // In the meantime, rows go to the nearest partition.
-        Err(error) => external.fails(Part::Days, error.reason()),
+        Err(error) => external.report_failure(PostgresTask::Partitions, error.reason()),
     }
     external.prepared.send_replace(true);
     Ok(())

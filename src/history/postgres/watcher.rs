@@ -4,11 +4,11 @@ use ampora_storage::postgres::PoolStatus;
 use ampora_storage::postgres::reader::LOOK_EVERY;
 use tokio_util::sync::CancellationToken;
 
-use super::External;
+use super::PostgresHandle;
 use crate::telemetry::names;
 
 /// Runs until `stop` is cancelled.
-pub async fn drive(external: External, stop: CancellationToken) {
+pub async fn drive(external: PostgresHandle, stop: CancellationToken) {
     let watching = async {
         loop {
             external.servers.look().await;

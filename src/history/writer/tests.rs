@@ -10,14 +10,14 @@ use parking_lot::Mutex;
 
 use super::*;
 use crate::clock::SystemClock;
-use crate::history::said::Said;
+use crate::history::event::AgentEvent;
 use crate::view::reported::encoded;
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A spool in memory.
 #[derive(Default)]
-struct Memory {
+struct MemorySink {
     appended: Mutex<Vec<Event>>,
     documents: Mutex<Vec<Document>>,
     flushes: Mutex<Vec<usize>>,
@@ -31,7 +31,7 @@ struct Memory {
     held: Mutex<(usize, usize)>,
 }
 
-impl EventSink for Memory {
+impl EventSink for MemorySink {
     fn append(&self, events: &[Event], documents: &[Document]) -> io::Result<()> {
         if self.full.load(Ordering::Relaxed) {
             return Err(io::Error::from(io::ErrorKind::StorageFull));
@@ -60,13 +60,13 @@ impl EventSink for Memory {
         self.cap.is_some_and(|cap| self.held.lock().0 > cap)
     }
 
-    fn let_go(&self, _wall_ms: u64) -> io::Result<LetGo> {
+    fn trim(&self, _wall_ms: u64) -> io::Result<TrimResult> {
         let mut held = self.held.lock();
         let over = self.cap.map_or(0, |cap| held.0.saturating_sub(cap));
         held.0 -= over;
-        Ok(LetGo {
+        Ok(TrimResult {
             dropped: over as u64,
-            ..LetGo::default()
+            ..TrimResult::default()
         })
     }
 
@@ -79,25 +79,25 @@ impl EventSink for Memory {
     }
 }
 
-fn note(number: u64) -> Note {
-    Note {
+fn pending(number: u64) -> PendingEvent {
+    PendingEvent {
         at_ms: number,
         agent: InstanceUid::from_u128(1),
         fence: Fence(1),
-        said: Said::Connected {
+        event: AgentEvent::Connected {
             transport: Transport::Http,
         },
     }
 }
 
-fn started() -> (Queue, Arc<Memory>, Flushed) {
-    let (queue, memory) = (Queue::new(), Arc::new(Memory::default()));
+fn started() -> (HistoryQueue, Arc<MemorySink>, FlushWatch) {
+    let (queue, memory) = (HistoryQueue::new(), Arc::new(MemorySink::default()));
     let flushed = start(queue.clone(), memory.clone(), Arc::new(SystemClock)).expect("starts");
     (queue, memory, flushed)
 }
 
-async fn until(flushed: &mut Flushed, number: u64) {
-    let waited = tokio::time::timeout(PATIENCE, async {
+async fn until(flushed: &mut FlushWatch, number: u64) {
+    let waited = tokio::time::timeout(TIMEOUT, async {
         while flushed.number() < number {
             assert!(flushed.more().await);
         }
@@ -108,16 +108,16 @@ async fn until(flushed: &mut Flushed, number: u64) {
 #[tokio::test]
 async fn full_spool_is_trimmed_before_the_next_append() {
     let (queue, memory) = (
-        Queue::new(),
-        Arc::new(Memory {
+        HistoryQueue::new(),
+        Arc::new(MemorySink {
             cap: Some(10),
-            ..Memory::default()
+            ..MemorySink::default()
         }),
     );
     let mut flushed = start(queue.clone(), memory.clone(), Arc::new(SystemClock)).expect("starts");
     let slow = memory.slow.lock();
     for number in 1..=5_000 {
-        queue.note(note(number));
+        queue.push(pending(number));
     }
     drop(slow);
     until(&mut flushed, 5_000).await;
@@ -130,7 +130,7 @@ async fn events_are_written_in_order_and_share_flushes() {
     let (queue, memory, mut flushed) = started();
     let held = memory.slow.lock();
     for number in 1..=5_000 {
-        queue.note(note(number));
+        queue.push(pending(number));
     }
     drop(held);
     until(&mut flushed, 5_000).await;
@@ -148,22 +148,22 @@ async fn events_are_written_in_order_and_share_flushes() {
 #[tokio::test]
 async fn writer_recovers_after_a_full_disk() {
     let (queue, memory, mut flushed) = started();
-    queue.note(note(1));
+    queue.push(pending(1));
     until(&mut flushed, 1).await;
     memory.full.store(true, Ordering::Relaxed);
-    queue.note(note(2));
-    let tried = tokio::time::timeout(PATIENCE, async {
+    queue.push(pending(2));
+    let tried = tokio::time::timeout(TIMEOUT, async {
         while queue.len() > 0 {
             tokio::task::yield_now().await;
         }
     });
     tried.await.expect("it was taken");
-    queue.note(note(3));
+    queue.push(pending(3));
     memory.full.store(false, Ordering::Relaxed);
-    queue.note(note(4));
+    queue.push(pending(4));
     until(&mut flushed, 2).await;
     queue.close();
-    tokio::time::timeout(PATIENCE, queue.written())
+    tokio::time::timeout(TIMEOUT, queue.written())
         .await
         .expect("it ends");
     let at: Vec<_> = memory
@@ -179,10 +179,10 @@ async fn writer_recovers_after_a_full_disk() {
 async fn queued_events_are_flushed_on_shutdown() {
     let (queue, memory, _flushed) = started();
     for number in 1..=2_500 {
-        queue.note(note(number));
+        queue.push(pending(number));
     }
     queue.close();
-    tokio::time::timeout(PATIENCE, queue.written())
+    tokio::time::timeout(TIMEOUT, queue.written())
         .await
         .expect("it ends");
     assert_eq!(memory.flushes.lock().last(), Some(&2_500));
@@ -190,17 +190,18 @@ async fn queued_events_are_flushed_on_shutdown() {
 
 #[test]
 fn each_event_is_counted_as_written_or_as_dropped() {
-    let memory = Arc::new(Memory {
+    let memory = Arc::new(MemorySink {
         takes: Some(7),
-        ..Memory::default()
+        ..MemorySink::default()
     });
-    let (mut writer, flushed) = Writer::new(Queue::new(), memory, Arc::new(SystemClock));
+    let (mut writer, flushed) =
+        HistoryWriter::new(HistoryQueue::new(), memory, Arc::new(SystemClock));
     let recorder = PrometheusBuilder::new().build_recorder();
     let shown = recorder.handle();
     metrics::with_local_recorder(&recorder, || {
         for first in [1, 6, 11] {
-            let notes: Vec<_> = (first..first + 5).map(note).collect();
-            writer.write(&notes);
+            let events: Vec<_> = (first..first + 5).map(pending).collect();
+            writer.write(&events);
         }
     });
     let shown = shown.render();
@@ -215,15 +216,16 @@ fn each_event_is_counted_as_written_or_as_dropped() {
 
 #[test]
 fn shared_document_is_appended_once() {
-    let memory = Arc::new(Memory::default());
-    let (mut writer, _flushed) = Writer::new(Queue::new(), memory.clone(), Arc::new(SystemClock));
+    let memory = Arc::new(MemorySink::default());
+    let (mut writer, _flushed) =
+        HistoryWriter::new(HistoryQueue::new(), memory.clone(), Arc::new(SystemClock));
     let body = encoded(&ampora_proto::wire::EffectiveConfig::default());
-    writer.write(&[(1, 1), (2, 2), (3, 1)].map(|(at_ms, hash)| Note {
-        said: Said::EffectiveConfig {
+    writer.write(&[(1, 1), (2, 2), (3, 1)].map(|(at_ms, hash)| PendingEvent {
+        event: AgentEvent::EffectiveConfig {
             hash: BodyHash([hash; 32]),
             body: Bytes::clone(&body),
         },
-        ..note(at_ms)
+        ..pending(at_ms)
     }));
     let named: Vec<_> = memory
         .appended

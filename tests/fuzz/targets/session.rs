@@ -13,8 +13,8 @@ use ampora_proto::InstanceUid;
 use ampora_proto::capabilities::{agent, server};
 use ampora_proto::frame::{decode_http, encode_websocket};
 use ampora_proto::session::{
-    ConnectionKey, Context, Event, Handled, Known, OUTSTANDING_MAX, Outgoing, Session, Token,
-    Transport,
+    ConnectionKey, InstructionId, MessageContext, MessageOutcome, OUTSTANDING_MAX, Outgoing,
+    Session, SessionEvent, StoredState, Transport,
 };
 use ampora_proto::wire;
 use bytes::Bytes;
@@ -92,11 +92,11 @@ struct Run {
     last: Vec<u8>,
     tokens: u64,
     /// Accepted instructions that have not finished.
-    open: BTreeSet<Token>,
+    open: BTreeSet<InstructionId>,
     /// Restarts and custom messages that were sent.
-    left: BTreeSet<Token>,
+    left: BTreeSet<InstructionId>,
     /// The custom message that was sent last.
-    newest: Token,
+    newest: InstructionId,
     /// The custom capabilities that the agent has announced.
     announced: Vec<String>,
 }
@@ -104,7 +104,7 @@ struct Run {
 impl Run {
     fn new(input: &mut Input<'_>) -> Self {
         let shape = input.byte();
-        let known = Known {
+        let known = StoredState {
             known: shape & 1 != 0,
             last_sequence: (shape & 2 != 0).then_some(u64::from(shape)),
             capabilities: input.bits(),
@@ -137,7 +137,7 @@ impl Run {
             tokens: 0,
             open: BTreeSet::new(),
             left: BTreeSet::new(),
-            newest: Token(0),
+            newest: InstructionId(0),
             announced,
         }
     }
@@ -187,7 +187,7 @@ impl Run {
                 }
             }
             15 => {
-                let token = Token(u64::from(input.byte()));
+                let token = InstructionId(u64::from(input.byte()));
                 if self.session.cancel(token) {
                     assert!(!self.left.contains(&token), "a sent command was cancelled");
                     assert!(self.open.remove(&token), "{token:?} was not open");
@@ -211,16 +211,16 @@ impl Run {
             data: Bytes::copy_from_slice(data),
             ..Default::default()
         };
-        let room = self.session.has_room_for_message();
+        let room = self.session.can_queue_message();
         let taken = self.session.custom_message(token, message);
         let announced = self.announced.iter().any(|name| name == CUSTOM);
         assert_eq!(taken.is_ok(), room && announced, "{taken:?}");
         self.open.extend(taken.map(|()| token));
     }
 
-    fn token(&mut self) -> Token {
+    fn token(&mut self) -> InstructionId {
         self.tokens += 1;
-        Token(self.tokens)
+        InstructionId(self.tokens)
     }
 
     fn message(&mut self, input: &mut Input<'_>) -> Vec<u8> {
@@ -269,7 +269,7 @@ impl Run {
         (self.heard_by, self.heard_on) = (self.transport, self.connection);
         let handled = self.session.handle_message(
             incoming,
-            &mut Context {
+            &mut MessageContext {
                 now_ms: self.now_ms,
                 connection: self.connection,
                 transport: self.transport,
@@ -296,7 +296,7 @@ impl Run {
         self.told(handled.events);
     }
 
-    fn replied(&self, handled: &Handled, uid: &Bytes, new_uid: Option<InstanceUid>) {
+    fn replied(&self, handled: &MessageOutcome, uid: &Bytes, new_uid: Option<InstanceUid>) {
         let message = &handled.reply.message;
         assert_eq!(
             (&message.instance_uid, message.capabilities),
@@ -313,7 +313,7 @@ impl Run {
             wire::ServerToAgent::decode(encoded.slice(1..)).as_ref(),
             Ok(message)
         );
-        if handled.events.contains(&Event::FullStateRequested) {
+        if handled.events.contains(&SessionEvent::FullStateRequested) {
             assert!(self.budget && message.flags & 0x1 != 0);
         }
     }
@@ -381,23 +381,25 @@ impl Run {
         self.told(events);
     }
 
-    fn told(&mut self, events: Vec<Event>) {
+    fn told(&mut self, events: Vec<SessionEvent>) {
         for event in events {
             let token = match event {
-                Event::GapSeen | Event::FullStateRequested | Event::ComponentsRequested => continue,
-                Event::RestartConfirmed(token)
-                | Event::MessageWritten(token)
-                | Event::MessageLost(token) => {
+                SessionEvent::GapSeen
+                | SessionEvent::FullStateRequested
+                | SessionEvent::ComponentsRequested => continue,
+                SessionEvent::RestartConfirmed(token)
+                | SessionEvent::MessageWritten(token)
+                | SessionEvent::MessageLost(token) => {
                     assert!(self.left.contains(&token), "the message was never sent");
                     token
                 }
-                Event::RestartTimedOut(token)
-                | Event::RestartUnconfirmed(token)
-                | Event::PushSucceeded(token)
-                | Event::PushFailed(token, _)
-                | Event::PushUnconfirmed(token)
-                | Event::PushUnassigned(token)
-                | Event::Unsupported(token) => token,
+                SessionEvent::RestartTimedOut(token)
+                | SessionEvent::RestartUnconfirmed(token)
+                | SessionEvent::PushSucceeded(token)
+                | SessionEvent::PushFailed(token, _)
+                | SessionEvent::PushUnconfirmed(token)
+                | SessionEvent::PushUnassigned(token)
+                | SessionEvent::Unsupported(token) => token,
             };
             assert!(self.open.remove(&token), "{token:?} finished twice");
         }

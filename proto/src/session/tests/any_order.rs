@@ -59,13 +59,13 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// What was observed during the session.
+/// The observations made during the session.
 #[derive(Default)]
-struct Seen {
+struct Observations {
     /// Tokens of restarts that were sent.
-    left: Vec<Token>,
+    left: Vec<InstructionId>,
     /// Tokens whose result was reported.
-    ended: Vec<Token>,
+    ended: Vec<InstructionId>,
     /// Time of the last unanswered request for the full state, and the delay before the next one.
     asked: Option<(u64, u64)>,
     offers: usize,
@@ -84,8 +84,8 @@ struct Run {
     /// The agent announced the custom capability.
     announced: bool,
     /// Tokens of accepted custom messages, in order.
-    messages: Vec<Token>,
-    seen: Seen,
+    messages: Vec<InstructionId>,
+    seen: Observations,
 }
 
 impl Run {
@@ -99,7 +99,7 @@ impl Run {
             pushes: 0,
             announced: false,
             messages: Vec::new(),
-            seen: Seen::default(),
+            seen: Observations::default(),
         }
     }
 
@@ -135,14 +135,14 @@ impl Run {
             Step::Owned(owned) => self.dialogue.session.set_owned(owned),
             Step::Restart => {
                 self.tokens += 1;
-                let _ = self.dialogue.session.restart(Token(self.tokens));
+                let _ = self.dialogue.session.restart(InstructionId(self.tokens));
             }
             Step::Push => {
                 self.tokens += 1;
                 self.pushes += u64::from(
                     self.dialogue
                         .session
-                        .push_config(Token(self.tokens))
+                        .push_config(InstructionId(self.tokens))
                         .is_ok(),
                 );
             }
@@ -154,13 +154,13 @@ impl Run {
                 };
                 let announced = self.announced;
                 let session = &mut self.dialogue.session;
-                let taken = session.custom_message(Token(self.tokens), custom);
+                let taken = session.custom_message(InstructionId(self.tokens), custom);
                 assert!(
                     announced || taken.is_err(),
                     "an unsupported message was accepted"
                 );
                 if taken.is_ok() {
-                    self.messages.push(Token(self.tokens));
+                    self.messages.push(InstructionId(self.tokens));
                 }
             }
             Step::Discards(hash) => self.dialogue.session.offer_discarded([hash; 32]),
@@ -214,7 +214,7 @@ impl Run {
         let allowed = self.dialogue.full_state_allowed;
         let handled = self.dialogue.session.handle_message(
             decode_http(Bytes::from(sent.0.encode_to_vec())).unwrap(),
-            &mut Context {
+            &mut MessageContext {
                 now_ms: self.dialogue.now_ms,
                 connection: self.dialogue.connection,
                 transport: self.dialogue.transport,
@@ -264,8 +264,9 @@ impl Run {
             );
             assert!(self.announced, "an unsupported custom message was sent");
             let skipped = self.messages.iter().take_while(|other| **other != token);
-            let ended =
-                |token: &Token| self.seen.left.contains(token) || self.seen.ended.contains(token);
+            let ended = |token: &InstructionId| {
+                self.seen.left.contains(token) || self.seen.ended.contains(token)
+            };
             assert!(
                 skipped.copied().all(|other| ended(&other)),
                 "custom messages were sent out of order"
@@ -282,20 +283,22 @@ impl Run {
         }
     }
 
-    fn ends(&mut self, events: &[Event]) {
+    fn ends(&mut self, events: &[SessionEvent]) {
         for event in events {
             let token = match event {
-                Event::GapSeen | Event::FullStateRequested | Event::ComponentsRequested => continue,
-                Event::RestartConfirmed(token)
-                | Event::RestartTimedOut(token)
-                | Event::RestartUnconfirmed(token)
-                | Event::PushSucceeded(token)
-                | Event::PushFailed(token, _)
-                | Event::PushUnconfirmed(token)
-                | Event::MessageWritten(token)
-                | Event::MessageLost(token)
-                | Event::PushUnassigned(token)
-                | Event::Unsupported(token) => *token,
+                SessionEvent::GapSeen
+                | SessionEvent::FullStateRequested
+                | SessionEvent::ComponentsRequested => continue,
+                SessionEvent::RestartConfirmed(token)
+                | SessionEvent::RestartTimedOut(token)
+                | SessionEvent::RestartUnconfirmed(token)
+                | SessionEvent::PushSucceeded(token)
+                | SessionEvent::PushFailed(token, _)
+                | SessionEvent::PushUnconfirmed(token)
+                | SessionEvent::MessageWritten(token)
+                | SessionEvent::MessageLost(token)
+                | SessionEvent::PushUnassigned(token)
+                | SessionEvent::Unsupported(token) => *token,
             };
             assert!(
                 !self.seen.ended.contains(&token),
@@ -324,7 +327,7 @@ fn message(sequence_num: u64, shape: u8, hash: u8, status: i32) -> AgentMessage 
         sent.0
             .remote_config_status
             .iter_mut()
-            .for_each(|word| word.status = status);
+            .for_each(|report| report.status = status);
     }
     if shape & 0x30 == 0x30 {
         sent = sent

@@ -65,7 +65,7 @@ fn a_failed_hash_is_not_offered_again() {
 /// C-131 after the agent moved to another node.
 #[test]
 fn a_hash_that_failed_before_this_session_is_not_offered() {
-    let known = Known {
+    let known = StoredState {
         known: true,
         last_sequence: Some(4),
         capabilities: BITS,
@@ -73,12 +73,12 @@ fn a_hash_that_failed_before_this_session_is_not_offered() {
         reported_hash: Some(Bytes::copy_from_slice(&A)),
         failed_hash: Some(B),
         sent_hash: Some(B),
-        ..Known::default()
+        ..StoredState::default()
     };
     let mut dialogue = Dialogue::with(&known);
     dialogue.session.set_desired(Some(B));
     assert_eq!(dialogue.reply_to(heartbeat(5)), ACK);
-    let mut dialogue = Dialogue::with(&Known {
+    let mut dialogue = Dialogue::with(&StoredState {
         failed_hash: None,
         ..known
     });
@@ -168,7 +168,7 @@ fn a_configuration_that_an_agent_left_is_not_offered_again() {
 /// The same after the agent moved to another node.
 #[test]
 fn a_recovery_is_detected_by_the_next_session() {
-    let known = Known {
+    let known = StoredState {
         known: true,
         last_sequence: Some(4),
         capabilities: BITS,
@@ -178,7 +178,7 @@ fn a_recovery_is_detected_by_the_next_session() {
         failed_hash: Some(A),
         sent_hash: Some(A),
         unhealthy: Some(String::new()),
-        ..Known::default()
+        ..StoredState::default()
     };
     let mut dialogue = Dialogue::with(&known);
     dialogue.session.set_desired(Some(A));

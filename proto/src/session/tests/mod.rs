@@ -1,9 +1,9 @@
 //! Tests of the session. They send messages to a session and compare complete replies.
 
 mod any_order;
-mod errands;
 mod failures;
 mod offers;
+mod queue;
 mod replies;
 mod sequence;
 mod vectors;
@@ -139,17 +139,17 @@ pub(super) struct Dialogue {
     pub(super) components_known: bool,
     /// Whether messages to the agent are confirmed as written.
     pub(super) delivers: bool,
-    pub(super) events: Vec<Event>,
+    pub(super) events: Vec<SessionEvent>,
     pub(super) report: Option<Box<Report>>,
 }
 
 impl Dialogue {
     /// An unknown agent that this node owns.
     pub(super) fn with_unknown_agent() -> Self {
-        Self::with(&Known::default())
+        Self::with(&StoredState::default())
     }
 
-    pub(super) fn with(known: &Known) -> Self {
+    pub(super) fn with(known: &StoredState) -> Self {
         let mut session = Session::new(UID, known);
         session.set_owned(true);
         Self {
@@ -190,7 +190,7 @@ impl Dialogue {
         let known = self.components_known;
         let handled = self.session.handle_message(
             incoming,
-            &mut Context {
+            &mut MessageContext {
                 now_ms: self.now_ms,
                 connection: self.connection,
                 transport: self.transport,
@@ -211,7 +211,7 @@ impl Dialogue {
         Some(self.read(outgoing, uid))
     }
 
-    pub(super) fn advance(&mut self, ms: u64) -> Vec<Event> {
+    pub(super) fn advance(&mut self, ms: u64) -> Vec<SessionEvent> {
         self.now_ms += ms;
         self.session.handle_timeout(self.now_ms)
     }

@@ -196,11 +196,11 @@ fn without_status_reports_an_offer_is_made_once_across_reconnects() {
     dialogue.session.set_desired(Some(B));
     assert_eq!(dialogue.next_push(), Some(offer(B)));
 
-    let sent = Known {
+    let sent = StoredState {
         known: true,
         has_description: true,
         sent_hash: Some(A),
-        ..Known::default()
+        ..StoredState::default()
     };
     let mut elsewhere = Dialogue::with(&sent);
     elsewhere.session.set_desired(Some(A));

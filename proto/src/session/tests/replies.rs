@@ -98,7 +98,7 @@ fn a_component_list_is_requested_once_per_hash_and_connection() {
     );
     assert_eq!(dialogue.reply_to(with_hash(2, b"")), ACK, "without a hash");
     assert_eq!(dialogue.reply_to(with_hash(3, b"one")), COMPONENTS);
-    assert_eq!(dialogue.events, [Event::ComponentsRequested]);
+    assert_eq!(dialogue.events, [SessionEvent::ComponentsRequested]);
     assert_eq!(dialogue.reply_to(with_hash(4, b"one")), ACK);
     assert_eq!(dialogue.reply_to(with_hash(5, b"two")), COMPONENTS);
     dialogue.components_known = true;
@@ -144,7 +144,7 @@ fn a_disconnect_follows_its_fields_and_a_later_message_reconnects() {
     .unwrap();
     let handled = dialogue.session.handle_message(
         incoming,
-        &mut Context {
+        &mut MessageContext {
             now_ms: 0,
             connection: dialogue.connection,
             transport: dialogue.transport,
@@ -184,7 +184,7 @@ fn a_new_uid_is_assigned_in_a_reply_to_the_old_one() {
     let incoming = decode_http(Bytes::from(full_report(0).0.encode_to_vec())).unwrap();
     let handled = dialogue.session.handle_message(
         incoming,
-        &mut Context {
+        &mut MessageContext {
             now_ms: 0,
             connection: dialogue.connection,
             transport: dialogue.transport,

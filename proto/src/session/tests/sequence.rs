@@ -2,13 +2,13 @@
 
 use super::*;
 
-fn known(last_sequence: Option<u64>) -> Known {
-    Known {
+fn known(last_sequence: Option<u64>) -> StoredState {
+    StoredState {
         known: true,
         last_sequence,
         capabilities: BITS,
         has_description: true,
-        ..Known::default()
+        ..StoredState::default()
     }
 }
 
@@ -18,7 +18,10 @@ fn a_gap_causes_a_request() {
     let mut dialogue = Dialogue::with_known_agent();
     assert_eq!(dialogue.reply_to(heartbeat(1)), ACK);
     assert_eq!(dialogue.reply_to(heartbeat(3)), FULL_STATE);
-    assert_eq!(dialogue.events, [Event::GapSeen, Event::FullStateRequested]);
+    assert_eq!(
+        dialogue.events,
+        [SessionEvent::GapSeen, SessionEvent::FullStateRequested]
+    );
     assert_eq!(dialogue.reply_to(full_report(4)), ACK);
     assert_eq!(
         dialogue.reply_to(heartbeat(2)),
@@ -39,7 +42,10 @@ fn the_numbers_do_not_wrap_around() {
     let mut dialogue = Dialogue::with(&known(Some(u64::MAX - 1)));
     assert_eq!(dialogue.reply_to(heartbeat(u64::MAX)), ACK);
     assert_eq!(dialogue.reply_to(heartbeat(0)), FULL_STATE);
-    assert_eq!(dialogue.events, [Event::GapSeen, Event::FullStateRequested]);
+    assert_eq!(
+        dialogue.events,
+        [SessionEvent::GapSeen, SessionEvent::FullStateRequested]
+    );
 }
 
 /// C-098, C-099.
@@ -100,7 +106,7 @@ fn a_client_without_valid_numbers_is_not_asked_in_every_reply() {
 fn a_gap_with_a_full_report_causes_no_request() {
     let mut dialogue = Dialogue::with_known_agent();
     assert_eq!(dialogue.reply_to(full_report(9)), ACK);
-    assert_eq!(dialogue.events, [Event::GapSeen]);
+    assert_eq!(dialogue.events, [SessionEvent::GapSeen]);
     assert_eq!(
         dialogue.reply_to(described(19)),
         FULL_STATE,
@@ -165,7 +171,7 @@ fn a_known_agent_continues_its_sequence() {
     assert_eq!(adopted.reply_to(heartbeat(9)), FULL_STATE);
     assert_eq!(
         adopted.events,
-        [Event::FullStateRequested],
+        [SessionEvent::FullStateRequested],
         "without a previous number there is no gap"
     );
     assert_eq!(adopted.reply_to(heartbeat(10)), ACK);
@@ -175,7 +181,7 @@ fn a_known_agent_continues_its_sequence() {
 
 #[test]
 fn a_missing_description_is_requested() {
-    let mut dialogue = Dialogue::with(&Known {
+    let mut dialogue = Dialogue::with(&StoredState {
         has_description: false,
         ..known(Some(7))
     });

@@ -165,7 +165,7 @@ fn send(dialogue: &mut Dialogue, name: &str, expected: Reply) {
         expected,
         "{name}"
     );
-    assert!(!dialogue.events.contains(&Event::GapSeen), "{name}");
+    assert!(!dialogue.events.contains(&SessionEvent::GapSeen), "{name}");
 }
 
 fn over_http() -> Dialogue {
@@ -235,7 +235,10 @@ fn a_message_lost_in_a_reconnect_is_a_gap() {
     dialogue.reconnect();
     let lost = body("agent22-ws-c002-in-06.bin").to_vec();
     assert_eq!(dialogue.reply_to_bytes(lost), FULL_STATE);
-    assert_eq!(dialogue.events, [Event::GapSeen, Event::FullStateRequested]);
+    assert_eq!(
+        dialogue.events,
+        [SessionEvent::GapSeen, SessionEvent::FullStateRequested]
+    );
     send(&mut dialogue, "agent22-ws-c002-in-07.bin", ACK);
 }
 
@@ -282,14 +285,17 @@ fn the_supervisor_is_offered_each_configuration_once() {
         next(&mut dialogue, ACK);
     }
 
-    dialogue.session.restart(Token(5)).unwrap();
+    dialogue.session.restart(InstructionId(5)).unwrap();
     assert_eq!(dialogue.next_push(), Some(RESTART));
     for _ in 22..=23 {
         next(&mut dialogue, ACK);
         assert_eq!(dialogue.events, []);
     }
     next(&mut dialogue, ACK);
-    assert_eq!(dialogue.events, [Event::RestartConfirmed(Token(5))]);
+    assert_eq!(
+        dialogue.events,
+        [SessionEvent::RestartConfirmed(InstructionId(5))]
+    );
     for _ in 25..=28 {
         next(&mut dialogue, ACK);
     }
@@ -301,10 +307,10 @@ fn the_supervisor_is_offered_each_configuration_once() {
 #[test]
 fn a_failure_that_a_real_client_reported_is_remembered() {
     let bad = reported("supervisor-in-18.bin");
-    let mut dialogue = Dialogue::with(&Known {
+    let mut dialogue = Dialogue::with(&StoredState {
         known: true,
         has_description: true,
-        ..Known::default()
+        ..StoredState::default()
     });
     dialogue.session.set_desired(Some(bad));
     let failed = body("supervisor-in-18.bin").to_vec();

@@ -137,7 +137,7 @@ async fn existing_agent_without_history_has_an_empty_page() {
 async fn store_errors_are_reported_with_their_reason() {
     let site = site();
     let path = format!("/agents/{GONE}/history");
-    site.past_fails(HistoryError::Away("the database is down".to_owned()));
+    site.past_fails(HistoryError::Unavailable("the database is down".to_owned()));
     let answer = site.get(&path).await;
     let problem = answer.problem(503, "history_unavailable");
     assert_eq!(problem["detail"], "the database is down");

@@ -116,7 +116,8 @@ async fn trim(
     node: NodeId,
     retention_ms: u64,
 ) -> Result<bool, ProposeError> {
-    let Some((first, count)) = due(consensus, retention_ms, &Exported::default()).await else {
+    let Some((first, count)) = due(consensus, retention_ms, &ExportProgress::default()).await
+    else {
         return Ok(false);
     };
     let proposal = Proposal::TrimAudit { first, count };

@@ -9,7 +9,7 @@ use ampora_raft::ids::{DispatchId, Epoch, InstanceUid, NodeId};
 use ampora_raft::proposal::Retention;
 use ampora_raft::records::{AgentRecord, Session};
 
-use crate::duties::retention::exported::Exported;
+use crate::duties::retention::exported::ExportProgress;
 
 /// The number of records scanned before yielding, which takes a few milliseconds.
 const LOOKED_AT_MAX: usize = 4_096;
@@ -94,7 +94,7 @@ enum Stage {
 #[derive(Debug)]
 pub(super) struct Duty {
     rules: Rules,
-    exported: Exported,
+    exported: ExportProgress,
     /// The time at which each ended epoch that still has sessions was first seen. Bounded by the
     /// number of agents.
     over: BTreeMap<(NodeId, Epoch), u64>,
@@ -108,7 +108,7 @@ pub(super) struct Duty {
 }
 
 impl Duty {
-    pub(super) fn new(rules: Rules, exported: Exported) -> Self {
+    pub(super) fn new(rules: Rules, exported: ExportProgress) -> Self {
         Self {
             rules,
             exported,

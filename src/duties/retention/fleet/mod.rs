@@ -15,14 +15,14 @@ use ampora_raft::proposal::{Proposal, Retention};
 pub(crate) use self::duty::Rules;
 use self::duty::{Duty, Step};
 use crate::duties::leases::LeaseGuard;
-use crate::duties::retention::exported::Exported;
+use crate::duties::retention::exported::ExportProgress;
 use crate::telemetry::history::Dropped;
 
 /// The pause between proposals, which gives operators and agents priority.
 const ENTRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// Performs the duty while the lease is held.
-pub(crate) async fn perform(lease: LeaseGuard, rules: Rules, exported: Exported) {
+pub(crate) async fn perform(lease: LeaseGuard, rules: Rules, exported: ExportProgress) {
     let mut duty = Duty::new(rules, exported);
     let mut tick = tokio::time::interval(rules.period());
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);

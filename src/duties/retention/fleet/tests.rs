@@ -14,11 +14,11 @@ use ampora_raft::records::{Action, AgentUpdate, Description, ReleaseReason, Targ
 
 use super::duty::{Duty, Rules, Step};
 use super::propose;
-use crate::agents::testing::{Nodes, Speaker, TTL, run, until};
+use crate::agents::testing::{TTL, TestAgent, TestNodes, run, until};
 use crate::cluster::origin;
 use crate::duties::leases;
-use crate::duties::retention::exported::Exported;
-use crate::history::said::{Ended, Said};
+use crate::duties::retention::exported::ExportProgress;
+use crate::history::event::{AgentEvent, DisconnectReason};
 use crate::tasks::Tasks;
 
 const NODE: NodeId = NodeId(1);
@@ -50,7 +50,7 @@ impl World {
             index: 0,
             now_ms: 1_000,
             batches: 0,
-            duty: Duty::new(rules, Exported::default()),
+            duty: Duty::new(rules, ExportProgress::default()),
             entries: 0,
             overdue: 0,
         };
@@ -162,7 +162,7 @@ impl World {
     }
 
     /// One pass, as the node does it.
-    fn pass(&mut self) {
+    fn advance(&mut self) {
         self.duty.begin();
         for _ in 0..10_000 {
             match self.duty.next(&self.fleet, self.index, self.now_ms) {
@@ -187,7 +187,7 @@ impl World {
     fn wait(&mut self, ms: u64, step_ms: u64) {
         for _ in 0..ms / step_ms {
             self.now_ms += step_ms;
-            self.pass();
+            self.advance();
         }
     }
 }
@@ -305,7 +305,7 @@ fn finished_dispatches_and_keys_are_removed() {
     for n in 0..3_000 {
         world.order(n);
         if n % 6 == 0 {
-            world.pass();
+            world.advance();
         }
     }
     let per_day = usize::try_from(DAY_MS / (10 * MINUTE_MS)).unwrap();
@@ -334,17 +334,17 @@ fn finished_dispatches_and_keys_are_removed() {
 #[test]
 fn deliveries_wait_for_export_up_to_a_limit_and_losses_are_counted() {
     let mut world = World::new(None);
-    world.duty = Duty::new(Rules::new(None, TTL), Exported::new(true));
+    world.duty = Duty::new(Rules::new(None, TTL), ExportProgress::new(true));
     world.come(1);
     for n in 0..5_001 {
         world.order(n);
     }
-    world.pass();
+    world.advance();
     assert_eq!(world.fleet.dispatches(None).count(), 5_000);
     assert_eq!(world.overdue, 1);
     for n in 5_001..5_011 {
         world.order(n);
-        world.pass();
+        world.advance();
     }
     assert_eq!(world.fleet.dispatches(None).count(), 5_000);
     assert_eq!(world.overdue, 11);
@@ -407,10 +407,10 @@ fn nothing_is_proposed_when_there_is_nothing_to_do() {
 #[test]
 fn retention_records_the_disconnect_of_agents_whose_owner_died() {
     run(async {
-        let nodes = Nodes::start(2).await;
-        let mut agent = Speaker::new(nodes.node(2), 1, 10);
-        agent.arrive().await;
-        nodes.let_die(2).await;
+        let nodes = TestNodes::start(2).await;
+        let mut agent = TestAgent::new(nodes.node(2), 1, 10);
+        agent.connect().await;
+        nodes.expire_lease(2).await;
         let (server, tasks) = (nodes.node(1), Tasks::new());
         let rules = Rules::new(None, TTL);
         let duty = leases::hold(
@@ -420,7 +420,7 @@ fn retention_records_the_disconnect_of_agents_whose_owner_died() {
             tasks.stopping(),
             move |lease| async move {
                 let now_ms = lease.server().consensus.fleet_time_ms();
-                let mut duty = Duty::new(rules, Exported::default());
+                let mut duty = Duty::new(rules, ExportProgress::default());
                 lease.server().history.take_all();
                 let view = lease.server().consensus.view();
                 duty.begin();
@@ -441,8 +441,8 @@ fn retention_records_the_disconnect_of_agents_whose_owner_died() {
         assert_eq!(notes.len(), 1);
         assert_eq!(notes[0].agent, agent.uid);
         assert!(matches!(
-            notes[0].said,
-            Said::Disconnected(Ended::OwnerDied(NodeId(2)))
+            notes[0].event,
+            AgentEvent::Disconnected(DisconnectReason::OwnerDied(NodeId(2)))
         ));
     });
 }

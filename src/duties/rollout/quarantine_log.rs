@@ -9,27 +9,27 @@ use ampora_raft::ids::ConfigHash;
 use crate::view::redact;
 
 /// When the duty starts, older quarantines are assumed to have been logged by the previous holder.
-const UNTOLD_MS: u64 = 60_000;
+const RECENT_MS: u64 = 60_000;
 
 /// The quarantines already logged. Bounded by the quarantines in the fleet.
 #[derive(Debug, Default)]
-pub struct Notices {
-    told: Option<BTreeSet<(Arc<str>, ConfigHash, u64)>>,
+pub struct QuarantineLogger {
+    logged: Option<BTreeSet<(Arc<str>, ConfigHash, u64)>>,
 }
 
-impl Notices {
+impl QuarantineLogger {
     /// Warns of each quarantine that is new.
-    pub fn look(&mut self, fleet: &Fleet, wall_ms: u64) {
-        let before = self.told.take();
-        let mut told = BTreeSet::new();
+    pub fn log_new(&mut self, fleet: &Fleet, wall_ms: u64) {
+        let before = self.logged.take();
+        let mut logged = BTreeSet::new();
         for rollout in fleet.rollouts() {
             for held in &rollout.quarantined {
                 let key = (rollout.group.clone(), held.version.hash, held.since_ms);
                 let is_new = match &before {
                     Some(before) => !before.contains(&key),
-                    None => held.since_ms.saturating_add(UNTOLD_MS) > wall_ms,
+                    None => held.since_ms.saturating_add(RECENT_MS) > wall_ms,
                 };
-                told.insert(key);
+                logged.insert(key);
                 if is_new {
                     tracing::warn!(
                         group = &*rollout.group,
@@ -40,6 +40,6 @@ impl Notices {
                 }
             }
         }
-        self.told = Some(told);
+        self.logged = Some(logged);
     }
 }

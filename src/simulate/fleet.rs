@@ -9,8 +9,8 @@ use std::time::Duration;
 use url::Url;
 
 use super::plan::Plan;
-use super::socket::{self, Door};
-use super::tally::{Summary, Tally};
+use super::socket::{self, ServerEndpoint};
+use super::stats::{RunStats, Summary};
 use crate::clock::SystemClock;
 use crate::net::trust::Trust;
 use crate::tasks::Tasks;
@@ -22,60 +22,60 @@ const OPENING_PERIOD: Duration = Duration::from_millis(20);
 const PROGRESS_PERIOD: Duration = Duration::from_millis(250);
 
 /// The timeout for closing all sockets.
-const GOODBYE: Duration = Duration::from_secs(10);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A callback that receives the progress of a run.
 pub type Progress = Box<dyn Fn(&Summary) + Send>;
 
 /// Simulated agents that are running.
 #[derive(Debug)]
-pub struct Crowd {
+pub struct SimulatedFleet {
     plan: Arc<Plan>,
-    tally: Arc<Tally>,
+    stats: Arc<RunStats>,
     tasks: Tasks,
     began_us: u64,
     connected_after_ms: Option<u64>,
 }
 
-impl Crowd {
+impl SimulatedFleet {
     /// Begins to open sockets.
     ///
     /// # Errors
     /// Fails when the host of the plan has no address.
     pub async fn start(plan: Plan) -> io::Result<Self> {
-        Self::trusting(plan, &Trust::System).await
+        Self::start_with_trust(plan, &Trust::System).await
     }
 
     /// Like [`Self::start`], but verifies servers with the given certificate authorities.
     ///
     /// # Errors
     /// Fails if a host cannot be resolved or the authorities cannot be read.
-    pub async fn trusting(plan: Plan, trust: &Trust) -> io::Result<Self> {
+    pub async fn start_with_trust(plan: Plan, trust: &Trust) -> io::Result<Self> {
         let plan = Arc::new(plan);
-        let mut doors = Vec::new();
+        let mut endpoints = Vec::new();
         for url in &plan.urls {
-            doors.push(Door::of(url, address(url).await?, trust)?);
+            endpoints.push(ServerEndpoint::of(url, address(url).await?, trust)?);
         }
-        let doors: Arc<[Door]> = doors.into();
-        let crowd = Self {
-            tally: Arc::new(Tally::new()),
+        let endpoints: Arc<[ServerEndpoint]> = endpoints.into();
+        let fleet = Self {
+            stats: Arc::new(RunStats::new()),
             tasks: Tasks::new(),
             began_us: SystemClock.micros(),
             connected_after_ms: None,
             plan,
         };
-        crowd.tasks.spawn(open(
-            crowd.plan.clone(),
-            crowd.tally.clone(),
-            doors,
-            crowd.tasks.clone(),
+        fleet.tasks.spawn(open(
+            fleet.plan.clone(),
+            fleet.stats.clone(),
+            endpoints,
+            fleet.tasks.clone(),
         ));
-        Ok(crowd)
+        Ok(fleet)
     }
 
     /// Returns the statistics so far.
     pub fn summary(&self) -> Summary {
-        self.tally
+        self.stats
             .summary(self.plan.agents, self.connected_after_ms)
     }
 
@@ -87,7 +87,7 @@ impl Crowd {
         loop {
             tick.tick().await;
             let ran = SystemClock.elapsed(self.began_us);
-            let connected = self.tally.connected.load(Ordering::Relaxed);
+            let connected = self.stats.connected.load(Ordering::Relaxed);
             if connected >= sockets && self.connected_after_ms.is_none() {
                 self.connected_after_ms = u64::try_from(ran.as_millis()).ok();
             }
@@ -106,7 +106,7 @@ impl Crowd {
     pub async fn stop(self) -> Summary {
         let summary = self.summary();
         self.tasks.stop();
-        self.tasks.finished(GOODBYE).await;
+        self.tasks.finished(CLOSE_TIMEOUT).await;
         summary
     }
 }
@@ -120,7 +120,12 @@ async fn address(url: &Url) -> io::Result<SocketAddr> {
         .ok_or_else(|| io::Error::other(format!("{host} has no address")))
 }
 
-async fn open(plan: Arc<Plan>, tally: Arc<Tally>, doors: Arc<[Door]>, tasks: Tasks) {
+async fn open(
+    plan: Arc<Plan>,
+    stats: Arc<RunStats>,
+    endpoints: Arc<[ServerEndpoint]>,
+    tasks: Tasks,
+) {
     let stopping = tasks.stopping();
     let mut tick = tokio::time::interval(OPENING_PERIOD);
     let per_second = u64::from(plan.connects_per_second);
@@ -134,10 +139,10 @@ async fn open(plan: Arc<Plan>, tally: Arc<Tally>, doors: Arc<[Door]>, tasks: Tas
             }
         }
         credit_ms -= 1000;
-        tasks.spawn(socket::keep(
+        tasks.spawn(socket::keep_connected(
             plan.clone(),
-            tally.clone(),
-            doors.clone(),
+            stats.clone(),
+            endpoints.clone(),
             number,
             stopping.clone(),
         ));

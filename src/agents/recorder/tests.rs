@@ -6,18 +6,18 @@ use ampora_raft::records::ReleaseReason;
 use bytes::Bytes;
 
 use super::*;
-use crate::agents::testing::{Nodes, Speaker, run, until};
+use crate::agents::testing::{TestAgent, TestNodes, run, until};
 
 /// Drains the history queue and returns the kinds of its events.
 fn kinds(server: &AgentServer) -> Vec<EventKind> {
-    let notes = server.history.take_all();
-    notes.iter().map(|note| note.said.kind()).collect()
+    let events = server.history.take_all();
+    events.iter().map(|pending| pending.event.kind()).collect()
 }
 
-fn ends(server: &AgentServer) -> Vec<Ended> {
-    let notes = server.history.take_all().into_iter();
-    let ends = notes.filter_map(|note| {
-        if let Said::Disconnected(why) = note.said {
+fn ends(server: &AgentServer) -> Vec<DisconnectReason> {
+    let events = server.history.take_all().into_iter();
+    let ends = events.filter_map(|pending| {
+        if let AgentEvent::Disconnected(why) = pending.event {
             Some(why)
         } else {
             None
@@ -114,47 +114,47 @@ fn usual(at: u64) -> wire::AgentToServer {
 #[test]
 fn repeated_reports_are_recorded_once() {
     run(async {
-        let nodes = Nodes::start(1).await;
+        let nodes = TestNodes::start(1).await;
         let server = nodes.node(1);
-        let mut agent = Speaker::new(server, 1, 10);
-        agent.arrive().await;
-        let notes = server.history.take_all();
+        let mut agent = TestAgent::new(server, 1, 10);
+        agent.connect().await;
+        let events = server.history.take_all();
         let fence = nodes.session(agent.uid).expect("a session").fence;
         assert!(
-            notes
+            events
                 .iter()
-                .all(|note| note.fence == fence && note.agent == agent.uid)
+                .all(|pending| pending.fence == fence && pending.agent == agent.uid)
         );
-        let noted: Vec<_> = notes.iter().map(|note| note.said.kind()).collect();
-        assert_eq!(noted, [EventKind::Connected, EventKind::Description]);
+        let recorded: Vec<_> = events.iter().map(|pending| pending.event.kind()).collect();
+        assert_eq!(recorded, [EventKind::Connected, EventKind::Description]);
 
-        agent.say(usual(1)).await;
+        agent.send(usual(1)).await;
         use EventKind::{ConfigStatus, EffectiveConfig, Health, Packages};
         assert_eq!(
             kinds(server),
             [Health, ConfigStatus, EffectiveConfig, Packages]
         );
         // Timestamps, progress and a repeated description are not changes.
-        agent.say(usual(2)).await;
-        agent.introduce().await;
-        agent.beat().await;
+        agent.send(usual(2)).await;
+        agent.send_description().await;
+        agent.heartbeat().await;
         assert_eq!(kinds(server), []);
 
         // Each change and its reversal are recorded, even if the fleet record lags.
         for _ in 0..2 {
-            agent.say(health("StatusRecoverableError", 3)).await;
+            agent.send(health("StatusRecoverableError", 3)).await;
             assert_eq!(kinds(server), [Health]);
-            agent.say(health("StatusOK", 4)).await;
+            agent.send(health("StatusOK", 4)).await;
             assert_eq!(kinds(server), [Health]);
         }
         let failed = wire::RemoteConfigStatuses::Failed;
         for error in ["pid 17", "pid 18"] {
-            agent.say(config_status(failed, error)).await;
+            agent.send(config_status(failed, error)).await;
             assert_eq!(kinds(server), [ConfigStatus]);
         }
-        agent.say(effective("x: 2")).await;
+        agent.send(effective("x: 2")).await;
         assert_eq!(kinds(server), [EffectiveConfig]);
-        agent.say(packages("2", 0.5)).await;
+        agent.send(packages("2", 0.5)).await;
         assert_eq!(kinds(server), [Packages]);
     });
 }
@@ -162,30 +162,30 @@ fn repeated_reports_are_recorded_once() {
 #[test]
 fn capabilities_are_recorded_with_the_description() {
     run(async {
-        let nodes = Nodes::start(1).await;
+        let nodes = TestNodes::start(1).await;
         let server = nodes.node(1);
-        let mut agent = Speaker::new(server, 1, 10);
+        let mut agent = TestAgent::new(server, 1, 10);
         // The agent has no description yet.
-        agent.beat().await;
-        agent.is_served().await;
+        agent.heartbeat().await;
+        agent.wait_until_owned().await;
         assert_eq!(kinds(server), [EventKind::Connected]);
-        agent.introduce().await;
+        agent.send_description().await;
         assert_eq!(kinds(server), [EventKind::Description]);
         until(|| server.batches.is_idle()).await;
         agent.capabilities |= 0x800;
-        agent.beat().await;
-        let notes = server.history.take_all();
+        agent.heartbeat().await;
+        let events = server.history.take_all();
         let [
-            Said::Description {
+            AgentEvent::Description {
                 description,
                 capabilities,
             },
-        ] = &notes
+        ] = &events
             .iter()
-            .map(|note| note.said.clone())
+            .map(|pending| pending.event.clone())
             .collect::<Vec<_>>()[..]
         else {
-            panic!("{notes:?}");
+            panic!("{events:?}");
         };
         assert_eq!(
             (&*description.name, *capabilities),
@@ -197,26 +197,26 @@ fn capabilities_are_recorded_with_the_description() {
 #[test]
 fn reconnect_with_unchanged_state_records_only_the_connection() {
     run(async {
-        let nodes = Nodes::start(2).await;
-        let mut agent = Speaker::new(nodes.node(1), 1, 10);
-        agent.arrive().await;
-        agent.say(usual(1)).await;
+        let nodes = TestNodes::start(2).await;
+        let mut agent = TestAgent::new(nodes.node(1), 1, 10);
+        agent.connect().await;
+        agent.send(usual(1)).await;
         kinds(nodes.node(1));
         for (number, connection) in [(1, 11), (2, 12), (1, 13)] {
             let here = agent.server.clone();
             let served = here.registry.get(agent.uid).expect("is served");
-            here.leave(&served, agent.caller.connection, ReleaseReason::Lost);
-            assert_eq!(ends(&here), [Ended::Lost]);
-            agent = agent.again(nodes.node(number), connection);
-            agent.arrive().await;
-            agent.say(usual(connection)).await;
+            here.leave(&served, agent.source.connection, ReleaseReason::Lost);
+            assert_eq!(ends(&here), [DisconnectReason::Lost]);
+            agent = agent.reconnect_to(nodes.node(number), connection);
+            agent.connect().await;
+            agent.send(usual(connection)).await;
             assert_eq!(
                 kinds(nodes.node(number)),
                 [EventKind::Connected],
                 "{connection}"
             );
         }
-        agent.say(effective("x: 2")).await;
+        agent.send(effective("x: 2")).await;
         assert_eq!(kinds(nodes.node(1)), [EventKind::EffectiveConfig]);
     });
 }
@@ -224,23 +224,23 @@ fn reconnect_with_unchanged_state_records_only_the_connection() {
 #[test]
 fn baseline_follows_changes_made_on_another_node() {
     run(async {
-        let nodes = Nodes::start(2).await;
-        let mut first = Speaker::new(nodes.node(1), 1, 10);
-        first.arrive().await;
-        first.say(effective("x: 1")).await;
-        let mut second = first.again(nodes.node(2), 20);
-        second.arrive().await;
-        second.say(effective("x: 2")).await;
-        until(|| ends(nodes.node(1)) == [Ended::Moved]).await;
+        let nodes = TestNodes::start(2).await;
+        let mut first = TestAgent::new(nodes.node(1), 1, 10);
+        first.connect().await;
+        first.send(effective("x: 1")).await;
+        let mut second = first.reconnect_to(nodes.node(2), 20);
+        second.connect().await;
+        second.send(effective("x: 2")).await;
+        until(|| ends(nodes.node(1)) == [DisconnectReason::Moved]).await;
         until(|| nodes.node(2).batches.is_idle()).await;
-        let mut third = second.again(nodes.node(1), 30);
-        third.introduce().await;
+        let mut third = second.reconnect_to(nodes.node(1), 30);
+        third.send_description().await;
         // The baseline from this node's earlier session no longer applies.
-        third.say(effective("x: 1")).await;
+        third.send(effective("x: 1")).await;
         until(|| nodes.owner(third.uid) == Some(1)).await;
         until(|| {
-            let noted = nodes.node(1).history.len();
-            noted == 2
+            let recorded = nodes.node(1).history.len();
+            recorded == 2
         })
         .await;
         let expected = [EventKind::Connected, EventKind::EffectiveConfig];
@@ -251,34 +251,34 @@ fn baseline_follows_changes_made_on_another_node() {
 #[test]
 fn disconnect_events_carry_their_reason() {
     run(async {
-        let nodes = Nodes::start(1).await;
+        let nodes = TestNodes::start(1).await;
         let server = nodes.node(1);
-        let mut agent = Speaker::new(server, 1, 10);
-        agent.arrive().await;
+        let mut agent = TestAgent::new(server, 1, 10);
+        agent.connect().await;
         agent
-            .say(wire::AgentToServer {
+            .send(wire::AgentToServer {
                 agent_disconnect: Some(wire::AgentDisconnect {}),
                 ..Default::default()
             })
             .await;
-        assert_eq!(ends(server), [Ended::Goodbye]);
+        assert_eq!(ends(server), [DisconnectReason::Goodbye]);
         // Closing the socket after a goodbye adds no event.
         if let Some(served) = server.registry.get(agent.uid) {
-            server.leave(&served, agent.caller.connection, ReleaseReason::Lost);
+            server.leave(&served, agent.source.connection, ReleaseReason::Lost);
         }
         assert_eq!(ends(server), []);
         for (connection, reason, ended) in [
-            (11, ReleaseReason::Drained, Ended::Drained),
-            (12, ReleaseReason::Lost, Ended::Lost),
+            (11, ReleaseReason::Drained, DisconnectReason::Drained),
+            (12, ReleaseReason::Lost, DisconnectReason::Lost),
         ] {
-            agent = agent.again(server, connection);
-            agent.arrive().await;
+            agent = agent.reconnect_to(server, connection);
+            agent.connect().await;
             let served = server.registry.get(agent.uid).expect("is served");
-            server.leave(&served, agent.caller.connection, reason);
+            server.leave(&served, agent.source.connection, reason);
             assert_eq!(ends(server), [ended]);
         }
-        agent = agent.again(server, 13);
-        agent.arrive().await;
+        agent = agent.reconnect_to(server, 13);
+        agent.connect().await;
         let session = nodes.session(agent.uid).expect("a session");
         let forget = Proposal::ForgetAgent {
             agent: agent.uid,
@@ -286,55 +286,55 @@ fn disconnect_events_carry_their_reason() {
         };
         nodes.propose(forget).await;
         until(|| server.history.len() > 1).await;
-        assert_eq!(ends(server), [Ended::Forgotten]);
+        assert_eq!(ends(server), [DisconnectReason::Forgotten]);
     });
 }
 
 #[test]
 fn reports_during_a_claim_are_recorded_after_the_grant() {
     run(async {
-        let nodes = Nodes::start(1).await;
+        let nodes = TestNodes::start(1).await;
         let server = nodes.node(1);
-        server.batches.hold_back(true);
-        let mut agent = Speaker::new(server, 1, 10);
-        agent.introduce().await;
+        server.batches.set_paused(true);
+        let mut agent = TestAgent::new(server, 1, 10);
+        agent.send_description().await;
         for status in [
             "StatusOK",
             "StatusRecoverableError",
             "StatusRecoverableError",
         ] {
-            agent.say(health(status, 1)).await;
+            agent.send(health(status, 1)).await;
         }
         assert_eq!(kinds(server), []);
-        server.batches.hold_back(false);
+        server.batches.set_paused(false);
         until(|| server.history.len() == 3).await;
-        let notes = server.history.take_all();
+        let events = server.history.take_all();
         let fence = nodes.session(agent.uid).expect("a session").fence;
-        assert!(notes.iter().all(|note| note.fence == fence));
-        let noted: Vec<_> = notes.iter().map(|note| note.said.kind()).collect();
+        assert!(events.iter().all(|pending| pending.fence == fence));
+        let recorded: Vec<_> = events.iter().map(|pending| pending.event.kind()).collect();
         use EventKind::{Connected, Description, Health};
-        assert_eq!(noted, [Connected, Description, Health]);
+        assert_eq!(recorded, [Connected, Description, Health]);
         // The newest held report has become the baseline.
-        agent.say(health("StatusRecoverableError", 2)).await;
+        agent.send(health("StatusRecoverableError", 2)).await;
         assert_eq!(kinds(server), []);
-        assert_eq!(server.history.kept_bytes(), 0);
+        assert_eq!(server.history.reserved_bytes(), 0);
     });
 }
 
 #[test]
 fn held_reports_are_dropped_on_disconnect() {
     run(async {
-        let nodes = Nodes::start(1).await;
+        let nodes = TestNodes::start(1).await;
         let server = nodes.node(1);
-        server.batches.hold_back(true);
-        let mut agent = Speaker::new(server, 1, 10);
-        agent.introduce().await;
-        agent.say(effective("x: 1")).await;
-        assert!(server.history.kept_bytes() > 0);
+        server.batches.set_paused(true);
+        let mut agent = TestAgent::new(server, 1, 10);
+        agent.send_description().await;
+        agent.send(effective("x: 1")).await;
+        assert!(server.history.reserved_bytes() > 0);
         let served = server.registry.get(agent.uid).expect("is served");
-        server.leave(&served, agent.caller.connection, ReleaseReason::Lost);
-        assert_eq!(server.history.kept_bytes(), 0);
-        server.batches.hold_back(false);
+        server.leave(&served, agent.source.connection, ReleaseReason::Lost);
+        assert_eq!(server.history.reserved_bytes(), 0);
+        server.batches.set_paused(false);
         let is_released = || {
             let view = nodes.consensus.view();
             let record = view.fleet.agent_record(agent.uid);
@@ -348,11 +348,11 @@ fn held_reports_are_dropped_on_disconnect() {
 #[test]
 fn retention_records_the_end_of_sessions_whose_owner_died() {
     run(async {
-        let nodes = Nodes::start(2).await;
-        let mut agent = Speaker::new(nodes.node(2), 1, 10);
-        agent.arrive().await;
+        let nodes = TestNodes::start(2).await;
+        let mut agent = TestAgent::new(nodes.node(2), 1, 10);
+        agent.connect().await;
         let fence = nodes.session(agent.uid).expect("a session").fence;
-        nodes.let_die(2).await;
+        nodes.expire_lease(2).await;
         let before = nodes.consensus.view();
         let given = Retention::ForgetAgents {
             agents: vec![agent.uid],
@@ -364,13 +364,13 @@ fn retention_records_the_end_of_sessions_whose_owner_died() {
         assert_eq!(ends(server), [], "nothing has happened yet");
         nodes.propose(Proposal::Retention(given.clone())).await;
         server.owners_died(&before.fleet, &given);
-        let notes = server.history.take_all();
-        assert_eq!(notes.len(), 1);
-        assert_eq!((notes[0].agent, notes[0].fence), (agent.uid, fence));
-        let Said::Disconnected(why) = notes[0].said else {
-            panic!("{notes:?}");
+        let events = server.history.take_all();
+        assert_eq!(events.len(), 1);
+        assert_eq!((events[0].agent, events[0].fence), (agent.uid, fence));
+        let AgentEvent::Disconnected(why) = events[0].event else {
+            panic!("{events:?}");
         };
-        assert_eq!(why, Ended::OwnerDied(NodeId(2)));
+        assert_eq!(why, DisconnectReason::OwnerDied(NodeId(2)));
         // The next pass finds nothing.
         let before = nodes.consensus.view();
         nodes.propose(Proposal::Retention(given.clone())).await;

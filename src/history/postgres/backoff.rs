@@ -12,12 +12,12 @@ const LONGEST: Duration = Duration::from_secs(15);
 
 /// The state of an exponential backoff.
 #[derive(Debug)]
-pub(crate) struct Pause {
+pub(crate) struct Backoff {
     next: Duration,
     entropy: Entropy,
 }
 
-impl Pause {
+impl Backoff {
     pub(crate) fn new() -> Self {
         Self {
             next: FIRST,
@@ -31,11 +31,11 @@ impl Pause {
     }
 
     /// Returns 50 to 100% of the current delay, then doubles it.
-    pub(crate) fn take(&mut self) -> Duration {
+    pub(crate) fn next_delay(&mut self) -> Duration {
         let [drawn]: [u8; 1] = self.entropy.bytes();
-        let pause = self.next.mul_f64(0.5 + f64::from(drawn) / 512.0);
+        let backoff = self.next.mul_f64(0.5 + f64::from(drawn) / 512.0);
         self.next = (self.next * 2).min(LONGEST);
-        pause
+        backoff
     }
 }
 
@@ -45,10 +45,10 @@ mod tests {
 
     #[test]
     fn delay_grows_to_the_maximum_and_resets() {
-        let mut pause = Pause::new();
+        let mut backoff = Backoff::new();
         let mut bound = FIRST;
         for _ in 0..20 {
-            let taken = pause.take();
+            let taken = backoff.next_delay();
             assert!(
                 taken >= bound / 2 && taken <= bound,
                 "{taken:?} of {bound:?}"
@@ -56,7 +56,7 @@ mod tests {
             bound = (bound * 2).min(LONGEST);
         }
         assert_eq!(bound, LONGEST);
-        pause.reset();
-        assert!(pause.take() <= FIRST);
+        backoff.reset();
+        assert!(backoff.next_delay() <= FIRST);
     }
 }

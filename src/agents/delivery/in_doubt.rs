@@ -14,34 +14,34 @@ use super::{AgentServer, fail};
 /// Deliveries that are being marked or are in doubt. Bounded by the deliveries queued for this
 /// node's agents.
 #[derive(Debug, Default)]
-pub(super) struct Unsure(Mutex<Deliveries>);
+pub(super) struct InDoubt(Mutex<InDoubtSets>);
 
 #[derive(Debug, Default)]
-struct Deliveries {
-    asked: BTreeSet<(InstanceUid, DispatchId)>,
+struct InDoubtSets {
+    in_progress: BTreeSet<(InstanceUid, DispatchId)>,
     unknown: BTreeSet<(InstanceUid, DispatchId)>,
 }
 
 /// An attempt to mark a delivery. Dropping it without an answer leaves the delivery in doubt.
 #[derive(Debug)]
-pub(super) struct Asking<'a> {
-    unsure: &'a Unsure,
+pub(super) struct MarkAttempt<'a> {
+    in_doubt: &'a InDoubt,
     delivery: (InstanceUid, DispatchId),
     /// Whether an earlier attempt left the delivery in doubt.
     pub(super) again: bool,
     answered: bool,
 }
 
-impl Unsure {
+impl InDoubt {
     /// Starts an attempt to mark a delivery, unless one is in progress.
-    pub(super) fn ask(&self, uid: InstanceUid, dispatch: DispatchId) -> Option<Asking<'_>> {
+    pub(super) fn begin(&self, uid: InstanceUid, dispatch: DispatchId) -> Option<MarkAttempt<'_>> {
         let delivery = (uid, dispatch);
         let mut deliveries = self.0.lock();
-        if !deliveries.asked.insert(delivery) {
+        if !deliveries.in_progress.insert(delivery) {
             return None;
         }
-        Some(Asking {
-            unsure: self,
+        Some(MarkAttempt {
+            in_doubt: self,
             delivery,
             again: deliveries.unknown.remove(&delivery),
             answered: false,
@@ -71,7 +71,7 @@ impl Unsure {
     }
 }
 
-impl Asking<'_> {
+impl MarkAttempt<'_> {
     /// Ends the attempt with a known outcome. Returns whether the delivery was in doubt before.
     pub(super) fn answered(mut self) -> bool {
         self.answered = true;
@@ -79,10 +79,10 @@ impl Asking<'_> {
     }
 }
 
-impl Drop for Asking<'_> {
+impl Drop for MarkAttempt<'_> {
     fn drop(&mut self) {
-        let mut deliveries = self.unsure.0.lock();
-        deliveries.asked.remove(&self.delivery);
+        let mut deliveries = self.in_doubt.0.lock();
+        deliveries.in_progress.remove(&self.delivery);
         if !self.answered {
             deliveries.unknown.insert(self.delivery);
         }
@@ -91,53 +91,53 @@ impl Drop for Asking<'_> {
 
 /// The state of a delivery in doubt, according to the fleet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Found {
+pub(super) enum MarkStatus {
     /// The delivery is still queued, so the mark must be proposed again.
     Queued,
     /// The current session marked the delivery as sent.
-    Ours,
+    SentHere,
     /// The delivery must not be written any more.
-    Over,
+    Finished,
 }
 
 /// Looks up a delivery in the fleet. Fails it if this node marked it in a session that has ended.
-pub(super) fn look(
+pub(super) fn check(
     server: &AgentServer,
     dispatch: DispatchId,
     uid: InstanceUid,
     fence: Option<Fence>,
-) -> Found {
+) -> MarkStatus {
     let view = server.consensus.view();
     let Some(delivery) = view.fleet.delivery(dispatch, uid) else {
-        return Found::Over;
+        return MarkStatus::Finished;
     };
     match delivery.state {
-        DeliveryState::Queued => return Found::Queued,
+        DeliveryState::Queued => return MarkStatus::Queued,
         DeliveryState::Sent => {}
         DeliveryState::Succeeded
         | DeliveryState::Failed(_)
         | DeliveryState::Expired
-        | DeliveryState::Cancelled => return Found::Over,
+        | DeliveryState::Cancelled => return MarkStatus::Finished,
     }
     let Some((node, epoch, under)) = delivery.sent_by else {
-        return Found::Over;
+        return MarkStatus::Finished;
     };
-    if (node, epoch) == (server.author.node, server.liveness.epoch()) && fence == Some(under) {
-        return Found::Ours;
+    if (node, epoch) == (server.proposer.node, server.liveness.epoch()) && fence == Some(under) {
+        return MarkStatus::SentHere;
     }
-    if node == server.author.node {
+    if node == server.proposer.node {
         fail(server, dispatch, uid, DeliveryError::OutcomeUnknown);
     }
-    Found::Over
+    MarkStatus::Finished
 }
 
 /// Resolves the deliveries in doubt of agents that this node no longer serves.
-pub(super) fn leave_to_others(server: &AgentServer) {
-    for (uid, dispatch) in server.evidence.unsure.all() {
+pub(super) fn resolve_departed(server: &AgentServer) {
+    for (uid, dispatch) in server.pending_marks.in_doubt.all() {
         let agent = server.registry.get(uid);
         let fence = agent.and_then(|agent| agent.acting_fence());
-        if fence.is_none() && look(server, dispatch, uid, None) == Found::Over {
-            server.evidence.unsure.forget(uid, dispatch);
+        if fence.is_none() && check(server, dispatch, uid, None) == MarkStatus::Finished {
+            server.pending_marks.in_doubt.forget(uid, dispatch);
         }
     }
 }
@@ -148,25 +148,25 @@ mod tests {
 
     #[test]
     fn attempts_are_exclusive_and_stay_in_doubt_until_answered() {
-        let unsure = Unsure::default();
+        let in_doubt = InDoubt::default();
         let uid = InstanceUid::from_u128;
         for (agent, dispatch) in [(1, 7), (2, 1), (2, u64::MAX), (3, 0)] {
-            drop(unsure.ask(uid(agent), DispatchId(dispatch)));
+            drop(in_doubt.begin(uid(agent), DispatchId(dispatch)));
         }
-        assert_eq!(unsure.of(uid(2)), [DispatchId(1), DispatchId(u64::MAX)]);
-        let asking = unsure
-            .ask(uid(2), DispatchId(1))
+        assert_eq!(in_doubt.of(uid(2)), [DispatchId(1), DispatchId(u64::MAX)]);
+        let attempt = in_doubt
+            .begin(uid(2), DispatchId(1))
             .expect("no attempt is in progress");
-        assert!(asking.again);
-        assert!(unsure.ask(uid(2), DispatchId(1)).is_none());
-        assert!(asking.answered());
-        let asking = unsure
-            .ask(uid(2), DispatchId(1))
+        assert!(attempt.again);
+        assert!(in_doubt.begin(uid(2), DispatchId(1)).is_none());
+        assert!(attempt.answered());
+        let attempt = in_doubt
+            .begin(uid(2), DispatchId(1))
             .expect("no attempt is in progress");
-        assert!(!asking.again);
-        assert!(!asking.answered());
-        unsure.forget(uid(3), DispatchId(0));
-        assert_eq!(unsure.all().len(), 2);
-        assert!(!unsure.is_empty());
+        assert!(!attempt.again);
+        assert!(!attempt.answered());
+        in_doubt.forget(uid(3), DispatchId(0));
+        assert_eq!(in_doubt.all().len(), 2);
+        assert!(!in_doubt.is_empty());
     }
 }

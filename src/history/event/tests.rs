@@ -8,21 +8,21 @@ use proptest::prelude::*;
 use super::*;
 use crate::view::reported::encoded;
 
-fn shown(said: Said) -> (Value, Option<Value>) {
-    let note = Note {
+fn shown(event: AgentEvent) -> (Value, Option<Value>) {
+    let pending = PendingEvent {
         at_ms: 7,
         agent: InstanceUid::from_u128(1),
         fence: Fence(3),
-        said,
+        event,
     };
-    let (event, document) = event(&note);
+    let (event, document) = to_stored(&pending);
     assert!(
         event.body.len() <= EVENT_BYTES_MAX,
         "{} bytes",
         event.body.len()
     );
     assert_eq!((event.at_ms, event.fence), (7, Fence(3)));
-    assert_eq!(event.kind, note.said.kind());
+    assert_eq!(event.kind, pending.event.kind());
     let names = document.as_ref().map(|document| document.hash);
     assert_eq!(event.document, names);
     let body: Value = serde_json::from_str(&event.body).expect("JSON");
@@ -34,7 +34,7 @@ fn shown(said: Said) -> (Value, Option<Value>) {
     (body, document)
 }
 
-fn effective(files: &[(&str, &[u8])]) -> Said {
+fn effective(files: &[(&str, &[u8])]) -> AgentEvent {
     let file = |body: &[u8]| wire::AgentConfigFile {
         body: Bytes::copy_from_slice(body),
         content_type: "text/yaml".to_owned(),
@@ -48,7 +48,7 @@ fn effective(files: &[(&str, &[u8])]) -> Said {
             config_map: files.collect(),
         }),
     });
-    Said::EffectiveConfig {
+    AgentEvent::EffectiveConfig {
         hash: BodyHash([0xab; 32]),
         body,
     }
@@ -56,13 +56,15 @@ fn effective(files: &[(&str, &[u8])]) -> Said {
 
 #[test]
 fn connection_events_include_transport_reason_and_fence() {
-    let (body, _) = shown(Said::Connected {
+    let (body, _) = shown(AgentEvent::Connected {
         transport: Transport::WebSocket,
     });
     assert_eq!(body, json!({"transport": "websocket", "fence": 3}));
-    let (body, _) = shown(Said::Disconnected(Ended::Lost));
+    let (body, _) = shown(AgentEvent::Disconnected(DisconnectReason::Lost));
     assert_eq!(body, json!({"reason": "lost", "fence": 3}));
-    let (body, _) = shown(Said::Disconnected(Ended::OwnerDied(NodeId(9))));
+    let (body, _) = shown(AgentEvent::Disconnected(DisconnectReason::OwnerDied(
+        NodeId(9),
+    )));
     assert_eq!(
         body,
         json!({"reason": "owner_died", "owner_node": 9, "fence": 3})
@@ -82,7 +84,7 @@ fn a_health_tree_has_times_and_components_and_no_secret() {
         component_health_map: [("pipeline:traces".to_owned(), below)].into(),
         ..Default::default()
     };
-    let (body, _) = shown(Said::Health(encoded(&tree)));
+    let (body, _) = shown(AgentEvent::Health(encoded(&tree)));
     assert_eq!(body["start_time"], "2023-11-14T22:13:20.123Z");
     assert_eq!(body["components"]["pipeline:traces"]["status"], "StatusOK");
     assert!(!body.to_string().contains("hunter2"), "{body}");
@@ -94,17 +96,17 @@ fn a_health_tree_has_times_and_components_and_no_secret() {
 fn a_long_error_keeps_both_ends() {
     let log = "info\t\u{1b}[0m nothing to see\n".repeat(40_000);
     let error = format!("collector exited\n{log}address already in use\n");
-    let health = Said::Health(encoded(&wire::ComponentHealth {
+    let health = AgentEvent::Health(encoded(&wire::ComponentHealth {
         last_error: error.clone(),
         ..Default::default()
     }));
-    let failed = Said::ConfigStatus {
+    let failed = AgentEvent::ConfigStatus {
         hash: [7; 32].into(),
         status: ConfigStatus::Failed,
         error: error.into(),
     };
-    for (said, field) in [(health, "last_error"), (failed, "error")] {
-        let (body, _) = shown(said);
+    for (event, field) in [(health, "last_error"), (failed, "error")] {
+        let (body, _) = shown(event);
         let text = body[field].as_str().expect("a text");
         assert!(text.starts_with("collector exited\n"), "{text}");
         assert!(text.ends_with("\naddress already in use"), "{text}");
@@ -125,7 +127,7 @@ fn oversized_health_tree_drops_components_and_is_marked_truncated() {
         component_health_map: (0..100).map(|n| (n.to_string(), below.clone())).collect(),
         ..Default::default()
     };
-    let (body, _) = shown(Said::Health(encoded(&tree)));
+    let (body, _) = shown(AgentEvent::Health(encoded(&tree)));
     assert_eq!(body["truncated"], true);
     assert_eq!(
         (&body["healthy"], &body["status"]),
@@ -141,7 +143,7 @@ fn events_use_the_field_names_of_the_rest_api() {
         value: value.into(),
         scalar: true,
     };
-    let (body, _) = shown(Said::Description {
+    let (body, _) = shown(AgentEvent::Description {
         description: Arc::new(Description {
             name: "web-1".into(),
             agent_type: "otelcol".into(),
@@ -162,7 +164,7 @@ fn events_use_the_field_names_of_the_rest_api() {
     );
     assert!(!body.to_string().contains("hunter2"), "{body}");
 
-    let (body, _) = shown(Said::ConfigStatus {
+    let (body, _) = shown(AgentEvent::ConfigStatus {
         hash: [0xfe, 0x01].into(),
         status: ConfigStatus::Failed,
         error: "password=hunter2 was refused".into(),
@@ -179,7 +181,7 @@ fn events_use_the_field_names_of_the_rest_api() {
         error_message: "Authorization: Bearer abcdef0123456789".to_owned(),
         ..Default::default()
     };
-    let (body, _) = shown(Said::Packages(encoded(&wire::PackageStatuses {
+    let (body, _) = shown(AgentEvent::Packages(encoded(&wire::PackageStatuses {
         packages: [("collector".to_owned(), package)].into(),
         ..Default::default()
     })));
@@ -259,7 +261,7 @@ fn any_tree() -> impl Strategy<Value = wire::ComponentHealth> {
     })
 }
 
-fn any_said() -> impl Strategy<Value = Said> {
+fn any_event() -> impl Strategy<Value = AgentEvent> {
     let noise = || proptest::collection::vec(any::<u8>(), 0..400).prop_map(Bytes::from);
     let files = proptest::collection::vec((any_text(), noise()), 0..6);
     let package = (any_text(), any::<i32>(), any_text()).prop_map(|(version, status, error)| {
@@ -272,10 +274,10 @@ fn any_said() -> impl Strategy<Value = Said> {
     });
     let packages = proptest::collection::btree_map(any_text(), package, 0..6);
     prop_oneof![
-        any_tree().prop_map(|tree| Said::Health(encoded(&tree))),
-        noise().prop_map(Said::Health),
-        noise().prop_map(Said::Packages),
-        noise().prop_map(|body| Said::EffectiveConfig {
+        any_tree().prop_map(|tree| AgentEvent::Health(encoded(&tree))),
+        noise().prop_map(AgentEvent::Health),
+        noise().prop_map(AgentEvent::Packages),
+        noise().prop_map(|body| AgentEvent::EffectiveConfig {
             hash: BodyHash([1; 32]),
             body
         }),
@@ -286,11 +288,13 @@ fn any_said() -> impl Strategy<Value = Said> {
                 .collect();
             effective(&files)
         }),
-        packages.prop_map(|packages| Said::Packages(encoded(&wire::PackageStatuses {
-            packages,
-            ..Default::default()
-        }))),
-        (noise(), any_text()).prop_map(|(hash, error)| Said::ConfigStatus {
+        packages.prop_map(
+            |packages| AgentEvent::Packages(encoded(&wire::PackageStatuses {
+                packages,
+                ..Default::default()
+            }))
+        ),
+        (noise(), any_text()).prop_map(|(hash, error)| AgentEvent::ConfigStatus {
             hash: hash.to_vec().into(),
             status: ConfigStatus::Failed,
             error: error.into(),
@@ -302,7 +306,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn every_event_is_valid_json_within_the_size_limit(said in any_said()) {
-        shown(said);
+    fn every_event_is_valid_json_within_the_size_limit(event in any_event()) {
+        shown(event);
     }
 }

@@ -11,7 +11,7 @@ use ampora_storage::history::spool::Spool;
 use ampora_storage::postgres::read;
 use futures_util::future::join_all;
 
-use super::postgres::External;
+use super::postgres::PostgresHandle;
 use crate::clock::SystemClock;
 use crate::cluster::peer::Peers;
 use crate::telemetry::names;
@@ -27,7 +27,7 @@ pub struct History {
 
 /// A page of the fleet at a past time.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct FleetThen {
+pub struct FleetSnapshot {
     /// In uid order; a page may be short, or empty.
     pub agents: Vec<AgentThen>,
     /// The cursor for the next page; `None` on the last page.
@@ -41,24 +41,24 @@ pub struct FleetThen {
 pub enum HistoryError {
     /// The store is unreachable or does not answer in time.
     #[error("{0}")]
-    Away(String),
+    Unavailable(String),
     /// The store does not support this query.
     #[error("{0}")]
     Unsupported(String),
 }
 
 /// The timeout for other nodes when their spools hold the only copy of history.
-const OTHERS_WITHIN: Duration = Duration::from_secs(2);
+const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The timeout for other nodes when their spools only hold events not yet exported.
-const MOMENTS_WITHIN: Duration = Duration::from_millis(300);
+const PEER_TIMEOUT_WITH_POSTGRES: Duration = Duration::from_millis(300);
 
 /// The timeout for Postgres.
-const POSTGRES_WITHIN: Duration = Duration::from_secs(12);
+const POSTGRES_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// Reads history from all places that store it.
 #[derive(Debug)]
-pub struct Past {
+pub struct HistoryReader {
     /// This node.
     pub node: NodeId,
     /// This node's spool.
@@ -68,24 +68,24 @@ pub struct Past {
     /// The client for other nodes.
     pub others: Peers,
     /// Postgres, if it is configured.
-    pub external: Option<External>,
+    pub external: Option<PostgresHandle>,
     /// The error, if the Postgres configuration is unusable.
     pub broken: Option<String>,
 }
 
-impl Past {
+impl HistoryReader {
     /// Returns the current problem with writing history to Postgres, if any.
-    pub fn trouble(&self) -> Option<String> {
+    pub fn last_error(&self) -> Option<String> {
         let external = self.external.as_ref();
-        let trouble = external.and_then(External::trouble);
-        trouble.or_else(|| self.broken.clone())
+        let last_error = external.and_then(PostgresHandle::last_error);
+        last_error.or_else(|| self.broken.clone())
     }
 
     /// Reads a page from this node's spool.
     ///
     /// # Errors
     /// Fails if the spool cannot be read.
-    pub async fn here(&self, query: Query) -> io::Result<Part> {
+    pub async fn read_local(&self, query: Query) -> io::Result<Part> {
         let spool = self.spool.clone();
         let begun = SystemClock.micros();
         let read = tokio::task::spawn_blocking(move || spool.query(&query)).await;
@@ -100,34 +100,34 @@ impl Past {
     /// Fails if neither the local spool nor Postgres can be read.
     pub async fn page(&self, query: Query) -> Result<History, HistoryError> {
         let limit = usize::from(query.limit);
-        let (here, there, kept) = tokio::join!(
-            self.here(query.clone()),
-            self.elsewhere(&query),
-            self.in_postgres(&query)
+        let (local, remote, exported) = tokio::join!(
+            self.read_local(query.clone()),
+            self.read_peers(&query),
+            self.read_postgres(&query)
         );
         let mut parts = Vec::new();
-        let mut trouble = None;
+        let mut last_error = None;
         let mut complete = true;
-        match kept {
+        match exported {
             None => {}
             Some(Ok((part, is_fresh))) => {
                 parts.push(part);
                 complete = is_fresh;
             }
-            Some(Err(reason)) => trouble = Some(reason),
+            Some(Err(reason)) => last_error = Some(reason),
         }
-        match here {
+        match local {
             Ok(part) => parts.push(part),
             Err(error) => {
                 tracing::warn!(%error, "the spool cannot be read");
-                trouble = Some(format!("the history of this node cannot be read: {error}"));
+                last_error = Some(format!("the history of this node cannot be read: {error}"));
             }
         }
-        if let (true, Some(reason)) = (parts.is_empty(), &trouble) {
-            return Err(HistoryError::Away(reason.clone()));
+        if let (true, Some(reason)) = (parts.is_empty(), &last_error) {
+            return Err(HistoryError::Unavailable(reason.clone()));
         }
-        complete &= trouble.is_none();
-        for part in there {
+        complete &= last_error.is_none();
+        for part in remote {
             match part {
                 Some(part) => parts.push(part),
                 None => complete = false,
@@ -142,8 +142,8 @@ impl Past {
     /// Reads a document that events refer to, from the local spool or from Postgres.
     pub async fn document(&self, hash: BodyHash) -> Option<String> {
         let spool = self.spool.clone();
-        let here = tokio::task::spawn_blocking(move || spool.document(hash)).await;
-        if let Ok(Ok(Some(document))) = here {
+        let local = tokio::task::spawn_blocking(move || spool.document(hash)).await;
+        if let Ok(Ok(Some(document))) = local {
             return Some(document.body.as_ref().to_owned());
         }
         let external = self.external.as_ref()?;
@@ -151,24 +151,24 @@ impl Past {
             let mut reader = external.servers.reader().await?;
             read::document(&mut reader.connection, &hash).await
         };
-        let answered = within(asked).await;
+        let answered = with_timeout(asked).await;
         answered
             .inspect_err(|reason| tracing::debug!(reason, "cannot read a document from Postgres"))
             .ok()?
     }
 
     /// Queries all other nodes. A node that does not answer yields `None`.
-    async fn elsewhere(&self, query: &Query) -> Vec<Option<Part>> {
+    async fn read_peers(&self, query: &Query) -> Vec<Option<Part>> {
         let view = self.consensus.view();
-        let within = if self.external.is_some() {
-            MOMENTS_WITHIN
+        let timeout = if self.external.is_some() {
+            PEER_TIMEOUT_WITH_POSTGRES
         } else {
-            OTHERS_WITHIN
+            PEER_TIMEOUT
         };
         let others = view.fleet.peers().map(|peer| peer.id);
         let others = others.filter(|node| *node != self.node);
         let asked = others.map(|node| async move {
-            let asked = self.others.history(node, query.clone(), within).await;
+            let asked = self.others.history(node, query.clone(), timeout).await;
             asked
                 .inspect_err(|error| {
                     tracing::debug!(peer.id = node.0, %error, "cannot read the history of a peer");
@@ -179,7 +179,7 @@ impl Past {
     }
 
     /// Queries Postgres, if configured. Also returns whether the answering server is up to date.
-    async fn in_postgres(&self, query: &Query) -> Option<Result<(Part, bool), String>> {
+    async fn read_postgres(&self, query: &Query) -> Option<Result<(Part, bool), String>> {
         if let Some(reason) = &self.broken {
             return Some(Err(reason.clone()));
         }
@@ -194,7 +194,7 @@ impl Past {
             let items = read::history(&mut reader.connection, &asked).await?;
             Ok((items, reader.is_fresh))
         };
-        let answered = within(asked).await;
+        let answered = with_timeout(asked).await;
         Some(answered.map(|(items, is_fresh)| (Part::of(items, limit), is_fresh)))
     }
 
@@ -207,7 +207,7 @@ impl Past {
         at_ms: u64,
         after: Option<InstanceUid>,
         limit: u16,
-    ) -> Result<FleetThen, HistoryError> {
+    ) -> Result<FleetSnapshot, HistoryError> {
         let Some(external) = &self.external else {
             let text = "querying the fleet at a past time requires Postgres (`postgres.url`)";
             return Err(HistoryError::Unsupported(text.to_owned()));
@@ -217,8 +217,10 @@ impl Past {
             let found = read::fleet_at(&mut reader.connection, at_ms, after, limit).await?;
             Ok((found, reader.is_fresh))
         };
-        let ((agents, next), complete) = within(asked).await.map_err(HistoryError::Away)?;
-        Ok(FleetThen {
+        let ((agents, next), complete) = with_timeout(asked)
+            .await
+            .map_err(HistoryError::Unavailable)?;
+        Ok(FleetSnapshot {
             agents,
             next,
             complete,
@@ -227,14 +229,14 @@ impl Past {
 }
 
 /// Runs a Postgres query with a timeout.
-async fn within<T>(
+async fn with_timeout<T>(
     asked: impl Future<Output = Result<T, ampora_storage::postgres::Error>>,
 ) -> Result<T, String> {
-    match tokio::time::timeout(POSTGRES_WITHIN, asked).await {
+    match tokio::time::timeout(POSTGRES_TIMEOUT, asked).await {
         Ok(answered) => answered.map_err(|error| error.reason()),
         Err(_elapsed) => Err(format!(
             "Postgres has not answered within {} s",
-            POSTGRES_WITHIN.as_secs()
+            POSTGRES_TIMEOUT.as_secs()
         )),
     }
 }

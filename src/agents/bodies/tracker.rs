@@ -67,26 +67,26 @@ impl Reporter {
 
 /// The bodies of each agent, and the files that this process created for them.
 #[derive(Debug, Default)]
-pub(super) struct Ledger {
-    agents: BTreeMap<InstanceUid, Account>,
+pub(super) struct BodyTracker {
+    agents: BTreeMap<InstanceUid, AgentBodies>,
     /// Reference counts by hash.
-    needed: BTreeMap<BodyHash, u32>,
-    own: BTreeSet<BodyHash>,
+    ref_counts: BTreeMap<BodyHash, u32>,
+    created: BTreeSet<BodyHash>,
 }
 
 /// The bodies of one agent.
 #[derive(Debug, Default)]
-struct Account {
+struct AgentBodies {
     /// The time at which all accepted bodies would have arrived at the allowed rate.
     paid_until_ms: u64,
     /// Oldest first.
     bodies: Vec<(BodyKind, BodyHash)>,
 }
 
-impl Ledger {
+impl BodyTracker {
     /// Adds a body. Returns the replaced bodies that are now unreferenced, or `None` if the agent
     /// exceeds its rate limit.
-    pub(super) fn enter(
+    pub(super) fn add(
         &mut self,
         reporter: &Reporter,
         body: (BodyKind, BodyHash),
@@ -97,25 +97,25 @@ impl Ledger {
             account.bodies[at..].rotate_left(1);
             return Some(Vec::new());
         }
-        if !account.pays(bytes as u64, reporter.now_ms) {
+        if !account.try_charge(bytes as u64, reporter.now_ms) {
             return None;
         }
         let (kind, hash) = body;
         account.bodies.push(body);
-        *self.needed.entry(hash).or_default() += 1;
+        *self.ref_counts.entry(hash).or_default() += 1;
         let replaced = account.replaced(kind, reporter.named(kind));
         Some(self.release(replaced))
     }
 
     /// Records that this process created the file for `hash`.
-    pub(super) fn made(&mut self, hash: BodyHash) {
-        self.own.insert(hash);
+    pub(super) fn mark_created(&mut self, hash: BodyHash) {
+        self.created.insert(hash);
     }
 
     /// Stops tracking a file if this process created it and it is unreferenced. Returns whether it
     /// may be deleted.
-    pub(super) fn gives_up(&mut self, hash: BodyHash) -> bool {
-        !self.needed.contains_key(&hash) && self.own.remove(&hash)
+    pub(super) fn take_unreferenced(&mut self, hash: BodyHash) -> bool {
+        !self.ref_counts.contains_key(&hash) && self.created.remove(&hash)
     }
 
     /// Stops tracking agents that left this node. Their files are left to the sweep, because their
@@ -130,21 +130,21 @@ impl Ledger {
             stays
         });
         for (_, hash) in &left {
-            self.own.remove(hash);
+            self.created.remove(hash);
         }
         self.release(left);
-        let needed = &self.needed;
-        self.own.retain(|hash| needed.contains_key(hash));
+        let ref_counts = &self.ref_counts;
+        self.created.retain(|hash| ref_counts.contains_key(hash));
     }
 
     /// Decrements reference counts and returns the bodies that reach zero.
     fn release(&mut self, bodies: Vec<(BodyKind, BodyHash)>) -> Vec<BodyHash> {
         let mut gone = Vec::new();
         for (_, hash) in bodies {
-            let agents = self.needed.entry(hash).or_default();
+            let agents = self.ref_counts.entry(hash).or_default();
             *agents = agents.saturating_sub(1);
             if *agents == 0 {
-                self.needed.remove(&hash);
+                self.ref_counts.remove(&hash);
                 gone.push(hash);
             }
         }
@@ -152,10 +152,10 @@ impl Ledger {
     }
 }
 
-impl Account {
+impl AgentBodies {
     /// Charges a body to the rate limit and returns whether it is allowed. A body larger than a
     /// minute's allowance is accepted, but delays later ones.
-    fn pays(&mut self, bytes: u64, now_ms: u64) -> bool {
+    fn try_charge(&mut self, bytes: u64, now_ms: u64) -> bool {
         let from_ms = self.paid_until_ms.max(now_ms);
         if from_ms - now_ms >= MINUTE_MS {
             return false;
@@ -196,67 +196,73 @@ mod tests {
     }
 
     /// Reports a new body and returns the files that may be deleted.
-    fn enter(ledger: &mut Ledger, reporter: &Reporter, n: u8) -> Vec<BodyHash> {
-        let replaced = ledger.enter(reporter, (BodyKind::Effective, hash(n)), 1_000);
-        ledger.made(hash(n));
+    fn add(tracker: &mut BodyTracker, reporter: &Reporter, n: u8) -> Vec<BodyHash> {
+        let replaced = tracker.add(reporter, (BodyKind::Effective, hash(n)), 1_000);
+        tracker.mark_created(hash(n));
         let mut replaced = replaced.expect("within the rate");
-        replaced.retain(|hash| ledger.gives_up(*hash));
+        replaced.retain(|hash| tracker.take_unreferenced(*hash));
         replaced
     }
 
     #[test]
     fn replaced_files_are_deleted_unless_referenced() {
-        let mut ledger = Ledger::default();
+        let mut tracker = BodyTracker::default();
         for n in 1..=3 {
-            assert_eq!(enter(&mut ledger, &agent(1, Some(1)), n), [], "{n}");
+            assert_eq!(add(&mut tracker, &agent(1, Some(1)), n), [], "{n}");
         }
-        assert_eq!(enter(&mut ledger, &agent(1, Some(1)), 4), [hash(2)]);
-        assert_eq!(enter(&mut ledger, &agent(2, None), 4), [], "the same");
-        let gone = enter(&mut ledger, &agent(1, Some(4)), 5);
+        assert_eq!(add(&mut tracker, &agent(1, Some(1)), 4), [hash(2)]);
+        assert_eq!(add(&mut tracker, &agent(2, None), 4), [], "the same");
+        let gone = add(&mut tracker, &agent(1, Some(4)), 5);
         assert_eq!(gone, [hash(1), hash(3)]);
-        assert_eq!(enter(&mut ledger, &agent(1, None), 6), [], "agent 2 has 4");
-        assert_eq!(enter(&mut ledger, &agent(1, None), 5), [], "nothing new");
-        assert_eq!(enter(&mut ledger, &agent(1, None), 7), [hash(6)]);
+        assert_eq!(add(&mut tracker, &agent(1, None), 6), [], "agent 2 has 4");
+        assert_eq!(add(&mut tracker, &agent(1, None), 5), [], "nothing new");
+        assert_eq!(add(&mut tracker, &agent(1, None), 7), [hash(6)]);
         let other = (BodyKind::Health, hash(8));
-        assert_eq!(ledger.enter(&agent(1, None), other, 9), Some(vec![]));
+        assert_eq!(tracker.add(&agent(1, None), other, 9), Some(vec![]));
     }
 
     #[test]
     fn files_that_other_records_may_reference_are_kept() {
-        let mut ledger = Ledger::default();
+        let mut tracker = BodyTracker::default();
         // These files predate this process.
         for n in 100..=110 {
             let body = (BodyKind::Effective, hash(n));
-            let replaced = ledger.enter(&agent(1, None), body, 1_000);
+            let replaced = tracker.add(&agent(1, None), body, 1_000);
             let replaced = replaced.expect("within the rate");
-            assert!(replaced.iter().all(|hash| !ledger.gives_up(*hash)));
+            assert!(
+                replaced
+                    .iter()
+                    .all(|hash| !tracker.take_unreferenced(*hash))
+            );
         }
         for n in 1..=2 {
-            enter(&mut ledger, &agent(1, None), n);
-            enter(&mut ledger, &agent(2, None), n);
+            add(&mut tracker, &agent(1, None), n);
+            add(&mut tracker, &agent(2, None), n);
         }
-        ledger.retain(|uid| uid == InstanceUid::from_u128(1));
+        tracker.retain(|uid| uid == InstanceUid::from_u128(1));
         let gone: Vec<_> = (3..=10)
-            .flat_map(|n| enter(&mut ledger, &agent(1, None), n))
+            .flat_map(|n| add(&mut tracker, &agent(1, None), n))
             .collect();
         assert_eq!(gone, [3, 4, 5, 6, 7, 8].map(hash), "agent 2 may run 1 or 2");
-        assert_eq!((ledger.agents.len(), ledger.needed.len()), (1, 2));
-        ledger.retain(|_| false);
-        assert!(ledger.needed.is_empty() && ledger.own.is_empty());
+        assert_eq!((tracker.agents.len(), tracker.ref_counts.len()), (1, 2));
+        tracker.retain(|_| false);
+        assert!(tracker.ref_counts.is_empty() && tracker.created.is_empty());
     }
 
     #[test]
     fn files_and_bytes_are_rate_limited_per_agent() {
         let bring = |bytes: u64, minutes: u64| {
-            let mut account = Account::default();
+            let mut account = AgentBodies::default();
             let times = (0..minutes * 60).flat_map(|second| [second * 1_000; 100]);
-            times.filter(|now_ms| account.pays(bytes, *now_ms)).count() as u64
+            times
+                .filter(|now_ms| account.try_charge(bytes, *now_ms))
+                .count() as u64
         };
         let files = bring(10, 10);
         assert!((1_200..=1_320).contains(&files), "{files}");
         let large = 10 * 1024 * 1024;
         let files = bring(large, 10);
         assert!((16..=18).contains(&files), "{files}");
-        assert!(Account::default().pays(u64::from(u32::MAX), 0));
+        assert!(AgentBodies::default().try_charge(u64::from(u32::MAX), 0));
     }
 }

@@ -24,11 +24,11 @@ use ampora_raft::records::{
 use ampora_storage::history::event::EventKind;
 use prost::Message;
 
-use super::agent::{Agent, State};
-use super::convert::Encoded;
+use super::agent::{Agent, ConnectionState};
+use super::convert::EncodedBodies;
 use super::server::AgentServer;
-use crate::history::queue::{Kept, Note};
-use crate::history::said::{Ended, Said};
+use crate::history::event::{AgentEvent, DisconnectReason};
+use crate::history::queue::{EventReservation, PendingEvent};
 use crate::telemetry::history::Dropped;
 
 /// The number of event kinds that come from reports.
@@ -36,29 +36,29 @@ const KINDS: usize = 5;
 
 /// The hashes of an agent's last recorded reports.
 #[derive(Debug, Default)]
-pub struct Words {
-    /// Indexed by [`place`]; `None` means that the fleet record is the baseline.
-    said: [Option<NonZeroU64>; KINDS],
+pub struct LastReported {
+    /// Indexed by [`index_of`]; `None` means that the fleet record is the baseline.
+    hashes: [Option<NonZeroU64>; KINDS],
     /// Reports held until a claim is granted; usually `None`.
     #[expect(
         clippy::box_collection,
         reason = "takes 8 bytes per idle agent instead of 24"
     )]
-    kept: Option<Box<Vec<KeptWord>>>,
+    held: Option<Box<Vec<HeldReport>>>,
 }
 
 #[derive(Debug)]
-struct KeptWord {
-    word: Word,
+struct HeldReport {
+    digest: ReportDigest,
     at_ms: u64,
-    said: Said,
+    event: AgentEvent,
     /// The memory reserved in the history queue.
-    _kept: Kept,
+    _reservation: EventReservation,
 }
 
 /// The hashes of one part of a report.
 #[derive(Clone, Copy, Debug)]
-struct Word {
+struct ReportDigest {
     kind: EventKind,
     /// The hash of everything except timestamps and progress.
     full: NonZeroU64,
@@ -66,57 +66,58 @@ struct Word {
     brief: u64,
 }
 
-impl Words {
+impl LastReported {
     /// Resets the baseline to the fleet record and drops held reports.
     pub fn forget(&mut self) {
         *self = Self::default();
     }
 
     /// Resets the baseline to the fleet record.
-    pub fn forget_said(&mut self) {
-        self.said = Default::default();
+    pub fn reset_baseline(&mut self) {
+        self.hashes = Default::default();
     }
 
     /// Treats the next report of each kind as a change. Used when a claim carried the first report,
     /// so that the record is ahead of history.
     pub fn expect_all(&mut self) {
-        self.said = [Some(NonZeroU64::MIN); KINDS];
+        self.hashes = [Some(NonZeroU64::MIN); KINDS];
     }
 
     /// Makes the report the new baseline and returns whether it differs from the old one.
-    fn is_news(&mut self, word: Word, record: Option<&AgentRecord>) -> bool {
-        let Some(before) = place(word.kind).and_then(|place| self.said.get_mut(place)) else {
+    fn update(&mut self, digest: ReportDigest, record: Option<&AgentRecord>) -> bool {
+        let Some(before) = index_of(digest.kind).and_then(|index| self.hashes.get_mut(index))
+        else {
             return true;
         };
-        match before.replace(word.full) {
-            Some(before) => before != word.full,
-            None => record.is_none_or(|record| brief_of(record, word.kind) != word.brief),
+        match before.replace(digest.full) {
+            Some(before) => before != digest.full,
+            None => record.is_none_or(|record| brief_of(record, digest.kind) != digest.brief),
         }
     }
 
     /// Whether the report equals the last one of its kind.
-    fn is_repeated(&self, word: Word) -> bool {
-        let kept = self.kept.iter().flat_map(|kept| kept.iter());
-        let kept = kept.map(|kept| kept.word);
-        let before = kept.rev().find(|kept| kept.kind == word.kind);
-        let said = || self.said.get(place(word.kind)?).copied().flatten();
-        before.map(|before| before.full).or_else(said) == Some(word.full)
+    fn is_repeated(&self, digest: ReportDigest) -> bool {
+        let held = self.held.iter().flat_map(|held| held.iter());
+        let held = held.map(|held| held.digest);
+        let before = held.rev().find(|held| held.kind == digest.kind);
+        let event = || self.hashes.get(index_of(digest.kind)?).copied().flatten();
+        before.map(|before| before.full).or_else(event) == Some(digest.full)
     }
 
     /// Holds a report until the fence of its session is known.
-    fn keep(&mut self, word: KeptWord) {
-        let kept = self.kept.get_or_insert_default();
-        let before = kept.len();
-        kept.retain(|kept| kept.word.kind != word.word.kind);
-        if kept.len() < before {
+    fn hold(&mut self, digest: HeldReport) {
+        let held = self.held.get_or_insert_default();
+        let before = held.len();
+        held.retain(|held| held.digest.kind != digest.digest.kind);
+        if held.len() < before {
             Dropped::Collapsed.count(1);
         }
-        kept.push(word);
+        held.push(digest);
     }
 }
 
 /// Returns the array index for a kind of report.
-fn place(kind: EventKind) -> Option<usize> {
+fn index_of(kind: EventKind) -> Option<usize> {
     match kind {
         EventKind::Connected | EventKind::Disconnected => None,
         EventKind::Health => Some(0),
@@ -129,29 +130,40 @@ fn place(kind: EventKind) -> Option<usize> {
 
 impl AgentServer {
     /// Records the start of a session, followed by the reports held during the claim.
-    pub(super) fn began(
+    pub(super) fn record_connected(
         &self,
         uid: InstanceUid,
-        state: &mut State,
+        state: &mut ConnectionState,
         fence: Fence,
         record: Option<&AgentRecord>,
     ) {
         let transport = state.transport;
         let at_ms = self.clock.wall_ms();
-        self.note(uid, fence, at_ms, Said::Connected { transport });
-        let kept = state.words.kept.take();
-        for kept in kept.into_iter().flat_map(|kept| *kept) {
-            if state.words.is_news(kept.word, record) {
-                self.note(uid, fence, kept.at_ms, kept.said);
+        self.record_event(uid, fence, at_ms, AgentEvent::Connected { transport });
+        let held = state.last_reported.held.take();
+        for held in held.into_iter().flat_map(|held| *held) {
+            if state.last_reported.update(held.digest, record) {
+                self.record_event(uid, fence, held.at_ms, held.event);
             }
         }
     }
 
     /// Records the end of a session. Resets the baseline, because the next owner may get newer
     /// reports.
-    pub(super) fn ended(&self, uid: InstanceUid, state: &mut State, fence: Fence, why: Ended) {
-        state.words.forget();
-        self.note(uid, fence, self.clock.wall_ms(), Said::Disconnected(why));
+    pub(super) fn record_disconnected(
+        &self,
+        uid: InstanceUid,
+        state: &mut ConnectionState,
+        fence: Fence,
+        why: DisconnectReason,
+    ) {
+        state.last_reported.forget();
+        self.record_event(
+            uid,
+            fence,
+            self.clock.wall_ms(),
+            AgentEvent::Disconnected(why),
+        );
     }
 
     /// Records the end of the sessions that retention released because their owner died.
@@ -172,61 +184,61 @@ impl AgentServer {
             let released = ended.and_then(|record| record.released);
             let died = released.is_some_and(|released| released.reason == ReleaseReason::OwnerDied);
             if let Some(session) = session.filter(|_| died) {
-                let why = Ended::OwnerDied(session.node);
-                self.note(*uid, session.fence, at_ms, Said::Disconnected(why));
+                let why = DisconnectReason::OwnerDied(session.node);
+                self.record_event(*uid, session.fence, at_ms, AgentEvent::Disconnected(why));
             }
         }
     }
 
-    fn note(&self, agent: InstanceUid, fence: Fence, at_ms: u64, said: Said) {
-        self.history.note(Note {
+    fn record_event(&self, agent: InstanceUid, fence: Fence, at_ms: u64, event: AgentEvent) {
+        self.history.push(PendingEvent {
             at_ms,
             agent,
             fence,
-            said,
+            event,
         });
     }
 }
 
 /// Records the parts of a report that have changed. `update` and `encoded` are derived from
 /// `report`.
-pub(super) fn said(
+pub(super) fn record_report(
     server: &AgentServer,
     agent: &Agent,
     report: &Report,
     update: &AgentUpdate,
-    encoded: Encoded,
+    encoded: EncodedBodies,
 ) {
     let view = server.consensus.view();
     let record = view.fleet.agent_record(agent.uid).map(|record| &**record);
     let at_ms = server.clock.wall_ms();
     agent.with(|state| {
         let capabilities = state.session.capabilities();
-        let mut hear = |word: Word, said: &dyn Fn() -> Said| {
+        let mut observe = |digest: ReportDigest, event: &dyn Fn() -> AgentEvent| {
             if let Some(fence) = state.fence {
-                if state.words.is_news(word, record) {
-                    server.note(agent.uid, fence, at_ms, said());
+                if state.last_reported.update(digest, record) {
+                    server.record_event(agent.uid, fence, at_ms, event());
                 }
-            } else if state.connected && !state.words.is_repeated(word) {
-                let said = said();
-                if let Some(kept) = server.history.keep(&said) {
-                    state.words.keep(KeptWord {
-                        word,
+            } else if state.connected && !state.last_reported.is_repeated(digest) {
+                let event = event();
+                if let Some(held) = server.history.reserve(&event) {
+                    state.last_reported.hold(HeldReport {
+                        digest,
                         at_ms,
-                        said,
-                        _kept: kept,
+                        event,
+                        _reservation: held,
                     });
                 }
             }
         };
-        described(report, update, record, capabilities, &mut hear);
+        record_description(report, update, record, capabilities, &mut observe);
         if let (Some(tree), Some(body)) = (&report.health, &encoded.health) {
             let brief = update.health.as_ref().map(|health| {
                 let texts = (&*health.status, &*health.last_error);
                 hash(&(health.healthy, texts))
             });
-            let word = Word::new(EventKind::Health, health(tree), brief.unwrap_or(0));
-            hear(word, &|| Said::Health(body.clone()));
+            let digest = ReportDigest::new(EventKind::Health, health(tree), brief.unwrap_or(0));
+            observe(digest, &|| AgentEvent::Health(body.clone()));
         }
         if let (Some(status), Some(config)) = (&report.remote_config_status, &update.config) {
             let full = hash(&(
@@ -234,8 +246,8 @@ pub(super) fn said(
                 status.status,
                 &status.error_message,
             ));
-            let word = Word::new(EventKind::ConfigStatus, full, reported(config));
-            hear(word, &|| Said::ConfigStatus {
+            let digest = ReportDigest::new(EventKind::ConfigStatus, full, reported(config));
+            observe(digest, &|| AgentEvent::ConfigStatus {
                 hash: config.hash.as_slice().into(),
                 status: config.status,
                 error: status.error_message.as_str().into(),
@@ -243,26 +255,28 @@ pub(super) fn said(
         }
         if let (Some(body), Some(hash)) = (&encoded.effective, update.effective) {
             let full = self::hash(&hash);
-            let word = Word::new(EventKind::EffectiveConfig, full, full);
-            hear(word, &|| Said::EffectiveConfig {
+            let digest = ReportDigest::new(EventKind::EffectiveConfig, full, full);
+            observe(digest, &|| AgentEvent::EffectiveConfig {
                 hash,
                 body: body.clone(),
             });
         }
         if let (Some(statuses), Some(sum)) = (&report.package_statuses, &update.packages) {
-            let word = Word::new(EventKind::Packages, packages(statuses), aggregate(sum));
-            hear(word, &|| Said::Packages(statuses.encode_to_vec().into()));
+            let digest = ReportDigest::new(EventKind::Packages, packages(statuses), aggregate(sum));
+            observe(digest, &|| {
+                AgentEvent::Packages(statuses.encode_to_vec().into())
+            });
         }
     });
 }
 
 /// Records description and capabilities as one event when either is reported.
-fn described(
+fn record_description(
     report: &Report,
     update: &AgentUpdate,
     record: Option<&AgentRecord>,
     capabilities: u64,
-    hear: &mut impl FnMut(Word, &dyn Fn() -> Said),
+    observe: &mut impl FnMut(ReportDigest, &dyn Fn() -> AgentEvent),
 ) {
     if report.description.is_none() && report.capabilities.is_none() {
         return;
@@ -274,14 +288,14 @@ fn described(
         return;
     };
     let full = self::description(description, capabilities);
-    let word = Word::new(EventKind::Description, full, full);
-    hear(word, &|| Said::Description {
+    let digest = ReportDigest::new(EventKind::Description, full, full);
+    observe(digest, &|| AgentEvent::Description {
         description: description.clone(),
         capabilities,
     });
 }
 
-impl Word {
+impl ReportDigest {
     fn new(kind: EventKind, full: u64, brief: u64) -> Self {
         Self {
             kind,

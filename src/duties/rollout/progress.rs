@@ -16,11 +16,11 @@ use super::{RETRY_MS, propose};
 use crate::duties::leases::LeaseGuard;
 
 /// The minimum interval between progress entries. One entry covers all rollouts.
-const NOTE_EVERY_MS: u64 = 1_000;
+const PROGRESS_INTERVAL_MS: u64 = 1_000;
 
 /// The member counts of a group's open rollout.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Tally {
+pub struct ProgressCounts {
     /// Members that are connected, or were sent the version.
     pub agents: u32,
     /// Those that are connected.
@@ -35,7 +35,7 @@ pub struct Tally {
 
 /// One member's progress with the version.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Standing {
+pub struct MemberProgress {
     /// It is connected.
     pub is_connected: bool,
     /// It was sent the version, or reports it.
@@ -50,9 +50,9 @@ pub struct Standing {
     pub is_late: bool,
 }
 
-impl Tally {
+impl ProgressCounts {
     /// Counts a member.
-    pub fn add(&mut self, member: Standing) {
+    pub fn add(&mut self, member: MemberProgress) {
         let is_answered = member.is_confirmed || member.has_failed;
         let is_silent = member.has_seen && !is_answered && (member.is_late || !member.is_connected);
         self.agents += u32::from(member.is_connected || member.has_seen);
@@ -89,26 +89,26 @@ impl Tally {
 
 /// The condition that an open rollout is waiting for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Wait {
+enum WaitingFor {
     /// The rollout has finished.
-    Over,
+    Nothing,
     /// The rollout cannot finish before this fleet time.
-    Until(u64),
+    Time(u64),
     /// The rollout is waiting for agents or an operator.
-    Others,
+    AgentsOrOperator,
 }
 
 /// Determines what an open rollout is waiting for. `settled_ms` is when its version settled.
 fn wait(
     known: &RolloutRecord,
-    tally: Tally,
+    tally: ProgressCounts,
     settled_ms: Option<u64>,
     (timeout_ms, now_ms): (u64, u64),
-) -> Wait {
+) -> WaitingFor {
     let (from_ms, is_done) = match known.state {
         // A version that no connected agent runs has not succeeded.
         RolloutState::Running => (settled_ms, tally.confirmed > 0 || tally.connected == 0),
-        RolloutState::RollingBack if tally.holding == 0 => return Wait::Over,
+        RolloutState::RollingBack if tally.holding == 0 => return WaitingFor::Nothing,
         RolloutState::RollingBack => (Some(known.changed_at_ms), true),
         RolloutState::Paused
         | RolloutState::Succeeded
@@ -117,13 +117,13 @@ fn wait(
         | RolloutState::Replaced => (None, false),
     };
     let Some(from_ms) = from_ms else {
-        return Wait::Others;
+        return WaitingFor::AgentsOrOperator;
     };
     let ends_ms = from_ms.saturating_add(timeout_ms);
     match (now_ms > ends_ms, is_done) {
-        (false, _) => Wait::Until(ends_ms.saturating_add(1)),
-        (true, true) => Wait::Over,
-        (true, false) => Wait::Others,
+        (false, _) => WaitingFor::Time(ends_ms.saturating_add(1)),
+        (true, true) => WaitingFor::Nothing,
+        (true, false) => WaitingFor::AgentsOrOperator,
     }
 }
 
@@ -137,7 +137,7 @@ fn settled_ms(fleet: &Fleet, known: &RolloutRecord) -> Option<u64> {
 }
 
 /// Proposes the changed progress of all open rollouts. Returns the time of the next check.
-pub async fn note(
+pub async fn propose_progress(
     lease: &LeaseGuard,
     fleet: &Fleet,
     groups: &BTreeMap<Arc<str>, Census>,
@@ -152,11 +152,11 @@ pub async fn note(
         };
         let settled_ms = settled_ms(fleet, known);
         let wait = wait(known, census.tally, settled_ms, (timeout_ms, now_ms));
-        if let Wait::Until(until_ms) = wait {
+        if let WaitingFor::Time(until_ms) = wait {
             wake = Some(wake.map_or(until_ms, |wake| wake.min(until_ms)));
         }
         let counts = census.tally.counts(known);
-        let is_over = wait == Wait::Over;
+        let is_over = wait == WaitingFor::Nothing;
         if is_over || counts != known.counts {
             notes.push(RolloutNote {
                 rollout: known.id,
@@ -169,7 +169,7 @@ pub async fn note(
     if notes.is_empty() {
         return wake;
     }
-    let due_ms = noted_ms.saturating_add(NOTE_EVERY_MS);
+    let due_ms = noted_ms.saturating_add(PROGRESS_INTERVAL_MS);
     if now_ms < due_ms {
         return Some(wake.map_or(due_ms, |wake| wake.min(due_ms)));
     }
@@ -216,34 +216,34 @@ mod tests {
 
     #[test]
     fn members_are_counted_by_progress() {
-        let connected = Standing {
+        let connected = MemberProgress {
             is_connected: true,
-            ..Standing::default()
+            ..MemberProgress::default()
         };
-        let sent = Standing {
+        let sent = MemberProgress {
             has_seen: true,
             reports: true,
             ..connected
         };
-        let mut tally = Tally::default();
+        let mut tally = ProgressCounts::default();
         for member in [
-            Standing::default(),
+            MemberProgress::default(),
             connected,
             sent,
-            Standing {
+            MemberProgress {
                 is_late: true,
                 ..sent
             },
-            Standing {
+            MemberProgress {
                 is_connected: false,
                 ..sent
             },
-            Standing {
+            MemberProgress {
                 is_confirmed: true,
                 is_late: true,
                 ..sent
             },
-            Standing {
+            MemberProgress {
                 has_failed: true,
                 is_late: true,
                 ..sent
@@ -251,7 +251,7 @@ mod tests {
         ] {
             tally.add(member);
         }
-        let expected = Tally {
+        let expected = ProgressCounts {
             agents: 6,
             connected: 5,
             confirmed: 1,
@@ -265,35 +265,46 @@ mod tests {
     fn rollout_finishes_after_the_timeout_if_an_agent_runs_it() {
         let running = record(RolloutState::Running);
         let at = |tally, settled_ms, now_ms| wait(&running, tally, settled_ms, (60, now_ms));
-        let (nobody, mut some) = (Tally::default(), Tally::default());
+        let (empty, mut some) = (ProgressCounts::default(), ProgressCounts::default());
         some.connected = 2;
-        assert_eq!(at(nobody, None, 900), Wait::Others, "it has not settled");
-        assert_eq!(at(some, Some(100), 160), Wait::Until(161));
-        assert_eq!(at(some, Some(100), 161), Wait::Others, "no agent runs it");
-        assert_eq!(at(nobody, Some(100), 161), Wait::Over);
+        assert_eq!(
+            at(empty, None, 900),
+            WaitingFor::AgentsOrOperator,
+            "it has not settled"
+        );
+        assert_eq!(at(some, Some(100), 160), WaitingFor::Time(161));
+        assert_eq!(
+            at(some, Some(100), 161),
+            WaitingFor::AgentsOrOperator,
+            "no agent runs it"
+        );
+        assert_eq!(at(empty, Some(100), 161), WaitingFor::Nothing);
         some.confirmed = 1;
-        assert_eq!(at(some, Some(100), 161), Wait::Over);
+        assert_eq!(at(some, Some(100), 161), WaitingFor::Nothing);
         let paused = record(RolloutState::Paused);
-        assert_eq!(wait(&paused, some, Some(100), (60, 900)), Wait::Others);
+        assert_eq!(
+            wait(&paused, some, Some(100), (60, 900)),
+            WaitingFor::AgentsOrOperator
+        );
     }
 
     #[test]
     fn rollback_finishes_when_no_connected_agent_has_the_version() {
         let back = record(RolloutState::RollingBack);
-        let mut tally = Tally {
+        let mut tally = ProgressCounts {
             agents: 9,
             confirmed: 2,
             holding: 1,
-            ..Tally::default()
+            ..ProgressCounts::default()
         };
-        assert_eq!(wait(&back, tally, None, (60, 160)), Wait::Until(161));
+        assert_eq!(wait(&back, tally, None, (60, 160)), WaitingFor::Time(161));
         assert_eq!(
             wait(&back, tally, None, (60, 161)),
-            Wait::Over,
+            WaitingFor::Nothing,
             "it may be stuck"
         );
         tally.holding = 0;
-        assert_eq!(wait(&back, tally, None, (60, 101)), Wait::Over);
+        assert_eq!(wait(&back, tally, None, (60, 101)), WaitingFor::Nothing);
         let counts = tally.counts(&back);
         assert_eq!((counts.agents, counts.confirmed), (9, 5));
     }

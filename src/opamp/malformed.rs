@@ -17,12 +17,12 @@ const COST_MS: u64 = 250;
 
 /// The rate limiter for malformed messages of one connection or client.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Patience {
+pub(super) struct MalformedLimiter {
     /// When everything so far would have been sent at the allowed rate.
     paid_until_ms: u64,
 }
 
-impl Patience {
+impl MalformedLimiter {
     /// Records a malformed message and returns the delay for its reply.
     pub(super) fn delay_ms(&mut self, now_ms: u64) -> u64 {
         self.paid_until_ms = self.paid_until_ms.max(now_ms) + COST_MS;
@@ -34,24 +34,24 @@ impl Patience {
 
 /// The limiters of clients behind proxies, by address.
 #[derive(Debug, Default)]
-pub(super) struct Patients {
-    clients: BTreeMap<IpAddr, Patience>,
-    others: Patience,
+pub(super) struct PerClientLimiter {
+    clients: BTreeMap<IpAddr, MalformedLimiter>,
+    others: MalformedLimiter,
 }
 
-impl Patients {
+impl PerClientLimiter {
     /// Records a client's malformed message and returns the delay for its reply.
     pub(super) fn delay_ms(&mut self, client: IpAddr, now_ms: u64) -> u64 {
         if self.clients.len() >= CLIENTS_MAX && !self.clients.contains_key(&client) {
             self.clients
-                .retain(|_, patience| patience.paid_until_ms > now_ms);
+                .retain(|_, limiter| limiter.paid_until_ms > now_ms);
         }
-        let patience = if self.clients.len() < CLIENTS_MAX {
+        let limiter = if self.clients.len() < CLIENTS_MAX {
             self.clients.entry(client).or_default()
         } else {
             self.clients.get_mut(&client).unwrap_or(&mut self.others)
         };
-        patience.delay_ms(now_ms)
+        limiter.delay_ms(now_ms)
     }
 }
 
@@ -61,31 +61,34 @@ mod tests {
 
     #[test]
     fn clients_behind_a_proxy_do_not_wait_for_each_other() {
-        let mut patients = Patients::default();
+        let mut client_limiters = PerClientLimiter::default();
         let client = |number: u32| IpAddr::from(number.to_be_bytes());
         for _ in 0..=BURST {
-            patients.delay_ms(client(1), 0);
+            client_limiters.delay_ms(client(1), 0);
         }
-        assert!(patients.delay_ms(client(1), 0) > 0);
-        assert_eq!(patients.delay_ms(client(2), 0), 0);
+        assert!(client_limiters.delay_ms(client(1), 0) > 0);
+        assert_eq!(client_limiters.delay_ms(client(2), 0), 0);
         for number in 3..20_000 {
-            patients.delay_ms(client(number), 0);
+            client_limiters.delay_ms(client(number), 0);
         }
-        assert_eq!(patients.clients.len(), CLIENTS_MAX);
-        assert!(patients.delay_ms(client(30_000), 0) > 0, "shared limiter");
-        assert!(patients.delay_ms(client(1), 0) > 0, "still tracked");
-        assert_eq!(patients.delay_ms(client(30_000), 60_000), 0);
-        assert_eq!(patients.clients.len(), 1);
+        assert_eq!(client_limiters.clients.len(), CLIENTS_MAX);
+        assert!(
+            client_limiters.delay_ms(client(30_000), 0) > 0,
+            "shared limiter"
+        );
+        assert!(client_limiters.delay_ms(client(1), 0) > 0, "still tracked");
+        assert_eq!(client_limiters.delay_ms(client(30_000), 60_000), 0);
+        assert_eq!(client_limiters.clients.len(), 1);
     }
 
     #[test]
     fn replies_are_limited_to_four_a_second_after_a_burst() {
-        let mut patience = Patience::default();
+        let mut limiter = MalformedLimiter::default();
         for _ in 0..BURST {
-            assert_eq!(patience.delay_ms(1_000), 0);
+            assert_eq!(limiter.delay_ms(1_000), 0);
         }
-        assert_eq!(patience.delay_ms(1_000), COST_MS);
-        assert_eq!(patience.delay_ms(1_000 + COST_MS), COST_MS);
-        assert_eq!(patience.delay_ms(60_000), 0, "the budget refills");
+        assert_eq!(limiter.delay_ms(1_000), COST_MS);
+        assert_eq!(limiter.delay_ms(1_000 + COST_MS), COST_MS);
+        assert_eq!(limiter.delay_ms(60_000), 0, "the budget refills");
     }
 }

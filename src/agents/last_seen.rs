@@ -5,33 +5,39 @@ use ampora_raft::ids::InstanceUid;
 use ampora_raft::records::{ReleaseReason, Transport};
 
 use super::agent::Agent;
-use super::exchange::Caller;
+use super::exchange::MessageSource;
 use super::server::AgentServer;
 use crate::telemetry::frames::Kind;
 
 /// Records the arrival of a message and updates whether heartbeats are expected.
-pub fn note(server: &AgentServer, agent: &Agent, caller: &Caller, kind: Kind, sequence: u64) {
+pub fn record(
+    server: &AgentServer,
+    agent: &Agent,
+    source: &MessageSource,
+    kind: Kind,
+    sequence: u64,
+) {
     let now_ms = server.clock.boot_ms();
     let wall_ms = server.clock.wall_ms();
     agent.with(|state| {
         // A consecutive sequence number shows that the process kept running, however long the gap.
         let last = state.session.last_sequence();
-        let goes_on = last.is_some_and(|last| last.checked_add(1) == Some(sequence));
-        let before = std::mem::replace(&mut state.heard_on, caller.connection);
-        if goes_on && before == caller.connection {
-            let silent_ms = match state.heard_ms {
+        let is_consecutive = last.is_some_and(|last| last.checked_add(1) == Some(sequence));
+        let before = std::mem::replace(&mut state.last_connection, source.connection);
+        if is_consecutive && before == source.connection {
+            let silent_ms = match state.last_seen_ms {
                 0 => away_ms(server, agent.uid),
-                heard_ms => now_ms.saturating_sub(heard_ms),
+                last_seen_ms => now_ms.saturating_sub(last_seen_ms),
             };
-            state.intervals.note(silent_ms);
+            state.intervals.record(silent_ms);
         }
-        state.heard_ms = now_ms;
+        state.last_seen_ms = now_ms;
         state.alive_ms = now_ms;
         state.seen_wall_ms = wall_ms;
         state.empty_messages = state
             .empty_messages
             .saturating_add(u8::from(kind == Kind::Heartbeat));
-        state.heartbeats = caller.transport == Transport::Http
+        state.heartbeats = source.transport == Transport::Http
             || state.empty_messages >= 2
             || state.session.capabilities() & REPORTS_HEARTBEAT != 0;
     });

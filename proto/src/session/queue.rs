@@ -4,7 +4,7 @@
 
 use std::collections::VecDeque;
 
-use super::Event;
+use super::SessionEvent;
 use crate::capabilities::agent;
 use crate::excerpt::excerpt;
 use crate::wire;
@@ -23,11 +23,11 @@ const TOO_LARGE: &str = "the configuration exceeds the message limit";
 
 /// Identifies an instruction. The caller maps it to a delivery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Token(pub u64);
+pub struct InstructionId(pub u64);
 
 /// Why an instruction was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Refused {
+pub enum InstructionError {
     /// Too many instructions of this kind are open.
     #[error("the limit of {OUTSTANDING_MAX} open instructions of this kind is reached")]
     MailboxFull,
@@ -41,7 +41,7 @@ pub enum Refused {
 
 #[derive(Debug)]
 struct RestartWatch {
-    token: Token,
+    id: InstructionId,
     since_ms: u64,
     written: bool,
     unhealthy_seen: bool,
@@ -49,7 +49,7 @@ struct RestartWatch {
 
 #[derive(Debug)]
 struct PushWatch {
-    token: Token,
+    id: InstructionId,
     hash: [u8; 32],
     since_ms: u64,
     written: bool,
@@ -72,103 +72,104 @@ pub fn still_unhealthy(last_error: &str, status: &str) -> String {
 
 /// The instructions of one agent. The size of each list is limited by [`OUTSTANDING_MAX`].
 #[derive(Debug, Default)]
-pub(super) struct Errands {
-    restarts: VecDeque<Token>,
+pub(super) struct InstructionQueue {
+    restarts: VecDeque<InstructionId>,
     restarted: Vec<RestartWatch>,
-    pushes: Vec<Token>,
+    pushes: Vec<InstructionId>,
     pushed: Vec<PushWatch>,
-    messages: VecDeque<(Token, wire::CustomMessage)>,
+    messages: VecDeque<(InstructionId, wire::CustomMessage)>,
     /// Messages that were handed out, but are not confirmed as written.
-    messages_out: Vec<Token>,
-    events: Vec<Event>,
+    messages_out: Vec<InstructionId>,
+    events: Vec<SessionEvent>,
 }
 
-impl Errands {
-    pub(super) fn queue_restart(&mut self, token: Token) -> Result<(), Refused> {
+impl InstructionQueue {
+    pub(super) fn queue_restart(&mut self, id: InstructionId) -> Result<(), InstructionError> {
         if self.restarts.len() + self.restarted.len() >= OUTSTANDING_MAX {
-            return Err(Refused::MailboxFull);
+            return Err(InstructionError::MailboxFull);
         }
-        self.restarts.push_back(token);
+        self.restarts.push_back(id);
         Ok(())
     }
 
     pub(super) fn queue_message(
         &mut self,
-        token: Token,
+        id: InstructionId,
         message: wire::CustomMessage,
-    ) -> Result<(), Refused> {
-        if !self.has_room_for_message() {
-            return Err(Refused::MailboxFull);
+    ) -> Result<(), InstructionError> {
+        if !self.can_queue_message() {
+            return Err(InstructionError::MailboxFull);
         }
-        self.messages.push_back((token, message));
+        self.messages.push_back((id, message));
         Ok(())
     }
 
-    pub(super) fn has_room_for_message(&self) -> bool {
+    pub(super) fn can_queue_message(&self) -> bool {
         self.messages.len() + self.messages_out.len() < OUTSTANDING_MAX
     }
 
     /// Takes the next message. It is never sent again, whatever happens (C-251).
-    pub(super) fn next_message(&mut self) -> Option<(Token, wire::CustomMessage)> {
-        let (token, message) = self.messages.pop_front()?;
-        self.messages_out.push(token);
-        Some((token, message))
+    pub(super) fn next_message(&mut self) -> Option<(InstructionId, wire::CustomMessage)> {
+        let (id, message) = self.messages.pop_front()?;
+        self.messages_out.push(id);
+        Some((id, message))
     }
 
     /// Drops the messages that the agent no longer supports after it announced a new list (C-247).
-    pub(super) fn drop_messages_beyond(&mut self, capabilities: &[String]) {
+    pub(super) fn drop_unsupported_messages(&mut self, capabilities: &[String]) {
         let events = &mut self.events;
-        self.messages.retain(|(token, message)| {
+        self.messages.retain(|(id, message)| {
             let understood = capabilities.contains(&message.capability);
             if !understood {
-                events.push(Event::Unsupported(*token));
+                events.push(SessionEvent::Unsupported(*id));
             }
             understood
         });
     }
 
     /// Events that were not fetched yet count as open, so that failed pushes cannot accumulate.
-    pub(super) fn queue_push(&mut self, token: Token) -> Result<(), Refused> {
+    pub(super) fn queue_push(&mut self, id: InstructionId) -> Result<(), InstructionError> {
         let open = self.pushes.len() + self.pushed.len() + self.events.len();
         if open >= OUTSTANDING_MAX {
-            return Err(Refused::MailboxFull);
+            return Err(InstructionError::MailboxFull);
         }
-        self.pushes.push(token);
+        self.pushes.push(id);
         Ok(())
     }
 
     /// Ends all waiting pushes, because no configuration is assigned to the agent any more.
     pub(super) fn drop_pushes(&mut self) {
         self.events
-            .extend(self.pushes.drain(..).map(Event::PushUnassigned));
+            .extend(self.pushes.drain(..).map(SessionEvent::PushUnassigned));
     }
 
     /// Fails a push whose offer is too large for a message.
-    pub(super) fn fail_push(&mut self, token: Token) {
+    pub(super) fn fail_push(&mut self, id: InstructionId) {
         self.events
-            .push(Event::PushFailed(token, TOO_LARGE.to_owned()));
+            .push(SessionEvent::PushFailed(id, TOO_LARGE.to_owned()));
     }
 
-    pub(super) fn cancel(&mut self, token: Token) -> bool {
-        let waiting =
-            |errands: &Self| errands.restarts.len() + errands.pushes.len() + errands.messages.len();
+    pub(super) fn cancel(&mut self, id: InstructionId) -> bool {
+        let waiting = |instructions: &Self| {
+            instructions.restarts.len() + instructions.pushes.len() + instructions.messages.len()
+        };
         let before = waiting(self);
-        self.restarts.retain(|waiting| *waiting != token);
-        self.pushes.retain(|waiting| *waiting != token);
-        self.messages.retain(|(waiting, _)| *waiting != token);
+        self.restarts.retain(|waiting| *waiting != id);
+        self.pushes.retain(|waiting| *waiting != id);
+        self.messages.retain(|(waiting, _)| *waiting != id);
         before != waiting(self)
     }
 
     /// Takes the next restart. It is never sent again, whatever happens (C-242).
-    pub(super) fn next_restart(&mut self, now_ms: u64) -> Option<Token> {
-        let token = self.restarts.pop_front()?;
+    pub(super) fn next_restart(&mut self, now_ms: u64) -> Option<InstructionId> {
+        let id = self.restarts.pop_front()?;
         self.restarted.push(RestartWatch {
-            token,
+            id,
             since_ms: now_ms,
             written: false,
             unhealthy_seen: false,
         });
-        Some(token)
+        Some(id)
     }
 
     pub(super) fn has_pushes(&self) -> bool {
@@ -176,30 +177,30 @@ impl Errands {
     }
 
     /// Assigns all waiting pushes to an offer of `hash` that is about to be sent.
-    pub(super) fn mark_pushes(&mut self, hash: [u8; 32], now_ms: u64) -> Vec<Token> {
-        let tokens = std::mem::take(&mut self.pushes);
-        self.pushed.extend(tokens.iter().map(|token| PushWatch {
-            token: *token,
+    pub(super) fn mark_pushes(&mut self, hash: [u8; 32], now_ms: u64) -> Vec<InstructionId> {
+        let ids = std::mem::take(&mut self.pushes);
+        self.pushed.extend(ids.iter().map(|id| PushWatch {
+            id: *id,
             hash,
             since_ms: now_ms,
             written: false,
         }));
-        tokens
+        ids
     }
 
-    pub(super) fn written(&mut self, marks: &[Token], now_ms: u64) {
+    pub(super) fn written(&mut self, marks: &[InstructionId], now_ms: u64) {
         let events = &mut self.events;
-        self.messages_out.retain(|token| {
-            let written = marks.contains(token);
+        self.messages_out.retain(|id| {
+            let written = marks.contains(id);
             if written {
-                events.push(Event::MessageWritten(*token));
+                events.push(SessionEvent::MessageWritten(*id));
             }
             !written
         });
         for watch in self
             .restarted
             .iter_mut()
-            .filter(|watch| marks.contains(&watch.token))
+            .filter(|watch| marks.contains(&watch.id))
         {
             watch.written = true;
             watch.since_ms = now_ms;
@@ -207,7 +208,7 @@ impl Errands {
         for watch in self
             .pushed
             .iter_mut()
-            .filter(|watch| marks.contains(&watch.token))
+            .filter(|watch| marks.contains(&watch.id))
         {
             watch.written = true;
             watch.since_ms = now_ms;
@@ -217,17 +218,17 @@ impl Errands {
     /// Handles instructions that were being written. Pushes are queued again; restarts and messages may have arrived.
     pub(super) fn connection_lost(&mut self) {
         let events = &mut self.events;
-        events.extend(self.messages_out.drain(..).map(Event::MessageLost));
+        events.extend(self.messages_out.drain(..).map(SessionEvent::MessageLost));
         self.restarted.retain(|watch| {
             if !watch.written {
-                events.push(Event::RestartUnconfirmed(watch.token));
+                events.push(SessionEvent::RestartUnconfirmed(watch.id));
             }
             watch.written
         });
         let pushes = &mut self.pushes;
         self.pushed.retain(|watch| {
             if !watch.written {
-                pushes.push(watch.token);
+                pushes.push(watch.id);
             }
             watch.written
         });
@@ -235,20 +236,24 @@ impl Errands {
 
     /// Ends all waiting instructions and reports their results, because another node may act for the agent from now
     /// on.
-    pub(super) fn give_up(&mut self) {
+    pub(super) fn abandon_instructions(&mut self) {
         self.connection_lost();
         let events = &mut self.events;
-        events.extend(self.restarts.drain(..).map(Event::RestartUnconfirmed));
+        events.extend(
+            self.restarts
+                .drain(..)
+                .map(SessionEvent::RestartUnconfirmed),
+        );
         events.extend(
             self.messages
                 .drain(..)
-                .map(|(token, _)| Event::MessageLost(token)),
+                .map(|(id, _)| SessionEvent::MessageLost(id)),
         );
-        events.extend(self.pushes.drain(..).map(Event::PushUnconfirmed));
+        events.extend(self.pushes.drain(..).map(SessionEvent::PushUnconfirmed));
     }
 
     /// Confirms all written restarts: a new connection or sequence shows that the agent restarted.
-    pub(super) fn agent_came_back(&mut self) {
+    pub(super) fn confirm_written_restarts(&mut self) {
         self.confirm(|watch| watch.written);
     }
 
@@ -267,7 +272,7 @@ impl Errands {
         self.restarted.retain(|watch| {
             let confirmed = evident(watch);
             if confirmed {
-                events.push(Event::RestartConfirmed(watch.token));
+                events.push(SessionEvent::RestartConfirmed(watch.id));
             }
             !confirmed
         });
@@ -288,7 +293,10 @@ impl Errands {
         self.pushed.retain(|watch| {
             let failed = failed(watch);
             if failed {
-                events.push(Event::PushFailed(watch.token, text.clone().into_owned()));
+                events.push(SessionEvent::PushFailed(
+                    watch.id,
+                    text.clone().into_owned(),
+                ));
             }
             !failed
         });
@@ -298,11 +306,11 @@ impl Errands {
     pub(super) fn drop_unsupported(&mut self, capabilities: u64) {
         if capabilities & agent::ACCEPTS_RESTART_COMMAND == 0 {
             self.events
-                .extend(self.restarts.drain(..).map(Event::Unsupported));
+                .extend(self.restarts.drain(..).map(SessionEvent::Unsupported));
         }
         if capabilities & agent::ACCEPTS_REMOTE_CONFIG == 0 {
             self.events
-                .extend(self.pushes.drain(..).map(Event::Unsupported));
+                .extend(self.pushes.drain(..).map(SessionEvent::Unsupported));
         }
     }
 
@@ -320,7 +328,7 @@ impl Errands {
         self.restarted.retain(|watch| {
             let over = now_ms >= watch.since_ms.saturating_add(RESTART_CONFIRM_MS);
             if over {
-                events.push(Event::RestartTimedOut(watch.token));
+                events.push(SessionEvent::RestartTimedOut(watch.id));
             }
             !over
         });
@@ -329,10 +337,10 @@ impl Errands {
             if over {
                 events.push(match unhealthy {
                     _ if !watch.written || !in_use(watch.hash) => {
-                        Event::PushUnconfirmed(watch.token)
+                        SessionEvent::PushUnconfirmed(watch.id)
                     }
-                    Some(reason) => Event::PushFailed(watch.token, reason.clone()),
-                    None => Event::PushSucceeded(watch.token),
+                    Some(reason) => SessionEvent::PushFailed(watch.id, reason.clone()),
+                    None => SessionEvent::PushSucceeded(watch.id),
                 });
             }
             !over
@@ -355,7 +363,7 @@ impl Errands {
         restarts.chain(pushes).min()
     }
 
-    pub(super) fn events(&mut self) -> &mut Vec<Event> {
+    pub(super) fn events(&mut self) -> &mut Vec<SessionEvent> {
         &mut self.events
     }
 

@@ -12,10 +12,10 @@ use ampora_raft::proposal::RolloutMove;
 use ampora_raft::records::Trial;
 
 /// The size of the first batch.
-pub const FIRST_WINDOW: usize = 10;
+pub const FIRST_BATCH: usize = 10;
 
 /// Groups below this size start with a single agent.
-pub const SMALL_GROUP: usize = 2 * FIRST_WINDOW;
+pub const SMALL_GROUP: usize = 2 * FIRST_BATCH;
 
 /// The pause after a complete batch, to catch agents that break right after applying the version.
 pub const PAUSE_MS: u64 = 2_000;
@@ -25,7 +25,7 @@ pub const QUIET_MS: u64 = 10_000;
 
 /// A member's status with respect to the next version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Stand {
+pub enum MemberStatus {
     /// The agent runs the version.
     Confirmed,
     /// The agent failed in this rollout.
@@ -33,25 +33,25 @@ pub enum Stand {
     /// The agent is connected, but has not reported a result or is unhealthy.
     Waiting,
     /// The agent has not polled since it became eligible.
-    Unheard,
+    NotPolled,
     /// The agent received the version and disconnected, possibly because of it.
     Gone,
 }
 
 /// A member that accepts remote configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Member {
+pub struct RolloutMember {
     /// Its position in the rollout order.
     pub placement: u64,
     /// Its status.
-    pub stand: Stand,
+    pub status: MemberStatus,
 }
 
 /// The input of the planner.
 #[derive(Clone, Copy, Debug)]
-pub struct Case<'a> {
+pub struct PlannerInput<'a> {
     /// Members in the order of their placement.
-    pub members: &'a [Member],
+    pub members: &'a [RolloutMember],
     /// Agents placed below this value are offered the next version.
     pub threshold: u64,
     /// The candidate version and its current batch.
@@ -68,7 +68,7 @@ pub struct Case<'a> {
 
 /// The planner's decision.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum Decision {
     /// This step is due.
     Move(RolloutMove),
     /// No step is due yet.
@@ -81,92 +81,93 @@ pub enum Verdict {
 }
 
 /// The member counts of the current batch.
-struct Window {
+struct BatchCounts {
     covered: usize,
     /// Agents added by this batch.
-    own: usize,
+    added: usize,
     /// Agents added by this batch, except those that have not polled.
-    own_heard: usize,
+    added_reached: usize,
     /// Agents evaluated: the batch, padded to ten with preceding agents, except those that have not
     /// polled.
-    heard: usize,
+    evaluated: usize,
     confirmed: usize,
     waiting: usize,
 }
 
 /// Decides the next step of a rollout.
-pub fn judge(case: &Case<'_>) -> Verdict {
-    let total = case.members.len();
-    let window = count(case);
-    let ends_ms = case.since_ms.saturating_add(case.timeout_ms);
-    let is_opened = case.trial.size > 0;
-    let is_over = is_opened && case.now_ms >= ends_ms;
-    if window.waiting > 0 && !is_over {
+pub fn plan(input: &PlannerInput<'_>) -> Decision {
+    let total = input.members.len();
+    let batch = count(input);
+    let ends_ms = input.since_ms.saturating_add(input.timeout_ms);
+    let is_opened = input.trial.size > 0;
+    let is_over = is_opened && input.now_ms >= ends_ms;
+    if batch.waiting > 0 && !is_over {
         return wait(Some(ends_ms), false);
     }
     if total == 0 {
         return wait(None, true);
     }
-    let quiet_ms = ends_ms.min(case.since_ms.saturating_add(QUIET_MS));
-    if is_opened && window.own > 0 && window.own_heard == 0 && case.now_ms < quiet_ms {
+    let quiet_ms = ends_ms.min(input.since_ms.saturating_add(QUIET_MS));
+    if is_opened && batch.added > 0 && batch.added_reached == 0 && input.now_ms < quiet_ms {
         return wait(Some(quiet_ms), false);
     }
-    if window.covered == total && is_opened {
-        let has = |stand| case.members.iter().any(|member| member.stand == stand);
-        if has(Stand::Unheard) && !is_over {
+    if batch.covered == total && is_opened {
+        let has = |status| input.members.iter().any(|member| member.status == status);
+        if has(MemberStatus::NotPolled) && !is_over {
             return wait(Some(ends_ms), true);
         }
         // A version that no agent runs is untested and must not settle.
-        return if has(Stand::Confirmed) {
-            Verdict::Move(RolloutMove::Settle)
+        return if has(MemberStatus::Confirmed) {
+            Decision::Move(RolloutMove::Settle)
         } else {
             wait(None, true)
         };
     }
-    let target = target(&window, total, is_opened, is_over).min(total);
-    if target <= window.covered {
+    let target = target(&batch, total, is_opened, is_over).min(total);
+    if target <= batch.covered {
         return wait((is_opened && !is_over).then_some(ends_ms), true);
     }
     if is_opened {
-        let since_ms = case.complete_since_ms.unwrap_or(case.now_ms);
+        let since_ms = input.complete_since_ms.unwrap_or(input.now_ms);
         let pause_ms = since_ms.saturating_add(PAUSE_MS);
-        if case.now_ms < pause_ms {
+        if input.now_ms < pause_ms {
             return wait(Some(pause_ms), true);
         }
     }
-    Verdict::Move(RolloutMove::Window {
-        threshold: case.members[target - 1].placement.saturating_add(1),
+    Decision::Move(RolloutMove::Window {
+        threshold: input.members[target - 1].placement.saturating_add(1),
         size: u32::try_from(target).unwrap_or(u32::MAX),
     })
 }
 
-fn wait(until_ms: Option<u64>, is_complete: bool) -> Verdict {
-    Verdict::Wait {
+fn wait(until_ms: Option<u64>, is_complete: bool) -> Decision {
+    Decision::Wait {
         until_ms,
         is_complete,
     }
 }
 
-fn count(case: &Case<'_>) -> Window {
+fn count(input: &PlannerInput<'_>) -> BatchCounts {
     let below = |limit: u64| {
-        case.members
+        input
+            .members
             .partition_point(|member| member.placement < limit)
     };
-    let covered = below(case.threshold);
-    let base = below(case.trial.base).min(covered);
+    let covered = below(input.threshold);
+    let base = below(input.trial.base).min(covered);
     // A small batch is too small a sample, so include preceding agents.
-    let from = base.min(covered.saturating_sub(FIRST_WINDOW));
-    let of = |from: usize, stand: Stand| {
-        let members = case.members[from..covered].iter();
-        members.filter(|member| member.stand == stand).count()
+    let from = base.min(covered.saturating_sub(FIRST_BATCH));
+    let of = |from: usize, status: MemberStatus| {
+        let members = input.members[from..covered].iter();
+        members.filter(|member| member.status == status).count()
     };
-    Window {
+    BatchCounts {
         covered,
-        own: covered - base,
-        own_heard: covered - base - of(base, Stand::Unheard),
-        heard: covered - from - of(from, Stand::Unheard),
-        confirmed: of(from, Stand::Confirmed),
-        waiting: of(from, Stand::Waiting),
+        added: covered - base,
+        added_reached: covered - base - of(base, MemberStatus::NotPolled),
+        evaluated: covered - from - of(from, MemberStatus::NotPolled),
+        confirmed: of(from, MemberStatus::Confirmed),
+        waiting: of(from, MemberStatus::Waiting),
     }
 }
 
@@ -174,22 +175,22 @@ fn count(case: &Case<'_>) -> Window {
 ///
 /// Agents that never polled are replaced, because they did not receive the version. Agents that
 /// received it and went silent are not. A small group tries one agent at a time until one confirms.
-fn target(window: &Window, total: usize, is_opened: bool, is_over: bool) -> usize {
-    let first = if total < SMALL_GROUP { 1 } else { FIRST_WINDOW };
-    if !is_opened || window.covered == 0 {
+fn target(batch: &BatchCounts, total: usize, is_opened: bool, is_over: bool) -> usize {
+    let first = if total < SMALL_GROUP { 1 } else { FIRST_BATCH };
+    if !is_opened || batch.covered == 0 {
         return first;
     }
-    let earned = (window.covered * window.confirmed).div_ceil(window.heard.max(1));
-    let is_unheard = window.own > 0 && window.own_heard == 0;
-    if earned == 0 && window.covered < FIRST_WINDOW {
-        return window.covered + usize::from(is_over || is_unheard);
+    let earned = (batch.covered * batch.confirmed).div_ceil(batch.evaluated.max(1));
+    let none_polled = batch.added > 0 && batch.added_reached == 0;
+    if earned == 0 && batch.covered < FIRST_BATCH {
+        return batch.covered + usize::from(is_over || none_polled);
     }
-    let left = match window.own {
-        0 if is_over => FIRST_WINDOW,
-        own if is_unheard => own,
+    let left = match batch.added {
+        0 if is_over => FIRST_BATCH,
+        added if none_polled => added,
         _ => 0,
     };
-    (window.covered + earned.max(left)).max(FIRST_WINDOW)
+    (batch.covered + earned.max(left)).max(FIRST_BATCH)
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ const LONGEST_US: u64 = 60_000_000;
 
 /// Counters of a run.
 #[derive(Debug)]
-pub(super) struct Tally {
+pub(super) struct RunStats {
     pub(super) connected: AtomicU64,
     pub(super) connects: AtomicU64,
     pub(super) refused: AtomicU64,
@@ -22,7 +22,7 @@ pub(super) struct Tally {
     pub(super) offers: AtomicU64,
     pub(super) bad_offers: AtomicU64,
     pub(super) restarts: AtomicU64,
-    pub(super) asked_again: AtomicU64,
+    pub(super) full_state_requested: AtomicU64,
     pub(super) refusals: AtomicU64,
     pub(super) renamed: AtomicU64,
     /// Boot time of the last offer, in microseconds.
@@ -35,7 +35,7 @@ pub(super) fn count(counter: &AtomicU64) {
     counter.fetch_add(1, Ordering::Relaxed);
 }
 
-impl Tally {
+impl RunStats {
     pub(super) fn new() -> Self {
         let zero = || AtomicU64::new(0);
         Self {
@@ -49,7 +49,7 @@ impl Tally {
             offers: zero(),
             bad_offers: zero(),
             restarts: zero(),
-            asked_again: zero(),
+            full_state_requested: zero(),
             refusals: zero(),
             renamed: zero(),
             last_offer_us: zero(),
@@ -88,7 +88,7 @@ impl Tally {
             last_offer_boot_us: read(&self.last_offer_us),
             bad_offers: read(&self.bad_offers),
             restarts: read(&self.restarts),
-            full_states_asked: read(&self.asked_again),
+            full_states_asked: read(&self.full_state_requested),
             renamed: read(&self.renamed),
             reply_p50_us: quantile(0.5),
             reply_p99_us: quantile(0.99),

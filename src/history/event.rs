@@ -15,21 +15,21 @@ use ampora_storage::history::event::{
 use bytes::Bytes;
 use serde_json::{Map, Value, json};
 
-use super::queue::Note;
+use super::queue::PendingEvent;
 use crate::view::names::{status_name, transport_name};
 use crate::view::redact;
 use crate::view::reported;
 
 /// An event in the life of an agent. Bodies are encoded protobuf, shared with the body store.
 #[derive(Clone, Debug)]
-pub enum Said {
+pub enum AgentEvent {
     /// This node took the session.
     Connected {
         /// The transport of the connection.
         transport: Transport,
     },
     /// The session ended.
-    Disconnected(Ended),
+    Disconnected(DisconnectReason),
     /// `ComponentHealth`.
     Health(Bytes),
     /// The agent's description or capabilities changed.
@@ -61,7 +61,7 @@ pub enum Said {
 
 /// Why a session ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ended {
+pub enum DisconnectReason {
     /// The agent sent a disconnect message.
     Goodbye,
     /// The transport is gone, or polls stopped.
@@ -76,8 +76,8 @@ pub enum Ended {
     OwnerDied(NodeId),
 }
 
-impl Ended {
-    fn word(self) -> &'static str {
+impl DisconnectReason {
+    fn as_str(self) -> &'static str {
         match self {
             Self::Goodbye => "goodbye",
             Self::Lost => "lost",
@@ -99,7 +99,7 @@ impl Ended {
     }
 }
 
-impl Said {
+impl AgentEvent {
     /// Returns the kind of the event.
     pub fn kind(&self) -> EventKind {
         match self {
@@ -131,49 +131,49 @@ impl Said {
 }
 
 /// Converts a pending event into its stored form and its document, if any.
-pub fn event(note: &Note) -> (Event, Option<Document>) {
-    let mut fields = fields(note);
+pub fn to_stored(pending: &PendingEvent) -> (Event, Option<Document>) {
+    let mut fields = fields(pending);
     let mut document = None;
-    if let Said::EffectiveConfig { hash, body } = &note.said {
+    if let AgentEvent::EffectiveConfig { hash, body } = &pending.event {
         document = self::document(*hash, body);
         if document.is_none() {
             fields.insert("document".to_owned(), "too_large".into());
         }
     }
     let event = Event {
-        at_ms: note.at_ms,
-        agent: note.agent,
-        fence: note.fence,
-        kind: note.said.kind(),
+        at_ms: pending.at_ms,
+        agent: pending.agent,
+        fence: pending.fence,
+        kind: pending.event.kind(),
         body: bounded(fields).into(),
         document: document.as_ref().map(|document| document.hash),
     };
     (event, document)
 }
 
-fn fields(note: &Note) -> Map<String, Value> {
-    let mut shown = match &note.said {
-        Said::Connected { transport } => json!({
+fn fields(pending: &PendingEvent) -> Map<String, Value> {
+    let mut shown = match &pending.event {
+        AgentEvent::Connected { transport } => json!({
             "transport": transport_name(*transport),
-            "fence": note.fence.0,
+            "fence": pending.fence.0,
         }),
-        Said::Disconnected(ended) => {
-            let mut shown = json!({ "reason": ended.word(), "fence": note.fence.0 });
-            if let Ended::OwnerDied(owner) = ended {
+        AgentEvent::Disconnected(ended) => {
+            let mut shown = json!({ "reason": ended.as_str(), "fence": pending.fence.0 });
+            if let DisconnectReason::OwnerDied(owner) = ended {
                 shown["owner_node"] = owner.0.into();
             }
             shown
         }
-        Said::Health(body) => {
+        AgentEvent::Health(body) => {
             let mut tree = reported::health(body.to_vec()).unwrap_or_default();
             redact::json(&mut tree);
             tree
         }
-        Said::Description {
+        AgentEvent::Description {
             description,
             capabilities,
         } => self::description(description, *capabilities),
-        Said::ConfigStatus {
+        AgentEvent::ConfigStatus {
             hash,
             status,
             error,
@@ -182,8 +182,8 @@ fn fields(note: &Note) -> Map<String, Value> {
             "status": status_name(*status),
             "error": redact::text(error),
         }),
-        Said::EffectiveConfig { hash, body } => effective(*hash, body),
-        Said::Packages(body) => {
+        AgentEvent::EffectiveConfig { hash, body } => effective(*hash, body),
+        AgentEvent::Packages(body) => {
             let mut list = reported::packages(body.to_vec()).unwrap_or_default();
             redact::json(&mut list);
             list

@@ -2,19 +2,25 @@
 
 use super::*;
 
-const ONE: Token = Token(1);
-const TWO: Token = Token(2);
+const ONE: InstructionId = InstructionId(1);
+const TWO: InstructionId = InstructionId(2);
 
 /// C-239.
 #[test]
 fn an_agent_without_the_bit_gets_no_command() {
     let mut dialogue = Dialogue::with_unknown_agent();
     dialogue.reply_to(full_report(0).bits(0x1));
-    assert_eq!(dialogue.session.restart(ONE), Err(Refused::Unsupported));
-    assert_eq!(dialogue.session.push_config(ONE), Err(Refused::Unsupported));
+    assert_eq!(
+        dialogue.session.restart(ONE),
+        Err(InstructionError::Unsupported)
+    );
+    assert_eq!(
+        dialogue.session.push_config(ONE),
+        Err(InstructionError::Unsupported)
+    );
     assert_eq!(
         Dialogue::with_known_agent().session.push_config(ONE),
-        Err(Refused::NothingDesired)
+        Err(InstructionError::NothingDesired)
     );
 }
 
@@ -28,7 +34,7 @@ fn a_waiting_push_ends_when_the_assignment_is_removed() {
     assert_eq!(dialogue.session.poll_timeout(), Some(0));
     assert_eq!(
         dialogue.session.handle_timeout(0),
-        [Event::PushUnassigned(ONE)]
+        [SessionEvent::PushUnassigned(ONE)]
     );
     assert!(dialogue.session.is_idle());
 }
@@ -46,7 +52,7 @@ fn a_lost_push_without_an_assignment_ends_with_its_connection() {
     dialogue.session.connection_lost(dialogue.connection);
     assert_eq!(
         dialogue.session.handle_timeout(0),
-        [Event::PushUnassigned(ONE)]
+        [SessionEvent::PushUnassigned(ONE)]
     );
 }
 
@@ -113,7 +119,7 @@ fn a_restart_is_never_sent_twice() {
     assert_eq!(dialogue.reply_to(heartbeat(1)), ACK);
     assert_eq!(
         dialogue.events,
-        [Event::RestartUnconfirmed(ONE)],
+        [SessionEvent::RestartUnconfirmed(ONE)],
         "it was not written completely, so the result is unknown"
     );
     assert_eq!(dialogue.next_push(), None);
@@ -153,7 +159,7 @@ fn a_temporary_loss_of_health_confirms_a_restart() {
     dialogue.reply_to(heartbeat(2).health(false));
     assert_eq!(dialogue.events, []);
     dialogue.reply_to(heartbeat(3).health(true));
-    assert_eq!(dialogue.events, [Event::RestartConfirmed(ONE)]);
+    assert_eq!(dialogue.events, [SessionEvent::RestartConfirmed(ONE)]);
     assert!(dialogue.session.is_idle());
 }
 
@@ -163,11 +169,11 @@ fn a_new_connection_or_sequence_confirms_a_restart() {
     let mut dialogue = restarted();
     dialogue.reconnect();
     dialogue.reply_to(heartbeat(1));
-    assert_eq!(dialogue.events, [Event::RestartConfirmed(ONE)]);
+    assert_eq!(dialogue.events, [SessionEvent::RestartConfirmed(ONE)]);
 
     let mut dialogue = restarted();
     dialogue.reply_to(full_report(0).health(false));
-    assert_eq!(dialogue.events, [Event::RestartConfirmed(ONE)]);
+    assert_eq!(dialogue.events, [SessionEvent::RestartConfirmed(ONE)]);
 }
 
 #[test]
@@ -178,7 +184,7 @@ fn a_restart_without_effect_times_out_after_two_minutes() {
         Some(dialogue.now_ms + RESTART_CONFIRM_MS)
     );
     assert_eq!(dialogue.advance(RESTART_CONFIRM_MS - 1), []);
-    assert_eq!(dialogue.advance(1), [Event::RestartTimedOut(ONE)]);
+    assert_eq!(dialogue.advance(1), [SessionEvent::RestartTimedOut(ONE)]);
     assert_eq!(dialogue.session.poll_timeout(), None);
     dialogue.reconnect();
     dialogue.reply_to(heartbeat(1));
@@ -190,26 +196,29 @@ fn instructions_are_limited_and_waiting_ones_can_be_cancelled() {
     let mut dialogue = Dialogue::with_known_agent();
     dialogue.session.set_desired(Some(A));
     for number in 0..16 {
-        dialogue.session.restart(Token(number)).unwrap();
-        dialogue.session.push_config(Token(100 + number)).unwrap();
+        dialogue.session.restart(InstructionId(number)).unwrap();
+        dialogue
+            .session
+            .push_config(InstructionId(100 + number))
+            .unwrap();
     }
     assert_eq!(
-        dialogue.session.restart(Token(16)),
-        Err(Refused::MailboxFull)
+        dialogue.session.restart(InstructionId(16)),
+        Err(InstructionError::MailboxFull)
     );
     assert_eq!(
-        dialogue.session.push_config(Token(116)),
-        Err(Refused::MailboxFull)
+        dialogue.session.push_config(InstructionId(116)),
+        Err(InstructionError::MailboxFull)
     );
     assert_eq!(dialogue.next_push(), Some(RESTART));
     assert_eq!(
-        dialogue.session.restart(Token(16)),
-        Err(Refused::MailboxFull),
+        dialogue.session.restart(InstructionId(16)),
+        Err(InstructionError::MailboxFull),
         "watched ones count too"
     );
-    assert!(!dialogue.session.cancel(Token(0)), "it was sent");
-    assert!(dialogue.session.cancel(Token(1)));
-    assert_eq!(dialogue.session.restart(Token(16)), Ok(()));
+    assert!(!dialogue.session.cancel(InstructionId(0)), "it was sent");
+    assert!(dialogue.session.cancel(InstructionId(1)));
+    assert_eq!(dialogue.session.restart(InstructionId(16)), Ok(()));
 }
 
 /// C-244.
@@ -223,7 +232,10 @@ fn instructions_end_when_the_agent_drops_the_capability() {
     assert_eq!(dialogue.reply_to(heartbeat(1).bits(0x1)), ACK);
     assert_eq!(
         dialogue.events,
-        [Event::Unsupported(ONE), Event::Unsupported(TWO)]
+        [
+            SessionEvent::Unsupported(ONE),
+            SessionEvent::Unsupported(TWO)
+        ]
     );
 }
 
@@ -258,7 +270,7 @@ fn pushed_with(bits: u64) -> Dialogue {
 fn a_push_succeeds_if_the_configuration_is_in_use_a_minute_later() {
     let mut dialogue = pushed_with(BITS);
     assert_eq!(dialogue.advance(PUSH_CONFIRM_MS - 1), []);
-    assert_eq!(dialogue.advance(1), [Event::PushSucceeded(ONE)]);
+    assert_eq!(dialogue.advance(1), [SessionEvent::PushSucceeded(ONE)]);
     assert!(dialogue.session.is_idle());
 }
 
@@ -280,7 +292,7 @@ fn a_push_to_an_agent_that_stays_unhealthy_fails() {
         );
         let text = "still unhealthy: exit code 1".to_owned();
         let ended = dialogue.advance(PUSH_CONFIRM_MS);
-        assert_eq!(ended, [Event::PushFailed(ONE, text)]);
+        assert_eq!(ended, [SessionEvent::PushFailed(ONE, text)]);
         assert_eq!(
             dialogue.next_push(),
             None,
@@ -291,7 +303,7 @@ fn a_push_to_an_agent_that_stays_unhealthy_fails() {
     assert_eq!(dialogue.next_push(), Some(offer(A)));
     assert_eq!(dialogue.reply_to(heartbeat(4).health(true)), ACK);
     let ended = dialogue.advance(PUSH_CONFIRM_MS);
-    assert_eq!(ended, [Event::PushSucceeded(ONE)]);
+    assert_eq!(ended, [SessionEvent::PushSucceeded(ONE)]);
     assert_eq!(
         dialogue.next_push(),
         None,
@@ -307,7 +319,7 @@ fn a_push_fails_immediately_with_the_error_of_the_agent() {
     dialogue.reply_to(heartbeat(2).status(&A, FAILED));
     assert_eq!(
         dialogue.events,
-        [Event::PushFailed(ONE, "broken".to_owned())]
+        [SessionEvent::PushFailed(ONE, "broken".to_owned())]
     );
 }
 
@@ -317,13 +329,13 @@ fn a_push_without_a_status_is_unconfirmed_if_the_agent_reports_statuses() {
     dialogue.reply_to(heartbeat(1).status(&B, APPLIED));
     assert_eq!(
         dialogue.advance(PUSH_CONFIRM_MS),
-        [Event::PushUnconfirmed(ONE)]
+        [SessionEvent::PushUnconfirmed(ONE)]
     );
 
     let mut dialogue = pushed_with(BITS & !agent::REPORTS_REMOTE_CONFIG);
     assert_eq!(
         dialogue.advance(PUSH_CONFIRM_MS),
-        [Event::PushSucceeded(ONE)]
+        [SessionEvent::PushSucceeded(ONE)]
     );
 }
 
@@ -342,7 +354,7 @@ fn a_push_lost_with_its_connection_is_sent_on_the_next() {
     );
     assert_eq!(
         dialogue.advance(PUSH_CONFIRM_MS),
-        [Event::PushSucceeded(ONE)]
+        [SessionEvent::PushSucceeded(ONE)]
     );
 }
 
@@ -357,7 +369,7 @@ fn a_push_that_is_too_large_fails() {
     assert_eq!(dialogue.session.poll_timeout(), Some(0));
     let events = dialogue.advance(0);
     assert!(
-        matches!(events.as_slice(), [Event::PushFailed(ONE, text)] if text.contains("limit")),
+        matches!(events.as_slice(), [SessionEvent::PushFailed(ONE, text)] if text.contains("limit")),
         "{events:?}"
     );
 }
@@ -368,14 +380,20 @@ fn a_push_known_to_be_too_large_fails_without_being_sent() {
     dialogue.session.set_desired(Some(A));
     dialogue.session.offer_discarded(A);
     for number in 0..16 {
-        dialogue.session.push_config(Token(number)).unwrap();
+        dialogue.session.push_config(InstructionId(number)).unwrap();
     }
-    assert_eq!(dialogue.session.push_config(ONE), Err(Refused::MailboxFull));
+    assert_eq!(
+        dialogue.session.push_config(ONE),
+        Err(InstructionError::MailboxFull)
+    );
     assert_eq!(dialogue.next_push(), None);
     assert_eq!(dialogue.session.poll_timeout(), Some(0));
     let events = dialogue.advance(0);
     assert_eq!(events.len(), 16);
-    assert!(matches!(events[0], Event::PushFailed(Token(0), _)));
+    assert!(matches!(
+        events[0],
+        SessionEvent::PushFailed(InstructionId(0), _)
+    ));
     assert_eq!(dialogue.session.push_config(ONE), Ok(()));
 }
 
@@ -391,10 +409,10 @@ fn waiting_instructions_are_not_sent_after_the_session_ended() {
             .session
             .written(None, &written.unwrap_or_default(), 0);
         dialogue.session.restart(TWO).unwrap();
-        let events = dialogue.session.give_up(moved);
-        let confirmed = events.contains(&Event::RestartConfirmed(ONE));
+        let events = dialogue.session.abandon_instructions(moved);
+        let confirmed = events.contains(&SessionEvent::RestartConfirmed(ONE));
         assert_eq!(confirmed, moved, "{events:?}");
-        assert!(events.contains(&Event::RestartUnconfirmed(TWO)));
+        assert!(events.contains(&SessionEvent::RestartUnconfirmed(TWO)));
         dialogue.session.set_owned(true);
         assert_eq!(dialogue.session.can_drop(), moved);
         let after = dialogue.session.next_push(0);

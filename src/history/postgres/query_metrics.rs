@@ -8,9 +8,9 @@ use crate::clock::SystemClock;
 use crate::telemetry::names;
 
 /// Records the duration of queries in a histogram.
-pub(super) struct Measured;
+pub(super) struct QueryMetrics;
 
-impl Observer for Measured {
+impl Observer for QueryMetrics {
     fn now(&self) -> Duration {
         Duration::from_micros(SystemClock.micros())
     }

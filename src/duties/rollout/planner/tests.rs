@@ -1,0 +1,222 @@
+//! Example and property tests of the rollout planner.
+
+use ampora_raft::ids::ConfigHash;
+use proptest::prelude::*;
+
+use super::*;
+
+const TIMEOUT_MS: u64 = 60_000;
+
+fn trial(base: u64, size: u32) -> Trial {
+    Trial {
+        base,
+        size,
+        ..Trial::new(ConfigHash([1; 32]))
+    }
+}
+
+/// Members at the placements 10, 20, 30 and so on.
+fn members(statuses: &[MemberStatus]) -> Vec<RolloutMember> {
+    let places = (1..).map(|place| place * 10);
+    places
+        .zip(statuses)
+        .map(|(placement, status)| RolloutMember {
+            placement,
+            status: *status,
+        })
+        .collect()
+}
+
+/// Runs the planner. The first `covered` members are below the threshold, and the first `done`
+/// belong to earlier batches.
+fn decide(statuses: &[MemberStatus], done: u64, covered: u64, now_ms: u64) -> Decision {
+    let members = members(statuses);
+    plan(&PlannerInput {
+        members: &members,
+        threshold: covered * 10 + u64::from(covered > 0),
+        trial: &trial(
+            done * 10 + u64::from(done > 0),
+            u32::try_from(covered).expect("small"),
+        ),
+        timeout_ms: TIMEOUT_MS,
+        since_ms: 0,
+        complete_since_ms: Some(0),
+        now_ms,
+    })
+}
+
+fn batch(size: u32) -> Decision {
+    Decision::Move(RolloutMove::Window {
+        threshold: u64::from(size) * 10 + 1,
+        size,
+    })
+}
+
+const SOON: u64 = PAUSE_MS;
+const WAITS: MemberStatus = MemberStatus::Waiting;
+const DONE: MemberStatus = MemberStatus::Confirmed;
+const QUIET: MemberStatus = MemberStatus::NotPolled;
+
+fn then(parts: &[(MemberStatus, usize)]) -> Vec<MemberStatus> {
+    let parts = parts.iter();
+    parts
+        .flat_map(|(status, count)| vec![*status; *count])
+        .collect()
+}
+
+#[test]
+fn starts_with_ten_agents_and_doubles_when_all_confirm() {
+    assert_eq!(decide(&then(&[(WAITS, 400)]), 0, 0, SOON), batch(10));
+    let confirmed = |n| then(&[(DONE, n), (WAITS, 400 - n)]);
+    assert_eq!(decide(&confirmed(10), 0, 10, SOON), batch(20));
+    assert_eq!(decide(&confirmed(20), 10, 20, SOON), batch(40));
+    assert_eq!(decide(&confirmed(320), 160, 320, SOON), batch(400));
+    let all = decide(&then(&[(DONE, 400)]), 320, 400, SOON);
+    assert_eq!(all, Decision::Move(RolloutMove::Settle));
+}
+
+#[test]
+fn waits_for_outstanding_agents_and_for_the_pause() {
+    let one_waits = then(&[(DONE, 9), (WAITS, 391)]);
+    let waits = Decision::Wait {
+        until_ms: Some(TIMEOUT_MS),
+        is_complete: false,
+    };
+    assert_eq!(decide(&one_waits, 0, 10, SOON), waits);
+    let fresh = decide(&then(&[(DONE, 10), (WAITS, 390)]), 0, 10, SOON - 1);
+    let pause = Decision::Wait {
+        until_ms: Some(PAUSE_MS),
+        is_complete: true,
+    };
+    assert_eq!(fresh, pause);
+}
+
+#[test]
+fn silence_widens_nothing() {
+    let silent = decide(&then(&[(WAITS, 400)]), 0, 10, TIMEOUT_MS);
+    assert!(matches!(silent, Decision::Wait { until_ms: None, .. }));
+    let half = then(&[(DONE, 5), (WAITS, 395)]);
+    assert_eq!(decide(&half, 0, 10, TIMEOUT_MS), batch(15));
+    let died = then(&[(MemberStatus::Gone, 10), (WAITS, 390)]);
+    assert!(matches!(
+        decide(&died, 0, 10, TIMEOUT_MS),
+        Decision::Wait { .. }
+    ));
+}
+
+/// Polling agents may have been dead for minutes, so one confirmation is enough to continue.
+#[test]
+fn agents_that_have_not_polled_are_not_awaited() {
+    let one = then(&[(QUIET, 9), (DONE, 1), (QUIET, 390)]);
+    assert_eq!(decide(&one, 0, 10, SOON), batch(20));
+    let asks = then(&[(QUIET, 9), (WAITS, 1), (QUIET, 390)]);
+    assert!(matches!(decide(&asks, 0, 10, SOON), Decision::Wait { .. }));
+    let fails = then(&[(QUIET, 9), (MemberStatus::Failed, 1), (QUIET, 390)]);
+    assert!(matches!(
+        decide(&fails, 0, 10, QUIET_MS),
+        Decision::Wait { .. }
+    ));
+    let none = then(&[(QUIET, 400)]);
+    let waits = Decision::Wait {
+        until_ms: Some(QUIET_MS),
+        is_complete: false,
+    };
+    assert_eq!(decide(&none, 0, 10, SOON), waits);
+    assert_eq!(decide(&none, 0, 10, QUIET_MS), batch(20));
+    let last = then(&[(DONE, 399), (QUIET, 1)]);
+    assert!(matches!(
+        decide(&last, 320, 400, SOON),
+        Decision::Wait { .. }
+    ));
+    let settled = decide(&last, 320, 400, TIMEOUT_MS);
+    assert_eq!(settled, Decision::Move(RolloutMove::Settle));
+}
+
+/// Ten agents would be most of a small group.
+#[test]
+fn a_small_group_begins_with_one_agent() {
+    for total in [1, 2, 6, 19] {
+        assert_eq!(decide(&then(&[(WAITS, total)]), 0, 0, SOON), batch(1));
+    }
+    assert_eq!(decide(&then(&[(WAITS, 20)]), 0, 0, SOON), batch(10));
+    let confirmed = then(&[(DONE, 1), (WAITS, 5)]);
+    assert_eq!(decide(&confirmed, 0, 1, SOON), batch(6));
+    let confirmed = then(&[(DONE, 1), (WAITS, 18)]);
+    assert_eq!(decide(&confirmed, 0, 1, SOON), batch(10));
+    // A failure blocks the rollout until the timeout; then the next agent tries.
+    let fails = then(&[(MemberStatus::Failed, 1), (WAITS, 5)]);
+    assert!(matches!(decide(&fails, 0, 1, SOON), Decision::Wait { .. }));
+    assert_eq!(decide(&fails, 0, 1, TIMEOUT_MS), batch(2));
+    let alone = decide(&[DONE], 0, 1, SOON);
+    assert_eq!(alone, Decision::Move(RolloutMove::Settle));
+}
+
+#[test]
+fn single_failure_does_not_block_after_earlier_confirmations() {
+    // Nine agents of the second batch left before they received the version.
+    let fails = then(&[(DONE, 10), (MemberStatus::Failed, 1), (WAITS, 389)]);
+    assert_eq!(decide(&fails, 10, 11, SOON), batch(21));
+    let alone = then(&[(MemberStatus::Failed, 10), (DONE, 1), (WAITS, 389)]);
+    assert_eq!(decide(&alone, 10, 11, SOON), batch(13));
+}
+
+#[test]
+fn version_that_no_agent_runs_does_not_settle() {
+    for status in [QUIET, MemberStatus::Gone, MemberStatus::Failed, WAITS] {
+        let decision = decide(&[status; 3], 0, 3, TIMEOUT_MS);
+        assert!(matches!(decision, Decision::Wait { .. }), "{status:?}");
+    }
+    assert!(matches!(decide(&[], 0, 0, SOON), Decision::Wait { .. }));
+    let mixed = decide(&[DONE, MemberStatus::Gone, MemberStatus::Failed], 0, 3, 0);
+    assert_eq!(mixed, Decision::Move(RolloutMove::Settle));
+}
+
+fn status() -> impl Strategy<Value = MemberStatus> {
+    prop_oneof![
+        Just(MemberStatus::Confirmed),
+        Just(MemberStatus::Failed),
+        Just(MemberStatus::Waiting),
+        Just(MemberStatus::NotPolled),
+        Just(MemberStatus::Gone),
+    ]
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
+
+    /// A step covers a prefix of the members and at most doubles it (or adds ten). It never comes
+    /// before the timeout while an agent is outstanding.
+    #[test]
+    fn rollout_advances_only_when_justified(
+        statuses in prop::collection::vec(status(), 0..120),
+        (done, covered) in (0..60_u64, 0..80_u64),
+        now_ms in prop_oneof![0..5_000_u64, TIMEOUT_MS..TIMEOUT_MS + 10],
+    ) {
+        let done = done.min(covered);
+        let decision = decide(&statuses, done, covered, now_ms);
+        let reached = statuses.len().min(usize::try_from(covered).expect("small"));
+        let base = usize::try_from(done).expect("small").min(reached);
+        let (added, batch) = (&statuses[base..reached], &statuses[base.min(reached.saturating_sub(FIRST_BATCH))..reached]);
+        let has = |status| batch.contains(&status);
+        match decision {
+            Decision::Move(RolloutMove::Window { threshold, size }) => {
+                let size = size as usize;
+                let below = members(&statuses).iter().filter(|member| member.placement < threshold).count();
+                prop_assert_eq!(below, size);
+                prop_assert!(size > reached && size <= (2 * reached).max(FIRST_BATCH + reached * usize::from(added.is_empty())));
+                prop_assert!(now_ms >= TIMEOUT_MS || !has(MemberStatus::Waiting));
+                let none_polled = !added.is_empty() && added.iter().all(|status| *status == QUIET);
+                let earned = has(MemberStatus::Confirmed) || none_polled || now_ms >= TIMEOUT_MS;
+                prop_assert!(earned || reached == 0, "{:?}", batch);
+                prop_assert!(has(MemberStatus::Confirmed) || added.is_empty() || none_polled || size <= FIRST_BATCH, "{:?}", batch);
+            }
+            Decision::Move(RolloutMove::Settle) => {
+                prop_assert_eq!(reached, statuses.len());
+                prop_assert!(statuses.contains(&MemberStatus::Confirmed));
+                prop_assert!(now_ms >= TIMEOUT_MS || !has(MemberStatus::Waiting));
+            }
+            Decision::Move(RolloutMove::Count { .. }) => prop_assert!(false, "the planner does not count failures"),
+            Decision::Wait { until_ms, .. } => prop_assert!(until_ms.is_none_or(|until| until > now_ms)),
+        }
+    }
+}
