@@ -1,4 +1,4 @@
-//! What may be typed after `ampora`. Only shapes and help texts; nothing here acts.
+//! Top-level arguments and help texts.
 
 use std::path::PathBuf;
 
@@ -15,34 +15,34 @@ use super::simulate::SimulateCommand;
     version,
     propagate_version = true,
     max_term_width = 100,
-    // At the root these options may stand before the first word; there they are not for every command.
+    // These options may precede the subcommand, but not every subcommand accepts them.
     mut_args(|arg| arg.global(false)),
     after_help = "Start with `ampora serve`; in another terminal of the same machine: `ampora status`."
 )]
 pub struct Cli {
-    /// Which node is meant.
+    /// Connection options given before the subcommand.
     #[command(flatten)]
     pub reach: ReachArgs,
-    /// What to do.
+    /// The subcommand.
     #[command(subcommand)]
     pub command: Command,
 }
 
-/// Below the help of each command for a running node, in place of the options that all of them have.
+/// Replaces the connection options in the help of each client command.
 const CONNECTION_HELP: &str =
-    "The node to ask: --url, --token, --data-dir and others, which `ampora --help` explains.";
+    "See `ampora --help` for connection options such as --url, --token and --data-dir.";
 
-/// The command line for people: the options that choose a node are explained once, at the root.
+/// Builds the parser, with the connection options documented only in the top-level help.
 #[must_use]
 pub fn command() -> clap::Command {
     let mut root = Cli::command();
-    let names: Vec<String> = names_of(&root);
+    let names: Vec<String> = subcommand_names(&root);
     for name in names {
         root = root.mut_subcommand(name, |command| {
-            let asks_node = command.get_arguments().any(|arg| arg.get_id() == "url");
-            // `backup restore` needs them to choose the data directory
-            if asks_node && command.get_name() != "backup" {
-                shortened(command)
+            let is_client = command.get_arguments().any(|arg| arg.get_id() == "url");
+            // `backup restore` needs these options to choose the data directory.
+            if is_client && command.get_name() != "backup" {
+                hide_connection_options(command)
             } else {
                 command
             }
@@ -51,15 +51,15 @@ pub fn command() -> clap::Command {
     root
 }
 
-fn names_of(command: &clap::Command) -> Vec<String> {
+fn subcommand_names(command: &clap::Command) -> Vec<String> {
     let commands = command.get_subcommands();
     commands
         .map(|command| command.get_name().to_owned())
         .collect()
 }
 
-/// A command without the options of reaching a node in its help, but for the format of the answer.
-fn shortened(command: clap::Command) -> clap::Command {
+/// Hides the connection options in the help of `command` and its subcommands.
+fn hide_connection_options(command: clap::Command) -> clap::Command {
     let help = match command.get_after_help() {
         Some(help) => format!("{help}\n\n{CONNECTION_HELP}"),
         None => CONNECTION_HELP.to_owned(),
@@ -68,8 +68,8 @@ fn shortened(command: clap::Command) -> clap::Command {
         let is_shown = !CONNECTION_OPTIONS.contains(&arg.get_id().as_str());
         if is_shown { arg } else { arg.hide(true) }
     });
-    for name in names_of(&command) {
-        command = command.mut_subcommand(name, shortened);
+    for name in subcommand_names(&command) {
+        command = command.mut_subcommand(name, hide_connection_options);
     }
     command
 }
@@ -85,7 +85,7 @@ const CONNECTION_OPTIONS: [&str; 7] = [
     "set",
 ];
 
-/// The first word.
+/// The subcommands of `ampora`.
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Run a node in the foreground, until SIGTERM or Ctrl-C
@@ -97,7 +97,7 @@ Examples:
     Serve(SourceArgs),
     /// Create or upgrade the tables in Postgres
     #[command(after_help = "\
-A node does this when it starts, but not through a transaction pooler: then run it with a direct connection.
+Nodes migrate at startup, except through a transaction pooler. In that case, run this command with a direct connection.
 
 Examples:
   ampora migrate
@@ -113,7 +113,7 @@ Examples:
     },
     /// Print the manual page
     Man,
-    /// Simulate agents, to try things out or to make load
+    /// Simulate agents, for trials and load tests
     #[command(subcommand)]
     Simulate(SimulateCommand),
     /// Commands for a running node
@@ -121,14 +121,14 @@ Examples:
     Client(ClientCommand),
 }
 
-/// What can be checked.
+/// The subcommands of `ampora check`.
 #[derive(Debug, Subcommand)]
 pub enum CheckCommand {
     /// Check the configuration of a node and print all its values, without secrets
     Config(SourceArgs),
-    /// Check the configuration of a collector: mistakes with their lines, and its pipelines
+    /// Check a collector configuration and show its errors and pipelines
     #[command(after_help = "\
-It needs no node, except with --group: then it also says which components the agents of that group lack.
+Works offline. With --group, it asks a node which components the agents of that group lack.
 
 Examples:
   ampora check collector collector.yaml
@@ -136,7 +136,7 @@ Examples:
     Collector(CollectorArgs),
 }
 
-/// Where the configuration of a node comes from, besides the environment.
+/// Options that select the node configuration.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Args)]
 pub struct SourceArgs {
     /// Configuration file [default: `./ampora.yaml`, else `/etc/ampora/ampora.yaml`] [env: `AMPORA_CONFIG`]
@@ -151,12 +151,12 @@ pub struct SourceArgs {
 }
 
 impl SourceArgs {
-    /// These, and where they say nothing, what was typed before the first word.
+    /// Fills unset options from those given before the subcommand.
     pub(super) fn or(self, before: Self) -> Self {
         Self {
             config: self.config.or(before.config),
             data_dir: self.data_dir.or(before.data_dir),
-            // what stands after the first word is seen before it as well
+            // Options given after the subcommand also appear in `before`.
             set: if self.set.starts_with(&before.set) {
                 self.set
             } else {
@@ -166,19 +166,19 @@ impl SourceArgs {
     }
 }
 
-/// Which node a command talks to, and how it shows the answer.
+/// Options that select the node and the output format.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Args)]
 pub struct ReachArgs {
-    /// Options of every command that asks a node.
+    /// Options common to all client commands.
     #[command(flatten)]
     pub client: ClientArgs,
-    /// The configuration that says where the node listens.
+    /// The configuration from which the node's address is taken.
     #[command(flatten)]
     pub source: SourceArgs,
 }
 
 impl ReachArgs {
-    /// These, and where they say nothing, what was typed before the first word.
+    /// Fills unset options from those given before the subcommand.
     pub(super) fn or(self, before: Self) -> Self {
         Self {
             client: self.client.or(before.client),
@@ -187,7 +187,7 @@ impl ReachArgs {
     }
 }
 
-/// Options of every command that asks a node.
+/// Options common to all client commands.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Args)]
 #[command(next_help_heading = "Connection and output")]
 pub struct ClientArgs {
@@ -197,14 +197,15 @@ pub struct ClientArgs {
     /// Token to send [default: `admin.token` of the data directory, for loopback URLs] [env: `AMPORA_TOKEN`]
     #[arg(long, value_name = "TOKEN", global = true)]
     pub token: Option<String>,
-    /// CA certificates for an https address, PEM [default: those of the system; for the node of this machine its own
-    /// certificate] [env: `AMPORA_CA_FILE`]
+    /// CA certificates for an https address, PEM [default: the system's, or the certificate of the
+    /// local node] [env: `AMPORA_CA_FILE`]
     #[arg(long, value_name = "FILE", global = true)]
     pub ca_file: Option<PathBuf>,
     /// Client certificate with its key, PEM, for nodes with `admin.tls.client_ca_file` [env: `AMPORA_CLIENT_CERT`]
     #[arg(long, value_name = "FILE", global = true)]
     pub client_cert: Option<PathBuf>,
-    /// Format: table, wide, json, yaml or name; json and yaml have the answer of the REST API [default: table]
+    /// Output format: table, wide, json, yaml or name; json and yaml print the REST response
+    /// [default: table]
     #[arg(
         short,
         long,
@@ -228,18 +229,18 @@ impl ClientArgs {
     }
 }
 
-/// How an answer is shown.
+/// An output format.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, clap::ValueEnum)]
 pub enum Format {
-    /// For people.
+    /// A human-readable table.
     #[default]
     Table,
-    /// For people, with more columns.
+    /// A table with more columns.
     Wide,
-    /// What REST answers.
+    /// The REST response.
     Json,
-    /// The same as YAML.
+    /// The REST response as YAML.
     Yaml,
-    /// Names alone, one on a line.
+    /// Only names, one per line.
     Name,
 }

@@ -1,5 +1,5 @@
-//! `ampora migrate`: brings the tables in Postgres to what this program knows, where no node does it at its start: by
-//! another user, or past a pooler.
+//! `ampora migrate`: upgrades the Postgres schema when nodes cannot, because it takes another
+//! database user or a connection that bypasses a pooler.
 
 use ampora_storage::postgres::Postgres;
 
@@ -11,7 +11,7 @@ pub(super) fn migrate(sources: &Sources) -> Result<(), CliError> {
     let loaded = config::load(sources)?;
     let Some(options) = options(&loaded.config.postgres) else {
         return Err(CliError::Usage(
-            "there is no Postgres: set `postgres.url`, or in the environment AMPORA_POSTGRES__URL",
+            "Postgres is not configured: set `postgres.url` or AMPORA_POSTGRES__URL",
         ));
     };
     let runtime = tokio::runtime::Builder::new_current_thread()
@@ -28,6 +28,8 @@ pub(super) fn migrate(sources: &Sources) -> Result<(), CliError> {
         ))
     } else {
         let (from, to) = (migrated.from, migrated.to);
-        print(&format!("the schema went from version {from} to {to}\n"))
+        print(&format!(
+            "migrated the schema from version {from} to {to}\n"
+        ))
     }
 }

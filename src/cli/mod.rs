@@ -1,5 +1,5 @@
-//! The command line: what was typed, turned into a call of the room that does it, and its end into an exit code.
-//! What the process has (environment, host name, terminal) comes as an argument.
+//! The command line: runs subcommands and maps their errors to exit codes. The environment, host
+//! name and terminal state are passed in as a [`Surroundings`].
 
 use std::{
     collections::BTreeMap,
@@ -30,7 +30,7 @@ mod simulate;
 #[cfg(test)]
 mod tests;
 
-/// What a command needs from the process that runs it.
+/// The properties of the process that commands depend on.
 #[derive(Debug, Clone)]
 pub struct Surroundings {
     /// The environment.
@@ -45,56 +45,56 @@ pub struct Surroundings {
     pub is_output_terminal: bool,
 }
 
-/// Why a command did not do what it was asked.
+/// The failure of a command.
 #[derive(Debug, thiserror::Error)]
 pub enum CliError {
-    /// The configuration cannot be used; its text says everything.
+    /// The configuration is invalid.
     #[error(transparent)]
     Config(#[from] ConfigError),
-    /// The node did not start, or ended badly.
+    /// The node failed to start or stopped with an error.
     #[error("the node cannot run")]
     Node(#[from] RunError),
-    /// The program could not be started again in its own place.
-    #[error("cannot start again as a member of the cluster: start it by hand")]
-    Again(#[source] io::Error),
+    /// The process could not re-execute itself.
+    #[error("cannot restart as a member of the cluster: restart the node manually")]
+    Restart(#[source] io::Error),
     /// Logging did not start.
     #[error("cannot start logging")]
     Logs(#[from] LogsError),
     /// The runtime did not start.
     #[error("cannot start the runtime")]
     Runtime(#[source] io::Error),
-    /// The simulation cannot be done as asked.
+    /// The simulation parameters are invalid.
     #[error(transparent)]
     Plan(PlanError),
     /// The simulation did not start.
     #[error("cannot simulate")]
     Simulate(#[source] io::Error),
-    /// A running node was asked in vain.
+    /// A client command failed.
     #[error(transparent)]
     Client(#[from] ClientError),
-    /// The tables in Postgres are not what this program knows.
+    /// The schema migration failed.
     #[error("cannot migrate: {0}")]
     Migrate(String),
-    /// Options that mean nothing to this command.
+    /// The options are not valid for this command.
     #[error("{0}")]
     Usage(&'static str),
     /// A check found errors.
     #[error("{0}")]
     Found(String),
-    /// Standard output took nothing more.
+    /// Writing to standard output failed.
     #[error("cannot write to standard output")]
     Output(#[source] io::Error),
 }
 
 impl CliError {
-    /// 2 for what was asked wrongly, 1 for what failed; 0 is success, and there is no other.
+    /// Returns 2 for usage errors and 1 for all other failures.
     pub fn exit_code(&self) -> ExitCode {
         match self {
             Self::Config(_) | Self::Plan(_) | Self::Usage(_) => ExitCode::from(2),
             Self::Client(error) if error.is_usage() => ExitCode::from(2),
             Self::Client(_)
             | Self::Node(_)
-            | Self::Again(_)
+            | Self::Restart(_)
             | Self::Migrate(_)
             | Self::Logs(_)
             | Self::Simulate(_)
@@ -105,25 +105,25 @@ impl CliError {
     }
 }
 
-/// Does what was typed.
+/// Runs the parsed command.
 ///
 /// # Errors
-/// When it could not be done; [`CliError::exit_code`] is what the process should end with.
+/// Fails if the command fails. The process should then exit with [`CliError::exit_code`].
 pub fn run(cli: Cli, surroundings: &Surroundings) -> Result<(), CliError> {
     let before = cli.reach;
     match cli.command {
         Command::Serve(from) => {
-            let from = from.or(without_client(before)?);
+            let from = from.or(reject_client_args(before)?);
             serve::serve(sources(from, surroundings), surroundings.outlet)
         }
         Command::Migrate(from) => {
-            let from = from.or(without_client(before)?);
+            let from = from.or(reject_client_args(before)?);
             migrate::migrate(&sources(from, surroundings))
         }
         Command::Check(CheckCommand::Config(from)) => {
-            let from = from.or(without_client(before)?);
+            let from = from.or(reject_client_args(before)?);
             let loaded = config::load(&sources(from, surroundings))?;
-            print(&checked(&loaded))
+            print(&format_loaded(&loaded))
         }
         Command::Check(CheckCommand::Collector(args)) => {
             client::check_collector(args, before, surroundings)
@@ -141,25 +141,25 @@ pub fn run(cli: Cli, surroundings: &Surroundings) -> Result<(), CliError> {
             print_bytes(&page)
         }
         Command::Simulate(SimulateCommand::Agents(args)) => {
-            without_client(before)?;
+            reject_client_args(before)?;
             simulate::agents(args)
         }
         Command::Client(command) => client::run(command, before, surroundings),
     }
 }
 
-/// What was typed before the first word of a command that asks no node.
-fn without_client(before: ReachArgs) -> Result<SourceArgs, CliError> {
+/// Rejects client options given before a subcommand that does not connect to a node.
+fn reject_client_args(before: ReachArgs) -> Result<SourceArgs, CliError> {
     if before.client == ClientArgs::default() {
         Ok(before.source)
     } else {
         Err(CliError::Usage(
-            "--url, --token and --output are for commands that ask a running node",
+            "--url, --token and --output only apply to commands that connect to a node",
         ))
     }
 }
 
-/// The sources that a command reads its configuration from: what was typed, and the process.
+/// Builds the configuration sources from the options and the process context.
 pub fn sources(from: SourceArgs, surroundings: &Surroundings) -> Sources {
     Sources {
         file: from.config,
@@ -171,8 +171,8 @@ pub fn sources(from: SourceArgs, surroundings: &Surroundings) -> Sources {
     }
 }
 
-/// The effective configuration, below comments about where it came from and what of it has no effect.
-fn checked(loaded: &Loaded) -> String {
+/// Formats the effective configuration, preceded by its file name and warnings as comments.
+fn format_loaded(loaded: &Loaded) -> String {
     let mut text = match &loaded.file {
         Some(path) => format!("# read from {}\n", path.display()),
         None => "# no file was read\n".to_owned(),
@@ -188,7 +188,7 @@ fn print(text: &str) -> Result<(), CliError> {
     print_bytes(text.as_bytes())
 }
 
-/// Writes to standard output. A reader that has seen enough (`| head`) is no failure.
+/// Writes to standard output. A closed pipe, as with `| head`, is not an error.
 fn print_bytes(bytes: &[u8]) -> Result<(), CliError> {
     let mut out = io::stdout().lock();
     match out.write_all(bytes).and_then(|()| out.flush()) {

@@ -1,5 +1,5 @@
-//! `ampora serve`: the process around a node. It reads the configuration, starts logging, runs the node, and takes
-//! SIGHUP to mean that the configuration should be read again.
+//! `ampora serve`: loads the configuration, starts logging, runs the node, and reloads the
+//! configuration on SIGHUP.
 
 use std::os::unix::process::CommandExt;
 use std::time::Duration;
@@ -13,8 +13,8 @@ use crate::{
     telemetry::logs::{Logs, Outlet},
 };
 
-/// How long the end of the process waits for a slow reader of its last log lines.
-const LAST_LINES_WAIT: Duration = Duration::from_secs(1);
+/// How long the process waits at exit for its logs to be flushed.
+const LOG_FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) fn serve(sources: Sources, outlet: Outlet) -> Result<(), CliError> {
     files::keep_files_private();
@@ -35,15 +35,15 @@ pub(super) fn serve(sources: Sources, outlet: Outlet) -> Result<(), CliError> {
             never = reload(&sources, &started_with, &logs) => match never {},
         }
     });
-    logs.flush(LAST_LINES_WAIT);
+    logs.flush(LOG_FLUSH_TIMEOUT);
     match ended? {
         Ended::Stopped => Ok(()),
-        Ended::Again => Err(CliError::Again(again(runtime))),
+        Ended::Again => Err(CliError::Restart(reexec(runtime))),
     }
 }
 
-/// Allows no more connections than the system does, so that an agent too many is told to come later. Most nodes never
-/// have that many: the log is for those that were configured for more.
+/// Lowers the connection limit to fit the open-file limit, so that excess agents are told to retry.
+/// Warns only if the limit was configured or becomes very low.
 fn limit_connections(connections: &mut u32) {
     let configured = *connections;
     let Some(possible) = files::allow_open_files(configured) else {
@@ -59,14 +59,14 @@ fn limit_connections(connections: &mut u32) {
     }
 }
 
-/// A limit of fewer connections than this is worth a warning where nothing was configured.
+/// A connection limit below this causes a warning even with the default configuration.
 const FEW_CONNECTIONS: u64 = 10_000;
 
-/// Starts the program again in the place of this one, with the same arguments and the same id of the process, so
-/// that whoever watches it sees no end. Returns only when that fails.
-fn again(runtime: tokio::runtime::Runtime) -> std::io::Error {
-    // whatever still runs would lose its threads in the middle of something
-    runtime.shutdown_timeout(LAST_TASKS_WAIT);
+/// Re-executes the program with the same arguments and process ID, so that a service manager sees
+/// no exit. Returns only on failure.
+fn reexec(runtime: tokio::runtime::Runtime) -> std::io::Error {
+    // Let running tasks finish before `exec` destroys their threads.
+    runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
     let program = match std::env::current_exe() {
         Ok(program) => program,
         Err(error) => return error,
@@ -75,11 +75,11 @@ fn again(runtime: tokio::runtime::Runtime) -> std::io::Error {
     command.args(std::env::args_os().skip(1)).exec()
 }
 
-/// How long tasks may take to end before the program starts again.
-const LAST_TASKS_WAIT: Duration = Duration::from_secs(1);
+/// How long tasks may take to finish before the program is re-executed.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Reads the configuration again at each SIGHUP. What this version can change while it runs is the log level; for
-/// everything else it says that a restart is needed. A configuration that does not load changes nothing.
+/// Reloads the configuration on each SIGHUP. Applies the log level and warns about changes that
+/// need a restart. An invalid configuration changes nothing.
 async fn reload(sources: &Sources, started_with: &Config, logs: &Logs) -> std::convert::Infallible {
     let mut hangups = match signal(SignalKind::hangup()) {
         Ok(hangups) => hangups,
@@ -92,15 +92,15 @@ async fn reload(sources: &Sources, started_with: &Config, logs: &Logs) -> std::c
         let config = match config::load(sources) {
             Ok(loaded) => loaded.config,
             Err(error) => {
-                tracing::error!("the configuration stays as it is: {error}");
+                tracing::error!("keeping the current configuration: {error}");
                 continue;
             }
         };
         if let Err(error) = logs.set_level(&config.log.level) {
-            tracing::error!("the log level stays as it is: {error}");
+            tracing::error!("keeping the current log level: {error}");
             continue;
         }
-        tracing::info!(log.level = config.log.level, "configuration was read again");
+        tracing::info!(log.level = config.log.level, "configuration reloaded");
         for key in restart_keys(started_with, &config) {
             tracing::warn!("`{key}` was changed and takes effect with a restart");
         }

@@ -1,4 +1,4 @@
-//! `ampora simulate`: load for a server, with a summary as JSON at the end.
+//! `ampora simulate`: generates load and prints a JSON summary.
 
 use std::io::IsTerminal;
 use std::time::Duration;
@@ -10,14 +10,14 @@ use super::{CliError, print};
 use crate::net::trust::Trust;
 use crate::simulate::{Plan, Profile, Progress, SimulatedFleet, Summary};
 
-/// What can be simulated.
+/// The subcommands of `ampora simulate`.
 #[derive(Debug, Subcommand)]
 pub enum SimulateCommand {
     /// Connect simulated agents until Ctrl-C or for a time, then print a summary as JSON
     Agents(SimulateAgents),
 }
 
-/// How many simulated agents, and how they behave.
+/// The options of `ampora simulate agents`.
 #[derive(Debug, Args)]
 pub struct SimulateAgents {
     /// Address where agents connect; repeat it to spread them over the nodes of a cluster
@@ -39,13 +39,13 @@ pub struct SimulateAgents {
     /// Behaviour of the agents
     #[arg(long, value_enum, default_value_t)]
     pub profile: Profile,
-    /// New connections in a second
+    /// New connections per second
     #[arg(long, default_value_t = 1000)]
     pub rate: u32,
     /// Seconds between two heartbeats of an agent
     #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..))]
     pub heartbeat_seconds: u64,
-    /// Heartbeats under way on each socket, with `--profile flat-out`
+    /// Heartbeats in flight on each socket, with `--profile flat-out`
     #[arg(long, default_value_t = 1)]
     pub in_flight: usize,
     /// Bytes of the effective configuration that each agent reports
@@ -57,10 +57,10 @@ pub struct SimulateAgents {
     /// Label that each agent reports, such as env=dev; may be repeated
     #[arg(long, value_name = "KEY=VALUE", value_parser = label)]
     pub label: Vec<(String, String)>,
-    /// The same seed makes the same agents
+    /// Random seed; the same seed produces the same agents
     #[arg(long, default_value_t = 1)]
     pub seed: u64,
-    /// End after so many seconds [default: with Ctrl-C]
+    /// Stop after this many seconds [default: run until Ctrl-C]
     #[arg(long)]
     pub seconds: Option<u64>,
 }
@@ -72,7 +72,7 @@ fn label(text: &str) -> Result<(String, String), String> {
     }
 }
 
-/// Runs simulated agents for as long as was asked, or until Ctrl-C.
+/// Runs simulated agents for the requested time, or until Ctrl-C.
 pub(super) fn agents(args: SimulateAgents) -> Result<(), CliError> {
     let length = args.seconds.map(Duration::from_secs);
     let ca_file = args.ca_file.clone();
@@ -116,7 +116,7 @@ fn plan(args: SimulateAgents) -> Plan {
     }
 }
 
-/// A bar on a terminal, nothing elsewhere.
+/// Shows a progress bar if standard error is a terminal.
 fn progress(plan: &Plan) -> Progress {
     if !std::io::stderr().is_terminal() {
         return Box::new(|_| {});

@@ -1,4 +1,4 @@
-//! The shape of the command line, and what its commands print.
+//! Tests of argument parsing and help texts.
 
 use clap::{CommandFactory, Parser};
 
@@ -39,7 +39,7 @@ fn options_that_choose_a_node_are_explained_once() {
 
 #[test]
 fn serve_takes_its_sources_from_flags() {
-    let typed = [
+    let argv = [
         "ampora",
         "serve",
         "--config",
@@ -54,7 +54,7 @@ fn serve_takes_its_sources_from_flags() {
     let Ok(Cli {
         command: Command::Serve(from),
         ..
-    }) = Cli::try_parse_from(typed)
+    }) = Cli::try_parse_from(argv)
     else {
         panic!("serve");
     };
@@ -76,14 +76,14 @@ fn serve_takes_its_sources_from_flags() {
 }
 
 #[test]
-fn wrong_usage_ends_with_two() {
-    for typed in [
+fn usage_errors_exit_with_code_two() {
+    for argv in [
         &["ampora"][..],
         &["ampora", "nonsense"],
         &["ampora", "serve", "--nonsense"],
     ] {
-        let error = Cli::try_parse_from(typed).expect_err("wrong usage");
-        assert_eq!(error.exit_code(), 2, "{typed:?}");
+        let error = Cli::try_parse_from(argv).expect_err("wrong usage");
+        assert_eq!(error.exit_code(), 2, "{argv:?}");
     }
 }
 
@@ -98,7 +98,7 @@ fn checked_configuration_carries_its_notes_and_reads_back() {
         ..Sources::default()
     })
     .expect("a configuration");
-    let text = checked(&loaded);
+    let text = format_loaded(&loaded);
     assert!(
         text.contains(
             "# note: --set live.coalesce_ms: `live.coalesce_ms` takes effect with a later version\n"
@@ -115,8 +115,8 @@ fn checked_configuration_carries_its_notes_and_reads_back() {
     assert_eq!(again.expect("a configuration").config, loaded.config);
 }
 
-fn exit_of(typed: &[&str]) -> String {
-    let words = [&["ampora"], typed].concat();
+fn exit_of(argv: &[&str]) -> String {
+    let words = [&["ampora"], argv].concat();
     let cli = Cli::try_parse_from(words).expect("words that parse");
     let surroundings = Surroundings {
         environment: BTreeMap::new(),
@@ -133,8 +133,8 @@ fn exit_of(typed: &[&str]) -> String {
 }
 
 #[test]
-fn options_of_reaching_a_node_stand_before_or_behind_the_command() {
-    for typed in [
+fn connection_options_may_precede_or_follow_the_subcommand() {
+    for argv in [
         &["--url", "x", "--set", "a=1", "agents", "list"][..],
         &["agents", "--url", "x", "--set", "a=1", "list"],
         &["agents", "list", "--url", "x", "--set", "a=1"],
@@ -142,7 +142,7 @@ fn options_of_reaching_a_node_stand_before_or_behind_the_command() {
         &["status", "--url", "x"],
         &["--url", "x", "status"],
     ] {
-        let text = exit_of(typed);
+        let text = exit_of(argv);
         assert!(
             text.starts_with(&format!("{:?} --url: ", ExitCode::from(2))),
             "{text}"
@@ -152,32 +152,29 @@ fn options_of_reaching_a_node_stand_before_or_behind_the_command() {
 }
 
 #[test]
-fn options_of_reaching_a_node_mean_nothing_to_other_commands() {
-    for typed in [
+fn offline_commands_reject_connection_options() {
+    for argv in [
         &["--url", "x", "check", "config"][..],
         &["-o", "json", "check", "config"],
     ] {
-        let text = exit_of(typed);
+        let text = exit_of(argv);
         assert!(
             text.starts_with(&format!("{:?} ", ExitCode::from(2))),
             "{text}"
         );
     }
-    for typed in [
+    for argv in [
         &["ampora", "check", "config", "--url", "x"][..],
         &["ampora", "serve", "-o", "json"],
     ] {
-        assert_eq!(
-            Cli::try_parse_from(typed).expect_err("usage").exit_code(),
-            2
-        );
+        assert_eq!(Cli::try_parse_from(argv).expect_err("usage").exit_code(), 2);
     }
 }
 
 #[test]
-fn config_is_a_file_except_behind_groups_put() {
+fn config_is_a_file_except_after_groups_put() {
     let missing = "/nowhere/ampora.yaml";
-    for typed in [
+    for argv in [
         &["agents", "list", "--config", missing][..],
         &["groups", "list", "--config", missing],
         &["groups", "show", "g", "--config", missing],
@@ -189,13 +186,13 @@ fn config_is_a_file_except_behind_groups_put() {
             "--config", missing, "groups", "put", "g", "--config", "edge@1",
         ],
     ] {
-        let text = exit_of(typed);
+        let text = exit_of(argv);
         assert!(
             text.starts_with(&format!("{:?} ", ExitCode::from(2))),
-            "{typed:?} {text}"
+            "{argv:?} {text}"
         );
-        assert!(text.contains(missing), "{typed:?} {text}");
+        assert!(text.contains(missing), "{argv:?} {text}");
     }
-    let typed = ["ampora", "groups", "put", "g", "--config", missing];
-    assert!(Cli::try_parse_from(typed).is_err());
+    let argv = ["ampora", "groups", "put", "g", "--config", missing];
+    assert!(Cli::try_parse_from(argv).is_err());
 }

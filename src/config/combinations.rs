@@ -1,4 +1,5 @@
-//! What no key can tell alone: combinations that are impossible, and doors that would stand open unsaid.
+//! Checks that involve several keys: invalid combinations, and listeners that would be exposed
+//! without an explicit choice of protection.
 
 use std::{
     collections::BTreeMap,
@@ -11,48 +12,48 @@ use super::{
     sections::{JoinBy, Tls},
 };
 
-/// Where each key that is set was set.
+/// The origin of each key that is set.
 pub(super) type Origins = BTreeMap<&'static str, Origin>;
 
-/// Finds everything that forbids a start with this configuration.
+/// Returns all problems that prevent a node from starting with this configuration.
 pub(super) fn check(config: &Config, origins: &Origins) -> Vec<Problem> {
     let mut problems = Vec::new();
-    let mut say = |key: &str, text: String| {
+    let mut report = |key: &str, text: String| {
         problems.push(Problem {
             origin: origins.get(key).cloned(),
             text,
         });
     };
     let is_set = |key: &str| origins.contains_key(key);
-    doors(config, &is_set, &mut say);
-    for (door, tls) in [("opamp", &config.opamp.tls), ("admin", &config.admin.tls)] {
-        if let Some((missing, given)) = half_a_pair(tls) {
-            let given = format!("{door}.tls.{given}");
-            say(
+    check_listeners(config, &is_set, &mut report);
+    for (listener, tls) in [("opamp", &config.opamp.tls), ("admin", &config.admin.tls)] {
+        if let Some((missing, given)) = missing_tls_key(tls) {
+            let given = format!("{listener}.tls.{given}");
+            report(
                 &given,
-                format!("`{given}` needs `{door}.tls.{missing}` as well"),
+                format!("`{given}` needs `{listener}.tls.{missing}` as well"),
             );
         }
     }
-    joining(config, &mut say);
+    check_join(config, &mut report);
     if config.postgres.read_url.is_some() && config.postgres.url.is_none() {
         let text = "`postgres.read_url` needs `postgres.url`: nothing would be written";
-        say("postgres.read_url", text.to_owned());
+        report("postgres.read_url", text.to_owned());
     }
     problems
 }
 
-/// Sentences about what is allowed and probably not meant.
-pub(super) fn advice(config: &Config) -> Vec<String> {
-    let mut advice = Vec::new();
+/// Returns warnings about settings that are valid but probably unintended.
+pub(super) fn warnings(config: &Config) -> Vec<String> {
+    let mut warnings = Vec::new();
     let (interval, window) = (
         config.opamp.heartbeat_interval,
         config.opamp.heartbeat_window,
     );
     if window <= interval {
-        advice.push(format!(
-            "`opamp.heartbeat_window_seconds` is {}, not longer than the interval of {} seconds: agents that do \
-             well will be shown stale",
+        warnings.push(format!(
+            "`opamp.heartbeat_window_seconds` is {}, not longer than the interval of {} seconds: \
+             healthy agents will be shown as stale",
             window.as_secs(),
             interval.as_secs()
         ));
@@ -60,54 +61,58 @@ pub(super) fn advice(config: &Config) -> Vec<String> {
     let admin = &config.admin;
     if !is_loopback(admin.listen) && admin.insecure && !admin.tls.is_stated() {
         let listen = config.admin.listen;
-        advice.push(format!(
-            "tokens cross the network readable: `admin.listen` is {listen} without TLS"
+        warnings.push(format!(
+            "tokens are sent unencrypted: `admin.listen` is {listen} without TLS"
         ));
     }
-    advice
+    warnings
 }
 
-/// A token says where the cluster is; an address says nothing of who may join.
-fn joining(config: &Config, say: &mut impl FnMut(&str, String)) {
+/// Checks that `cluster.join_token_file` is only used when `cluster.join` is an address.
+fn check_join(config: &Config, report: &mut impl FnMut(&str, String)) {
     let file = config.cluster.join_token_file.is_some();
     match (&config.cluster.join, file) {
-        (Some(JoinBy::Token(_)), true) => say(
+        (Some(JoinBy::Token(_)), true) => report(
             "cluster.join_token_file",
             "`cluster.join` is a join token already: leave `cluster.join_token_file` out"
                 .to_owned(),
         ),
-        (None, true) => say(
+        (None, true) => report(
             "cluster.join_token_file",
             "`cluster.join_token_file` needs `cluster.join`, the address of a member".to_owned(),
         ),
-        // a member needs no token to look for others at an address
+        // An existing member needs no token to find its peers at an address.
         (Some(JoinBy::Address(_)), _) | (Some(JoinBy::Token(_)) | None, false) => {}
     }
 }
 
-fn doors(config: &Config, is_set: &impl Fn(&str) -> bool, say: &mut impl FnMut(&str, String)) {
+fn check_listeners(
+    config: &Config,
+    is_set: &impl Fn(&str) -> bool,
+    report: &mut impl FnMut(&str, String),
+) {
     let (opamp, admin, metrics) = (&config.opamp, &config.admin, &config.metrics);
     if !is_loopback(opamp.listen) && opamp.auth.is_none() {
-        say(
+        report(
             "opamp.listen",
             format!(
-                "`opamp.listen` is {}, which others can reach: say how agents are let in with `opamp.auth` (`open` \
-                 or `token`), with or without TLS",
+                "`opamp.listen` is {}, which is reachable from the network: set `opamp.auth` to \
+                 `open` or `token`, even with TLS",
                 opamp.listen
             ),
         );
     }
     if is_loopback(opamp.listen) && opamp.auth.is_none() && !opamp.trusted_proxies.is_empty() {
-        let text = "behind the proxies of `opamp.trusted_proxies` everybody comes from this machine: say how agents are \
-                    let in with `opamp.auth` (`token`, or `open` if the proxy asks who they are)";
-        say("opamp.trusted_proxies", text.to_owned());
+        let text = "`opamp.trusted_proxies` exposes the listener to remote clients: set `opamp.auth` to \
+             `token`, or to `open` if the proxy authenticates agents";
+        report("opamp.trusted_proxies", text.to_owned());
     }
     if !is_loopback(admin.listen) && !admin.insecure && !admin.tls.is_stated() {
-        say(
+        report(
             "admin.listen",
             format!(
-                "`admin.listen` is {}, which others can reach: protect it with `admin.tls.cert_file`, or say \
-                 `admin.insecure: true`",
+                "`admin.listen` is {}, which is reachable from the network: protect it with \
+                 `admin.tls.cert_file`, or set `admin.insecure: true`",
                 admin.listen
             ),
         );
@@ -116,11 +121,11 @@ fn doors(config: &Config, is_set: &impl Fn(&str) -> bool, say: &mut impl FnMut(&
         && !is_loopback(listen)
         && !(metrics.insecure || admin.insecure)
     {
-        say(
+        report(
             "metrics.listen",
             format!(
-                "`metrics.listen` is {listen}, which others can reach, and it asks for no token: say \
-                 `metrics.insecure: true`"
+                "`metrics.listen` is {listen}, which is reachable from the network without a \
+                 token: set `metrics.insecure: true`"
             ),
         );
     }
@@ -136,9 +141,9 @@ fn doors(config: &Config, is_set: &impl Fn(&str) -> bool, say: &mut impl FnMut(&
             continue;
         };
         if let Some((other, _)) = taken.iter().find(|(_, address)| collide(*address, listen)) {
-            // a default never moved: it is the other one that was set
+            // Blame the key that was set, not the one that has its default.
             let set = if is_set(key) { key } else { *other };
-            say(set, format!("`{key}` and `{other}` are both {listen}"));
+            report(set, format!("`{key}` and `{other}` are both {listen}"));
         }
         taken.push((key, listen));
     }
@@ -155,8 +160,8 @@ fn is_loopback(listen: SocketAddr) -> bool {
     ip.is_loopback()
 }
 
-/// The file that is missing, and one that asks for it.
-fn half_a_pair(tls: &Tls) -> Option<(&'static str, &'static str)> {
+/// Returns the missing key of an incomplete TLS setup, and the key that requires it.
+fn missing_tls_key(tls: &Tls) -> Option<(&'static str, &'static str)> {
     match (&tls.cert_file, &tls.key_file, &tls.client_ca_file) {
         (Some(_), None, _) => Some(("key_file", "cert_file")),
         (None, Some(_), _) => Some(("cert_file", "key_file")),

@@ -1,5 +1,4 @@
-//! The configuration file: YAML into a tree of texts that remembers lines and columns. It knows the shape of a file
-//! and no key.
+//! Parses the YAML configuration file into a tree of strings with line and column numbers.
 
 use std::{fmt, path::Path};
 
@@ -11,10 +10,10 @@ use super::{
     problem::{Origin, Problem},
 };
 
-/// Largest configuration file, in bytes: every key with a comment fits in a hundredth of it.
+/// Maximum size of a configuration file: a hundred times that of a fully commented one.
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
 
-/// A node of the file. Scalars are texts: what they must be is decided by the key.
+/// A YAML node. Scalars stay strings, because each key parses its own value.
 #[derive(Debug)]
 pub(super) enum Tree {
     Unset,
@@ -37,17 +36,17 @@ fn parse(path: &Path, text: &str) -> Result<Tree, Problem> {
         return Ok(Tree::Unset);
     }
     serde_saphyr::from_str_with_options(text, options).map_err(|error| {
-        let place = error.location();
+        let location = error.location();
         let error = error.without_snippet();
         let text = if let Error::DuplicateMappingKey { key: Some(key), .. } = error {
-            format!("the key `{key}` is there already, further up")
+            format!("duplicate key `{key}`")
         } else {
-            without_place(error.render_with_formatter(&UserMessageFormatter))
+            strip_location(error.render_with_formatter(&UserMessageFormatter))
         };
-        let origin = place.map(|place| Origin::File {
+        let origin = location.map(|location| Origin::File {
             path: path.to_owned(),
-            line: place.line(),
-            column: place.column(),
+            line: location.line(),
+            column: location.column(),
         });
         let text = if origin.is_some() {
             text
@@ -58,17 +57,17 @@ fn parse(path: &Path, text: &str) -> Result<Tree, Problem> {
     })
 }
 
-/// The parser's sentence without the place that it repeats at its start or end.
-fn without_place(text: String) -> String {
+/// Removes the location from the start or end of the parser's message.
+fn strip_location(text: String) -> String {
     let text = text.trim_start_matches("error: ");
     let line = text.lines().next().unwrap_or(text);
     match line.split_once(" at line ") {
-        Some((sentence, _)) => sentence.to_owned(),
+        Some((message, _)) => message.to_owned(),
         None => match line
             .strip_prefix("line ")
             .and_then(|rest| rest.split_once(": "))
         {
-            Some((_, sentence)) => sentence.to_owned(),
+            Some((_, message)) => message.to_owned(),
             None => line.to_owned(),
         },
     }
@@ -149,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_remember_where_they_stand() {
+    fn keys_have_locations() {
         let tree = parse(Path::new("a"), "# head\nopamp:\n  listen: 127.0.0.1:1\n").unwrap();
         let Tree::Mapping(sections) = tree else {
             panic!("a mapping")
@@ -157,12 +156,12 @@ mod tests {
         let Tree::Mapping(keys) = &sections[0].1 else {
             panic!("a mapping")
         };
-        let place = keys[0].0.referenced;
-        assert_eq!((place.line(), place.column()), (3, 3));
+        let location = keys[0].0.referenced;
+        assert_eq!((location.line(), location.column()), (3, 3));
     }
 
     #[test]
-    fn words_that_only_look_like_booleans_stay_words() {
+    fn off_is_not_a_boolean() {
         let tree = parse(Path::new("a"), "level: off\n").unwrap();
         let Tree::Mapping(keys) = tree else {
             panic!("a mapping")
@@ -181,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn broken_yaml_is_placed_once() {
+    fn syntax_error_names_its_location_once() {
         for text in [
             "opamp:\n  listen: [1\n",
             "a: 1\na: 2\n",
@@ -196,10 +195,10 @@ mod tests {
     }
 
     #[test]
-    fn a_key_that_stands_twice_is_named_for_people() {
+    fn duplicate_key_is_reported() {
         assert_eq!(
             problem("opamp: {}\nopamp: {}\n"),
-            "ampora.yaml:2:1: the key `opamp` is there already, further up"
+            "ampora.yaml:2:1: duplicate key `opamp`"
         );
     }
 

@@ -1,5 +1,5 @@
-//! One value as some source gave it, and the readers that turn it into a typed value or say what was
-//! expected instead. It knows no key by name; a reader's message reads after "`key`: ".
+//! Unparsed configuration values and their parsers. The loader prefixes error messages with the
+//! name of the key.
 
 use std::{
     fs::File,
@@ -12,22 +12,22 @@ use std::{
 
 use super::secret::{REDACTED, Secret};
 
-/// Largest file that a `…_file` key may name, in bytes: a secret is a line, and a connection string with every
-/// option set stays under 4 KiB.
+/// Maximum size of a file named by a `…_file` key. Even a connection string with every option is
+/// smaller than 4 KiB.
 const SECRET_FILE_BYTES_MAX: u64 = 64 * 1024;
 
 /// A value before its type is checked.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Value {
-    /// Nothing, or an empty text: the default stands.
+    /// Missing or empty; the default applies.
     Unset,
     /// A scalar.
     Text(String),
-    /// A sequence of scalars; only files can give one, other sources separate by commas.
+    /// A YAML sequence of scalars. Other sources use comma-separated text instead.
     List(Vec<String>),
 }
 
-/// A value together with the directory that its relative paths start from.
+/// An unparsed value and the directory against which relative paths are resolved.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Given {
     pub(super) value: Value,
@@ -45,17 +45,22 @@ impl Given {
 
     pub(super) fn integer(&self, range: RangeInclusive<u64>) -> Result<u64, String> {
         let text = self.text()?;
-        let wanted = || format!("expected a whole number {}, found `{text}`", spoken(&range));
+        let expected = || {
+            format!(
+                "expected a whole number {}, found `{text}`",
+                describe_range(&range)
+            )
+        };
         let digits = text.replace('_', "");
-        let number: u64 = digits.parse().map_err(|_| wanted())?;
+        let number: u64 = digits.parse().map_err(|_| expected())?;
         if range.contains(&number) {
             Ok(number)
         } else {
-            Err(wanted())
+            Err(expected())
         }
     }
 
-    /// A number in a range that fits 32 bits.
+    /// Parses a `u32` within `range`.
     pub(super) fn count(&self, range: RangeInclusive<u32>) -> Result<u32, String> {
         let wide = u64::from(*range.start())..=u64::from(*range.end());
         self.integer(wide)
@@ -97,19 +102,19 @@ impl Given {
         })
     }
 
-    /// A host (name or address) and a port that others can connect to.
+    /// Parses `host:port`, where the host is a name or an IP address.
     pub(super) fn reachable(&self) -> Result<String, String> {
         let text = self.text()?;
-        let wanted =
+        let expected =
             || format!("expected a host and a port such as ampora.example:4320, found `{text}`");
-        let (host, port) = text.rsplit_once(':').ok_or_else(wanted)?;
-        let port: u16 = port.parse().map_err(|_| wanted())?;
+        let (host, port) = text.rsplit_once(':').ok_or_else(expected)?;
+        let port: u16 = port.parse().map_err(|_| expected())?;
         let bracketed = host.starts_with('[') && host.ends_with(']');
         if host.is_empty() || port == 0 || (host.contains(':') && !bracketed) {
-            return Err(wanted());
+            return Err(expected());
         }
         if host.contains(|c: char| c.is_whitespace() || c == '/') {
-            return Err(wanted());
+            return Err(expected());
         }
         Ok(text.to_owned())
     }
@@ -131,8 +136,8 @@ impl Given {
             .collect()
     }
 
-    /// A text that is not to be shown. What a redacted configuration prints in its place is refused, so that a
-    /// printed configuration cannot silently run with the placeholder as its secret.
+    /// Returns the value as a secret. Rejects [`REDACTED`], so that a printed configuration cannot
+    /// be used with the placeholder as its secret.
     pub(super) fn secret(&self) -> Result<Secret<String>, String> {
         let text = self.text()?;
         if text == REDACTED {
@@ -143,7 +148,7 @@ impl Given {
         Ok(Secret::new(text.to_owned()))
     }
 
-    /// The content of the named file as a secret, without the line end that editors add.
+    /// Reads a secret from the named file, without trailing line breaks.
     pub(super) fn secret_file(&self) -> Result<(PathBuf, Secret<String>), String> {
         let path = self.path()?;
         let text = read_bounded(&path, SECRET_FILE_BYTES_MAX)?;
@@ -155,14 +160,15 @@ impl Given {
     }
 }
 
-/// The text of a file of at most so many bytes. What is read is counted: pipes and devices say that they are empty.
+/// Reads a text file of at most `bytes_max` bytes. Counts the bytes read, because pipes and devices
+/// report a size of zero.
 pub(super) fn read_bounded(path: &Path, bytes_max: u64) -> Result<String, String> {
-    let cannot = |error: std::io::Error| format!("cannot read {}: {error}", path.display());
-    let file = File::open(path).map_err(cannot)?;
+    let read_error = |error: std::io::Error| format!("cannot read {}: {error}", path.display());
+    let file = File::open(path).map_err(read_error)?;
     let mut bytes = Vec::new();
     file.take(bytes_max + 1)
         .read_to_end(&mut bytes)
-        .map_err(cannot)?;
+        .map_err(read_error)?;
     if bytes.len() as u64 > bytes_max {
         return Err(format!(
             "{} is larger than {bytes_max} bytes",
@@ -172,7 +178,7 @@ pub(super) fn read_bounded(path: &Path, bytes_max: u64) -> Result<String, String
     String::from_utf8(bytes).map_err(|_| format!("{} is not UTF-8 text", path.display()))
 }
 
-fn spoken(range: &RangeInclusive<u64>) -> String {
+fn describe_range(range: &RangeInclusive<u64>) -> String {
     match (*range.start(), *range.end()) {
         (0, u64::MAX) => "of 0 or more".to_owned(),
         (low, u64::MAX) => format!("of {low} or more"),
@@ -192,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn integers_keep_to_their_range_and_name_it() {
+    fn integer_errors_name_the_range() {
         assert_eq!(given("10_485_760").integer(1..=u64::MAX), Ok(10_485_760));
         for bad in ["0", "11", "-1", "1.5", "ten", "99999999999999999999"] {
             let error = given(bad).integer(1..=10).unwrap_err();
@@ -245,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn secret_file_loses_its_line_end_and_must_hold_something() {
+    fn secret_file_is_trimmed_and_must_not_be_empty() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("password");
         std::fs::write(&file, "s3cret\r\n").unwrap();

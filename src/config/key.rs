@@ -1,29 +1,29 @@
-//! What is known of one configuration key: its name, what it takes, its default and meaning, and how it reaches
-//! the typed [`Config`]. The keys themselves stand beside the section that they fill; this file knows none by name.
+//! The definition of a configuration key: its name, documentation, and accessors for [`Config`].
+//! The keys are declared in `sections`.
 
 use super::{Config, given::Given};
 
-/// From when on a key does what it says.
+/// Whether a key is implemented.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Effect {
-    /// This version acts on it.
+    /// The key takes effect in this version.
     Now,
-    /// Accepted and checked, but this version does not act on it yet; saying so is the loader's duty.
+    /// The key is validated but has no effect yet. The loader warns if it is set.
     Later,
 }
 
 /// A key's value in a printable form.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Shown {
-    /// Not set, and nothing stands in for it.
+    /// Not set.
     Unset,
     /// A number, in the unit that the key's name ends with.
     Number(u64),
     /// True or false.
     Flag(bool),
-    /// A text.
+    /// A string.
     Text(String),
-    /// Several texts.
+    /// A list of strings.
     List(Vec<String>),
     /// A secret that is set; its text is not available here.
     Redacted,
@@ -34,20 +34,20 @@ pub enum Shown {
 pub struct Key {
     /// The name with dots between section and key, in `snake_case`, the unit last.
     pub name: &'static str,
-    /// The type and range, for people.
+    /// The accepted type and range, for the documentation.
     pub takes: &'static str,
-    /// The value without any source, for people; equal to what [`Config::default`] shows where it is a plain value.
+    /// The default, for the documentation. A plain value must match [`Config::default`].
     pub default: &'static str,
-    /// What it does, in a sentence.
+    /// The description, for the documentation.
     pub meaning: &'static str,
-    /// From when on it does so.
+    /// Whether the key is implemented.
     pub effect: Effect,
     pub(super) set: fn(&mut Config, &Given) -> Result<(), String>,
     pub(super) show: fn(&Config) -> Shown,
 }
 
 impl Key {
-    /// The value that a configuration holds for this key, secrets left out.
+    /// Returns the value of this key in `config`, with secrets redacted.
     pub fn shown(&self, config: &Config) -> Shown {
         (self.show)(config)
     }

@@ -1,5 +1,5 @@
-//! One source at a time: what a file, the environment or the flags set, as settings of known keys. Everything that
-//! is wrong with a source is found here, except what a key says about its value.
+//! Converts one source (file, environment or flags) into settings of known keys. Reports all
+//! problems of the source except invalid values.
 
 use std::{
     collections::BTreeMap,
@@ -21,21 +21,21 @@ pub(super) struct Setting {
     pub(super) key: &'static Key,
     pub(super) given: Given,
     pub(super) origin: Origin,
-    /// As the source spelled it: the same key may stand in one source in one spelling only.
+    /// The key as written in the source. A source may use only one spelling of each key.
     spelled: String,
 }
 
-/// Everything that one source says.
+/// The settings of one source.
 #[derive(Debug, Default)]
 pub(super) struct Layer {
     pub(super) settings: Vec<Setting>,
-    /// Sentences about what was accepted without effect.
+    /// Warnings about ignored settings.
     pub(super) notes: Vec<String>,
     pub(super) problems: Vec<Problem>,
 }
 
 impl Layer {
-    /// What a file sets.
+    /// Collects the settings of a file.
     pub(super) fn of_file(path: &Path, tree: &Tree) -> Self {
         let mut layer = Self::default();
         match tree {
@@ -55,16 +55,16 @@ impl Layer {
                 layer.problems.push(Problem::at(&origin, text));
             }
         }
-        layer.refuse_two_spellings(false);
+        layer.reject_duplicates(false);
         layer
     }
 
-    /// What the environment sets.
+    /// Collects the settings of environment variables.
     pub(super) fn of_environment(environment: &BTreeMap<String, String>) -> Self {
         let mut layer = Self::default();
         for (name, value) in environment {
-            let ours = name.strip_prefix("AMPORA_");
-            let Some(path) = ours.or(Some(name)).filter(|path| path.contains("__")) else {
+            let unprefixed = name.strip_prefix("AMPORA_");
+            let Some(path) = unprefixed.or(Some(name)).filter(|path| path.contains("__")) else {
                 if let Some(meant) = spelling::variable_meant(name).filter(|_| !value.is_empty()) {
                     layer.notes.push(format!(
                         "environment variable {name} is ignored: did you mean {meant}?"
@@ -75,7 +75,7 @@ impl Layer {
             let path = path.to_lowercase();
             let path: Vec<&str> = path.split("__").collect();
             let section = path.first().copied().unwrap_or_default();
-            if ours.is_none() && !spelling::is_of_predecessor(section) {
+            if unprefixed.is_none() && !spelling::is_of_predecessor(section) {
                 continue;
             }
             let given = Given {
@@ -84,11 +84,11 @@ impl Layer {
             };
             layer.add(&path, name, given, Origin::Variable(name.clone()));
         }
-        layer.refuse_two_spellings(false);
+        layer.reject_duplicates(false);
         layer
     }
 
-    /// What the flags set: `--set key=value`, where a later one wins over an earlier, and `--data-dir`.
+    /// Collects the settings of `--set key=value` and `--data-dir`. The last `--set` of a key wins.
     pub(super) fn of_flags(sets: &[String], data_dir: Option<&Path>) -> Self {
         let mut layer = Self::default();
         for set in sets {
@@ -114,12 +114,12 @@ impl Layer {
             let origin = Origin::Flag("--data-dir".to_owned());
             layer.add(&["node", "data_dir"], "--data-dir", given, origin);
         }
-        layer.refuse_two_spellings(true);
+        layer.reject_duplicates(true);
         layer
     }
 
     fn add(&mut self, path: &[&str], spelled: &str, given: Given, origin: Origin) {
-        match spelling::meaning(path) {
+        match spelling::resolve(path) {
             Meaning::Key(key) => {
                 let spelled = spelled.to_owned();
                 self.settings.push(Setting {
@@ -140,7 +140,7 @@ impl Layer {
             }
             Meaning::Unknown => self
                 .problems
-                .push(Problem::at(&origin, spelling::unknown(path))),
+                .push(Problem::at(&origin, spelling::unknown_key_message(path))),
         }
     }
 
@@ -185,13 +185,14 @@ impl Layer {
         if !ignored.is_empty() {
             let list = ignored.join(", ");
             self.notes.push(format!(
-                "{origin}: options of `{spelled}` without meaning here: {list}"
+                "{origin}: `{spelled}` has options that are ignored: {list}"
             ));
         }
     }
 
-    /// One key in two spellings, or a secret beside its file, is a contradiction that no order can settle.
-    fn refuse_two_spellings(&mut self, last_of_a_spelling_wins: bool) {
+    /// Reports keys that are set in two spellings, and secrets that are set both directly and by
+    /// file.
+    fn reject_duplicates(&mut self, allow_repeats: bool) {
         let mut seen: BTreeMap<&str, &Setting> = BTreeMap::new();
         let set = self
             .settings
@@ -207,7 +208,7 @@ impl Layer {
             let Some(first) = seen.insert(subject, setting) else {
                 continue;
             };
-            if last_of_a_spelling_wins && first.spelled == setting.spelled {
+            if allow_repeats && first.spelled == setting.spelled {
                 continue;
             }
             let text = format!("`{subject}` is set twice, also by {}", first.origin);
@@ -216,7 +217,7 @@ impl Layer {
     }
 }
 
-/// An empty text leaves the default, as orchestrators that cannot leave a variable out expect.
+/// Treats an empty string as unset, for orchestrators that cannot omit a variable.
 fn text_value(text: &str) -> Value {
     if text.is_empty() {
         Value::Unset
@@ -225,7 +226,7 @@ fn text_value(text: &str) -> Value {
     }
 }
 
-/// The way through a file. Depth is bounded by the parser.
+/// A recursive traversal of a file. The parser limits the depth.
 struct FileWalk<'a> {
     path: &'a Path,
     layer: &'a mut Layer,
@@ -249,7 +250,7 @@ impl FileWalk<'_> {
 
     fn entry(&mut self, path: &[&str], below: &Tree, origin: Origin) {
         let spelled = path.join(":");
-        let is_section = matches!(spelling::meaning(path), Meaning::Section);
+        let is_section = matches!(spelling::resolve(path), Meaning::Section);
         let value = match below {
             Tree::Mapping(_) if is_section => return self.walk(path, below),
             Tree::Unset if is_section => return,
@@ -258,7 +259,7 @@ impl FileWalk<'_> {
             Tree::List(items) => Value::List(items.iter().filter_map(scalar).collect()),
             Tree::Mapping(_) => {
                 if matches!(
-                    spelling::meaning(path),
+                    spelling::resolve(path),
                     Meaning::Key(_) | Meaning::Connection(_)
                 ) {
                     let text = format!("`{spelled}`: expected a value, found keys below it");

@@ -1,4 +1,4 @@
-//! Sources into one [`Config`]: which file is read, which source wins, and everything that is wrong in one answer.
+//! Merges all sources into one [`Config`] and collects their problems.
 
 use std::{
     collections::BTreeMap,
@@ -14,38 +14,38 @@ use super::{
     problem::{ConfigError, Origin, Problem},
 };
 
-/// Where a configuration may come from, taken from the process by whoever calls.
+/// The sources of a configuration, gathered by the caller.
 #[derive(Debug, Clone, Default)]
 pub struct Sources {
-    /// The file that a flag names. It must exist. `AMPORA_CONFIG` names one likewise, when this is `None`.
+    /// The file given by `--config`, which must exist. If `None`, `AMPORA_CONFIG` is used.
     pub file: Option<PathBuf>,
-    /// Files that are read when none is named; the first that exists.
+    /// Fallbacks if no file is given. The first one that exists is read.
     pub default_files: Vec<PathBuf>,
     /// The environment of the process.
     pub environment: BTreeMap<String, String>,
     /// `key=value`, in order.
     pub set: Vec<String>,
-    /// The data directory that a flag names.
+    /// The value of `--data-dir`.
     pub data_dir: Option<PathBuf>,
-    /// What stands in for `node.name` when nothing sets it.
+    /// The default of `node.name`.
     pub host_name: Option<String>,
 }
 
-/// A configuration that can be used, and what its owner should know about it.
+/// A valid configuration with its warnings.
 #[derive(Debug, Clone)]
 pub struct Loaded {
     /// The configuration.
     pub config: Config,
     /// The file that was read.
     pub file: Option<PathBuf>,
-    /// Sentences about what was accepted without effect, each with its place.
+    /// Warnings about ignored or questionable settings.
     pub notes: Vec<String>,
 }
 
 /// Reads all sources and layers them: defaults, file, environment, flags; later wins.
 ///
 /// # Errors
-/// Every problem of every source at once, with its place.
+/// Returns all problems of all sources, each with its origin.
 pub fn load(sources: &Sources) -> Result<Loaded, ConfigError> {
     let mut problems = Vec::new();
     let file = find_file(sources);
@@ -70,7 +70,7 @@ pub fn load(sources: &Sources) -> Result<Loaded, ConfigError> {
         problems.extend(layer.problems);
         notes.extend(layer.notes);
         for setting in layer.settings {
-            settle(&mut winners, setting, &mut problems);
+            merge_setting(&mut winners, setting, &mut problems);
         }
     }
     let (mut config, origins) = apply(&winners, &mut notes);
@@ -83,7 +83,7 @@ pub fn load(sources: &Sources) -> Result<Loaded, ConfigError> {
         Some(Origin::Variable(_) | Origin::Flag(_)) | None => (u64::MAX, u64::MAX),
     });
     if problems.is_empty() {
-        notes.extend(combinations::advice(&config));
+        notes.extend(combinations::warnings(&config));
         Ok(Loaded {
             config,
             file,
@@ -94,7 +94,7 @@ pub fn load(sources: &Sources) -> Result<Loaded, ConfigError> {
     }
 }
 
-/// The file to read: a named one whether it exists or not, else the first default that does.
+/// Returns the file that was given explicitly, or else the first default file that exists.
 fn find_file(sources: &Sources) -> Option<PathBuf> {
     let named = || {
         sources
@@ -109,9 +109,9 @@ fn find_file(sources: &Sources) -> Option<PathBuf> {
     })
 }
 
-/// Puts a setting in its place, over an earlier one. Its value is checked even if a later source will win: what is
-/// written wrong is found when it is written, not when the other source goes away.
-fn settle(
+/// Adds a setting, replacing an earlier one. The value is validated even if a later source
+/// overrides it, so that a mistake does not stay hidden until the override is removed.
+fn merge_setting(
     winners: &mut BTreeMap<&'static str, Setting>,
     setting: Setting,
     problems: &mut Vec<Problem>,
@@ -135,7 +135,8 @@ fn apply(winners: &BTreeMap<&'static str, Setting>, notes: &mut Vec<String>) -> 
     let mut config = Config::default();
     let mut origins = Origins::new();
     for (name, setting) in winners {
-        // Accepted before by `settle`; a secret's file may have gone since, and then the key stays unset.
+        // `merge_setting` accepted the value, but a secret's file may have been removed since. The
+        // key then stays unset.
         if let Err(text) = (setting.key.set)(&mut config, &setting.given) {
             notes.push(format!("{}: `{name}`: {text}", setting.origin));
         }

@@ -1,8 +1,8 @@
-//! The configuration of a node: every key with its type, where values come from, and what is wrong with them.
+//! Node configuration: typed keys, their sources, and validation.
 //!
-//! Sources are layered, later wins: defaults, one YAML file, the environment, flags. Nothing here reads the process:
-//! environment, host name and places arrive in [`Sources`], so that tests never touch what the process has.
-//! Nothing here knows what a value is used for.
+//! Later sources override earlier ones: defaults, one YAML file, the environment, flags. The
+//! environment, host name and paths are passed in [`Sources`], so that tests do not depend on the
+//! process.
 
 mod combinations;
 mod file;

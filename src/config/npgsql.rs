@@ -1,19 +1,19 @@
-//! The predecessor's connection strings (`Host=db;Username=ampora;Password=…;MaxPoolSize=20`), turned into what our
-//! keys take. No error or note repeats a value: any of them may be a secret.
+//! Translates legacy Npgsql connection strings, such as `Host=db;Username=ampora;MaxPoolSize=20`,
+//! into `postgres.*` keys. Messages never include values, which may be secrets.
 
 use url::Url;
 
-/// What a connection string says, in our terms.
+/// The settings derived from a connection string.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Translated {
     pub(super) url: String,
     pub(super) max_pool_size: Option<String>,
     pub(super) tls: Option<&'static str>,
-    /// Options that have no meaning here, as they were spelled.
+    /// The names of unsupported options.
     pub(super) ignored: Vec<String>,
 }
 
-/// Translates a connection string; a URL passes as it is.
+/// Translates a connection string. A URL is returned unchanged.
 pub(super) fn translate(text: &str) -> Result<Translated, String> {
     if text.contains("://") {
         return Ok(Translated {
@@ -32,40 +32,41 @@ pub(super) fn translate(text: &str) -> Result<Translated, String> {
     };
     let mut has_host = false;
     for (name, value) in options(text)? {
-        let wrong = || format!("the option {name} of the connection string has no usable value");
-        match folded(&name).as_str() {
+        let invalid = || format!("the option {name} of the connection string has no usable value");
+        match normalize(&name).as_str() {
             "host" | "server" => {
                 url.set_host(Some(&bracketed(&value)))
-                    .map_err(|_| wrong())?;
+                    .map_err(|_| invalid())?;
                 has_host = true;
             }
             "port" => {
-                let port: u16 = value.parse().map_err(|_| wrong())?;
-                url.set_port(Some(port)).map_err(|()| wrong())?;
+                let port: u16 = value.parse().map_err(|_| invalid())?;
+                url.set_port(Some(port)).map_err(|()| invalid())?;
             }
-            "username" | "userid" | "user" => url.set_username(&value).map_err(|()| wrong())?,
-            "password" => url.set_password(Some(&value)).map_err(|()| wrong())?,
+            "username" | "userid" | "user" => url.set_username(&value).map_err(|()| invalid())?,
+            "password" => url.set_password(Some(&value)).map_err(|()| invalid())?,
             "database" | "db" => url.set_path(&value),
             "maxpoolsize" | "maximumpoolsize" => translated.max_pool_size = Some(value),
-            "sslmode" => match folded(&value).as_str() {
+            "sslmode" => match normalize(&value).as_str() {
                 "disable" => translated.tls = Some("disable"),
                 "require" => translated.tls = Some("require"),
                 "verifyca" => translated.tls = Some("verify-ca"),
                 "verifyfull" => translated.tls = Some("verify-full"),
-                // "prefer" and "allow" fall back to plain text silently; the stricter default stands instead.
+                // "prefer" and "allow" silently fall back to plain text, so keep the stricter
+                // default.
                 _ => translated.ignored.push(name),
             },
             _ => translated.ignored.push(name),
         }
     }
     if !has_host {
-        return Err("the connection string names no Host".to_owned());
+        return Err("the connection string has no Host".to_owned());
     }
     translated.url = url.to_string();
     Ok(translated)
 }
 
-fn folded(name: &str) -> String {
+fn normalize(name: &str) -> String {
     name.chars()
         .filter(char::is_ascii_alphanumeric)
         .collect::<String>()
@@ -80,7 +81,8 @@ fn bracketed(host: &str) -> String {
     }
 }
 
-/// Splits `name=value;…`. A value may stand in single or double quotes, doubled inside to mean themselves.
+/// Splits `name=value;…`. Values may be in single or double quotes; a quote is escaped by doubling
+/// it.
 fn options(text: &str) -> Result<Vec<(String, String)>, String> {
     let mut found = Vec::new();
     let mut rest = text.trim_start_matches([';', ' ']);
@@ -107,7 +109,7 @@ fn quoted(text: &str, quote: char) -> Result<(String, &str), String> {
     let mut rest = text;
     loop {
         let Some((inside, after)) = rest.split_once(quote) else {
-            return Err("a quote of the connection string does not end".to_owned());
+            return Err("unterminated quote in the connection string".to_owned());
         };
         value.push_str(inside);
         match after.strip_prefix(quote) {
@@ -148,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn modes_that_fall_back_to_plain_text_are_not_taken_over() {
+    fn modes_that_fall_back_to_plain_text_are_ignored() {
         let translated = translate("Host=h;SslMode=Prefer").unwrap();
         assert_eq!(
             (translated.tls, translated.ignored),

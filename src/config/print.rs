@@ -1,5 +1,4 @@
-//! A configuration as people read it: the effective values as a file that the loader takes back, and the table of
-//! all keys for the documentation.
+//! Formats the effective configuration as YAML, and the reference of all keys as Markdown.
 
 use std::fmt::Write;
 
@@ -9,9 +8,10 @@ use super::{
     sections,
 };
 
-/// Prints every key with its value as YAML, secrets left out.
+/// Formats every key and its value as YAML, with secrets redacted.
 ///
-/// Keys that are not set are `null`, with what stands in as a comment. Read back, it gives the same configuration, unless a secret was left out: then the loader asks for it.
+/// Unset keys are `null`, with their default in a comment. Loading the output gives the same
+/// configuration, or an error if a secret was redacted.
 pub fn effective(config: &Config) -> String {
     let mut text = String::new();
     let mut open: Vec<&str> = Vec::new();
@@ -29,7 +29,7 @@ pub fn effective(config: &Config) -> String {
     text
 }
 
-/// The table of all keys for the documentation, in Markdown, one section after the other.
+/// Formats the key reference as one Markdown table per section.
 pub fn reference() -> String {
     let mut text = String::new();
     let mut section = "";
@@ -67,7 +67,7 @@ fn value(key: &Key, config: &Config) -> String {
     }
 }
 
-/// A double-quoted YAML scalar. JSON's escapes are YAML's.
+/// Formats a double-quoted YAML scalar. JSON escapes are valid in YAML.
 fn quoted(text: &str) -> String {
     serde_json::Value::from(text).to_string()
 }

@@ -1,8 +1,8 @@
-//! What is wrong with a configuration and where: every problem of every source in one error, one per line.
+//! Configuration errors and their origins.
 
 use std::{fmt, path::PathBuf};
 
-/// Most problems that are printed: one screen. The rest is counted.
+/// Maximum number of problems printed; the rest are only counted.
 const PROBLEMS_SHOWN_MAX: usize = 40;
 
 /// Where a setting was made.
@@ -33,12 +33,12 @@ impl fmt::Display for Origin {
     }
 }
 
-/// One thing that is wrong.
+/// One mistake in a configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Problem {
-    /// Where, when one place can be named.
+    /// The location of the mistake, if there is a single one.
     pub origin: Option<Origin>,
-    /// What, in a fragment without trailing stop.
+    /// The message, without a trailing period.
     pub text: String,
 }
 
@@ -60,10 +60,10 @@ impl fmt::Display for Problem {
     }
 }
 
-/// A configuration that cannot be used. Its text is complete: it names every problem on a line of its own.
+/// An invalid configuration. Displays one problem per line.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub struct ConfigError {
-    /// What is wrong, in the order of the sources; never empty.
+    /// The problems, in the order of their sources; never empty.
     pub problems: Vec<Problem>,
 }
 
@@ -85,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn problems_stand_one_per_line_and_are_bounded() {
+    fn problems_are_printed_one_per_line_up_to_a_limit() {
         let origin = Origin::File {
             path: "ampora.yaml".into(),
             line: 3,

@@ -1,10 +1,10 @@
-//! A value that never shows itself: whatever prints or serializes the configuration prints a placeholder.
+//! A wrapper for secrets that prints and serializes as a placeholder.
 
 use std::fmt;
 
 use serde::{Serialize, Serializer};
 
-/// What is printed instead of a secret.
+/// The placeholder for a secret.
 pub const REDACTED: &str = "[REDACTED]";
 
 /// Holds a value that must not reach logs, error messages or printed configurations.
@@ -17,7 +17,7 @@ impl<T> Secret<T> {
         Self(value)
     }
 
-    /// Hands the value out, for the one place that uses it.
+    /// Returns the secret value.
     pub const fn expose(&self) -> &T {
         &self.0
     }
@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn secret_is_shown_by_nothing_but_expose() {
+    fn only_expose_reveals_the_secret() {
         let secret = Secret::new("hunter2".to_owned());
         let json = serde_json::to_string(&secret).unwrap();
         assert_eq!(

@@ -1,34 +1,34 @@
-//! From a spelling to a key: our own `snake_case`, and that of the predecessor, whose names are case-insensitive and
-//! have no underscores. What the predecessor knew and this system has no use for is recognised here as well.
+//! Resolves key names and suggests corrections. Accepts `snake_case` and the legacy spelling of
+//! Ampora's predecessor, which is case-insensitive and has no underscores.
 
 use super::{key::Key, sections};
 
-/// Longest name that is compared or repeated, in bytes; longer ones are cut.
+/// Names are truncated to this length before they are compared or printed.
 const NAME_BYTES_MAX: usize = 80;
 
-/// Slips in the name of a variable that is still taken for one of ours, and the letters that it must have.
+/// Maximum edit distance at which a variable is considered a misspelled key.
 const VARIABLE_EDITS_MAX: usize = 2;
 const VARIABLE_CHARS_MIN: usize = 8;
 
-/// What the command line reads by itself.
+/// Variables that the command line reads directly, without the `AMPORA_` prefix.
 const COMMAND_LINE_VARIABLES: [&str; 5] = ["URL", "TOKEN", "CONFIG", "CA_FILE", "CLIENT_CERT"];
 
-/// What a path of names stands for.
+/// The result of resolving a key path.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Meaning {
     /// A key.
     Key(&'static Key),
-    /// A section; its keys stand one level deeper.
+    /// A section that contains keys.
     Section,
-    /// A connection string of the predecessor.
+    /// A legacy connection string.
     Connection(Connection),
-    /// Something of the predecessor that has no meaning here, and why.
+    /// An obsolete legacy setting, with the reason why it is ignored.
     Meaningless(&'static str),
-    /// Nothing that is known.
+    /// An unknown name.
     Unknown,
 }
 
-/// Which of the predecessor's databases a connection string names.
+/// The database that a legacy connection string refers to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Connection {
     Primary,
@@ -36,11 +36,11 @@ pub(super) enum Connection {
 }
 
 const NO_BACKPLANE: &str = "the replicated log is the backplane";
-const OTHER_HOST: &str = "it configured the runtime of the predecessor";
+const LEGACY_RUNTIME: &str = "it configured the runtime of the predecessor";
 
-/// Paths of the predecessor that are accepted without effect, folded; a last segment that ends in `*` stands for
-/// every name that begins so, and everything below a path is meant too.
-const MEANINGLESS: &[(&[&str], &str)] = &[
+/// Legacy paths that are ignored together with their children, in lower case. A trailing `*`
+/// matches any suffix.
+const OBSOLETE: &[(&[&str], &str)] = &[
     (&["dispatch", "backplane*"], NO_BACKPLANE),
     (&["dispatch", "redis*"], NO_BACKPLANE),
     (&["connectionstrings", "redis*"], NO_BACKPLANE),
@@ -48,9 +48,9 @@ const MEANINGLESS: &[(&[&str], &str)] = &[
     (&["backplane*"], NO_BACKPLANE),
     (&["redis*"], NO_BACKPLANE),
     (&["livebus*"], NO_BACKPLANE),
-    (&["allowedhosts"], OTHER_HOST),
-    (&["detailederrors"], OTHER_HOST),
-    (&["kestrel"], OTHER_HOST),
+    (&["allowedhosts"], LEGACY_RUNTIME),
+    (&["detailederrors"], LEGACY_RUNTIME),
+    (&["kestrel"], LEGACY_RUNTIME),
     (&["logging"], "logs are set by `log.level` and `log.format`"),
     (&["serilog"], "logs are set by `log.level` and `log.format`"),
     (
@@ -59,37 +59,36 @@ const MEANINGLESS: &[(&[&str], &str)] = &[
     ),
 ];
 
-/// Finds what a path stands for. Exact names of ours come first, so that no name of ours can be taken for one of
-/// the predecessor's.
-pub(super) fn meaning(path: &[&str]) -> Meaning {
-    if let Some(key) = sections::keys().find(|key| is_spelled(path, key.name)) {
+/// Resolves a key path. Current keys take precedence over legacy settings.
+pub(super) fn resolve(path: &[&str]) -> Meaning {
+    if let Some(key) = sections::keys().find(|key| path_matches(path, key.name)) {
         return Meaning::Key(key);
     }
     if sections::keys().any(|key| begins_with(path, key.name)) {
         return Meaning::Section;
     }
-    let folded: Vec<String> = path.iter().map(|segment| segment.to_lowercase()).collect();
-    let folded: Vec<&str> = folded.iter().map(String::as_str).collect();
-    match folded.as_slice() {
+    let normalized: Vec<String> = path.iter().map(|segment| segment.to_lowercase()).collect();
+    let normalized: Vec<&str> = normalized.iter().map(String::as_str).collect();
+    match normalized.as_slice() {
         ["connectionstrings"] => return Meaning::Section,
         ["connectionstrings", "ampora"] => return Meaning::Connection(Connection::Primary),
         ["connectionstrings", "amporaread"] => return Meaning::Connection(Connection::ReadReplica),
         _ => {}
     }
-    let found = MEANINGLESS
+    let found = OBSOLETE
         .iter()
-        .find(|(pattern, _)| matches_pattern(&folded, pattern));
+        .find(|(pattern, _)| matches_pattern(&normalized, pattern));
     found.map_or(Meaning::Unknown, |(_, why)| Meaning::Meaningless(why))
 }
 
-/// Tells whether a variable without our prefix belongs to the predecessor: it begins with one of its sections.
+/// Returns whether variables of this section are also accepted without the `AMPORA_` prefix.
 pub(super) fn is_of_predecessor(section: &str) -> bool {
     ["opamp", "dispatch", "connectionstrings"].contains(&section.to_lowercase().as_str())
 }
 
-/// The sentence about an unknown path, with the known name that was probably meant, else with those that there are.
-pub(super) fn unknown(path: &[&str]) -> String {
-    let name = cut(&path.join("."));
+/// Builds the error message for an unknown path, with the closest match or else the valid names.
+pub(super) fn unknown_key_message(path: &[&str]) -> String {
+    let name = truncate(&path.join("."));
     let sections = section_names();
     if let [section] = path
         && let Some(near) = nearest(section, sections.iter().copied())
@@ -102,7 +101,10 @@ pub(super) fn unknown(path: &[&str]) -> String {
         return format!("unknown key `{name}`; the nearest known key is `{near}`");
     }
     let section = path.first().copied().unwrap_or_default();
-    let Some(section) = sections.iter().find(|known| same(section, known)) else {
+    let Some(section) = sections
+        .iter()
+        .find(|known| segment_matches(section, known))
+    else {
         return format!(
             "unknown key `{name}`; the sections are {}",
             sections.join(", ")
@@ -116,15 +118,17 @@ pub(super) fn unknown(path: &[&str]) -> String {
     )
 }
 
-/// The variable that was probably meant by one of ours without two underscores, such as `AMPORA_OPAMP_LISTEN`. Whatever
-/// resembles no key belongs to somebody else: orchestrators make variables of the names of services.
+/// Suggests a correction for a variable that lacks the double underscore, such as
+/// `AMPORA_OPAMP_LISTEN`. Returns `None` if it resembles no key, because orchestrators derive
+/// unrelated variables from service names.
 pub(super) fn variable_meant(name: &str) -> Option<String> {
     let given = name.strip_prefix("AMPORA_")?;
     if COMMAND_LINE_VARIABLES.contains(&given) {
         return None;
     }
-    let folded = fold(given);
-    let is_last = |key: &str| fold(key.split_once('.').map_or(key, |(_, last)| last)) == folded;
+    let normalized = normalize(given);
+    let is_last =
+        |key: &str| normalize(key.split_once('.').map_or(key, |(_, last)| last)) == normalized;
     let by_last = || {
         let mut keys = sections::keys()
             .map(|key| key.name)
@@ -134,12 +138,12 @@ pub(super) fn variable_meant(name: &str) -> Option<String> {
     let by_edits = || {
         let keys = sections::keys().map(|key| key.name);
         let edits = VARIABLE_EDITS_MAX + 1;
-        let long = (folded.len() >= VARIABLE_CHARS_MIN).then_some(keys)?;
-        long.filter_map(|key| Some((distance_below(edits, &folded, &fold(key))?, key)))
+        let long = (normalized.len() >= VARIABLE_CHARS_MIN).then_some(keys)?;
+        long.filter_map(|key| Some((distance_below(edits, &normalized, &normalize(key))?, key)))
             .min()
             .map(|(_, key)| key)
     };
-    let whole = sections::keys().find(|key| fold(key.name) == folded);
+    let whole = sections::keys().find(|key| normalize(key.name) == normalized);
     let key = whole
         .map(|key| key.name)
         .or_else(by_last)
@@ -147,9 +151,9 @@ pub(super) fn variable_meant(name: &str) -> Option<String> {
     Some(format!("AMPORA_{}", key.to_uppercase().replace('.', "__")))
 }
 
-/// A name without what separates its parts, in lower case.
-fn fold(name: &str) -> Vec<char> {
-    let letters = cut(name).to_lowercase();
+/// Converts a name to lower case and removes its separators.
+fn normalize(name: &str) -> Vec<char> {
+    let letters = truncate(name).to_lowercase();
     letters
         .chars()
         .filter(|letter| !"._".contains(*letter))
@@ -164,30 +168,33 @@ fn section_names() -> Vec<&'static str> {
     names
 }
 
-fn is_spelled(path: &[&str], name: &str) -> bool {
+fn path_matches(path: &[&str], name: &str) -> bool {
     path.len() == name.split('.').count() && begins_with(path, name)
 }
 
 fn begins_with(path: &[&str], name: &str) -> bool {
     let mut segments = name.split('.');
-    path.iter()
-        .all(|given| segments.next().is_some_and(|segment| same(given, segment)))
+    path.iter().all(|given| {
+        segments
+            .next()
+            .is_some_and(|segment| segment_matches(given, segment))
+    })
 }
 
-/// Ours exactly, or the predecessor's form of it.
-fn same(given: &str, ours: &str) -> bool {
-    // without making a text: each part of each name is compared with all keys
-    given == ours
+/// Compares a segment with a known one, in the current or the legacy spelling.
+fn segment_matches(given: &str, canonical: &str) -> bool {
+    // Avoid allocating: every segment is compared with all keys.
+    given == canonical
         || (!given.contains('_')
             && given
                 .bytes()
                 .map(|byte| byte.to_ascii_lowercase())
-                .eq(ours.bytes().filter(|byte| *byte != b'_')))
+                .eq(canonical.bytes().filter(|byte| *byte != b'_')))
 }
 
-fn matches_pattern(folded: &[&str], pattern: &[&str]) -> bool {
-    folded.len() >= pattern.len()
-        && folded
+fn matches_pattern(normalized: &[&str], pattern: &[&str]) -> bool {
+    normalized.len() >= pattern.len()
+        && normalized
             .iter()
             .zip(pattern)
             .all(|(given, wanted)| match wanted.strip_suffix('*') {
@@ -196,35 +203,36 @@ fn matches_pattern(folded: &[&str], pattern: &[&str]) -> bool {
             })
 }
 
-/// The name with the fewest edits, unless it is another word; else one that begins with what was given.
+/// Returns the name with the smallest edit distance if it is close enough, or else one that starts
+/// with `given`.
 fn nearest<'a>(given: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
-    let folded = |text: &str| -> Vec<char> {
-        let folded = cut(text).to_lowercase();
-        folded.chars().filter(|letter| *letter != '_').collect()
+    let normalized = |text: &str| -> Vec<char> {
+        let normalized = truncate(text).to_lowercase();
+        normalized.chars().filter(|letter| *letter != '_').collect()
     };
-    let given = folded(given);
+    let given = normalized(given);
     let mut nearest = None;
-    // a third of the letters may be wrong
+    // A third of the letters may be wrong.
     let mut least = (given.len() / 3).max(2) + 1;
     let mut longer = None;
     for name in names {
-        if longer.is_none() && given.len() >= 3 && folded(name).starts_with(&given) {
+        if longer.is_none() && given.len() >= 3 && normalized(name).starts_with(&given) {
             longer = Some(name);
         }
-        // most names are too long or too short, which needs no folding: it makes them no longer
+        // Most names can be ruled out by length, without normalizing them.
         let underscores = name.bytes().filter(|byte| *byte == b'_').count();
         if (name.len() - underscores).abs_diff(given.len()) >= least {
             continue;
         }
-        if let Some(edits) = distance_below(least, &given, &folded(name)) {
+        if let Some(edits) = distance_below(least, &given, &normalized(name)) {
             (least, nearest) = (edits, Some(name));
         }
     }
     nearest.or(longer)
 }
 
-/// Edits (insert, delete, replace, swap of neighbours) that turn one text into the other, when they are fewer than
-/// `limit`: what cannot be the nearest is not looked at to its end.
+/// Returns the edit distance (insertions, deletions, substitutions, transpositions) if it is below
+/// `limit`. Stops as soon as the limit is reached.
 fn distance_below(limit: usize, a: &[char], b: &[char]) -> Option<usize> {
     if a.len().abs_diff(b.len()) >= limit {
         return None;
@@ -243,7 +251,7 @@ fn distance_below(limit: usize, a: &[char], b: &[char]) -> Option<usize> {
             }
             row.push(best);
         }
-        // a swap may go on from the row before
+        // A transposition can still continue from the previous row.
         let least = row.iter().chain(&last).min().copied();
         if least.is_some_and(|least| least >= limit) {
             return None;
@@ -254,7 +262,7 @@ fn distance_below(limit: usize, a: &[char], b: &[char]) -> Option<usize> {
     last.last().copied().filter(|edits| *edits < limit)
 }
 
-fn cut(text: &str) -> String {
+fn truncate(text: &str) -> String {
     let mut end = text.len().min(NAME_BYTES_MAX);
     while !text.is_char_boundary(end) {
         end -= 1;
@@ -267,7 +275,7 @@ mod tests {
     use super::*;
 
     fn key_of(path: &[&str]) -> Option<&'static str> {
-        match meaning(path) {
+        match resolve(path) {
             Meaning::Key(key) => Some(key.name),
             Meaning::Section
             | Meaning::Connection(_)
@@ -279,19 +287,19 @@ mod tests {
     #[test]
     fn every_key_is_found_in_both_spellings() {
         for key in sections::keys() {
-            let ours: Vec<&str> = key.name.split('.').collect();
-            assert_eq!(key_of(&ours), Some(key.name));
-            let theirs: Vec<String> = ours
+            let canonical: Vec<&str> = key.name.split('.').collect();
+            assert_eq!(key_of(&canonical), Some(key.name));
+            let legacy: Vec<String> = canonical
                 .iter()
                 .map(|segment| segment.replace('_', "").to_uppercase())
                 .collect();
-            let theirs: Vec<&str> = theirs.iter().map(String::as_str).collect();
-            assert_eq!(key_of(&theirs), Some(key.name));
+            let legacy: Vec<&str> = legacy.iter().map(String::as_str).collect();
+            assert_eq!(key_of(&legacy), Some(key.name));
         }
     }
 
     #[test]
-    fn half_a_spelling_is_unknown() {
+    fn mixed_spellings_and_partial_paths_are_not_keys() {
         assert_eq!(key_of(&["opamp", "max_messagebytes"]), None);
         assert_eq!(key_of(&["opamp", "Max_Message_Bytes"]), None);
         assert_eq!(key_of(&["opamp"]), None);
@@ -299,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn predecessors_leftovers_are_meaningless_not_unknown() {
+    fn obsolete_legacy_settings_are_recognized() {
         for path in [
             &["Dispatch", "Backplane"][..],
             &["Dispatch", "BackplaneConnectionString"],
@@ -307,9 +315,9 @@ mod tests {
             &["ConnectionStrings", "Redis"],
             &["Logging", "LogLevel", "Default"],
         ] {
-            assert!(matches!(meaning(path), Meaning::Meaningless(_)), "{path:?}");
+            assert!(matches!(resolve(path), Meaning::Meaningless(_)), "{path:?}");
         }
-        assert!(matches!(meaning(&["log", "backplane"]), Meaning::Unknown));
+        assert!(matches!(resolve(&["log", "backplane"]), Meaning::Unknown));
     }
 
     #[test]
@@ -322,31 +330,31 @@ mod tests {
             ("dispatch.ownership_ttl", "dispatch.ownership_ttl_seconds"),
         ] {
             let path: Vec<&str> = typed.split('.').collect();
-            let sentence = unknown(&path);
-            assert!(sentence.ends_with(&format!("`{meant}`")), "{sentence}");
+            let message = unknown_key_message(&path);
+            assert!(message.ends_with(&format!("`{meant}`")), "{message}");
         }
         assert_eq!(
-            unknown(&["opmap"]),
+            unknown_key_message(&["opmap"]),
             "unknown key `opmap`; the nearest section is `opamp`"
         );
     }
 
     #[test]
-    fn what_resembles_no_key_is_told_which_there_are() {
-        let sentence = unknown(&["foo", "bar"]);
+    fn unknown_key_without_a_match_lists_valid_names() {
+        let message = unknown_key_message(&["foo", "bar"]);
         assert!(
-            sentence.starts_with("unknown key `foo.bar`; the sections are node, opamp, "),
-            "{sentence}"
+            message.starts_with("unknown key `foo.bar`; the sections are node, opamp, "),
+            "{message}"
         );
         assert_eq!(
-            unknown(&["log", "destination"]),
+            unknown_key_message(&["log", "destination"]),
             "unknown key `log.destination`; the keys of `log` are format, level"
         );
-        assert!(unknown(&["zzz"]).contains("the sections are"));
+        assert!(unknown_key_message(&["zzz"]).contains("the sections are"));
     }
 
     #[test]
-    fn a_variable_with_one_underscore_is_taken_for_the_key_that_it_resembles() {
+    fn variable_with_one_underscore_gets_a_suggestion() {
         for (given, meant) in [
             ("AMPORA_OPAMP_LISTEN", "AMPORA_OPAMP__LISTEN"),
             ("AMPORA_OPAMP_TLS_CERT_FILE", "AMPORA_OPAMP__TLS__CERT_FILE"),
@@ -357,7 +365,7 @@ mod tests {
         ] {
             assert_eq!(variable_meant(given).as_deref(), Some(meant), "{given}");
         }
-        // a service named `ampora` gives each pod of its namespace such variables
+        // Kubernetes sets such variables in every pod next to a service named `ampora`.
         for other in [
             "AMPORA_SERVICE_HOST",
             "AMPORA_SERVICE_PORT",
@@ -396,6 +404,6 @@ mod tests {
     #[test]
     fn long_names_are_cut_before_they_are_compared() {
         let long = "é".repeat(100_000);
-        assert!(unknown(&["opamp", &long]).len() < 1_000);
+        assert!(unknown_key_message(&["opamp", &long]).len() < 1_000);
     }
 }

@@ -1,4 +1,4 @@
-//! Where the command line finds the node that runs with this configuration, and the token of its admin.
+//! Locates the admin listener and the admin token of the local node for the command line.
 
 use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
@@ -9,23 +9,26 @@ use url::{Host, Url};
 
 use super::Config;
 
-/// Largest `node.json` that is read, in bytes: it holds a few addresses.
+/// Maximum size of `node.json`, which only holds a few addresses.
 const NODE_FILE_BYTES_MAX: u64 = 64 * 1024;
 
-/// A node to talk to.
+/// The node that a command connects to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Target {
     /// The base of its REST API.
     pub url: String,
-    /// The file with the token of the first admin. Only for loopback URLs: the token of this machine is for no other.
+    /// The file with the initial admin token. Only set for loopback URLs, so that the token never
+    /// leaves this machine.
     pub token_file: Option<PathBuf>,
-    /// The file with the certificate of the node of this machine, when this is that node and its door has TLS.
+    /// The certificate of the admin listener, if the target is the local node and uses TLS.
     pub certificate_file: Option<PathBuf>,
 }
 
-/// Finds the node: at the given URL, else where the node of this data directory listens, else at `admin.listen`.
+/// Locates the node by `url`, by `node.json` in the data directory, or by `admin.listen`, in that
+/// order.
 ///
-/// A running node says in `node.json` where it listens: it may have been started with other flags, or with port 0.
+/// A running node writes its address to `node.json`, because it may have been started with other
+/// flags or with port 0.
 pub fn locate_admin(config: &Config, url: Option<&str>) -> Target {
     let node = running_node(config);
     let url = match url {
@@ -41,43 +44,43 @@ pub fn locate_admin(config: &Config, url: Option<&str>) -> Target {
     };
     let loopback_port = loopback_port(&url);
     let token_file = loopback_port.map(|_| config.node.data_dir.join("admin.token"));
-    let is_it = url == format!("https://{}", reachable(node.address))
+    let is_local_node = url == format!("https://{}", reachable(node.address))
         || loopback_port == Some(node.address.port());
     Target {
         url,
         token_file,
-        certificate_file: node.certificate_file.filter(|_| is_it),
+        certificate_file: node.certificate_file.filter(|_| is_local_node),
     }
 }
 
-/// Where the operators' door of this machine's node is.
-struct AdminDoor {
+/// The admin listener of the local node.
+struct LocalListener {
     address: SocketAddr,
     certificate_file: Option<PathBuf>,
 }
 
-fn running_node(config: &Config) -> AdminDoor {
+fn running_node(config: &Config) -> LocalListener {
     let running = config.node.data_dir.join("node.json");
-    written(&running).unwrap_or_else(|| AdminDoor {
+    read_node_file(&running).unwrap_or_else(|| LocalListener {
         address: config.admin.listen,
         certificate_file: config.admin.tls.cert_file.clone(),
     })
 }
 
-fn written(path: &Path) -> Option<AdminDoor> {
+fn read_node_file(path: &Path) -> Option<LocalListener> {
     let length = std::fs::metadata(path).ok()?.len();
     if length > NODE_FILE_BYTES_MAX {
         return None;
     }
     let node: serde_json::Value = serde_json::from_slice(&std::fs::read(path).ok()?).ok()?;
     let certificate_file = node.get("admin_certificate");
-    Some(AdminDoor {
+    Some(LocalListener {
         address: node.get("admin_address")?.as_str()?.parse().ok()?,
         certificate_file: certificate_file.and_then(|path| path.as_str().map(PathBuf::from)),
     })
 }
 
-/// The unspecified address is where a node listens, not where it is reached.
+/// Replaces an unspecified listen address with loopback.
 fn reachable(listen: SocketAddr) -> SocketAddr {
     let ip = match listen.ip() {
         IpAddr::V4(ip) if ip.is_unspecified() => IpAddr::V4(Ipv4Addr::LOCALHOST),
@@ -87,7 +90,7 @@ fn reachable(listen: SocketAddr) -> SocketAddr {
     SocketAddr::new(ip, listen.port())
 }
 
-/// The port of a URL of this machine.
+/// Returns the port of a loopback URL.
 fn loopback_port(url: &str) -> Option<u16> {
     let url = Url::parse(url).ok()?;
     let is_loopback = match url.host()? {
@@ -136,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn running_node_says_where_it_listens() {
+    fn node_file_overrides_the_configured_address() {
         let dir = tempfile::tempdir().unwrap();
         for listen in ["127.0.0.1:0", "127.0.0.1:5000"] {
             let config = config(listen, dir.path());
@@ -158,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn certificate_of_this_machine_is_for_its_own_node() {
+    fn local_certificate_is_only_trusted_for_the_local_node() {
         let mut config = config("0.0.0.0:4321", Path::new("/d"));
         config.admin.tls.cert_file = Some(PathBuf::from("/c.pem"));
         let certificate_of = |url| locate_admin(&config, url).certificate_file.is_some();

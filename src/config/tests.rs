@@ -1,4 +1,4 @@
-//! The loader as its users meet it: sources in, a configuration or sentences with places out.
+//! Tests of the loader through its public interface.
 
 use std::{collections::BTreeMap, path::PathBuf};
 
@@ -6,9 +6,9 @@ use super::*;
 
 mod proxies;
 
-/// Loads a file (in a directory of its own), variables and `--set` flags; places are shown without the directory.
+/// Loads a file, variables and `--set` flags. Strips the temporary directory from error messages.
 fn try_load(file: &str, variables: &[(&str, &str)], set: &[&str]) -> Result<Loaded, Vec<String>> {
-    let (dir, path) = written(file);
+    let (dir, path) = temp_config(file);
     let variables = variables
         .iter()
         .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
@@ -29,7 +29,7 @@ fn try_load(file: &str, variables: &[(&str, &str)], set: &[&str]) -> Result<Load
     })
 }
 
-fn written(file: &str) -> (tempfile::TempDir, PathBuf) {
+fn temp_config(file: &str) -> (tempfile::TempDir, PathBuf) {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("ampora.yaml");
     std::fs::write(&path, file).unwrap();
@@ -54,7 +54,7 @@ fn notes(file: &str, variables: &[(&str, &str)]) -> String {
 }
 
 #[test]
-fn nothing_at_all_is_a_complete_configuration() {
+fn no_sources_give_the_defaults() {
     let loaded = load(&Sources::default()).unwrap();
     assert_eq!((loaded.config, loaded.file), (Config::default(), None));
     assert!(loaded.notes.is_empty(), "{:?}", loaded.notes);
@@ -101,7 +101,7 @@ fn empty_value_takes_a_key_back_to_its_default() {
 }
 
 #[test]
-fn every_problem_of_every_source_is_told_with_its_place() {
+fn all_problems_are_reported_with_their_origin() {
     let file = "opamp:\n  lisen: 127.0.0.1:1\n  max_message_bytes: many\nopmap: {}\nnode: 3\n";
     let variables = [
         ("AMPORA_DISPATCH__OWNERSHIP_TTL", "9"),
@@ -134,7 +134,7 @@ fn wrong_value_is_found_even_where_a_later_source_wins() {
 }
 
 #[test]
-fn predecessors_spelling_is_understood_everywhere() {
+fn legacy_spelling_works_in_every_source() {
     let nested = "OpAmp:\n  MaxMessageBytes: 2048\nDispatch:\n  OwnershipTtlSeconds: 60\n";
     let flat = "OpAmp:MaxMessageBytes: 2048\nDispatch:OwnershipTtlSeconds: 60\n";
     let variables = [
@@ -154,7 +154,7 @@ fn predecessors_spelling_is_understood_everywhere() {
 }
 
 #[test]
-fn predecessors_connection_strings_become_postgres_keys() {
+fn legacy_connection_strings_become_postgres_keys() {
     let file = "ConnectionStrings:\n  Ampora: Host=db;Username=u;Password=p;MaxPoolSize=7;Timeout=3\n  \
                 AmporaRead: Host=replica;MaxPoolSize=9\n";
     let config = loaded(file, &[], &[]);
@@ -170,21 +170,21 @@ fn predecessors_connection_strings_become_postgres_keys() {
     assert_eq!(config.postgres.max_pool_size, 7);
     let notes = notes(file, &[]);
     assert!(
-        notes.contains("`ConnectionStrings:Ampora` without meaning here: Timeout"),
+        notes.contains("`ConnectionStrings:Ampora` has options that are ignored: Timeout"),
         "{notes}"
     );
     let variables = [("ConnectionStrings__Ampora", "Host=db;Password='secret")];
     assert_eq!(
         problems("", &variables, &[]),
         [
-            "environment variable ConnectionStrings__Ampora: `ConnectionStrings__Ampora`: a quote of the connection \
-          string does not end"
+            "environment variable ConnectionStrings__Ampora: `ConnectionStrings__Ampora`: \
+             unterminated quote in the connection string"
         ]
     );
 }
 
 #[test]
-fn predecessors_leftovers_are_ignored_and_said_so() {
+fn obsolete_settings_are_ignored_with_a_warning() {
     let file = "Dispatch: {Backplane: Redis}\nRedis:\n  Configuration: x\nLogging: {LogLevel: {Default: Debug}}\n";
     let notes = notes(file, &[("Dispatch__Backplane", "Postgres")]);
     for part in [
@@ -307,7 +307,7 @@ fn first_default_file_is_read_and_paths_start_from_it() {
 }
 
 #[test]
-fn later_keys_say_that_they_have_no_effect_yet() {
+fn unimplemented_keys_cause_a_warning() {
     let notes = notes(
         "live: {coalesce_ms: 300}\nopamp: {max_connections: 5}\n",
         &[],
@@ -320,10 +320,10 @@ fn later_keys_say_that_they_have_no_effect_yet() {
 }
 
 #[test]
-fn joining_needs_a_token_and_says_where_it_belongs() {
-    let refused = |set: &[&str], says: &str| {
+fn join_token_file_requires_a_join_address() {
+    let refused = |set: &[&str], expected: &str| {
         let found = problems("", &[], set).join("\n");
-        assert!(found.contains(says), "{found}");
+        assert!(found.contains(expected), "{found}");
     };
     refused(&["cluster.join_token_file=t"], "needs `cluster.join`");
     refused(&["cluster.join=h"], "expected a host and a port");
@@ -343,7 +343,7 @@ fn join_token_is_a_secret() {
 }
 
 #[test]
-fn door_to_the_network_needs_its_protection_stated() {
+fn exposed_listener_requires_explicit_security_settings() {
     let refused = |set: &[&str], names: &str| {
         let found = problems("", &[], set).join("\n");
         assert!(found.contains(names), "{found}");
@@ -381,17 +381,17 @@ fn door_to_the_network_needs_its_protection_stated() {
 }
 
 #[test]
-fn half_a_certificate_is_refused_with_what_is_missing() {
-    for door in ["opamp", "admin"] {
+fn incomplete_tls_settings_name_the_missing_key() {
+    for listener in ["opamp", "admin"] {
         for (given, missing) in [
             ("cert_file", "key_file"),
             ("key_file", "cert_file"),
             ("client_ca_file", "cert_file"),
         ] {
-            let set = format!("{door}.tls.{given}=f");
+            let set = format!("{listener}.tls.{given}=f");
             let found = problems("", &[], &[&set]);
             let wanted = format!(
-                "--set {door}.tls.{given}: `{door}.tls.{given}` needs `{door}.tls.{missing}` as well"
+                "--set {listener}.tls.{given}: `{listener}.tls.{given}` needs `{listener}.tls.{missing}` as well"
             );
             assert_eq!(found, [wanted]);
         }
@@ -438,7 +438,7 @@ fn secret_comes_from_a_file_or_from_the_source_but_not_from_both() {
 }
 
 #[test]
-fn secrets_reach_neither_print_nor_error() {
+fn secrets_are_absent_from_output_and_errors() {
     let set = [
         "postgres.url=postgres://u:hunter2@h/d",
         "postgres.read_url=hunter2://x",

@@ -1,4 +1,4 @@
-//! The first words of the commands that talk to a running node, and what arguments of several of them look like.
+//! The client subcommands and their shared arguments.
 
 use clap::{Args, Subcommand};
 
@@ -17,13 +17,13 @@ pub enum ClientCommand {
     Status(StatusArgs),
     /// List, show, restart and label agents
     Agents(Noun<AgentsCommand>),
-    /// Store configurations of agents in versions
+    /// Manage versioned agent configurations
     Configs(Noun<ConfigsCommand>),
     /// Choose agents by their labels and assign configurations to them
-    // Behind `groups put`, `--config` is what the group is to run.
+    // After `groups put`, `--config` names the configuration to assign.
     #[command(mut_arg("config", |arg| arg.global(false)))]
     Groups(Noun<GroupsCommand>),
-    /// Show, pause and roll back changes of what groups run
+    /// Show, pause and roll back configuration rollouts
     Rollouts(Noun<RolloutsCommand>),
     /// Show and cancel instructions to agents: restart, push, message
     Dispatch(Noun<DispatchCommand>),
@@ -40,7 +40,7 @@ pub enum ClientCommand {
 }
 
 impl ClientCommand {
-    /// Which node is meant, taken out of the command.
+    /// Takes the connection options out of the command.
     pub(super) fn take_reach(&mut self) -> ReachArgs {
         if let Self::Groups(noun) = self {
             let file = noun.command.take_config_file();
@@ -62,13 +62,13 @@ impl ClientCommand {
     }
 }
 
-/// A word with commands of its own; options of reaching the node may stand anywhere behind it.
+/// A command with subcommands. Connection options may appear anywhere after it.
 #[derive(Debug, Args)]
 pub struct Noun<C: Subcommand> {
-    /// What to do.
+    /// The subcommand.
     #[command(subcommand)]
     pub command: C,
-    /// Which node is meant.
+    /// Connection options.
     #[command(flatten)]
     pub reach: ReachArgs,
 }
@@ -76,34 +76,34 @@ pub struct Noun<C: Subcommand> {
 /// Arguments of `status`.
 #[derive(Debug, Args)]
 pub struct StatusArgs {
-    /// Whether to ask again and again.
+    /// The `--watch` option.
     #[command(flatten)]
     pub watch: WatchArgs,
-    /// Which node is meant.
+    /// Connection options.
     #[command(flatten)]
     pub reach: ReachArgs,
 }
 
-/// Whether to ask again and again.
+/// The `--watch` option.
 #[derive(Debug, Clone, Copy, Default, Args)]
 pub struct WatchArgs {
-    /// Show it again whenever it changes, until Ctrl-C
+    /// Update the output whenever it changes, until Ctrl-C
     #[arg(long)]
     pub watch: bool,
 }
 
-/// How much of a list to show.
+/// The `--limit` option.
 #[derive(Debug, Clone, Copy, Default, Args)]
 pub struct LimitArgs {
-    /// Show at most so many items [default: all]
+    /// Maximum number of items [default: all]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     pub limit: Option<u32>,
 }
 
-/// From when to when.
+/// The `--since` and `--until` options.
 #[derive(Debug, Default, clap::Args)]
 pub struct SpanArgs {
-    /// Only from this time on: how long ago (24h), a date (2026-12-17) or RFC 3339
+    /// Only from this time on: an age (24h), a date (2026-12-17) or RFC 3339
     #[arg(long, value_name = "TIME", value_parser = time)]
     since: Option<String>,
     /// Only before this time
@@ -112,20 +112,20 @@ pub struct SpanArgs {
 }
 
 impl SpanArgs {
-    /// Asks for this span alone.
+    /// Adds the time range to the query of `call`.
     pub(super) fn narrow<'a>(&self, call: Call<'a>) -> Call<'a> {
         call.with("since", self.since.as_ref())
             .with("until", self.until.as_ref())
     }
 }
 
-/// Checks a name of a configuration or group before it becomes part of an address.
+/// Validates the name of a configuration or group before it becomes part of a URL.
 pub(super) fn name(text: &str) -> Result<String, String> {
     let is_fine = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
     let bytes = text.as_bytes();
     let starts = bytes.first().is_some_and(|first| is_fine(*first));
-    let goes_on = |byte: &u8| is_fine(*byte) || b"._-".contains(byte);
-    if starts && bytes.len() <= NAME_BYTES_MAX && bytes.iter().all(goes_on) {
+    let is_allowed = |byte: &u8| is_fine(*byte) || b"._-".contains(byte);
+    if starts && bytes.len() <= NAME_BYTES_MAX && bytes.iter().all(is_allowed) {
         return Ok(text.to_owned());
     }
     Err(format!(
@@ -133,7 +133,7 @@ pub(super) fn name(text: &str) -> Result<String, String> {
     ))
 }
 
-/// Bytes of a name at most; REST says the same.
+/// Maximum length of a name, as in the REST API.
 const NAME_BYTES_MAX: usize = 63;
 
 /// `NAME` or `NAME@V`.
@@ -145,7 +145,7 @@ pub struct VersionName {
     pub version: Option<u32>,
 }
 
-/// Reads `NAME` or `NAME@V`.
+/// Parses `NAME` or `NAME@V`.
 pub(super) fn version_name(text: &str) -> Result<VersionName, String> {
     let (configuration, version) = match text.split_once('@') {
         None => (text, None),
@@ -159,7 +159,7 @@ pub(super) fn version_name(text: &str) -> Result<VersionName, String> {
                 .ok()
                 .filter(|version| *version > 0)
                 .ok_or_else(|| {
-                    format!("`{digits}` is not the number of a version; they begin with 1")
+                    format!("`{digits}` is not a version number; versions start at 1")
                 })?,
         ),
     };

@@ -1,4 +1,4 @@
-//! Commands that reach many agents at once: tries them first, and asks before it does what may be a slip.
+//! Dry runs and confirmation for commands that affect many agents.
 
 use std::io::{BufRead, Write};
 
@@ -6,19 +6,19 @@ use super::Session;
 use super::error::ClientError;
 use super::text::counted;
 
-/// A command may reach so many agents without a question.
+/// A command may affect this many agents without confirmation.
 pub(super) const UNASKED_MAX: u64 = 10;
 
-/// How far a command may go.
+/// Safety options of bulk commands.
 #[derive(Debug, Clone, Copy, Default, clap::Args)]
 pub(super) struct BulkArgs {
-    /// Change nothing and say how many agents it would reach
+    /// Only show how many agents would be affected
     #[arg(long)]
     pub(super) dry_run: bool,
-    /// Refuse when it would reach more agents than this
+    /// Fail if more agents than this would be affected
     #[arg(long, value_name = "N")]
     pub(super) max_affected: Option<u64>,
-    /// Do not ask, however many agents it reaches
+    /// Do not ask for confirmation
     #[arg(short, long)]
     pub(super) yes: bool,
 }
@@ -30,19 +30,20 @@ impl BulkArgs {
     }
 }
 
-/// Asks whether to go on when more than a few agents are reached. Where nobody can answer, an option has to allow it.
+/// Asks for confirmation above [`UNASKED_MAX`] agents. Fails if there is no terminal to ask on.
 ///
-/// `doing` is what happens to the agents, as in "would be restarted"; `options` are those that allow it.
+/// `effect` is a phrase such as "would be restarted"; `options` names the options that skip the
+/// confirmation.
 pub(super) fn confirm(
     session: &Session,
     agents: u64,
-    doing: &str,
+    effect: &str,
     options: &str,
 ) -> Result<(), ClientError> {
     if agents <= UNASKED_MAX {
         return Ok(());
     }
-    let what = format!("{} {doing}", counted(agents, "agent", "agents"));
+    let what = format!("{} {effect}", counted(agents, "agent", "agents"));
     if !session.output.can_ask {
         return Err(ClientError::Unconfirmed {
             what,
@@ -50,8 +51,8 @@ pub(super) fn confirm(
         });
     }
     let mut out = std::io::stderr().lock();
-    // a terminal that takes no question gives no answer either
-    drop(write!(out, "{what}. Go on? [y/N] ").and_then(|()| out.flush()));
+    // If the prompt cannot be written, no confirmation will be read either.
+    drop(write!(out, "{what}. Continue? [y/N] ").and_then(|()| out.flush()));
     let mut answer = String::new();
     let read = std::io::stdin().lock().read_line(&mut answer);
     if read.is_ok() && is_yes(&answer) {

@@ -1,5 +1,5 @@
-//! `ampora check collector`: mistakes in a collector's configuration with their lines, and its pipelines as a tree. It
-//! needs a node only for what the agents of a group can run.
+//! `ampora check collector`: shows the errors and pipelines of a collector configuration. Only
+//! `--group` needs a node.
 
 use std::path::PathBuf;
 
@@ -26,39 +26,39 @@ pub struct CollectorArgs {
     /// Files, or `-` for standard input; several are merged by name
     #[arg(required = true, value_name = "FILE")]
     files: Vec<PathBuf>,
-    /// Also say which components connected agents of this group lack
+    /// Also report components that connected agents of this group lack
     #[arg(long, value_parser = name)]
     group: Option<String>,
-    /// Which node is meant.
+    /// Connection options.
     #[command(flatten)]
     reach: ReachArgs,
 }
 
-/// A file as it was named, and as findings name it.
-struct Named {
+/// An input file, with its path and the name that findings use for it.
+struct InputFile {
     path: String,
     name: String,
     text: String,
 }
 
-/// Checks files and prints what was found.
+/// Checks the files and prints the findings.
 ///
 /// # Errors
-/// When a file cannot be read, the node cannot be asked, or the files have errors.
+/// Fails if a file cannot be read, the request fails, or the files have errors.
 pub(in crate::cli) fn check_collector(
     args: CollectorArgs,
     before: ReachArgs,
     surroundings: &Surroundings,
 ) -> Result<(), CliError> {
-    let files = named(&args.files)?;
+    let files = read_files(&args.files)?;
     let reach = args.reach.or(before);
     let output = output(&reach, surroundings);
     let answer = match &args.group {
-        None => without_node(&files)?,
+        None => check_locally(&files)?,
         Some(group) => {
             let client = Client::new(connect::find(reach, surroundings)?)?;
             let runtime = runtime()?;
-            let answer = runtime.block_on(ask(&client, group, &files));
+            let answer = runtime.block_on(check_on_node(&client, group, &files));
             runtime.shutdown_background();
             answer?
         }
@@ -74,25 +74,25 @@ pub(in crate::cli) fn check_collector(
     }
 }
 
-fn named(paths: &[PathBuf]) -> Result<Vec<Named>, ClientError> {
-    let is_alone = paths.len() == 1;
+fn read_files(paths: &[PathBuf]) -> Result<Vec<InputFile>, ClientError> {
+    let is_single = paths.len() == 1;
     let files = paths.iter().map(|path| {
         let name = path.file_name().and_then(|name| name.to_str());
         let name = name.unwrap_or_default();
-        if !is_alone && name == "-" {
+        if !is_single && name == "-" {
             let text = "several files need names: check standard input alone";
             return Err(ClientError::Usage(text.to_owned()));
         }
-        Ok(Named {
+        Ok(InputFile {
             path: path.display().to_string(),
-            name: if is_alone { "" } else { name }.to_owned(),
+            name: if is_single { "" } else { name }.to_owned(),
             text: String::from_utf8_lossy(&read(path)?).into_owned(),
         })
     });
     files.collect()
 }
 
-fn without_node(files: &[Named]) -> Result<Value, ClientError> {
+fn check_locally(files: &[InputFile]) -> Result<Value, ClientError> {
     let files = files.iter().map(|file| File {
         name: file.name.clone(),
         content_type: "text/yaml".to_owned(),
@@ -103,7 +103,11 @@ fn without_node(files: &[Named]) -> Result<Value, ClientError> {
     serde_json::to_value(check_files(&files)).map_err(|error| ClientError::Usage(error.to_string()))
 }
 
-async fn ask(client: &Client, group: &str, files: &[Named]) -> Result<Value, ClientError> {
+async fn check_on_node(
+    client: &Client,
+    group: &str,
+    files: &[InputFile],
+) -> Result<Value, ClientError> {
     let files = files
         .iter()
         .map(|file| json!({"name": file.name, "content_type": "text/yaml", "body": file.text}));
@@ -122,14 +126,14 @@ const SHOWN: View = View {
     },
 };
 
-fn show(answer: &Value, files: &[Named], output: Output) -> Result<(), CliError> {
+fn show(answer: &Value, files: &[InputFile], output: Output) -> Result<(), CliError> {
     if output.is_for_people() {
         return print(&text(answer, files));
     }
     output.show(answer, SHOWN, 0)
 }
 
-fn text(answer: &Value, files: &[Named]) -> String {
+fn text(answer: &Value, files: &[InputFile]) -> String {
     let findings = items(answer, "findings").iter();
     let mut text: String = findings.map(|found| finding(found, files)).collect();
     for missing in items(answer, "missing_components") {
@@ -149,13 +153,13 @@ fn text(answer: &Value, files: &[Named]) -> String {
     let pipelines = items(answer, "pipelines").iter();
     text.extend(pipelines.map(pipeline));
     if text.is_empty() {
-        return "nothing was found\n".to_owned();
+        return "no problems found\n".to_owned();
     }
     text
 }
 
-/// A finding above its line, with a mark below the place.
-fn finding(found: &Value, files: &[Named]) -> String {
+/// Formats a finding with its source line underlined.
+fn finding(found: &Value, files: &[InputFile]) -> String {
     let head = format!(
         "{}: {}\n",
         cell(found, "/severity"),
@@ -182,7 +186,7 @@ fn finding(found: &Value, files: &[Named]) -> String {
         width
     };
     let marks = to.min(width).saturating_sub(from).max(1);
-    // tabs stay, so that the marks stand below their text
+    // Keep tabs, so that the carets line up with the text.
     let before = source.chars().take(from);
     let before: String = before.map(|c| if c == '\t' { '\t' } else { ' ' }).collect();
     let source = super::text::plain_lines(source);
@@ -220,12 +224,12 @@ mod tests {
     use super::*;
 
     fn shown(source: &str) -> String {
-        let files = [Named {
+        let files = [InputFile {
             path: "conf/collector.yaml".to_owned(),
             name: String::new(),
             text: source.to_owned(),
         }];
-        text(&without_node(&files).expect("small"), &files)
+        text(&check_locally(&files).expect("small"), &files)
     }
 
     #[test]
@@ -251,7 +255,7 @@ logs
 └─ exporters: debug, dbug
 "
         );
-        assert_eq!(shown("a: 1\n"), "nothing was found\n");
+        assert_eq!(shown("a: 1\n"), "no problems found\n");
     }
 
     #[test]

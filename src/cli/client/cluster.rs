@@ -1,4 +1,4 @@
-//! `ampora cluster`: the nodes as one of them knows them, and how they come, vote, lead and go.
+//! `ampora cluster`: shows the cluster and manages its membership.
 
 mod change;
 
@@ -13,10 +13,10 @@ use super::text::{Look, age, card, cell, found, items, table};
 use super::{tokens, watch};
 use crate::cli::CliError;
 
-/// What can be done about the cluster.
+/// The subcommands of `ampora cluster`.
 #[derive(Debug, Subcommand)]
 pub enum ClusterCommand {
-    /// Show the nodes, the leader and how far each is; works without a leader too
+    /// Show the nodes, their lag and the leader; also works without a leader
     Status(WatchArgs),
     /// Create a join token and print the command that starts a new node
     #[command(
@@ -27,16 +27,16 @@ Examples:
   ampora cluster join-token --uses 2 --ttl 10m -o json"
     )]
     JoinToken(change::TokenArgs),
-    /// List join tokens and which nodes came with them
+    /// List join tokens and the nodes that used them
     #[command(name = "join-tokens")]
     JoinTokens(LimitArgs),
     /// Revoke a join token; nodes that joined with it stay
     #[command(name = "revoke-join-token")]
     RevokeJoinToken {
-        /// Its id, from `cluster join-tokens`
+        /// Token id, from `cluster join-tokens`
         id: String,
     },
-    /// Make this node, which runs alone, join another cluster
+    /// Join this standalone node to another cluster
     #[command(after_help = "\
 Examples:
   ampora cluster join --peer 10.0.0.1:4322 --token-file join.token")]
@@ -50,7 +50,7 @@ Examples:
     /// Hand leadership to another node
     #[command(name = "transfer-leader")]
     TransferLeader {
-        /// Its id or name, from `cluster status` [default: any other]
+        /// Node id or name, from `cluster status` [default: any other node]
         node: Option<String>,
     },
     /// Show which node performs which duty
@@ -60,7 +60,7 @@ Examples:
     FinalizeUpgrade,
 }
 
-/// How a cluster is shown.
+/// The view of a cluster.
 pub(super) const VIEW: View = View {
     text,
     names: |answer| {
@@ -146,7 +146,7 @@ fn leases(answer: &Value, _: &Look) -> String {
             left.unwrap_or_else(|| "-".to_owned()),
         ]
     });
-    table(&head, rows.collect(), "nobody holds a lease")
+    table(&head, rows.collect(), "no leases are held")
 }
 
 fn text(answer: &Value, look: &Look) -> String {
@@ -162,7 +162,7 @@ fn text(answer: &Value, look: &Look) -> String {
     format!("{head}\n{}", nodes(answer, look))
 }
 
-/// The feature level, and whether it could be higher.
+/// Formats the feature level, with a hint if an upgrade can be finalized.
 fn level(answer: &Value) -> String {
     let now = cell(answer, "/feature_level");
     let of_nodes = items(answer, "nodes").iter();
@@ -172,13 +172,13 @@ fn level(answer: &Value) -> String {
     let is_behind = answer.get("feature_level").and_then(Value::as_u64) < lowest;
     match lowest.filter(|_| is_behind) {
         Some(level) => {
-            format!("{now}; every node knows {level}: `ampora cluster finalize-upgrade`")
+            format!("{now}; every node supports {level}: `ampora cluster finalize-upgrade`")
         }
         None => now,
     }
 }
 
-/// The leader by id, or what is missing. One without a quorum leads nobody.
+/// Formats the leader, or the reason why there is none. A leader without a quorum does not count.
 pub(super) fn leader(answer: &Value) -> String {
     let has_quorum = answer.get("quorum") != Some(&Value::Bool(false));
     if let Some(id) = found(answer, "/leader_id").filter(|_| has_quorum) {
@@ -199,7 +199,7 @@ pub(super) fn leader(answer: &Value) -> String {
     }
 }
 
-/// Whether a node answers the others.
+/// Returns whether a node is live.
 pub(super) fn is_live(node: &Value) -> bool {
     node["live"] == Value::Bool(true)
 }
@@ -209,7 +209,7 @@ fn nodes(answer: &Value, look: &Look) -> String {
     if look.is_wide {
         head.extend(["OPAMP", "ADMIN", "PEER"]);
     }
-    // one without a quorum leads nobody
+    // A leader without a quorum does not count.
     let has_quorum = answer.get("quorum") != Some(&Value::Bool(false));
     let leader = answer.get("leader_id").filter(|_| has_quorum);
     let rows = items(answer, "nodes").iter().map(|node| {
@@ -240,13 +240,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_upgrade_that_is_not_finalized_is_said() {
+    fn unfinalized_upgrade_gets_a_hint() {
         let mut answer =
             json!({"feature_level": 1, "nodes": [{"feature_level": 2}, {"feature_level": 3}]});
-        let said = level(&answer);
+        let text = level(&answer);
         assert_eq!(
-            said,
-            "1; every node knows 2: `ampora cluster finalize-upgrade`"
+            text,
+            "1; every node supports 2: `ampora cluster finalize-upgrade`"
         );
         answer["feature_level"] = json!(2);
         assert_eq!(level(&answer), "2");
@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn leader_is_marked_and_its_absence_said() {
+    fn leader_is_marked_and_its_absence_explained() {
         let mut answer = json!({
             "cluster_id": "c", "leader_id": 1, "term": 2, "applied_index": 9, "agents": 3,
             "nodes": [{"id": 1, "name": "a", "role": "voter", "live": true, "version": "0.1.0", "sessions": 3,

@@ -1,4 +1,4 @@
-//! `ampora configs`: named containers of immutable versions.
+//! `ampora configs`: manages configurations and their immutable versions.
 
 mod diff;
 pub(super) mod upload;
@@ -24,10 +24,10 @@ use super::watch;
 use crate::cli::args::Format;
 use crate::cli::{CliError, print_bytes};
 
-/// What can be done with configurations.
+/// The subcommands of `ampora configs`.
 #[derive(Debug, Subcommand)]
 pub enum ConfigsCommand {
-    /// Store a file as the newest version; an earlier file becomes a new version, so that it can be deployed again
+    /// Store files as the newest version, even if an older version has the same content
     #[command(after_help = "\
 Examples:
   ampora configs put edge collector.yaml
@@ -61,19 +61,20 @@ Examples:
 /// Arguments of `configs put`.
 #[derive(Debug, clap::Args)]
 pub struct PutArgs {
-    /// Configuration; created if there is none of this name
+    /// Configuration; created if it does not exist
     #[arg(value_parser = name)]
     name: String,
-    /// Files, or `-` for standard input; several keep their names for the agents, one has no name without --as
+    /// Files, or `-` for standard input; multiple files keep their names, a single file is unnamed
+    /// unless --as is given
     #[arg(required = true, value_name = "FILE")]
     files: Vec<PathBuf>,
-    /// Name by which agents know the file; some ignore a file without a name
+    /// File name sent to agents; some agents ignore unnamed files
     #[arg(long = "as", value_name = "FILENAME")]
     file_name: Option<String>,
     /// Comment on the version
     #[arg(long, value_name = "TEXT")]
     comment: Option<String>,
-    /// Accept files without content, with which collectors run without pipelines
+    /// Accept empty files, which leave collectors without pipelines
     #[arg(long)]
     allow_empty: bool,
 }
@@ -134,12 +135,12 @@ const SHOWN: View = View {
 };
 
 const MADE: View = View {
-    text: |answer, _| made_text(answer, true),
+    text: |answer, _| put_text(answer, true),
     names: |answer| vec![version(answer, "")],
 };
 
-const FOUND: View = View {
-    text: |answer, _| made_text(answer, false),
+const UNCHANGED: View = View {
+    text: |answer, _| put_text(answer, false),
     names: |answer| vec![version(answer, "")],
 };
 
@@ -172,7 +173,7 @@ pub(super) async fn run(session: &Session, command: ConfigsCommand) -> Result<()
         ConfigsCommand::Delete { name } => {
             let call = Call::new(Method::DELETE, &["configurations", &name]);
             session.client.call(call).await?;
-            // REST answers nothing, so that nothing is what json and yaml show.
+            // The response has no body, so JSON and YAML print nothing.
             if matches!(session.output.format, Format::Json | Format::Yaml) {
                 return Ok(());
             }
@@ -187,8 +188,8 @@ async fn put(session: &Session, args: PutArgs) -> Result<(), CliError> {
         .with("allow_empty", args.allow_empty.then_some(true))
         .body(upload::body(&args.files, args.file_name.as_deref())?);
     let answer = session.client.call(call).await?;
-    let is_made = answer.status == StatusCode::CREATED;
-    session.show(&answer.body, if is_made { MADE } else { FOUND })
+    let is_created = answer.status == StatusCode::CREATED;
+    session.show(&answer.body, if is_created { MADE } else { UNCHANGED })
 }
 
 async fn show(session: &Session, args: ShowArgs) -> Result<(), CliError> {
@@ -201,7 +202,7 @@ async fn show(session: &Session, args: ShowArgs) -> Result<(), CliError> {
         return session.show(&answer, SHOWN);
     }
     match items(&answer, "files") {
-        [file] => print_bytes(&bytes_of(file)),
+        [file] => print_bytes(&file_bytes(file)),
         files => Err(ClientError::Usage(format!(
             "--raw prints one file and this version has {}: add -o json",
             files.len()
@@ -210,8 +211,8 @@ async fn show(session: &Session, args: ShowArgs) -> Result<(), CliError> {
     }
 }
 
-/// The bytes of a file: text, or base64 where they are not.
-fn bytes_of(file: &Value) -> Vec<u8> {
+/// Returns the content of a file, decoding base64 if it is binary.
+fn file_bytes(file: &Value) -> Vec<u8> {
     let text = |field: &str| file.get(field).and_then(Value::as_str);
     match (text("body"), text("body_base64")) {
         (Some(body), _) => body.as_bytes().to_vec(),
@@ -235,7 +236,7 @@ fn list_text(answer: &Value, look: &Look) -> String {
             cell(item, "/updated_by"),
         ]
     });
-    let empty = "there are no configurations: make one with `ampora configs put NAME FILE`";
+    let empty = "there are no configurations: create one with `ampora configs put NAME FILE`";
     table(&head, rows.collect(), empty)
 }
 
@@ -266,10 +267,10 @@ fn hash(item: &Value, look: &Look) -> String {
     }
 }
 
-fn made_text(answer: &Value, is_made: bool) -> String {
+fn put_text(answer: &Value, is_created: bool) -> String {
     let (version, hash) = (version(answer, ""), cell(answer, "/hash"));
     let what = match found(answer, "/same_bytes_as") {
-        _ if !is_made => {
+        _ if !is_created => {
             format!("{version} is the newest version and has these bytes already, hash {hash}")
         }
         Some(earlier) => {
@@ -300,14 +301,14 @@ fn shown_text(answer: &Value, look: &Look) -> String {
     card(&lines) + &files_text(answer)
 }
 
-/// The files of an answer, each below a line that says which it is.
+/// Formats the files of a response, each below a header line.
 pub(super) fn files_text(answer: &Value) -> String {
     let files = items(answer, "files").iter().map(|file| {
         let name =
-            found(file, "/name").map_or("the one file".to_owned(), |name| format!("file {name}"));
+            found(file, "/name").map_or("unnamed file".to_owned(), |name| format!("file {name}"));
         let media =
             found(file, "/content_type").map_or(String::new(), |media| format!(", {media}"));
-        let bytes = bytes_of(file);
+        let bytes = file_bytes(file);
         let mut body = match std::str::from_utf8(&bytes) {
             Ok(text) => plain_lines(text),
             Err(_) => format!(
@@ -340,25 +341,25 @@ mod tests {
     }
 
     #[test]
-    fn put_says_whether_the_version_is_new() {
+    fn put_reports_whether_the_version_is_new() {
         let answer = edge(&json!([]));
         let next = "\nassign it with: ampora groups put GROUP --config edge@3\n";
         assert_eq!(
-            made_text(&answer, true),
+            put_text(&answer, true),
             format!("edge@3 created, hash 0123456789abcdef{next}")
         );
         let newest = "edge@3 is the newest version and has these bytes already";
-        assert!(made_text(&answer, false).starts_with(newest));
+        assert!(put_text(&answer, false).starts_with(newest));
         let mut answer = answer;
         answer["same_bytes_as"] = json!(1);
         assert_eq!(
-            made_text(&answer, true),
+            put_text(&answer, true),
             format!("edge@3 created, hash 0123456789abcdef: the same bytes as edge@1{next}")
         );
     }
 
     #[test]
-    fn shown_version_has_its_files_below_its_head() {
+    fn version_details_are_followed_by_the_files() {
         let answer = edge(&json!([
             {"name": "", "content_type": "text/yaml", "size": 5, "body": "a: 1"},
             {"name": "b.bin", "content_type": "", "size": 2, "body_base64": "//4="},
@@ -368,15 +369,15 @@ mod tests {
             "version  edge@3\n\
              hash     0123456789abcdef\n\
              created  60s ago by admin\n\
-             \n# the one file, text/yaml\na: 1\n\
+             \n# unnamed file, text/yaml\na: 1\n\
              \n# file b.bin\n# 2 bytes that are not text\n"
         );
     }
 
     #[test]
     fn bytes_come_back_as_they_were_given() {
-        assert_eq!(bytes_of(&json!({"body": "a\r\n"})), b"a\r\n");
-        assert_eq!(bytes_of(&json!({"body_base64": "//4="})), [0xff, 0xfe]);
+        assert_eq!(file_bytes(&json!({"body": "a\r\n"})), b"a\r\n");
+        assert_eq!(file_bytes(&json!({"body_base64": "//4="})), [0xff, 0xfe]);
     }
 
     #[test]

@@ -1,5 +1,5 @@
-//! Which node is meant, and the token to show it: what was typed, then the environment, then the configuration that
-//! `serve` would read on this machine.
+//! Resolves the node's URL and the credentials from options, the environment, and the local node
+//! configuration, in that order.
 
 use std::io::Read;
 use std::path::{Path, PathBuf};
@@ -13,52 +13,52 @@ use crate::cli::{CliError, Surroundings, sources};
 use crate::config::{self, Config, Secret, Target};
 use crate::net::trust::Trust;
 
-/// Largest token file that is read, in bytes: a token is a line.
+/// Maximum size of a token file.
 const TOKEN_FILE_BYTES_MAX: u64 = 4096;
 
-/// The data directory of a node that the system runs, as in `deploy/systemd/ampora.service`.
+/// The data directory of the system service, as in `deploy/systemd/ampora.service`.
 const SYSTEM_DATA_DIR: &str = "/var/lib/ampora";
 
-/// A node to talk to.
+/// The address of a node and the credentials for it.
 #[derive(Debug, Clone)]
 pub(super) struct Reach {
     /// The base of its REST API.
     pub(super) url: Url,
-    /// What is shown to it.
+    /// The API token.
     pub(super) token: Token,
-    /// How it is known to be it, when it speaks TLS.
+    /// How to verify the node's TLS certificate.
     pub(super) trust: Trust,
-    /// The certificate that is shown to it.
+    /// The file with the client certificate and its key.
     pub(super) identity: Option<PathBuf>,
 }
 
 /// The token of a command, or why there is none.
 #[derive(Debug, Clone)]
 pub(super) enum Token {
-    /// One was found.
+    /// A token was found.
     Found {
-        /// Its text.
+        /// The secret.
         text: Secret<String>,
-        /// Where.
+        /// The option, variable or file that it came from.
         from: String,
     },
-    /// None was found.
+    /// No token was found.
     Missing {
-        /// Where it was looked for, a sentence each.
+        /// One message for each source that was tried.
         looked: Vec<String>,
     },
 }
 
-/// Finds the node and the token. The configuration is read only when something is left open, so that one that is
-/// broken does not stand in the way of a node elsewhere.
+/// Resolves the node and the token. Loads the local configuration only if necessary, so that a
+/// broken one does not block access to a remote node.
 pub(super) fn find(reach: ReachArgs, surroundings: &Surroundings) -> Result<Reach, CliError> {
     let given = |name: &str| {
         let value = surroundings.environment.get(name);
         value.filter(|value| !value.is_empty()).cloned()
     };
-    let typed_url = match (reach.client.url, given("AMPORA_URL")) {
-        (Some(url), _) => Some(checked(&url, "--url")?),
-        (None, Some(url)) => Some(checked(&url, "AMPORA_URL")?),
+    let explicit_url = match (reach.client.url, given("AMPORA_URL")) {
+        (Some(url), _) => Some(parse_url(&url, "--url")?),
+        (None, Some(url)) => Some(parse_url(&url, "AMPORA_URL")?),
         (None, None) => None,
     };
     let token = match (reach.client.token, given("AMPORA_TOKEN")) {
@@ -66,12 +66,13 @@ pub(super) fn find(reach: ReachArgs, surroundings: &Surroundings) -> Result<Reac
         (None, Some(text)) => Some(token(&text, "AMPORA_TOKEN")?),
         (None, None) => None,
     };
-    let file = |typed: Option<PathBuf>, name| typed.or_else(|| given(name).map(PathBuf::from));
+    let file =
+        |explicit: Option<PathBuf>, name| explicit.or_else(|| given(name).map(PathBuf::from));
     let ca_file = file(reach.client.ca_file, "AMPORA_CA_FILE");
     let identity = file(reach.client.client_cert, "AMPORA_CLIENT_CERT");
-    // who has no authority for an https address may be on the machine of the node
-    let is_trusted = |url: &Url| url.scheme() == "http" || ca_file.is_some() || is_elsewhere(url);
-    if let (Some(url), Some(token)) = (&typed_url, &token)
+    // Without a CA file, a local https URL may need the certificate of the local node.
+    let is_trusted = |url: &Url| url.scheme() == "http" || ca_file.is_some() || is_remote(url);
+    if let (Some(url), Some(token)) = (&explicit_url, &token)
         && is_trusted(url)
     {
         return Ok(Reach {
@@ -81,16 +82,16 @@ pub(super) fn find(reach: ReachArgs, surroundings: &Surroundings) -> Result<Reac
             identity,
         });
     }
-    let typed = typed_url.as_ref().map(Url::as_str);
-    // For a node elsewhere nothing of this machine's configuration is used.
-    let config = if typed_url.as_ref().is_some_and(is_elsewhere) {
+    let explicit = explicit_url.as_ref().map(Url::as_str);
+    // The local configuration does not apply to a remote node.
+    let config = if explicit_url.as_ref().is_some_and(is_remote) {
         Config::default()
     } else {
-        let is_typed = reach.source.data_dir.is_some();
+        let is_explicit = reach.source.data_dir.is_some();
         let mut config = config::load(&sources(reach.source, surroundings))?.config;
         config.node.data_dir = data_dir(config.node.data_dir, Path::new(SYSTEM_DATA_DIR));
-        if typed_url.is_none() {
-            is_running(&config.node.data_dir, is_typed)?;
+        if explicit_url.is_none() {
+            ensure_running(&config.node.data_dir, is_explicit)?;
         }
         config
     };
@@ -98,8 +99,8 @@ pub(super) fn find(reach: ReachArgs, surroundings: &Surroundings) -> Result<Reac
         url,
         token_file,
         certificate_file,
-    } = config::locate_admin(&config, typed);
-    let url = checked(&url, "admin.listen")?;
+    } = config::locate_admin(&config, explicit);
+    let url = parse_url(&url, "admin.listen")?;
     if url.port() == Some(0) {
         return Err(ClientError::Unreachable {
             url: url.to_string(),
@@ -117,27 +118,28 @@ pub(super) fn find(reach: ReachArgs, surroundings: &Surroundings) -> Result<Reac
     };
     Ok(Reach {
         url,
-        token: token.unwrap_or_else(|| token_of_file(token_file.as_deref())),
+        token: token.unwrap_or_else(|| read_token_file(token_file.as_deref())),
         trust,
         identity,
     })
 }
 
-/// The configured directory; where none is configured and none is in this place, that of the system.
-fn data_dir(configured: PathBuf, of_system: &Path) -> PathBuf {
-    let is_there = |path: &Path| path.try_exists().unwrap_or(true);
+/// Returns the configured data directory, or that of the system service if the default one does not
+/// exist.
+fn data_dir(configured: PathBuf, system_dir: &Path) -> PathBuf {
+    let exists = |path: &Path| path.try_exists().unwrap_or(true);
     let is_default = configured == Config::default().node.data_dir;
-    if is_default && !is_there(&configured) && is_there(of_system) {
-        return of_system.to_owned();
+    if is_default && !exists(&configured) && exists(system_dir) {
+        return system_dir.to_owned();
     }
     configured
 }
 
-/// Refuses a directory that no node uses: at its address another node may answer.
-fn is_running(data_dir: &Path, is_typed: bool) -> Result<(), ClientError> {
+/// Fails if no node is using the directory, because a different node might answer at its address.
+fn ensure_running(data_dir: &Path, is_explicit: bool) -> Result<(), ClientError> {
     match store::is_in_use(data_dir) {
         Some(false) => Err(ClientError::NotRunning(data_dir.to_owned())),
-        None if is_typed && !data_dir.try_exists().unwrap_or(true) => {
+        None if is_explicit && !data_dir.try_exists().unwrap_or(true) => {
             let text = format!("--data-dir: {} does not exist", data_dir.display());
             Err(ClientError::Usage(text))
         }
@@ -145,14 +147,14 @@ fn is_running(data_dir: &Path, is_typed: bool) -> Result<(), ClientError> {
     }
 }
 
-/// Whether an address is of another machine for sure.
-fn is_elsewhere(url: &Url) -> bool {
+/// Returns whether `url` is not a loopback URL.
+fn is_remote(url: &Url) -> bool {
     let target = config::locate_admin(&Config::default(), Some(url.as_str()));
     target.token_file.is_none()
 }
 
-/// Checks an address before anything is sent there.
-fn checked(text: &str, from: &str) -> Result<Url, ClientError> {
+/// Parses and validates the URL of a node.
+fn parse_url(text: &str, from: &str) -> Result<Url, ClientError> {
     let refuse = |why: &str| ClientError::Usage(format!("{from}: {why}, found `{text}`"));
     let wanted = "expected an address such as http://127.0.0.1:4321";
     let url = Url::parse(text).map_err(|_| refuse(wanted))?;
@@ -168,17 +170,17 @@ fn checked(text: &str, from: &str) -> Result<Url, ClientError> {
         )));
     }
     if url.query().is_some() || url.fragment().is_some() {
-        return Err(refuse("an address of a node has no `?` and no `#`"));
+        return Err(refuse("the address must not contain `?` or `#`"));
     }
     Ok(url)
 }
 
-/// Checks a token that was given by hand: what cannot stand in a header is a slip.
+/// Validates that a token can be sent in a header.
 fn token(text: &str, from: &str) -> Result<Token, ClientError> {
     let is_fine = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_graphic());
     if !is_fine {
         return Err(ClientError::Usage(format!(
-            "{from}: a token is printable ASCII without spaces"
+            "{from}: a token must be printable ASCII without spaces"
         )));
     }
     Ok(Token::Found {
@@ -187,7 +189,7 @@ fn token(text: &str, from: &str) -> Result<Token, ClientError> {
     })
 }
 
-fn token_of_file(path: Option<&Path>) -> Token {
+fn read_token_file(path: Option<&Path>) -> Token {
     let mut looked = vec![
         "--token was not given".to_owned(),
         "AMPORA_TOKEN is not set".to_owned(),

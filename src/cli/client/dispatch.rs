@@ -1,4 +1,4 @@
-//! `ampora dispatch`: instructions to agents, and what became of each delivery.
+//! `ampora dispatch`: shows and cancels dispatches and their deliveries.
 
 use clap::Subcommand;
 use http::Method;
@@ -12,14 +12,14 @@ use super::text::{Look, age, card, cell, found, items, number, table};
 use super::watch;
 use crate::cli::CliError;
 
-/// What can be done with dispatches.
+/// The subcommands of `ampora dispatch`.
 #[derive(Debug, Subcommand)]
 pub enum DispatchCommand {
     /// List dispatches, newest first
     List(ListArgs),
     /// Show one dispatch with its deliveries
     Show(ShowArgs),
-    /// Withdraw what is still queued; what was sent goes on
+    /// Cancel queued deliveries; those already sent continue
     Cancel {
         /// Dispatch
         id: u64,
@@ -56,13 +56,13 @@ const LIST: View = View {
     },
 };
 
-/// How one dispatch is shown.
+/// The view of one dispatch.
 pub(super) const SHOWN: View = View {
     text: shown_text,
     names: |answer| vec![cell(answer, "/id")],
 };
 
-/// How many deliveries are in which state.
+/// The number of deliveries in each state.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Counts {
     pub(super) queued: u64,
@@ -87,7 +87,7 @@ impl Counts {
         }
     }
 
-    /// Deliveries that have an end.
+    /// Returns the number of deliveries in a final state.
     pub(super) fn ended(&self) -> u64 {
         self.succeeded + self.failed + self.expired + self.cancelled
     }
@@ -97,8 +97,8 @@ impl Counts {
         self.queued + self.sent + self.ended()
     }
 
-    /// Those that are not none, in words.
-    fn spoken(&self) -> String {
+    /// Formats the non-zero counts.
+    fn summary(&self) -> String {
         let named = [
             (self.queued, "queued"),
             (self.sent, "sent"),
@@ -119,7 +119,7 @@ impl Counts {
     }
 }
 
-/// Whether every delivery has an end.
+/// Returns whether every delivery is in a final state.
 pub(super) fn is_done(dispatch: &Value) -> bool {
     dispatch.get("state").and_then(Value::as_str) == Some("done")
 }
@@ -181,7 +181,7 @@ fn list_text(answer: &Value, look: &Look) -> String {
     table(
         &head,
         rows.collect(),
-        "no dispatches: `ampora agents restart` and `ampora agents push` make them",
+        "no dispatches: `ampora agents restart` and `ampora agents push` create them",
     )
 }
 
@@ -226,7 +226,7 @@ fn shown_text(dispatch: &Value, look: &Look) -> String {
     format!("{}\n{}", card(&lines), table(&head, rows.collect(), ""))
 }
 
-/// Which of its actions a dispatch has.
+/// Returns the name of a dispatch's action.
 fn action(dispatch: &Value) -> String {
     let names = dispatch.get("action").and_then(Value::as_object);
     let name = names.and_then(|action| action.keys().next());
@@ -245,7 +245,7 @@ fn outcome(dispatch: &Value) -> String {
     if dispatch.get("expanding").and_then(Value::as_bool) == Some(true) {
         return format!("{} so far", counts.all());
     }
-    counts.spoken()
+    counts.summary()
 }
 
 #[cfg(test)]
@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn card_stands_above_the_deliveries() {
+    fn details_precede_the_deliveries() {
         assert_eq!(
             shown_text(&restart(), &LOOK),
             "dispatch    7\n\
@@ -309,8 +309,8 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_said_in_words() {
-        assert_eq!(Counts::default().spoken(), "no agent matched");
+    fn empty_dispatch_reports_that_no_agent_matched() {
+        assert_eq!(Counts::default().summary(), "no agent matched");
         assert!(is_done(&restart()) && !is_done(&json!({"state": "active"})));
     }
 }

@@ -1,4 +1,4 @@
-//! `ampora enrollment`: with which tokens agents may come.
+//! `ampora enrollment`: manages enrollment tokens.
 
 use std::collections::BTreeMap;
 
@@ -17,12 +17,12 @@ use super::times::seconds;
 use super::tokens::{ids, revoke, secret};
 use crate::cli::CliError;
 
-/// What can be done with enrollment tokens.
+/// The subcommands of `ampora enrollment`.
 #[derive(Debug, Subcommand)]
 pub enum EnrollmentCommand {
     /// List enrollment tokens and how many agents used each
     List(LimitArgs),
-    /// Create an enrollment token and print it, this once
+    /// Create an enrollment token; its secret is shown only once
     #[command(after_help = "\
 Agents send it in a header: `Authorization: Bearer amp_…`.
 
@@ -32,11 +32,11 @@ Examples:
     Create(CreateArgs),
     /// Revoke an enrollment token; every agent that used it is disconnected at once
     Revoke {
-        /// Its id or name, from `enrollment list`
-        // `token` is the one that is shown to the node
+        /// Token id or name, from `enrollment list`
+        // The name `token` is taken by `--token`.
         #[arg(value_name = "TOKEN")]
         which: String,
-        /// Do not ask, however many agents used it
+        /// Do not ask for confirmation
         #[arg(short, long)]
         yes: bool,
     },
@@ -47,10 +47,11 @@ Examples:
 pub struct CreateArgs {
     /// Name of the token
     name: String,
-    /// How many agents may use it [default: any number]
+    /// Number of agents that may enroll [default: unlimited]
     #[arg(long, value_name = "N")]
     uses: Option<u32>,
-    /// How long new agents may use it, such as 24h; those that used it before stay [default: for ever]
+    /// How long new agents may enroll, such as 24h; enrolled agents are not affected [default:
+    /// forever]
     #[arg(long, value_name = "DURATION", value_parser = seconds)]
     ttl: Option<u64>,
     /// Label for the agents that use it; may be repeated
@@ -107,12 +108,12 @@ pub(super) async fn run(session: &Session, command: EnrollmentCommand) -> Result
             let call = Call::get(&["enrollment-tokens"]);
             let all = session.client.pages(call, "items", None).await?;
             let known = find("enrollment token", &which, items(&all, "items"))?;
-            // the node says what it does not know
+            // Let the node report an unknown token.
             let unknown = json!({"id": which});
             let token = known.unwrap_or(&unknown);
             if !yes {
-                let doing = "used this token and would be disconnected for good";
-                bulk::confirm(session, number(token, "/used"), doing, "--yes")?;
+                let effect = "used this token and would be disconnected permanently";
+                bulk::confirm(session, number(token, "/used"), effect, "--yes")?;
             }
             revoke(session, &["enrollment-tokens"], token).await
         }
@@ -141,11 +142,11 @@ fn list_text(answer: &Value, look: &Look) -> String {
         }
         row
     });
-    let empty = "there are no enrollment tokens: make one with `ampora enrollment create NAME`";
+    let empty = "there are no enrollment tokens: create one with `ampora enrollment create NAME`";
     table(&head, rows.collect(), empty)
 }
 
-/// `3 of 200`, or `3` where any number may come.
+/// Formats the uses as `3 of 200`, or `3` if they are unlimited.
 fn uses(token: &Value) -> String {
     let used = cell(token, "/used");
     match found(token, "/uses") {

@@ -1,22 +1,22 @@
-//! Why a command for a running node did not do what it was asked, in words that say what to do next.
+//! Errors of client commands, with hints on how to resolve them.
 
 use std::path::{Path, PathBuf};
 
 use super::problem::Problem;
 use crate::net::trust::TrustError;
 
-/// Why a command for a running node failed.
+/// The failure of a client command.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
-    /// What was typed cannot be meant.
+    /// The arguments are invalid.
     #[error("{0}")]
     Usage(String),
-    /// A file that was named cannot be read.
+    /// An input file cannot be read.
     #[error("cannot read {}", path.display())]
     File {
         /// The file.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         source: std::io::Error,
     },
     /// A file cannot be written.
@@ -24,20 +24,20 @@ pub enum ClientError {
     Write {
         /// The file.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         source: std::io::Error,
     },
-    /// A file is there that was to be made.
+    /// The output file already exists.
     #[error("{} exists: --force replaces it", .0.display())]
     Exists(PathBuf),
-    /// A backup is no use for what was asked.
-    #[error("cannot {doing} {}", path.display())]
+    /// A backup cannot be read or restored.
+    #[error("cannot {operation} {}", path.display())]
     Backup {
-        /// What was asked.
-        doing: &'static str,
+        /// The operation that failed, as a verb.
+        operation: &'static str,
         /// The file.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         source: Box<dyn std::error::Error + Send + Sync>,
     },
     /// No connection.
@@ -48,7 +48,7 @@ pub enum ClientError {
     Unreachable {
         /// The base address.
         url: String,
-        /// Why.
+        /// The cause.
         reason: String,
     },
     /// A data directory was named, and no process uses it.
@@ -58,88 +58,88 @@ pub enum ClientError {
         dir = .0.display()
     )]
     NotRunning(PathBuf),
-    /// Somebody is there, and is not known to be the one that was meant.
+    /// The server's certificate is not trusted.
     #[error(
-        "{url} shows a certificate that is not trusted: {reason}\n\
-         hint: name the authority that signed it with --ca-file or AMPORA_CA_FILE"
+        "{url} presents a certificate that is not trusted: {reason}\n\
+         hint: pass its CA with --ca-file or AMPORA_CA_FILE"
     )]
     Untrusted {
         /// The base address.
         url: String,
-        /// Why.
+        /// The cause.
         reason: String,
     },
-    /// TLS cannot be spoken with the files given.
+    /// The TLS files are unusable.
     #[error(transparent)]
     Trust(#[from] TrustError),
-    /// The connection broke or the answer came too late.
+    /// The connection broke or the request timed out.
     #[error("no answer from {url}: {reason}{}", lost_hint(*.is_change))]
     Lost {
         /// The base address.
         url: String,
-        /// Why.
+        /// The cause.
         reason: String,
         /// Whether the request asked for a change.
         is_change: bool,
     },
-    /// What answered does not speak as the REST API does.
+    /// The response does not come from Ampora's REST API.
     #[error(
         "{url} is not the API of a node: the answer was {status}, and {reason}\n\
          hint: --url or AMPORA_URL is the admin address of a node (`admin.listen`, port 4321 by default); agents connect \
          to another port"
     )]
     Foreign {
-        /// The whole address.
+        /// The URL of the request.
         url: String,
         /// The HTTP status.
         status: u16,
-        /// What was wrong.
+        /// The way in which the response is invalid.
         reason: String,
     },
-    /// The node wants a token, and none was found.
+    /// The node requires a token, but none was found.
     #[error(
-        "{url} wants a token, and none was found:\n  {}\n\
+        "{url} requires a token, but none was found:\n  {}\n\
          hint: {}",
         looked.join("\n  "), token_hint(looked)
     )]
     NoToken {
         /// The base address.
         url: String,
-        /// Where it was looked for.
+        /// One message for each source that was tried.
         looked: Vec<String>,
     },
-    /// A name that belongs to nothing, or to more than one.
+    /// A name matches no object, or more than one.
     #[error("{0}")]
     Unnamed(String),
-    /// Many agents would be reached, and nobody was there to be asked.
-    #[error("{what}: without a terminal this has to be allowed by an option\nhint: {options}")]
+    /// A bulk command needs confirmation, but there is no terminal.
+    #[error("{what}: cannot ask for confirmation without a terminal\nhint: {options}")]
     Unconfirmed {
-        /// What would happen to how many.
+        /// The number of agents and the effect on them.
         what: String,
-        /// The options that allow it.
+        /// The options that skip the confirmation.
         options: String,
     },
-    /// The node refused.
+    /// The node rejected the request.
     #[error("{0}")]
     Refused(Box<Problem>),
-    /// Instructions that did not succeed everywhere.
+    /// Some deliveries of a dispatch did not succeed.
     #[error("{0}")]
     Undelivered(String),
-    /// The chain of audit records is not whole.
+    /// The audit chain is broken.
     #[error("{0}")]
     Audit(String),
-    /// The node says that it cannot serve.
+    /// The node reports that it is not ready.
     #[error("the node is not ready")]
     NotReady,
-    /// A person stopped it.
+    /// The user interrupted the command.
     #[error("interrupted{0}")]
     Interrupted(String),
-    /// An answer that cannot be written as YAML.
+    /// The response cannot be serialized as YAML.
     #[error("cannot write the answer as YAML: {0}")]
     Yaml(String),
 }
 
-/// What to do where no token was found.
+/// Returns the hint for a missing token.
 fn token_hint(looked: &[String]) -> &'static str {
     if looked.iter().any(|place| place.ends_with(DENIED)) {
         "run this as root or as the user of the node, or give a token with --token or AMPORA_TOKEN"
@@ -149,37 +149,37 @@ fn token_hint(looked: &[String]) -> &'static str {
     }
 }
 
-/// How the system ends what it says of a file that this user may not read.
+/// The end of the error message for a file that the user may not read.
 const DENIED: &str = "Permission denied (os error 13)";
 
 fn lost_hint(is_change: bool) -> &'static str {
     if is_change {
-        "\nhint: the change may have been made: look before you repeat it"
+        "\nhint: the change may have been made: check before you retry"
     } else {
         ""
     }
 }
 
 impl ClientError {
-    /// What was wrong with a backup.
+    /// Creates a [`Self::Backup`] error.
     pub(super) fn backup(
-        doing: &'static str,
+        operation: &'static str,
         path: &Path,
         error: impl std::error::Error + Send + Sync + 'static,
     ) -> Self {
         Self::Backup {
-            doing,
+            operation,
             path: path.to_owned(),
             source: Box::new(error),
         }
     }
 
-    /// Whether it is the fault of what was typed.
+    /// Returns whether this is a usage error.
     pub(crate) fn is_usage(&self) -> bool {
         matches!(self, Self::Usage(_))
     }
 
-    /// Whether asking again later may help a reader that waits for something.
+    /// Returns whether the error may be temporary, so that polling should continue.
     pub(super) fn is_passing(&self) -> bool {
         match self {
             Self::Unreachable { .. } | Self::NotRunning(_) | Self::Lost { .. } => true,

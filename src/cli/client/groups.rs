@@ -1,4 +1,4 @@
-//! `ampora groups`: which agents run which configuration.
+//! `ampora groups`: manages groups and their assigned configurations.
 
 use std::path::PathBuf;
 
@@ -20,10 +20,10 @@ use ways::{PreviewArgs, WayArgs};
 mod empty;
 mod ways;
 
-/// What can be done with groups.
+/// The subcommands of `ampora groups`.
 #[derive(Debug, Subcommand)]
 pub enum GroupsCommand {
-    /// Create or change a group; what is not given stays as it is
+    /// Create or update a group; omitted options keep their values
     #[command(after_help = "\
 An agent belongs to the group with the highest priority whose selector matches it.
 
@@ -52,8 +52,8 @@ Examples:
 }
 
 impl GroupsCommand {
-    /// The configuration file of the node, where it may be named behind the command. Behind `put` and `preview`,
-    /// `--config` means what the group is to run; there the file stands before the command.
+    /// Takes the node's configuration file from the subcommand's options. For `put` and `preview`,
+    /// `--config` names the configuration to assign, so the file must precede the subcommand.
     pub(super) fn take_config_file(&mut self) -> Option<PathBuf> {
         match self {
             Self::Put(_) | Self::Preview(_) => None,
@@ -67,7 +67,7 @@ impl GroupsCommand {
 /// The configuration file of the node.
 #[derive(Debug, clap::Args)]
 pub(super) struct FileArgs {
-    /// Configuration file that says where the node listens
+    /// Configuration file from which the node's address is taken
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
 }
@@ -78,38 +78,39 @@ pub struct PutArgs {
     /// Group
     #[arg(value_parser = name)]
     name: String,
-    /// Which agents belong, such as `env=prod`, or `*` for every agent; needed for a new group
+    /// Selector for the members, such as `env=prod`, or `*` for all agents; required for a new
+    /// group
     #[arg(long, value_name = "SELECTOR")]
     selector: Option<String>,
-    /// The higher wins where several groups match an agent [default: 0]
+    /// If several groups match an agent, the highest priority wins [default: 0]
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
     priority: Option<i32>,
-    /// What they run: a configuration, its newest version unless one is named
+    /// Configuration to assign; its newest version unless one is given
     #[arg(long = "config", id = "assign", value_name = "NAME[@V]", value_parser = version_name)]
     assign: Option<VersionName>,
     /// Assign nothing: the group offers no configuration
     #[arg(long, conflicts_with = "assign")]
     no_config: bool,
-    /// How a change reaches the agents: slow-start (from ten on, doubling as they confirm) or all-at-once
+    /// Rollout pace: slow-start (ten agents first, doubling as they confirm) or all-at-once
     #[arg(long, value_enum, hide_possible_values = true)]
     pace: Option<Pace>,
-    /// Refuse when more agents would change
+    /// Fail if more agents than this would change
     #[arg(long, value_name = "N")]
     max_affected: Option<u32>,
-    /// Assign the version also where agents lack components that it names
+    /// Assign the version even if agents lack components that it uses
     #[arg(long)]
     allow_missing: bool,
-    /// Change nothing and say who would change
+    /// Only show which agents would change
     #[arg(long)]
     dry_run: bool,
 }
 
-/// How a change reaches the agents of a group.
+/// The pace of a rollout.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(super) enum Pace {
-    /// From ten agents on, doubling as they confirm.
+    /// Ten agents first, doubling as they confirm.
     SlowStart,
-    /// To all of them.
+    /// All agents at once.
     AllAtOnce,
 }
 
@@ -166,8 +167,8 @@ const TRIED: View = View {
     names: |answer| would_change(answer),
 };
 
-const SAME: View = View {
-    text: |answer, _| put_text(answer, "is as it was"),
+const UNCHANGED: View = View {
+    text: |answer, _| put_text(answer, "unchanged"),
     names: SHOWN.names,
 };
 
@@ -196,7 +197,7 @@ pub(super) async fn run(session: &Session, command: GroupsCommand) -> Result<(),
 async fn put(session: &Session, args: PutArgs) -> Result<(), CliError> {
     let body = form(&args)?;
     let before = session.client.get(Call::get(&["groups", &args.name]));
-    // a new group has no state before
+    // This fails for a new group.
     let before = before.await.ok();
     let call = Call::new(Method::PUT, &["groups", &args.name])
         .with("dry_run", args.dry_run.then_some(true))
@@ -205,13 +206,13 @@ async fn put(session: &Session, args: PutArgs) -> Result<(), CliError> {
     let view = match answer.status {
         _ if args.dry_run => TRIED,
         StatusCode::CREATED => MADE,
-        _ if before.is_some_and(|before| is_same(&before, &answer.body)) => SAME,
+        _ if before.is_some_and(|before| is_same(&before, &answer.body)) => UNCHANGED,
         _ => CHANGED,
     };
     session.show(&answer.body, view)
 }
 
-/// Whether a change left a group as it was.
+/// Returns whether the group's settings are unchanged.
 fn is_same(before: &Value, after: &Value) -> bool {
     let fields = ["selector", "priority", "configuration", "pace"];
     fields
@@ -219,7 +220,7 @@ fn is_same(before: &Value, after: &Value) -> bool {
         .all(|field| before.get(field) == after.get(field))
 }
 
-/// The body of the request: what was not named is not in it.
+/// Builds the request body from the options that were given.
 fn form(args: &PutArgs) -> Result<Value, ClientError> {
     let mut body = Map::new();
     let mut set = |field: &str, value: Option<Value>| {
@@ -298,7 +299,8 @@ fn list_text(answer: &Value, look: &Look) -> String {
         }
         row
     });
-    let empty = "no groups: make one with `ampora groups put dev --selector env=dev --config CONFIGURATION`";
+    let empty = "no groups: create one with `ampora groups put dev --selector env=dev --config \
+         CONFIGURATION`";
     table(&head, rows.collect(), empty)
 }
 
@@ -309,7 +311,7 @@ fn shown_text(group: &Value, look: &Look) -> String {
         ("priority", cell(group, "/priority")),
         ("configuration", assigned(group)),
         ("pace", cell(group, "/pace")),
-        ("agents", standing(group)),
+        ("agents", progress(group)),
         (
             "changed",
             format!(
@@ -327,15 +329,19 @@ fn shown_text(group: &Value, look: &Look) -> String {
         );
         lines.insert(6, ("window", text));
     }
-    if let Some(held) = group.get("quarantined").filter(|value| !value.is_null()) {
-        let text = format!("{}: {}", version(held, ""), cell(held, "/reason"));
+    if let Some(quarantined) = group.get("quarantined").filter(|value| !value.is_null()) {
+        let text = format!(
+            "{}: {}",
+            version(quarantined, ""),
+            cell(quarantined, "/reason")
+        );
         lines.insert(6, ("quarantined", text));
     }
-    lines.extend(way_back(group).map(|text| ("hint", text)));
+    lines.extend(recovery_hint(group).map(|text| ("hint", text)));
     card(&lines) + &warned(group)
 }
 
-/// What the agents of a group run, and beside it what is on its way to them or was taken back.
+/// Formats the settled version, and the version that is rolling out or quarantined.
 fn assigned(group: &Value) -> String {
     if group.get("configuration").is_none_or(Value::is_null) {
         return "nothing is assigned".to_owned();
@@ -346,7 +352,7 @@ fn assigned(group: &Value) -> String {
     let state = if is_quarantined(group) {
         "quarantined"
     } else {
-        "on its way"
+        "rolling out"
     };
     let next = version(group, "/next");
     if group.get("settled").is_none_or(Value::is_null) {
@@ -355,15 +361,15 @@ fn assigned(group: &Value) -> String {
     format!("{} ({next} {state})", version(group, "/settled"))
 }
 
-/// Whether the next version was taken back.
+/// Returns whether the next version is quarantined.
 fn is_quarantined(group: &Value) -> bool {
     let next = group.pointer("/next/hash");
-    let held = group.pointer("/quarantined_hashes");
-    let mut held = held.and_then(Value::as_array).into_iter().flatten();
-    next.is_some() && held.any(|hash| Some(hash) == next)
+    let quarantined = group.pointer("/quarantined_hashes");
+    let mut quarantined = quarantined.and_then(Value::as_array).into_iter().flatten();
+    next.is_some() && quarantined.any(|hash| Some(hash) == next)
 }
 
-/// How many agents can answer, and how many cannot.
+/// Formats the numbers of connected and offline members.
 fn connected(group: &Value) -> String {
     let disconnected = number(group, "/disconnected");
     let connected = number(group, "/matched").saturating_sub(disconnected);
@@ -373,28 +379,28 @@ fn connected(group: &Value) -> String {
     }
 }
 
-/// What to do about a change that fails; small groups never take one back by themselves.
-fn way_back(group: &Value) -> Option<String> {
+/// Returns a hint for a failing rollout. Small groups never reach the quarantine threshold.
+fn recovery_hint(group: &Value) -> Option<String> {
     let name = cell(group, "/name");
-    let has_way = ["/next/version", "/previous/version"]
+    let can_revert = ["/next/version", "/previous/version"]
         .iter()
         .any(|pointer| group.pointer(pointer).is_some());
     if is_quarantined(group) {
         Some(format!(
-            "assign a corrected version, give it up with `ampora groups revert {name}`, or offer it again with \
-             `ampora groups lift {name}`"
+            "assign a corrected version, abandon it with `ampora groups revert {name}`, or offer \
+             it again with `ampora groups lift {name}`"
         ))
-    } else if has_way && number(group, "/failed") > 0 {
+    } else if can_revert && number(group, "/failed") > 0 {
         Some(format!(
-            "`ampora groups revert {name}` goes back to the version before"
+            "`ampora groups revert {name}` returns to the previous version"
         ))
     } else {
         None
     }
 }
 
-/// How far the agents of a group are.
-fn standing(group: &Value) -> String {
+/// Formats the rollout progress of the members.
+fn progress(group: &Value) -> String {
     let mut text = format!(
         "{}, {} confirmed, {} to change",
         counted(
@@ -414,7 +420,7 @@ fn standing(group: &Value) -> String {
     text
 }
 
-/// What the node warns of, a line each.
+/// Formats the node's warnings, one per line.
 fn warned(group: &Value) -> String {
     let warnings = items(group, "warnings").iter();
     let lines = warnings.map(|warning| format!("warning: {}\n", cell(warning, "")));
@@ -429,7 +435,7 @@ fn put_text(group: &Value, what: &str) -> String {
         cell(group, "/name"),
         cell(group, "/selector"),
         assigned(group),
-        standing(group),
+        progress(group),
         found(group, "/rollout").map_or_else(String::new, |id| format!(
             "follow it with: ampora rollouts show {id} --watch\n"
         )),

@@ -1,5 +1,5 @@
-//! Asks a node: one request with its limits, its key, and at most two repetitions when the node says that they help.
-//! Knows nothing of what is asked.
+//! The HTTP client of the command line, with time and size limits, idempotency keys, and up to two
+//! retries if the node allows them.
 
 use std::time::Duration;
 
@@ -16,17 +16,18 @@ use crate::entropy;
 use crate::net::trust;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Over the 10 s that a node waits for its log, with a long body on a slow line before it.
+/// Covers the 10 s that a node waits for a commit, plus a large upload on a slow link.
 const CALL_TIMEOUT: Duration = Duration::from_secs(60);
-/// The longest download; one that stands still ends much earlier.
+/// Total time limit of a download. A stalled download fails after [`CALL_TIMEOUT`].
 const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
-/// An answer at most: a page of 1000 agents is 8 MiB, a reported body of 10 MiB may triple as JSON.
-const ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;
-/// Repetitions of one call.
-const REPEATS_MAX: u32 = 2;
-/// What `Retry-After` may make us wait.
-const REPEAT_WAIT_MAX: Duration = Duration::from_secs(5);
-/// What is asked of one page when everything is wanted: the most that REST gives.
+/// Maximum response size. A page of 1000 agents takes 8 MiB, and a 10 MiB report may triple as
+/// JSON.
+const RESPONSE_BYTES_MAX: usize = 64 * 1024 * 1024;
+/// Maximum number of retries of one call.
+const RETRIES_MAX: u32 = 2;
+/// Upper limit for `Retry-After`.
+const RETRY_WAIT_MAX: Duration = Duration::from_secs(5);
+/// The largest page size that the REST API allows.
 const PAGE_ITEMS: u32 = 1000;
 
 /// The body of a request.
@@ -36,11 +37,11 @@ pub(super) enum Body {
     Empty,
     /// JSON.
     Json(Value),
-    /// The bytes of a YAML file as they are.
+    /// The unmodified content of a YAML file.
     Yaml(Bytes),
 }
 
-/// A request without its key.
+/// A REST request, without its idempotency key.
 #[derive(Debug, Clone)]
 pub(super) struct Call<'a> {
     method: Method,
@@ -50,7 +51,7 @@ pub(super) struct Call<'a> {
 }
 
 impl<'a> Call<'a> {
-    /// A request; the segments of the path are encoded.
+    /// Creates a request. The path segments are percent-encoded when it is sent.
     pub(super) fn new(method: Method, path: &[&'a str]) -> Self {
         Self {
             method,
@@ -60,26 +61,26 @@ impl<'a> Call<'a> {
         }
     }
 
-    /// A question.
+    /// Creates a GET request.
     pub(super) fn get(path: &[&'a str]) -> Self {
         Self::new(Method::GET, path)
     }
 
-    /// The same with a parameter, when there is one.
+    /// Adds a query parameter if `value` is `Some`.
     pub(super) fn with(mut self, name: &'static str, value: Option<impl ToString>) -> Self {
         self.query
             .extend(value.map(|value| (name, value.to_string())));
         self
     }
 
-    /// The same with a body.
+    /// Sets the body.
     pub(super) fn body(mut self, body: Body) -> Self {
         self.body = body;
         self
     }
 }
 
-/// What a node answered to a call that it did not refuse.
+/// A node's response.
 #[derive(Debug)]
 pub(super) struct Answer {
     pub(super) status: StatusCode,
@@ -87,13 +88,13 @@ pub(super) struct Answer {
     pub(super) body: Value,
 }
 
-/// How one attempt ended.
+/// The result of one attempt.
 struct Attempt {
-    ended: Result<Answer, ClientError>,
+    result: Result<Answer, ClientError>,
     retry_after: Option<Duration>,
 }
 
-/// A node that can be asked.
+/// A REST client for one node.
 #[derive(Debug)]
 pub(super) struct Client {
     http: reqwest::Client,
@@ -101,7 +102,7 @@ pub(super) struct Client {
 }
 
 impl Client {
-    /// Prepares to ask a node; nothing is sent yet.
+    /// Creates a client without connecting.
     pub(super) fn new(reach: Reach) -> Result<Self, ClientError> {
         let mut headers = HeaderMap::new();
         if let Token::Found { text, .. } = &reach.token {
@@ -111,7 +112,8 @@ impl Client {
             value.set_sensitive(true);
             headers.insert(header::AUTHORIZATION, value);
         }
-        // A redirect or a proxy of the environment would carry the token to somebody who was not named.
+        // Redirects and proxies from the environment are disabled, because they would leak the
+        // token.
         let mut http = reqwest::Client::builder();
         if reach.url.scheme() == "https" {
             let settings = trust::client_settings(&reach.trust, reach.identity.as_deref())?;
@@ -129,39 +131,40 @@ impl Client {
         Ok(Self { http, reach })
     }
 
-    /// The base of the address, as it was given.
+    /// Returns the base URL, without a trailing slash.
     pub(super) fn base(&self) -> &str {
         self.reach.url.as_str().trim_end_matches('/')
     }
 
-    /// Does a call of the API. A change carries a key, the same in each repetition, so that it happens once.
+    /// Sends a request. A write uses the same idempotency key for all retries, so that it takes
+    /// effect only once.
     pub(super) async fn call(&self, call: Call<'_>) -> Result<Answer, ClientError> {
         let path = [&["api", "v1"], call.path.as_slice()].concat();
         let key = (call.method != Method::GET)
             .then(|| format!("cli-{}", hex::encode(entropy::bytes::<16>())));
-        let mut repeats = 0;
+        let mut retries = 0;
         loop {
             let attempt = self.attempt(&call, &path, key.as_deref()).await;
-            let refused = match attempt.ended {
+            let refused = match attempt.result {
                 Err(ClientError::Refused(problem)) => problem,
-                ended => return ended,
+                result => return result,
             };
-            if repeats == REPEATS_MAX || !refused.may_repeat() {
+            if retries == RETRIES_MAX || !refused.may_repeat() {
                 return Err(ClientError::Refused(refused));
             }
-            repeats += 1;
+            retries += 1;
             let wait = attempt.retry_after.unwrap_or(Duration::from_secs(1));
-            tokio::time::sleep(wait.min(REPEAT_WAIT_MAX)).await;
+            tokio::time::sleep(wait.min(RETRY_WAIT_MAX)).await;
         }
     }
 
-    /// Asks a question and returns what was answered.
+    /// Sends a request and returns the response body.
     pub(super) async fn get(&self, call: Call<'_>) -> Result<Value, ClientError> {
         Ok(self.call(call).await?.body)
     }
 
-    /// What a probe says, whatever its status: probes are below the root and ask for no token. `None` when this
-    /// address has no probes.
+    /// Fetches a health probe, regardless of its status. Probes are outside `/api/v1` and need no
+    /// token. Returns `None` if this listener has no probes.
     pub(super) async fn probe(&self, path: &[&str]) -> Result<Option<Answer>, ClientError> {
         let call = Call::get(&[]);
         let response = self.send(&call, path, None).await?;
@@ -172,8 +175,8 @@ impl Client {
         Ok(body.filter(is_report).map(|body| Answer { status, body }))
     }
 
-    /// A list with the pages merged: the last answer, with the items of all in `field`. What is beyond `limit` stays
-    /// behind the `continue` of the answer.
+    /// Fetches up to `limit` items of a list. Returns the last response with the items of all pages
+    /// in `field`; its `continue` token points to the rest.
     pub(super) async fn pages(
         &self,
         call: Call<'_>,
@@ -184,9 +187,9 @@ impl Client {
         let mut token: Option<String> = None;
         let mut is_complete = true;
         loop {
-            let had = u32::try_from(items.len()).unwrap_or(u32::MAX);
+            let fetched = u32::try_from(items.len()).unwrap_or(u32::MAX);
             let wanted = limit.map_or(PAGE_ITEMS, |limit| {
-                limit.saturating_sub(had).min(PAGE_ITEMS)
+                limit.saturating_sub(fetched).min(PAGE_ITEMS)
             });
             let page = call
                 .clone()
@@ -206,7 +209,7 @@ impl Client {
             let next = answer.get("continue").and_then(Value::as_str);
             let is_enough = limit.is_some_and(|limit| items.len() >= limit as usize);
             match next {
-                // a page may be empty that looked at as much as it may
+                // A page can be empty if the node reached its scan limit.
                 Some(next) if !is_enough && (!is_empty || token.as_deref() != Some(next)) => {
                     token = Some(next.to_owned());
                 }
@@ -222,25 +225,32 @@ impl Client {
     }
 
     async fn attempt(&self, call: &Call<'_>, path: &[&str], key: Option<&str>) -> Attempt {
-        let ended = async {
+        let result = async {
             let response = self.send(call, path, key).await?;
             let retry_after = retry_after(response.headers());
             let (status, url) = (response.status(), response.url().to_string());
             let media = response.headers().get(header::CONTENT_TYPE);
             let is_json = media.is_some_and(|media| media.as_bytes().ends_with(b"json"));
             let body = self.read(response, key.is_some()).await?;
-            Ok((retry_after, self.understand(status, url, is_json, &body)))
+            Ok((
+                retry_after,
+                self.parse_response(status, url, is_json, &body),
+            ))
         };
-        match ended.await {
-            Ok((retry_after, ended)) => Attempt { ended, retry_after },
+        match result.await {
+            Ok((retry_after, result)) => Attempt {
+                result,
+                retry_after,
+            },
             Err(error) => Attempt {
-                ended: Err(error),
+                result: Err(error),
                 retry_after: None,
             },
         }
     }
 
-    /// Reads an answer that is not JSON, piece by piece however long it is; a piece may take as long as a call.
+    /// Streams a response body of any size to `each`. Every chunk must arrive within
+    /// [`CALL_TIMEOUT`].
     pub(super) async fn download(
         &self,
         call: Call<'_>,
@@ -248,20 +258,20 @@ impl Client {
     ) -> Result<(), ClientError> {
         let path = [&["api", "v1"], call.path.as_slice()].concat();
         let request = self.request(&call, &path, None).timeout(DOWNLOAD_TIMEOUT);
-        let mut response = self.sent(request, false).await?;
+        let mut response = self.execute(request, false).await?;
         let (status, url) = (response.status(), response.url().to_string());
         if !status.is_success() {
             let media = response.headers().get(header::CONTENT_TYPE);
             let is_json = media.is_some_and(|media| media.as_bytes().ends_with(b"json"));
             let body = self.read(response, false).await?;
-            self.understand(status, url, is_json, &body)?;
+            self.parse_response(status, url, is_json, &body)?;
             return Ok(());
         }
         loop {
             let Ok(chunk) = tokio::time::timeout(CALL_TIMEOUT, response.chunk()).await else {
                 return Err(ClientError::Lost {
                     url: self.base().to_owned(),
-                    reason: format!("nothing came for {} s", CALL_TIMEOUT.as_secs()),
+                    reason: format!("no data received for {} s", CALL_TIMEOUT.as_secs()),
                     is_change: false,
                 });
             };
@@ -278,7 +288,7 @@ impl Client {
         path: &[&str],
         key: Option<&str>,
     ) -> Result<reqwest::Response, ClientError> {
-        self.sent(self.request(call, path, key), key.is_some())
+        self.execute(self.request(call, path, key), key.is_some())
             .await
     }
 
@@ -304,7 +314,7 @@ impl Client {
         }
     }
 
-    async fn sent(
+    async fn execute(
         &self,
         request: reqwest::RequestBuilder,
         is_change: bool,
@@ -318,7 +328,7 @@ impl Client {
         })
     }
 
-    /// Reads an answer whole, within its limit.
+    /// Reads a response body of at most [`RESPONSE_BYTES_MAX`] bytes.
     async fn read(
         &self,
         mut response: reqwest::Response,
@@ -330,11 +340,11 @@ impl Client {
             .await
             .map_err(|error| self.lost(&error, is_change))?
         {
-            if body.len() + chunk.len() > ANSWER_BYTES_MAX {
+            if body.len() + chunk.len() > RESPONSE_BYTES_MAX {
                 return Err(ClientError::Foreign {
                     url: response.url().to_string(),
                     status: response.status().as_u16(),
-                    reason: format!("it has more than {ANSWER_BYTES_MAX} bytes"),
+                    reason: format!("it has more than {RESPONSE_BYTES_MAX} bytes"),
                 });
             }
             body.extend_from_slice(&chunk);
@@ -342,14 +352,14 @@ impl Client {
         Ok(body.freeze())
     }
 
-    fn understand(
+    fn parse_response(
         &self,
         status: StatusCode,
         url: String,
         is_json: bool,
         body: &[u8],
     ) -> Result<Answer, ClientError> {
-        let foreign = |reason: &str| ClientError::Foreign {
+        let unexpected = |reason: &str| ClientError::Foreign {
             url: url.clone(),
             status: status.as_u16(),
             reason: reason.to_owned(),
@@ -359,16 +369,16 @@ impl Client {
                 let body = Value::Null;
                 return Ok(Answer { status, body });
             }
-            let body = serde_json::from_slice(body).map_err(|_| foreign("it is not JSON"))?;
+            let body = serde_json::from_slice(body).map_err(|_| unexpected("it is not JSON"))?;
             return Ok(Answer { status, body });
         }
         if !is_json {
-            return Err(foreign("it is not a problem in JSON"));
+            return Err(unexpected("it is not a JSON problem document"));
         }
-        let mut problem: Problem =
-            serde_json::from_slice(body).map_err(|_| foreign("it is not a problem in JSON"))?;
+        let mut problem: Problem = serde_json::from_slice(body)
+            .map_err(|_| unexpected("it is not a JSON problem document"))?;
         if problem.code.is_empty() {
-            return Err(foreign("it is a problem without a code"));
+            return Err(unexpected("it has no error code"));
         }
         match &self.reach.token {
             Token::Missing { looked } if problem.code == "unauthenticated" => {
@@ -397,7 +407,7 @@ impl Client {
         let reason = if error.is_timeout() {
             format!("it took longer than {} s", CALL_TIMEOUT.as_secs())
         } else {
-            innermost(error)
+            root_cause(error)
         };
         ClientError::Lost {
             url: self.base().to_owned(),
@@ -407,8 +417,8 @@ impl Client {
     }
 }
 
-/// The reason of a failed connection; what libraries say where one side speaks TLS and the other does not is put in words.
-fn other_protocol(url: &str, reason: &str) -> String {
+/// Replaces the TLS library's error with a clear message if the server speaks plain HTTP.
+fn explain_missing_tls(url: &str, reason: &str) -> String {
     let is_plain = url.starts_with("https:") && reason.contains("InvalidContentType");
     if is_plain {
         return "there is no TLS at this address: use http:// instead of https://".to_owned();
@@ -421,7 +431,7 @@ fn unreachable(url: &Url, error: &reqwest::Error) -> ClientError {
     let reason = if error.is_timeout() {
         format!("no connection within {} s", CONNECT_TIMEOUT.as_secs())
     } else {
-        other_protocol(&url, &innermost(error))
+        explain_missing_tls(&url, &root_cause(error))
     };
     match untrusted(error) {
         Some(reason) => ClientError::Untrusted { url, reason },
@@ -429,7 +439,7 @@ fn unreachable(url: &Url, error: &reqwest::Error) -> ClientError {
     }
 }
 
-/// Why the certificate of the other side, which was reached, is not accepted.
+/// Returns why the server's certificate was rejected, if that caused the error.
 fn untrusted(error: &reqwest::Error) -> Option<String> {
     let mut cause: Option<&dyn std::error::Error> = Some(error);
     while let Some(error) = cause {
@@ -440,7 +450,7 @@ fn untrusted(error: &reqwest::Error) -> Option<String> {
                 tls.to_string()
             });
         }
-        // an error of input and output hands out what is below the error that it carries
+        // `io::Error::source` skips the wrapped error, so use `get_ref`.
         let carried = error.downcast_ref().and_then(std::io::Error::get_ref);
         cause = match carried {
             Some(carried) => Some(carried),
@@ -450,8 +460,8 @@ fn untrusted(error: &reqwest::Error) -> Option<String> {
     None
 }
 
-/// The last cause: those above it only say that sending did not work.
-fn innermost(error: &reqwest::Error) -> String {
+/// Returns the root cause. The outer errors only say that the request failed.
+fn root_cause(error: &reqwest::Error) -> String {
     let mut cause: &dyn std::error::Error = error;
     while let Some(source) = cause.source() {
         cause = source;
@@ -459,7 +469,7 @@ fn innermost(error: &reqwest::Error) -> String {
     cause.to_string()
 }
 
-/// Whole seconds, as nodes send it.
+/// Parses `Retry-After` as seconds, the only form that nodes send.
 fn retry_after(headers: &HeaderMap) -> Option<Duration> {
     let text = headers.get(header::RETRY_AFTER)?.to_str().ok()?;
     text.trim().parse().ok().map(Duration::from_secs)

@@ -1,4 +1,4 @@
-//! Instructions to agents: makes a dispatch and follows it until every delivery has an end.
+//! Instructions to agents: creates a dispatch and waits until all its deliveries have finished.
 
 use std::time::Duration;
 
@@ -21,27 +21,27 @@ use super::times::seconds;
 use crate::cli::CliError;
 use crate::clock::SystemClock;
 
-/// `expires_in_seconds` when it is not named; REST says the same.
+/// The REST API's default for `expires_in_seconds`.
 const EXPIRES_DEFAULT_S: u64 = 3600;
 /// The longest expiry.
 const EXPIRES_MAX_S: u64 = 604_800;
-/// How long a delivery that was sent just before its expiry may take until its outcome is known (120 s for a
-/// restart), and some seconds for the rest.
+/// Extra time to wait for a delivery sent just before it expires: 120 s for a restart, plus a
+/// margin.
 const OUTCOME_S: u64 = 150;
-/// Between two looks at a dispatch: quick while it may be over at once.
-const LOOK_FIRST: Duration = Duration::from_millis(200);
-const LOOK_LATER: Duration = Duration::from_secs(2);
-/// Looks in a row that may fail, while a node restarts, before following ends.
+/// The polling interval starts short, because a dispatch may finish immediately.
+const POLL_INTERVAL_MIN: Duration = Duration::from_millis(200);
+const POLL_INTERVAL_MAX: Duration = Duration::from_secs(2);
+/// Consecutive polling failures that are tolerated, for example while a node restarts.
 const FAILURES_MAX: u32 = 30;
 
-/// Whom an instruction is for, and how long to wait.
+/// The target and time limits of an instruction.
 #[derive(Debug, Args)]
 pub struct InstructArgs {
     #[command(flatten)]
     target: TargetArgs,
     #[command(flatten)]
     bulk: BulkArgs,
-    /// Give up what could not be sent within this time, such as 10m; at most 7d [default: 1h]
+    /// Expire deliveries not sent within this time, such as 10m; at most 7d [default: 1h]
     #[arg(long, value_name = "DURATION", value_parser = expiry)]
     expires_in: Option<u64>,
     /// Do not wait for the result
@@ -53,7 +53,7 @@ pub struct InstructArgs {
 #[derive(Debug, Args)]
 #[group(required = true, multiple = false)]
 struct TargetArgs {
-    /// Agent: its name, its uid or the beginning of it
+    /// Agent name, uid or uid prefix
     #[arg(value_name = "AGENT", value_parser = agent_name)]
     agent: Option<AgentName>,
     /// All agents whose labels match, such as `env=prod`
@@ -61,7 +61,7 @@ struct TargetArgs {
     selector: Option<String>,
 }
 
-/// Reads how long a dispatch may wait; REST has the same bound.
+/// Parses `--expires-in`, with the same limit as the REST API.
 fn expiry(text: &str) -> Result<u64, String> {
     let seconds = seconds(text)?;
     let is_fine = seconds <= EXPIRES_MAX_S;
@@ -70,14 +70,14 @@ fn expiry(text: &str) -> Result<u64, String> {
         .ok_or_else(|| "at most 7d".to_owned())
 }
 
-/// What agents are told to do.
+/// An instruction to agents.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Action {
     /// Restart.
     Restart,
-    /// Take the offered configuration once more.
+    /// Offer the desired configuration again.
     PushConfig,
-    /// Take a message that only the agent understands.
+    /// Send a custom message.
     Message {
         capability: String,
         message_type: String,
@@ -86,8 +86,8 @@ pub(super) enum Action {
 }
 
 impl Action {
-    /// What happens to the agents.
-    fn doing(&self) -> &'static str {
+    /// Describes the effect on the agents, for prompts and dry runs.
+    fn effect(&self) -> &'static str {
         match self {
             Self::Restart => "would be restarted",
             Self::PushConfig => "would be offered their configuration again",
@@ -112,13 +112,13 @@ impl Action {
     }
 }
 
-/// Gives an instruction and, unless told otherwise, waits for its outcome.
+/// Creates a dispatch and waits for its outcome, unless `--no-wait` is given.
 pub(super) async fn run(
     session: &Session,
     action: Action,
     args: InstructArgs,
 ) -> Result<(), CliError> {
-    let doing = action.doing();
+    let effect = action.effect();
     let target = target(session, &args.target).await?;
     let mut form = json!({"action": action.form(), "target": target});
     if let Some(seconds) = args.expires_in {
@@ -132,40 +132,40 @@ pub(super) async fn run(
         let call = Call::new(Method::POST, &["dispatches"])
             .with("dry_run", Some(true))
             .body(Body::Json(form.clone()));
-        let mut trial = session.client.call(call).await?.body;
+        let mut dry_run = session.client.call(call).await?.body;
         if args.bulk.dry_run {
-            trial["doing"] = json!(doing);
-            return session.show(&trial, TRIED);
+            dry_run["effect"] = json!(effect);
+            return session.show(&dry_run, TRIED);
         }
-        let eligible = number(&trial, "/eligible");
-        let options = format!("--max-affected {eligible} or --yes; --dry-run does nothing");
-        bulk::confirm(session, eligible, doing, &options)?;
-        // agents that came since they were counted were not agreed to
+        let eligible = number(&dry_run, "/eligible");
+        let options = format!("--max-affected {eligible} or --yes; --dry-run shows a preview");
+        bulk::confirm(session, eligible, effect, &options)?;
+        // The confirmation does not cover agents that appeared after the dry run.
         form["max_affected"] = json!(eligible.max(bulk::UNASKED_MAX));
     }
     let call = Call::new(Method::POST, &["dispatches"]).body(Body::Json(form));
     let mut interrupt = signal(SignalKind::interrupt()).map_err(CliError::Runtime)?;
     let interrupted = |text: String| CliError::from(ClientError::Interrupted(text));
-    let made = tokio::select! {
-        made = session.client.call(call) => made?.body,
+    let created = tokio::select! {
+        created = session.client.call(call) => created?.body,
         _ = interrupt.recv() => {
-            let text = "; the dispatch may have been made: `ampora dispatch list`";
+            let text = "; the dispatch may have been created: `ampora dispatch list`";
             return Err(interrupted(text.to_owned()));
         }
     };
     if args.no_wait {
-        return session.show(&made, dispatch::SHOWN);
+        return session.show(&created, dispatch::SHOWN);
     }
-    let id = cell(&made, "/id");
+    let id = cell(&created, "/id");
     let seconds = args.expires_in.unwrap_or(EXPIRES_DEFAULT_S) + OUTCOME_S;
     let done = tokio::select! {
-        done = follow(session, &id, made, Duration::from_secs(seconds)) => done?,
+        done = follow(session, &id, created, Duration::from_secs(seconds)) => done?,
         _ = interrupt.recv() => {
-            return Err(interrupted(format!("; dispatch {id} goes on: `ampora dispatch show {id}`")));
+            return Err(interrupted(format!("; dispatch {id} continues: `ampora dispatch show {id}`")));
         }
     };
     session.show(&done, dispatch::SHOWN)?;
-    judge(&id, &done).map_err(CliError::from)
+    ensure_succeeded(&id, &done).map_err(CliError::from)
 }
 
 async fn target(session: &Session, args: &TargetArgs) -> Result<Value, ClientError> {
@@ -176,14 +176,17 @@ async fn target(session: &Session, args: &TargetArgs) -> Result<Value, ClientErr
 }
 
 const TRIED: View = View {
-    text: |trial, _| tried_text(trial),
-    names: |trial| vec![cell(trial, "/eligible")],
+    text: |dry_run, _| tried_text(dry_run),
+    names: |dry_run| vec![cell(dry_run, "/eligible")],
 };
 
-fn tried_text(trial: &Value) -> String {
-    let eligible = counted(number(trial, "/eligible"), "agent", "agents");
-    let mut text = format!("nothing was done: {eligible} {}\n", cell(trial, "/doing"));
-    for skipped in items(trial, "skipped") {
+fn tried_text(dry_run: &Value) -> String {
+    let eligible = counted(number(dry_run, "/eligible"), "agent", "agents");
+    let mut text = format!(
+        "nothing was done: {eligible} {}\n",
+        cell(dry_run, "/effect")
+    );
+    for skipped in items(dry_run, "skipped") {
         text.push_str(&format!(
             "{} cannot do it: the capability is missing\n",
             counted(number(skipped, "/count"), "other agent", "other agents")
@@ -192,25 +195,25 @@ fn tried_text(trial: &Value) -> String {
     text
 }
 
-/// Looks at a dispatch until it is done, and returns it whole.
+/// Polls a dispatch until it is done, and returns it with all its deliveries.
 async fn follow(
     session: &Session,
     id: &str,
-    made: Value,
+    created: Value,
     within: Duration,
 ) -> Result<Value, ClientError> {
     let started = SystemClock.micros();
     let progress = Progress::new(&session.output);
-    let (mut latest, mut failures, mut wait) = (made, 0, LOOK_FIRST);
+    let (mut latest, mut failures, mut wait) = (created, 0, POLL_INTERVAL_MIN);
     while !dispatch::is_done(&latest) {
         if SystemClock.elapsed(started) > within {
             return Err(ClientError::Undelivered(format!(
-                "dispatch {id} is still not done after its expiry: look at it with `ampora dispatch show {id}`"
+                "dispatch {id} is still not done after its expiry: see `ampora dispatch show {id}`"
             )));
         }
-        progress.say(&waiting(id, &latest));
+        progress.say(&progress_text(id, &latest));
         tokio::time::sleep(wait).await;
-        wait = (wait * 2).min(LOOK_LATER);
+        wait = (wait * 2).min(POLL_INTERVAL_MAX);
         let call = Call::get(&["dispatches", id]).with("limit", Some(1));
         match session.client.get(call).await {
             Ok(answer) => (latest, failures) = (answer, 0),
@@ -222,7 +225,7 @@ async fn follow(
     session.client.pages(call, "deliveries", None).await
 }
 
-fn waiting(id: &str, dispatch: &Value) -> String {
+fn progress_text(id: &str, dispatch: &Value) -> String {
     let counts = Counts::of(dispatch);
     format!(
         "dispatch {id}: {} of {} done, {} queued, {} sent",
@@ -233,8 +236,8 @@ fn waiting(id: &str, dispatch: &Value) -> String {
     )
 }
 
-/// Success is that every delivery succeeded; nobody to deliver to is no failure.
-fn judge(id: &str, dispatch: &Value) -> Result<(), ClientError> {
+/// Fails unless every delivery succeeded. A dispatch without deliveries succeeds.
+fn ensure_succeeded(id: &str, dispatch: &Value) -> Result<(), ClientError> {
     let counts = Counts::of(dispatch);
     let missed = counts.all() - counts.succeeded;
     if missed == 0 {
@@ -253,24 +256,24 @@ mod tests {
     use super::*;
 
     #[derive(Parser)]
-    struct Typed {
+    struct TestCli {
         #[command(flatten)]
         args: InstructArgs,
     }
 
-    fn typed(words: &[&str]) -> Result<InstructArgs, clap::Error> {
-        Typed::try_parse_from([&["restart"], words].concat()).map(|typed| typed.args)
+    fn parse(words: &[&str]) -> Result<InstructArgs, clap::Error> {
+        TestCli::try_parse_from([&["restart"], words].concat()).map(|parse| parse.args)
     }
 
     const UID: &str = "01890a5d-ac96-774b-bcce-b302099a8057";
 
     #[test]
     fn target_is_one_agent_or_a_selector() {
-        let agent = typed(&[UID]).unwrap().target;
+        let agent = parse(&[UID]).unwrap().target;
         assert!(matches!(agent.agent, Some(AgentName::Uid(_))) && agent.selector.is_none());
-        let named = typed(&["web-1"]).unwrap().target;
+        let named = parse(&["web-1"]).unwrap().target;
         assert_eq!(named.agent, Some(AgentName::Text("web-1".to_owned())));
-        let selected = typed(&["--selector", "env=prod", "--expires-in", "7d"]).unwrap();
+        let selected = parse(&["--selector", "env=prod", "--expires-in", "7d"]).unwrap();
         assert_eq!(selected.expires_in, Some(EXPIRES_MAX_S));
         assert!(selected.target.agent.is_none() && selected.bulk.has_to_count());
         for bad in [
@@ -280,17 +283,17 @@ mod tests {
             &[UID, "--expires-in", "0"],
             &[UID, "--expires-in", "604801"],
         ] {
-            let error = typed(bad).err().map(|error| error.exit_code());
+            let error = parse(bad).err().map(|error| error.exit_code());
             assert_eq!(error, Some(2), "{bad:?}");
         }
     }
 
     #[test]
-    fn a_trial_says_who_would_be_reached_and_who_cannot() {
-        let trial = json!({"eligible": 12, "doing": "would be restarted",
+    fn dry_run_counts_eligible_and_skipped_agents() {
+        let dry_run = json!({"eligible": 12, "effect": "would be restarted",
             "skipped": [{"count": 1, "reason": "lacks_capability"}]});
         assert_eq!(
-            tried_text(&trial),
+            tried_text(&dry_run),
             "nothing was done: 12 agents would be restarted\n\
              1 other agent cannot do it: the capability is missing\n"
         );
@@ -299,21 +302,21 @@ mod tests {
     #[test]
     fn every_delivery_must_succeed_and_none_is_fine() {
         let of = |succeeded, failed| json!({"counts": {"succeeded": succeeded, "failed": failed}});
-        assert!(judge("7", &of(2, 0)).is_ok());
-        assert!(judge("7", &of(0, 0)).is_ok());
-        let error = judge("7", &of(2, 1)).unwrap_err();
+        assert!(ensure_succeeded("7", &of(2, 0)).is_ok());
+        assert!(ensure_succeeded("7", &of(0, 0)).is_ok());
+        let error = ensure_succeeded("7", &of(2, 1)).unwrap_err();
         assert_eq!(
             error.to_string(),
             "dispatch 7: 1 of 3 deliveries did not succeed"
         );
-        let error = judge("7", &of(0, 1)).unwrap_err();
+        let error = ensure_succeeded("7", &of(0, 1)).unwrap_err();
         assert_eq!(
             error.to_string(),
             "dispatch 7: 1 of 1 delivery did not succeed"
         );
         for other in ["expired", "cancelled"] {
             assert!(
-                judge("7", &json!({"counts": {other: 1}})).is_err(),
+                ensure_succeeded("7", &json!({"counts": {other: 1}})).is_err(),
                 "{other}"
             );
         }

@@ -1,6 +1,7 @@
-//! Commands that talk to a running node: one file for each noun, over one way to ask and one way to answer.
+//! Commands that talk to a running node, with one module per resource. They share the HTTP client
+//! and the output formats.
 //!
-//! What a command shows is what REST answers; nothing here knows more of a fleet than that.
+//! All their information about the fleet comes from the REST API.
 
 use tokio::runtime::{Builder, Runtime};
 
@@ -43,7 +44,7 @@ pub use check::CollectorArgs;
 pub(super) use check::check_collector;
 pub use error::ClientError;
 
-/// What every command has.
+/// The HTTP client and output settings of a command.
 #[derive(Debug)]
 struct Session {
     client: Client,
@@ -51,12 +52,12 @@ struct Session {
 }
 
 impl Session {
-    /// Shows an answer.
+    /// Prints a response.
     fn show(&self, answer: &Value, view: View) -> Result<(), CliError> {
         self.output.show(answer, view, SystemClock.wall_ms())
     }
 
-    /// Shows a list, and says when it is not the whole list.
+    /// Prints a list, with a note if it is truncated.
     fn show_list(&self, answer: &Value, view: View) -> Result<(), CliError> {
         self.show(answer, view)?;
         if self.output.is_for_people() && answer.get("continue").is_some_and(Value::is_string) {
@@ -66,10 +67,10 @@ impl Session {
     }
 }
 
-/// Does a command for a running node.
+/// Runs a client command.
 ///
 /// # Errors
-/// When it could not be done.
+/// Fails if the node cannot be reached or the command fails.
 pub(super) fn run(
     mut command: ClientCommand,
     before: ReachArgs,
@@ -78,20 +79,21 @@ pub(super) fn run(
     let reach = command.take_reach().or(before);
     let output = output(&reach, surroundings);
     if let ClientCommand::Backup(noun) = &command
-        && let Some(ended) = backup::run_offline(&noun.command, &reach.source, output, surroundings)
+        && let Some(result) =
+            backup::run_offline(&noun.command, &reach.source, output, surroundings)
     {
-        return ended;
+        return result;
     }
     let client = Client::new(connect::find(reach, surroundings)?)?;
     let session = Session { client, output };
     let runtime = runtime()?;
-    let ended = runtime.block_on(act(command, &session));
-    // A name that is being looked up holds a thread that nobody needs to wait for.
+    let result = runtime.block_on(execute(command, &session));
+    // Do not wait for a pending DNS lookup, which blocks a thread.
     runtime.shutdown_background();
-    ended
+    result
 }
 
-/// Where the answers of a command go.
+/// Derives the output settings from the options and the terminal.
 fn output(reach: &ReachArgs, surroundings: &Surroundings) -> Output {
     Output {
         format: reach.client.output.unwrap_or_default(),
@@ -106,7 +108,7 @@ fn runtime() -> Result<Runtime, CliError> {
     runtime.map_err(CliError::Runtime)
 }
 
-async fn act(command: ClientCommand, session: &Session) -> Result<(), CliError> {
+async fn execute(command: ClientCommand, session: &Session) -> Result<(), CliError> {
     match command {
         ClientCommand::Status(args) => status::run(session, args).await,
         ClientCommand::Agents(noun) => agents::run(session, noun.command).await,

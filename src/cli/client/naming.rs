@@ -1,4 +1,4 @@
-//! Agents and nodes as people name them: by name, by id, or by the beginning of a uid.
+//! Resolves names, ids and UID prefixes to agents, nodes and tokens.
 
 use serde_json::Value;
 use uuid::Uuid;
@@ -8,37 +8,35 @@ use super::error::ClientError;
 use super::http::Call;
 use super::text::{cell, items, number};
 
-/// A shorter text is not taken for the beginning of a uid: too many agents would have it.
+/// Minimum length of a UID prefix. A shorter one would match too many agents.
 const UID_CHARS_MIN: usize = 4;
 
-/// Agents that are looked at for the beginning of a uid. Every one has the text somewhere in its uid or name.
-const LOOKED_AT_MAX: u32 = 10_000;
+/// Maximum number of search results that are scanned for a UID prefix.
+const SCANNED_MAX: u32 = 10_000;
 
-/// Agents that are listed where a text names several.
+/// Maximum number of candidates listed for an ambiguous name.
 const LISTED_MAX: usize = 10;
 
-/// An agent as it was typed.
+/// An agent given on the command line.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum AgentName {
-    /// Its whole uid.
+    /// A full UID.
     Uid(Uuid),
-    /// Its name, or the beginning of its uid.
+    /// A name or a UID prefix.
     Text(String),
 }
 
-/// Reads an agent from the command line.
+/// Parses an `AGENT` argument.
 pub(super) fn agent_name(text: &str) -> Result<AgentName, String> {
     match Uuid::parse_str(text) {
         Ok(uid) => Ok(AgentName::Uid(uid)),
-        Err(_) if text.is_empty() => {
-            Err("expected a uid, the beginning of one, or a name".to_owned())
-        }
+        Err(_) if text.is_empty() => Err("expected a uid, a uid prefix or a name".to_owned()),
         Err(_) => Ok(AgentName::Text(text.to_owned())),
     }
 }
 
 impl AgentName {
-    /// The uid of the agent. A name or the beginning of a uid has to belong to one agent alone.
+    /// Resolves the agent's UID. A name or prefix must match exactly one agent.
     pub(super) async fn uid(&self, session: &Session) -> Result<String, ClientError> {
         let text = match self {
             Self::Uid(uid) => return Ok(uid.to_string()),
@@ -48,12 +46,12 @@ impl AgentName {
         let limit = u32::try_from(LISTED_MAX + 1).ok();
         let named = session.client.pages(by_name, "items", limit).await?;
         let mut found: Vec<Value> = items(&named, "items").to_vec();
-        if found.is_empty() && is_uid_start(text) {
+        if found.is_empty() && is_uid_prefix(text) {
             let start = text.to_ascii_lowercase();
             let by_text = Call::get(&["agents"]).with("q", Some(&start));
             let listed = session
                 .client
-                .pages(by_text, "items", Some(LOOKED_AT_MAX))
+                .pages(by_text, "items", Some(SCANNED_MAX))
                 .await?;
             let listed = items(&listed, "items").iter();
             found = listed
@@ -61,12 +59,12 @@ impl AgentName {
                 .cloned()
                 .collect();
         }
-        only(text, &found)
+        single_uid(text, &found)
     }
 }
 
-/// The uid of the only agent that was found.
-fn only(text: &str, found: &[Value]) -> Result<String, ClientError> {
+/// Returns the UID of the only match, or an error if there are none or several.
+fn single_uid(text: &str, found: &[Value]) -> Result<String, ClientError> {
     match found {
         [agent] => Ok(cell(agent, "/instance_uid")),
         [] => Err(ClientError::Unnamed(format!(
@@ -98,14 +96,14 @@ fn name_selector(name: &str) -> String {
     format!("name=\"{quoted}\"")
 }
 
-fn is_uid_start(text: &str) -> bool {
+fn is_uid_prefix(text: &str) -> bool {
     text.len() >= UID_CHARS_MIN
         && text
             .bytes()
             .all(|byte| byte.is_ascii_hexdigit() || byte == b'-')
 }
 
-/// The item of a list that was named by its id, or by a name that no other item has; `None` when there is none.
+/// Finds an item by id, or else by name. Fails if the name is ambiguous.
 pub(super) fn find<'a>(
     what: &str,
     text: &str,
@@ -129,7 +127,7 @@ pub(super) fn find<'a>(
     }
 }
 
-/// The id of a node that was named by its id or name.
+/// Resolves a node's id or name to its id.
 pub(super) async fn node_id(session: &Session, text: &str) -> Result<u64, ClientError> {
     if let Ok(id) = text.parse() {
         return Ok(id);
@@ -155,17 +153,17 @@ mod tests {
         assert_eq!(agent_name(uid), Ok(AgentName::Uid(uid.parse().unwrap())));
         assert_eq!(agent_name("vm"), Ok(AgentName::Text("vm".to_owned())));
         assert!(agent_name("").is_err());
-        assert!(is_uid_start("0189-") && !is_uid_start("018") && !is_uid_start("web1"));
+        assert!(is_uid_prefix("0189-") && !is_uid_prefix("018") && !is_uid_prefix("web1"));
         assert_eq!(name_selector(r#"a"\b"#), r#"name="a\"\\b""#);
     }
 
     #[test]
-    fn several_agents_are_listed_and_none_is_told_where_to_look() {
+    fn ambiguous_and_unknown_names_get_hints() {
         let agent = |uid: &str| json!({"instance_uid": uid, "name": "vm", "state": "stale"});
-        assert_eq!(only("vm", &[agent("u1")]).unwrap(), "u1");
-        let error = only("vm", &[agent("u1"), agent("u2")]).unwrap_err();
+        assert_eq!(single_uid("vm", &[agent("u1")]).unwrap(), "u1");
+        let error = single_uid("vm", &[agent("u1"), agent("u2")]).unwrap_err();
         assert!(error.to_string().contains("\n  u2  vm  stale\n"), "{error}");
-        let error = only("vm", &[]).unwrap_err();
+        let error = single_uid("vm", &[]).unwrap_err();
         assert!(error.to_string().contains("agents list -q vm"), "{error}");
     }
 

@@ -1,4 +1,4 @@
-//! An answer on standard output, in the format that was asked for.
+//! Prints responses in the requested output format.
 
 use std::io::Write;
 
@@ -8,16 +8,16 @@ use super::error::ClientError;
 use super::text::{Look, plain_json, plain_lines};
 use crate::cli::{CliError, args::Format, print};
 
-/// How the answers of one command are shown where they are not shown as they are.
+/// The renderers of one command, for the formats other than JSON and YAML.
 #[derive(Clone, Copy)]
 pub(super) struct View {
-    /// For people.
+    /// Renders `-o table` and `-o wide`.
     pub(super) text: fn(&Value, &Look) -> String,
-    /// Names alone.
+    /// Renders `-o name`.
     pub(super) names: fn(&Value) -> Vec<String>,
 }
 
-/// Where answers go.
+/// The output format and the capabilities of the terminal.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Output {
     pub(super) format: Format,
@@ -25,12 +25,12 @@ pub(super) struct Output {
     pub(super) is_terminal: bool,
     /// Whether standard error is a terminal, where progress can be shown.
     pub(super) shows_progress: bool,
-    /// Whether a question can be shown and answered.
+    /// Whether the user can be asked for confirmation.
     pub(super) can_ask: bool,
 }
 
 impl Output {
-    /// An answer as text.
+    /// Renders a response.
     pub(super) fn render(
         &self,
         answer: &Value,
@@ -47,7 +47,7 @@ impl Output {
                 if plain_lines(&text) == text {
                     text
                 } else {
-                    // JSON is YAML, and escapes what would steer a terminal
+                    // Fall back to JSON, which is valid YAML and escapes control characters.
                     format!("{}\n", plain_json(answer))
                 }
             }
@@ -58,17 +58,17 @@ impl Output {
         })
     }
 
-    /// Shows an answer.
+    /// Prints a response.
     pub(super) fn show(&self, answer: &Value, view: View, now_ms: u64) -> Result<(), CliError> {
         print(&self.render(answer, view, now_ms)?)
     }
 
-    /// Whether this is for people to read.
+    /// Returns whether the format is `table` or `wide`.
     pub(super) fn is_for_people(&self) -> bool {
         matches!(self.format, Format::Table | Format::Wide)
     }
 
-    /// How text is laid out.
+    /// Returns the options for rendering text.
     pub(super) fn look(&self, now_ms: u64) -> Look {
         Look {
             is_wide: self.format == Format::Wide,
@@ -77,25 +77,25 @@ impl Output {
     }
 }
 
-/// Says something beside the answer, on standard error. Who closed it does not want to read it.
+/// Prints a note to standard error, ignoring write errors.
 pub(super) fn note(text: &str) {
     drop(writeln!(std::io::stderr().lock(), "{text}"));
 }
 
-/// One line on a terminal that is written over by the next; nothing elsewhere.
+/// A progress line that is updated in place. It is only shown on a terminal.
 pub(super) struct Progress {
     is_shown: bool,
 }
 
 impl Progress {
-    /// Progress of something that is about to be waited for.
+    /// Creates an empty progress line.
     pub(super) fn new(output: &Output) -> Self {
         Self {
             is_shown: output.shows_progress,
         }
     }
 
-    /// Says how far it is.
+    /// Replaces the text of the line.
     pub(super) fn say(&self, text: &str) {
         self.write(&format!("\r\u{1b}[K{text}"));
     }
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn each_format_shows_its_own() {
+    fn each_format_uses_its_renderer() {
         let answer = json!({"a": 1});
         assert_eq!(rendered(Format::Table, &answer), "table\n");
         assert_eq!(rendered(Format::Wide, &answer), "wide\n");

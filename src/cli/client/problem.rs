@@ -1,4 +1,4 @@
-//! A refusal of the node (`application/problem+json`) as a person reads it: what, where in the request, what to do.
+//! Formats a node's error response (`application/problem+json`) with locations and a hint.
 
 use std::fmt;
 
@@ -6,7 +6,7 @@ use serde::Deserialize;
 
 use super::text::plain;
 
-/// What the node said. Fields that it left out are empty.
+/// An error response. Missing fields have their default values.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub struct Problem {
@@ -17,16 +17,16 @@ pub struct Problem {
     pub(super) retryable: bool,
     pub(super) may_have_taken_effect: String,
     pub(super) request_id: String,
-    pub(super) errors: Vec<Place>,
-    /// Where the token came from, for those that are about it.
+    pub(super) errors: Vec<FieldError>,
+    /// The source of the token, for hints about authentication errors.
     #[serde(skip)]
     pub(super) token_from: Option<String>,
 }
 
-/// One place of a request and what is wrong there.
+/// An error at one location in the request.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
-pub(super) struct Place {
+pub(super) struct FieldError {
     pointer: Option<String>,
     line: Option<u64>,
     column: Option<u64>,
@@ -34,14 +34,14 @@ pub(super) struct Place {
 }
 
 impl Problem {
-    /// Whether the same request may be sent again by itself. One that may have taken effect carries a key, so that
-    /// the node answers the first outcome and does not act twice.
+    /// Returns whether the request may be retried automatically. If its outcome is unknown, the
+    /// idempotency key prevents it from taking effect twice.
     pub(super) fn may_repeat(&self) -> bool {
         self.retryable && self.may_have_taken_effect != "yes"
     }
 
-    /// Whether the detail is a sentence that says again what the title says.
-    fn says_all_in_detail(&self) -> bool {
+    /// Returns whether the detail makes the title redundant.
+    fn is_title_redundant(&self) -> bool {
         self.code.ends_with("_not_found")
             || [
                 "agent_connected",
@@ -72,7 +72,7 @@ impl Problem {
             "agent_not_found" => "`ampora agents list` shows all agents",
             "configuration_not_found" => "`ampora configs list` shows all configurations",
             "version_not_found" => "`ampora configs versions NAME` shows all versions",
-            "components_missing" => "if that is meant, say --allow-missing",
+            "components_missing" => "use --allow-missing to assign it anyway",
             "configuration_in_use" => {
                 "assign something else first: `ampora groups put GROUP --config NAME`"
             }
@@ -82,21 +82,21 @@ impl Problem {
             "token_not_found" => {
                 "`ampora tokens list` and `ampora enrollment list` show all tokens"
             }
-            "last_admin_token" => "`ampora tokens create NAME --role admin` makes another one",
-            "empty_configuration" => {
-                "if collectors are to run without pipelines, say --allow-empty"
-            }
+            "last_admin_token" => "`ampora tokens create NAME --role admin` creates another one",
+            "empty_configuration" => "use --allow-empty to run collectors without pipelines",
             "invalid_selector" => {
-                "a selector is like 'env in (prod,staging), !legacy', or '*' for every agent"
+                "a selector looks like 'env in (prod,staging), !legacy', or '*' for every agent"
             }
-            "too_many_affected" => "--dry-run shows who would change; --max-affected allows more",
+            "too_many_affected" => {
+                "--dry-run shows which agents would change; --max-affected allows more"
+            }
             "lacks_capability" => "`ampora agents show AGENT` lists the capabilities of the agent",
             "not_leader" | "unavailable" | "overloaded" | "node_stopping" => {
                 "try again later; `ampora status` shows what is wrong"
             }
-            "internal" => "the log of the node has the cause under the request id",
+            "internal" => "search the node's log for the request id",
             _ if self.may_have_taken_effect == "unknown" || self.may_have_taken_effect == "yes" => {
-                "it may have taken effect: look before you repeat it"
+                "it may have taken effect: check before you retry"
             }
             _ if self.retryable => "try again later",
             _ => return None,
@@ -108,25 +108,25 @@ impl Problem {
 impl fmt::Display for Problem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let title = if self.title.is_empty() {
-            "the node refused"
+            "the node rejected the request"
         } else {
             &self.title
         };
         if self.detail.is_empty() {
             f.write_str(&plain(title))?;
-        } else if self.says_all_in_detail() {
+        } else if self.is_title_redundant() {
             f.write_str(&plain(&self.detail))?;
         } else {
             write!(f, "{}: {}", plain(title), plain(&self.detail))?;
         }
-        for place in &self.errors {
-            let where_it_is = place.to_string();
-            if where_it_is.is_empty() && place.detail == self.detail {
+        for error in &self.errors {
+            let location = error.to_string();
+            if location.is_empty() && error.detail == self.detail {
                 continue;
             }
-            write!(f, "\n  at {where_it_is}")?;
-            if place.detail != self.detail && !place.detail.is_empty() {
-                write!(f, ": {}", plain(&place.detail))?;
+            write!(f, "\n  at {location}")?;
+            if error.detail != self.detail && !error.detail.is_empty() {
+                write!(f, ": {}", plain(&error.detail))?;
             }
         }
         write!(f, "\ncode: {} (HTTP {}", plain(&self.code), self.status)?;
@@ -141,7 +141,7 @@ impl fmt::Display for Problem {
     }
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for FieldError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let parts = [
             self.pointer
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn places_code_and_hint_stand_below_what_happened() {
+    fn locations_code_and_hint_follow_the_message() {
         let text = problem(json!({
             "title": "the selector is not valid", "status": 422, "detail": "a value is missing",
             "code": "invalid_selector", "request_id": "r1",
@@ -182,12 +182,12 @@ mod tests {
              \u{20} at /query/selector, line 1, column 5\n\
              \u{20} at line 2: other\n\
              code: invalid_selector (HTTP 422, request r1)\n\
-             hint: a selector is like 'env in (prod,staging), !legacy', or '*' for every agent"
+             hint: a selector looks like 'env in (prod,staging), !legacy', or '*' for every agent"
         );
     }
 
     #[test]
-    fn what_the_detail_says_is_not_said_twice() {
+    fn redundant_title_is_omitted() {
         let text = problem(json!({
             "title": "there is no version to revert to", "detail": "group g has nothing to go back to",
             "code": "nothing_to_revert", "status": 409,
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_code_is_shown_with_what_its_fields_advise() {
+    fn unknown_code_gets_a_generic_hint() {
         let of = |retryable, effect| {
             problem(json!({
                 "title": "t", "code": "later", "status": 500,
@@ -215,7 +215,7 @@ mod tests {
         assert!(
             of(false, "unknown")
                 .to_string()
-                .ends_with("look before you repeat it")
+                .ends_with("check before you retry")
         );
         assert_eq!(of(false, "no").to_string(), "t\ncode: later (HTTP 500)");
         assert!(of(true, "no").may_repeat() && of(true, "unknown").may_repeat());
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn refused_token_is_named_by_its_place_never_by_its_text() {
+    fn rejected_token_is_identified_by_its_source() {
         let mut problem =
             problem(json!({"title": "a valid token is needed", "code": "unauthenticated"}));
         problem.token_from = Some("AMPORA_TOKEN".to_owned());
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn words_of_the_node_do_not_steer_the_terminal() {
+    fn control_characters_are_escaped() {
         let text = problem(json!({"title": "t", "detail": "\u{1b}[2J", "code": "c"})).to_string();
         assert!(!text.contains('\u{1b}'), "{text:?}");
     }

@@ -1,4 +1,4 @@
-//! `ampora rollouts`: changes of what groups run, from their start to their end.
+//! `ampora rollouts`: shows and controls rollouts.
 
 use clap::{Subcommand, ValueEnum};
 use http::Method;
@@ -12,18 +12,18 @@ use super::text::{Look, age, card, cell, found, items, number, table, version};
 use super::watch;
 use crate::cli::CliError;
 
-/// What can be done with rollouts.
+/// The subcommands of `ampora rollouts`.
 #[derive(Debug, Subcommand)]
 pub enum RolloutsCommand {
     /// List rollouts, newest first
     List(ListArgs),
-    /// Show how far a rollout has come, and what failed agents say
+    /// Show the progress of a rollout and the errors of failed agents
     Show(ShowArgs),
     /// Make no further offers; agents that were sent the version keep it
     Pause(IdArgs),
-    /// Let a paused rollout go on; failures count from zero
+    /// Resume a paused rollout and reset its failure count
     Resume(IdArgs),
-    /// Return every agent to the version before
+    /// Return every agent to the previous version
     Rollback(IdArgs),
 }
 
@@ -51,7 +51,7 @@ pub struct ShowArgs {
     watch: WatchArgs,
 }
 
-/// Which rollout is meant.
+/// The id of a rollout.
 #[derive(Debug, clap::Args)]
 pub struct IdArgs {
     /// Rollout
@@ -68,11 +68,11 @@ pub(crate) enum State {
     Soaking,
     /// An operator stopped further offers
     Paused,
-    /// Agents return to the version before
+    /// Agents are returning to the previous version
     RollingBack,
     /// The group runs the version
     Succeeded,
-    /// The group runs the version before
+    /// The group runs the previous version
     RolledBack,
     /// The group was deleted or unassigned
     Cancelled,
@@ -124,7 +124,7 @@ async fn steer(session: &Session, id: u64, to: &str) -> Result<(), CliError> {
     session.show(&answer, SHOWN)
 }
 
-/// The state as people read it.
+/// Formats the state.
 fn state(rollout: &Value) -> String {
     cell(rollout, "/state").replace('_', " ")
 }
@@ -137,7 +137,7 @@ fn confirmed(rollout: &Value) -> String {
     format!("{confirmed} of {agents}")
 }
 
-/// Agents that failed, whether they said so or stayed unhealthy.
+/// Counts the agents that reported a failure or stayed unhealthy.
 fn failed(rollout: &Value) -> u64 {
     number(rollout, "/counts/failed") + number(rollout, "/counts/unhealthy")
 }
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rollout_is_shown_with_what_failed_agents_say() {
+    fn details_include_the_errors_of_failed_agents() {
         assert_eq!(
             shown_text(&rollout(), &LOOK),
             "rollout    42\n\

@@ -1,4 +1,4 @@
-//! `ampora status`: one screen about a node, whether it can serve and what it serves.
+//! `ampora status`: an overview of a node's readiness, its cluster and the agents.
 
 use serde_json::{Value, json};
 
@@ -32,8 +32,8 @@ pub(super) async fn run(session: &Session, args: StatusArgs) -> Result<(), CliEr
     }
 }
 
-/// What `/health/ready` and `GET /cluster` answer, and whether the node is ready. Readiness needs no token, so that
-/// without one there is half an answer and what is missing.
+/// Fetches `/health/ready` and `/cluster`, and returns them with the node's readiness. Without a
+/// valid token, the result has an error in place of the cluster.
 async fn ask(session: &Session) -> Result<(Value, bool), ClientError> {
     let client = &session.client;
     let ready = client.probe(&["health", "ready"]).await?;
@@ -61,7 +61,7 @@ fn text(answer: &Value, _: &Look) -> String {
         Some(_) => lines.push(("status", health(answer))),
         None => lines.push((
             "status",
-            "not told here: `metrics.listen` moves health to its own address".to_owned(),
+            "unknown: `metrics.listen` moves health to its own address".to_owned(),
         )),
     }
     if let Some(error) = answer.pointer("/cluster_error").and_then(Value::as_str) {
@@ -96,7 +96,7 @@ fn text(answer: &Value, _: &Look) -> String {
     card(&lines)
 }
 
-/// How many agents there are, and in which states.
+/// Formats the number of agents in total and by state.
 fn agents(cluster: &Value) -> String {
     let all = counted(number(cluster, "/agents"), "agent", "agents");
     let states = ["healthy", "unhealthy", "unknown", "stale", "disconnected"];
@@ -117,11 +117,11 @@ fn agents(cluster: &Value) -> String {
     }
 }
 
-/// What somebody should look at, a line each.
+/// Returns one line for each problem that needs an operator's attention.
 fn attention(cluster: &Value) -> Vec<String> {
     let mut lines = Vec::new();
-    let away = items(cluster, "nodes").iter();
-    for node in away
+    let nodes = items(cluster, "nodes").iter();
+    for node in nodes
         .filter(|node| !cluster::is_live(node))
         .take(NODES_NAMED_MAX)
     {
@@ -150,10 +150,10 @@ fn attention(cluster: &Value) -> Vec<String> {
     lines
 }
 
-/// Nodes that are named one by one.
+/// Maximum number of unreachable nodes listed.
 const NODES_NAMED_MAX: usize = 7;
 
-/// The word for the whole, and a line for each part that is not well.
+/// Formats the overall status, followed by each part that is not ok.
 fn health(answer: &Value) -> String {
     let mut text = cell(answer, "/ready/status");
     let parts = answer.pointer("/ready/parts").and_then(Value::as_object);
@@ -178,7 +178,7 @@ mod tests {
     };
 
     #[test]
-    fn parts_that_are_not_well_are_named_with_their_reason() {
+    fn degraded_parts_are_listed_with_their_reason() {
         let answer = json!({
             "url": "http://h", "cluster_error": null,
             "ready": {"status": "degraded", "parts": {
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fleet_that_is_well_needs_no_attention() {
+    fn healthy_fleet_needs_no_attention() {
         let mut cluster =
             json!({"agents": 1, "nodes": [{"live": true}], "agents_by_state": {"healthy": 1}});
         assert!(attention(&cluster).is_empty());

@@ -1,5 +1,5 @@
-//! Values of answers as people read them: cells, cards, ages. A field that is absent or null is a dash, so that an
-//! answer of a newer or older node is shown as far as it goes.
+//! Formats JSON values as table cells, detail cards and ages. Missing and null fields become a
+//! dash, so that responses of older and newer nodes can still be shown.
 
 use std::borrow::Cow;
 
@@ -7,37 +7,37 @@ use comfy_table::{Table, presets};
 use serde_json::Value;
 use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 
-/// What stands for nothing.
+/// The placeholder for a missing value.
 const NOTHING: &str = "-";
-/// Characters of a hash where it only has to be recognised.
+/// Length of an abbreviated hash.
 const HASH_CHARS: usize = 12;
 
-/// How a text is laid out.
+/// Options for rendering text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Look {
-    /// Whether there is room for more columns.
+    /// Whether to show additional columns.
     pub(super) is_wide: bool,
     /// Wall time, for ages.
     pub(super) now_ms: u64,
 }
 
-/// A text of somebody else: what would steer a terminal is spelled out, not obeyed.
+/// Escapes terminal control characters in untrusted text.
 pub(super) fn plain(text: &str) -> Cow<'_, str> {
-    if text.contains(steers) {
-        let spelled = text.chars().map(|c| {
-            if steers(c) {
+    if text.contains(is_terminal_control) {
+        let escaped = text.chars().map(|c| {
+            if is_terminal_control(c) {
                 c.escape_default().to_string()
             } else {
                 c.to_string()
             }
         });
-        Cow::Owned(spelled.collect())
+        Cow::Owned(escaped.collect())
     } else {
         Cow::Borrowed(text)
     }
 }
 
-/// The same for a text of lines, which may keep their ends and tabs.
+/// Like [`plain`], but keeps line breaks and tabs.
 pub(super) fn plain_lines(text: &str) -> String {
     text.replace("\r\n", "\n")
         .split_inclusive(['\n', '\t'])
@@ -48,16 +48,16 @@ pub(super) fn plain_lines(text: &str) -> String {
         .collect()
 }
 
-/// JSON in which such characters are escaped, as its strings allow for every character.
+/// Formats JSON with terminal control characters escaped as `\uXXXX`.
 pub(super) fn plain_json(value: &Value) -> String {
     let text = format!("{value:#}");
-    // the ends of its own lines are the only ones that stand outside of strings
-    if !text.contains(|c| steers(c) && c != '\n') {
+    // Line breaks are the only control characters outside of strings.
+    if !text.contains(|c| is_terminal_control(c) && c != '\n') {
         return text;
     }
     let mut escaped = String::with_capacity(text.len());
     for c in text.chars() {
-        if steers(c) && c != '\n' {
+        if is_terminal_control(c) && c != '\n' {
             escaped.push_str(&format!("\\u{:04x}", u32::from(c)));
         } else {
             escaped.push(c);
@@ -66,8 +66,8 @@ pub(super) fn plain_json(value: &Value) -> String {
     escaped
 }
 
-/// Control characters, and those that turn the direction of a line.
-fn steers(c: char) -> bool {
+/// Returns whether `c` is a control character, a bidirectional override or a line separator.
+fn is_terminal_control(c: char) -> bool {
     c.is_control()
         || matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}' | '\u{2028}' | '\u{2029}')
 }
@@ -83,7 +83,7 @@ pub(super) fn found(value: &Value, pointer: &str) -> Option<String> {
     }
 }
 
-/// A warning with its place.
+/// Formats a warning with its location.
 pub(super) fn warning(warning: &Value) -> String {
     let place = [("/file", ""), ("/line", "line "), ("/column", "column ")];
     let place = place.iter().filter_map(|(pointer, name)| {
@@ -134,7 +134,7 @@ pub(super) fn version(value: &Value, pointer: &str) -> String {
         .unwrap_or_else(|| NOTHING.to_owned())
 }
 
-/// How long ago a time was, or a dash. A time ahead of this machine's clock was just now.
+/// Formats the age of a timestamp, or a dash. A future time is shown as "now".
 pub(super) fn age(value: &Value, pointer: &str, now_ms: u64) -> String {
     let Some(text) = value.pointer(pointer).and_then(Value::as_str) else {
         return NOTHING.to_owned();
@@ -157,7 +157,7 @@ fn wall_ms(text: &str) -> Option<u64> {
     u64::try_from(at.unix_timestamp_nanos() / 1_000_000).ok()
 }
 
-/// A text of at most so many characters; what is missing is marked.
+/// Truncates text to `chars_max` characters, ending with an ellipsis.
 pub(super) fn shortened(text: &str, chars_max: usize) -> String {
     if text.chars().count() <= chars_max {
         return text.to_owned();
@@ -171,8 +171,8 @@ pub(super) fn counted(count: u64, one: &str, many: &str) -> String {
     format!("{count} {}", if count == 1 { one } else { many })
 }
 
-/// A table with a head, or the sentence that stands for an empty one. Lines are not fitted to the terminal: a
-/// uid that is broken in two cannot be copied.
+/// Formats a table, or `empty` if there are no rows. Lines are not wrapped, so that UIDs can be
+/// copied.
 pub(super) fn table(head: &[&str], rows: Vec<Vec<String>>, empty: &str) -> String {
     if rows.is_empty() {
         return format!("{empty}\n");
@@ -194,7 +194,7 @@ pub(super) fn table(head: &[&str], rows: Vec<Vec<String>>, empty: &str) -> Strin
     text
 }
 
-/// Lines of a name and a value, aligned; a value of many lines goes on below itself.
+/// Formats aligned name-value pairs. Multi-line values are indented.
 pub(super) fn card(lines: &[(&str, String)]) -> String {
     let widest = lines.iter().map(|(name, _)| name.chars().count()).max();
     let width = widest.unwrap_or_default() + 2;
@@ -215,7 +215,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_steers_a_terminal_is_spelled_out() {
+    fn control_characters_are_escaped() {
         assert_eq!(
             plain("a\u{1b}[2Jb\n\u{9b}c\u{202e}d"),
             "a\\u{1b}[2Jb\\n\\u{9b}c\\u{202e}d"
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn json_escapes_what_steers_a_terminal() {
+    fn json_escapes_control_characters() {
         let value = json!({"a\u{9b}": "\u{1b}[2J\u{85}\u{7f}\u{202e}é\n"});
         let text = plain_json(&value);
         let expected = "{\n  \"a\\u009b\": \"\\u001b[2J\\u0085\\u007f\\u202eé\\n\"\n}";
@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_text_is_cut_where_it_says_so() {
+    fn truncated_text_ends_with_an_ellipsis() {
         assert_eq!(shortened("grün", 4), "grün");
         assert_eq!(shortened("grün und blau", 6), "grün…");
     }

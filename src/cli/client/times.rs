@@ -1,11 +1,11 @@
-//! Times and durations as people type them: `24h`, `2026-12-17`, `2026-12-17 10:00`, or RFC 3339.
+//! Parses times and durations: `24h`, `2026-12-17`, `2026-12-17 10:00`, or RFC 3339.
 
 use ampora_raft::time::Clock;
 
 use crate::clock::SystemClock;
 use crate::view::timestamp::{parse_rfc3339, rfc3339};
 
-/// What a unit stands for, in seconds.
+/// The duration units, in seconds.
 const UNITS: [(char, u64); 5] = [
     ('s', 1),
     ('m', 60),
@@ -14,7 +14,7 @@ const UNITS: [(char, u64); 5] = [
     ('w', 604_800),
 ];
 
-/// Reads a duration: a number of seconds, or numbers with units such as `90s`, `24h` and `1h30m`.
+/// Parses a duration: a number of seconds, or numbers with units such as `90s` and `1h30m`.
 pub(super) fn seconds(text: &str) -> Result<u64, String> {
     let refused = || "expected seconds, or a duration such as 90s, 15m, 24h or 7d".to_owned();
     duration(text)
@@ -39,22 +39,22 @@ fn duration(text: &str) -> Option<u64> {
     (!text.is_empty()).then_some(total)
 }
 
-/// Reads a time as RFC 3339 with the clock of this machine.
+/// Converts a time argument to RFC 3339, using the local clock for ages.
 pub(super) fn time(text: &str) -> Result<String, String> {
     time_at(text, SystemClock.wall_ms())
 }
 
-/// Reads a time: how long ago, a date or a date with a time in UTC, or RFC 3339.
+/// Converts an age, a UTC date with an optional time, or an RFC 3339 timestamp to RFC 3339.
 fn time_at(text: &str, now_ms: u64) -> Result<String, String> {
     let refused = || {
-        "expected how long ago (15m, 24h, 7d), a date in UTC (2026-12-17, 2026-12-17T10:00), or RFC 3339 \
-         (2026-12-17T10:00:00+01:00)"
+        "expected an age (15m, 24h, 7d), a date in UTC (2026-12-17, 2026-12-17T10:00), or RFC \
+         3339 (2026-12-17T10:00:00+01:00)"
             .to_owned()
     };
     if parse_rfc3339(text).is_some() {
         return Ok(text.to_owned());
     }
-    // a bare number could be seconds or a year
+    // A bare number is ambiguous: it could be seconds or a year.
     let ago = duration(text).filter(|_| text.parse::<u64>().is_err());
     if let Some(ago) = ago {
         return Ok(rfc3339(now_ms.saturating_sub(ago.saturating_mul(1000))));

@@ -1,4 +1,4 @@
-//! `ampora tokens`: who may use this interface. A token is printed when it is made and never again.
+//! `ampora tokens`: manages API tokens. A secret is printed only when its token is created.
 
 use clap::{Subcommand, ValueEnum};
 use http::Method;
@@ -13,12 +13,12 @@ use super::text::{Look, age, card, cell, found, items, table};
 use super::times::seconds;
 use crate::cli::{CliError, args::Format};
 
-/// What can be done with tokens.
+/// The subcommands of `ampora tokens`.
 #[derive(Debug, Subcommand)]
 pub enum TokensCommand {
     /// List tokens; the secrets are not kept and cannot be shown
     List(LimitArgs),
-    /// Create a token and print it, this once
+    /// Create a token; its secret is shown only once
     #[command(after_help = "\
 Examples:
   ampora tokens create grafana --role viewer
@@ -26,8 +26,8 @@ Examples:
     Create(CreateArgs),
     /// Revoke a token: the next request with it is refused
     Revoke {
-        /// Its id or name, from `tokens list`
-        // `token` is the one that is shown to the node
+        /// Token id or name, from `tokens list`
+        // The name `token` is taken by `--token`.
         #[arg(value_name = "TOKEN")]
         which: String,
     },
@@ -36,24 +36,24 @@ Examples:
 /// Arguments of `tokens create`.
 #[derive(Debug, clap::Args)]
 pub struct CreateArgs {
-    /// Name of the person or program; the audit records it
+    /// Name of the person or program, as shown in audit records
     name: String,
     /// viewer: reads; operator: also changes agents and configurations; admin: also manages tokens and nodes
     #[arg(long, value_enum, hide_possible_values = true)]
     role: Role,
-    /// How long it works, such as 24h or 90d [default: for ever]
+    /// Lifetime of the token, such as 24h or 90d [default: forever]
     #[arg(long, value_name = "DURATION", value_parser = seconds)]
     ttl: Option<u64>,
 }
 
-/// What a token allows.
+/// The role of a token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(super) enum Role {
-    /// Reads.
+    /// May read.
     Viewer,
-    /// Changes the fleet.
+    /// May also change the fleet.
     Operator,
-    /// Decides who may do what.
+    /// May also manage tokens and nodes.
     Admin,
 }
 
@@ -86,11 +86,11 @@ const REVOKED: View = View {
     names: |answer| vec![cell(answer, "/id")],
 };
 
-/// When it ends, and its text if this answer has it.
+/// Returns the lines for the expiry and the secret of a new token.
 pub(super) fn secret(answer: &Value) -> [(&'static str, String); 2] {
     let ends = found(answer, "/expires_at").unwrap_or_else(|| "never".to_owned());
     let text = found(answer, "/token").unwrap_or_else(|| {
-        "was shown when the call was answered first; revoke this one and make another".to_owned()
+        "only shown in the first response; revoke this one and create another".to_owned()
     });
     [("expires", ends), ("token", text)]
 }
@@ -126,11 +126,11 @@ pub(super) async fn run(session: &Session, command: TokensCommand) -> Result<(),
             let all = session.client.pages(Call::get(&["tokens"]), "items", None);
             let all = all.await?;
             let known = find("token", &which, items(&all, "items"))?;
-            // the node says what it does not know
+            // Let the node report an unknown token.
             let unknown = json!({"id": which});
             let token = known.unwrap_or(&unknown);
             revoke(session, &["tokens"], token).await?;
-            if let Some(text) = left_behind(&all, &cell(token, "/id")) {
+            if let Some(text) = remaining_tokens_warning(&all, &cell(token, "/id")) {
                 note(&text);
             }
             Ok(())
@@ -138,21 +138,23 @@ pub(super) async fn run(session: &Session, command: TokensCommand) -> Result<(),
     }
 }
 
-/// Tokens that an administrator made whose own token was revoked: they go on, because programs depend on them.
-fn left_behind(known: &Value, id: &str) -> Option<String> {
+/// Builds a warning about the tokens that a revoked admin token created. They stay valid, because
+/// programs may depend on them.
+fn remaining_tokens_warning(known: &Value, id: &str) -> Option<String> {
     let all = items(known, "items");
     let revoked = all.iter().find(|item| cell(item, "/id") == id)?;
-    let maker = found(revoked, "/name").filter(|_| cell(revoked, "/role") == "admin")?;
-    let made = all.iter().filter(|item| {
-        cell(item, "/id") != id && found(item, "/created_by").as_ref() == Some(&maker)
+    let creator = found(revoked, "/name").filter(|_| cell(revoked, "/role") == "admin")?;
+    let created = all.iter().filter(|item| {
+        cell(item, "/id") != id && found(item, "/created_by").as_ref() == Some(&creator)
     });
-    let made: Vec<String> = made
+    let created: Vec<String> = created
         .map(|item| format!("{} ({})", cell(item, "/id"), cell(item, "/name")))
         .collect();
-    (!made.is_empty()).then(|| {
+    (!created.is_empty()).then(|| {
         format!(
-            "tokens that {maker} made still work: {}. Revoke them too if {maker} is not to be trusted any more",
-            made.join(", ")
+            "tokens that {creator} created still work: {}. Revoke them too if {creator} is no longer \
+             trusted",
+            created.join(", ")
         )
     })
 }
@@ -167,7 +169,7 @@ pub(super) async fn revoke(
     let path = [list, &[&*id]].concat();
     let call = Call::new(Method::DELETE, &path);
     session.client.call(call).await?;
-    // REST answers nothing, so that nothing is what json and yaml show.
+    // The response has no body, so JSON and YAML print nothing.
     if matches!(session.output.format, Format::Json | Format::Yaml) {
         return Ok(());
     }
@@ -205,28 +207,28 @@ mod tests {
         let known = json!({"items": [
             token("1", "ann", "admin", "admin"), token("2", "ci", "operator", "ann"), token("3", "x", "viewer", "bob"),
         ]});
-        let text = left_behind(&known, "1").expect("one is left");
+        let text = remaining_tokens_warning(&known, "1").expect("one is left");
         assert!(
-            text.starts_with("tokens that ann made still work: 2 (ci). "),
+            text.starts_with("tokens that ann created still work: 2 (ci). "),
             "{text}"
         );
-        assert_eq!(left_behind(&known, "2"), None);
-        assert_eq!(left_behind(&known, "3"), None);
+        assert_eq!(remaining_tokens_warning(&known, "2"), None);
+        assert_eq!(remaining_tokens_warning(&known, "3"), None);
     }
 
     #[test]
     fn token_is_shown_once_and_its_absence_explained() {
-        let mut made = json!({"id": "1", "name": "ci", "role": "viewer", "token": "amp_x"});
+        let mut created = json!({"id": "1", "name": "ci", "role": "viewer", "token": "amp_x"});
         let look = Look {
             is_wide: false,
             now_ms: 0,
         };
-        let text = (MADE.text)(&made, &look);
+        let text = (MADE.text)(&created, &look);
         assert_eq!(
             text,
             "id       1\nname     ci\nrole     viewer\nexpires  never\ntoken    amp_x\n"
         );
-        made.as_object_mut().expect("an object").remove("token");
-        assert!((MADE.text)(&made, &look).contains("revoke this one"));
+        created.as_object_mut().expect("an object").remove("token");
+        assert!((MADE.text)(&created, &look).contains("revoke this one"));
     }
 }

@@ -1,4 +1,4 @@
-//! Shows an answer once, or again whenever it changes.
+//! Prints a response once, or whenever it changes.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! `agents.*`, `rollout.*`, `cluster.*` and `dispatch.*`: bounds of what is replicated, and its leases.
+//! `agents.*`, `rollout.*`, `cluster.*` and `dispatch.*`: limits and leases of the replicated
+//! state.
 
 use std::{path::PathBuf, time::Duration};
 
@@ -9,22 +10,22 @@ use crate::config::{
     secret::Secret,
 };
 
-/// Ten years: a bound against units mistaken for seconds.
+/// Ten years. A larger value is probably in the wrong unit.
 const FORGET_SECONDS_MAX: u64 = 315_360_000;
 
-/// The log keeps at least two steps of its purge, and at most what a disk of a node may have.
+/// The log must hold at least two purge steps.
 const LOG_BYTES_MIN: u64 = 8 * 1024 * 1024;
 const LOG_BYTES_MAX: u64 = 64 * 1024 * 1024 * 1024;
 
-/// Bounds of the inventory.
+/// Limits of the agent inventory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Agents {
-    /// Most agents of the cluster.
+    /// Maximum number of agents in the cluster.
     pub max: u32,
-    /// Most agents that came with one enrollment token.
+    /// Maximum number of agents per enrollment token.
     pub max_per_token: Option<u32>,
-    /// How long an agent stays known after it was last connected; zero is for ever. Agents that never had a
-    /// configuration or a label stay a day at most. `None` is a week, and a day for these.
+    /// How long a disconnected agent is retained; zero means forever, `None` a week. Agents that
+    /// never had a configuration or a label are retained for at most a day.
     pub forget_after: Option<Duration>,
 }
 
@@ -38,12 +39,12 @@ impl Default for Agents {
     }
 }
 
-/// How a change of configuration spreads.
+/// Rollout settings.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Rollout {
-    /// That many failing agents of one group stop a configuration there.
+    /// The number of failing agents that quarantines a version in a group.
     pub quarantine_failures: u32,
-    /// An agent that has not confirmed by then leaves the window.
+    /// How long slow start waits for an agent to confirm.
     pub confirm_timeout: Duration,
 }
 
@@ -59,26 +60,26 @@ impl Default for Rollout {
 /// Membership.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Cluster {
-    /// At most this many voters; odd.
+    /// Maximum number of voters; odd.
     pub voters: u32,
-    /// What the log keeps for nodes that are a little late.
+    /// How much of the log is retained for lagging members.
     pub log: LogLimits,
-    /// How a node without a cluster finds the one that it joins.
+    /// How a new node finds the cluster to join.
     pub join: Option<JoinBy>,
-    /// File with the token that allows it.
+    /// The file that contains the join token.
     pub join_token_file: Option<PathBuf>,
 }
 
-/// What leads a new node to its cluster.
+/// The value of `cluster.join`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum JoinBy {
-    /// The text of a join token, which says everything; read when it is used.
+    /// A join token, which includes the cluster's addresses. It is parsed when the node joins.
     Token(Secret<String>),
     /// `host:port` of a member; the token is in a file.
     Address(String),
 }
 
-/// What every join token begins with.
+/// The prefix of every join token.
 pub const JOIN_TOKEN_PREFIX: &str = "ampj_";
 
 impl Default for Cluster {
@@ -95,9 +96,9 @@ impl Default for Cluster {
 /// Leases.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Dispatch {
-    /// Node liveness, hence failover time.
+    /// Duration of the liveness lease, which determines the failover time.
     pub ownership_ttl: Duration,
-    /// Named leases.
+    /// Duration of named leases.
     pub leader_lease: Duration,
 }
 
@@ -115,7 +116,8 @@ pub(super) const KEYS: &[Key] = &[
         name: "agents.max",
         takes: "number, 1 to 10000000",
         default: "250000",
-        meaning: "Most agents of the cluster; more are answered UNAVAILABLE and counted.",
+        meaning: "Maximum number of agents in the cluster. Further agents receive UNAVAILABLE and are \
+             counted.",
         effect: Effect::Now,
         set: |config, given| {
             given
@@ -128,7 +130,8 @@ pub(super) const KEYS: &[Key] = &[
         name: "agents.max_per_token",
         takes: "number, 1 to 10000000",
         default: "200000",
-        meaning: "Most agents that come with one enrollment token, so that none fills `agents.max`; more are answered UNAVAILABLE and counted.",
+        meaning: "Maximum number of agents per enrollment token, so that one token cannot exhaust \
+             `agents.max`. Further agents receive UNAVAILABLE and are counted.",
         effect: Effect::Now,
         set: |config, given| {
             given
@@ -141,7 +144,8 @@ pub(super) const KEYS: &[Key] = &[
         name: "agents.forget_after_seconds",
         takes: "seconds, 0 to 315360000",
         default: "604800 (agents that never had a configuration or a label: 86400)",
-        meaning: "An agent disconnected for that long leaves the inventory, one that never had a configuration or a label after a day at the latest; 0 is never.",
+        meaning: "Time after which a disconnected agent is removed; at most a day if it never had a \
+             configuration or a label. 0 disables removal.",
         effect: Effect::Now,
         set: |config, given| {
             given
@@ -154,7 +158,9 @@ pub(super) const KEYS: &[Key] = &[
         name: "rollout.quarantine_failures",
         takes: "number, 1 to 1000",
         default: "3",
-        meaning: "That many failing agents of one group stop a configuration there until an operator lifts it; once it has settled, 5 % of the connected agents as well.",
+        meaning: "Number of failing agents that quarantines a version in a group until an operator \
+             lifts the quarantine. A settled version must also fail on 5 % of the connected \
+             agents.",
         effect: Effect::Now,
         set: |config, given| {
             given
@@ -167,7 +173,8 @@ pub(super) const KEYS: &[Key] = &[
         name: "rollout.confirm_timeout_seconds",
         takes: "seconds, 1 to 86400",
         default: "60",
-        meaning: "An agent that has not confirmed by then leaves the slow-start window without widening it.",
+        meaning: "Time that slow start waits for an agent to confirm. After it, the agent leaves the \
+             batch without enlarging the next one.",
         effect: Effect::Now,
         set: |config, given| {
             given
@@ -180,7 +187,7 @@ pub(super) const KEYS: &[Key] = &[
         name: "cluster.voters",
         takes: "odd number, 1 to 7",
         default: "5",
-        meaning: "At most this many voters; a second node stays a learner until a third comes.",
+        meaning: "Maximum number of voters. A second node stays a learner until a third one joins.",
         effect: Effect::Now,
         set: |config, given| {
             let voters = given.count(1..=7)?;
@@ -198,7 +205,9 @@ pub(super) const KEYS: &[Key] = &[
         name: "cluster.join",
         takes: "join token, or host:port",
         default: "none",
-        meaning: "Joins a cluster at the first start: by the token that `ampora cluster join-token` prints, or at that node with the token of `cluster.join_token_file`. A member looks for the others there when their addresses have changed.",
+        meaning: "The cluster to join at the first start: a token from `ampora cluster join-token`, \
+             or a member's address together with `cluster.join_token_file`. A member also uses it \
+             to find peers whose addresses have changed.",
         effect: Effect::Now,
         set: |config, given| {
             let by = if given.text()?.starts_with(JOIN_TOKEN_PREFIX) {
@@ -237,7 +246,8 @@ pub(super) const KEYS: &[Key] = &[
         name: "cluster.log_max_bytes",
         takes: "bytes, 8388608 to 68719476736",
         default: "536870912",
-        meaning: "What the log keeps for nodes that were away; who was away for longer gets a snapshot.",
+        meaning: "Size of the log retained for lagging members. A member that is further behind \
+             receives a snapshot.",
         effect: Effect::Now,
         set: |config, given| {
             given
@@ -250,7 +260,8 @@ pub(super) const KEYS: &[Key] = &[
         name: "cluster.log_max_entries",
         takes: "number, 1000 to 10000000",
         default: "100000",
-        meaning: "The same, counted in entries; whichever comes first.",
+        meaning: "Number of log entries retained for lagging members, unless `cluster.log_max_bytes` \
+             is reached first.",
         effect: Effect::Now,
         set: |config, given| {
             given
@@ -263,7 +274,8 @@ pub(super) const KEYS: &[Key] = &[
         name: "dispatch.ownership_ttl_seconds",
         takes: "seconds, 1 to 3600",
         default: "10",
-        meaning: "Node liveness: how long after the death of a node its agents count as nobody's.",
+        meaning: "Duration of the liveness lease: the time after which a failed node loses ownership \
+             of its agents.",
         effect: Effect::Now,
         set: |config, given| {
             given
@@ -276,7 +288,7 @@ pub(super) const KEYS: &[Key] = &[
         name: "dispatch.leader_lease_seconds",
         takes: "seconds, 1 to 3600",
         default: "10",
-        meaning: "Time of a named lease.",
+        meaning: "Duration of a named lease.",
         effect: Effect::Later,
         set: |config, given| {
             given

@@ -1,4 +1,5 @@
-//! `postgres.*`, `history.*`, `audit.*` and `live.*`: what is kept of the past, and how the present is told.
+//! `postgres.*`, `history.*`, `audit.*` and `live.*`: history storage, retention and the event
+//! stream.
 
 use std::{path::PathBuf, time::Duration};
 
@@ -19,17 +20,17 @@ const SPOOL_BYTES_MIN: u64 = 16 * 1024 * 1024;
 /// How a connection to Postgres is protected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PostgresTls {
-    /// Not at all.
+    /// No encryption.
     Disable,
     /// Encrypted; the server is not checked.
     Require,
-    /// Encrypted; the server has a certificate of a known authority.
+    /// Encrypted; the server's certificate must be signed by a trusted CA.
     VerifyCa,
-    /// Encrypted; the certificate is of a known authority and names the host.
+    /// Like `VerifyCa`, and the certificate must match the host name.
     VerifyFull,
 }
 
-/// Every spelling of `postgres.tls`.
+/// The accepted values of `postgres.tls`.
 pub(crate) const POSTGRES_TLS: [(&str, PostgresTls); 4] = [
     ("disable", PostgresTls::Disable),
     ("require", PostgresTls::Require),
@@ -40,17 +41,17 @@ pub(crate) const POSTGRES_TLS: [(&str, PostgresTls); 4] = [
 /// The external history store.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Postgres {
-    /// Where history is written; `None` keeps it embedded.
+    /// The database for history; `None` stores history on the node.
     pub url: Option<Secret<String>>,
     /// The file that `url` came from.
     pub url_file: Option<PathBuf>,
-    /// Where history is read, when that is another server.
+    /// A replica for history queries.
     pub read_url: Option<Secret<String>>,
     /// The file that `read_url` came from.
     pub read_url_file: Option<PathBuf>,
-    /// Connections of this node.
+    /// Maximum number of connections from this node to each server.
     pub max_pool_size: u32,
-    /// `None` is verify-full off loopback.
+    /// `None` means `verify-full`, except on loopback.
     pub tls: Option<PostgresTls>,
 }
 
@@ -72,7 +73,7 @@ impl Default for Postgres {
 pub struct History {
     /// Cap of the node-local spool.
     pub spool_max_bytes: u64,
-    /// Days after which history goes.
+    /// Days after which history is deleted.
     pub retention_days: u32,
 }
 
@@ -88,7 +89,7 @@ impl Default for History {
 /// The audit records.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Audit {
-    /// Days after which audit records go.
+    /// Days after which audit records are deleted.
     pub retention_days: u32,
 }
 
@@ -115,7 +116,7 @@ impl Default for Live {
     }
 }
 
-/// Checks a connection URL without ever repeating it: it may hold a password.
+/// Validates a connection URL. The error omits the URL, which may contain a password.
 fn checked_url(secret: Secret<String>) -> Result<Secret<String>, String> {
     match check_url(secret.expose()) {
         Ok(()) => Ok(secret),
@@ -134,7 +135,7 @@ fn url_file(given: &Given) -> Result<(PathBuf, Secret<String>), String> {
     checked_url(secret).map(|secret| (path, secret))
 }
 
-/// A secret shows only where it came from: as its file when it has one, else as a placeholder.
+/// Displays a secret as redacted, or as unset if it came from a `…_file` key.
 fn secret(value: Option<&Secret<String>>, file: Option<&PathBuf>) -> Shown {
     match (value, file) {
         (Some(_), None) => Shown::Redacted,
@@ -176,7 +177,8 @@ pub(super) const POSTGRES: &[Key] = &[
         name: "postgres.read_url",
         takes: "URL, secret",
         default: "none",
-        meaning: "Where the dashboard and history queries go, when that is a replica: while it is at most 10 s behind.",
+        meaning: "Read replica for the dashboard and history queries, used while it lags by at most \
+             10 s.",
         effect: Effect::Now,
         set: |config, given| url(given).map(|url| config.postgres.read_url = Some(url)),
         show: |config| {
@@ -208,7 +210,7 @@ pub(super) const POSTGRES: &[Key] = &[
         name: "postgres.max_pool_size",
         takes: "number, 1 to 1000",
         default: "20",
-        meaning: "Connections of this node to each of the two servers.",
+        meaning: "Maximum number of connections from this node to the primary, and to the replica.",
         effect: Effect::Now,
         set: |config, given| {
             given
@@ -221,7 +223,8 @@ pub(super) const POSTGRES: &[Key] = &[
         name: "postgres.tls",
         takes: "`disable`, `require`, `verify-ca`, `verify-full`",
         default: "`verify-full` off loopback",
-        meaning: "How connections are protected. Not set, it is what `sslmode` in the URL says, and nothing on loopback and Unix sockets.",
+        meaning: "TLS mode. If unset, `sslmode` of the URL applies; loopback and Unix sockets default \
+             to no TLS.",
         effect: Effect::Now,
         set: |config, given| {
             given
@@ -242,8 +245,8 @@ pub(super) const STREAMS: &[Key] = &[
         name: "history.spool_max_bytes",
         takes: "bytes, ≥ 16777216",
         default: "1073741824",
-        meaning: "Disk that the spool of this node is meant to take: it holds a quarter of it in events, because its store \
-                  gives room back late, and may take twice as much for a while.",
+        meaning: "Target disk usage of this node's spool. Events take up a quarter of it, because the \
+             store reclaims space late. Usage may temporarily reach twice the target.",
         effect: Effect::Now,
         set: |config, given| {
             given
@@ -256,7 +259,7 @@ pub(super) const STREAMS: &[Key] = &[
         name: "history.retention_days",
         takes: "days, 1 to 36500",
         default: "30",
-        meaning: "Days after which status history goes.",
+        meaning: "Days after which status history is deleted.",
         effect: Effect::Now,
         set: |config, given| {
             given
@@ -269,7 +272,7 @@ pub(super) const STREAMS: &[Key] = &[
         name: "audit.retention_days",
         takes: "days, 1 to 36500",
         default: "365",
-        meaning: "Days after which audit records go.",
+        meaning: "Days after which audit records are deleted.",
         effect: Effect::Now,
         set: |config, given| {
             given
@@ -301,7 +304,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_url_of_postgres_is_read_when_it_is_given() {
+    fn postgres_urls_are_validated_on_load() {
         let checked = |url: &str| checked_url(Secret::new(url.to_owned()));
         for good in [
             "postgres:///d?host=/run/postgresql&user=u",

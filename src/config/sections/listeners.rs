@@ -1,4 +1,4 @@
-//! `admin.*`, `peer.*` and `metrics.*`: the doors that are not for agents, and what all doors share.
+//! `admin.*`, `peer.*` and `metrics.*`, and the settings that all listeners share.
 
 use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr},
@@ -11,42 +11,42 @@ use crate::config::{
     key::{Effect, Key, Shown},
 };
 
-/// Most networks that `trusted_proxies` may list: each is compared for each connection.
+/// Maximum length of `trusted_proxies`, which is scanned for every connection.
 const TRUSTED_PROXIES_MAX: usize = 256;
 
-/// Most names that `admin.hosts` may list.
+/// Maximum length of `admin.hosts`.
 const HOSTS_MAX: usize = 256;
 
-/// Files of the TLS of one door.
+/// The TLS files of a listener.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Tls {
     /// Certificate chain, PEM.
     pub cert_file: Option<PathBuf>,
     /// Private key, PEM.
     pub key_file: Option<PathBuf>,
-    /// Authorities of client certificates, PEM; when given, clients need one.
+    /// CA certificates, PEM. If set, clients must present a certificate.
     pub client_ca_file: Option<PathBuf>,
 }
 
 impl Tls {
-    /// Tells whether a certificate is named.
+    /// Returns whether a certificate is configured.
     pub const fn is_stated(&self) -> bool {
         self.cert_file.is_some()
     }
 }
 
-/// The operators' door.
+/// The admin listener.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Admin {
     /// Address of the listener; port 0 lets the system choose.
     pub listen: SocketAddr,
-    /// States that this door may be reached over a network without TLS.
+    /// Allows a non-loopback address without TLS.
     pub insecure: bool,
-    /// TLS on this door.
+    /// TLS settings.
     pub tls: Tls,
-    /// Networks whose forwarding headers are believed.
+    /// Networks whose forwarding headers are trusted.
     pub trusted_proxies: Vec<Network>,
-    /// Names by which people ask for this door, beside IP addresses and `localhost`.
+    /// Host names accepted in addition to IP addresses and `localhost`.
     pub hosts: Vec<String>,
 }
 
@@ -62,12 +62,12 @@ impl Default for Admin {
     }
 }
 
-/// The door between nodes; closed until the node has issued or used a join token.
+/// The peer listener. It stays closed until the node has issued or used a join token.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Peer {
     /// Address of the listener; port 0 lets the system choose.
     pub listen: SocketAddr,
-    /// What other nodes use; `None` is the listener's address.
+    /// The address that other nodes connect to; `None` means the listener's address.
     pub advertise: Option<String>,
 }
 
@@ -80,14 +80,14 @@ impl Default for Peer {
     }
 }
 
-/// Metrics, and a door of their own for them and `/health/*`.
+/// Metrics, and an optional separate listener for `/metrics` and `/health/*`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Metrics {
-    /// Whether `/metrics` asks for a token.
+    /// Whether `/metrics` requires a token.
     pub auth: Auth,
     /// `None` leaves both on the admin listener.
     pub listen: Option<SocketAddr>,
-    /// States that this door may be reached over a network.
+    /// Allows a non-loopback address.
     pub insecure: bool,
 }
 
@@ -149,7 +149,8 @@ pub(super) const ADMIN: &[Key] = &[
         name: "admin.listen",
         takes: "address",
         default: "127.0.0.1:4321",
-        meaning: "REST API, `/health/*` and `/metrics`. Off loopback, say `admin.insecure: true`.",
+        meaning: "Address of the REST API, `/health/*` and `/metrics`. A non-loopback address \
+             requires TLS or `admin.insecure: true`.",
         effect: Effect::Now,
         set: |config, given| given.listener().map(|listen| config.admin.listen = listen),
         show: |config| Shown::text(config.admin.listen),
@@ -158,7 +159,7 @@ pub(super) const ADMIN: &[Key] = &[
         name: "admin.insecure",
         takes: "`true`, `false`",
         default: "false",
-        meaning: "Allows the admin listener on a network without TLS: tokens cross it readable.",
+        meaning: "Allows the admin listener on a network without TLS. Tokens are then sent unencrypted.",
         effect: Effect::Now,
         set: |config, given| {
             given
@@ -171,7 +172,7 @@ pub(super) const ADMIN: &[Key] = &[
         name: "admin.tls.cert_file",
         takes: "path",
         default: "none",
-        meaning: "Certificate chain of this door, PEM.",
+        meaning: "Certificate chain of this listener, PEM.",
         effect: Effect::Now,
         set: |config, given| {
             given
@@ -184,7 +185,7 @@ pub(super) const ADMIN: &[Key] = &[
         name: "admin.tls.key_file",
         takes: "path",
         default: "none",
-        meaning: "Private key of this door, PEM.",
+        meaning: "Private key of this listener, PEM.",
         effect: Effect::Now,
         set: |config, given| {
             given
@@ -197,7 +198,7 @@ pub(super) const ADMIN: &[Key] = &[
         name: "admin.tls.client_ca_file",
         takes: "path",
         default: "none",
-        meaning: "Authorities of client certificates, PEM; when given, operators need one.",
+        meaning: "CA certificates, PEM. If set, operators must present a client certificate.",
         effect: Effect::Now,
         set: |config, given| {
             given
@@ -219,7 +220,9 @@ pub(super) const ADMIN: &[Key] = &[
         name: "admin.hosts",
         takes: "list of names",
         default: "none",
-        meaning: "Names by which this listener is asked without TLS, as `ampora.example.com` behind a proxy; others than these, IP addresses, `localhost` and the name of the node are answered 421.",
+        meaning: "Host names accepted without TLS, such as `ampora.example.com` behind a proxy. IP \
+             addresses, `localhost` and the node's name are always accepted; other names get \
+             status 421.",
         effect: Effect::Now,
         set: |config, given| hosts(given).map(|hosts| config.admin.hosts = hosts),
         show: |config| match &config.admin.hosts[..] {
@@ -234,7 +237,8 @@ pub(super) const PEER_AND_METRICS: &[Key] = &[
         name: "peer.listen",
         takes: "address",
         default: "127.0.0.1:4322",
-        meaning: "Node to node; closed until a join token was issued or used.",
+        meaning: "Address for connections from other nodes. The listener stays closed until a join \
+             token is issued or used.",
         effect: Effect::Now,
         set: |config, given| given.listener().map(|listen| config.peer.listen = listen),
         show: |config| Shown::text(config.peer.listen),
@@ -243,7 +247,8 @@ pub(super) const PEER_AND_METRICS: &[Key] = &[
         name: "peer.advertise",
         takes: "host:port",
         default: "the listener's address",
-        meaning: "What other nodes use. With a listener on all addresses: the one by which this node reaches the cluster.",
+        meaning: "Address that other nodes connect to. With a wildcard listen address, the default is \
+             the local address from which this node reaches the cluster.",
         effect: Effect::Now,
         set: |config, given| given.reachable().map(|to| config.peer.advertise = Some(to)),
         show: |config| Shown::optional(config.peer.advertise.as_ref(), Shown::text),
@@ -252,7 +257,8 @@ pub(super) const PEER_AND_METRICS: &[Key] = &[
         name: "metrics.auth",
         takes: "`open`, `token`",
         default: "open",
-        meaning: "`token` asks scrapers for a token of any role: `Authorization: Bearer amp_…`.",
+        meaning: "With `token`, scrapers must send an API token of any role: `Authorization: Bearer \
+             amp_…`.",
         effect: Effect::Now,
         set: |config, given| {
             let choices = [("open", Auth::Open), ("token", Auth::Token)];
@@ -271,7 +277,8 @@ pub(super) const PEER_AND_METRICS: &[Key] = &[
         name: "metrics.listen",
         takes: "address",
         default: "none",
-        meaning: "Moves `/metrics` and `/health/*` to a listener of their own. Off loopback, say `metrics.insecure: true`.",
+        meaning: "Moves `/metrics` and `/health/*` to a listener of their own. A non-loopback address \
+             requires `metrics.insecure: true`.",
         effect: Effect::Later,
         set: |config, given| {
             given
@@ -284,7 +291,7 @@ pub(super) const PEER_AND_METRICS: &[Key] = &[
         name: "metrics.insecure",
         takes: "`true`, `false`",
         default: "false",
-        meaning: "Allows the metrics listener on a network: it asks for no token.",
+        meaning: "Allows the metrics listener on a network, although it requires no token.",
         effect: Effect::Later,
         set: |config, given| {
             given

@@ -1,4 +1,4 @@
-//! The typed configuration, one file per group of sections; each section stands with the keys that fill it.
+//! The typed configuration. Each file defines a few related sections and their keys.
 
 mod fleet;
 mod history;
@@ -50,7 +50,7 @@ pub struct Config {
     pub log: Log,
 }
 
-/// Every key there is, in the order in which documentation and printed configurations list them.
+/// Returns all keys, in the order of the documentation and of printed configurations.
 pub fn keys() -> impl Iterator<Item = &'static Key> {
     [
         node::NODE,

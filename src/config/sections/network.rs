@@ -15,7 +15,7 @@ pub struct Network {
 pub struct NetworkError(String);
 
 impl Network {
-    /// Tells whether an address lies in this network. An IPv4 address that arrives in IPv6 form is taken as IPv4.
+    /// Returns whether `address` is in this network. IPv4-mapped addresses are treated as IPv4.
     pub fn contains(&self, address: IpAddr) -> bool {
         match (self.address, address.to_canonical()) {
             (IpAddr::V4(network), IpAddr::V4(address)) => {
@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_network_is_refused() {
+    fn invalid_networks_are_rejected() {
         for bad in [
             "",
             "10.0.0.0/33",

@@ -1,4 +1,4 @@
-//! `node.*` and `log.*`: who this process is, where it keeps things, and how it speaks.
+//! `node.*` and `log.*`: identity, data directory and logging of a node.
 
 use std::{path::PathBuf, time::Duration};
 
@@ -6,28 +6,29 @@ use tracing_subscriber::EnvFilter;
 
 use crate::config::key::{Effect, Key, Shown};
 
-/// Longest time that a drain may take, in seconds: orchestrators kill well before an hour.
+/// Maximum drain time. Orchestrators kill a process much earlier.
 const DRAIN_SECONDS_MAX: u64 = 3600;
 
 /// Smallest sensible memory limit: an idle node with its caches stays under 64 MiB.
 const MEMORY_LIMIT_BYTES_MIN: u64 = 64 * 1024 * 1024;
 
-/// Longest node name, in bytes: it is shown in tables and carried in a record of the Fleet.
+/// Maximum length of a node name, which is replicated and shown in tables.
 const NAME_BYTES_MAX: usize = 63;
 
 /// The levels of a log line.
 const LOG_LEVELS: [&str; 6] = ["off", "error", "warn", "info", "debug", "trace"];
 
-/// Identity, place and limits of this process.
+/// Identity, data directory and limits of a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Node {
-    /// The Raft node id; `None` is chosen at the first start and kept in the data directory.
+    /// The Raft node ID. If `None`, one is chosen at the first start and stored in the data
+    /// directory.
     pub id: Option<u64>,
-    /// Shown to people; `None` is the host name.
+    /// The display name; `None` means the host name.
     pub name: Option<String>,
-    /// Everything that this node keeps.
+    /// The directory for all persistent data.
     pub data_dir: PathBuf,
-    /// Admission stops before the memory of the process reaches this.
+    /// New connections are refused before memory usage reaches this limit.
     pub memory_limit_bytes: Option<u64>,
     /// After SIGTERM the process ends within this time.
     pub drain: Duration,
@@ -45,16 +46,16 @@ impl Default for Node {
     }
 }
 
-/// How a log line looks.
+/// The format of log lines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LogFormat {
-    /// For people.
+    /// Human-readable text.
     Text,
     /// One JSON object per line.
     Json,
 }
 
-/// What is logged, and how.
+/// Logging settings.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Log {
     /// `None` is text on a terminal and JSON elsewhere.
@@ -90,7 +91,7 @@ pub(super) const NODE: &[Key] = &[
         name: "node.name",
         takes: "text, ≤ 63 bytes",
         default: "host name",
-        meaning: "What people see as the name of this node.",
+        meaning: "Display name of this node.",
         effect: Effect::Now,
         set: |config, given| {
             let name = given.text()?;
@@ -106,7 +107,8 @@ pub(super) const NODE: &[Key] = &[
         name: "node.data_dir",
         takes: "path",
         default: "./ampora-data",
-        meaning: "Directory of everything that this node keeps; one process at a time.",
+        meaning: "Directory for all persistent data of this node. Only one process can use it at a \
+             time.",
         effect: Effect::Now,
         set: |config, given| given.path().map(|path| config.node.data_dir = path),
         show: |config| Shown::path(&config.node.data_dir),
@@ -144,7 +146,7 @@ pub(super) const LOG: &[Key] = &[
         name: "log.format",
         takes: "`text`, `json`",
         default: "`text` on a terminal, else `json`",
-        meaning: "How a log line looks. Logs go to standard error.",
+        meaning: "Format of log lines. Logs go to standard error.",
         effect: Effect::Now,
         set: |config, given| {
             let choices = [("text", LogFormat::Text), ("json", LogFormat::Json)];
@@ -173,14 +175,15 @@ pub(super) const LOG: &[Key] = &[
     },
 ];
 
-/// Reads a level or directives. A word that is no level would name a module, and silence all the others.
+/// Validates and normalizes a log filter. Rejects a bare word that is not a level, because it would
+/// be read as a module name and silence all other modules.
 fn log_directives(text: &str) -> Result<String, String> {
     let refused = || {
         format!(
             "expected error, warn, info, debug or trace, or directives such as info,ampora::api=debug; found `{text}`"
         )
     };
-    // a directive for a span may have commas of its own
+    // A span directive may itself contain commas.
     if text.contains('[') {
         let is_valid = EnvFilter::builder().parse(text).is_ok();
         return is_valid.then(|| text.to_owned()).ok_or_else(refused);
@@ -210,7 +213,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_log_level_is_a_word_that_is_known_or_directives() {
+    fn log_filter_accepts_only_levels_and_directives() {
         for (text, means) in [
             ("warning", "warn"),
             ("WARN", "warn"),

@@ -1,4 +1,4 @@
-//! `opamp.*`: the agents' door, its bounds and its protection, and what agents are told.
+//! `opamp.*`: the agent listener, with its limits, authentication and heartbeats.
 
 use std::{net::SocketAddr, time::Duration};
 
@@ -12,56 +12,57 @@ use crate::config::{
     key::{Effect, Key, Shown},
 };
 
-/// Largest message that may be allowed, in bytes: one message is held in memory whole.
+/// Upper limit of `opamp.max_message_bytes`. Messages are held in memory in full.
 const MESSAGE_BYTES_MAX: u64 = 1024 * 1024 * 1024;
 
-/// How agents prove who they are.
+/// How clients authenticate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Auth {
-    /// They need not.
+    /// No authentication.
     Open,
-    /// By an enrollment token.
+    /// A token is required.
     Token,
 }
 
-/// The agents' door and what agents are told.
+/// The agent listener and the settings offered to agents.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Opamp {
     /// Address of the listener; port 0 lets the system choose.
     pub listen: SocketAddr,
-    /// What other nodes and printed commands use; `None` is the listener's address.
+    /// The address used by other nodes and in printed commands; `None` means the listener's
+    /// address.
     pub advertise: Option<String>,
     /// The path of both transports.
     pub path: String,
     /// Limit of one message after decompression, both directions.
     pub max_message_bytes: u64,
-    /// Silence after which an agent is shown stale.
+    /// Silence after which an agent is shown as stale.
     pub heartbeat_window: Duration,
-    /// Offered to agents that can take it.
+    /// The heartbeat interval offered to agents that support it.
     pub heartbeat_interval: Duration,
-    /// Heartbeats of all agents of this node together; the interval grows to stay under it.
+    /// Total heartbeat rate of this node's agents; the interval grows to stay under it.
     pub heartbeat_budget_per_second: u32,
-    /// `None` is open, which is allowed on loopback only.
+    /// `None` means no authentication and is only allowed on loopback.
     pub auth: Option<Auth>,
-    /// TLS on this door.
+    /// TLS settings.
     pub tls: Tls,
-    /// Networks whose forwarding headers are believed.
+    /// Networks whose forwarding headers are trusted.
     pub trusted_proxies: Vec<Network>,
-    /// Admission bound of this node.
+    /// Maximum number of agent connections to this node.
     pub max_connections: u32,
-    /// New connections beyond this are told to come later.
+    /// Connections above this rate are told to retry later.
     pub accept_rate_per_second: u32,
     /// Time between pings to a silent WebSocket.
     pub ping_interval: Duration,
-    /// A peer that does not take a message within this time is cut off.
+    /// An agent that does not read for this long is disconnected.
     pub write_timeout: Duration,
-    /// Agents that may be asked for their full state in a second.
+    /// Maximum rate of full-state requests.
     pub full_states_per_second: u32,
-    /// Bytes of full state that may be asked for in a second.
+    /// Maximum rate of requested full-state data.
     pub full_state_bytes_per_second: u32,
-    /// A new connection has to bring its first request within this time.
+    /// Time limit for the first request of a new connection.
     pub request_timeout: Duration,
-    /// The body of one request has to arrive within this time.
+    /// Time limit for receiving a request body.
     pub body_timeout: Duration,
 }
 
@@ -107,7 +108,8 @@ pub(super) const OPAMP: &[Key] = &[
         name: "opamp.listen",
         takes: "address",
         default: "127.0.0.1:4320",
-        meaning: "Where agents connect, by WebSocket and by plain HTTP. Off loopback, state `opamp.auth`.",
+        meaning: "Address for agents, for both WebSocket and plain HTTP. A non-loopback address \
+             requires `opamp.auth`.",
         effect: Effect::Now,
         set: |config, given| given.listener().map(|listen| config.opamp.listen = listen),
         show: |config| Shown::text(config.opamp.listen),
@@ -116,7 +118,7 @@ pub(super) const OPAMP: &[Key] = &[
         name: "opamp.advertise",
         takes: "host:port",
         default: "the listener's address",
-        meaning: "What other nodes and printed commands use.",
+        meaning: "Address used by other nodes and in printed commands.",
         effect: Effect::Later,
         set: |config, given| {
             given
@@ -129,7 +131,7 @@ pub(super) const OPAMP: &[Key] = &[
         name: "opamp.path",
         takes: "path",
         default: "/v1/opamp",
-        meaning: "The path of both transports.",
+        meaning: "URL path of both transports.",
         effect: Effect::Now,
         set: set_path,
         show: |config| Shown::text(&config.opamp.path),
@@ -138,7 +140,8 @@ pub(super) const OPAMP: &[Key] = &[
         name: "opamp.max_message_bytes",
         takes: "bytes, 1024 to 1073741824",
         default: "10485760",
-        meaning: "Limit of one message after decompression, both directions; larger is closed with 1009 or answered 413.",
+        meaning: "Maximum size of a decompressed message, in both directions. A larger message gets \
+             close code 1009 or status 413.",
         effect: Effect::Now,
         set: |config, given| {
             let limit = given.integer(1024..=MESSAGE_BYTES_MAX)?;
@@ -151,7 +154,7 @@ pub(super) const OPAMP: &[Key] = &[
         name: "opamp.heartbeat_window_seconds",
         takes: "seconds, 1 to 86400",
         default: "90",
-        meaning: "Silence after which an agent is shown stale.",
+        meaning: "Silence after which an agent is shown as stale.",
         effect: Effect::Now,
         set: |config, given| {
             given
@@ -164,7 +167,8 @@ pub(super) const OPAMP: &[Key] = &[
         name: "opamp.heartbeat_interval_seconds",
         takes: "seconds, 1 to 3600",
         default: "30",
-        meaning: "Offered to agents that can take it; grows with the fleet. Never 0.",
+        meaning: "Heartbeat interval offered to agents that support it. It grows with the fleet and \
+             is never 0.",
         effect: Effect::Later,
         set: |config, given| {
             given
@@ -177,7 +181,8 @@ pub(super) const OPAMP: &[Key] = &[
         name: "opamp.heartbeat_budget_per_second",
         takes: "number, 1 to 1000000",
         default: "2000",
-        meaning: "Heartbeats of all agents of this node together; the offered interval grows to stay under it.",
+        meaning: "Total heartbeat rate of this node's agents; the offered interval grows to stay \
+             under it.",
         effect: Effect::Later,
         set: |config, given| {
             let budget = given.count(1..=1_000_000)?;
@@ -189,8 +194,9 @@ pub(super) const OPAMP: &[Key] = &[
     Key {
         name: "opamp.auth",
         takes: "`open`, `token`",
-        default: "`open` on loopback, else it must be stated",
-        meaning: "How agents prove who they are: `token` asks each of them for an enrollment token, `open` for nothing.",
+        default: "`open` on loopback, otherwise required",
+        meaning: "Agent authentication: `token` requires an enrollment token, `open` accepts every \
+             agent.",
         effect: Effect::Now,
         set: |config, given| {
             let choices = [("open", Auth::Open), ("token", Auth::Token)];
@@ -209,7 +215,7 @@ pub(super) const OPAMP: &[Key] = &[
         name: "opamp.tls.cert_file",
         takes: "path",
         default: "none",
-        meaning: "Certificate chain of this door, PEM.",
+        meaning: "Certificate chain of this listener, PEM.",
         effect: Effect::Now,
         set: |config, given| {
             given
@@ -222,7 +228,7 @@ pub(super) const OPAMP: &[Key] = &[
         name: "opamp.tls.key_file",
         takes: "path",
         default: "none",
-        meaning: "Private key of this door, PEM.",
+        meaning: "Private key of this listener, PEM.",
         effect: Effect::Now,
         set: |config, given| {
             given
@@ -235,7 +241,7 @@ pub(super) const OPAMP: &[Key] = &[
         name: "opamp.tls.client_ca_file",
         takes: "path",
         default: "none",
-        meaning: "Authorities of client certificates, PEM; when given, agents need one.",
+        meaning: "CA certificates, PEM. If set, agents must present a client certificate.",
         effect: Effect::Now,
         set: |config, given| {
             given
@@ -257,7 +263,7 @@ pub(super) const OPAMP: &[Key] = &[
         name: "opamp.max_connections",
         takes: "number, 1 to 1000000",
         default: "100000",
-        meaning: "Admission bound of this node.",
+        meaning: "Maximum number of agent connections to this node.",
         effect: Effect::Now,
         set: |config, given| {
             given
@@ -270,7 +276,7 @@ pub(super) const OPAMP: &[Key] = &[
         name: "opamp.accept_rate_per_second",
         takes: "number, 1 to 1000000",
         default: "2000",
-        meaning: "New connections beyond it get 503 and a jittered Retry-After.",
+        meaning: "New connections above this rate get 503 and a jittered Retry-After.",
         effect: Effect::Now,
         set: |config, given| {
             given
@@ -296,7 +302,8 @@ pub(super) const OPAMP: &[Key] = &[
         name: "opamp.write_timeout_seconds",
         takes: "seconds, 1 to 3600",
         default: "10",
-        meaning: "An agent that takes nothing of a message for this long is cut off; a large one has to leave with 32 KiB a second.",
+        meaning: "An agent that does not read for this long is disconnected. Large messages must be \
+             read at 32 KiB/s or more.",
         effect: Effect::Now,
         set: |config, given| {
             given
@@ -309,7 +316,8 @@ pub(super) const OPAMP: &[Key] = &[
         name: "opamp.full_states_per_second",
         takes: "number, 1 to 1000000",
         default: "200",
-        meaning: "Agents that this node asks for their full state in a second, after a restart or a loss; the others are asked later.",
+        meaning: "Maximum rate at which this node requests the full state of agents after a restart \
+             or lost messages. Further requests are delayed.",
         effect: Effect::Now,
         set: |config, given| {
             let agents = given.count(1..=1_000_000)?;
@@ -322,7 +330,8 @@ pub(super) const OPAMP: &[Key] = &[
         name: "opamp.full_state_bytes_per_second",
         takes: "bytes, 1024 to 1073741824",
         default: "8388608",
-        meaning: "Bytes of full state that this node asks for in a second: expected first, then counted as they come.",
+        meaning: "Maximum rate of full-state data that this node requests. Sizes are estimated first \
+             and corrected on arrival.",
         effect: Effect::Now,
         set: |config, given| {
             let bytes = given.count(1024..=1_073_741_824)?;
@@ -335,7 +344,8 @@ pub(super) const OPAMP: &[Key] = &[
         name: "opamp.request_timeout_seconds",
         takes: "seconds, 1 to 3600",
         default: "10",
-        meaning: "A new connection has to bring its first request within this time; at most 1 while very many say nothing.",
+        meaning: "Time limit for the first request of a new connection. It drops to 1 s while many \
+             connections are silent.",
         effect: Effect::Now,
         set: |config, given| {
             given
@@ -348,7 +358,8 @@ pub(super) const OPAMP: &[Key] = &[
         name: "opamp.body_timeout_seconds",
         takes: "seconds, 1 to 3600",
         default: "30",
-        meaning: "The body of one plain-HTTP request has to arrive within this time; else 408.",
+        meaning: "Time limit for receiving the body of a plain HTTP request. A slower request gets \
+             status 408.",
         effect: Effect::Now,
         set: |config, given| {
             given

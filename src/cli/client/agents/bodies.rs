@@ -1,4 +1,4 @@
-//! What an agent reported besides its deciding fields: effective configuration, health tree, components.
+//! Views of an agent's large reports: effective configuration, health tree and components.
 
 use serde_json::{Map, Value};
 
@@ -6,7 +6,7 @@ use crate::cli::client::configs::files_text;
 use crate::cli::client::output::View;
 use crate::cli::client::text::{Look, age, cell, found, items, plain, plain_lines};
 
-/// How an effective configuration is shown.
+/// The view of an effective configuration.
 pub(super) const EFFECTIVE_CONFIG: View = View {
     text: |answer, _| format!("hash {}\n{}", cell(answer, "/hash"), files_text(answer)),
     names: |answer| {
@@ -17,7 +17,7 @@ pub(super) const EFFECTIVE_CONFIG: View = View {
     },
 };
 
-/// How health is shown.
+/// The view of a health tree.
 pub(super) const HEALTH: View = View {
     text: |answer, look| {
         let mut text = String::new();
@@ -27,7 +27,7 @@ pub(super) const HEALTH: View = View {
     names: |answer| names(answer.get("components")),
 };
 
-/// How components are shown.
+/// The view of the available components.
 pub(super) const COMPONENTS: View = View {
     text: |answer, _| {
         let mut text = format!("hash {}\n", cell(answer, "/hash"));
@@ -41,7 +41,7 @@ pub(super) const COMPONENTS: View = View {
     names: |answer| names(answer.get("components")),
 };
 
-/// Levels of a tree that are shown; REST bounds them too.
+/// Maximum depth of a displayed tree. The REST API also limits it.
 const DEPTH_MAX: usize = 32;
 
 fn names(components: Option<&Value>) -> Vec<String> {
@@ -50,7 +50,7 @@ fn names(components: Option<&Value>) -> Vec<String> {
     keys.map(|name| plain(name).into_owned()).collect()
 }
 
-/// A component with those inside it, indented.
+/// Appends a component and its indented children to `text`.
 fn health_lines(name: &str, health: &Value, depth: usize, look: &Look, text: &mut String) {
     let word = match health.get("healthy").and_then(Value::as_bool) {
         Some(true) => "healthy",
@@ -66,7 +66,7 @@ fn health_lines(name: &str, health: &Value, depth: usize, look: &Look, text: &mu
     }
     let error = health.get("last_error").and_then(Value::as_str);
     if let Some(error) = error.map(str::trim).filter(|error| !error.is_empty()) {
-        // the end of a log has many lines
+        // The error may be the tail of a log, with many lines.
         let indent = format!("\n{:1$}", "", depth * 2 + 4);
         let lines = plain_lines(error).replace('\n', &indent);
         text.push_str(&format!(": {lines}"));
@@ -82,7 +82,7 @@ fn health_lines(name: &str, health: &Value, depth: usize, look: &Look, text: &mu
     }
 }
 
-/// Names with their values, indented; what says nothing is left out.
+/// Appends an indented tree of names and values to `text`, skipping empty values.
 fn tree_lines(value: &Value, depth: usize, text: &mut String) {
     let fields = value.as_object().into_iter().flatten();
     for (name, inner) in fields.take_while(|_| depth < DEPTH_MAX) {

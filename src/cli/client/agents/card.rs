@@ -1,4 +1,4 @@
-//! One agent on one screen: what it is, what it runs, and what a person can do where it does not run what it should.
+//! The detail view of one agent: identity, health, configuration and troubleshooting hints.
 
 use serde_json::Value;
 
@@ -8,7 +8,7 @@ use crate::cli::client::text::{
     Look, age, card, cell, found, items, number, plain, plain_lines, short_hash, version,
 };
 
-/// How one agent is shown.
+/// The view of one agent.
 pub(super) const VIEW: View = View {
     text,
     names: |agent| vec![cell(agent, "/instance_uid")],
@@ -35,13 +35,13 @@ fn text(agent: &Value, look: &Look) -> String {
     lines.extend(config(agent, look));
     lines.extend(packages(agent));
     lines.extend(labels(agent, "/labels").map(|text| ("labels", text)));
-    lines.extend(cut(agent).map(|text| ("labels cut", text)));
+    lines.extend(truncated_labels(agent).map(|text| ("labels cut", text)));
     lines.extend(server_labels(agent).map(|text| ("server labels", text)));
     let capabilities: Vec<String> = items(agent, "capabilities")
         .iter()
         .filter_map(|name| found(name, ""))
         .collect();
-    lines.push(("can", capabilities.join("\n")));
+    lines.push(("capabilities", capabilities.join("\n")));
     lines.push(("first seen", age(agent, "/first_seen", look.now_ms)));
     lines.push(("changed", age(agent, "/last_change", look.now_ms)));
     card(&lines)
@@ -70,7 +70,7 @@ fn health(agent: &Value, look: &Look) -> Lines {
         "health",
         format!("{}{status}, since {since}", list::health(agent)),
     )];
-    lines.extend(texts(agent, "/health/last_error").map(|error| ("last error", error)));
+    lines.extend(multiline(agent, "/health/last_error").map(|error| ("last error", error)));
     lines.extend(found(agent, "/health/hint").map(|hint| ("where to look", hint)));
     lines
 }
@@ -101,7 +101,7 @@ fn config(agent: &Value, look: &Look) -> Lines {
             ),
         ),
     ];
-    lines.extend(texts(agent, "/config/error").map(|error| ("config error", error)));
+    lines.extend(multiline(agent, "/config/error").map(|error| ("config error", error)));
     lines.extend(found(agent, "/config/hint").map(|hint| ("what to do", hint)));
     lines
 }
@@ -137,7 +137,7 @@ fn labels(agent: &Value, pointer: &str) -> Option<String> {
     (!lines.is_empty()).then(|| lines.join("\n"))
 }
 
-/// Labels that operators and the enrollment token gave.
+/// Formats the labels set by operators and by the enrollment token.
 fn server_labels(agent: &Value) -> Option<String> {
     let labels = agent.get("server_labels")?.as_object()?.iter();
     let lines: Vec<String> = labels
@@ -147,21 +147,22 @@ fn server_labels(agent: &Value) -> Option<String> {
 }
 
 /// Labels that did not fit into the record of the agent.
-fn cut(agent: &Value) -> Option<String> {
-    let is_cut = agent.get("labels_truncated").and_then(Value::as_bool);
-    if is_cut != Some(true) {
+fn truncated_labels(agent: &Value) -> Option<String> {
+    let is_truncated = agent.get("labels_truncated").and_then(Value::as_bool);
+    if is_truncated != Some(true) {
         return None;
     }
-    let cut = items(agent, "labels_cut").iter();
-    let mut lines: Vec<String> = cut.filter_map(|key| found(key, "")).collect();
+    let truncated_labels = items(agent, "labels_cut").iter();
+    let mut lines: Vec<String> = truncated_labels.filter_map(|key| found(key, "")).collect();
     lines.push(
-        "(and maybe others: selectors with `!=`, `notin` and `!` pass over this agent where a label is missing)".to_owned(),
+        "(and possibly others: `!=`, `notin` and `!` do not match this agent on a missing label)"
+            .to_owned(),
     );
     Some(lines.join("\n"))
 }
 
-/// A text of the agent that may have lines.
-fn texts(agent: &Value, pointer: &str) -> Option<String> {
+/// Returns a non-empty, possibly multi-line string, escaped for the terminal.
+fn multiline(agent: &Value, pointer: &str) -> Option<String> {
     let text = agent.pointer(pointer)?.as_str()?;
     (!text.is_empty()).then(|| plain_lines(text.trim_end()))
 }
@@ -178,7 +179,7 @@ mod tests {
     };
 
     #[test]
-    fn card_says_what_is_wrong_and_what_to_do() {
+    fn card_shows_errors_and_hints() {
         let agent = json!({
             "instance_uid": "u1", "name": "web-1", "agent_type": "otelcol", "agent_version": "0.1",
             "state": "connected", "transport": "websocket", "owner_node": 1, "group": "prod",
@@ -214,7 +215,7 @@ mod tests {
              \u{20}               host.name=web-1\n\
              server labels   env=prod (from its token)\n\
              \u{20}               team=core\n\
-             can             AcceptsRemoteConfig\n\
+             capabilities    AcceptsRemoteConfig\n\
              \u{20}               bit16\n\
              first seen      60s ago\n\
              changed         10s ago\n"
@@ -222,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn agent_that_said_little_is_shown_as_far_as_it_goes() {
+    fn card_tolerates_missing_fields() {
         let text = text(
             &json!({"instance_uid": "u1", "health": null, "config": {}}),
             &LOOK,

@@ -1,4 +1,4 @@
-//! `ampora agents history`: what happened to one agent.
+//! `ampora agents history`: the events of one agent.
 
 use clap::Args;
 use serde_json::Value;
@@ -14,15 +14,16 @@ use crate::cli::client::{Session, note};
 /// Arguments of `agents history`.
 #[derive(Debug, Args)]
 pub struct HistoryArgs {
-    /// Agent: its name, its uid or the beginning of it
+    /// Agent name, uid or uid prefix
     #[arg(value_name = "AGENT", value_parser = agent_name)]
     agent: AgentName,
-    /// Only these: connected, disconnected, health, description, `config_status`, `effective_config`, packages
+    /// Only these kinds: connected, disconnected, health, description, `config_status`,
+    /// `effective_config`, packages
     #[arg(long, value_name = "KIND,…")]
     kind: Option<String>,
     #[command(flatten)]
     span: SpanArgs,
-    /// Show this many at most
+    /// Maximum number of events
     #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..))]
     limit: u32,
 }
@@ -45,7 +46,7 @@ pub(super) async fn run(session: &Session, args: HistoryArgs) -> Result<(), CliE
         .await?;
     session.show_list(&answer, VIEW)?;
     if answer["complete"] == false {
-        note("some of it may be missing: a node or Postgres, which keeps it, was not heard");
+        note("the result may be incomplete: a node or Postgres did not respond");
     }
     Ok(())
 }
@@ -60,23 +61,24 @@ fn text(answer: &Value, look: &Look) -> String {
             let mut row: Vec<_> = ["/at", "/node", "/seq", "/kind"]
                 .map(|pointer| cell(item, pointer))
                 .into();
-            // JSON spells out what would steer a terminal, but for some characters beyond ASCII
+            // JSON escapes ASCII control characters, but not those beyond ASCII.
             row.push(plain(&item["body"].to_string()).into_owned());
             return row;
         }
-        vec![cell(item, "/at"), cell(item, "/kind"), what(item)]
+        vec![cell(item, "/at"), cell(item, "/kind"), summarize(item)]
     });
     table(
         &head,
         rows.collect(),
-        "no events: nothing happened in this time, or it is kept no longer (`history.retention_days`)",
+        "no events: nothing happened in this period, or the events have expired \
+         (`history.retention_days`)",
     )
 }
 
-/// What a person wants to read first.
-fn what(item: &Value) -> String {
+/// Summarizes an event in one line.
+fn summarize(item: &Value) -> String {
     let body = |field: &str| found(item, &format!("/body/{field}"));
-    let told = match item["kind"].as_str() {
+    let summary = match item["kind"].as_str() {
         Some("connected") => body("transport"),
         Some("disconnected") => body("reason"),
         Some("health") => {
@@ -104,5 +106,5 @@ fn what(item: &Value) -> String {
         }
         Some(_) | None => None,
     };
-    told.unwrap_or_else(|| "-".to_owned())
+    summary.unwrap_or_else(|| "-".to_owned())
 }

@@ -1,11 +1,11 @@
-//! Many agents, a line each.
+//! The table of agents.
 
 use serde_json::Value;
 
 use crate::cli::client::output::View;
 use crate::cli::client::text::{Look, age, cell, found, items, short_hash, table, version};
 
-/// How a list of agents is shown.
+/// The view of a list of agents.
 pub(super) const VIEW: View = View {
     text,
     names: |answer| {
@@ -61,7 +61,7 @@ fn text(answer: &Value, look: &Look) -> String {
     table(&head, rows.collect(), &empty)
 }
 
-/// Whether it is healthy by its own word.
+/// Formats the health that the agent reports.
 pub(super) fn health(agent: &Value) -> String {
     match agent.pointer("/health/healthy").and_then(Value::as_bool) {
         Some(true) => "healthy".to_owned(),
@@ -70,7 +70,7 @@ pub(super) fn health(agent: &Value) -> String {
     }
 }
 
-/// The status of its configuration, and why it does not run what it should where the status does not say it.
+/// Formats the configuration status, with the reason for a mismatch if that adds information.
 pub(super) fn config(agent: &Value) -> String {
     let status = cell(agent, "/config/status");
     let runs = version(agent, "/config/desired");
@@ -85,7 +85,7 @@ pub(super) fn config(agent: &Value) -> String {
     }
 }
 
-/// When it was last heard; `~` where the owner of its session was not asked.
+/// Formats when the agent was last seen. `~` marks a time that did not come from the agent's owner.
 pub(super) fn last_seen(agent: &Value, look: &Look) -> String {
     let seen = age(agent, "/last_seen", look.now_ms);
     let is_exact = agent.get("last_seen_exact").and_then(Value::as_bool);
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn why_is_told_unless_the_status_tells_it() {
+    fn reason_is_omitted_if_it_repeats_the_status() {
         let of = |status, why| config(&json!({"config": {"status": status, "why": why}}));
         assert_eq!(of("unset", "no_capability"), "unset (no capability)");
         assert_eq!(of("applied", "none"), "applied");

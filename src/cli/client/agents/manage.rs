@@ -1,4 +1,4 @@
-//! `ampora agents label` and `forget`: what operators say of an agent, and that they no longer want to hear of it.
+//! `ampora agents label` and `ampora agents forget`.
 
 use clap::Args;
 use http::Method;
@@ -14,13 +14,13 @@ use crate::cli::{CliError, args::Format};
 /// Arguments of `agents label`.
 #[derive(Debug, Args)]
 pub struct LabelArgs {
-    /// Agent: its name, its uid or the beginning of it
+    /// Agent name, uid or uid prefix
     #[arg(value_name = "AGENT", value_parser = agent_name)]
     agent: AgentName,
     /// `KEY=VALUE` sets a label, `KEY-` removes it; others stay
     #[arg(required = true, value_name = "KEY=VALUE|KEY-", value_parser = change)]
     changes: Vec<Change>,
-    /// Change nothing and say whether the agent would get another configuration
+    /// Only show whether the agent would get a different configuration
     #[arg(long)]
     dry_run: bool,
     /// Refuse when more agents than this would change: 0 or 1
@@ -31,19 +31,19 @@ pub struct LabelArgs {
 /// Arguments of `agents forget`.
 #[derive(Debug, Args)]
 pub struct ForgetArgs {
-    /// Agent: its name, its uid or the beginning of it
+    /// Agent name, uid or uid prefix
     #[arg(value_name = "AGENT", value_parser = agent_name)]
     agent: AgentName,
 }
 
-/// What becomes of one label.
+/// A change to one label.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Change {
     Set(String, String),
     Remove(String),
 }
 
-/// Reads `KEY=VALUE` or `KEY-`; what keys and values may be is for the node to say.
+/// Parses `KEY=VALUE` or `KEY-`. The node validates keys and values.
 fn change(text: &str) -> Result<Change, String> {
     if let Some((key, value)) = text.split_once('=').filter(|(key, _)| !key.is_empty()) {
         return Ok(Change::Set(key.to_owned(), value.to_owned()));
@@ -53,7 +53,7 @@ fn change(text: &str) -> Result<Change, String> {
         .filter(|key| !key.is_empty() && !key.contains('='))
     {
         Some(key) => Ok(Change::Remove(key.to_owned())),
-        None => Err("expected KEY=VALUE, or KEY- to take a label away".to_owned()),
+        None => Err("expected KEY=VALUE, or KEY- to remove a label".to_owned()),
     }
 }
 
@@ -67,11 +67,11 @@ const FORGOTTEN: View = View {
     names: |answer| vec![cell(answer, "/instance_uid")],
 };
 
-/// Changes some labels: REST replaces all of them, so the others are read first.
+/// Changes labels. Reads the current ones first, because the REST call replaces all of them.
 pub(super) async fn label(session: &Session, args: LabelArgs) -> Result<(), CliError> {
     let uid = args.agent.uid(session).await?;
     let agent = session.client.get(Call::get(&["agents", &uid])).await?;
-    let labels = changed(&agent, args.changes)?;
+    let labels = apply_changes(&agent, args.changes)?;
     let call = Call::new(Method::PUT, &["agents", &uid, "labels"])
         .with("dry_run", args.dry_run.then_some(true))
         .with("max_affected", args.max_affected)
@@ -80,7 +80,7 @@ pub(super) async fn label(session: &Session, args: LabelArgs) -> Result<(), CliE
     session.show(&answer.body, LABELLED)
 }
 
-fn changed(agent: &Value, changes: Vec<Change>) -> Result<Map<String, Value>, ClientError> {
+fn apply_changes(agent: &Value, changes: Vec<Change>) -> Result<Map<String, Value>, ClientError> {
     let known = agent.get("server_labels").and_then(Value::as_object);
     let mut labels = known.cloned().unwrap_or_default();
     for change in changes {
@@ -88,7 +88,7 @@ fn changed(agent: &Value, changes: Vec<Change>) -> Result<Map<String, Value>, Cl
             Change::Set(key, value) => (key, Some(value.as_str())),
             Change::Remove(key) => (key, None),
         };
-        let fixed = of_token(agent, key);
+        let fixed = token_label(agent, key);
         if fixed.is_some() && fixed != wanted {
             return Err(ClientError::Usage(format!(
                 "the label {} comes from the enrollment token of the agent and cannot be changed\n\
@@ -105,13 +105,13 @@ fn changed(agent: &Value, changes: Vec<Change>) -> Result<Map<String, Value>, Cl
 }
 
 /// The value that the enrollment token of an agent gives to a label.
-fn of_token<'a>(agent: &'a Value, key: &str) -> Option<&'a str> {
+fn token_label<'a>(agent: &'a Value, key: &str) -> Option<&'a str> {
     agent.get("token_labels")?.get(key)?.as_str()
 }
 
-/// A label that the server keeps, with where it comes from.
+/// Formats a server label, marking those that come from the enrollment token.
 pub(super) fn server_label(agent: &Value, key: &str, value: &Value) -> String {
-    let source = of_token(agent, key).map_or("", |_| " (from its token)");
+    let source = token_label(agent, key).map_or("", |_| " (from its token)");
     let value = plain(value.as_str().unwrap_or_default());
     format!("{}={value}{source}", plain(key))
 }
@@ -128,7 +128,7 @@ fn labelled_text(agent: &Value) -> String {
     let uid = cell(agent, "/instance_uid");
     if agent.get("dry_run") == Some(&Value::Bool(true)) {
         let effect = match number(agent, "/would_change/count") {
-            0 => "would run what it runs",
+            0 => "would keep its configuration",
             _ => "would be offered another configuration",
         };
         return format!("{uid} {effect}, with {labels}\nnothing was changed\n");
@@ -141,7 +141,7 @@ pub(super) async fn forget(session: &Session, args: ForgetArgs) -> Result<(), Cl
     let uid = args.agent.uid(session).await?;
     let call = Call::new(Method::DELETE, &["agents", &uid]);
     session.client.call(call).await?;
-    // REST answers nothing, so that nothing is what json and yaml show.
+    // The response has no body, so JSON and YAML print nothing.
     if matches!(session.output.format, Format::Json | Format::Yaml) {
         return Ok(());
     }
@@ -153,7 +153,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_label_is_given_or_taken_away() {
+    fn label_changes_are_parsed() {
         let set = |key: &str, value: &str| Ok(Change::Set(key.to_owned(), value.to_owned()));
         assert_eq!(change("team=core"), set("team", "core"));
         assert_eq!(change("team="), set("team", ""));
@@ -174,7 +174,7 @@ mod tests {
             Change::Remove("x".to_owned()),
         ];
         assert_eq!(
-            changed(&agent, changes).map(Value::Object).unwrap(),
+            apply_changes(&agent, changes).map(Value::Object).unwrap(),
             json!({"a": "9", "c": "3"})
         );
     }
@@ -183,15 +183,15 @@ mod tests {
     fn labels_of_the_token_cannot_be_changed() {
         let agent = json!({"server_labels": {"a": "1", "b": "2"}, "token_labels": {"a": "1"}});
         let set = |value: &str| Change::Set("a".to_owned(), value.to_owned());
-        assert!(changed(&agent, vec![set("1"), Change::Remove("b".to_owned())]).is_ok());
+        assert!(apply_changes(&agent, vec![set("1"), Change::Remove("b".to_owned())]).is_ok());
         for change in [set("2"), Change::Remove("a".to_owned())] {
-            let refused = changed(&agent, vec![change]).unwrap_err().to_string();
+            let refused = apply_changes(&agent, vec![change]).unwrap_err().to_string();
             assert!(refused.contains("label a comes from"), "{refused}");
         }
     }
 
     #[test]
-    fn text_says_what_the_agent_has_and_would_do() {
+    fn output_shows_labels_and_dry_run_effect() {
         let mut agent =
             json!({"instance_uid": "u", "group": "g", "server_labels": {"a": "1", "b": ""}});
         assert_eq!(labelled_text(&agent), "u has a=1, b=, group g\n");

@@ -1,4 +1,4 @@
-//! `ampora agents`: what runs out there, and what it is told to do.
+//! `ampora agents`: inspects agents and sends them instructions.
 
 use clap::{Args, Subcommand, ValueEnum};
 
@@ -19,7 +19,7 @@ mod list;
 mod manage;
 mod past;
 
-/// What can be done with agents.
+/// The subcommands of `ampora agents`.
 #[derive(Debug, Subcommand)]
 pub enum AgentsCommand {
     /// List agents
@@ -30,7 +30,7 @@ Examples:
   ampora agents list -q collector -o wide
   ampora agents list --at 2h")]
     List(ListArgs),
-    /// Show one agent: its health, its configuration, and why it does not run the one of its group
+    /// Show an agent's health and configuration, and why it differs from its group's
     #[command(after_help = "\
 Examples:
   ampora agents show web-1
@@ -93,7 +93,7 @@ pub struct MessageArgs {
 pub struct ListArgs {
     #[command(flatten)]
     filter: FilterArgs,
-    /// As they were at this time, such as 2h (ago) or 2026-12-17T10:00, from the history in Postgres
+    /// Show agents as of this time, such as 2h (ago) or 2026-12-17T10:00; requires Postgres
     #[arg(
         long,
         value_name = "TIME",
@@ -105,7 +105,7 @@ pub struct ListArgs {
     watch: WatchArgs,
 }
 
-/// Which agents are listed.
+/// Filters for the list of agents.
 #[derive(Debug, Args)]
 pub struct FilterArgs {
     /// Only agents whose labels match, such as `env=prod`
@@ -124,21 +124,21 @@ pub struct FilterArgs {
     limit: LimitArgs,
 }
 
-/// Whether an agent is there.
+/// The connection state of an agent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(super) enum State {
-    /// It has a session and its connection is up.
+    /// The agent has a session and an open connection.
     Connected,
-    /// It has been silent for too long, or its node went away.
+    /// The agent has been silent for too long, or its node failed.
     Stale,
-    /// It is gone.
+    /// The agent has no session.
     Disconnected,
 }
 
 /// Arguments of `agents show`.
 #[derive(Debug, Args)]
 pub struct ShowArgs {
-    /// Agent: its name, its uid or the beginning of it
+    /// Agent name, uid or uid prefix
     #[arg(value_name = "AGENT", value_parser = agent_name)]
     agent: AgentName,
     #[command(flatten)]
@@ -147,11 +147,11 @@ pub struct ShowArgs {
     watch: WatchArgs,
 }
 
-/// What of an agent to show instead of the whole.
+/// Options that show one report instead of the overview.
 #[derive(Debug, Clone, Copy, Args)]
 #[group(multiple = false)]
 struct PartArgs {
-    /// Show the configuration that the agent reports to run, without secrets
+    /// Show the effective configuration, with secrets redacted
     #[arg(long)]
     effective_config: bool,
     /// Show the health of the agent and its components
@@ -206,13 +206,13 @@ async fn list(session: &Session, filter: FilterArgs, watch: WatchArgs) -> Result
         let list = session.client.pages(call, "items", filter.limit.limit);
         let mut list = list.await?;
         if items(&list, "items").is_empty() {
-            // an empty list of a group that does not exist would hide a slip
+            // Report an unknown group; an empty list would hide the typo.
             if let Some(group) = &filter.group {
                 session.client.get(Call::get(&["groups", group])).await?;
             }
             if session.output.is_for_people() {
                 let is_filtered = is_filtered || filter.group.is_some();
-                list["hint"] = none_listed(session, selector, is_filtered).await.into();
+                list["hint"] = empty_list_hint(session, selector, is_filtered).await.into();
             }
         }
         Ok(list)
@@ -220,19 +220,20 @@ async fn list(session: &Session, filter: FilterArgs, watch: WatchArgs) -> Result
     watch::show(session, watch, list::VIEW, ask).await
 }
 
-/// Why a list has no agents, and what to do about it.
-async fn none_listed(session: &Session, selector: Option<&str>, is_filtered: bool) -> String {
+/// Returns a hint that explains an empty list.
+async fn empty_list_hint(session: &Session, selector: Option<&str>, is_filtered: bool) -> String {
     let is_word = |text: &str| {
         text.bytes()
             .all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
     };
     if let Some(word) = selector.filter(|selector| is_word(selector)) {
         return format!(
-            "`{word}` asks for agents that have a label named {word}, whatever its value; `env={word}` asks for a value"
+            "`{word}` selects agents that have a label named {word}, with any value; use \
+             `env={word}` to match a value"
         );
     }
     if is_filtered {
-        return "`ampora agents list` without filters shows all that are known".to_owned();
+        return "`ampora agents list` without filters shows all agents".to_owned();
     }
     let cluster = session.client.get(Call::get(&["cluster"])).await;
     let cluster = cluster.unwrap_or_default();
@@ -240,9 +241,7 @@ async fn none_listed(session: &Session, selector: Option<&str>, is_filtered: boo
         .iter()
         .find_map(|node| found(node, "/opamp_address"));
     let address = address.unwrap_or_else(|| "`opamp.listen`".to_owned());
-    format!(
-        "they connect to {address}; docs/clients.md says how, and `ampora simulate agents` connects some for a try"
-    )
+    format!("agents connect to {address}; see docs/clients.md, or try `ampora simulate agents`")
 }
 
 async fn show(session: &Session, args: ShowArgs) -> Result<(), CliError> {

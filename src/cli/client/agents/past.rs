@@ -1,4 +1,4 @@
-//! `ampora agents list --at`: many agents as they were, a line each.
+//! `ampora agents list --at`: the table of agents at a past time.
 
 use serde_json::Value;
 
@@ -21,7 +21,7 @@ pub(super) async fn run(session: &Session, at: &str, limit: Option<u32>) -> Resu
     let answer = session.client.pages(call, "items", limit).await?;
     session.show_list(&answer, VIEW)?;
     if answer["complete"] == false {
-        note("some of it may be missing: a replica answered whose primary is away");
+        note("the result may be incomplete: it comes from a replica whose primary is unavailable");
     }
     Ok(())
 }
@@ -62,5 +62,5 @@ fn text(answer: &Value, look: &Look) -> String {
         }
         row
     });
-    table(&head, rows.collect(), "no agents were known then")
+    table(&head, rows.collect(), "no agents were known at that time")
 }

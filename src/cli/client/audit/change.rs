@@ -1,4 +1,4 @@
-//! What a record of the audit changed, in a line: `configuration edge@6 -> edge@7`.
+//! One-line summaries of audit records, such as `configuration edge@6 -> edge@7`.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use crate::cli::client::text::{found, plain};
 
-/// Characters of a hash where it only has to be recognised.
+/// Length of an abbreviated hash.
 const HASH_CHARS: usize = 12;
 
 /// The difference between the states before and after a change.
@@ -15,7 +15,7 @@ pub(super) fn described(record: &Value) -> String {
     let fields = |field| -> BTreeMap<String, String> {
         let fields = state(field).into_iter().flatten();
         fields
-            .filter_map(|(name, value)| shown(name, value))
+            .filter_map(|(name, value)| format_field(name, value))
             .collect()
     };
     let (before, after) = (fields("before"), fields("after"));
@@ -30,7 +30,7 @@ pub(super) fn described(record: &Value) -> String {
             "" => String::new(),
             was => format!("was {was}"),
         },
-        (Some(_), Some(_)) => differing(&before, &after),
+        (Some(_), Some(_)) => differences(&before, &after),
     };
     if text.is_empty() {
         "-".to_owned()
@@ -39,7 +39,7 @@ pub(super) fn described(record: &Value) -> String {
     }
 }
 
-fn differing(before: &BTreeMap<String, String>, after: &BTreeMap<String, String>) -> String {
+fn differences(before: &BTreeMap<String, String>, after: &BTreeMap<String, String>) -> String {
     let mut names: Vec<&String> = before.keys().chain(after.keys()).collect();
     names.sort();
     names.dedup();
@@ -52,9 +52,9 @@ fn differing(before: &BTreeMap<String, String>, after: &BTreeMap<String, String>
     changed.collect::<Vec<_>>().join(", ")
 }
 
-/// A field with its name and value for people; `None` for what says nothing to them.
-fn shown(name: &str, value: &Value) -> Option<(String, String)> {
-    // revisions count changes, and times in milliseconds are those of the fleet
+/// Formats the name and value of a field. Returns `None` for empty and internal fields.
+fn format_field(name: &str, value: &Value) -> Option<(String, String)> {
+    // Revisions and fleet times are internal.
     if name == "revision" || name.ends_with("_ms") {
         return None;
     }
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_shows_what_differs_and_nothing_else() {
+    fn summary_shows_only_changed_fields() {
         let change =
             |before: Value, after: Value| described(&json!({"before": before, "after": after}));
         assert_eq!(
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn values_of_agents_do_not_steer_the_terminal() {
+    fn control_characters_are_escaped() {
         let text = described(&json!({"before": null, "after": {"labels": {"a": "\u{9b}x"}}}));
         assert!(!text.contains('\u{9b}'), "{text:?}");
     }

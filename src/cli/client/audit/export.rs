@@ -1,4 +1,4 @@
-//! `audit export`: every record as it is, one on a line, its hash computed here from what came.
+//! `ampora audit export`: prints records as JSON lines and verifies their hashes locally.
 
 use std::io::Write;
 
@@ -11,24 +11,24 @@ use crate::cli::client::error::ClientError;
 use crate::cli::client::text::items;
 use crate::cli::{CliError, print_bytes};
 
-/// Records that are asked for at once.
+/// Records per request.
 const PAGE_ITEMS: u32 = 500;
 
-/// What was found wrong, told one by one up to this many.
-const COMPLAINTS_MAX: usize = 20;
+/// Maximum number of errors listed; the rest are only counted.
+const ERRORS_MAX: usize = 20;
 
-/// Prints page by page, so that a long chain is never held whole.
+/// Prints one page at a time, so that a long chain is never held in memory.
 pub(super) async fn run(session: &Session, span: &SpanArgs) -> Result<(), CliError> {
-    let mut check = Check::default();
+    let mut verifier = ChainVerifier::default();
     let mut token: Option<String> = None;
     loop {
-        let call = super::of(span)
+        let call = super::list_call(span)
             .with("limit", Some(PAGE_ITEMS))
             .with("continue", token.as_ref());
         let answer = session.client.get(call).await?;
         let mut lines = Vec::new();
         for item in items(&answer, "items") {
-            check.take(item);
+            verifier.check(item);
             writeln!(lines, "{item}").map_err(CliError::Output)?;
         }
         print_bytes(&lines)?;
@@ -37,54 +37,54 @@ pub(super) async fn run(session: &Session, span: &SpanArgs) -> Result<(), CliErr
             Some(_) | None => break,
         }
     }
-    check.end().map_err(Into::into)
+    verifier.finish().map_err(Into::into)
 }
 
-/// The records so far, newest first.
+/// Verifies a chain of records, newest first.
 #[derive(Debug, Default)]
-struct Check {
-    /// The number and the predecessor's hash of the record that came last.
+struct ChainVerifier {
+    /// The sequence number and `previous` hash of the last record checked.
     newer: Option<(u64, [u8; 32])>,
-    complaints: Vec<String>,
-    wrong: usize,
+    errors: Vec<String>,
+    error_count: usize,
 }
 
-impl Check {
-    fn take(&mut self, item: &Value) {
+impl ChainVerifier {
+    fn check(&mut self, item: &Value) {
         let Some(record) = record(item) else {
             self.newer = None;
             let (seq, why) = (&item["seq"], &item["damaged"]);
-            return self.complain(format!("record {seq} cannot be read: {why}"));
+            return self.report(format!("record {seq} cannot be read: {why}"));
         };
         if record.digest() != record.hash {
-            self.complain(format!(
-                "record {}: what it says is not what its hash was made of",
+            self.report(format!(
+                "record {}: the content does not match its hash",
                 record.seq
             ));
         }
-        // a filter may leave records out between two that are shown
+        // A filter may leave gaps, so only adjacent records are compared.
         if let Some((seq, previous)) = self.newer
             && record.seq.checked_add(1) == Some(seq)
             && previous != record.hash
         {
-            self.complain(format!("record {seq} does not follow the record before it"));
+            self.report(format!("record {seq} does not follow the record before it"));
         }
         self.newer = Some((record.seq, record.previous));
     }
 
-    fn complain(&mut self, what: String) {
-        self.wrong += 1;
-        if self.complaints.len() < COMPLAINTS_MAX {
-            self.complaints.push(what);
+    fn report(&mut self, message: String) {
+        self.error_count += 1;
+        if self.errors.len() < ERRORS_MAX {
+            self.errors.push(message);
         }
     }
 
-    fn end(self) -> Result<(), ClientError> {
-        if self.wrong == 0 {
+    fn finish(self) -> Result<(), ClientError> {
+        if self.error_count == 0 {
             return Ok(());
         }
-        let mut text = self.complaints.join("\n");
-        let more = self.wrong - self.complaints.len();
+        let mut text = self.errors.join("\n");
+        let more = self.error_count - self.errors.len();
         if more > 0 {
             text.push_str(&format!("\nand {more} more"));
         }
@@ -92,7 +92,7 @@ impl Check {
     }
 }
 
-/// The record that an exported line holds.
+/// Parses an exported record.
 fn record(item: &Value) -> Option<AuditRecord> {
     let number = |field: &str| item.get(field)?.as_u64();
     let text = |field: &str| Some(item.get(field)?.as_str()?.into());
@@ -100,7 +100,7 @@ fn record(item: &Value) -> Option<AuditRecord> {
         let bytes = hex::decode(item.get(field)?.as_str()?).ok()?;
         <[u8; 32]>::try_from(bytes).ok()
     };
-    // canonical, because keys of a map are sorted and nothing is put between values
+    // This is canonical JSON: keys are sorted and there is no whitespace.
     let state = |field: &str| Some(item.get(field)?.to_string().into());
     Some(AuditRecord {
         seq: number("seq")?,
@@ -127,7 +127,7 @@ mod tests {
     use super::*;
 
     /// A record as REST shows it.
-    fn shown(seq: u64, previous: [u8; 32], after: &str) -> Value {
+    fn record_json(seq: u64, previous: [u8; 32], after: &str) -> Value {
         let mut record = AuditRecord {
             seq,
             index: 9,
@@ -158,14 +158,14 @@ mod tests {
         bytes.try_into().unwrap()
     }
 
-    fn checked(newest_first: &[Value]) -> Result<(), String> {
-        let mut check = Check::default();
-        newest_first.iter().for_each(|item| check.take(item));
-        check.end().map_err(|error| error.to_string())
+    fn verify(newest_first: &[Value]) -> Result<(), String> {
+        let mut verifier = ChainVerifier::default();
+        newest_first.iter().for_each(|item| verifier.check(item));
+        verifier.finish().map_err(|error| error.to_string())
     }
 
     #[test]
-    fn hashes_are_those_of_the_fleet_whatever_the_states_hold() {
+    fn hashes_match_the_servers_and_reveal_tampering() {
         let text = Json::object([
             (
                 "z",
@@ -177,27 +177,33 @@ mod tests {
             ),
             ("n", Json::from(i32::MIN)),
         ]);
-        let first = shown(1, [0; 32], &text.canonical());
-        let second = shown(2, hash(&first), "{}");
-        assert_eq!(checked(&[second.clone(), first.clone()]), Ok(()));
-        // not side by side: nothing follows from it
-        assert_eq!(checked(&[shown(9, [1; 32], "{}"), first.clone()]), Ok(()));
+        let first = record_json(1, [0; 32], &text.canonical());
+        let second = record_json(2, hash(&first), "{}");
+        assert_eq!(verify(&[second.clone(), first.clone()]), Ok(()));
+        // Records that are not adjacent are not compared.
+        assert_eq!(
+            verify(&[record_json(9, [1; 32], "{}"), first.clone()]),
+            Ok(())
+        );
         let mut other = second.clone();
         other["actor"] = json!("bob");
-        let said = checked(&[other, first.clone()]).unwrap_err();
-        assert!(said.starts_with("record 2: what it says"), "{said}");
-        let said = checked(&[second, shown(1, [0; 32], "[]")]).unwrap_err();
-        assert_eq!(said, "record 2 does not follow the record before it");
+        let error = verify(&[other, first.clone()]).unwrap_err();
+        assert!(
+            error.starts_with("record 2: the content does not match"),
+            "{error}"
+        );
+        let error = verify(&[second, record_json(1, [0; 32], "[]")]).unwrap_err();
+        assert_eq!(error, "record 2 does not follow the record before it");
         let damaged = json!({"seq": 3, "damaged": "it is missing"});
-        let said = checked(&[damaged, first]).unwrap_err();
-        assert!(said.starts_with("record 3 cannot be read"), "{said}");
+        let error = verify(&[damaged, first]).unwrap_err();
+        assert!(error.starts_with("record 3 cannot be read"), "{error}");
     }
 
     #[test]
-    fn complaints_have_an_end() {
+    fn listed_errors_are_limited() {
         let damaged: Vec<_> = (0..50).map(|seq| json!({ "seq": seq })).collect();
-        let said = checked(&damaged).unwrap_err();
-        assert_eq!(said.lines().count(), COMPLAINTS_MAX + 1);
-        assert!(said.ends_with("and 30 more"), "{said}");
+        let error = verify(&damaged).unwrap_err();
+        assert_eq!(error.lines().count(), ERRORS_MAX + 1);
+        assert!(error.ends_with("and 30 more"), "{error}");
     }
 }

@@ -1,4 +1,4 @@
-//! `ampora audit`: what operators changed, and whether the chain of records is whole.
+//! `ampora audit`: lists, verifies and exports audit records.
 
 mod change;
 mod export;
@@ -14,7 +14,7 @@ use super::output::View;
 use super::text::{Look, card, cell, items, number, shortened, table};
 use crate::cli::CliError;
 
-/// What can be done with the audit.
+/// The subcommands of `ampora audit`.
 #[derive(Debug, Subcommand)]
 pub enum AuditCommand {
     /// List records, newest first
@@ -23,9 +23,9 @@ Examples:
   ampora audit list --actor ann --since 24h
   ampora audit list --action group.put --target prod -o wide")]
     List(ListArgs),
-    /// Check the chain of records; ends with 1 and says where when it is broken
+    /// Verify the hash chain; if it is broken, name the record and exit with 1
     Verify,
-    /// Print records as JSON, one on a line, newest first, and check each hash here
+    /// Print records as JSON lines, newest first, and verify their hashes locally
     #[command(after_help = "\
 Examples:
   ampora audit export > audit.jsonl
@@ -36,27 +36,27 @@ Examples:
 /// Arguments of `audit list`.
 #[derive(Debug, clap::Args)]
 pub struct ListArgs {
-    /// Only what this token's name did
+    /// Only changes made with the token of this name
     #[arg(long, value_name = "NAME")]
     actor: Option<String>,
     /// Only this action, such as `group.put`
     #[arg(long, value_name = "ACTION")]
     action: Option<String>,
-    /// Only what was done to this
+    /// Only changes to this target
     #[arg(long, value_name = "TARGET")]
     target: Option<String>,
     #[command(flatten)]
     span: SpanArgs,
-    /// Show this many at most
+    /// Maximum number of records
     #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..))]
     limit: u32,
 }
 
-/// Characters of a change in the narrow table.
+/// Maximum width of the CHANGE column without `-o wide`.
 const CHANGE_CHARS_MAX: usize = 48;
 
-/// The question for the records of this span.
-fn of(span: &SpanArgs) -> Call<'static> {
+/// Builds the request for the records in a time range.
+fn list_call(span: &SpanArgs) -> Call<'static> {
     span.narrow(Call::get(&["audit"]))
 }
 
@@ -73,7 +73,12 @@ const VERIFIED: View = View {
         card(&[
             (
                 "chain",
-                if is_whole(answer) { "whole" } else { "broken" }.to_owned(),
+                if is_intact(answer) {
+                    "intact"
+                } else {
+                    "broken"
+                }
+                .to_owned(),
             ),
             ("records", cell(answer, "/records")),
             ("first", cell(answer, "/first")),
@@ -87,7 +92,7 @@ const VERIFIED: View = View {
 pub(super) async fn run(session: &Session, command: AuditCommand) -> Result<(), CliError> {
     match command {
         AuditCommand::List(args) => {
-            let call = of(&args.span)
+            let call = list_call(&args.span)
                 .with("actor", args.actor)
                 .with("action", args.action)
                 .with("target", args.target);
@@ -115,7 +120,7 @@ fn list_text(answer: &Value, look: &Look) -> String {
             return row;
         }
         let change = change::described(item);
-        let mut row = vec![cell(item, "/seq"), second(&cell(item, "/at"))];
+        let mut row = vec![cell(item, "/seq"), whole_seconds(&cell(item, "/at"))];
         row.extend(["/actor", "/action", "/target"].map(|pointer| cell(item, pointer)));
         if look.is_wide {
             row.extend(["/from", "/token_id", "/request_id"].map(|pointer| cell(item, pointer)));
@@ -125,23 +130,23 @@ fn list_text(answer: &Value, look: &Look) -> String {
         }
         row
     });
-    let empty = "no records: nothing was changed yet, or the filters leave none";
+    let empty = "no records: nothing was changed yet, or nothing matches the filters";
     table(&head, rows.collect(), empty)
 }
 
-/// A time without its fraction, which makes a table wide and tells nobody more.
-fn second(at: &str) -> String {
+/// Removes the fractional seconds from a timestamp.
+fn whole_seconds(at: &str) -> String {
     match at.split_once('.') {
-        Some((second, _)) => format!("{second}Z"),
+        Some((whole_seconds, _)) => format!("{whole_seconds}Z"),
         None => at.to_owned(),
     }
 }
 
-fn is_whole(answer: &Value) -> bool {
+fn is_intact(answer: &Value) -> bool {
     answer.get("ok").and_then(Value::as_bool) == Some(true)
 }
 
-/// Lets the node walk its chain, call by call, and adds up what it found.
+/// Has the node verify the chain in pages, and sums up the results.
 async fn verify(session: &Session) -> Result<(), CliError> {
     let mut records = 0;
     let mut token: Option<String> = None;
@@ -158,7 +163,7 @@ async fn verify(session: &Session) -> Result<(), CliError> {
         }
     };
     session.show(&answer, VERIFIED)?;
-    if is_whole(&answer) {
+    if is_intact(&answer) {
         return Ok(());
     }
     let (at, why) = (cell(&answer, "/broken_at"), cell(&answer, "/why"));

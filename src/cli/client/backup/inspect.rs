@@ -1,4 +1,4 @@
-//! `backup inspect`: reads a file to its end and keeps nothing of it.
+//! `ampora backup inspect`: verifies and summarizes a backup file.
 
 use std::fs::File;
 use std::io::BufReader;

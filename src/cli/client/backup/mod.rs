@@ -1,5 +1,4 @@
-//! `ampora backup`: everything of a cluster as a file, a look at such a file, and a new cluster from it. Only `save`
-//! talks to a node.
+//! `ampora backup`: saves, inspects and restores backups. Only `save` connects to a node.
 
 mod inspect;
 mod restore;
@@ -18,7 +17,7 @@ use crate::cli::args::SourceArgs;
 use crate::cli::{CliError, Surroundings};
 use crate::clock::rfc3339;
 
-/// What can be done with backups.
+/// The subcommands of `ampora backup`.
 #[derive(Debug, Subcommand)]
 pub enum BackupCommand {
     /// Save a running cluster to a file
@@ -35,7 +34,7 @@ Examples:
   ampora backup restore fleet.backup --data-dir ./ampora-data
   ampora backup restore fleet.backup --config /etc/ampora/ampora.yaml")]
     Restore(FileArgs),
-    /// Check a whole file and show what it contains
+    /// Verify a backup file and summarize its contents
     Inspect(FileArgs),
 }
 
@@ -49,14 +48,14 @@ pub struct SaveArgs {
     force: bool,
 }
 
-/// A backup that is there.
+/// An existing backup file.
 #[derive(Debug, clap::Args)]
 pub struct FileArgs {
     /// The file
     file: PathBuf,
 }
 
-/// Does what asks a node.
+/// Runs the subcommands that need a node.
 pub(super) async fn run(session: &Session, command: BackupCommand) -> Result<(), CliError> {
     match command {
         BackupCommand::Save(args) => save::run(session, &args).await,
@@ -64,7 +63,7 @@ pub(super) async fn run(session: &Session, command: BackupCommand) -> Result<(),
     }
 }
 
-/// Does what asks no node; `None` when it asks one.
+/// Runs the subcommands that need no node. Returns `None` for the others.
 pub(super) fn run_offline(
     command: &BackupCommand,
     source: &SourceArgs,
@@ -78,7 +77,7 @@ pub(super) fn run_offline(
     }
 }
 
-/// A backup as it is shown.
+/// Describes a backup as JSON.
 fn shown(file: &std::path::Path, header: &Header, summary: &Summary) -> Value {
     let rows = summary.rows.iter();
     let rows: Map<String, Value> = rows
@@ -106,11 +105,11 @@ const BACKUP: View = View {
     names: |answer| vec![cell(answer, "/id")],
 };
 
-/// What people read of a backup.
+/// Returns the lines of a backup's detail view.
 fn lines(answer: &Value) -> Vec<(&'static str, String)> {
     vec![
         ("backup", cell(answer, "/file")),
-        ("made", cell(answer, "/created_at")),
+        ("created", cell(answer, "/created_at")),
         ("lineage", cell(answer, "/lineage")),
         ("index", cell(answer, "/applied_index")),
         (
@@ -127,7 +126,7 @@ fn lines(answer: &Value) -> Vec<(&'static str, String)> {
     ]
 }
 
-/// What people count; heads and markers are no news.
+/// Formats the row counts, without internal rows.
 fn counts(answer: &Value) -> String {
     let shown = [
         "agents",

@@ -1,4 +1,5 @@
-//! `backup restore`: a new cluster of one node, in the directory that `serve` would use with the same options.
+//! `ampora backup restore`: creates a single-node cluster in the data directory that `serve` would
+//! use with the same options.
 
 use std::fs::File;
 
@@ -18,7 +19,7 @@ const RESTORED: View = View {
     text: |answer, _| {
         let head = card(&[
             ("restored", counts(answer)),
-            ("made", cell(answer, "/created_at")),
+            ("created", cell(answer, "/created_at")),
             ("index", cell(answer, "/applied_index")),
             (
                 "lineage",
@@ -35,12 +36,12 @@ const RESTORED: View = View {
         format!(
             "{head}\n\
              Next:\n\
-             1. Make sure that no node of the cluster before runs: agents would be told two things.\n\
-             2. To go on with the admin token of before, put its text into {dir}/admin.token;\n   \
-                without that file the next start makes a new one and revokes the old one.\n\
-             3. Start it with the same options: ampora serve --data-dir {dir}\n\
-             4. Look: ampora audit verify, ampora agents list. Restarts and messages that were queued are\n   \
-                failed (outcome_unknown): give them again where they are still wanted.\n\
+             1. Make sure that no node of the old cluster is running: agents would get conflicting instructions.\n\
+             2. To keep the previous admin token, write it to {dir}/admin.token;\n   \
+                without that file the next start creates a new one and revokes the old one.\n\
+             3. Start the node with the same options: ampora serve --data-dir {dir}\n\
+             4. Check: ampora audit verify, ampora agents list. Restarts and messages that were queued have\n   \
+                failed (outcome_unknown): send them again if they are still needed.\n\
              5. Tokens that were revoked after the backup work again: ampora tokens list\n"
         )
     },

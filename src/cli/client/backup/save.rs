@@ -1,5 +1,5 @@
-//! `backup save`: has a snapshot taken, reads it into a file beside the wanted one, checks what was written from the disk,
-//! and only then gives it its name.
+//! `ampora backup save`: downloads a snapshot to a temporary file, verifies the file, and then
+//! renames it.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, BufReader, Write};
@@ -20,10 +20,10 @@ use crate::cli::client::output::note;
 use crate::cli::client::text::cell;
 use crate::entropy;
 
-/// How often a snapshot is taken anew when one is gone before it was read, or breaks off.
+/// Maximum number of attempts if the snapshot disappears or the download is interrupted.
 const TRIES: u32 = 3;
 
-/// How often the bar moves.
+/// Update interval of the spinner.
 const TICK: Duration = Duration::from_millis(100);
 
 pub(super) async fn run(session: &Session, args: &SaveArgs) -> Result<(), CliError> {
@@ -33,20 +33,20 @@ pub(super) async fn run(session: &Session, args: &SaveArgs) -> Result<(), CliErr
     let partial = loop {
         match fetch(session, path).await {
             Ok(partial) => break partial,
-            Err(error) if tries < TRIES && is_worth_another(&error) => {
+            Err(error) if tries < TRIES && is_retryable(&error) => {
                 note(&format!("{error}\ntaking another snapshot"));
                 tries += 1;
             }
             Err(error) => return Err(error.into()),
         }
     };
-    let file = File::open(&partial.path).map_err(writing(path))?;
-    let of = |error| ClientError::backup("use what was written to", path, error);
+    let file = File::open(&partial.path).map_err(write_error(path))?;
+    let of = |error| ClientError::backup("verify", path, error);
     let reader = Reader::open(BufReader::new(file)).map_err(of)?;
     let header = reader.header().clone();
     let summary = reader.summary().map_err(of)?;
     refuse_existing(args)?;
-    partial.keep(path)?;
+    partial.persist(path)?;
     session.show(&shown(path, &header, &summary), BACKUP)
 }
 
@@ -57,33 +57,33 @@ fn refuse_existing(args: &SaveArgs) -> Result<(), ClientError> {
     Ok(())
 }
 
-fn is_worth_another(error: &ClientError) -> bool {
+fn is_retryable(error: &ClientError) -> bool {
     if let ClientError::Refused(problem) = error {
         return problem.code == "snapshot_not_found";
     }
     matches!(error, ClientError::Lost { .. })
 }
 
-/// A snapshot, read into a file that nobody has seen yet.
-async fn fetch(session: &Session, path: &Path) -> Result<Partial, ClientError> {
+/// Creates a snapshot and downloads it to a temporary file.
+async fn fetch(session: &Session, path: &Path) -> Result<PartialFile, ClientError> {
     let call = Call::new(Method::POST, &["cluster", "snapshots"]);
     let taken = session.client.call(call).await?.body;
     let id = cell(&taken, "/id");
-    let mut partial = Partial::create(path)?;
+    let mut partial = PartialFile::create(path)?;
     let bar = bar(session);
     let call = Call::get(&["cluster", "snapshots", &id]);
     let download = session.client.download(call, |bytes| {
         bar.inc(bytes.len() as u64);
-        partial.file.write_all(bytes).map_err(writing(path))
+        partial.file.write_all(bytes).map_err(write_error(path))
     });
     let ended = download.await;
     bar.finish_and_clear();
     ended?;
-    partial.file.sync_all().map_err(writing(path))?;
+    partial.file.sync_all().map_err(write_error(path))?;
     Ok(partial)
 }
 
-/// A bar on a terminal, nothing elsewhere; how much is to come nobody knows before it was made.
+/// Shows a spinner on a terminal. The total size is not known in advance.
 fn bar(session: &Session) -> ProgressBar {
     if !session.output.shows_progress {
         return ProgressBar::hidden();
@@ -95,56 +95,59 @@ fn bar(session: &Session) -> ProgressBar {
     bar
 }
 
-/// A file that goes away unless it is kept.
+/// A temporary file that is deleted on drop unless it was persisted.
 #[derive(Debug)]
-struct Partial {
+struct PartialFile {
     path: PathBuf,
     file: File,
-    is_kept: bool,
+    is_persisted: bool,
 }
 
-impl Partial {
-    fn create(wanted: &Path) -> Result<Self, ClientError> {
-        let name = wanted.file_name().ok_or_else(|| {
-            ClientError::Usage(format!("{} is not the name of a file", wanted.display()))
+impl PartialFile {
+    fn create(destination: &Path) -> Result<Self, ClientError> {
+        let name = destination.file_name().ok_or_else(|| {
+            ClientError::Usage(format!(
+                "{} is not the name of a file",
+                destination.display()
+            ))
         })?;
         let unique = hex::encode(entropy::bytes::<4>());
-        let path = wanted.with_file_name(format!(".{}.{unique}.new", name.to_string_lossy()));
+        let path = destination.with_file_name(format!(".{}.{unique}.new", name.to_string_lossy()));
         let file = OpenOptions::new()
             .write(true)
             .create_new(true)
             .mode(0o600)
             .open(&path)
-            .map_err(writing(wanted))?;
+            .map_err(write_error(destination))?;
         Ok(Self {
             path,
             file,
-            is_kept: false,
+            is_persisted: false,
         })
     }
 
-    fn keep(mut self, wanted: &Path) -> Result<(), ClientError> {
-        std::fs::rename(&self.path, wanted).map_err(writing(wanted))?;
-        self.is_kept = true;
-        let dir = match wanted.parent() {
+    fn persist(mut self, destination: &Path) -> Result<(), ClientError> {
+        std::fs::rename(&self.path, destination).map_err(write_error(destination))?;
+        self.is_persisted = true;
+        let dir = match destination.parent() {
             Some(dir) if !dir.as_os_str().is_empty() => dir,
             Some(_) | None => Path::new("."),
         };
         File::open(dir)
             .and_then(|dir| dir.sync_all())
-            .map_err(writing(wanted))
+            .map_err(write_error(destination))
     }
 }
 
-impl Drop for Partial {
+impl Drop for PartialFile {
     fn drop(&mut self) {
-        if !self.is_kept {
+        if !self.is_persisted {
             drop(std::fs::remove_file(&self.path));
         }
     }
 }
 
-fn writing(path: &Path) -> impl Fn(io::Error) -> ClientError {
+fn write_error(path: &Path) -> impl Fn(io::Error) -> ClientError {
     let path = path.to_owned();
     move |source| ClientError::Write {
         path: path.clone(),

@@ -1,4 +1,4 @@
-//! What changes a cluster: tokens, joining, votes, leadership.
+//! Cluster subcommands that make changes: join tokens, joining, roles and leadership.
 
 use std::path::PathBuf;
 
@@ -13,16 +13,16 @@ use crate::cli::client::text::{card, cell, found, items};
 use crate::cli::client::times::seconds;
 use crate::cli::client::{ClientError, Session};
 
-/// Largest token file that is read, in bytes.
+/// Maximum size of a token file.
 const FILE_BYTES_MAX: usize = 16 * 1024;
 
 /// Arguments of `cluster join-token`.
 #[derive(Debug, clap::Args)]
 pub struct TokenArgs {
-    /// How many nodes may join with it [default: 1]
+    /// Number of nodes that may join with the token [default: 1]
     #[arg(long)]
     uses: Option<u32>,
-    /// How long it works, such as 30m or 24h [default: 1h]
+    /// Lifetime of the token, such as 30m or 24h [default: 1h]
     #[arg(long, value_name = "DURATION", value_parser = seconds)]
     ttl: Option<u64>,
 }
@@ -36,7 +36,7 @@ pub struct JoinArgs {
     /// File with the join token of that cluster; `-` reads standard input
     #[arg(long, value_name = "FILE")]
     token_file: PathBuf,
-    /// Continue even if this node has data: it is set aside
+    /// Join even if this node has data, which is then moved aside
     #[arg(long)]
     discard: bool,
 }
@@ -44,7 +44,7 @@ pub struct JoinArgs {
 /// A node.
 #[derive(Debug, clap::Args)]
 pub struct NodeArgs {
-    /// Its id or name, from `cluster status`
+    /// Node id or name, from `cluster status`
     node: String,
 }
 
@@ -59,14 +59,14 @@ const TOKEN: View = View {
                 format!("{command}\n")
             }
         }
-        None => "the token was shown when the call was answered first; make another\n".to_owned(),
+        None => "the token was only shown in the first response; create a new one\n".to_owned(),
     },
     names: |answer| vec![cell(answer, "/id")],
 };
 
 const JOINING: View = View {
     text: |_, _| {
-        "let in: this node starts again and learns; `ampora cluster status` shows how far it is\n"
+        "accepted: this node restarts and catches up; `ampora cluster status` shows its progress\n"
             .to_owned()
     },
     names: |answer| vec![cell(answer, "/state")],
@@ -112,7 +112,7 @@ pub(super) async fn join_token(session: &Session, args: &TokenArgs) -> Result<()
     form.extend(args.uses.map(|uses| ("uses".to_owned(), json!(uses))));
     form.extend(args.ttl.map(|ttl| ("ttl_seconds".to_owned(), json!(ttl))));
     let call = Call::new(Method::POST, &["cluster", "join-tokens"]);
-    tell(session, call, Value::Object(form), TOKEN).await
+    send_and_show(session, call, Value::Object(form), TOKEN).await
 }
 
 pub(super) async fn join(session: &Session, args: &JoinArgs) -> Result<(), CliError> {
@@ -122,7 +122,7 @@ pub(super) async fn join(session: &Session, args: &JoinArgs) -> Result<(), CliEr
         form["peer_address"] = json!(peer);
     }
     let call = Call::new(Method::POST, &["cluster", "join"]);
-    tell(session, call, form, JOINING).await
+    send_and_show(session, call, form, JOINING).await
 }
 
 fn read(args: &JoinArgs) -> Result<String, CliError> {
@@ -151,8 +151,8 @@ pub(super) async fn role(session: &Session, args: &NodeArgs, role: &str) -> Resu
     session.show(&answer.body, MEMBERSHIP)?;
     if answer.status == StatusCode::ACCEPTED {
         note(&format!(
-            "node {} is to be a {role}, and is not yet: a node votes once it has caught up and the number of voters \
-             stays odd, and stops once enough others live",
+            "node {} is not a {role} yet: a promotion waits until the node has caught up and the \
+             number of voters stays odd, a demotion until enough other voters are live",
             node
         ));
     }
@@ -166,22 +166,30 @@ pub(super) async fn remove(session: &Session, args: &NodeArgs) -> Result<(), Cli
     session.show(&answer, MEMBERSHIP)
 }
 
-pub(super) async fn lead(session: &Session, node: Option<String>) -> Result<(), CliError> {
+pub(super) async fn transfer_leader(
+    session: &Session,
+    node: Option<String>,
+) -> Result<(), CliError> {
     let node = match node {
         Some(node) => Some(node_id(session, &node).await?),
         None => None,
     };
     let call = Call::new(Method::POST, &["cluster", "leader"]);
     let form = node.map_or_else(|| json!({}), |node| json!({"node_id": node}));
-    tell(session, call, form, LEADER).await
+    send_and_show(session, call, form, LEADER).await
 }
 
 pub(super) async fn finalize(session: &Session) -> Result<(), CliError> {
     let call = Call::new(Method::POST, &["cluster", "feature-level"]);
-    tell(session, call, json!({}), LEVEL).await
+    send_and_show(session, call, json!({}), LEVEL).await
 }
 
-async fn tell(session: &Session, call: Call<'_>, form: Value, view: View) -> Result<(), CliError> {
+async fn send_and_show(
+    session: &Session,
+    call: Call<'_>,
+    form: Value,
+    view: View,
+) -> Result<(), CliError> {
     let answer = session.client.call(call.body(Body::Json(form))).await?;
     session.show(&answer.body, view)
 }

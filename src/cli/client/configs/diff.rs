@@ -1,4 +1,4 @@
-//! `ampora configs diff`: what differs between two versions, as patches are read.
+//! `ampora configs diff`: a unified diff of two versions.
 
 use serde_json::Value;
 
@@ -15,13 +15,13 @@ pub struct DiffArgs {
     /// Configuration
     #[arg(value_parser = name)]
     name: String,
-    /// Number of the version before, or `newest`
+    /// Old version: a number or `newest`
     #[arg(value_parser = number)]
     from: String,
-    /// Number of the version after, or `newest`
+    /// New version: a number or `newest`
     #[arg(value_parser = number)]
     to: String,
-    /// With secrets, which leaves an audit record
+    /// Include secrets; this leaves an audit record
     #[arg(long)]
     raw: bool,
 }
@@ -30,7 +30,7 @@ fn number(text: &str) -> Result<String, String> {
     if text == "newest" || text.parse::<u32>().is_ok_and(|number| number > 0) {
         return Ok(text.to_owned());
     }
-    Err("a version is a number from 1 on, or the word newest".to_owned())
+    Err("expected a version number of 1 or more, or `newest`".to_owned())
 }
 
 const VIEW: View = View {
@@ -45,7 +45,7 @@ fn is_same(file: &Value) -> bool {
     file.get("change").and_then(Value::as_str) == Some("same")
 }
 
-/// Asks for the differences and shows them.
+/// Fetches and prints the diff.
 pub(super) async fn run(session: &Session, args: DiffArgs) -> Result<(), CliError> {
     let call = Call::get(&["configurations", &args.name, "diff"])
         .with("from", Some(args.from))
@@ -55,7 +55,7 @@ pub(super) async fn run(session: &Session, args: DiffArgs) -> Result<(), CliErro
     session.show(&answer, VIEW)
 }
 
-/// The patches one below the other; nothing where nothing differs.
+/// Concatenates the diffs of all changed files.
 fn text(answer: &Value) -> String {
     let files = items(answer, "files").iter().filter(|file| !is_same(file));
     files.map(file_text).collect()
@@ -64,7 +64,7 @@ fn text(answer: &Value) -> String {
 fn file_text(file: &Value) -> String {
     let title = || {
         let name =
-            found(file, "/name").map_or("the one file".to_owned(), |name| format!("file {name}"));
+            found(file, "/name").map_or("unnamed file".to_owned(), |name| format!("file {name}"));
         format!("{name} {}", cell(file, "/change"))
     };
     if let Some(omitted) = found(file, "/omitted") {
@@ -75,7 +75,7 @@ fn file_text(file: &Value) -> String {
         return format!("# {}: {why}\n", title());
     }
     match file.get("diff").and_then(Value::as_str) {
-        // the content type alone differs, or an empty file came or went
+        // Only the content type differs, or an empty file was added or removed.
         None | Some("") => format!(
             "# {}: content type {} before, {} after\n",
             title(),
@@ -93,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn patches_follow_one_another_and_what_has_none_is_said() {
+    fn diffs_are_concatenated_and_omissions_explained() {
         let answer = json!({"files": [
             {"name": "", "change": "changed", "diff": "--- a\n+++ b\n@@ -1 +1 @@\n-\u{1b}x\n+y\n", "omitted": null},
             {"name": "b", "change": "same", "diff": "", "omitted": null},

@@ -12,10 +12,10 @@ use crate::cli::client::error::ClientError;
 use crate::cli::client::http::Body;
 use crate::collector;
 
-/// Bytes of a file that are sent at most: over what a node takes, so that the node says its own limit.
+/// Maximum size of an uploaded file. It exceeds the node's limit, so that the node reports its own.
 const FILE_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
-/// The body of a request that makes a version of these files.
+/// Builds the request body that creates a version from `files`.
 pub(super) fn body(files: &[PathBuf], file_name: Option<&str>) -> Result<Body, ClientError> {
     let usage = |text: &str| Err(ClientError::Usage(text.to_owned()));
     let named = match (files, file_name) {
@@ -24,9 +24,9 @@ pub(super) fn body(files: &[PathBuf], file_name: Option<&str>) -> Result<Body, C
             if content_type("", file, &bytes) == "text/yaml" {
                 return Ok(Body::Yaml(Bytes::from(bytes)));
             }
-            vec![form("", file, &bytes)]
+            vec![file_json("", file, &bytes)]
         }
-        ([file], Some(name)) => vec![form(name, file, &read(file)?)],
+        ([file], Some(name)) => vec![file_json(name, file, &read(file)?)],
         (_, Some(_)) => return usage("--as names one file; several keep their own names"),
         (files, None) => {
             let mut named = Vec::new();
@@ -35,7 +35,7 @@ pub(super) fn body(files: &[PathBuf], file_name: Option<&str>) -> Result<Body, C
                 let Some(name) = name.filter(|name| *name != "-") else {
                     return usage("several files need names: put standard input alone, with --as");
                 };
-                named.push(form(name, file, &read(file)?));
+                named.push(file_json(name, file, &read(file)?));
             }
             named
         }
@@ -43,7 +43,7 @@ pub(super) fn body(files: &[PathBuf], file_name: Option<&str>) -> Result<Body, C
     Ok(Body::Json(json!({ "files": named })))
 }
 
-fn form(name: &str, path: &Path, bytes: &[u8]) -> Value {
+fn file_json(name: &str, path: &Path, bytes: &[u8]) -> Value {
     let content_type = content_type(name, path, bytes);
     match std::str::from_utf8(bytes) {
         Ok(text) => json!({"name": name, "content_type": content_type, "body": text}),
@@ -54,17 +54,17 @@ fn form(name: &str, path: &Path, bytes: &[u8]) -> Value {
     }
 }
 
-/// By the ending of the name that agents see, or of the local file where that has none.
+/// Derives the content type from the extension of `name`, or of `path` if `name` has none.
 fn content_type(name: &str, path: &Path, bytes: &[u8]) -> &'static str {
     let path = path.to_string_lossy();
     let name = if name.contains('.') { name } else { &path };
-    // an editor may have written YAML in UTF-16
+    // An editor may have saved YAML as UTF-16.
     collector::content_type(name, std::str::from_utf8(bytes).is_ok())
 }
 
 /// Reads a file, or standard input for `-`.
 pub(in crate::cli::client) fn read(path: &Path) -> Result<Vec<u8>, ClientError> {
-    let cannot = |source| ClientError::File {
+    let read_error = |source| ClientError::File {
         path: path.to_owned(),
         source,
     };
@@ -72,13 +72,13 @@ pub(in crate::cli::client) fn read(path: &Path) -> Result<Vec<u8>, ClientError> 
     let reader: Box<dyn Read> = if path == Path::new("-") {
         Box::new(std::io::stdin().lock())
     } else {
-        Box::new(std::fs::File::open(path).map_err(cannot)?)
+        Box::new(std::fs::File::open(path).map_err(read_error)?)
     };
     let mut reader = reader.take(FILE_BYTES_MAX + 1);
-    reader.read_to_end(&mut bytes).map_err(cannot)?;
+    reader.read_to_end(&mut bytes).map_err(read_error)?;
     if bytes.len() as u64 > FILE_BYTES_MAX {
         let why = format!("it has more than {FILE_BYTES_MAX} bytes");
-        return Err(cannot(std::io::Error::new(
+        return Err(read_error(std::io::Error::new(
             std::io::ErrorKind::FileTooLarge,
             why,
         )));
@@ -111,7 +111,7 @@ mod tests {
         let files = |files: &[&PathBuf], name| {
             let files: Vec<PathBuf> = files.iter().map(|file| (*file).clone()).collect();
             match body(&files, name) {
-                Ok(Body::Json(form)) => form["files"].clone(),
+                Ok(Body::Json(file_json)) => file_json["files"].clone(),
                 other => panic!("{other:?}"),
             }
         };

@@ -1,4 +1,4 @@
-//! What is found where, and what is refused before anything is sent.
+//! Tests of how the URL, token and certificates are resolved.
 
 use std::collections::BTreeMap;
 
@@ -56,19 +56,19 @@ fn data_dir_with_token() -> tempfile::TempDir {
 }
 
 #[test]
-fn what_is_typed_wins_over_the_environment_and_that_over_the_file() {
+fn options_override_environment_which_overrides_files() {
     let dir = data_dir_with_token();
     let environment = surroundings(&[
         ("AMPORA_URL", "http://localhost:2"),
         ("AMPORA_TOKEN", "amp_env"),
     ]);
-    let typed = reach(
+    let explicit = reach(
         Some("http://127.0.0.1:1"),
         Some("amp_typed"),
         dir.path(),
         &[],
     );
-    let node = find(typed, &environment).unwrap();
+    let node = find(explicit, &environment).unwrap();
     assert_eq!(node.url.as_str(), "http://127.0.0.1:1/");
     assert_eq!(found(&node), ("amp_typed", "--token"));
 
@@ -86,17 +86,17 @@ fn what_is_typed_wins_over_the_environment_and_that_over_the_file() {
 #[test]
 fn token_of_this_machine_is_not_sent_elsewhere() {
     let dir = data_dir_with_token();
-    let elsewhere = reach(Some("http://10.0.0.1:4321"), None, dir.path(), &[]);
-    let node = find(elsewhere, &surroundings(&[])).unwrap();
+    let remote = reach(Some("http://10.0.0.1:4321"), None, dir.path(), &[]);
+    let node = find(remote, &surroundings(&[])).unwrap();
     assert!(missing(&node)[2].contains("only sent to loopback addresses"));
 }
 
 #[test]
-fn node_elsewhere_needs_nothing_of_this_machines_configuration() {
+fn remote_node_needs_no_local_configuration() {
     let dir = tempfile::tempdir().unwrap();
     let broken = surroundings(&[("AMPORA_NONSENSE__KEY", "1")]);
-    let elsewhere = reach(Some("http://10.0.0.1:1"), None, dir.path(), &[]);
-    assert!(find(elsewhere, &broken).is_ok());
+    let remote = reach(Some("http://10.0.0.1:1"), None, dir.path(), &[]);
+    assert!(find(remote, &broken).is_ok());
     let both = reach(Some("http://127.0.0.1:1"), Some("amp_x"), dir.path(), &[]);
     assert!(find(both, &broken).is_ok());
     let here = reach(Some("http://127.0.0.1:1"), None, dir.path(), &[]);
@@ -118,19 +118,19 @@ fn chosen_port_comes_from_the_running_node() {
 }
 
 #[test]
-fn directory_of_the_system_is_used_where_there_is_no_other() {
+fn system_data_dir_is_the_fallback() {
     let dir = tempfile::tempdir().unwrap();
-    let of_system = dir.path().join("system");
+    let system_dir = dir.path().join("system");
     let default = Config::default().node.data_dir;
-    assert_eq!(data_dir(default.clone(), &of_system), default);
-    std::fs::create_dir(&of_system).unwrap();
-    assert_eq!(data_dir(default, &of_system), of_system);
+    assert_eq!(data_dir(default.clone(), &system_dir), default);
+    std::fs::create_dir(&system_dir).unwrap();
+    assert_eq!(data_dir(default, &system_dir), system_dir);
     let configured = dir.path().join("mine");
-    assert_eq!(data_dir(configured.clone(), &of_system), configured);
+    assert_eq!(data_dir(configured.clone(), &system_dir), configured);
 }
 
 #[test]
-fn a_directory_that_no_node_uses_is_named_instead_of_another_node() {
+fn unused_data_dir_is_an_error() {
     let dir = data_dir_with_token();
     std::fs::write(dir.path().join("lock"), "1").unwrap();
     let written = r#"{"admin_address": "127.0.0.1:39001"}"#;
@@ -144,16 +144,16 @@ fn a_directory_that_no_node_uses_is_named_instead_of_another_node() {
             .starts_with(&format!("no node runs on {path}\n")),
         "{error}"
     );
-    let mut elsewhere = stopped();
-    elsewhere.client.url = Some("http://127.0.0.1:39001".to_owned());
-    assert!(find(elsewhere, &surroundings(&[])).is_ok());
+    let mut remote = stopped();
+    remote.client.url = Some("http://127.0.0.1:39001".to_owned());
+    assert!(find(remote, &surroundings(&[])).is_ok());
     let absent = reach(None, None, &dir.path().join("absent"), &[]);
-    let error = find(absent, &surroundings(&[])).expect_err("a slip");
+    let error = find(absent, &surroundings(&[])).expect_err("a typo");
     assert!(error.to_string().contains("does not exist"), "{error}");
 }
 
 #[test]
-fn certificate_is_that_of_the_file_given_or_of_this_machines_node() {
+fn trust_comes_from_the_ca_file_or_the_local_node() {
     let dir = data_dir_with_token();
     let written = r#"{"admin_address": "127.0.0.1:39001", "admin_certificate": "/c.pem"}"#;
     std::fs::write(dir.path().join("node.json"), written).unwrap();
@@ -162,27 +162,30 @@ fn certificate_is_that_of_the_file_given_or_of_this_machines_node() {
     let node = find(reach(None, None, dir.path(), &[]), &none).unwrap();
     assert_eq!(node.url.as_str(), "https://127.0.0.1:39001/");
     assert_eq!((node.trust, node.identity), (own.clone(), None));
-    let typed = |url| reach(Some(url), Some("amp_x"), dir.path(), &[]);
+    let explicit = |url| reach(Some(url), Some("amp_x"), dir.path(), &[]);
     let trust_of = |reach| find(reach, &none).unwrap().trust;
-    assert_eq!(trust_of(typed("https://localhost:39001")), own);
-    assert_eq!(trust_of(typed("https://localhost:1")), Trust::System);
-    assert_eq!(trust_of(typed("https://node.example:39001")), Trust::System);
+    assert_eq!(trust_of(explicit("https://localhost:39001")), own);
+    assert_eq!(trust_of(explicit("https://localhost:1")), Trust::System);
+    assert_eq!(
+        trust_of(explicit("https://node.example:39001")),
+        Trust::System
+    );
 
     let files = surroundings(&[
         ("AMPORA_CA_FILE", "env.pem"),
         ("AMPORA_CLIENT_CERT", "me.pem"),
     ]);
-    let node = find(typed("https://localhost:39001"), &files).unwrap();
+    let node = find(explicit("https://localhost:39001"), &files).unwrap();
     assert_eq!(node.trust, Trust::Authorities("env.pem".into()));
     assert_eq!(node.identity, Some("me.pem".into()));
-    let mut both = typed("https://node.example");
+    let mut both = explicit("https://node.example");
     both.client.ca_file = Some("typed.pem".into());
     let node = find(both, &files).unwrap();
     assert_eq!(node.trust, Trust::Authorities("typed.pem".into()));
 }
 
 #[test]
-fn missing_and_senseless_token_files_are_named() {
+fn missing_and_invalid_token_files_are_reported() {
     let dir = tempfile::tempdir().unwrap();
     let node = find(reach(None, None, dir.path(), &[]), &surroundings(&[])).unwrap();
     assert!(
@@ -198,7 +201,7 @@ fn missing_and_senseless_token_files_are_named() {
 }
 
 #[test]
-fn addresses_that_cannot_be_meant_are_refused() {
+fn invalid_urls_and_tokens_are_rejected() {
     for bad in [
         "127.0.0.1:4321",
         "localhost:4321",
@@ -210,19 +213,19 @@ fn addresses_that_cannot_be_meant_are_refused() {
         "http://localhost#x",
         "http://",
     ] {
-        let error = checked(bad, "--url").expect_err(bad);
+        let error = parse_url(bad, "--url").expect_err(bad);
         assert!(
             error.is_usage() && error.to_string().starts_with("--url: "),
             "{error}"
         );
     }
     assert!(
-        !checked("http://:secret@h", "--url")
+        !parse_url("http://:secret@h", "--url")
             .unwrap_err()
             .to_string()
             .contains("secret")
     );
-    assert!(checked("http://h:1/behind/a/proxy/", "--url").is_ok());
+    assert!(parse_url("http://h:1/behind/a/proxy/", "--url").is_ok());
     for bad in ["", "a b", "a\nb", "tokén"] {
         assert!(
             token(bad, "--token").is_err_and(|error| error.is_usage()),

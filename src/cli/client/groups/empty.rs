@@ -1,10 +1,10 @@
-//! Why a group has no agents: none has its labels, or other groups have them.
+//! Explains why a group is empty: no agent matches, or groups with higher priority take the agents.
 
 use serde_json::Value;
 
 use crate::cli::client::text::{cell, items, number};
 
-/// The reason, for an answer about a group without agents.
+/// Returns the explanation, or `None` if the group has members.
 pub(super) fn reason(answer: &Value) -> Option<String> {
     if answer["matched"] != 0 || answer["taken_by"].is_null() {
         return None;

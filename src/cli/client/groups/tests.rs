@@ -1,19 +1,19 @@
-//! What is sent for the words typed, and what is shown of the answers.
+//! Tests of the requests and output of `ampora groups`.
 
 use clap::Parser;
 
 use super::*;
 
 #[derive(Parser)]
-struct Typed {
+struct TestCli {
     #[command(subcommand)]
     command: GroupsCommand,
 }
 
-fn typed(words: &[&str]) -> Result<Value, String> {
+fn parse(words: &[&str]) -> Result<Value, String> {
     let words = [&["groups", "put", "g"], words].concat();
-    let typed = Typed::try_parse_from(words).map_err(|error| error.to_string())?;
-    let GroupsCommand::Put(args) = typed.command else {
+    let parse = TestCli::try_parse_from(words).map_err(|error| error.to_string())?;
+    let GroupsCommand::Put(args) = parse.command else {
         panic!("put");
     };
     form(&args).map_err(|error| error.to_string())
@@ -25,10 +25,10 @@ const LOOK: Look = Look {
 };
 
 #[test]
-fn body_holds_what_was_named_and_nothing_else() {
-    assert_eq!(typed(&["--selector", "*"]), Ok(json!({"selector": "*"})));
+fn body_contains_only_the_given_options() {
+    assert_eq!(parse(&["--selector", "*"]), Ok(json!({"selector": "*"})));
     assert_eq!(
-        typed(&[
+        parse(&[
             "--priority",
             "-3",
             "--config",
@@ -44,14 +44,14 @@ fn body_holds_what_was_named_and_nothing_else() {
         }))
     );
     assert_eq!(
-        typed(&["--config", "edge"]),
+        parse(&["--config", "edge"]),
         Ok(json!({"configuration": {"name": "edge"}}))
     );
-    assert_eq!(typed(&["--no-config"]), Ok(json!({"configuration": null})));
+    assert_eq!(parse(&["--no-config"]), Ok(json!({"configuration": null})));
 }
 
 #[test]
-fn words_that_cannot_be_meant_are_refused() {
+fn invalid_options_are_rejected() {
     for bad in [
         &[][..],
         &["--dry-run"],
@@ -62,7 +62,7 @@ fn words_that_cannot_be_meant_are_refused() {
         &["--priority", "high"],
         &["--max-affected", "-1"],
     ] {
-        assert!(typed(bad).is_err(), "{bad:?}");
+        assert!(parse(bad).is_err(), "{bad:?}");
     }
 }
 
@@ -91,12 +91,12 @@ fn put_says_how_many_agents_match_and_change() {
 
 #[test]
 fn warnings_come_last() {
-    let mut warned = group();
-    warned["warnings"] = json!(["agents decide"]);
+    let mut with_warnings = group();
+    with_warnings["warnings"] = json!(["agents decide"]);
     for text in [
-        put_text(&warned, "changed"),
-        shown_text(&warned, &LOOK),
-        tried_text(&warned),
+        put_text(&with_warnings, "changed"),
+        shown_text(&with_warnings, &LOOK),
+        tried_text(&with_warnings),
     ] {
         assert!(text.ends_with("warning: agents decide\n"), "{text}");
     }
@@ -108,13 +108,14 @@ fn settled_version_is_named_while_a_change_is_under_way() {
     moving["next"] = json!({"name": "edge", "version": 3, "hash": "i"});
     moving["configuration"] = moving["next"].clone();
     let shown = shown_text(&moving, &LOOK);
-    assert!(shown.contains("configuration  edge@2 (edge@3 on its way)\n"));
-    assert!(shown.contains("`ampora groups revert prod` goes back"));
+    assert!(shown.contains("configuration  edge@2 (edge@3 rolling out)\n"));
+    assert!(shown.contains("`ampora groups revert prod` returns"));
 }
 
-/// A list must not read as if agents ran what was taken back from them, or as if those that are gone could answer.
+/// The output must not suggest that agents run a quarantined version, or count offline agents as
+/// connected.
 #[test]
-fn what_agents_run_and_how_many_can_answer_is_told_apart() {
+fn quarantined_versions_and_offline_agents_are_marked() {
     let mut held = group();
     held["next"] = json!({"name": "edge", "version": 3, "hash": "i"});
     held["configuration"] = held["next"].clone();
@@ -133,7 +134,7 @@ fn what_agents_run_and_how_many_can_answer_is_told_apart() {
 }
 
 #[test]
-fn dry_run_lists_who_would_change_and_counts_the_rest() {
+fn dry_run_lists_affected_agents_and_counts_the_rest() {
     let mut answer = group();
     answer["would_change"] = json!({"count": 3, "agents": ["u1", "u2"]});
     assert_eq!(

@@ -1,4 +1,4 @@
-//! `ampora groups preview`, `lift` and `revert`: before a change, and after one that went wrong.
+//! `ampora groups preview`, `lift`, `revert` and `delete`.
 
 use http::Method;
 use serde_json::{Value, json};
@@ -17,13 +17,13 @@ pub struct PreviewArgs {
     /// Group; it need not exist when a selector is named
     #[arg(value_parser = name)]
     name: String,
-    /// Which agents would belong
+    /// Selector to preview
     #[arg(long, value_name = "SELECTOR")]
     selector: Option<String>,
     /// Priority that the group would have
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
     priority: Option<i32>,
-    /// What they would run: a configuration, its newest version unless one is named
+    /// Configuration to preview; its newest version unless one is given
     #[arg(long = "config", id = "assign", value_name = "NAME[@V]", value_parser = version_name)]
     assign: Option<VersionName>,
     #[command(flatten)]
@@ -36,10 +36,10 @@ pub struct WayArgs {
     /// Group
     #[arg(value_parser = name)]
     name: String,
-    /// Refuse when more agents would change
+    /// Fail if more agents than this would change
     #[arg(long, value_name = "N")]
     max_affected: Option<u32>,
-    /// Change nothing and say who would change
+    /// Only show which agents would change
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -57,7 +57,7 @@ const PREVIEW: View = View {
     },
 };
 
-/// Shows who belongs and who would change.
+/// Shows which agents match and which would change.
 pub(super) async fn preview(session: &Session, args: PreviewArgs) -> Result<(), CliError> {
     let assign = args.assign.as_ref();
     let assign = assign.map(|VersionName { name, version }| match version {
@@ -73,9 +73,9 @@ pub(super) async fn preview(session: &Session, args: PreviewArgs) -> Result<(), 
     session.show(&answer, PREVIEW)
 }
 
-/// Lifts a quarantine or goes back.
-pub(super) async fn go(session: &Session, args: WayArgs, way: &[&str]) -> Result<(), CliError> {
-    let path = [&["groups", args.name.as_str()], way].concat();
+/// Posts `action` to a group, to lift a quarantine or to revert.
+pub(super) async fn go(session: &Session, args: WayArgs, action: &[&str]) -> Result<(), CliError> {
+    let path = [&["groups", args.name.as_str()], action].concat();
     let call = Call::new(Method::POST, &path)
         .with("dry_run", args.dry_run.then_some(true))
         .with("max_affected", args.max_affected);
@@ -88,7 +88,7 @@ const DELETED: View = View {
     names: |answer| vec![cell(answer, "/name")],
 };
 
-const DELETE_TRIED: View = View {
+const DELETE_DRY_RUN: View = View {
     text: |answer, _| {
         format!(
             "nothing was changed\nwithout {}, {} would change\n",
@@ -106,9 +106,9 @@ pub(super) async fn delete(session: &Session, args: WayArgs) -> Result<(), CliEr
         .with("max_affected", args.max_affected);
     let answer = session.client.call(call).await?.body;
     if args.dry_run {
-        return session.show(&answer, DELETE_TRIED);
+        return session.show(&answer, DELETE_DRY_RUN);
     }
-    // REST answers nothing, so that nothing is what json and yaml show.
+    // The response has no body, so JSON and YAML print nothing.
     if matches!(session.output.format, Format::Json | Format::Yaml) {
         return Ok(());
     }

@@ -1,4 +1,4 @@
-//! What goes over the wire, against a door that answers each request with the next of a few prepared answers.
+//! Tests of the HTTP client against a server with scripted responses.
 
 use std::sync::Arc;
 
@@ -11,35 +11,35 @@ use super::*;
 use crate::config::Secret;
 use crate::tasks::Tasks;
 
-/// A door and what was asked there.
-struct Scripted {
+/// A server that replays responses and records requests.
+struct ScriptedServer {
     url: Url,
-    heard: Arc<Mutex<Vec<String>>>,
+    requests: Arc<Mutex<Vec<String>>>,
     _tasks: Tasks,
 }
 
-impl Scripted {
-    /// Answers each connection with the next answer, then no more.
-    async fn start(answers: Vec<String>) -> Scripted {
+impl ScriptedServer {
+    /// Serves one response per connection, then stops listening.
+    async fn start(answers: Vec<String>) -> ScriptedServer {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let heard = Arc::new(Mutex::new(Vec::new()));
+        let requests = Arc::new(Mutex::new(Vec::new()));
         let tasks = Tasks::new();
-        let log = heard.clone();
+        let log = requests.clone();
         tasks.spawn(async move {
             for answer in answers {
                 let (mut socket, _) = listener.accept().await.unwrap();
                 let mut request = Vec::new();
-                while !is_whole(&request) {
+                while !is_complete(&request) {
                     assert!(socket.read_buf(&mut request).await.unwrap() > 0);
                 }
                 log.lock().push(String::from_utf8(request).unwrap());
                 socket.write_all(answer.as_bytes()).await.unwrap();
             }
         });
-        Scripted {
+        ScriptedServer {
             url: Url::parse(&format!("http://{address}/behind/")).unwrap(),
-            heard,
+            requests,
             _tasks: tasks,
         }
     }
@@ -62,18 +62,18 @@ impl Scripted {
             let line = request.lines().find(|line| line.starts_with(&prefix))?;
             Some(line[prefix.len()..].to_owned())
         };
-        self.heard.lock().iter().map(of).collect()
+        self.requests.lock().iter().map(of).collect()
     }
 
     fn first_lines(&self) -> Vec<String> {
-        let heard = self.heard.lock();
-        let lines = heard.iter().filter_map(|request| request.lines().next());
+        let requests = self.requests.lock();
+        let lines = requests.iter().filter_map(|request| request.lines().next());
         lines.map(str::to_owned).collect()
     }
 }
 
 /// Whether head and body have arrived.
-fn is_whole(request: &[u8]) -> bool {
+fn is_complete(request: &[u8]) -> bool {
     let text = String::from_utf8_lossy(request);
     let Some((head, body)) = text.split_once("\r\n\r\n") else {
         return false;
@@ -110,18 +110,18 @@ fn found_token() -> Token {
     }
 }
 
-fn code_of(ended: Result<Answer, ClientError>) -> String {
-    match ended {
+fn code_of(result: Result<Answer, ClientError>) -> String {
+    match result {
         Err(ClientError::Refused(problem)) => problem.code,
         other => panic!("{other:?}"),
     }
 }
 
 #[tokio::test]
-async fn change_keeps_its_key_over_repetitions_and_shows_the_token() {
+async fn retries_send_the_same_idempotency_key_and_token() {
     let again = || problem(503, "not_leader", true, "no");
     let unknown = problem(504, "outcome_unknown", true, "unknown");
-    let node = Scripted::start(vec![again(), unknown, ok(&json!({"done": true}))]).await;
+    let node = ScriptedServer::start(vec![again(), unknown, ok(&json!({"done": true}))]).await;
     let client = node.client(found_token());
     let call = Call::new(Method::PUT, &["groups", "a b/c"]).body(Body::Json(json!({"x": 1})));
     let answered = client.call(call.clone()).await.unwrap();
@@ -139,20 +139,20 @@ async fn change_keeps_its_key_over_repetitions_and_shows_the_token() {
     let token = Some("Bearer amp_x".to_owned());
     assert_eq!(node.headers("authorization"), vec![token; 3]);
 
-    let other = Scripted::start(vec![ok(&json!({}))]).await;
+    let other = ScriptedServer::start(vec![ok(&json!({}))]).await;
     other.client(found_token()).call(call).await.unwrap();
     assert_ne!(other.headers("idempotency-key")[0], keys[0]);
 }
 
 #[tokio::test]
-async fn repetitions_end_and_need_the_word_of_the_node() {
+async fn retries_are_limited_and_require_a_retryable_error() {
     let again = || problem(503, "overloaded", true, "no");
-    let node = Scripted::start(vec![again(), again(), again(), ok(&json!({}))]).await;
-    let ended = node
+    let node = ScriptedServer::start(vec![again(), again(), again(), ok(&json!({}))]).await;
+    let result = node
         .client(found_token())
         .call(Call::get(&["agents"]))
         .await;
-    assert_eq!(code_of(ended), "overloaded");
+    assert_eq!(code_of(result), "overloaded");
     assert_eq!(node.first_lines().len(), 3);
     assert_eq!(node.headers("idempotency-key"), [None, None, None]);
 
@@ -161,7 +161,7 @@ async fn repetitions_end_and_need_the_word_of_the_node() {
         problem(500, "internal", false, "unknown"),
         problem(503, "done_already", true, "yes"),
     ] {
-        let node = Scripted::start(vec![last, ok(&json!({}))]).await;
+        let node = ScriptedServer::start(vec![last, ok(&json!({}))]).await;
         let call = Call::new(Method::POST, &["dispatches"]);
         code_of(node.client(found_token()).call(call).await);
         assert_eq!(node.first_lines().len(), 1);
@@ -175,7 +175,7 @@ fn page(items: &[u32], next: Option<&str>) -> String {
 #[tokio::test]
 async fn pages_are_merged_until_there_are_no_more_or_enough() {
     let pages = || vec![page(&[1, 2], Some("t1")), page(&[3], None)];
-    let node = Scripted::start(pages()).await;
+    let node = ScriptedServer::start(pages()).await;
     let call = Call::get(&["agents"]).with("q", Some("a&b"));
     let client = node.client(found_token());
     let all = client.pages(call.clone(), "items", None).await.unwrap();
@@ -191,7 +191,7 @@ async fn pages_are_merged_until_there_are_no_more_or_enough() {
         ]
     );
 
-    let node = Scripted::start(vec![page(&[1, 2], Some("t1")), page(&[3], Some("t2"))]).await;
+    let node = ScriptedServer::start(vec![page(&[1, 2], Some("t1")), page(&[3], Some("t2"))]).await;
     let client = node.client(found_token());
     let some = client.pages(call.clone(), "items", Some(3)).await.unwrap();
     assert_eq!(
@@ -200,18 +200,18 @@ async fn pages_are_merged_until_there_are_no_more_or_enough() {
     );
     assert!(node.first_lines()[1].contains("limit=1&continue=t1"));
 
-    let node = Scripted::start(vec![ok(&json!({"other": []}))]).await;
-    let ended = node.client(found_token()).pages(call, "items", None).await;
+    let node = ScriptedServer::start(vec![ok(&json!({"other": []}))]).await;
+    let result = node.client(found_token()).pages(call, "items", None).await;
     assert!(
-        matches!(ended, Err(ClientError::Foreign { .. })),
-        "{ended:?}"
+        matches!(result, Err(ClientError::Foreign { .. })),
+        "{result:?}"
     );
 }
 
 #[tokio::test]
 async fn missing_token_is_told_apart_from_a_refused_one() {
     let refused = || problem(401, "unauthenticated", false, "no");
-    let node = Scripted::start(vec![refused(), refused()]).await;
+    let node = ScriptedServer::start(vec![refused(), refused()]).await;
     let looked = vec!["AMPORA_TOKEN is not set".to_owned()];
     let without = node.client(Token::Missing { looked });
     let error = without.call(Call::get(&["agents"])).await.unwrap_err();
@@ -233,7 +233,7 @@ async fn missing_token_is_told_apart_from_a_refused_one() {
 }
 
 #[tokio::test]
-async fn answers_of_something_else_are_not_taken_for_a_nodes() {
+async fn responses_of_other_servers_are_rejected() {
     let elsewhere = "location: http://127.0.0.1:1/\r\n";
     for strange in [
         answer(200, "content-type: text/html\r\n", "<html>"),
@@ -241,17 +241,17 @@ async fn answers_of_something_else_are_not_taken_for_a_nodes() {
         answer(404, "content-type: application/json\r\n", "{}"),
         answer(302, elsewhere, ""),
     ] {
-        let node = Scripted::start(vec![strange]).await;
-        let ended = node
+        let node = ScriptedServer::start(vec![strange]).await;
+        let result = node
             .client(found_token())
             .call(Call::get(&["agents"]))
             .await;
         assert!(
-            matches!(ended, Err(ClientError::Foreign { .. })),
-            "{ended:?}"
+            matches!(result, Err(ClientError::Foreign { .. })),
+            "{result:?}"
         );
     }
-    let node = Scripted::start(vec![answer(204, "", "")]).await;
+    let node = ScriptedServer::start(vec![answer(204, "", "")]).await;
     let call = Call::new(Method::DELETE, &["groups", "g"]);
     assert_eq!(
         node.client(found_token()).call(call).await.unwrap().body,
@@ -267,7 +267,7 @@ async fn probe_is_read_whatever_its_status_and_its_absence_noticed() {
         answer(503, media, &report.to_string()),
         problem(404, "not_found", false, "no"),
     ];
-    let node = Scripted::start(answers).await;
+    let node = ScriptedServer::start(answers).await;
     let client = node.client(found_token());
     let probe = client.probe(&["health", "ready"]).await.unwrap().unwrap();
     assert_eq!((probe.status.as_u16(), probe.body), (503, report));
@@ -276,8 +276,8 @@ async fn probe_is_read_whatever_its_status_and_its_absence_noticed() {
 }
 
 #[tokio::test]
-async fn closed_door_and_broken_answer_are_told_apart() {
-    let node = Scripted::start(vec![
+async fn refused_connection_differs_from_truncated_response() {
+    let node = ScriptedServer::start(vec![
         "HTTP/1.1 200 X\r\ncontent-length: 9\r\n\r\n{".to_owned(),
     ])
     .await;
