@@ -9,7 +9,7 @@ use std::{
 
 use ampora::{
     cli::{
-        self, Surroundings,
+        self, ProcessContext,
         args::{self, Cli},
     },
     telemetry::logs::Outlet,
@@ -22,7 +22,7 @@ use clap::FromArgMatches;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    let Err(error) = cli::run(typed(), &surroundings()) else {
+    let Err(error) = cli::run(typed(), &process()) else {
         return ExitCode::SUCCESS;
     };
     let code = error.exit_code();
@@ -38,7 +38,7 @@ fn typed() -> Cli {
     Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.format(&mut command).exit())
 }
 
-fn surroundings() -> Surroundings {
+fn process() -> ProcessContext {
     // A name that is not UTF-8 cannot be ours. Values are converted lossily, so that a variable is
     // not mistaken for unset.
     let environment: BTreeMap<String, String> = std::env::vars_os()
@@ -47,7 +47,7 @@ fn surroundings() -> Surroundings {
         .collect();
     let is_terminal = std::io::stderr().is_terminal();
     let allows_color = environment.get("NO_COLOR").is_none_or(String::is_empty);
-    Surroundings {
+    ProcessContext {
         environment,
         host_name: host_name(),
         outlet: Outlet {

@@ -22,7 +22,7 @@ use super::simulate::SimulateCommand;
 pub struct Cli {
     /// Connection options given before the subcommand.
     #[command(flatten)]
-    pub reach: ReachArgs,
+    pub connection: ConnectionArgs,
     /// The subcommand.
     #[command(subcommand)]
     pub command: Command,
@@ -168,7 +168,7 @@ impl SourceArgs {
 
 /// Options that select the node and the output format.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Args)]
-pub struct ReachArgs {
+pub struct ConnectionArgs {
     /// Options common to all client commands.
     #[command(flatten)]
     pub client: ClientArgs,
@@ -177,7 +177,7 @@ pub struct ReachArgs {
     pub source: SourceArgs,
 }
 
-impl ReachArgs {
+impl ConnectionArgs {
     /// Fills unset options from those given before the subcommand.
     pub(super) fn or(self, before: Self) -> Self {
         Self {

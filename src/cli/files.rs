@@ -9,13 +9,13 @@ use rustix::{
 const RESERVED_FILES: u64 = 1024;
 
 /// Sets the umask so that only the owner can access new files.
-pub(super) fn keep_files_private() {
+pub(super) fn restrict_umask() {
     umask(Mode::RWXG | Mode::RWXO);
 }
 
 /// Raises the open-file limit to fit `connections`. If that is not possible, returns the number of
 /// connections that do fit.
-pub(super) fn allow_open_files(connections: u32) -> Option<u64> {
+pub(super) fn raise_open_file_limit(connections: u32) -> Option<u64> {
     let wanted = u64::from(connections) + RESERVED_FILES;
     let limit = getrlimit(Resource::Nofile);
     let (current, hard_limit) = (

@@ -1,5 +1,5 @@
 //! The command line: runs subcommands and maps their errors to exit codes. The environment, host
-//! name and terminal state are passed in as a [`Surroundings`].
+//! name and terminal state are passed in as a [`ProcessContext`].
 
 use std::{
     collections::BTreeMap,
@@ -10,7 +10,7 @@ use std::{
 use clap::CommandFactory;
 
 use self::{
-    args::{CheckCommand, Cli, ClientArgs, Command, ReachArgs, SourceArgs},
+    args::{CheckCommand, Cli, ClientArgs, Command, ConnectionArgs, SourceArgs},
     client::ClientError,
     simulate::SimulateCommand,
 };
@@ -32,7 +32,7 @@ mod tests;
 
 /// The properties of the process that commands depend on.
 #[derive(Debug, Clone)]
-pub struct Surroundings {
+pub struct ProcessContext {
     /// The environment.
     pub environment: BTreeMap<String, String>,
     /// The name of this machine, when it has one.
@@ -109,24 +109,24 @@ impl CliError {
 ///
 /// # Errors
 /// Fails if the command fails. The process should then exit with [`CliError::exit_code`].
-pub fn run(cli: Cli, surroundings: &Surroundings) -> Result<(), CliError> {
-    let before = cli.reach;
+pub fn run(cli: Cli, process: &ProcessContext) -> Result<(), CliError> {
+    let before = cli.connection;
     match cli.command {
         Command::Serve(from) => {
             let from = from.or(reject_client_args(before)?);
-            serve::serve(sources(from, surroundings), surroundings.outlet)
+            serve::serve(sources(from, process), process.outlet)
         }
         Command::Migrate(from) => {
             let from = from.or(reject_client_args(before)?);
-            migrate::migrate(&sources(from, surroundings))
+            migrate::migrate(&sources(from, process))
         }
         Command::Check(CheckCommand::Config(from)) => {
             let from = from.or(reject_client_args(before)?);
-            let loaded = config::load(&sources(from, surroundings))?;
+            let loaded = config::load(&sources(from, process))?;
             print(&format_loaded(&loaded))
         }
         Command::Check(CheckCommand::Collector(args)) => {
-            client::check_collector(args, before, surroundings)
+            client::check_collector(args, before, process)
         }
         Command::Completions { shell } => {
             let mut script = Vec::new();
@@ -144,12 +144,12 @@ pub fn run(cli: Cli, surroundings: &Surroundings) -> Result<(), CliError> {
             reject_client_args(before)?;
             simulate::agents(args)
         }
-        Command::Client(command) => client::run(command, before, surroundings),
+        Command::Client(command) => client::run(command, before, process),
     }
 }
 
 /// Rejects client options given before a subcommand that does not connect to a node.
-fn reject_client_args(before: ReachArgs) -> Result<SourceArgs, CliError> {
+fn reject_client_args(before: ConnectionArgs) -> Result<SourceArgs, CliError> {
     if before.client == ClientArgs::default() {
         Ok(before.source)
     } else {
@@ -160,14 +160,14 @@ fn reject_client_args(before: ReachArgs) -> Result<SourceArgs, CliError> {
 }
 
 /// Builds the configuration sources from the options and the process context.
-pub fn sources(from: SourceArgs, surroundings: &Surroundings) -> Sources {
+pub fn sources(from: SourceArgs, process: &ProcessContext) -> Sources {
     Sources {
         file: from.config,
         default_files: config::default_files(),
-        environment: surroundings.environment.clone(),
+        environment: process.environment.clone(),
         set: from.set,
         data_dir: from.data_dir,
-        host_name: surroundings.host_name.clone(),
+        host_name: process.host_name.clone(),
     }
 }
 

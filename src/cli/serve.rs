@@ -17,7 +17,7 @@ use crate::{
 const LOG_FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) fn serve(sources: Sources, outlet: Outlet) -> Result<(), CliError> {
-    files::keep_files_private();
+    files::restrict_umask();
     let mut loaded = config::load(&sources)?;
     let started_with = loaded.config.clone();
     let logs = Logs::start(&loaded.config.log, outlet)?;
@@ -46,7 +46,7 @@ pub(super) fn serve(sources: Sources, outlet: Outlet) -> Result<(), CliError> {
 /// Warns only if the limit was configured or becomes very low.
 fn limit_connections(connections: &mut u32) {
     let configured = *connections;
-    let Some(possible) = files::allow_open_files(configured) else {
+    let Some(possible) = files::raise_open_file_limit(configured) else {
         return;
     };
     *connections = u32::try_from(possible).unwrap_or(configured).max(1);
@@ -111,7 +111,7 @@ async fn reload(sources: &Sources, started_with: &Config, logs: &Logs) -> std::c
 /// The keys that differ and cannot be changed while the node runs.
 fn restart_keys(before: &Config, after: &Config) -> Vec<&'static str> {
     config::keys()
-        .filter(|key| key.name != "log.level" && key.shown(before) != key.shown(after))
+        .filter(|key| key.name != "log.level" && key.display(before) != key.display(after))
         .map(|key| key.name)
         .collect()
 }

@@ -58,7 +58,7 @@ fn serve_takes_its_sources_from_flags() {
     else {
         panic!("serve");
     };
-    let surroundings = Surroundings {
+    let process = ProcessContext {
         environment: BTreeMap::from([("AMPORA_NODE__ID".to_owned(), "2".to_owned())]),
         host_name: Some("host".to_owned()),
         outlet: Outlet {
@@ -68,11 +68,11 @@ fn serve_takes_its_sources_from_flags() {
         is_input_terminal: false,
         is_output_terminal: false,
     };
-    let sources = sources(from, &surroundings);
+    let sources = sources(from, &process);
     assert_eq!(sources.file.as_deref(), Some("a.yaml".as_ref()));
     assert_eq!(sources.data_dir.as_deref(), Some("d".as_ref()));
     assert_eq!(sources.set, ["node.id=1", "a=b"]);
-    assert_eq!(sources.environment, surroundings.environment);
+    assert_eq!(sources.environment, process.environment);
 }
 
 #[test]
@@ -118,7 +118,7 @@ fn checked_configuration_carries_its_notes_and_reads_back() {
 fn exit_of(argv: &[&str]) -> String {
     let words = [&["ampora"], argv].concat();
     let cli = Cli::try_parse_from(words).expect("words that parse");
-    let surroundings = Surroundings {
+    let process = ProcessContext {
         environment: BTreeMap::new(),
         host_name: None,
         outlet: Outlet {
@@ -128,7 +128,7 @@ fn exit_of(argv: &[&str]) -> String {
         is_input_terminal: false,
         is_output_terminal: false,
     };
-    let error = run(cli, &surroundings).expect_err("a failure");
+    let error = run(cli, &process).expect_err("a failure");
     format!("{:?} {error}", error.exit_code())
 }
 

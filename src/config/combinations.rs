@@ -59,7 +59,7 @@ pub(super) fn warnings(config: &Config) -> Vec<String> {
         ));
     }
     let admin = &config.admin;
-    if !is_loopback(admin.listen) && admin.insecure && !admin.tls.is_stated() {
+    if !is_loopback(admin.listen) && admin.insecure && !admin.tls.is_configured() {
         let listen = config.admin.listen;
         warnings.push(format!(
             "tokens are sent unencrypted: `admin.listen` is {listen} without TLS"
@@ -107,7 +107,7 @@ fn check_listeners(
              `token`, or to `open` if the proxy authenticates agents";
         report("opamp.trusted_proxies", text.to_owned());
     }
-    if !is_loopback(admin.listen) && !admin.insecure && !admin.tls.is_stated() {
+    if !is_loopback(admin.listen) && !admin.insecure && !admin.tls.is_configured() {
         report(
             "admin.listen",
             format!(

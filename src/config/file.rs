@@ -6,8 +6,8 @@ use serde::de::{Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_saphyr::{Error, Options, Spanned, UserMessageFormatter};
 
 use super::{
-    given::read_bounded,
     problem::{Origin, Problem},
+    raw::read_bounded,
 };
 
 /// Maximum size of a configuration file: a hundred times that of a fully commented one.

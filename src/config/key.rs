@@ -1,7 +1,7 @@
 //! The definition of a configuration key: its name, documentation, and accessors for [`Config`].
 //! The keys are declared in `sections`.
 
-use super::{Config, given::Given};
+use super::{Config, raw::RawValue};
 
 /// Whether a key is implemented.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -14,7 +14,7 @@ pub enum Effect {
 
 /// A key's value in a printable form.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Shown {
+pub enum DisplayValue {
     /// Not set.
     Unset,
     /// A number, in the unit that the key's name ends with.
@@ -42,13 +42,13 @@ pub struct Key {
     pub meaning: &'static str,
     /// Whether the key is implemented.
     pub effect: Effect,
-    pub(super) set: fn(&mut Config, &Given) -> Result<(), String>,
-    pub(super) show: fn(&Config) -> Shown,
+    pub(super) set: fn(&mut Config, &RawValue) -> Result<(), String>,
+    pub(super) show: fn(&Config) -> DisplayValue,
 }
 
 impl Key {
     /// Returns the value of this key in `config`, with secrets redacted.
-    pub fn shown(&self, config: &Config) -> Shown {
+    pub fn display(&self, config: &Config) -> DisplayValue {
         (self.show)(config)
     }
 
@@ -58,13 +58,13 @@ impl Key {
     }
 }
 
-impl Shown {
+impl DisplayValue {
     pub(super) fn number(value: impl Into<u64>) -> Self {
         Self::Number(value.into())
     }
 
-    pub(super) fn optional<T>(value: Option<T>, shown: impl FnOnce(T) -> Self) -> Self {
-        value.map_or(Self::Unset, shown)
+    pub(super) fn optional<T>(value: Option<T>, display: impl FnOnce(T) -> Self) -> Self {
+        value.map_or(Self::Unset, display)
     }
 
     pub(super) fn text(value: impl ToString) -> Self {

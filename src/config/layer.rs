@@ -8,18 +8,18 @@ use std::{
 
 use super::{
     file::Tree,
-    given::{Given, Value},
     key::Key,
     npgsql,
     problem::{Origin, Problem},
-    spelling::{self, Connection, Meaning},
+    raw::{RawValue, Value},
+    spelling::{self, Connection, Resolved},
 };
 
 /// One key set by one source.
 #[derive(Debug, Clone)]
 pub(super) struct Setting {
     pub(super) key: &'static Key,
-    pub(super) given: Given,
+    pub(super) given: RawValue,
     pub(super) origin: Origin,
     /// The key as written in the source. A source may use only one spelling of each key.
     spelled: String,
@@ -36,7 +36,7 @@ pub(super) struct Layer {
 
 impl Layer {
     /// Collects the settings of a file.
-    pub(super) fn of_file(path: &Path, tree: &Tree) -> Self {
+    pub(super) fn from_file(path: &Path, tree: &Tree) -> Self {
         let mut layer = Self::default();
         match tree {
             Tree::Unset => {}
@@ -60,12 +60,13 @@ impl Layer {
     }
 
     /// Collects the settings of environment variables.
-    pub(super) fn of_environment(environment: &BTreeMap<String, String>) -> Self {
+    pub(super) fn from_environment(environment: &BTreeMap<String, String>) -> Self {
         let mut layer = Self::default();
         for (name, value) in environment {
             let unprefixed = name.strip_prefix("AMPORA_");
             let Some(path) = unprefixed.or(Some(name)).filter(|path| path.contains("__")) else {
-                if let Some(meant) = spelling::variable_meant(name).filter(|_| !value.is_empty()) {
+                if let Some(meant) = spelling::suggest_variable(name).filter(|_| !value.is_empty())
+                {
                     layer.notes.push(format!(
                         "environment variable {name} is ignored: did you mean {meant}?"
                     ));
@@ -75,10 +76,10 @@ impl Layer {
             let path = path.to_lowercase();
             let path: Vec<&str> = path.split("__").collect();
             let section = path.first().copied().unwrap_or_default();
-            if unprefixed.is_none() && !spelling::is_of_predecessor(section) {
+            if unprefixed.is_none() && !spelling::is_legacy_section(section) {
                 continue;
             }
-            let given = Given {
+            let given = RawValue {
                 value: text_value(value),
                 base: PathBuf::new(),
             };
@@ -89,7 +90,7 @@ impl Layer {
     }
 
     /// Collects the settings of `--set key=value` and `--data-dir`. The last `--set` of a key wins.
-    pub(super) fn of_flags(sets: &[String], data_dir: Option<&Path>) -> Self {
+    pub(super) fn from_flags(sets: &[String], data_dir: Option<&Path>) -> Self {
         let mut layer = Self::default();
         for set in sets {
             let Some((name, value)) = set.split_once('=') else {
@@ -99,7 +100,7 @@ impl Layer {
                 continue;
             };
             let path: Vec<&str> = name.split(['.', ':']).collect();
-            let given = Given {
+            let given = RawValue {
                 value: text_value(value),
                 base: PathBuf::new(),
             };
@@ -107,7 +108,7 @@ impl Layer {
         }
         if let Some(data_dir) = data_dir {
             let value = text_value(&data_dir.to_string_lossy());
-            let given = Given {
+            let given = RawValue {
                 value,
                 base: PathBuf::new(),
             };
@@ -118,9 +119,9 @@ impl Layer {
         layer
     }
 
-    fn add(&mut self, path: &[&str], spelled: &str, given: Given, origin: Origin) {
+    fn add(&mut self, path: &[&str], spelled: &str, given: RawValue, origin: Origin) {
         match spelling::resolve(path) {
-            Meaning::Key(key) => {
+            Resolved::Key(key) => {
                 let spelled = spelled.to_owned();
                 self.settings.push(Setting {
                     key,
@@ -129,22 +130,28 @@ impl Layer {
                     spelled,
                 });
             }
-            Meaning::Connection(which) => self.add_connection(which, spelled, &given, &origin),
-            Meaning::Meaningless(why) => {
+            Resolved::Connection(which) => self.add_connection(which, spelled, &given, &origin),
+            Resolved::Obsolete(why) => {
                 self.notes
                     .push(format!("{origin}: `{spelled}` is ignored: {why}"));
             }
-            Meaning::Section => {
+            Resolved::Section => {
                 let text = format!("`{spelled}` is a section; set a key below it");
                 self.problems.push(Problem::at(&origin, text));
             }
-            Meaning::Unknown => self
+            Resolved::Unknown => self
                 .problems
                 .push(Problem::at(&origin, spelling::unknown_key_message(path))),
         }
     }
 
-    fn add_connection(&mut self, which: Connection, spelled: &str, given: &Given, origin: &Origin) {
+    fn add_connection(
+        &mut self,
+        which: Connection,
+        spelled: &str,
+        given: &RawValue,
+        origin: &Origin,
+    ) {
         if given.value == Value::Unset {
             return;
         }
@@ -176,7 +183,7 @@ impl Layer {
             }
         }
         for (path, text) in derived {
-            let given = Given {
+            let given = RawValue {
                 value: Value::Text(text),
                 base: given.base.clone(),
             };
@@ -250,7 +257,7 @@ impl FileWalk<'_> {
 
     fn entry(&mut self, path: &[&str], below: &Tree, origin: Origin) {
         let spelled = path.join(":");
-        let is_section = matches!(spelling::resolve(path), Meaning::Section);
+        let is_section = matches!(spelling::resolve(path), Resolved::Section);
         let value = match below {
             Tree::Mapping(_) if is_section => return self.walk(path, below),
             Tree::Unset if is_section => return,
@@ -260,7 +267,7 @@ impl FileWalk<'_> {
             Tree::Mapping(_) => {
                 if matches!(
                     spelling::resolve(path),
-                    Meaning::Key(_) | Meaning::Connection(_)
+                    Resolved::Key(_) | Resolved::Connection(_)
                 ) {
                     let text = format!("`{spelled}`: expected a value, found keys below it");
                     return self.layer.problems.push(Problem::at(&origin, text));
@@ -280,7 +287,7 @@ impl FileWalk<'_> {
             .map(Path::to_path_buf)
             .unwrap_or_default();
         self.layer
-            .add(path, &spelled, Given { value, base }, origin);
+            .add(path, &spelled, RawValue { value, base }, origin);
     }
 }
 

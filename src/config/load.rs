@@ -9,9 +9,9 @@ use super::{
     Config, Effect,
     combinations::{self, Origins},
     file,
-    given::Value,
     layer::{Layer, Setting},
     problem::{ConfigError, Origin, Problem},
+    raw::Value,
 };
 
 /// The sources of a configuration, gathered by the caller.
@@ -51,7 +51,7 @@ pub fn load(sources: &Sources) -> Result<Loaded, ConfigError> {
     let file = find_file(sources);
     let from_file = match &file {
         Some(path) => match file::read(path) {
-            Ok(tree) => Layer::of_file(path, &tree),
+            Ok(tree) => Layer::from_file(path, &tree),
             Err(problem) => {
                 problems.push(problem);
                 Layer::default()
@@ -61,8 +61,8 @@ pub fn load(sources: &Sources) -> Result<Loaded, ConfigError> {
     };
     let layers = [
         from_file,
-        Layer::of_environment(&sources.environment),
-        Layer::of_flags(&sources.set, sources.data_dir.as_deref()),
+        Layer::from_environment(&sources.environment),
+        Layer::from_flags(&sources.set, sources.data_dir.as_deref()),
     ];
     let mut notes = Vec::new();
     let mut winners = BTreeMap::new();

@@ -6,13 +6,13 @@
 
 mod combinations;
 mod file;
-mod given;
 mod key;
 mod layer;
 mod load;
 mod npgsql;
 mod print;
 mod problem;
+mod raw;
 mod secret;
 pub mod sections;
 mod spelling;
@@ -21,7 +21,7 @@ mod target;
 mod tests;
 
 pub use self::{
-    key::{Effect, Key, Shown},
+    key::{DisplayValue, Effect, Key},
     load::{Loaded, Sources, default_files, load},
     print::{effective, reference},
     problem::{ConfigError, Origin, Problem},

@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use super::{
     Config, Effect, REDACTED,
-    key::{Key, Shown},
+    key::{DisplayValue, Key},
     sections,
 };
 
@@ -54,16 +54,16 @@ pub fn reference() -> String {
 }
 
 fn value(key: &Key, config: &Config) -> String {
-    match key.shown(config) {
-        Shown::Unset => format!("null # {}", key.default),
-        Shown::Number(number) => number.to_string(),
-        Shown::Flag(flag) => flag.to_string(),
-        Shown::Text(text) => quoted(&text),
-        Shown::List(items) => {
+    match key.display(config) {
+        DisplayValue::Unset => format!("null # {}", key.default),
+        DisplayValue::Number(number) => number.to_string(),
+        DisplayValue::Flag(flag) => flag.to_string(),
+        DisplayValue::Text(text) => quoted(&text),
+        DisplayValue::List(items) => {
             let items: Vec<String> = items.iter().map(|item| quoted(item)).collect();
             format!("[{}]", items.join(", "))
         }
-        Shown::Redacted => quoted(REDACTED),
+        DisplayValue::Redacted => quoted(REDACTED),
     }
 }
 

@@ -15,7 +15,7 @@ const COMMAND_LINE_VARIABLES: [&str; 5] = ["URL", "TOKEN", "CONFIG", "CA_FILE", 
 
 /// The result of resolving a key path.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Meaning {
+pub(super) enum Resolved {
     /// A key.
     Key(&'static Key),
     /// A section that contains keys.
@@ -23,7 +23,7 @@ pub(super) enum Meaning {
     /// A legacy connection string.
     Connection(Connection),
     /// An obsolete legacy setting, with the reason why it is ignored.
-    Meaningless(&'static str),
+    Obsolete(&'static str),
     /// An unknown name.
     Unknown,
 }
@@ -60,29 +60,31 @@ const OBSOLETE: &[(&[&str], &str)] = &[
 ];
 
 /// Resolves a key path. Current keys take precedence over legacy settings.
-pub(super) fn resolve(path: &[&str]) -> Meaning {
+pub(super) fn resolve(path: &[&str]) -> Resolved {
     if let Some(key) = sections::keys().find(|key| path_matches(path, key.name)) {
-        return Meaning::Key(key);
+        return Resolved::Key(key);
     }
     if sections::keys().any(|key| begins_with(path, key.name)) {
-        return Meaning::Section;
+        return Resolved::Section;
     }
     let normalized: Vec<String> = path.iter().map(|segment| segment.to_lowercase()).collect();
     let normalized: Vec<&str> = normalized.iter().map(String::as_str).collect();
     match normalized.as_slice() {
-        ["connectionstrings"] => return Meaning::Section,
-        ["connectionstrings", "ampora"] => return Meaning::Connection(Connection::Primary),
-        ["connectionstrings", "amporaread"] => return Meaning::Connection(Connection::ReadReplica),
+        ["connectionstrings"] => return Resolved::Section,
+        ["connectionstrings", "ampora"] => return Resolved::Connection(Connection::Primary),
+        ["connectionstrings", "amporaread"] => {
+            return Resolved::Connection(Connection::ReadReplica);
+        }
         _ => {}
     }
     let found = OBSOLETE
         .iter()
         .find(|(pattern, _)| matches_pattern(&normalized, pattern));
-    found.map_or(Meaning::Unknown, |(_, why)| Meaning::Meaningless(why))
+    found.map_or(Resolved::Unknown, |(_, why)| Resolved::Obsolete(why))
 }
 
 /// Returns whether variables of this section are also accepted without the `AMPORA_` prefix.
-pub(super) fn is_of_predecessor(section: &str) -> bool {
+pub(super) fn is_legacy_section(section: &str) -> bool {
     ["opamp", "dispatch", "connectionstrings"].contains(&section.to_lowercase().as_str())
 }
 
@@ -121,7 +123,7 @@ pub(super) fn unknown_key_message(path: &[&str]) -> String {
 /// Suggests a correction for a variable that lacks the double underscore, such as
 /// `AMPORA_OPAMP_LISTEN`. Returns `None` if it resembles no key, because orchestrators derive
 /// unrelated variables from service names.
-pub(super) fn variable_meant(name: &str) -> Option<String> {
+pub(super) fn suggest_variable(name: &str) -> Option<String> {
     let given = name.strip_prefix("AMPORA_")?;
     if COMMAND_LINE_VARIABLES.contains(&given) {
         return None;
@@ -276,11 +278,11 @@ mod tests {
 
     fn key_of(path: &[&str]) -> Option<&'static str> {
         match resolve(path) {
-            Meaning::Key(key) => Some(key.name),
-            Meaning::Section
-            | Meaning::Connection(_)
-            | Meaning::Meaningless(_)
-            | Meaning::Unknown => None,
+            Resolved::Key(key) => Some(key.name),
+            Resolved::Section
+            | Resolved::Connection(_)
+            | Resolved::Obsolete(_)
+            | Resolved::Unknown => None,
         }
     }
 
@@ -315,9 +317,9 @@ mod tests {
             &["ConnectionStrings", "Redis"],
             &["Logging", "LogLevel", "Default"],
         ] {
-            assert!(matches!(resolve(path), Meaning::Meaningless(_)), "{path:?}");
+            assert!(matches!(resolve(path), Resolved::Obsolete(_)), "{path:?}");
         }
-        assert!(matches!(resolve(&["log", "backplane"]), Meaning::Unknown));
+        assert!(matches!(resolve(&["log", "backplane"]), Resolved::Unknown));
     }
 
     #[test]
@@ -363,7 +365,7 @@ mod tests {
             ("AMPORA_DATA_DIR", "AMPORA_NODE__DATA_DIR"),
             ("AMPORA_ADMIN_LISTN", "AMPORA_ADMIN__LISTEN"),
         ] {
-            assert_eq!(variable_meant(given).as_deref(), Some(meant), "{given}");
+            assert_eq!(suggest_variable(given).as_deref(), Some(meant), "{given}");
         }
         // Kubernetes sets such variables in every pod next to a service named `ampora`.
         for other in [
@@ -380,7 +382,7 @@ mod tests {
             "AMPORA_LISTEN",
             "AMPORA_",
         ] {
-            assert_eq!(variable_meant(other), None, "{other}");
+            assert_eq!(suggest_variable(other), None, "{other}");
         }
     }
 

@@ -64,15 +64,15 @@ fn no_sources_give_the_defaults() {
 fn documented_defaults_are_the_real_ones() {
     let config = Config::default();
     for key in keys() {
-        let shown = match key.shown(&config) {
-            Shown::Unset => continue,
-            Shown::Number(number) => number.to_string(),
-            Shown::Flag(flag) => flag.to_string(),
-            Shown::Text(text) => text,
-            Shown::List(items) => items.join(","),
-            Shown::Redacted => REDACTED.to_owned(),
+        let display = match key.display(&config) {
+            DisplayValue::Unset => continue,
+            DisplayValue::Number(number) => number.to_string(),
+            DisplayValue::Flag(flag) => flag.to_string(),
+            DisplayValue::Text(text) => text,
+            DisplayValue::List(items) => items.join(","),
+            DisplayValue::Redacted => REDACTED.to_owned(),
         };
-        assert_eq!(shown, key.default, "{}", key.name);
+        assert_eq!(display, key.default, "{}", key.name);
     }
 }
 
@@ -158,13 +158,13 @@ fn legacy_connection_strings_become_postgres_keys() {
     let file = "ConnectionStrings:\n  Ampora: Host=db;Username=u;Password=p;MaxPoolSize=7;Timeout=3\n  \
                 AmporaRead: Host=replica;MaxPoolSize=9\n";
     let config = loaded(file, &[], &[]);
-    let shown = |url: &Option<Secret<String>>| url.as_ref().map(|url| url.expose().clone());
+    let display = |url: &Option<Secret<String>>| url.as_ref().map(|url| url.expose().clone());
     assert_eq!(
-        shown(&config.postgres.url).as_deref(),
+        display(&config.postgres.url).as_deref(),
         Some("postgres://u:p@db")
     );
     assert_eq!(
-        shown(&config.postgres.read_url).as_deref(),
+        display(&config.postgres.read_url).as_deref(),
         Some("postgres://replica")
     );
     assert_eq!(config.postgres.max_pool_size, 7);
@@ -338,8 +338,8 @@ fn join_token_file_requires_a_join_address() {
 #[test]
 fn join_token_is_a_secret() {
     let config = loaded("", &[], &["cluster.join=ampj_hunter2"]);
-    let shown = format!("{config:?}{}", effective(&config));
-    assert!(!shown.contains("hunter2"), "{shown}");
+    let display = format!("{config:?}{}", effective(&config));
+    assert!(!display.contains("hunter2"), "{display}");
 }
 
 #[test]

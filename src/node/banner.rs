@@ -22,8 +22,8 @@ fn next(config: &Config) -> String {
 pub(super) fn print(running: &Running, config: &Config) {
     let path = &config.opamp.path;
     let secure = |is_secure| if is_secure { "s" } else { "" };
-    let opamp_s = secure(config.opamp.tls.is_stated());
-    let admin_s = secure(config.admin.tls.is_stated());
+    let opamp_s = secure(config.opamp.tls.is_configured());
+    let admin_s = secure(config.admin.tls.is_configured());
     let data_dir = &config.node.data_dir;
     let text = format!(
         "ampora {version} · node {node} is ready\n\

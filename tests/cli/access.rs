@@ -112,7 +112,7 @@ fn the_admin_token_in_the_file_is_replaced_and_never_restored() {
     assert_eq!(revoked.code, Some(0), "{}", revoked.err);
     has(
         &revoked.err,
-        &["tokens that admin made still work", "(boss)"],
+        &["tokens that admin created still work", "(boss)"],
     );
     assert_eq!(asked_with(&node, &second), Some(1));
     assert!(node.stop().success());

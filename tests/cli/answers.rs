@@ -83,11 +83,11 @@ fn groups_can_be_created_listed_shown_and_deleted() {
     let made = line(&node, put).ok();
     has(
         &made,
-        &["prod created: env=prod\nconfiguration  edge@1, on its way\n"],
+        &["prod created: env=prod\nconfiguration  edge@1, rolling out\n"],
     );
     has(&made, &["0 agents, 0 confirmed, 0 to change"]);
     let same = line(&node, "groups put prod --priority 10").ok();
-    has(&same, &["prod is as it was: env=prod\n"]);
+    has(&same, &["prod unchanged: env=prod\n"]);
     let changed = line(&node, "groups put prod --no-config").ok();
     has(&changed, &["prod changed: env=prod", "nothing is assigned"]);
 

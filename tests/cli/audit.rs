@@ -29,7 +29,7 @@ fn changes_can_be_listed_verified_and_exported() {
     has(&line(&node, "audit list").ok(), &["no records: "]);
     has(
         &line(&node, "audit verify").ok(),
-        &["chain    whole\nrecords  0\n"],
+        &["chain    intact\nrecords  0\n"],
     );
     assert_eq!(line(&node, "audit export").ok(), "");
     change(&node);
@@ -85,7 +85,7 @@ fn the_chain_continues_after_a_shutdown_and_a_kill() {
     assert!(node.stop().success());
     let node = start_in(home.path(), &[]);
     assert_eq!(line(&node, "audit export").ok(), before);
-    has(&line(&node, "audit verify").ok(), &["whole\nrecords  5\n"]);
+    has(&line(&node, "audit verify").ok(), &["intact\nrecords  5\n"]);
 }
 
 /// Returns the stored key of a record in the first generation, without the part number.
@@ -151,7 +151,7 @@ fn a_flipped_bit_is_found_even_if_all_checksums_are_valid() {
     );
     has(
         &exported,
-        &["record 3: what it says is not what its hash was made of"],
+        &["record 3: the content does not match its hash"],
     );
 }
 

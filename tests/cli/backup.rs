@@ -194,7 +194,7 @@ fn a_restored_cluster_has_everything_acknowledged_before_and_newer_fences() {
     assert_eq!(line(&node, "configs show edge@1 --raw").ok(), large());
     let group = json(&node, "groups show prod");
     assert_eq!(group["settled"], groups_before["settled"]);
-    has(&line(&node, "audit verify").ok(), &["chain    whole\n"]);
+    has(&line(&node, "audit verify").ok(), &["chain    intact\n"]);
     has(
         &line(&node, "audit list --action cluster.restore -o wide").ok(),
         &[&lineages[0], cluster["cluster_id"].as_str().expect("text")],
@@ -215,7 +215,7 @@ fn a_restored_cluster_has_everything_acknowledged_before_and_newer_fences() {
     let node = start_in(&home, &[]);
     assert_eq!(line(&node, "configs show edge --raw").ok(), "after: 1\n");
     assert_eq!(known(&node), agents_before);
-    has(&line(&node, "audit verify").ok(), &["chain    whole\n"]);
+    has(&line(&node, "audit verify").ok(), &["chain    intact\n"]);
     assert!(node.stop().success());
 }
 

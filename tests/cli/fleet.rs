@@ -42,7 +42,7 @@ fn agents_can_be_listed_and_filtered() {
     let slip = line(&node, "agents list --selector prod").ok();
     has(
         &slip,
-        &["no agents\nhint: `prod` asks for agents that have a label named prod"],
+        &["no agents\nhint: `prod` selects agents that have a label named prod"],
     );
     let one = line(&node, "agents list --limit 1");
     assert_eq!(one.out.lines().count(), 2, "{one:?}");

@@ -97,7 +97,7 @@ fn the_node_and_the_token_are_found_by_flags_environment_and_file() {
     let list = ["agents", "list"];
     let without = command(&list, &[("AMPORA_URL", url)]).failed(1);
     assert!(
-        without.contains("wants a token") && without.contains("admin.token: No such file"),
+        without.contains("requires a token") && without.contains("admin.token: No such file"),
         "{without}"
     );
     let environment = [("AMPORA_URL", url), ("AMPORA_TOKEN", token)];

@@ -40,7 +40,7 @@ fn the_local_node_is_found_automatically_and_others_by_their_authority() {
     let away = tempfile::tempdir().unwrap();
     let untrusted = run(away.path(), &elsewhere(&node, &[])).unwrap_err();
     assert!(
-        untrusted.contains("shows a certificate that is not trusted")
+        untrusted.contains("presents a certificate that is not trusted")
             && untrusted.contains("--ca-file"),
         "{untrusted}"
     );

@@ -8,7 +8,7 @@ use super::{
     groups::GroupsCommand, http::Call, rollouts::RolloutsCommand, times::time,
     tokens::TokensCommand,
 };
-use crate::cli::args::ReachArgs;
+use crate::cli::args::ConnectionArgs;
 
 /// A command for a running node.
 #[derive(Debug, Subcommand)]
@@ -16,61 +16,61 @@ pub enum ClientCommand {
     /// Show the state of the node, its cluster and the agents
     Status(StatusArgs),
     /// List, show, restart and label agents
-    Agents(Noun<AgentsCommand>),
+    Agents(ResourceArgs<AgentsCommand>),
     /// Manage versioned agent configurations
-    Configs(Noun<ConfigsCommand>),
+    Configs(ResourceArgs<ConfigsCommand>),
     /// Choose agents by their labels and assign configurations to them
     // After `groups put`, `--config` names the configuration to assign.
     #[command(mut_arg("config", |arg| arg.global(false)))]
-    Groups(Noun<GroupsCommand>),
+    Groups(ResourceArgs<GroupsCommand>),
     /// Show, pause and roll back configuration rollouts
-    Rollouts(Noun<RolloutsCommand>),
+    Rollouts(ResourceArgs<RolloutsCommand>),
     /// Show and cancel instructions to agents: restart, push, message
-    Dispatch(Noun<DispatchCommand>),
+    Dispatch(ResourceArgs<DispatchCommand>),
     /// Show the nodes of the cluster, add and remove them
-    Cluster(Noun<ClusterCommand>),
+    Cluster(ResourceArgs<ClusterCommand>),
     /// Show who changed what, and verify the records
-    Audit(Noun<AuditCommand>),
+    Audit(ResourceArgs<AuditCommand>),
     /// Manage the access tokens of people and programs
-    Tokens(Noun<TokensCommand>),
+    Tokens(ResourceArgs<TokensCommand>),
     /// Manage the tokens with which agents enroll
-    Enrollment(Noun<EnrollmentCommand>),
+    Enrollment(ResourceArgs<EnrollmentCommand>),
     /// Save a cluster to a file, inspect the file, restore it
-    Backup(Noun<BackupCommand>),
+    Backup(ResourceArgs<BackupCommand>),
 }
 
 impl ClientCommand {
     /// Takes the connection options out of the command.
-    pub(super) fn take_reach(&mut self) -> ReachArgs {
-        if let Self::Groups(noun) = self {
-            let file = noun.command.take_config_file();
-            noun.reach.source.config = file.or(noun.reach.source.config.take());
+    pub(super) fn take_connection(&mut self) -> ConnectionArgs {
+        if let Self::Groups(resource) = self {
+            let file = resource.command.take_config_file();
+            resource.connection.source.config = file.or(resource.connection.source.config.take());
         }
         std::mem::take(match self {
-            Self::Status(args) => &mut args.reach,
-            Self::Agents(noun) => &mut noun.reach,
-            Self::Configs(noun) => &mut noun.reach,
-            Self::Groups(noun) => &mut noun.reach,
-            Self::Rollouts(noun) => &mut noun.reach,
-            Self::Dispatch(noun) => &mut noun.reach,
-            Self::Cluster(noun) => &mut noun.reach,
-            Self::Audit(noun) => &mut noun.reach,
-            Self::Tokens(noun) => &mut noun.reach,
-            Self::Enrollment(noun) => &mut noun.reach,
-            Self::Backup(noun) => &mut noun.reach,
+            Self::Status(args) => &mut args.connection,
+            Self::Agents(resource) => &mut resource.connection,
+            Self::Configs(resource) => &mut resource.connection,
+            Self::Groups(resource) => &mut resource.connection,
+            Self::Rollouts(resource) => &mut resource.connection,
+            Self::Dispatch(resource) => &mut resource.connection,
+            Self::Cluster(resource) => &mut resource.connection,
+            Self::Audit(resource) => &mut resource.connection,
+            Self::Tokens(resource) => &mut resource.connection,
+            Self::Enrollment(resource) => &mut resource.connection,
+            Self::Backup(resource) => &mut resource.connection,
         })
     }
 }
 
 /// A command with subcommands. Connection options may appear anywhere after it.
 #[derive(Debug, Args)]
-pub struct Noun<C: Subcommand> {
+pub struct ResourceArgs<C: Subcommand> {
     /// The subcommand.
     #[command(subcommand)]
     pub command: C,
     /// Connection options.
     #[command(flatten)]
-    pub reach: ReachArgs,
+    pub connection: ConnectionArgs,
 }
 
 /// Arguments of `status`.
@@ -81,7 +81,7 @@ pub struct StatusArgs {
     pub watch: WatchArgs,
     /// Connection options.
     #[command(flatten)]
-    pub reach: ReachArgs,
+    pub connection: ConnectionArgs,
 }
 
 /// The `--watch` option.
@@ -102,7 +102,7 @@ pub struct LimitArgs {
 
 /// The `--since` and `--until` options.
 #[derive(Debug, Default, clap::Args)]
-pub struct SpanArgs {
+pub struct TimeRangeArgs {
     /// Only from this time on: an age (24h), a date (2026-12-17) or RFC 3339
     #[arg(long, value_name = "TIME", value_parser = time)]
     since: Option<String>,
@@ -111,7 +111,7 @@ pub struct SpanArgs {
     until: Option<String>,
 }
 
-impl SpanArgs {
+impl TimeRangeArgs {
     /// Adds the time range to the query of `call`.
     pub(super) fn narrow<'a>(&self, call: Call<'a>) -> Call<'a> {
         call.with("since", self.since.as_ref())
@@ -121,10 +121,10 @@ impl SpanArgs {
 
 /// Validates the name of a configuration or group before it becomes part of a URL.
 pub(super) fn name(text: &str) -> Result<String, String> {
-    let is_fine = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
+    let is_valid = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
     let bytes = text.as_bytes();
-    let starts = bytes.first().is_some_and(|first| is_fine(*first));
-    let is_allowed = |byte: &u8| is_fine(*byte) || b"._-".contains(byte);
+    let starts = bytes.first().is_some_and(|first| is_valid(*first));
+    let is_allowed = |byte: &u8| is_valid(*byte) || b"._-".contains(byte);
     if starts && bytes.len() <= NAME_BYTES_MAX && bytes.iter().all(is_allowed) {
         return Ok(text.to_owned());
     }

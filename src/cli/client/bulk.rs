@@ -7,7 +7,7 @@ use super::error::ClientError;
 use super::text::counted;
 
 /// A command may affect this many agents without confirmation.
-pub(super) const UNASKED_MAX: u64 = 10;
+pub(super) const CONFIRMATION_THRESHOLD: u64 = 10;
 
 /// Safety options of bulk commands.
 #[derive(Debug, Clone, Copy, Default, clap::Args)]
@@ -25,12 +25,12 @@ pub(super) struct BulkArgs {
 
 impl BulkArgs {
     /// Whether the number of agents has to be known before anything is done.
-    pub(super) fn has_to_count(self) -> bool {
+    pub(super) fn needs_count(self) -> bool {
         self.max_affected.is_none() && !self.yes
     }
 }
 
-/// Asks for confirmation above [`UNASKED_MAX`] agents. Fails if there is no terminal to ask on.
+/// Asks for confirmation above [`CONFIRMATION_THRESHOLD`] agents. Fails if there is no terminal to ask on.
 ///
 /// `effect` is a phrase such as "would be restarted"; `options` names the options that skip the
 /// confirmation.
@@ -40,7 +40,7 @@ pub(super) fn confirm(
     effect: &str,
     options: &str,
 ) -> Result<(), ClientError> {
-    if agents <= UNASKED_MAX {
+    if agents <= CONFIRMATION_THRESHOLD {
         return Ok(());
     }
     let what = format!("{} {effect}", counted(agents, "agent", "agents"));

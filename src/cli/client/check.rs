@@ -14,11 +14,11 @@ use super::configs::upload::read;
 use super::error::ClientError;
 use super::http::{Body, Call, Client};
 use super::output::{Output, View};
-use super::text::{cell, counted, found, items, number, plain};
+use super::text::{cell, counted, escape, found, items, number};
 use super::{connect, output, runtime};
 use crate::api::check_files;
-use crate::cli::args::ReachArgs;
-use crate::cli::{CliError, Surroundings, print};
+use crate::cli::args::ConnectionArgs;
+use crate::cli::{CliError, ProcessContext, print};
 
 /// Arguments of `check collector`.
 #[derive(Debug, Args)]
@@ -31,7 +31,7 @@ pub struct CollectorArgs {
     group: Option<String>,
     /// Connection options.
     #[command(flatten)]
-    reach: ReachArgs,
+    connection: ConnectionArgs,
 }
 
 /// An input file, with its path and the name that findings use for it.
@@ -47,16 +47,16 @@ struct InputFile {
 /// Fails if a file cannot be read, the request fails, or the files have errors.
 pub(in crate::cli) fn check_collector(
     args: CollectorArgs,
-    before: ReachArgs,
-    surroundings: &Surroundings,
+    before: ConnectionArgs,
+    process: &ProcessContext,
 ) -> Result<(), CliError> {
     let files = read_files(&args.files)?;
-    let reach = args.reach.or(before);
-    let output = output(&reach, surroundings);
+    let connection = args.connection.or(before);
+    let output = output(&connection, process);
     let answer = match &args.group {
         None => check_locally(&files)?,
         Some(group) => {
-            let client = Client::new(connect::find(reach, surroundings)?)?;
+            let client = Client::new(connect::find(connection, process)?)?;
             let runtime = runtime()?;
             let answer = runtime.block_on(check_on_node(&client, group, &files));
             runtime.shutdown_background();
@@ -118,7 +118,7 @@ async fn check_on_node(
     Ok(client.call(call).await?.body)
 }
 
-const SHOWN: View = View {
+const DETAILS: View = View {
     text: |_, _| String::new(),
     names: |answer| {
         let findings = items(answer, "findings").iter();
@@ -127,10 +127,10 @@ const SHOWN: View = View {
 };
 
 fn show(answer: &Value, files: &[InputFile], output: Output) -> Result<(), CliError> {
-    if output.is_for_people() {
+    if output.is_human_readable() {
         return print(&text(answer, files));
     }
-    output.show(answer, SHOWN, 0)
+    output.show(answer, DETAILS, 0)
 }
 
 fn text(answer: &Value, files: &[InputFile]) -> String {
@@ -189,10 +189,10 @@ fn finding(found: &Value, files: &[InputFile]) -> String {
     // Keep tabs, so that the carets line up with the text.
     let before = source.chars().take(from);
     let before: String = before.map(|c| if c == '\t' { '\t' } else { ' ' }).collect();
-    let source = super::text::plain_lines(source);
+    let source = super::text::escape_lines(source);
     format!(
         "{head}{margin}--> {}:{line}:{column}\n{margin} |\n{line} | {source}\n{margin} | {before}{}\n\n",
-        plain(&file.path),
+        escape(&file.path),
         "^".repeat(marks)
     )
 }

@@ -9,7 +9,7 @@ use super::Session;
 use super::args::{LimitArgs, WatchArgs};
 use super::http::Call;
 use super::output::View;
-use super::text::{Look, age, card, cell, found, items, table};
+use super::text::{RenderOptions, age, card, cell, found, items, table};
 use super::{tokens, watch};
 use crate::cli::CliError;
 
@@ -90,7 +90,7 @@ pub(super) async fn run(session: &Session, command: ClusterCommand) -> Result<()
         ClusterCommand::Promote(args) => change::role(session, &args, "voter").await,
         ClusterCommand::Demote(args) => change::role(session, &args, "learner").await,
         ClusterCommand::Remove(args) => change::remove(session, &args).await,
-        ClusterCommand::TransferLeader { node } => change::lead(session, node).await,
+        ClusterCommand::TransferLeader { node } => change::transfer_leader(session, node).await,
         ClusterCommand::Leases(args) => {
             let ask = async || session.client.get(Call::get(&["cluster", "leases"])).await;
             watch::show(session, args, LEASES, ask).await
@@ -104,7 +104,7 @@ const JOIN_TOKENS: View = View {
     names: tokens::ids,
 };
 
-fn join_tokens(answer: &Value, look: &Look) -> String {
+fn join_tokens(answer: &Value, options: &RenderOptions) -> String {
     let head = ["ID", "STATE", "USES", "NODES", "CREATED", "BY", "EXPIRES"];
     let rows = items(answer, "items").iter().map(|token| {
         let nodes = items(token, "nodes").iter().map(Value::to_string);
@@ -118,7 +118,7 @@ fn join_tokens(answer: &Value, look: &Look) -> String {
             } else {
                 nodes.join(", ")
             },
-            age(token, "/created_at", look.now_ms),
+            age(token, "/created_at", options.now_ms),
             cell(token, "/created_by"),
             cell(token, "/expires_at"),
         ]
@@ -134,7 +134,7 @@ const LEASES: View = View {
     },
 };
 
-fn leases(answer: &Value, _: &Look) -> String {
+fn leases(answer: &Value, _: &RenderOptions) -> String {
     let head = ["LEASE", "NODE", "FENCE", "HELD", "EXPIRES IN"];
     let rows = items(answer, "items").iter().map(|lease| {
         let left = found(lease, "/expires_in_ms").map(|ms| format!("{ms} ms"));
@@ -149,7 +149,7 @@ fn leases(answer: &Value, _: &Look) -> String {
     table(&head, rows.collect(), "no leases are held")
 }
 
-fn text(answer: &Value, look: &Look) -> String {
+fn text(answer: &Value, options: &RenderOptions) -> String {
     let head = card(&[
         ("cluster", cell(answer, "/cluster_id")),
         ("leader", leader(answer)),
@@ -159,7 +159,7 @@ fn text(answer: &Value, look: &Look) -> String {
         ("level", level(answer)),
         ("agents", cell(answer, "/agents")),
     ]);
-    format!("{head}\n{}", nodes(answer, look))
+    format!("{head}\n{}", nodes(answer, options))
 }
 
 /// Formats the feature level, with a hint if an upgrade can be finalized.
@@ -204,9 +204,9 @@ pub(super) fn is_live(node: &Value) -> bool {
     node["live"] == Value::Bool(true)
 }
 
-fn nodes(answer: &Value, look: &Look) -> String {
+fn nodes(answer: &Value, options: &RenderOptions) -> String {
     let mut head = vec!["NODE", "NAME", "ROLE", "LIVE", "VERSION", "SESSIONS", "LAG"];
-    if look.is_wide {
+    if options.is_wide {
         head.extend(["OPAMP", "ADMIN", "PEER"]);
     }
     // A leader without a quorum does not count.
@@ -224,7 +224,7 @@ fn nodes(answer: &Value, look: &Look) -> String {
             cell(node, "/sessions"),
             cell(node, "/lag"),
         ];
-        if look.is_wide {
+        if options.is_wide {
             let addresses = ["/opamp_address", "/admin_address", "/peer_address"];
             row.extend(addresses.map(|address| cell(node, address)));
         }
@@ -260,14 +260,14 @@ mod tests {
             "nodes": [{"id": 1, "name": "a", "role": "voter", "live": true, "version": "0.1.0", "sessions": 3,
                 "lag": 0, "opamp_address": "o", "admin_address": "m", "peer_address": null}],
         });
-        let look = |is_wide| Look { is_wide, now_ms: 0 };
-        let narrow = text(&answer, &look(false));
+        let options = |is_wide| RenderOptions { is_wide, now_ms: 0 };
+        let narrow = text(&answer, &options(false));
         assert!(narrow.contains("leader   node 1\n"), "{narrow}");
         assert!(
             narrow.contains("1     a     voter, leader  yes   0.1.0    3         0\n"),
             "{narrow}"
         );
-        assert!(text(&answer, &look(true)).contains("0    o      m      -\n"));
+        assert!(text(&answer, &options(true)).contains("0    o      m      -\n"));
         answer["quorum"] = Value::Bool(false);
         answer["nodes"] = json!([
             {"id": 1, "role": "voter", "live": true}, {"id": 2, "role": "voter", "live": false},
@@ -279,7 +279,7 @@ mod tests {
         );
         answer["nodes"][1]["live"] = json!(true);
         answer["leader_id"] = Value::Null;
-        let without = text(&answer, &look(false));
+        let without = text(&answer, &options(false));
         assert!(without.contains("leader   none: "), "{without}");
         assert!(!without.contains("voter, leader"), "{without}");
     }

@@ -17,8 +17,8 @@ use super::error::ClientError;
 use super::http::Call;
 use super::output::View;
 use super::text::{
-    Look, age, card, cell, counted, found, items, number, plain_lines, short_hash, table, version,
-    warning,
+    RenderOptions, age, card, cell, counted, escape_lines, found, items, number, short_hash, table,
+    version, warning,
 };
 use super::watch;
 use crate::cli::args::Format;
@@ -129,12 +129,12 @@ const VERSIONS: View = View {
     },
 };
 
-const SHOWN: View = View {
-    text: shown_text,
+const DETAILS: View = View {
+    text: details_text,
     names: |answer| vec![version(answer, "")],
 };
 
-const MADE: View = View {
+const CREATED: View = View {
     text: |answer, _| put_text(answer, true),
     names: |answer| vec![version(answer, "")],
 };
@@ -189,7 +189,7 @@ async fn put(session: &Session, args: PutArgs) -> Result<(), CliError> {
         .body(upload::body(&args.files, args.file_name.as_deref())?);
     let answer = session.client.call(call).await?;
     let is_created = answer.status == StatusCode::CREATED;
-    session.show(&answer.body, if is_created { MADE } else { UNCHANGED })
+    session.show(&answer.body, if is_created { CREATED } else { UNCHANGED })
 }
 
 async fn show(session: &Session, args: ShowArgs) -> Result<(), CliError> {
@@ -198,8 +198,8 @@ async fn show(session: &Session, args: ShowArgs) -> Result<(), CliError> {
     let call = Call::get(&["configurations", &name, "versions", &number])
         .with("raw", args.raw.then_some("true"));
     let answer = session.client.get(call).await?;
-    if !args.raw || !session.output.is_for_people() {
-        return session.show(&answer, SHOWN);
+    if !args.raw || !session.output.is_human_readable() {
+        return session.show(&answer, DETAILS);
     }
     match items(&answer, "files") {
         [file] => print_bytes(&file_bytes(file)),
@@ -221,9 +221,9 @@ fn file_bytes(file: &Value) -> Vec<u8> {
     }
 }
 
-fn list_text(answer: &Value, look: &Look) -> String {
+fn list_text(answer: &Value, options: &RenderOptions) -> String {
     let mut head = vec!["NAME", "NEWEST", "VERSIONS", "HASH", "UPDATED", "BY"];
-    if look.is_wide {
+    if options.is_wide {
         head[3] = "FULL HASH";
     }
     let rows = items(answer, "items").iter().map(|item| {
@@ -231,8 +231,8 @@ fn list_text(answer: &Value, look: &Look) -> String {
             cell(item, "/name"),
             cell(item, "/newest"),
             cell(item, "/versions_count"),
-            hash(item, look),
-            age(item, "/updated_at", look.now_ms),
+            hash(item, options),
+            age(item, "/updated_at", options.now_ms),
             cell(item, "/updated_by"),
         ]
     });
@@ -240,7 +240,7 @@ fn list_text(answer: &Value, look: &Look) -> String {
     table(&head, rows.collect(), empty)
 }
 
-fn versions_text(answer: &Value, look: &Look) -> String {
+fn versions_text(answer: &Value, options: &RenderOptions) -> String {
     let rows = items(answer, "versions").iter().map(|item| {
         let size: u64 = items(item, "files")
             .iter()
@@ -248,9 +248,9 @@ fn versions_text(answer: &Value, look: &Look) -> String {
             .sum();
         vec![
             version(item, ""),
-            hash(item, look),
+            hash(item, options),
             size.to_string(),
-            age(item, "/created_at", look.now_ms),
+            age(item, "/created_at", options.now_ms),
             cell(item, "/created_by"),
             cell(item, "/comment"),
         ]
@@ -259,8 +259,8 @@ fn versions_text(answer: &Value, look: &Look) -> String {
     table(&head, rows.collect(), "there are no versions")
 }
 
-fn hash(item: &Value, look: &Look) -> String {
-    if look.is_wide {
+fn hash(item: &Value, options: &RenderOptions) -> String {
+    if options.is_wide {
         cell(item, "/hash")
     } else {
         short_hash(item, "/hash")
@@ -284,7 +284,7 @@ fn put_text(answer: &Value, is_created: bool) -> String {
     format!("{what}\nassign it with: ampora groups put GROUP --config {version}\n{warnings}")
 }
 
-fn shown_text(answer: &Value, look: &Look) -> String {
+fn details_text(answer: &Value, options: &RenderOptions) -> String {
     let mut lines = vec![
         ("version", version(answer, "")),
         ("hash", cell(answer, "/hash")),
@@ -292,7 +292,7 @@ fn shown_text(answer: &Value, look: &Look) -> String {
             "created",
             format!(
                 "{} by {}",
-                age(answer, "/created_at", look.now_ms),
+                age(answer, "/created_at", options.now_ms),
                 cell(answer, "/created_by")
             ),
         ),
@@ -310,7 +310,7 @@ pub(super) fn files_text(answer: &Value) -> String {
             found(file, "/content_type").map_or(String::new(), |media| format!(", {media}"));
         let bytes = file_bytes(file);
         let mut body = match std::str::from_utf8(&bytes) {
-            Ok(text) => plain_lines(text),
+            Ok(text) => escape_lines(text),
             Err(_) => format!(
                 "# {} that are not text",
                 counted(bytes.len() as u64, "byte", "bytes")
@@ -328,7 +328,7 @@ pub(super) fn files_text(answer: &Value) -> String {
 mod tests {
     use super::*;
 
-    const LOOK: Look = Look {
+    const OPTIONS: RenderOptions = RenderOptions {
         is_wide: false,
         now_ms: 60_000,
     };
@@ -365,7 +365,7 @@ mod tests {
             {"name": "b.bin", "content_type": "", "size": 2, "body_base64": "//4="},
         ]));
         assert_eq!(
-            shown_text(&answer, &LOOK),
+            details_text(&answer, &OPTIONS),
             "version  edge@3\n\
              hash     0123456789abcdef\n\
              created  60s ago by admin\n\
@@ -384,12 +384,12 @@ mod tests {
     fn versions_are_listed_with_their_size_and_comment() {
         let mut item = edge(&json!([{"name": "", "size": 7}, {"name": "b", "size": 5}]));
         item["comment"] = json!("first");
-        let text = versions_text(&json!({"versions": [item]}), &LOOK);
+        let text = versions_text(&json!({"versions": [item]}), &OPTIONS);
         assert_eq!(
             text,
             "VERSION  HASH          BYTES  CREATED  BY     COMMENT\n\
              edge@3   0123456789ab  12     60s ago  admin  first\n"
         );
-        assert!(list_text(&json!({"items": []}), &LOOK).contains("ampora configs put"));
+        assert!(list_text(&json!({"items": []}), &OPTIONS).contains("ampora configs put"));
     }
 }

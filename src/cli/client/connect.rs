@@ -8,8 +8,8 @@ use ampora_storage::store;
 use url::Url;
 
 use super::error::ClientError;
-use crate::cli::args::ReachArgs;
-use crate::cli::{CliError, Surroundings, sources};
+use crate::cli::args::ConnectionArgs;
+use crate::cli::{CliError, ProcessContext, sources};
 use crate::config::{self, Config, Secret, Target};
 use crate::net::trust::Trust;
 
@@ -21,7 +21,7 @@ const SYSTEM_DATA_DIR: &str = "/var/lib/ampora";
 
 /// The address of a node and the credentials for it.
 #[derive(Debug, Clone)]
-pub(super) struct Reach {
+pub(super) struct Connection {
     /// The base of its REST API.
     pub(super) url: Url,
     /// The API token.
@@ -45,37 +45,40 @@ pub(super) enum Token {
     /// No token was found.
     Missing {
         /// One message for each source that was tried.
-        looked: Vec<String>,
+        searched: Vec<String>,
     },
 }
 
 /// Resolves the node and the token. Loads the local configuration only if necessary, so that a
 /// broken one does not block access to a remote node.
-pub(super) fn find(reach: ReachArgs, surroundings: &Surroundings) -> Result<Reach, CliError> {
+pub(super) fn find(
+    connection: ConnectionArgs,
+    process: &ProcessContext,
+) -> Result<Connection, CliError> {
     let given = |name: &str| {
-        let value = surroundings.environment.get(name);
+        let value = process.environment.get(name);
         value.filter(|value| !value.is_empty()).cloned()
     };
-    let explicit_url = match (reach.client.url, given("AMPORA_URL")) {
+    let explicit_url = match (connection.client.url, given("AMPORA_URL")) {
         (Some(url), _) => Some(parse_url(&url, "--url")?),
         (None, Some(url)) => Some(parse_url(&url, "AMPORA_URL")?),
         (None, None) => None,
     };
-    let token = match (reach.client.token, given("AMPORA_TOKEN")) {
+    let token = match (connection.client.token, given("AMPORA_TOKEN")) {
         (Some(text), _) => Some(token(&text, "--token")?),
         (None, Some(text)) => Some(token(&text, "AMPORA_TOKEN")?),
         (None, None) => None,
     };
     let file =
         |explicit: Option<PathBuf>, name| explicit.or_else(|| given(name).map(PathBuf::from));
-    let ca_file = file(reach.client.ca_file, "AMPORA_CA_FILE");
-    let identity = file(reach.client.client_cert, "AMPORA_CLIENT_CERT");
+    let ca_file = file(connection.client.ca_file, "AMPORA_CA_FILE");
+    let identity = file(connection.client.client_cert, "AMPORA_CLIENT_CERT");
     // Without a CA file, a local https URL may need the certificate of the local node.
     let is_trusted = |url: &Url| url.scheme() == "http" || ca_file.is_some() || is_remote(url);
     if let (Some(url), Some(token)) = (&explicit_url, &token)
         && is_trusted(url)
     {
-        return Ok(Reach {
+        return Ok(Connection {
             url: url.clone(),
             token: token.clone(),
             trust: ca_file.map_or(Trust::System, Trust::Authorities),
@@ -87,8 +90,8 @@ pub(super) fn find(reach: ReachArgs, surroundings: &Surroundings) -> Result<Reac
     let config = if explicit_url.as_ref().is_some_and(is_remote) {
         Config::default()
     } else {
-        let is_explicit = reach.source.data_dir.is_some();
-        let mut config = config::load(&sources(reach.source, surroundings))?.config;
+        let is_explicit = connection.source.data_dir.is_some();
+        let mut config = config::load(&sources(connection.source, process))?.config;
         config.node.data_dir = data_dir(config.node.data_dir, Path::new(SYSTEM_DATA_DIR));
         if explicit_url.is_none() {
             ensure_running(&config.node.data_dir, is_explicit)?;
@@ -116,7 +119,7 @@ pub(super) fn find(reach: ReachArgs, surroundings: &Surroundings) -> Result<Reac
         (None, Some(certificate)) => Trust::Exactly(certificate),
         (None, None) => Trust::System,
     };
-    Ok(Reach {
+    Ok(Connection {
         url,
         token: token.unwrap_or_else(|| read_token_file(token_file.as_deref())),
         trust,
@@ -177,8 +180,8 @@ fn parse_url(text: &str, from: &str) -> Result<Url, ClientError> {
 
 /// Validates that a token can be sent in a header.
 fn token(text: &str, from: &str) -> Result<Token, ClientError> {
-    let is_fine = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_graphic());
-    if !is_fine {
+    let is_valid = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_graphic());
+    if !is_valid {
         return Err(ClientError::Usage(format!(
             "{from}: a token must be printable ASCII without spaces"
         )));
@@ -190,13 +193,13 @@ fn token(text: &str, from: &str) -> Result<Token, ClientError> {
 }
 
 fn read_token_file(path: Option<&Path>) -> Token {
-    let mut looked = vec![
+    let mut searched = vec![
         "--token was not given".to_owned(),
         "AMPORA_TOKEN is not set".to_owned(),
     ];
     let Some(path) = path else {
-        looked.push("the token of this machine is only sent to loopback addresses".to_owned());
-        return Token::Missing { looked };
+        searched.push("the token of this machine is only sent to loopback addresses".to_owned());
+        return Token::Missing { searched };
     };
     let read = || -> Result<String, String> {
         let file = std::fs::File::open(path).map_err(|error| error.to_string())?;
@@ -212,8 +215,8 @@ fn read_token_file(path: Option<&Path>) -> Token {
     {
         Ok(token) => token,
         Err(why) => {
-            looked.push(format!("{from}: {why}"));
-            Token::Missing { looked }
+            searched.push(format!("{from}: {why}"));
+            Token::Missing { searched }
         }
     }
 }

@@ -8,7 +8,7 @@ use super::Session;
 use super::args::{LimitArgs, WatchArgs};
 use super::http::Call;
 use super::output::View;
-use super::text::{Look, age, card, cell, found, items, number, table};
+use super::text::{RenderOptions, age, card, cell, found, items, number, table};
 use super::watch;
 use crate::cli::CliError;
 
@@ -57,8 +57,8 @@ const LIST: View = View {
 };
 
 /// The view of one dispatch.
-pub(super) const SHOWN: View = View {
-    text: shown_text,
+pub(super) const DETAILS: View = View {
+    text: details_text,
     names: |answer| vec![cell(answer, "/id")],
 };
 
@@ -144,20 +144,20 @@ pub(super) async fn run(session: &Session, command: DispatchCommand) -> Result<(
                     .pages(call, "deliveries", args.limit.limit)
                     .await
             };
-            watch::show(session, args.watch, SHOWN, ask).await
+            watch::show(session, args.watch, DETAILS, ask).await
         }
         DispatchCommand::Cancel { id } => {
             let id = id.to_string();
             let call = Call::new(Method::DELETE, &["dispatches", &id]);
             let answer = session.client.call(call).await?.body;
-            session.show(&answer, SHOWN)
+            session.show(&answer, DETAILS)
         }
     }
 }
 
-fn list_text(answer: &Value, look: &Look) -> String {
+fn list_text(answer: &Value, options: &RenderOptions) -> String {
     let mut head = vec!["ID", "ACTION", "TARGET", "STATE", "DELIVERIES", "CREATED"];
-    if look.is_wide {
+    if options.is_wide {
         head.extend(["BY", "EXPIRES", "FINISHED"]);
     }
     let rows = items(answer, "items").iter().map(|item| {
@@ -167,13 +167,13 @@ fn list_text(answer: &Value, look: &Look) -> String {
             target(item),
             cell(item, "/state"),
             outcome(item),
-            age(item, "/created_at", look.now_ms),
+            age(item, "/created_at", options.now_ms),
         ];
-        if look.is_wide {
+        if options.is_wide {
             row.extend([
                 cell(item, "/created_by"),
                 cell(item, "/expires_at"),
-                age(item, "/finished_at", look.now_ms),
+                age(item, "/finished_at", options.now_ms),
             ]);
         }
         row
@@ -185,7 +185,7 @@ fn list_text(answer: &Value, look: &Look) -> String {
     )
 }
 
-fn shown_text(dispatch: &Value, look: &Look) -> String {
+fn details_text(dispatch: &Value, options: &RenderOptions) -> String {
     let mut lines = vec![
         ("dispatch", cell(dispatch, "/id")),
         ("action", action(dispatch)),
@@ -196,13 +196,13 @@ fn shown_text(dispatch: &Value, look: &Look) -> String {
             "created",
             format!(
                 "{} by {}",
-                age(dispatch, "/created_at", look.now_ms),
+                age(dispatch, "/created_at", options.now_ms),
                 cell(dispatch, "/created_by")
             ),
         ),
     ];
     lines.push(match found(dispatch, "/finished_at") {
-        Some(_) => ("finished", age(dispatch, "/finished_at", look.now_ms)),
+        Some(_) => ("finished", age(dispatch, "/finished_at", options.now_ms)),
         None => ("expires", cell(dispatch, "/expires_at")),
     });
     let deliveries = items(dispatch, "deliveries");
@@ -214,9 +214,9 @@ fn shown_text(dispatch: &Value, look: &Look) -> String {
             cell(delivery, "/agent"),
             cell(delivery, "/state"),
             cell(delivery, "/owner_node"),
-            age(delivery, "/queued_at", look.now_ms),
-            age(delivery, "/sent_at", look.now_ms),
-            age(delivery, "/finished_at", look.now_ms),
+            age(delivery, "/queued_at", options.now_ms),
+            age(delivery, "/sent_at", options.now_ms),
+            age(delivery, "/finished_at", options.now_ms),
             cell(delivery, "/error"),
         ]
     });
@@ -254,7 +254,7 @@ mod tests {
 
     use super::*;
 
-    const LOOK: Look = Look {
+    const OPTIONS: RenderOptions = RenderOptions {
         is_wide: false,
         now_ms: 60_000,
     };
@@ -278,7 +278,7 @@ mod tests {
     #[test]
     fn details_precede_the_deliveries() {
         assert_eq!(
-            shown_text(&restart(), &LOOK),
+            details_text(&restart(), &OPTIONS),
             "dispatch    7\n\
              action      restart\n\
              target      env=prod\n\
@@ -299,7 +299,7 @@ mod tests {
         growing["expanding"] = json!(true);
         growing["action"] = json!({"push_config": {}});
         growing["target"] = json!({"agent": "u1"});
-        let text = list_text(&json!({"items": [growing, restart()]}), &LOOK);
+        let text = list_text(&json!({"items": [growing, restart()]}), &OPTIONS);
         assert_eq!(
             text,
             "ID  ACTION       TARGET    STATE  DELIVERIES             CREATED\n\

@@ -12,7 +12,7 @@ use super::bulk;
 use super::http::{Body, Call};
 use super::naming::find;
 use super::output::View;
-use super::text::{Look, age, card, cell, found, items, number, plain, table};
+use super::text::{RenderOptions, age, card, cell, escape, found, items, number, table};
 use super::times::seconds;
 use super::tokens::{ids, revoke, secret};
 use crate::cli::CliError;
@@ -71,7 +71,7 @@ const LIST: View = View {
     names: ids,
 };
 
-const MADE: View = View {
+const CREATED: View = View {
     text: |answer, _| {
         let mut lines = vec![
             ("id", cell(answer, "/id")),
@@ -102,7 +102,7 @@ pub(super) async fn run(session: &Session, command: EnrollmentCommand) -> Result
             let call = Call::new(Method::POST, &["enrollment-tokens"])
                 .body(Body::Json(Value::Object(form)));
             let answer = session.client.call(call).await?.body;
-            session.show(&answer, MADE)
+            session.show(&answer, CREATED)
         }
         EnrollmentCommand::Revoke { which, yes } => {
             let call = Call::get(&["enrollment-tokens"]);
@@ -120,11 +120,11 @@ pub(super) async fn run(session: &Session, command: EnrollmentCommand) -> Result
     }
 }
 
-fn list_text(answer: &Value, look: &Look) -> String {
+fn list_text(answer: &Value, options: &RenderOptions) -> String {
     let mut head = vec![
         "ID", "NAME", "STATE", "USED", "LABELS", "CREATED", "EXPIRES",
     ];
-    if look.is_wide {
+    if options.is_wide {
         head.push("BY");
     }
     let rows = items(answer, "items").iter().map(|item| {
@@ -134,10 +134,10 @@ fn list_text(answer: &Value, look: &Look) -> String {
             cell(item, "/state"),
             uses(item),
             labels(item),
-            age(item, "/created_at", look.now_ms),
+            age(item, "/created_at", options.now_ms),
             found(item, "/expires_at").unwrap_or_else(|| "never".to_owned()),
         ];
-        if look.is_wide {
+        if options.is_wide {
             row.push(cell(item, "/created_by"));
         }
         row
@@ -164,7 +164,7 @@ fn labels(token: &Value) -> String {
     if texts.is_empty() {
         return "-".to_owned();
     }
-    plain(&texts.join(",")).into_owned()
+    escape(&texts.join(",")).into_owned()
 }
 
 #[cfg(test)]
@@ -180,12 +180,12 @@ mod tests {
                 "labels": {"env": "lab", "site": "b"}, "created_at": "1970-01-01T00:00:00.000Z",
                 "expires_at": "1970-01-02T00:00:00.000Z"},
         ]});
-        let look = Look {
+        let options = RenderOptions {
             is_wide: false,
             now_ms: 60_000,
         };
         assert_eq!(
-            list_text(&answer, &look),
+            list_text(&answer, &options),
             "ID  NAME  STATE   USED    LABELS          CREATED  EXPIRES\n\
              1   edge  active  7       -               60s ago  never\n\
              2   lab   spent   2 of 2  env=lab,site=b  60s ago  1970-01-02T00:00:00.000Z\n"

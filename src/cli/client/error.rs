@@ -74,7 +74,7 @@ pub enum ClientError {
     Trust(#[from] TrustError),
     /// The connection broke or the request timed out.
     #[error("no answer from {url}: {reason}{}", lost_hint(*.is_change))]
-    Lost {
+    NoResponse {
         /// The base address.
         url: String,
         /// The cause.
@@ -88,7 +88,7 @@ pub enum ClientError {
          hint: --url or AMPORA_URL is the admin address of a node (`admin.listen`, port 4321 by default); agents connect \
          to another port"
     )]
-    Foreign {
+    UnexpectedResponse {
         /// The URL of the request.
         url: String,
         /// The HTTP status.
@@ -100,17 +100,17 @@ pub enum ClientError {
     #[error(
         "{url} requires a token, but none was found:\n  {}\n\
          hint: {}",
-        looked.join("\n  "), token_hint(looked)
+        searched.join("\n  "), token_hint(searched)
     )]
     NoToken {
         /// The base address.
         url: String,
         /// One message for each source that was tried.
-        looked: Vec<String>,
+        searched: Vec<String>,
     },
     /// A name matches no object, or more than one.
     #[error("{0}")]
-    Unnamed(String),
+    UnresolvedName(String),
     /// A bulk command needs confirmation, but there is no terminal.
     #[error("{what}: cannot ask for confirmation without a terminal\nhint: {options}")]
     Unconfirmed {
@@ -140,8 +140,8 @@ pub enum ClientError {
 }
 
 /// Returns the hint for a missing token.
-fn token_hint(looked: &[String]) -> &'static str {
-    if looked.iter().any(|place| place.ends_with(DENIED)) {
+fn token_hint(searched: &[String]) -> &'static str {
+    if searched.iter().any(|place| place.ends_with(DENIED)) {
         "run this as root or as the user of the node, or give a token with --token or AMPORA_TOKEN"
     } else {
         "name the data directory of the node, such as --data-dir /var/lib/ampora, or give a token with --token or \
@@ -180,9 +180,9 @@ impl ClientError {
     }
 
     /// Returns whether the error may be temporary, so that polling should continue.
-    pub(super) fn is_passing(&self) -> bool {
+    pub(super) fn is_transient(&self) -> bool {
         match self {
-            Self::Unreachable { .. } | Self::NotRunning(_) | Self::Lost { .. } => true,
+            Self::Unreachable { .. } | Self::NotRunning(_) | Self::NoResponse { .. } => true,
             Self::Refused(problem) => problem.retryable,
             Self::Usage(_)
             | Self::File { .. }
@@ -191,9 +191,9 @@ impl ClientError {
             | Self::Write { .. }
             | Self::Exists(_)
             | Self::Backup { .. }
-            | Self::Foreign { .. }
+            | Self::UnexpectedResponse { .. }
             | Self::NoToken { .. }
-            | Self::Unnamed(_)
+            | Self::UnresolvedName(_)
             | Self::Unconfirmed { .. }
             | Self::Undelivered(_)
             | Self::Audit(_)

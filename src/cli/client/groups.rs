@@ -11,14 +11,14 @@ use super::args::{LimitArgs, VersionName, WatchArgs, name, version_name};
 use super::error::ClientError;
 use super::http::{Body, Call};
 use super::output::View;
-use super::text::{Look, age, card, cell, counted, found, items, number, table, version};
+use super::text::{RenderOptions, age, card, cell, counted, found, items, number, table, version};
 use super::watch;
 use crate::cli::CliError;
 
-use ways::{PreviewArgs, WayArgs};
+use actions::{ActionArgs, PreviewArgs};
 
+mod actions;
 mod empty;
-mod ways;
 
 /// The subcommands of `ampora groups`.
 #[derive(Debug, Subcommand)]
@@ -37,7 +37,7 @@ Examples:
     /// Show one group
     Show(ShowArgs),
     /// Delete a group; its agents go to the next one that matches them
-    Delete(WayArgs),
+    Delete(ActionArgs),
     /// Show which agents a group has, or would have, and which would change
     #[command(after_help = "\
 Examples:
@@ -46,9 +46,9 @@ Examples:
   ampora groups preview prod --config edge@4")]
     Preview(PreviewArgs),
     /// Release a quarantined version: agents get it again, ten at first
-    Lift(WayArgs),
+    Lift(ActionArgs),
     /// Return all agents of a group to the last version that worked
-    Revert(WayArgs),
+    Revert(ActionArgs),
 }
 
 impl GroupsCommand {
@@ -147,29 +147,29 @@ const LIST: View = View {
     },
 };
 
-const SHOWN: View = View {
-    text: shown_text,
+const DETAILS: View = View {
+    text: details_text,
     names: |answer| vec![cell(answer, "/name")],
 };
 
-const MADE: View = View {
+const CREATED: View = View {
     text: |answer, _| put_text(answer, "created"),
-    names: SHOWN.names,
+    names: DETAILS.names,
 };
 
 const CHANGED: View = View {
     text: |answer, _| put_text(answer, "changed"),
-    names: SHOWN.names,
+    names: DETAILS.names,
 };
 
-const TRIED: View = View {
-    text: |answer, _| tried_text(answer),
+const DRY_RUN: View = View {
+    text: |answer, _| dry_run_text(answer),
     names: |answer| would_change(answer),
 };
 
 const UNCHANGED: View = View {
     text: |answer, _| put_text(answer, "unchanged"),
-    names: SHOWN.names,
+    names: DETAILS.names,
 };
 
 pub(super) async fn run(session: &Session, command: GroupsCommand) -> Result<(), CliError> {
@@ -183,19 +183,21 @@ pub(super) async fn run(session: &Session, command: GroupsCommand) -> Result<(),
             };
             watch::show(session, args.watch, LIST, ask).await
         }
-        GroupsCommand::Preview(args) => ways::preview(session, args).await,
-        GroupsCommand::Lift(args) => ways::go(session, args, &["quarantine", "lift"]).await,
-        GroupsCommand::Revert(args) => ways::go(session, args, &["revert"]).await,
+        GroupsCommand::Preview(args) => actions::preview(session, args).await,
+        GroupsCommand::Lift(args) => {
+            actions::post_action(session, args, &["quarantine", "lift"]).await
+        }
+        GroupsCommand::Revert(args) => actions::post_action(session, args, &["revert"]).await,
         GroupsCommand::Show(args) => {
             let ask = async || session.client.get(Call::get(&["groups", &args.name])).await;
-            watch::show(session, args.watch, SHOWN, ask).await
+            watch::show(session, args.watch, DETAILS, ask).await
         }
-        GroupsCommand::Delete(args) => ways::delete(session, args).await,
+        GroupsCommand::Delete(args) => actions::delete(session, args).await,
     }
 }
 
 async fn put(session: &Session, args: PutArgs) -> Result<(), CliError> {
-    let body = form(&args)?;
+    let body = request_body(&args)?;
     let before = session.client.get(Call::get(&["groups", &args.name]));
     // This fails for a new group.
     let before = before.await.ok();
@@ -204,8 +206,8 @@ async fn put(session: &Session, args: PutArgs) -> Result<(), CliError> {
         .body(Body::Json(body));
     let answer = session.client.call(call).await?;
     let view = match answer.status {
-        _ if args.dry_run => TRIED,
-        StatusCode::CREATED => MADE,
+        _ if args.dry_run => DRY_RUN,
+        StatusCode::CREATED => CREATED,
         _ if before.is_some_and(|before| is_same(&before, &answer.body)) => UNCHANGED,
         _ => CHANGED,
     };
@@ -221,7 +223,7 @@ fn is_same(before: &Value, after: &Value) -> bool {
 }
 
 /// Builds the request body from the options that were given.
-fn form(args: &PutArgs) -> Result<Value, ClientError> {
+fn request_body(args: &PutArgs) -> Result<Value, ClientError> {
     let mut body = Map::new();
     let mut set = |field: &str, value: Option<Value>| {
         body.extend(value.map(|value| (field.to_owned(), value)));
@@ -263,7 +265,7 @@ fn form(args: &PutArgs) -> Result<Value, ClientError> {
     Ok(Value::Object(body))
 }
 
-fn list_text(answer: &Value, look: &Look) -> String {
+fn list_text(answer: &Value, options: &RenderOptions) -> String {
     let mut head = vec![
         "NAME",
         "PRIORITY",
@@ -274,7 +276,7 @@ fn list_text(answer: &Value, look: &Look) -> String {
         "TO CHANGE",
         "FAILED",
     ];
-    if look.is_wide {
+    if options.is_wide {
         head.extend(["PACE", "SETTLED", "NEXT", "CHANGED", "BY"]);
     }
     let rows = items(answer, "items").iter().map(|group| {
@@ -288,12 +290,12 @@ fn list_text(answer: &Value, look: &Look) -> String {
             cell(group, "/affected"),
             cell(group, "/failed"),
         ];
-        if look.is_wide {
+        if options.is_wide {
             row.extend([
                 cell(group, "/pace"),
                 version(group, "/settled"),
                 version(group, "/next"),
-                age(group, "/changed_at", look.now_ms),
+                age(group, "/changed_at", options.now_ms),
                 cell(group, "/changed_by"),
             ]);
         }
@@ -304,7 +306,7 @@ fn list_text(answer: &Value, look: &Look) -> String {
     table(&head, rows.collect(), empty)
 }
 
-fn shown_text(group: &Value, look: &Look) -> String {
+fn details_text(group: &Value, options: &RenderOptions) -> String {
     let mut lines = vec![
         ("group", cell(group, "/name")),
         ("selector", cell(group, "/selector")),
@@ -316,7 +318,7 @@ fn shown_text(group: &Value, look: &Look) -> String {
             "changed",
             format!(
                 "{} by {}",
-                age(group, "/changed_at", look.now_ms),
+                age(group, "/changed_at", options.now_ms),
                 cell(group, "/changed_by")
             ),
         ),
@@ -325,7 +327,7 @@ fn shown_text(group: &Value, look: &Look) -> String {
         let text = format!(
             "{}, opened {}",
             counted(number(window, "/agents"), "agent", "agents"),
-            age(window, "/opened_at", look.now_ms)
+            age(window, "/opened_at", options.now_ms)
         );
         lines.insert(6, ("window", text));
     }
@@ -338,7 +340,7 @@ fn shown_text(group: &Value, look: &Look) -> String {
         lines.insert(6, ("quarantined", text));
     }
     lines.extend(recovery_hint(group).map(|text| ("hint", text)));
-    card(&lines) + &warned(group)
+    card(&lines) + &warnings_text(group)
 }
 
 /// Formats the settled version, and the version that is rolling out or quarantined.
@@ -421,7 +423,7 @@ fn progress(group: &Value) -> String {
 }
 
 /// Formats the node's warnings, one per line.
-fn warned(group: &Value) -> String {
+fn warnings_text(group: &Value) -> String {
     let warnings = items(group, "warnings").iter();
     let lines = warnings.map(|warning| format!("warning: {}\n", cell(warning, "")));
     lines.collect()
@@ -440,7 +442,7 @@ fn put_text(group: &Value, what: &str) -> String {
             "follow it with: ampora rollouts show {id} --watch\n"
         )),
         hint(group),
-        warned(group)
+        warnings_text(group)
     )
 }
 
@@ -459,7 +461,7 @@ fn would_change(answer: &Value) -> Vec<String> {
         .collect()
 }
 
-fn tried_text(answer: &Value) -> String {
+fn dry_run_text(answer: &Value) -> String {
     let count = number(answer, "/would_change/count");
     let agents = would_change(answer);
     let mut text = format!(
@@ -481,7 +483,7 @@ fn tried_text(answer: &Value) -> String {
         text.push_str(&format!("  and {rest} more\n"));
     }
     text.push_str(&hint(answer));
-    text.push_str(&warned(answer));
+    text.push_str(&warnings_text(answer));
     text
 }
 

@@ -9,7 +9,7 @@ use reqwest::redirect;
 use serde_json::Value;
 use url::Url;
 
-use super::connect::{Reach, Token};
+use super::connect::{Connection, Token};
 use super::error::ClientError;
 use super::problem::Problem;
 use crate::entropy;
@@ -98,14 +98,14 @@ struct Attempt {
 #[derive(Debug)]
 pub(super) struct Client {
     http: reqwest::Client,
-    reach: Reach,
+    connection: Connection,
 }
 
 impl Client {
     /// Creates a client without connecting.
-    pub(super) fn new(reach: Reach) -> Result<Self, ClientError> {
+    pub(super) fn new(connection: Connection) -> Result<Self, ClientError> {
         let mut headers = HeaderMap::new();
-        if let Token::Found { text, .. } = &reach.token {
+        if let Token::Found { text, .. } = &connection.token {
             let value = HeaderValue::from_str(&format!("Bearer {}", text.expose()));
             let mut value =
                 value.map_err(|_| ClientError::Usage("the token cannot be sent".to_owned()))?;
@@ -115,8 +115,9 @@ impl Client {
         // Redirects and proxies from the environment are disabled, because they would leak the
         // token.
         let mut http = reqwest::Client::builder();
-        if reach.url.scheme() == "https" {
-            let settings = trust::client_settings(&reach.trust, reach.identity.as_deref())?;
+        if connection.url.scheme() == "https" {
+            let settings =
+                trust::client_settings(&connection.trust, connection.identity.as_deref())?;
             http = http.tls_backend_preconfigured(settings);
         }
         let http = http
@@ -127,13 +128,13 @@ impl Client {
             .connect_timeout(CONNECT_TIMEOUT)
             .timeout(CALL_TIMEOUT)
             .build()
-            .map_err(|error| unreachable(&reach.url, &error))?;
-        Ok(Self { http, reach })
+            .map_err(|error| unreachable(&connection.url, &error))?;
+        Ok(Self { http, connection })
     }
 
     /// Returns the base URL, without a trailing slash.
     pub(super) fn base(&self) -> &str {
-        self.reach.url.as_str().trim_end_matches('/')
+        self.connection.url.as_str().trim_end_matches('/')
     }
 
     /// Sends a request. A write uses the same idempotency key for all retries, so that it takes
@@ -149,7 +150,7 @@ impl Client {
                 Err(ClientError::Refused(problem)) => problem,
                 result => return result,
             };
-            if retries == RETRIES_MAX || !refused.may_repeat() {
+            if retries == RETRIES_MAX || !refused.may_retry() {
                 return Err(ClientError::Refused(refused));
             }
             retries += 1;
@@ -197,7 +198,7 @@ impl Client {
                 .with("continue", token.as_ref());
             let mut answer = self.get(page).await?;
             let Some(Value::Array(page)) = answer.get_mut(field).map(Value::take) else {
-                return Err(ClientError::Foreign {
+                return Err(ClientError::UnexpectedResponse {
                     url: self.base().to_owned(),
                     status: StatusCode::OK.as_u16(),
                     reason: format!("the list has no `{field}`"),
@@ -269,7 +270,7 @@ impl Client {
         }
         loop {
             let Ok(chunk) = tokio::time::timeout(CALL_TIMEOUT, response.chunk()).await else {
-                return Err(ClientError::Lost {
+                return Err(ClientError::NoResponse {
                     url: self.base().to_owned(),
                     reason: format!("no data received for {} s", CALL_TIMEOUT.as_secs()),
                     is_change: false,
@@ -321,7 +322,7 @@ impl Client {
     ) -> Result<reqwest::Response, ClientError> {
         request.send().await.map_err(|error| {
             if error.is_connect() {
-                unreachable(&self.reach.url, &error)
+                unreachable(&self.connection.url, &error)
             } else {
                 self.lost(&error, is_change)
             }
@@ -341,7 +342,7 @@ impl Client {
             .map_err(|error| self.lost(&error, is_change))?
         {
             if body.len() + chunk.len() > RESPONSE_BYTES_MAX {
-                return Err(ClientError::Foreign {
+                return Err(ClientError::UnexpectedResponse {
                     url: response.url().to_string(),
                     status: response.status().as_u16(),
                     reason: format!("it has more than {RESPONSE_BYTES_MAX} bytes"),
@@ -359,7 +360,7 @@ impl Client {
         is_json: bool,
         body: &[u8],
     ) -> Result<Answer, ClientError> {
-        let unexpected = |reason: &str| ClientError::Foreign {
+        let unexpected = |reason: &str| ClientError::UnexpectedResponse {
             url: url.clone(),
             status: status.as_u16(),
             reason: reason.to_owned(),
@@ -380,11 +381,11 @@ impl Client {
         if problem.code.is_empty() {
             return Err(unexpected("it has no error code"));
         }
-        match &self.reach.token {
-            Token::Missing { looked } if problem.code == "unauthenticated" => {
+        match &self.connection.token {
+            Token::Missing { searched } if problem.code == "unauthenticated" => {
                 Err(ClientError::NoToken {
                     url: self.base().to_owned(),
-                    looked: looked.clone(),
+                    searched: searched.clone(),
                 })
             }
             Token::Missing { .. } => Err(ClientError::Refused(Box::new(problem))),
@@ -396,7 +397,7 @@ impl Client {
     }
 
     fn address(&self, path: &[&str]) -> Url {
-        let mut url = self.reach.url.clone();
+        let mut url = self.connection.url.clone();
         if let Ok(mut segments) = url.path_segments_mut() {
             segments.pop_if_empty().extend(path);
         }
@@ -409,7 +410,7 @@ impl Client {
         } else {
             root_cause(error)
         };
-        ClientError::Lost {
+        ClientError::NoResponse {
             url: self.base().to_owned(),
             reason,
             is_change,

@@ -64,8 +64,8 @@ struct TargetArgs {
 /// Parses `--expires-in`, with the same limit as the REST API.
 fn expiry(text: &str) -> Result<u64, String> {
     let seconds = seconds(text)?;
-    let is_fine = seconds <= EXPIRES_MAX_S;
-    is_fine
+    let is_valid = seconds <= EXPIRES_MAX_S;
+    is_valid
         .then_some(seconds)
         .ok_or_else(|| "at most 7d".to_owned())
 }
@@ -128,20 +128,20 @@ pub(super) async fn run(
         form["max_affected"] = json!(max);
     }
     let is_bulk = args.target.selector.is_some();
-    if args.bulk.dry_run || (is_bulk && args.bulk.has_to_count()) {
+    if args.bulk.dry_run || (is_bulk && args.bulk.needs_count()) {
         let call = Call::new(Method::POST, &["dispatches"])
             .with("dry_run", Some(true))
             .body(Body::Json(form.clone()));
         let mut dry_run = session.client.call(call).await?.body;
         if args.bulk.dry_run {
             dry_run["effect"] = json!(effect);
-            return session.show(&dry_run, TRIED);
+            return session.show(&dry_run, DRY_RUN);
         }
         let eligible = number(&dry_run, "/eligible");
         let options = format!("--max-affected {eligible} or --yes; --dry-run shows a preview");
         bulk::confirm(session, eligible, effect, &options)?;
         // The confirmation does not cover agents that appeared after the dry run.
-        form["max_affected"] = json!(eligible.max(bulk::UNASKED_MAX));
+        form["max_affected"] = json!(eligible.max(bulk::CONFIRMATION_THRESHOLD));
     }
     let call = Call::new(Method::POST, &["dispatches"]).body(Body::Json(form));
     let mut interrupt = signal(SignalKind::interrupt()).map_err(CliError::Runtime)?;
@@ -154,7 +154,7 @@ pub(super) async fn run(
         }
     };
     if args.no_wait {
-        return session.show(&created, dispatch::SHOWN);
+        return session.show(&created, dispatch::DETAILS);
     }
     let id = cell(&created, "/id");
     let seconds = args.expires_in.unwrap_or(EXPIRES_DEFAULT_S) + OUTCOME_S;
@@ -164,7 +164,7 @@ pub(super) async fn run(
             return Err(interrupted(format!("; dispatch {id} continues: `ampora dispatch show {id}`")));
         }
     };
-    session.show(&done, dispatch::SHOWN)?;
+    session.show(&done, dispatch::DETAILS)?;
     ensure_succeeded(&id, &done).map_err(CliError::from)
 }
 
@@ -175,12 +175,12 @@ async fn target(session: &Session, args: &TargetArgs) -> Result<Value, ClientErr
     })
 }
 
-const TRIED: View = View {
-    text: |dry_run, _| tried_text(dry_run),
+const DRY_RUN: View = View {
+    text: |dry_run, _| dry_run_text(dry_run),
     names: |dry_run| vec![cell(dry_run, "/eligible")],
 };
 
-fn tried_text(dry_run: &Value) -> String {
+fn dry_run_text(dry_run: &Value) -> String {
     let eligible = counted(number(dry_run, "/eligible"), "agent", "agents");
     let mut text = format!(
         "nothing was done: {eligible} {}\n",
@@ -211,13 +211,13 @@ async fn follow(
                 "dispatch {id} is still not done after its expiry: see `ampora dispatch show {id}`"
             )));
         }
-        progress.say(&progress_text(id, &latest));
+        progress.update(&progress_text(id, &latest));
         tokio::time::sleep(wait).await;
         wait = (wait * 2).min(POLL_INTERVAL_MAX);
         let call = Call::get(&["dispatches", id]).with("limit", Some(1));
         match session.client.get(call).await {
             Ok(answer) => (latest, failures) = (answer, 0),
-            Err(error) if error.is_passing() && failures < FAILURES_MAX => failures += 1,
+            Err(error) if error.is_transient() && failures < FAILURES_MAX => failures += 1,
             Err(error) => return Err(error),
         }
     }
@@ -275,7 +275,7 @@ mod tests {
         assert_eq!(named.agent, Some(AgentName::Text("web-1".to_owned())));
         let selected = parse(&["--selector", "env=prod", "--expires-in", "7d"]).unwrap();
         assert_eq!(selected.expires_in, Some(EXPIRES_MAX_S));
-        assert!(selected.target.agent.is_none() && selected.bulk.has_to_count());
+        assert!(selected.target.agent.is_none() && selected.bulk.needs_count());
         for bad in [
             &[][..],
             &[UID, "--selector", "*"],
@@ -293,7 +293,7 @@ mod tests {
         let dry_run = json!({"eligible": 12, "effect": "would be restarted",
             "skipped": [{"count": 1, "reason": "lacks_capability"}]});
         assert_eq!(
-            tried_text(&dry_run),
+            dry_run_text(&dry_run),
             "nothing was done: 12 agents would be restarted\n\
              1 other agent cannot do it: the capability is missing\n"
         );

@@ -10,7 +10,7 @@ use self::{
     http::Client,
     output::{Output, View, note},
 };
-use super::{CliError, Surroundings, args::ReachArgs};
+use super::{CliError, ProcessContext, args::ConnectionArgs};
 use crate::clock::SystemClock;
 use ampora_raft::time::Clock;
 use serde_json::Value;
@@ -60,7 +60,7 @@ impl Session {
     /// Prints a list, with a note if it is truncated.
     fn show_list(&self, answer: &Value, view: View) -> Result<(), CliError> {
         self.show(answer, view)?;
-        if self.output.is_for_people() && answer.get("continue").is_some_and(Value::is_string) {
+        if self.output.is_human_readable() && answer.get("continue").is_some_and(Value::is_string) {
             note("there are more: raise --limit");
         }
         Ok(())
@@ -73,18 +73,18 @@ impl Session {
 /// Fails if the node cannot be reached or the command fails.
 pub(super) fn run(
     mut command: ClientCommand,
-    before: ReachArgs,
-    surroundings: &Surroundings,
+    before: ConnectionArgs,
+    process: &ProcessContext,
 ) -> Result<(), CliError> {
-    let reach = command.take_reach().or(before);
-    let output = output(&reach, surroundings);
-    if let ClientCommand::Backup(noun) = &command
+    let connection = command.take_connection().or(before);
+    let output = output(&connection, process);
+    if let ClientCommand::Backup(resource) = &command
         && let Some(result) =
-            backup::run_offline(&noun.command, &reach.source, output, surroundings)
+            backup::run_offline(&resource.command, &connection.source, output, process)
     {
         return result;
     }
-    let client = Client::new(connect::find(reach, surroundings)?)?;
+    let client = Client::new(connect::find(connection, process)?)?;
     let session = Session { client, output };
     let runtime = runtime()?;
     let result = runtime.block_on(execute(command, &session));
@@ -94,12 +94,12 @@ pub(super) fn run(
 }
 
 /// Derives the output settings from the options and the terminal.
-fn output(reach: &ReachArgs, surroundings: &Surroundings) -> Output {
+fn output(connection: &ConnectionArgs, process: &ProcessContext) -> Output {
     Output {
-        format: reach.client.output.unwrap_or_default(),
-        is_terminal: surroundings.is_output_terminal,
-        shows_progress: surroundings.outlet.is_terminal,
-        can_ask: surroundings.outlet.is_terminal && surroundings.is_input_terminal,
+        format: connection.client.output.unwrap_or_default(),
+        is_terminal: process.is_output_terminal,
+        shows_progress: process.outlet.is_terminal,
+        can_ask: process.outlet.is_terminal && process.is_input_terminal,
     }
 }
 
@@ -111,15 +111,15 @@ fn runtime() -> Result<Runtime, CliError> {
 async fn execute(command: ClientCommand, session: &Session) -> Result<(), CliError> {
     match command {
         ClientCommand::Status(args) => status::run(session, args).await,
-        ClientCommand::Agents(noun) => agents::run(session, noun.command).await,
-        ClientCommand::Configs(noun) => configs::run(session, noun.command).await,
-        ClientCommand::Groups(noun) => groups::run(session, noun.command).await,
-        ClientCommand::Rollouts(noun) => rollouts::run(session, noun.command).await,
-        ClientCommand::Dispatch(noun) => dispatch::run(session, noun.command).await,
-        ClientCommand::Cluster(noun) => cluster::run(session, noun.command).await,
-        ClientCommand::Audit(noun) => audit::run(session, noun.command).await,
-        ClientCommand::Tokens(noun) => tokens::run(session, noun.command).await,
-        ClientCommand::Enrollment(noun) => enrollment::run(session, noun.command).await,
-        ClientCommand::Backup(noun) => backup::run(session, noun.command).await,
+        ClientCommand::Agents(resource) => agents::run(session, resource.command).await,
+        ClientCommand::Configs(resource) => configs::run(session, resource.command).await,
+        ClientCommand::Groups(resource) => groups::run(session, resource.command).await,
+        ClientCommand::Rollouts(resource) => rollouts::run(session, resource.command).await,
+        ClientCommand::Dispatch(resource) => dispatch::run(session, resource.command).await,
+        ClientCommand::Cluster(resource) => cluster::run(session, resource.command).await,
+        ClientCommand::Audit(resource) => audit::run(session, resource.command).await,
+        ClientCommand::Tokens(resource) => tokens::run(session, resource.command).await,
+        ClientCommand::Enrollment(resource) => enrollment::run(session, resource.command).await,
+        ClientCommand::Backup(resource) => backup::run(session, resource.command).await,
     }
 }

@@ -67,7 +67,7 @@ impl AgentName {
 fn single_uid(text: &str, found: &[Value]) -> Result<String, ClientError> {
     match found {
         [agent] => Ok(cell(agent, "/instance_uid")),
-        [] => Err(ClientError::Unnamed(format!(
+        [] => Err(ClientError::UnresolvedName(format!(
             "no agent is named `{text}`, and no uid begins with it\n\
              hint: `ampora agents list -q {text}` lists the agents that have this text in their name or uid"
         ))),
@@ -83,7 +83,7 @@ fn single_uid(text: &str, found: &[Value]) -> Result<String, ClientError> {
                 ""
             };
             let lines: String = lines.collect();
-            Err(ClientError::Unnamed(format!(
+            Err(ClientError::UnresolvedName(format!(
                 "`{text}` names more than one agent:{lines}{more}\nhint: name one by its uid"
             )))
         }
@@ -119,7 +119,7 @@ pub(super) fn find<'a>(
         [item] => Ok(Some(item)),
         several => {
             let ids: Vec<String> = several.iter().map(|item| cell(item, "/id")).collect();
-            Err(ClientError::Unnamed(format!(
+            Err(ClientError::UnresolvedName(format!(
                 "`{text}` names more than one {what}: {}\nhint: name one by its id",
                 ids.join(", ")
             )))
@@ -135,7 +135,7 @@ pub(super) async fn node_id(session: &Session, text: &str) -> Result<u64, Client
     let cluster = session.client.get(Call::get(&["cluster"])).await?;
     match find("node", text, items(&cluster, "nodes"))? {
         Some(node) => Ok(number(node, "/id")),
-        None => Err(ClientError::Unnamed(format!(
+        None => Err(ClientError::UnresolvedName(format!(
             "there is no node `{text}`\nhint: `ampora cluster status` lists them"
         ))),
     }

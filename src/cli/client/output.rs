@@ -5,14 +5,14 @@ use std::io::Write;
 use serde_json::Value;
 
 use super::error::ClientError;
-use super::text::{Look, plain_json, plain_lines};
+use super::text::{RenderOptions, escape_json, escape_lines};
 use crate::cli::{CliError, args::Format, print};
 
 /// The renderers of one command, for the formats other than JSON and YAML.
 #[derive(Clone, Copy)]
 pub(super) struct View {
     /// Renders `-o table` and `-o wide`.
-    pub(super) text: fn(&Value, &Look) -> String,
+    pub(super) text: fn(&Value, &RenderOptions) -> String,
     /// Renders `-o name`.
     pub(super) names: fn(&Value) -> Vec<String>,
 }
@@ -37,18 +37,18 @@ impl Output {
         view: View,
         now_ms: u64,
     ) -> Result<String, ClientError> {
-        let look = self.look(now_ms);
+        let options = self.options(now_ms);
         Ok(match self.format {
-            Format::Table | Format::Wide => (view.text)(answer, &look),
-            Format::Json => format!("{}\n", plain_json(answer)),
+            Format::Table | Format::Wide => (view.text)(answer, &options),
+            Format::Json => format!("{}\n", escape_json(answer)),
             Format::Yaml => {
                 let text = serde_saphyr::to_string(answer);
                 let text = text.map_err(|error| ClientError::Yaml(error.to_string()))?;
-                if plain_lines(&text) == text {
+                if escape_lines(&text) == text {
                     text
                 } else {
                     // Fall back to JSON, which is valid YAML and escapes control characters.
-                    format!("{}\n", plain_json(answer))
+                    format!("{}\n", escape_json(answer))
                 }
             }
             Format::Name => (view.names)(answer)
@@ -64,13 +64,13 @@ impl Output {
     }
 
     /// Returns whether the format is `table` or `wide`.
-    pub(super) fn is_for_people(&self) -> bool {
+    pub(super) fn is_human_readable(&self) -> bool {
         matches!(self.format, Format::Table | Format::Wide)
     }
 
     /// Returns the options for rendering text.
-    pub(super) fn look(&self, now_ms: u64) -> Look {
-        Look {
+    pub(super) fn options(&self, now_ms: u64) -> RenderOptions {
+        RenderOptions {
             is_wide: self.format == Format::Wide,
             now_ms,
         }
@@ -96,7 +96,7 @@ impl Progress {
     }
 
     /// Replaces the text of the line.
-    pub(super) fn say(&self, text: &str) {
+    pub(super) fn update(&self, text: &str) {
         self.write(&format!("\r\u{1b}[K{text}"));
     }
 
@@ -122,7 +122,7 @@ mod tests {
 
     fn rendered(format: Format, answer: &Value) -> String {
         let view = View {
-            text: |_, look| format!("{}\n", if look.is_wide { "wide" } else { "table" }),
+            text: |_, options| format!("{}\n", if options.is_wide { "wide" } else { "table" }),
             names: |answer| vec![answer["a"].to_string(), "b".to_owned()],
         };
         let output = Output {

@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::Deserialize;
 
-use super::text::plain;
+use super::text::escape;
 
 /// An error response. Missing fields have their default values.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
@@ -36,7 +36,7 @@ pub(super) struct FieldError {
 impl Problem {
     /// Returns whether the request may be retried automatically. If its outcome is unknown, the
     /// idempotency key prevents it from taking effect twice.
-    pub(super) fn may_repeat(&self) -> bool {
+    pub(super) fn may_retry(&self) -> bool {
         self.retryable && self.may_have_taken_effect != "yes"
     }
 
@@ -113,11 +113,11 @@ impl fmt::Display for Problem {
             &self.title
         };
         if self.detail.is_empty() {
-            f.write_str(&plain(title))?;
+            f.write_str(&escape(title))?;
         } else if self.is_title_redundant() {
-            f.write_str(&plain(&self.detail))?;
+            f.write_str(&escape(&self.detail))?;
         } else {
-            write!(f, "{}: {}", plain(title), plain(&self.detail))?;
+            write!(f, "{}: {}", escape(title), escape(&self.detail))?;
         }
         for error in &self.errors {
             let location = error.to_string();
@@ -126,12 +126,12 @@ impl fmt::Display for Problem {
             }
             write!(f, "\n  at {location}")?;
             if error.detail != self.detail && !error.detail.is_empty() {
-                write!(f, ": {}", plain(&error.detail))?;
+                write!(f, ": {}", escape(&error.detail))?;
             }
         }
-        write!(f, "\ncode: {} (HTTP {}", plain(&self.code), self.status)?;
+        write!(f, "\ncode: {} (HTTP {}", escape(&self.code), self.status)?;
         if !self.request_id.is_empty() {
-            write!(f, ", request {}", plain(&self.request_id))?;
+            write!(f, ", request {}", escape(&self.request_id))?;
         }
         f.write_str(")")?;
         match self.hint() {
@@ -146,7 +146,7 @@ impl fmt::Display for FieldError {
         let parts = [
             self.pointer
                 .as_deref()
-                .map(|pointer| plain(pointer).into_owned()),
+                .map(|pointer| escape(pointer).into_owned()),
             self.line.map(|line| format!("line {line}")),
             self.column.map(|column| format!("column {column}")),
         ];
@@ -218,8 +218,8 @@ mod tests {
                 .ends_with("check before you retry")
         );
         assert_eq!(of(false, "no").to_string(), "t\ncode: later (HTTP 500)");
-        assert!(of(true, "no").may_repeat() && of(true, "unknown").may_repeat());
-        assert!(!of(true, "yes").may_repeat() && !of(false, "no").may_repeat());
+        assert!(of(true, "no").may_retry() && of(true, "unknown").may_retry());
+        assert!(!of(true, "yes").may_retry() && !of(false, "no").may_retry());
     }
 
     #[test]

@@ -8,7 +8,7 @@ use super::Session;
 use super::args::{LimitArgs, WatchArgs, name};
 use super::http::Call;
 use super::output::View;
-use super::text::{Look, age, card, cell, found, items, number, table, version};
+use super::text::{RenderOptions, age, card, cell, found, items, number, table, version};
 use super::watch;
 use crate::cli::CliError;
 
@@ -88,8 +88,8 @@ const LIST: View = View {
     },
 };
 
-const SHOWN: View = View {
-    text: shown_text,
+const DETAILS: View = View {
+    text: details_text,
     names: |answer| vec![cell(answer, "/id")],
 };
 
@@ -109,7 +109,7 @@ pub(super) async fn run(session: &Session, command: RolloutsCommand) -> Result<(
         RolloutsCommand::Show(args) => {
             let id = args.rollout.id.to_string();
             let ask = async || session.client.get(Call::get(&["rollouts", &id])).await;
-            watch::show(session, args.watch, SHOWN, ask).await
+            watch::show(session, args.watch, DETAILS, ask).await
         }
         RolloutsCommand::Pause(args) => steer(session, args.id, "pause").await,
         RolloutsCommand::Resume(args) => steer(session, args.id, "resume").await,
@@ -121,7 +121,7 @@ async fn steer(session: &Session, id: u64, to: &str) -> Result<(), CliError> {
     let id = id.to_string();
     let call = Call::new(Method::POST, &["rollouts", &id, to]);
     let answer = session.client.call(call).await?.body;
-    session.show(&answer, SHOWN)
+    session.show(&answer, DETAILS)
 }
 
 /// Formats the state.
@@ -142,7 +142,7 @@ fn failed(rollout: &Value) -> u64 {
     number(rollout, "/counts/failed") + number(rollout, "/counts/unhealthy")
 }
 
-fn list_text(answer: &Value, look: &Look) -> String {
+fn list_text(answer: &Value, options: &RenderOptions) -> String {
     let mut head = vec![
         "ID",
         "GROUP",
@@ -152,7 +152,7 @@ fn list_text(answer: &Value, look: &Look) -> String {
         "FAILED",
         "STARTED",
     ];
-    if look.is_wide {
+    if options.is_wide {
         head.extend(["BY", "FROM", "PLAN", "ENDED"]);
     }
     let rows = items(answer, "items").iter().map(|item| {
@@ -163,14 +163,14 @@ fn list_text(answer: &Value, look: &Look) -> String {
             state(item),
             confirmed(item),
             failed(item).to_string(),
-            age(item, "/started_at", look.now_ms),
+            age(item, "/started_at", options.now_ms),
         ];
-        if look.is_wide {
+        if options.is_wide {
             row.extend([
                 cell(item, "/started_by"),
                 version(item, "/from"),
                 cell(item, "/plan"),
-                age(item, "/ended_at", look.now_ms),
+                age(item, "/ended_at", options.now_ms),
             ]);
         }
         row
@@ -179,7 +179,7 @@ fn list_text(answer: &Value, look: &Look) -> String {
     table(&head, rows.collect(), empty)
 }
 
-fn shown_text(rollout: &Value, look: &Look) -> String {
+fn details_text(rollout: &Value, options: &RenderOptions) -> String {
     let mut lines = vec![
         ("rollout", cell(rollout, "/id")),
         ("group", cell(rollout, "/group")),
@@ -191,10 +191,10 @@ fn shown_text(rollout: &Value, look: &Look) -> String {
     lines.extend(found(rollout, "/reason").map(|reason| ("reason", reason)));
     lines.extend(found(rollout, "/until").map(|until| ("until", until)));
     let by = cell(rollout, "/started_by");
-    let started = age(rollout, "/started_at", look.now_ms);
+    let started = age(rollout, "/started_at", options.now_ms);
     lines.push(("started", format!("{started} by {by}")));
     if found(rollout, "/ended_at").is_some() {
-        lines.push(("ended", age(rollout, "/ended_at", look.now_ms)));
+        lines.push(("ended", age(rollout, "/ended_at", options.now_ms)));
     }
     lines.push(("confirmed", format!("{} agents", confirmed(rollout))));
     let others = [
@@ -226,7 +226,7 @@ mod tests {
 
     use super::*;
 
-    const LOOK: Look = Look {
+    const OPTIONS: RenderOptions = RenderOptions {
         is_wide: false,
         now_ms: 60_000,
     };
@@ -245,7 +245,7 @@ mod tests {
     #[test]
     fn details_include_the_errors_of_failed_agents() {
         assert_eq!(
-            shown_text(&rollout(), &LOOK),
+            details_text(&rollout(), &OPTIONS),
             "rollout    42\n\
              group      prod\n\
              version    edge@2\n\
@@ -265,12 +265,12 @@ mod tests {
 
     #[test]
     fn a_list_has_one_line_for_each() {
-        let text = list_text(&json!({"items": [rollout()]}), &LOOK);
+        let text = list_text(&json!({"items": [rollout()]}), &OPTIONS);
         assert_eq!(
             text,
             "ID  GROUP  VERSION  STATE         CONFIRMED  FAILED  STARTED\n\
              42  prod   edge@2   rolling back  6 of 10    3       60s ago\n"
         );
-        assert!(list_text(&json!({"items": []}), &LOOK).contains("ampora groups put"));
+        assert!(list_text(&json!({"items": []}), &OPTIONS).contains("ampora groups put"));
     }
 }

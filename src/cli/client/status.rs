@@ -8,7 +8,7 @@ use super::cluster;
 use super::error::ClientError;
 use super::http::Call;
 use super::output::View;
-use super::text::{Look, card, cell, counted, found, items, number};
+use super::text::{RenderOptions, card, cell, counted, found, items, number};
 use super::watch;
 use crate::cli::CliError;
 
@@ -55,7 +55,7 @@ async fn ask(session: &Session) -> Result<(Value, bool), ClientError> {
     Ok((answer, is_ready))
 }
 
-fn text(answer: &Value, _: &Look) -> String {
+fn text(answer: &Value, _: &RenderOptions) -> String {
     let mut lines = vec![("node", cell(answer, "/url"))];
     match answer.pointer("/ready/status") {
         Some(_) => lines.push(("status", health(answer))),
@@ -172,7 +172,7 @@ fn health(answer: &Value) -> String {
 mod tests {
     use super::*;
 
-    const LOOK: Look = Look {
+    const OPTIONS: RenderOptions = RenderOptions {
         is_wide: false,
         now_ms: 0,
     };
@@ -191,7 +191,7 @@ mod tests {
             ], "agents_by_state": {"healthy": 2, "unhealthy": 1, "stale": 2, "config_failed": 1}},
         });
         assert_eq!(
-            text(&answer, &LOOK),
+            text(&answer, &OPTIONS),
             "node       http://h\n\
              status     degraded\n\
              \u{20}          storage degraded: the disk is nearly full\n\
@@ -223,7 +223,7 @@ mod tests {
             "cluster": null, "cluster_error": "no token",
         });
         assert_eq!(
-            text(&answer, &LOOK),
+            text(&answer, &OPTIONS),
             "node     http://h\nstatus   ok\ncluster  not known: no token\n"
         );
     }

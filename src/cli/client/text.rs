@@ -14,7 +14,7 @@ const HASH_CHARS: usize = 12;
 
 /// Options for rendering text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Look {
+pub(super) struct RenderOptions {
     /// Whether to show additional columns.
     pub(super) is_wide: bool,
     /// Wall time, for ages.
@@ -22,7 +22,7 @@ pub(super) struct Look {
 }
 
 /// Escapes terminal control characters in untrusted text.
-pub(super) fn plain(text: &str) -> Cow<'_, str> {
+pub(super) fn escape(text: &str) -> Cow<'_, str> {
     if text.contains(is_terminal_control) {
         let escaped = text.chars().map(|c| {
             if is_terminal_control(c) {
@@ -37,19 +37,19 @@ pub(super) fn plain(text: &str) -> Cow<'_, str> {
     }
 }
 
-/// Like [`plain`], but keeps line breaks and tabs.
-pub(super) fn plain_lines(text: &str) -> String {
+/// Like [`escape`], but keeps line breaks and tabs.
+pub(super) fn escape_lines(text: &str) -> String {
     text.replace("\r\n", "\n")
         .split_inclusive(['\n', '\t'])
         .map(|part| match part.char_indices().next_back() {
-            Some((at, end @ ('\n' | '\t'))) => format!("{}{end}", plain(&part[..at])),
-            Some(_) | None => plain(part).into_owned(),
+            Some((at, end @ ('\n' | '\t'))) => format!("{}{end}", escape(&part[..at])),
+            Some(_) | None => escape(part).into_owned(),
         })
         .collect()
 }
 
 /// Formats JSON with terminal control characters escaped as `\uXXXX`.
-pub(super) fn plain_json(value: &Value) -> String {
+pub(super) fn escape_json(value: &Value) -> String {
     let text = format!("{value:#}");
     // Line breaks are the only control characters outside of strings.
     if !text.contains(|c| is_terminal_control(c) && c != '\n') {
@@ -76,7 +76,7 @@ fn is_terminal_control(c: char) -> bool {
 pub(super) fn found(value: &Value, pointer: &str) -> Option<String> {
     match value.pointer(pointer)? {
         Value::String(text) if text.is_empty() => None,
-        Value::String(text) => Some(plain(text).into_owned()),
+        Value::String(text) => Some(escape(text).into_owned()),
         Value::Number(number) => Some(number.to_string()),
         Value::Bool(flag) => Some((if *flag { "yes" } else { "no" }).to_owned()),
         Value::Null | Value::Array(_) | Value::Object(_) => None,
@@ -140,7 +140,7 @@ pub(super) fn age(value: &Value, pointer: &str, now_ms: u64) -> String {
         return NOTHING.to_owned();
     };
     let Some(ago_ms) = wall_ms(text).map(|at_ms| now_ms.saturating_sub(at_ms)) else {
-        return plain(text).into_owned();
+        return escape(text).into_owned();
     };
     let seconds = ago_ms / 1000;
     match seconds {
@@ -158,7 +158,7 @@ fn wall_ms(text: &str) -> Option<u64> {
 }
 
 /// Truncates text to `chars_max` characters, ending with an ellipsis.
-pub(super) fn shortened(text: &str, chars_max: usize) -> String {
+pub(super) fn truncate(text: &str, chars_max: usize) -> String {
     if text.chars().count() <= chars_max {
         return text.to_owned();
     }
@@ -217,18 +217,18 @@ mod tests {
     #[test]
     fn control_characters_are_escaped() {
         assert_eq!(
-            plain("a\u{1b}[2Jb\n\u{9b}c\u{202e}d"),
+            escape("a\u{1b}[2Jb\n\u{9b}c\u{202e}d"),
             "a\\u{1b}[2Jb\\n\\u{9b}c\\u{202e}d"
         );
-        assert!(matches!(plain("grün"), Cow::Borrowed("grün")));
-        assert_eq!(plain_lines("a\n\tb\r\n\u{7}c\rd"), "a\n\tb\n\\u{7}c\\rd");
-        assert_eq!(plain_lines(""), "");
+        assert!(matches!(escape("grün"), Cow::Borrowed("grün")));
+        assert_eq!(escape_lines("a\n\tb\r\n\u{7}c\rd"), "a\n\tb\n\\u{7}c\\rd");
+        assert_eq!(escape_lines(""), "");
     }
 
     #[test]
     fn json_escapes_control_characters() {
         let value = json!({"a\u{9b}": "\u{1b}[2J\u{85}\u{7f}\u{202e}é\n"});
-        let text = plain_json(&value);
+        let text = escape_json(&value);
         let expected = "{\n  \"a\\u009b\": \"\\u001b[2J\\u0085\\u007f\\u202eé\\n\"\n}";
         assert_eq!(text, expected);
         assert_eq!(serde_json::from_str::<Value>(&text).unwrap(), value);
@@ -260,8 +260,8 @@ mod tests {
 
     #[test]
     fn truncated_text_ends_with_an_ellipsis() {
-        assert_eq!(shortened("grün", 4), "grün");
-        assert_eq!(shortened("grün und blau", 6), "grün…");
+        assert_eq!(truncate("grün", 4), "grün");
+        assert_eq!(truncate("grün und blau", 6), "grün…");
     }
 
     #[test]

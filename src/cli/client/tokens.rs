@@ -9,7 +9,7 @@ use super::args::LimitArgs;
 use super::http::{Body, Call};
 use super::naming::find;
 use super::output::{View, note};
-use super::text::{Look, age, card, cell, found, items, table};
+use super::text::{RenderOptions, age, card, cell, found, items, table};
 use super::times::seconds;
 use crate::cli::{CliError, args::Format};
 
@@ -62,7 +62,7 @@ const LIST: View = View {
     names: ids,
 };
 
-const MADE: View = View {
+const CREATED: View = View {
     text: |answer, _| {
         let mut lines = vec![
             ("id", cell(answer, "/id")),
@@ -120,7 +120,7 @@ pub(super) async fn run(session: &Session, command: TokensCommand) -> Result<(),
             form.extend(args.ttl.map(|ttl| ("ttl_seconds".to_owned(), json!(ttl))));
             let call = Call::new(Method::POST, &["tokens"]).body(Body::Json(Value::Object(form)));
             let answer = session.client.call(call).await?.body;
-            session.show(&answer, MADE)
+            session.show(&answer, CREATED)
         }
         TokensCommand::Revoke { which } => {
             let all = session.client.pages(Call::get(&["tokens"]), "items", None);
@@ -176,9 +176,9 @@ pub(super) async fn revoke(
     session.show(&json!({"id": id, "name": token["name"]}), REVOKED)
 }
 
-fn list_text(answer: &Value, look: &Look) -> String {
+fn list_text(answer: &Value, options: &RenderOptions) -> String {
     let mut head = vec!["ID", "NAME", "ROLE", "CREATED", "EXPIRES"];
-    if look.is_wide {
+    if options.is_wide {
         head.push("BY");
     }
     let rows = items(answer, "items").iter().map(|item| {
@@ -186,10 +186,10 @@ fn list_text(answer: &Value, look: &Look) -> String {
             cell(item, "/id"),
             cell(item, "/name"),
             cell(item, "/role"),
-            age(item, "/created_at", look.now_ms),
+            age(item, "/created_at", options.now_ms),
             found(item, "/expires_at").unwrap_or_else(|| "never".to_owned()),
         ];
-        if look.is_wide {
+        if options.is_wide {
             row.push(cell(item, "/created_by"));
         }
         row
@@ -219,16 +219,16 @@ mod tests {
     #[test]
     fn token_is_shown_once_and_its_absence_explained() {
         let mut created = json!({"id": "1", "name": "ci", "role": "viewer", "token": "amp_x"});
-        let look = Look {
+        let options = RenderOptions {
             is_wide: false,
             now_ms: 0,
         };
-        let text = (MADE.text)(&created, &look);
+        let text = (CREATED.text)(&created, &options);
         assert_eq!(
             text,
             "id       1\nname     ci\nrole     viewer\nexpires  never\ntoken    amp_x\n"
         );
         created.as_object_mut().expect("an object").remove("token");
-        assert!((MADE.text)(&created, &look).contains("revoke this one"));
+        assert!((CREATED.text)(&created, &options).contains("revoke this one"));
     }
 }

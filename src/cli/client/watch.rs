@@ -98,7 +98,7 @@ async fn again_and_again(
                     }
                     break;
                 }
-                Err(error) if error.is_passing() => {
+                Err(error) if error.is_transient() => {
                     let text = error.to_string();
                     if said.as_ref() != Some(&text) {
                         note(&text);

@@ -6,7 +6,7 @@ use std::{path::PathBuf, time::Duration};
 use ampora_raft::consensus::LogLimits;
 
 use crate::config::{
-    key::{Effect, Key, Shown},
+    key::{DisplayValue, Effect, Key},
     secret::Secret,
 };
 
@@ -124,7 +124,7 @@ pub(super) const KEYS: &[Key] = &[
                 .count(1..=10_000_000)
                 .map(|max| config.agents.max = max)
         },
-        show: |config| Shown::number(config.agents.max),
+        show: |config| DisplayValue::number(config.agents.max),
     },
     Key {
         name: "agents.max_per_token",
@@ -138,7 +138,7 @@ pub(super) const KEYS: &[Key] = &[
                 .count(1..=10_000_000)
                 .map(|max| config.agents.max_per_token = Some(max))
         },
-        show: |config| Shown::optional(config.agents.max_per_token, Shown::number),
+        show: |config| DisplayValue::optional(config.agents.max_per_token, DisplayValue::number),
     },
     Key {
         name: "agents.forget_after_seconds",
@@ -152,7 +152,7 @@ pub(super) const KEYS: &[Key] = &[
                 .seconds(0..=FORGET_SECONDS_MAX)
                 .map(|after| config.agents.forget_after = Some(after))
         },
-        show: |config| Shown::optional(config.agents.forget_after, Shown::seconds),
+        show: |config| DisplayValue::optional(config.agents.forget_after, DisplayValue::seconds),
     },
     Key {
         name: "rollout.quarantine_failures",
@@ -167,7 +167,7 @@ pub(super) const KEYS: &[Key] = &[
                 .count(1..=1_000)
                 .map(|failures| config.rollout.quarantine_failures = failures)
         },
-        show: |config| Shown::number(config.rollout.quarantine_failures),
+        show: |config| DisplayValue::number(config.rollout.quarantine_failures),
     },
     Key {
         name: "rollout.confirm_timeout_seconds",
@@ -181,7 +181,7 @@ pub(super) const KEYS: &[Key] = &[
                 .seconds(1..=86_400)
                 .map(|timeout| config.rollout.confirm_timeout = timeout)
         },
-        show: |config| Shown::seconds(config.rollout.confirm_timeout),
+        show: |config| DisplayValue::seconds(config.rollout.confirm_timeout),
     },
     Key {
         name: "cluster.voters",
@@ -199,7 +199,7 @@ pub(super) const KEYS: &[Key] = &[
             config.cluster.voters = voters;
             Ok(())
         },
-        show: |config| Shown::number(config.cluster.voters),
+        show: |config| DisplayValue::number(config.cluster.voters),
     },
     Key {
         name: "cluster.join",
@@ -219,9 +219,9 @@ pub(super) const KEYS: &[Key] = &[
             Ok(())
         },
         show: |config| {
-            Shown::optional(config.cluster.join.as_ref(), |by| match by {
-                JoinBy::Token(_) => Shown::Redacted,
-                JoinBy::Address(address) => Shown::text(address),
+            DisplayValue::optional(config.cluster.join.as_ref(), |by| match by {
+                JoinBy::Token(_) => DisplayValue::Redacted,
+                JoinBy::Address(address) => DisplayValue::text(address),
             })
         },
     },
@@ -237,8 +237,8 @@ pub(super) const KEYS: &[Key] = &[
                 .map(|path| config.cluster.join_token_file = Some(path))
         },
         show: |config| {
-            Shown::optional(config.cluster.join_token_file.as_ref(), |path| {
-                Shown::path(path)
+            DisplayValue::optional(config.cluster.join_token_file.as_ref(), |path| {
+                DisplayValue::path(path)
             })
         },
     },
@@ -254,7 +254,7 @@ pub(super) const KEYS: &[Key] = &[
                 .integer(LOG_BYTES_MIN..=LOG_BYTES_MAX)
                 .map(|bytes| config.cluster.log.bytes = bytes)
         },
-        show: |config| Shown::number(config.cluster.log.bytes),
+        show: |config| DisplayValue::number(config.cluster.log.bytes),
     },
     Key {
         name: "cluster.log_max_entries",
@@ -268,7 +268,7 @@ pub(super) const KEYS: &[Key] = &[
                 .integer(1_000..=10_000_000)
                 .map(|entries| config.cluster.log.entries = entries)
         },
-        show: |config| Shown::number(config.cluster.log.entries),
+        show: |config| DisplayValue::number(config.cluster.log.entries),
     },
     Key {
         name: "dispatch.ownership_ttl_seconds",
@@ -282,7 +282,7 @@ pub(super) const KEYS: &[Key] = &[
                 .seconds(1..=3_600)
                 .map(|ttl| config.dispatch.ownership_ttl = ttl)
         },
-        show: |config| Shown::seconds(config.dispatch.ownership_ttl),
+        show: |config| DisplayValue::seconds(config.dispatch.ownership_ttl),
     },
     Key {
         name: "dispatch.leader_lease_seconds",
@@ -295,6 +295,6 @@ pub(super) const KEYS: &[Key] = &[
                 .seconds(1..=3_600)
                 .map(|lease| config.dispatch.leader_lease = lease)
         },
-        show: |config| Shown::seconds(config.dispatch.leader_lease),
+        show: |config| DisplayValue::seconds(config.dispatch.leader_lease),
     },
 ];

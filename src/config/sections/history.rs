@@ -7,8 +7,8 @@ use ampora_storage::postgres::connect::check_url;
 
 use crate::config::{
     Secret,
-    given::Given,
-    key::{Effect, Key, Shown},
+    key::{DisplayValue, Effect, Key},
+    raw::RawValue,
 };
 
 /// A hundred years, in days.
@@ -126,20 +126,20 @@ fn checked_url(secret: Secret<String>) -> Result<Secret<String>, String> {
     }
 }
 
-fn url(given: &Given) -> Result<Secret<String>, String> {
+fn url(given: &RawValue) -> Result<Secret<String>, String> {
     checked_url(given.secret()?)
 }
 
-fn url_file(given: &Given) -> Result<(PathBuf, Secret<String>), String> {
+fn url_file(given: &RawValue) -> Result<(PathBuf, Secret<String>), String> {
     let (path, secret) = given.secret_file()?;
     checked_url(secret).map(|secret| (path, secret))
 }
 
 /// Displays a secret as redacted, or as unset if it came from a `…_file` key.
-fn secret(value: Option<&Secret<String>>, file: Option<&PathBuf>) -> Shown {
+fn secret(value: Option<&Secret<String>>, file: Option<&PathBuf>) -> DisplayValue {
     match (value, file) {
-        (Some(_), None) => Shown::Redacted,
-        (_, Some(_)) | (None, None) => Shown::Unset,
+        (Some(_), None) => DisplayValue::Redacted,
+        (_, Some(_)) | (None, None) => DisplayValue::Unset,
     }
 }
 
@@ -171,7 +171,11 @@ pub(super) const POSTGRES: &[Key] = &[
             config.postgres.url = Some(url);
             Ok(())
         },
-        show: |config| Shown::optional(config.postgres.url_file.as_ref(), |path| Shown::path(path)),
+        show: |config| {
+            DisplayValue::optional(config.postgres.url_file.as_ref(), |path| {
+                DisplayValue::path(path)
+            })
+        },
     },
     Key {
         name: "postgres.read_url",
@@ -201,8 +205,8 @@ pub(super) const POSTGRES: &[Key] = &[
             Ok(())
         },
         show: |config| {
-            Shown::optional(config.postgres.read_url_file.as_ref(), |path| {
-                Shown::path(path)
+            DisplayValue::optional(config.postgres.read_url_file.as_ref(), |path| {
+                DisplayValue::path(path)
             })
         },
     },
@@ -217,7 +221,7 @@ pub(super) const POSTGRES: &[Key] = &[
                 .count(1..=1_000)
                 .map(|size| config.postgres.max_pool_size = size)
         },
-        show: |config| Shown::number(config.postgres.max_pool_size),
+        show: |config| DisplayValue::number(config.postgres.max_pool_size),
     },
     Key {
         name: "postgres.tls",
@@ -232,9 +236,9 @@ pub(super) const POSTGRES: &[Key] = &[
                 .map(|tls| config.postgres.tls = Some(tls))
         },
         show: |config| {
-            Shown::optional(config.postgres.tls, |tls| {
+            DisplayValue::optional(config.postgres.tls, |tls| {
                 let name = POSTGRES_TLS.iter().find(|(_, value)| *value == tls);
-                Shown::optional(name, |(name, _)| Shown::text(name))
+                DisplayValue::optional(name, |(name, _)| DisplayValue::text(name))
             })
         },
     },
@@ -253,7 +257,7 @@ pub(super) const STREAMS: &[Key] = &[
                 .integer(SPOOL_BYTES_MIN..=u64::MAX)
                 .map(|bytes| config.history.spool_max_bytes = bytes)
         },
-        show: |config| Shown::Number(config.history.spool_max_bytes),
+        show: |config| DisplayValue::Number(config.history.spool_max_bytes),
     },
     Key {
         name: "history.retention_days",
@@ -266,7 +270,7 @@ pub(super) const STREAMS: &[Key] = &[
                 .count(1..=RETENTION_DAYS_MAX)
                 .map(|days| config.history.retention_days = days)
         },
-        show: |config| Shown::number(config.history.retention_days),
+        show: |config| DisplayValue::number(config.history.retention_days),
     },
     Key {
         name: "audit.retention_days",
@@ -279,7 +283,7 @@ pub(super) const STREAMS: &[Key] = &[
                 .count(1..=RETENTION_DAYS_MAX)
                 .map(|days| config.audit.retention_days = days)
         },
-        show: |config| Shown::number(config.audit.retention_days),
+        show: |config| DisplayValue::number(config.audit.retention_days),
     },
     Key {
         name: "live.coalesce_ms",
@@ -294,7 +298,7 @@ pub(super) const STREAMS: &[Key] = &[
         },
         show: |config| {
             let millis = config.live.coalesce.as_millis();
-            Shown::Number(u64::try_from(millis).unwrap_or(u64::MAX))
+            DisplayValue::Number(u64::try_from(millis).unwrap_or(u64::MAX))
         },
     },
 ];

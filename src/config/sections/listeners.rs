@@ -7,8 +7,8 @@ use std::{
 
 use super::{Auth, Network};
 use crate::config::{
-    given::Given,
-    key::{Effect, Key, Shown},
+    key::{DisplayValue, Effect, Key},
+    raw::RawValue,
 };
 
 /// Maximum length of `trusted_proxies`, which is scanned for every connection.
@@ -30,7 +30,7 @@ pub struct Tls {
 
 impl Tls {
     /// Returns whether a certificate is configured.
-    pub const fn is_stated(&self) -> bool {
+    pub const fn is_configured(&self) -> bool {
         self.cert_file.is_some()
     }
 }
@@ -105,7 +105,7 @@ pub(super) const fn loopback(port: u16) -> SocketAddr {
     SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), port)
 }
 
-pub(super) fn networks(given: &Given) -> Result<Vec<Network>, String> {
+pub(super) fn networks(given: &RawValue) -> Result<Vec<Network>, String> {
     let items = given.list();
     if items.len() > TRUSTED_PROXIES_MAX {
         return Err(format!("expected at most {TRUSTED_PROXIES_MAX} networks"));
@@ -116,7 +116,7 @@ pub(super) fn networks(given: &Given) -> Result<Vec<Network>, String> {
         .collect()
 }
 
-fn hosts(given: &Given) -> Result<Vec<String>, String> {
+fn hosts(given: &RawValue) -> Result<Vec<String>, String> {
     let names = given.list();
     if names.len() > HOSTS_MAX {
         return Err(format!("expected at most {HOSTS_MAX} names"));
@@ -133,15 +133,15 @@ fn hosts(given: &Given) -> Result<Vec<String>, String> {
     }
 }
 
-pub(super) fn network_texts(networks: &[Network]) -> Shown {
+pub(super) fn network_texts(networks: &[Network]) -> DisplayValue {
     if networks.is_empty() {
-        return Shown::Unset;
+        return DisplayValue::Unset;
     }
-    Shown::List(networks.iter().map(ToString::to_string).collect())
+    DisplayValue::List(networks.iter().map(ToString::to_string).collect())
 }
 
-pub(super) fn file(path: Option<&PathBuf>) -> Shown {
-    Shown::optional(path, |path| Shown::path(path))
+pub(super) fn file(path: Option<&PathBuf>) -> DisplayValue {
+    DisplayValue::optional(path, |path| DisplayValue::path(path))
 }
 
 pub(super) const ADMIN: &[Key] = &[
@@ -153,7 +153,7 @@ pub(super) const ADMIN: &[Key] = &[
              requires TLS or `admin.insecure: true`.",
         effect: Effect::Now,
         set: |config, given| given.listener().map(|listen| config.admin.listen = listen),
-        show: |config| Shown::text(config.admin.listen),
+        show: |config| DisplayValue::text(config.admin.listen),
     },
     Key {
         name: "admin.insecure",
@@ -166,7 +166,7 @@ pub(super) const ADMIN: &[Key] = &[
                 .flag()
                 .map(|insecure| config.admin.insecure = insecure)
         },
-        show: |config| Shown::Flag(config.admin.insecure),
+        show: |config| DisplayValue::Flag(config.admin.insecure),
     },
     Key {
         name: "admin.tls.cert_file",
@@ -226,8 +226,8 @@ pub(super) const ADMIN: &[Key] = &[
         effect: Effect::Now,
         set: |config, given| hosts(given).map(|hosts| config.admin.hosts = hosts),
         show: |config| match &config.admin.hosts[..] {
-            [] => Shown::Unset,
-            hosts => Shown::List(hosts.to_vec()),
+            [] => DisplayValue::Unset,
+            hosts => DisplayValue::List(hosts.to_vec()),
         },
     },
 ];
@@ -241,7 +241,7 @@ pub(super) const PEER_AND_METRICS: &[Key] = &[
              token is issued or used.",
         effect: Effect::Now,
         set: |config, given| given.listener().map(|listen| config.peer.listen = listen),
-        show: |config| Shown::text(config.peer.listen),
+        show: |config| DisplayValue::text(config.peer.listen),
     },
     Key {
         name: "peer.advertise",
@@ -251,7 +251,7 @@ pub(super) const PEER_AND_METRICS: &[Key] = &[
              the local address from which this node reaches the cluster.",
         effect: Effect::Now,
         set: |config, given| given.reachable().map(|to| config.peer.advertise = Some(to)),
-        show: |config| Shown::optional(config.peer.advertise.as_ref(), Shown::text),
+        show: |config| DisplayValue::optional(config.peer.advertise.as_ref(), DisplayValue::text),
     },
     Key {
         name: "metrics.auth",
@@ -267,7 +267,7 @@ pub(super) const PEER_AND_METRICS: &[Key] = &[
                 .map(|auth| config.metrics.auth = auth)
         },
         show: |config| {
-            Shown::text(match config.metrics.auth {
+            DisplayValue::text(match config.metrics.auth {
                 Auth::Open => "open",
                 Auth::Token => "token",
             })
@@ -285,7 +285,7 @@ pub(super) const PEER_AND_METRICS: &[Key] = &[
                 .listener()
                 .map(|listen| config.metrics.listen = Some(listen))
         },
-        show: |config| Shown::optional(config.metrics.listen, Shown::text),
+        show: |config| DisplayValue::optional(config.metrics.listen, DisplayValue::text),
     },
     Key {
         name: "metrics.insecure",
@@ -298,6 +298,6 @@ pub(super) const PEER_AND_METRICS: &[Key] = &[
                 .flag()
                 .map(|insecure| config.metrics.insecure = insecure)
         },
-        show: |config| Shown::Flag(config.metrics.insecure),
+        show: |config| DisplayValue::Flag(config.metrics.insecure),
     },
 ];

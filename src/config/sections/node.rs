@@ -4,7 +4,7 @@ use std::{path::PathBuf, time::Duration};
 
 use tracing_subscriber::EnvFilter;
 
-use crate::config::key::{Effect, Key, Shown};
+use crate::config::key::{DisplayValue, Effect, Key};
 
 /// Maximum drain time. Orchestrators kill a process much earlier.
 const DRAIN_SECONDS_MAX: u64 = 3600;
@@ -85,7 +85,7 @@ pub(super) const NODE: &[Key] = &[
                 .integer(1..=u64::MAX)
                 .map(|id| config.node.id = Some(id))
         },
-        show: |config| Shown::optional(config.node.id, Shown::Number),
+        show: |config| DisplayValue::optional(config.node.id, DisplayValue::Number),
     },
     Key {
         name: "node.name",
@@ -101,7 +101,7 @@ pub(super) const NODE: &[Key] = &[
             config.node.name = Some(name.to_owned());
             Ok(())
         },
-        show: |config| Shown::optional(config.node.name.as_ref(), Shown::text),
+        show: |config| DisplayValue::optional(config.node.name.as_ref(), DisplayValue::text),
     },
     Key {
         name: "node.data_dir",
@@ -111,7 +111,7 @@ pub(super) const NODE: &[Key] = &[
              time.",
         effect: Effect::Now,
         set: |config, given| given.path().map(|path| config.node.data_dir = path),
-        show: |config| Shown::path(&config.node.data_dir),
+        show: |config| DisplayValue::path(&config.node.data_dir),
     },
     Key {
         name: "node.memory_limit_bytes",
@@ -124,7 +124,7 @@ pub(super) const NODE: &[Key] = &[
             config.node.memory_limit_bytes = Some(limit);
             Ok(())
         },
-        show: |config| Shown::optional(config.node.memory_limit_bytes, Shown::Number),
+        show: |config| DisplayValue::optional(config.node.memory_limit_bytes, DisplayValue::Number),
     },
     Key {
         name: "node.drain_seconds",
@@ -137,7 +137,7 @@ pub(super) const NODE: &[Key] = &[
                 .seconds(0..=DRAIN_SECONDS_MAX)
                 .map(|drain| config.node.drain = drain)
         },
-        show: |config| Shown::seconds(config.node.drain),
+        show: |config| DisplayValue::seconds(config.node.drain),
     },
 ];
 
@@ -155,9 +155,9 @@ pub(super) const LOG: &[Key] = &[
                 .map(|format| config.log.format = Some(format))
         },
         show: |config| {
-            Shown::optional(config.log.format, |format| match format {
-                LogFormat::Text => Shown::text("text"),
-                LogFormat::Json => Shown::text("json"),
+            DisplayValue::optional(config.log.format, |format| match format {
+                LogFormat::Text => DisplayValue::text("text"),
+                LogFormat::Json => DisplayValue::text("json"),
             })
         },
     },
@@ -171,7 +171,7 @@ pub(super) const LOG: &[Key] = &[
             config.log.level = log_directives(&given.list().join(","))?;
             Ok(())
         },
-        show: |config| Shown::text(&config.log.level),
+        show: |config| DisplayValue::text(&config.log.level),
     },
 ];
 

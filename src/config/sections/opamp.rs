@@ -8,8 +8,8 @@ use super::{
 };
 use crate::config::{
     Config,
-    given::Given,
-    key::{Effect, Key, Shown},
+    key::{DisplayValue, Effect, Key},
+    raw::RawValue,
 };
 
 /// Upper limit of `opamp.max_message_bytes`. Messages are held in memory in full.
@@ -91,7 +91,7 @@ impl Default for Opamp {
     }
 }
 
-fn set_path(config: &mut Config, given: &Given) -> Result<(), String> {
+fn set_path(config: &mut Config, given: &RawValue) -> Result<(), String> {
     let path = given.text()?;
     let plain = path
         .bytes()
@@ -112,7 +112,7 @@ pub(super) const OPAMP: &[Key] = &[
              requires `opamp.auth`.",
         effect: Effect::Now,
         set: |config, given| given.listener().map(|listen| config.opamp.listen = listen),
-        show: |config| Shown::text(config.opamp.listen),
+        show: |config| DisplayValue::text(config.opamp.listen),
     },
     Key {
         name: "opamp.advertise",
@@ -125,7 +125,7 @@ pub(super) const OPAMP: &[Key] = &[
                 .reachable()
                 .map(|to| config.opamp.advertise = Some(to))
         },
-        show: |config| Shown::optional(config.opamp.advertise.as_ref(), Shown::text),
+        show: |config| DisplayValue::optional(config.opamp.advertise.as_ref(), DisplayValue::text),
     },
     Key {
         name: "opamp.path",
@@ -134,7 +134,7 @@ pub(super) const OPAMP: &[Key] = &[
         meaning: "URL path of both transports.",
         effect: Effect::Now,
         set: set_path,
-        show: |config| Shown::text(&config.opamp.path),
+        show: |config| DisplayValue::text(&config.opamp.path),
     },
     Key {
         name: "opamp.max_message_bytes",
@@ -148,7 +148,7 @@ pub(super) const OPAMP: &[Key] = &[
             config.opamp.max_message_bytes = limit;
             Ok(())
         },
-        show: |config| Shown::Number(config.opamp.max_message_bytes),
+        show: |config| DisplayValue::Number(config.opamp.max_message_bytes),
     },
     Key {
         name: "opamp.heartbeat_window_seconds",
@@ -161,7 +161,7 @@ pub(super) const OPAMP: &[Key] = &[
                 .seconds(1..=86_400)
                 .map(|window| config.opamp.heartbeat_window = window)
         },
-        show: |config| Shown::seconds(config.opamp.heartbeat_window),
+        show: |config| DisplayValue::seconds(config.opamp.heartbeat_window),
     },
     Key {
         name: "opamp.heartbeat_interval_seconds",
@@ -175,7 +175,7 @@ pub(super) const OPAMP: &[Key] = &[
                 .seconds(1..=3_600)
                 .map(|interval| config.opamp.heartbeat_interval = interval)
         },
-        show: |config| Shown::seconds(config.opamp.heartbeat_interval),
+        show: |config| DisplayValue::seconds(config.opamp.heartbeat_interval),
     },
     Key {
         name: "opamp.heartbeat_budget_per_second",
@@ -189,7 +189,7 @@ pub(super) const OPAMP: &[Key] = &[
             config.opamp.heartbeat_budget_per_second = budget;
             Ok(())
         },
-        show: |config| Shown::number(config.opamp.heartbeat_budget_per_second),
+        show: |config| DisplayValue::number(config.opamp.heartbeat_budget_per_second),
     },
     Key {
         name: "opamp.auth",
@@ -205,9 +205,9 @@ pub(super) const OPAMP: &[Key] = &[
                 .map(|auth| config.opamp.auth = Some(auth))
         },
         show: |config| {
-            Shown::optional(config.opamp.auth, |auth| match auth {
-                Auth::Open => Shown::text("open"),
-                Auth::Token => Shown::text("token"),
+            DisplayValue::optional(config.opamp.auth, |auth| match auth {
+                Auth::Open => DisplayValue::text("open"),
+                Auth::Token => DisplayValue::text("token"),
             })
         },
     },
@@ -270,7 +270,7 @@ pub(super) const OPAMP: &[Key] = &[
                 .count(1..=1_000_000)
                 .map(|bound| config.opamp.max_connections = bound)
         },
-        show: |config| Shown::number(config.opamp.max_connections),
+        show: |config| DisplayValue::number(config.opamp.max_connections),
     },
     Key {
         name: "opamp.accept_rate_per_second",
@@ -283,7 +283,7 @@ pub(super) const OPAMP: &[Key] = &[
                 .count(1..=1_000_000)
                 .map(|rate| config.opamp.accept_rate_per_second = rate)
         },
-        show: |config| Shown::number(config.opamp.accept_rate_per_second),
+        show: |config| DisplayValue::number(config.opamp.accept_rate_per_second),
     },
     Key {
         name: "opamp.ping_interval_seconds",
@@ -296,7 +296,7 @@ pub(super) const OPAMP: &[Key] = &[
                 .seconds(1..=3_600)
                 .map(|interval| config.opamp.ping_interval = interval)
         },
-        show: |config| Shown::seconds(config.opamp.ping_interval),
+        show: |config| DisplayValue::seconds(config.opamp.ping_interval),
     },
     Key {
         name: "opamp.write_timeout_seconds",
@@ -310,7 +310,7 @@ pub(super) const OPAMP: &[Key] = &[
                 .seconds(1..=3_600)
                 .map(|timeout| config.opamp.write_timeout = timeout)
         },
-        show: |config| Shown::seconds(config.opamp.write_timeout),
+        show: |config| DisplayValue::seconds(config.opamp.write_timeout),
     },
     Key {
         name: "opamp.full_states_per_second",
@@ -324,7 +324,7 @@ pub(super) const OPAMP: &[Key] = &[
             config.opamp.full_states_per_second = agents;
             Ok(())
         },
-        show: |config| Shown::number(config.opamp.full_states_per_second),
+        show: |config| DisplayValue::number(config.opamp.full_states_per_second),
     },
     Key {
         name: "opamp.full_state_bytes_per_second",
@@ -338,7 +338,7 @@ pub(super) const OPAMP: &[Key] = &[
             config.opamp.full_state_bytes_per_second = bytes;
             Ok(())
         },
-        show: |config| Shown::number(config.opamp.full_state_bytes_per_second),
+        show: |config| DisplayValue::number(config.opamp.full_state_bytes_per_second),
     },
     Key {
         name: "opamp.request_timeout_seconds",
@@ -352,7 +352,7 @@ pub(super) const OPAMP: &[Key] = &[
                 .seconds(1..=3_600)
                 .map(|timeout| config.opamp.request_timeout = timeout)
         },
-        show: |config| Shown::seconds(config.opamp.request_timeout),
+        show: |config| DisplayValue::seconds(config.opamp.request_timeout),
     },
     Key {
         name: "opamp.body_timeout_seconds",
@@ -366,6 +366,6 @@ pub(super) const OPAMP: &[Key] = &[
                 .seconds(1..=3_600)
                 .map(|timeout| config.opamp.body_timeout = timeout)
         },
-        show: |config| Shown::seconds(config.opamp.body_timeout),
+        show: |config| DisplayValue::seconds(config.opamp.body_timeout),
     },
 ];

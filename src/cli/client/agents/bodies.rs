@@ -4,7 +4,7 @@ use serde_json::{Map, Value};
 
 use crate::cli::client::configs::files_text;
 use crate::cli::client::output::View;
-use crate::cli::client::text::{Look, age, cell, found, items, plain, plain_lines};
+use crate::cli::client::text::{RenderOptions, age, cell, escape, escape_lines, found, items};
 
 /// The view of an effective configuration.
 pub(super) const EFFECTIVE_CONFIG: View = View {
@@ -19,9 +19,9 @@ pub(super) const EFFECTIVE_CONFIG: View = View {
 
 /// The view of a health tree.
 pub(super) const HEALTH: View = View {
-    text: |answer, look| {
+    text: |answer, options| {
         let mut text = String::new();
-        health_lines("agent", answer, 0, look, &mut text);
+        health_lines("agent", answer, 0, options, &mut text);
         text
     },
     names: |answer| names(answer.get("components")),
@@ -47,28 +47,37 @@ const DEPTH_MAX: usize = 32;
 fn names(components: Option<&Value>) -> Vec<String> {
     let components = components.and_then(Value::as_object);
     let keys = components.into_iter().flat_map(Map::keys);
-    keys.map(|name| plain(name).into_owned()).collect()
+    keys.map(|name| escape(name).into_owned()).collect()
 }
 
 /// Appends a component and its indented children to `text`.
-fn health_lines(name: &str, health: &Value, depth: usize, look: &Look, text: &mut String) {
+fn health_lines(
+    name: &str,
+    health: &Value,
+    depth: usize,
+    options: &RenderOptions,
+    text: &mut String,
+) {
     let word = match health.get("healthy").and_then(Value::as_bool) {
         Some(true) => "healthy",
         Some(false) => "unhealthy",
         None => "-",
     };
-    text.push_str(&format!("{:1$}{2} {word}", "", depth * 2, plain(name)));
+    text.push_str(&format!("{:1$}{2} {word}", "", depth * 2, escape(name)));
     if let Some(status) = found(health, "/status") {
         text.push_str(&format!(", {status}"));
     }
     if found(health, "/status_time").is_some() {
-        text.push_str(&format!(", {}", age(health, "/status_time", look.now_ms)));
+        text.push_str(&format!(
+            ", {}",
+            age(health, "/status_time", options.now_ms)
+        ));
     }
     let error = health.get("last_error").and_then(Value::as_str);
     if let Some(error) = error.map(str::trim).filter(|error| !error.is_empty()) {
         // The error may be the tail of a log, with many lines.
         let indent = format!("\n{:1$}", "", depth * 2 + 4);
-        let lines = plain_lines(error).replace('\n', &indent);
+        let lines = escape_lines(error).replace('\n', &indent);
         text.push_str(&format!(": {lines}"));
     }
     text.push('\n');
@@ -78,7 +87,7 @@ fn health_lines(name: &str, health: &Value, depth: usize, look: &Look, text: &mu
         .flatten()
         .take_while(|_| depth < DEPTH_MAX)
     {
-        health_lines(name, health, depth + 1, look, text);
+        health_lines(name, health, depth + 1, options, text);
     }
 }
 
@@ -86,7 +95,7 @@ fn health_lines(name: &str, health: &Value, depth: usize, look: &Look, text: &mu
 fn tree_lines(value: &Value, depth: usize, text: &mut String) {
     let fields = value.as_object().into_iter().flatten();
     for (name, inner) in fields.take_while(|_| depth < DEPTH_MAX) {
-        let indent = format!("{:1$}{2}", "", depth * 2, plain(name));
+        let indent = format!("{:1$}{2}", "", depth * 2, escape(name));
         match found(inner, "") {
             Some(scalar) => text.push_str(&format!("{indent}: {scalar}\n")),
             None if inner.is_object() => {
@@ -94,7 +103,7 @@ fn tree_lines(value: &Value, depth: usize, text: &mut String) {
                 tree_lines(inner, depth + 1, text);
             }
             None if inner.as_array().is_some_and(|list| !list.is_empty()) => {
-                text.push_str(&format!("{indent}: {}\n", plain(&inner.to_string())));
+                text.push_str(&format!("{indent}: {}\n", escape(&inner.to_string())));
             }
             None => {}
         }
@@ -107,7 +116,7 @@ mod tests {
 
     use super::*;
 
-    const LOOK: Look = Look {
+    const OPTIONS: RenderOptions = RenderOptions {
         is_wide: false,
         now_ms: 60_000,
     };
@@ -121,7 +130,7 @@ mod tests {
             }}},
         });
         assert_eq!(
-            (HEALTH.text)(&answer, &LOOK),
+            (HEALTH.text)(&answer, &OPTIONS),
             "agent healthy, StatusOK, 10s ago\n\
              \u{20} pipeline:traces unhealthy: refused\n\
              \u{20}     by peer\n\
@@ -136,7 +145,7 @@ mod tests {
             "receivers": {"components": {"otlp": {"metadata": {"version": "1"}}, "nop": {}}},
         }});
         assert_eq!(
-            (COMPONENTS.text)(&answer, &LOOK),
+            (COMPONENTS.text)(&answer, &OPTIONS),
             "hash h\nreceivers\n  components\n    nop\n    otlp\n      metadata\n        version: 1\n"
         );
     }
@@ -145,7 +154,7 @@ mod tests {
     fn effective_configuration_is_shown_file_by_file() {
         let answer = json!({"hash": "h", "files": [{"name": "a.yaml", "content_type": "", "body": "a: 1\n"}]});
         assert_eq!(
-            (EFFECTIVE_CONFIG.text)(&answer, &LOOK),
+            (EFFECTIVE_CONFIG.text)(&answer, &OPTIONS),
             "hash h\n\n# file a.yaml\na: 1\n"
         );
         assert_eq!((EFFECTIVE_CONFIG.names)(&answer), ["a.yaml"]);

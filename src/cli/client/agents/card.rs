@@ -5,7 +5,7 @@ use serde_json::Value;
 use super::{list, manage};
 use crate::cli::client::output::View;
 use crate::cli::client::text::{
-    Look, age, card, cell, found, items, number, plain, plain_lines, short_hash, version,
+    RenderOptions, age, card, cell, escape, escape_lines, found, items, number, short_hash, version,
 };
 
 /// The view of one agent.
@@ -16,7 +16,7 @@ pub(super) const VIEW: View = View {
 
 type Lines = Vec<(&'static str, String)>;
 
-fn text(agent: &Value, look: &Look) -> String {
+fn text(agent: &Value, options: &RenderOptions) -> String {
     let mut lines: Lines = vec![
         ("uid", cell(agent, "/instance_uid")),
         ("name", cell(agent, "/name")),
@@ -28,11 +28,11 @@ fn text(agent: &Value, look: &Look) -> String {
                 cell(agent, "/agent_version")
             ),
         ),
-        ("state", state(agent, look)),
+        ("state", state(agent, options)),
         ("group", cell(agent, "/group")),
     ];
-    lines.extend(health(agent, look));
-    lines.extend(config(agent, look));
+    lines.extend(health(agent, options));
+    lines.extend(config(agent, options));
     lines.extend(packages(agent));
     lines.extend(labels(agent, "/labels").map(|text| ("labels", text)));
     lines.extend(truncated_labels(agent).map(|text| ("labels cut", text)));
@@ -42,12 +42,12 @@ fn text(agent: &Value, look: &Look) -> String {
         .filter_map(|name| found(name, ""))
         .collect();
     lines.push(("capabilities", capabilities.join("\n")));
-    lines.push(("first seen", age(agent, "/first_seen", look.now_ms)));
-    lines.push(("changed", age(agent, "/last_change", look.now_ms)));
+    lines.push(("first seen", age(agent, "/first_seen", options.now_ms)));
+    lines.push(("changed", age(agent, "/last_change", options.now_ms)));
     card(&lines)
 }
 
-fn state(agent: &Value, look: &Look) -> String {
+fn state(agent: &Value, options: &RenderOptions) -> String {
     let mut text = cell(agent, "/state");
     if let Some(transport) = found(agent, "/transport") {
         text.push_str(&format!(" by {transport}"));
@@ -55,17 +55,17 @@ fn state(agent: &Value, look: &Look) -> String {
     if let Some(node) = found(agent, "/owner_node") {
         text.push_str(&format!(" to node {node}"));
     }
-    text.push_str(&format!(", last seen {}", list::last_seen(agent, look)));
+    text.push_str(&format!(", last seen {}", list::last_seen(agent, options)));
     text
 }
 
-fn health(agent: &Value, look: &Look) -> Lines {
+fn health(agent: &Value, options: &RenderOptions) -> Lines {
     if agent.get("health").is_none_or(Value::is_null) {
         return vec![("health", "not reported".to_owned())];
     }
     let status =
         found(agent, "/health/status").map_or(String::new(), |status| format!(", {status}"));
-    let since = age(agent, "/health/since", look.now_ms);
+    let since = age(agent, "/health/since", options.now_ms);
     let mut lines = vec![(
         "health",
         format!("{}{status}, since {since}", list::health(agent)),
@@ -75,12 +75,12 @@ fn health(agent: &Value, look: &Look) -> Lines {
     lines
 }
 
-fn config(agent: &Value, look: &Look) -> Lines {
+fn config(agent: &Value, options: &RenderOptions) -> Lines {
     let desired = match version(agent, "/config/desired").as_str() {
         "-" => "nothing is assigned".to_owned(),
         version => format!(
             "{version}, hash {}",
-            hash(agent, "/config/desired_hash", look)
+            hash(agent, "/config/desired_hash", options)
         ),
     };
     let drifted = agent.pointer("/config/drifted").and_then(Value::as_bool);
@@ -96,8 +96,8 @@ fn config(agent: &Value, look: &Look) -> Lines {
             "reported",
             format!(
                 "hash {}, effective {}",
-                hash(agent, "/config/reported_hash", look),
-                hash(agent, "/config/effective_hash", look)
+                hash(agent, "/config/reported_hash", options),
+                hash(agent, "/config/effective_hash", options)
             ),
         ),
     ];
@@ -106,8 +106,8 @@ fn config(agent: &Value, look: &Look) -> Lines {
     lines
 }
 
-fn hash(agent: &Value, pointer: &str, look: &Look) -> String {
-    if look.is_wide {
+fn hash(agent: &Value, pointer: &str, options: &RenderOptions) -> String {
+    if options.is_wide {
         cell(agent, pointer)
     } else {
         short_hash(agent, pointer)
@@ -132,7 +132,7 @@ fn labels(agent: &Value, pointer: &str) -> Option<String> {
     let labels = agent.pointer(pointer)?.as_object()?;
     let lines: Vec<String> = labels
         .iter()
-        .map(|(key, value)| format!("{}={}", plain(key), found(value, "").unwrap_or_default()))
+        .map(|(key, value)| format!("{}={}", escape(key), found(value, "").unwrap_or_default()))
         .collect();
     (!lines.is_empty()).then(|| lines.join("\n"))
 }
@@ -164,7 +164,7 @@ fn truncated_labels(agent: &Value) -> Option<String> {
 /// Returns a non-empty, possibly multi-line string, escaped for the terminal.
 fn multiline(agent: &Value, pointer: &str) -> Option<String> {
     let text = agent.pointer(pointer)?.as_str()?;
-    (!text.is_empty()).then(|| plain_lines(text.trim_end()))
+    (!text.is_empty()).then(|| escape_lines(text.trim_end()))
 }
 
 #[cfg(test)]
@@ -173,7 +173,7 @@ mod tests {
 
     use super::*;
 
-    const LOOK: Look = Look {
+    const OPTIONS: RenderOptions = RenderOptions {
         is_wide: false,
         now_ms: 60_000,
     };
@@ -196,7 +196,7 @@ mod tests {
             "first_seen": "1970-01-01T00:00:00.000Z", "last_change": "1970-01-01T00:00:50.000Z",
         });
         assert_eq!(
-            text(&agent, &LOOK),
+            text(&agent, &OPTIONS),
             "uid             u1\n\
              name            web-1\n\
              type            otelcol 0.1\n\
@@ -226,7 +226,7 @@ mod tests {
     fn card_tolerates_missing_fields() {
         let text = text(
             &json!({"instance_uid": "u1", "health": null, "config": {}}),
-            &LOOK,
+            &OPTIONS,
         );
         assert!(text.contains("health          not reported\n"), "{text}");
         assert!(

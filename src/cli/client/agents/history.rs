@@ -4,11 +4,11 @@ use clap::Args;
 use serde_json::Value;
 
 use crate::cli::CliError;
-use crate::cli::client::args::SpanArgs;
+use crate::cli::client::args::TimeRangeArgs;
 use crate::cli::client::http::Call;
 use crate::cli::client::naming::{AgentName, agent_name};
 use crate::cli::client::output::View;
-use crate::cli::client::text::{Look, cell, found, items, plain, short_hash, table};
+use crate::cli::client::text::{RenderOptions, cell, escape, found, items, short_hash, table};
 use crate::cli::client::{Session, note};
 
 /// Arguments of `agents history`.
@@ -22,7 +22,7 @@ pub struct HistoryArgs {
     #[arg(long, value_name = "KIND,…")]
     kind: Option<String>,
     #[command(flatten)]
-    span: SpanArgs,
+    span: TimeRangeArgs,
     /// Maximum number of events
     #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..))]
     limit: u32,
@@ -51,18 +51,18 @@ pub(super) async fn run(session: &Session, args: HistoryArgs) -> Result<(), CliE
     Ok(())
 }
 
-fn text(answer: &Value, look: &Look) -> String {
+fn text(answer: &Value, options: &RenderOptions) -> String {
     let mut head = vec!["AT", "KIND", "WHAT"];
-    if look.is_wide {
+    if options.is_wide {
         head = vec!["AT", "NODE", "SEQ", "KIND", "BODY"];
     }
     let rows = items(answer, "items").iter().map(|item| {
-        if look.is_wide {
+        if options.is_wide {
             let mut row: Vec<_> = ["/at", "/node", "/seq", "/kind"]
                 .map(|pointer| cell(item, pointer))
                 .into();
             // JSON escapes ASCII control characters, but not those beyond ASCII.
-            row.push(plain(&item["body"].to_string()).into_owned());
+            row.push(escape(&item["body"].to_string()).into_owned());
             return row;
         }
         vec![cell(item, "/at"), cell(item, "/kind"), summarize(item)]

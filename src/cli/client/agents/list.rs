@@ -3,7 +3,9 @@
 use serde_json::Value;
 
 use crate::cli::client::output::View;
-use crate::cli::client::text::{Look, age, cell, found, items, short_hash, table, version};
+use crate::cli::client::text::{
+    RenderOptions, age, cell, found, items, short_hash, table, version,
+};
 
 /// The view of a list of agents.
 pub(super) const VIEW: View = View {
@@ -16,7 +18,7 @@ pub(super) const VIEW: View = View {
     },
 };
 
-fn text(answer: &Value, look: &Look) -> String {
+fn text(answer: &Value, options: &RenderOptions) -> String {
     let mut head = vec![
         "UID",
         "NAME",
@@ -28,7 +30,7 @@ fn text(answer: &Value, look: &Look) -> String {
         "GROUP",
         "LAST SEEN",
     ];
-    if look.is_wide {
+    if options.is_wide {
         head.extend(["DESIRED", "EFFECTIVE", "TRANSPORT", "NODE", "FIRST SEEN"]);
     }
     let rows = items(answer, "items").iter().map(|agent| {
@@ -41,15 +43,15 @@ fn text(answer: &Value, look: &Look) -> String {
             health(agent),
             config(agent),
             cell(agent, "/group"),
-            last_seen(agent, look),
+            last_seen(agent, options),
         ];
-        if look.is_wide {
+        if options.is_wide {
             row.extend([
                 version(agent, "/config/desired"),
                 short_hash(agent, "/config/effective_hash"),
                 cell(agent, "/transport"),
                 cell(agent, "/owner_node"),
-                age(agent, "/first_seen", look.now_ms),
+                age(agent, "/first_seen", options.now_ms),
             ]);
         }
         row
@@ -86,8 +88,8 @@ pub(super) fn config(agent: &Value) -> String {
 }
 
 /// Formats when the agent was last seen. `~` marks a time that did not come from the agent's owner.
-pub(super) fn last_seen(agent: &Value, look: &Look) -> String {
-    let seen = age(agent, "/last_seen", look.now_ms);
+pub(super) fn last_seen(agent: &Value, options: &RenderOptions) -> String {
+    let seen = age(agent, "/last_seen", options.now_ms);
     let is_exact = agent.get("last_seen_exact").and_then(Value::as_bool);
     if is_exact == Some(false) {
         format!("~{seen}")
@@ -116,23 +118,23 @@ mod tests {
             {"instance_uid": "u2", "name": "\u{1b}[2J", "state": "stale", "last_seen": "1970-01-01T00:00:00.000Z",
                 "last_seen_exact": false, "config": {"status": "failed", "why": "failed"}},
         ]});
-        let look = |is_wide| Look {
+        let options = |is_wide| RenderOptions {
             is_wide,
             now_ms: 60_000,
         };
         assert_eq!(
-            text(&answer, &look(false)),
+            text(&answer, &options(false)),
             "UID  NAME       TYPE     VERSION  STATE      HEALTH     CONFIG              GROUP  LAST SEEN\n\
              u1   web-1      otelcol  0.1      connected  unhealthy  applied (applying)  prod   2s ago\n\
              u2   \\u{1b}[2J  -        -        stale      -          failed              -      ~60s ago\n"
         );
-        let wide = text(&answer, &look(true));
+        let wide = text(&answer, &options(true));
         assert!(
             wide.contains("edge@2   0123456789ab  websocket  1     60s ago"),
             "{wide}"
         );
         assert_eq!((VIEW.names)(&answer), ["u1", "u2"]);
-        assert_eq!(text(&json!({"items": []}), &look(false)), "no agents\n");
+        assert_eq!(text(&json!({"items": []}), &options(false)), "no agents\n");
     }
 
     #[test]

@@ -7,7 +7,7 @@ use serde_json::{Map, Value, json};
 use crate::cli::client::http::{Body, Call};
 use crate::cli::client::naming::{AgentName, agent_name};
 use crate::cli::client::output::View;
-use crate::cli::client::text::{cell, number, plain};
+use crate::cli::client::text::{cell, escape, number};
 use crate::cli::client::{ClientError, Session};
 use crate::cli::{CliError, args::Format};
 
@@ -93,7 +93,7 @@ fn apply_changes(agent: &Value, changes: Vec<Change>) -> Result<Map<String, Valu
             return Err(ClientError::Usage(format!(
                 "the label {} comes from the enrollment token of the agent and cannot be changed\n\
                  hint: give the agent another token, and revoke this one",
-                plain(key)
+                escape(key)
             )));
         }
         match change {
@@ -112,8 +112,8 @@ fn token_label<'a>(agent: &'a Value, key: &str) -> Option<&'a str> {
 /// Formats a server label, marking those that come from the enrollment token.
 pub(super) fn server_label(agent: &Value, key: &str, value: &Value) -> String {
     let source = token_label(agent, key).map_or("", |_| " (from its token)");
-    let value = plain(value.as_str().unwrap_or_default());
-    format!("{}={value}{source}", plain(key))
+    let value = escape(value.as_str().unwrap_or_default());
+    format!("{}={value}{source}", escape(key))
 }
 
 fn labelled_text(agent: &Value) -> String {

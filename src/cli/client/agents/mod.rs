@@ -210,7 +210,7 @@ async fn list(session: &Session, filter: FilterArgs, watch: WatchArgs) -> Result
             if let Some(group) = &filter.group {
                 session.client.get(Call::get(&["groups", group])).await?;
             }
-            if session.output.is_for_people() {
+            if session.output.is_human_readable() {
                 let is_filtered = is_filtered || filter.group.is_some();
                 list["hint"] = empty_list_hint(session, selector, is_filtered).await.into();
             }

@@ -5,7 +5,7 @@ use serde_json::Value;
 use crate::cli::CliError;
 use crate::cli::client::http::Call;
 use crate::cli::client::output::View;
-use crate::cli::client::text::{Look, cell, items, short_hash, table};
+use crate::cli::client::text::{RenderOptions, cell, items, short_hash, table};
 use crate::cli::client::{Session, note};
 
 const VIEW: View = View {
@@ -26,7 +26,7 @@ pub(super) async fn run(session: &Session, at: &str, limit: Option<u32>) -> Resu
     Ok(())
 }
 
-fn text(answer: &Value, look: &Look) -> String {
+fn text(answer: &Value, options: &RenderOptions) -> String {
     let mut head = vec![
         "UID",
         "NAME",
@@ -37,7 +37,7 @@ fn text(answer: &Value, look: &Look) -> String {
         "CONFIG",
         "LAST CHANGE",
     ];
-    if look.is_wide {
+    if options.is_wide {
         head.extend(["EFFECTIVE", "TRANSPORT", "NODE"]);
     }
     let rows = items(answer, "items").iter().map(|agent| {
@@ -53,7 +53,7 @@ fn text(answer: &Value, look: &Look) -> String {
         ]
         .map(|pointer| cell(agent, pointer))
         .into();
-        if look.is_wide {
+        if options.is_wide {
             row.extend([
                 short_hash(agent, "/effective_config/hash"),
                 cell(agent, "/transport"),

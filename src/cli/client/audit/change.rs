@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use crate::cli::client::text::{found, plain};
+use crate::cli::client::text::{escape, found};
 
 /// Length of an abbreviated hash.
 const HASH_CHARS: usize = 12;
 
 /// The difference between the states before and after a change.
-pub(super) fn described(record: &Value) -> String {
+pub(super) fn summarize(record: &Value) -> String {
     let state = |field| record.get(field).and_then(Value::as_object);
     let fields = |field| -> BTreeMap<String, String> {
         let fields = state(field).into_iter().flatten();
@@ -72,7 +72,7 @@ fn format_field(name: &str, value: &Value) -> Option<(String, String)> {
         Value::Null => return None,
         Value::Array(items) if items.is_empty() => return None,
         Value::Object(fields) if fields.is_empty() => return None,
-        Value::Array(_) | Value::Object(_) => plain(&value.to_string()).into_owned(),
+        Value::Array(_) | Value::Object(_) => escape(&value.to_string()).into_owned(),
         Value::String(_) | Value::Number(_) | Value::Bool(_) => found(value, "")?,
     };
     let text = if name == "hash" {
@@ -99,7 +99,7 @@ mod tests {
     #[test]
     fn summary_shows_only_changed_fields() {
         let change =
-            |before: Value, after: Value| described(&json!({"before": before, "after": after}));
+            |before: Value, after: Value| summarize(&json!({"before": before, "after": after}));
         assert_eq!(
             change(group(6, 0), group(7, 0)),
             "configuration edge@6 -> edge@7"
@@ -119,7 +119,7 @@ mod tests {
 
     #[test]
     fn control_characters_are_escaped() {
-        let text = described(&json!({"before": null, "after": {"labels": {"a": "\u{9b}x"}}}));
+        let text = summarize(&json!({"before": null, "after": {"labels": {"a": "\u{9b}x"}}}));
         assert!(!text.contains('\u{9b}'), "{text:?}");
     }
 }

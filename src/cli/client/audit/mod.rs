@@ -7,11 +7,11 @@ use clap::Subcommand;
 use serde_json::{Value, json};
 
 use super::Session;
-use super::args::SpanArgs;
+use super::args::TimeRangeArgs;
 use super::error::ClientError;
 use super::http::Call;
 use super::output::View;
-use super::text::{Look, card, cell, items, number, shortened, table};
+use super::text::{RenderOptions, card, cell, items, number, table, truncate};
 use crate::cli::CliError;
 
 /// The subcommands of `ampora audit`.
@@ -30,7 +30,7 @@ Examples:
 Examples:
   ampora audit export > audit.jsonl
   ampora audit export --since 2026-11-01 --until 2026-12-01")]
-    Export(SpanArgs),
+    Export(TimeRangeArgs),
 }
 
 /// Arguments of `audit list`.
@@ -46,7 +46,7 @@ pub struct ListArgs {
     #[arg(long, value_name = "TARGET")]
     target: Option<String>,
     #[command(flatten)]
-    span: SpanArgs,
+    span: TimeRangeArgs,
     /// Maximum number of records
     #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..))]
     limit: u32,
@@ -56,7 +56,7 @@ pub struct ListArgs {
 const CHANGE_CHARS_MAX: usize = 48;
 
 /// Builds the request for the records in a time range.
-fn list_call(span: &SpanArgs) -> Call<'static> {
+fn list_call(span: &TimeRangeArgs) -> Call<'static> {
     span.narrow(Call::get(&["audit"]))
 }
 
@@ -107,9 +107,9 @@ pub(super) async fn run(session: &Session, command: AuditCommand) -> Result<(), 
     }
 }
 
-fn list_text(answer: &Value, look: &Look) -> String {
+fn list_text(answer: &Value, options: &RenderOptions) -> String {
     let mut head = vec!["SEQ", "AT", "ACTOR", "ACTION", "TARGET"];
-    if look.is_wide {
+    if options.is_wide {
         head.extend(["FROM", "TOKEN", "REQUEST"]);
     }
     head.push("CHANGE");
@@ -119,14 +119,14 @@ fn list_text(answer: &Value, look: &Look) -> String {
             row.resize(head.len(), "-".to_owned());
             return row;
         }
-        let change = change::described(item);
+        let change = change::summarize(item);
         let mut row = vec![cell(item, "/seq"), whole_seconds(&cell(item, "/at"))];
         row.extend(["/actor", "/action", "/target"].map(|pointer| cell(item, pointer)));
-        if look.is_wide {
+        if options.is_wide {
             row.extend(["/from", "/token_id", "/request_id"].map(|pointer| cell(item, pointer)));
             row.push(change);
         } else {
-            row.push(shortened(&change, CHANGE_CHARS_MAX));
+            row.push(truncate(&change, CHANGE_CHARS_MAX));
         }
         row
     });

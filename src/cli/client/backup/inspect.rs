@@ -6,7 +6,7 @@ use std::io::BufReader;
 use ampora_raft::time::Clock;
 use ampora_storage::backup::Reader;
 
-use super::{BACKUP, FileArgs, shown};
+use super::{BACKUP, FileArgs, describe};
 use crate::cli::CliError;
 use crate::cli::client::error::ClientError;
 use crate::cli::client::output::Output;
@@ -18,12 +18,12 @@ pub(super) fn run(args: &FileArgs, output: Output) -> Result<(), CliError> {
         path: path.clone(),
         source,
     })?;
-    let of = |error| ClientError::backup("use", path, error);
-    let reader = Reader::open(BufReader::new(file)).map_err(of)?;
+    let backup_error = |error| ClientError::backup("use", path, error);
+    let reader = Reader::open(BufReader::new(file)).map_err(backup_error)?;
     let header = reader.header().clone();
-    let summary = reader.summary().map_err(of)?;
+    let summary = reader.summary().map_err(backup_error)?;
     output.show(
-        &shown(path, &header, &summary),
+        &describe(path, &header, &summary),
         BACKUP,
         SystemClock.wall_ms(),
     )

@@ -14,7 +14,7 @@ use super::Session;
 use super::output::{Output, View};
 use super::text::{card, cell};
 use crate::cli::args::SourceArgs;
-use crate::cli::{CliError, Surroundings};
+use crate::cli::{CliError, ProcessContext};
 use crate::clock::rfc3339;
 
 /// The subcommands of `ampora backup`.
@@ -68,17 +68,17 @@ pub(super) fn run_offline(
     command: &BackupCommand,
     source: &SourceArgs,
     output: Output,
-    surroundings: &Surroundings,
+    process: &ProcessContext,
 ) -> Option<Result<(), CliError>> {
     match command {
         BackupCommand::Save(_) => None,
         BackupCommand::Inspect(args) => Some(inspect::run(args, output)),
-        BackupCommand::Restore(args) => Some(restore::run(args, source, output, surroundings)),
+        BackupCommand::Restore(args) => Some(restore::run(args, source, output, process)),
     }
 }
 
 /// Describes a backup as JSON.
-fn shown(file: &std::path::Path, header: &Header, summary: &Summary) -> Value {
+fn describe(file: &std::path::Path, header: &Header, summary: &Summary) -> Value {
     let rows = summary.rows.iter();
     let rows: Map<String, Value> = rows
         .map(|(name, count)| ((*name).to_owned(), json!(count)))
@@ -128,7 +128,7 @@ fn lines(answer: &Value) -> Vec<(&'static str, String)> {
 
 /// Formats the row counts, without internal rows.
 fn counts(answer: &Value) -> String {
-    let shown = [
+    let kinds = [
         "agents",
         "configurations",
         "groups",
@@ -136,7 +136,7 @@ fn counts(answer: &Value) -> String {
         "tokens",
         "audit_records",
     ];
-    let counts = shown.map(|name| {
+    let counts = kinds.map(|name| {
         let count = answer["rows"].get(name).and_then(Value::as_u64);
         format!("{} {}", count.unwrap_or_default(), name.replace('_', " "))
     });

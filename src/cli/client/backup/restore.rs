@@ -6,12 +6,12 @@ use std::fs::File;
 use ampora_raft::time::Clock;
 use serde_json::json;
 
-use super::{FileArgs, counts, shown};
+use super::{FileArgs, counts, describe};
 use crate::cli::args::SourceArgs;
 use crate::cli::client::error::ClientError;
 use crate::cli::client::output::{Output, View};
 use crate::cli::client::text::{card, cell};
-use crate::cli::{CliError, Surroundings, files, sources};
+use crate::cli::{CliError, ProcessContext, files, sources};
 use crate::clock::SystemClock;
 use crate::{config, node};
 
@@ -52,10 +52,10 @@ pub(super) fn run(
     args: &FileArgs,
     source: &SourceArgs,
     output: Output,
-    surroundings: &Surroundings,
+    process: &ProcessContext,
 ) -> Result<(), CliError> {
-    files::keep_files_private();
-    let config = config::load(&sources(source.clone(), surroundings))?.config;
+    files::restrict_umask();
+    let config = config::load(&sources(source.clone(), process))?.config;
     let path = &args.file;
     let file = File::open(path).map_err(|source| ClientError::File {
         path: path.clone(),
@@ -63,7 +63,7 @@ pub(super) fn run(
     })?;
     let restored = node::restore(file, &config.node.data_dir, config.node.id, &SystemClock)
         .map_err(|error| ClientError::backup("restore", path, error))?;
-    let mut answer = shown(path, &restored.header, &restored.summary);
+    let mut answer = describe(path, &restored.header, &restored.summary);
     answer["previous_lineage"] = answer["lineage"].take();
     answer["lineage"] = json!(format!("{:032x}", restored.lineage));
     answer["node_id"] = json!(restored.node.0);

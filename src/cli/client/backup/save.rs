@@ -11,7 +11,7 @@ use ampora_storage::backup::Reader;
 use http::Method;
 use indicatif::{ProgressBar, ProgressStyle};
 
-use super::{BACKUP, SaveArgs, shown};
+use super::{BACKUP, SaveArgs, describe};
 use crate::cli::CliError;
 use crate::cli::client::Session;
 use crate::cli::client::error::ClientError;
@@ -41,13 +41,13 @@ pub(super) async fn run(session: &Session, args: &SaveArgs) -> Result<(), CliErr
         }
     };
     let file = File::open(&partial.path).map_err(write_error(path))?;
-    let of = |error| ClientError::backup("verify", path, error);
-    let reader = Reader::open(BufReader::new(file)).map_err(of)?;
+    let backup_error = |error| ClientError::backup("verify", path, error);
+    let reader = Reader::open(BufReader::new(file)).map_err(backup_error)?;
     let header = reader.header().clone();
-    let summary = reader.summary().map_err(of)?;
+    let summary = reader.summary().map_err(backup_error)?;
     refuse_existing(args)?;
     partial.persist(path)?;
-    session.show(&shown(path, &header, &summary), BACKUP)
+    session.show(&describe(path, &header, &summary), BACKUP)
 }
 
 fn refuse_existing(args: &SaveArgs) -> Result<(), ClientError> {
@@ -61,7 +61,7 @@ fn is_retryable(error: &ClientError) -> bool {
     if let ClientError::Refused(problem) = error {
         return problem.code == "snapshot_not_found";
     }
-    matches!(error, ClientError::Lost { .. })
+    matches!(error, ClientError::NoResponse { .. })
 }
 
 /// Creates a snapshot and downloads it to a temporary file.

@@ -7,7 +7,7 @@ use crate::cli::client::Session;
 use crate::cli::client::args::name;
 use crate::cli::client::http::Call;
 use crate::cli::client::output::View;
-use crate::cli::client::text::{cell, found, items, plain_lines};
+use crate::cli::client::text::{cell, escape_lines, found, items};
 
 /// Arguments of `configs diff`.
 #[derive(Debug, clap::Args)]
@@ -82,7 +82,7 @@ fn file_text(file: &Value) -> String {
             cell(file, "/from_content_type"),
             cell(file, "/to_content_type")
         ),
-        Some(diff) => plain_lines(diff),
+        Some(diff) => escape_lines(diff),
     }
 }
 

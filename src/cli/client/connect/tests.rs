@@ -6,9 +6,9 @@ use super::*;
 use crate::cli::args::{ClientArgs, SourceArgs};
 use crate::telemetry::logs::Outlet;
 
-fn surroundings(environment: &[(&str, &str)]) -> Surroundings {
+fn process(environment: &[(&str, &str)]) -> ProcessContext {
     let owned = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
-    Surroundings {
+    ProcessContext {
         environment: environment.iter().map(owned).collect::<BTreeMap<_, _>>(),
         host_name: None,
         outlet: Outlet {
@@ -20,8 +20,13 @@ fn surroundings(environment: &[(&str, &str)]) -> Surroundings {
     }
 }
 
-fn reach(url: Option<&str>, token: Option<&str>, data_dir: &Path, set: &[&str]) -> ReachArgs {
-    ReachArgs {
+fn connection(
+    url: Option<&str>,
+    token: Option<&str>,
+    data_dir: &Path,
+    set: &[&str],
+) -> ConnectionArgs {
+    ConnectionArgs {
         client: ClientArgs {
             url: url.map(str::to_owned),
             token: token.map(str::to_owned),
@@ -35,16 +40,16 @@ fn reach(url: Option<&str>, token: Option<&str>, data_dir: &Path, set: &[&str]) 
     }
 }
 
-fn found(reach: &Reach) -> (&str, &str) {
-    match &reach.token {
+fn found(connection: &Connection) -> (&str, &str) {
+    match &connection.token {
         Token::Found { text, from } => (text.expose(), from),
-        Token::Missing { looked } => panic!("{looked:?}"),
+        Token::Missing { searched } => panic!("{searched:?}"),
     }
 }
 
-fn missing(reach: &Reach) -> &[String] {
-    match &reach.token {
-        Token::Missing { looked } => looked,
+fn missing(connection: &Connection) -> &[String] {
+    match &connection.token {
+        Token::Missing { searched } => searched,
         Token::Found { from, .. } => panic!("a token from {from}"),
     }
 }
@@ -58,11 +63,11 @@ fn data_dir_with_token() -> tempfile::TempDir {
 #[test]
 fn options_override_environment_which_overrides_files() {
     let dir = data_dir_with_token();
-    let environment = surroundings(&[
+    let environment = process(&[
         ("AMPORA_URL", "http://localhost:2"),
         ("AMPORA_TOKEN", "amp_env"),
     ]);
-    let explicit = reach(
+    let explicit = connection(
         Some("http://127.0.0.1:1"),
         Some("amp_typed"),
         dir.path(),
@@ -72,12 +77,12 @@ fn options_override_environment_which_overrides_files() {
     assert_eq!(node.url.as_str(), "http://127.0.0.1:1/");
     assert_eq!(found(&node), ("amp_typed", "--token"));
 
-    let node = find(reach(None, None, dir.path(), &[]), &environment).unwrap();
+    let node = find(connection(None, None, dir.path(), &[]), &environment).unwrap();
     assert_eq!(node.url.as_str(), "http://localhost:2/");
     assert_eq!(found(&node), ("amp_env", "AMPORA_TOKEN"));
 
-    let empty = surroundings(&[("AMPORA_URL", ""), ("AMPORA_TOKEN", "")]);
-    let node = find(reach(None, None, dir.path(), &[]), &empty).unwrap();
+    let empty = process(&[("AMPORA_URL", ""), ("AMPORA_TOKEN", "")]);
+    let node = find(connection(None, None, dir.path(), &[]), &empty).unwrap();
     assert_eq!(node.url.as_str(), "http://127.0.0.1:4321/");
     let file = dir.path().join("admin.token").display().to_string();
     assert_eq!(found(&node), ("amp_file", file.as_str()));
@@ -86,20 +91,20 @@ fn options_override_environment_which_overrides_files() {
 #[test]
 fn token_of_this_machine_is_not_sent_elsewhere() {
     let dir = data_dir_with_token();
-    let remote = reach(Some("http://10.0.0.1:4321"), None, dir.path(), &[]);
-    let node = find(remote, &surroundings(&[])).unwrap();
+    let remote = connection(Some("http://10.0.0.1:4321"), None, dir.path(), &[]);
+    let node = find(remote, &process(&[])).unwrap();
     assert!(missing(&node)[2].contains("only sent to loopback addresses"));
 }
 
 #[test]
 fn remote_node_needs_no_local_configuration() {
     let dir = tempfile::tempdir().unwrap();
-    let broken = surroundings(&[("AMPORA_NONSENSE__KEY", "1")]);
-    let remote = reach(Some("http://10.0.0.1:1"), None, dir.path(), &[]);
+    let broken = process(&[("AMPORA_NONSENSE__KEY", "1")]);
+    let remote = connection(Some("http://10.0.0.1:1"), None, dir.path(), &[]);
     assert!(find(remote, &broken).is_ok());
-    let both = reach(Some("http://127.0.0.1:1"), Some("amp_x"), dir.path(), &[]);
+    let both = connection(Some("http://127.0.0.1:1"), Some("amp_x"), dir.path(), &[]);
     assert!(find(both, &broken).is_ok());
-    let here = reach(Some("http://127.0.0.1:1"), None, dir.path(), &[]);
+    let here = connection(Some("http://127.0.0.1:1"), None, dir.path(), &[]);
     let error = find(here, &broken).expect_err("the data directory is not known");
     assert!(matches!(error, CliError::Config(_)), "{error}");
 }
@@ -107,13 +112,13 @@ fn remote_node_needs_no_local_configuration() {
 #[test]
 fn chosen_port_comes_from_the_running_node() {
     let dir = data_dir_with_token();
-    let any_port = || reach(None, None, dir.path(), &["admin.listen=127.0.0.1:0"]);
-    let error = find(any_port(), &surroundings(&[])).expect_err("no node runs");
+    let any_port = || connection(None, None, dir.path(), &["admin.listen=127.0.0.1:0"]);
+    let error = find(any_port(), &process(&[])).expect_err("no node runs");
     assert!(error.to_string().contains("node.json"), "{error}");
     assert!(error.to_string().contains("ampora serve"), "{error}");
     let written = r#"{"admin_address": "127.0.0.1:39001"}"#;
     std::fs::write(dir.path().join("node.json"), written).unwrap();
-    let node = find(any_port(), &surroundings(&[])).unwrap();
+    let node = find(any_port(), &process(&[])).unwrap();
     assert_eq!(node.url.as_str(), "http://127.0.0.1:39001/");
 }
 
@@ -135,8 +140,8 @@ fn unused_data_dir_is_an_error() {
     std::fs::write(dir.path().join("lock"), "1").unwrap();
     let written = r#"{"admin_address": "127.0.0.1:39001"}"#;
     std::fs::write(dir.path().join("node.json"), written).unwrap();
-    let stopped = || reach(None, None, dir.path(), &[]);
-    let error = find(stopped(), &surroundings(&[])).expect_err("it is stopped");
+    let stopped = || connection(None, None, dir.path(), &[]);
+    let error = find(stopped(), &process(&[])).expect_err("it is stopped");
     let path = dir.path().display().to_string();
     assert!(
         error
@@ -146,9 +151,9 @@ fn unused_data_dir_is_an_error() {
     );
     let mut remote = stopped();
     remote.client.url = Some("http://127.0.0.1:39001".to_owned());
-    assert!(find(remote, &surroundings(&[])).is_ok());
-    let absent = reach(None, None, &dir.path().join("absent"), &[]);
-    let error = find(absent, &surroundings(&[])).expect_err("a typo");
+    assert!(find(remote, &process(&[])).is_ok());
+    let absent = connection(None, None, &dir.path().join("absent"), &[]);
+    let error = find(absent, &process(&[])).expect_err("a typo");
     assert!(error.to_string().contains("does not exist"), "{error}");
 }
 
@@ -158,12 +163,12 @@ fn trust_comes_from_the_ca_file_or_the_local_node() {
     let written = r#"{"admin_address": "127.0.0.1:39001", "admin_certificate": "/c.pem"}"#;
     std::fs::write(dir.path().join("node.json"), written).unwrap();
     let own = Trust::Exactly("/c.pem".into());
-    let none = surroundings(&[]);
-    let node = find(reach(None, None, dir.path(), &[]), &none).unwrap();
+    let none = process(&[]);
+    let node = find(connection(None, None, dir.path(), &[]), &none).unwrap();
     assert_eq!(node.url.as_str(), "https://127.0.0.1:39001/");
     assert_eq!((node.trust, node.identity), (own.clone(), None));
-    let explicit = |url| reach(Some(url), Some("amp_x"), dir.path(), &[]);
-    let trust_of = |reach| find(reach, &none).unwrap().trust;
+    let explicit = |url| connection(Some(url), Some("amp_x"), dir.path(), &[]);
+    let trust_of = |connection| find(connection, &none).unwrap().trust;
     assert_eq!(trust_of(explicit("https://localhost:39001")), own);
     assert_eq!(trust_of(explicit("https://localhost:1")), Trust::System);
     assert_eq!(
@@ -171,7 +176,7 @@ fn trust_comes_from_the_ca_file_or_the_local_node() {
         Trust::System
     );
 
-    let files = surroundings(&[
+    let files = process(&[
         ("AMPORA_CA_FILE", "env.pem"),
         ("AMPORA_CLIENT_CERT", "me.pem"),
     ]);
@@ -187,13 +192,13 @@ fn trust_comes_from_the_ca_file_or_the_local_node() {
 #[test]
 fn missing_and_invalid_token_files_are_reported() {
     let dir = tempfile::tempdir().unwrap();
-    let node = find(reach(None, None, dir.path(), &[]), &surroundings(&[])).unwrap();
+    let node = find(connection(None, None, dir.path(), &[]), &process(&[])).unwrap();
     assert!(
         missing(&node)[2].contains("admin.token: No such file"),
         "{node:?}"
     );
     std::fs::write(dir.path().join("admin.token"), "two words\n").unwrap();
-    let node = find(reach(None, None, dir.path(), &[]), &surroundings(&[])).unwrap();
+    let node = find(connection(None, None, dir.path(), &[]), &process(&[])).unwrap();
     assert!(
         missing(&node)[2].ends_with("does not hold a token"),
         "{node:?}"

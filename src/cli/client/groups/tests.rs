@@ -16,10 +16,10 @@ fn parse(words: &[&str]) -> Result<Value, String> {
     let GroupsCommand::Put(args) = parse.command else {
         panic!("put");
     };
-    form(&args).map_err(|error| error.to_string())
+    request_body(&args).map_err(|error| error.to_string())
 }
 
-const LOOK: Look = Look {
+const OPTIONS: RenderOptions = RenderOptions {
     is_wide: false,
     now_ms: 0,
 };
@@ -95,8 +95,8 @@ fn warnings_come_last() {
     with_warnings["warnings"] = json!(["agents decide"]);
     for text in [
         put_text(&with_warnings, "changed"),
-        shown_text(&with_warnings, &LOOK),
-        tried_text(&with_warnings),
+        details_text(&with_warnings, &OPTIONS),
+        dry_run_text(&with_warnings),
     ] {
         assert!(text.ends_with("warning: agents decide\n"), "{text}");
     }
@@ -107,7 +107,7 @@ fn settled_version_is_named_while_a_change_is_under_way() {
     let mut moving = group();
     moving["next"] = json!({"name": "edge", "version": 3, "hash": "i"});
     moving["configuration"] = moving["next"].clone();
-    let shown = shown_text(&moving, &LOOK);
+    let shown = details_text(&moving, &OPTIONS);
     assert!(shown.contains("configuration  edge@2 (edge@3 rolling out)\n"));
     assert!(shown.contains("`ampora groups revert prod` returns"));
 }
@@ -122,12 +122,12 @@ fn quarantined_versions_and_offline_agents_are_marked() {
     held["quarantined_hashes"] = json!(["i"]);
     held["quarantined"] = json!({"name": "edge", "version": 3, "hash": "i", "reason": "no"});
     held["disconnected"] = json!(2);
-    let list = list_text(&json!({"items": [held]}), &LOOK);
+    let list = list_text(&json!({"items": [held]}), &OPTIONS);
     assert!(
         list.contains("edge@2 (edge@3 quarantined)  1 (+2 offline)"),
         "{list}"
     );
-    let shown = shown_text(&held, &LOOK);
+    let shown = details_text(&held, &OPTIONS);
     assert!(shown.contains("1 agent, 1 confirmed"), "{shown}");
     assert!(shown.contains("2 more are offline"), "{shown}");
     assert!(shown.contains("ampora groups lift prod"), "{shown}");
@@ -138,7 +138,7 @@ fn dry_run_lists_affected_agents_and_counts_the_rest() {
     let mut answer = group();
     answer["would_change"] = json!({"count": 3, "agents": ["u1", "u2"]});
     assert_eq!(
-        tried_text(&answer),
+        dry_run_text(&answer),
         "nothing was changed\n\
          prod would match 3 agents, 3 agents would change\n\
          \u{20} u1\n\u{20} u2\n\u{20} and 1 more\n"

@@ -46,13 +46,13 @@ impl ScriptedServer {
 
     fn client(&self, token: Token) -> Client {
         let url = self.url.clone();
-        let reach = Reach {
+        let connection = Connection {
             url,
             token,
             trust: trust::Trust::System,
             identity: None,
         };
-        Client::new(reach).unwrap()
+        Client::new(connection).unwrap()
     }
 
     /// The value of a header in each request.
@@ -203,7 +203,7 @@ async fn pages_are_merged_until_there_are_no_more_or_enough() {
     let node = ScriptedServer::start(vec![ok(&json!({"other": []}))]).await;
     let result = node.client(found_token()).pages(call, "items", None).await;
     assert!(
-        matches!(result, Err(ClientError::Foreign { .. })),
+        matches!(result, Err(ClientError::UnexpectedResponse { .. })),
         "{result:?}"
     );
 }
@@ -212,8 +212,8 @@ async fn pages_are_merged_until_there_are_no_more_or_enough() {
 async fn missing_token_is_told_apart_from_a_refused_one() {
     let refused = || problem(401, "unauthenticated", false, "no");
     let node = ScriptedServer::start(vec![refused(), refused()]).await;
-    let looked = vec!["AMPORA_TOKEN is not set".to_owned()];
-    let without = node.client(Token::Missing { looked });
+    let searched = vec!["AMPORA_TOKEN is not set".to_owned()];
+    let without = node.client(Token::Missing { searched });
     let error = without.call(Call::get(&["agents"])).await.unwrap_err();
     assert!(matches!(error, ClientError::NoToken { .. }), "{error}");
     assert!(
@@ -247,7 +247,7 @@ async fn responses_of_other_servers_are_rejected() {
             .call(Call::get(&["agents"]))
             .await;
         assert!(
-            matches!(result, Err(ClientError::Foreign { .. })),
+            matches!(result, Err(ClientError::UnexpectedResponse { .. })),
             "{result:?}"
         );
     }
@@ -290,7 +290,7 @@ async fn refused_connection_differs_from_truncated_response() {
     assert!(
         matches!(
             error,
-            ClientError::Lost {
+            ClientError::NoResponse {
                 is_change: true,
                 ..
             }

@@ -29,12 +29,12 @@ pub(super) enum Value {
 
 /// An unparsed value and the directory against which relative paths are resolved.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Given {
+pub(super) struct RawValue {
     pub(super) value: Value,
     pub(super) base: PathBuf,
 }
 
-impl Given {
+impl RawValue {
     pub(super) fn text(&self) -> Result<&str, String> {
         match &self.value {
             Value::Text(text) => Ok(text),
@@ -190,8 +190,8 @@ fn describe_range(range: &RangeInclusive<u64>) -> String {
 mod tests {
     use super::*;
 
-    fn given(text: &str) -> Given {
-        Given {
+    fn given(text: &str) -> RawValue {
+        RawValue {
             value: Value::Text(text.to_owned()),
             base: PathBuf::from("/etc/ampora"),
         }
@@ -255,7 +255,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("password");
         std::fs::write(&file, "s3cret\r\n").unwrap();
-        let given = |name: &str| Given {
+        let given = |name: &str| RawValue {
             value: Value::Text(name.to_owned()),
             base: dir.path().to_owned(),
         };

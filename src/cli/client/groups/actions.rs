@@ -3,12 +3,12 @@
 use http::Method;
 use serde_json::{Value, json};
 
-use super::{CHANGED, FileArgs, TRIED, hint, warned};
+use super::{CHANGED, DRY_RUN, FileArgs, hint, warnings_text};
 use crate::cli::client::Session;
 use crate::cli::client::args::{LimitArgs, VersionName, name, version_name};
 use crate::cli::client::http::Call;
 use crate::cli::client::output::View;
-use crate::cli::client::text::{Look, cell, counted, items, number, table, version};
+use crate::cli::client::text::{RenderOptions, cell, counted, items, number, table, version};
 use crate::cli::{CliError, args::Format};
 
 /// Arguments of `groups preview`.
@@ -32,7 +32,7 @@ pub struct PreviewArgs {
 
 /// Arguments of `groups delete`, `groups lift` and `groups revert`.
 #[derive(Debug, clap::Args)]
-pub struct WayArgs {
+pub struct ActionArgs {
     /// Group
     #[arg(value_parser = name)]
     name: String,
@@ -47,7 +47,7 @@ pub struct WayArgs {
 }
 
 const PREVIEW: View = View {
-    text: |answer, _: &Look| preview_text(answer),
+    text: |answer, _: &RenderOptions| preview_text(answer),
     names: |answer| {
         items(answer, "items")
             .iter()
@@ -74,13 +74,17 @@ pub(super) async fn preview(session: &Session, args: PreviewArgs) -> Result<(), 
 }
 
 /// Posts `action` to a group, to lift a quarantine or to revert.
-pub(super) async fn go(session: &Session, args: WayArgs, action: &[&str]) -> Result<(), CliError> {
+pub(super) async fn post_action(
+    session: &Session,
+    args: ActionArgs,
+    action: &[&str],
+) -> Result<(), CliError> {
     let path = [&["groups", args.name.as_str()], action].concat();
     let call = Call::new(Method::POST, &path)
         .with("dry_run", args.dry_run.then_some(true))
         .with("max_affected", args.max_affected);
     let answer = session.client.call(call).await?;
-    session.show(&answer.body, if args.dry_run { TRIED } else { CHANGED })
+    session.show(&answer.body, if args.dry_run { DRY_RUN } else { CHANGED })
 }
 
 const DELETED: View = View {
@@ -100,7 +104,7 @@ const DELETE_DRY_RUN: View = View {
 };
 
 /// Deletes a group.
-pub(super) async fn delete(session: &Session, args: WayArgs) -> Result<(), CliError> {
+pub(super) async fn delete(session: &Session, args: ActionArgs) -> Result<(), CliError> {
     let call = Call::new(Method::DELETE, &["groups", &args.name])
         .with("dry_run", args.dry_run.then_some(true))
         .with("max_affected", args.max_affected);
@@ -139,6 +143,6 @@ fn preview_text(answer: &Value) -> String {
         counted(number(answer, "/matched"), "agent", "agents"),
         counted(number(answer, "/would_change"), "agent", "agents"),
         hint(answer),
-        warned(answer),
+        warnings_text(answer),
     )
 }
