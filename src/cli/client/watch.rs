@@ -13,13 +13,13 @@ use super::output::{View, note};
 use crate::cli::{CliError, print};
 use crate::clock::SystemClock;
 
-/// How often a watched answer is asked for.
+/// The polling interval of `--watch`.
 const PERIOD: Duration = Duration::from_secs(2);
 /// Clears a terminal.
 const CLEAR: &str = "\u{1b}[H\u{1b}[2J";
 
-/// Shows what `ask` answers; with `--watch` until Ctrl-C, which is how a watch ends well. Once it has worked, a
-/// failure that may pass is said and does not end it.
+/// Prints the result of `ask`, with `--watch` repeatedly until Ctrl-C. After the first success,
+/// transient errors are reported but do not end the command.
 pub(super) async fn show(
     session: &Session,
     watch: WatchArgs,
@@ -31,7 +31,7 @@ pub(super) async fn show(
     }
     let mut interrupt = signal(SignalKind::interrupt()).map_err(CliError::Runtime)?;
     tokio::select! {
-        ended = again_and_again(session, view, ask) => ended,
+        ended = watch_loop(session, view, ask) => ended,
         _ = interrupt.recv() => Ok(()),
     }
 }
@@ -48,30 +48,30 @@ const VOLATILE: [&str; 8] = [
     "snapshot_index",
 ];
 
-/// An answer without the fields that change all the time.
-fn timeless(answer: &Value) -> Value {
+/// Returns a response without its [`VOLATILE`] fields.
+fn strip_volatile(answer: &Value) -> Value {
     match answer {
         Value::Object(fields) => {
             let lasting = fields
                 .iter()
                 .filter(|(name, _)| !VOLATILE.contains(&name.as_str()));
             lasting
-                .map(|(name, value)| (name.clone(), timeless(value)))
+                .map(|(name, value)| (name.clone(), strip_volatile(value)))
                 .collect()
         }
-        Value::Array(items) => items.iter().map(timeless).collect(),
+        Value::Array(items) => items.iter().map(strip_volatile).collect(),
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => answer.clone(),
     }
 }
 
-async fn again_and_again(
+async fn watch_loop(
     session: &Session,
     view: View,
     ask: impl AsyncFn() -> Result<Value, ClientError>,
 ) -> Result<(), CliError> {
     let mut answer = ask().await?;
     let mut shown = None;
-    let mut said = None;
+    let mut last_error = None;
     loop {
         let render = |answer, now_ms| session.output.render(answer, view, now_ms);
         let text = render(&answer, SystemClock.wall_ms())?;
@@ -81,11 +81,11 @@ async fn again_and_again(
                 shown = Some(text);
             }
         } else {
-            // a log of changes: that time has passed is none
-            let gist = render(&timeless(&answer), 0)?;
-            if shown.as_ref() != Some(&gist) {
+            // In a pipe, print only changes other than the passing of time.
+            let stable_text = render(&strip_volatile(&answer), 0)?;
+            if shown.as_ref() != Some(&stable_text) {
                 print(&text)?;
-                shown = Some(gist);
+                shown = Some(stable_text);
             }
         }
         loop {
@@ -93,16 +93,16 @@ async fn again_and_again(
             match ask().await {
                 Ok(fresh) => {
                     answer = fresh;
-                    if said.take().is_some() {
+                    if last_error.take().is_some() {
                         shown = None;
                     }
                     break;
                 }
                 Err(error) if error.is_transient() => {
                     let text = error.to_string();
-                    if said.as_ref() != Some(&text) {
+                    if last_error.as_ref() != Some(&text) {
                         note(&text);
-                        said = Some(text);
+                        last_error = Some(text);
                     }
                 }
                 Err(error) => return Err(error.into()),
@@ -118,9 +118,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_changes_all_the_time_is_no_change() {
+    fn volatile_fields_are_ignored() {
         let at = |index: u64, state: &str| json!({"applied_index": index, "items": [{"last_seen": index, "state": state}]});
-        assert_eq!(timeless(&at(1, "stale")), timeless(&at(2, "stale")));
-        assert_ne!(timeless(&at(1, "stale")), timeless(&at(1, "connected")));
+        assert_eq!(
+            strip_volatile(&at(1, "stale")),
+            strip_volatile(&at(2, "stale"))
+        );
+        assert_ne!(
+            strip_volatile(&at(1, "stale")),
+            strip_volatile(&at(1, "connected"))
+        );
     }
 }
