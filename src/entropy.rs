@@ -16,7 +16,7 @@ impl Entropy {
     }
 
     /// Creates a source that calls `draw` for each number.
-    pub fn drawn(draw: impl Fn() -> u64 + Send + Sync + 'static) -> Self {
+    pub fn from_fn(draw: impl Fn() -> u64 + Send + Sync + 'static) -> Self {
         Self(Arc::new(draw))
     }
 

@@ -12,7 +12,7 @@ use ampora::{
         self, ProcessContext,
         args::{self, Cli},
     },
-    telemetry::logs::Outlet,
+    telemetry::logs::StderrInfo,
 };
 use clap::FromArgMatches;
 
@@ -22,7 +22,7 @@ use clap::FromArgMatches;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    let Err(error) = cli::run(typed(), &process()) else {
+    let Err(error) = cli::run(parse_args(), &process()) else {
         return ExitCode::SUCCESS;
     };
     let code = error.exit_code();
@@ -32,7 +32,7 @@ fn main() -> ExitCode {
 }
 
 /// Parses the arguments. Exits the process on a usage error.
-fn typed() -> Cli {
+fn parse_args() -> Cli {
     let mut command = args::command();
     let matches = command.get_matches_mut();
     Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.format(&mut command).exit())
@@ -50,7 +50,7 @@ fn process() -> ProcessContext {
     ProcessContext {
         environment,
         host_name: host_name(),
-        outlet: Outlet {
+        stderr: StderrInfo {
             is_terminal,
             allows_color,
         },

@@ -26,10 +26,10 @@ where
     F: FnOnce() -> T + Send + 'static,
     T: Send + 'static,
 {
-    let turn = HEAVY.acquire().await.map_err(io::Error::other)?;
+    let permit = HEAVY.acquire().await.map_err(io::Error::other)?;
     // The job holds the permit, even if the caller stops waiting.
     let worked = Tasks::new().spawn_blocking(move || {
-        let _turn = turn;
+        let _permit = permit;
         work()
     });
     worked.await.map_err(io::Error::other)
@@ -111,8 +111,8 @@ mod tests {
     #[tokio::test]
     async fn a_stopped_parent_stops_its_groups_and_not_the_reverse() {
         let node = Tasks::new();
-        let door = node.group();
-        door.stop();
+        let child = node.group();
+        child.stop();
         assert!(!node.stopping().is_cancelled());
         let other = node.group();
         let stopping = other.stopping();

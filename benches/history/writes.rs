@@ -125,7 +125,7 @@ async fn copy(client: &Client, stream: Stream, events: &[Spooled]) -> anyhow::Re
         let mut writer = pin!(BinaryCopyInWriter::new(sink, &TYPES));
         for (one, body) in part.iter().zip(&bodies) {
             let at = std::time::UNIX_EPOCH + Duration::from_millis(one.event.at_ms);
-            let (seq, kind) = (one.seq.cast_signed(), one.event.kind.word());
+            let (seq, kind) = (one.seq.cast_signed(), one.event.kind.as_str());
             let row: [&(dyn ToSql + Sync); 8] = [
                 &at,
                 &stream,
@@ -154,7 +154,7 @@ async fn single(client: &Client, stream: Stream, events: &[Spooled]) -> anyhow::
     let begun = start();
     for one in events {
         let at = std::time::UNIX_EPOCH + Duration::from_millis(one.event.at_ms);
-        let (seq, kind) = (one.seq.cast_signed(), one.event.kind.word());
+        let (seq, kind) = (one.seq.cast_signed(), one.event.kind.as_str());
         let body: Json<Value> = Json(serde_json::from_str(&one.event.body)?);
         let row: [&(dyn ToSql + Sync); 8] = [
             &at,

@@ -12,7 +12,7 @@ use ampora_raft::consensus::RowStore;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::{BodyHash, InstanceUid, NodeId};
 use ampora_raft::records::{
-    AgentRecord, ConfigState, ConfigStatus, Description, FleetMeta, Health, Label, Texts,
+    AgentRecord, ConfigState, ConfigStatus, Description, FleetMeta, Health, Label, StringInterner,
 };
 use ampora_raft::rows::{Row, RowKey};
 use ampora_storage::store::{Store, StoreOptions};
@@ -214,7 +214,7 @@ impl Fill {
 /// Returns the memory that a fleet with this number of agents takes.
 fn in_memory(agents: usize) -> anyhow::Result<u64> {
     let before = process::resident(std::process::id())?;
-    let mut texts = Texts::default();
+    let mut texts = StringInterner::default();
     let meta = Row::Meta(Arc::new(FleetMeta::default()));
     let records = (0..agents).map(|n| {
         let mut record = record(n as u128);

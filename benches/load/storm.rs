@@ -32,15 +32,15 @@ const AFTER: Duration = Duration::from_secs(12);
 const COUNTERS: [(&str, &str); 8] = [
     (
         "cut_silent",
-        "ampora_connections_cut_total{door=\"opamp\",reason=\"silent\"}",
+        "ampora_connections_cut_total{listener=\"opamp\",reason=\"silent\"}",
     ),
     (
         "cut_crowded",
-        "ampora_connections_cut_total{door=\"opamp\",reason=\"crowded\"}",
+        "ampora_connections_cut_total{listener=\"opamp\",reason=\"crowded\"}",
     ),
     (
         "cut_unread",
-        "ampora_connections_cut_total{door=\"opamp\",reason=\"unread\"}",
+        "ampora_connections_cut_total{listener=\"opamp\",reason=\"unread\"}",
     ),
     (
         "overload",

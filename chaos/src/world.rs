@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use ampora::cluster::origin;
 use ampora::tasks::Tasks;
-use ampora_raft::consensus::{Begin, MemberStep};
+use ampora_raft::consensus::{BootstrapMode, MemberStep};
 use ampora_raft::fleet::FEATURE_LEVEL;
 use ampora_raft::ids::NodeId;
 use ampora_raft::proposal::Proposal;
@@ -187,7 +187,11 @@ impl World {
             return Ok(());
         };
         self.starts += 1;
-        let begin = if at == 0 { Begin::Found } else { Begin::Join };
+        let begin = if at == 0 {
+            BootstrapMode::Found
+        } else {
+            BootstrapMode::Join
+        };
         let place = Place {
             seat: seat.clone(),
             clocks: machine.clocks.clone(),

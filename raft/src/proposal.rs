@@ -1,8 +1,8 @@
 //! Proposals: the commands that change the fleet, and the log entries made from them. Variants are only appended.
 
-mod asker;
 mod batch;
 mod notes;
+mod proposer;
 mod rollout;
 mod wrapped;
 
@@ -17,12 +17,12 @@ use crate::records::{
 };
 use crate::selector::Selector;
 
-pub use asker::Asker;
 pub use batch::{NodeBatch, SessionOp};
 pub use notes::{
     NoteClock, NoteProgress, NoteRead, NoteSnapshot, NoteVersionRead, RawBody, SnapshotStep,
 };
-pub use rollout::{ForgetFailures, MoveRollout, RolloutMove, RolloutNote, RolloutOrder};
+pub use proposer::ProposerKind;
+pub use rollout::{ForgetFailures, MoveRollout, RolloutCommand, RolloutMove, RolloutNote};
 
 /// A log entry: a proposal with its time and origin.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -112,7 +112,7 @@ pub enum Proposal {
     Asked {
         /// The client's address; empty if unknown.
         from: Arc<str>,
-        /// The operator's proposal; see [`Proposal::asker`] for the allowed ones.
+        /// The operator's proposal; see [`Proposal::proposer`] for the allowed ones.
         #[serde(deserialize_with = "wrapped::plain")]
         proposal: Box<Proposal>,
     },
@@ -250,7 +250,7 @@ pub enum Proposal {
         name: Arc<str>,
         /// The fence.
         fence: Fence,
-        /// The proposal. It must belong to [`Asker::System`] and must not be wrapped itself.
+        /// The proposal. It must belong to [`ProposerKind::System`] and must not be wrapped itself.
         #[serde(deserialize_with = "wrapped::plain")]
         proposal: Box<Proposal>,
     },
@@ -319,7 +319,7 @@ pub enum Proposal {
         /// The rollout.
         rollout: RolloutId,
         /// The action to perform.
-        to: RolloutOrder,
+        to: RolloutCommand,
     },
     /// Removes a configuration that no group uses. Takes several entries if it has many versions.
     DeleteConfiguration {

@@ -152,7 +152,7 @@ impl RowKey {
     pub const BESIDE_MEMORY: [u8; 2] = [5, 12];
 
     /// Returns `true` if the row is only on disk. It is read and written through the store.
-    pub fn is_beside_memory(&self) -> bool {
+    pub fn is_disk_only(&self) -> bool {
         Self::BESIDE_MEMORY.contains(&self.kind())
     }
 

@@ -58,7 +58,7 @@ pub const LEASE_MARGIN_PERCENT: u64 = 10;
 
 /// The time before a renewal was sent. The lease is counted from it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Sent(u64);
+pub struct RenewalStart(u64);
 
 /// Measures how long the holder of a lease may act, using only its own `CLOCK_BOOTTIME`.
 ///
@@ -72,15 +72,15 @@ pub struct LeaseClock {
 
 impl LeaseClock {
     /// Notes the start of a renewal. Read `boot_ms` immediately before the request is sent.
-    pub fn sent(&self, boot_ms: u64) -> Sent {
-        Sent(boot_ms)
+    pub fn sent(&self, boot_ms: u64) -> RenewalStart {
+        RenewalStart(boot_ms)
     }
 
     /// Extends the lease after a renewal was granted. Responses may arrive in any order.
     ///
     /// `ttl_ms` is the smaller of the node's `dispatch.ownership_ttl_seconds` and the duration that the fleet
     /// granted.
-    pub fn answered(&mut self, sent: Sent, ttl_ms: u64) {
+    pub fn answered(&mut self, sent: RenewalStart, ttl_ms: u64) {
         let percent = if mutants::is_active(Mutant::FullTtl) {
             0
         } else {

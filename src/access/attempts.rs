@@ -13,19 +13,19 @@ const BURST: u64 = 60;
 const SUSPECT: u64 = 10;
 
 /// One failure expires in each such interval.
-const FORGIVEN_MS: u64 = 1_000;
+const EXPIRY_MS: u64 = 1_000;
 
 /// The maximum number of clients tracked. Entries closest to expiry are evicted first.
 const CLIENTS_MAX: usize = 16_384;
 
 /// The failed authentication attempts on one listener.
 #[derive(Debug, Default)]
-pub struct Attempts {
-    table: Mutex<Table>,
+pub struct FailedAttempts {
+    table: Mutex<AttemptTable>,
 }
 
 #[derive(Debug, Default)]
-struct Table {
+struct AttemptTable {
     /// The time at which all failures of a client will have expired.
     clear_ms: BTreeMap<IpAddr, u64>,
     order: BTreeSet<(u64, IpAddr)>,
@@ -33,25 +33,25 @@ struct Table {
 
 /// A client has failed too often.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct TooMany {
+pub struct TooManyAttempts {
     /// Whole seconds after which it may try again.
     pub retry_after_seconds: u64,
 }
 
-impl Attempts {
+impl FailedAttempts {
     /// Records a failed attempt.
     ///
     /// # Errors
     /// Returns the time to wait if the client has failed too often. The response should then carry
     /// that time instead of the reason.
-    pub fn failed(&self, client: IpAddr, now_ms: u64) -> Result<(), TooMany> {
+    pub fn failed(&self, client: IpAddr, now_ms: u64) -> Result<(), TooManyAttempts> {
         let client = network(client);
         let mut table = self.table.lock();
         let clear_ms = table.clear_ms.get(&client).copied().unwrap_or(0);
-        let next_ms = clear_ms.max(now_ms) + FORGIVEN_MS;
-        let over_ms = next_ms.saturating_sub(now_ms + BURST * FORGIVEN_MS);
+        let next_ms = clear_ms.max(now_ms) + EXPIRY_MS;
+        let over_ms = next_ms.saturating_sub(now_ms + BURST * EXPIRY_MS);
         if over_ms > 0 {
-            return Err(TooMany {
+            return Err(TooManyAttempts {
                 retry_after_seconds: over_ms.div_ceil(1_000).max(1),
             });
         }
@@ -63,11 +63,11 @@ impl Attempts {
     pub fn is_suspect(&self, client: IpAddr, now_ms: u64) -> bool {
         let table = self.table.lock();
         let clear_ms = table.clear_ms.get(&network(client)).copied().unwrap_or(0);
-        clear_ms >= now_ms + SUSPECT * FORGIVEN_MS
+        clear_ms >= now_ms + SUSPECT * EXPIRY_MS
     }
 }
 
-impl Table {
+impl AttemptTable {
     fn put(&mut self, client: IpAddr, old_ms: u64, new_ms: u64) {
         if self.clear_ms.insert(client, new_ms).is_some() {
             self.order.remove(&(old_ms, client));
@@ -100,7 +100,7 @@ mod tests {
 
     #[test]
     fn a_client_that_guesses_waits_and_others_do_not() {
-        let attempts = Attempts::default();
+        let attempts = FailedAttempts::default();
         let guesser = IpAddr::V4(Ipv4Addr::LOCALHOST);
         for n in 0..BURST {
             assert_eq!(attempts.is_suspect(guesser, 5_000), n >= SUSPECT);
@@ -110,7 +110,7 @@ mod tests {
         let wait = attempts.failed(guesser, 5_000);
         assert_eq!(
             wait,
-            Err(TooMany {
+            Err(TooManyAttempts {
                 retry_after_seconds: 1
             })
         );
@@ -124,7 +124,7 @@ mod tests {
 
     #[test]
     fn addresses_of_one_network_are_one_client() {
-        let attempts = Attempts::default();
+        let attempts = FailedAttempts::default();
         let address = |n: u128| IpAddr::V6(Ipv6Addr::from_bits(0x2001 << 112 | n));
         for n in 0..BURST {
             assert_eq!(attempts.failed(address(u128::from(n)), 0), Ok(()));
@@ -135,7 +135,7 @@ mod tests {
 
     #[test]
     fn the_table_is_bounded() {
-        let attempts = Attempts::default();
+        let attempts = FailedAttempts::default();
         for n in 0..40_000_u32 {
             assert_eq!(
                 attempts.failed(Ipv4Addr::from_bits(n).into(), u64::from(n)),

@@ -13,7 +13,7 @@ use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use std::time::SystemTime;
 
 use ampora_raft::ids::{BodyHash, InstanceUid};
-use ampora_storage::bodies::{Bodies, Swept};
+use ampora_storage::bodies::{Bodies, BodySweep};
 use ampora_storage::disk::Disk;
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -135,7 +135,7 @@ impl ReportedBodies {
         older_than: SystemTime,
         keep: impl Fn(BodyHash) -> bool,
         is_here: impl Fn(InstanceUid) -> bool,
-    ) -> io::Result<Swept> {
+    ) -> io::Result<BodySweep> {
         self.inner.tracker.lock().retain(is_here);
         self.inner.files.sweep(bytes_max, older_than, keep)
     }
@@ -176,7 +176,7 @@ impl BodyWriter {
     /// Writes a body unless disk space is low; the remaining space is reserved for the log. A lost
     /// body can be requested from the agent again.
     fn write(&self, body: &[u8]) {
-        if !self.disk.has_spare_room() {
+        if !self.disk.has_spare_space() {
             dropped("disk");
             return;
         }

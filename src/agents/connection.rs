@@ -29,7 +29,7 @@ use crate::opamp::{
     AgentConnection, AgentHandler, AuthFailure, ClientInfo, CloseReason, MessageReply, Push,
     RetryAfter,
 };
-use crate::telemetry::frames::{Rejected, rejected};
+use crate::telemetry::frames::{RejectReason, rejected};
 
 /// The maximum number of agents on one socket. Gateways typically carry hundreds.
 const AGENTS_PER_SOCKET_MAX: usize = 4096;
@@ -63,7 +63,7 @@ impl AgentHandler for AgentEndpoint {
         if let Some(token) = enrollment::token(&self.server, headers) {
             return Ok(Some(token));
         }
-        rejected(Rejected::Auth);
+        rejected(RejectReason::Auth);
         let now_ms = self.server.clock.boot_ms();
         match self.server.attempts.failed(client, now_ms) {
             Ok(()) => Err(AuthFailure::Unknown),

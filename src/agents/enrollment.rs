@@ -8,7 +8,7 @@ use std::time::Duration;
 use ampora_proto::capabilities::server::ANNOUNCED;
 use ampora_proto::frame;
 use ampora_proto::wire;
-use ampora_raft::fleet::{EnrollmentLimits, Standing};
+use ampora_raft::fleet::{EnrollmentCheck, EnrollmentLimits};
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::outcome::{EnrollmentRefusal, OpOutcome};
 use ampora_raft::records::{ReleaseReason, Transport};
@@ -21,7 +21,7 @@ use super::claims::CLAIM_WAIT;
 use super::exchange::{self, MessageSource};
 use super::server::AgentServer;
 use crate::access::secrets;
-use crate::telemetry::frames::{Rejected, rejected};
+use crate::telemetry::frames::{RejectReason, rejected};
 
 /// `ServerToAgent.flags`: report everything.
 const REPORT_FULL_STATE: u64 = 0x1;
@@ -70,13 +70,14 @@ fn bearer(headers: &HeaderMap) -> Option<&str> {
 
 /// Whether the uid is bound to a different token.
 pub fn is_foreign(server: &AgentServer, source: &MessageSource, uid: InstanceUid) -> bool {
-    let foreign = Standing::Refused(EnrollmentRefusal::Foreign);
+    let foreign = EnrollmentCheck::Refused(EnrollmentRefusal::Foreign);
     standing(server, source, uid, NO_TIME) == Some(foreign)
 }
 
 /// Whether the agent is already enrolled or needs no token.
 pub fn is_enrolled(server: &AgentServer, source: &MessageSource, uid: InstanceUid) -> bool {
-    standing(server, source, uid, NO_TIME).is_none_or(|standing| standing == Standing::Enrolled)
+    standing(server, source, uid, NO_TIME)
+        .is_none_or(|standing| standing == EnrollmentCheck::Enrolled)
 }
 
 fn standing(
@@ -84,7 +85,7 @@ fn standing(
     source: &MessageSource,
     uid: InstanceUid,
     now_ms: u64,
-) -> Option<Standing> {
+) -> Option<EnrollmentCheck> {
     let token = source.token.as_ref()?;
     let limits = EnrollmentLimits {
         agents: server.proposer.agents_max,
@@ -95,7 +96,7 @@ fn standing(
             .consensus
             .view()
             .fleet
-            .standing(uid, token, now_ms, limits),
+            .check_enrollment(uid, token, now_ms, limits),
     )
 }
 
@@ -118,9 +119,9 @@ pub async fn enroll(
         return Ok(());
     };
     match standing(server, source, uid, deadline_ms(server)) {
-        None | Some(Standing::Enrolled) => return Ok(()),
-        Some(Standing::Refused(why)) => return Err(EnrollError::Refused(why)),
-        Some(Standing::Welcome) => {}
+        None | Some(EnrollmentCheck::Enrolled) => return Ok(()),
+        Some(EnrollmentCheck::Refused(why)) => return Err(EnrollError::Refused(why)),
+        Some(EnrollmentCheck::Eligible) => {}
     }
     let per_token_max = server.settings.agents_per_token_max;
     let enrolling = server.batches.enroll(uid, token.clone(), per_token_max);
@@ -180,7 +181,7 @@ pub fn answer(
         EnrollmentRefusal::Expired => "the enrollment token has expired: it takes no new agents",
         EnrollmentRefusal::Spent => "the enrollment token is spent: it takes no new agents",
     };
-    rejected(Rejected::Auth);
+    rejected(RejectReason::Auth);
     source.refused(text, "");
     frame::refusal(
         Bytes::copy_from_slice(uid.as_bytes()),
@@ -197,7 +198,7 @@ fn overload(
     text: &'static str,
 ) -> wire::ServerToAgent {
     source.refused(text, "");
-    rejected(Rejected::Overload);
+    rejected(RejectReason::Overload);
     exchange::unavailable(server, uid, text)
 }
 

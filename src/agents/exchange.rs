@@ -27,7 +27,7 @@ use super::server::AgentServer;
 use super::wake::SocketWakeup;
 use super::{convert, delivery, desired, last_seen, recorder, shared_uid};
 use crate::clock::SystemClock;
-use crate::telemetry::frames::{self, Kind, Rejected};
+use crate::telemetry::frames::{self, MessageKind, RejectReason};
 use crate::telemetry::names;
 use crate::telemetry::refusals::refused_with;
 
@@ -128,7 +128,7 @@ pub fn begin(
     let incoming = match incoming {
         Ok(incoming) => incoming,
         Err(malformed) => {
-            frames::rejected(Rejected::Malformed);
+            frames::rejected(RejectReason::Malformed);
             source.refused("its message is not valid OpAMP", &malformed.to_string());
             return Reply::ready(encode(source.transport, &malformed.reply), None);
         }
@@ -179,7 +179,7 @@ async fn handle(
     agent: Arc<Agent>,
     new_uid: Option<InstanceUid>,
     incoming: Incoming,
-    kind: Kind,
+    kind: MessageKind,
 ) -> ExchangeResult {
     let uid = incoming.uid;
     let _turn = agent.turn.lock().await;
@@ -193,7 +193,7 @@ async fn handle(
     match server.ensure_owned(&agent, source, first).await {
         ClaimStatus::Owned(_) => {}
         ClaimStatus::Refused => {
-            frames::rejected(Rejected::Overload);
+            frames::rejected(RejectReason::Overload);
             server.leave(&agent, source.connection, ReleaseReason::Lost);
             source.refused(AGENTS_MAX, "");
             let reply = unavailable(server, uid, AGENTS_MAX);
@@ -457,29 +457,29 @@ pub fn unavailable(server: &AgentServer, uid: InstanceUid, text: &str) -> wire::
 }
 
 /// Classifies a message by its most significant field, for metrics.
-fn kind(message: &wire::AgentToServer) -> Kind {
+fn kind(message: &wire::AgentToServer) -> MessageKind {
     if message.agent_disconnect.is_some() {
-        Kind::Disconnect
+        MessageKind::Disconnect
     } else if message.agent_description.is_some() {
-        Kind::Description
+        MessageKind::Description
     } else if message.remote_config_status.is_some() {
-        Kind::ConfigStatus
+        MessageKind::ConfigStatus
     } else if message.effective_config.is_some() {
-        Kind::EffectiveConfig
+        MessageKind::EffectiveConfig
     } else if message.health.is_some() {
-        Kind::Health
+        MessageKind::Health
     } else if message.package_statuses.is_some() {
-        Kind::PackageStatuses
+        MessageKind::PackageStatuses
     } else if message.available_components.is_some() {
-        Kind::Components
+        MessageKind::Components
     } else if message.custom_message.is_some() || message.custom_capabilities.is_some() {
-        Kind::Custom
+        MessageKind::Custom
     } else if message.connection_settings_request.is_some()
         || message.connection_settings_status.is_some()
     {
-        Kind::ConnectionSettings
+        MessageKind::ConnectionSettings
     } else {
-        Kind::Heartbeat
+        MessageKind::Heartbeat
     }
 }
 

@@ -16,7 +16,7 @@ use futures_util::future::BoxFuture;
 use super::agent::POLLS;
 use super::exchange::{self, MessageSource};
 use super::server::AgentServer;
-use crate::cluster::peer::{Exchange, Exchanged, Peers, Seen};
+use crate::cluster::peer::{AgentActivity, ForwardedPoll, ForwardedReply, Peers};
 use crate::opamp::ClientInfo;
 use crate::telemetry::names;
 
@@ -39,9 +39,9 @@ pub trait RemoteNodes: Send + Sync + 'static {
     fn exchange(
         &self,
         node: NodeId,
-        exchange: Exchange,
+        exchange: ForwardedPoll,
         within: Duration,
-    ) -> BoxFuture<'_, io::Result<Exchanged>>;
+    ) -> BoxFuture<'_, io::Result<ForwardedReply>>;
 
     /// Asks a node when it last saw the given agents.
     ///
@@ -52,16 +52,16 @@ pub trait RemoteNodes: Send + Sync + 'static {
         node: NodeId,
         uids: Vec<InstanceUid>,
         within: Duration,
-    ) -> BoxFuture<'_, io::Result<Vec<Option<Seen>>>>;
+    ) -> BoxFuture<'_, io::Result<Vec<Option<AgentActivity>>>>;
 }
 
 impl RemoteNodes for Peers {
     fn exchange(
         &self,
         node: NodeId,
-        exchange: Exchange,
+        exchange: ForwardedPoll,
         within: Duration,
-    ) -> BoxFuture<'_, io::Result<Exchanged>> {
+    ) -> BoxFuture<'_, io::Result<ForwardedReply>> {
         Box::pin(Peers::exchange(self, node, exchange, within))
     }
 
@@ -70,7 +70,7 @@ impl RemoteNodes for Peers {
         node: NodeId,
         uids: Vec<InstanceUid>,
         within: Duration,
-    ) -> BoxFuture<'_, io::Result<Vec<Option<Seen>>>> {
+    ) -> BoxFuture<'_, io::Result<Vec<Option<AgentActivity>>>> {
         Box::pin(Peers::last_seen(self, node, uids, within))
     }
 }
@@ -148,7 +148,7 @@ async fn send_to_owner(
     body: &Bytes,
 ) -> Option<Bytes> {
     let remote_nodes = server.remote_nodes.get()?;
-    let exchange = Exchange {
+    let exchange = ForwardedPoll {
         client: peer.client,
         token: peer.token.clone(),
         headers: Vec::new(),
@@ -174,8 +174,8 @@ async fn send_to_owner(
 }
 
 /// Answers a forwarded poll if this node owns the session.
-pub async fn answer(server: &Arc<AgentServer>, asked: Exchange) -> Exchanged {
-    let without = |status| Exchanged {
+pub async fn answer(server: &Arc<AgentServer>, asked: ForwardedPoll) -> ForwardedReply {
+    let without = |status| ForwardedReply {
         status,
         headers: Vec::new(),
         body: Bytes::new(),
@@ -209,7 +209,7 @@ pub async fn answer(server: &Arc<AgentServer>, asked: Exchange) -> Exchanged {
     if let Some(written) = reply.written {
         exchange::written(server, written);
     }
-    Exchanged {
+    ForwardedReply {
         body: reply.bytes,
         ..without(OK)
     }

@@ -7,14 +7,14 @@ use ampora_raft::records::{ReleaseReason, Transport};
 use super::agent::Agent;
 use super::exchange::MessageSource;
 use super::server::AgentServer;
-use crate::telemetry::frames::Kind;
+use crate::telemetry::frames::MessageKind;
 
 /// Records the arrival of a message and updates whether heartbeats are expected.
 pub fn record(
     server: &AgentServer,
     agent: &Agent,
     source: &MessageSource,
-    kind: Kind,
+    kind: MessageKind,
     sequence: u64,
 ) {
     let now_ms = server.clock.boot_ms();
@@ -36,7 +36,7 @@ pub fn record(
         state.seen_wall_ms = wall_ms;
         state.empty_messages = state
             .empty_messages
-            .saturating_add(u8::from(kind == Kind::Heartbeat));
+            .saturating_add(u8::from(kind == MessageKind::Heartbeat));
         state.heartbeats = source.transport == Transport::Http
             || state.empty_messages >= 2
             || state.session.capabilities() & REPORTS_HEARTBEAT != 0;

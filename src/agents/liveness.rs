@@ -14,7 +14,7 @@ use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::{Epoch, NodeId};
 use ampora_raft::outcome::Outcome;
 use ampora_raft::proposal::{Origin, Proposal, RegisterNode};
-use ampora_raft::time::{LeaseClock, Sent};
+use ampora_raft::time::{LeaseClock, RenewalStart};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -105,7 +105,7 @@ impl Liveness {
         }
     }
 
-    fn renewed(&self, sent: Sent, ttl_ms: u64) {
+    fn renewed(&self, sent: RenewalStart, ttl_ms: u64) {
         let mut lease = self.lease.lock();
         lease.answered(sent, ttl_ms);
         self.until_ms

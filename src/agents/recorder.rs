@@ -29,7 +29,7 @@ use super::convert::EncodedBodies;
 use super::server::AgentServer;
 use crate::history::event::{AgentEvent, DisconnectReason};
 use crate::history::queue::{EventReservation, PendingEvent};
-use crate::telemetry::history::Dropped;
+use crate::telemetry::history::DropReason;
 
 /// The number of event kinds that come from reports.
 const KINDS: usize = 5;
@@ -110,7 +110,7 @@ impl LastReported {
         let before = held.len();
         held.retain(|held| held.digest.kind != digest.digest.kind);
         if held.len() < before {
-            Dropped::Collapsed.count(1);
+            DropReason::Collapsed.count(1);
         }
         held.push(digest);
     }

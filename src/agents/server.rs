@@ -29,7 +29,7 @@ use super::offers::OfferCache;
 use super::registry::{Presence, Registry};
 use super::sockets::SocketsByToken;
 use super::takeovers::Takeovers;
-use crate::access::attempts::Attempts;
+use crate::access::attempts::FailedAttempts;
 use crate::entropy::Entropy;
 use crate::history::event::DisconnectReason;
 use crate::history::queue::HistoryQueue;
@@ -96,7 +96,7 @@ pub struct AgentServer {
     /// Open sockets by enrollment token.
     pub sockets: SocketsByToken,
     /// Failed authentication attempts by client.
-    pub attempts: Attempts,
+    pub attempts: FailedAttempts,
     /// The rate limiter for full state requests.
     pub full_states: FullStateLimiter,
     /// Agents whose full state request was deferred.

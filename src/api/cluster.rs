@@ -196,7 +196,7 @@ fn node(
     Node {
         admin_address: text(|node| &node.admin_address),
         feature_level: peer.map(|peer| peer.level),
-        held: view.fleet.is_held_back(id),
+        held: view.fleet.is_demoted(id),
         id: id.0,
         lag: lag(view, status, progress, id),
         live: registered.is_some_and(|node| node.live),

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
-use crate::access::attempts::Attempts;
-use crate::telemetry::log_limiter::Told;
+use crate::access::attempts::FailedAttempts;
+use crate::telemetry::log_limiter::LogLimiter;
 
 mod activity;
 mod agents;
@@ -63,12 +63,12 @@ pub struct Api {
     calls: Arc<Semaphore>,
     snapshots: Arc<cluster::snapshots::Snapshots>,
     /// Failed authentication attempts by client.
-    attempts: Arc<Attempts>,
+    attempts: Arc<FailedAttempts>,
     sampler: Arc<gauges::Sampler>,
     /// Request bodies that are being received.
     arrivals: Arc<arrivals::Arrivals>,
     /// Rate-limits log lines about rejected requests.
-    refusals: Arc<Told>,
+    refusals: Arc<LogLimiter>,
 }
 
 impl Api {

@@ -33,12 +33,12 @@ pub(super) fn note(api: &Api, status: StatusCode, path: &str, client: Option<Cli
     if *reason == "overload" {
         return;
     }
-    if let Some(untold) = api.refusals.next(api.backend.now().boot_ms) {
+    if let Some(suppressed) = api.refusals.next(api.backend.now().boot_ms) {
         tracing::warn!(
             reason,
             http.path = path,
             client.address = client.map(|client| client.0.to_string()),
-            untold,
+            suppressed,
             "a request at the admin listener was refused"
         );
     }

@@ -18,8 +18,8 @@ use tower::ServiceExt;
 use super::answer::ToKnownCaller;
 use super::extract::ClientAddr;
 use super::refusals;
-use crate::net::limits::{Cut, Seat, Seats, cut};
-use crate::net::{self, Entrance, HttpLimits};
+use crate::net::limits::{ConnectionSlot, ConnectionSlots, CutReason, count_cut};
+use crate::net::{self, ConnectionAcceptor, HttpLimits};
 use crate::tasks::Tasks;
 
 /// Maximum number of connections, allowing for six per browser. At the limit, the connection that
@@ -46,24 +46,24 @@ const ANONYMOUS_MAX: u32 = 64;
 const DOOR: &str = "admin";
 
 /// Serves `router` on `listener` until `tasks` is stopped.
-pub fn serve(listener: TcpListener, entrance: Entrance, router: Router, tasks: &Tasks) {
+pub fn serve(listener: TcpListener, acceptor: ConnectionAcceptor, router: Router, tasks: &Tasks) {
     refusals::describe();
-    let seats = Seats::new(DOOR, CONNECTIONS_MAX);
+    let slots = ConnectionSlots::new(DOOR, CONNECTIONS_MAX);
     let failed = |error: &std::io::Error| {
         tracing::warn!(%error, "failed to accept an admin connection");
     };
     let connections = tasks.clone();
     net::accept(listener, tasks, failed, move |stream, peer| {
-        let Some(seat) = seats.take() else {
+        let Some(slot) = slots.take() else {
             return;
         };
-        let (entrance, router) = (entrance.clone(), router.clone());
+        let (acceptor, router) = (acceptor.clone(), router.clone());
         let tasks = connections.clone();
         connections.spawn(async move {
-            let given_away = seat.cut();
+            let evicted = slot.evicted();
             tokio::select! {
-                () = connection(stream, peer, seat, entrance, router, &tasks) => {}
-                () = given_away.cancelled() => {}
+                () = connection(stream, peer, slot, acceptor, router, &tasks) => {}
+                () = evicted.cancelled() => {}
             }
         });
     });
@@ -72,12 +72,12 @@ pub fn serve(listener: TcpListener, entrance: Entrance, router: Router, tasks: &
 async fn connection(
     stream: TcpStream,
     peer: SocketAddr,
-    seat: Seat,
-    entrance: Entrance,
+    slot: ConnectionSlot,
+    acceptor: ConnectionAcceptor,
     router: Router,
     tasks: &Tasks,
 ) {
-    let entering = entrance.enter(stream, peer, |_| true);
+    let entering = acceptor.establish(stream, peer, |_| true);
     let entered = tokio::select! {
         entered = tokio::time::timeout(HEADERS_TIMEOUT, entering) => entered,
         () = tasks.stopping().cancelled_owned() => return,
@@ -89,21 +89,21 @@ async fn connection(
             tracing::debug!(client.address = %peer.ip(), cause, "admin connection handshake failed: {why}");
             return;
         }
-        Err(_) => return cut(DOOR, Cut::Silent),
+        Err(_) => return count_cut(DOOR, CutReason::Silent),
     };
-    let seat = Arc::new(seat);
+    let slot = Arc::new(slot);
     let nearest = entered.client;
     let anonymous = Arc::new(AtomicU32::new(0));
     let answer = move |request: Request<Incoming>| {
         let mut request = request.map(Body::new);
-        let client = ClientAddr(entrance.client(nearest, request.headers()));
+        let client = ClientAddr(acceptor.client(nearest, request.headers()));
         request.extensions_mut().insert(client);
         let answering = router.clone().oneshot(request);
-        let (seat, anonymous) = (seat.clone(), anonymous.clone());
+        let (slot, anonymous) = (slot.clone(), anonymous.clone());
         async move {
-            seat.serve();
+            slot.begin_request();
             let answered = answering.await;
-            seat.wait();
+            slot.end_request();
             match answered {
                 Ok(response) => bounded(response, &anonymous),
                 Err(never) => match never {},
@@ -115,12 +115,12 @@ async fn connection(
         head_bytes: HEADER_BYTES_MAX,
         idle_timeout: IDLE_TIMEOUT,
         write_timeout: WRITE_TIMEOUT,
-        door: DOOR,
+        listener: DOOR,
     };
-    let ended = net::speak(entered.stream, entered.protocol, answer, limits, tasks).await;
+    let ended = net::serve_http(entered.stream, entered.protocol, answer, limits, tasks).await;
     if let Err(error) = ended {
         if error.is_timeout() {
-            cut(DOOR, Cut::Silent);
+            count_cut(DOOR, CutReason::Silent);
         }
         tracing::debug!(%error, client.address = %nearest, "admin connection failed");
     }

@@ -15,7 +15,9 @@ use std::sync::Arc;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::{BodyHash, ConfigHash, Epoch, InstanceUid, NodeId};
 use ampora_raft::outcome::{OpOutcome, Outcome};
-use ampora_raft::proposal::{Asker, Entry, NodeBatch, Origin, Proposal, RegisterNode, SessionOp};
+use ampora_raft::proposal::{
+    Entry, NodeBatch, Origin, Proposal, ProposerKind, RegisterNode, SessionOp,
+};
 use ampora_raft::records::{
     AgentUpdate, AuditRecord, ConfigReport, ConfigStatus, Description, Label, MemberRole,
     ReleaseReason, Role, Token, Transport,
@@ -107,7 +109,7 @@ impl Backend for Memory {
     ) -> BoxFuture<'_, Result<Committed, ProposeError>> {
         let asked = matches!(proposal, Proposal::Asked { .. });
         assert!(
-            asked || proposal.asker() != Asker::Operator || origin.idempotency.is_none(),
+            asked || proposal.proposer() != ProposerKind::Operator || origin.idempotency.is_none(),
             "operator proposal without an audit record: {proposal:?}"
         );
         let mut state = self.state.lock();

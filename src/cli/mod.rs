@@ -18,7 +18,7 @@ use crate::{
     config::{self, ConfigError, Loaded, Sources},
     node::RunError,
     simulate::PlanError,
-    telemetry::logs::{LogsError, Outlet},
+    telemetry::logs::{LogsError, StderrInfo},
 };
 
 pub mod args;
@@ -38,7 +38,7 @@ pub struct ProcessContext {
     /// The name of this machine, when it has one.
     pub host_name: Option<String>,
     /// Standard error.
-    pub outlet: Outlet,
+    pub stderr: StderrInfo,
     /// Whether standard input is a terminal.
     pub is_input_terminal: bool,
     /// Whether standard output is a terminal.
@@ -114,7 +114,7 @@ pub fn run(cli: Cli, process: &ProcessContext) -> Result<(), CliError> {
     match cli.command {
         Command::Serve(from) => {
             let from = from.or(reject_client_args(before)?);
-            serve::serve(sources(from, process), process.outlet)
+            serve::serve(sources(from, process), process.stderr)
         }
         Command::Migrate(from) => {
             let from = from.or(reject_client_args(before)?);

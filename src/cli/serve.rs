@@ -9,18 +9,18 @@ use tokio::signal::unix::{SignalKind, signal};
 use super::{CliError, files};
 use crate::{
     config::{self, Config, Sources},
-    node::{self, Ended},
-    telemetry::logs::{Logs, Outlet},
+    node::{self, RunOutcome},
+    telemetry::logs::{Logs, StderrInfo},
 };
 
 /// How long the process waits at exit for its logs to be flushed.
 const LOG_FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
-pub(super) fn serve(sources: Sources, outlet: Outlet) -> Result<(), CliError> {
+pub(super) fn serve(sources: Sources, stderr: StderrInfo) -> Result<(), CliError> {
     files::restrict_umask();
     let mut loaded = config::load(&sources)?;
     let started_with = loaded.config.clone();
-    let logs = Logs::start(&loaded.config.log, outlet)?;
+    let logs = Logs::start(&loaded.config.log, stderr)?;
     for note in &loaded.notes {
         tracing::warn!("configuration: {note}");
     }
@@ -37,8 +37,8 @@ pub(super) fn serve(sources: Sources, outlet: Outlet) -> Result<(), CliError> {
     });
     logs.flush(LOG_FLUSH_TIMEOUT);
     match ended? {
-        Ended::Stopped => Ok(()),
-        Ended::Again => Err(CliError::Restart(reexec(runtime))),
+        RunOutcome::Stopped => Ok(()),
+        RunOutcome::Restart => Err(CliError::Restart(reexec(runtime))),
     }
 }
 

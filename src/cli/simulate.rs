@@ -7,7 +7,7 @@ use clap::{Args, Subcommand};
 use indicatif::{ProgressBar, ProgressStyle};
 
 use super::{CliError, print};
-use crate::net::trust::Trust;
+use crate::net::trust::ServerTrust;
 use crate::simulate::{Plan, Profile, Progress, SimulatedFleet, Summary};
 
 /// The subcommands of `ampora simulate`.
@@ -76,7 +76,7 @@ fn label(text: &str) -> Result<(String, String), String> {
 pub(super) fn agents(args: SimulateAgents) -> Result<(), CliError> {
     let length = args.seconds.map(Duration::from_secs);
     let ca_file = args.ca_file.clone();
-    let trust = ca_file.map_or(Trust::System, Trust::Authorities);
+    let trust = ca_file.map_or(ServerTrust::System, ServerTrust::Authorities);
     let plan = plan(args);
     plan.check().map_err(CliError::Plan)?;
     let runtime = tokio::runtime::Builder::new_multi_thread()

@@ -61,7 +61,7 @@ fn serve_takes_its_sources_from_flags() {
     let process = ProcessContext {
         environment: BTreeMap::from([("AMPORA_NODE__ID".to_owned(), "2".to_owned())]),
         host_name: Some("host".to_owned()),
-        outlet: Outlet {
+        stderr: StderrInfo {
             is_terminal: false,
             allows_color: false,
         },
@@ -121,7 +121,7 @@ fn exit_of(argv: &[&str]) -> String {
     let process = ProcessContext {
         environment: BTreeMap::new(),
         host_name: None,
-        outlet: Outlet {
+        stderr: StderrInfo {
             is_terminal: false,
             allows_color: false,
         },

@@ -18,7 +18,7 @@ pub const FOUNDER: u64 = 1;
 const RUNNING_FILE: &str = "node.json";
 
 #[derive(Debug, Serialize, Deserialize)]
-struct Kept {
+struct StoredIdentity {
     node_id: u64,
     /// 32 hexadecimal digits. Absent before the cluster is founded, and in files of older versions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -27,7 +27,7 @@ struct Kept {
 
 /// The persistent identity of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Identity {
+pub struct NodeIdentity {
     /// The node ID.
     pub node: NodeId,
     /// The lineage of its cluster, once it is known.
@@ -36,7 +36,7 @@ pub struct Identity {
 
 /// The contents of `node.json`, which is written when the node is ready and removed when it stops.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Running {
+pub struct RunningNode {
     /// The process ID.
     pub pid: u32,
     /// The Raft id.
@@ -66,16 +66,16 @@ pub enum IdentityError {
     #[error("{IDENTITY_FILE} is damaged: `{0}` is not a cluster ID")]
     NoCluster(String),
     /// The configuration names another node.
-    #[error("node.id is {configured}, but this data directory belongs to node {kept}")]
+    #[error("node.id is {configured}, but this data directory belongs to node {stored}")]
     OtherNode {
         /// The configured node ID.
         configured: u64,
         /// The stored node ID.
-        kept: u64,
+        stored: u64,
     },
 }
 
-impl Identity {
+impl NodeIdentity {
     /// Reads the identity, or returns `None` for a new data directory.
     ///
     /// # Errors
@@ -86,15 +86,16 @@ impl Identity {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(error.into()),
         };
-        let kept: Kept = serde_json::from_slice(&bytes).map_err(IdentityError::Damaged)?;
-        let id = kept.node_id;
+        let stored: StoredIdentity =
+            serde_json::from_slice(&bytes).map_err(IdentityError::Damaged)?;
+        let id = stored.node_id;
         if let Some(configured) = configured.filter(|configured| *configured != id) {
             return Err(IdentityError::OtherNode {
                 configured,
-                kept: id,
+                stored: id,
             });
         }
-        let cluster = kept.cluster_id.map(|text| {
+        let cluster = stored.cluster_id.map(|text| {
             let is_hex = text.len() == 32 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
             let number = u128::from_str_radix(&text, 16);
             number
@@ -113,11 +114,11 @@ impl Identity {
     /// # Errors
     /// Fails if the file cannot be written.
     pub fn write(&self, data_dir: &Path) -> Result<(), IdentityError> {
-        let kept = Kept {
+        let stored = StoredIdentity {
             node_id: self.node.0,
             cluster_id: self.cluster.map(|cluster| format!("{cluster:032x}")),
         };
-        let bytes = serde_json::to_vec(&kept).map_err(io::Error::from)?;
+        let bytes = serde_json::to_vec(&stored).map_err(io::Error::from)?;
         Ok(replace(&data_dir.join(IDENTITY_FILE), &bytes)?)
     }
 
@@ -131,7 +132,7 @@ impl Identity {
     }
 }
 
-impl Running {
+impl RunningNode {
     /// Writes `node.json`, which signals that the node is ready.
     ///
     /// # Errors
@@ -173,11 +174,17 @@ mod tests {
     #[test]
     fn id_is_chosen_once_and_kept() {
         let dir = tempfile::tempdir().expect("a directory");
-        assert_eq!(Identity::read(dir.path(), Some(4)).expect("fresh"), None);
-        let four = Identity::founder(Some(4));
+        assert_eq!(
+            NodeIdentity::read(dir.path(), Some(4)).expect("fresh"),
+            None
+        );
+        let four = NodeIdentity::founder(Some(4));
         four.write(dir.path()).expect("kept");
-        assert_eq!(Identity::read(dir.path(), None).expect("kept"), Some(four));
-        let refused = Identity::read(dir.path(), Some(5)).expect_err("another node");
+        assert_eq!(
+            NodeIdentity::read(dir.path(), None).expect("kept"),
+            Some(four)
+        );
+        let refused = NodeIdentity::read(dir.path(), Some(5)).expect_err("another node");
         assert!(
             refused.to_string().contains("belongs to node 4"),
             "{refused}"
@@ -189,14 +196,14 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let file = dir.path().join(IDENTITY_FILE);
         std::fs::write(&file, br#"{"node_id":7}"#).expect("written");
-        let old = Identity::read(dir.path(), None).expect("read");
-        assert_eq!(old, Some(Identity::founder(Some(7))));
-        let member = Identity {
+        let old = NodeIdentity::read(dir.path(), None).expect("read");
+        assert_eq!(old, Some(NodeIdentity::founder(Some(7))));
+        let member = NodeIdentity {
             node: NodeId(7),
             cluster: Some(0xa1),
         };
         member.write(dir.path()).expect("kept");
-        let read = Identity::read(dir.path(), Some(7)).expect("read");
+        let read = NodeIdentity::read(dir.path(), Some(7)).expect("read");
         assert_eq!(read, Some(member));
         for bad in [
             "",
@@ -207,7 +214,7 @@ mod tests {
         ] {
             let text = format!(r#"{{"node_id":7,"cluster_id":"{bad}"}}"#);
             std::fs::write(&file, text).expect("written");
-            assert!(Identity::read(dir.path(), None).is_err(), "{bad}");
+            assert!(NodeIdentity::read(dir.path(), None).is_err(), "{bad}");
         }
     }
 }

@@ -12,7 +12,7 @@ use ampora_raft::ids::NodeId;
 use ampora_raft::records::MemberRole;
 use tokio_util::sync::CancellationToken;
 
-use super::duty::{self, Members, Step};
+use super::plan::{self, MembershipChange, MembershipView};
 use super::quorum::Voters;
 
 /// The interval between checks.
@@ -20,49 +20,50 @@ const PERIOD: Duration = Duration::from_millis(250);
 
 /// The minimum number of checks for which a removed node still receives the log, so that it learns
 /// of its removal.
-const LEAVING_LOOKS_MIN: u32 = 3;
+const LEAVING_CHECKS_MIN: u32 = 3;
 
 /// The maximum number of such checks, for a node that does not respond.
-const LEAVING_LOOKS_MAX: u32 = 12;
+const LEAVING_CHECKS_MAX: u32 = 12;
 
 /// The time limit for a role change, which may take a leadership transfer and two entries.
 const SETTLE_WITHIN: Duration = Duration::from_secs(10);
-const SETTLE_LOOK: Duration = Duration::from_millis(10);
+const SETTLE_POLL: Duration = Duration::from_millis(10);
 
 /// The state that the leader keeps between checks.
 #[derive(Debug, Default)]
-struct Memory {
+struct MembershipTracker {
     /// The voters at the previous check.
     voters: BTreeSet<NodeId>,
     /// The demoted nodes, for feature levels at which the fleet cannot store them. Lost when the
     /// leader changes.
-    held: BTreeSet<NodeId>,
+    demoted: BTreeSet<NodeId>,
     /// The number of checks for which each removed node has remained a learner.
     leaving: BTreeMap<NodeId, u32>,
 }
 
-impl Memory {
-    fn look(&mut self, status: &RaftStatus) {
+impl MembershipTracker {
+    fn observe(&mut self, status: &RaftStatus) {
         let learners = status.learners.iter().copied();
-        let told: Vec<NodeId> = learners.filter(|node| self.voters.contains(node)).collect();
-        self.held.extend(told);
-        self.held.retain(|node| status.learners.contains(node));
+        let former_voters: Vec<NodeId> =
+            learners.filter(|node| self.voters.contains(node)).collect();
+        self.demoted.extend(former_voters);
+        self.demoted.retain(|node| status.learners.contains(node));
         self.leaving
             .retain(|node, _| status.learners.contains(node));
         self.voters = status.voters.iter().copied().collect();
     }
 
     /// Counts a check and returns whether a removed node has had time to learn of its removal.
-    fn has_heard(&mut self, node: NodeId, lag: Option<u64>) -> bool {
-        let looks = self.leaving.entry(node).or_default();
-        *looks += 1;
-        let caught_up = lag == Some(0) && *looks >= LEAVING_LOOKS_MIN;
-        caught_up || *looks >= LEAVING_LOOKS_MAX
+    fn is_notified(&mut self, node: NodeId, lag: Option<u64>) -> bool {
+        let checks = self.leaving.entry(node).or_default();
+        *checks += 1;
+        let caught_up = lag == Some(0) && *checks >= LEAVING_CHECKS_MIN;
+        caught_up || *checks >= LEAVING_CHECKS_MAX
     }
 }
 
 /// Waits until a member has `role`. Returns `false` on timeout.
-pub async fn settled(consensus: &Consensus, node: NodeId, role: MemberRole) -> bool {
+pub async fn wait_for_role(consensus: &Consensus, node: NodeId, role: MemberRole) -> bool {
     let mut waited = Duration::ZERO;
     loop {
         let status = consensus.status();
@@ -72,8 +73,8 @@ pub async fn settled(consensus: &Consensus, node: NodeId, role: MemberRole) -> b
         if waited >= SETTLE_WITHIN {
             return false;
         }
-        tokio::time::sleep(SETTLE_LOOK).await;
-        waited += SETTLE_LOOK;
+        tokio::time::sleep(SETTLE_POLL).await;
+        waited += SETTLE_POLL;
     }
 }
 
@@ -91,25 +92,25 @@ pub fn voters(status: &RaftStatus, fleet: &Fleet) -> Voters {
 pub async fn drive(consensus: Consensus, voters_max: u32, stop: CancellationToken) {
     let mut tick = tokio::time::interval(PERIOD);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    let mut memory = Memory::default();
+    let mut tracker = MembershipTracker::default();
     loop {
         tokio::select! {
             _ = tick.tick() => {}
             () = stop.cancelled() => return,
         }
-        let (status, standing) = consensus.look();
-        let Some(standing) = standing.filter(|_| status.quorum) else {
-            memory = Memory::default();
+        let (status, basis) = consensus.observe();
+        let Some(basis) = basis.filter(|_| status.quorum) else {
+            tracker = MembershipTracker::default();
             continue;
         };
-        memory.look(&status);
+        tracker.observe(&status);
         let view = consensus.view();
-        let members = seen(&status, &view.fleet, &memory, voters_max);
-        let Some(step) = duty::next(&members) else {
+        let members = membership_view(&status, &view.fleet, &tracker, voters_max);
+        let Some(step) = plan::next(&members) else {
             continue;
         };
         let step = match step {
-            Step::AddLearner(node) => MemberStep::AddLearner {
+            MembershipChange::AddLearner(node) => MemberStep::AddLearner {
                 node,
                 address: view
                     .fleet
@@ -117,36 +118,43 @@ pub async fn drive(consensus: Consensus, voters_max: u32, stop: CancellationToke
                     .map(|peer| peer.address.to_string())
                     .unwrap_or_default(),
             },
-            Step::Vote(voters) => MemberStep::Vote(voters),
-            Step::Remove(node) if memory.has_heard(node, members.lag.get(&node).copied()) => {
+            MembershipChange::SetVoters(voters) => MemberStep::Vote(voters),
+            MembershipChange::Remove(node)
+                if tracker.is_notified(node, members.lag.get(&node).copied()) =>
+            {
                 MemberStep::Remove(node)
             }
-            Step::Remove(_) => continue,
-            Step::HandOver => MemberStep::Lead(None),
+            MembershipChange::Remove(_) => continue,
+            MembershipChange::TransferLeadership => MemberStep::Lead(None),
         };
         // The step has no effect if the leader or the membership has changed since the check.
-        match consensus.step_if(step.clone(), standing).await {
+        match consensus.step_if(step.clone(), basis).await {
             Ok(()) => tracing::info!(?step, "the membership changed"),
             Err(error) => tracing::warn!(?step, %error, "the membership could not be changed yet"),
         }
     }
 }
 
-fn seen(status: &RaftStatus, fleet: &Fleet, memory: &Memory, voters_max: u32) -> Members {
+fn membership_view(
+    status: &RaftStatus,
+    fleet: &Fleet,
+    tracker: &MembershipTracker,
+    voters_max: u32,
+) -> MembershipView {
     let lag = status.matched.iter().map(|(node, index)| {
         let behind = status.committed_index.saturating_sub(*index);
         (*node, behind)
     });
-    Members {
+    MembershipView {
         now: voters(status, fleet),
         learners: status.learners.iter().copied().collect(),
         peers: fleet.peers().map(|peer| peer.id).collect(),
         lag: lag.collect(),
         leader: status.node,
-        held: if fleet.meta().feature_level >= MEMBERS_LEVEL {
-            fleet.held_back().collect()
+        demoted: if fleet.meta().feature_level >= MEMBERS_LEVEL {
+            fleet.demoted_nodes().collect()
         } else {
-            memory.held.clone()
+            tracker.demoted.clone()
         },
         voters_max: usize::try_from(voters_max).unwrap_or(usize::MAX),
     }
@@ -177,25 +185,25 @@ mod tests {
 
     #[test]
     fn a_demoted_node_is_not_promoted_again() {
-        let mut memory = Memory::default();
-        memory.look(&status(&[1], &[2]));
-        assert!(memory.held.is_empty(), "a newcomer is not held back");
-        memory.look(&status(&[1, 2, 3], &[]));
-        memory.look(&status(&[1, 2], &[3]));
-        memory.look(&status(&[1, 2], &[3]));
-        assert_eq!(memory.held, [NodeId(3)].into());
-        memory.look(&status(&[1, 2, 3], &[]));
-        assert!(memory.held.is_empty(), "an operator promoted it");
+        let mut tracker = MembershipTracker::default();
+        tracker.observe(&status(&[1], &[2]));
+        assert!(tracker.demoted.is_empty(), "a newcomer is not held back");
+        tracker.observe(&status(&[1, 2, 3], &[]));
+        tracker.observe(&status(&[1, 2], &[3]));
+        tracker.observe(&status(&[1, 2], &[3]));
+        assert_eq!(tracker.demoted, [NodeId(3)].into());
+        tracker.observe(&status(&[1, 2, 3], &[]));
+        assert!(tracker.demoted.is_empty(), "an operator promoted it");
     }
 
     #[test]
     fn removal_waits_a_limited_time_for_the_node_to_catch_up() {
-        let mut memory = Memory::default();
-        let heard = |memory: &mut Memory, lag| {
-            (1..=LEAVING_LOOKS_MAX).find(|_| memory.has_heard(NodeId(2), lag))
+        let mut tracker = MembershipTracker::default();
+        let heard = |tracker: &mut MembershipTracker, lag| {
+            (1..=LEAVING_CHECKS_MAX).find(|_| tracker.is_notified(NodeId(2), lag))
         };
-        assert_eq!(heard(&mut memory, Some(0)), Some(LEAVING_LOOKS_MIN));
-        memory.look(&status(&[1], &[]));
-        assert_eq!(heard(&mut memory, Some(5)), Some(LEAVING_LOOKS_MAX));
+        assert_eq!(heard(&mut tracker, Some(0)), Some(LEAVING_CHECKS_MIN));
+        tracker.observe(&status(&[1], &[]));
+        assert_eq!(heard(&mut tracker, Some(5)), Some(LEAVING_CHECKS_MAX));
     }
 }

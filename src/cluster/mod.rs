@@ -1,29 +1,29 @@
 //! Cluster membership: RPC between nodes, joining, promotion and removal of members, and quorum
 //! checks.
 
-mod ask;
-pub mod duty;
+mod bootstrap;
 pub mod identity;
+mod join;
 mod members;
-mod moving;
 pub mod origin;
 pub mod peer;
 mod peering;
-mod place;
+mod pending_move;
+pub mod plan;
 pub mod quorum;
 pub mod rebuild;
 mod removal;
 pub mod rendezvous;
-mod returning;
+mod restart_check;
 pub mod token;
 mod watch;
 
-pub use ask::{JoinError, Newcomer, ask};
-pub use members::{drive as drive_members, settled, voters};
-pub use moving::{MoveError, Moving};
+pub use bootstrap::{Bootstrap, BootstrapError, node_name, resolve_identity};
+pub use join::{JoinError, JoiningNode, request_join};
+pub use members::{drive as drive_members, voters, wait_for_role};
 pub use peering::{Peering, PeeringError};
-pub use place::{Place, PlaceError, find, node_name};
+pub use pending_move::{MoveError, PendingMove};
 pub use quorum::no_leader;
-pub use removal::told_removed;
-pub use returning::{Finding, look};
+pub use removal::wait_for_removal;
+pub use restart_check::{RestartCheck, check_restart};
 pub use watch::watch_quorum;

@@ -14,10 +14,10 @@ pub fn of_node(node: NodeId) -> Origin {
     }
 }
 
-/// Like [`of_node`], with an idempotency key. Use the same `chance` for all retries of one
+/// Like [`of_node`], with an idempotency key. Use the same `nonce` for all retries of one
 /// operation.
-pub fn of_node_once(node: NodeId, chance: [u8; 16]) -> Origin {
-    let key = format!("node:{node}:{}", hex::encode(chance)).into();
+pub fn of_node_once(node: NodeId, nonce: [u8; 16]) -> Origin {
+    let key = format!("node:{node}:{}", hex::encode(nonce)).into();
     let digest = [0; 32];
     Origin {
         idempotency: Some(Idempotency { key, digest }),

@@ -15,10 +15,10 @@ use tokio::runtime::Handle;
 use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
 
-use crate::cluster::peer::PeerCalls;
+use crate::cluster::peer::PeerHandler;
 use crate::cluster::peer::{
-    AddressBook, BookError, KeyError, KeyHash, Known, Member, NodeKey, PeerListener, Peers,
-    Removed, Trust,
+    AddressBook, AddressBookError, KeyError, KeyHash, MemberAddress, NodeKey, PeerEndpoint,
+    PeerListener, Peers, RemovalNotice, TrustedKeys,
 };
 use crate::config::Config;
 use crate::entropy::Entropy;
@@ -35,7 +35,7 @@ pub enum PeeringError {
     Key(#[from] KeyError),
     /// The address book cannot be loaded.
     #[error(transparent)]
-    Book(#[from] BookError),
+    Book(#[from] AddressBookError),
     /// The peer listener cannot be opened.
     #[error("cannot listen on {address} (`peer.listen`)")]
     Listen {
@@ -46,12 +46,12 @@ pub enum PeeringError {
     },
     /// The address to advertise cannot be determined.
     #[error("`peer.listen` is {0}, which other nodes cannot connect to: set `peer.advertise`")]
-    Nowhere(SocketAddr),
+    NotAdvertisable(SocketAddr),
 }
 
 /// An address change that the fleet has not recorded yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Moved {
+struct AddressChange {
     /// The old address, as recorded in the fleet.
     from: Arc<str>,
     to: Arc<str>,
@@ -65,7 +65,7 @@ pub struct Peering {
     /// The client for calls to peers.
     pub peers: Peers,
     book: AddressBook,
-    trust: Trust,
+    trust: TrustedKeys,
     listen: SocketAddr,
     advertise: Option<String>,
     data_dir: PathBuf,
@@ -73,7 +73,7 @@ pub struct Peering {
     runtime: Handle,
     tasks: Tasks,
     /// Members whose announced address differs from the one in the fleet.
-    moved: parking_lot::Mutex<BTreeMap<NodeId, Moved>>,
+    moved: parking_lot::Mutex<BTreeMap<NodeId, AddressChange>>,
     /// The advertised address, once the listener is open.
     opened: Mutex<Option<Arc<str>>>,
 }
@@ -86,14 +86,14 @@ impl Peering {
     /// Fails if the files are unreadable or damaged.
     pub fn new(config: &Config, runtime: Option<&Handle>) -> Result<Arc<Self>, PeeringError> {
         let data_dir = config.node.data_dir.clone();
-        let key = Arc::new(NodeKey::load_or_make(&data_dir)?);
+        let key = Arc::new(NodeKey::load_or_generate(&data_dir)?);
         let book = AddressBook::load(&data_dir)?;
         let tasks = Tasks::new();
         let peering = Self {
             peers: Peers::new(key.clone(), book.clone(), &tasks, Entropy::system()),
             key,
             book,
-            trust: Trust::new(),
+            trust: TrustedKeys::new(),
             listen: config.peer.listen,
             advertise: config.peer.advertise.clone(),
             data_dir,
@@ -102,7 +102,7 @@ impl Peering {
             moved: parking_lot::Mutex::default(),
             opened: Mutex::default(),
         };
-        peering.trust_the_book();
+        peering.trust_known_peers();
         Ok(Arc::new(peering))
     }
 
@@ -128,7 +128,7 @@ impl Peering {
         &self,
         own: Option<NodeId>,
         near: Option<&str>,
-        answers: &Arc<impl PeerCalls>,
+        peer_service: &Arc<impl PeerHandler>,
     ) -> Result<Arc<str>, PeeringError> {
         let mut opened = self.opened.lock().await;
         if let Some(address) = &*opened {
@@ -136,15 +136,15 @@ impl Peering {
         }
         let ip = self.listen.ip();
         if self.advertise.is_none() && ip.is_unspecified() && near.is_none() {
-            return Err(PeeringError::Nowhere(self.listen));
+            return Err(PeeringError::NotAdvertisable(self.listen));
         }
-        let real = self.listen_on(own, answers).await?;
+        let real = self.listen_on(own, peer_service).await?;
         let address: Arc<str> = match (&self.advertise, near) {
             (Some(stated), _) => stated.as_str().into(),
             (None, Some(near)) if ip.is_unspecified() => {
                 let ip = own_address(near, ip)
                     .await
-                    .ok_or(PeeringError::Nowhere(real))?;
+                    .ok_or(PeeringError::NotAdvertisable(real))?;
                 SocketAddr::new(ip, real.port()).to_string().into()
             }
             (None, _) => real.to_string().into(),
@@ -158,17 +158,17 @@ impl Peering {
     async fn listen_on(
         &self,
         own: Option<NodeId>,
-        answers: &Arc<impl PeerCalls>,
+        peer_service: &Arc<impl PeerHandler>,
     ) -> Result<SocketAddr, PeeringError> {
         let known = own.and_then(|own| self.book.of(own));
         let port = known.and_then(|known| known.address.rsplit(':').next()?.parse().ok());
         if let Some(port) = port.filter(|_| self.listen.port() == 0) {
             let before = SocketAddr::new(self.listen.ip(), port);
-            if let Ok(real) = self.listen_at(before, answers).await {
+            if let Ok(real) = self.listen_at(before, peer_service).await {
                 return Ok(real);
             }
         }
-        let listen = self.listen_at(self.listen, answers).await;
+        let listen = self.listen_at(self.listen, peer_service).await;
         listen.map_err(|source| PeeringError::Listen {
             address: self.listen,
             source,
@@ -178,12 +178,12 @@ impl Peering {
     async fn listen_at(
         &self,
         address: SocketAddr,
-        answers: &Arc<impl PeerCalls>,
+        peer_service: &Arc<impl PeerHandler>,
     ) -> io::Result<SocketAddr> {
         let (key, trust) = (self.key.clone(), self.trust.clone());
-        let (answers, tasks) = (answers.clone(), self.tasks.clone());
+        let (peer_service, tasks) = (peer_service.clone(), self.tasks.clone());
         let opening =
-            async move { PeerListener::open(address, &key, trust, answers, &tasks).await };
+            async move { PeerListener::open(address, &key, trust, peer_service, &tasks).await };
         self.runtime
             .spawn(opening)
             .await
@@ -202,18 +202,18 @@ impl Peering {
     }
 
     /// Replaces the known peers and saves them for the next start. Blocks briefly.
-    pub fn know(&self, known: BTreeMap<NodeId, Known>) {
+    pub fn set_peers(&self, known: BTreeMap<NodeId, PeerEndpoint>) {
         if *self.book.all() == known {
             return;
         }
         self.book.set(known);
-        self.trust_the_book();
+        self.trust_known_peers();
         if let Err(error) = self.book.save(&self.data_dir) {
             tracing::error!(%error, "the peer addresses could not be saved");
         }
     }
 
-    fn trust_the_book(&self) {
+    fn trust_known_peers(&self) {
         let all = self.book.all();
         let members = all.iter().map(|(node, known)| (known.key, *node));
         self.trust.set_members(&members.collect());
@@ -221,32 +221,32 @@ impl Peering {
 
     /// Updates peers and trusted keys from the fleet. A removed node stays known while it is a Raft
     /// member, so that it learns of its removal.
-    fn follow(&self, consensus: &Consensus) {
+    fn sync(&self, consensus: &Consensus) {
         let view = consensus.view();
         let status = consensus.status();
         let members = || status.voters.iter().chain(&status.learners);
         let mut known = known(&view.fleet);
         let is_ours = !known.is_empty();
-        self.keep_moved(&mut known);
+        self.apply_address_changes(&mut known);
         let before = self.book.all();
         for (node, leaving) in &*before {
             if !known.contains_key(node) && (!is_ours || members().any(|member| member == node)) {
                 known.insert(*node, leaving.clone());
             }
         }
-        self.know(known);
+        self.set_peers(known);
         // Include spent and expired tokens, so that their holders get a precise error.
         let tokens = view.fleet.join_tokens();
         let bearers: BTreeSet<_> = tokens.map(|token| token.hash).collect();
-        self.trust.set_bearers(&bearers);
+        self.trust.set_join_tokens(&bearers);
         let cluster_id = view.fleet.meta().lineage;
         let removed = view.fleet.removed_peers();
-        let removed = removed.map(|(node, key)| (key, Removed { cluster_id, node }));
+        let removed = removed.map(|(node, key)| (key, RemovalNotice { cluster_id, node }));
         self.trust.set_removed(&removed.collect());
     }
 
     /// Applies each announced address until the fleet records a change for that member.
-    fn keep_moved(&self, known: &mut BTreeMap<NodeId, Known>) {
+    fn apply_address_changes(&self, known: &mut BTreeMap<NodeId, PeerEndpoint>) {
         self.moved.lock().retain(|node, moved| {
             let member = known
                 .get_mut(node)
@@ -260,7 +260,7 @@ impl Peering {
     }
 
     /// Records the address that a member announced, if `key` is its key. Blocks briefly.
-    fn learn(&self, node: NodeId, key: KeyHash, address: Arc<str>) {
+    fn set_address(&self, node: NodeId, key: KeyHash, address: Arc<str>) {
         let mut known = BTreeMap::clone(&self.book.all());
         let member = known.get_mut(&node).filter(|known| known.key == key);
         let Some(member) = member.filter(|known| known.address != address) else {
@@ -273,26 +273,26 @@ impl Peering {
             let from = before.unwrap_or_else(|| member.address.clone());
             moved.insert(
                 node,
-                Moved {
+                AddressChange {
                     from,
                     to: address.clone(),
                 },
             );
         }
         member.address = address;
-        self.know(known);
+        self.set_peers(known);
     }
 
     /// Records the address that a member announced, on a blocking thread.
-    pub async fn learn_now(self: Arc<Self>, node: NodeId, key: KeyHash, address: Arc<str>) {
+    pub async fn update_address(self: Arc<Self>, node: NodeId, key: KeyHash, address: Arc<str>) {
         let tasks = self.tasks.clone();
-        let learning = tasks.spawn_blocking(move || self.learn(node, key, address));
+        let learning = tasks.spawn_blocking(move || self.set_address(node, key, address));
         drop(learning.await);
     }
 
     /// Returns this node and the members that have announced new addresses.
-    pub async fn moved(&self, node: NodeId) -> Vec<Member> {
-        let own = self.own(node).await.map(|own| Member {
+    pub async fn moved(&self, node: NodeId) -> Vec<MemberAddress> {
+        let own = self.own(node).await.map(|own| MemberAddress {
             node,
             key: own.key,
             address: own.address,
@@ -301,7 +301,7 @@ impl Peering {
         let moved = self.moved.lock();
         let moved = moved.iter().filter_map(|(node, moved)| {
             let known = book.get(node)?;
-            Some(Member {
+            Some(MemberAddress {
                 node: *node,
                 key: known.key,
                 address: moved.to.clone(),
@@ -329,9 +329,9 @@ impl Peering {
     }
 
     /// Updates peers and trusted keys from the fleet, on a blocking thread.
-    pub async fn follow_now(self: Arc<Self>, consensus: Consensus) {
+    pub async fn sync_now(self: Arc<Self>, consensus: Consensus) {
         let tasks = self.tasks.clone();
-        drop(tasks.spawn_blocking(move || self.follow(&consensus)).await);
+        drop(tasks.spawn_blocking(move || self.sync(&consensus)).await);
     }
 
     /// Keeps the peers in sync with the fleet until `stop`.
@@ -340,7 +340,7 @@ impl Peering {
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             tokio::select! {
-                _ = tick.tick() => self.clone().follow_now(consensus.clone()).await,
+                _ = tick.tick() => self.clone().sync_now(consensus.clone()).await,
                 () = stop.cancelled() => return,
             }
         }
@@ -365,9 +365,9 @@ impl Peering {
 }
 
 /// Returns address book entries for the fleet's peers.
-fn known(fleet: &Fleet) -> BTreeMap<NodeId, Known> {
+fn known(fleet: &Fleet) -> BTreeMap<NodeId, PeerEndpoint> {
     let known = fleet.peers().map(|peer| {
-        let known = Known {
+        let known = PeerEndpoint {
             address: peer.address.clone(),
             key: peer.key,
         };

@@ -57,7 +57,7 @@ pub enum QuorumError {
         /// The proposed leader.
         node: NodeId,
         /// The condition that it does not meet.
-        why: Unfit,
+        why: Ineligible,
         /// The current number of voters.
         voters: usize,
         /// The current number of live voters.
@@ -65,7 +65,7 @@ pub enum QuorumError {
     },
     /// There is no other live voter.
     #[error("{voters} {}, {live} live: no other node could lead", many(*voters))]
-    NobodyElse {
+    NoOtherVoter {
         /// The current number of voters.
         voters: usize,
         /// The current number of live voters.
@@ -75,9 +75,9 @@ pub enum QuorumError {
 
 /// The reason why a node cannot become the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Unfit {
+pub enum Ineligible {
     /// The node is not a voter.
-    Listens,
+    NotVoter,
     /// The node is not live.
     NotLive,
 }
@@ -180,12 +180,12 @@ impl Voters {
             let other = others.find(|node| Some(**node) != leader);
             return other
                 .map(drop)
-                .ok_or(QuorumError::NobodyElse { voters, live });
+                .ok_or(QuorumError::NoOtherVoter { voters, live });
         };
         let why = match (self.voters.contains(&node), self.live.contains(&node)) {
             (true, true) => return Ok(()),
-            (true, false) => Unfit::NotLive,
-            (false, _) => Unfit::Listens,
+            (true, false) => Ineligible::NotLive,
+            (false, _) => Ineligible::NotVoter,
         };
         Err(QuorumError::CannotLead {
             node,
@@ -204,10 +204,10 @@ const fn many(count: usize) -> &'static str {
     if count == 1 { "voter" } else { "voters" }
 }
 
-const fn unfit(why: Unfit) -> &'static str {
+const fn unfit(why: Ineligible) -> &'static str {
     match why {
-        Unfit::Listens => "does not vote",
-        Unfit::NotLive => "is not live",
+        Ineligible::NotVoter => "does not vote",
+        Ineligible::NotLive => "is not live",
     }
 }
 

@@ -34,10 +34,10 @@ const ASK_WITHIN: Duration = Duration::from_secs(20);
 const ASK_PAUSE: Duration = Duration::from_millis(250);
 
 /// The number of rounds between warnings.
-const ROUNDS_PER_WORD: u32 = 40;
+const ROUNDS_PER_WARNING: u32 = 40;
 
 #[derive(Debug, Serialize, Deserialize)]
-struct Note {
+struct RebuildMarker {
     /// The wall time in the name of the directory for the old data.
     noted_ms: u64,
 }
@@ -46,8 +46,8 @@ struct Note {
 ///
 /// # Errors
 /// Fails if the marker file cannot be written.
-pub fn note(data_dir: &Path, wall_ms: u64) -> io::Result<()> {
-    let note = Note { noted_ms: wall_ms };
+pub fn schedule(data_dir: &Path, wall_ms: u64) -> io::Result<()> {
+    let note = RebuildMarker { noted_ms: wall_ms };
     let bytes = serde_json::to_vec(&note).map_err(io::Error::from)?;
     replace(&data_dir.join(FILE), &bytes)
 }
@@ -67,7 +67,7 @@ pub fn set_aside(data_dir: &Path) -> io::Result<Option<PathBuf>> {
         // Opening the store will report the process that holds the lock.
         return Ok(None);
     }
-    let note: Note = serde_json::from_slice(&bytes).map_err(io::Error::from)?;
+    let note: RebuildMarker = serde_json::from_slice(&bytes).map_err(io::Error::from)?;
     let name = format!("{ASIDE}{}", note.noted_ms);
     let (from, to) = (data_dir.join(STORE), data_dir.join(&name));
     // If the target exists, the store was moved before a crash. The current one is new and has
@@ -93,14 +93,14 @@ fn remove_older(data_dir: &Path, kept: &str) -> io::Result<()> {
 }
 
 /// Asks the members until the leader has removed this node from the membership, then deletes the
-/// marker file. `tell` receives the reason for each failed round.
+/// marker file. `report` receives the reason for each failed round.
 ///
 /// # Errors
 /// Fails if the marker file cannot be removed.
 pub async fn leave_membership(
     peering: &Arc<Peering>,
     node: NodeId,
-    tell: impl Fn(String),
+    report: impl Fn(String),
 ) -> io::Result<()> {
     let mut rounds = 0_u32;
     loop {
@@ -116,10 +116,10 @@ pub async fn leave_membership(
             "this node has lost entries of the log that it had confirmed, and is waiting for \
              the leader to allow a rebuild: {why}"
         );
-        if rounds.is_multiple_of(ROUNDS_PER_WORD) {
+        if rounds.is_multiple_of(ROUNDS_PER_WARNING) {
             tracing::warn!("{text}");
         }
-        tell(text);
+        report(text);
         rounds += 1;
         tokio::time::sleep(ASK_PAUSE).await;
     }
@@ -133,8 +133,8 @@ async fn ask_all(peering: &Peering, node: NodeId) -> Result<(), String> {
     for other in others.filter(|other| *other != node) {
         let asked = peering
             .peers
-            .raft(other, RaftRequest::begin_again(), ASK_WITHIN);
-        match asked.await.map(|answer| answer.into_begun_again()) {
+            .raft(other, RaftRequest::request_rebuild(), ASK_WITHIN);
+        match asked.await.map(|answer| answer.into_rebuild_result()) {
             Ok(Ok(())) => return Ok(()),
             Ok(Err(ProposeError::NotLeader { hint: Some(_) })) => {}
             Ok(Err(ProposeError::NotLeader { hint: None })) => {
@@ -163,7 +163,7 @@ mod tests {
         let dir = dir.path();
         store(dir, "old");
         assert_eq!(set_aside(dir).unwrap(), None, "no rebuild is scheduled");
-        note(dir, 5).unwrap();
+        schedule(dir, 5).unwrap();
         let aside = set_aside(dir).unwrap().unwrap();
         assert_eq!(std::fs::read(aside.join("rows")).unwrap(), b"old");
         assert!(!dir.join(STORE).try_exists().unwrap());
@@ -182,7 +182,7 @@ mod tests {
         let dir = dir.path();
         for noted_ms in [5, 6] {
             store(dir, "old");
-            note(dir, noted_ms).unwrap();
+            schedule(dir, noted_ms).unwrap();
             set_aside(dir).unwrap();
         }
         let all = std::fs::read_dir(dir).unwrap();

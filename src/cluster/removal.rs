@@ -9,19 +9,19 @@ use ampora_raft::consensus::Consensus;
 use ampora_raft::ids::NodeId;
 use futures_util::future::join_all;
 
-use super::ask::greeting;
+use super::join::hello_request;
 use super::peering::Peering;
-use crate::cluster::identity::Identity;
-use crate::cluster::peer::{PeerAnswer, PeerCall, Removed};
+use crate::cluster::identity::NodeIdentity;
+use crate::cluster::peer::{PeerAnswer, PeerCall, RemovalNotice};
 
 /// The interval between rounds, and the timeout of each call.
 const PERIOD: Duration = Duration::from_secs(2);
 
 /// The number of peers contacted per round. The next round continues with the others.
-const GREETED_MAX: usize = 8;
+const PEERS_PER_ROUND: usize = 8;
 
 /// Completes when a member reports that this node was removed.
-pub async fn told_removed(peering: &Peering, consensus: &Consensus, identity: Identity) {
+pub async fn wait_for_removal(peering: &Peering, consensus: &Consensus, identity: NodeIdentity) {
     let mut tick = tokio::time::interval(PERIOD);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut round = 0;
@@ -37,12 +37,12 @@ pub async fn told_removed(peering: &Peering, consensus: &Consensus, identity: Id
             .into_keys()
             .filter(|id| *id != identity.node)
             .collect();
-        let some = others.iter().cycle().skip(round * GREETED_MAX);
-        let some = some.take(others.len().min(GREETED_MAX));
+        let some = others.iter().cycle().skip(round * PEERS_PER_ROUND);
+        let some = some.take(others.len().min(PEERS_PER_ROUND));
         round = (round + 1) % others.len().max(1);
-        let call = PeerCall::Hello(greeting(cluster));
-        let answers = join_all(some.map(|node| peering.peers.ask(*node, &call, PERIOD))).await;
-        let own = Removed {
+        let call = PeerCall::Hello(hello_request(cluster));
+        let answers = join_all(some.map(|node| peering.peers.request(*node, &call, PERIOD))).await;
+        let own = RemovalNotice {
             cluster_id: cluster,
             node: identity.node,
         };

@@ -12,18 +12,18 @@ use futures_util::future::{join, join_all};
 
 use super::peering::Peering;
 use super::token::JoinToken;
-use crate::cluster::peer::{KeyHash, Member, say_address};
+use crate::cluster::peer::{KeyHash, MemberAddress, announce_address};
 use crate::config::{Config, JoinBy};
 
 /// The interval between rounds, and the timeout of each call.
 const PERIOD: Duration = Duration::from_secs(2);
 
 /// The number of rounds without a quorum between warnings.
-const ROUNDS_PER_WORD: u32 = 10;
+const ROUNDS_PER_WARNING: u32 = 10;
 
 /// Returns the addresses in `cluster.join`, which are tried in addition to the last known ones.
 #[must_use]
-pub fn named(config: &Config) -> Vec<Arc<str>> {
+pub fn configured_addresses(config: &Config) -> Vec<Arc<str>> {
     match &config.cluster.join {
         Some(JoinBy::Address(address)) => vec![address.as_str().into()],
         // A member no longer needs its token, so an obsolete one is not an error.
@@ -36,7 +36,7 @@ pub fn named(config: &Config) -> Vec<Arc<str>> {
 }
 
 /// Announces this node's address while it has no quorum. Runs until it is dropped.
-pub async fn find_others(
+pub async fn discover_peers(
     peering: Arc<Peering>,
     consensus: Consensus,
     node: NodeId,
@@ -55,16 +55,16 @@ pub async fn find_others(
         let Some(own) = peering.own(node).await else {
             continue;
         };
-        for member in say(&peering, node, &own.address, &named).await {
+        for member in announce(&peering, node, &own.address, &named).await {
             if member.node != node {
                 peering
                     .clone()
-                    .learn_now(member.node, member.key, member.address)
+                    .update_address(member.node, member.key, member.address)
                     .await;
             }
         }
         rounds += 1;
-        if rounds.is_multiple_of(ROUNDS_PER_WORD) {
+        if rounds.is_multiple_of(ROUNDS_PER_WARNING) {
             let others = peering.addresses();
             let others = others.iter().filter(|(other, _)| **other != node);
             let others: Vec<_> = others.map(|(_, address)| &**address).collect();
@@ -78,15 +78,21 @@ pub async fn find_others(
 }
 
 /// Announces this node's address and returns the addresses that peers report.
-async fn say(peering: &Peering, node: NodeId, own: &Arc<str>, named: &[Arc<str>]) -> Vec<Member> {
+async fn announce(
+    peering: &Peering,
+    node: NodeId,
+    own: &Arc<str>,
+    named: &[Arc<str>],
+) -> Vec<MemberAddress> {
     let others = peering.keys();
     let others: Vec<(NodeId, KeyHash)> = others.into_iter().filter(|(id, _)| *id != node).collect();
     let keys: Vec<KeyHash> = others.iter().map(|(_, key)| *key).collect();
     let known = others
         .iter()
-        .map(|(other, _)| peering.peers.say_address(*other, own.clone(), PERIOD));
+        .map(|(other, _)| peering.peers.announce_address(*other, own.clone(), PERIOD));
     let named = named.iter().filter(|address| *address != own);
-    let named = named.map(|address| say_address(address, &keys, &peering.key, own.clone(), PERIOD));
+    let named =
+        named.map(|address| announce_address(address, &keys, &peering.key, own.clone(), PERIOD));
     let (known, named) = join(join_all(known), join_all(named)).await;
     let heard = known.into_iter().chain(named);
     heard.filter_map(Result::ok).flatten().collect()

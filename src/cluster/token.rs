@@ -49,10 +49,10 @@ pub struct JoinToken {
 
 /// An error in decoding a join token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum TokenError {
+pub enum JoinTokenError {
     /// The text lacks the prefix.
     #[error("a join token begins with `{PREFIX}`")]
-    Foreign,
+    MissingPrefix,
     /// The token is truncated or corrupt.
     #[error("the join token is damaged: copy it whole")]
     Damaged,
@@ -93,25 +93,27 @@ impl JoinToken {
     ///
     /// # Errors
     /// Fails if the text is not a valid token of the current format.
-    pub fn decode(text: &str) -> Result<Self, TokenError> {
+    pub fn decode(text: &str) -> Result<Self, JoinTokenError> {
         let text = text.trim();
-        let coded = text.strip_prefix(PREFIX).ok_or(TokenError::Foreign)?;
+        let coded = text
+            .strip_prefix(PREFIX)
+            .ok_or(JoinTokenError::MissingPrefix)?;
         if text.len() > TEXT_BYTES_MAX {
-            return Err(TokenError::Damaged);
+            return Err(JoinTokenError::Damaged);
         }
         let bytes = URL_SAFE_NO_PAD.decode(coded);
-        let bytes = bytes.map_err(|_| TokenError::Damaged)?;
+        let bytes = bytes.map_err(|_| JoinTokenError::Damaged)?;
         let cut = bytes.len().checked_sub(SUM_BYTES);
-        let (said, sum_of_it) = bytes.split_at(cut.ok_or(TokenError::Damaged)?);
-        if sum(said) != *sum_of_it {
-            return Err(TokenError::Damaged);
+        let (payload, checksum) = bytes.split_at(cut.ok_or(JoinTokenError::Damaged)?);
+        if sum(payload) != *checksum {
+            return Err(JoinTokenError::Damaged);
         }
-        let mut rest = Rest(said);
+        let mut rest = TokenReader(payload);
         match rest.byte() {
-            Some(VERSION) => rest.token().ok_or(TokenError::Damaged),
-            Some(0..=VERSION_WITHOUT_KEY) => Err(TokenError::Older),
-            Some(other) => Err(TokenError::Newer(other)),
-            None => Err(TokenError::Damaged),
+            Some(VERSION) => rest.token().ok_or(JoinTokenError::Damaged),
+            Some(0..=VERSION_WITHOUT_KEY) => Err(JoinTokenError::Older),
+            Some(other) => Err(JoinTokenError::Newer(other)),
+            None => Err(JoinTokenError::Damaged),
         }
     }
 
@@ -120,7 +122,7 @@ impl JoinToken {
     /// # Errors
     /// Fails only if the cryptographic library fails.
     pub fn key(&self) -> Result<NodeKey, KeyError> {
-        NodeKey::of_bearer(self.secret.expose())
+        NodeKey::from_join_secret(self.secret.expose())
     }
 }
 
@@ -132,9 +134,9 @@ fn sum(bytes: &[u8]) -> [u8; SUM_BYTES] {
 }
 
 /// A reader over the remaining bytes of a token.
-struct Rest<'a>(&'a [u8]);
+struct TokenReader<'a>(&'a [u8]);
 
-impl Rest<'_> {
+impl TokenReader<'_> {
     fn token(mut self) -> Option<JoinToken> {
         let cluster = u128::from_be_bytes(self.array()?);
         let secret = Secret::new(self.array()?);

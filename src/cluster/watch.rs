@@ -18,22 +18,22 @@ const LOGGED_AFTER: Duration = Duration::from_secs(5);
 
 /// An event to log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Line {
+enum QuorumEvent {
     /// There has been no quorum for some time.
     Lost,
     /// The quorum is back after this time.
-    Back(Duration),
+    Restored(Duration),
 }
 
 /// Tracks a period without a quorum.
 #[derive(Clone, Copy, Debug, Default)]
-struct Loss {
+struct QuorumLoss {
     since_ms: Option<u64>,
     is_logged: bool,
 }
 
-impl Loss {
-    fn look(&mut self, has_quorum: bool, now_ms: u64) -> Option<Line> {
+impl QuorumLoss {
+    fn observe(&mut self, has_quorum: bool, now_ms: u64) -> Option<QuorumEvent> {
         let since_ms = match self.since_ms {
             None if has_quorum => return None,
             since_ms => since_ms.unwrap_or(now_ms),
@@ -41,14 +41,14 @@ impl Loss {
         let lasted = Duration::from_millis(now_ms.saturating_sub(since_ms));
         if has_quorum {
             let before = std::mem::take(self);
-            return before.is_logged.then_some(Line::Back(lasted));
+            return before.is_logged.then_some(QuorumEvent::Restored(lasted));
         }
         self.since_ms = Some(since_ms);
         if self.is_logged || lasted < LOGGED_AFTER {
             return None;
         }
         self.is_logged = true;
-        Some(Line::Lost)
+        Some(QuorumEvent::Lost)
     }
 }
 
@@ -56,19 +56,19 @@ impl Loss {
 pub async fn watch_quorum(consensus: Consensus, peers: Peers, stop: CancellationToken) {
     let mut tick = tokio::time::interval(PERIOD);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    let mut loss = Loss::default();
+    let mut loss = QuorumLoss::default();
     loop {
         tokio::select! {
             _ = tick.tick() => {}
             () = stop.cancelled() => return,
         }
         let status = consensus.status();
-        match loss.look(status.quorum, SystemClock.boot_ms()) {
-            Some(Line::Lost) => tracing::warn!(
+        match loss.observe(status.quorum, SystemClock.boot_ms()) {
+            Some(QuorumEvent::Lost) => tracing::warn!(
                 "the cluster accepts no changes: {}; agents that are connected stay connected",
                 no_leader(&status, &peers.unreachable())
             ),
-            Some(Line::Back(lasted)) => tracing::info!(
+            Some(QuorumEvent::Restored(lasted)) => tracing::info!(
                 "the cluster accepts changes again after {} s",
                 lasted.as_secs()
             ),
@@ -83,16 +83,16 @@ mod tests {
 
     #[test]
     fn a_loss_is_logged_once_and_an_election_is_not() {
-        let mut loss = Loss::default();
-        assert_eq!(loss.look(true, 0), None);
-        assert_eq!(loss.look(false, 1_000), None);
-        assert_eq!(loss.look(true, 3_000), None);
+        let mut loss = QuorumLoss::default();
+        assert_eq!(loss.observe(true, 0), None);
+        assert_eq!(loss.observe(false, 1_000), None);
+        assert_eq!(loss.observe(true, 3_000), None);
         let lines: Vec<_> = (4..60)
-            .filter_map(|second| loss.look(false, second * 1_000))
+            .filter_map(|second| loss.observe(false, second * 1_000))
             .collect();
-        assert_eq!(lines, [Line::Lost]);
-        let back = loss.look(true, 64_000);
-        assert_eq!(back, Some(Line::Back(Duration::from_secs(60))));
-        assert_eq!(loss.look(true, 65_000), None);
+        assert_eq!(lines, [QuorumEvent::Lost]);
+        let back = loss.observe(true, 64_000);
+        assert_eq!(back, Some(QuorumEvent::Restored(Duration::from_secs(60))));
+        assert_eq!(loss.observe(true, 65_000), None);
     }
 }

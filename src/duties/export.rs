@@ -11,13 +11,13 @@ use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::{DispatchId, InstanceUid};
 use ampora_raft::records::{Action, Delivery, Dispatch, DispatchState};
 use ampora_storage::postgres::envelopes::{Envelope, write_envelopes};
-use ampora_storage::postgres::lease::Held;
-use ampora_storage::postgres::{Error, Move, audit, cursor, lineage};
+use ampora_storage::postgres::lease::LeaseFence;
+use ampora_storage::postgres::{CursorMove, Error, audit, cursor, lineage};
 
 use crate::duties::leases::LeaseGuard;
 use crate::history::postgres::backoff::Backoff;
 use crate::history::postgres::{PostgresHandle, PostgresTask};
-use crate::telemetry::history::Dropped;
+use crate::telemetry::history::DropReason;
 use crate::view::names::{delivery_error, delivery_state};
 
 /// The interval between export passes.
@@ -102,7 +102,7 @@ async fn pass(
         None => lineage_of(lease, external, fleet).await?,
     };
     position.lineage = Some(lineage);
-    let held = Held { lineage, ..held };
+    let held = LeaseFence { lineage, ..held };
     while lease.holds() && audit_step(lease, external, held, position).await? {}
     while lease.holds() && deliveries_step(lease, external, held, position).await? {}
     Ok(())
@@ -123,7 +123,7 @@ async fn lineage_of(
     let mut connection = external.servers.primary().await?;
     let known = lineage::current(&mut connection, fleet).await?;
     let key = cursor::audit_key(known);
-    let done = cursor::standing_at(&mut connection, &key).await?;
+    let done = cursor::read_committed(&mut connection, &key).await?;
     if done == 0 || !is_current {
         return Ok(known);
     }
@@ -152,7 +152,7 @@ async fn lineage_of(
 async fn audit_step(
     lease: &LeaseGuard,
     external: &PostgresHandle,
-    held: Held,
+    held: LeaseFence,
     position: &mut ExportPosition,
 ) -> Result<bool, Error> {
     let consensus = &lease.server().consensus;
@@ -162,14 +162,14 @@ async fn audit_step(
         None => {
             let mut connection = external.servers.primary().await?;
             let key = cursor::audit_key(held.lineage);
-            cursor::standing_at(&mut connection, &key).await?
+            cursor::read_committed(&mut connection, &key).await?
         }
     };
     position.audit = Some(done);
     let first = (done + 1).max(head.first);
     if done > 0 {
         // At the fleet's size limit, the oldest records are deleted even if not exported.
-        Dropped::Overdue.count((first - 1).saturating_sub(done.max(position.overdue)));
+        DropReason::Overdue.count((first - 1).saturating_sub(done.max(position.overdue)));
         position.overdue = position.overdue.max(first - 1);
     }
     if first > head.last {
@@ -190,12 +190,12 @@ async fn audit_step(
         }
     }
     let mut connection = external.servers.primary().await?;
-    let step = Move {
+    let step = CursorMove {
         from: done,
         upto: last,
     };
     position.audit = Some(audit::write_audit(&mut connection, held, step, &records).await?);
-    Dropped::Damaged.count(damaged);
+    DropReason::Damaged.count(damaged);
     Ok(true)
 }
 
@@ -203,7 +203,7 @@ async fn audit_step(
 async fn deliveries_step(
     lease: &LeaseGuard,
     external: &PostgresHandle,
-    held: Held,
+    held: LeaseFence,
     position: &mut ExportPosition,
 ) -> Result<bool, Error> {
     let known = match position.deliveries.take() {
@@ -212,7 +212,7 @@ async fn deliveries_step(
             let mut connection = external.servers.primary().await?;
             let key = cursor::dispatch_key(held.lineage);
             ExportedDeliveries::after(DispatchId(
-                cursor::standing_at(&mut connection, &key).await?,
+                cursor::read_committed(&mut connection, &key).await?,
             ))
         }
     };
@@ -222,7 +222,7 @@ async fn deliveries_step(
     if batch.is_empty(known) {
         return Ok(false);
     }
-    let step = Move {
+    let step = CursorMove {
         from: known.upto.0,
         upto: batch.upto.0,
     };

@@ -20,7 +20,7 @@ use crate::cluster::origin;
 use crate::telemetry::names;
 
 /// The interval between checks of a lease in the local copy of the fleet.
-const LOOK: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The pause after a failed attempt to acquire a lease.
 const REFUSED_PAUSE: Duration = Duration::from_secs(1);
@@ -63,8 +63,8 @@ impl LeaseGuard {
     }
 
     /// Returns the lease in the form that Postgres checks before a write.
-    pub(super) fn for_postgres(&self) -> postgres::lease::Held {
-        postgres::lease::Held {
+    pub(super) fn for_postgres(&self) -> postgres::lease::LeaseFence {
+        postgres::lease::LeaseFence {
             lineage: self.server.consensus.view().fleet.meta().lineage,
             name: self.name,
             // a fleet without leases has only one node
@@ -75,11 +75,12 @@ impl LeaseGuard {
     /// Returns whether this node may still act under the lease.
     pub fn holds(&self) -> bool {
         // A guard without a fence is void as soon as the fleet supports leases.
-        let is_kept = self.fence.is_some() || !knows_leases(&self.server.consensus.view().fleet);
+        let is_valid =
+            self.fence.is_some() || !supports_leases(&self.server.consensus.view().fleet);
         if mutants::is_active(Mutant::HolderSure) {
-            return is_kept && !self.over.is_cancelled();
+            return is_valid && !self.over.is_cancelled();
         }
-        is_kept
+        is_valid
             && !self.over.is_cancelled()
             && self.server.liveness.epoch() == self.epoch
             && self.server.may_act()
@@ -119,13 +120,13 @@ impl LeaseGuard {
     async fn lost(&self) {
         loop {
             tokio::select! {
-                () = tokio::time::sleep(LOOK) => {}
+                () = tokio::time::sleep(POLL_INTERVAL) => {}
                 () = self.over.cancelled() => return,
             }
             let view = self.server.consensus.view();
             let is_ours = match self.fence {
                 Some(fence) => view.fleet.holds(self.name, fence),
-                None => !knows_leases(&view.fleet),
+                None => !supports_leases(&view.fleet),
             };
             if !is_ours || self.server.liveness.epoch() != self.epoch {
                 return;
@@ -183,10 +184,10 @@ async fn acquire(
     loop {
         let epoch = server.liveness.epoch();
         if !server.may_act() || !is_free(server, name, epoch) {
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
             continue;
         }
-        if !knows_leases(&server.consensus.view().fleet) {
+        if !supports_leases(&server.consensus.view().fleet) {
             acquired(name);
             return lease(None, epoch);
         }
@@ -214,7 +215,7 @@ async fn acquire(
     }
 }
 
-fn knows_leases(fleet: &Fleet) -> bool {
+fn supports_leases(fleet: &Fleet) -> bool {
     fleet.meta().feature_level >= LEASES_LEVEL
 }
 

@@ -11,7 +11,7 @@ use parking_lot::{Condvar, Mutex};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::event::AgentEvent;
-use crate::telemetry::history::Dropped;
+use crate::telemetry::history::DropReason;
 
 /// The maximum number of queued events: a few seconds of a reconnect storm.
 const EVENTS_MAX: usize = 16_384;
@@ -89,9 +89,9 @@ impl HistoryQueue {
         let bytes = cost(&pending.event);
         let mut state = shared.state.lock();
         let dropped = if state.closed {
-            Dropped::Stopped
+            DropReason::Stopped
         } else if state.events.len() >= EVENTS_MAX || state.bytes + bytes > BYTES_MAX {
-            Dropped::QueueFull
+            DropReason::QueueFull
         } else {
             state.bytes += bytes;
             state.events.push_back(pending);
@@ -114,7 +114,7 @@ impl HistoryQueue {
         let mut reserved = shared.reserved_bytes.lock();
         if *reserved + bytes > RESERVED_BYTES_MAX {
             drop(reserved);
-            Dropped::QueueFull.count(1);
+            DropReason::QueueFull.count(1);
             return None;
         }
         *reserved += bytes;

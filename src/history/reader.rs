@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use ampora_raft::consensus::Consensus;
 use ampora_raft::ids::{BodyHash, InstanceUid, NodeId};
-use ampora_storage::history::query::{AgentThen, Part, Query};
+use ampora_storage::history::query::{AgentSnapshot, PartialPage, Query};
 use ampora_storage::history::spool::Spool;
 use ampora_storage::postgres::read;
 use futures_util::future::join_all;
@@ -20,7 +20,7 @@ use crate::telemetry::names;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct History {
     /// The page.
-    pub page: Part,
+    pub page: PartialPage,
     /// Whether every source answered and was up to date.
     pub complete: bool,
 }
@@ -29,7 +29,7 @@ pub struct History {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FleetSnapshot {
     /// In uid order; a page may be short, or empty.
-    pub agents: Vec<AgentThen>,
+    pub agents: Vec<AgentSnapshot>,
     /// The cursor for the next page; `None` on the last page.
     pub next: Option<InstanceUid>,
     /// Whether the answering server was up to date.
@@ -85,7 +85,7 @@ impl HistoryReader {
     ///
     /// # Errors
     /// Fails if the spool cannot be read.
-    pub async fn read_local(&self, query: Query) -> io::Result<Part> {
+    pub async fn read_local(&self, query: Query) -> io::Result<PartialPage> {
         let spool = self.spool.clone();
         let begun = SystemClock.micros();
         let read = tokio::task::spawn_blocking(move || spool.query(&query)).await;
@@ -134,7 +134,7 @@ impl HistoryReader {
             }
         }
         Ok(History {
-            page: Part::merge(parts, limit),
+            page: PartialPage::merge(parts, limit),
             complete,
         })
     }
@@ -158,7 +158,7 @@ impl HistoryReader {
     }
 
     /// Queries all other nodes. A node that does not answer yields `None`.
-    async fn read_peers(&self, query: &Query) -> Vec<Option<Part>> {
+    async fn read_peers(&self, query: &Query) -> Vec<Option<PartialPage>> {
         let view = self.consensus.view();
         let timeout = if self.external.is_some() {
             PEER_TIMEOUT_WITH_POSTGRES
@@ -179,7 +179,7 @@ impl HistoryReader {
     }
 
     /// Queries Postgres, if configured. Also returns whether the answering server is up to date.
-    async fn read_postgres(&self, query: &Query) -> Option<Result<(Part, bool), String>> {
+    async fn read_postgres(&self, query: &Query) -> Option<Result<(PartialPage, bool), String>> {
         if let Some(reason) = &self.broken {
             return Some(Err(reason.clone()));
         }
@@ -195,7 +195,7 @@ impl HistoryReader {
             Ok((items, reader.is_fresh))
         };
         let answered = with_timeout(asked).await;
-        Some(answered.map(|(items, is_fresh)| (Part::of(items, limit), is_fresh)))
+        Some(answered.map(|(items, is_fresh)| (PartialPage::of(items, limit), is_fresh)))
     }
 
     /// Reads a page of the fleet as it was at `at_ms`.

@@ -15,7 +15,7 @@ use tokio::sync::watch;
 
 use super::event;
 use super::queue::{HistoryQueue, PendingEvent};
-use crate::telemetry::history::{self as counted, Dropped};
+use crate::telemetry::history::{self as counted, DropReason};
 use crate::telemetry::names;
 
 /// The maximum number of events per flush. The first waits up to [`GROUP_WAIT`] for the others.
@@ -200,7 +200,7 @@ impl HistoryWriter {
         if self.sink.is_history() {
             counted::written(written);
         }
-        Dropped::SpoolFailed.count(dropped);
+        DropReason::SpoolFailed.count(dropped);
         if std::mem::take(&mut self.appends) && dropped == 0 && std::mem::take(&mut self.failing) {
             tracing::info!("history is written again");
         }
@@ -216,8 +216,8 @@ impl HistoryWriter {
         for _ in 0..UPKEEP_STEPS {
             match self.sink.trim(wall_ms) {
                 Ok(gone) => {
-                    Dropped::Collapsed.count(gone.collapsed);
-                    Dropped::SpoolFull.count(gone.dropped);
+                    DropReason::Collapsed.count(gone.collapsed);
+                    DropReason::SpoolFull.count(gone.dropped);
                     if !gone.more {
                         break;
                     }

@@ -11,12 +11,12 @@ use crate::tasks::Tasks;
 /// The pause after a failed `accept`, for example when file descriptors are exhausted.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// Passes each connection to `meet` and each error to `failed`, until `tasks` is stopped.
+/// Passes each connection to `on_accept` and each error to `failed`, until `tasks` is stopped.
 pub fn accept(
     listener: TcpListener,
     tasks: &Tasks,
     failed: impl Fn(&io::Error) + Send + 'static,
-    meet: impl Fn(TcpStream, SocketAddr) + Send + 'static,
+    on_accept: impl Fn(TcpStream, SocketAddr) + Send + 'static,
 ) {
     let stopping = tasks.stopping();
     let accepting = async move {
@@ -25,7 +25,7 @@ pub fn accept(
                 Ok((stream, peer)) => {
                     // Messages are small and sensitive to latency.
                     drop(stream.set_nodelay(true));
-                    meet(stream, peer);
+                    on_accept(stream, peer);
                 }
                 Err(error) => {
                     failed(&error);

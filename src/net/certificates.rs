@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use rustls::ServerConfig;
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::pem::{Files, TlsError};
+use super::pem::{TlsError, TlsFiles};
 use super::validity::Validity;
 use crate::clock::SystemClock;
 use crate::config::Tls;
@@ -21,20 +21,20 @@ use crate::telemetry::names;
 
 /// The interval between checks of the files. Each check reads them completely, because Kubernetes
 /// swaps a symlink, which need not change their modification time or size.
-const LOOK_PERIOD: Duration = Duration::from_secs(2);
+const RELOAD_PERIOD: Duration = Duration::from_secs(2);
 
 /// The TLS certificates of a listener.
 #[derive(Debug)]
 pub struct Certificates {
-    door: &'static str,
-    files: Files,
+    listener: &'static str,
+    files: TlsFiles,
     current: ArcSwap<ServerConfig>,
-    seen: Mutex<Seen>,
+    state: Mutex<ReloadState>,
 }
 
 /// The results of previous checks of the files.
 #[derive(Debug)]
-struct Seen {
+struct ReloadState {
     /// The fingerprint of the contents in use.
     used: [u8; 32],
     /// The fingerprint at the last check. New contents are loaded only when two checks agree,
@@ -50,13 +50,13 @@ struct Seen {
 
 /// The result of checking the files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Look {
+enum ReloadResult {
     /// The files have not changed.
-    Same,
+    Unchanged,
     /// The files may still be changing.
-    Waiting,
+    Unsettled,
     /// The new contents are in use.
-    TakenUp,
+    Loaded,
     /// The new contents cannot be used.
     Refused,
 }
@@ -66,18 +66,18 @@ impl Certificates {
     ///
     /// # Errors
     /// Fails if the files cannot be read or are invalid.
-    pub fn load(door: &'static str, tls: &Tls) -> Result<Option<Arc<Self>>, TlsError> {
-        let Some(files) = Files::of(door, tls) else {
+    pub fn load(listener: &'static str, tls: &Tls) -> Result<Option<Arc<Self>>, TlsError> {
+        let Some(files) = TlsFiles::of(listener, tls) else {
             return Ok(None);
         };
         let contents = files.read()?;
         let (settings, validity) = files.settings(&contents)?;
         let used = contents.fingerprint();
         let this = Self {
-            door,
+            listener,
             files,
             current: ArcSwap::from_pointee(settings),
-            seen: Mutex::new(Seen {
+            state: Mutex::new(ReloadState {
                 used,
                 last: used,
                 refused: None,
@@ -85,7 +85,7 @@ impl Certificates {
                 validity,
             }),
         };
-        this.warn(validity);
+        this.warn_if_invalid(validity);
         Ok(Some(Arc::new(this)))
     }
 
@@ -96,13 +96,13 @@ impl Certificates {
 
     /// Checks the files periodically and on SIGHUP, until `tasks` is stopped.
     pub fn watch(self: &Arc<Self>, tasks: &Tasks) {
-        let validity = self.seen.lock().validity;
-        self.measure(validity);
+        let validity = self.state.lock().validity;
+        self.record_expiry(validity);
         for result in ["taken_up", "refused"] {
-            metrics::counter!(names::TLS_RELOADS, "door" => self.door, "result" => result)
+            metrics::counter!(names::TLS_RELOADS, "listener" => self.listener, "result" => result)
                 .absolute(0);
         }
-        let (this, looking, stopping) = (self.clone(), tasks.clone(), tasks.stopping());
+        let (this, spawner, stopping) = (self.clone(), tasks.clone(), tasks.stopping());
         tasks.spawn(async move {
             let mut hangups = signal(SignalKind::hangup()).ok();
             loop {
@@ -113,70 +113,70 @@ impl Certificates {
                     }
                 };
                 let at_once = tokio::select! {
-                    () = tokio::time::sleep(LOOK_PERIOD) => false,
+                    () = tokio::time::sleep(RELOAD_PERIOD) => false,
                     _ = hangup => true,
                     () = stopping.cancelled() => return,
                 };
                 let this = this.clone();
-                let look = looking.spawn_blocking(move || this.look(at_once));
+                let reload = spawner.spawn_blocking(move || this.reload(at_once));
                 // A panic has been logged already, and the next check may succeed.
-                drop(look.await);
+                drop(reload.await);
             }
         });
     }
 
     /// Reloads the files if they have changed. Unless `is_complete` is set, new contents must be
     /// the same in two consecutive checks.
-    fn look(&self, is_complete: bool) -> Look {
-        let mut seen = self.seen.lock();
+    fn reload(&self, is_complete: bool) -> ReloadResult {
+        let mut state = self.state.lock();
         let contents = match self.files.read() {
             Ok(contents) => contents,
             Err(error) => {
                 // A file may be missing briefly while it is replaced.
-                let looks = if is_complete {
+                let failures = if is_complete {
                     2
                 } else {
-                    seen.unreadable.saturating_add(1)
+                    state.unreadable.saturating_add(1)
                 };
-                seen.unreadable = looks;
-                return match looks {
-                    1 => Look::Waiting,
+                state.unreadable = failures;
+                return match failures {
+                    1 => ReloadResult::Unsettled,
                     2 => self.refuse(&error),
-                    _ => Look::Same,
+                    _ => ReloadResult::Unchanged,
                 };
             }
         };
-        seen.unreadable = 0;
+        state.unreadable = 0;
         let found = contents.fingerprint();
-        let is_settled = found == std::mem::replace(&mut seen.last, found);
-        if found == seen.used {
-            seen.refused = None;
-            return Look::Same;
+        let is_settled = found == std::mem::replace(&mut state.last, found);
+        if found == state.used {
+            state.refused = None;
+            return ReloadResult::Unchanged;
         }
         if !is_settled && !is_complete {
-            return Look::Waiting;
+            return ReloadResult::Unsettled;
         }
-        if seen.refused == Some(found) && !is_complete {
-            return Look::Same;
+        if state.refused == Some(found) && !is_complete {
+            return ReloadResult::Unchanged;
         }
         match self.files.settings(&contents) {
             Ok((settings, validity)) => {
                 self.current.store(Arc::new(settings));
-                (seen.used, seen.refused, seen.validity) = (found, None, validity);
+                (state.used, state.refused, state.validity) = (found, None, validity);
                 self.count("taken_up");
-                tracing::info!(door = self.door, "new certificates are in use");
-                self.measure(validity);
-                self.warn(validity);
-                Look::TakenUp
+                tracing::info!(listener = self.listener, "new certificates are in use");
+                self.record_expiry(validity);
+                self.warn_if_invalid(validity);
+                ReloadResult::Loaded
             }
             Err(error) => {
-                seen.refused = Some(found);
+                state.refused = Some(found);
                 self.refuse(&error)
             }
         }
     }
 
-    fn refuse(&self, error: &TlsError) -> Look {
+    fn refuse(&self, error: &TlsError) -> ReloadResult {
         self.count("refused");
         let mut why = error.to_string();
         let mut cause = std::error::Error::source(error);
@@ -185,30 +185,31 @@ impl Certificates {
             cause = error.source();
         }
         tracing::error!(
-            door = self.door,
+            listener = self.listener,
             "new certificates are refused, the old ones stay in use: {why}"
         );
-        Look::Refused
+        ReloadResult::Refused
     }
 
     fn count(&self, result: &'static str) {
-        metrics::counter!(names::TLS_RELOADS, "door" => self.door, "result" => result).increment(1);
+        metrics::counter!(names::TLS_RELOADS, "listener" => self.listener, "result" => result)
+            .increment(1);
     }
 
-    fn measure(&self, validity: Validity) {
+    fn record_expiry(&self, validity: Validity) {
         #[expect(
             clippy::cast_precision_loss,
             reason = "a gauge holds seconds since 1970 exactly"
         )]
         let until_s = validity.until_s as f64;
-        metrics::gauge!(names::TLS_EXPIRY, "door" => self.door).set(until_s);
+        metrics::gauge!(names::TLS_EXPIRY, "listener" => self.listener).set(until_s);
     }
 
-    fn warn(&self, validity: Validity) {
+    fn warn_if_invalid(&self, validity: Validity) {
         let now_s = i64::try_from(SystemClock.wall_ms() / 1000).unwrap_or(i64::MAX);
-        if let Some(why) = validity.objection(now_s) {
+        if let Some(why) = validity.problem_at(now_s) {
             tracing::warn!(
-                door = self.door,
+                listener = self.listener,
                 "clients will refuse the certificate of this listener: {why}"
             );
         }

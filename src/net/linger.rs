@@ -21,11 +21,11 @@ const DISCARDED_BYTES_MAX: usize = 64 * 1024 * 1024;
 #[derive(Debug)]
 pub struct Linger<S> {
     stream: S,
-    end: Option<End>,
+    end: Option<LingerState>,
 }
 
 #[derive(Debug)]
-struct End {
+struct LingerState {
     until: Pin<Box<Sleep>>,
     discarded: usize,
 }
@@ -77,7 +77,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Linger<S> {
         if this.end.is_none() {
             ready!(Pin::new(&mut this.stream).poll_shutdown(cx))?;
         }
-        let end = this.end.get_or_insert_with(|| End {
+        let end = this.end.get_or_insert_with(|| LingerState {
             until: Box::pin(tokio::time::sleep(LINGER)),
             discarded: 0,
         });

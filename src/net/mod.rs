@@ -4,14 +4,14 @@
 //! The module that opens a listener handles its requests.
 
 mod accept;
+mod acceptor;
 mod certificates;
-mod entrance;
 mod forwarded;
 pub mod limits;
 mod linger;
 mod pem;
 mod proxy_header;
-mod speak;
+mod serve;
 mod stream;
 #[cfg(test)]
 mod testing;
@@ -19,8 +19,8 @@ pub mod trust;
 mod validity;
 
 pub use accept::accept;
+pub use acceptor::{AcceptError, AcceptedConnection, ConnectionAcceptor, begins_tls};
 pub use certificates::Certificates;
-pub use entrance::{Entered, Entrance, Unwelcome, begins_tls};
 pub use pem::TlsError;
-pub use speak::{Held, HttpLimits, Protocol, speak};
-pub use stream::{Stream, Wire};
+pub use serve::{HttpLimits, HttpVersion, UpgradableStream, serve_http};
+pub use stream::{MaybeTlsStream, PeekableTcp};

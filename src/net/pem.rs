@@ -24,12 +24,12 @@ const CERTIFICATES_MAX: usize = 1000;
 
 /// A file path and the configuration key that names it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Named {
+pub struct ConfiguredFile {
     key: String,
     path: PathBuf,
 }
 
-impl fmt::Display for Named {
+impl fmt::Display for ConfiguredFile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "`{}` ({})", self.key, self.path.display())
     }
@@ -40,56 +40,59 @@ impl fmt::Display for Named {
 pub enum TlsError {
     /// A file cannot be read.
     #[error("{0} cannot be read")]
-    Read(Named, #[source] io::Error),
+    Read(ConfiguredFile, #[source] io::Error),
     /// A file exceeds the size limit.
     #[error("{0} has more than {FILE_BYTES_MAX} bytes, too many for a certificate or key")]
-    TooLarge(Named),
+    TooLarge(ConfiguredFile),
     /// A file is not PEM.
     #[error("{0} is not PEM")]
-    NotPem(Named, #[source] pem::Error),
+    NotPem(ConfiguredFile, #[source] pem::Error),
     /// A file contains no certificate.
     #[error("{0} holds no certificate in PEM")]
-    NoCertificate(Named),
+    NoCertificate(ConfiguredFile),
     /// A file contains too many certificates.
     #[error("{0} holds more than {CERTIFICATES_MAX} certificates")]
-    TooMany(Named),
+    TooMany(ConfiguredFile),
     /// The key is missing or encrypted.
     #[error("{0} holds no private key in PEM that can be read without a password")]
-    NoKey(Named),
+    NoKey(ConfiguredFile),
     /// The key is for another certificate.
     #[error("{0} does not match {1}: the certificate belongs to a different key")]
-    Mismatch(Named, Named),
+    Mismatch(ConfiguredFile, ConfiguredFile),
     /// The TLS library rejects the certificate or key.
     #[error("{0} cannot be used")]
-    Unusable(Named, #[source] rustls::Error),
+    Unusable(ConfiguredFile, #[source] rustls::Error),
     /// A PEM section is not a valid X.509 certificate.
     #[error("{0} contains an invalid certificate")]
-    NotCertificate(Named),
+    NotCertificate(ConfiguredFile),
     /// The client CA certificates cannot be used.
     #[error("{0} cannot be used")]
-    Authorities(Named, #[source] rustls::server::VerifierBuilderError),
+    Authorities(
+        ConfiguredFile,
+        #[source] rustls::server::VerifierBuilderError,
+    ),
 }
 
 /// The configured TLS files of a listener.
 #[derive(Clone, Debug)]
-pub(super) struct Files {
-    certificate: Named,
-    key: Named,
-    authorities: Option<Named>,
+pub(super) struct TlsFiles {
+    certificate: ConfiguredFile,
+    key: ConfiguredFile,
+    authorities: Option<ConfiguredFile>,
 }
 
 /// The contents of the TLS files.
-pub(super) struct Contents {
+pub(super) struct TlsFileContents {
     certificate: Vec<u8>,
     key: Vec<u8>,
     authorities: Option<Vec<u8>>,
 }
 
-impl Files {
+impl TlsFiles {
     /// Returns the files of a listener, or `None` if it has no TLS.
-    pub(super) fn of(door: &str, tls: &Tls) -> Option<Self> {
-        let named = |key: &str, path: &Path| Named {
-            key: format!("{door}.tls.{key}"),
+    pub(super) fn of(listener: &str, tls: &Tls) -> Option<Self> {
+        let named = |key: &str, path: &Path| ConfiguredFile {
+            key: format!("{listener}.tls.{key}"),
             path: path.to_owned(),
         };
         Some(Self {
@@ -100,8 +103,8 @@ impl Files {
     }
 
     /// Reads all files. Blocks.
-    pub(super) fn read(&self) -> Result<Contents, TlsError> {
-        Ok(Contents {
+    pub(super) fn read(&self) -> Result<TlsFileContents, TlsError> {
+        Ok(TlsFileContents {
             certificate: read(&self.certificate)?,
             key: read(&self.key)?,
             authorities: self.authorities.as_ref().map(read).transpose()?,
@@ -111,7 +114,7 @@ impl Files {
     /// Builds the TLS configuration from `contents`.
     pub(super) fn settings(
         &self,
-        contents: &Contents,
+        contents: &TlsFileContents,
     ) -> Result<(ServerConfig, Validity), TlsError> {
         let chain = certificates(&self.certificate, &contents.certificate)?;
         let validity = Validity::of(&chain)
@@ -136,12 +139,12 @@ impl Files {
         };
         let mut settings = builder
             .with_single_cert(chain, key)
-            .map_err(|error| self.refused(error))?;
+            .map_err(|error| self.key_error(error))?;
         settings.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
         Ok((settings, validity))
     }
 
-    fn refused(&self, error: rustls::Error) -> TlsError {
+    fn key_error(&self, error: rustls::Error) -> TlsError {
         let (certificate, key) = (self.certificate.clone(), self.key.clone());
         if error == rustls::Error::InconsistentKeys(InconsistentKeys::KeyMismatch) {
             TlsError::Mismatch(certificate, key)
@@ -153,7 +156,7 @@ impl Files {
     }
 }
 
-impl Contents {
+impl TlsFileContents {
     /// Returns a hash of the contents, to detect changes.
     pub(super) fn fingerprint(&self) -> [u8; 32] {
         let mut hash = Sha256::new();
@@ -166,7 +169,7 @@ impl Contents {
     }
 }
 
-fn read(named: &Named) -> Result<Vec<u8>, TlsError> {
+fn read(named: &ConfiguredFile) -> Result<Vec<u8>, TlsError> {
     let failed = |error| TlsError::Read(named.clone(), error);
     let file = std::fs::File::open(&named.path).map_err(failed)?;
     let mut bytes = Vec::new();
@@ -179,7 +182,10 @@ fn read(named: &Named) -> Result<Vec<u8>, TlsError> {
     Ok(bytes)
 }
 
-fn certificates(named: &Named, bytes: &[u8]) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+fn certificates(
+    named: &ConfiguredFile,
+    bytes: &[u8],
+) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let mut found = Vec::new();
     for certificate in CertificateDer::pem_slice_iter(bytes) {
         if found.len() == CERTIFICATES_MAX {
@@ -194,7 +200,7 @@ fn certificates(named: &Named, bytes: &[u8]) -> Result<Vec<CertificateDer<'stati
 }
 
 fn verifier(
-    named: &Named,
+    named: &ConfiguredFile,
     bytes: &[u8],
     provider: Arc<CryptoProvider>,
 ) -> Result<Arc<dyn rustls::server::danger::ClientCertVerifier>, TlsError> {

@@ -20,9 +20,9 @@ const BINARY_HEAD: usize = 16;
 
 /// The result of parsing the first bytes of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Header {
+pub(super) enum ProxyHeader {
     /// More bytes are needed.
-    More,
+    Incomplete,
     /// The connection has no PROXY header.
     Absent,
     /// A complete header.
@@ -33,34 +33,34 @@ pub(super) enum Header {
         client: Option<IpAddr>,
     },
     /// The header is malformed.
-    Broken,
+    Malformed,
 }
 
 /// Parses the header at the start of the bytes received so far.
-pub(super) fn read(bytes: &[u8]) -> Header {
+pub(super) fn parse(bytes: &[u8]) -> ProxyHeader {
     if bytes.starts_with(TEXT_START) {
-        return text(bytes);
+        return parse_v1(bytes);
     }
     if bytes.starts_with(BINARY_START) {
-        return binary(bytes).unwrap_or(Header::More);
+        return parse_v2(bytes).unwrap_or(ProxyHeader::Incomplete);
     }
     if !bytes.is_empty() && !TEXT_START.starts_with(bytes) && !BINARY_START.starts_with(bytes) {
-        return Header::Absent;
+        return ProxyHeader::Absent;
     }
-    Header::More
+    ProxyHeader::Incomplete
 }
 
-fn text(bytes: &[u8]) -> Header {
+fn parse_v1(bytes: &[u8]) -> ProxyHeader {
     let window = &bytes[..bytes.len().min(TEXT_BYTES_MAX)];
     let Some(end) = window.windows(2).position(|pair| pair == b"\r\n") else {
         return if bytes.len() < TEXT_BYTES_MAX {
-            Header::More
+            ProxyHeader::Incomplete
         } else {
-            Header::Broken
+            ProxyHeader::Malformed
         };
     };
     let Ok(line) = std::str::from_utf8(&bytes[TEXT_START.len()..end]) else {
-        return Header::Broken;
+        return ProxyHeader::Malformed;
     };
     let mut words = line.split(' ');
     let family = words.next();
@@ -70,26 +70,26 @@ fn text(bytes: &[u8]) -> Header {
         (Some("TCP6"), Some(source)) => {
             (source.parse()).map(|ip: Ipv6Addr| Some(IpAddr::from(ip).to_canonical()))
         }
-        (Some(_) | None, _) => return Header::Broken,
+        (Some(_) | None, _) => return ProxyHeader::Malformed,
     };
     // The destination address and both ports must follow.
     let is_whole = family == Some("UNKNOWN") || words.count() == 3;
     match client {
-        Ok(client) if is_whole => Header::Present {
+        Ok(client) if is_whole => ProxyHeader::Present {
             bytes: end + 2,
             client,
         },
-        Ok(_) | Err(_) => Header::Broken,
+        Ok(_) | Err(_) => ProxyHeader::Malformed,
     }
 }
 
 /// Parses a version 2 header. Returns `None` if it is incomplete.
-fn binary(bytes: &[u8]) -> Option<Header> {
+fn parse_v2(bytes: &[u8]) -> Option<ProxyHeader> {
     let head = bytes.get(BINARY_START.len()..BINARY_HEAD)?;
     let length = usize::from(u16::from_be_bytes([head[2], head[3]]));
     let end = BINARY_HEAD + length;
     if end > BYTES_MAX {
-        return Some(Header::Broken);
+        return Some(ProxyHeader::Malformed);
     }
     let body = bytes.get(BINARY_HEAD..end)?;
     let client = match (head[0], head[1] >> 4) {
@@ -97,30 +97,30 @@ fn binary(bytes: &[u8]) -> Option<Header> {
         (0x20, _) => None,
         (0x21, 0x1) => {
             let Some(source) = body.first_chunk::<4>().filter(|_| length >= 12) else {
-                return Some(Header::Broken);
+                return Some(ProxyHeader::Malformed);
             };
             Some(IpAddr::from(*source))
         }
         (0x21, 0x2) => {
             let Some(source) = body.first_chunk::<16>().filter(|_| length >= 36) else {
-                return Some(Header::Broken);
+                return Some(ProxyHeader::Malformed);
             };
             Some(IpAddr::from(*source).to_canonical())
         }
         // AF_UNSPEC or AF_UNIX.
         (0x21, 0x0 | 0x3) => None,
-        _ => return Some(Header::Broken),
+        _ => return Some(ProxyHeader::Malformed),
     };
-    Some(Header::Present { bytes: end, client })
+    Some(ProxyHeader::Present { bytes: end, client })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn present(bytes: usize, client: Option<&str>) -> Header {
+    fn present(bytes: usize, client: Option<&str>) -> ProxyHeader {
         let client = client.map(|text| text.parse().unwrap());
-        Header::Present { bytes, client }
+        ProxyHeader::Present { bytes, client }
     }
 
     fn version2(command: u8, family: u8, body: &[u8]) -> Vec<u8> {
@@ -142,25 +142,25 @@ mod tests {
     #[test]
     fn version_1_names_the_client() {
         let line = b"PROXY TCP4 192.0.2.7 10.0.0.1 51234 4320\r\nGET / HTTP/1.1\r\n";
-        assert_eq!(read(line), present(42, Some("192.0.2.7")));
+        assert_eq!(parse(line), present(42, Some("192.0.2.7")));
         let line = b"PROXY TCP6 2001:db8::7 fd00::1 51234 4320\r\n";
-        assert_eq!(read(line), present(43, Some("2001:db8::7")));
-        assert_eq!(read(b"PROXY UNKNOWN\r\n"), present(15, None));
+        assert_eq!(parse(line), present(43, Some("2001:db8::7")));
+        assert_eq!(parse(b"PROXY UNKNOWN\r\n"), present(15, None));
         let rest = b"PROXY UNKNOWN ffff::1 ffff::2 1 2\r\n";
-        assert_eq!(read(rest), present(35, None));
+        assert_eq!(parse(rest), present(35, None));
     }
 
     #[test]
     fn version_2_names_the_client() {
-        assert_eq!(read(&tcp4()), present(28, Some("192.0.2.7")));
+        assert_eq!(parse(&tcp4()), present(28, Some("192.0.2.7")));
         let mut body = [0; 36 + 7];
         body[..4].copy_from_slice(&[0x20, 0x01, 0x0d, 0xb8]);
         body[15] = 7;
         let with_options = version2(0x21, 0x21, &body);
-        assert_eq!(read(&with_options), present(59, Some("2001:db8::7")));
-        assert_eq!(read(&version2(0x20, 0, &[])), present(16, None));
-        assert_eq!(read(&version2(0x21, 0, &[])), present(16, None));
-        assert_eq!(read(&version2(0x21, 0x31, &[0; 216])), present(232, None));
+        assert_eq!(parse(&with_options), present(59, Some("2001:db8::7")));
+        assert_eq!(parse(&version2(0x20, 0, &[])), present(16, None));
+        assert_eq!(parse(&version2(0x21, 0, &[])), present(16, None));
+        assert_eq!(parse(&version2(0x21, 0x31, &[0; 216])), present(232, None));
     }
 
     #[test]
@@ -170,9 +170,13 @@ mod tests {
             tcp4(),
         ] {
             for length in 0..header.len() {
-                assert_eq!(read(&header[..length]), Header::More, "{length}");
+                assert_eq!(
+                    parse(&header[..length]),
+                    ProxyHeader::Incomplete,
+                    "{length}"
+                );
             }
-            assert_ne!(read(&header), Header::More);
+            assert_ne!(parse(&header), ProxyHeader::Incomplete);
         }
     }
 
@@ -186,7 +190,7 @@ mod tests {
             &[0x16, 3, 1],
             b"\r\nGET / HTTP/1.1\r\n",
         ] {
-            assert_eq!(read(start), Header::Absent, "{start:?}");
+            assert_eq!(parse(start), ProxyHeader::Absent, "{start:?}");
         }
     }
 
@@ -201,13 +205,31 @@ mod tests {
             b"PROXY \xff\r\n",
             &[&b"PROXY TCP4 "[..], &[b'1'; 200]].concat(),
         ] {
-            assert_eq!(read(line), Header::Broken, "{line:?}");
+            assert_eq!(parse(line), ProxyHeader::Malformed, "{line:?}");
         }
-        assert_eq!(read(&version2(0x21, 0x11, &[1; 11])), Header::Broken);
-        assert_eq!(read(&version2(0x21, 0x21, &[1; 35])), Header::Broken);
-        assert_eq!(read(&version2(0x31, 0x11, &[1; 12])), Header::Broken);
-        assert_eq!(read(&version2(0x22, 0x11, &[1; 12])), Header::Broken);
-        assert_eq!(read(&version2(0x21, 0x41, &[1; 12])), Header::Broken);
-        assert_eq!(read(&version2(0x21, 0x11, &[0; BYTES_MAX])), Header::Broken);
+        assert_eq!(
+            parse(&version2(0x21, 0x11, &[1; 11])),
+            ProxyHeader::Malformed
+        );
+        assert_eq!(
+            parse(&version2(0x21, 0x21, &[1; 35])),
+            ProxyHeader::Malformed
+        );
+        assert_eq!(
+            parse(&version2(0x31, 0x11, &[1; 12])),
+            ProxyHeader::Malformed
+        );
+        assert_eq!(
+            parse(&version2(0x22, 0x11, &[1; 12])),
+            ProxyHeader::Malformed
+        );
+        assert_eq!(
+            parse(&version2(0x21, 0x41, &[1; 12])),
+            ProxyHeader::Malformed
+        );
+        assert_eq!(
+            parse(&version2(0x21, 0x11, &[0; BYTES_MAX])),
+            ProxyHeader::Malformed
+        );
     }
 }

@@ -12,19 +12,19 @@ use tokio_util::either::Either;
 
 /// A TCP connection with bytes that were read ahead.
 #[derive(Debug)]
-pub struct Wire {
+pub struct PeekableTcp {
     tcp: TcpStream,
     /// Boxed, and freed once consumed, to keep idle connections small.
-    ahead: Option<Box<Ahead>>,
+    ahead: Option<Box<ReadAhead>>,
 }
 
 #[derive(Debug, Default)]
-struct Ahead {
+struct ReadAhead {
     bytes: Vec<u8>,
     taken: usize,
 }
 
-impl Wire {
+impl PeekableTcp {
     pub(super) fn new(tcp: TcpStream) -> Self {
         Self { tcp, ahead: None }
     }
@@ -41,8 +41,8 @@ impl Wire {
     /// Fails if the connection fails or is closed.
     pub(super) async fn read_ahead(&mut self, limit: usize) -> io::Result<()> {
         let ahead = self.ahead.get_or_insert_default();
-        let room = limit.saturating_sub(ahead.bytes.len());
-        let mut more = (&mut self.tcp).take(room as u64);
+        let remaining = limit.saturating_sub(ahead.bytes.len());
+        let mut more = (&mut self.tcp).take(remaining as u64);
         match more.read_buf(&mut ahead.bytes).await? {
             0 => Err(io::ErrorKind::UnexpectedEof.into()),
             _ => Ok(()),
@@ -60,7 +60,7 @@ impl Wire {
     }
 }
 
-impl AsyncRead for Wire {
+impl AsyncRead for PeekableTcp {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -76,7 +76,7 @@ impl AsyncRead for Wire {
     }
 }
 
-impl AsyncWrite for Wire {
+impl AsyncWrite for PeekableTcp {
     fn poll_write(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -107,4 +107,4 @@ impl AsyncWrite for Wire {
 }
 
 /// An accepted connection, either plaintext or TLS.
-pub type Stream = Either<Wire, Box<TlsStream<Wire>>>;
+pub type MaybeTlsStream = Either<PeekableTcp, Box<TlsStream<PeekableTcp>>>;

@@ -7,19 +7,19 @@ use rcgen::{CertificateParams, IsCa, Issuer, KeyPair};
 use crate::config::Tls;
 
 /// A certificate authority.
-pub(super) struct Authority {
+pub(super) struct TestCa {
     issuer: Issuer<'static, KeyPair>,
     /// Its own certificate, PEM.
     pub(super) pem: String,
 }
 
 /// A certificate and its key, PEM.
-pub(super) struct Pair {
+pub(super) struct CertificatePair {
     pub(super) certificate: String,
     pub(super) key: String,
 }
 
-impl Authority {
+impl TestCa {
     pub(super) fn new() -> Self {
         let mut params = CertificateParams::new(Vec::new()).unwrap();
         params.is_ca = IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
@@ -30,11 +30,11 @@ impl Authority {
     }
 
     /// Issues a certificate for `name`.
-    pub(super) fn sign(&self, name: &str) -> Pair {
+    pub(super) fn sign(&self, name: &str) -> CertificatePair {
         let params = CertificateParams::new(vec![name.to_owned()]).unwrap();
         let key = KeyPair::generate().unwrap();
         let certificate = params.signed_by(&key, &self.issuer).unwrap();
-        Pair {
+        CertificatePair {
             certificate: certificate.pem(),
             key: key.serialize_pem(),
         }
@@ -42,17 +42,17 @@ impl Authority {
 }
 
 /// A temporary directory with the TLS files of a listener.
-pub(super) struct Shelf {
+pub(super) struct TlsDir {
     dir: tempfile::TempDir,
 }
 
-impl Shelf {
-    pub(super) fn new(pair: &Pair) -> Self {
-        let shelf = Self {
+impl TlsDir {
+    pub(super) fn new(pair: &CertificatePair) -> Self {
+        let tls_dir = Self {
             dir: tempfile::tempdir().unwrap(),
         };
-        shelf.put(pair);
-        shelf
+        tls_dir.put(pair);
+        tls_dir
     }
 
     pub(super) fn path(&self, name: &str) -> PathBuf {
@@ -64,7 +64,7 @@ impl Shelf {
     }
 
     /// Writes a certificate and its key.
-    pub(super) fn put(&self, pair: &Pair) {
+    pub(super) fn put(&self, pair: &CertificatePair) {
         self.write("cert.pem", &pair.certificate);
         self.write("key.pem", &pair.key);
     }

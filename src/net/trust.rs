@@ -18,7 +18,7 @@ const FILE_BYTES_MAX: u64 = 1024 * 1024;
 
 /// The way in which a client verifies the server's certificate.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum Trust {
+pub enum ServerTrust {
     /// Trusts the CAs of the operating system.
     #[default]
     System,
@@ -26,7 +26,7 @@ pub enum Trust {
     Authorities(PathBuf),
     /// Trusts only the first certificate in this file, regardless of names and dates. Used with the
     /// certificate file of a local node.
-    Exactly(PathBuf),
+    Pinned(PathBuf),
 }
 
 /// An error in building a TLS client configuration.
@@ -42,7 +42,7 @@ pub enum TrustError {
     },
     /// A file lacks the expected PEM section.
     #[error("{} holds no {what} in PEM", path.display())]
-    Holds {
+    MissingPem {
         /// The file.
         path: PathBuf,
         /// The kind of section that is missing.
@@ -60,27 +60,30 @@ pub enum TrustError {
 ///
 /// # Errors
 /// Fails if a file cannot be read or is invalid.
-pub fn client_settings(trust: &Trust, identity: Option<&Path>) -> Result<ClientConfig, TrustError> {
+pub fn client_settings(
+    trust: &ServerTrust,
+    identity: Option<&Path>,
+) -> Result<ClientConfig, TrustError> {
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let versions = [&rustls::version::TLS13, &rustls::version::TLS12];
     let builder =
         ClientConfig::builder_with_provider(provider.clone()).with_protocol_versions(&versions)?;
     let builder = match trust {
-        Trust::System => {
+        ServerTrust::System => {
             let system = rustls_platform_verifier::Verifier::new(provider)?;
             (builder.dangerous()).with_custom_certificate_verifier(Arc::new(system))
         }
-        Trust::Authorities(path) => {
+        ServerTrust::Authorities(path) => {
             let mut roots = RootCertStore::empty();
             for authority in certificates(path)? {
                 roots.add(authority)?;
             }
             builder.with_root_certificates(roots)
         }
-        Trust::Exactly(path) => {
+        ServerTrust::Pinned(path) => {
             // Report an unreadable file now instead of as a failed handshake.
             certificates(path)?;
-            let pinned = Pinned {
+            let pinned = PinnedVerifier {
                 path: path.clone(),
                 provider,
             };
@@ -91,7 +94,7 @@ pub fn client_settings(trust: &Trust, identity: Option<&Path>) -> Result<ClientC
         None => builder.with_no_client_auth(),
         Some(path) => {
             let key = PrivateKeyDer::from_pem_slice(&read(path)?).map_err(|source| {
-                TrustError::Holds {
+                TrustError::MissingPem {
                     path: path.to_owned(),
                     what: "private key",
                     source,
@@ -117,7 +120,7 @@ fn read(path: &Path) -> Result<Vec<u8>, TrustError> {
 
 /// The certificates of a file, at least one.
 fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TrustError> {
-    let holds = |source| TrustError::Holds {
+    let holds = |source| TrustError::MissingPem {
         path: path.to_owned(),
         what: "certificate",
         source,
@@ -133,7 +136,7 @@ fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TrustError>
 
 /// Accepts the certificate that the file holds at this moment.
 #[derive(Debug)]
-struct Pinned {
+struct PinnedVerifier {
     path: PathBuf,
     provider: Arc<CryptoProvider>,
 }
@@ -144,9 +147,9 @@ struct Pinned {
     "the server does not present the certificate in {}; it reloads a changed file within seconds",
     .0.display()
 )]
-struct AnotherCertificate(PathBuf);
+struct CertificateMismatch(PathBuf);
 
-impl ServerCertVerifier for Pinned {
+impl ServerCertVerifier for PinnedVerifier {
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,
@@ -161,7 +164,7 @@ impl ServerCertVerifier for Pinned {
         if *end_entity == pinned {
             return Ok(ServerCertVerified::assertion());
         }
-        let why = OtherError(Arc::new(AnotherCertificate(self.path.clone())));
+        let why = OtherError(Arc::new(CertificateMismatch(self.path.clone())));
         Err(Error::InvalidCertificate(CertificateError::Other(why)))
     }
 

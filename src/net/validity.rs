@@ -30,7 +30,7 @@ impl Validity {
     }
 
     /// Returns the reason why the chain is not valid at `now_s`, if any.
-    pub(super) fn objection(&self, now_s: i64) -> Option<&'static str> {
+    pub(super) fn problem_at(&self, now_s: i64) -> Option<&'static str> {
         if now_s >= self.until_s {
             Some("it has expired")
         } else if now_s < self.from_s {
@@ -59,9 +59,9 @@ mod tests {
         let valid = Validity::of(&chain).unwrap();
         assert_eq!(valid.from_s, 1_577_836_800);
         assert_eq!(valid.until_s, 1_893_456_000);
-        assert_eq!(valid.objection(1_577_836_799), Some("it is not valid yet"));
-        assert_eq!(valid.objection(1_600_000_000), None);
-        assert_eq!(valid.objection(1_893_456_000), Some("it has expired"));
+        assert_eq!(valid.problem_at(1_577_836_799), Some("it is not valid yet"));
+        assert_eq!(valid.problem_at(1_600_000_000), None);
+        assert_eq!(valid.problem_at(1_893_456_000), Some("it has expired"));
     }
 
     #[test]

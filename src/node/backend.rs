@@ -23,16 +23,16 @@ use futures_util::future::{BoxFuture, join_all};
 use serde_json::Value;
 use tokio_util::sync::CancellationToken;
 
-use super::catch_up::Behind;
-use super::peer_service::Answers;
-use super::{health, join};
+use super::catch_up::LagStatus;
+use super::peer_service::PeerService;
+use super::{health, startup};
 use crate::agents::server::AgentServer;
 use crate::api::backend::{
     Backend, ClusterError, Committed, Health, Heard, MemberStep, Now, Presence, Progress,
     ProposeError, RaftStatus, Reported, ReportedFile, ReportedKind, View,
 };
 use crate::cluster::token::JoinToken;
-use crate::cluster::{self, JoinError, Moving, Newcomer, Peering};
+use crate::cluster::{self, JoinError, JoiningNode, Peering, PendingMove};
 use crate::config::Config;
 use crate::entropy;
 use crate::history::reader::HistoryReader;
@@ -42,7 +42,7 @@ use crate::telemetry::metrics::Metrics;
 use crate::view::reported;
 
 /// The timeout for fetching last-seen times from the owners of agents.
-const HEARD_WITHIN: Duration = Duration::from_millis(100);
+const LAST_SEEN_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// The timeout for fetching a reported body of several megabytes from another node.
 const BODY_WITHIN: Duration = Duration::from_secs(3);
@@ -52,10 +52,10 @@ const PROGRESS_WITHIN: Duration = Duration::from_millis(250);
 
 /// The time to wait for this node to observe a leadership transfer.
 const LEADER_WAIT: Duration = Duration::from_secs(2);
-const LEADER_LOOK: Duration = Duration::from_millis(10);
+const LEADER_POLL: Duration = Duration::from_millis(10);
 
 /// The parts of a node that exist before it serves agents.
-pub(super) struct Backstage {
+pub(super) struct NodeParts {
     /// The log.
     pub(super) consensus: Consensus,
     /// The clocks.
@@ -67,16 +67,16 @@ pub(super) struct Backstage {
     /// Other nodes.
     pub(super) peering: Arc<Peering>,
     /// The handler of peer calls.
-    pub(super) answers: Arc<Answers>,
+    pub(super) peer_service: Arc<PeerService>,
     /// The configuration at startup.
     pub(super) config: Config,
     /// Whether this node lags behind the cluster.
-    pub(super) behind: Behind,
+    pub(super) lag: LagStatus,
 }
 
 /// The backend of the admin listener.
 pub struct NodeBackend {
-    stage: Backstage,
+    parts: NodeParts,
     /// The agent server, unset while the node waits for its cluster.
     server: OnceLock<Arc<AgentServer>>,
     /// The history reader, set together with the agent server.
@@ -89,16 +89,16 @@ pub struct NodeBackend {
 impl fmt::Debug for NodeBackend {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("NodeBackend")
-            .field("consensus", &self.stage.consensus)
+            .field("consensus", &self.parts.consensus)
             .finish_non_exhaustive()
     }
 }
 
 impl NodeBackend {
     /// Creates the backend of a node that is not ready yet.
-    pub(super) fn new(stage: Backstage) -> Arc<Self> {
+    pub(super) fn new(parts: NodeParts) -> Arc<Self> {
         Arc::new(Self {
-            stage,
+            parts,
             server: OnceLock::new(),
             past: OnceLock::new(),
             started: AtomicBool::new(false),
@@ -108,7 +108,7 @@ impl NodeBackend {
     }
 
     /// Makes agents and their history available.
-    pub(super) fn set_room(&self, server: Arc<AgentServer>, past: Arc<HistoryReader>) {
+    pub(super) fn set_server(&self, server: Arc<AgentServer>, past: Arc<HistoryReader>) {
         drop(self.past.set(past));
         drop(self.server.set(server));
     }
@@ -143,7 +143,7 @@ impl NodeBackend {
     }
 
     fn consensus(&self) -> &Consensus {
-        &self.stage.consensus
+        &self.parts.consensus
     }
 
     /// Reads a body locally, or from the node that received it.
@@ -158,7 +158,7 @@ impl NodeBackend {
         if reported.home == server.proposer.node {
             return Ok(None);
         }
-        let peers = &self.stage.peering.peers;
+        let peers = &self.parts.peering.peers;
         match peers.body(reported.home, reported.hash, BODY_WITHIN).await {
             // Verify the hash, since the peer's copy may be corrupt.
             Ok(body) => Ok(body
@@ -173,20 +173,23 @@ impl NodeBackend {
 
     async fn open(&self) -> Result<(), ClusterError> {
         let node = self.consensus().status().node;
-        let stage = &self.stage;
-        let opened = stage.peering.open(Some(node), None, &stage.answers).await;
-        opened.map_err(|error| ClusterError::Door(said(&error)))?;
-        let announced = join::announce(self.consensus(), &stage.peering, node).await;
-        announced.map_err(|error| ClusterError::Failed(said(&error)))?;
-        stage
+        let parts = &self.parts;
+        let opened = parts
+            .peering
+            .open(Some(node), None, &parts.peer_service)
+            .await;
+        opened.map_err(|error| ClusterError::Door(error_chain(&error)))?;
+        let announced = startup::announce(self.consensus(), &parts.peering, node).await;
+        announced.map_err(|error| ClusterError::Failed(error_chain(&error)))?;
+        parts
             .peering
             .clone()
-            .follow_now(self.consensus().clone())
+            .sync_now(self.consensus().clone())
             .await;
         Ok(())
     }
 
-    async fn take_step(&self, step: MemberStep) -> Result<(), ProposeError> {
+    async fn change_membership(&self, step: MemberStep) -> Result<(), ProposeError> {
         let before = self.consensus().status().leader;
         let step = match step {
             MemberStep::Vote(voters) => consensus::MemberStep::Vote(voters),
@@ -202,53 +205,57 @@ impl NodeBackend {
             if leader.is_some() && leader != before {
                 break;
             }
-            tokio::time::sleep(LEADER_LOOK).await;
-            waited += LEADER_LOOK;
+            tokio::time::sleep(LEADER_POLL).await;
+            waited += LEADER_POLL;
         }
         Ok(())
     }
 
-    async fn move_there(&self, address: String, token: String) -> Result<(), ClusterError> {
-        let token = JoinToken::decode(&token).map_err(|error| ClusterError::Token(said(&error)))?;
-        let stage = &self.stage;
+    async fn join_other_cluster(&self, address: String, token: String) -> Result<(), ClusterError> {
+        let token =
+            JoinToken::decode(&token).map_err(|error| ClusterError::Token(error_chain(&error)))?;
+        let parts = &self.parts;
         let first = Some(address.as_str()).filter(|address| !address.is_empty());
         let near = first.or_else(|| token.addresses.first().map(|address| &**address));
         let own = self.consensus().status().node;
-        let opened = stage.peering.open(Some(own), near, &stage.answers).await;
-        let opened = opened.map_err(|error| ClusterError::Door(said(&error)))?;
-        let newcomer = Newcomer {
-            key: stage.peering.key.clone(),
+        let opened = parts
+            .peering
+            .open(Some(own), near, &parts.peer_service)
+            .await;
+        let opened = opened.map_err(|error| ClusterError::Door(error_chain(&error)))?;
+        let newcomer = JoiningNode {
+            key: parts.peering.key.clone(),
             address: opened,
-            name: cluster::node_name(&stage.config),
-            wanted: stage.config.node.id.map(NodeId),
+            name: cluster::node_name(&parts.config),
+            wanted: parts.config.node.id.map(NodeId),
         };
-        let joined = cluster::ask(&token, first, &newcomer, Duration::ZERO).await;
+        let joined = cluster::request_join(&token, first, &newcomer, Duration::ZERO).await;
         let joined = joined.map_err(|error| match error {
-            JoinError::Unreachable { .. } => ClusterError::Unreachable(said(&error)),
+            JoinError::Unreachable { .. } => ClusterError::Unreachable(error_chain(&error)),
             JoinError::Token(_)
             | JoinError::File { .. }
             | JoinError::NoToken
             | JoinError::Refused { .. }
             | JoinError::UnknownToken { .. }
             | JoinError::Key(_)
-            | JoinError::OtherCluster { .. } => ClusterError::Refused(said(&error)),
+            | JoinError::OtherCluster { .. } => ClusterError::Refused(error_chain(&error)),
         })?;
-        let note = Moving::to(&joined, &newcomer, stage.clock.wall_ms());
-        let noted = note.note(&stage.config.node.data_dir);
-        noted.map_err(|error| ClusterError::Failed(said(&error)))?;
+        let note = PendingMove::to(&joined, &newcomer, parts.clock.wall_ms());
+        let noted = note.save(&parts.config.node.data_dir);
+        noted.map_err(|error| ClusterError::Failed(error_chain(&error)))?;
         self.moves.cancel();
         Ok(())
     }
 }
 
 /// Formats an error and its sources on one line.
-fn said(error: &dyn std::error::Error) -> String {
+fn error_chain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
-    let mut behind = error.source();
-    while let Some(source) = behind {
+    let mut lag = error.source();
+    while let Some(source) = lag {
         text.push_str(": ");
         text.push_str(&source.to_string());
-        behind = source.source();
+        lag = source.source();
     }
     text
 }
@@ -284,7 +291,7 @@ impl Backend for NodeBackend {
     }
 
     fn unreachable(&self) -> BTreeSet<NodeId> {
-        self.stage.peering.peers.unreachable()
+        self.parts.peering.peers.unreachable()
     }
 
     fn accepted(&self, dispatch: DispatchId) {
@@ -308,8 +315,8 @@ impl Backend for NodeBackend {
                 return BTreeMap::new();
             };
             let asked = owners.into_iter().map(|(node, uids)| async move {
-                let asked = elsewhere.last_seen(node, uids.clone(), HEARD_WITHIN);
-                let seen = tokio::time::timeout(HEARD_WITHIN, asked).await;
+                let asked = elsewhere.last_seen(node, uids.clone(), LAST_SEEN_TIMEOUT);
+                let seen = tokio::time::timeout(LAST_SEEN_TIMEOUT, asked).await;
                 let seen = seen.ok().and_then(Result::ok).unwrap_or_default();
                 uids.into_iter().zip(seen).filter_map(|(uid, seen)| {
                     seen.map(|seen| {
@@ -346,7 +353,7 @@ impl Backend for NodeBackend {
     }
 
     fn row(&self, key: &RowKey) -> io::Result<Option<Row>> {
-        self.stage.store.rows().read(key)
+        self.parts.store.rows().read(key)
     }
 
     fn reported_files(
@@ -412,8 +419,8 @@ impl Backend for NodeBackend {
 
     fn now(&self) -> Now {
         Now {
-            boot_ms: self.stage.clock.boot_ms(),
-            wall_ms: self.stage.clock.wall_ms(),
+            boot_ms: self.parts.clock.boot_ms(),
+            wall_ms: self.parts.clock.wall_ms(),
             fleet_ms: self.consensus().fleet_time_ms(),
         }
     }
@@ -425,16 +432,16 @@ impl Backend for NodeBackend {
     fn health(&self) -> Health {
         health::of(
             (&self.consensus().status(), &self.unreachable()),
-            &self.stage.store.disk(),
+            &self.parts.store.disk(),
             self.past.get().and_then(|past| past.last_error()),
-            self.stage.behind.reason(),
+            self.parts.lag.reason(),
             self.started.load(Ordering::Acquire),
             self.draining.load(Ordering::Acquire),
         )
     }
 
     fn metrics(&self) -> String {
-        self.stage.metrics.render()
+        self.parts.metrics.render()
     }
 
     fn open_to_peers(&self) -> BoxFuture<'_, Result<(), ClusterError>> {
@@ -442,11 +449,11 @@ impl Backend for NodeBackend {
     }
 
     fn step(&self, step: MemberStep) -> BoxFuture<'_, Result<(), ProposeError>> {
-        self.take_step(step).boxed()
+        self.change_membership(step).boxed()
     }
 
     fn settled(&self, node: NodeId, role: MemberRole) -> BoxFuture<'_, bool> {
-        cluster::settled(self.consensus(), node, role).boxed()
+        cluster::wait_for_role(self.consensus(), node, role).boxed()
     }
 
     fn progress(&self) -> BoxFuture<'_, Option<Progress>> {
@@ -454,7 +461,7 @@ impl Backend for NodeBackend {
     }
 
     fn move_to(&self, address: String, token: String) -> BoxFuture<'_, Result<(), ClusterError>> {
-        self.move_there(address, token).boxed()
+        self.join_other_cluster(address, token).boxed()
     }
 }
 

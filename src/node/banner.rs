@@ -1,6 +1,6 @@
 //! The startup banner: the node's addresses and a suggested next command.
 
-use crate::cluster::identity::Running;
+use crate::cluster::identity::RunningNode;
 use crate::config::{Auth, Config};
 
 /// Returns the suggested command, with `--data-dir` unless it is the default.
@@ -19,7 +19,7 @@ fn next(config: &Config) -> String {
 }
 
 /// Prints one screen on standard output.
-pub(super) fn print(running: &Running, config: &Config) {
+pub(super) fn print(running: &RunningNode, config: &Config) {
     let path = &config.opamp.path;
     let secure = |is_secure| if is_secure { "s" } else { "" };
     let opamp_s = secure(config.opamp.tls.is_configured());

@@ -12,22 +12,22 @@ use tokio_util::sync::CancellationToken;
 use crate::clock::SystemClock;
 
 /// The interval between checks during startup.
-const START_LOOK: Duration = Duration::from_millis(100);
+const STARTUP_POLL: Duration = Duration::from_millis(100);
 
 /// The number of such checks between warnings.
-const LOOKS_PER_WORD: u32 = 100;
+const POLLS_PER_WARNING: u32 = 100;
 
 /// The interval between checks after startup.
-const LOOK: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A node is ready as long as it applies every entry within this time after its commit.
 const BEHIND_MAX_MS: u64 = 30_000;
 
 /// The reason why this node is behind its cluster, if it is. Clones share the state.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Behind(Arc<Mutex<Option<String>>>);
+pub(super) struct LagStatus(Arc<Mutex<Option<String>>>);
 
-impl Behind {
+impl LagStatus {
     /// Returns the reason, or `None` if the node has caught up.
     pub(super) fn reason(&self) -> Option<String> {
         self.0.lock().clone()
@@ -43,48 +43,51 @@ impl Behind {
 ///
 /// # Errors
 /// Fails if the log has stopped.
-pub(super) async fn caught_up(consensus: &Consensus, behind: &Behind) -> Result<(), ProposeError> {
+pub(super) async fn wait_until_caught_up(
+    consensus: &Consensus,
+    lag: &LagStatus,
+) -> Result<(), ProposeError> {
     let goal = loop {
         match consensus.committed_index().await {
             Ok(index) => break index,
             Err(ProposeError::Stopped) => return Err(ProposeError::Stopped),
             Err(error) => tracing::debug!(%error, "the commit index is not known yet"),
         }
-        tokio::time::sleep(START_LOOK).await;
+        tokio::time::sleep(STARTUP_POLL).await;
     };
-    let mut looks = 0_u32;
+    let mut polls = 0_u32;
     loop {
         let applied = consensus.view().applied_index;
         if applied >= goal {
-            behind.set(None);
+            lag.set(None);
             return Ok(());
         }
-        behind.set(Some(format!(
+        lag.set(Some(format!(
             "this node has applied {applied} of the {goal} entries that were committed when it started"
         )));
-        looks += 1;
-        if looks.is_multiple_of(LOOKS_PER_WORD) {
+        polls += 1;
+        if polls.is_multiple_of(POLLS_PER_WARNING) {
             tracing::warn!(
                 applied,
                 goal,
                 "this node has not caught up with its cluster yet"
             );
         }
-        tokio::time::sleep(START_LOOK).await;
+        tokio::time::sleep(STARTUP_POLL).await;
     }
 }
 
 /// A commit index and the time at which it was first seen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Mark {
+struct CommitMark {
     committed: u64,
     seen_ms: u64,
 }
 
-impl Mark {
+impl CommitMark {
     /// Returns for how many milliseconds the marked index has been waiting to be applied. Once it
     /// is applied, marks `committed` and returns 0.
-    fn look(&mut self, now_ms: u64, committed: u64, applied: u64) -> u64 {
+    fn observe(&mut self, now_ms: u64, committed: u64, applied: u64) -> u64 {
         if applied >= self.committed {
             *self = Self {
                 committed,
@@ -96,11 +99,11 @@ impl Mark {
     }
 }
 
-/// Updates `behind` until `stop`. The state does not change while there is no leader.
-pub(super) async fn watch(consensus: Consensus, behind: Behind, stop: CancellationToken) {
-    let mut tick = tokio::time::interval(LOOK);
+/// Updates `lag` until `stop`. The state does not change while there is no leader.
+pub(super) async fn watch(consensus: Consensus, lag: LagStatus, stop: CancellationToken) {
+    let mut tick = tokio::time::interval(POLL_INTERVAL);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    let mut mark = Mark {
+    let mut mark = CommitMark {
         committed: 0,
         seen_ms: 0,
     };
@@ -113,12 +116,12 @@ pub(super) async fn watch(consensus: Consensus, behind: Behind, stop: Cancellati
             continue;
         };
         let applied = consensus.view().applied_index;
-        let late_ms = mark.look(SystemClock.boot_ms(), committed, applied);
-        let was_behind = behind.reason().is_some();
+        let late_ms = mark.observe(SystemClock.boot_ms(), committed, applied);
+        let was_behind = lag.reason().is_some();
         if late_ms <= BEHIND_MAX_MS {
             if was_behind && late_ms == 0 {
                 tracing::info!(applied, "this node has caught up with its cluster");
-                behind.set(None);
+                lag.set(None);
             }
             continue;
         }
@@ -130,7 +133,7 @@ pub(super) async fn watch(consensus: Consensus, behind: Behind, stop: Cancellati
             );
         }
         let (entries, seconds) = (committed.saturating_sub(applied), late_ms / 1_000);
-        behind.set(Some(format!(
+        lag.set(Some(format!(
             "this node is {entries} entries behind its cluster, for {seconds} s"
         )));
     }
@@ -142,19 +145,19 @@ mod tests {
 
     #[test]
     fn a_stalled_node_lags_and_a_busy_one_does_not() {
-        let mut mark = Mark {
+        let mut mark = CommitMark {
             committed: 0,
             seen_ms: 0,
         };
-        assert_eq!(mark.look(1_000, 50, 40), 0);
+        assert_eq!(mark.observe(1_000, 50, 40), 0);
         assert_eq!(
-            mark.look(2_000, 90, 60),
+            mark.observe(2_000, 90, 60),
             0,
             "the previous commit index is applied"
         );
-        assert_eq!(mark.look(7_000, 200, 80), 5_000);
-        assert_eq!(mark.look(12_000, 300, 89), 10_000);
-        assert_eq!(mark.look(13_000, 400, 90), 0);
-        assert_eq!(mark.look(43_001, 400, 90), 30_001);
+        assert_eq!(mark.observe(7_000, 200, 80), 5_000);
+        assert_eq!(mark.observe(12_000, 300, 89), 10_000);
+        assert_eq!(mark.observe(13_000, 400, 90), 0);
+        assert_eq!(mark.observe(43_001, 400, 90), 30_001);
     }
 }

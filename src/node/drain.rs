@@ -12,7 +12,7 @@ use ampora_raft::records::{ReleaseReason, Transport};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::backend::NodeBackend;
-use super::run::Parts;
+use super::run::NodeTasks;
 use crate::agents::agent::POLLS;
 use crate::agents::server::AgentServer;
 use crate::cluster::origin;
@@ -22,19 +22,19 @@ use crate::config::Config;
 const SOCKETS_SHARE: f64 = 0.8;
 
 /// The interval between checks for this node's removal.
-const LOOK: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The reason why a node stops.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Why {
+pub(super) enum StopReason {
     /// A signal.
-    Told,
+    Signal,
     /// The node has joined another cluster.
-    Moves,
+    Moved,
     /// The node was removed from its cluster.
     Removed,
     /// Its fleet differs from the leader's.
-    Differs,
+    Diverged,
 }
 
 /// Waits for SIGTERM, SIGINT or another reason to stop, then drains the node.
@@ -42,17 +42,17 @@ pub(super) async fn until_stopped(
     config: &Config,
     server: &Arc<AgentServer>,
     backend: &Arc<NodeBackend>,
-    parts: Parts,
-    told_removed: impl Future<Output = ()>,
+    parts: NodeTasks,
+    removal_notice: impl Future<Output = ()>,
     mut signals: Signals,
-) -> Why {
+) -> StopReason {
     notify(&[sd_notify::NotifyState::Ready]);
     let (why, name) = tokio::select! {
-        name = signals.stop() => (Why::Told, name),
-        () = backend.moves() => (Why::Moves, "none: the node joins another cluster"),
-        () = told_removed => (Why::Removed, "none: the node was removed from its cluster"),
-        () = differs(&server.consensus) => (Why::Differs, "none: the node rebuilds its state from the leader"),
-        () = removed(server) => (Why::Removed, "none: the node was removed from its cluster"),
+        name = signals.stop() => (StopReason::Signal, name),
+        () = backend.moves() => (StopReason::Moved, "none: the node joins another cluster"),
+        () = removal_notice => (StopReason::Removed, "none: the node was removed from its cluster"),
+        () = wait_for_divergence(&server.consensus) => (StopReason::Diverged, "none: the node rebuilds its state from the leader"),
+        () = removed(server) => (StopReason::Removed, "none: the node was removed from its cluster"),
     };
     notify(&[sd_notify::NotifyState::Stopping]);
     tracing::info!(
@@ -72,7 +72,7 @@ pub(super) async fn until_stopped(
 
 /// Waits until the fleet says that this node was removed.
 async fn removed(server: &AgentServer) {
-    let mut tick = tokio::time::interval(LOOK);
+    let mut tick = tokio::time::interval(POLL_INTERVAL);
     loop {
         tick.tick().await;
         if server
@@ -88,7 +88,7 @@ async fn removed(server: &AgentServer) {
 }
 
 /// Waits until the fleet of this node differs from the leader's at the same index.
-pub(super) async fn differs(consensus: &Consensus) {
+pub(super) async fn wait_for_divergence(consensus: &Consensus) {
     let index = consensus.differs().await;
     tracing::error!(
         index,
@@ -97,9 +97,9 @@ pub(super) async fn differs(consensus: &Consensus) {
     );
 }
 
-async fn drain(within: Duration, server: &AgentServer, parts: Parts, why: Why) {
+async fn drain(within: Duration, server: &AgentServer, parts: NodeTasks, why: StopReason) {
     // A removed node cannot propose anything.
-    let is_alone = server.liveness.is_alone() || why == Why::Removed;
+    let is_alone = server.liveness.is_alone() || why == StopReason::Removed;
     parts.duties.stop();
     if !is_alone
         && tokio::time::timeout(within / 4, hand_over(server))
@@ -135,11 +135,11 @@ async fn drain(within: Duration, server: &AgentServer, parts: Parts, why: Why) {
     server.history.close();
     let written = tokio::time::timeout(rest / 2, server.history.written());
     let left = async { is_alone || tokio::time::timeout(rest / 2, leave(server)).await.is_ok() };
-    let (written, is_told) = tokio::join!(written, left);
+    let (written, has_left) = tokio::join!(written, left);
     if written.is_err() {
         tracing::warn!("the last history events could not be written in time");
     }
-    if !is_told {
+    if !has_left {
         tracing::warn!("the shutdown of this node could not be recorded in the cluster");
     }
 }

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use super::history::History;
+use super::history::HistoryParts;
 use super::wall_time;
 use crate::agents::server::AgentServer;
 use crate::agents::{batches, delivery, enrollment, liveness, reconcile, sweep, timers};
@@ -23,7 +23,7 @@ use crate::tasks::Tasks;
 pub(super) fn start(
     config: &Config,
     server: &Arc<AgentServer>,
-    history: &History,
+    history: &HistoryParts,
     background: &Tasks,
 ) -> Tasks {
     background.spawn(reconcile::drive(server.clone(), background.stopping()));
@@ -43,15 +43,15 @@ pub(super) fn start(
     server.changes.check_all();
     let duties = background.group();
     let exported = ExportProgress::new(config.postgres.url.is_some());
-    under_leases(config, server, &exported, &duties);
+    start_cluster_duties(config, server, &exported, &duties);
     if let Some(external) = &history.external {
-        of_postgres(config, server, external, &exported, &duties);
+        start_postgres_duties(config, server, external, &exported, &duties);
     }
     duties
 }
 
 /// Starts the duties of every cluster.
-fn under_leases(
+fn start_cluster_duties(
     config: &Config,
     server: &Arc<AgentServer>,
     exported: &ExportProgress,
@@ -64,7 +64,8 @@ fn under_leases(
     let (of, name, delay, stop) = hold(leases::DELIVERIES);
     duties.spawn(leases::hold(of, name, delay, stop, deliveries::perform));
     let (of, name, delay, stop) = hold(leases::RETENTION);
-    let rules = fleet::Rules::new(config.agents.forget_after, config.dispatch.ownership_ttl);
+    let rules =
+        fleet::RetentionRules::new(config.agents.forget_after, config.dispatch.ownership_ttl);
     let audit_days = config.audit.retention_days;
     let exported = exported.clone();
     duties.spawn(leases::hold(
@@ -86,7 +87,7 @@ fn under_leases(
 }
 
 /// Starts the duties of a cluster that stores history in Postgres.
-fn of_postgres(
+fn start_postgres_duties(
     config: &Config,
     server: &Arc<AgentServer>,
     external: &PostgresHandle,

@@ -15,14 +15,14 @@ pub(super) fn of(
     (status, unreachable): (&RaftStatus, &BTreeSet<NodeId>),
     disk: &io::Result<DiskState>,
     history: Option<String>,
-    behind: Option<String>,
+    lag: Option<String>,
     started: bool,
     draining: bool,
 ) -> Health {
     Health {
         started,
         // A node that is behind would offer outdated configurations.
-        raft: behind.map_or_else(|| raft(status, unreachable), |reason| failed(&reason)),
+        raft: lag.map_or_else(|| raft(status, unreachable), |reason| failed(&reason)),
         storage: match disk {
             Ok(state) => state
                 .refusal()

@@ -8,7 +8,7 @@ use ampora_raft::ids::NodeId;
 use ampora_raft::time::Clock;
 use ampora_storage::disk::Disk;
 use ampora_storage::history::event::{Document, Event, StreamId};
-use ampora_storage::history::spool::{Keep, Limits, Spool};
+use ampora_storage::history::spool::{ShrinkPolicy, Spool, SpoolLimits};
 use ampora_storage::kv::SledKv;
 
 use crate::agents::server::AgentServer;
@@ -34,7 +34,7 @@ const DISK_BYTES: u64 = 4;
 
 /// The running history components.
 #[derive(Debug)]
-pub(super) struct History {
+pub(super) struct HistoryParts {
     /// The queue to which sessions add events.
     pub(super) queue: HistoryQueue,
     /// The spool to which events are written.
@@ -51,16 +51,20 @@ pub(super) struct History {
 ///
 /// # Errors
 /// Fails if the spool cannot be opened or the thread cannot be started.
-pub(super) fn start(config: &Config, node: NodeId, clock: Arc<dyn Clock>) -> io::Result<History> {
+pub(super) fn start(
+    config: &Config,
+    node: NodeId,
+    clock: Arc<dyn Clock>,
+) -> io::Result<HistoryParts> {
     let path = config.node.data_dir.join("history");
     let fatal = Arc::new(|error: &io::Error| super::fatal("the disk failed", error));
     let kv = Arc::new(SledKv::open_cached(&path, CACHE_BYTES, fatal)?);
     let stream = StreamId(u128::from_le_bytes(Entropy::system().bytes()));
-    let spool = Arc::new(Spool::open(kv, node, stream, Limits::default())?);
-    let kept = Kept {
+    let spool = Arc::new(Spool::open(kv, node, stream, SpoolLimits::default())?);
+    let sink = SpoolSink {
         spool: spool.clone(),
         disk: Disk::new(&path, None),
-        rules: Rules::of(config),
+        rules: SpoolRetention::of(config),
     };
     let (external, broken) = match PostgresHandle::of(&config.postgres) {
         Ok(external) => (external, None),
@@ -71,8 +75,8 @@ pub(super) fn start(config: &Config, node: NodeId, clock: Arc<dyn Clock>) -> io:
         }
     };
     let queue = HistoryQueue::new();
-    let flushed = writer::start(queue.clone(), Arc::new(kept), clock)?;
-    Ok(History {
+    let flushed = writer::start(queue.clone(), Arc::new(sink), clock)?;
+    Ok(HistoryParts {
         queue,
         spool,
         external,
@@ -81,7 +85,7 @@ pub(super) fn start(config: &Config, node: NodeId, clock: Arc<dyn Clock>) -> io:
     })
 }
 
-impl History {
+impl HistoryParts {
     /// Creates the reader for queries by operators and peers.
     pub(super) fn past(&self, server: &AgentServer, others: Peers) -> HistoryReader {
         HistoryReader {
@@ -114,23 +118,23 @@ impl History {
 
 /// The retention rules of the spool.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Rules {
+struct SpoolRetention {
     bytes_max: u64,
-    keep: Keep,
+    keep: ShrinkPolicy,
     /// The maximum age of events, or `None` if they are exported to Postgres.
     age_ms: Option<u64>,
 }
 
-impl Rules {
+impl SpoolRetention {
     fn of(config: &Config) -> Self {
         let is_queue = config.postgres.url.is_some();
         let age = DAY.saturating_mul(config.history.retention_days);
         Self {
             bytes_max: config.history.spool_max_bytes / DISK_BYTES,
             keep: if is_queue {
-                Keep::Collapse
+                ShrinkPolicy::Collapse
             } else {
-                Keep::Oldest
+                ShrinkPolicy::Oldest
             },
             age_ms: (!is_queue).then(|| u64::try_from(age.as_millis()).unwrap_or(u64::MAX)),
         }
@@ -139,13 +143,13 @@ impl Rules {
 
 /// The writer's interface to the spool. It rejects events at the disk watermark, to leave space for
 /// the log.
-struct Kept {
+struct SpoolSink {
     spool: Arc<Spool>,
     disk: Disk,
-    rules: Rules,
+    rules: SpoolRetention,
 }
 
-impl EventSink for Kept {
+impl EventSink for SpoolSink {
     fn append(&self, events: &[Event], documents: &[Document]) -> io::Result<()> {
         if let Some(refusal) = self.disk.refusal() {
             return Err(io::Error::new(io::ErrorKind::StorageFull, refusal));
@@ -189,7 +193,7 @@ impl EventSink for Kept {
     }
 
     fn is_history(&self) -> bool {
-        self.rules.keep == Keep::Oldest
+        self.rules.keep == ShrinkPolicy::Oldest
     }
 }
 
@@ -212,22 +216,22 @@ mod tests {
         }
     }
 
-    fn kept(rules: Rules, watermark: Option<u64>) -> (Kept, tempfile::TempDir) {
+    fn sink(rules: SpoolRetention, watermark: Option<u64>) -> (SpoolSink, tempfile::TempDir) {
         let dir = tempfile::tempdir().expect("a directory");
         let kv = Arc::new(CrashKv::default());
-        let spool = Spool::open(kv, NodeId(1), StreamId(7), Limits::default()).expect("opens");
-        let kept = Kept {
+        let spool = Spool::open(kv, NodeId(1), StreamId(7), SpoolLimits::default()).expect("opens");
+        let sink = SpoolSink {
             spool: Arc::new(spool),
             disk: Disk::new(dir.path(), watermark),
             rules,
         };
-        (kept, dir)
+        (sink, dir)
     }
 
-    fn let_all_go(kept: &Kept, wall_ms: u64) -> TrimResult {
+    fn trim_all(sink: &SpoolSink, wall_ms: u64) -> TrimResult {
         let mut sum = TrimResult::default();
         for _ in 0..100 {
-            let gone = kept.trim(wall_ms).expect("trims");
+            let gone = sink.trim(wall_ms).expect("trims");
             sum.collapsed += gone.collapsed;
             sum.dropped += gone.dropped;
             if !gone.more {
@@ -239,13 +243,13 @@ mod tests {
 
     #[test]
     fn trimming_enforces_age_and_size_and_an_export_queue_keeps_the_latest() {
-        let embedded = Rules {
+        let embedded = SpoolRetention {
             bytes_max: 64 * 1024,
-            keep: Keep::Oldest,
+            keep: ShrinkPolicy::Oldest,
             age_ms: Some(1_000),
         };
-        let queue = Rules {
-            keep: Keep::Collapse,
+        let queue = SpoolRetention {
+            keep: ShrinkPolicy::Collapse,
             age_ms: None,
             ..embedded
         };
@@ -253,33 +257,33 @@ mod tests {
         let events: Vec<_> = (0..210)
             .map(|n| event(if n < 10 { 1 } else { 10_000 + n }, u128::from(n % 10) + 1))
             .collect();
-        let (kept, _dir) = kept(embedded, Some(0));
-        kept.append(&events, &[]).expect("appends");
-        kept.flush().expect("flushes");
-        let gone = let_all_go(&kept, 10_500);
+        let (sink, _dir) = sink(embedded, Some(0));
+        sink.append(&events, &[]).expect("appends");
+        sink.flush().expect("flushes");
+        let gone = trim_all(&sink, 10_500);
         assert_eq!(gone.collapsed, 0);
-        assert_eq!(gone.dropped + kept.spool.events(), 200);
-        assert!(gone.dropped > 0 && kept.spool.bytes() <= embedded.bytes_max);
+        assert_eq!(gone.dropped + sink.spool.events(), 200);
+        assert!(gone.dropped > 0 && sink.spool.bytes() <= embedded.bytes_max);
 
-        let (kept, _dir) = self::kept(queue, Some(0));
-        kept.append(&events, &[]).expect("appends");
-        kept.flush().expect("flushes");
-        let gone = let_all_go(&kept, 10_500);
+        let (sink, _dir) = self::sink(queue, Some(0));
+        sink.append(&events, &[]).expect("appends");
+        sink.flush().expect("flushes");
+        let gone = trim_all(&sink, 10_500);
         assert_eq!(gone.dropped, 0);
-        assert_eq!(gone.collapsed + kept.spool.events(), 210);
-        assert!(kept.spool.events() >= 10 && kept.spool.bytes() <= queue.bytes_max);
+        assert_eq!(gone.collapsed + sink.spool.events(), 210);
+        assert!(sink.spool.events() >= 10 && sink.spool.bytes() <= queue.bytes_max);
     }
 
     #[test]
     fn events_are_rejected_at_the_disk_watermark() {
-        let rules = Rules {
+        let rules = SpoolRetention {
             bytes_max: 1,
-            keep: Keep::Oldest,
+            keep: ShrinkPolicy::Oldest,
             age_ms: None,
         };
-        let (kept, _dir) = kept(rules, Some(u64::MAX));
-        let refused = kept.append(&[event(1, 1)], &[]).expect_err("no space");
+        let (sink, _dir) = sink(rules, Some(u64::MAX));
+        let refused = sink.append(&[event(1, 1)], &[]).expect_err("no space");
         assert_eq!(refused.kind(), io::ErrorKind::StorageFull);
-        assert_eq!(kept.spool.events(), 0);
+        assert_eq!(sink.spool.events(), 0);
     }
 }

@@ -4,21 +4,21 @@
 mod backend;
 mod banner;
 mod catch_up;
-mod doors;
 mod drain;
 mod duties;
 mod health;
 mod history;
-mod join;
+mod listeners;
 pub mod peer_service;
 mod restore;
 mod resume;
 mod run;
+mod startup;
 mod wall_time;
 
 pub use backend::NodeBackend;
-pub use restore::{RestoreError, Restored, restore};
-pub use run::{Ended, RunError, run};
+pub use restore::{RestoreError, RestoreReport, restore};
+pub use run::{RunError, RunOutcome, run};
 
 /// Exits the process, because continuing could corrupt acknowledged data. The next start recovers
 /// from the log.

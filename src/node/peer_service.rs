@@ -8,7 +8,7 @@ use ampora_raft::ids::{BodyHash, InstanceUid, NodeId};
 use ampora_raft::outcome::{Outcome, Rejection};
 use ampora_raft::proposal::Proposal;
 use ampora_raft::records::Peer;
-use ampora_storage::history::query::{Part, Query};
+use ampora_storage::history::query::{PartialPage, Query};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
@@ -19,7 +19,8 @@ use crate::agents::server::AgentServer;
 use crate::cluster::Peering;
 use crate::cluster::origin;
 use crate::cluster::peer::{
-    Caller, Exchange, Exchanged, Hello, Join, Joined, KeyHash, Member, PeerCalls, Redeemed, Seen,
+    AgentActivity, ForwardedPoll, ForwardedReply, Hello, JoinAccepted, JoinRequest, JoinResponse,
+    KeyHash, MemberAddress, PeerHandler, PeerIdentity,
 };
 use crate::history::reader::HistoryReader;
 
@@ -29,13 +30,13 @@ const UNAVAILABLE: u16 = 503;
 /// The handler of peer calls. Its parts are set during startup, because the peer listener opens
 /// before the log starts.
 #[derive(Debug)]
-pub struct Answers {
+pub struct PeerService {
     log: watch::Sender<Option<(Consensus, Arc<Peering>)>>,
     server: OnceLock<Arc<AgentServer>>,
     past: OnceLock<Arc<HistoryReader>>,
 }
 
-impl Answers {
+impl PeerService {
     /// Creates the service without a log or agent server.
     #[must_use]
     pub fn new() -> Arc<Self> {
@@ -52,7 +53,7 @@ impl Answers {
     }
 
     /// Starts serving the calls about agents and their history.
-    pub fn set_room(&self, server: Arc<AgentServer>, past: Arc<HistoryReader>) {
+    pub fn set_server(&self, server: Arc<AgentServer>, past: Arc<HistoryReader>) {
         drop(self.past.set(past));
         drop(self.server.set(server));
     }
@@ -71,7 +72,7 @@ impl Answers {
         }
     }
 
-    async fn let_in(&self, token: KeyHash, key: KeyHash, join: Join) -> Redeemed {
+    async fn admit(&self, token: KeyHash, key: KeyHash, join: JoinRequest) -> JoinResponse {
         let (consensus, peering) = self.log().await;
         let node = consensus.status().node;
         let proposal = Proposal::RedeemJoinToken {
@@ -88,7 +89,7 @@ impl Answers {
         let refused = match proposed.map(|committed| committed.outcome) {
             Ok(Outcome::Joined { node, lineage }) => {
                 // Trust the new node's key before responding.
-                peering.clone().follow_now(consensus.clone()).await;
+                peering.clone().sync_now(consensus.clone()).await;
                 tracing::info!(
                     joined.node = node.0,
                     joined.name = %join.name,
@@ -97,7 +98,7 @@ impl Answers {
                     "a node joined the cluster"
                 );
                 let view = consensus.view();
-                return Redeemed::Joined(Joined {
+                return JoinResponse::Joined(JoinAccepted {
                     node,
                     cluster_id: lineage,
                     members: members(&view.fleet, node),
@@ -118,7 +119,7 @@ impl Answers {
             "a join request was refused: {}",
             refused.1
         );
-        Redeemed::Refused {
+        JoinResponse::Refused {
             code: refused.0.into(),
             text: refused.1.into(),
         }
@@ -126,9 +127,9 @@ impl Answers {
 }
 
 /// Returns all members except the joining node.
-fn members(fleet: &Fleet, newcomer: NodeId) -> Vec<Member> {
+fn members(fleet: &Fleet, newcomer: NodeId) -> Vec<MemberAddress> {
     let others = fleet.peers().filter(|peer| peer.id != newcomer);
-    let members = others.map(|peer| Member {
+    let members = others.map(|peer| MemberAddress {
         node: peer.id,
         key: peer.key,
         address: peer.address.clone(),
@@ -145,25 +146,25 @@ fn refusal(rejection: &Rejection) -> (&'static str, String) {
         );
         return ("incompatible_version", text);
     }
-    let words = [
+    let codes = [
         (Rejection::JoinTokenUnknown, "join_token_unknown"),
         (Rejection::JoinTokenExpired, "join_token_expired"),
         (Rejection::JoinTokenSpent, "join_token_spent"),
     ];
-    let word = words.iter().find(|(known, _)| known == rejection);
-    let word = match word {
-        Some((_, word)) => word,
+    let code = codes.iter().find(|(known, _)| known == rejection);
+    let code = match code {
+        Some((_, code)) => code,
         None if matches!(rejection, Rejection::NodeIdTaken(_)) => "node_id_taken",
         None => "refused",
     };
-    (word, rejection.to_string())
+    (code, rejection.to_string())
 }
 
 fn unavailable(error: &ProposeError) -> String {
     format!("the cluster cannot accept new nodes at the moment: {error}")
 }
 
-impl PeerCalls for Answers {
+impl PeerHandler for PeerService {
     fn raft(&self, from: NodeId, request: RaftRequest) -> BoxFuture<'_, RaftResponse> {
         async move {
             if request.needs_started_log() && self.log.borrow().is_none() {
@@ -175,11 +176,11 @@ impl PeerCalls for Answers {
         .boxed()
     }
 
-    fn hello(&self, from: Caller, hello: Hello) -> BoxFuture<'_, Hello> {
+    fn hello(&self, from: PeerIdentity, hello: Hello) -> BoxFuture<'_, Hello> {
         let log = self.log.borrow().clone();
         let lineage = log.as_ref().map(|(log, _)| log.view().fleet.meta().lineage);
         let cluster_id = lineage.filter(|lineage| *lineage != 0);
-        if matches!(from, Caller::Bearer(_))
+        if matches!(from, PeerIdentity::TokenHolder(_))
             && hello.cluster_id.is_some()
             && hello.cluster_id != cluster_id
         {
@@ -198,29 +199,29 @@ impl PeerCalls for Answers {
         std::future::ready(hello).boxed()
     }
 
-    fn join(&self, token: KeyHash, key: KeyHash, join: Join) -> BoxFuture<'_, Redeemed> {
-        self.let_in(token, key, join).boxed()
+    fn join(&self, token: KeyHash, key: KeyHash, join: JoinRequest) -> BoxFuture<'_, JoinResponse> {
+        self.admit(token, key, join).boxed()
     }
 
-    fn reached_at(&self, from: NodeId, address: Arc<str>) -> BoxFuture<'_, Vec<Member>> {
+    fn record_address(&self, from: NodeId, address: Arc<str>) -> BoxFuture<'_, Vec<MemberAddress>> {
         async move {
             let log = self.log.borrow().clone();
             let Some((consensus, peering)) = log else {
                 return Vec::new();
             };
             if let Some(key) = peering.keys().get(&from) {
-                peering.clone().learn_now(from, *key, address).await;
+                peering.clone().update_address(from, *key, address).await;
             }
             peering.moved(consensus.status().node).await
         }
         .boxed()
     }
 
-    fn exchange(&self, _from: NodeId, exchange: Exchange) -> BoxFuture<'_, Exchanged> {
+    fn exchange(&self, _from: NodeId, exchange: ForwardedPoll) -> BoxFuture<'_, ForwardedReply> {
         async move {
             match self.server.get() {
                 Some(server) => forward::answer(server, exchange).await,
-                None => Exchanged {
+                None => ForwardedReply {
                     status: UNAVAILABLE,
                     headers: Vec::new(),
                     body: Bytes::new(),
@@ -230,12 +231,16 @@ impl PeerCalls for Answers {
         .boxed()
     }
 
-    fn last_seen(&self, _from: NodeId, uids: Vec<InstanceUid>) -> BoxFuture<'_, Vec<Option<Seen>>> {
+    fn last_seen(
+        &self,
+        _from: NodeId,
+        uids: Vec<InstanceUid>,
+    ) -> BoxFuture<'_, Vec<Option<AgentActivity>>> {
         let server = self.server.get();
         let seen = uids.into_iter().map(|uid| {
             let server = server?;
             let presence = server.presence(uid)?;
-            Some(Seen {
+            Some(AgentActivity {
                 seen_wall_ms: presence.seen_wall_ms,
                 silent_ms: presence.silent_ms,
             })
@@ -243,14 +248,14 @@ impl PeerCalls for Answers {
         std::future::ready(seen.collect()).boxed()
     }
 
-    fn history(&self, _from: NodeId, query: Query) -> BoxFuture<'_, Part> {
+    fn history(&self, _from: NodeId, query: Query) -> BoxFuture<'_, PartialPage> {
         async move {
             let Some(past) = self.past.get() else {
-                return Part::default();
+                return PartialPage::default();
             };
             past.read_local(query).await.unwrap_or_else(|error| {
                 tracing::warn!(%error, "history could not be read for another node");
-                Part::default()
+                PartialPage::default()
             })
         }
         .boxed()

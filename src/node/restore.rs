@@ -6,15 +6,15 @@ use std::path::Path;
 use ampora_raft::ids::NodeId;
 use ampora_raft::time::Clock;
 use ampora_storage::backup::{Header, Summary};
-use ampora_storage::restore::{Begin, Checked};
+use ampora_storage::restore::{NewCluster, VerifiedBackup};
 use ampora_storage::store::{StoreOptions, check_empty};
 
-use crate::cluster::identity::{FOUNDER, Identity, IdentityError};
+use crate::cluster::identity::{FOUNDER, IdentityError, NodeIdentity};
 use crate::entropy;
 
 /// The result of a restore.
 #[derive(Debug)]
-pub struct Restored {
+pub struct RestoreReport {
     /// The header of the backup.
     pub header: Header,
     /// A summary of its contents.
@@ -47,11 +47,11 @@ pub fn restore(
     data_dir: &Path,
     configured: Option<u64>,
     clock: &dyn Clock,
-) -> Result<Restored, RestoreError> {
+) -> Result<RestoreReport, RestoreError> {
     // Check this before reading a large file.
     check_empty(data_dir).map_err(ampora_storage::restore::RestoreError::from)?;
-    let checked = Checked::read(file)?;
-    let begin = Begin {
+    let checked = VerifiedBackup::read(file)?;
+    let begin = NewCluster {
         node: NodeId(configured.unwrap_or(FOUNDER)),
         lineage: u128::from_be_bytes(entropy::bytes()),
         wall_ms: clock.wall_ms(),
@@ -59,13 +59,13 @@ pub fn restore(
     let summary = checked.summary().clone();
     let header = checked.header().clone();
     let restored = checked.restore(data_dir, begin, &StoreOptions::default())?;
-    Identity {
+    NodeIdentity {
         node: begin.node,
         cluster: Some(begin.lineage),
     }
     .write(data_dir)?;
     restored.finish()?;
-    Ok(Restored {
+    Ok(RestoreReport {
         header,
         summary,
         lineage: begin.lineage,

@@ -8,17 +8,17 @@ use ampora_raft::consensus::{Consensus, last_index};
 use ampora_raft::time::Clock;
 use ampora_storage::store::Store;
 
-use super::catch_up::Behind;
-use super::peer_service::Answers;
+use super::catch_up::LagStatus;
+use super::peer_service::PeerService;
 use super::run::RunError;
 use crate::clock::SystemClock;
-use crate::cluster::identity::Identity;
-use crate::cluster::{self, Finding, Moving, Peering, rebuild, rendezvous};
+use crate::cluster::identity::NodeIdentity;
+use crate::cluster::{self, Peering, PendingMove, RestartCheck, rebuild, rendezvous};
 use crate::config::Config;
 
 /// The state of the log at startup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Start {
+pub(super) enum LogStart {
     /// The log continues, or starts for the first time.
     Normal,
     /// The log was emptied. The node must leave the membership before using it.
@@ -29,8 +29,8 @@ pub(super) enum Start {
 ///
 /// # Errors
 /// Fails if the directory cannot be changed.
-pub(super) fn set_aside(data_dir: &Path) -> Result<Start, RunError> {
-    if let Some(aside) = Moving::finish(data_dir)? {
+pub(super) fn set_aside(data_dir: &Path) -> Result<LogStart, RunError> {
+    if let Some(aside) = PendingMove::finish(data_dir)? {
         tracing::warn!(
             "the data that this node had before it joined was set aside in {}",
             aside.display()
@@ -41,13 +41,13 @@ pub(super) fn set_aside(data_dir: &Path) -> Result<Start, RunError> {
         source,
     })?;
     let Some(aside) = aside else {
-        return Ok(Start::Normal);
+        return Ok(LogStart::Normal);
     };
     tracing::warn!(
         "this node is rebuilding from an empty log; its previous store is in {}",
         aside.display()
     );
-    Ok(Start::Emptied)
+    Ok(LogStart::Emptied)
 }
 
 /// Returns whether the existing log is safe to use. If not, schedules a rebuild for the next start.
@@ -55,24 +55,24 @@ pub(super) fn set_aside(data_dir: &Path) -> Result<Start, RunError> {
 /// # Errors
 /// Fails if another process has this node's identity or the log cannot be read.
 pub(super) async fn may_use_log(
-    start: Start,
-    kept: Option<Identity>,
+    start: LogStart,
+    kept: Option<NodeIdentity>,
     store: &Store,
     peering: &Arc<Peering>,
 ) -> Result<bool, RunError> {
-    let Some(identity) = kept.filter(|kept| kept.cluster.is_some() && start == Start::Normal)
+    let Some(identity) = kept.filter(|kept| kept.cluster.is_some() && start == LogStart::Normal)
     else {
         return Ok(true);
     };
     let file = |what| move |source| RunError::File { what, source };
     let last = last_index(store.log()).await.map_err(file("the log"))?;
-    match cluster::look(peering.clone(), identity, last).await {
-        Finding::Resume => Ok(true),
-        Finding::Copied { address } => Err(RunError::Copied {
+    match cluster::check_restart(peering.clone(), identity, last).await {
+        RestartCheck::Resume => Ok(true),
+        RestartCheck::Copied { address } => Err(RunError::Copied {
             node: identity.node,
             address,
         }),
-        Finding::Lost {
+        RestartCheck::Lost {
             last_index,
             confirmed_index,
         } => {
@@ -82,7 +82,7 @@ pub(super) async fn may_use_log(
                 "this node has lost entries of the log that it had confirmed, as with an old \
                  copy of its disk: it rebuilds its state from the cluster"
             );
-            note_rebuild(peering.data_dir())?;
+            schedule_rebuild(peering.data_dir())?;
             Ok(false)
         }
     }
@@ -92,8 +92,8 @@ pub(super) async fn may_use_log(
 ///
 /// # Errors
 /// Fails if the marker file cannot be written.
-pub(super) fn note_rebuild(data_dir: &Path) -> Result<(), RunError> {
-    let noted = rebuild::note(data_dir, SystemClock.wall_ms());
+pub(super) fn schedule_rebuild(data_dir: &Path) -> Result<(), RunError> {
+    let noted = rebuild::schedule(data_dir, SystemClock.wall_ms());
     noted.map_err(|source| RunError::File {
         what: "begin-again.json",
         source,
@@ -105,26 +105,26 @@ pub(super) fn note_rebuild(data_dir: &Path) -> Result<(), RunError> {
 /// # Errors
 /// Fails if the directory cannot be changed.
 pub(super) async fn open_log(
-    start: Start,
+    start: LogStart,
     config: &Config,
     consensus: &Consensus,
     peering: &Arc<Peering>,
-    answers: &Answers,
-    behind: &Behind,
+    peer_service: &PeerService,
+    lag: &LagStatus,
 ) -> Result<(), RunError> {
     let node = consensus.status().node;
-    if start == Start::Emptied {
-        let left = rebuild::leave_membership(peering, node, |why| behind.set(Some(why))).await;
+    if start == LogStart::Emptied {
+        let left = rebuild::leave_membership(peering, node, |why| lag.set(Some(why))).await;
         left.map_err(|source| RunError::File {
             what: "the rebuild of this node",
             source,
         })?;
         tracing::info!("the leader allowed this node to rebuild");
-        behind.set(None);
+        lag.set(None);
     }
-    answers.set_log(consensus.clone(), peering.clone());
-    let named = rendezvous::named(config);
-    let finding = rendezvous::find_others(peering.clone(), consensus.clone(), node, named);
+    peer_service.set_log(consensus.clone(), peering.clone());
+    let named = rendezvous::configured_addresses(config);
+    let finding = rendezvous::discover_peers(peering.clone(), consensus.clone(), node, named);
     peering.spawn(finding);
     Ok(())
 }

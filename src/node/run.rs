@@ -15,13 +15,13 @@ use ampora_storage::bodies::Bodies;
 use ampora_storage::store::{OpenError, Store, StoreOptions};
 use tokio::net::TcpListener;
 
-use super::backend::{Backstage, NodeBackend};
-use super::catch_up::{self, Behind};
-use super::doors::{AgentsDoor, Doors, Protection, certificate_file};
-use super::drain::Why;
-use super::history::{self, History};
-use super::join::{self, Log, Threads};
-use super::peer_service::Answers;
+use super::backend::{NodeBackend, NodeParts};
+use super::catch_up::{self, LagStatus};
+use super::drain::StopReason;
+use super::history::{self, HistoryParts};
+use super::listeners::{BoundListeners, ListenerCertificates, OpampSocket, certificate_file};
+use super::peer_service::PeerService;
+use super::startup::{self, RaftRuntime, RunningLog};
 use super::{banner, drain, duties, resume};
 use crate::agents::batches::{Batcher, Proposer};
 use crate::agents::bodies::ReportedBodies;
@@ -33,8 +33,8 @@ use crate::agents::server::{AgentServer, AgentSettings};
 use crate::api::hosts::Hosts;
 use crate::api::{self, Api};
 use crate::clock::SystemClock;
-use crate::cluster::identity::{Identity, IdentityError, Running};
-use crate::cluster::{self, MoveError, Peering, PeeringError, Place, PlaceError};
+use crate::cluster::identity::{IdentityError, NodeIdentity, RunningNode};
+use crate::cluster::{self, Bootstrap, BootstrapError, MoveError, Peering, PeeringError};
 use crate::config::{Auth, Config};
 use crate::entropy::Entropy;
 use crate::net::TlsError;
@@ -53,7 +53,7 @@ pub enum RunError {
     Identity(#[from] IdentityError),
     /// The node could not join or found a cluster.
     #[error(transparent)]
-    Place(#[from] PlaceError),
+    Bootstrap(#[from] BootstrapError),
     /// Communication with peers could not be set up.
     #[error(transparent)]
     Peering(#[from] PeeringError),
@@ -62,11 +62,11 @@ pub enum RunError {
     Move(#[from] MoveError),
     /// The log and the identity file belong to different clusters.
     #[error(
-        "this data directory belongs to cluster {kept:032x}, and its log to {found:032x}: restore one of them, or start with an empty directory"
+        "this data directory belongs to cluster {stored:032x}, and its log to {found:032x}: restore one of them, or start with an empty directory"
     )]
     OtherCluster {
         /// The cluster in the identity file.
-        kept: u128,
+        stored: u128,
         /// The cluster in the log.
         found: u128,
     },
@@ -129,11 +129,11 @@ pub enum RunError {
 
 /// The way in which a node's run ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ended {
+pub enum RunOutcome {
     /// The node was stopped by a signal.
     Stopped,
     /// The node must restart, as a member of another cluster or with an empty log.
-    Again,
+    Restart,
 }
 
 /// Runs a node until it is stopped, then drains it.
@@ -141,121 +141,124 @@ pub enum Ended {
 /// # Errors
 /// Fails if the node cannot start or was removed from its cluster. A fatal error at run time, such
 /// as a disk failure, exits the process instead.
-pub async fn run(config: Config) -> Result<Ended, RunError> {
+pub async fn run(config: Config) -> Result<RunOutcome, RunError> {
     let clock: Arc<dyn Clock> = Arc::new(SystemClock);
     let data_dir = config.node.data_dir.clone();
-    let protection = Protection::load(&config)?;
+    let certificates = ListenerCertificates::load(&config)?;
     let start = resume::set_aside(&data_dir)?;
-    let kept = Identity::read(&data_dir, config.node.id)?;
+    let stored = NodeIdentity::read(&data_dir, config.node.id)?;
     let store = Arc::new(Store::open(&data_dir, &store_options())?);
-    Running::remove(&data_dir).map_err(cannot("node.json"))?;
-    let doors = Doors::open(&config)?;
+    RunningNode::remove(&data_dir).map_err(setup_error("node.json"))?;
+    let listeners = BoundListeners::open(&config)?;
     let metrics = Metrics::install()?;
-    let threads = Threads::start()?;
+    let threads = RaftRuntime::start()?;
     let peering = Peering::new(&config, threads.handle())?;
-    if !resume::may_use_log(start, kept, &store, &peering).await? {
-        return Ok(Ended::Again);
+    if !resume::may_use_log(start, stored, &store, &peering).await? {
+        return Ok(RunOutcome::Restart);
     }
-    let answers = Answers::new();
-    let place = cluster::find(&config, kept, &peering, &answers).await?;
-    let node = place.identity.node;
+    let peer_service = PeerService::new();
+    let bootstrap = cluster::resolve_identity(&config, stored, &peering, &peer_service).await?;
+    let node = bootstrap.identity.node;
     let changes = Changes::new(node);
-    let begins = join::consensus(&config, place, &doors, &peering);
-    let log = Log::start(begins, threads, &store, clock.clone(), changes.clone()).await?;
-    let behind = Behind::default();
-    let parts = Backstage {
+    let settings = startup::consensus_config(&config, bootstrap, &listeners, &peering);
+    let log = RunningLog::start(settings, threads, &store, clock.clone(), changes.clone()).await?;
+    let lag = LagStatus::default();
+    let parts = NodeParts {
         consensus: log.consensus.clone(),
         clock: clock.clone(),
         store,
         metrics: metrics.clone(),
         peering: peering.clone(),
-        answers: answers.clone(),
+        peer_service: peer_service.clone(),
         config: config.clone(),
-        behind: behind.clone(),
+        lag: lag.clone(),
     };
     let backend = NodeBackend::new(parts);
-    let (doors, admin) = doors.part();
-    let admin = serve_operators(&config, admin, &protection, &backend);
+    let (listeners, admin) = listeners.split_admin();
+    let admin = serve_operators(&config, admin, &certificates, &backend);
 
-    let told_removed = cluster::told_removed(&peering, &log.consensus, place.identity);
-    let taking = async {
-        resume::open_log(start, &config, &log.consensus, &peering, &answers, &behind).await?;
-        let here = (&config, &doors);
-        take_place(here, &log.consensus, place, &peering, &*clock, &behind).await
+    let removal = cluster::wait_for_removal(&peering, &log.consensus, bootstrap.identity);
+    let registering = async {
+        let consensus = &log.consensus;
+        resume::open_log(start, &config, consensus, &peering, &peer_service, &lag).await?;
+        let here = (&config, &listeners);
+        register_node(here, consensus, bootstrap, &peering, &*clock, &lag).await
     };
     let epoch = tokio::select! {
-        epoch = taking => epoch?,
-        () = told_removed => return Err(RunError::Removed(node)),
-        () = drain::differs(&log.consensus) => return ended(Why::Differs, node, &data_dir),
+        epoch = registering => epoch?,
+        () = removal => return Err(RunError::Removed(node)),
+        () = drain::wait_for_divergence(&log.consensus) => {
+            return ended(StopReason::Diverged, node, &data_dir);
+        }
     };
 
     let (server, history) = server(&config, &log, clock, changes, (node, epoch))?;
     drop(server.remote_nodes.set(Arc::new(peering.peers.clone())));
     let past = Arc::new(history.past(&server, peering.peers.clone()));
-    answers.set_room(server.clone(), past.clone());
-    backend.set_room(server.clone(), past);
+    peer_service.set_server(server.clone(), past.clone());
+    backend.set_server(server.clone(), past);
     let of = (&server, &history);
-    let parts = serve(&config, doors, admin, &protection, of, metrics);
-    follow(&config, &server, &peering, behind, &parts.background);
+    let parts = serve(&config, listeners, admin, &certificates, of, metrics);
+    start_cluster_tasks(&config, &server, &peering, lag, &parts.background);
     let running = parts.running(node, &config);
     // Install the handlers first, because a signal may arrive as soon as `node.json` exists.
     let signals = drain::Signals::listen();
-    running.write(&data_dir).map_err(cannot("node.json"))?;
+    running.write(&data_dir).map_err(setup_error("node.json"))?;
     backend.set_started();
     banner::print(&running, &config);
-    let told_removed = cluster::told_removed(&peering, &log.consensus, place.identity);
-    let why = drain::until_stopped(&config, &server, &backend, parts, told_removed, signals).await;
+    let removal = cluster::wait_for_removal(&peering, &log.consensus, bootstrap.identity);
+    let why = drain::until_stopped(&config, &server, &backend, parts, removal, signals).await;
     log.stop().await;
     peering.stop();
-    Running::remove(&data_dir).map_err(cannot("node.json"))?;
+    RunningNode::remove(&data_dir).map_err(setup_error("node.json"))?;
     ended(why, node, &data_dir)
 }
 
-fn ended(why: Why, node: NodeId, data_dir: &Path) -> Result<Ended, RunError> {
+fn ended(why: StopReason, node: NodeId, data_dir: &Path) -> Result<RunOutcome, RunError> {
     match why {
-        Why::Told => Ok(Ended::Stopped),
-        Why::Moves => Ok(Ended::Again),
-        Why::Differs => {
-            resume::note_rebuild(data_dir)?;
-            Ok(Ended::Again)
+        StopReason::Signal => Ok(RunOutcome::Stopped),
+        StopReason::Moved => Ok(RunOutcome::Restart),
+        StopReason::Diverged => {
+            resume::schedule_rebuild(data_dir)?;
+            Ok(RunOutcome::Restart)
         }
-        Why::Removed => Err(RunError::Removed(node)),
+        StopReason::Removed => Err(RunError::Removed(node)),
     }
 }
 
 /// Registers this node in its cluster, or founds one. Waits indefinitely for a leader.
-async fn take_place(
-    (config, doors): (&Config, &AgentsDoor),
+async fn register_node(
+    (config, listeners): (&Config, &OpampSocket),
     consensus: &Consensus,
-    place: Place,
+    bootstrap: Bootstrap,
     peering: &Peering,
     clock: &dyn Clock,
-    behind: &Behind,
+    lag: &LagStatus,
 ) -> Result<Epoch, RunError> {
-    let node = place.identity.node;
-    join::belong(consensus, place).await?;
-    if place.identity.cluster.is_some() {
+    let node = bootstrap.identity.node;
+    startup::wait_for_cluster(consensus, bootstrap).await?;
+    if bootstrap.identity.cluster.is_some() {
         // Catch up first, because the following steps read the local copy of the fleet.
-        catch_up::caught_up(consensus, behind).await?;
+        catch_up::wait_until_caught_up(consensus, lag).await?;
     }
-    let epoch = join::register(config, consensus, node, doors).await?;
-    join::keep_cluster(consensus, place, &config.node.data_dir)?;
-    join::announce(consensus, peering, node).await?;
-    join::tell_rules(config, consensus, node).await?;
-    join::renew_token(config, consensus, node, clock).await?;
+    let epoch = startup::register(config, consensus, node, listeners).await?;
+    startup::store_lineage(consensus, bootstrap, &config.node.data_dir)?;
+    startup::announce(consensus, peering, node).await?;
+    startup::publish_rollout_rules(config, consensus, node).await?;
+    startup::renew_token(config, consensus, node, clock).await?;
     Ok(epoch)
 }
 
 /// Starts the tasks that track lag, peers and the quorum, and the leader's membership task.
-fn follow(
+fn start_cluster_tasks(
     config: &Config,
     server: &Arc<AgentServer>,
     peering: &Arc<Peering>,
-    behind: Behind,
+    lag: LagStatus,
     background: &Tasks,
 ) {
     let consensus = &server.consensus;
-    let watching = catch_up::watch(consensus.clone(), behind, background.stopping());
+    let watching = catch_up::watch(consensus.clone(), lag, background.stopping());
     background.spawn(watching);
     let following = peering
         .clone()
@@ -291,14 +294,16 @@ fn store_options() -> StoreOptions {
 
 fn server(
     config: &Config,
-    log: &Log,
+    log: &RunningLog,
     clock: Arc<dyn Clock>,
     changes: Arc<Changes>,
     (node, epoch): (NodeId, Epoch),
-) -> Result<(Arc<AgentServer>, History), RunError> {
-    let files = Bodies::open(&config.node.data_dir.join("bodies")).map_err(cannot("bodies/"))?;
-    let bodies = ReportedBodies::start(files).map_err(cannot("the thread that writes bodies"))?;
-    let history = history::start(config, node, clock.clone()).map_err(cannot("history/"))?;
+) -> Result<(Arc<AgentServer>, HistoryParts), RunError> {
+    let files =
+        Bodies::open(&config.node.data_dir.join("bodies")).map_err(setup_error("bodies/"))?;
+    let bodies =
+        ReportedBodies::start(files).map_err(setup_error("the thread that writes bodies"))?;
+    let history = history::start(config, node, clock.clone()).map_err(setup_error("history/"))?;
     let now_ms = clock.boot_ms();
     let window = config.opamp.heartbeat_window;
     let settings = AgentSettings {
@@ -346,7 +351,7 @@ fn server(
 
 /// The tasks of a running node, grouped in the way that a drain stops them.
 #[derive(Debug)]
-pub(super) struct Parts {
+pub(super) struct NodeTasks {
     /// The agents' listener and its sockets.
     pub(super) opamp: Tasks,
     /// The bound address of the OpAMP listener.
@@ -363,10 +368,10 @@ pub(super) struct Parts {
     pub(super) batches: Tasks,
 }
 
-impl Parts {
+impl NodeTasks {
     /// Returns the contents of `node.json`.
-    fn running(&self, node: NodeId, config: &Config) -> Running {
-        Running {
+    fn running(&self, node: NodeId, config: &Config) -> RunningNode {
+        RunningNode {
             pid: std::process::id(),
             node_id: node.0,
             version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -379,12 +384,12 @@ impl Parts {
 
 fn serve(
     config: &Config,
-    doors: AgentsDoor,
+    listeners: OpampSocket,
     admin: Tasks,
-    protection: &Protection,
-    (server, history): (&Arc<AgentServer>, &History),
+    certificates: &ListenerCertificates,
+    (server, history): (&Arc<AgentServer>, &HistoryParts),
     metrics: Metrics,
-) -> Parts {
+) -> NodeTasks {
     let background = Tasks::new();
     let duties = duties::start(config, server, history, &background);
     history.export(config, server, &background);
@@ -392,15 +397,15 @@ fn serve(
     let batches = server.tasks.clone();
 
     let opamp = Tasks::new();
-    protection.watch(&background);
+    certificates.watch(&background);
     let agents = AgentEndpoint::new(server.clone());
-    let entrance = protection.opamp_entrance(config);
-    crate::opamp::serve(doors.opamp, entrance, agents, config, &opamp);
-    Parts {
+    let acceptor = certificates.opamp_acceptor(config);
+    crate::opamp::serve(listeners.opamp, acceptor, agents, config, &opamp);
+    NodeTasks {
         opamp,
-        opamp_address: doors.opamp_address,
+        opamp_address: listeners.opamp_address,
         admin,
-        admin_address: doors.admin_address,
+        admin_address: listeners.admin_address,
         duties,
         background,
         batches,
@@ -412,14 +417,14 @@ fn serve(
 fn serve_operators(
     config: &Config,
     admin: TcpListener,
-    protection: &Protection,
+    certificates: &ListenerCertificates,
     backend: &Arc<NodeBackend>,
 ) -> Tasks {
     let tasks = Tasks::new();
     let api = Api::new(backend.clone(), api_settings(config));
     tasks.spawn(api.clone().sweep_snapshots(tasks.stopping()));
-    let entrance = protection.admin_entrance(config);
-    crate::api::serve(admin, entrance, crate::api::admin(api), &tasks);
+    let acceptor = certificates.admin_acceptor(config);
+    crate::api::serve(admin, acceptor, crate::api::admin(api), &tasks);
     tasks
 }
 
@@ -461,6 +466,6 @@ async fn upkeep(metrics: Metrics, stop: tokio_util::sync::CancellationToken) {
     }
 }
 
-fn cannot(what: &'static str) -> impl FnOnce(io::Error) -> RunError {
+fn setup_error(what: &'static str) -> impl FnOnce(io::Error) -> RunError {
     move |source| RunError::File { what, source }
 }

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ampora_raft::consensus::Clocks;
+use ampora_raft::consensus::ClockComparison;
 use ampora_raft::ids::NodeId;
 use ampora_raft::records::Downtime;
 use tokio_util::sync::CancellationToken;
@@ -19,7 +19,7 @@ use crate::cluster::origin;
 const PERIOD: Duration = Duration::from_secs(1);
 
 /// The drift above which the offset is recorded again.
-const STRAY_MAX_MS: u64 = 1_000;
+const DRIFT_MAX_MS: u64 = 1_000;
 
 /// The time for which the leader reuses the clock readings of other voters.
 const ASK_PERIOD_MS: u64 = 30_000;
@@ -31,7 +31,7 @@ pub(super) async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
     let status = server.consensus.status();
     // A sole voter has already recorded the start of this term during startup.
     let mut begun = (status.voters == [status.node]).then_some(status.term);
-    let (mut corrected, mut told) = (None, Vec::new());
+    let (mut corrected, mut logged) = (None, Vec::new());
     loop {
         tokio::select! {
             _ = tick.tick() => {}
@@ -49,7 +49,7 @@ pub(super) async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
         let known = corrected.filter(is_known).filter(|_| !begins);
         if known.is_none() {
             let clocks = server.consensus.clocks().await;
-            tell(&clocks, &mut told);
+            log_wrong_clocks(&clocks, &mut logged);
             corrected = clocks
                 .correction_ms
                 .map(|correction_ms| (now_ms, correction_ms));
@@ -59,7 +59,7 @@ pub(super) async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
         };
         let noted = server.consensus.view().fleet.downtime();
         let wall_ms = server.clock.wall_ms().saturating_add_signed(correction_ms);
-        if !begins && !has_strayed(noted, server.consensus.fleet_time_ms(), wall_ms) {
+        if !begins && !has_drifted(noted, server.consensus.fleet_time_ms(), wall_ms) {
             continue;
         }
         if known.is_some() {
@@ -77,9 +77,9 @@ pub(super) async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
 }
 
 /// Logs the nodes with wrong clocks whenever that set changes.
-fn tell(clocks: &Clocks, told: &mut Vec<NodeId>) {
+fn log_wrong_clocks(clocks: &ClockComparison, logged: &mut Vec<NodeId>) {
     let wrong: Vec<NodeId> = clocks.wrong.iter().map(|(node, _)| *node).collect();
-    if wrong == *told {
+    if wrong == *logged {
         return;
     }
     for (node, ahead_ms) in &clocks.wrong {
@@ -91,14 +91,14 @@ fn tell(clocks: &Clocks, told: &mut Vec<NodeId>) {
              synchronization"
         );
     }
-    *told = wrong;
+    *logged = wrong;
 }
 
 /// Returns whether the offset between the clocks has drifted from the recorded one.
-fn has_strayed(noted: Downtime, fleet_ms: u64, wall_ms: u64) -> bool {
+fn has_drifted(noted: Downtime, fleet_ms: u64, wall_ms: u64) -> bool {
     let ahead = |wall_ms: u64, fleet_ms: u64| i128::from(wall_ms) - i128::from(fleet_ms);
     let difference = ahead(wall_ms, fleet_ms) - ahead(noted.wall_ms, noted.at_ms);
-    difference.unsigned_abs() > u128::from(STRAY_MAX_MS)
+    difference.unsigned_abs() > u128::from(DRIFT_MAX_MS)
 }
 
 #[cfg(test)]
@@ -112,11 +112,11 @@ mod tests {
             wall_ms: 1_000_000,
             at_ms: 5_000,
         };
-        assert!(!has_strayed(noted, 5_000, 1_000_000));
-        assert!(!has_strayed(noted, 9_005_000, 10_000_900));
-        assert!(has_strayed(noted, 5_000, 1_001_001));
-        assert!(has_strayed(noted, 7_000, 1_000_000));
-        assert!(has_strayed(noted, 5_000, 0));
-        assert!(has_strayed(Downtime::default(), 5_000, 1_000_000));
+        assert!(!has_drifted(noted, 5_000, 1_000_000));
+        assert!(!has_drifted(noted, 9_005_000, 10_000_900));
+        assert!(has_drifted(noted, 5_000, 1_001_001));
+        assert!(has_drifted(noted, 7_000, 1_000_000));
+        assert!(has_drifted(noted, 5_000, 0));
+        assert!(has_drifted(Downtime::default(), 5_000, 1_000_000));
     }
 }

@@ -23,10 +23,10 @@ use super::route;
 use crate::clock::SystemClock;
 use crate::config::Config;
 use crate::entropy;
-use crate::net::limits::{Cut, Seat, Seats, cut};
-use crate::net::{self, Entrance, HttpLimits, Unwelcome};
+use crate::net::limits::{ConnectionSlot, ConnectionSlots, CutReason, count_cut};
+use crate::net::{self, AcceptError, ConnectionAcceptor, HttpLimits};
 use crate::tasks::Tasks;
-use crate::telemetry::frames::{Rejected, rejected};
+use crate::telemetry::frames::{RejectReason, rejected};
 use crate::telemetry::names;
 use crate::telemetry::refusals::{refused, refused_with};
 
@@ -40,15 +40,15 @@ pub(super) struct OpampListener<A> {
     pub(super) limits: OpampLimits,
     pub(super) budget: MemoryBudget,
     pub(super) tasks: Tasks,
-    entrance: Entrance,
+    acceptor: ConnectionAcceptor,
     admission: Mutex<Admission>,
     client_limiters: Mutex<PerClientLimiter>,
-    pending_slots: Arc<Seats>,
+    pending_slots: Arc<ConnectionSlots>,
     connections: AtomicU64,
 }
 
 impl<A: AgentHandler> OpampListener<A> {
-    fn new(agents: A, entrance: Entrance, config: &Config, tasks: &Tasks) -> Self {
+    fn new(agents: A, acceptor: ConnectionAcceptor, config: &Config, tasks: &Tasks) -> Self {
         let limits = OpampLimits::of(config);
         let admission = Admission::new(
             limits.connections_max,
@@ -60,10 +60,10 @@ impl<A: AgentHandler> OpampListener<A> {
             budget: MemoryBudget::new(limits.message_bytes_max),
             limits,
             tasks: tasks.clone(),
-            entrance,
+            acceptor,
             admission: Mutex::new(admission),
             client_limiters: Mutex::default(),
-            pending_slots: Seats::new(LISTENER, PENDING_MAX),
+            pending_slots: ConnectionSlots::new(LISTENER, PENDING_MAX),
             connections: AtomicU64::new(0),
         }
     }
@@ -138,7 +138,7 @@ pub(super) struct HttpConnection<A: AgentHandler> {
 #[derive(Debug)]
 struct HttpState<A: AgentHandler> {
     /// Held until the first request.
-    slot: Option<Seat>,
+    slot: Option<ConnectionSlot>,
     admission: AdmissionState<A>,
     limiter: MalformedLimiter,
 }
@@ -173,7 +173,7 @@ impl<A: AgentHandler> HttpConnection<A> {
                 Ok(permit)
             }
             Err(refusal) => {
-                rejected(Rejected::Overload);
+                rejected(RejectReason::Overload);
                 Err(refusal)
             }
         }
@@ -194,7 +194,7 @@ impl<A: AgentHandler> HttpConnection<A> {
 
     /// Returns the client address of a request with these headers.
     pub(super) fn client(&self, headers: &HeaderMap) -> IpAddr {
-        self.shared.entrance.client(self.client, headers)
+        self.shared.acceptor.client(self.client, headers)
     }
 
     /// Returns the delay for the reply to a malformed message. Clients behind a proxy are throttled
@@ -216,12 +216,12 @@ impl<A: AgentHandler> HttpConnection<A> {
 /// Serves `agents` on `listener` until `tasks` is stopped.
 pub fn serve<A: AgentHandler>(
     listener: TcpListener,
-    entrance: Entrance,
+    acceptor: ConnectionAcceptor,
     agents: A,
     config: &Config,
     tasks: &Tasks,
 ) {
-    let shared = Arc::new(OpampListener::new(agents, entrance, config, tasks));
+    let shared = Arc::new(OpampListener::new(agents, acceptor, config, tasks));
     let failed = |error: &std::io::Error| {
         metrics::counter!(names::ACCEPT_ERRORS).increment(1);
         tracing::warn!(%error, "the agents' listener cannot accept");
@@ -236,7 +236,7 @@ fn on_accept<A: AgentHandler>(shared: &Arc<OpampListener<A>>, stream: TcpStream,
     let crowded = shared.pending_slots.taken() > PENDING_BUSY;
     let Some(slot) = shared.pending_slots.take() else {
         // No slot can be freed, and there is no request to answer yet.
-        rejected(Rejected::Overload);
+        rejected(RejectReason::Overload);
         return;
     };
     let timeout = match shared.limits.request_timeout {
@@ -254,7 +254,7 @@ fn on_accept<A: AgentHandler>(shared: &Arc<OpampListener<A>>, stream: TcpStream,
 
 /// An accepted connection that has not sent any data.
 struct NewConnection {
-    slot: Seat,
+    slot: ConnectionSlot,
     stream: TcpStream,
     peer: SocketAddr,
     /// The timeout for its first request.
@@ -269,7 +269,7 @@ async fn await_bytes<A: AgentHandler>(shared: Arc<OpampListener<A>>, arrival: Ne
     tokio::select! {
         // Peek, because a new stream is assumed to be readable. Errors surface on the next read.
         _ = arrival.stream.peek(&mut first_byte) => {
-            if shared.entrance.is_plain() && net::begins_tls(&first_byte) {
+            if shared.acceptor.is_plain() && net::begins_tls(&first_byte) {
                 refused(arrival.peer.ip().to_canonical(), "it uses TLS, but opamp.tls is not set");
             }
         }
@@ -281,12 +281,15 @@ async fn await_bytes<A: AgentHandler>(shared: Arc<OpampListener<A>>, arrival: Ne
 }
 
 /// Completes when the first request times out or the slot is reclaimed.
-fn first_request_deadline(timeout: Duration, slot: &Seat) -> impl Future<Output = Cut> + use<> {
-    let given_away = slot.cut();
+fn first_request_deadline(
+    timeout: Duration,
+    slot: &ConnectionSlot,
+) -> impl Future<Output = CutReason> + use<> {
+    let evicted = slot.evicted();
     async move {
         tokio::select! {
-            () = tokio::time::sleep(timeout) => Cut::Silent,
-            () = given_away.cancelled() => Cut::Crowded,
+            () = tokio::time::sleep(timeout) => CutReason::Silent,
+            () = evicted.cancelled() => CutReason::Crowded,
         }
     }
 }
@@ -295,7 +298,7 @@ fn first_request_deadline(timeout: Duration, slot: &Seat) -> impl Future<Output 
 async fn handshake<A: AgentHandler>(
     shared: Arc<OpampListener<A>>,
     arrival: NewConnection,
-    mut no_request: Pin<&mut impl Future<Output = Cut>>,
+    mut no_request: Pin<&mut impl Future<Output = CutReason>>,
 ) {
     let NewConnection {
         slot,
@@ -305,7 +308,7 @@ async fn handshake<A: AgentHandler>(
     } = arrival;
     let full_timeout = shared.limits.request_timeout;
     let (mut admission, asked) = (AdmissionState::Undecided, AtomicBool::new(false));
-    let entering = shared.entrance.enter(stream, peer, |client| {
+    let entering = shared.acceptor.establish(stream, peer, |client| {
         asked.store(true, Ordering::Relaxed);
         let before = shared.before_handshake(client);
         let may_proceed = before.is_some();
@@ -315,7 +318,7 @@ async fn handshake<A: AgentHandler>(
     // A handshake in progress gets the full timeout, because aborting it wastes the work done.
     let overdue = async {
         let why = no_request.as_mut().await;
-        if why == Cut::Silent && asked.load(Ordering::Relaxed) {
+        if why == CutReason::Silent && asked.load(Ordering::Relaxed) {
             tokio::time::sleep(full_timeout.saturating_sub(timeout)).await;
         }
         why
@@ -351,12 +354,12 @@ async fn handshake<A: AgentHandler>(
     }
 }
 
-fn report_handshake_failure(peer: SocketAddr, why: &Unwelcome) {
+fn report_handshake_failure(peer: SocketAddr, why: &AcceptError) {
     match why {
-        Unwelcome::ProxyHeader | Unwelcome::NotTls => rejected(Rejected::Malformed),
-        Unwelcome::Stranger(_) => rejected(Rejected::Auth),
-        Unwelcome::Crowded => rejected(Rejected::Overload),
-        Unwelcome::Handshake(_) | Unwelcome::Gone(_) => {}
+        AcceptError::ProxyHeader | AcceptError::NotTls => rejected(RejectReason::Malformed),
+        AcceptError::UntrustedClient(_) => rejected(RejectReason::Auth),
+        AcceptError::Overloaded => rejected(RejectReason::Overload),
+        AcceptError::Handshake(_) | AcceptError::Closed(_) => {}
     }
     let source = std::error::Error::source(why);
     if let Some(reason) = reason(why) {
@@ -371,15 +374,15 @@ fn report_handshake_failure(peer: SocketAddr, why: &Unwelcome) {
 }
 
 /// Returns the log text for a failed handshake; `None` for disconnects and overload.
-fn reason(why: &Unwelcome) -> Option<&'static str> {
+fn reason(why: &AcceptError) -> Option<&'static str> {
     match why {
-        Unwelcome::ProxyHeader => Some("its PROXY header is broken"),
-        Unwelcome::NotTls => Some("it does not use TLS, but opamp.tls is set"),
-        Unwelcome::Stranger(_) => Some("its client certificate is missing or not trusted"),
-        Unwelcome::Handshake(error) if is_alert(error) => Some(
+        AcceptError::ProxyHeader => Some("its PROXY header is broken"),
+        AcceptError::NotTls => Some("it does not use TLS, but opamp.tls is set"),
+        AcceptError::UntrustedClient(_) => Some("its client certificate is missing or not trusted"),
+        AcceptError::Handshake(error) if is_alert(error) => Some(
             "it ended the TLS handshake: it may not trust the authority of this node's certificate",
         ),
-        Unwelcome::Handshake(_) | Unwelcome::Crowded | Unwelcome::Gone(_) => None,
+        AcceptError::Handshake(_) | AcceptError::Overloaded | AcceptError::Closed(_) => None,
     }
 }
 
@@ -391,8 +394,8 @@ fn is_alert(error: &std::io::Error) -> bool {
 /// Serves HTTP until the connection closes or upgrades to WebSocket.
 async fn serve_http<A: AgentHandler>(
     connection: Arc<HttpConnection<A>>,
-    entered: net::Entered,
-    no_request: impl Future<Output = Cut>,
+    entered: net::AcceptedConnection,
+    no_request: impl Future<Output = CutReason>,
 ) {
     let answer = {
         let connection = connection.clone();
@@ -406,10 +409,10 @@ async fn serve_http<A: AgentHandler>(
         head_bytes: HEADER_BYTES_MAX,
         idle_timeout: KEEP_ALIVE,
         write_timeout: connection.shared.limits.write_timeout,
-        door: LISTENER,
+        listener: LISTENER,
     };
     let tasks = &connection.shared.tasks;
-    let serving = net::speak(entered.stream, entered.protocol, answer, limits, tasks);
+    let serving = net::serve_http(entered.stream, entered.protocol, answer, limits, tasks);
     let no_request = async {
         let why = no_request.await;
         if connection.has_sent_request() {
@@ -423,7 +426,7 @@ async fn serve_http<A: AgentHandler>(
     };
     if let Err(error) = ended {
         if error.is_timeout() {
-            cut(LISTENER, Cut::Silent);
+            count_cut(LISTENER, CutReason::Silent);
         }
         tracing::debug!(
             %error,
@@ -434,10 +437,10 @@ async fn serve_http<A: AgentHandler>(
     }
 }
 
-fn count_closed(why: Cut) {
+fn count_closed(why: CutReason) {
     match why {
         // The eviction itself was counted when the slot was reclaimed.
-        Cut::Crowded => rejected(Rejected::Overload),
-        Cut::Silent | Cut::Unread => cut(LISTENER, why),
+        CutReason::Crowded => rejected(RejectReason::Overload),
+        CutReason::Silent | CutReason::Unread => count_cut(LISTENER, why),
     }
 }

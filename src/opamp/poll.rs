@@ -11,7 +11,7 @@ use super::coding::{self, Coding, GunzipError};
 use super::exchange::{AgentHandler, ClientInfo, RetryAfter};
 use super::listener::OpampListener;
 use super::reply;
-use crate::telemetry::frames::{Rejected, rejected};
+use crate::telemetry::frames::{RejectReason, rejected};
 
 /// Larger compressed bodies are decompressed on a blocking thread. Gzip expands at most 1032 times,
 /// so smaller ones take about 2 ms at worst.
@@ -35,7 +35,7 @@ pub(super) async fn answer<A: AgentHandler>(
     };
     if answer.bytes.len() > shared.limits.message_bytes_max {
         // The handler should never exceed the limit. If it does, drop the reply.
-        rejected(Rejected::Oversize);
+        rejected(RejectReason::Oversize);
         tracing::error!(
             bytes = answer.bytes.len(),
             "a reply beyond the limit was not sent"
@@ -67,29 +67,29 @@ impl BodyError {
     fn into_response(self) -> (Response<Full<Bytes>>, bool) {
         let (reason, response) = match self {
             Self::TooLarge => (
-                Rejected::Oversize,
+                RejectReason::Oversize,
                 reply::text_and_close(
                     StatusCode::PAYLOAD_TOO_LARGE,
                     "the message is larger than opamp.max_message_bytes",
                 ),
             ),
             Self::UnknownCoding => (
-                Rejected::Malformed,
+                RejectReason::Malformed,
                 reply::text(
                     StatusCode::UNSUPPORTED_MEDIA_TYPE,
                     "Content-Encoding must be gzip or identity",
                 ),
             ),
             Self::BrokenGzip => (
-                Rejected::Malformed,
+                RejectReason::Malformed,
                 reply::text(StatusCode::BAD_REQUEST, "the body is not valid gzip"),
             ),
             Self::BrokenBody => (
-                Rejected::Malformed,
+                RejectReason::Malformed,
                 reply::text_and_close(StatusCode::BAD_REQUEST, "the body ended early"),
             ),
             Self::TooSlow => (
-                Rejected::Malformed,
+                RejectReason::Malformed,
                 reply::text_and_close(StatusCode::REQUEST_TIMEOUT, "the body took too long"),
             ),
         };

@@ -15,7 +15,7 @@ use super::admission::Overloaded;
 use super::exchange::{AgentHandler, AuthFailure, ClientInfo, Transport};
 use super::listener::HttpConnection;
 use super::{handshake, poll, reply, socket};
-use crate::telemetry::frames::{Rejected, rejected};
+use crate::telemetry::frames::{RejectReason, rejected};
 use crate::telemetry::refusals::{refused, refused_with};
 
 /// A header that only browsers send.
@@ -35,7 +35,7 @@ pub(super) async fn answer<A: AgentHandler>(
     let headers = request.headers();
     let client = connection.client(headers);
     if is_from_browser(headers) {
-        rejected(Rejected::Auth);
+        rejected(RejectReason::Auth);
         refused(client, "it comes from a web page");
         return reply::text_and_close(
             StatusCode::FORBIDDEN,

@@ -27,8 +27,8 @@ use super::listener::{AdmissionPermit, HttpConnection, OpampListener};
 use super::malformed::MalformedLimiter;
 use super::route;
 use crate::clock::SystemClock;
-use crate::net::Held;
-use crate::telemetry::frames::{Rejected, rejected};
+use crate::net::UpgradableStream;
+use crate::telemetry::frames::{RejectReason, rejected};
 use crate::telemetry::names;
 
 /// The size of the library's read buffer. It is small because [`FrameReader`] does the buffering.
@@ -58,7 +58,7 @@ pub(super) fn open<A: AgentHandler>(
         let Ok(upgraded) = upgrading.await else {
             return;
         };
-        let Ok(parts) = upgraded.downcast::<TokioIo<Held>>() else {
+        let Ok(parts) = upgraded.downcast::<TokioIo<UpgradableStream>>() else {
             tracing::error!("an upgraded connection has an unexpected stream type");
             return;
         };
@@ -202,7 +202,7 @@ where
         match incoming {
             Some(Ok(Message::Binary(payload))) => self.message(payload).await,
             Some(Ok(Message::Text(_))) => {
-                rejected(Rejected::Malformed);
+                rejected(RejectReason::Malformed);
                 self.close(CloseCode::Unsupported, "messages are binary")
                     .await;
                 Err(CloseReason::Violation)
@@ -258,9 +258,9 @@ where
             self.unfinished += 1;
         } else {
             rejected(if reader.waits_for_budget() {
-                Rejected::Overload
+                RejectReason::Overload
             } else {
-                Rejected::Malformed
+                RejectReason::Malformed
             });
             self.close(CloseCode::Policy, "the message took too long")
                 .await;
@@ -278,7 +278,7 @@ where
     /// read (C-028).
     async fn write(&mut self, bytes: Bytes) -> Result<(), CloseReason> {
         if bytes.len() > self.message_bytes_max {
-            rejected(Rejected::Oversize);
+            rejected(RejectReason::Oversize);
             tracing::error!(
                 bytes = bytes.len(),
                 "a message beyond the limit was not sent"
@@ -320,13 +320,13 @@ where
         tracing::debug!(%error, "a socket failed");
         let (reason, code, text) = match error {
             Error::Capacity(_) => (
-                Rejected::Oversize,
+                RejectReason::Oversize,
                 CloseCode::Size,
                 "larger than opamp.max_message_bytes",
             ),
             // Only text messages are checked for UTF-8, and those are always refused.
             Error::Utf8(_) => (
-                Rejected::Malformed,
+                RejectReason::Malformed,
                 CloseCode::Unsupported,
                 "messages are binary",
             ),
@@ -334,7 +334,7 @@ where
                 return CloseReason::Lost;
             }
             Error::Protocol(_) => (
-                Rejected::Malformed,
+                RejectReason::Malformed,
                 CloseCode::Protocol,
                 "not the WebSocket protocol",
             ),

@@ -12,7 +12,7 @@ use super::plan::Plan;
 use super::socket::{self, ServerEndpoint};
 use super::stats::{RunStats, Summary};
 use crate::clock::SystemClock;
-use crate::net::trust::Trust;
+use crate::net::trust::ServerTrust;
 use crate::tasks::Tasks;
 
 /// The interval at which the next sockets are opened.
@@ -43,14 +43,14 @@ impl SimulatedFleet {
     /// # Errors
     /// Fails when the host of the plan has no address.
     pub async fn start(plan: Plan) -> io::Result<Self> {
-        Self::start_with_trust(plan, &Trust::System).await
+        Self::start_with_trust(plan, &ServerTrust::System).await
     }
 
     /// Like [`Self::start`], but verifies servers with the given certificate authorities.
     ///
     /// # Errors
     /// Fails if a host cannot be resolved or the authorities cannot be read.
-    pub async fn start_with_trust(plan: Plan, trust: &Trust) -> io::Result<Self> {
+    pub async fn start_with_trust(plan: Plan, trust: &ServerTrust) -> io::Result<Self> {
         let plan = Arc::new(plan);
         let mut endpoints = Vec::new();
         for url in &plan.urls {

@@ -31,7 +31,7 @@ use super::plan::{Plan, Profile};
 use super::stats::{RunStats, count};
 use crate::clock::SystemClock;
 use crate::entropy;
-use crate::net::trust::{self, Trust};
+use crate::net::trust::{self, ServerTrust};
 
 /// The library's buffer for reading.
 const READ_BUFFER_BYTES: usize = 4096;
@@ -57,7 +57,7 @@ pub(super) struct ServerEndpoint {
 
 impl ServerEndpoint {
     /// Creates the endpoint for a URL and its resolved address.
-    pub(super) fn of(url: &Url, address: SocketAddr, trust: &Trust) -> io::Result<Self> {
+    pub(super) fn of(url: &Url, address: SocketAddr, trust: &ServerTrust) -> io::Result<Self> {
         let secure = || -> io::Result<_> {
             let mut settings = trust::client_settings(trust, None).map_err(io::Error::other)?;
             settings.alpn_protocols.clear();

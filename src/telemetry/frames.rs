@@ -10,7 +10,7 @@ use super::names;
 
 /// The kind of a message, by its most significant content.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum MessageKind {
     /// A message without any report.
     Heartbeat,
     /// The agent is disconnecting.
@@ -33,7 +33,7 @@ pub enum Kind {
     ConnectionSettings,
 }
 
-impl Kind {
+impl MessageKind {
     /// All kinds, ordered by discriminant.
     const ALL: [Self; 10] = [
         Self::Heartbeat,
@@ -66,7 +66,7 @@ impl Kind {
 
 /// The reason why a frame, body or connection was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Rejected {
+pub enum RejectReason {
     /// Larger than `opamp.max_message_bytes`, in either direction.
     Oversize,
     /// Invalid framing, frame type, content coding, protobuf or instance UID.
@@ -79,7 +79,7 @@ pub enum Rejected {
     Overload,
 }
 
-impl Rejected {
+impl RejectReason {
     const ALL: [Self; 5] = [
         Self::Oversize,
         Self::Malformed,
@@ -100,15 +100,15 @@ impl Rejected {
 }
 
 struct Handles {
-    received: [Counter; Kind::ALL.len()],
-    rejected: [Counter; Rejected::ALL.len()],
+    received: [Counter; MessageKind::ALL.len()],
+    rejected: [Counter; RejectReason::ALL.len()],
     duration: Histogram,
 }
 
 static HANDLES: LazyLock<Handles> = LazyLock::new(|| Handles {
-    received: Kind::ALL
+    received: MessageKind::ALL
         .map(|kind| metrics::counter!(names::FRAMES_RECEIVED, "kind" => kind.label())),
-    rejected: Rejected::ALL
+    rejected: RejectReason::ALL
         .map(|reason| metrics::counter!(names::FRAMES_REJECTED, "reason" => reason.label())),
     duration: metrics::histogram!(names::FRAME_DURATION),
 });
@@ -119,12 +119,12 @@ pub(super) fn register() {
 }
 
 /// Counts a received message.
-pub fn received(kind: Kind) {
+pub fn received(kind: MessageKind) {
     HANDLES.received[kind as usize].increment(1);
 }
 
 /// Counts a rejection.
-pub fn rejected(reason: Rejected) {
+pub fn rejected(reason: RejectReason) {
     HANDLES.rejected[reason as usize].increment(1);
 }
 
@@ -139,11 +139,11 @@ mod tests {
 
     #[test]
     fn discriminants_index_the_tables() {
-        for (place, kind) in Kind::ALL.into_iter().enumerate() {
-            assert_eq!(kind as usize, place, "{}", kind.label());
+        for (index, kind) in MessageKind::ALL.into_iter().enumerate() {
+            assert_eq!(kind as usize, index, "{}", kind.label());
         }
-        for (place, reason) in Rejected::ALL.into_iter().enumerate() {
-            assert_eq!(reason as usize, place, "{}", reason.label());
+        for (index, reason) in RejectReason::ALL.into_iter().enumerate() {
+            assert_eq!(reason as usize, index, "{}", reason.label());
         }
     }
 }

@@ -6,7 +6,7 @@ use super::names;
 
 /// The reason why an event was dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Dropped {
+pub enum DropReason {
     /// The queue in memory was full.
     QueueFull,
     /// A later event of the same agent and kind replaced it.
@@ -25,7 +25,7 @@ pub enum Dropped {
     Overdue,
 }
 
-impl Dropped {
+impl DropReason {
     const ALL: [Self; 8] = [
         Self::QueueFull,
         Self::Collapsed,
@@ -88,7 +88,7 @@ pub(super) fn register() {
     );
     describe_counter!(names::HISTORY_DROPPED, "History events dropped, by reason");
     counter!(names::HISTORY_WRITTEN).absolute(0);
-    for reason in Dropped::ALL {
+    for reason in DropReason::ALL {
         counter!(names::HISTORY_DROPPED, "reason" => reason.label()).absolute(0);
     }
 }

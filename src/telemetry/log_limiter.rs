@@ -8,11 +8,11 @@ use parking_lot::Mutex;
 const PERIOD: Duration = Duration::from_secs(10);
 
 /// The maximum number of lines per period.
-const TOLD_MAX: u32 = 20;
+const LINES_MAX: u32 = 20;
 
 /// The rate limiter for the refusals that one listener logs.
 #[derive(Debug, Default)]
-pub(crate) struct Told {
+pub(crate) struct LogLimiter {
     period: Mutex<Period>,
 }
 
@@ -20,11 +20,11 @@ pub(crate) struct Told {
 struct Period {
     /// The end of the period, in milliseconds of boot time.
     ends_ms: u64,
-    told: u32,
-    untold: u64,
+    logged: u32,
+    suppressed: u64,
 }
 
-impl Told {
+impl LogLimiter {
     /// Returns the number of refusals suppressed before this one, or `None` if it must not be
     /// logged.
     pub(crate) fn next(&self, now_ms: u64) -> Option<u64> {
@@ -32,14 +32,14 @@ impl Told {
         if now_ms >= period.ends_ms {
             let length = u64::try_from(PERIOD.as_millis()).unwrap_or(u64::MAX);
             period.ends_ms = now_ms.saturating_add(length);
-            period.told = 0;
+            period.logged = 0;
         }
-        if period.told >= TOLD_MAX {
-            period.untold += 1;
+        if period.logged >= LINES_MAX {
+            period.suppressed += 1;
             return None;
         }
-        period.told += 1;
-        Some(std::mem::take(&mut period.untold))
+        period.logged += 1;
+        Some(std::mem::take(&mut period.suppressed))
     }
 }
 
@@ -49,12 +49,12 @@ mod tests {
 
     #[test]
     fn lines_are_limited_and_suppressed_ones_are_counted() {
-        let told = Told::default();
-        for _ in 0..TOLD_MAX {
-            assert_eq!(told.next(1_000), Some(0));
+        let logged = LogLimiter::default();
+        for _ in 0..LINES_MAX {
+            assert_eq!(logged.next(1_000), Some(0));
         }
-        assert_eq!((told.next(1_000), told.next(10_999)), (None, None));
-        assert_eq!(told.next(11_000), Some(2));
-        assert_eq!(told.next(11_000), Some(0));
+        assert_eq!((logged.next(1_000), logged.next(10_999)), (None, None));
+        assert_eq!(logged.next(11_000), Some(2));
+        assert_eq!(logged.next(11_000), Some(0));
     }
 }

@@ -30,7 +30,7 @@ const LINE_BYTES_MAX: usize = 8 * 1024;
 
 /// The properties of standard error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Outlet {
+pub struct StderrInfo {
     /// Standard error is a terminal.
     pub is_terminal: bool,
     /// Colours may be used on a terminal (`NO_COLOR` is unset).
@@ -51,7 +51,7 @@ pub enum LogsError {
     },
     /// Logging was started before.
     #[error("logging is already initialized")]
-    Taken(#[from] tracing_subscriber::util::TryInitError),
+    AlreadyInitialized(#[from] tracing_subscriber::util::TryInitError),
     /// The thread that writes could not be started.
     #[error("cannot start the log writer")]
     Thread(#[from] io::Error),
@@ -64,7 +64,7 @@ pub enum LogsError {
 #[derive(Debug, Clone)]
 pub struct Logs {
     filter: reload::Handle<EnvFilter, Registry>,
-    queue: Queue,
+    queue: LogQueue,
 }
 
 impl Logs {
@@ -72,8 +72,8 @@ impl Logs {
     ///
     /// # Errors
     /// When the level does not parse, logging runs already, or no thread can be started.
-    pub fn start(log: &Log, outlet: Outlet) -> Result<Self, LogsError> {
-        let (subscriber, logs) = build(log, outlet, io::stderr())?;
+    pub fn start(log: &Log, stderr: StderrInfo) -> Result<Self, LogsError> {
+        let (subscriber, logs) = build(log, stderr, io::stderr())?;
         subscriber.try_init()?;
         Ok(logs)
     }
@@ -112,7 +112,7 @@ const DEFAULTS: &str = "info,openraft=error,sled=warn,hyper=warn,h2=warn,refiner
 
 /// Restricts a bare `debug` or `trace` to Ampora's crates, because libraries log payloads at those
 /// levels, including secrets. A directive that names a library still applies.
-fn own(directive: &str) -> String {
+fn restrict_to_ampora(directive: &str) -> String {
     match directive.trim().parse::<LevelFilter>() {
         Ok(level) if level > LevelFilter::INFO => format!("info,ampora={level}"),
         Ok(_) | Err(_) => directive.to_owned(),
@@ -120,7 +120,7 @@ fn own(directive: &str) -> String {
 }
 
 fn parse(directives: &str) -> Result<EnvFilter, LogsError> {
-    let own: Vec<String> = directives.split(',').map(own).collect();
+    let own: Vec<String> = directives.split(',').map(restrict_to_ampora).collect();
     EnvFilter::builder()
         .parse(format!("{DEFAULTS},{}", own.join(",")))
         .map_err(|source| LogsError::Level {
@@ -131,7 +131,7 @@ fn parse(directives: &str) -> Result<EnvFilter, LogsError> {
 
 fn build(
     log: &Log,
-    outlet: Outlet,
+    stderr: StderrInfo,
     out: impl Write + Send + 'static,
 ) -> Result<
     (
@@ -141,16 +141,16 @@ fn build(
     LogsError,
 > {
     let (filter, handle) = reload::Layer::new(parse(&log.level)?);
-    let format = log.format.unwrap_or(if outlet.is_terminal {
+    let format = log.format.unwrap_or(if stderr.is_terminal {
         LogFormat::Text
     } else {
         LogFormat::Json
     });
-    let queue = Queue::start(out, format)?;
+    let queue = LogQueue::start(out, format)?;
     let lines = tracing_subscriber::fmt::layer().with_writer(queue.clone());
     let lines = match format {
         LogFormat::Text => lines
-            .with_ansi(outlet.is_terminal && outlet.allows_color)
+            .with_ansi(stderr.is_terminal && stderr.allows_color)
             .boxed(),
         LogFormat::Json => lines
             .json()
@@ -170,7 +170,7 @@ fn build(
 
 /// The counters of the log queue.
 #[derive(Debug, Default)]
-struct Counts {
+struct LogCounters {
     /// Lines queued.
     taken: AtomicU64,
     /// Lines dropped because the queue was full.
@@ -183,17 +183,17 @@ struct Counts {
 
 /// The queue to the writer thread.
 #[derive(Debug, Clone)]
-struct Queue {
+struct LogQueue {
     lines: SyncSender<Vec<u8>>,
-    counts: Arc<Counts>,
+    counts: Arc<LogCounters>,
 }
 
-impl Queue {
+impl LogQueue {
     /// Starts the writer on a dedicated thread, because a write to standard error may block
     /// indefinitely. The thread ends when the last sender is dropped.
     fn start(out: impl Write + Send + 'static, format: LogFormat) -> Result<Self, io::Error> {
         let (lines, queued) = sync_channel(LINES_QUEUED_MAX);
-        let counts = Arc::new(Counts::default());
+        let counts = Arc::new(LogCounters::default());
         let queue = Self {
             lines,
             counts: Arc::clone(&counts),
@@ -216,14 +216,19 @@ impl Queue {
 
 /// Writes queued lines and reports dropped ones. Write errors are ignored, since they cannot be
 /// logged.
-fn write_all(mut out: impl Write, queued: &Receiver<Vec<u8>>, counts: &Counts, format: LogFormat) {
-    let mut told = 0;
+fn write_all(
+    mut out: impl Write,
+    queued: &Receiver<Vec<u8>>,
+    counts: &LogCounters,
+    format: LogFormat,
+) {
+    let mut reported = 0;
     while let Ok(line) = queued.recv() {
         let _ = out.write_all(&line);
         let lost = counts.lost.load(Ordering::Acquire);
-        if lost > told {
-            let _ = out.write_all(lost_notice(lost - told, format).as_bytes());
-            told = lost;
+        if lost > reported {
+            let _ = out.write_all(lost_notice(lost - reported, format).as_bytes());
+            reported = lost;
         }
         *counts.written.lock() += 1;
         counts.progress.notify_all();
@@ -240,11 +245,11 @@ fn lost_notice(lines: u64, format: LogFormat) -> String {
     }
 }
 
-impl<'a> MakeWriter<'a> for Queue {
-    type Writer = Line<'a>;
+impl<'a> MakeWriter<'a> for LogQueue {
+    type Writer = LineWriter<'a>;
 
-    fn make_writer(&'a self) -> Line<'a> {
-        Line {
+    fn make_writer(&'a self) -> LineWriter<'a> {
+        LineWriter {
             queue: self,
             bytes: Vec::new(),
         }
@@ -253,16 +258,16 @@ impl<'a> MakeWriter<'a> for Queue {
 
 /// One line under construction; it goes to the queue when it is dropped.
 #[derive(Debug)]
-struct Line<'a> {
-    queue: &'a Queue,
+struct LineWriter<'a> {
+    queue: &'a LogQueue,
     bytes: Vec<u8>,
 }
 
-impl Write for Line<'_> {
+impl Write for LineWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let room = LINE_BYTES_MAX.saturating_sub(self.bytes.len());
+        let remaining = LINE_BYTES_MAX.saturating_sub(self.bytes.len());
         self.bytes
-            .extend_from_slice(&bytes[..bytes.len().min(room)]);
+            .extend_from_slice(&bytes[..bytes.len().min(remaining)]);
         Ok(bytes.len())
     }
 
@@ -271,7 +276,7 @@ impl Write for Line<'_> {
     }
 }
 
-impl Drop for Line<'_> {
+impl Drop for LineWriter<'_> {
     fn drop(&mut self) {
         let mut line = std::mem::take(&mut self.bytes);
         if line.is_empty() {
@@ -290,16 +295,16 @@ mod tests {
 
     use super::*;
 
-    const PATIENCE: Duration = Duration::from_secs(20);
+    const TIMEOUT: Duration = Duration::from_secs(20);
 
     /// A writer that blocks until it is opened.
-    struct Gate {
+    struct GatedWriter {
         open: Receiver<()>,
         is_open: bool,
         taken: Arc<Mutex<Vec<u8>>>,
     }
 
-    impl Write for Gate {
+    impl Write for GatedWriter {
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
             if !self.is_open {
                 self.is_open = self.open.recv().is_ok();
@@ -316,7 +321,7 @@ mod tests {
     fn gated(format: LogFormat, then: impl FnOnce(&Logs, &SyncSender<()>)) -> String {
         let (opener, open) = sync_channel(1);
         let taken = Arc::new(Mutex::new(Vec::new()));
-        let out = Gate {
+        let out = GatedWriter {
             open,
             is_open: false,
             taken: Arc::clone(&taken),
@@ -325,13 +330,13 @@ mod tests {
             format: Some(format),
             level: "info".to_owned(),
         };
-        let outlet = Outlet {
+        let stderr = StderrInfo {
             is_terminal: false,
             allows_color: false,
         };
-        let (subscriber, logs) = build(&log, outlet, out).unwrap();
+        let (subscriber, logs) = build(&log, stderr, out).unwrap();
         tracing::subscriber::with_default(subscriber, || then(&logs, &opener));
-        assert!(logs.flush(PATIENCE));
+        assert!(logs.flush(TIMEOUT));
         String::from_utf8(taken.lock().clone()).unwrap()
     }
 

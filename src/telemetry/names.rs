@@ -80,7 +80,7 @@ pub const FULL_STATE_BYTES: &str = "ampora_opamp_full_state_bytes_total";
 pub const CONNECTIONS_CUT: &str = "ampora_connections_cut_total";
 /// Gauge, `listener`: the Unix time at which the certificate in use expires.
 pub const TLS_EXPIRY: &str = "ampora_tls_certificate_expiry_seconds";
-/// Counter, `door`, `result`: `taken_up`, `refused`.
+/// Counter, `listener`, `result`: `taken_up`, `refused`.
 pub const TLS_RELOADS: &str = "ampora_tls_reloads_total";
 /// Counter, `listener`: failed TLS handshakes.
 pub const TLS_HANDSHAKE_FAILURES: &str = "ampora_tls_handshake_failures_total";

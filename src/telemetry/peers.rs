@@ -4,7 +4,7 @@ use super::names;
 
 /// The reason why a peer connection or message was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Refused {
+pub enum PeerRejection {
     /// The key is missing or not trusted.
     Key,
     /// The handshake failed for another reason: no TLS, no common version, or a timeout.
@@ -18,12 +18,12 @@ pub enum Refused {
     /// The call number was already used on this connection.
     Replayed,
     /// A non-member made a call that is reserved for members.
-    Stranger,
+    NotAMember,
     /// The response matches no pending call.
-    Unasked,
+    Unsolicited,
 }
 
-impl Refused {
+impl PeerRejection {
     const ALL: [Self; 8] = [
         Self::Key,
         Self::Handshake,
@@ -31,8 +31,8 @@ impl Refused {
         Self::Oversize,
         Self::Malformed,
         Self::Replayed,
-        Self::Stranger,
-        Self::Unasked,
+        Self::NotAMember,
+        Self::Unsolicited,
     ];
 
     fn label(self) -> &'static str {
@@ -43,8 +43,8 @@ impl Refused {
             Self::Oversize => "oversize",
             Self::Malformed => "malformed",
             Self::Replayed => "replayed",
-            Self::Stranger => "stranger",
-            Self::Unasked => "unasked",
+            Self::NotAMember => "stranger",
+            Self::Unsolicited => "unasked",
         }
     }
 
@@ -56,7 +56,7 @@ impl Refused {
 
 /// Makes all counters visible at 0.
 pub fn register() {
-    for reason in Refused::ALL {
+    for reason in PeerRejection::ALL {
         metrics::counter!(names::PEER_REFUSED, "reason" => reason.label()).absolute(0);
     }
 }

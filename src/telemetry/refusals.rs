@@ -18,7 +18,7 @@ const REPEAT_MS: u64 = 3_600_000;
 const LINES_MAX: u32 = 10;
 const MINUTE_MS: u64 = 60_000;
 
-static REFUSALS: Mutex<Refusals> = Mutex::new(Refusals::new());
+static REFUSALS: Mutex<RefusalLog> = Mutex::new(RefusalLog::new());
 
 /// Logs that an agent was refused, unless that was logged recently.
 pub fn refused(client: IpAddr, reason: &'static str) {
@@ -41,7 +41,7 @@ pub fn refused_with(client: IpAddr, reason: &'static str, detail: &str) {
 
 /// The recently logged refusals.
 #[derive(Debug)]
-struct Refusals {
+struct RefusalLog {
     /// Entries expire after [`REPEAT_MS`], so the rate limit bounds the size.
     logged: BTreeMap<(IpAddr, &'static str), u64>,
     minute_began_ms: u64,
@@ -50,7 +50,7 @@ struct Refusals {
     left_out: u64,
 }
 
-impl Refusals {
+impl RefusalLog {
     const fn new() -> Self {
         Self {
             logged: BTreeMap::new(),
@@ -95,7 +95,7 @@ mod tests {
 
     #[test]
     fn address_that_tries_again_is_logged_once_an_hour_for_each_reason() {
-        let mut refusals = Refusals::new();
+        let mut refusals = RefusalLog::new();
         assert_eq!(refusals.log(address(1), "token", 0), Some(0));
         assert_eq!(refusals.log(address(1), "token", REPEAT_MS - 1), None);
         assert_eq!(refusals.log(address(1), "tls", 1), Some(0));
@@ -105,7 +105,7 @@ mod tests {
 
     #[test]
     fn lines_per_minute_are_limited_and_the_rest_is_counted() {
-        let mut refusals = Refusals::new();
+        let mut refusals = RefusalLog::new();
         let lines = (0..1_000).filter_map(|number| refusals.log(address(number), "token", 5));
         assert_eq!(lines.count(), LINES_MAX as usize);
         assert_eq!(
@@ -116,7 +116,7 @@ mod tests {
 
     #[test]
     fn addresses_are_forgotten() {
-        let mut refusals = Refusals::new();
+        let mut refusals = RefusalLog::new();
         for number in 0..10_000 {
             refusals.log(address(number), "token", u64::from(number) * MINUTE_MS / 20);
             assert!(refusals.logged.len() <= 61 * LINES_MAX as usize);

@@ -22,7 +22,7 @@ pub struct Bodies {
 
 /// Result of a sweep.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Swept {
+pub struct BodySweep {
     /// Files that were kept.
     pub kept: u64,
     /// Total size of the kept files.
@@ -132,8 +132,8 @@ impl Bodies {
         bytes_max: u64,
         older_than: SystemTime,
         keep: impl Fn(BodyHash) -> bool,
-    ) -> io::Result<Swept> {
-        let mut swept = Swept::default();
+    ) -> io::Result<BodySweep> {
+        let mut swept = BodySweep::default();
         let mut kept = Vec::new();
         for shard in std::fs::read_dir(&self.dir)? {
             let shard = shard?;

@@ -52,7 +52,7 @@ impl Disk {
 
     /// Returns whether there is space for data that can be requested again. The limit is well above the watermark, so
     /// that the log can still be written when such data is refused.
-    pub fn has_spare_room(&self) -> bool {
+    pub fn has_spare_space(&self) -> bool {
         let state = self.state();
         state.is_ok_and(|state| {
             state.free_bytes >= state.watermark_bytes.saturating_mul(SPARE_FACTOR)
@@ -93,12 +93,12 @@ mod tests {
             .refusal()
             .expect("refused");
         assert!(refusal.contains("almost full"), "{refusal}");
-        assert!(Disk::new(dir.path(), Some(1)).has_spare_room());
+        assert!(Disk::new(dir.path(), Some(1)).has_spare_space());
         let free = Disk::new(dir.path(), None)
             .state()
             .expect("answers")
             .free_bytes;
         let half = Disk::new(dir.path(), Some(free / 2));
-        assert!(half.refusal().is_none() && !half.has_spare_room());
+        assert!(half.refusal().is_none() && !half.has_spare_space());
     }
 }

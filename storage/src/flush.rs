@@ -21,28 +21,28 @@ pub type FlushTimer = Arc<dyn Fn(&dyn Fn() -> io::Result<()>) -> io::Result<()> 
 pub struct Flusher {
     jobs: SyncSender<Done>,
     /// Set if there is no flush thread. [`Flusher::wait`] then runs the flush itself.
-    turns: Option<FlushTurns>,
+    turns: Option<ManualFlusher>,
 }
 
 /// Runs the flushes of a store that has no flush thread. A simulation decides when each flush happens.
 #[derive(Clone)]
-pub struct FlushTurns {
-    inner: Arc<Mutex<Turns>>,
+pub struct ManualFlusher {
+    inner: Arc<Mutex<ManualFlushState>>,
 }
 
-struct Turns {
+struct ManualFlushState {
     kv: Arc<dyn Kv>,
     jobs: Receiver<Done>,
     state: Result<(), String>,
 }
 
-impl std::fmt::Debug for FlushTurns {
+impl std::fmt::Debug for ManualFlusher {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("FlushTurns")
     }
 }
 
-impl FlushTurns {
+impl ManualFlusher {
     /// Flushes once, then notifies all waiting callers in order.
     pub fn take(&self) {
         // a callback may request another flush, which belongs to the next turn
@@ -83,11 +83,11 @@ impl Flusher {
         Ok(Self { jobs, turns: None })
     }
 
-    /// Creates a flusher without a thread. Flushes run only through the returned [`FlushTurns`].
-    pub fn by_turns(kv: Arc<dyn Kv>) -> (Self, FlushTurns) {
+    /// Creates a flusher without a thread. Flushes run only through the returned [`ManualFlusher`].
+    pub fn manual(kv: Arc<dyn Kv>) -> (Self, ManualFlusher) {
         let (jobs, receiver) = sync_channel(WAITING_MAX);
-        let turns = FlushTurns {
-            inner: Arc::new(Mutex::new(Turns {
+        let turns = ManualFlusher {
+            inner: Arc::new(Mutex::new(ManualFlushState {
                 kv,
                 jobs: receiver,
                 state: Ok(()),

@@ -109,7 +109,7 @@ pub fn get(kv: &dyn Kv, key: &[u8]) -> io::Result<Option<Vec<u8>>> {
     let Some(first) = kv.get(&part_key(key, 0)?)? else {
         return Ok(None);
     };
-    let mut joining = Joining::begin(key, first)?;
+    let mut joining = PartAssembler::begin(key, first)?;
     while joining.wants_more() {
         let next = kv.get(&part_key(key, joining.parts_seen)?)?;
         joining.add(next.ok_or_else(|| damaged(key, "a part is missing"))?);
@@ -119,7 +119,7 @@ pub fn get(kv: &dyn Kv, key: &[u8]) -> io::Result<Option<Vec<u8>>> {
 
 /// Joins parts that arrive in key order, for example from a range scan.
 #[derive(Debug)]
-pub struct Joining {
+pub struct PartAssembler {
     key: Vec<u8>,
     parts: usize,
     parts_seen: usize,
@@ -128,7 +128,7 @@ pub struct Joining {
     value: Vec<u8>,
 }
 
-impl Joining {
+impl PartAssembler {
     /// Starts with the first part of `key`.
     ///
     /// # Errors
@@ -196,7 +196,7 @@ pub fn walk(
     mut each: impl FnMut(&[u8], Vec<u8>) -> io::Result<bool>,
 ) -> io::Result<()> {
     let mut from = from.to_vec();
-    let mut joining: Option<Joining> = None;
+    let mut joining: Option<PartAssembler> = None;
     loop {
         let page = kv.range(&from, to, PAGE)?;
         let Some((last, _)) = page.last() else {
@@ -210,7 +210,7 @@ pub fn walk(
         for (key, value) in page {
             let at = key.len().saturating_sub(NUMBER_BYTES);
             let current = match joining.take() {
-                None => Joining::begin(&key[..at], value)?,
+                None => PartAssembler::begin(&key[..at], value)?,
                 Some(mut current) if current.key == key[..at] => {
                     current.add(value);
                     current

@@ -19,7 +19,7 @@ use crate::store::{OpenError, Store, StoreOptions, check_empty};
 
 /// Identity of the new cluster.
 #[derive(Clone, Copy, Debug)]
-pub struct Begin {
+pub struct NewCluster {
     /// The only node of the new cluster.
     pub node: NodeId,
     /// The lineage of the new cluster, chosen at random.
@@ -62,7 +62,7 @@ fn failed(step: &'static str) -> impl Fn(io::Error) -> RestoreError {
 
 /// A backup that was read completely and contains a valid fleet.
 #[derive(Debug)]
-pub struct Checked<F> {
+pub struct VerifiedBackup<F> {
     file: F,
     header: Header,
     summary: Summary,
@@ -71,18 +71,18 @@ pub struct Checked<F> {
 
 /// A restored directory that is still marked as unfinished.
 #[derive(Debug)]
-pub struct Restored {
+pub struct UnfinishedRestore {
     store: Store,
     path: PathBuf,
 }
 
-impl<F: Read + Seek> Checked<F> {
+impl<F: Read + Seek> VerifiedBackup<F> {
     /// Reads and checks the whole file.
     ///
     /// # Errors
     /// Fails if the file is not a backup of a fleet that this program can load.
     pub fn read(mut file: F) -> Result<Self, RestoreError> {
-        let mut rows = Rows::open(&mut file)?;
+        let mut rows = BackupRows::open(&mut file)?;
         let header = rows.reader.header().clone();
         let mut parts = BTreeMap::<ConfigHash, u64>::new();
         let mut error = None;
@@ -94,7 +94,7 @@ impl<F: Read + Seek> Checked<F> {
                         *parts.entry(hash).or_default() |=
                             1_u64.checked_shl(part.into()).unwrap_or_default();
                     }
-                    Ok((key, row)) if !key.is_beside_memory() => return Some((key, row)),
+                    Ok((key, row)) if !key.is_disk_only() => return Some((key, row)),
                     Ok(_) => {}
                     Err(found) => {
                         error = Some(found);
@@ -134,9 +134,9 @@ impl<F: Read + Seek> Checked<F> {
     pub fn restore(
         mut self,
         path: &Path,
-        begin: Begin,
+        begin: NewCluster,
         options: &StoreOptions,
-    ) -> Result<Restored, RestoreError> {
+    ) -> Result<UnfinishedRestore, RestoreError> {
         check_empty(path)?;
         let applied = self.fleet.restore(&Restore {
             node: begin.node,
@@ -153,7 +153,7 @@ impl<F: Read + Seek> Checked<F> {
             .begin(begin.node, &state)
             .map_err(failed("begin the log"))?;
         self.file.rewind().map_err(failed("read the file again"))?;
-        let mut beside = Rows::open(&mut self.file)?;
+        let mut beside = BackupRows::open(&mut self.file)?;
         let fleet = &self.fleet;
         let in_memory = fleet
             .row_keys()
@@ -163,8 +163,7 @@ impl<F: Read + Seek> Checked<F> {
         let own = own
             .into_iter()
             .filter_map(|(key, row)| row.map(|row| (key, row)));
-        let stays =
-            |key: &RowKey| key.is_beside_memory() && gone.iter().all(|(gone, _)| gone != key);
+        let stays = |key: &RowKey| key.is_disk_only() && gone.iter().all(|(gone, _)| gone != key);
         let beside_memory = beside
             .by_ref()
             .filter(|read| read.as_ref().map_or(true, |(key, _)| stays(key)));
@@ -181,14 +180,14 @@ impl<F: Read + Seek> Checked<F> {
         if beside.reader.summary()?.sha256 != self.summary.sha256 {
             return Err(RestoreError::Changed);
         }
-        Ok(Restored {
+        Ok(UnfinishedRestore {
             store,
             path: path.to_owned(),
         })
     }
 }
 
-impl<F> Checked<F> {
+impl<F> VerifiedBackup<F> {
     /// Returns the header of the backup.
     pub fn header(&self) -> &Header {
         &self.header
@@ -200,7 +199,7 @@ impl<F> Checked<F> {
     }
 }
 
-impl Restored {
+impl UnfinishedRestore {
     /// Marks the restore as complete, so that a node can start in the directory.
     ///
     /// # Errors
@@ -212,12 +211,12 @@ impl Restored {
 }
 
 /// Iterates over the rows of a backup.
-struct Rows<R> {
+struct BackupRows<R> {
     reader: Reader<R>,
     chunk: std::vec::IntoIter<(RowKey, Row)>,
 }
 
-impl<'a, F: Read> Rows<BufReader<&'a mut F>> {
+impl<'a, F: Read> BackupRows<BufReader<&'a mut F>> {
     fn open(file: &'a mut F) -> Result<Self, BackupError> {
         Ok(Self {
             reader: Reader::open(BufReader::new(file))?,
@@ -226,7 +225,7 @@ impl<'a, F: Read> Rows<BufReader<&'a mut F>> {
     }
 }
 
-impl<R: Read> Iterator for Rows<R> {
+impl<R: Read> Iterator for BackupRows<R> {
     type Item = Result<(RowKey, Row), BackupError>;
 
     fn next(&mut self) -> Option<Self::Item> {

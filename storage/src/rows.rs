@@ -9,7 +9,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ampora_raft::consensus::{AppliedState, Change, Loaded, RowStore};
+use ampora_raft::consensus::{AppliedState, EntryChanges, LoadedState, RowStore};
 use ampora_raft::fleet::Fleet;
 use ampora_raft::rows::{Row, RowKey};
 use futures_util::FutureExt;
@@ -45,7 +45,7 @@ const APPLIED: &[u8] = b"m:applied";
 
 /// The stored header: which generation of rows is valid, and the last applied log entry.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-struct Head {
+struct RowsHeader {
     generation: u32,
     applied: AppliedState,
 }
@@ -61,7 +61,7 @@ struct Shared {
     flusher: Flusher,
     disk: Option<Disk>,
     fatal: Fatal,
-    waiting: Mutex<Waiting>,
+    waiting: Mutex<PendingRows>,
     wake: Condvar,
     /// The valid generation. The lock is held while a segment or a snapshot is written.
     generation: Mutex<u32>,
@@ -69,7 +69,7 @@ struct Shared {
 }
 
 #[derive(Debug, Default)]
-struct Waiting {
+struct PendingRows {
     segments: VecDeque<Segment>,
     bytes: usize,
     /// Waiting changes of rows that are not kept in memory, from all segments. The newest change of a row wins.
@@ -102,7 +102,7 @@ impl Rows {
         disk: Option<Disk>,
         fatal: Fatal,
     ) -> io::Result<Arc<Self>> {
-        let rows = Self::by_turns(kv, flusher, disk, fatal)?;
+        let rows = Self::manual(kv, flusher, disk, fatal)?;
         let writer = rows.shared.clone();
         std::thread::Builder::new()
             .name("rows".to_owned())
@@ -139,7 +139,7 @@ impl Rows {
         }
         shared.kv.batch(ops)?;
         shared.flusher.wait()?;
-        let head = Head {
+        let head = RowsHeader {
             generation: next,
             applied: state.clone(),
         };
@@ -173,9 +173,9 @@ impl Drop for Rows {
     }
 }
 
-fn head(kv: &dyn Kv) -> io::Result<Head> {
+fn head(kv: &dyn Kv) -> io::Result<RowsHeader> {
     let bytes = parts::get(kv, APPLIED)?;
-    bytes.map_or_else(|| Ok(Head::default()), |b| decode(Kind::Applied, &b))
+    bytes.map_or_else(|| Ok(RowsHeader::default()), |b| decode(Kind::Applied, &b))
 }
 
 fn generation_key(generation: u32) -> Vec<u8> {
@@ -223,7 +223,7 @@ fn kinds_in_memory(generation: &[u8], end: Vec<u8>) -> Vec<(Vec<u8>, Vec<u8>)> {
 }
 
 /// Returns the bytes that a waiting row occupies if it is not kept in memory otherwise.
-fn beside_bytes(row: &Row) -> usize {
+fn disk_only_bytes(row: &Row) -> usize {
     if let Row::BodyPart(bytes) = row {
         bytes.len()
     } else {
@@ -263,7 +263,7 @@ fn ops_max(key: &RowKey) -> usize {
 }
 
 impl Segment {
-    fn takes(&self, change: &Change, bytes: usize, ops: usize) -> bool {
+    fn takes(&self, change: &EntryChanges, bytes: usize, ops: usize) -> bool {
         let rows = change.dirty.len() + change.puts.len();
         self.dirty.len() + self.puts.len() + rows <= SEGMENT_ROWS_MAX
             && self.bytes + bytes <= SEGMENT_BYTES_MAX
@@ -287,14 +287,14 @@ impl Shared {
                 }
                 std::mem::take(&mut waiting.urgent)
             };
-            if !self.write_and_tell(urgent) {
+            if !self.write_and_notify(urgent) {
                 return;
             }
         }
     }
 
     /// Writes all waiting segments. Returns false after a failure, which is also reported to all waiting callers.
-    fn write_and_tell(&self, flush: bool) -> bool {
+    fn write_and_notify(&self, flush: bool) -> bool {
         let Err(error) = self.write_waiting(flush) else {
             return true;
         };
@@ -361,7 +361,7 @@ impl Shared {
                 None => parts::remove(&*self.kv, &mut ops, &name)?,
             }
         }
-        let head = Head {
+        let head = RowsHeader {
             generation,
             applied: segment.state.clone(),
         };
@@ -376,7 +376,7 @@ fn advance(durable: &watch::Sender<u64>, index: u64) {
 }
 
 /// Removes written rows from memory unless a later segment changes them. They are read from the store from now on.
-fn forget_written(waiting: &mut Waiting, segment: &Segment) {
+fn forget_written(waiting: &mut PendingRows, segment: &Segment) {
     for key in segment.puts.keys() {
         let again = waiting
             .segments
@@ -389,7 +389,7 @@ fn forget_written(waiting: &mut Waiting, segment: &Segment) {
 }
 
 impl RowStore for Rows {
-    fn load(&self) -> io::Result<Loaded> {
+    fn load(&self) -> io::Result<LoadedState> {
         let kv = &*self.shared.kv;
         let head = head(kv)?;
         let from = generation_key(head.generation);
@@ -408,16 +408,16 @@ impl RowStore for Rows {
                 Ok(true)
             })?;
         }
-        Ok(Loaded {
+        Ok(LoadedState {
             state: head.applied,
             rows,
         })
     }
 
-    fn stage(&self, change: Change) {
+    fn stage(&self, change: EntryChanges) {
         let mut waiting = self.shared.waiting.lock();
         let puts = change.puts.iter().filter_map(|(_, row)| row.as_ref());
-        let put_bytes: usize = puts.map(beside_bytes).sum();
+        let put_bytes: usize = puts.map(disk_only_bytes).sum();
         let bytes = put_bytes + change.dirty.len() * ROW_BYTES;
         let ops: usize = change.dirty.iter().map(ops_max).sum();
         waiting.bytes += bytes;
@@ -492,7 +492,7 @@ impl RowStore for Rows {
     }
 }
 
-mod turns;
+mod manual;
 
 #[cfg(test)]
 mod tests;

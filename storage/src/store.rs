@@ -126,7 +126,7 @@ impl Store {
         if is_unfinished(path) {
             return Err(OpenError::Unfinished(path.to_owned()));
         }
-        Self::open_for(path, options, Purpose::Use)
+        Self::open_for(path, options, OpenPurpose::Use)
     }
 
     /// Opens an empty directory for a restore. The directory cannot be opened otherwise until [`Store::restored`] is
@@ -136,7 +136,7 @@ impl Store {
     /// Fails if the directory is in use, is not empty or cannot be written, or if the disk is almost full.
     pub fn open_to_restore(path: &Path, options: &StoreOptions) -> Result<Self, OpenError> {
         check_empty(path)?;
-        Self::open_for(path, options, Purpose::Restore)
+        Self::open_for(path, options, OpenPurpose::Restore)
     }
 
     /// Marks the restore as complete. Call it after everything is written and flushed.
@@ -148,7 +148,11 @@ impl Store {
         File::open(path)?.sync_all()
     }
 
-    fn open_for(path: &Path, options: &StoreOptions, purpose: Purpose) -> Result<Self, OpenError> {
+    fn open_for(
+        path: &Path,
+        options: &StoreOptions,
+        purpose: OpenPurpose,
+    ) -> Result<Self, OpenError> {
         let io = |step| {
             move |source| OpenError::Io {
                 path: path.to_owned(),
@@ -169,7 +173,7 @@ impl Store {
         if let Some(reason) = disk.refusal() {
             return Err(OpenError::NoRoom(reason));
         }
-        if purpose == Purpose::Restore {
+        if purpose == OpenPurpose::Restore {
             File::create_new(path.join(RESTORING))
                 .and_then(|file| file.sync_all())
                 .map_err(io("mark the directory"))?;
@@ -228,7 +232,7 @@ impl Store {
 
 /// The purpose for which a directory is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Purpose {
+enum OpenPurpose {
     Use,
     Restore,
 }

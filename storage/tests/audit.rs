@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use ampora_raft::consensus::type_config::Runtime;
 use ampora_raft::consensus::{
-    Consensus, ConsensusConfig, EffectSink, LogLimits, Machine, RowStore, Timings,
+    Consensus, ConsensusConfig, EffectSink, LogLimits, RowStore, StateMachine, Timings,
 };
 use ampora_raft::effect::Effect;
 use ampora_raft::fleet::Fleet;
@@ -116,10 +116,10 @@ fn a_snapshot_contains_the_audit_records() {
         drop(consensus);
         let (source, _flusher) = rows(&kv);
         assert_eq!(whole(&source), 20);
-        let mut machine = Machine::load(source, Arc::new(NoopHooks), 0).expect("loads");
+        let mut machine = StateMachine::load(source, Arc::new(NoopHooks), 0).expect("loads");
         let snapshot = machine.build_snapshot().await.expect("built");
         let (target, _flusher) = rows(&CrashKv::default());
-        let mut other = Machine::load(target.clone(), Arc::new(NoopHooks), 0).expect("loads");
+        let mut other = StateMachine::load(target.clone(), Arc::new(NoopHooks), 0).expect("loads");
         let installed = other.install_snapshot(&snapshot.meta, snapshot.snapshot);
         installed.await.expect("installed");
         assert_eq!(whole(&target), 20);

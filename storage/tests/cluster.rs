@@ -8,7 +8,7 @@ mod cluster {
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use ampora_raft::consensus::{Begin, Consensus, MemberStep, ProposeError, Standing};
+use ampora_raft::consensus::{BootstrapMode, Consensus, MemberStep, MembershipBasis, ProposeError};
 use ampora_raft::fleet::FEATURE_LEVEL;
 use ampora_raft::ids::{Epoch, NodeId};
 use ampora_raft::outcome::{Outcome, Rejection};
@@ -62,7 +62,7 @@ async fn put(member: &Member, name: &str) {
 /// Starts a founder and two nodes that joined it. All three are voters.
 async fn three() -> (Arc<Cluster>, [Member; 3]) {
     let cluster = Cluster::new();
-    let one = cluster.start(NodeId(1), Begin::Found).await;
+    let one = cluster.start(NodeId(1), BootstrapMode::Found).await;
     one.propose(Proposal::Found { lineage: 7 })
         .await
         .expect("founded");
@@ -73,8 +73,8 @@ async fn three() -> (Arc<Cluster>, [Member; 3]) {
     for name in ["a", "b"] {
         put(&one, name).await;
     }
-    let two = cluster.start(NodeId(2), Begin::Join).await;
-    let three = cluster.start(NodeId(3), Begin::Join).await;
+    let two = cluster.start(NodeId(2), BootstrapMode::Join).await;
+    let three = cluster.start(NodeId(3), BootstrapMode::Join).await;
     for joined in [&two, &three] {
         let step = MemberStep::AddLearner {
             node: joined.id,
@@ -316,11 +316,11 @@ async fn handed_over(member: &Consensus, to: Option<NodeId>) {
 }
 
 /// Transfers leadership to `id` and returns the state on which its decisions are based.
-async fn leads(member: &Consensus, id: Option<NodeId>) -> Standing {
+async fn leads(member: &Consensus, id: Option<NodeId>) -> MembershipBasis {
     handed_over(member, id).await;
     let mut standing = None;
     eventually("it leads", || {
-        standing = member.look().1;
+        standing = member.observe().1;
         standing.is_some()
     })
     .await;
@@ -328,7 +328,7 @@ async fn leads(member: &Consensus, id: Option<NodeId>) -> Standing {
 }
 
 /// Takes a step, again if an election interferes. Returns the state on which the step was based.
-async fn taken(member: &Consensus, id: Option<NodeId>, step: MemberStep) -> Standing {
+async fn taken(member: &Consensus, id: Option<NodeId>, step: MemberStep) -> MembershipBasis {
     let taken = async {
         loop {
             let standing = leads(member, id).await;
@@ -354,7 +354,7 @@ async fn a_step_is_rejected_if_the_state_it_was_based_on_is_outdated() {
     let mut others = members.iter().filter(|member| Some(member.id) != first);
     let (next, listens) = (others.next().expect("there"), others.next().expect("there"));
     assert!(
-        next.consensus().look().1.is_none(),
+        next.consensus().observe().1.is_none(),
         "a former leader decides nothing"
     );
     let all = || MemberStep::Vote(members.iter().map(|member| member.id).collect());

@@ -117,7 +117,7 @@ async fn grows_and_restarts() {
     };
     tokio::select! {
         () = within => {}
-        () = consensus.clone().keep_time() => panic!("consensus failed"),
+        () = consensus.clone().drive_time() => panic!("consensus failed"),
     }
     let status = consensus.status();
     assert!(status.purged_index > 2_000 && status.purged_index <= status.snapshot_index);

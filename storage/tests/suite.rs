@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use ampora_raft::consensus::type_config::{Runtime, TypeConfig};
-use ampora_raft::consensus::{EffectSink, Machine};
+use ampora_raft::consensus::{EffectSink, StateMachine};
 use ampora_raft::effect::Effect;
 use ampora_storage::flush::{Flusher, untimed};
 use ampora_storage::kv::{CrashKv, Kv, SledKv};
@@ -19,17 +19,19 @@ impl EffectSink for IgnoreEffects {
     fn publish(&self, _index: u64, _effects: Vec<Effect>) {}
 }
 
-fn open(kv: Arc<dyn Kv>) -> io::Result<(Log, Machine)> {
+fn open(kv: Arc<dyn Kv>) -> io::Result<(Log, StateMachine)> {
     let flusher = Flusher::start(kv.clone(), untimed())?;
     let rows = Rows::start(kv.clone(), flusher.clone(), None, Arc::new(|_| {}))?;
-    let machine = Machine::load(rows, Arc::new(IgnoreEffects), 0)?;
+    let machine = StateMachine::load(rows, Arc::new(IgnoreEffects), 0)?;
     Ok((Log::new(kv, flusher), machine))
 }
 
 struct OnSled;
 
-impl StoreBuilder<TypeConfig, Log, Machine, tempfile::TempDir> for OnSled {
-    async fn build(&self) -> Result<(tempfile::TempDir, Log, Machine), StorageError<TypeConfig>> {
+impl StoreBuilder<TypeConfig, Log, StateMachine, tempfile::TempDir> for OnSled {
+    async fn build(
+        &self,
+    ) -> Result<(tempfile::TempDir, Log, StateMachine), StorageError<TypeConfig>> {
         let dir = tempfile::tempdir().expect("a directory");
         let kv = SledKv::open(dir.path(), Arc::new(|_| {})).expect("a fresh store opens");
         let (log, machine) = open(Arc::new(kv)).expect("an empty store loads");
@@ -39,8 +41,8 @@ impl StoreBuilder<TypeConfig, Log, Machine, tempfile::TempDir> for OnSled {
 
 struct OnCrashModel;
 
-impl StoreBuilder<TypeConfig, Log, Machine, ()> for OnCrashModel {
-    async fn build(&self) -> Result<((), Log, Machine), StorageError<TypeConfig>> {
+impl StoreBuilder<TypeConfig, Log, StateMachine, ()> for OnCrashModel {
+    async fn build(&self) -> Result<((), Log, StateMachine), StorageError<TypeConfig>> {
         let (log, machine) = open(Arc::new(CrashKv::default())).expect("an empty store loads");
         Ok(((), log, machine))
     }

@@ -16,7 +16,7 @@ pub(crate) const MUTE: u64 = 0x1;
 
 /// An agent.
 pub(crate) struct Agent {
-    door: SocketAddr,
+    endpoint: SocketAddr,
     uid: [u8; 16],
     sequence: u64,
     capabilities: u64,
@@ -24,9 +24,9 @@ pub(crate) struct Agent {
 
 impl Agent {
     /// Connects an agent that has reported its state.
-    pub(crate) fn connect(door: SocketAddr, number: u8, capabilities: u64) -> Agent {
+    pub(crate) fn connect(endpoint: SocketAddr, number: u8, capabilities: u64) -> Agent {
         let mut agent = Agent {
-            door,
+            endpoint,
             uid: [number; 16],
             sequence: 0,
             capabilities,
@@ -51,8 +51,8 @@ impl Agent {
     }
 
     /// Continues at another address.
-    pub(crate) fn moves_to(&mut self, door: SocketAddr) {
-        self.door = door;
+    pub(crate) fn moves_to(&mut self, endpoint: SocketAddr) {
+        self.endpoint = endpoint;
     }
 
     /// Sends a disconnect message.
@@ -101,13 +101,13 @@ impl Agent {
         message.sequence_num = self.sequence;
         message.capabilities = self.capabilities;
         self.sequence += 1;
-        let answer = post(self.door, &message.encode_to_vec());
+        let answer = post(self.endpoint, &message.encode_to_vec());
         wire::ServerToAgent::decode(answer.as_slice()).expect("a message of the server")
     }
 }
 
-fn post(door: SocketAddr, body: &[u8]) -> Vec<u8> {
-    let mut socket = TcpStream::connect(door).expect("an open door");
+fn post(endpoint: SocketAddr, body: &[u8]) -> Vec<u8> {
+    let mut socket = TcpStream::connect(endpoint).expect("an open listener");
     let patience = Some(Duration::from_secs(20));
     socket.set_read_timeout(patience).expect("a socket");
     let head = format!(

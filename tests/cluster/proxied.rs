@@ -59,9 +59,9 @@ fn settled(all: &Cluster, agent: &Agent, hash: &str) {
 }
 
 /// Connects agents that poll again immediately, while their first session change is still being replicated.
-fn newcomers(all: &Cluster, door: SocketAddr, hash: &str) {
+fn newcomers(all: &Cluster, proxy_address: SocketAddr, hash: &str) {
     for _ in 0..NEWCOMERS {
-        let mut agent = Agent::polling("through", door);
+        let mut agent = Agent::polling("through", proxy_address);
         agent.hello();
         agent.offered(1);
         agent.apply();
@@ -122,11 +122,11 @@ fn polls_and_a_change(all: &Cluster, agents: &mut [Agent; 2], text: &str) -> Str
 
 /// Kills the node that owns the sessions and changes the configuration. Other nodes must take over the agents and
 /// offer it.
-fn owner_dies(all: &mut Cluster, agents: [Agent; 2], door: SocketAddr, dead: u64) {
+fn owner_dies(all: &mut Cluster, agents: [Agent; 2], proxy_address: SocketAddr, dead: u64) {
     let [mut polls, mut socket] = agents;
     // the socket must be at another node, because tests/interop already covers a socket whose node is killed
     while owner(all, &socket).0 == dead {
-        socket.connect(door);
+        socket.connect(proxy_address);
         socket.beat();
     }
     all.kill(dead);
@@ -157,12 +157,12 @@ fn owner_dies(all: &mut Cluster, agents: [Agent; 2], door: SocketAddr, dead: u64
 fn one_session_through(start: impl FnOnce(&Cluster, &Path) -> (Proxy, SocketAddr)) {
     let mut all = Cluster::three_with(&SETTINGS);
     let dir = TempDir::new().expect("a directory");
-    let (_proxy, door) = start(&all, dir.path());
+    let (_proxy, proxy_address) = start(&all, dir.path());
     let first = all.assign(1, "through", "first: 1\n");
 
     let mut agents = [
-        Agent::polling("through", door),
-        Agent::connected("through", door),
+        Agent::polling("through", proxy_address),
+        Agent::connected("through", proxy_address),
     ];
     for agent in &mut agents {
         agent.hello();
@@ -192,8 +192,8 @@ fn one_session_through(start: impl FnOnce(&Cluster, &Path) -> (Proxy, SocketAddr
         let heard = all.metric(slot, forwarded);
         assert!(heard > 5.0, "node {slot} received {heard} of its polls");
     }
-    newcomers(&all, door, &hash);
-    owner_dies(&mut all, agents, door, owners[0].0);
+    newcomers(&all, proxy_address, &hash);
+    owner_dies(&mut all, agents, proxy_address, owners[0].0);
 }
 
 #[test]

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ampora::cluster::peer::{
-    Caller, Exchange, Exchanged, Hello, Join, KeyHash, NodeKey, PeerCalls, PeerListener, Redeemed,
-    Seen, Trust,
+    AgentActivity, ForwardedPoll, ForwardedReply, Hello, JoinRequest, JoinResponse, KeyHash,
+    NodeKey, PeerHandler, PeerIdentity, PeerListener, TrustedKeys,
 };
 use ampora::cluster::token::JoinToken;
 use ampora::config::Secret;
@@ -25,7 +25,7 @@ use crate::support::eventually;
 
 fn key() -> NodeKey {
     let dir = tempfile::tempdir().expect("a directory");
-    NodeKey::load_or_make(dir.path()).expect("a key")
+    NodeKey::load_or_generate(dir.path()).expect("a key")
 }
 
 fn runtime() -> tokio::runtime::Runtime {
@@ -42,7 +42,7 @@ fn a_node_with_a_lower_feature_level_cannot_join() {
     let token = JoinToken::decode(&all.token(1, &json!({}))).expect("a token");
     let (bearer, own) = (token.key().expect("a key"), key());
     let (address, keys) = (&token.addresses[0], &token.keys);
-    let old = |level| Join {
+    let old = |level| JoinRequest {
         public_key: Bytes::new(),
         signature: Bytes::new(),
         peer_address: "127.0.0.9:1".into(),
@@ -55,7 +55,7 @@ fn a_node_with_a_lower_feature_level_cannot_join() {
         ampora::cluster::peer::join(address, keys, &bearer, &own, old(level), SOON).await
     };
     let heard = runtime().block_on(ask(1)).expect("answered");
-    let Redeemed::Refused { code, text } = heard else {
+    let JoinResponse::Refused { code, text } = heard else {
         panic!("the node was accepted: {heard:?}");
     };
     assert_eq!(&*code, "incompatible_version");
@@ -74,15 +74,15 @@ fn a_node_with_a_lower_feature_level_cannot_join() {
 /// A member of another version that gives every node the same response.
 struct Member {
     cluster: u128,
-    joined: Redeemed,
+    joined: JoinResponse,
 }
 
-impl PeerCalls for Member {
+impl PeerHandler for Member {
     fn raft(&self, _from: NodeId, _request: RaftRequest) -> BoxFuture<'_, RaftResponse> {
         unreachable!("no node can join")
     }
 
-    fn hello(&self, _from: Caller, _hello: Hello) -> BoxFuture<'_, Hello> {
+    fn hello(&self, _from: PeerIdentity, _hello: Hello) -> BoxFuture<'_, Hello> {
         let hello = Hello {
             version: "99.0.0".into(),
             level: 99,
@@ -92,11 +92,16 @@ impl PeerCalls for Member {
         ready(hello).boxed()
     }
 
-    fn join(&self, _token: KeyHash, _key: KeyHash, _join: Join) -> BoxFuture<'_, Redeemed> {
+    fn join(
+        &self,
+        _token: KeyHash,
+        _key: KeyHash,
+        _join: JoinRequest,
+    ) -> BoxFuture<'_, JoinResponse> {
         ready(self.joined.clone()).boxed()
     }
 
-    fn exchange(&self, _from: NodeId, _exchange: Exchange) -> BoxFuture<'_, Exchanged> {
+    fn exchange(&self, _from: NodeId, _exchange: ForwardedPoll) -> BoxFuture<'_, ForwardedReply> {
         unreachable!("no node can join")
     }
 
@@ -104,7 +109,7 @@ impl PeerCalls for Member {
         &self,
         _from: NodeId,
         _uids: Vec<InstanceUid>,
-    ) -> BoxFuture<'_, Vec<Option<Seen>>> {
+    ) -> BoxFuture<'_, Vec<Option<AgentActivity>>> {
         unreachable!("no node can join")
     }
 
@@ -116,17 +121,17 @@ impl PeerCalls for Member {
 #[test]
 fn a_rejected_node_ends_with_the_reason() {
     let mut all = Cluster::of_one();
-    let (runtime, tasks, own, trust) = (runtime(), Tasks::new(), key(), Trust::new());
+    let (runtime, tasks, own, trust) = (runtime(), Tasks::new(), key(), TrustedKeys::new());
     let mut token = JoinToken {
         cluster: 7,
         addresses: Vec::new(),
         keys: vec![own.key_hash()],
         secret: Secret::new([5; 32]),
     };
-    trust.set_bearers(&[token.key().expect("a key").key_hash()].into());
+    trust.set_join_tokens(&[token.key().expect("a key").key_hash()].into());
     let member = Member {
         cluster: 7,
-        joined: Redeemed::Refused {
+        joined: JoinResponse::Refused {
             code: "incompatible_version".into(),
             text: "the cluster uses feature level 99".into(),
         },

@@ -148,7 +148,7 @@ impl Secure {
 
     fn connect(
         &self,
-        door: SocketAddr,
+        endpoint: SocketAddr,
         protocols: &[&str],
     ) -> StreamOwned<ClientConnection, TcpStream> {
         let mut roots = RootCertStore::empty();
@@ -165,7 +165,7 @@ impl Secure {
             .collect();
         let name = ServerName::try_from("localhost").expect("a name");
         let session = ClientConnection::new(Arc::new(settings), name).expect("a session");
-        let tcp = TcpStream::connect(door).expect("a connection");
+        let tcp = TcpStream::connect(endpoint).expect("a connection");
         tcp.set_read_timeout(Some(PATIENCE)).expect("a timeout");
         StreamOwned::new(session, tcp)
     }

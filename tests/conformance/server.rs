@@ -85,12 +85,12 @@ impl Server {
 
     /// Starts two nodes of one cluster. Only the first one is a voter, so it continues when the second one stops.
     pub(crate) fn two() -> [Server; 2] {
-        let door = "peer.listen=127.0.0.1:0";
-        let first = Server::start(&[door]);
+        let peer_listen = "peer.listen=127.0.0.1:0";
+        let first = Server::start(&[peer_listen]);
         let (status, made) = first.ask("POST", "/cluster/join-tokens", &json!({"uses": 1}));
         assert_eq!(status, 201, "{made}");
         let token = made["token"].as_str().expect("a text");
-        let second = Server::start(&[door, &format!("cluster.join={token}")]);
+        let second = Server::start(&[peer_listen, &format!("cluster.join={token}")]);
         [first, second]
     }
 

@@ -65,8 +65,8 @@ fn each_record_is_written_once_while_the_lease_changes() {
     };
     let url = setting(&database.url);
     let all = Cluster::three_with(&[&url, "dispatch.ownership_ttl_seconds=4"]);
-    let doors = [1, 2, 3].map(|slot| all.node(slot).opamp_addr);
-    let fleet = Fleet::quiet(AGENTS, &doors);
+    let endpoints = [1, 2, 3].map(|slot| all.node(slot).opamp_addr);
+    let fleet = Fleet::quiet(AGENTS, &endpoints);
     let uids = all.agents(1, AGENTS);
     let fence =
         format!("SELECT coalesce(max(fence), 0) FROM history_lease WHERE name = '{EXPORT}'");

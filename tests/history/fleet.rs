@@ -22,29 +22,29 @@ pub(crate) struct Fleet {
 
 impl Fleet {
     /// Connects agents that report a change of their health every second.
-    pub(crate) fn chatty(agents: usize, doors: &[SocketAddr]) -> Self {
-        Self::start(agents, doors, Profile::Chatty, EFFECTIVE_BYTES)
+    pub(crate) fn chatty(agents: usize, endpoints: &[SocketAddr]) -> Self {
+        Self::start(agents, endpoints, Profile::Chatty, EFFECTIVE_BYTES)
     }
 
     /// Like [`Self::chatty`], with large effective configurations.
-    pub(crate) fn wordy(agents: usize, doors: &[SocketAddr], bytes: usize) -> Self {
-        Self::start(agents, doors, Profile::Chatty, bytes)
+    pub(crate) fn wordy(agents: usize, endpoints: &[SocketAddr], bytes: usize) -> Self {
+        Self::start(agents, endpoints, Profile::Chatty, bytes)
     }
 
     /// Connects agents that only report their state once.
-    pub(crate) fn quiet(agents: usize, doors: &[SocketAddr]) -> Self {
-        Self::start(agents, doors, Profile::Idle, EFFECTIVE_BYTES)
+    pub(crate) fn quiet(agents: usize, endpoints: &[SocketAddr]) -> Self {
+        Self::start(agents, endpoints, Profile::Idle, EFFECTIVE_BYTES)
     }
 
     fn start(
         agents: usize,
-        doors: &[SocketAddr],
+        endpoints: &[SocketAddr],
         profile: Profile,
         effective_bytes: usize,
     ) -> Self {
-        let url = |door| format!("ws://{door}/v1/opamp").parse().expect("a URL");
+        let url = |endpoint| format!("ws://{endpoint}/v1/opamp").parse().expect("a URL");
         let plan = Plan {
-            urls: doors.iter().map(url).collect(),
+            urls: endpoints.iter().map(url).collect(),
             agents,
             per_socket: PER_SOCKET,
             profile,

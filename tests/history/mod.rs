@@ -1,9 +1,9 @@
 //! Tests of history and the audit log with real nodes, simulated agents that report continuously, and real Postgres
 //! servers that are stopped, frozen, disconnected, locked and filled during the tests.
 
-mod doors;
 mod exchange;
 mod fleet;
+mod listeners;
 mod moved;
 mod past;
 mod questions;

@@ -10,7 +10,7 @@ const PIECE: usize = 16 * 1024;
 
 /// A connection to a server. Dropping it closes it.
 pub(crate) struct Wire {
-    door: SocketAddr,
+    endpoint: SocketAddr,
     state: Arc<Mutex<State>>,
 }
 
@@ -23,10 +23,10 @@ struct State {
 impl Wire {
     pub(crate) fn to(port: u16) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").expect("an address");
-        let door = listener.local_addr().expect("an address");
+        let endpoint = listener.local_addr().expect("an address");
         let state = Arc::<Mutex<State>>::default();
         let wire = Self {
-            door,
+            endpoint,
             state: state.clone(),
         };
         // the thread ends with the test process
@@ -40,7 +40,7 @@ impl Wire {
     }
 
     pub(crate) fn port(&self) -> u16 {
-        self.door.port()
+        self.endpoint.port()
     }
 
     /// Closes all connections. New connections are closed immediately.

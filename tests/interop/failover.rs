@@ -88,11 +88,11 @@ fn restart_without_its_leader(all: &mut Cluster, uid: &str, owner: u64) {
 fn a_supervisor_is_managed_while_nodes_are_killed() {
     let mut all = Cluster::three_with(&SETTINGS);
     let dir = TempDir::new().unwrap();
-    let (_proxy, door) = front::haproxy(&all, dir.path());
+    let (_proxy, proxy_address) = front::haproxy(&all, dir.path());
     let first = all.assign_to(1, "edge", SELECTOR, &pipeline("first"));
     let home = dir.path().join("agent");
     fs::create_dir(&home).unwrap();
-    let supervisor = Supervisor::start(&home, &door.to_string(), Transport::WebSocket);
+    let supervisor = Supervisor::start(&home, &proxy_address.to_string(), Transport::WebSocket);
     let uid = uid(&all);
     let dead = owner(&managed(&all, 1, &uid, 0, &first));
 

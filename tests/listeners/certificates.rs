@@ -60,8 +60,8 @@ pub(crate) struct Home {
 }
 
 /// Returns the TLS settings of a listener whose files are in the home directory.
-pub(crate) fn tls_of(door: &str) -> [String; 4] {
-    let set = |key| format!("{door}.tls.{key}_file={key}.pem");
+pub(crate) fn tls_of(listener: &str) -> [String; 4] {
+    let set = |key| format!("{listener}.tls.{key}_file={key}.pem");
     [
         "--set".to_owned(),
         set("cert"),
@@ -100,8 +100,11 @@ impl Home {
     }
 
     /// Starts a node in this directory with additional arguments.
-    pub(crate) fn start(&self, doors: &[&str], more: &[&str]) -> crate::support::Node {
-        let tls: Vec<String> = doors.iter().flat_map(|door| tls_of(door)).collect();
+    pub(crate) fn start(&self, listeners: &[&str], more: &[&str]) -> crate::support::Node {
+        let tls: Vec<String> = listeners
+            .iter()
+            .flat_map(|listener| tls_of(listener))
+            .collect();
         let args: Vec<&str> = tls
             .iter()
             .map(String::as_str)

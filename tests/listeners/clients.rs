@@ -81,30 +81,30 @@ pub(crate) fn trusting(
 
 /// Opens a TLS connection. ALPN is only used if it is in the settings.
 pub(crate) async fn secure(
-    door: SocketAddr,
+    endpoint: SocketAddr,
     settings: ClientConfig,
 ) -> std::io::Result<TlsStream<TcpStream>> {
-    secure_from([127, 0, 0, 1].into(), door, "localhost", settings).await
+    secure_from([127, 0, 0, 1].into(), endpoint, "localhost", settings).await
 }
 
 /// Opens a TLS connection from another address of this machine, with a server name.
 async fn secure_from(
     from: IpAddr,
-    door: SocketAddr,
+    endpoint: SocketAddr,
     name: &str,
     settings: ClientConfig,
 ) -> std::io::Result<TlsStream<TcpStream>> {
     let socket = TcpSocket::new_v4()?;
     socket.bind(SocketAddr::new(from, 0))?;
-    let tcp = socket.connect(door).await?;
+    let tcp = socket.connect(endpoint).await?;
     let name = ServerName::try_from(name.to_owned()).unwrap();
     let connecting = TlsConnector::from(Arc::new(settings)).connect(name, tcp);
     timeout(SOON, connecting).await.expect("an end")
 }
 
 /// Returns the certificate of a listener.
-pub(crate) async fn shown(door: SocketAddr, authority: &str) -> Option<Vec<u8>> {
-    let stream = secure(door, trusting(authority, rustls::ALL_VERSIONS))
+pub(crate) async fn shown(endpoint: SocketAddr, authority: &str) -> Option<Vec<u8>> {
+    let stream = secure(endpoint, trusting(authority, rustls::ALL_VERSIONS))
         .await
         .ok()?;
     let (_, session) = stream.get_ref();
@@ -115,18 +115,18 @@ pub(crate) async fn shown(door: SocketAddr, authority: &str) -> Option<Vec<u8>> 
 pub(crate) struct Socket(WebSocketStream<TlsStream<TcpStream>>);
 
 impl Socket {
-    pub(crate) async fn open(door: SocketAddr, settings: ClientConfig) -> Result<Self, Error> {
-        Self::open_from([127, 0, 0, 1].into(), door, "localhost", settings).await
+    pub(crate) async fn open(endpoint: SocketAddr, settings: ClientConfig) -> Result<Self, Error> {
+        Self::open_from([127, 0, 0, 1].into(), endpoint, "localhost", settings).await
     }
 
     /// Like [`Self::open`], from another address of this machine and with a server name.
     pub(crate) async fn open_from(
         from: IpAddr,
-        door: SocketAddr,
+        endpoint: SocketAddr,
         name: &str,
         settings: ClientConfig,
     ) -> Result<Self, Error> {
-        let stream = secure_from(from, door, name, settings).await?;
+        let stream = secure_from(from, endpoint, name, settings).await?;
         let (socket, _) = client_async(format!("ws://{name}/v1/opamp"), stream).await?;
         Ok(Self(socket))
     }
@@ -145,8 +145,8 @@ impl Socket {
 }
 
 /// Sends bytes and returns everything until the server closes the connection.
-pub(crate) async fn raw(door: SocketAddr, bytes: &[u8]) -> String {
-    let mut tcp = TcpStream::connect(door).await.unwrap();
+pub(crate) async fn raw(endpoint: SocketAddr, bytes: &[u8]) -> String {
+    let mut tcp = TcpStream::connect(endpoint).await.unwrap();
     tcp.write_all(bytes).await.unwrap();
     let mut answer = Vec::new();
     // a connection reset counts as the end, too

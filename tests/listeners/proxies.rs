@@ -72,7 +72,7 @@ pub(crate) fn until_seen(node: &Node, client: &str, words: &str) {
 #[tokio::test]
 async fn the_log_contains_operators_behind_a_trusted_proxy() {
     let node = start(&TRUST);
-    let door = admin_addr(&node);
+    let endpoint = admin_addr(&node);
     let forwarded = "x-forwarded-for: 203.0.113.1, 192.0.2.8\r\n";
     for (id, before, more, client) in [
         ("id-direct", Vec::new(), "", "127.0.0.1"),
@@ -82,7 +82,7 @@ async fn the_log_contains_operators_behind_a_trusted_proxy() {
         // the client of the trusted proxy is not trusted itself
         ("id-both", VERSION_1.to_vec(), forwarded, "192.0.2.7"),
     ] {
-        let answer = raw(door, &[before, call(id, more)].concat()).await;
+        let answer = raw(endpoint, &[before, call(id, more)].concat()).await;
         assert!(answer.starts_with("HTTP/1.1 401 "), "{answer}");
         assert_eq!(client_of(&node, id), client, "{id}");
     }
@@ -91,13 +91,17 @@ async fn the_log_contains_operators_behind_a_trusted_proxy() {
 #[tokio::test]
 async fn an_untrusted_client_cannot_set_another_address() {
     let node = start(&["--set", "admin.hosts=x"]);
-    let door = admin_addr(&node);
-    let answer = raw(door, &call("id-header", "x-forwarded-for: 192.0.2.8\r\n")).await;
+    let endpoint = admin_addr(&node);
+    let answer = raw(
+        endpoint,
+        &call("id-header", "x-forwarded-for: 192.0.2.8\r\n"),
+    )
+    .await;
     assert!(answer.starts_with("HTTP/1.1 401 "), "{answer}");
     assert_eq!(client_of(&node, "id-header"), "127.0.0.1");
-    for door in [door, node.opamp_addr] {
+    for endpoint in [endpoint, node.opamp_addr] {
         for header in [VERSION_1.to_vec(), version_2()] {
-            let answer = raw(door, &[header, call("id-none", "")].concat()).await;
+            let answer = raw(endpoint, &[header, call("id-none", "")].concat()).await;
             assert!(answer.starts_with("HTTP/1.1 400 "), "{answer}");
         }
     }
@@ -108,14 +112,14 @@ async fn an_invalid_header_of_a_trusted_proxy_is_a_bad_request() {
     let home = Home::new();
     let node = start(&TRUST);
     let secure = home.start(&["opamp"], &TRUST);
-    for door in [node.opamp_addr, admin_addr(&node), secure.opamp_addr] {
+    for endpoint in [node.opamp_addr, admin_addr(&node), secure.opamp_addr] {
         for header in [
             &b"PROXY TCP4 192.0.2.700 10.0.0.1 1 2\r\n"[..],
             b"PROXY and much more without an end, until nobody wants to hear any more of it, which is after one \
               hundred and seven bytes",
             b"\r\n\r\n\0\r\nQUIT\n\x31\x11\0\x0c\0\0\0\0\0\0\0\0\0\0\0\0",
         ] {
-            let answer = raw(door, header).await;
+            let answer = raw(endpoint, header).await;
             assert!(
                 answer.starts_with("HTTP/1.1 400 ") && answer.contains("PROXY header"),
                 "{answer}"

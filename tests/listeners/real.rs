@@ -50,9 +50,9 @@ fn from_client(home: &Home, name: &str, port: u16) -> Client {
 
 /// Checks a WebSocket connection and polls of a client that pretends to have another address.
 async fn agents_come_through(home: &Home, node: &Node, name: &str, port: u16) {
-    let door = SocketAddr::from(([127, 0, 0, 1], port));
+    let endpoint = SocketAddr::from(([127, 0, 0, 1], port));
     let settings = trusting(&home.authority.pem, &[&TLS13]);
-    let mut socket = Socket::open_from(CLIENT.into(), door, name, settings)
+    let mut socket = Socket::open_from(CLIENT.into(), endpoint, name, settings)
         .await
         .unwrap();
     assert_eq!(socket.ask(1).await.instance_uid, vec![1; 16]);

@@ -47,8 +47,8 @@ async fn a_changed_certificate_is_loaded_without_closing_connections() {
 
     socket.ask(1).await;
     let client = http(&home.authority.pem, |client| client);
-    let expiry = "ampora_tls_certificate_expiry_seconds{door=\"opamp\"}";
-    let taken_up = "ampora_tls_reloads_total{door=\"opamp\",result=\"taken_up\"}";
+    let expiry = "ampora_tls_certificate_expiry_seconds{listener=\"opamp\"}";
+    let taken_up = "ampora_tls_reloads_total{listener=\"opamp\",result=\"taken_up\"}";
     // the metrics change as soon as the certificate is in use; it expires on the first day of 2042
     for (sample, value) in [(expiry, 2_272_147_200.0), (taken_up, 2.0)] {
         let counted = async {
@@ -68,7 +68,7 @@ async fn an_invalid_certificate_is_rejected_and_the_old_one_stays_in_use() {
     home.put(&old);
     let node = home.start(&["opamp"], &[]);
     let client = http(&home.authority.pem, |client| client);
-    let refused = "ampora_tls_reloads_total{door=\"opamp\",result=\"refused\"}";
+    let refused = "ampora_tls_reloads_total{listener=\"opamp\",result=\"refused\"}";
     let other = home.authority.sign(2041);
     let mut count = 0.0;
     for (name, content, words) in [
@@ -107,7 +107,7 @@ async fn an_expired_certificate_is_served_with_a_warning() {
     let node = home.start(&["admin"], &[]);
     until_logged(
         &node,
-        "clients will refuse the certificate of this door: it has expired",
+        "clients will refuse the certificate of this listener: it has expired",
     );
     let client = http(&home.authority.pem, |client| client);
     let refused = client.get(format!("{}/health/live", node.admin_url)).send();

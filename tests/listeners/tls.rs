@@ -104,7 +104,7 @@ async fn client_certificates_are_required_if_an_authority_is_configured() {
         let refused = poll(&client, &url, hello(2), &[]).await;
         assert!(refused.is_err(), "{who}: {refused:?}");
     }
-    let failures = "ampora_tls_handshake_failures_total{door=\"opamp\"}";
+    let failures = "ampora_tls_handshake_failures_total{listener=\"opamp\"}";
     let count = metric(&known, &node.admin_url, failures).await;
     assert!(count.is_some_and(|count| count >= 3.0), "{count:?}");
     let refused = "ampora_opamp_frames_rejected_total{reason=\"auth\"}";

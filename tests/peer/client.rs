@@ -37,7 +37,7 @@ impl Key {
 
     /// Returns the key that belongs to the secret of a join token. The derivation is implemented independently, so
     /// that the test detects changes.
-    pub(crate) fn of_bearer(secret: [u8; 32]) -> Self {
+    pub(crate) fn from_join_secret(secret: [u8; 32]) -> Self {
         let domain = b"ampora join token: seed of its bearer's Ed25519 key, 1\0";
         let seed = Sha256::digest([&domain[..], &secret].concat());
         let head = hex::decode("302e020100300506032b657004220420").expect("hex");

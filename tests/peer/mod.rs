@@ -9,7 +9,9 @@ mod node;
 
 use std::io;
 
-use ampora::cluster::peer::{Hello, Join, PeerAnswer, PeerCall, Redeemed, Refusal, Removed};
+use ampora::cluster::peer::{
+    CallRefusal, Hello, JoinRequest, JoinResponse, PeerAnswer, PeerCall, RemovalNotice,
+};
 use ampora_raft::ids::{BodyHash, InstanceUid, NodeId};
 use ampora_storage::codec::{Kind, decode_message, encode_message};
 use bytes::Bytes;
@@ -45,7 +47,7 @@ fn hello_of(version: &str) -> Vec<u8> {
 }
 
 fn try_to_join(public_key: Bytes, signature: Bytes) -> Vec<u8> {
-    encoded(&PeerCall::Join(Join {
+    encoded(&PeerCall::Join(JoinRequest {
         public_key,
         signature,
         peer_address: "127.0.0.1:1".into(),
@@ -224,12 +226,12 @@ async fn frames(node: &Node, member: &Key) {
     let mut damaged = hello();
     damaged[12] ^= 1;
     let crowd = PeerCall::LastSeen(vec![InstanceUid::nil(); 1001]);
-    let bad: [(Vec<u8>, Refusal); 5] = [
-        (b"garbage".to_vec(), Refusal::Unreadable),
-        (damaged, Refusal::Unreadable),
-        (Vec::new(), Refusal::Unreadable),
-        (encoded(&crowd), Refusal::TooLarge),
-        (hello_of(&"1".repeat(1025)), Refusal::TooLarge),
+    let bad: [(Vec<u8>, CallRefusal); 5] = [
+        (b"garbage".to_vec(), CallRefusal::Unreadable),
+        (damaged, CallRefusal::Unreadable),
+        (Vec::new(), CallRefusal::Unreadable),
+        (encoded(&crowd), CallRefusal::TooLarge),
+        (hello_of(&"1".repeat(1025)), CallRefusal::TooLarge),
     ];
     for (number, (body, expected)) in (1..).zip(bad) {
         client.send(&frame(number, 1, &body)).await;
@@ -261,10 +263,10 @@ async fn frames(node: &Node, member: &Key) {
 
 /// The owner of a join token authenticates with a key that is derived from its secret. Other keys are rejected.
 async fn bearers(node: &Node) {
-    let bearer = Key::of_bearer([3; 32]);
-    node.trust.set_bearers(&[bearer.hash()].into());
+    let bearer = Key::from_join_secret([3; 32]);
+    node.trust.set_join_tokens(&[bearer.hash()].into());
     let before = node.refused();
-    for other in [Key::of_bearer([4; 32]), Key::new()] {
+    for other in [Key::from_join_secret([4; 32]), Key::new()] {
         let mut client = Client::open(node.address, as_node(&other))
             .await
             .expect("the client side of the handshake succeeds");
@@ -288,7 +290,7 @@ async fn bearers(node: &Node) {
         client.send(&frame(number, 1, &encoded(&call))).await;
         let refused = answered(&mut client, number).await;
         assert!(
-            matches!(refused, PeerAnswer::Refused(Refusal::NotAMember)),
+            matches!(refused, PeerAnswer::Refused(CallRefusal::NotAMember)),
             "{refused:?}"
         );
     }
@@ -312,7 +314,7 @@ async fn bearers(node: &Node) {
     client.send(&head(STRANGER_BYTES_MAX + 1, 1, 1)).await;
     client.end().await;
     node.has_refused(&before, &[("oversize", 1)]).await;
-    node.trust.set_bearers(&[].into());
+    node.trust.set_join_tokens(&[].into());
     let mut client = Client::open(node.address, as_node(&bearer))
         .await
         .expect("the client side of the handshake succeeds");
@@ -325,8 +327,8 @@ async fn bearers(node: &Node) {
 
 /// A new node must prove in its TLS session that it holds its own key.
 async fn newcomers(node: &Node, member: &Key) {
-    let (bearer, own, other) = (Key::of_bearer([3; 32]), Key::new(), Key::new());
-    node.trust.set_bearers(&[bearer.hash()].into());
+    let (bearer, own, other) = (Key::from_join_secret([3; 32]), Key::new(), Key::new());
+    node.trust.set_join_tokens(&[bearer.hash()].into());
     let mut client = Client::open(node.address, as_node(&bearer))
         .await
         .expect("the token is accepted");
@@ -345,7 +347,7 @@ async fn newcomers(node: &Node, member: &Key) {
             .await;
         let refused = answered(&mut client, number).await;
         assert!(
-            matches!(refused, PeerAnswer::Refused(Refusal::Unproven)),
+            matches!(refused, PeerAnswer::Refused(CallRefusal::Unproven)),
             "{refused:?}"
         );
     }
@@ -359,7 +361,7 @@ async fn newcomers(node: &Node, member: &Key) {
         .await;
     let heard = answered(&mut client, 4).await;
     assert!(
-        matches!(&heard, PeerAnswer::Redeemed(Redeemed::Refused { code, .. }) if **code == *"join_token_spent"),
+        matches!(&heard, PeerAnswer::Redeemed(JoinResponse::Refused { code, .. }) if **code == *"join_token_spent"),
         "{heard:?}"
     );
     // a proof is not valid in another session
@@ -370,7 +372,10 @@ async fn newcomers(node: &Node, member: &Key) {
         .send(&frame(1, 1, &try_to_join(public, signature)))
         .await;
     let refused = answered(&mut again, 1).await;
-    assert!(matches!(refused, PeerAnswer::Refused(Refusal::Unproven)));
+    assert!(matches!(
+        refused,
+        PeerAnswer::Refused(CallRefusal::Unproven)
+    ));
     // a member does not use a join token
     let mut client = Client::open(node.address, as_node(member))
         .await
@@ -380,14 +385,14 @@ async fn newcomers(node: &Node, member: &Key) {
         .send(&frame(1, 1, &try_to_join(public, signature)))
         .await;
     let refused = answered(&mut client, 1).await;
-    assert!(matches!(refused, PeerAnswer::Refused(Refusal::NoToken)));
-    node.trust.set_bearers(&[].into());
+    assert!(matches!(refused, PeerAnswer::Refused(CallRefusal::NoToken)));
+    node.trust.set_join_tokens(&[].into());
 }
 
 /// A removed node is informed of its removal, regardless of its request. This is not counted as a rejection.
 async fn removed(node: &Node) {
     let gone = Key::new();
-    let said = Removed {
+    let said = RemovalNotice {
         cluster_id: 7,
         node: NodeId(5),
     };
@@ -411,8 +416,8 @@ async fn removed(node: &Node) {
 
 /// Connections without a member's key are limited, and do not affect members.
 async fn crowds(node: &Node, member: &Key) {
-    let (key, mut held) = (Key::of_bearer([3; 32]), Vec::new());
-    node.trust.set_bearers(&[key.hash()].into());
+    let (key, mut held) = (Key::from_join_secret([3; 32]), Vec::new());
+    node.trust.set_join_tokens(&[key.hash()].into());
     while held.len() < STRANGERS_MAX {
         let mut client = Client::open(node.address, as_node(&key))
             .await
@@ -432,7 +437,7 @@ async fn crowds(node: &Node, member: &Key) {
     node.has_refused(&before, &[("crowded", 1)]).await;
     serves(node, member).await;
     drop(held);
-    node.trust.set_bearers(&[].into());
+    node.trust.set_join_tokens(&[].into());
 
     // silent connections only affect their own address, and only for a limited time
     let before = node.refused()["crowded"];

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ampora::cluster::peer::{
-    Caller, Exchange, Exchanged, Hello, Join, KeyHash, NodeKey, PeerCalls, PeerListener, Redeemed,
-    Seen, Trust,
+    AgentActivity, ForwardedPoll, ForwardedReply, Hello, JoinRequest, JoinResponse, KeyHash,
+    NodeKey, PeerHandler, PeerIdentity, PeerListener, TrustedKeys,
 };
 use ampora::tasks::Tasks;
 use ampora::telemetry::metrics::Metrics;
@@ -24,25 +24,34 @@ const REFUSED: &str = "ampora_peer_refused_total";
 /// Responds to the requests of these tests.
 struct Answers;
 
-impl PeerCalls for Answers {
+impl PeerHandler for Answers {
     fn raft(&self, _from: NodeId, _request: RaftRequest) -> BoxFuture<'_, RaftResponse> {
         unreachable!("these tests send no consensus requests")
     }
 
-    fn hello(&self, _from: Caller, hello: Hello) -> BoxFuture<'_, Hello> {
+    fn hello(&self, _from: PeerIdentity, hello: Hello) -> BoxFuture<'_, Hello> {
         ready(hello).boxed()
     }
 
-    fn join(&self, _token: KeyHash, _key: KeyHash, _join: Join) -> BoxFuture<'_, Redeemed> {
+    fn join(
+        &self,
+        _token: KeyHash,
+        _key: KeyHash,
+        _join: JoinRequest,
+    ) -> BoxFuture<'_, JoinResponse> {
         let (code, text) = ("join_token_spent".into(), "spent".into());
-        ready(Redeemed::Refused { code, text }).boxed()
+        ready(JoinResponse::Refused { code, text }).boxed()
     }
 
-    fn exchange(&self, _from: NodeId, _exchange: Exchange) -> BoxFuture<'_, Exchanged> {
+    fn exchange(&self, _from: NodeId, _exchange: ForwardedPoll) -> BoxFuture<'_, ForwardedReply> {
         unreachable!("these tests forward no polls")
     }
 
-    fn last_seen(&self, _from: NodeId, uids: Vec<InstanceUid>) -> BoxFuture<'_, Vec<Option<Seen>>> {
+    fn last_seen(
+        &self,
+        _from: NodeId,
+        uids: Vec<InstanceUid>,
+    ) -> BoxFuture<'_, Vec<Option<AgentActivity>>> {
         ready(vec![None; uids.len()]).boxed()
     }
 
@@ -53,7 +62,7 @@ impl PeerCalls for Answers {
 
 pub(crate) struct Node {
     pub(crate) address: SocketAddr,
-    pub(crate) trust: Trust,
+    pub(crate) trust: TrustedKeys,
     metrics: Metrics,
     tasks: Tasks,
 }
@@ -69,8 +78,8 @@ impl Node {
     pub(crate) async fn start() -> Self {
         let dir = tempfile::tempdir().expect("a directory");
         let metrics = Metrics::install().expect("the first");
-        let (trust, tasks) = (Trust::new(), Tasks::new());
-        let key = NodeKey::load_or_make(dir.path()).expect("a key");
+        let (trust, tasks) = (TrustedKeys::new(), Tasks::new());
+        let key = NodeKey::load_or_generate(dir.path()).expect("a key");
         let any = "127.0.0.1:0".parse().expect("an address");
         let opened = PeerListener::open(any, &key, trust.clone(), Arc::new(Answers), &tasks).await;
         Self {

@@ -45,7 +45,7 @@ const LOOKS_FOR_OWNER: usize = 20;
 
 /// Relays in front of the peer listeners of some nodes.
 pub(crate) struct Net {
-    doors: Arc<BTreeMap<u64, Door>>,
+    routes: Arc<BTreeMap<u64, Route>>,
     cuts: watch::Sender<Cuts>,
     // must be dropped last, because it runs the relays
     _runtime: Runtime,
@@ -53,7 +53,7 @@ pub(crate) struct Net {
 
 /// The actual address of a node's peer listener, and the address of the relay that it advertises.
 #[derive(Clone, Copy, Debug)]
-struct Door {
+struct Route {
     real: SocketAddr,
     told: SocketAddr,
 }
@@ -67,25 +67,25 @@ impl Net {
             .build()
             .expect("a runtime");
         let mut listeners = Vec::new();
-        let mut doors = BTreeMap::new();
+        let mut routes = BTreeMap::new();
         for node in nodes {
             let relay = TcpListener::bind("127.0.0.1:0").expect("an address");
             // bind briefly to find a free port at the address of this node
             let held = TcpListener::bind(format!("127.0.0.{node}:0")).expect("an address");
-            let door = Door {
+            let route = Route {
                 real: held.local_addr().expect("an address"),
                 told: relay.local_addr().expect("an address"),
             };
-            doors.insert(*node, door);
+            routes.insert(*node, route);
             listeners.push((*node, relay));
         }
-        let doors = Arc::new(doors);
+        let routes = Arc::new(routes);
         let (cuts, _) = watch::channel(Cuts::default());
         for (node, listener) in listeners {
-            runtime.spawn(relay(node, listener, doors.clone(), cuts.subscribe()));
+            runtime.spawn(relay(node, listener, routes.clone(), cuts.subscribe()));
         }
         Self {
-            doors,
+            routes,
             cuts,
             _runtime: runtime,
         }
@@ -93,17 +93,17 @@ impl Net {
 
     /// Returns the settings that a node needs to use its relay.
     pub(crate) fn settings(&self, node: u64) -> [String; 2] {
-        let door = self.doors[&node];
+        let route = self.routes[&node];
         [
-            format!("peer.listen={}", door.real),
-            format!("peer.advertise={}", door.told),
+            format!("peer.listen={}", route.real),
+            format!("peer.advertise={}", route.told),
         ]
     }
 
     /// Interrupts all connections from and to a node.
     pub(crate) fn isolate(&self, node: u64) {
         self.cuts.send_modify(|cuts| {
-            for other in self.doors.keys().filter(|other| **other != node) {
+            for other in self.routes.keys().filter(|other| **other != node) {
                 cuts.ways.extend([(node, *other), (*other, node)]);
             }
         });
@@ -112,7 +112,7 @@ impl Net {
     /// Interrupts the connections that a node opens. Other nodes can still connect to it.
     pub(crate) fn wall_in(&self, node: u64) {
         self.cuts.send_modify(|cuts| {
-            let others = self.doors.keys().filter(|other| **other != node);
+            let others = self.routes.keys().filter(|other| **other != node);
             cuts.connections.extend(others.map(|other| (node, *other)));
         });
     }
@@ -126,20 +126,20 @@ impl Net {
 async fn relay(
     node: u64,
     listener: TcpListener,
-    doors: Arc<BTreeMap<u64, Door>>,
+    routes: Arc<BTreeMap<u64, Route>>,
     cuts: watch::Receiver<Cuts>,
 ) -> io::Result<()> {
     listener.set_nonblocking(true)?;
     let listener = tokio::net::TcpListener::from_std(listener)?;
     loop {
         let (near, dialer) = listener.accept().await?;
-        let (doors, cuts) = (doors.clone(), cuts.clone());
+        let (routes, cuts) = (routes.clone(), cuts.clone());
         Handle::current().spawn(async move {
-            let asking = doors.clone();
+            let asking = routes.clone();
             let found = tokio::task::spawn_blocking(move || found(dialer, &asking));
             // connections that no node has opened are never interrupted
             let from = found.await.ok().flatten().unwrap_or(0);
-            let Ok(far) = TcpStream::connect(doors[&node].real).await else {
+            let Ok(far) = TcpStream::connect(routes[&node].real).await else {
                 return;
             };
             let (near_read, near_write) = near.into_split();
@@ -175,9 +175,9 @@ async fn pass(
 
 /// Calls [`owner`] repeatedly, because the kernel's list of sockets may be incomplete while sockets are opened and
 /// closed.
-fn found(dialer: SocketAddr, doors: &BTreeMap<u64, Door>) -> Option<u64> {
+fn found(dialer: SocketAddr, routes: &BTreeMap<u64, Route>) -> Option<u64> {
     for _ in 0..LOOKS_FOR_OWNER {
-        if let Some(node) = owner(dialer, doors) {
+        if let Some(node) = owner(dialer, routes) {
             return Some(node);
         }
         thread::park_timeout(Duration::from_millis(20));
@@ -186,7 +186,7 @@ fn found(dialer: SocketAddr, doors: &BTreeMap<u64, Door>) -> Option<u64> {
 }
 
 /// Returns the node whose process has opened a connection from this address.
-fn owner(dialer: SocketAddr, doors: &BTreeMap<u64, Door>) -> Option<u64> {
+fn owner(dialer: SocketAddr, routes: &BTreeMap<u64, Route>) -> Option<u64> {
     let inode = inode(dialer)?;
     let socket = format!("socket:[{inode}]");
     let processes = fs::read_dir("/proc").ok()?.flatten();
@@ -194,8 +194,8 @@ fn owner(dialer: SocketAddr, doors: &BTreeMap<u64, Door>) -> Option<u64> {
         let Ok(words) = fs::read_to_string(process.join("cmdline")) else {
             continue;
         };
-        let is = |door: &Door| words.contains(&format!("peer.listen={}\0", door.real));
-        let Some((node, _)) = doors.iter().find(|(_, door)| is(door)) else {
+        let is = |route: &Route| words.contains(&format!("peer.listen={}\0", route.real));
+        let Some((node, _)) = routes.iter().find(|(_, route)| is(route)) else {
             continue;
         };
         let files = fs::read_dir(process.join("fd")).into_iter().flatten();

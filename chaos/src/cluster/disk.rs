@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use ampora_storage::flush::FlushTurns;
+use ampora_storage::flush::ManualFlusher;
 use ampora_storage::rows::Rows;
 
 use crate::dice::Dice;
@@ -13,7 +13,7 @@ use crate::dice::Dice;
 const ROWS_PERIOD: Duration = Duration::from_millis(100);
 
 /// Runs flushes with simulated disk latency, which is high while the disk stalls. Never returns.
-pub(super) async fn flush(turns: FlushTurns, mut dice: Dice, stalls: Arc<AtomicBool>) {
+pub(super) async fn flush(turns: ManualFlusher, mut dice: Dice, stalls: Arc<AtomicBool>) {
     loop {
         let takes = if stalls.load(Ordering::Relaxed) {
             dice.millis(100, 900)
@@ -31,6 +31,6 @@ pub(super) async fn flush(turns: FlushTurns, mut dice: Dice, stalls: Arc<AtomicB
 pub(super) async fn write_rows(rows: Arc<Rows>) {
     loop {
         tokio::time::sleep(ROWS_PERIOD).await;
-        rows.take_turn();
+        rows.write_once();
     }
 }

@@ -17,7 +17,7 @@ use ampora::duties::leases;
 use ampora::duties::rollout;
 use ampora::entropy::Entropy;
 use ampora::tasks::Tasks;
-use ampora_raft::consensus::{Begin, Consensus, ConsensusConfig, LogLimits, Timings};
+use ampora_raft::consensus::{BootstrapMode, Consensus, ConsensusConfig, LogLimits, Timings};
 use ampora_raft::ids::{Epoch, NodeId};
 use ampora_raft::outcome::Outcome;
 use ampora_raft::proposal::{Proposal, RegisterNode};
@@ -75,7 +75,7 @@ pub struct Place {
     /// Its random numbers.
     pub dice: Dice,
     /// Whether it founds the cluster or joins it when its disk is empty.
-    pub begin: Begin,
+    pub begin: BootstrapMode,
     /// The directory for reported configuration bodies.
     pub bodies: PathBuf,
 }
@@ -151,8 +151,8 @@ async fn log(
         &place.seat.name(),
         format_args!("starts at {}", consensus.view().applied_index),
     );
-    tasks.spawn(consensus.clone().keep_time());
-    tasks.spawn(consensus.clone().keep_leases());
+    tasks.spawn(consensus.clone().drive_time());
+    tasks.spawn(consensus.clone().drive_leases());
     let network = place.network.clone();
     tasks.spawn(peers::drive(
         parcels,
@@ -179,12 +179,12 @@ async fn log(
 /// Opens the store on the simulated disk.
 fn store(place: &mut Place, tasks: &Tasks) -> anyhow::Result<(Log, Arc<Watched>)> {
     let kv: Arc<dyn Kv> = Arc::new(place.disk.clone());
-    let (flusher, turns) = Flusher::by_turns(kv.clone());
+    let (flusher, turns) = Flusher::manual(kv.clone());
     let (book, name) = (place.book.clone(), place.seat.name());
     let fatal = move |error: &std::io::Error| {
         book.violation("disk", format_args!("{name}: {error}"));
     };
-    let rows = Rows::by_turns(kv.clone(), flusher.clone(), None, Arc::new(fatal))?;
+    let rows = Rows::manual(kv.clone(), flusher.clone(), None, Arc::new(fatal))?;
     let dice = Dice::new(place.dice.number(), 1);
     tasks.spawn(disk::flush(turns, dice, place.stalls.clone()));
     tasks.spawn(disk::write_rows(rows.clone()));
@@ -272,7 +272,7 @@ fn server(
 
 fn entropy(dice: Dice) -> Entropy {
     let dice = Mutex::new(dice);
-    Entropy::drawn(move || dice.lock().number())
+    Entropy::from_fn(move || dice.lock().number())
 }
 
 /// Registers the node until the fleet contains this incarnation. The first node also founds the fleet.

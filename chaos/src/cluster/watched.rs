@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
-use ampora_raft::consensus::{AppliedState, Change, Loaded, RowStore};
+use ampora_raft::consensus::{AppliedState, EntryChanges, LoadedState, RowStore};
 use ampora_raft::ids::NodeId;
 use ampora_raft::rows::{Row, RowKey};
 use ampora_storage::rows::Rows;
@@ -20,11 +20,11 @@ pub(super) struct Watched {
 }
 
 impl RowStore for Watched {
-    fn load(&self) -> io::Result<Loaded> {
+    fn load(&self) -> io::Result<LoadedState> {
         self.rows.load()
     }
 
-    fn stage(&self, change: Change) {
+    fn stage(&self, change: EntryChanges) {
         self.oracle.applied(self.node, &change);
         self.rows.stage(change);
     }

@@ -120,7 +120,7 @@ fn of_dispatches(fleet: &Fleet) -> Option<String> {
 }
 
 fn of_changes(fleet: &Fleet) -> Option<String> {
-    let (group, _, trial) = fleet.under_way().next()?;
+    let (group, _, trial) = fleet.running_rollouts().next()?;
     Some(format!(
         "the rollout of {} to {} is unfinished: {trial:?}",
         group.name,

@@ -19,7 +19,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ampora::agents::server::AgentServer;
-use ampora_raft::consensus::{Change, View};
+use ampora_raft::consensus::{EntryChanges, View};
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::{Fence, InstanceUid, NodeId};
 use ampora_raft::rows::Row;
@@ -85,7 +85,7 @@ impl Oracle {
     }
 
     /// Called when a node applies an entry.
-    pub fn applied(&self, node: NodeId, change: &Change) {
+    pub fn applied(&self, node: NodeId, change: &EntryChanges) {
         let mut guard = self.state.lock();
         let state = &mut *guard;
         let index = change.state.index();

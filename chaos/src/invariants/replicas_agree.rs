@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ampora_raft::consensus::{Change, View};
+use ampora_raft::consensus::{EntryChanges, View};
 use ampora_raft::ids::NodeId;
 use ampora_storage::codec::{self, Kind};
 
@@ -22,7 +22,7 @@ pub(super) struct Check {
 }
 
 impl Check {
-    pub(super) fn applied(&mut self, book: &Book, node: NodeId, change: &Change) -> u64 {
+    pub(super) fn applied(&mut self, book: &Book, node: NodeId, change: &EntryChanges) -> u64 {
         let digest = digest(change);
         let index = change.state.index();
         let (first, known) = *self.digests.entry(index).or_insert((node, digest));
@@ -55,7 +55,7 @@ pub(super) fn at_end(book: &Book, views: &[(NodeId, Arc<View>)]) {
     }
 }
 
-fn digest(change: &Change) -> u64 {
+fn digest(change: &EntryChanges) -> u64 {
     let mut hash = 0xcbf2_9ce4_8422_2325_u64;
     let mut feed = |bytes: &[u8]| {
         for byte in bytes {

@@ -18,7 +18,7 @@ type DigestAt = (u64, u128);
 
 /// The last digests of this node and of the leader.
 #[derive(Debug)]
-pub(super) struct Agreement {
+pub(super) struct DigestComparison {
     digests: Mutex<Digests>,
     /// The index at which they differed.
     differs: watch::Sender<Option<u64>>,
@@ -30,7 +30,7 @@ struct Digests {
     leader: Option<DigestAt>,
 }
 
-impl Default for Agreement {
+impl Default for DigestComparison {
     fn default() -> Self {
         Self {
             digests: Mutex::default(),
@@ -39,7 +39,7 @@ impl Default for Agreement {
     }
 }
 
-impl Agreement {
+impl DigestComparison {
     /// Notes a digest computed by this node. Digests may complete out of order.
     pub(super) fn computed(&self, digest: DigestAt) {
         self.compare(|digests| {
@@ -50,7 +50,7 @@ impl Agreement {
     }
 
     /// Notes a digest of the leader.
-    pub(super) fn heard(&self, digest: DigestAt) {
+    pub(super) fn record_leader_digest(&self, digest: DigestAt) {
         self.compare(|digests| digests.leader = Some(digest));
     }
 
@@ -122,16 +122,16 @@ mod tests {
 
     type LeaderId = <TypeConfig as RaftTypeConfig>::LeaderId;
 
-    fn differs(agreement: &Agreement) -> Option<u64> {
+    fn differs(agreement: &DigestComparison) -> Option<u64> {
         agreement.differs().now_or_never()
     }
 
     #[test]
     fn digests_of_one_index_are_compared_in_any_order() {
-        let agreement = Agreement::default();
+        let agreement = DigestComparison::default();
         agreement.computed((5, 1));
-        agreement.heard((5, 1));
-        agreement.heard((6, 2));
+        agreement.record_leader_digest((5, 1));
+        agreement.record_leader_digest((6, 2));
         assert_eq!(
             differs(&agreement),
             None,
@@ -140,10 +140,10 @@ mod tests {
         agreement.computed((6, 2));
         assert_eq!(differs(&agreement), None);
         agreement.computed((7, 3));
-        agreement.heard((7, 4));
+        agreement.record_leader_digest((7, 4));
         assert_eq!(differs(&agreement), Some(7));
-        let late = Agreement::default();
-        late.heard((7, 4));
+        let late = DigestComparison::default();
+        late.record_leader_digest((7, 4));
         late.computed((7, 3));
         assert_eq!(differs(&late), Some(7));
     }
@@ -174,7 +174,7 @@ mod tests {
 
     #[test]
     fn an_older_digest_does_not_replace_a_newer_one() {
-        let agreement = Agreement::default();
+        let agreement = DigestComparison::default();
         agreement.computed((7, 3));
         agreement.computed((6, 9));
         assert_eq!(agreement.own(), Some((7, 3)));
@@ -182,10 +182,10 @@ mod tests {
 
     #[test]
     fn a_snapshot_discards_earlier_digests() {
-        let agreement = Agreement::default();
+        let agreement = DigestComparison::default();
         agreement.computed((5, 1));
         agreement.replaced();
-        agreement.heard((5, 2));
+        agreement.record_leader_digest((5, 2));
         assert_eq!(differs(&agreement), None);
     }
 }

@@ -20,7 +20,7 @@ const DIFFERENCE_MAX_MS: u64 = 60_000;
 
 /// The result of comparing the clocks of the voters.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Clocks {
+pub struct ClockComparison {
     /// The correction for the clock of this node, in milliseconds; `None` if no majority agrees.
     pub correction_ms: Option<i64>,
     /// Nodes whose clocks differ from the majority by more than a minute, and by how many milliseconds they are
@@ -32,12 +32,12 @@ pub struct Clocks {
 
 impl Consensus {
     /// Compares the clocks of all voters. A single node uses its own clock.
-    pub async fn clocks(&self) -> Clocks {
+    pub async fn clocks(&self) -> ClockComparison {
         let (status, view) = (self.status(), self.view());
         let own_ms = self.clock.wall_ms();
         let is_alone = status.voters == [status.node];
         if is_alone || view.fleet.meta().feature_level < SAFETY_LEVEL {
-            return judge(own_ms, &[(status.node, own_ms)], 1);
+            return compare_clocks(own_ms, &[(status.node, own_ms)], 1);
         }
         let others = status.voters.iter().filter(|voter| **voter != status.node);
         let asked = others.map(|voter| async move {
@@ -50,7 +50,7 @@ impl Consensus {
         let mut clocks: Vec<_> = answers.into_iter().flatten().collect();
         let own_ms = self.clock.wall_ms();
         clocks.push((status.node, own_ms));
-        judge(own_ms, &clocks, status.voters.len())
+        compare_clocks(own_ms, &clocks, status.voters.len())
     }
 
     /// Builds the proposal that records wall time, using the corrected clock of this node.
@@ -64,7 +64,7 @@ impl Consensus {
 }
 
 /// Compares clocks. A voter that did not respond agrees with none of them.
-fn judge(own_ms: u64, clocks: &[(NodeId, u64)], voters: usize) -> Clocks {
+fn compare_clocks(own_ms: u64, clocks: &[(NodeId, u64)], voters: usize) -> ClockComparison {
     let is_near = |a: u64, b: u64| a.abs_diff(b) <= DIFFERENCE_MAX_MS;
     let agree = |with: u64| {
         clocks
@@ -82,7 +82,7 @@ fn judge(own_ms: u64, clocks: &[(NodeId, u64)], voters: usize) -> Clocks {
     let wrong = clocks
         .iter()
         .filter(|(_, clock)| agreed_ms.is_none_or(|right| !is_near(*clock, right)));
-    Clocks {
+    ClockComparison {
         correction_ms: agreed_ms.map(|agreed_ms| ahead(agreed_ms, own_ms)),
         wrong: wrong
             .map(|(node, clock)| (*node, ahead(*clock, right_ms)))
@@ -103,7 +103,7 @@ mod tests {
             .zip(others)
             .map(|(node, clock)| (NodeId(node), *clock));
         let clocks: Vec<_> = [(NodeId(1), own)].into_iter().chain(clocks).collect();
-        let judged = judge(own, &clocks, voters);
+        let judged = compare_clocks(own, &clocks, voters);
         let wrong = judged.wrong.iter().map(|(node, _)| node.0).collect();
         (judged.correction_ms, wrong)
     }

@@ -17,14 +17,14 @@ use openraft::storage::RaftLogStorage;
 use openraft::{BasicNode, Raft};
 use parking_lot::Mutex;
 
-use super::agreement::Agreement;
-use super::keep::{Kept, LogLimits};
-use super::machine::Machine;
+use super::agreement::DigestComparison;
+use super::log_limits::{LogLimits, LogUsage};
+use super::machine::StateMachine;
 use super::network::Network;
 use super::ports::{EffectSink, NoPeers, PeerNetwork, RowStore, Timings};
 use super::propose::PROPOSE_DEADLINE;
 use super::renewals::Renewals;
-use super::serve::Incoming;
+use super::serve::IncomingSnapshot;
 use super::settings::settings;
 use super::type_config::{Runtime, TypeConfig};
 use crate::fleet::Fleet;
@@ -50,7 +50,7 @@ pub struct ConsensusConfig {
     /// How much of the log to keep.
     pub log: LogLimits,
     /// What to do if the log is empty.
-    pub begin: Begin,
+    pub begin: BootstrapMode,
     /// `dispatch.ownership_ttl_seconds`: how long a node stays live without a renewal.
     pub liveness_ttl: Duration,
     /// The connection to other nodes.
@@ -65,7 +65,7 @@ impl ConsensusConfig {
             address,
             seed,
             log,
-            begin: Begin::Found,
+            begin: BootstrapMode::Found,
             liveness_ttl: Duration::from_secs(10),
             network: Arc::new(NoPeers),
         }
@@ -74,7 +74,7 @@ impl ConsensusConfig {
 
 /// What a node with an empty log does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Begin {
+pub enum BootstrapMode {
     /// Creates a cluster of one.
     Found,
     /// Waits for the leader of the cluster that it joined.
@@ -107,7 +107,7 @@ pub struct View {
 /// A handle to the replicated log. Clones share the same log.
 #[derive(Clone)]
 pub struct Consensus {
-    pub(super) raft: Raft<TypeConfig, Machine>,
+    pub(super) raft: Raft<TypeConfig, StateMachine>,
     pub(super) view: Arc<ArcSwap<View>>,
     pub(super) store: Arc<dyn RowStore>,
     pub(super) clock: Arc<dyn Clock>,
@@ -115,12 +115,12 @@ pub struct Consensus {
     pub(super) network: Arc<dyn PeerNetwork>,
     /// Renewals of liveness leases that wait for the next tick of this leader.
     pub(super) renewals: Arc<Renewals>,
-    pub(super) incoming: Arc<Mutex<Incoming>>,
+    pub(super) incoming: Arc<Mutex<IncomingSnapshot>>,
     /// Boot time of the last message from the leader, or of the last confirmation of this leader by a quorum; 0
     /// before both.
     pub(super) contact_ms: Arc<AtomicU64>,
-    pub(super) agreement: Arc<Agreement>,
-    kept: Arc<Mutex<Kept>>,
+    pub(super) agreement: Arc<DigestComparison>,
+    kept: Arc<Mutex<LogUsage>>,
     stamper: Arc<Mutex<Option<(u64, Stamper)>>>,
 }
 
@@ -153,7 +153,8 @@ impl Consensus {
         let state = log.get_log_state().await.map_err(StartError::Log)?;
         let last = state.last_log_id.as_ref().map_or(0, |id| id.index);
         let fresh = state.last_log_id.is_none();
-        let mut machine = Machine::load(store.clone(), sink, last).map_err(StartError::Load)?;
+        let mut machine =
+            StateMachine::load(store.clone(), sink, last).map_err(StartError::Load)?;
         let kept = machine.keep(config.log);
         let (view, agreement) = (machine.view(), machine.agreement());
         let settings = Arc::new(settings()?);
@@ -164,7 +165,7 @@ impl Consensus {
         })
         .await
         .map_err(|error| StartError::Raft(error.to_string()))?;
-        if fresh && config.begin == Begin::Found {
+        if fresh && config.begin == BootstrapMode::Found {
             let members = BTreeMap::from([(node, BasicNode::new(config.address))]);
             raft.initialize(members)
                 .await
@@ -236,7 +237,7 @@ impl Consensus {
 
     /// Advances fleet time without proposals, and keeps the log within its limits. Never returns; drop the future to
     /// stop it.
-    pub async fn keep_time(self) {
+    pub async fn drive_time(self) {
         let mut period = tokio::time::interval(STAMP_PERIOD);
         loop {
             period.tick().await;

@@ -15,11 +15,11 @@ use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend};
 use parking_lot::Mutex;
 
-use super::agreement::Agreement;
+use super::agreement::DigestComparison;
 use super::handle::View;
-use super::keep::{Kept, LogLimits};
-use super::offload::{offload, run_aside};
-use super::ports::{AppliedState, Change, EffectSink, RowStore};
+use super::log_limits::{LogLimits, LogUsage};
+use super::offload::{offload, spawn_detached};
+use super::ports::{AppliedState, EffectSink, EntryChanges, RowStore};
 use super::snapshot::SnapshotData;
 use super::type_config::TypeConfig;
 use crate::fleet::Fleet;
@@ -27,12 +27,12 @@ use crate::fleet::sizes::entry_bytes;
 use crate::mutants::{self, Mutant};
 use crate::outcome::Outcome;
 use crate::proposal::{Entry, Proposal, SessionOp};
-use crate::records::Texts;
+use crate::records::StringInterner;
 use crate::rows::{Row, RowKey};
 
 /// The state machine of one node.
 #[derive(Clone)]
-pub struct Machine {
+pub struct StateMachine {
     state: AppliedState,
     fleet: Fleet,
     store: Arc<dyn RowStore>,
@@ -40,16 +40,19 @@ pub struct Machine {
     sink: Arc<dyn EffectSink>,
     /// The last index that was in the log at startup. The effects of entries up to it were already published.
     replayed: u64,
-    kept: Arc<Mutex<Kept>>,
-    agreement: Arc<Agreement>,
-    texts: Texts,
+    kept: Arc<Mutex<LogUsage>>,
+    agreement: Arc<DigestComparison>,
+    texts: StringInterner,
 }
 
 /// The assumed size of entries that have no proposal.
 const PLAIN_BYTES: usize = 256;
 
 /// Loads a fleet whose records share equal strings.
-fn load(rows: impl Iterator<Item = (RowKey, Row)>, texts: &mut Texts) -> io::Result<Fleet> {
+fn load(
+    rows: impl Iterator<Item = (RowKey, Row)>,
+    texts: &mut StringInterner,
+) -> io::Result<Fleet> {
     let rows = rows.map(|(key, mut row)| {
         if let Row::Agent(record) = &mut row {
             texts.share_record(Arc::make_mut(record));
@@ -65,19 +68,19 @@ fn load(rows: impl Iterator<Item = (RowKey, Row)>, texts: &mut Texts) -> io::Res
 /// Replaces the content of the store with a snapshot. Returns the new fleet.
 fn install(
     store: &dyn RowStore,
-    mut texts: Texts,
+    mut texts: StringInterner,
     state: &AppliedState,
     snapshot: &SnapshotData,
-) -> io::Result<(Fleet, Texts)> {
+) -> io::Result<(Fleet, StringInterner)> {
     let rows = snapshot.rows()?;
-    let in_memory = rows.iter().filter(|(key, _)| !key.is_beside_memory());
+    let in_memory = rows.iter().filter(|(key, _)| !key.is_disk_only());
     let fleet = load(in_memory.cloned(), &mut texts)?;
     store.install(state, &rows)?;
     Ok((fleet, texts))
 }
 
 /// Makes the reports of an entry share equal strings.
-fn share(entry: &mut Entry, texts: &mut Texts) {
+fn share(entry: &mut Entry, texts: &mut StringInterner) {
     let Proposal::NodeBatch(batch) = &mut entry.proposal else {
         return;
     };
@@ -90,7 +93,7 @@ fn share(entry: &mut Entry, texts: &mut Texts) {
     }
 }
 
-impl fmt::Debug for Machine {
+impl fmt::Debug for StateMachine {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Machine")
             .field("applied", &self.state.index())
@@ -98,7 +101,7 @@ impl fmt::Debug for Machine {
     }
 }
 
-impl Machine {
+impl StateMachine {
     /// Loads the rows of `store`. Effects of entries up to `replayed` are discarded.
     ///
     /// # Errors
@@ -109,7 +112,7 @@ impl Machine {
         replayed: u64,
     ) -> io::Result<Self> {
         let loaded = store.load()?;
-        let mut texts = Texts::default();
+        let mut texts = StringInterner::default();
         let fleet = load(loaded.rows.into_iter(), &mut texts)?;
         let view = View {
             fleet: fleet.clone(),
@@ -122,15 +125,15 @@ impl Machine {
             view: Arc::new(ArcSwap::from_pointee(view)),
             sink,
             replayed,
-            kept: Arc::new(Mutex::new(Kept::new(LogLimits::default()))),
+            kept: Arc::new(Mutex::new(LogUsage::new(LogLimits::default()))),
             agreement: Arc::default(),
             texts,
         })
     }
 
     /// Sets the limits of the log, and starts counting applied entries.
-    pub(super) fn keep(&mut self, limits: LogLimits) -> Arc<Mutex<Kept>> {
-        self.kept = Arc::new(Mutex::new(Kept::new(limits)));
+    pub(super) fn keep(&mut self, limits: LogLimits) -> Arc<Mutex<LogUsage>> {
+        self.kept = Arc::new(Mutex::new(LogUsage::new(limits)));
         self.kept.clone()
     }
 
@@ -139,7 +142,7 @@ impl Machine {
     }
 
     /// The comparison of this node's state with the leader's.
-    pub(super) fn agreement(&self) -> Arc<Agreement> {
+    pub(super) fn agreement(&self) -> Arc<DigestComparison> {
         self.agreement.clone()
     }
 
@@ -153,11 +156,11 @@ impl Machine {
             return;
         }
         if let Some(digest) = note.digest {
-            self.agreement.heard(digest);
+            self.agreement.record_leader_digest(digest);
         }
         if note.takes_digest {
             let (fleet, agreement) = (self.fleet.clone(), self.agreement.clone());
-            run_aside(move || agreement.computed((index, fleet.digest_now())));
+            spawn_detached(move || agreement.computed((index, fleet.digest_now())));
         }
     }
 
@@ -199,13 +202,13 @@ impl Machine {
                 )
             }
         };
-        self.store.stage(Change {
+        self.store.stage(EntryChanges {
             state: self.state.clone(),
             fleet: self.fleet.clone(),
             dirty,
             puts,
         });
-        self.show(index);
+        self.publish_view(index);
         if index > self.replayed && !effects.is_empty() {
             self.sink.publish(index, effects);
         }
@@ -222,7 +225,7 @@ impl Machine {
         SnapshotOf::<TypeConfig, SnapshotData> { meta, snapshot }
     }
 
-    fn show(&self, index: u64) {
+    fn publish_view(&self, index: u64) {
         self.view.store(Arc::new(View {
             fleet: self.fleet.clone(),
             applied_index: index,
@@ -230,7 +233,7 @@ impl Machine {
     }
 }
 
-impl RaftStateMachine<TypeConfig> for Machine {
+impl RaftStateMachine<TypeConfig> for StateMachine {
     type SnapshotData = SnapshotData;
     type SnapshotBuilder = Self;
 
@@ -274,7 +277,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
         self.fleet = fleet;
         self.texts = texts;
         self.agreement.replaced();
-        self.show(self.state.index());
+        self.publish_view(self.state.index());
         self.sink.replaced(self.state.index());
         tracing::info!(index = self.state.index(), "a snapshot was installed");
         Ok(())
@@ -288,7 +291,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
     }
 }
 
-impl RaftSnapshotBuilder<TypeConfig> for Machine {
+impl RaftSnapshotBuilder<TypeConfig> for StateMachine {
     type SnapshotData = SnapshotData;
 
     /// Takes a snapshot, and returns it after its rows are flushed. openraft may purge the log up to it.

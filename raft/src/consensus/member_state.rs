@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::handle::Consensus;
 use super::members::MemberStep;
-use super::propose::{ProposeError, strange};
+use super::propose::{ProposeError, unexpected_response};
 use super::status::RaftStatus;
 use super::wire::{RaftRequest, RaftResponse, Request, Response};
 use crate::fleet::{Fleet, SAFETY_LEVEL};
@@ -42,9 +42,9 @@ impl RaftRequest {
     }
 
     /// Reports that the sender lost entries that it had confirmed, and rejoins with an empty log. See
-    /// [`RaftResponse::into_begun_again`].
+    /// [`RaftResponse::into_rebuild_result`].
     #[must_use]
-    pub fn begin_again() -> Self {
+    pub fn request_rebuild() -> Self {
         Self(Request::BeginAgain)
     }
 
@@ -75,15 +75,15 @@ impl RaftResponse {
         None
     }
 
-    /// The result of [`RaftRequest::begin_again`].
+    /// The result of [`RaftRequest::request_rebuild`].
     ///
     /// # Errors
     /// If the responding node is not the leader, or the cluster currently needs the vote of the requesting node.
-    pub fn into_begun_again(self) -> Result<(), ProposeError> {
+    pub fn into_rebuild_result(self) -> Result<(), ProposeError> {
         if let Response::Member(done) = self.0 {
             return done;
         }
-        Err(strange(&self.0))
+        Err(unexpected_response(&self.0))
     }
 }
 
@@ -108,7 +108,7 @@ impl Consensus {
     ///
     /// The node may have voted for entries that it no longer has. Giving up its vote is the only safe way to
     /// continue.
-    pub(super) async fn begin_again(&self, node: NodeId) -> Result<(), ProposeError> {
+    pub(super) async fn request_rebuild(&self, node: NodeId) -> Result<(), ProposeError> {
         let status = self.status();
         if status.leader != Some(status.node) {
             return Err(ProposeError::NotLeader {
@@ -116,7 +116,7 @@ impl Consensus {
             });
         }
         let level = self.view().fleet.meta().feature_level;
-        may_do_without(&status, &self.view().fleet, node)?;
+        can_commit_without(&status, &self.view().fleet, node)?;
         self.step_here(MemberStep::Remove(node)).await?;
         if level >= SAFETY_LEVEL {
             let forget = Proposal::NoteProgress(NoteProgress {
@@ -137,7 +137,11 @@ impl Consensus {
 }
 
 /// Checks whether the other voters can commit the removal of this one.
-fn may_do_without(status: &RaftStatus, fleet: &Fleet, node: NodeId) -> Result<(), ProposeError> {
+fn can_commit_without(
+    status: &RaftStatus,
+    fleet: &Fleet,
+    node: NodeId,
+) -> Result<(), ProposeError> {
     if !status.voters.contains(&node) {
         return Ok(());
     }
@@ -191,7 +195,7 @@ mod tests {
             ..RaftStatus::default()
         };
         let may = |voters: &[u64], live: &[u64], node| {
-            may_do_without(&status(voters), &fleet(live), NodeId(node)).is_ok()
+            can_commit_without(&status(voters), &fleet(live), NodeId(node)).is_ok()
         };
         assert!(may(&[1, 2, 3], &[1, 2], 3));
         assert!(may(&[1, 2, 3], &[1, 2, 3], 3));

@@ -14,7 +14,7 @@ use openraft::{BasicNode, ChangeMembers, Precondition};
 use serde::{Deserialize, Serialize};
 
 use super::handle::Consensus;
-use super::propose::{PROPOSE_DEADLINE, ProposeError, strange};
+use super::propose::{PROPOSE_DEADLINE, ProposeError, unexpected_response};
 use super::status::RaftStatus;
 use super::type_config::TypeConfig;
 use super::wire::{RaftRequest, Request, Response};
@@ -43,30 +43,34 @@ pub enum MemberStep {
 
 /// The leadership and membership on which a decision is based. The change is rejected if either has changed since.
 #[derive(Clone, Debug)]
-pub struct Standing {
+pub struct MembershipBasis {
     leader: CommittedLeaderIdOf<TypeConfig>,
     membership: Option<LogIdOf<TypeConfig>>,
 }
 
 impl Consensus {
     /// Returns the state of the log and, if this node leads, the basis for decisions.
-    pub fn look(&self) -> (RaftStatus, Option<Standing>) {
+    pub fn observe(&self) -> (RaftStatus, Option<MembershipBasis>) {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let status = self.status_of(&metrics);
         let leads = status.leader == Some(status.node) && metrics.vote.is_committed();
-        let standing = leads.then(|| Standing {
+        let basis = leads.then(|| MembershipBasis {
             leader: metrics.vote.leader_id().to_committed(),
             membership: *metrics.membership_config.log_id(),
         });
-        (status, standing)
+        (status, basis)
     }
 
     /// Carries out a change that this node decided as the leader. Returns when it is committed.
     ///
     /// # Errors
     /// [`ProposeError::Unavailable`] or [`ProposeError::NotLeader`] if the basis of the decision has changed.
-    pub async fn step_if(&self, step: MemberStep, standing: Standing) -> Result<(), ProposeError> {
+    pub async fn step_if(
+        &self,
+        step: MemberStep,
+        basis: MembershipBasis,
+    ) -> Result<(), ProposeError> {
         let change = match step {
             MemberStep::AddLearner { node, address } => {
                 ChangeMembers::AddNodes(BTreeMap::from([(node.0, BasicNode::new(address))]))
@@ -79,10 +83,10 @@ impl Consensus {
         };
         let conditions = [
             Precondition::CommittedLeaderId {
-                committed_leader_id: standing.leader,
+                committed_leader_id: basis.leader,
             },
             Precondition::LastMembershipLogId {
-                last_membership_log_id: standing.membership,
+                last_membership_log_id: basis.membership,
             },
         ];
         let changed = self.raft.change_membership_if(change, true, conditions);
@@ -106,7 +110,7 @@ impl Consensus {
                 if let Response::Member(done) = answer {
                     return done;
                 }
-                Err(strange(&answer))
+                Err(unexpected_response(&answer))
             }
         }
     }

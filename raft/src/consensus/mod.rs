@@ -11,7 +11,7 @@
 mod agreement;
 mod clocks;
 mod handle;
-mod keep;
+mod log_limits;
 mod machine;
 mod member_state;
 mod members;
@@ -29,14 +29,14 @@ mod status;
 pub mod type_config;
 mod wire;
 
-pub use clocks::Clocks;
-pub use handle::{Begin, Consensus, ConsensusConfig, StartError, View, last_index};
-pub use keep::LogLimits;
-pub use machine::Machine;
+pub use clocks::ClockComparison;
+pub use handle::{BootstrapMode, Consensus, ConsensusConfig, StartError, View, last_index};
+pub use log_limits::LogLimits;
+pub use machine::StateMachine;
 pub use member_state::MemberState;
-pub use members::{MemberStep, Standing};
+pub use members::{MemberStep, MembershipBasis};
 pub use ports::{
-    AppliedState, Change, EffectSink, Loaded, NoPeers, PeerNetwork, RowStore, Timings,
+    AppliedState, EffectSink, EntryChanges, LoadedState, NoPeers, PeerNetwork, RowStore, Timings,
 };
 pub use propose::{Committed, ProposeError};
 pub use snapshot::SnapshotData;

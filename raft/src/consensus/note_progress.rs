@@ -25,7 +25,7 @@ const DIGEST_PERIOD_MS: u64 = 300_000;
 
 /// What the leader has already recorded.
 #[derive(Debug, Default)]
-struct Memory {
+struct RecordedProgress {
     noted_ms: Option<u64>,
     /// When the last digest was requested, and which nodes and epochs were live then.
     asked: Option<(u64, Vec<(NodeId, Epoch)>)>,
@@ -33,7 +33,7 @@ struct Memory {
     sent: u64,
 }
 
-impl Memory {
+impl RecordedProgress {
     /// Returns the next record, if one is due.
     fn next(
         &mut self,
@@ -96,15 +96,15 @@ fn confirmed(status: &RaftStatus) -> Vec<(NodeId, u64)> {
 impl Consensus {
     /// Records the progress of members while this node leads a cluster of several nodes. Never returns; drop the
     /// future to stop it.
-    pub async fn keep_progress(self) {
+    pub async fn drive_progress(self) {
         let mut period = tokio::time::interval(LOOK);
         period.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        let mut memory = Memory::default();
+        let mut memory = RecordedProgress::default();
         loop {
             period.tick().await;
             let (status, view) = (self.status(), self.view());
             if status.leader != Some(status.node) || !status.quorum {
-                memory = Memory::default();
+                memory = RecordedProgress::default();
                 continue;
             }
             let is_alone = status.voters.len() + status.learners.len() < 2;
@@ -120,7 +120,7 @@ impl Consensus {
                 Ok(outcome) => tracing::warn!(%outcome, "the progress of members was not recorded"),
                 Err(error) => {
                     tracing::debug!(%error, "the progress of members could not be recorded");
-                    memory = Memory::default();
+                    memory = RecordedProgress::default();
                 }
             }
         }
@@ -154,7 +154,7 @@ mod tests {
 
     #[test]
     fn a_leader_requests_a_digest_first_and_records_it_once() {
-        let (mut memory, fleet, status) = (Memory::default(), Fleet::default(), status());
+        let (mut memory, fleet, status) = (RecordedProgress::default(), Fleet::default(), status());
         let mut next = |now_ms, own| memory.next(now_ms, &status, &fleet, own);
         let first = next(0, None).expect("a new leader records immediately");
         assert!(first.takes_digest && first.digest.is_none());

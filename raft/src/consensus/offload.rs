@@ -6,7 +6,7 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 
 /// Runs `work` on a thread for blocking tasks, without waiting for it. On a single-threaded runtime, runs it
 /// immediately.
-pub(super) fn run_aside(work: impl FnOnce() + Send + 'static) {
+pub(super) fn spawn_detached(work: impl FnOnce() + Send + 'static) {
     if Handle::current().runtime_flavor() == RuntimeFlavor::CurrentThread {
         return work();
     }

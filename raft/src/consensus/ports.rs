@@ -54,7 +54,7 @@ impl AppliedState {
 
 /// The changes made by one entry.
 #[derive(Debug)]
-pub struct Change {
+pub struct EntryChanges {
     /// The state after the entry.
     pub state: AppliedState,
     /// The fleet after the entry. Rows in memory are encoded from it when they are written.
@@ -67,7 +67,7 @@ pub struct Change {
 
 /// The content of a store when it is opened.
 #[derive(Debug)]
-pub struct Loaded {
+pub struct LoadedState {
     /// The log position that the rows correspond to.
     pub state: AppliedState,
     /// All rows except those that are only on disk.
@@ -80,10 +80,10 @@ pub trait RowStore: fmt::Debug + Send + Sync + 'static {
     ///
     /// # Errors
     /// If a row is damaged or unreadable.
-    fn load(&self) -> io::Result<Loaded>;
+    fn load(&self) -> io::Result<LoadedState>;
 
     /// Queues the changes of an entry. Returns immediately and preserves the order.
-    fn stage(&self, change: Change);
+    fn stage(&self, change: EntryChanges);
 
     /// Returns `true` if the queue is so long that proposals must be rejected.
     fn overloaded(&self) -> bool;

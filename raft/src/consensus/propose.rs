@@ -80,7 +80,7 @@ impl Consensus {
         let began_ms = self.clock.boot_ms();
         let mut pause = RETRY_FIRST;
         let written = loop {
-            let tried = match self.elsewhere() {
+            let tried = match self.remote_leader() {
                 Some(leader) => self.forward(leader, &origin, &proposal).await,
                 None => self.propose_here(origin.clone(), proposal.clone()).await,
             };
@@ -102,7 +102,7 @@ impl Consensus {
     }
 
     /// The leader, if it is another node.
-    pub(super) fn elsewhere(&self) -> Option<NodeId> {
+    pub(super) fn remote_leader(&self) -> Option<NodeId> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let leader = metrics
@@ -125,7 +125,7 @@ impl Consensus {
         if let Response::Proposed(written) = answer {
             return written;
         }
-        Err(strange(&answer))
+        Err(unexpected_response(&answer))
     }
 
     /// Sends a request with side effects to the leader.
@@ -137,7 +137,7 @@ impl Consensus {
         let called = self.network.call(leader, request, PROPOSE_DEADLINE);
         let called = tokio::select! {
             called = tokio::time::timeout(PROPOSE_DEADLINE, called) => called,
-            () = self.followed(leader) => return Err(ProposeError::OutcomeUnknown),
+            () = self.wait_for_other_leader(leader) => return Err(ProposeError::OutcomeUnknown),
         };
         match called {
             Ok(Ok(response)) => Ok(response.0),
@@ -149,7 +149,7 @@ impl Consensus {
     }
 
     /// Waits until another node has been the leader for a while. The called one may be disconnected without noticing.
-    async fn followed(&self, leader: NodeId) {
+    async fn wait_for_other_leader(&self, leader: NodeId) {
         let mut metrics = self.raft.metrics();
         loop {
             let leads = metrics.borrow_watched().current_leader;
@@ -264,7 +264,7 @@ impl Consensus {
 }
 
 /// Maps an unexpected response to an error. Whether the request took effect is unknown.
-pub(super) fn strange(response: &Response) -> ProposeError {
+pub(super) fn unexpected_response(response: &Response) -> ProposeError {
     if let Response::Refused(why) = response {
         return ProposeError::Unavailable(why.to_string());
     }

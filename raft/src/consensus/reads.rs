@@ -10,7 +10,7 @@ use openraft::errors::{LinearizableReadError, RaftError};
 use super::handle::Consensus;
 use super::offload::offload;
 use super::ports::RowStore;
-use super::propose::{PROPOSE_DEADLINE, ProposeError, strange};
+use super::propose::{PROPOSE_DEADLINE, ProposeError, unexpected_response};
 use super::wire::{RaftRequest, Request, Response};
 use crate::ids::{ConfigHash, NodeId};
 use crate::mutants::{self, Mutant};
@@ -44,14 +44,14 @@ impl Consensus {
     /// # Errors
     /// If no leader has a quorum. Reads have no side effects.
     pub async fn committed_index(&self) -> Result<u64, ProposeError> {
-        match self.elsewhere() {
+        match self.remote_leader() {
             None => self.read_index().await,
             Some(leader) => {
                 let request = RaftRequest(Request::ReadIndex);
                 let answer = self.call(leader, request).await;
                 let answer = answer.map_err(|error| match error {
                     // A read has no side effects, so its outcome is never unknown.
-                    ProposeError::OutcomeUnknown => late(),
+                    ProposeError::OutcomeUnknown => timeout_error(),
                     other @ (ProposeError::NotLeader { .. }
                     | ProposeError::Unavailable(_)
                     | ProposeError::Overloaded
@@ -60,7 +60,7 @@ impl Consensus {
                 if let Response::ReadIndex(index) = answer {
                     return index;
                 }
-                Err(strange(&answer))
+                Err(unexpected_response(&answer))
             }
         }
     }
@@ -80,7 +80,7 @@ impl Consensus {
                 Err(ProposeError::Unavailable(error.to_string()))
             }
             Ok(Err(RaftError::Fatal(_))) => Err(ProposeError::Stopped),
-            Err(_elapsed) => Err(late()),
+            Err(_elapsed) => Err(timeout_error()),
         }
     }
 
@@ -124,7 +124,7 @@ impl Consensus {
     }
 }
 
-fn late() -> ProposeError {
+fn timeout_error() -> ProposeError {
     ProposeError::Unavailable("no leader with a quorum responded in time".to_owned())
 }
 

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::handle::Consensus;
-use super::propose::{ProposeError, strange};
+use super::propose::{ProposeError, unexpected_response};
 use super::wire::{RaftRequest, Request, Response};
 use crate::ids::{Epoch, NodeId};
 use crate::outcome::Outcome;
@@ -36,11 +36,11 @@ const RENEW_DEADLINE: Duration = Duration::from_secs(5);
 pub(super) struct Renewals {
     node: NodeId,
     ttl_ms: u64,
-    waiting: Mutex<Vec<Waiting>>,
+    waiting: Mutex<Vec<PendingRenewals>>,
 }
 
 #[derive(Debug)]
-struct Waiting {
+struct PendingRenewals {
     node: NodeId,
     epoch: Epoch,
     answer: oneshot::Sender<Result<bool, ProposeError>>,
@@ -63,7 +63,7 @@ impl Renewals {
             if waiting.len() >= WAITING_MAX {
                 return Err(ProposeError::Overloaded);
             }
-            waiting.push(Waiting {
+            waiting.push(PendingRenewals {
                 node,
                 epoch,
                 answer,
@@ -76,14 +76,14 @@ impl Renewals {
     }
 
     /// Takes the waiting renewals. If a node has two epochs, the older one is informed that it is over.
-    fn newest(&self) -> Vec<Waiting> {
+    fn newest(&self) -> Vec<PendingRenewals> {
         let waiting = std::mem::take(&mut *self.waiting.lock());
         let mut newest: BTreeMap<NodeId, Epoch> = BTreeMap::new();
         for one in &waiting {
             let epoch = newest.entry(one.node).or_insert(one.epoch);
             *epoch = one.epoch.max(*epoch);
         }
-        let is_newest = |one: &Waiting| newest.get(&one.node) == Some(&one.epoch);
+        let is_newest = |one: &PendingRenewals| newest.get(&one.node) == Some(&one.epoch);
         let (newest, older): (Vec<_>, Vec<_>) = waiting.into_iter().partition(is_newest);
         for one in older {
             drop(one.answer.send(Ok(false)));
@@ -116,14 +116,14 @@ impl Consensus {
                 if let Response::Renewed(renewed) = answer {
                     return renewed;
                 }
-                Err(strange(&answer))
+                Err(unexpected_response(&answer))
             }
         }
     }
 
     /// Renews all leases twice a second while this node leads a cluster of several nodes. Never returns; drop the
     /// future to stop it.
-    pub async fn keep_leases(self) {
+    pub async fn drive_leases(self) {
         let mut period = tokio::time::interval(TICK_PERIOD);
         period.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut begun = None;

@@ -21,14 +21,14 @@ const SNAPSHOT_BYTES_MAX: usize = 4 * 1024 * 1024 * 1024;
 
 /// The snapshot that is being received. There is at most one, because one leader sends one at a time.
 #[derive(Debug, Default)]
-pub(super) struct Incoming {
+pub(super) struct IncomingSnapshot {
     from: NodeId,
     of: Option<SnapshotPart>,
     rows: Vec<(RowKey, Row)>,
     bytes: usize,
 }
 
-impl Incoming {
+impl IncomingSnapshot {
     /// Adds the next part. Returns the rows after the last one.
     fn take(
         &mut self,
@@ -110,7 +110,7 @@ impl Consensus {
             Request::Member(step) => Response::Member(self.step_here(step).await),
             Request::Progress => Response::Progress(self.progress_if_leader()),
             Request::MemberState => Response::MemberState(self.member_state(from)),
-            Request::BeginAgain => Response::Member(self.begin_again(from).await),
+            Request::BeginAgain => Response::Member(self.request_rebuild(from).await),
         }
     }
 

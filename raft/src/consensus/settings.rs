@@ -17,7 +17,7 @@ pub(super) fn settings() -> Result<Config, StartError> {
         backoff: "50ms 100ms ...1s".to_owned(),
         // For a complete snapshot. Its parts have their own limit.
         install_snapshot_timeout: 900_000,
-        // `Consensus::keep_time` takes snapshots and purges the log, because it counts bytes.
+        // `Consensus::drive_time` takes snapshots and purges the log, because it counts bytes.
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,
         max_payload_entries: 256,

@@ -12,11 +12,11 @@ use crate::rows::{Row, RowKey};
 /// The content of a snapshot.
 #[derive(Clone, Debug)]
 pub struct SnapshotData {
-    source: Source,
+    source: SnapshotSource,
 }
 
 #[derive(Clone, Debug)]
-enum Source {
+enum SnapshotSource {
     /// Taken on this node: the fleet, and the store for rows that are only on disk.
     Own {
         fleet: Box<Fleet>,
@@ -30,7 +30,7 @@ impl SnapshotData {
     /// Creates a snapshot of this node's fleet. Rows that are only on disk are read from `store` on demand.
     pub(super) fn own(fleet: Fleet, store: Arc<dyn RowStore>) -> Self {
         Self {
-            source: Source::Own {
+            source: SnapshotSource::Own {
                 fleet: Box::new(fleet),
                 store,
             },
@@ -40,7 +40,7 @@ impl SnapshotData {
     /// Creates a snapshot from received rows.
     pub fn from_rows(rows: Vec<(RowKey, Row)>) -> Self {
         Self {
-            source: Source::Rows(Arc::new(rows)),
+            source: SnapshotSource::Rows(Arc::new(rows)),
         }
     }
 
@@ -50,8 +50,8 @@ impl SnapshotData {
     /// If a row cannot be read.
     pub fn rows(&self) -> io::Result<Vec<(RowKey, Row)>> {
         let (fleet, store) = match &self.source {
-            Source::Rows(rows) => return Ok(rows.to_vec()),
-            Source::Own { fleet, store } => (fleet, store),
+            SnapshotSource::Rows(rows) => return Ok(rows.to_vec()),
+            SnapshotSource::Own { fleet, store } => (fleet, store),
         };
         let mut rows: Vec<_> = fleet
             .row_keys()

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use super::context::{Context, short};
+use super::context::{Context, check_length};
 use super::limits::{IDEMPOTENCY_MAX, KEY_BYTES_MAX, TEXT_BYTES_MAX};
 use super::{Applied, Fleet};
 use crate::outcome::{Outcome, Rejection};
-use crate::proposal::{Asker, Entry, Idempotency, Origin, Proposal};
+use crate::proposal::{Entry, Idempotency, Origin, Proposal, ProposerKind};
 use crate::records::FleetMeta;
 use crate::rows::{IdempotencyRow, RowKey};
 
@@ -141,10 +141,10 @@ impl Fleet {
         from: &'a Arc<str>,
         proposal: &'a Proposal,
     ) -> Result<Outcome, Rejection> {
-        short(from, TEXT_BYTES_MAX, "address")?;
-        match proposal.asker() {
-            Asker::Operator | Asker::Step => cx.asked(from),
-            Asker::System => return Err(Rejection::NotForOperators),
+        check_length(from, TEXT_BYTES_MAX, "address")?;
+        match proposal.proposer() {
+            ProposerKind::Operator | ProposerKind::Preparation => cx.asked(from),
+            ProposerKind::System => return Err(Rejection::NotForOperators),
         }
         let outcome = self.perform(cx, proposal)?;
         self.record(cx);
@@ -167,10 +167,10 @@ impl Fleet {
 }
 
 fn check_origin(origin: &Origin) -> Result<(), Rejection> {
-    short(&origin.actor, TEXT_BYTES_MAX, "actor")?;
-    short(&origin.request_id, TEXT_BYTES_MAX, "request id")?;
+    check_length(&origin.actor, TEXT_BYTES_MAX, "actor")?;
+    check_length(&origin.request_id, TEXT_BYTES_MAX, "request id")?;
     match &origin.idempotency {
-        Some(given) => short(&given.key, KEY_BYTES_MAX, "idempotency key"),
+        Some(given) => check_length(&given.key, KEY_BYTES_MAX, "idempotency key"),
         None => Ok(()),
     }
 }

@@ -94,7 +94,7 @@ impl Fleet {
     }
 
     /// Renews the liveness of a registered node for one period, or until the next `Tick`.
-    pub(super) fn live_again(&mut self, cx: &mut Context<'_>, node: NodeId) {
+    pub(super) fn renew_liveness(&mut self, cx: &mut Context<'_>, node: NodeId) {
         let Some(known) = self.liveness(node).map(|known| **known) else {
             return;
         };

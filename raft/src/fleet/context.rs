@@ -5,7 +5,7 @@ use std::fmt::Display;
 use std::sync::Arc;
 
 use super::Applied;
-use super::audit::{Change, Json};
+use super::audit::{AuditedChange, Json};
 use super::limits::{AUDIT_ROWS, ROWS_MAX, ROWS_RESERVED, SELECTOR_BYTES_MAX, TEXT_BYTES_MAX};
 use crate::effect::Effect;
 use crate::ids::DispatchId;
@@ -32,7 +32,7 @@ pub(super) struct Context<'a> {
     asked: Option<&'a Arc<str>>,
     /// The actor for the audit record, if it differs from `actor`.
     witness: Option<Arc<str>>,
-    change: Option<Change>,
+    change: Option<AuditedChange>,
     dirty: BTreeSet<RowKey>,
     puts: Vec<(RowKey, Option<Row>)>,
     effects: Vec<Effect>,
@@ -74,7 +74,7 @@ impl<'a> Context<'a> {
     }
 
     /// Requests an audit record with this actor, although no operator made the proposal.
-    pub(super) fn witness(&mut self, actor: Arc<str>, from: &'a Arc<str>) {
+    pub(super) fn audit_as(&mut self, actor: Arc<str>, from: &'a Arc<str>) {
         self.asked = Some(from);
         self.witness = Some(actor);
     }
@@ -99,7 +99,7 @@ impl<'a> Context<'a> {
         }
         let target = target.to_string();
         let cut = target.floor_char_boundary(TEXT_BYTES_MAX);
-        self.change = Some(Change {
+        self.change = Some(AuditedChange {
             action,
             target: target[..cut].into(),
             before,
@@ -108,7 +108,7 @@ impl<'a> Context<'a> {
     }
 
     /// Returns the client's address and the change, if an operator made the proposal and changed something.
-    pub(super) fn take_change(&mut self) -> Option<(&'a Arc<str>, Change)> {
+    pub(super) fn take_change(&mut self) -> Option<(&'a Arc<str>, AuditedChange)> {
         self.asked.zip(self.change.take())
     }
 
@@ -143,7 +143,7 @@ impl<'a> Context<'a> {
 }
 
 /// Rejects a selector that is larger than any valid text can produce.
-pub(super) fn small(selector: &Selector) -> Result<(), Rejection> {
+pub(super) fn check_selector_size(selector: &Selector) -> Result<(), Rejection> {
     if selector.bytes() > SELECTOR_BYTES_MAX {
         Err(Rejection::TooLarge("selector".into()))
     } else {
@@ -152,7 +152,7 @@ pub(super) fn small(selector: &Selector) -> Result<(), Rejection> {
 }
 
 /// Rejects a text that is longer than `max` bytes.
-pub(super) fn short(text: &str, max: usize, what: &str) -> Result<(), Rejection> {
+pub(super) fn check_length(text: &str, max: usize, what: &str) -> Result<(), Rejection> {
     if text.len() > max {
         Err(Rejection::TooLarge(what.into()))
     } else {

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use super::audit::Json;
-use super::context::{Context, short, small};
+use super::context::{Context, check_length, check_selector_size};
 use super::limits::{
     DELIVERIES_MAX, DISPATCHES_MAX, DISPATCHES_SLACK, EXPIRY_MAX_MS, EXPIRY_MIN_MS, KEY_BYTES_MAX,
     MESSAGE_BYTES_MAX,
@@ -27,7 +27,7 @@ impl Fleet {
     ) -> Result<Outcome, Rejection> {
         check_action(&given.action)?;
         self.check_target(given)?;
-        self.check_room()?;
+        self.check_capacity()?;
         self.retire(cx);
         let meta = self.meta_mut();
         meta.dispatch = meta.dispatch.saturating_add(1);
@@ -62,7 +62,7 @@ impl Fleet {
     fn check_target(&self, given: &CreateDispatch) -> Result<(), Rejection> {
         let uid = match &given.target {
             Target::Agent(uid) => uid,
-            Target::Selector(selector) => return small(selector),
+            Target::Selector(selector) => return check_selector_size(selector),
         };
         let agent = self.agent(*uid).ok_or(Rejection::UnknownAgent(*uid))?;
         if can_take(agent, &given.action, given.requires) {
@@ -73,7 +73,7 @@ impl Fleet {
     }
 
     /// Checks the limits. They may be exceeded slightly while finished dispatches can be removed.
-    fn check_room(&self) -> Result<(), Rejection> {
+    fn check_capacity(&self) -> Result<(), Rejection> {
         let finished = self.derived.finished.len() > 0;
         let dispatches = self.dispatches.len();
         let most = DISPATCHES_MAX + if finished { DISPATCHES_SLACK } else { 0 };
@@ -105,8 +105,8 @@ fn check_action(action: &Action) -> Result<(), Rejection> {
             message_type,
             data,
         } => {
-            short(capability, KEY_BYTES_MAX, "capability")?;
-            short(message_type, KEY_BYTES_MAX, "message type")?;
+            check_length(capability, KEY_BYTES_MAX, "capability")?;
+            check_length(message_type, KEY_BYTES_MAX, "message type")?;
             if data.len() > MESSAGE_BYTES_MAX {
                 return Err(Rejection::TooLarge("message".into()));
             }

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use super::audit::Json;
-use super::context::{Context, short};
+use super::context::{Context, check_length};
 use super::limits::{
     ENROLLMENT_TOKENS_MAX, KEY_BYTES_MAX, SERVER_LABEL_KEY_BYTES_MAX, SERVER_LABEL_VALUE_BYTES_MAX,
     SERVER_LABELS_BYTES_MAX, SERVER_LABELS_MAX, TEXT_BYTES_MAX, TOKENS_MAX,
@@ -21,8 +21,8 @@ impl Fleet {
         token: &Token,
         expires_wall_ms: Option<u64>,
     ) -> Result<Outcome, Rejection> {
-        short(&token.id, KEY_BYTES_MAX, "id of a token")?;
-        short(&token.name, TEXT_BYTES_MAX, "name of a token")?;
+        check_length(&token.id, KEY_BYTES_MAX, "id of a token")?;
+        check_length(&token.name, TEXT_BYTES_MAX, "name of a token")?;
         if self.tokens.get(&token.id).is_some() {
             return Err(Rejection::TokenExists(Arc::clone(&token.id)));
         }
@@ -45,11 +45,11 @@ impl Fleet {
         cx: &mut Context<'_>,
         token: &EnrollmentToken,
     ) -> Result<Outcome, Rejection> {
-        short(&token.id, KEY_BYTES_MAX, "id of a token")?;
-        short(&token.name, TEXT_BYTES_MAX, "name of a token")?;
+        check_length(&token.id, KEY_BYTES_MAX, "id of a token")?;
+        check_length(&token.name, TEXT_BYTES_MAX, "name of a token")?;
         for (key, value) in &token.labels {
-            short(key, SERVER_LABEL_KEY_BYTES_MAX, "key of a label")?;
-            short(value, SERVER_LABEL_VALUE_BYTES_MAX, "value of a label")?;
+            check_length(key, SERVER_LABEL_KEY_BYTES_MAX, "key of a label")?;
+            check_length(value, SERVER_LABEL_VALUE_BYTES_MAX, "value of a label")?;
         }
         if !fits(&token.labels) {
             return Err(Rejection::TooLarge("labels of a token".into()));

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use super::audit::Json;
-use super::context::{Context, short};
+use super::context::{Context, check_length};
 use super::limits::{
     CONFIGURATIONS_MAX, DETAIL_BYTES_MAX, FILE_NAMES_BYTES_MAX, FILES_MAX, KEY_BYTES_MAX,
     VERSION_LIST_BYTES_MAX, VERSIONS_MAX,
@@ -110,8 +110,8 @@ fn newest(configuration: &Configuration) -> Option<&Arc<Version>> {
 }
 
 fn check(given: &CreateVersion) -> Result<(), Rejection> {
-    short(&given.configuration, KEY_BYTES_MAX, "name")?;
-    short(&given.comment, DETAIL_BYTES_MAX, "comment")?;
+    check_length(&given.configuration, KEY_BYTES_MAX, "name")?;
+    check_length(&given.comment, DETAIL_BYTES_MAX, "comment")?;
     if given.files.len() > FILES_MAX {
         return Err(Rejection::TooLarge("number of files".into()));
     }

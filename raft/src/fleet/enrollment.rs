@@ -30,25 +30,25 @@ pub struct EnrollmentLimits {
 
 /// The result of checking an agent's enrollment token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Standing {
+pub enum EnrollmentCheck {
     /// The agent is enrolled with this token, and the fleet has its record.
     Enrolled,
     /// The agent can enroll.
-    Welcome,
+    Eligible,
     /// The agent is rejected.
     Refused(EnrollmentRefusal),
 }
 
 impl Fleet {
     /// Checks whether an agent can use the token with this id at deadline time `now_ms`.
-    pub fn standing(
+    pub fn check_enrollment(
         &self,
         agent: InstanceUid,
         token: &str,
         now_ms: u64,
         limits: EnrollmentLimits,
-    ) -> Standing {
-        let refused = Standing::Refused;
+    ) -> EnrollmentCheck {
+        let refused = EnrollmentCheck::Refused;
         let Some(token) = self.enrollment_tokens.get(token) else {
             return refused(EnrollmentRefusal::Revoked);
         };
@@ -56,7 +56,7 @@ impl Fleet {
         let before = self.enrollments.get(&agent);
         let returns = before.is_some_and(|before| before.token == token.id);
         if returns && known {
-            return Standing::Enrolled;
+            return EnrollmentCheck::Enrolled;
         }
         let held = before.is_some_and(|before| self.enrollment_tokens.get(&before.token).is_some());
         if held && !returns {
@@ -66,7 +66,7 @@ impl Fleet {
             return refused(EnrollmentRefusal::AgentLimit);
         }
         if returns {
-            return Standing::Welcome;
+            return EnrollmentCheck::Eligible;
         }
         if token.expires_at_ms.is_some_and(|at| at <= now_ms) {
             return refused(EnrollmentRefusal::Expired);
@@ -82,7 +82,7 @@ impl Fleet {
         if before.is_none() && self.enrollments.len() >= ENROLLMENTS_MAX {
             return refused(EnrollmentRefusal::AgentLimit);
         }
-        Standing::Welcome
+        EnrollmentCheck::Eligible
     }
 
     /// Returns the enrollment token whose secret has this SHA-256.
@@ -179,7 +179,9 @@ impl Fleet {
             let Some(agent) = self.enrolled_with(&token).next() else {
                 return;
             };
-            if cx.rows_left() == 0 || self.is_worthless(agent) && !self.end_agent(cx, agent) {
+            if cx.rows_left() == 0
+                || self.has_only_token_labels(agent) && !self.end_agent(cx, agent)
+            {
                 return;
             }
             let place = self.take_enrollment(cx, agent);
@@ -196,7 +198,7 @@ impl Fleet {
     }
 
     /// Returns `true` if the agent has nothing but the labels of its enrollment token.
-    fn is_worthless(&self, agent: InstanceUid) -> bool {
+    fn has_only_token_labels(&self, agent: InstanceUid) -> bool {
         let (Some(record), Some(place)) = (self.agent_record(agent), self.enrollments.get(&agent))
         else {
             return false;
@@ -277,14 +279,14 @@ impl Fleet {
         }
         self.vacate(&enrollment);
         if self.derived.vacant.len() > VACANT_MAX
-            && let Some(spare) = self.spare_place()
+            && let Some(spare) = self.reusable_enrollment()
         {
             self.take_enrollment(cx, spare);
         }
     }
 
     /// Finds a vacant enrollment whose token has no limit of uses.
-    fn spare_place(&self) -> Option<InstanceUid> {
+    fn reusable_enrollment(&self) -> Option<InstanceUid> {
         let uncounted = |token: &Arc<str>| {
             let token = self.enrollment_tokens.get(token);
             token.is_none_or(|token| token.uses.is_none())

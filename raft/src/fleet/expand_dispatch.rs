@@ -9,7 +9,7 @@ use crate::outcome::{Outcome, Rejection};
 use crate::records::{DeliveryError, DeliveryState, Dispatch, DispatchState, Target};
 
 /// The result of one step.
-struct Found {
+struct ExpansionStep {
     /// Matching agents, and whether each has the capability.
     matching: Vec<(InstanceUid, bool)>,
     cursor: Option<InstanceUid>,
@@ -36,7 +36,7 @@ impl Fleet {
             return Err(limit_reached("deliveries", DELIVERIES_MAX));
         }
         self.retire(cx);
-        let found = self.look(&dispatch, seen);
+        let found = self.scan(&dispatch, seen);
         for (uid, capable) in &found.matching {
             let state = if *capable {
                 DeliveryState::Queued
@@ -58,17 +58,17 @@ impl Fleet {
         Ok(touched(found.matching.len(), found.more))
     }
 
-    fn look(&self, dispatch: &Dispatch, after: Option<InstanceUid>) -> Found {
-        let room = DELIVERIES_MAX
+    fn scan(&self, dispatch: &Dispatch, after: Option<InstanceUid>) -> ExpansionStep {
+        let capacity = DELIVERIES_MAX
             .saturating_sub(self.deliveries.len())
             .min(DELIVERIES_STEP);
-        let mut found = Found {
+        let mut found = ExpansionStep {
             matching: Vec::new(),
             cursor: after,
             more: false,
         };
         for (looked_at, agent) in self.agents(after).enumerate() {
-            if looked_at >= EXPAND_LOOKED_AT_MAX || found.matching.len() >= room {
+            if looked_at >= EXPAND_LOOKED_AT_MAX || found.matching.len() >= capacity {
                 found.more = true;
                 break;
             }

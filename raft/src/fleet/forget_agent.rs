@@ -53,8 +53,8 @@ impl Fleet {
     ///
     /// Deliveries that were already sent are finished by the node that sent them.
     pub(super) fn forget(&mut self, cx: &mut Context<'_>, uid: InstanceUid) -> bool {
-        let room = cx.rows_left().saturating_sub(ROWS_PER_AGENT) / ROWS_PER_DELIVERY;
-        let queued: Vec<_> = self.queued_for(uid).take(room).collect();
+        let capacity = cx.rows_left().saturating_sub(ROWS_PER_AGENT) / ROWS_PER_DELIVERY;
+        let queued: Vec<_> = self.queued_for(uid).take(capacity).collect();
         for id in queued {
             if let Some(delivery) = self.delivery(id, uid) {
                 let state = DeliveryState::Failed(DeliveryError::AgentForgotten);

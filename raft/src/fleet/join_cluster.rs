@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use super::audit::Json;
-use super::context::{Context, short};
+use super::context::{Context, check_length};
 use super::limits::{
     JOIN_TOKENS_MAX, JOIN_USES_MAX, KEY_BYTES_MAX, NODE_ID_MAX, NODES_MAX, TEXT_BYTES_MAX,
 };
@@ -20,7 +20,7 @@ impl Fleet {
         cx: &mut Context<'_>,
         given: &JoinToken,
     ) -> Result<Outcome, Rejection> {
-        short(&given.id, KEY_BYTES_MAX, "id of a token")?;
+        check_length(&given.id, KEY_BYTES_MAX, "id of a token")?;
         if given.uses == 0 || given.uses > JOIN_USES_MAX {
             return Err(Rejection::TooLarge("uses of a join token".into()));
         }
@@ -28,7 +28,7 @@ impl Fleet {
             return Err(Rejection::TokenExists(Arc::clone(&given.id)));
         }
         let full = self.join_tokens.len() >= JOIN_TOKENS_MAX;
-        let over = full.then(|| self.oldest_over(cx.deadline_ms)).flatten();
+        let over = full.then(|| self.oldest_expired(cx.deadline_ms)).flatten();
         if full && over.is_none() {
             return Err(limit_reached("join tokens", JOIN_TOKENS_MAX));
         }
@@ -67,7 +67,7 @@ impl Fleet {
 
     /// Finds the expired token to remove when there are too many. Others are kept, so that a node whose join response
     /// was lost can repeat the request.
-    fn oldest_over(&self, now_ms: u64) -> Option<Arc<str>> {
+    fn oldest_expired(&self, now_ms: u64) -> Option<Arc<str>> {
         let over = self
             .join_tokens()
             .filter(|token| token.expires_ms <= now_ms);
@@ -82,8 +82,8 @@ impl Fleet {
         given: &'a Peer,
         name: &Arc<str>,
     ) -> Result<Outcome, Rejection> {
-        short(&given.address, TEXT_BYTES_MAX, "address of a node")?;
-        short(name, TEXT_BYTES_MAX, "name of a node")?;
+        check_length(&given.address, TEXT_BYTES_MAX, "address of a node")?;
+        check_length(name, TEXT_BYTES_MAX, "name of a node")?;
         let token = self.join_token(hash).ok_or(Rejection::JoinTokenUnknown)?;
         let token = Arc::clone(token);
         let current = self.meta.feature_level;
@@ -117,7 +117,7 @@ impl Fleet {
         };
         let mut token = Arc::unwrap_or_clone(token);
         token.redeemed.push((peer.key, node));
-        cx.witness(format!("join-token:{}", token.id).into(), &given.address);
+        cx.audit_as(format!("join-token:{}", token.id).into(), &given.address);
         let after = Json::object([
             ("address", Json::from(&given.address)),
             ("name", Json::from(name)),

@@ -7,7 +7,7 @@ use super::Fleet;
 use super::audit::Json;
 use super::context::Context;
 use crate::outcome::{Outcome, Rejection};
-use crate::records::{Group, Trial};
+use crate::records::{Candidate, Group};
 
 impl Fleet {
     pub(super) fn lift_quarantine(
@@ -16,7 +16,7 @@ impl Fleet {
         name: &Arc<str>,
         revision: Option<u64>,
     ) -> Result<Outcome, Rejection> {
-        let known = self.seen_group(name, revision)?;
+        let known = self.group_at_revision(name, revision)?;
         let had = self.eventual(&known).cloned();
         let mut rollout = self.rollout_of(name);
         if rollout.quarantined.is_empty() {
@@ -29,7 +29,7 @@ impl Fleet {
             quarantined.any(|held| held.version.hash == next.hash)
         });
         if let Some(held) = held {
-            rollout.trial = Some(Trial::new(held.hash));
+            rollout.trial = Some(Candidate::new(held.hash));
         }
         rollout.quarantined.clear();
         let group = self.changed_by_operator(cx, "group.lift", &known, (*known).clone());

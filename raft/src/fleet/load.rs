@@ -115,7 +115,7 @@ impl Fleet {
                 self.idempotency.insert_cow(Arc::clone(name), row).is_some()
             }
             (RowKey::Rollout(name), Row::Rollout(rollout)) if *name == rollout.group => {
-                self.derived.index_trial(&rollout);
+                self.derived.index_candidate(&rollout);
                 self.rollouts
                     .insert_cow(Arc::clone(name), rollout)
                     .is_some()

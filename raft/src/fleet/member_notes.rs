@@ -12,7 +12,7 @@ use crate::rows::RowKey;
 impl Fleet {
     /// Nodes that an operator demoted, sorted by id. They may still be voters until the leader has changed the
     /// membership.
-    pub fn held_back(&self) -> impl Iterator<Item = NodeId> {
+    pub fn demoted_nodes(&self) -> impl Iterator<Item = NodeId> {
         let notes = (&self.member_notes).into_iter();
         notes
             .filter(|(_, note)| ***note == MemberNote::Held)
@@ -20,7 +20,7 @@ impl Fleet {
     }
 
     /// Returns `true` if an operator demoted the node.
-    pub fn is_held_back(&self, node: NodeId) -> bool {
+    pub fn is_demoted(&self, node: NodeId) -> bool {
         let note = self.member_notes.get(&node);
         note.is_some_and(|note| **note == MemberNote::Held)
     }

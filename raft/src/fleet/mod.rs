@@ -7,15 +7,14 @@
 //! the changed rows.
 //!
 //! Proposals of operators are wrapped in `Proposal::Asked`, and each change leaves an [`audit`] record. To add a
-//! proposal, classify it in `Proposal::asker`. If operators can make it, call
+//! proposal, classify it in `Proposal::proposer`. If operators can make it, call
 //! `cx.audit(action, &target, before, after)` once after all checks, unless nothing changes. The values are
 //! [`audit::Json`]: use `Json::of(option)`, `Json::object([..])`, or add a `From` implementation to
 //! `audit/shapes.rs`.
 
 mod apply;
-mod arrange;
+mod assignment;
 pub mod audit;
-mod blame;
 mod cancel_dispatch;
 mod cluster;
 mod context;
@@ -30,6 +29,7 @@ mod digest;
 mod enrollment;
 mod expand_dispatch;
 mod expire_deliveries;
+mod failure_threshold;
 mod forget_agent;
 mod forget_failures;
 mod found;
@@ -59,6 +59,7 @@ mod restore;
 mod retention;
 mod retire;
 mod revert_group;
+mod rollout_failures;
 mod rollout_records;
 mod search;
 mod set_labels;
@@ -69,7 +70,6 @@ mod tables;
 mod tick;
 mod transfer_leader;
 mod trim_audit;
-mod votes;
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -79,12 +79,12 @@ use immutable_chunkmap::set::Set;
 
 pub use create_dispatch::can_take;
 pub use desired::{Desired, placement};
-pub use enrollment::{EnrollmentLimits, Standing};
+pub use enrollment::{EnrollmentCheck, EnrollmentLimits};
 pub use found::{FEATURE_LEVEL, MEMBERS_LEVEL, SAFETY_LEVEL};
 pub use load::LoadError;
 pub use restore::{JUMP, Restore};
-pub use retention::{is_bare, may_leave};
-pub use search::{Search, Stride};
+pub use retention::{is_bare, is_past_retention};
+pub use search::{Search, SearchStep};
 
 use crate::effect::Effect;
 use crate::ids::{ConfigHash, DispatchId, InstanceUid, NodeId, RolloutId};

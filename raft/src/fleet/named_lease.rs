@@ -4,13 +4,13 @@
 
 use std::sync::Arc;
 
-use super::context::{Context, short};
+use super::context::{Context, check_length};
 use super::limits::{KEY_BYTES_MAX, LEASES_MAX};
 use super::{Fleet, limit_reached};
 use crate::ids::{Epoch, Fence, NodeId};
 use crate::mutants::{self, Mutant};
 use crate::outcome::{Outcome, Rejection};
-use crate::proposal::{Asker, Proposal};
+use crate::proposal::{Proposal, ProposerKind};
 use crate::records::Lease;
 
 impl Fleet {
@@ -21,7 +21,7 @@ impl Fleet {
         (node, epoch): (NodeId, Epoch),
         lock_delay_ms: u64,
     ) -> Result<Outcome, Rejection> {
-        short(name, KEY_BYTES_MAX, "name of a lease")?;
+        check_length(name, KEY_BYTES_MAX, "name of a lease")?;
         if self.live(node, epoch).is_none() {
             return Err(Rejection::Fenced(epoch));
         }
@@ -84,9 +84,9 @@ impl Fleet {
             proposal,
             Proposal::Asked { .. } | Proposal::UnderLease { .. }
         );
-        match proposal.asker() {
-            Asker::System if !wrapped => {}
-            Asker::System | Asker::Operator | Asker::Step => {
+        match proposal.proposer() {
+            ProposerKind::System if !wrapped => {}
+            ProposerKind::System | ProposerKind::Operator | ProposerKind::Preparation => {
                 return Err(Rejection::NotUnderLease);
             }
         }

@@ -2,7 +2,7 @@
 
 use super::Fleet;
 use super::audit::Json;
-use super::context::{Context, short};
+use super::context::{Context, check_length};
 use super::limits::KEY_BYTES_MAX;
 use crate::outcome::{Outcome, Rejection};
 use crate::proposal::{NoteSnapshot, SnapshotStep};
@@ -13,7 +13,7 @@ impl Fleet {
         cx: &mut Context<'_>,
         given: &NoteSnapshot,
     ) -> Result<Outcome, Rejection> {
-        short(&given.id, KEY_BYTES_MAX, "id of a snapshot")?;
+        check_length(&given.id, KEY_BYTES_MAX, "id of a snapshot")?;
         let action = match given.step {
             SnapshotStep::Take => "snapshot.take",
             SnapshotStep::Read => "snapshot.read",

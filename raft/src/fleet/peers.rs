@@ -1,7 +1,7 @@
 //! `PutPeer` and `SetFeatureLevel`: update the addresses and keys of nodes, and the feature level of the cluster.
 
 use super::audit::Json;
-use super::context::{Context, short};
+use super::context::{Context, check_length};
 use super::limits::TEXT_BYTES_MAX;
 use super::{FEATURE_LEVEL, Fleet};
 use crate::ids::NodeId;
@@ -14,7 +14,7 @@ impl Fleet {
         cx: &mut Context<'_>,
         peer: &Peer,
     ) -> Result<Outcome, Rejection> {
-        short(&peer.address, TEXT_BYTES_MAX, "address of a node")?;
+        check_length(&peer.address, TEXT_BYTES_MAX, "address of a node")?;
         if self.nodes.get(&peer.id).is_none() && self.peers.get(&peer.id).is_none() {
             return Err(Rejection::UnknownNode(peer.id));
         }

@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
-use super::arrange::{Wanted, arrange};
+use super::assignment::{DesiredAssignment, plan_assignment};
 use super::audit::Json;
-use super::context::{Context, short, small};
+use super::context::{Context, check_length, check_selector_size};
 use super::limits::{GROUPS_MAX, KEY_BYTES_MAX};
 use super::{Fleet, limit_reached};
 use crate::mutants::{self, Mutant};
@@ -24,8 +24,11 @@ impl Fleet {
         cx: &mut Context<'_>,
         given: &PutGroup,
     ) -> Result<Outcome, Rejection> {
-        short(&given.name, KEY_BYTES_MAX, "name")?;
-        given.selector.as_ref().map_or(Ok(()), small)?;
+        check_length(&given.name, KEY_BYTES_MAX, "name")?;
+        given
+            .selector
+            .as_ref()
+            .map_or(Ok(()), check_selector_size)?;
         let known = self.groups.get(&given.name).cloned();
         check_revision(known.as_deref(), given.revision)?;
         if known.is_none() && self.groups.len() >= GROUPS_MAX {
@@ -49,7 +52,7 @@ impl Fleet {
         };
         let priority = given.priority.or(old.map(|group| group.priority));
         let pace = given.pace.or(old.map(|group| group.pace));
-        let wanted = Wanted {
+        let wanted = DesiredAssignment {
             version,
             pace: pace.filter(is_slow).unwrap_or_default(),
             begins_again: old
@@ -59,7 +62,7 @@ impl Fleet {
         let mut rollout = self.rollout_of(&given.name);
         let assignment = match (had, &wanted.version) {
             (None, None) => None,
-            (Some(_), _) | (None, Some(_)) => arrange(had, &mut rollout, wanted),
+            (Some(_), _) | (None, Some(_)) => plan_assignment(had, &mut rollout, wanted),
         };
         let mut group = Group {
             name: Arc::clone(&given.name),
@@ -114,7 +117,7 @@ impl Fleet {
 
 impl Fleet {
     /// Returns a group if it has the revision that the operator expects.
-    pub(super) fn seen_group(
+    pub(super) fn group_at_revision(
         &self,
         name: &Arc<str>,
         seen: Option<u64>,

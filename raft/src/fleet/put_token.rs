@@ -1,7 +1,7 @@
 //! `PutToken`: creates an API token, or replaces the one with the same id.
 
 use super::audit::Json;
-use super::context::{Context, short};
+use super::context::{Context, check_length};
 use super::limits::{KEY_BYTES_MAX, TEXT_BYTES_MAX, TOKENS_MAX};
 use super::{Fleet, limit_reached};
 use crate::outcome::{Outcome, Rejection};
@@ -13,8 +13,8 @@ impl Fleet {
         cx: &mut Context<'_>,
         token: &Token,
     ) -> Result<Outcome, Rejection> {
-        short(&token.id, KEY_BYTES_MAX, "id of a token")?;
-        short(&token.name, TEXT_BYTES_MAX, "name of a token")?;
+        check_length(&token.id, KEY_BYTES_MAX, "id of a token")?;
+        check_length(&token.name, TEXT_BYTES_MAX, "name of a token")?;
         // A node that was removed while it started must not restore its token.
         if let Some(node) = token.node().filter(|node| self.is_removed(*node)) {
             return Err(Rejection::UnknownNode(node));

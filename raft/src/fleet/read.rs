@@ -6,8 +6,8 @@ use std::sync::Arc;
 use super::Fleet;
 use crate::ids::{ConfigHash, DispatchId, Epoch, InstanceUid, NodeId};
 use crate::records::{
-    AgentRecord, BodyMeta, Configuration, Delivery, Dispatch, Downtime, FleetMeta, Group, Node,
-    Rollout, RolloutRules, Session, Token, Trial, VersionRef,
+    AgentRecord, BodyMeta, Candidate, Configuration, Delivery, Dispatch, Downtime, FleetMeta,
+    Group, Node, Rollout, RolloutRules, Session, Token, VersionRef,
 };
 use crate::rows::{Row, RowKey};
 
@@ -115,7 +115,9 @@ impl Fleet {
     }
 
     /// Iterates over the groups with a running rollout, sorted by hash and name.
-    pub fn under_way(&self) -> impl Iterator<Item = (&Arc<Group>, &Arc<Rollout>, &Trial)> {
+    pub fn running_rollouts(
+        &self,
+    ) -> impl Iterator<Item = (&Arc<Group>, &Arc<Rollout>, &Candidate)> {
         (&self.derived.trials).into_iter().filter_map(|(_, name)| {
             let rollout = self.rollouts.get(name)?;
             let trial = rollout.trial.as_ref()?;
@@ -127,12 +129,12 @@ impl Fleet {
         })
     }
 
-    /// Iterates over the groups whose failures are counted: those of [`Self::under_way`], and those whose version
+    /// Iterates over the groups whose failures are counted: those of [`Self::running_rollouts`], and those whose version
     /// settled recently.
-    pub fn on_trial(
+    pub fn candidates(
         &self,
         time_ms: u64,
-    ) -> impl Iterator<Item = (&Arc<Group>, &Arc<Rollout>, &Trial)> {
+    ) -> impl Iterator<Item = (&Arc<Group>, &Arc<Rollout>, &Candidate)> {
         let kept_ms = self.rollout_rules().confirm_timeout_ms;
         (&self.derived.trials)
             .into_iter()

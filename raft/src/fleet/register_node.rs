@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::Fleet;
 use super::audit::Json;
-use super::context::{Context, short};
+use super::context::{Context, check_length};
 use super::limits::{NODES_MAX, TEXT_BYTES_MAX};
 use crate::effect::Effect;
 use crate::ids::Epoch;
@@ -27,7 +27,7 @@ impl Fleet {
             &given.opamp_address,
             &given.admin_address,
         ] {
-            short(text, TEXT_BYTES_MAX, "text of a node")?;
+            check_length(text, TEXT_BYTES_MAX, "text of a node")?;
         }
         if self.is_removed(given.node) {
             return Err(Rejection::UnknownNode(given.node));
@@ -52,7 +52,7 @@ impl Fleet {
             registered_ms: cx.wall_ms,
         };
         self.put_node(cx, node);
-        self.live_again(cx, given.node);
+        self.renew_liveness(cx, given.node);
         self.lose_leases(cx, given.node);
         cx.effect(Effect::NodeChanged { node: given.node });
         if was_lost {

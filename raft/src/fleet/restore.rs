@@ -65,7 +65,7 @@ impl Fleet {
         let before = Json::object([("lineage", lineage(self.meta.lineage))]);
         let after = Json::object([("lineage", lineage(restore.lineage))]);
         cx.audit("cluster.restore", &restore.source, before, after);
-        self.begin_anew(restore.lineage);
+        self.start_lineage(restore.lineage);
         self.void_nodes(&mut cx);
         self.forget_cluster(&mut cx);
         self.end_node_tokens(&mut cx, restore.node);
@@ -75,7 +75,7 @@ impl Fleet {
         cx.finish(Outcome::Done)
     }
 
-    fn begin_anew(&mut self, lineage: u128) {
+    fn start_lineage(&mut self, lineage: u128) {
         let meta = self.meta_mut();
         meta.lineage = lineage;
         meta.fence = meta.fence.saturating_add(JUMP);

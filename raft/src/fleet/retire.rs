@@ -12,7 +12,7 @@ const KEPT_FOR_THE_PROPOSAL: usize = DELIVERIES_STEP + 1;
 impl Fleet {
     /// Makes space for one more dispatch and one step of deliveries, as far as this entry has rows left.
     pub(super) fn retire(&mut self, cx: &mut Context<'_>) {
-        while self.crowded() && cx.rows_left() > KEPT_FOR_THE_PROPOSAL {
+        while self.is_over_limit() && cx.rows_left() > KEPT_FOR_THE_PROPOSAL {
             let Some(oldest) = first(&self.derived.finished) else {
                 return;
             };
@@ -29,7 +29,7 @@ impl Fleet {
         }
     }
 
-    fn crowded(&self) -> bool {
+    fn is_over_limit(&self) -> bool {
         self.dispatches.len() >= DISPATCHES_MAX
             || self.deliveries.len() + DELIVERIES_STEP > DELIVERIES_MAX
     }

@@ -17,8 +17,8 @@ impl Fleet {
         name: &Arc<str>,
         revision: Option<u64>,
     ) -> Result<Outcome, Rejection> {
-        let known = self.seen_group(name, revision)?;
-        let group = self.go_back(cx, "group.revert", &known)?;
+        let known = self.group_at_revision(name, revision)?;
+        let group = self.revert_to_previous(cx, "group.revert", &known)?;
         Ok(Outcome::Group {
             group,
             created: false,
@@ -28,7 +28,7 @@ impl Fleet {
     /// Reverts a group for an operator. Rolls back the open rollout, or starts one to the previous version.
     ///
     /// `action` is the action in the audit record.
-    pub(super) fn go_back(
+    pub(super) fn revert_to_previous(
         &mut self,
         cx: &mut Context<'_>,
         action: &'static str,
@@ -43,7 +43,7 @@ impl Fleet {
             assignment.and_then(|assignment| assignment.settled.clone())
         } else {
             let hash = had.as_ref().map(|had| had.hash);
-            let previous = self.still_there(rollout.previous.take());
+            let previous = self.existing_version(rollout.previous.take());
             let previous = previous.filter(|previous| Some(previous.hash) != hash);
             Some(previous.ok_or_else(|| Rejection::NothingToRevert(Arc::clone(name)))?)
         };
@@ -61,7 +61,7 @@ impl Fleet {
         self.put_rollout(cx, rollout);
         let reason = format!("rolled back by {}", cx.actor);
         let hash = had.as_ref().map(|had| had.hash);
-        if !hash.is_some_and(|hash| self.return_rollout(cx, &group, hash, &reason)) {
+        if !hash.is_some_and(|hash| self.start_rollback(cx, &group, hash, &reason)) {
             self.follow_change(cx, Some(known), had, &group);
         }
         Ok(group)

@@ -18,12 +18,12 @@ use crate::selector::{Expr, Field, Key, Selector, Term, Test};
 pub struct Search<'a> {
     fleet: &'a Fleet,
     selector: Option<&'a Selector>,
-    plan: Option<Plan>,
+    plan: Option<SearchPlan>,
 }
 
 /// The result of one step of a search.
 #[derive(Debug)]
-pub struct Stride<'a> {
+pub struct SearchStep<'a> {
     /// The matching agents.
     pub agents: Vec<&'a Arc<AgentRecord>>,
     /// Where the next step continues; `None` after the last step.
@@ -32,12 +32,12 @@ pub struct Stride<'a> {
 
 /// Which index lists to use.
 #[derive(Debug, PartialEq, Eq)]
-enum Plan {
+enum SearchPlan {
     One(Posting),
     /// Agents that are in all of these.
-    All(Vec<Plan>),
+    All(Vec<SearchPlan>),
     /// Agents that are in at least one of these.
-    Any(Vec<Plan>),
+    Any(Vec<SearchPlan>),
 }
 
 impl Fleet {
@@ -46,14 +46,14 @@ impl Fleet {
         Search {
             fleet: self,
             selector,
-            plan: selector.and_then(|selector| Plan::of(selector.expr())),
+            plan: selector.and_then(|selector| SearchPlan::of(selector.expr())),
         }
     }
 }
 
 impl Fleet {
     /// Iterates over the agents with this name, sorted by uid.
-    pub fn namesakes(&self, name: &str) -> impl Iterator<Item = &Arc<AgentRecord>> {
+    pub fn agents_named(&self, name: &str) -> impl Iterator<Item = &Arc<AgentRecord>> {
         let posting = field_posting(Field::Name, name);
         let seek = move |from| self.derived.postings.seek(posting, from);
         let uids = std::iter::successors(seek(InstanceUid::nil()), move |uid| {
@@ -70,7 +70,7 @@ impl<'a> Search<'a> {
     }
 
     /// Returns matching agents after `after`. Examines at most `most` records.
-    pub fn stride(&self, after: Option<InstanceUid>, most: usize) -> Stride<'a> {
+    pub fn stride(&self, after: Option<InstanceUid>, most: usize) -> SearchStep<'a> {
         match &self.plan {
             Some(plan) => self.follow(plan, after, most),
             None => self.walk(after, most),
@@ -82,36 +82,36 @@ impl<'a> Search<'a> {
             .is_none_or(|selector| selector.matches(record))
     }
 
-    fn walk(&self, after: Option<InstanceUid>, most: usize) -> Stride<'a> {
+    fn walk(&self, after: Option<InstanceUid>, most: usize) -> SearchStep<'a> {
         let mut agents = Vec::new();
         let mut last = None;
         for (looked_at, record) in self.fleet.agents(after).enumerate() {
             if looked_at == most {
-                return Stride { agents, next: last };
+                return SearchStep { agents, next: last };
             }
             last = Some(record.uid);
             if self.takes(record) {
                 agents.push(record);
             }
         }
-        Stride { agents, next: None }
+        SearchStep { agents, next: None }
     }
 
-    fn follow(&self, plan: &Plan, after: Option<InstanceUid>, most: usize) -> Stride<'a> {
+    fn follow(&self, plan: &SearchPlan, after: Option<InstanceUid>, most: usize) -> SearchStep<'a> {
         let mut agents = Vec::new();
         let mut after = after;
         for _ in 0..most {
             let Some(from) = after.map_or(Some(InstanceUid::nil()), successor) else {
-                return Stride { agents, next: None };
+                return SearchStep { agents, next: None };
             };
             let Some(candidate) = plan.seek(&self.fleet.derived, from) else {
-                return Stride { agents, next: None };
+                return SearchStep { agents, next: None };
             };
             let record = self.fleet.agent(candidate);
             agents.extend(record.filter(|record| self.takes(record)));
             after = Some(candidate);
         }
-        Stride {
+        SearchStep {
             agents,
             next: after,
         }
@@ -122,24 +122,24 @@ fn successor(uid: InstanceUid) -> Option<InstanceUid> {
     uid.as_u128().checked_add(1).map(InstanceUid::from_u128)
 }
 
-impl Plan {
+impl SearchPlan {
     /// Returns `None` if the index might miss matching agents.
-    fn of(expr: &Expr) -> Option<Plan> {
+    fn of(expr: &Expr) -> Option<SearchPlan> {
         match expr {
             Expr::Everyone | Expr::Not(_) => None,
-            Expr::Term(term) => Plan::of_term(term),
+            Expr::Term(term) => SearchPlan::of_term(term),
             Expr::And(children) => {
-                let plans: Vec<Plan> = children.iter().filter_map(Plan::of).collect();
-                (!plans.is_empty()).then_some(Plan::All(plans))
+                let plans: Vec<SearchPlan> = children.iter().filter_map(SearchPlan::of).collect();
+                (!plans.is_empty()).then_some(SearchPlan::All(plans))
             }
             Expr::Or(children) => {
-                let plans: Option<Vec<Plan>> = children.iter().map(Plan::of).collect();
-                plans.map(Plan::Any)
+                let plans: Option<Vec<SearchPlan>> = children.iter().map(SearchPlan::of).collect();
+                plans.map(SearchPlan::Any)
             }
         }
     }
 
-    fn of_term(term: &Term) -> Option<Plan> {
+    fn of_term(term: &Term) -> Option<SearchPlan> {
         let posting = |value: &str| match &term.key {
             Key::Field(field) => Some(field_posting(*field, value)),
             // A server label hides the reported one, so both kinds of keys lead to the same agents.
@@ -148,13 +148,13 @@ impl Plan {
             Key::Reported(_) => None,
         };
         match &term.test {
-            Test::Is(value) => posting(value).map(Plan::One),
+            Test::Is(value) => posting(value).map(SearchPlan::One),
             Test::In(values) => {
-                let plans: Option<Vec<Plan>> = values
+                let plans: Option<Vec<SearchPlan>> = values
                     .iter()
-                    .map(|value| posting(value).map(Plan::One))
+                    .map(|value| posting(value).map(SearchPlan::One))
                     .collect();
-                plans.map(Plan::Any)
+                plans.map(SearchPlan::Any)
             }
             Test::Exists | Test::IsNot(_) | Test::NotIn(_) | Test::Like(_) => None,
         }
@@ -163,11 +163,11 @@ impl Plan {
     /// Returns a candidate that is equal to or greater than `from`. No agent before it matches.
     fn seek(&self, derived: &Derived, from: InstanceUid) -> Option<InstanceUid> {
         match self {
-            Plan::One(posting) => derived.postings.seek(*posting, from),
-            Plan::All(plans) => plans
+            SearchPlan::One(posting) => derived.postings.seek(*posting, from),
+            SearchPlan::All(plans) => plans
                 .iter()
                 .try_fold(from, |from, plan| plan.seek(derived, from)),
-            Plan::Any(plans) => plans
+            SearchPlan::Any(plans) => plans
                 .iter()
                 .filter_map(|plan| plan.seek(derived, from))
                 .min(),

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::Fleet;
 use super::audit::Json;
-use super::context::{Context, short};
+use super::context::{Context, check_length};
 use super::create_token::fits;
 use super::limits::{
     SERVER_LABEL_KEY_BYTES_MAX, SERVER_LABEL_VALUE_BYTES_MAX, SERVER_LABELS_BYTES_MAX,
@@ -67,8 +67,8 @@ fn checked(given: &SetLabels) -> Result<BTreeMap<Arc<str>, Arc<str>>, Rejection>
     }
     let mut bytes = 0;
     for (key, value) in &given.labels {
-        short(key, SERVER_LABEL_KEY_BYTES_MAX, "key of a label")?;
-        short(value, SERVER_LABEL_VALUE_BYTES_MAX, "value of a label")?;
+        check_length(key, SERVER_LABEL_KEY_BYTES_MAX, "key of a label")?;
+        check_length(value, SERVER_LABEL_VALUE_BYTES_MAX, "value of a label")?;
         bytes += key.len() + value.len();
     }
     if bytes > SERVER_LABELS_BYTES_MAX {

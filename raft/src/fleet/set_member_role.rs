@@ -22,11 +22,11 @@ impl Fleet {
         if self.nodes.get(&node).is_none() && self.peers.get(&node).is_none() {
             return Err(Rejection::UnknownNode(node));
         }
-        let (was_held, held) = (self.is_held_back(node), role == MemberRole::Learner);
+        let (was_held, held) = (self.is_demoted(node), role == MemberRole::Learner);
         let shown = |held: bool, role: MemberRole| {
             Json::object([
                 ("held", Json::from(held)),
-                ("role", Json::from(role.word())),
+                ("role", Json::from(role.as_str())),
             ])
         };
         if before != role || was_held != held {

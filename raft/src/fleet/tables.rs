@@ -99,7 +99,7 @@ impl Fleet {
             name: Arc::clone(name),
         });
         if let Some(rollout) = self.rollouts.remove_cow(name) {
-            self.derived.forget_trial(&rollout);
+            self.derived.unindex_candidate(&rollout);
             cx.dirty(RowKey::Rollout(Arc::clone(name)));
         }
     }
@@ -109,9 +109,9 @@ impl Fleet {
         rollout.revision = cx.index;
         let name = Arc::clone(&rollout.group);
         if let Some(old) = self.rollouts.get(&name) {
-            self.derived.forget_trial(old);
+            self.derived.unindex_candidate(old);
         }
-        self.derived.index_trial(&rollout);
+        self.derived.index_candidate(&rollout);
         cx.dirty(RowKey::Rollout(Arc::clone(&name)));
         // Wakes the tasks that follow the rollout.
         cx.effect(Effect::GroupChanged {
@@ -278,14 +278,14 @@ impl Derived {
         self.group_order.insert_cow(rank(group));
     }
 
-    pub(super) fn index_trial(&mut self, rollout: &Rollout) {
+    pub(super) fn index_candidate(&mut self, rollout: &Rollout) {
         if let Some(trial) = &rollout.trial {
             self.trials
                 .insert_cow((trial.hash, Arc::clone(&rollout.group)));
         }
     }
 
-    fn forget_trial(&mut self, rollout: &Rollout) {
+    fn unindex_candidate(&mut self, rollout: &Rollout) {
         if let Some(trial) = &rollout.trial {
             self.trials
                 .remove_cow(&(trial.hash, Arc::clone(&rollout.group)));

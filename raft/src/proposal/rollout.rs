@@ -64,7 +64,7 @@ pub struct RolloutNote {
 
 /// An operator's action on a rollout. Variants are only appended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum RolloutOrder {
+pub enum RolloutCommand {
     /// Makes no further offers. Only agents that were already sent the version run it.
     Pause,
     /// Continues. Failures are counted from zero.

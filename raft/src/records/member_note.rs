@@ -16,7 +16,7 @@ pub enum MemberRole {
 impl MemberRole {
     /// The name in the REST API and the audit log.
     #[must_use]
-    pub const fn word(self) -> &'static str {
+    pub const fn as_str(self) -> &'static str {
         match self {
             Self::Voter => "voter",
             Self::Learner => "learner",

@@ -10,6 +10,7 @@ mod dispatch;
 mod downtime;
 mod enrollment;
 mod group;
+mod interner;
 mod join_token;
 mod lease;
 mod liveness;
@@ -19,7 +20,6 @@ mod node;
 mod peer;
 mod rollout;
 mod rollout_record;
-mod texts;
 mod token;
 
 pub use agent::{
@@ -35,6 +35,7 @@ pub use dispatch::{
 pub use downtime::Downtime;
 pub use enrollment::{Enrollment, EnrollmentToken, TokenNote};
 pub use group::{Assignment, Group, Pace};
+pub use interner::StringInterner;
 pub use join_token::JoinToken;
 pub use lease::Lease;
 pub use liveness::Liveness;
@@ -42,7 +43,6 @@ pub use log_progress::LogProgress;
 pub use member_note::{MemberNote, MemberRole};
 pub use node::{FleetMeta, Node};
 pub use peer::Peer;
-pub use rollout::{Quarantined, Rollout, RolloutRules, Trial};
+pub use rollout::{Candidate, Quarantined, Rollout, RolloutRules};
 pub use rollout_record::{RolloutCounts, RolloutFailure, RolloutPlan, RolloutRecord, RolloutState};
-pub use texts::Texts;
 pub use token::{Role, Token};

@@ -17,14 +17,14 @@ pub struct Rollout {
     /// The version that was settled before the current one. A revert returns to it.
     pub previous: Option<VersionRef>,
     /// The version whose failures are counted; `None` if there is no rollout, or its version is quarantined.
-    pub trial: Option<Trial>,
+    pub trial: Option<Candidate>,
     /// Versions that are not offered to this group, oldest first. At most [`crate::fleet::limits::QUARANTINED_MAX`].
     pub quarantined: Vec<Quarantined>,
 }
 
 /// A version that is being rolled out, or has just settled.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Trial {
+pub struct Candidate {
     /// The hash of the version.
     pub hash: ConfigHash,
     /// Agents whose placement is below this value belong to earlier batches. The rollout does not wait for them.
@@ -42,7 +42,7 @@ pub struct Trial {
     pub failed: Vec<InstanceUid>,
 }
 
-impl Trial {
+impl Candidate {
     /// Creates the initial state, before the first batch.
     pub fn new(hash: ConfigHash) -> Self {
         Self {

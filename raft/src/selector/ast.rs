@@ -22,7 +22,7 @@ const STEPS_MAX: usize = TERMS_MAX * DEPTH_MAX;
 
 /// An expression.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(try_from = "Vec<Step>", into = "Vec<Step>")]
+#[serde(try_from = "Vec<EncodedNode>", into = "Vec<EncodedNode>")]
 pub enum Expr {
     /// `*`.
     Everyone,
@@ -88,7 +88,7 @@ pub enum Test {
 
 /// A node of an encoded tree. Its children follow it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Step {
+pub enum EncodedNode {
     /// See [`Expr::Everyone`].
     Everyone,
     /// See [`Expr::Term`].
@@ -104,9 +104,9 @@ pub enum Step {
 /// The encoded tree does not correspond to any selector.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the encoding of a selector is invalid")]
-pub struct Invalid;
+pub struct InvalidTree;
 
-impl From<Expr> for Vec<Step> {
+impl From<Expr> for Vec<EncodedNode> {
     fn from(expr: Expr) -> Self {
         let mut steps = Vec::new();
         flatten(expr, &mut steps);
@@ -114,13 +114,13 @@ impl From<Expr> for Vec<Step> {
     }
 }
 
-fn flatten(expr: Expr, steps: &mut Vec<Step>) {
+fn flatten(expr: Expr, steps: &mut Vec<EncodedNode>) {
     let (step, children) = match expr {
-        Expr::Everyone => (Step::Everyone, Vec::new()),
-        Expr::Term(term) => (Step::Term(term), Vec::new()),
-        Expr::Not(child) => (Step::Not, vec![*child]),
-        Expr::And(children) => (Step::And(count(&children)), children),
-        Expr::Or(children) => (Step::Or(count(&children)), children),
+        Expr::Everyone => (EncodedNode::Everyone, Vec::new()),
+        Expr::Term(term) => (EncodedNode::Term(term), Vec::new()),
+        Expr::Not(child) => (EncodedNode::Not, vec![*child]),
+        Expr::And(children) => (EncodedNode::And(count(&children)), children),
+        Expr::Or(children) => (EncodedNode::Or(count(&children)), children),
     };
     steps.push(step);
     for child in children {
@@ -163,46 +163,49 @@ impl Term {
     }
 }
 
-impl TryFrom<Vec<Step>> for Expr {
-    type Error = Invalid;
+impl TryFrom<Vec<EncodedNode>> for Expr {
+    type Error = InvalidTree;
 
-    fn try_from(steps: Vec<Step>) -> Result<Self, Invalid> {
+    fn try_from(steps: Vec<EncodedNode>) -> Result<Self, InvalidTree> {
         let leaves = steps
             .iter()
-            .filter(|step| matches!(step, Step::Term(_) | Step::Everyone))
+            .filter(|step| matches!(step, EncodedNode::Term(_) | EncodedNode::Everyone))
             .count();
         if leaves > TERMS_MAX || steps.len() > STEPS_MAX {
-            return Err(Invalid);
+            return Err(InvalidTree);
         }
         let mut steps = steps.into_iter();
         let expr = grow(&mut steps, DEPTH_MAX)?;
         if steps.next().is_some() {
-            Err(Invalid)
+            Err(InvalidTree)
         } else {
             Ok(expr)
         }
     }
 }
 
-fn grow(steps: &mut std::vec::IntoIter<Step>, depth_left: usize) -> Result<Expr, Invalid> {
-    let depth_left = depth_left.checked_sub(1).ok_or(Invalid)?;
-    Ok(match steps.next().ok_or(Invalid)? {
-        Step::Everyone => Expr::Everyone,
-        Step::Term(term) if is_valid(&term) => Expr::Term(term),
-        Step::Term(_) => return Err(Invalid),
-        Step::Not => Expr::Not(Box::new(grow(steps, depth_left)?)),
-        Step::And(count) => Expr::And(children(steps, depth_left, count)?),
-        Step::Or(count) => Expr::Or(children(steps, depth_left, count)?),
+fn grow(
+    steps: &mut std::vec::IntoIter<EncodedNode>,
+    depth_left: usize,
+) -> Result<Expr, InvalidTree> {
+    let depth_left = depth_left.checked_sub(1).ok_or(InvalidTree)?;
+    Ok(match steps.next().ok_or(InvalidTree)? {
+        EncodedNode::Everyone => Expr::Everyone,
+        EncodedNode::Term(term) if is_valid(&term) => Expr::Term(term),
+        EncodedNode::Term(_) => return Err(InvalidTree),
+        EncodedNode::Not => Expr::Not(Box::new(grow(steps, depth_left)?)),
+        EncodedNode::And(count) => Expr::And(children(steps, depth_left, count)?),
+        EncodedNode::Or(count) => Expr::Or(children(steps, depth_left, count)?),
     })
 }
 
 fn children(
-    steps: &mut std::vec::IntoIter<Step>,
+    steps: &mut std::vec::IntoIter<EncodedNode>,
     depth_left: usize,
     count: u32,
-) -> Result<Vec<Expr>, Invalid> {
+) -> Result<Vec<Expr>, InvalidTree> {
     if count < 2 {
-        return Err(Invalid);
+        return Err(InvalidTree);
     }
     (0..count).map(|_| grow(steps, depth_left)).collect()
 }

@@ -12,8 +12,8 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 pub use ast::{
-    DEPTH_MAX, Expr, Field, Invalid, Key, PATTERN_BYTES_MAX, Step, TERMS_MAX, Term, Test,
-    VALUES_MAX,
+    DEPTH_MAX, EncodedNode, Expr, Field, InvalidTree, Key, PATTERN_BYTES_MAX, TERMS_MAX, Term,
+    Test, VALUES_MAX,
 };
 pub use parse::{SOURCE_BYTES_MAX, SelectorError};
 

@@ -48,7 +48,7 @@ pub(super) fn parse(text: &str) -> Result<Expr, SelectorError> {
     if text.len() > SOURCE_BYTES_MAX {
         return fail(SOURCE_BYTES_MAX, "a selector has at most 4096 bytes");
     }
-    let mut parser = Descent {
+    let mut parser = ExprParser {
         tokens: tokens(text)?,
         at: 0,
         end: text.len(),
@@ -127,7 +127,7 @@ pub(super) fn is_key(letter: char) -> bool {
     letter.is_ascii_alphanumeric() || matches!(letter, '.' | '_' | '/' | '-' | ':' | '@' | '+')
 }
 
-struct Descent {
+struct ExprParser {
     tokens: Vec<(Token, Range<usize>)>,
     at: usize,
     end: usize,
@@ -135,7 +135,7 @@ struct Descent {
     depth: usize,
 }
 
-impl Descent {
+impl ExprParser {
     fn peek(&self) -> Option<&Token> {
         self.tokens.get(self.at).map(|(token, _)| token)
     }

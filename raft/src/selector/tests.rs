@@ -332,7 +332,7 @@ fn text() -> impl Strategy<Value = String> {
     })
 }
 
-fn steps(expr: &Expr) -> Vec<Step> {
+fn steps(expr: &Expr) -> Vec<EncodedNode> {
     expr.clone().into()
 }
 
@@ -396,28 +396,28 @@ fn the_longest_texts_are_within_the_limit_of_the_log() {
 #[test]
 fn encoded_trees_without_a_corresponding_text_are_rejected() {
     let term = |test| {
-        Step::Term(Term {
+        EncodedNode::Term(Term {
             key: Key::Label("a".into()),
             test,
         })
     };
-    let everyone = || Step::Everyone;
-    let deep = std::iter::repeat_n(Step::Not, DEPTH_MAX).chain([everyone()]);
+    let everyone = || EncodedNode::Everyone;
+    let deep = std::iter::repeat_n(EncodedNode::Not, DEPTH_MAX).chain([everyone()]);
     for steps in [
         vec![],
-        vec![Step::Not],
-        vec![Step::And(2), everyone()],
-        vec![Step::And(1), everyone()],
-        vec![Step::Or(u32::MAX), everyone()],
+        vec![EncodedNode::Not],
+        vec![EncodedNode::And(2), everyone()],
+        vec![EncodedNode::And(1), everyone()],
+        vec![EncodedNode::Or(u32::MAX), everyone()],
         vec![everyone(), everyone()],
         vec![term(Test::In(vec![]))],
         vec![term(Test::Like("b".repeat(PATTERN_BYTES_MAX + 1).into()))],
         deep.collect(),
-        [Step::And(100)]
+        [EncodedNode::And(100)]
             .into_iter()
             .chain(std::iter::repeat_n(everyone(), 100))
             .collect(),
     ] {
-        assert_eq!(Expr::try_from(steps), Err(Invalid));
+        assert_eq!(Expr::try_from(steps), Err(InvalidTree));
     }
 }

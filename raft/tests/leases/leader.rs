@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 
 use ampora_raft::ids::{Epoch, NodeId};
 use ampora_raft::proposal::{Entry, Idempotency, Origin, Proposal};
-use ampora_raft::time::{STEP_MAX_MS, Sent, Stamper};
+use ampora_raft::time::{RenewalStart, STEP_MAX_MS, Stamper};
 
 use crate::world::Left;
 
@@ -13,7 +13,7 @@ use crate::world::Left;
 #[derive(Clone, Debug)]
 pub(crate) enum Waits {
     Nobody,
-    Renewals(Vec<(usize, Epoch, Sent)>),
+    Renewals(Vec<(usize, Epoch, RenewalStart)>),
     Registration(usize),
     Claims(usize, Epoch, Vec<u64>),
     Lease(usize, Epoch, &'static str),
@@ -51,7 +51,7 @@ enum Stamps {
 pub(crate) struct Leader {
     pub(crate) node: usize,
     stamps: Stamps,
-    pub(crate) renewals: Vec<(usize, Epoch, Sent)>,
+    pub(crate) renewals: Vec<(usize, Epoch, RenewalStart)>,
     pub(crate) next_tick_ms: u64,
     pub(crate) pending: VecDeque<Pending>,
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use ampora_raft::ids::{Epoch, Fence};
-use ampora_raft::time::{LeaseClock, Sent};
+use ampora_raft::time::{LeaseClock, RenewalStart};
 
 use crate::clocks::{Chance, Clocks};
 use crate::world::{Left, TTL_MS};
@@ -68,11 +68,11 @@ impl Node {
         }
     }
 
-    pub(crate) fn sent(&self, left: Left) -> Sent {
+    pub(crate) fn sent(&self, left: Left) -> RenewalStart {
         self.lease.sent(self.own_ms(left))
     }
 
-    pub(crate) fn answered(&mut self, sent: Sent, left: Left) {
+    pub(crate) fn answered(&mut self, sent: RenewalStart, left: Left) {
         match left {
             Left::Margin => {
                 // The smallest TTL that yields the full duration after the margin is subtracted.

@@ -10,7 +10,7 @@ use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::{Epoch, Fence, InstanceUid};
 use ampora_raft::outcome::{OpOutcome, Outcome, Rejection};
 use ampora_raft::proposal::{Entry, NodeBatch, Proposal, SessionOp};
-use ampora_raft::time::Sent;
+use ampora_raft::time::RenewalStart;
 
 use crate::clocks::Chance;
 use crate::leader::{Leader, Pending, Waits, id};
@@ -67,11 +67,11 @@ pub(crate) enum Broken {
 
 #[derive(Debug)]
 enum Message {
-    Renew(usize, Epoch, Sent),
+    Renew(usize, Epoch, RenewalStart),
     Propose(Proposal, Waits),
     Claim(usize, Epoch, Vec<SessionOp>),
     Registered(usize, Epoch),
-    Renewed(usize, Epoch, Sent, bool),
+    Renewed(usize, Epoch, RenewalStart, bool),
     Granted(usize, Epoch, Vec<(Thing, Fence)>),
 }
 

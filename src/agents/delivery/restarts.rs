@@ -42,7 +42,7 @@ pub(super) fn error(fleet: &Fleet, uid: InstanceUid, wall_ms: u64) -> DeliveryEr
 /// Finds an agent with the same name and type that first appeared after the restart.
 fn successor<'a>(fleet: &'a Fleet, agent: &AgentRecord, wall_ms: u64) -> Option<&'a AgentRecord> {
     let since_ms = wall_ms.saturating_sub(RESTART_CONFIRM_MS + EARLY_MS);
-    let namesakes = fleet.namesakes(&agent.description.name);
+    let namesakes = fleet.agents_named(&agent.description.name);
     let mut recent = namesakes.take(NAMESAKES_MAX).filter(|other| {
         other.uid != agent.uid
             && other.first_seen_ms >= since_ms

@@ -23,9 +23,9 @@ impl RemoteNodes for TestLink {
     fn exchange(
         &self,
         node: NodeId,
-        exchange: Exchange,
+        exchange: ForwardedPoll,
         _: Duration,
-    ) -> BoxFuture<'_, io::Result<Exchanged>> {
+    ) -> BoxFuture<'_, io::Result<ForwardedReply>> {
         assert_eq!(node, self.to.proposer.node);
         self.hops.fetch_add(1, Ordering::Relaxed);
         Box::pin(async move {
@@ -42,7 +42,7 @@ impl RemoteNodes for TestLink {
         _: NodeId,
         _: Vec<InstanceUid>,
         _: Duration,
-    ) -> BoxFuture<'_, io::Result<Vec<Option<Seen>>>> {
+    ) -> BoxFuture<'_, io::Result<Vec<Option<AgentActivity>>>> {
         Box::pin(std::future::ready(Err(io::ErrorKind::Unsupported.into())))
     }
 }
@@ -174,7 +174,7 @@ fn an_owner_that_does_not_answer_loses_the_session_once_in_a_minute() {
 fn forwarded_poll_is_never_forwarded_again() {
     run(async {
         let nodes = TestNodes::start(1).await;
-        let exchange = Exchange {
+        let exchange = ForwardedPoll {
             client: IpAddr::V4(Ipv4Addr::LOCALHOST),
             token: None,
             headers: Vec::new(),
@@ -187,7 +187,7 @@ fn forwarded_poll_is_never_forwarded_again() {
         };
         let answered = answer(nodes.node(1), exchange.clone()).await;
         assert_eq!(answered.status, MISDIRECTED);
-        let broken = Exchange {
+        let broken = ForwardedPoll {
             body: Bytes::from_static(&[0xff]),
             ..exchange
         };

@@ -82,7 +82,7 @@ impl HistoryItem {
             node: item.node.0,
             seq: item.position.seq,
             stream: item.position.stream.to_string(),
-            kind: item.kind.word(),
+            kind: item.kind.as_str(),
             body,
         }
     }
@@ -173,8 +173,8 @@ fn kinds(words: Option<&str>) -> Result<Vec<EventKind>, Problem> {
     };
     let mut kinds = Vec::new();
     for word in words.split(',') {
-        let Some(kind) = EventKind::from_word(word.trim()) else {
-            let all = EventKind::ALL.map(EventKind::word).join(", ");
+        let Some(kind) = EventKind::from_name(word.trim()) else {
+            let all = EventKind::ALL.map(EventKind::as_str).join(", ");
             let text = format_args!("kind must be one of {all}");
             return Err(Problem::at(Code::InvalidParameter, "/query/kind", text));
         };

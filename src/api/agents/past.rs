@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use ampora_raft::ids::InstanceUid;
 use ampora_storage::history::event::EventKind;
-use ampora_storage::history::query::{AgentThen, Item};
+use ampora_storage::history::query::{AgentSnapshot, Item};
 use serde::Serialize;
 use serde_json::{Value, json};
 use utoipa::ToSchema;
@@ -60,7 +60,7 @@ pub(crate) struct PastAgent {
 }
 
 impl PastAgent {
-    fn of(then: AgentThen) -> Self {
+    fn of(then: AgentSnapshot) -> Self {
         let last = then.items.iter().map(|item| item.position.at_ms).max();
         // Events are in order, so the last connect or disconnect determines the state.
         let mut ends = then.items.iter().rev().map(|item| item.kind);

@@ -36,7 +36,7 @@ impl Site {
     }
 
     fn is_held(&self, node: u64) -> bool {
-        self.memory.view().fleet.is_held_back(NodeId(node))
+        self.memory.view().fleet.is_demoted(NodeId(node))
     }
 }
 

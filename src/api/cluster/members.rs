@@ -113,7 +113,7 @@ pub(crate) async fn set_role(
         return Err(refused(committed.outcome));
     }
     // A replayed request may have been superseded by a newer one.
-    let is_wanted = api.backend.view().fleet.is_held_back(node) == (role == MemberRole::Learner);
+    let is_wanted = api.backend.view().fleet.is_demoted(node) == (role == MemberRole::Learner);
     let is_done = !is_wanted || is_soon && api.backend.settled(node, role).await;
     let membership = membership(&api.backend.status());
     let code = if is_done {
@@ -144,7 +144,7 @@ fn may_have(
     let mut after = voters.voters.clone();
     after.insert(node);
     if let Err(problem) = may_vote(&voters, &after, api.settings.voters_max) {
-        return if view.fleet.is_held_back(node) {
+        return if view.fleet.is_demoted(node) {
             Ok(false)
         } else {
             Err(problem)

@@ -12,7 +12,7 @@ use std::time::Duration;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::outcome::Outcome;
 use ampora_raft::proposal::{NoteSnapshot, Proposal, SnapshotStep};
-use ampora_storage::backup::{self, Header, Moved};
+use ampora_storage::backup::{self, BodyRemoved, Header};
 use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
@@ -301,7 +301,9 @@ fn chunks(
         let ended = match backup::export(&held.fleet, &held.header, read, out) {
             Ok(()) => Piece::End,
             Err(error) => {
-                let moved = error.get_ref().is_some_and(|inner| inner.is::<Moved>());
+                let moved = error
+                    .get_ref()
+                    .is_some_and(|inner| inner.is::<BodyRemoved>());
                 tracing::warn!(%error, snapshot.id = held.header.id, moved, "snapshot download failed");
                 Piece::Failed(error)
             }

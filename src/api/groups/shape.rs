@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::InstanceUid;
-use ampora_raft::records::{Group, Pace, Quarantined, Role, Trial, VersionRef};
+use ampora_raft::records::{Candidate, Group, Pace, Quarantined, Role, VersionRef};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -240,7 +240,7 @@ impl GroupShown {
 
 impl Window {
     /// Returns the current batch, if a slow start is in progress.
-    fn of(trial: &Trial) -> Option<Window> {
+    fn of(trial: &Candidate) -> Option<Window> {
         (trial.settled_at_ms.is_none() && trial.size > 0).then(|| Window {
             agents: trial.size,
             failed: trial.failed.len(),

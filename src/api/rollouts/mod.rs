@@ -7,7 +7,7 @@ mod tests;
 
 use ampora_raft::ids::RolloutId;
 use ampora_raft::outcome::{Outcome, Rejection};
-use ampora_raft::proposal::{Proposal, RolloutOrder};
+use ampora_raft::proposal::{Proposal, RolloutCommand};
 use axum::Json;
 use axum::extract::State;
 use serde::Deserialize;
@@ -98,7 +98,7 @@ pub(crate) async fn pause(
     Segments(id): Segments<String>,
     write: Write,
 ) -> Result<Json<RolloutShown>, Problem> {
-    steer(&api, &id, RolloutOrder::Pause, &write).await
+    steer(&api, &id, RolloutCommand::Pause, &write).await
 }
 
 /// `POST /rollouts/{id}/resume`: continues the rollout and resets its failure count.
@@ -107,7 +107,7 @@ pub(crate) async fn resume(
     Segments(id): Segments<String>,
     write: Write,
 ) -> Result<Json<RolloutShown>, Problem> {
-    steer(&api, &id, RolloutOrder::Resume, &write).await
+    steer(&api, &id, RolloutCommand::Resume, &write).await
 }
 
 /// `POST /rollouts/{id}/rollback`: restores the previous version.
@@ -116,13 +116,13 @@ pub(crate) async fn rollback(
     Segments(id): Segments<String>,
     write: Write,
 ) -> Result<Json<RolloutShown>, Problem> {
-    steer(&api, &id, RolloutOrder::RollBack, &write).await
+    steer(&api, &id, RolloutCommand::RollBack, &write).await
 }
 
 async fn steer(
     api: &Api,
     id: &str,
-    to: RolloutOrder,
+    to: RolloutCommand,
     write: &Write,
 ) -> Result<Json<RolloutShown>, Problem> {
     let rollout = parse_id(id)?;

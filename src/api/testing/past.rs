@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use ampora_raft::ids::InstanceUid;
 use ampora_storage::history::event::EventKind;
-use ampora_storage::history::query::{AgentThen, Item, Part, Query};
+use ampora_storage::history::query::{AgentSnapshot, Item, PartialPage, Query};
 
 use super::Site;
 use crate::history::reader::{FleetSnapshot, History, HistoryError};
@@ -25,7 +25,7 @@ impl Past {
         items.retain(|item| query.wants(item));
         items.sort_by_key(|item| std::cmp::Reverse(item.position));
         Ok(History {
-            page: Part::of(items, query.limit.into()),
+            page: PartialPage::of(items, query.limit.into()),
             complete: true,
         })
     }
@@ -51,7 +51,7 @@ impl Past {
                     newest.insert(item.kind, item.clone());
                 }
             }
-            AgentThen {
+            AgentSnapshot {
                 agent: *uid,
                 items: {
                     let mut items: Vec<Item> = newest.into_values().collect();
@@ -61,7 +61,7 @@ impl Past {
             }
         });
         let known = agents.filter(|then| !then.items.is_empty());
-        let mut agents: Vec<AgentThen> = known.take(usize::from(limit) + 1).collect();
+        let mut agents: Vec<AgentSnapshot> = known.take(usize::from(limit) + 1).collect();
         let is_more = agents.len() > limit.into();
         agents.truncate(limit.into());
         let last = agents.last().filter(|_| is_more);

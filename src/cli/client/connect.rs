@@ -11,7 +11,7 @@ use super::error::ClientError;
 use crate::cli::args::ConnectionArgs;
 use crate::cli::{CliError, ProcessContext, sources};
 use crate::config::{self, Config, Secret, Target};
-use crate::net::trust::Trust;
+use crate::net::trust::ServerTrust;
 
 /// Maximum size of a token file.
 const TOKEN_FILE_BYTES_MAX: u64 = 4096;
@@ -27,7 +27,7 @@ pub(super) struct Connection {
     /// The API token.
     pub(super) token: Token,
     /// How to verify the node's TLS certificate.
-    pub(super) trust: Trust,
+    pub(super) trust: ServerTrust,
     /// The file with the client certificate and its key.
     pub(super) identity: Option<PathBuf>,
 }
@@ -81,7 +81,7 @@ pub(super) fn find(
         return Ok(Connection {
             url: url.clone(),
             token: token.clone(),
-            trust: ca_file.map_or(Trust::System, Trust::Authorities),
+            trust: ca_file.map_or(ServerTrust::System, ServerTrust::Authorities),
             identity,
         });
     }
@@ -115,9 +115,9 @@ pub(super) fn find(
         .into());
     }
     let trust = match (ca_file, certificate_file) {
-        (Some(authorities), _) => Trust::Authorities(authorities),
-        (None, Some(certificate)) => Trust::Exactly(certificate),
-        (None, None) => Trust::System,
+        (Some(authorities), _) => ServerTrust::Authorities(authorities),
+        (None, Some(certificate)) => ServerTrust::Pinned(certificate),
+        (None, None) => ServerTrust::System,
     };
     Ok(Connection {
         url,

@@ -98,8 +98,8 @@ fn output(connection: &ConnectionArgs, process: &ProcessContext) -> Output {
     Output {
         format: connection.client.output.unwrap_or_default(),
         is_terminal: process.is_output_terminal,
-        shows_progress: process.outlet.is_terminal,
-        can_ask: process.outlet.is_terminal && process.is_input_terminal,
+        shows_progress: process.stderr.is_terminal,
+        can_ask: process.stderr.is_terminal && process.is_input_terminal,
     }
 }
 

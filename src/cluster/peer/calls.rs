@@ -9,13 +9,13 @@ use std::sync::Arc;
 use ampora_raft::consensus::{RaftRequest, RaftResponse};
 use ampora_raft::ids::{BodyHash, InstanceUid, NodeId};
 use ampora_storage::history::event::EventKind;
-use ampora_storage::history::query::{PAGE_MAX, Part, Query};
+use ampora_storage::history::query::{PAGE_MAX, PartialPage, Query};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
 use super::key::KeyHash;
-use super::trust::Caller;
+use super::trust::PeerIdentity;
 
 /// The maximum number of agents in a [`PeerCall::LastSeen`]: one page of a list.
 pub(super) const UIDS_MAX: usize = 1000;
@@ -37,19 +37,19 @@ pub enum PeerCall {
     /// Requests the node's identity, also with a join token; answered by [`PeerAnswer::Hello`].
     Hello(Hello),
     /// The obsolete join request, which is always refused.
-    Redeem(Redeem),
+    Redeem(LegacyJoinRequest),
     /// A poll of an agent that the called node owns; answered by [`PeerAnswer::Exchanged`].
-    Exchange(Exchange),
+    Exchange(ForwardedPoll),
     /// Requests the last-seen times of up to 1000 agents; answered by [`PeerAnswer::LastSeen`].
     LastSeen(Vec<InstanceUid>),
     /// Fetches a reported body from the node that stores it; answered by [`PeerAnswer::Body`].
     Body(BodyHash),
     /// Requests membership, which needs a join token; answered by [`PeerAnswer::Redeemed`].
-    Join(Join),
+    Join(JoinRequest),
     /// Queries the node's local history of an agent; answered by [`PeerAnswer::History`].
     History(Query),
     /// Announces the caller's `host:port`; answered by [`PeerAnswer::Members`].
-    ReachedAt(Arc<str>),
+    AnnounceAddress(Arc<str>),
 }
 
 /// The response to a [`PeerCall`].
@@ -60,26 +60,26 @@ pub enum PeerAnswer {
     /// The identity of the responding node.
     Hello(Hello),
     /// The result of a join request.
-    Redeemed(Redeemed),
+    Redeemed(JoinResponse),
     /// The response to relay to the agent.
-    Exchanged(Exchanged),
+    Exchanged(ForwardedReply),
     /// One item per requested agent, in order; `None` for unknown agents.
-    LastSeen(Vec<Option<Seen>>),
+    LastSeen(Vec<Option<AgentActivity>>),
     /// The body of at most 8 MiB, or `None` if the node does not have it.
     Body(Option<Bytes>),
     /// The call was not served.
-    Refused(Refusal),
+    Refused(CallRefusal),
     /// The caller has been removed from the cluster.
-    Removed(Removed),
+    Removed(RemovalNotice),
     /// At most one page of history.
-    History(Part),
+    History(PartialPage),
     /// The members that have announced their address, including the responding node.
-    Members(Vec<Member>),
+    Members(Vec<MemberAddress>),
 }
 
 /// The reason why a call was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-pub enum Refusal {
+pub enum CallRefusal {
     /// Only members may make this call.
     #[error("the peer only serves members of its cluster")]
     NotAMember,
@@ -91,13 +91,13 @@ pub enum Refusal {
     TooLarge,
     /// The call did not complete within the caller's timeout.
     #[error("the peer did not answer in time")]
-    TooLate,
+    TimedOut,
     /// The caller did not authenticate with a join token.
     #[error("this call requires a join token")]
     NoToken,
     /// The caller used the obsolete join request.
     #[error("the peer does not let nodes of this version join; use the version of the cluster")]
-    Retired,
+    Obsolete,
     /// The joining node's proof of key possession is invalid.
     #[error("the joining node has not proven that it holds its key")]
     Unproven,
@@ -118,7 +118,7 @@ pub struct Hello {
 
 /// A request to join the cluster. Repeating it with the same key is idempotent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Join {
+pub struct JoinRequest {
     /// The `SubjectPublicKeyInfo` of the joining node's key.
     pub public_key: Bytes,
     /// The proof of possession of that key, valid only in this TLS session.
@@ -137,16 +137,16 @@ pub struct Join {
 
 /// Tells a node that it has been removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Removed {
+pub struct RemovalNotice {
     /// The lineage of the cluster that removed it.
     pub cluster_id: u128,
     /// The ID that the node had in that cluster.
     pub node: NodeId,
 }
 
-/// The obsolete predecessor of [`Join`].
+/// The obsolete predecessor of [`JoinRequest`].
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Redeem {
+pub struct LegacyJoinRequest {
     /// The secret of the join token.
     pub secret: [u8; 32],
     /// The `host:port` of the node's peer listener.
@@ -161,9 +161,9 @@ pub struct Redeem {
     pub wanted: Option<NodeId>,
 }
 
-impl std::fmt::Debug for Redeem {
+impl std::fmt::Debug for LegacyJoinRequest {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Redeem")
+        f.debug_struct("LegacyJoinRequest")
             .field("peer_address", &self.peer_address)
             .field("name", &self.name)
             .field("version", &self.version)
@@ -175,9 +175,9 @@ impl std::fmt::Debug for Redeem {
 
 /// The result of a join request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Redeemed {
+pub enum JoinResponse {
     /// The node has joined the cluster.
-    Joined(Joined),
+    Joined(JoinAccepted),
     /// The request was refused without any change.
     Refused {
         /// A machine-readable code, such as `join_token_spent`.
@@ -189,18 +189,18 @@ pub enum Redeemed {
 
 /// The information that a node receives when it joins.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Joined {
+pub struct JoinAccepted {
     /// The node's permanent ID.
     pub node: NodeId,
     /// The lineage of the cluster.
     pub cluster_id: u128,
     /// The members of the cluster.
-    pub members: Vec<Member>,
+    pub members: Vec<MemberAddress>,
 }
 
 /// The information needed to connect to a member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Member {
+pub struct MemberAddress {
     /// The node ID.
     pub node: NodeId,
     /// The hash of the node's public key.
@@ -211,7 +211,7 @@ pub struct Member {
 
 /// An agent's HTTP poll, forwarded to the owner of its session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Exchange {
+pub struct ForwardedPoll {
     /// The client address, as determined by the forwarding node.
     pub client: IpAddr,
     /// The ID of the token that the agent presented.
@@ -224,7 +224,7 @@ pub struct Exchange {
 
 /// The response to a forwarded poll.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Exchanged {
+pub struct ForwardedReply {
     /// The HTTP status code.
     pub status: u16,
     /// The headers for the agent, with the same limits as in the request.
@@ -235,7 +235,7 @@ pub struct Exchanged {
 
 /// The time of an agent's last message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Seen {
+pub struct AgentActivity {
     /// The wall time on the receiving node, for display only.
     pub seen_wall_ms: u64,
     /// The time elapsed since then.
@@ -255,13 +255,13 @@ impl PeerCall {
             Self::Join(join) => [&join.peer_address, &join.name, &join.version]
                 .into_iter()
                 .all(|text| is_short(text)),
-            Self::ReachedAt(address) => is_short(address),
+            Self::AnnounceAddress(address) => is_short(address),
             Self::Raft(_) | Self::Redeem(_) | Self::Body(_) => true,
         }
     }
 
     /// Returns whether a non-member may make this call.
-    pub(super) fn is_open(&self) -> bool {
+    pub(super) fn allows_non_members(&self) -> bool {
         match self {
             Self::Hello(_) | Self::Redeem(_) | Self::Join(_) => true,
             Self::Raft(_)
@@ -269,7 +269,7 @@ impl PeerCall {
             | Self::LastSeen(_)
             | Self::Body(_)
             | Self::History(_)
-            | Self::ReachedAt(_) => false,
+            | Self::AnnounceAddress(_) => false,
         }
     }
 }
@@ -285,34 +285,42 @@ fn bounded(headers: &[(Arc<str>, Bytes)]) -> bool {
 
 /// Handles calls from other nodes. A future is dropped when its call times out or the connection
 /// closes.
-pub trait PeerCalls: Send + Sync + 'static {
+pub trait PeerHandler: Send + Sync + 'static {
     /// Handles a Raft request.
     fn raft(&self, from: NodeId, request: RaftRequest) -> BoxFuture<'_, RaftResponse>;
 
     /// Returns this node's identity.
-    fn hello(&self, from: Caller, hello: Hello) -> BoxFuture<'_, Hello>;
+    fn hello(&self, from: PeerIdentity, hello: Hello) -> BoxFuture<'_, Hello>;
 
     /// Handles a join request. The caller has proven that it holds `key`; `token` identifies its
     /// join token.
-    fn join(&self, token: KeyHash, key: KeyHash, join: Join) -> BoxFuture<'_, Redeemed>;
+    fn join(&self, token: KeyHash, key: KeyHash, join: JoinRequest) -> BoxFuture<'_, JoinResponse>;
 
     /// Handles an agent's poll that another node received.
-    fn exchange(&self, from: NodeId, exchange: Exchange) -> BoxFuture<'_, Exchanged>;
+    fn exchange(&self, from: NodeId, exchange: ForwardedPoll) -> BoxFuture<'_, ForwardedReply>;
 
     /// Returns the last-seen times of agents, in the order of `uids`.
-    fn last_seen(&self, from: NodeId, uids: Vec<InstanceUid>) -> BoxFuture<'_, Vec<Option<Seen>>>;
+    fn last_seen(
+        &self,
+        from: NodeId,
+        uids: Vec<InstanceUid>,
+    ) -> BoxFuture<'_, Vec<Option<AgentActivity>>>;
 
     /// Returns a body stored on this node.
     fn body(&self, from: NodeId, hash: BodyHash) -> BoxFuture<'_, Option<Bytes>>;
 
     /// Records a member's address and returns all announced addresses.
-    fn reached_at(&self, _from: NodeId, _address: Arc<str>) -> BoxFuture<'_, Vec<Member>> {
+    fn record_address(
+        &self,
+        _from: NodeId,
+        _address: Arc<str>,
+    ) -> BoxFuture<'_, Vec<MemberAddress>> {
         Box::pin(std::future::ready(Vec::new()))
     }
 
     /// Queries this node's local history of an agent. The default is an empty page.
-    fn history(&self, _from: NodeId, _query: Query) -> BoxFuture<'_, Part> {
-        Box::pin(std::future::ready(Part::default()))
+    fn history(&self, _from: NodeId, _query: Query) -> BoxFuture<'_, PartialPage> {
+        Box::pin(std::future::ready(PartialPage::default()))
     }
 }
 

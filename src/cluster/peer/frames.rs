@@ -11,7 +11,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 /// The maximum payload size: a body of 8 MiB plus its message and envelope.
 pub(super) const FRAME_BYTES_MAX: usize = 8 * 1024 * 1024 + 64 * 1024;
 
-const HEAD_BYTES: usize = 17;
+const HEADER_BYTES: usize = 17;
 
 /// The initial buffer size. The buffer grows with the bytes received, not with the announced
 /// length.
@@ -20,7 +20,7 @@ const READ_BYTES: usize = 64 * 1024;
 /// The kind of a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
-pub(super) enum What {
+pub(super) enum FrameKind {
     /// A call.
     Call = 1,
     /// The response to the call with the same number.
@@ -31,14 +31,14 @@ pub(super) enum What {
 
 /// The header of a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Head {
+pub(super) struct FrameHeader {
     /// The payload length.
     pub(super) bytes: usize,
     /// The call number, which increases on each connection.
     pub(super) number: u64,
     /// How long the caller waits; zero in an answer.
     pub(super) within: Duration,
-    pub(super) what: What,
+    pub(super) kind: FrameKind,
 }
 
 /// An error in reading a frame.
@@ -65,19 +65,19 @@ impl FrameError {
     }
 }
 
-impl Head {
-    fn encode(&self) -> io::Result<[u8; HEAD_BYTES]> {
+impl FrameHeader {
+    fn encode(&self) -> io::Result<[u8; HEADER_BYTES]> {
         if self.bytes > FRAME_BYTES_MAX {
             let why = FrameError::Oversize(self.bytes);
             return Err(io::Error::new(io::ErrorKind::InvalidInput, why));
         }
         let length = u32::try_from(self.bytes).map_err(io::Error::other)?;
         let within_ms = u32::try_from(self.within.as_millis()).unwrap_or(u32::MAX);
-        let mut head = [0; HEAD_BYTES];
+        let mut head = [0; HEADER_BYTES];
         head[..4].copy_from_slice(&length.to_be_bytes());
         head[4..12].copy_from_slice(&self.number.to_be_bytes());
         head[12..16].copy_from_slice(&within_ms.to_be_bytes());
-        head[16] = self.what as u8;
+        head[16] = self.kind as u8;
         Ok(head)
     }
 }
@@ -86,10 +86,10 @@ impl Head {
 ///
 /// # Errors
 /// Fails on an I/O error, a malformed header, or a length above `bytes_max`.
-pub(super) async fn read_head(
+pub(super) async fn read_header(
     stream: &mut (impl AsyncRead + Unpin),
     bytes_max: usize,
-) -> Result<Option<Head>, FrameError> {
+) -> Result<Option<FrameHeader>, FrameError> {
     let first = match stream.read_u8().await {
         Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(None),
         first => first?,
@@ -100,29 +100,29 @@ pub(super) async fn read_head(
     let length = u32::from_be_bytes([first, second, third, fourth]);
     let number = stream.read_u64().await?;
     let within = Duration::from_millis(stream.read_u32().await?.into());
-    let what = match stream.read_u8().await? {
-        1 => What::Call,
-        2 => What::Answer,
-        3 => What::Urgent,
+    let kind = match stream.read_u8().await? {
+        1 => FrameKind::Call,
+        2 => FrameKind::Answer,
+        3 => FrameKind::Urgent,
         _ => return Err(FrameError::Malformed),
     };
     let bytes = usize::try_from(length).unwrap_or(usize::MAX);
     if bytes > bytes_max {
         return Err(FrameError::Oversize(bytes));
     }
-    Ok(Some(Head {
+    Ok(Some(FrameHeader {
         bytes,
         number,
         within,
-        what,
+        kind,
     }))
 }
 
-/// Reads a payload, calling `heard` whenever bytes arrive.
+/// Reads a payload, calling `on_progress` whenever bytes arrive.
 pub(super) async fn read_body(
     stream: &mut (impl AsyncRead + Unpin),
     bytes: usize,
-    heard: impl Fn(),
+    on_progress: impl Fn(),
 ) -> io::Result<Bytes> {
     let mut body = BytesMut::with_capacity(bytes.min(READ_BYTES));
     let mut rest = stream.take(bytes as u64);
@@ -130,7 +130,7 @@ pub(super) async fn read_body(
         if rest.read_buf(&mut body).await? == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
-        heard();
+        on_progress();
     }
     Ok(body.freeze())
 }
@@ -140,14 +140,14 @@ pub(super) async fn write(
     stream: &mut (impl AsyncWrite + Unpin),
     number: u64,
     within: Duration,
-    what: What,
+    kind: FrameKind,
     body: &[u8],
 ) -> io::Result<()> {
-    let head = Head {
+    let head = FrameHeader {
         bytes: body.len(),
         number,
         within,
-        what,
+        kind,
     };
     stream.write_all(&head.encode()?).await?;
     stream.write_all(body).await?;
@@ -161,7 +161,7 @@ mod tests {
     async fn written(body: &[u8]) -> Vec<u8> {
         let mut out = Vec::new();
         let within = Duration::from_millis(250);
-        write(&mut out, 7, within, What::Call, body)
+        write(&mut out, 7, within, FrameKind::Call, body)
             .await
             .expect("small");
         out
@@ -175,20 +175,25 @@ mod tests {
             "000000040000000000000007000000fa01626f6479"
         );
         let mut stream = bytes.as_slice();
-        let head = read_head(&mut stream, 4)
+        let head = read_header(&mut stream, 4)
             .await
             .expect("a head")
             .expect("a frame");
-        let expected = Head {
+        let expected = FrameHeader {
             bytes: 4,
             number: 7,
             within: Duration::from_millis(250),
-            what: What::Call,
+            kind: FrameKind::Call,
         };
         assert_eq!(head, expected);
         let body = read_body(&mut stream, 4, || {}).await.expect("whole");
         assert_eq!(body, &b"body"[..]);
-        assert!(read_head(&mut stream, 4).await.expect("the end").is_none());
+        assert!(
+            read_header(&mut stream, 4)
+                .await
+                .expect("the end")
+                .is_none()
+        );
     }
 
     #[tokio::test]
@@ -197,21 +202,28 @@ mod tests {
         for end in 1..bytes.len() {
             let mut stream = &bytes[..end];
             let read = async {
-                let head = read_head(&mut stream, 4)
+                let head = read_header(&mut stream, 4)
                     .await?
                     .ok_or(FrameError::Malformed)?;
                 Ok::<_, FrameError>(read_body(&mut stream, head.bytes, || {}).await?)
             };
             assert!(matches!(read.await, Err(FrameError::Io(_))), "{end}");
         }
-        let too_large = read_head(&mut bytes.as_slice(), 3).await;
+        let too_large = read_header(&mut bytes.as_slice(), 3).await;
         assert!(matches!(too_large, Err(FrameError::Oversize(4))));
         let mut nonsense = bytes;
         nonsense[16] = 4;
-        let read = read_head(&mut nonsense.as_slice(), 4).await;
+        let read = read_header(&mut nonsense.as_slice(), 4).await;
         assert!(matches!(read, Err(FrameError::Malformed)));
         let large = vec![0; FRAME_BYTES_MAX + 1];
-        let refused = write(&mut Vec::new(), 1, Duration::ZERO, What::Answer, &large).await;
+        let refused = write(
+            &mut Vec::new(),
+            1,
+            Duration::ZERO,
+            FrameKind::Answer,
+            &large,
+        )
+        .await;
         assert_eq!(
             refused.expect_err("too large").kind(),
             io::ErrorKind::InvalidInput

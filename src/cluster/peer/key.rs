@@ -55,7 +55,7 @@ impl NodeKey {
     /// # Errors
     /// Fails if the file cannot be read or written, or is damaged. A damaged file is never
     /// replaced.
-    pub fn load_or_make(data_dir: &Path) -> Result<Self, KeyError> {
+    pub fn load_or_generate(data_dir: &Path) -> Result<Self, KeyError> {
         let path = data_dir.join(KEY_FILE);
         match read(&path) {
             Ok(pem) => Self::of(&KeyPair::from_pem(&pem).map_err(KeyError::Damaged)?),
@@ -140,8 +140,8 @@ mod tests {
     #[test]
     fn a_key_is_generated_once_and_only_its_owner_can_read_it() {
         let dir = tempfile::tempdir().expect("a directory");
-        let made = NodeKey::load_or_make(dir.path()).expect("made");
-        let again = NodeKey::load_or_make(dir.path()).expect("kept");
+        let made = NodeKey::load_or_generate(dir.path()).expect("made");
+        let again = NodeKey::load_or_generate(dir.path()).expect("kept");
         assert_eq!(made.key_hash(), again.key_hash());
         let path = dir.path().join(KEY_FILE);
         let mode = std::fs::metadata(&path)
@@ -164,7 +164,7 @@ mod tests {
         let path = dir.path().join(KEY_FILE);
         for damaged in ["", "-----BEGIN PRIVATE KEY-----\nAAAA\n"] {
             std::fs::write(&path, damaged).expect("written");
-            let refused = NodeKey::load_or_make(dir.path()).expect_err("no key");
+            let refused = NodeKey::load_or_generate(dir.path()).expect_err("no key");
             assert!(refused.to_string().contains(KEY_FILE), "{refused}");
             assert_eq!(std::fs::read_to_string(&path).expect("a file"), damaged);
         }

@@ -21,17 +21,17 @@ use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-use super::book::{AddressBook, Known};
-use super::frames::{self, FRAME_BYTES_MAX, What};
+use super::address_book::{AddressBook, PeerEndpoint};
+use super::frames::{self, FRAME_BYTES_MAX, FrameKind};
 use super::key::{KeyHash, NodeKey};
-use super::listener::WRITE_WITHIN;
+use super::listener::WRITE_TIMEOUT;
 use super::outages::{OutageWatch, Outages};
 use super::serve::{BUDGET_UNIT_BYTES, IN_FLIGHT_MAX, units};
-use super::trust::{client_settings, key_shown};
+use super::trust::{client_settings, peer_key};
 use crate::clock::SystemClock;
 use crate::entropy::Entropy;
-use crate::net::limits::Unread;
-use crate::telemetry::peers::Refused;
+use crate::net::limits::WriteTimeout;
+use crate::telemetry::peers::PeerRejection;
 
 /// The maximum number of queued calls.
 const WAITING_MAX: usize = 64;
@@ -43,10 +43,10 @@ const WAITING_BYTES_MAX: usize = 2 * FRAME_BYTES_MAX;
 const CONNECT_WITHIN: Duration = Duration::from_secs(2);
 
 /// The initial backoff, which doubles with each failure.
-const PAUSE_FIRST: Duration = Duration::from_millis(50);
+const BACKOFF_MIN: Duration = Duration::from_millis(50);
 
 /// The maximum backoff.
-const PAUSE_MAX: Duration = Duration::from_secs(1);
+const BACKOFF_MAX: Duration = Duration::from_secs(1);
 
 /// An idle connection is closed after this time, which is shorter than the server's timeout.
 const IDLE: Duration = Duration::from_secs(30);
@@ -60,7 +60,7 @@ pub(super) const UNSENT: io::ErrorKind = io::ErrorKind::NotConnected;
 /// The peer rejected this node's key in the handshake.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 #[error("the peer rejects this key: it belongs to neither a member nor a known join token")]
-pub struct NotLetIn;
+pub struct KeyRejected;
 
 /// A class of calls. Each lane has its own connection, so that urgent calls never queue behind
 /// others.
@@ -77,17 +77,17 @@ pub(super) enum Lane {
 }
 
 impl Lane {
-    fn what(self) -> What {
+    fn kind(self) -> FrameKind {
         match self {
-            Self::Raft | Self::Log => What::Urgent,
-            Self::Calls | Self::Bulk => What::Call,
+            Self::Raft | Self::Log => FrameKind::Urgent,
+            Self::Calls | Self::Bulk => FrameKind::Call,
         }
     }
 }
 
 /// The state shared by all links of a node.
 #[derive(Clone)]
-pub(super) struct Ground {
+pub(super) struct LinkContext {
     pub(super) key: Arc<NodeKey>,
     pub(super) book: AddressBook,
     pub(super) entropy: Entropy,
@@ -97,14 +97,14 @@ pub(super) struct Ground {
 /// A handle for sending calls to one peer on one lane.
 #[derive(Clone, Debug)]
 pub(super) struct Link {
-    calls: mpsc::Sender<Outgoing>,
+    calls: mpsc::Sender<QueuedCall>,
     bytes: Arc<Semaphore>,
     late: Arc<Notify>,
 }
 
 /// A queued call.
 #[derive(Debug)]
-struct Outgoing {
+struct QueuedCall {
     body: Vec<u8>,
     within: Duration,
     answer: oneshot::Sender<io::Result<Bytes>>,
@@ -112,7 +112,7 @@ struct Outgoing {
 }
 
 /// A call that waits for its answer.
-struct Waiting {
+struct PendingCall {
     sent_ms: u64,
     within: Duration,
     answer: oneshot::Sender<io::Result<Bytes>>,
@@ -124,7 +124,7 @@ impl Link {
     pub(super) fn new(
         node: NodeId,
         lane: Lane,
-        ground: Ground,
+        context: LinkContext,
     ) -> (Self, impl Future<Output = ()> + Send) {
         let (calls, waiting) = mpsc::channel(WAITING_MAX);
         let late = Arc::new(Notify::new());
@@ -135,11 +135,11 @@ impl Link {
         };
         // Only this lane is in constant use on a leader or candidate.
         let is_watched = lane == Lane::Raft;
-        let watch = is_watched.then(|| OutageWatch::new(node, ground.outages.clone()));
-        let runner = Runner {
+        let watch = is_watched.then(|| OutageWatch::new(node, context.outages.clone()));
+        let runner = LinkDriver {
             node,
             lane,
-            ground,
+            context,
             late,
             failures: 0,
             held: None,
@@ -149,12 +149,12 @@ impl Link {
     }
 
     /// Returns whether the link's task has ended.
-    pub(super) fn is_over(&self) -> bool {
+    pub(super) fn is_closed(&self) -> bool {
         self.calls.is_closed()
     }
 
     /// Sends a call and waits for its response. `within` includes the time in the queue.
-    pub(super) async fn ask(&self, body: Vec<u8>, within: Duration) -> io::Result<Bytes> {
+    pub(super) async fn request(&self, body: Vec<u8>, within: Duration) -> io::Result<Bytes> {
         if body.len() > FRAME_BYTES_MAX {
             return Err(io::ErrorKind::InvalidInput.into());
         }
@@ -162,7 +162,7 @@ impl Link {
         let asking = async {
             let bytes = self.bytes.clone();
             let bytes = bytes.acquire_many_owned(units(body.len())).await;
-            let outgoing = Outgoing {
+            let outgoing = QueuedCall {
                 body,
                 within,
                 answer,
@@ -183,21 +183,21 @@ impl Link {
 }
 
 /// Opens and drives the connection of a link.
-struct Runner {
+struct LinkDriver {
     node: NodeId,
     lane: Lane,
-    ground: Ground,
+    context: LinkContext,
     late: Arc<Notify>,
     /// The number of consecutive connection attempts without any response.
     failures: u32,
     /// A call that was taken and not sent yet.
-    held: Option<Outgoing>,
+    held: Option<QueuedCall>,
     /// Tracks outages of the peer.
     watch: Option<OutageWatch>,
 }
 
-impl Runner {
-    async fn run(mut self, mut calls: mpsc::Receiver<Outgoing>) {
+impl LinkDriver {
+    async fn run(mut self, mut calls: mpsc::Receiver<QueuedCall>) {
         loop {
             if self.held.is_none() {
                 self.held = calls.recv().await;
@@ -207,117 +207,117 @@ impl Runner {
             }
             let failed = match self.connect(&mut calls).await {
                 Ok((stream, known)) => {
-                    let talk = Talk::new(known, self.watch.clone());
-                    let ended = self.converse(&talk, stream, &mut calls).await;
-                    let why = ended.err().map(plain);
-                    talk.end(why.as_ref());
-                    if talk.heard.load(Ordering::Relaxed) > 0 {
+                    let connection = LinkConnection::new(known, self.watch.clone());
+                    let ended = self.run_connection(&connection, stream, &mut calls).await;
+                    let why = ended.err().map(explain_tls_error);
+                    connection.end(why.as_ref());
+                    if connection.received.load(Ordering::Relaxed) > 0 {
                         self.failures = 0;
                         continue;
                     }
                     why
                 }
-                Err(error) => Some(plain(error)),
+                Err(error) => Some(explain_tls_error(error)),
             };
             let Some(why) = failed else {
                 continue;
             };
             tracing::debug!(peer.id = %self.node, error = %why, "another node cannot be reached");
             if let Some(watch) = &self.watch {
-                watch.failed(&self.ground.book, &why);
+                watch.failed(&self.context.book, &why);
             }
             if let Some(held) = self.held.take() {
                 held.fail(&why);
             }
             self.failures = self.failures.saturating_add(1);
-            let pause = pause(self.failures, self.ground.entropy.number());
+            let pause = backoff(self.failures, self.context.entropy.number());
             // Fail all calls until the backoff has passed.
-            drop(timeout(pause, refuse(&mut calls, &why)).await);
+            drop(timeout(pause, fail_calls(&mut calls, &why)).await);
         }
     }
 
     /// Connects to the peer. After a failure, new calls fail instead of waiting for the attempt.
     async fn connect(
         &self,
-        calls: &mut mpsc::Receiver<Outgoing>,
-    ) -> io::Result<(TlsStream<Unread<TcpStream>>, Known)> {
-        let known = self.ground.book.of(self.node).ok_or_else(unknown)?;
+        calls: &mut mpsc::Receiver<QueuedCall>,
+    ) -> io::Result<(TlsStream<WriteTimeout<TcpStream>>, PeerEndpoint)> {
+        let known = self.context.book.of(self.node).ok_or_else(unknown_peer)?;
         let expected = vec![known.key];
-        let connecting = connect(&known.address, &self.ground.key, expected);
+        let connecting = connect(&known.address, &self.context.key, expected);
         let connected = if self.failures == 0 {
             connecting.await
         } else {
             let away = io::Error::new(UNSENT, "the other node is unreachable");
             tokio::select! {
                 connected = connecting => connected,
-                never = refuse(calls, &away) => match never {},
+                never = fail_calls(calls, &away) => match never {},
             }
         };
         connected.map(|(stream, _)| (stream, known))
     }
 
     /// Sends calls until the connection fails or is no longer needed.
-    async fn converse<S: AsyncRead + AsyncWrite>(
+    async fn run_connection<S: AsyncRead + AsyncWrite>(
         &mut self,
-        talk: &Talk,
+        connection: &LinkConnection,
         stream: S,
-        calls: &mut mpsc::Receiver<Outgoing>,
+        calls: &mut mpsc::Receiver<QueuedCall>,
     ) -> io::Result<()> {
         let (mut incoming, mut outgoing) = split(stream);
-        let (book, node, what) = (self.ground.book.clone(), self.node, self.lane.what());
-        let is_as_known = || book.all().get(&node) == Some(&talk.known);
+        let (book, node, kind) = (self.context.book.clone(), self.node, self.lane.kind());
+        let is_current = || book.all().get(&node) == Some(&connection.known);
         let held = &mut self.held;
         let writing = async {
             let mut number = 0;
             loop {
-                let slot = talk.slots.clone().acquire_owned().await;
+                let slot = connection.slots.clone().acquire_owned().await;
                 let slot = slot.map_err(io::Error::other)?;
                 if held.is_none() {
                     *held = match timeout(IDLE, calls.recv()).await {
                         Ok(Some(call)) => Some(call),
                         Ok(None) => return Ok(()),
-                        Err(_) if talk.waiting.lock().is_empty() => return Ok(()),
+                        Err(_) if connection.waiting.lock().is_empty() => return Ok(()),
                         Err(_) => continue,
                     };
                 }
                 // The peer's address or key may have changed.
-                if !is_as_known() {
+                if !is_current() {
                     return Ok(());
                 }
                 let Some(call) = held.take().filter(|call| !call.answer.is_closed()) else {
                     continue;
                 };
                 number += 1;
-                talk.wait(number, call.within, call.answer, slot);
-                frames::write(&mut outgoing, number, call.within, what, &call.body).await?;
+                connection.wait(number, call.within, call.answer, slot);
+                frames::write(&mut outgoing, number, call.within, kind, &call.body).await?;
             }
         };
         tokio::select! {
             ended = writing => ended,
-            ended = talk.listen(&mut incoming) => ended,
-            ended = talk.watch(&self.late) => ended,
+            ended = connection.read_responses(&mut incoming) => ended,
+            ended = connection.watch(&self.late) => ended,
         }
     }
 }
 
 /// The pending calls of one connection.
-struct Talk {
-    known: Known,
+struct LinkConnection {
+    known: PeerEndpoint,
     slots: Arc<Semaphore>,
-    waiting: Mutex<BTreeMap<u64, Waiting>>,
+    waiting: Mutex<BTreeMap<u64, PendingCall>>,
     /// The boot time in milliseconds at which bytes last arrived, or 0 if none have.
-    heard: AtomicU64,
+    received: AtomicU64,
     /// Notified of the first response.
     watch: Option<OutageWatch>,
 }
 
-impl Talk {
-    fn new(known: Known, watch: Option<OutageWatch>) -> Self {
+impl LinkConnection {
+    fn new(known: PeerEndpoint, watch: Option<OutageWatch>) -> Self {
         Self {
             known,
             slots: Arc::new(Semaphore::new(IN_FLIGHT_MAX)),
             waiting: Mutex::default(),
-            heard: AtomicU64::new(0),
+            received: AtomicU64::new(0),
             watch,
         }
     }
@@ -329,7 +329,7 @@ impl Talk {
         answer: oneshot::Sender<io::Result<Bytes>>,
         slot: OwnedSemaphorePermit,
     ) {
-        let waiting = Waiting {
+        let waiting = PendingCall {
             sent_ms: SystemClock.boot_ms(),
             within,
             answer,
@@ -339,37 +339,37 @@ impl Talk {
     }
 
     /// Reads responses and passes them to their callers.
-    async fn listen(&self, stream: &mut (impl AsyncRead + Unpin)) -> io::Result<()> {
-        let heard = || {
+    async fn read_responses(&self, stream: &mut (impl AsyncRead + Unpin)) -> io::Result<()> {
+        let received = || {
             let now_ms = SystemClock.boot_ms();
-            if self.heard.swap(now_ms, Ordering::Relaxed) == 0
+            if self.received.swap(now_ms, Ordering::Relaxed) == 0
                 && let Some(watch) = &self.watch
             {
                 watch.answered(&self.known.address);
             }
         };
         loop {
-            let head = frames::read_head(stream, FRAME_BYTES_MAX).await;
+            let head = frames::read_header(stream, FRAME_BYTES_MAX).await;
             let head = match head {
                 Ok(Some(head)) => head,
                 Ok(None) => return Err(io::ErrorKind::ConnectionReset.into()),
                 Err(error) => {
                     match error {
-                        frames::FrameError::Oversize(_) => Refused::Oversize.count(),
-                        frames::FrameError::Malformed => Refused::Malformed.count(),
+                        frames::FrameError::Oversize(_) => PeerRejection::Oversize.count(),
+                        frames::FrameError::Malformed => PeerRejection::Malformed.count(),
                         frames::FrameError::Io(_) => {}
                     }
                     return Err(error.into_io());
                 }
             };
-            heard();
+            received();
             let is_asked = self.waiting.lock().contains_key(&head.number);
-            if head.what != What::Answer || !is_asked {
-                Refused::Unasked.count();
+            if head.kind != FrameKind::Answer || !is_asked {
+                PeerRejection::Unsolicited.count();
                 let why = "the peer sent a frame that matches no pending call";
                 return Err(io::Error::new(io::ErrorKind::InvalidData, why));
             }
-            let body = frames::read_body(stream, head.bytes, heard).await?;
+            let body = frames::read_body(stream, head.bytes, received).await?;
             if let Some(waiting) = self.waiting.lock().remove(&head.number) {
                 // The caller may have timed out.
                 drop(waiting.answer.send(Ok(body)));
@@ -382,9 +382,10 @@ impl Talk {
     async fn watch(&self, late: &Notify) -> io::Result<()> {
         loop {
             late.notified().await;
-            let (now_ms, heard_ms) = (SystemClock.boot_ms(), self.heard.load(Ordering::Relaxed));
+            let (now_ms, received_ms) =
+                (SystemClock.boot_ms(), self.received.load(Ordering::Relaxed));
             let is_silent = self.waiting.lock().values().any(|waiting| {
-                let silent_ms = now_ms.saturating_sub(waiting.sent_ms.max(heard_ms));
+                let silent_ms = now_ms.saturating_sub(waiting.sent_ms.max(received_ms));
                 Duration::from_millis(silent_ms) >= waiting.within.max(SILENCE_MIN)
             });
             if is_silent {
@@ -410,7 +411,7 @@ impl Talk {
     }
 }
 
-impl Outgoing {
+impl QueuedCall {
     /// Fails the call as not sent.
     fn fail(self, why: &io::Error) {
         drop(
@@ -421,7 +422,7 @@ impl Outgoing {
 }
 
 /// Fails every queued call until the future is dropped.
-async fn refuse(calls: &mut mpsc::Receiver<Outgoing>, why: &io::Error) -> Infallible {
+async fn fail_calls(calls: &mut mpsc::Receiver<QueuedCall>, why: &io::Error) -> Infallible {
     while let Some(call) = calls.recv().await {
         call.fail(why);
     }
@@ -433,17 +434,17 @@ pub(super) async fn connect(
     address: &str,
     key: &NodeKey,
     expected: Vec<KeyHash>,
-) -> io::Result<(TlsStream<Unread<TcpStream>>, KeyHash)> {
+) -> io::Result<(TlsStream<WriteTimeout<TcpStream>>, KeyHash)> {
     let settings = client_settings(key, expected).map_err(io::Error::other)?;
     let connecting = async {
         let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
-        let stream = Unread::new(stream, WRITE_WITHIN, "peer");
+        let stream = WriteTimeout::new(stream, WRITE_TIMEOUT, "peer");
         let name = ServerName::try_from("ampora-node").map_err(io::Error::other)?;
         let stream = TlsConnector::from(Arc::new(settings))
             .connect(name, stream)
             .await?;
-        let shown = key_shown(stream.get_ref().1);
+        let shown = peer_key(stream.get_ref().1);
         let shown = shown.ok_or(io::ErrorKind::InvalidData)?;
         Ok((stream, shown))
     };
@@ -451,19 +452,19 @@ pub(super) async fn connect(
 }
 
 /// Exponential backoff with jitter: between half and all of the nominal delay.
-fn pause(failures: u32, random: u64) -> Duration {
+fn backoff(failures: u32, random: u64) -> Duration {
     let doublings = failures.saturating_sub(1).min(10);
-    let whole = PAUSE_FIRST.saturating_mul(1 << doublings).min(PAUSE_MAX);
+    let whole = BACKOFF_MIN.saturating_mul(1 << doublings).min(BACKOFF_MAX);
     let half_ms = u64::try_from(whole.as_millis()).unwrap_or(u64::MAX) / 2;
     Duration::from_millis(half_ms + random % (half_ms + 1))
 }
 
 /// Replaces TLS errors about keys with messages that an operator understands.
-pub(super) fn plain(error: io::Error) -> io::Error {
+pub(super) fn explain_tls_error(error: io::Error) -> io::Error {
     let inner = error.get_ref().and_then(|inner| inner.downcast_ref());
     match inner {
         Some(rustls::Error::AlertReceived(rustls::AlertDescription::AccessDenied)) => {
-            io::Error::new(io::ErrorKind::PermissionDenied, NotLetIn)
+            io::Error::new(io::ErrorKind::PermissionDenied, KeyRejected)
         }
         Some(rustls::Error::InvalidCertificate(rustls::CertificateError::Other(other))) => {
             io::Error::new(io::ErrorKind::InvalidData, other.0.to_string())
@@ -472,7 +473,7 @@ pub(super) fn plain(error: io::Error) -> io::Error {
     }
 }
 
-pub(super) fn unknown() -> io::Error {
+pub(super) fn unknown_peer() -> io::Error {
     io::Error::new(UNSENT, "no address of that node is known")
 }
 
@@ -483,13 +484,16 @@ mod tests {
     #[test]
     fn backoff_doubles_up_to_a_second_with_jitter() {
         let ends = |failures| {
-            let one = |random| u64::try_from(pause(failures, random).as_millis()).expect("short");
+            let one = |random| u64::try_from(backoff(failures, random).as_millis()).expect("short");
             (one(0), one(u64::MAX).max(one(500)).max(one(25)))
         };
         assert_eq!(ends(1), (25, 50));
-        assert_eq!(pause(2, 50), Duration::from_millis(100));
-        assert_eq!(pause(3, 100), Duration::from_millis(200));
-        assert_eq!((pause(6, 0), pause(6, 500)), (PAUSE_MAX / 2, PAUSE_MAX));
-        assert_eq!(pause(u32::MAX, 500), PAUSE_MAX);
+        assert_eq!(backoff(2, 50), Duration::from_millis(100));
+        assert_eq!(backoff(3, 100), Duration::from_millis(200));
+        assert_eq!(
+            (backoff(6, 0), backoff(6, 500)),
+            (BACKOFF_MAX / 2, BACKOFF_MAX)
+        );
+        assert_eq!(backoff(u32::MAX, 500), BACKOFF_MAX);
     }
 }

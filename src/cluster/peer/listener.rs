@@ -17,42 +17,42 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 use tokio_util::sync::CancellationToken;
 
-use super::bearer::{Channel, channel};
-use super::calls::{PeerCalls, Removed};
+use super::calls::{PeerHandler, RemovalNotice};
 use super::frames::FRAME_BYTES_MAX;
+use super::join_proof::{ChannelBinding, channel};
 use super::key::{KeyHash, NodeKey};
-use super::serve::{Held, SMALL_BYTES, Terms, serve};
-use super::trust::{Caller, Trust, key_shown, server_settings};
+use super::serve::{CallMemory, SMALL_BYTES, ServeContext, serve};
+use super::trust::{PeerIdentity, TrustedKeys, peer_key, server_settings};
 use crate::clock::SystemClock;
 use crate::net;
-use crate::net::limits::{Cut, Seat, Seats, Unread, cut};
+use crate::net::limits::{ConnectionSlot, ConnectionSlots, CutReason, WriteTimeout, count_cut};
 use crate::tasks::Tasks;
-use crate::telemetry::log_limiter::Told;
-use crate::telemetry::peers::Refused;
+use crate::telemetry::log_limiter::LogLimiter;
+use crate::telemetry::peers::PeerRejection;
 
 /// The total connection limit. Above it, the oldest connection without a member's key is evicted.
 const CONNECTIONS_MAX: usize = 256;
 
 /// The limit per address for connections that have not presented a member's key.
-const UNKNOWN_OF_ADDRESS_MAX: usize = 16;
+const PER_ADDRESS_MAX: usize = 16;
 
 /// The connection limit per member: four lanes, twice during reconnects, and two spare. Above it,
 /// the oldest connection is closed, since it may be half-open.
-const OF_MEMBER_MAX: usize = 10;
+const PER_MEMBER_MAX: usize = 10;
 
 /// The connection limit for non-members: joining and removed nodes.
-const STRANGERS_MAX: usize = 8;
+const NON_MEMBERS_MAX: usize = 8;
 
 /// The call limit per non-member connection: a hello, a join request, and one retry of each.
-const STRANGER_CALLS_MAX: u64 = 4;
+const NON_MEMBER_CALLS_MAX: u64 = 4;
 
 /// The lifetime of a non-member connection, long enough to commit a join.
-const STRANGER_WITHIN: Duration = Duration::from_secs(30);
+const NON_MEMBER_LIFETIME: Duration = Duration::from_secs(30);
 
-const HANDSHAKE_WITHIN: Duration = Duration::from_secs(5);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A connection is closed if a write makes no progress for this long.
-pub(super) const WRITE_WITHIN: Duration = Duration::from_secs(10);
+pub(super) const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long a refused connection is read, so that the refusal is not lost in a reset.
 const LINGER: Duration = Duration::from_secs(1);
@@ -61,22 +61,22 @@ const LINGER: Duration = Duration::from_secs(1);
 const LINGER_BYTES_MAX: u64 = 256 * 1024;
 
 /// The name of this listener in metrics.
-const DOOR: &str = "peer";
+const LISTENER: &str = "peer";
 
 /// The listener for other nodes.
 #[derive(Clone, Copy, Debug)]
 pub struct PeerListener;
 
-struct Door {
+struct PeerListenerState {
     settings: Arc<ServerConfig>,
-    trust: Trust,
-    calls: Arc<dyn PeerCalls>,
-    seats: Arc<Seats>,
-    strangers: Semaphore,
-    told: Told,
+    trust: TrustedKeys,
+    calls: Arc<dyn PeerHandler>,
+    slots: Arc<ConnectionSlots>,
+    non_members: Semaphore,
+    log_limiter: LogLimiter,
     /// The key of this node.
     own: KeyHash,
-    held: Held,
+    memory: CallMemory,
     unknown: Mutex<BTreeMap<IpAddr, usize>>,
     members: Mutex<BTreeMap<KeyHash, VecDeque<CancellationToken>>>,
 }
@@ -90,22 +90,22 @@ impl PeerListener {
     pub async fn open(
         address: SocketAddr,
         key: &NodeKey,
-        trust: Trust,
-        calls: Arc<dyn PeerCalls>,
+        trust: TrustedKeys,
+        calls: Arc<dyn PeerHandler>,
         tasks: &Tasks,
     ) -> io::Result<SocketAddr> {
         let settings = server_settings(key, trust.clone()).map_err(io::Error::other)?;
         let listener = TcpListener::bind(address).await?;
         let address = listener.local_addr()?;
-        let door = Arc::new(Door {
+        let state = Arc::new(PeerListenerState {
             settings: Arc::new(settings),
             trust,
             calls,
-            seats: Seats::new(DOOR, CONNECTIONS_MAX),
-            strangers: Semaphore::new(STRANGERS_MAX),
-            told: Told::default(),
+            slots: ConnectionSlots::new(LISTENER, CONNECTIONS_MAX),
+            non_members: Semaphore::new(NON_MEMBERS_MAX),
+            log_limiter: LogLimiter::default(),
             own: key.key_hash(),
-            held: Held::new(),
+            memory: CallMemory::new(),
             unknown: Mutex::default(),
             members: Mutex::default(),
         });
@@ -114,32 +114,32 @@ impl PeerListener {
         };
         let connections = tasks.clone();
         net::accept(listener, tasks, failed, move |stream, peer| {
-            welcome(&door, stream, peer, &connections);
+            on_accept(&state, stream, peer, &connections);
         });
         Ok(address)
     }
 }
 
 /// Spawns a task for a new connection if the limits allow it.
-fn welcome(door: &Arc<Door>, stream: TcpStream, peer: SocketAddr, tasks: &Tasks) {
-    let Some(unknown) = Unknown::of(door, peer.ip()) else {
-        return Refused::Crowded.count();
+fn on_accept(state: &Arc<PeerListenerState>, stream: TcpStream, peer: SocketAddr, tasks: &Tasks) {
+    let Some(unknown) = AddressPermit::of(state, peer.ip()) else {
+        return PeerRejection::Crowded.count();
     };
-    let Some(seat) = door.seats.take() else {
-        return Refused::Crowded.count();
+    let Some(slot) = state.slots.take() else {
+        return PeerRejection::Crowded.count();
     };
-    let (door, stopping) = (door.clone(), tasks.stopping());
+    let (state, stopping) = (state.clone(), tasks.stopping());
     tasks.spawn(async move {
-        let given_away = seat.cut();
-        let met = async {
-            let stream = Unread::new(stream, WRITE_WITHIN, DOOR);
-            if let Some((stream, shown)) = greet(&door, stream, peer).await {
-                admit(&door, stream, shown, peer, &seat, unknown).await;
+        let evicted = slot.evicted();
+        let serving = async {
+            let stream = WriteTimeout::new(stream, WRITE_TIMEOUT, LISTENER);
+            if let Some((stream, credentials)) = handshake(&state, stream, peer).await {
+                serve_caller(&state, stream, credentials, peer, &slot, unknown).await;
             }
         };
         tokio::select! {
-            () = met => {}
-            () = given_away.cancelled() => {}
+            () = serving => {}
+            () = evicted.cancelled() => {}
             () = stopping.cancelled() => {}
         }
     });
@@ -147,49 +147,49 @@ fn welcome(door: &Arc<Door>, stream: TcpStream, peer: SocketAddr, tasks: &Tasks)
 
 /// The key and channel binding established by a handshake.
 #[derive(Clone, Copy)]
-struct Shown {
+struct PeerCredentials {
     key: KeyHash,
-    channel: Channel,
+    channel: ChannelBinding,
 }
 
-impl Shown {
-    fn of(stream: &TlsStream<Unread<TcpStream>>) -> Option<Self> {
+impl PeerCredentials {
+    fn of(stream: &TlsStream<WriteTimeout<TcpStream>>) -> Option<Self> {
         let session = stream.get_ref().1;
-        let (key, channel) = (key_shown(session)?, channel(session).ok()?);
+        let (key, channel) = (peer_key(session)?, channel(session).ok()?);
         Some(Self { key, channel })
     }
 }
 
 /// Performs the TLS handshake. Returns `None` if it fails.
-async fn greet(
-    door: &Door,
-    stream: Unread<TcpStream>,
+async fn handshake(
+    state: &PeerListenerState,
+    stream: WriteTimeout<TcpStream>,
     peer: SocketAddr,
-) -> Option<(TlsStream<Unread<TcpStream>>, Shown)> {
-    let acceptor = TlsAcceptor::from(door.settings.clone());
+) -> Option<(TlsStream<WriteTimeout<TcpStream>>, PeerCredentials)> {
+    let acceptor = TlsAcceptor::from(state.settings.clone());
     let handshake = acceptor.accept(stream).into_fallible();
-    let Ok(shaken) = timeout(HANDSHAKE_WITHIN, handshake).await else {
-        Refused::Handshake.count();
-        cut(DOOR, Cut::Silent);
+    let Ok(result) = timeout(HANDSHAKE_TIMEOUT, handshake).await else {
+        PeerRejection::Handshake.count();
+        count_cut(LISTENER, CutReason::Silent);
         return None;
     };
-    match shaken {
-        Ok(stream) => match Shown::of(&stream) {
-            Some(shown) => Some((stream, shown)),
+    match result {
+        Ok(stream) => match PeerCredentials::of(&stream) {
+            Some(credentials) => Some((stream, credentials)),
             None => {
-                Refused::Handshake.count();
+                PeerRejection::Handshake.count();
                 None
             }
         },
         Err((error, mut stream)) => {
             let inner = error.get_ref().and_then(|inner| inner.downcast_ref());
-            let (refused, why) = why(inner);
+            let (refused, why) = classify_error(inner);
             refused.count();
-            if let Some(untold) = door.told.next(SystemClock.boot_ms()) {
+            if let Some(suppressed) = state.log_limiter.next(SystemClock.boot_ms()) {
                 tracing::warn!(
                     peer.address = %peer,
                     %error,
-                    untold,
+                    suppressed,
                     "a connection to the peer listener was refused: {why}"
                 );
             }
@@ -200,18 +200,21 @@ async fn greet(
 }
 
 /// Returns the metric label and log text for a failed handshake.
-fn why(error: Option<&rustls::Error>) -> (Refused, &'static str) {
+fn classify_error(error: Option<&rustls::Error>) -> (PeerRejection, &'static str) {
     match error {
         Some(rustls::Error::InvalidCertificate(_)) => (
-            Refused::Key,
+            PeerRejection::Key,
             "its key belongs to neither a member nor a join token",
         ),
-        Some(rustls::Error::NoCertificatesPresented) => (Refused::Key, "it presented no key"),
+        Some(rustls::Error::NoCertificatesPresented) => (PeerRejection::Key, "it presented no key"),
         Some(rustls::Error::AlertReceived(_)) => (
-            Refused::Handshake,
+            PeerRejection::Handshake,
             "the client aborted the handshake because it expects a different node here",
         ),
-        Some(_) | None => (Refused::Handshake, "it does not use the peer protocol"),
+        Some(_) | None => (
+            PeerRejection::Handshake,
+            "it does not use the peer protocol",
+        ),
     }
 }
 
@@ -224,49 +227,49 @@ async fn linger(stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) {
 }
 
 /// Serves a connection with the limits that apply to its key.
-async fn admit(
-    door: &Arc<Door>,
-    stream: TlsStream<Unread<TcpStream>>,
-    shown: Shown,
+async fn serve_caller(
+    state: &Arc<PeerListenerState>,
+    stream: TlsStream<WriteTimeout<TcpStream>>,
+    credentials: PeerCredentials,
     peer: SocketAddr,
-    seat: &Seat,
-    unknown: Unknown,
+    slot: &ConnectionSlot,
+    unknown: AddressPermit,
 ) {
-    let Shown { key, channel } = shown;
-    let terms = |frame_bytes_max, calls_max| Terms {
+    let PeerCredentials { key, channel } = credentials;
+    let context = |frame_bytes_max, calls_max| ServeContext {
         key,
         channel,
-        trust: door.trust.clone(),
-        calls: door.calls.clone(),
-        held: door.held.clone(),
+        trust: state.trust.clone(),
+        calls: state.calls.clone(),
+        memory: state.memory.clone(),
         frame_bytes_max,
         calls_max,
     };
-    let ended = match door.trust.caller(&key) {
-        None => return Refused::Key.count(),
-        Some(caller @ (Caller::Bearer(_) | Caller::Removed(_))) => {
-            let Ok(_place) = door.strangers.try_acquire() else {
-                return Refused::Crowded.count();
+    let ended = match state.trust.caller(&key) {
+        None => return PeerRejection::Key.count(),
+        Some(caller @ (PeerIdentity::TokenHolder(_) | PeerIdentity::Removed(_))) => {
+            let Ok(_permit) = state.non_members.try_acquire() else {
+                return PeerRejection::Crowded.count();
             };
-            if let Caller::Removed(removed) = caller {
-                tell_removed(door, peer, removed);
+            if let PeerIdentity::Removed(removed) = caller {
+                log_removed(state, peer, removed);
             }
-            let terms = terms(SMALL_BYTES, STRANGER_CALLS_MAX);
-            let served = timeout(STRANGER_WITHIN, serve(stream, &terms)).await;
+            let context = context(SMALL_BYTES, NON_MEMBER_CALLS_MAX);
+            let served = timeout(NON_MEMBER_LIFETIME, serve(stream, &context)).await;
             served.unwrap_or(Ok(()))
         }
-        Some(Caller::Member(_)) => {
+        Some(PeerIdentity::Member(_)) => {
             drop(unknown);
-            if key == door.own {
-                tell_copied(door, peer);
+            if key == state.own {
+                log_duplicate(state, peer);
             }
             // Unauthenticated connections must not evict a member.
-            seat.serve();
-            let place = OfMember::take(door, key);
-            let terms = terms(FRAME_BYTES_MAX, u64::MAX);
+            slot.begin_request();
+            let permit = MemberPermit::take(state, key);
+            let context = context(FRAME_BYTES_MAX, u64::MAX);
             tokio::select! {
-                ended = serve(stream, &terms) => ended,
-                () = place.ended.cancelled() => Ok(()),
+                ended = serve(stream, &context) => ended,
+                () = permit.ended.cancelled() => Ok(()),
             }
         }
     };
@@ -277,53 +280,53 @@ async fn admit(
 
 /// Logs a connection with this node's own key. It comes from a copy, since a node never calls
 /// itself.
-fn tell_copied(door: &Door, peer: SocketAddr) {
-    if let Some(untold) = door.told.next(SystemClock.boot_ms()) {
+fn log_duplicate(state: &PeerListenerState, peer: SocketAddr) {
+    if let Some(suppressed) = state.log_limiter.next(SystemClock.boot_ms()) {
         tracing::warn!(
             peer.address = %peer,
-            untold,
+            suppressed,
             "refusing another process that was started with a copy of the data directory of \
              this node; this node keeps running"
         );
     }
 }
 
-fn tell_removed(door: &Door, peer: SocketAddr, removed: Removed) {
-    if let Some(untold) = door.told.next(SystemClock.boot_ms()) {
+fn log_removed(state: &PeerListenerState, peer: SocketAddr, removed: RemovalNotice) {
+    if let Some(suppressed) = state.log_limiter.next(SystemClock.boot_ms()) {
         tracing::info!(
             peer.address = %peer,
             peer.id = %removed.node,
-            untold,
+            suppressed,
             "notifying a node that it was removed from this cluster"
         );
     }
 }
 
 /// Counts a connection without a member's key against the limit of its address.
-struct Unknown {
-    door: Arc<Door>,
+struct AddressPermit {
+    state: Arc<PeerListenerState>,
     address: IpAddr,
 }
 
-impl Unknown {
-    fn of(door: &Arc<Door>, address: IpAddr) -> Option<Self> {
+impl AddressPermit {
+    fn of(state: &Arc<PeerListenerState>, address: IpAddr) -> Option<Self> {
         let address = address.to_canonical();
-        let mut unknown = door.unknown.lock();
+        let mut unknown = state.unknown.lock();
         let count = unknown.entry(address).or_default();
-        if *count >= UNKNOWN_OF_ADDRESS_MAX {
+        if *count >= PER_ADDRESS_MAX {
             return None;
         }
         *count += 1;
         Some(Self {
-            door: door.clone(),
+            state: state.clone(),
             address,
         })
     }
 }
 
-impl Drop for Unknown {
+impl Drop for AddressPermit {
     fn drop(&mut self) {
-        let mut unknown = self.door.unknown.lock();
+        let mut unknown = self.state.unknown.lock();
         if let Some(count) = unknown.get_mut(&self.address) {
             *count -= 1;
             if *count == 0 {
@@ -334,40 +337,40 @@ impl Drop for Unknown {
 }
 
 /// Counts a connection against the limit of its member.
-struct OfMember {
-    door: Arc<Door>,
+struct MemberPermit {
+    state: Arc<PeerListenerState>,
     key: KeyHash,
     ended: CancellationToken,
 }
 
-impl OfMember {
-    fn take(door: &Arc<Door>, key: KeyHash) -> Self {
+impl MemberPermit {
+    fn take(state: &Arc<PeerListenerState>, key: KeyHash) -> Self {
         let ended = CancellationToken::new();
-        let mut members = door.members.lock();
-        let places = members.entry(key).or_default();
-        places.retain(|place| !place.is_cancelled());
-        if places.len() >= OF_MEMBER_MAX {
-            Refused::Crowded.count();
-            if let Some(oldest) = places.pop_front() {
+        let mut members = state.members.lock();
+        let permits = members.entry(key).or_default();
+        permits.retain(|permit| !permit.is_cancelled());
+        if permits.len() >= PER_MEMBER_MAX {
+            PeerRejection::Crowded.count();
+            if let Some(oldest) = permits.pop_front() {
                 oldest.cancel();
             }
         }
-        places.push_back(ended.clone());
+        permits.push_back(ended.clone());
         Self {
-            door: door.clone(),
+            state: state.clone(),
             key,
             ended,
         }
     }
 }
 
-impl Drop for OfMember {
+impl Drop for MemberPermit {
     fn drop(&mut self) {
         self.ended.cancel();
-        let mut members = self.door.members.lock();
-        if let Some(places) = members.get_mut(&self.key) {
-            places.retain(|place| !place.is_cancelled());
-            if places.is_empty() {
+        let mut members = self.state.members.lock();
+        if let Some(permits) = members.get_mut(&self.key) {
+            permits.retain(|permit| !permit.is_cancelled());
+            if permits.is_empty() {
                 members.remove(&self.key);
             }
         }

@@ -1,30 +1,31 @@
 //! RPC between nodes: framed calls over mutual TLS with pinned keys.
 //!
-//! [`PeerCalls`] handles incoming calls and [`Peers`] makes outgoing ones. This module only
+//! [`PeerHandler`] handles incoming calls and [`Peers`] makes outgoing ones. This module only
 //! authenticates peers and enforces limits.
 
-mod bearer;
-mod book;
+mod address_book;
 mod calls;
+mod client;
 mod frames;
+mod join_proof;
 mod key;
 mod link;
 mod listener;
-mod network;
 mod outages;
 mod serve;
 mod trust;
 
-pub use book::{AddressBook, BookError, Known};
+pub use address_book::{AddressBook, AddressBookError, PeerEndpoint};
 pub use calls::{
-    Exchange, Exchanged, Hello, Join, Joined, Member, PeerAnswer, PeerCall, PeerCalls, Redeem,
-    Redeemed, Refusal, Removed, Seen,
+    AgentActivity, CallRefusal, ForwardedPoll, ForwardedReply, Hello, JoinAccepted, JoinRequest,
+    JoinResponse, LegacyJoinRequest, MemberAddress, PeerAnswer, PeerCall, PeerHandler,
+    RemovalNotice,
 };
+pub use client::{Peers, announce_address, hello_at, join};
 pub use key::{KeyError, KeyHash, NodeKey};
-pub use link::NotLetIn;
+pub use link::KeyRejected;
 pub use listener::PeerListener;
-pub use network::{Peers, greet, join, say_address};
-pub use trust::{Caller, Trust};
+pub use trust::{PeerIdentity, TrustedKeys};
 
 #[cfg(test)]
 mod testing;

@@ -9,7 +9,7 @@ use ampora_raft::ids::NodeId;
 use ampora_raft::time::Clock;
 use parking_lot::Mutex;
 
-use super::book::AddressBook;
+use super::address_book::AddressBook;
 use crate::clock::SystemClock;
 
 /// An outage is logged once it has lasted this long: a node that restarts is back sooner.

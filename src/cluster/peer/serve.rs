@@ -14,12 +14,12 @@ use tokio::io::{AsyncRead, AsyncWrite, split};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::timeout;
 
-use super::bearer::{Channel, proven};
-use super::calls::{Join, PeerAnswer, PeerCall, PeerCalls, Refusal};
-use super::frames::{self, FRAME_BYTES_MAX, FrameError, Head, What};
+use super::calls::{CallRefusal, JoinRequest, PeerAnswer, PeerCall, PeerHandler};
+use super::frames::{self, FRAME_BYTES_MAX, FrameError, FrameHeader, FrameKind};
+use super::join_proof::{ChannelBinding, verify_proof};
 use super::key::KeyHash;
-use super::trust::{Caller, Trust};
-use crate::telemetry::peers::Refused;
+use super::trust::{PeerIdentity, TrustedKeys};
+use crate::telemetry::peers::PeerRejection;
 
 /// The maximum number of concurrent calls per connection. Further calls stay unread.
 pub(super) const IN_FLIGHT_MAX: usize = 64;
@@ -46,14 +46,14 @@ const FRAME_WITHIN: Duration = Duration::from_secs(30);
 const IDLE: Duration = Duration::from_secs(90);
 
 /// The identity, handler and limits of one connection.
-pub(super) struct Terms {
+pub(super) struct ServeContext {
     /// The key that the client presented.
     pub(super) key: KeyHash,
     /// The channel binding of the TLS session.
-    pub(super) channel: Channel,
-    pub(super) trust: Trust,
-    pub(super) calls: Arc<dyn PeerCalls>,
-    pub(super) held: Held,
+    pub(super) channel: ChannelBinding,
+    pub(super) trust: TrustedKeys,
+    pub(super) calls: Arc<dyn PeerHandler>,
+    pub(super) memory: CallMemory,
     /// The maximum payload size.
     pub(super) frame_bytes_max: usize,
     /// The maximum number of calls over the lifetime of the connection.
@@ -62,12 +62,12 @@ pub(super) struct Terms {
 
 /// The memory budgets shared by all connections of a listener.
 #[derive(Clone)]
-pub(super) struct Held {
+pub(super) struct CallMemory {
     calls: Arc<Semaphore>,
     urgent: Arc<Semaphore>,
 }
 
-impl Held {
+impl CallMemory {
     pub(super) fn new() -> Self {
         let budget = |bytes| Arc::new(Semaphore::new(bytes / BUDGET_UNIT_BYTES));
         Self {
@@ -76,10 +76,10 @@ impl Held {
         }
     }
 
-    async fn take(&self, what: What, bytes: usize) -> io::Result<OwnedSemaphorePermit> {
-        let budget = match what {
-            What::Urgent => &self.urgent,
-            What::Call | What::Answer => &self.calls,
+    async fn take(&self, kind: FrameKind, bytes: usize) -> io::Result<OwnedSemaphorePermit> {
+        let budget = match kind {
+            FrameKind::Urgent => &self.urgent,
+            FrameKind::Call | FrameKind::Answer => &self.calls,
         };
         let permit = budget.clone().acquire_many_owned(units(bytes)).await;
         permit.map_err(io::Error::other)
@@ -87,10 +87,10 @@ impl Held {
 }
 
 /// A call that is to be served.
-struct Job {
+struct IncomingCall {
     number: u64,
     within: Duration,
-    asked: Result<(Caller, PeerCall), Refusal>,
+    asked: Result<(PeerIdentity, PeerCall), CallRefusal>,
     permits: Permits,
 }
 
@@ -102,7 +102,7 @@ struct Permits {
 }
 
 /// A response that is ready to be written.
-struct Done {
+struct CompletedCall {
     number: u64,
     answer: Vec<u8>,
     _permits: Permits,
@@ -114,24 +114,27 @@ pub(super) fn units(bytes: usize) -> u32 {
 }
 
 /// Serves calls until the connection closes or the peer violates the protocol.
-pub(super) async fn serve<S: AsyncRead + AsyncWrite>(stream: S, terms: &Terms) -> io::Result<()> {
+pub(super) async fn serve<S: AsyncRead + AsyncWrite>(
+    stream: S,
+    context: &ServeContext,
+) -> io::Result<()> {
     let (mut incoming, mut outgoing) = split(stream);
     let (jobs_in, jobs) = mpsc::channel(IN_FLIGHT_MAX);
-    let (done_in, mut done) = mpsc::channel::<Done>(IN_FLIGHT_MAX);
+    let (done_in, mut done) = mpsc::channel::<CompletedCall>(IN_FLIGHT_MAX);
     let writing = async {
         while let Some(done) = done.recv().await {
             let (number, none) = (done.number, Duration::ZERO);
-            frames::write(&mut outgoing, number, none, What::Answer, &done.answer).await?;
+            frames::write(&mut outgoing, number, none, FrameKind::Answer, &done.answer).await?;
         }
         Ok(())
     };
     let working = async {
-        work(terms, jobs, done_in).await;
+        run_calls(context, jobs, done_in).await;
         Ok(())
     };
     // Closing the connection cancels its calls.
     tokio::select! {
-        ended = read(&mut incoming, terms, jobs_in) => ended,
+        ended = read(&mut incoming, context, jobs_in) => ended,
         ended = async { tokio::try_join!(working, writing) } => ended.map(|((), ())| ()),
     }
 }
@@ -139,28 +142,28 @@ pub(super) async fn serve<S: AsyncRead + AsyncWrite>(stream: S, terms: &Terms) -
 /// Reads calls until the peer closes the connection.
 async fn read(
     stream: &mut (impl AsyncRead + Unpin),
-    terms: &Terms,
-    jobs: mpsc::Sender<Job>,
+    context: &ServeContext,
+    jobs: mpsc::Sender<IncomingCall>,
 ) -> io::Result<()> {
     let slots = Arc::new(Semaphore::new(IN_FLIGHT_MAX));
     let mut last = 0;
-    for _ in 0..terms.calls_max {
+    for _ in 0..context.calls_max {
         let slot = slots.clone().acquire_owned().await;
         let slot = slot.map_err(io::Error::other)?;
         let is_idle = || slots.available_permits() == IN_FLIGHT_MAX - 1;
-        let Some(head) = next(stream, terms.frame_bytes_max, is_idle).await? else {
+        let Some(head) = next_header(stream, context.frame_bytes_max, is_idle).await? else {
             return Ok(());
         };
-        if head.what == What::Answer {
-            Refused::Unasked.count();
-            return Err(broken("received a response instead of a call"));
+        if head.kind == FrameKind::Answer {
+            PeerRejection::Unsolicited.count();
+            return Err(protocol_error("received a response instead of a call"));
         }
         if head.number <= last {
-            Refused::Replayed.count();
-            return Err(broken("the call number was already used"));
+            PeerRejection::Replayed.count();
+            return Err(protocol_error("the call number was already used"));
         }
         last = head.number;
-        let job = timeout(FRAME_WITHIN, take(stream, terms, &head, slot)).await??;
+        let job = timeout(FRAME_WITHIN, read_call(stream, context, &head, slot)).await??;
         if jobs.send(job).await.is_err() {
             return Ok(());
         }
@@ -171,12 +174,12 @@ async fn read(
 }
 
 /// Reads the next header. Returns `None` if the connection is closed or has been idle too long.
-async fn next(
+async fn next_header(
     stream: &mut (impl AsyncRead + Unpin),
     bytes_max: usize,
     is_idle: impl Fn() -> bool,
-) -> io::Result<Option<Head>> {
-    let mut reading = pin!(frames::read_head(stream, bytes_max));
+) -> io::Result<Option<FrameHeader>> {
+    let mut reading = pin!(frames::read_header(stream, bytes_max));
     loop {
         match timeout(IDLE, reading.as_mut()).await {
             Ok(read) => return read.map_err(refuse_frame),
@@ -187,30 +190,33 @@ async fn next(
 }
 
 /// Reads the payload of a call and authorizes it.
-async fn take(
+async fn read_call(
     stream: &mut (impl AsyncRead + Unpin),
-    terms: &Terms,
-    head: &Head,
+    context: &ServeContext,
+    head: &FrameHeader,
     slot: OwnedSemaphorePermit,
-) -> io::Result<Job> {
+) -> io::Result<IncomingCall> {
     let bytes = match head.bytes {
         ..=SMALL_BYTES => None,
-        bytes => Some(terms.held.take(head.what, bytes).await?),
+        bytes => Some(context.memory.take(head.kind, bytes).await?),
     };
     let body = frames::read_body(stream, head.bytes, || {}).await?;
     // Membership can change while a connection is open.
-    let Some(caller) = terms.trust.caller(&terms.key) else {
-        Refused::Key.count();
+    let Some(caller) = context.trust.caller(&context.key) else {
+        PeerRejection::Key.count();
         return Err(io::ErrorKind::PermissionDenied.into());
     };
-    let asked = judge(caller, &body);
+    let asked = authorize(caller, &body);
     let answer = match &asked {
-        Ok((_, PeerCall::Body(_) | PeerCall::History(_))) => {
-            Some(terms.held.take(What::Call, FRAME_BYTES_MAX).await?)
-        }
+        Ok((_, PeerCall::Body(_) | PeerCall::History(_))) => Some(
+            context
+                .memory
+                .take(FrameKind::Call, FRAME_BYTES_MAX)
+                .await?,
+        ),
         Ok(_) | Err(_) => None,
     };
-    Ok(Job {
+    Ok(IncomingCall {
         number: head.number,
         within: head.within.min(CALL_WITHIN_MAX),
         asked: asked.map(|call| (caller, call.1)),
@@ -222,30 +228,38 @@ async fn take(
     })
 }
 
-fn judge(caller: Caller, body: &Bytes) -> Result<(Caller, PeerCall), Refusal> {
+fn authorize(caller: PeerIdentity, body: &Bytes) -> Result<(PeerIdentity, PeerCall), CallRefusal> {
     let Ok(call) = decode_message::<PeerCall>(Kind::PeerCall, body) else {
-        Refused::Malformed.count();
-        return Err(Refusal::Unreadable);
+        PeerRejection::Malformed.count();
+        return Err(CallRefusal::Unreadable);
     };
     match caller {
-        Caller::Bearer(_) if !call.is_open() => {
-            Refused::Stranger.count();
-            Err(Refusal::NotAMember)
+        PeerIdentity::TokenHolder(_) if !call.allows_non_members() => {
+            PeerRejection::NotAMember.count();
+            Err(CallRefusal::NotAMember)
         }
-        Caller::Bearer(_) | Caller::Member(_) | Caller::Removed(_) if !call.is_bounded() => {
-            Refused::Oversize.count();
-            Err(Refusal::TooLarge)
+        PeerIdentity::TokenHolder(_) | PeerIdentity::Member(_) | PeerIdentity::Removed(_)
+            if !call.is_bounded() =>
+        {
+            PeerRejection::Oversize.count();
+            Err(CallRefusal::TooLarge)
         }
-        Caller::Bearer(_) | Caller::Member(_) | Caller::Removed(_) => Ok((caller, call)),
+        PeerIdentity::TokenHolder(_) | PeerIdentity::Member(_) | PeerIdentity::Removed(_) => {
+            Ok((caller, call))
+        }
     }
 }
 
 /// Runs calls concurrently until `jobs` is closed and all are answered.
-async fn work(terms: &Terms, mut jobs: mpsc::Receiver<Job>, done: mpsc::Sender<Done>) {
+async fn run_calls(
+    context: &ServeContext,
+    mut jobs: mpsc::Receiver<IncomingCall>,
+    done: mpsc::Sender<CompletedCall>,
+) {
     let mut running = FuturesUnordered::new();
     loop {
         tokio::select! {
-            Some(job) = jobs.recv() => running.push(answer(terms, job)),
+            Some(job) = jobs.recv() => running.push(answer(context, job)),
             Some(answered) = running.next() => {
                 // This never waits, because each call holds a slot until its response is written.
                 if done.send(answered).await.is_err() {
@@ -257,79 +271,84 @@ async fn work(terms: &Terms, mut jobs: mpsc::Receiver<Job>, done: mpsc::Sender<D
     }
 }
 
-async fn answer(terms: &Terms, job: Job) -> Done {
+async fn answer(context: &ServeContext, job: IncomingCall) -> CompletedCall {
     let answer = match job.asked {
         Err(refusal) => PeerAnswer::Refused(refusal),
         Ok((caller, call)) => {
-            let served = timeout(job.within, ask(terms, caller, call)).await;
-            served.unwrap_or(PeerAnswer::Refused(Refusal::TooLate))
+            let served = timeout(job.within, route(context, caller, call)).await;
+            served.unwrap_or(PeerAnswer::Refused(CallRefusal::TimedOut))
         }
     };
     let answer = encode_message(Kind::PeerAnswer, &answer)
         .or_else(|error| {
-            Refused::Oversize.count();
+            PeerRejection::Oversize.count();
             tracing::warn!(%error, "an answer to another node is too large");
-            encode_message(Kind::PeerAnswer, &PeerAnswer::Refused(Refusal::TooLarge))
+            encode_message(
+                Kind::PeerAnswer,
+                &PeerAnswer::Refused(CallRefusal::TooLarge),
+            )
         })
         .unwrap_or_default();
-    Done {
+    CompletedCall {
         number: job.number,
         answer,
         _permits: job.permits,
     }
 }
 
-async fn ask(terms: &Terms, caller: Caller, call: PeerCall) -> PeerAnswer {
-    let calls = &terms.calls;
+async fn route(context: &ServeContext, caller: PeerIdentity, call: PeerCall) -> PeerAnswer {
+    let calls = &context.calls;
     match (caller, call) {
         // A removed node gets this response to every call.
-        (Caller::Removed(removed), _) => PeerAnswer::Removed(removed),
+        (PeerIdentity::Removed(removed), _) => PeerAnswer::Removed(removed),
         (caller, PeerCall::Hello(hello)) => PeerAnswer::Hello(calls.hello(caller, hello).await),
-        (Caller::Bearer(token), PeerCall::Join(join)) => admit(terms, token, join).await,
-        (Caller::Member(_), PeerCall::Join(_)) => PeerAnswer::Refused(Refusal::NoToken),
-        (_, PeerCall::Redeem(_)) => PeerAnswer::Refused(Refusal::Retired),
-        (Caller::Bearer(_), _) => PeerAnswer::Refused(Refusal::NotAMember),
-        (Caller::Member(from), PeerCall::Raft(request)) => {
+        (PeerIdentity::TokenHolder(token), PeerCall::Join(join)) => {
+            handle_join(context, token, join).await
+        }
+        (PeerIdentity::Member(_), PeerCall::Join(_)) => PeerAnswer::Refused(CallRefusal::NoToken),
+        (_, PeerCall::Redeem(_)) => PeerAnswer::Refused(CallRefusal::Obsolete),
+        (PeerIdentity::TokenHolder(_), _) => PeerAnswer::Refused(CallRefusal::NotAMember),
+        (PeerIdentity::Member(from), PeerCall::Raft(request)) => {
             PeerAnswer::Raft(calls.raft(from, request).await)
         }
-        (Caller::Member(from), PeerCall::ReachedAt(address)) => {
-            PeerAnswer::Members(calls.reached_at(from, address).await)
+        (PeerIdentity::Member(from), PeerCall::AnnounceAddress(address)) => {
+            PeerAnswer::Members(calls.record_address(from, address).await)
         }
-        (Caller::Member(from), PeerCall::Exchange(exchange)) => {
+        (PeerIdentity::Member(from), PeerCall::Exchange(exchange)) => {
             PeerAnswer::Exchanged(calls.exchange(from, exchange).await)
         }
-        (Caller::Member(from), PeerCall::LastSeen(uids)) => {
+        (PeerIdentity::Member(from), PeerCall::LastSeen(uids)) => {
             PeerAnswer::LastSeen(calls.last_seen(from, uids).await)
         }
-        (Caller::Member(from), PeerCall::Body(hash)) => {
+        (PeerIdentity::Member(from), PeerCall::Body(hash)) => {
             PeerAnswer::Body(calls.body(from, hash).await)
         }
-        (Caller::Member(from), PeerCall::History(query)) => {
+        (PeerIdentity::Member(from), PeerCall::History(query)) => {
             PeerAnswer::History(calls.history(from, query).await)
         }
     }
 }
 
 /// Handles a join request after verifying its proof of key possession for this session.
-async fn admit(terms: &Terms, token: KeyHash, join: Join) -> PeerAnswer {
-    match proven(&join.public_key, &join.signature, &terms.channel) {
-        Some(key) => PeerAnswer::Redeemed(terms.calls.join(token, key, join).await),
+async fn handle_join(context: &ServeContext, token: KeyHash, join: JoinRequest) -> PeerAnswer {
+    match verify_proof(&join.public_key, &join.signature, &context.channel) {
+        Some(key) => PeerAnswer::Redeemed(context.calls.join(token, key, join).await),
         None => {
-            Refused::Key.count();
-            PeerAnswer::Refused(Refusal::Unproven)
+            PeerRejection::Key.count();
+            PeerAnswer::Refused(CallRefusal::Unproven)
         }
     }
 }
 
 fn refuse_frame(error: FrameError) -> io::Error {
     match &error {
-        FrameError::Oversize(_) => Refused::Oversize.count(),
-        FrameError::Malformed => Refused::Malformed.count(),
+        FrameError::Oversize(_) => PeerRejection::Oversize.count(),
+        FrameError::Malformed => PeerRejection::Malformed.count(),
         FrameError::Io(_) => {}
     }
     error.into_io()
 }
 
-fn broken(what: &'static str) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, what)
+fn protocol_error(kind: &'static str) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, kind)
 }

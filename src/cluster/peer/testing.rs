@@ -32,7 +32,7 @@ pub(super) async fn until<T>(watched: &watch::Sender<T>, is_so: impl FnMut(&T) -
 
 /// Answers calls of other nodes.
 #[derive(Debug)]
-pub(super) struct Answers {
+pub(super) struct FakeHandler {
     node: NodeId,
     /// The number of forwarded polls received.
     pub(super) began: watch::Sender<usize>,
@@ -41,12 +41,12 @@ pub(super) struct Answers {
     /// Each poll with the body `wait` consumes one permit.
     pub(super) gate: Semaphore,
     /// The last caller.
-    pub(super) caller: watch::Sender<Option<Caller>>,
+    pub(super) caller: watch::Sender<Option<PeerIdentity>>,
     /// The token and node key of each join request.
     pub(super) joined: watch::Sender<Vec<(KeyHash, KeyHash)>>,
 }
 
-impl Answers {
+impl FakeHandler {
     fn new(node: NodeId) -> Self {
         Self {
             node,
@@ -59,7 +59,7 @@ impl Answers {
     }
 
     fn from(&self, node: NodeId) {
-        self.caller.send_replace(Some(Caller::Member(node)));
+        self.caller.send_replace(Some(PeerIdentity::Member(node)));
     }
 }
 
@@ -86,38 +86,38 @@ pub(super) const LARGE_BYTES: usize = 8 * 1024 * 1024;
 /// The hash of a body that exceeds the frame limit.
 pub(super) const TOO_LARGE: BodyHash = BodyHash([9; 32]);
 
-impl PeerCalls for Answers {
+impl PeerHandler for FakeHandler {
     fn raft(&self, from: NodeId, request: RaftRequest) -> BoxFuture<'_, RaftResponse> {
         self.from(from);
         let index = u64::from(request.is_urgent());
         std::future::ready(response(index)).boxed()
     }
 
-    fn hello(&self, from: Caller, hello: Hello) -> BoxFuture<'_, Hello> {
+    fn hello(&self, from: PeerIdentity, hello: Hello) -> BoxFuture<'_, Hello> {
         self.caller.send_replace(Some(from));
         let node = Some(self.node);
         std::future::ready(Hello { node, ..hello }).boxed()
     }
 
-    fn join(&self, token: KeyHash, key: KeyHash, join: Join) -> BoxFuture<'_, Redeemed> {
+    fn join(&self, token: KeyHash, key: KeyHash, join: JoinRequest) -> BoxFuture<'_, JoinResponse> {
         self.joined.send_modify(|joined| joined.push((token, key)));
         let node = join.wanted.unwrap_or(NodeId(2));
-        let joined = Joined {
+        let joined = JoinAccepted {
             node,
             cluster_id: 7,
             members: vec![],
         };
-        std::future::ready(Redeemed::Joined(joined)).boxed()
+        std::future::ready(JoinResponse::Joined(joined)).boxed()
     }
 
-    fn exchange(&self, from: NodeId, exchange: Exchange) -> BoxFuture<'_, Exchanged> {
+    fn exchange(&self, from: NodeId, exchange: ForwardedPoll) -> BoxFuture<'_, ForwardedReply> {
         self.from(from);
         async move {
             self.began.send_modify(|began| *began += 1);
             if exchange.body == b"wait"[..] {
                 self.gate.acquire().await.expect("open").forget();
             }
-            Exchanged {
+            ForwardedReply {
                 status: 200,
                 headers: exchange.headers,
                 body: exchange.body,
@@ -126,10 +126,14 @@ impl PeerCalls for Answers {
         .boxed()
     }
 
-    fn last_seen(&self, from: NodeId, uids: Vec<InstanceUid>) -> BoxFuture<'_, Vec<Option<Seen>>> {
+    fn last_seen(
+        &self,
+        from: NodeId,
+        uids: Vec<InstanceUid>,
+    ) -> BoxFuture<'_, Vec<Option<AgentActivity>>> {
         self.from(from);
         let seen = uids.iter().map(|uid| {
-            (!uid.is_nil()).then_some(Seen {
+            (!uid.is_nil()).then_some(AgentActivity {
                 seen_wall_ms: 5,
                 silent_ms: 6,
             })
@@ -150,19 +154,19 @@ impl PeerCalls for Answers {
 }
 
 /// A node with a listener.
-pub(super) struct Node {
+pub(super) struct TestPeer {
     pub(super) id: NodeId,
     pub(super) key: Arc<NodeKey>,
-    pub(super) trust: Trust,
+    pub(super) trust: TrustedKeys,
     pub(super) book: AddressBook,
     pub(super) peers: Peers,
-    pub(super) answers: Arc<Answers>,
+    pub(super) answers: Arc<FakeHandler>,
     pub(super) address: SocketAddr,
     pub(super) tasks: Tasks,
     pub(super) listening: Tasks,
 }
 
-impl Drop for Node {
+impl Drop for TestPeer {
     fn drop(&mut self) {
         self.tasks.stop();
     }
@@ -170,14 +174,14 @@ impl Drop for Node {
 
 pub(super) fn key() -> NodeKey {
     let dir = tempfile::tempdir().expect("a directory");
-    NodeKey::load_or_make(dir.path()).expect("a key")
+    NodeKey::load_or_generate(dir.path()).expect("a key")
 }
 
 /// Starts a node without peers.
-pub(super) async fn node(id: u64) -> Node {
+pub(super) async fn node(id: u64) -> TestPeer {
     let (id, tasks) = (NodeId(id), Tasks::new());
-    let (key, trust, book) = (Arc::new(key()), Trust::new(), AddressBook::new());
-    let answers = Arc::new(Answers::new(id));
+    let (key, trust, book) = (Arc::new(key()), TrustedKeys::new(), AddressBook::new());
+    let answers = Arc::new(FakeHandler::new(id));
     let any = "127.0.0.1:0".parse().expect("an address");
     let listening = tasks.group();
     let opened = PeerListener::open(any, &key, trust.clone(), answers.clone(), &listening);
@@ -186,9 +190,9 @@ pub(super) async fn node(id: u64) -> Node {
         key.clone(),
         book.clone(),
         &tasks,
-        crate::entropy::Entropy::drawn(|| u64::MAX / 2),
+        crate::entropy::Entropy::from_fn(|| u64::MAX / 2),
     );
-    Node {
+    TestPeer {
         id,
         key,
         trust,
@@ -201,9 +205,9 @@ pub(super) async fn node(id: u64) -> Node {
     }
 }
 
-impl Node {
+impl TestPeer {
     /// Trusts `others` and records their addresses.
-    pub(super) fn meet(&self, others: &[&Node]) {
+    pub(super) fn add_peers(&self, others: &[&TestPeer]) {
         let keys = others.iter().map(|node| (node.key.key_hash(), node.id));
         self.trust.set_members(&keys.collect());
         let known = others
@@ -213,30 +217,30 @@ impl Node {
     }
 
     /// Returns an address book entry for this node at `address`.
-    pub(super) fn known(&self, address: SocketAddr) -> Known {
-        Known {
+    pub(super) fn known(&self, address: SocketAddr) -> PeerEndpoint {
+        PeerEndpoint {
             address: address.to_string().into(),
             key: self.key.key_hash(),
         }
     }
 
     /// Forwards a poll to another node.
-    pub(super) async fn says(&self, to: &Node, body: &'static str) -> std::io::Result<Bytes> {
+    pub(super) async fn poll(&self, to: &TestPeer, body: &'static str) -> std::io::Result<Bytes> {
         let exchanged = self.peers.exchange(to.id, exchange(body), LONG).await;
         exchanged.map(|exchanged| exchanged.body)
     }
 }
 
 /// Two nodes that know each other.
-pub(super) async fn pair() -> (Node, Node) {
+pub(super) async fn pair() -> (TestPeer, TestPeer) {
     let (one, two) = tokio::join!(node(1), node(2));
-    one.meet(&[&two]);
-    two.meet(&[&one]);
+    one.add_peers(&[&two]);
+    two.add_peers(&[&one]);
     (one, two)
 }
 
-pub(super) fn exchange(body: &'static str) -> Exchange {
-    Exchange {
+pub(super) fn exchange(body: &'static str) -> ForwardedPoll {
+    ForwardedPoll {
         client: [192, 0, 2, 1].into(),
         token: Some("t1".into()),
         headers: vec![("accept-encoding".into(), Bytes::from_static(b"gzip"))],
@@ -244,8 +248,8 @@ pub(super) fn exchange(body: &'static str) -> Exchange {
     }
 }
 
-pub(super) fn try_to_join() -> Join {
-    Join {
+pub(super) fn join_request() -> JoinRequest {
+    JoinRequest {
         public_key: Bytes::new(),
         signature: Bytes::new(),
         peer_address: "192.0.2.1:4322".into(),
@@ -266,7 +270,7 @@ pub(super) enum Flow {
 }
 
 /// A TCP proxy in front of a node.
-pub(super) struct Wire {
+pub(super) struct StallingProxy {
     pub(super) address: SocketAddr,
     pub(super) flow: watch::Sender<Flow>,
     /// The bytes passed back on each connection, oldest connection first.
@@ -274,14 +278,14 @@ pub(super) struct Wire {
     tasks: Tasks,
 }
 
-impl Drop for Wire {
+impl Drop for StallingProxy {
     fn drop(&mut self) {
         self.tasks.stop();
     }
 }
 
-impl Wire {
-    pub(super) async fn to(node: &Node) -> Self {
+impl StallingProxy {
+    pub(super) async fn to(node: &TestPeer) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("bound");
         let tasks = Tasks::new();
@@ -356,6 +360,8 @@ async fn back(
 }
 
 /// Collects address book entries.
-pub(super) fn known<const N: usize>(all: [(NodeId, Known); N]) -> BTreeMap<NodeId, Known> {
+pub(super) fn known<const N: usize>(
+    all: [(NodeId, PeerEndpoint); N],
+) -> BTreeMap<NodeId, PeerEndpoint> {
     all.into()
 }

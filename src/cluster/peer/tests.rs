@@ -12,8 +12,8 @@ use futures_util::future::join_all;
 use tokio::net::TcpListener;
 
 use super::testing::{
-    Flow, LARGE_BYTES, LONG, TOO_LARGE, Wire, exchange, known, node, pair, read_index, response,
-    try_to_join, until, vote,
+    Flow, LARGE_BYTES, LONG, StallingProxy, TOO_LARGE, exchange, join_request, known, node, pair,
+    read_index, response, until, vote,
 };
 use super::*;
 use crate::clock::SystemClock;
@@ -52,7 +52,10 @@ async fn nodes_call_each_other_both_ways() {
             assert_eq!(format!("{answer:?}"), format!("{:?}", response(1)));
         }
         let answers = &to.answers;
-        assert_eq!(*answers.caller.borrow(), Some(Caller::Member(from.id)));
+        assert_eq!(
+            *answers.caller.borrow(),
+            Some(PeerIdentity::Member(from.id))
+        );
         let greeted = peers.hello(id, hello(), LONG).await.expect("answered");
         assert_eq!(greeted.node, Some(id));
         let asked = exchange("poll");
@@ -83,20 +86,20 @@ async fn nodes_call_each_other_both_ways() {
 async fn a_key_that_is_not_known_is_refused_in_the_handshake() {
     let (one, two) = pair().await;
     one.trust.set_members(&[].into());
-    let refused = two.says(&one, "poll").await;
+    let refused = two.poll(&one, "poll").await;
     assert_eq!(kind(refused), io::ErrorKind::PermissionDenied);
     assert_eq!(*one.answers.began.borrow(), 0);
     let (address, keys) = (one.address.to_string(), [one.key.key_hash()]);
     // Neither the key of a non-member nor that of an unknown token is accepted.
-    let nobodys = NodeKey::of_bearer(&[9; 32]).expect("a key");
-    for key in [&*two.key, &nobodys] {
-        let greeted = greet(&address, &keys, key, hello(), LONG).await;
+    let unknown = NodeKey::from_join_secret(&[9; 32]).expect("a key");
+    for key in [&*two.key, &unknown] {
+        let greeted = hello_at(&address, &keys, key, hello(), LONG).await;
         let refused = greeted.expect_err("rejected");
         assert!(
-            refused.get_ref().is_some_and(|why| why.is::<NotLetIn>()),
+            refused.get_ref().is_some_and(|why| why.is::<KeyRejected>()),
             "{refused}"
         );
-        let joining = join(&address, &keys, key, &two.key, try_to_join(), LONG).await;
+        let joining = join(&address, &keys, key, &two.key, join_request(), LONG).await;
         assert_eq!(kind(joining), io::ErrorKind::PermissionDenied);
     }
     assert!(one.answers.joined.borrow().is_empty());
@@ -106,18 +109,18 @@ async fn a_key_that_is_not_known_is_refused_in_the_handshake() {
 async fn a_join_token_only_allows_hello_and_join() {
     let member = node(1).await;
     let newcomer = node(2).await;
-    let bearer = NodeKey::of_bearer(&[3; 32]).expect("a key");
+    let bearer = NodeKey::from_join_secret(&[3; 32]).expect("a key");
     let token = bearer.key_hash();
     let (address, keys) = (member.address.to_string(), [[8; 32], member.key.key_hash()]);
     let (address, keys) = (address.as_str(), keys.as_slice());
-    member.trust.set_bearers(&[token].into());
-    let greeted = greet(address, keys, &bearer, hello(), LONG).await;
+    member.trust.set_join_tokens(&[token].into());
+    let greeted = hello_at(address, keys, &bearer, hello(), LONG).await;
     assert_eq!(greeted.expect("may greet").node, Some(member.id));
-    let shown = Some(Caller::Bearer(token));
+    let shown = Some(PeerIdentity::TokenHolder(token));
     assert_eq!(*member.answers.caller.borrow(), shown);
     // Try a call that is reserved for members.
-    newcomer.meet(&[&member]);
-    let entropy = Entropy::drawn(|| u64::MAX / 2);
+    newcomer.add_peers(&[&member]);
+    let entropy = Entropy::from_fn(|| u64::MAX / 2);
     let as_bearer = Peers::new(
         Arc::new(bearer.clone()),
         newcomer.book.clone(),
@@ -129,8 +132,8 @@ async fn a_join_token_only_allows_hello_and_join() {
     assert!(refused.to_string().contains("members"), "{refused}");
     assert_eq!(*member.answers.began.borrow(), 0);
 
-    let joined = join(address, keys, &bearer, &newcomer.key, try_to_join(), LONG).await;
-    let Redeemed::Joined(joined) = joined.expect("may join") else {
+    let joined = join(address, keys, &bearer, &newcomer.key, join_request(), LONG).await;
+    let JoinResponse::Joined(joined) = joined.expect("may join") else {
         panic!("refused");
     };
     assert_eq!((joined.node, joined.cluster_id), (NodeId(4), 7));
@@ -138,11 +141,19 @@ async fn a_join_token_only_allows_hello_and_join() {
     assert_eq!(*member.answers.joined.borrow(), [(token, own)]);
     // The joining node accepts only the keys listed in the token.
     let other = [[8; 32]];
-    let refused = join(address, &other, &bearer, &newcomer.key, try_to_join(), LONG).await;
+    let refused = join(
+        address,
+        &other,
+        &bearer,
+        &newcomer.key,
+        join_request(),
+        LONG,
+    )
+    .await;
     assert_eq!(kind(refused), io::ErrorKind::InvalidData);
     // A deleted token is rejected.
-    member.trust.set_bearers(&[].into());
-    let refused = join(address, keys, &bearer, &newcomer.key, try_to_join(), LONG).await;
+    member.trust.set_join_tokens(&[].into());
+    let refused = join(address, keys, &bearer, &newcomer.key, join_request(), LONG).await;
     assert_eq!(kind(refused), io::ErrorKind::PermissionDenied);
     assert_eq!(member.answers.joined.borrow().len(), 1);
 }
@@ -150,7 +161,7 @@ async fn a_join_token_only_allows_hello_and_join() {
 #[tokio::test]
 async fn a_removed_node_gets_only_the_removal_notice() {
     let (one, two) = pair().await;
-    let removed = Removed {
+    let removed = RemovalNotice {
         cluster_id: 7,
         node: two.id,
     };
@@ -162,16 +173,16 @@ async fn a_removed_node_gets_only_the_removal_notice() {
         PeerCall::Raft(vote()),
         PeerCall::Exchange(exchange("poll")),
         PeerCall::Body(BodyHash([1; 32])),
-        PeerCall::Join(try_to_join()),
+        PeerCall::Join(join_request()),
     ] {
-        let answer = two.peers.ask(one.id, &call, LONG).await;
+        let answer = two.peers.request(one.id, &call, LONG).await;
         let answer = answer.expect("answered");
         assert!(
             matches!(answer, PeerAnswer::Removed(heard) if heard == removed),
             "{answer:?}"
         );
     }
-    let refused = two.says(&one, "poll").await.expect_err("not a member");
+    let refused = two.poll(&one, "poll").await.expect_err("not a member");
     assert!(refused.to_string().contains("was removed"), "{refused}");
     assert_eq!(*one.answers.caller.borrow(), None);
     assert_eq!(*one.answers.began.borrow(), 0);
@@ -179,7 +190,7 @@ async fn a_removed_node_gets_only_the_removal_notice() {
     one.trust
         .set_members(&[(two.key.key_hash(), NodeId(9))].into());
     // Retry until its previous connection has closed.
-    let again = async { while two.says(&one, "poll").await.is_err() {} };
+    let again = async { while two.poll(&one, "poll").await.is_err() {} };
     let answered = tokio::time::timeout(LONG, again).await;
     answered.expect("a member");
 }
@@ -188,14 +199,14 @@ async fn a_removed_node_gets_only_the_removal_notice() {
 async fn another_node_under_a_known_address_gets_nothing() {
     let (one, two) = pair().await;
     let three = node(3).await;
-    three.meet(&[&one]);
+    three.add_peers(&[&one]);
     // Node 3 listens at the address recorded for node 2.
-    let moved = Known {
+    let moved = PeerEndpoint {
         address: three.address.to_string().into(),
         key: two.key.key_hash(),
     };
     one.book.set(known([(two.id, moved)]));
-    let refused = one.says(&two, "poll").await.expect_err("another key");
+    let refused = one.poll(&two, "poll").await.expect_err("another key");
     let text = refused.to_string();
     assert!(text.contains("a different node answers"), "{text}");
     assert_eq!(refused.kind(), io::ErrorKind::NotConnected);
@@ -206,24 +217,24 @@ async fn another_node_under_a_known_address_gets_nothing() {
 #[tokio::test]
 async fn a_former_member_is_refused_on_open_connections() {
     let (one, two) = pair().await;
-    one.says(&two, "poll").await.expect("a member");
+    one.poll(&two, "poll").await.expect("a member");
     two.trust.set_members(&[].into());
-    one.says(&two, "poll").await.expect_err("not a member");
+    one.poll(&two, "poll").await.expect_err("not a member");
     assert_eq!(*two.answers.began.borrow(), 1);
 }
 
 #[tokio::test]
 async fn a_node_that_moved_is_found_with_the_next_call() {
     let (one, two) = pair().await;
-    one.says(&two, "poll").await.expect("answered");
+    one.poll(&two, "poll").await.expect("answered");
     let again = node(3).await;
-    again.meet(&[&one]);
+    again.add_peers(&[&one]);
     one.book.set(known([(two.id, again.known(again.address))]));
-    one.says(&two, "poll").await.expect("answered");
+    one.poll(&two, "poll").await.expect("answered");
     assert_eq!(*again.answers.began.borrow(), 1);
     one.book.set(known([]));
     assert_eq!(
-        kind(one.says(&two, "poll").await),
+        kind(one.poll(&two, "poll").await),
         io::ErrorKind::NotConnected
     );
 }
@@ -231,7 +242,7 @@ async fn a_node_that_moved_is_found_with_the_next_call() {
 #[tokio::test]
 async fn concurrent_calls_are_limited() {
     let (one, two) = pair().await;
-    let all = join_all((0..MANY).map(|_| one.says(&two, "wait")));
+    let all = join_all((0..MANY).map(|_| one.poll(&two, "wait")));
     let served = async {
         until(&two.answers.began, |began| *began == serve::IN_FLIGHT_MAX).await;
         // the other lanes are free, and answers come in any order
@@ -259,7 +270,7 @@ async fn a_timed_out_call_is_cancelled_on_both_sides() {
     }
     // their slots are free again though no gate was opened
     assert_eq!(
-        one.says(&two, "poll").await.expect("answered"),
+        one.poll(&two, "poll").await.expect("answered"),
         &b"poll"[..]
     );
 }
@@ -267,7 +278,7 @@ async fn a_timed_out_call_is_cancelled_on_both_sides() {
 #[tokio::test]
 async fn pending_calls_fail_when_the_peer_stops() {
     let (one, two) = pair().await;
-    let calls = join_all((0..10).map(|_| one.says(&two, "wait")));
+    let calls = join_all((0..10).map(|_| one.poll(&two, "wait")));
     let going = async {
         until(&two.answers.began, |began| *began == 10).await;
         two.listening.stop();
@@ -278,7 +289,7 @@ async fn pending_calls_fail_when_the_peer_stops() {
     }
     // Later calls fail immediately too.
     for _ in 0..50 {
-        assert_ne!(kind(one.says(&two, "poll").await), io::ErrorKind::TimedOut);
+        assert_ne!(kind(one.poll(&two, "poll").await), io::ErrorKind::TimedOut);
     }
 }
 
@@ -301,7 +312,7 @@ async fn an_unreachable_node_is_retried_with_backoff() {
     one.book.set(known([(two.id, two.known(address))]));
     let since = SystemClock.micros();
     while tries.load(Ordering::Relaxed) < 6 {
-        assert_ne!(kind(one.says(&two, "poll").await), io::ErrorKind::TimedOut);
+        assert_ne!(kind(one.poll(&two, "poll").await), io::ErrorKind::TimedOut);
     }
     // five pauses of at least half of 50 ms, doubled each time
     let least = Duration::from_millis(25 + 50 + 100 + 200 + 400);
@@ -312,9 +323,9 @@ async fn an_unreachable_node_is_retried_with_backoff() {
 #[tokio::test]
 async fn a_stalled_connection_is_reopened() {
     let (one, two) = pair().await;
-    let wire = Wire::to(&two).await;
+    let wire = StallingProxy::to(&two).await;
     one.book.set(known([(two.id, two.known(wire.address))]));
-    one.says(&two, "poll").await.expect("answered");
+    one.poll(&two, "poll").await.expect("answered");
     wire.flow.send_replace(Flow::Bytes(0));
     let short = Duration::from_millis(50);
     let stuck = async {
@@ -327,7 +338,7 @@ async fn a_stalled_connection_is_reopened() {
     anew.expect("another connection");
     wire.flow.send_replace(Flow::Open);
     // Attempts that were already in progress may still fail.
-    let again = async { while one.says(&two, "poll").await.is_err() {} };
+    let again = async { while one.poll(&two, "poll").await.is_err() {} };
     let answered = tokio::time::timeout(LONG, again).await;
     answered.expect("over a new connection");
 }
@@ -335,7 +346,7 @@ async fn a_stalled_connection_is_reopened() {
 #[tokio::test]
 async fn a_large_body_does_not_delay_other_calls() {
     let (one, two) = pair().await;
-    let wire = Wire::to(&two).await;
+    let wire = StallingProxy::to(&two).await;
     one.book.set(known([(two.id, two.known(wire.address))]));
     wire.flow.send_replace(Flow::Bytes(LARGE_BYTES / 4));
     let hash = BodyHash([1; 32]);
@@ -347,7 +358,7 @@ async fn a_large_body_does_not_delay_other_calls() {
         })
         .await;
         for _ in 0..SOME {
-            one.says(&two, "poll").await.expect("answered");
+            one.poll(&two, "poll").await.expect("answered");
             one.peers
                 .raft(two.id, vote(), LONG)
                 .await
@@ -389,20 +400,20 @@ async fn oversize_calls_are_refused_and_the_connection_stays_open() {
     peers.exchange(id, long, LONG).await.expect_err("too large");
     let uids = vec![InstanceUid::nil(); calls::UIDS_MAX];
     peers.last_seen(id, uids, LONG).await.expect("a page");
-    one.says(&two, "poll").await.expect("answered");
+    one.poll(&two, "poll").await.expect("answered");
 }
 
 #[tokio::test]
 async fn a_listener_holds_no_more_bodies_than_its_budget() {
     let (one, two) = pair().await;
-    let wire = Wire::to(&two).await;
+    let wire = StallingProxy::to(&two).await;
     one.book.set(known([(two.id, two.known(wire.address))]));
     wire.flow.send_replace(Flow::Bytes(LARGE_BYTES / 4));
     let bodies = (0..24).map(|_| one.peers.body(two.id, BodyHash([1; 32]), LONG));
     let served = async {
         until(&two.answers.bodies, |bodies| *bodies >= 7).await;
         for _ in 0..SOME {
-            one.says(&two, "poll").await.expect("answered");
+            one.poll(&two, "poll").await.expect("answered");
         }
         // seven fit into 64 MiB
         assert_eq!(*two.answers.bodies.borrow(), 7);

@@ -20,7 +20,7 @@ use rustls::{
     ServerConfig, SignatureScheme,
 };
 
-use super::calls::Removed;
+use super::calls::RemovalNotice;
 use super::key::{KeyHash, NodeKey, hash_of};
 
 /// The ALPN protocol name. An incompatible framing needs a new name.
@@ -28,29 +28,29 @@ const PROTOCOL: &[u8] = b"ampora-peer/1";
 
 /// The authenticated identity of an incoming connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Caller {
+pub enum PeerIdentity {
     /// A member of the cluster.
     Member(NodeId),
     /// The holder of a join token, identified by the derived key. It may only say hello and join.
-    Bearer(KeyHash),
+    TokenHolder(KeyHash),
     /// A former member. Every call is answered with a notice of its removal.
-    Removed(Removed),
+    Removed(RemovalNotice),
 }
 
 /// The keys that the peer listener accepts. Clones share the state.
 #[derive(Clone, Debug, Default)]
-pub struct Trust {
-    known: Arc<ArcSwap<Known>>,
+pub struct TrustedKeys {
+    known: Arc<ArcSwap<KeySets>>,
 }
 
 #[derive(Clone, Debug, Default)]
-struct Known {
+struct KeySets {
     members: BTreeMap<KeyHash, NodeId>,
     bearers: BTreeSet<KeyHash>,
-    removed: BTreeMap<KeyHash, Removed>,
+    removed: BTreeMap<KeyHash, RemovalNotice>,
 }
 
-impl Trust {
+impl TrustedKeys {
     /// Creates an empty set of keys.
     #[must_use]
     pub fn new() -> Self {
@@ -59,43 +59,48 @@ impl Trust {
 
     /// Sets the keys of the members. Also applies to the next call on open connections.
     pub fn set_members(&self, members: &BTreeMap<KeyHash, NodeId>) {
-        self.known.rcu(|known| Known {
+        self.known.rcu(|known| KeySets {
             members: members.clone(),
-            ..Known::clone(known)
+            ..KeySets::clone(known)
         });
     }
 
     /// Sets the keys of the join tokens. Include spent and expired tokens, so that their holders
     /// learn why they cannot join.
-    pub fn set_bearers(&self, bearers: &BTreeSet<KeyHash>) {
+    pub fn set_join_tokens(&self, bearers: &BTreeSet<KeyHash>) {
         // This is called often and rarely changes anything.
         if self.known.load().bearers == *bearers {
             return;
         }
-        self.known.rcu(|known| Known {
+        self.known.rcu(|known| KeySets {
             bearers: bearers.clone(),
-            ..Known::clone(known)
+            ..KeySets::clone(known)
         });
     }
 
     /// Sets the keys of removed nodes, so that they can be notified.
-    pub fn set_removed(&self, removed: &BTreeMap<KeyHash, Removed>) {
+    pub fn set_removed(&self, removed: &BTreeMap<KeyHash, RemovalNotice>) {
         if self.known.load().removed == *removed {
             return;
         }
-        self.known.rcu(|known| Known {
+        self.known.rcu(|known| KeySets {
             removed: removed.clone(),
-            ..Known::clone(known)
+            ..KeySets::clone(known)
         });
     }
 
     /// Returns the identity for `key`, or `None` if it is not trusted.
-    pub fn caller(&self, key: &KeyHash) -> Option<Caller> {
+    pub fn caller(&self, key: &KeyHash) -> Option<PeerIdentity> {
         let known = self.known.load();
-        let member = known.members.get(key).copied().map(Caller::Member);
-        let bearer = || known.bearers.contains(key).then_some(Caller::Bearer(*key));
+        let member = known.members.get(key).copied().map(PeerIdentity::Member);
+        let bearer = || {
+            known
+                .bearers
+                .contains(key)
+                .then_some(PeerIdentity::TokenHolder(*key))
+        };
         // Checked last, because a removed node may have joined again.
-        let removed = || known.removed.get(key).copied().map(Caller::Removed);
+        let removed = || known.removed.get(key).copied().map(PeerIdentity::Removed);
         member.or_else(bearer).or_else(removed)
     }
 }
@@ -103,12 +108,12 @@ impl Trust {
 /// The server presented an unexpected key.
 #[derive(Debug, thiserror::Error)]
 #[error("a different node answers at this address: its key is not the expected one")]
-struct AnotherKey;
+struct KeyMismatch;
 
 /// Builds the TLS configuration of the peer listener.
-pub(super) fn server_settings(key: &NodeKey, trust: Trust) -> Result<ServerConfig, Error> {
+pub(super) fn server_settings(key: &NodeKey, trust: TrustedKeys) -> Result<ServerConfig, Error> {
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-    let callers = Callers {
+    let callers = ClientKeyVerifier {
         trust,
         provider: provider.clone(),
     };
@@ -129,7 +134,7 @@ pub(super) fn client_settings(
     expected: Vec<KeyHash>,
 ) -> Result<ClientConfig, Error> {
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-    let called = Called {
+    let called = ServerKeyVerifier {
         expected,
         provider: provider.clone(),
     };
@@ -145,7 +150,7 @@ pub(super) fn client_settings(
 }
 
 /// Returns the peer's key after a completed handshake, if it negotiated the peer protocol.
-pub(super) fn key_shown(connection: &rustls::CommonState) -> Option<KeyHash> {
+pub(super) fn peer_key(connection: &rustls::CommonState) -> Option<KeyHash> {
     let speaks = connection.alpn_protocol() == Some(PROTOCOL);
     let shown = connection.peer_certificates()?.first()?;
     hash_of(shown).ok().filter(|_| speaks)
@@ -153,12 +158,12 @@ pub(super) fn key_shown(connection: &rustls::CommonState) -> Option<KeyHash> {
 
 /// Verifies the key of the server.
 #[derive(Debug)]
-struct Called {
+struct ServerKeyVerifier {
     expected: Vec<KeyHash>,
     provider: Arc<CryptoProvider>,
 }
 
-impl ServerCertVerifier for Called {
+impl ServerCertVerifier for ServerKeyVerifier {
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,
@@ -170,7 +175,7 @@ impl ServerCertVerifier for Called {
         if self.expected.contains(&hash_of(end_entity)?) {
             return Ok(ServerCertVerified::assertion());
         }
-        let other = OtherError(Arc::new(AnotherKey));
+        let other = OtherError(Arc::new(KeyMismatch));
         Err(Error::InvalidCertificate(CertificateError::Other(other)))
     }
 
@@ -201,12 +206,12 @@ impl ServerCertVerifier for Called {
 
 /// Verifies the key of the client.
 #[derive(Debug)]
-struct Callers {
-    trust: Trust,
+struct ClientKeyVerifier {
+    trust: TrustedKeys,
     provider: Arc<CryptoProvider>,
 }
 
-impl ClientCertVerifier for Callers {
+impl ClientCertVerifier for ClientKeyVerifier {
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
         &[]
     }
@@ -218,9 +223,9 @@ impl ClientCertVerifier for Callers {
         _now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
         match self.trust.caller(&hash_of(end_entity)?) {
-            Some(Caller::Member(_) | Caller::Bearer(_) | Caller::Removed(_)) => {
-                Ok(ClientCertVerified::assertion())
-            }
+            Some(
+                PeerIdentity::Member(_) | PeerIdentity::TokenHolder(_) | PeerIdentity::Removed(_),
+            ) => Ok(ClientCertVerified::assertion()),
             // The client receives an `access_denied` alert.
             None => Err(Error::InvalidCertificate(
                 CertificateError::ApplicationVerificationFailure,

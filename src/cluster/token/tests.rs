@@ -14,12 +14,12 @@ fn token() -> JoinToken {
 }
 
 /// Encodes an arbitrary payload with a valid checksum.
-fn signed(said: &[u8]) -> String {
-    let whole = [said, &sum(said)].concat();
+fn signed(payload: &[u8]) -> String {
+    let whole = [payload, &sum(payload)].concat();
     format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(whole))
 }
 
-fn said(token: &JoinToken) -> Vec<u8> {
+fn payload(token: &JoinToken) -> Vec<u8> {
     let text = token.encode();
     let mut bytes = URL_SAFE_NO_PAD.decode(&text[PREFIX.len()..]).unwrap();
     bytes.truncate(bytes.len() - SUM_BYTES);
@@ -51,20 +51,31 @@ fn the_largest_token_fits_and_more_is_left_out() {
 #[test]
 fn invalid_text_is_rejected() {
     for text in ["", "amp_x", "127.0.0.1:4322", "ampj", " "] {
-        assert_eq!(JoinToken::decode(text), Err(TokenError::Foreign), "{text}");
+        assert_eq!(
+            JoinToken::decode(text),
+            Err(JoinTokenError::MissingPrefix),
+            "{text}"
+        );
     }
     for text in ["ampj_", "ampj_!!", "ampj_AQ", "ampj_AQIDBAUGBwg"] {
-        assert_eq!(JoinToken::decode(text), Err(TokenError::Damaged), "{text}");
+        assert_eq!(
+            JoinToken::decode(text),
+            Err(JoinTokenError::Damaged),
+            "{text}"
+        );
     }
     let long = format!("{PREFIX}{}", "A".repeat(TEXT_BYTES_MAX));
-    assert_eq!(JoinToken::decode(&long), Err(TokenError::Damaged));
+    assert_eq!(JoinToken::decode(&long), Err(JoinTokenError::Damaged));
 }
 
 #[test]
 fn every_truncation_and_changed_character_is_detected() {
     let text = token().encode();
     for end in PREFIX.len()..text.len() {
-        assert_eq!(JoinToken::decode(&text[..end]), Err(TokenError::Damaged));
+        assert_eq!(
+            JoinToken::decode(&text[..end]),
+            Err(JoinTokenError::Damaged)
+        );
     }
     for at in PREFIX.len()..text.len() {
         let mut other = text.clone().into_bytes();
@@ -76,12 +87,12 @@ fn every_truncation_and_changed_character_is_detected() {
 
 #[test]
 fn other_format_versions_are_reported() {
-    let mut bytes = said(&token());
+    let mut bytes = payload(&token());
     for (version, why) in [
-        (0, TokenError::Older),
-        (1, TokenError::Older),
-        (3, TokenError::Newer(3)),
-        (255, TokenError::Newer(255)),
+        (0, JoinTokenError::Older),
+        (1, JoinTokenError::Older),
+        (3, JoinTokenError::Newer(3)),
+        (255, JoinTokenError::Newer(255)),
     ] {
         bytes[0] = version;
         assert_eq!(JoinToken::decode(&signed(&bytes)), Err(why));
@@ -90,7 +101,7 @@ fn other_format_versions_are_reported() {
 
 #[test]
 fn fields_are_validated_even_if_the_checksum_matches() {
-    let whole = said(&token());
+    let whole = payload(&token());
     let addresses = 1 + 16 + 32;
     for (at, value) in [
         (addresses, 0),
@@ -104,20 +115,20 @@ fn fields_are_validated_even_if_the_checksum_matches() {
         bytes[at] = value;
         assert_eq!(
             JoinToken::decode(&signed(&bytes)),
-            Err(TokenError::Damaged),
+            Err(JoinTokenError::Damaged),
             "{at} {value}"
         );
     }
     let longer = [whole.as_slice(), &[0]].concat();
     assert_eq!(
         JoinToken::decode(&signed(&longer)),
-        Err(TokenError::Damaged)
+        Err(JoinTokenError::Damaged)
     );
-    let mut nobodys = token();
-    nobodys.cluster = 0;
+    let mut unknown = token();
+    unknown.cluster = 0;
     assert_eq!(
-        JoinToken::decode(&nobodys.encode()),
-        Err(TokenError::Damaged)
+        JoinToken::decode(&unknown.encode()),
+        Err(JoinTokenError::Damaged)
     );
 }
 
@@ -125,7 +136,7 @@ proptest! {
     #[test]
     fn arbitrary_bytes_are_read_or_refused(bytes in prop::collection::vec(any::<u8>(), 0..600)) {
         if let Ok(token) = JoinToken::decode(&signed(&bytes)) {
-            prop_assert_eq!(said(&token), bytes);
+            prop_assert_eq!(payload(&token), bytes);
         }
     }
 

@@ -15,12 +15,12 @@ const DELAY: Duration = Duration::from_secs(5);
 
 /// The successive holders of the lease, and the number of duties that ended.
 #[derive(Default)]
-struct Held {
+struct Holders {
     by: Mutex<Vec<(u64, LeaseGuard)>>,
     ended: AtomicU64,
 }
 
-impl Held {
+impl Holders {
     fn nodes(&self) -> Vec<u64> {
         self.by.lock().iter().map(|(node, _)| *node).collect()
     }
@@ -30,7 +30,7 @@ impl Held {
     }
 }
 
-fn hold_on(server: &Arc<AgentServer>, held: &Arc<Held>, tasks: &Tasks) {
+fn hold_on(server: &Arc<AgentServer>, held: &Arc<Holders>, tasks: &Tasks) {
     let node = server.proposer.node.0;
     let held = held.clone();
     tasks.spawn(hold(
@@ -42,16 +42,16 @@ fn hold_on(server: &Arc<AgentServer>, held: &Arc<Held>, tasks: &Tasks) {
             held.by.lock().push((node, lease));
             let held = held.clone();
             async move {
-                let _ended = Ended(&held.ended);
+                let _ended = CountOnDrop(&held.ended);
                 std::future::pending::<()>().await;
             }
         },
     ));
 }
 
-struct Ended<'a>(&'a AtomicU64);
+struct CountOnDrop<'a>(&'a AtomicU64);
 
-impl Drop for Ended<'_> {
+impl Drop for CountOnDrop<'_> {
     fn drop(&mut self) {
         self.0.fetch_add(1, Ordering::Relaxed);
     }
@@ -70,7 +70,7 @@ fn nothing(node: u64, epoch: Epoch) -> Proposal {
 fn the_next_holder_waits_for_the_lock_delay_and_the_previous_one_is_fenced() {
     run(async {
         let nodes = TestNodes::start(2).await;
-        let held = Arc::new(Held::default());
+        let held = Arc::new(Holders::default());
         let tasks = Tasks::new();
         hold_on(nodes.node(2), &held, &tasks);
         until(|| held.nodes() == [2]).await;
@@ -115,7 +115,7 @@ fn the_next_holder_waits_for_the_lock_delay_and_the_previous_one_is_fenced() {
 fn a_restarted_node_reacquires_its_lease_immediately() {
     run(async {
         let nodes = TestNodes::start(2).await;
-        let held = Arc::new(Held::default());
+        let held = Arc::new(Holders::default());
         let tasks = Tasks::new();
         hold_on(nodes.node(2), &held, &tasks);
         until(|| held.nodes() == [2]).await;
@@ -134,7 +134,7 @@ fn a_restarted_node_reacquires_its_lease_immediately() {
 fn a_draining_node_releases_its_lease() {
     run(async {
         let nodes = TestNodes::start(2).await;
-        let held = Arc::new(Held::default());
+        let held = Arc::new(Holders::default());
         let tasks = Tasks::new();
         hold_on(nodes.node(2), &held, &tasks);
         until(|| held.nodes() == [2]).await;

@@ -56,13 +56,13 @@ async fn due(
     let last = (first..=last).rfind(|seq| exported.has_audit(*seq))?;
     let records = consensus.read_audit(first..=last).await;
     let now_ms = view.fleet.deadline_ms(consensus.fleet_time_ms());
-    let count = old(&records, now_ms.saturating_sub(retention_ms));
+    let count = count_expired(&records, now_ms.saturating_sub(retention_ms));
     (count > 0).then_some((first, count))
 }
 
 /// Counts the leading records older than `before_ms`. Deadline time is monotonic, so an unreadable
 /// record is at least as old as its successors.
-fn old(records: &[io::Result<Option<Arc<AuditRecord>>>], before_ms: u64) -> u16 {
+fn count_expired(records: &[io::Result<Option<Arc<AuditRecord>>>], before_ms: u64) -> u16 {
     let is_old = |read: &io::Result<Option<Arc<AuditRecord>>>| matches!(read, Ok(Some(record)) if record.deadline_ms < before_ms);
     let newest = records.iter().rposition(is_old);
     newest.map_or(0, |at| u16::try_from(at + 1).unwrap_or(AUDIT_TRIM_MAX))

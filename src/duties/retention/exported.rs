@@ -81,7 +81,7 @@ impl ExportProgress {
             (&marks.audit, cursor::audit_key(lineage)),
             (&marks.dispatches, cursor::dispatch_key(lineage)),
         ] {
-            let seq = cursor::standing_at(&mut connection, &key).await?;
+            let seq = cursor::read_committed(&mut connection, &key).await?;
             mark.store(seq, Ordering::Relaxed);
         }
         Ok(())

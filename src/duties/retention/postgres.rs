@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use ampora_storage::postgres::Error;
-use ampora_storage::postgres::retention::{Kept, sweep};
+use ampora_storage::postgres::retention::{RetentionPeriods, sweep};
 
 use crate::duties::leases::LeaseGuard;
 use crate::history::postgres::backoff::Backoff;
@@ -38,7 +38,7 @@ pub async fn perform(lease: LeaseGuard, external: PostgresHandle, days: Retentio
             }
             Err(error) => {
                 // The exporter already reports an unreachable server.
-                if !error.is_away() {
+                if !error.is_transient() {
                     external.report_failure(PostgresTask::Retention, error.reason());
                 }
                 backoff.next_delay()
@@ -60,7 +60,7 @@ async fn pass(
         if !lease.holds() {
             return Ok(());
         }
-        let kept = Kept {
+        let kept = RetentionPeriods {
             now_ms: lease.server().clock.wall_ms(),
             history_days: days.history.into(),
             audit_days: days.audit.into(),

@@ -6,7 +6,9 @@ use std::sync::Arc;
 
 use ampora_raft::fleet::{Fleet, placement};
 use ampora_raft::ids::{ConfigHash, InstanceUid};
-use ampora_raft::records::{AgentRecord, ReleaseReason, RolloutRecord, Session, Transport, Trial};
+use ampora_raft::records::{
+    AgentRecord, Candidate, ReleaseReason, RolloutRecord, Session, Transport,
+};
 
 use super::health::UnhealthyPeriod;
 use super::planner::{MemberStatus, RolloutMember};
@@ -34,7 +36,7 @@ pub struct Census {
 /// Takes the census of every group with a candidate version or an open rollout.
 pub async fn take(fleet: &Fleet, now_ms: u64) -> BTreeMap<Arc<str>, Census> {
     let mut groups: BTreeMap<Arc<str>, Census> = fleet
-        .on_trial(now_ms)
+        .candidates(now_ms)
         .map(|(group, _, _)| &group.name)
         .chain(fleet.open_rollouts().map(|open| &open.group))
         .map(|name| (Arc::clone(name), Census::default()))
@@ -133,7 +135,7 @@ fn member_progress(
 fn status(
     record: &AgentRecord,
     session: Session,
-    trial: &Trial,
+    trial: &Candidate,
     is_unhealthy: bool,
 ) -> MemberStatus {
     if trial.failed.contains(&record.uid) {
@@ -151,7 +153,7 @@ fn status(
 ///
 /// It only counts if it received the version and left during the current batch, since the version
 /// may be the cause. A confirmed agent that disconnected cleanly stays confirmed.
-fn status_of_absent(record: &AgentRecord, trial: &Trial) -> Option<MemberStatus> {
+fn status_of_absent(record: &AgentRecord, trial: &Candidate) -> Option<MemberStatus> {
     let left_ms = record.released.map(|released| released.at_ms);
     let is_gone = left_ms.is_some_and(|left_ms| left_ms < trial.opened_at_ms);
     if trial.size == 0 || is_gone || !has_seen(record, trial.hash) {
@@ -171,7 +173,7 @@ fn status_of_absent(record: &AgentRecord, trial: &Trial) -> Option<MemberStatus>
 fn unhealthy_period(
     record: &AgentRecord,
     session: Session,
-    trial: &Trial,
+    trial: &Candidate,
 ) -> Option<UnhealthyPeriod> {
     let health = record.health.as_ref().filter(|health| !health.healthy)?;
     let is_opened = trial.opened_ms > 0 && health.since_ms >= trial.opened_ms;
@@ -186,6 +188,6 @@ fn has_seen(record: &AgentRecord, hash: ConfigHash) -> bool {
     record.config.sent_hash == Some(hash) || record.config.reported_hash.as_deref() == Some(&hash.0)
 }
 
-fn is_stale(record: &AgentRecord, trial: &Trial) -> bool {
+fn is_stale(record: &AgentRecord, trial: &Candidate) -> bool {
     record.config.failed_hash == Some(trial.hash) && !trial.failed.contains(&record.uid)
 }

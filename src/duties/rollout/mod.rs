@@ -23,7 +23,7 @@ use ampora_raft::fleet::{Fleet, SAFETY_LEVEL};
 use ampora_raft::ids::{ConfigHash, InstanceUid};
 use ampora_raft::outcome::{Outcome, Rejection};
 use ampora_raft::proposal::{ForgetFailures, MoveRollout, Proposal, RolloutMove};
-use ampora_raft::records::{Group, RolloutState, Trial};
+use ampora_raft::records::{Candidate, Group, RolloutState};
 
 use self::census::Census;
 use self::health::{HealthWatch, UNHEALTHY_MS};
@@ -89,7 +89,7 @@ async fn round(
     let view = server.consensus.view();
     let fleet = &view.fleet;
     let now_ms = server.consensus.fleet_time_ms();
-    if fleet.on_trial(now_ms).next().is_none() && fleet.open_rollouts().next().is_none() {
+    if fleet.candidates(now_ms).next().is_none() && fleet.open_rollouts().next().is_none() {
         seen.groups.clear();
         return (None, Duration::ZERO);
     }
@@ -178,11 +178,11 @@ async fn advance_group(
 fn failures_to_count(
     fleet: &Fleet,
     group: &Group,
-    trial: &Trial,
+    trial: &Candidate,
     census: &Census,
     mut unhealthy: Vec<InstanceUid>,
 ) -> Option<RolloutMove> {
-    unhealthy.retain(|uid| fleet.notes_failure(group, trial, *uid));
+    unhealthy.retain(|uid| fleet.counts_failure(group, trial, *uid));
     unhealthy.truncate(FORGET_MAX);
     let members = census.connected;
     let is_over = trial.settled_at_ms.is_some() && fleet.has_failed(group, trial, members);

@@ -9,7 +9,7 @@
 //! request after the batch was opened.
 
 use ampora_raft::proposal::RolloutMove;
-use ampora_raft::records::Trial;
+use ampora_raft::records::Candidate;
 
 /// The size of the first batch.
 pub const FIRST_BATCH: usize = 10;
@@ -55,7 +55,7 @@ pub struct PlannerInput<'a> {
     /// Agents placed below this value are offered the next version.
     pub threshold: u64,
     /// The candidate version and its current batch.
-    pub trial: &'a Trial,
+    pub trial: &'a Candidate,
     /// The time that a batch has to confirm.
     pub timeout_ms: u64,
     /// Fleet time since which the batch has been open and observed by this duty.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use ampora_raft::consensus::Consensus;
 use ampora_raft::time::Clock;
-use ampora_storage::history::export::{ExportLimits, Exporter, Progress, SinkError};
+use ampora_storage::history::export::{ExportLimits, ExportStep, Exporter, SinkError};
 use ampora_storage::history::spool::Spool;
 use ampora_storage::postgres::sink::PostgresSink;
 use ampora_storage::postgres::{Error, lineage};
@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 use super::backoff::Backoff;
 use super::{PostgresHandle, PostgresTask, prepare};
 use crate::history::writer::FlushWatch;
-use crate::telemetry::history::{self as counted, Dropped};
+use crate::telemetry::history::{self as counted, DropReason};
 use crate::telemetry::names;
 
 /// The polling interval while no events are flushed.
@@ -153,7 +153,7 @@ async fn run(
         let servers = export.external.servers.clone();
         let sink = PostgresSink::new(servers, export.kept_days, number);
         let progress = exporter.step(&export.spool, &sink).await?;
-        let Progress {
+        let ExportStep {
             exported,
             set_back,
             more,
@@ -164,7 +164,7 @@ async fn run(
                 events = set_back,
                 "Postgres lost events that are no longer in the spool"
             );
-            Dropped::SetBack.count(set_back);
+            DropReason::SetBack.count(set_back);
         }
         if exported > 0 {
             checks.last_ms = Some(export.clock.boot_ms());

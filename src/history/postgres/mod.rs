@@ -172,7 +172,7 @@ async fn prepare(external: &PostgresHandle) -> Result<(), Error> {
     let now_ms = postgres::partitions::now_ms(&mut connection).await?;
     match postgres::partitions::ensure_ahead(&mut connection, now_ms).await {
         Ok(_made) => external.report_success(PostgresTask::Partitions),
-        Err(error) if error.is_away() => return Err(error),
+        Err(error) if error.is_transient() => return Err(error),
         // In the meantime, rows go to the nearest partition.
         Err(error) => external.report_failure(PostgresTask::Partitions, error.reason()),
     }

@@ -16,7 +16,7 @@ impl Observer for QueryMetrics {
     }
 
     fn query(&self, name: &'static str, target: Target, seconds: f64) {
-        metrics::histogram!(names::DB_QUERY_DURATION, "query" => name, "target" => target.word())
+        metrics::histogram!(names::DB_QUERY_DURATION, "query" => name, "target" => target.as_str())
             .record(seconds);
     }
 }

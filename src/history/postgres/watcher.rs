@@ -11,7 +11,7 @@ use crate::telemetry::names;
 pub async fn drive(external: PostgresHandle, stop: CancellationToken) {
     let watching = async {
         loop {
-            external.servers.look().await;
+            external.servers.check_replica().await;
             let PoolStatus {
                 idle,
                 used,

@@ -1,122 +1,130 @@
 //! Tests of certificate reloading.
 
 use super::*;
-use crate::net::testing::{Authority, Shelf};
+use crate::net::testing::{TestCa, TlsDir};
 
-struct Watched {
-    shelf: Shelf,
+struct WatchedFiles {
+    tls_dir: TlsDir,
     certificates: Arc<Certificates>,
 }
 
-impl Watched {
-    fn start(shelf: Shelf) -> Self {
-        let certificates = Certificates::load("opamp", &shelf.tls()).expect("a good pair");
+impl WatchedFiles {
+    fn start(tls_dir: TlsDir) -> Self {
+        let certificates = Certificates::load("opamp", &tls_dir.tls()).expect("a good pair");
         Self {
             certificates: certificates.expect("TLS is configured"),
-            shelf,
+            tls_dir,
         }
     }
 
     /// Checks the files. Also returns whether the certificates in use have changed.
-    fn look(&self, is_complete: bool) -> (Look, bool) {
+    fn reload(&self, is_complete: bool) -> (ReloadResult, bool) {
         let before = self.certificates.current();
-        let look = self.certificates.look(is_complete);
-        let is_other = !Arc::ptr_eq(&before, &self.certificates.current());
-        (look, is_other)
+        let reload = self.certificates.reload(is_complete);
+        let has_changed = !Arc::ptr_eq(&before, &self.certificates.current());
+        (reload, has_changed)
     }
 }
 
 #[test]
 fn a_new_pair_is_loaded_once_it_is_stable() {
-    let authority = Authority::new();
-    let watched = Watched::start(Shelf::new(&authority.sign("a.example")));
-    assert_eq!(watched.look(false), (Look::Same, false));
+    let authority = TestCa::new();
+    let watched = WatchedFiles::start(TlsDir::new(&authority.sign("a.example")));
+    assert_eq!(watched.reload(false), (ReloadResult::Unchanged, false));
     let next = authority.sign("a.example");
-    watched.shelf.write("cert.pem", &next.certificate);
-    assert_eq!(watched.look(false), (Look::Waiting, false));
-    watched.shelf.write("key.pem", &next.key);
-    assert_eq!(watched.look(false), (Look::Waiting, false));
-    assert_eq!(watched.look(false), (Look::TakenUp, true));
-    assert_eq!(watched.look(false), (Look::Same, false));
+    watched.tls_dir.write("cert.pem", &next.certificate);
+    assert_eq!(watched.reload(false), (ReloadResult::Unsettled, false));
+    watched.tls_dir.write("key.pem", &next.key);
+    assert_eq!(watched.reload(false), (ReloadResult::Unsettled, false));
+    assert_eq!(watched.reload(false), (ReloadResult::Loaded, true));
+    assert_eq!(watched.reload(false), (ReloadResult::Unchanged, false));
 }
 
 #[test]
 fn sighup_reloads_immediately() {
-    let authority = Authority::new();
-    let watched = Watched::start(Shelf::new(&authority.sign("a.example")));
-    watched.shelf.put(&authority.sign("a.example"));
-    assert_eq!(watched.look(true), (Look::TakenUp, true));
-    assert_eq!(watched.look(true), (Look::Same, false));
+    let authority = TestCa::new();
+    let watched = WatchedFiles::start(TlsDir::new(&authority.sign("a.example")));
+    watched.tls_dir.put(&authority.sign("a.example"));
+    assert_eq!(watched.reload(true), (ReloadResult::Loaded, true));
+    assert_eq!(watched.reload(true), (ReloadResult::Unchanged, false));
 }
 
 #[test]
 fn a_bad_pair_is_refused_once_and_the_old_one_stays() {
-    let authority = Authority::new();
+    let authority = TestCa::new();
     let old = authority.sign("a.example");
-    let watched = Watched::start(Shelf::new(&old));
+    let watched = WatchedFiles::start(TlsDir::new(&old));
     watched
-        .shelf
+        .tls_dir
         .write("cert.pem", authority.sign("a.example").certificate);
-    assert_eq!(watched.look(false), (Look::Waiting, false));
-    assert_eq!(watched.look(false), (Look::Refused, false));
-    assert_eq!(watched.look(false), (Look::Same, false), "logged only once");
+    assert_eq!(watched.reload(false), (ReloadResult::Unsettled, false));
+    assert_eq!(watched.reload(false), (ReloadResult::Refused, false));
     assert_eq!(
-        watched.look(true),
-        (Look::Refused, false),
+        watched.reload(false),
+        (ReloadResult::Unchanged, false),
+        "logged only once"
+    );
+    assert_eq!(
+        watched.reload(true),
+        (ReloadResult::Refused, false),
         "SIGHUP logs the error again"
     );
-    watched.shelf.put(&old);
-    assert_eq!(watched.look(false), (Look::Same, false));
-    watched.shelf.put(&authority.sign("a.example"));
-    assert_eq!(watched.look(true), (Look::TakenUp, true));
+    watched.tls_dir.put(&old);
+    assert_eq!(watched.reload(false), (ReloadResult::Unchanged, false));
+    watched.tls_dir.put(&authority.sign("a.example"));
+    assert_eq!(watched.reload(true), (ReloadResult::Loaded, true));
 }
 
 #[test]
 fn a_missing_file_is_reported_once_and_loaded_when_it_returns() {
-    let authority = Authority::new();
-    let watched = Watched::start(Shelf::new(&authority.sign("a.example")));
-    std::fs::remove_file(watched.shelf.path("key.pem")).unwrap();
-    assert_eq!(watched.look(false), (Look::Waiting, false));
-    assert_eq!(watched.look(false), (Look::Refused, false));
-    assert_eq!(watched.look(false), (Look::Same, false));
-    watched.shelf.put(&authority.sign("a.example"));
-    assert_eq!(watched.look(false), (Look::Waiting, false));
-    assert_eq!(watched.look(false), (Look::TakenUp, true));
+    let authority = TestCa::new();
+    let watched = WatchedFiles::start(TlsDir::new(&authority.sign("a.example")));
+    std::fs::remove_file(watched.tls_dir.path("key.pem")).unwrap();
+    assert_eq!(watched.reload(false), (ReloadResult::Unsettled, false));
+    assert_eq!(watched.reload(false), (ReloadResult::Refused, false));
+    assert_eq!(watched.reload(false), (ReloadResult::Unchanged, false));
+    watched.tls_dir.put(&authority.sign("a.example"));
+    assert_eq!(watched.reload(false), (ReloadResult::Unsettled, false));
+    assert_eq!(watched.reload(false), (ReloadResult::Loaded, true));
 }
 
 #[test]
 fn a_changed_symlink_is_detected() {
-    let authority = Authority::new();
-    let shelf = Shelf::new(&authority.sign("a.example"));
+    let authority = TestCa::new();
+    let tls_dir = TlsDir::new(&authority.sign("a.example"));
     // Kubernetes mounts a secret as symlinks into a directory that is itself a symlink.
     for name in ["one", "two"] {
         let pair = authority.sign("a.example");
-        std::fs::create_dir(shelf.path(name)).unwrap();
-        shelf.write(&format!("{name}/cert.pem"), &pair.certificate);
-        shelf.write(&format!("{name}/key.pem"), &pair.key);
+        std::fs::create_dir(tls_dir.path(name)).unwrap();
+        tls_dir.write(&format!("{name}/cert.pem"), &pair.certificate);
+        tls_dir.write(&format!("{name}/key.pem"), &pair.key);
     }
-    std::os::unix::fs::symlink("one", shelf.path("..data")).unwrap();
+    std::os::unix::fs::symlink("one", tls_dir.path("..data")).unwrap();
     for name in ["cert.pem", "key.pem"] {
-        std::fs::remove_file(shelf.path(name)).unwrap();
-        std::os::unix::fs::symlink(format!("..data/{name}"), shelf.path(name)).unwrap();
+        std::fs::remove_file(tls_dir.path(name)).unwrap();
+        std::os::unix::fs::symlink(format!("..data/{name}"), tls_dir.path(name)).unwrap();
     }
-    let watched = Watched::start(shelf);
-    std::os::unix::fs::symlink("two", watched.shelf.path("..next")).unwrap();
-    std::fs::rename(watched.shelf.path("..next"), watched.shelf.path("..data")).unwrap();
-    assert_eq!(watched.look(false), (Look::Waiting, false));
-    assert_eq!(watched.look(false), (Look::TakenUp, true));
+    let watched = WatchedFiles::start(tls_dir);
+    std::os::unix::fs::symlink("two", watched.tls_dir.path("..next")).unwrap();
+    std::fs::rename(
+        watched.tls_dir.path("..next"),
+        watched.tls_dir.path("..data"),
+    )
+    .unwrap();
+    assert_eq!(watched.reload(false), (ReloadResult::Unsettled, false));
+    assert_eq!(watched.reload(false), (ReloadResult::Loaded, true));
 }
 
 #[test]
 fn client_cas_are_reloaded() {
-    let authority = Authority::new();
-    let shelf = Shelf::new(&authority.sign("a.example"));
-    shelf.write("ca.pem", &authority.pem);
+    let authority = TestCa::new();
+    let tls_dir = TlsDir::new(&authority.sign("a.example"));
+    tls_dir.write("ca.pem", &authority.pem);
     let tls = Tls {
-        client_ca_file: Some(shelf.path("ca.pem")),
-        ..shelf.tls()
+        client_ca_file: Some(tls_dir.path("ca.pem")),
+        ..tls_dir.tls()
     };
     let certificates = Certificates::load("admin", &tls).unwrap().unwrap();
-    shelf.write("ca.pem", Authority::new().pem);
-    assert_eq!(certificates.look(true), Look::TakenUp);
+    tls_dir.write("ca.pem", TestCa::new().pem);
+    assert_eq!(certificates.reload(true), ReloadResult::Loaded);
 }

@@ -1,16 +1,16 @@
 //! Limits shared by all listeners: connection slots with eviction, and a write timeout.
 
-mod seats;
-mod unread;
+mod slots;
+mod write_timeout;
 
-pub use seats::{Seat, Seats};
-pub use unread::Unread;
+pub use slots::{ConnectionSlot, ConnectionSlots};
+pub use write_timeout::WriteTimeout;
 
 use crate::telemetry::names;
 
 /// The reason why the server closed a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Cut {
+pub enum CutReason {
     /// The peer sent no complete request in time.
     Silent,
     /// The connection was evicted, or no slot was free.
@@ -20,11 +20,12 @@ pub enum Cut {
 }
 
 /// Counts a connection that the server closed.
-pub fn cut(door: &'static str, why: Cut) {
+pub fn count_cut(listener: &'static str, why: CutReason) {
     let reason = match why {
-        Cut::Silent => "silent",
-        Cut::Crowded => "crowded",
-        Cut::Unread => "unread",
+        CutReason::Silent => "silent",
+        CutReason::Crowded => "crowded",
+        CutReason::Unread => "unread",
     };
-    metrics::counter!(names::CONNECTIONS_CUT, "door" => door, "reason" => reason).increment(1);
+    metrics::counter!(names::CONNECTIONS_CUT, "listener" => listener, "reason" => reason)
+        .increment(1);
 }

@@ -15,14 +15,14 @@ use super::{Header, Writer};
 /// A configuration body was removed from the store during the copy. Another copy is needed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("a configuration body was removed while the snapshot was written: take another snapshot")]
-pub struct Moved;
+pub struct BodyRemoved;
 
 /// Passes the backup of `fleet` to `out`, chunk by chunk. `read` returns rows that are not in memory.
 ///
 /// Uploads that no version refers to are left out, because a client uploads them again when it creates the version.
 ///
 /// # Errors
-/// Fails if a row cannot be read, if `out` fails, or with [`Moved`] if a row was removed.
+/// Fails if a row cannot be read, if `out` fails, or with [`BodyRemoved`] if a row was removed.
 pub fn export(
     fleet: &Fleet,
     header: &Header,
@@ -44,7 +44,7 @@ pub fn export(
         }
         for part in 0..meta.parts {
             let key = RowKey::BodyPart(*hash, part);
-            let row = read(&key)?.ok_or_else(|| io::Error::other(Moved))?;
+            let row = read(&key)?.ok_or_else(|| io::Error::other(BodyRemoved))?;
             put(&key, &row)?;
         }
     }

@@ -26,7 +26,7 @@ use ampora_raft::rows::RowKey;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-pub use export::{Moved, export};
+pub use export::{BodyRemoved, export};
 pub use read::Reader;
 pub use write::Writer;
 
@@ -86,14 +86,14 @@ pub struct Header {
 
 /// A row as it is stored in a chunk.
 #[derive(Debug, Serialize, Deserialize)]
-struct Stored {
+struct StoredRow {
     key: Bytes,
     row: Bytes,
 }
 
 /// The content of the end chunk.
 #[derive(Debug, Serialize, Deserialize)]
-struct End {
+struct EndChunk {
     chunks: u64,
     /// Number of rows by the first byte of their keys.
     rows: Vec<(u8, u64)>,
@@ -162,9 +162,9 @@ pub enum BackupError {
 
 /// Number of rows by the first byte of their keys.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Counts(BTreeMap<u8, (&'static str, u64)>);
+struct RowCounts(BTreeMap<u8, (&'static str, u64)>);
 
-impl Counts {
+impl RowCounts {
     fn add(&mut self, key: &RowKey, bytes: &[u8]) {
         let kind = bytes.first().copied().unwrap_or_default();
         self.0.entry(kind).or_insert((kind_name(key), 0)).1 += 1;

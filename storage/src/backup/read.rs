@@ -9,8 +9,8 @@ use ampora_raft::rows::{Row, RowKey};
 use sha2::{Digest, Sha256};
 
 use super::{
-    BackupError, Counts, ENVELOPE_BYTES_MAX, End, FORMAT, FRAME_BYTES, Header, MAGIC, Stored,
-    Summary, Tag,
+    BackupError, ENVELOPE_BYTES_MAX, EndChunk, FORMAT, FRAME_BYTES, Header, MAGIC, RowCounts,
+    StoredRow, Summary, Tag,
 };
 use crate::codec::{Kind, decode};
 
@@ -19,7 +19,7 @@ use crate::codec::{Kind, decode};
 pub struct Reader<R> {
     input: Input<R>,
     header: Header,
-    counts: Counts,
+    counts: RowCounts,
     chunks: u64,
     end: Option<[u8; 32]>,
 }
@@ -64,7 +64,7 @@ impl<R: Read> Reader<R> {
         Ok(Self {
             input,
             header,
-            counts: Counts::default(),
+            counts: RowCounts::default(),
             chunks: 0,
             end: None,
         })
@@ -92,14 +92,15 @@ impl<R: Read> Reader<R> {
         match tag {
             Tag::Head => Err(damaged(offset, "it has a second header")),
             Tag::Rows => {
-                let stored: Vec<Stored> =
+                let stored: Vec<StoredRow> =
                     decode(Kind::BackupRows, &envelope).map_err(unreadable(offset))?;
                 self.chunks += 1;
                 let rows = stored.into_iter().map(|stored| self.row(&stored, offset));
                 rows.collect::<Result<Vec<_>, _>>().map(Some)
             }
             Tag::End => {
-                let end: End = decode(Kind::BackupEnd, &envelope).map_err(unreadable(offset))?;
+                let end: EndChunk =
+                    decode(Kind::BackupEnd, &envelope).map_err(unreadable(offset))?;
                 self.check_end(&end, offset)?;
                 self.end = Some(end.sha256);
                 Ok(None)
@@ -107,7 +108,7 @@ impl<R: Read> Reader<R> {
         }
     }
 
-    fn row(&mut self, stored: &Stored, offset: u64) -> Result<(RowKey, Row), BackupError> {
+    fn row(&mut self, stored: &StoredRow, offset: u64) -> Result<(RowKey, Row), BackupError> {
         let Some(key) = RowKey::from_bytes(&stored.key) else {
             let version = &self.header.version;
             let what = format!("a row of an unknown kind, written by ampora {version}");
@@ -118,7 +119,7 @@ impl<R: Read> Reader<R> {
         Ok((key, row))
     }
 
-    fn check_end(&mut self, end: &End, offset: u64) -> Result<(), BackupError> {
+    fn check_end(&mut self, end: &EndChunk, offset: u64) -> Result<(), BackupError> {
         let sha256: [u8; 32] = self.input.sha.clone().finalize().into();
         if end.sha256 != sha256 {
             return Err(damaged(

@@ -6,16 +6,16 @@ use ampora_raft::rows::{Row, RowKey};
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
 
-use super::{CHUNK_BYTES, Counts, End, FORMAT, FRAME_BYTES, Header, MAGIC, Stored, Tag};
+use super::{CHUNK_BYTES, EndChunk, FORMAT, FRAME_BYTES, Header, MAGIC, RowCounts, StoredRow, Tag};
 use crate::codec::{Kind, encode};
 
 /// Encodes a backup.
 #[derive(Debug)]
 pub struct Writer {
     sha: Sha256,
-    waiting: Vec<Stored>,
+    waiting: Vec<StoredRow>,
     waiting_bytes: usize,
-    counts: Counts,
+    counts: RowCounts,
     chunks: u64,
 }
 
@@ -29,7 +29,7 @@ impl Writer {
             sha: Sha256::new(),
             waiting: Vec::new(),
             waiting_bytes: 0,
-            counts: Counts::default(),
+            counts: RowCounts::default(),
             chunks: 0,
         };
         let mut first = MAGIC.to_vec();
@@ -50,7 +50,7 @@ impl Writer {
         let bytes = name.len() + row.len();
         let is_full = !self.waiting.is_empty() && self.waiting_bytes + bytes > CHUNK_BYTES;
         let chunk = if is_full { Some(self.chunk()?) } else { None };
-        self.waiting.push(Stored { key: name, row });
+        self.waiting.push(StoredRow { key: name, row });
         self.waiting_bytes += bytes;
         Ok(chunk)
     }
@@ -74,7 +74,7 @@ impl Writer {
         } else {
             self.chunk()?
         };
-        let end = End {
+        let end = EndChunk {
             chunks: self.chunks,
             rows: self.counts.numbers(),
             sha256: self.sha.finalize().into(),

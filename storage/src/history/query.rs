@@ -70,7 +70,7 @@ pub struct Item {
 
 /// The state of an agent at a past time.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct AgentThen {
+pub struct AgentSnapshot {
     /// The agent.
     pub agent: InstanceUid,
     /// The newest event of each kind up to that time, at least one. They are sorted in the order in which they
@@ -80,14 +80,14 @@ pub struct AgentThen {
 
 /// A page, or the part of a page that comes from one store.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Part {
+pub struct PartialPage {
     /// The items, newest first by position.
     pub items: Vec<Item>,
     /// Where the next page starts ([`Query::below`]), or `None` if this is the last page.
     pub next: Option<Position>,
 }
 
-impl Part {
+impl PartialPage {
     /// Creates a page from items that are sorted newest first.
     ///
     /// It takes at most `limit` items and [`PAGE_BYTES_MAX`] bytes, but at least one item. To find out whether
@@ -149,20 +149,20 @@ mod tests {
     }
 
     /// Returns the page that one store would return.
-    fn part(items: &[Item], below: Option<Position>, limit: usize) -> Part {
+    fn part(items: &[Item], below: Option<Position>, limit: usize) -> PartialPage {
         let mut found: Vec<Item> = items.to_vec();
         found.retain(|item| below.is_none_or(|below| item.position < below));
         found.sort_by_key(|item| std::cmp::Reverse(item.position));
         found.truncate(limit + 1);
-        Part::of(found, limit)
+        PartialPage::of(found, limit)
     }
 
     #[test]
     fn a_page_is_bounded_in_bytes_but_has_at_least_one_item() {
         let large = |seq| item((seq, 1, seq), PAGE_BYTES_MAX / 2 + 1);
-        let page = Part::of(vec![large(3), large(2)], 10);
+        let page = PartialPage::of(vec![large(3), large(2)], 10);
         assert_eq!((page.items.len(), page.next), (1, Some(large(3).position)));
-        assert_eq!(Part::of(Vec::new(), 10), Part::default());
+        assert_eq!(PartialPage::of(Vec::new(), 10), PartialPage::default());
     }
 
     proptest! {
@@ -184,7 +184,7 @@ mod tests {
             let mut below = None;
             loop {
                 let parts = stores.iter().map(|items| part(items, below, limit)).collect();
-                let page = Part::merge(parts, limit);
+                let page = PartialPage::merge(parts, limit);
                 prop_assert!(page.items.len() <= limit);
                 read.extend(page.items);
                 below = page.next;

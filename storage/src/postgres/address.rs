@@ -47,7 +47,7 @@ pub(super) struct Address {
 
 /// The parts of a URL.
 #[derive(Default)]
-struct Parts {
+struct UrlParts {
     hosts: Vec<String>,
     addresses: Vec<IpAddr>,
     ports: Vec<u16>,
@@ -79,7 +79,7 @@ impl Address {
             .keepalives_idle(KEEPALIVE_AFTER)
             .keepalives_interval(KEEPALIVE_EVERY)
             .keepalives_retries(KEEPALIVE_TRIES);
-        let mut parts = Parts::default();
+        let mut parts = UrlParts::default();
         let hosts = match authority.rsplit_once('@') {
             None => authority,
             Some((user, hosts)) => {
@@ -106,7 +106,7 @@ impl Address {
     }
 }
 
-impl Parts {
+impl UrlParts {
     fn host_and_port(&mut self, text: &str) -> Result<(), String> {
         let (host, port) = match text.strip_prefix('[').and_then(|v6| v6.split_once(']')) {
             Some((host, after)) => (host, after.strip_prefix(':').unwrap_or(after)),
@@ -144,7 +144,7 @@ impl Parts {
             "sslmode" => match value.as_str() {
                 // these silently fall back to plain text, so the stricter default applies instead
                 "allow" | "prefer" => {}
-                word => match Tls::from_word(word) {
+                word => match Tls::from_name(word) {
                     Some(tls) => self.tls = Some(tls),
                     None => return wrong("disable, require, verify-ca or verify-full"),
                 },

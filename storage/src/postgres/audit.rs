@@ -8,10 +8,10 @@ use serde_json::Value;
 use tokio_postgres::Row;
 use tokio_postgres::types::Type;
 
+use super::data_errors::bigint;
 use super::jsonb::Jsonb;
-use super::lease::Held;
-use super::refused::bigint;
-use super::rows::{Columns, Form, Move, Parameter, get, put};
+use super::lease::LeaseFence;
+use super::rows::{Columns, CursorMove, Parameter, TextEncoding, get, put};
 use super::storable::restored;
 use super::{Connection, Error, Purpose, cursor, days};
 use crate::history::query::PAGE_MAX;
@@ -24,8 +24,8 @@ use crate::history::query::PAGE_MAX;
 /// then, but the cursor has not moved.
 pub async fn write_audit(
     connection: &mut Connection,
-    held: Held,
-    way: Move,
+    held: LeaseFence,
+    way: CursorMove,
     records: &[Arc<AuditRecord>],
 ) -> Result<u64, Error> {
     let lineage = held.lineage;
@@ -68,7 +68,7 @@ INSERT INTO audit_events (hash, lineage, seq, log_index, deadline_ms, at, actor,
 SELECT * FROM unnest($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14) AS x ORDER BY 1
 ON CONFLICT (hash) DO NOTHING";
 
-    fn of(rows: &[Self::Row], form: Form) -> Result<Self, Error> {
+    fn of(rows: &[Self::Row], form: TextEncoding) -> Result<Self, Error> {
         let mut all = Self::default();
         for (lineage, it) in rows {
             all.hashes.push(it.hash.to_vec());

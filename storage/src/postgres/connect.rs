@@ -46,14 +46,14 @@ pub fn check_url(url: &str) -> Result<(), Error> {
 }
 
 /// The address and TLS settings of a server.
-pub(super) struct Door {
+pub(super) struct Connector {
     config: tokio_postgres::Config,
     tls: Option<MakeRustlsConnect>,
     /// Hosts, ports and database, for display.
     pub(super) shown: Arc<str>,
 }
 
-impl Door {
+impl Connector {
     /// Prepares the connection settings. Does not connect.
     ///
     /// # Errors
@@ -169,8 +169,8 @@ mod tests {
             ),
         ];
         for (url, tls, expected) in cases {
-            let door = Door::new(url, tls).unwrap();
-            assert_eq!(door.config.get_ssl_mode(), expected, "{url} {tls:?}");
+            let connector = Connector::new(url, tls).unwrap();
+            assert_eq!(connector.config.get_ssl_mode(), expected, "{url} {tls:?}");
         }
     }
 }

@@ -4,7 +4,7 @@
 
 use tokio_postgres::types::Type;
 
-use super::refused::bigint;
+use super::data_errors::bigint;
 use super::rows::{Parameter, get};
 use super::{Connection, Error, Purpose, Transaction};
 use crate::history::event::StreamId;
@@ -12,7 +12,7 @@ use crate::history::export::Batch;
 
 /// Returns whether nothing of a batch is left to write. Either the cursor is past the batch, or it moved back and
 /// rows before the batch are missing.
-pub(super) fn leaves_nothing(done: u64, batch: &Batch<'_>) -> bool {
+pub(super) fn is_batch_obsolete(done: u64, batch: &Batch<'_>) -> bool {
     done < batch.from || done >= batch.upto
 }
 
@@ -47,19 +47,21 @@ pub(super) fn set_back_key(lineage: u128) -> String {
 /// Fails if the query fails.
 pub async fn read(tx: &Transaction<'_>, key: &str) -> Result<u64, Error> {
     let sql = "SELECT seq FROM history_cursor WHERE stream = $1";
-    standing(tx, sql, key).await.map(Option::unwrap_or_default)
+    query_position(tx, sql, key)
+        .await
+        .map(Option::unwrap_or_default)
 }
 
 /// Returns the last written number in a transaction of its own.
 ///
 /// # Errors
 /// Fails if the query fails.
-pub async fn standing_at(connection: &mut Connection, key: &str) -> Result<u64, Error> {
+pub async fn read_committed(connection: &mut Connection, key: &str) -> Result<u64, Error> {
     let tx = connection.begin(Purpose::Read).await?;
     read(&tx, key).await
 }
 
-async fn standing(tx: &Transaction<'_>, sql: &str, key: &str) -> Result<Option<u64>, Error> {
+async fn query_position(tx: &Transaction<'_>, sql: &str, key: &str) -> Result<Option<u64>, Error> {
     let rows = tx.query("cursor", sql, &[(&key, Type::TEXT)]).await?;
     let seq = rows.first().map(|row| get::<i64>(row, 0)).transpose()?;
     Ok(seq.map(i64::cast_unsigned))
@@ -68,12 +70,12 @@ async fn standing(tx: &Transaction<'_>, sql: &str, key: &str) -> Result<Option<u
 /// Locks a cursor until the end of the transaction and returns its position. Creates it if it does not exist.
 pub(super) async fn lock(tx: &Transaction<'_>, key: &str) -> Result<u64, Error> {
     let select = "SELECT seq FROM history_cursor WHERE stream = $1 FOR UPDATE";
-    if let Some(seq) = standing(tx, select, key).await? {
+    if let Some(seq) = query_position(tx, select, key).await? {
         return Ok(seq);
     }
     let insert = "INSERT INTO history_cursor (stream, seq, updated_at) VALUES ($1, 0, now()) \
                   ON CONFLICT (stream) DO UPDATE SET updated_at = now() RETURNING seq";
-    standing(tx, insert, key)
+    query_position(tx, insert, key)
         .await
         .map(Option::unwrap_or_default)
 }

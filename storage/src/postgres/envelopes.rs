@@ -8,9 +8,9 @@ use ampora_raft::ids::{ConfigHash, DispatchId, Fence, InstanceUid, NodeId};
 use tokio_postgres::Row;
 use tokio_postgres::types::Type;
 
-use super::lease::Held;
-use super::refused::bigint;
-use super::rows::{Columns, Form, Move, Parameter, get, put};
+use super::data_errors::bigint;
+use super::lease::LeaseFence;
+use super::rows::{Columns, CursorMove, Parameter, TextEncoding, get, put};
 use super::{Connection, Error, Purpose, cursor, days};
 use crate::history::query::PAGE_MAX;
 
@@ -48,8 +48,8 @@ pub struct Envelope {
 /// but the cursor has not moved.
 pub async fn write_envelopes(
     connection: &mut Connection,
-    held: Held,
-    way: Move,
+    held: LeaseFence,
+    way: CursorMove,
     envelopes: &[Envelope],
 ) -> Result<(), Error> {
     let lineage = held.lineage;
@@ -85,7 +85,7 @@ INSERT INTO dispatch_envelopes (dispatch_id, instance_uid, queued_at, lineage, a
 SELECT * FROM unnest($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13) AS x ORDER BY 1, 2, 3
 ON CONFLICT (dispatch_id, instance_uid, queued_at) DO NOTHING";
 
-    fn of(rows: &[Self::Row], form: Form) -> Result<Self, Error> {
+    fn of(rows: &[Self::Row], form: TextEncoding) -> Result<Self, Error> {
         let mut all = Self::default();
         for (lineage, it) in rows {
             all.dispatches.push(bigint(it.dispatch.0)?);

@@ -160,13 +160,13 @@ pub enum Error {
 impl Error {
     /// Returns whether the operation may succeed later without any intervention, because the server is unavailable,
     /// busy or being replaced.
-    pub fn is_away(&self) -> bool {
+    pub fn is_transient(&self) -> bool {
         match self {
             Self::Away { .. }
             | Self::Timeout { .. }
             | Self::Full { .. }
             | Self::Migrating { .. } => true,
-            Self::Query { code, .. } => is_passing(code),
+            Self::Query { code, .. } => is_transient_state(code),
             Self::Url(_)
             | Self::Authorities { .. }
             | Self::TlsSettings(_)
@@ -194,13 +194,13 @@ impl Error {
     pub(super) fn connecting(server: &str, error: tokio_postgres::Error) -> Self {
         let server = server.to_owned();
         if let Some(says) = error.as_db_error() {
-            if is_passing(says.code()) {
+            if is_transient_state(says.code()) {
                 return Self::Away {
                     server,
                     source: error,
                 };
             }
-            let says = in_words(says);
+            let says = format_server_error(says);
             return Self::Refused { server, says };
         }
         // the library distinguishes these errors only by their text
@@ -225,7 +225,7 @@ impl Error {
     pub(super) fn querying(name: &'static str, server: &str, error: tokio_postgres::Error) -> Self {
         if let Some(says) = error.as_db_error() {
             let code = says.code().clone();
-            let says = in_words(says);
+            let says = format_server_error(says);
             return Self::Query { name, says, code };
         }
         let text = error.to_string();
@@ -273,7 +273,7 @@ impl Error {
 /// with other transactions, and a primary that is currently a replica.
 ///
 /// A query that exceeded its time limit counts as well, because the server is slow.
-fn is_passing(code: &SqlState) -> bool {
+fn is_transient_state(code: &SqlState) -> bool {
     let passing = ["08", "53", "57", "58", "40"];
     passing.iter().any(|class| code.code().starts_with(class))
         || [
@@ -284,7 +284,7 @@ fn is_passing(code: &SqlState) -> bool {
 }
 
 /// Formats the message of the server in one line.
-fn in_words(error: &DbError) -> String {
+fn format_server_error(error: &DbError) -> String {
     let mut text = format!("{} ({})", error.message(), error.code().code());
     if let Some(hint) = error.hint() {
         text = format!("{text}; {hint}");

@@ -12,12 +12,12 @@ use std::time::SystemTime;
 use ampora_raft::ids::InstanceUid;
 use tokio_postgres::types::{ToSql, Type};
 
+use super::data_errors::bigint;
 use super::days::{self, Day};
 use super::jsonb::Jsonb;
 use super::partitions::{self, AHEAD_DAYS, PLAIN, Spans};
 use super::pool::CopyRow;
-use super::refused::bigint;
-use super::repair::Bodies;
+use super::repair::BatchBodies;
 use super::{Connection, Error, Purpose, Transaction, cursor, documents};
 use crate::history::event::Spooled;
 use crate::history::export::Batch;
@@ -63,7 +63,7 @@ pub async fn write_events(
     lineage: u64,
 ) -> Result<u64, Error> {
     documents::put(connection, batch.events, batch.documents).await?;
-    let mut bodies = Bodies::of(batch.events);
+    let mut bodies = BatchBodies::of(batch.events);
     let mut may_make = Some(kept_days);
     loop {
         match attempt(connection, batch, &bodies, may_make, lineage).await {
@@ -71,7 +71,7 @@ pub async fn write_events(
             Ok(Attempt::Lacks(days)) => {
                 may_make = None;
                 if let Err(error) = partitions::ensure(connection, days).await {
-                    if error.is_away() {
+                    if error.is_transient() {
                         return Err(error);
                     }
                     tracing::warn!(
@@ -88,7 +88,7 @@ pub async fn write_events(
 async fn attempt(
     connection: &mut Connection,
     batch: &Batch<'_>,
-    bodies: &Bodies<'_>,
+    bodies: &BatchBodies<'_>,
     may_make: Option<u64>,
     lineage: u64,
 ) -> Result<Attempt, Error> {
@@ -96,13 +96,13 @@ async fn attempt(
     let tx = connection.begin(Purpose::Write).await?;
     tx.batch("lock", &format!("{PLAIN}; {LOCKED}")).await?;
     let done = cursor::lock(&tx, &key).await?;
-    if cursor::leaves_nothing(done, batch) {
+    if cursor::is_batch_obsolete(done, batch) {
         return Ok(Attempt::Written(done));
     }
     let first = batch.events.partition_point(|spooled| spooled.seq <= done);
     let spans = Spans::read(&tx).await?;
     if let Some(kept_days) = may_make {
-        let lacking = lacking(&spans, &batch.events[first..], kept_days);
+        let lacking = missing_days(&spans, &batch.events[first..], kept_days);
         if !lacking.is_empty() {
             return Ok(Attempt::Lacks(lacking));
         }
@@ -115,7 +115,7 @@ async fn attempt(
 
 /// Returns the days of `events` that need a partition, within the retention and the days ahead, by the time of the
 /// server.
-fn lacking(spans: &Spans, events: &[Spooled], kept_days: u64) -> BTreeSet<Day> {
+fn missing_days(spans: &Spans, events: &[Spooled], kept_days: u64) -> BTreeSet<Day> {
     let today = Day::of(spans.now_ms);
     let (oldest, newest) = (today.before(kept_days.max(1)), today.after(AHEAD_DAYS));
     let times = events.iter().map(|spooled| spooled.event.at_ms);
@@ -156,7 +156,7 @@ impl<'a> Row<'a> {
             seq: bigint(spooled.seq)?,
             node: stream.node.0.cast_signed(),
             agent: event.agent,
-            kind: event.kind.word(),
+            kind: event.kind.as_str(),
             fence: bigint(event.fence.0)?,
             document: event.document.as_ref().map(|hash| &hash.0[..]),
             body: Jsonb(body),
@@ -185,7 +185,7 @@ async fn copy(
     batch: &Batch<'_>,
     first: usize,
     spans: &Spans,
-    bodies: &Bodies<'_>,
+    bodies: &BatchBodies<'_>,
 ) -> Result<(), Error> {
     let mut rows = Vec::with_capacity(batch.events.len() - first);
     for (at, spooled) in batch.events.iter().enumerate().skip(first) {

@@ -11,7 +11,7 @@ use std::fmt::Write as _;
 use tokio_postgres::types::Type;
 
 use super::jsonb::Jsonb;
-use super::repair::Bodies;
+use super::repair::BatchBodies;
 use super::rows::Parameter;
 use super::{Connection, Error, Purpose, cursor, days};
 use crate::history::event::{EventKind, Spooled};
@@ -53,7 +53,7 @@ pub async fn write_latest(
     batch: &Batch<'_>,
     lineage: u64,
 ) -> Result<u64, Error> {
-    let mut bodies = Bodies::of(batch.events);
+    let mut bodies = BatchBodies::of(batch.events);
     loop {
         match attempt(connection, batch, &bodies, lineage).await {
             Ok(seq) => return Ok(seq),
@@ -65,13 +65,13 @@ pub async fn write_latest(
 async fn attempt(
     connection: &mut Connection,
     batch: &Batch<'_>,
-    bodies: &Bodies<'_>,
+    bodies: &BatchBodies<'_>,
     lineage: u64,
 ) -> Result<u64, Error> {
     let key = cursor::latest_key(batch.stream.id);
     let tx = connection.begin(Purpose::Write).await?;
     let done = cursor::lock(&tx, &key).await?;
-    if cursor::leaves_nothing(done, batch) {
+    if cursor::is_batch_obsolete(done, batch) {
         return Ok(done);
     }
     let mut agents = BTreeMap::<InstanceUid, BTreeMap<EventKind, usize>>::new();
@@ -109,7 +109,7 @@ struct Rows<'a> {
 impl<'a> Rows<'a> {
     fn of(
         batch: &Batch<'a>,
-        bodies: &Bodies<'_>,
+        bodies: &BatchBodies<'_>,
         lineage: u64,
         agents: &BTreeMap<InstanceUid, BTreeMap<EventKind, usize>>,
     ) -> Self {
@@ -125,7 +125,7 @@ impl<'a> Rows<'a> {
             rows.agents.push(*agent);
             rows.at.push(days::instant(newest.at_ms));
             rows.nodes.push(node.0.cast_signed());
-            rows.kinds.push(newest.kind.word());
+            rows.kinds.push(newest.kind.as_str());
             rows.states
                 .push(Jsonb(state(batch, bodies, lineage, kinds)));
             rows.documents.push(document.map(|hash| &hash.0[..]));
@@ -147,7 +147,7 @@ impl<'a> Rows<'a> {
 
 fn state(
     batch: &Batch<'_>,
-    bodies: &Bodies<'_>,
+    bodies: &BatchBodies<'_>,
     lineage: u64,
     kinds: &BTreeMap<EventKind, usize>,
 ) -> String {
@@ -159,7 +159,7 @@ fn state(
         let _ = write!(
             state,
             "{comma}\"{}\":{{\"at\":\"{}\",\"node\":{},\"order\":[{},{},{},{},\"{}\"],\"body\":{}}}",
-            kind.word(),
+            kind.as_str(),
             days::text(event.at_ms),
             stream.node.0.cast_signed(),
             lineage,

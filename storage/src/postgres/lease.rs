@@ -3,13 +3,13 @@
 
 use tokio_postgres::types::Type;
 
-use super::refused::bigint;
+use super::data_errors::bigint;
 use super::rows::Parameter;
 use super::{Error, Transaction};
 
 /// The lease under which a duty writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Held {
+pub struct LeaseFence {
     /// The lineage of the cluster. Fences of different lineages cannot be compared.
     pub lineage: u128,
     /// The name of the lease.
@@ -23,7 +23,7 @@ pub struct Held {
 ///
 /// # Errors
 /// Fails with [`Error::StaleFence`] if a newer fence was recorded before.
-pub(super) async fn show(tx: &Transaction<'_>, held: Held) -> Result<(), Error> {
+pub(super) async fn record_fence(tx: &Transaction<'_>, held: LeaseFence) -> Result<(), Error> {
     let sql = "INSERT INTO history_lease AS was (lineage, name, fence) VALUES ($1, $2, $3) \
                ON CONFLICT (lineage, name) DO UPDATE SET fence = excluded.fence \
                WHERE was.fence <= excluded.fence";

@@ -36,7 +36,7 @@ pub async fn number(connection: &mut Connection, lineage: u128) -> Result<u64, E
 /// # Errors
 /// Fails if the query fails.
 pub async fn current(connection: &mut Connection, lineage: u128) -> Result<u128, Error> {
-    let times = cursor::standing_at(connection, &cursor::set_back_key(lineage)).await?;
+    let times = cursor::read_committed(connection, &cursor::set_back_key(lineage)).await?;
     Ok(after(lineage, times))
 }
 

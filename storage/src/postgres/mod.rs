@@ -15,6 +15,7 @@ pub mod address;
 pub mod audit;
 pub mod connect;
 pub mod cursor;
+mod data_errors;
 pub mod days;
 mod documents;
 pub mod envelopes;
@@ -28,7 +29,6 @@ pub mod partitions;
 pub mod pool;
 pub mod read;
 pub mod reader;
-mod refused;
 mod repair;
 pub mod retention;
 mod rows;
@@ -42,7 +42,7 @@ use std::time::Duration;
 pub use connect::Options;
 pub use error::Error;
 pub use pool::{Connection, PoolStatus, Postgres, Purpose, Transaction};
-pub use rows::Move;
+pub use rows::CursorMove;
 pub use tls::Tls;
 
 /// The server to which a query was sent.
@@ -56,7 +56,7 @@ pub enum Target {
 
 impl Target {
     /// Returns the value of the metric label `target`.
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::Primary => "primary",
             Self::Replica => "replica",

@@ -13,8 +13,8 @@ use tokio_postgres::binary_copy::BinaryCopyInWriter;
 use tokio_postgres::types::{FromSqlOwned, ToSql, Type};
 use tokio_postgres::{IsolationLevel, Row, SimpleQueryMessage};
 
-use super::connect::{Door, Options};
-use super::reader::Watched;
+use super::connect::{Connector, Options};
+use super::reader::ReplicaMonitor;
 use super::{Error, Observer, Target};
 
 /// How long a caller waits for a connection while all are in use.
@@ -74,7 +74,7 @@ pub struct PoolStatus {
 
 /// A server with its connection pool.
 pub(super) struct Server {
-    pub(super) door: Door,
+    pub(super) connector: Connector,
     pool: Pool,
     target: Target,
     observer: Arc<dyn Observer>,
@@ -84,14 +84,14 @@ pub(super) struct Server {
 pub struct Postgres {
     pub(super) primary: Server,
     pub(super) replica: Option<Server>,
-    pub(super) watched: Watched,
+    pub(super) watched: ReplicaMonitor,
 }
 
 impl std::fmt::Debug for Postgres {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let replica = self.replica.as_ref().map(|server| &server.door.shown);
+        let replica = self.replica.as_ref().map(|server| &server.connector.shown);
         f.debug_struct("Postgres")
-            .field("primary", &self.primary.door.shown)
+            .field("primary", &self.primary.connector.shown)
             .field("replica", &replica)
             .finish_non_exhaustive()
     }
@@ -111,7 +111,7 @@ impl Postgres {
             replica: replica
                 .map(|url| server(url, Target::Replica))
                 .transpose()?,
-            watched: Watched::default(),
+            watched: ReplicaMonitor::default(),
         })
     }
 
@@ -146,10 +146,10 @@ impl Postgres {
 
 impl Server {
     fn new(url: &str, target: Target, options: &Options) -> Result<Self, Error> {
-        let door = Door::new(url, options.tls)?;
-        let pool = pool_of(&door, options.max_pool_size);
+        let connector = Connector::new(url, options.tls)?;
+        let pool = pool_of(&connector, options.max_pool_size);
         Ok(Self {
-            door,
+            connector,
             pool,
             target,
             observer: Arc::clone(&options.observer),
@@ -170,8 +170,8 @@ impl Server {
             .map_err(|error| self.refused(error))?;
         Ok(Connection {
             object: Some(object),
-            watch: Watch {
-                server: Arc::clone(&self.door.shown),
+            watch: ConnectionUsage {
+                server: Arc::clone(&self.connector.shown),
                 target: self.target,
                 observer: Arc::clone(&self.observer),
                 running: AtomicUsize::new(0),
@@ -182,14 +182,14 @@ impl Server {
 
     fn late(&self, within: Duration) -> Error {
         Error::Timeout {
-            server: self.door.shown.to_string(),
+            server: self.connector.shown.to_string(),
             what: "connect",
             seconds: within.as_secs(),
         }
     }
 
     fn refused(&self, error: PoolError) -> Error {
-        let server = self.door.shown.to_string();
+        let server = self.connector.shown.to_string();
         match error {
             PoolError::Timeout(TimeoutType::Create) => self.late(CONNECT_WITHIN),
             PoolError::Timeout(TimeoutType::Recycle) => self.late(RECYCLE_WITHIN),
@@ -205,8 +205,8 @@ impl Server {
     }
 }
 
-fn pool_of(door: &Door, size: u32) -> Pool {
-    Pool::builder(door.manager())
+fn pool_of(connector: &Connector, size: u32) -> Pool {
+    Pool::builder(connector.manager())
         .max_size(usize::try_from(size).unwrap_or(usize::MAX))
         .wait_timeout(Some(FULL_AFTER))
         .create_timeout(Some(CONNECT_WITHIN))
@@ -217,7 +217,7 @@ fn pool_of(door: &Door, size: u32) -> Pool {
 }
 
 /// The state of a connection while it is in use.
-struct Watch {
+struct ConnectionUsage {
     server: Arc<str>,
     target: Target,
     observer: Arc<dyn Observer>,
@@ -227,7 +227,7 @@ struct Watch {
     is_broken: AtomicBool,
 }
 
-impl Watch {
+impl ConnectionUsage {
     async fn timed<T>(
         &self,
         name: &'static str,
@@ -260,7 +260,7 @@ impl Watch {
 /// A pooled connection. Dropping it returns it to the pool, or closes it if a query may still be running.
 pub struct Connection {
     object: Option<Object>,
-    watch: Watch,
+    watch: ConnectionUsage,
 }
 
 impl Connection {
@@ -308,7 +308,7 @@ impl Connection {
     ///
     /// # Errors
     /// Fails if the server is unavailable, refuses the statement, or does not respond in time.
-    pub async fn alone(
+    pub async fn without_transaction(
         &self,
         name: &'static str,
         purpose: Purpose,
@@ -340,7 +340,7 @@ impl Drop for Connection {
 /// transaction first deallocates all prepared statements.
 pub struct Transaction<'a> {
     inner: tokio_postgres::Transaction<'a>,
-    watch: &'a Watch,
+    watch: &'a ConnectionUsage,
     limit: Duration,
 }
 

@@ -7,13 +7,13 @@ use ampora_raft::ids::{BodyHash, Fence, InstanceUid, NodeId};
 use tokio_postgres::Row;
 use tokio_postgres::types::Type;
 
+use super::data_errors::bigint;
 use super::jsonb::Jsonb;
-use super::refused::bigint;
 use super::rows::{Parameter, get};
 use super::storable::restored;
 use super::{Connection, Error, Purpose, days};
 use crate::history::event::{EventKind, StreamId};
-use crate::history::query::{AgentThen, Item, PAGE_MAX, Position, Query};
+use crate::history::query::{AgentSnapshot, Item, PAGE_MAX, Position, Query};
 
 /// The conditions on `at` alone allow Postgres to skip partitions. The row comparison does not.
 const PAGE: &str = "\
@@ -49,7 +49,7 @@ pub async fn history(connection: &mut Connection, query: &Query) -> Result<Vec<I
     let seq = bigint(below.seq).unwrap_or(i64::MAX);
     // one item more than a page shows whether another page follows
     let limit = i64::from(query.limit).min(PAGE_MAX as i64 + 1);
-    let mut kinds: Vec<_> = query.kinds.iter().map(|kind| kind.word()).collect();
+    let mut kinds: Vec<_> = query.kinds.iter().map(|kind| kind.as_str()).collect();
     kinds.sort_unstable();
     kinds.dedup();
     let mut parameters: Vec<Parameter<'_>> = vec![
@@ -75,7 +75,7 @@ pub async fn history(connection: &mut Connection, query: &Query) -> Result<Vec<I
 
 /// Converts a row to an item, or to `None` if only a newer program knows its kind.
 fn item(row: &Row) -> Result<Option<Item>, Error> {
-    let Some(kind) = EventKind::from_word(get(row, 4)?) else {
+    let Some(kind) = EventKind::from_name(get(row, 4)?) else {
         return Ok(None);
     };
     let body: Jsonb<String> = get(row, 5)?;
@@ -159,7 +159,7 @@ pub async fn fleet_at(
     time_ms: u64,
     after: Option<InstanceUid>,
     limit: u16,
-) -> Result<(Vec<AgentThen>, Option<InstanceUid>), Error> {
+) -> Result<(Vec<AgentSnapshot>, Option<InstanceUid>), Error> {
     let limit = usize::from(limit).min(PAGE_MAX + 1);
     let after = after.unwrap_or(InstanceUid::nil());
     let (time, rows_max) = (days::instant(time_ms), limit as i64);
@@ -184,7 +184,7 @@ pub async fn fleet_at(
     let past = known.map(|(agent, mut items)| {
         items.sort_by_key(|(lineage, item)| (*lineage, item.fence, item.position));
         let items = items.into_iter().map(|(_, item)| item).collect();
-        AgentThen { agent, items }
+        AgentSnapshot { agent, items }
     });
     Ok((past.collect(), next.filter(|_| !is_last)))
 }

@@ -17,7 +17,7 @@ use super::pool::{Connection, Postgres, Purpose, Server};
 /// How far a replica may be behind and still serve read queries.
 pub const BEHIND_MAX: Duration = Duration::from_secs(10);
 
-/// Interval between calls of [`Postgres::look`].
+/// Interval between calls of [`Postgres::check_replica`].
 pub const LOOK_EVERY: Duration = Duration::from_secs(3);
 
 /// Time limit for querying the position of one server.
@@ -30,12 +30,12 @@ const REPLICA_WITHIN: Duration = Duration::from_secs(3);
 const PLACES_MAX: usize = 8;
 
 /// Selects the position of a server in the write-ahead log, and whether it is a replica.
-const PLACE: &str = "SELECT (CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() \
+const WAL_POSITION: &str = "SELECT (CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() \
      ELSE pg_current_wal_flush_lsn() END - '0/0')::bigint, pg_is_in_recovery()";
 
 /// The state of the replica.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Replica {
+pub enum ReplicaState {
     /// There is no replica, or its state was not checked yet.
     #[default]
     Unknown,
@@ -46,39 +46,44 @@ pub enum Replica {
     /// It responds but the primary does not. It serves read queries with the data that it has.
     Alone,
     /// It does not respond.
-    Away,
+    Unreachable,
 }
 
 /// The result of the last check.
 #[derive(Default)]
-pub(super) struct Watched(Mutex<Seen>);
+pub(super) struct ReplicaMonitor(Mutex<ReplicaCheck>);
 
 #[derive(Default)]
-struct Seen {
-    replica: Replica,
+struct ReplicaCheck {
+    replica: ReplicaState,
     /// Positions of the primary and when they were observed, oldest first.
     places: VecDeque<(Duration, i64)>,
 }
 
 /// The position of a server, and whether it is a replica.
 #[derive(Clone, Copy, Debug)]
-struct Place {
+struct WalPosition {
     at: i64,
     follows: bool,
 }
 
-impl Seen {
+impl ReplicaCheck {
     /// Returns the state of the replica. Both positions were queried after `now`.
-    fn judge(&mut self, now: Duration, primary: Option<Place>, replica: Option<Place>) -> Replica {
+    fn evaluate(
+        &mut self,
+        now: Duration,
+        primary: Option<WalPosition>,
+        replica: Option<WalPosition>,
+    ) -> ReplicaState {
         let Some(replica) = replica else {
-            return Replica::Away;
+            return ReplicaState::Unreachable;
         };
         if !replica.follows {
             // not a replica but an independent server, which is always up to date
-            return Replica::Fresh;
+            return ReplicaState::Fresh;
         }
         let Some(primary) = primary.filter(|primary| !primary.follows) else {
-            return Replica::Alone;
+            return ReplicaState::Alone;
         };
         if self
             .places
@@ -94,8 +99,8 @@ impl Seen {
         self.places.push_back((now, primary.at));
         let mut replayed = self.places.iter().rev().filter(|(_, at)| *at <= replica.at);
         match replayed.next() {
-            Some((when, _)) if now.saturating_sub(*when) <= BEHIND_MAX => Replica::Fresh,
-            Some(_) | None => Replica::Behind,
+            Some((when, _)) if now.saturating_sub(*when) <= BEHIND_MAX => ReplicaState::Fresh,
+            Some(_) | None => ReplicaState::Behind,
         }
     }
 }
@@ -103,19 +108,19 @@ impl Seen {
 impl Postgres {
     /// Checks both servers, if there are two, and selects the one for read queries until the next check. One task
     /// must call it every [`LOOK_EVERY`]. It takes at most twice 2 s.
-    pub async fn look(&self) -> Replica {
+    pub async fn check_replica(&self) -> ReplicaState {
         let Some(replica) = &self.replica else {
-            return Replica::Unknown;
+            return ReplicaState::Unknown;
         };
         let now = self.primary.now();
         // query the primary first, so that its later writes do not count as lag
-        let primary = place(&self.primary).await;
-        let state = place(replica).await;
+        let primary = wal_position(&self.primary).await;
+        let state = wal_position(replica).await;
         let mut seen = self.watched.0.lock();
-        let judged = seen.judge(now, primary, state);
+        let judged = seen.evaluate(now, primary, state);
         if judged != seen.replica {
             tracing::info!(
-                replica = %replica.door.shown,
+                replica = %replica.connector.shown,
                 before = ?seen.replica,
                 after = ?judged,
                 "the state of the replica in `postgres.read_url` has changed"
@@ -126,7 +131,7 @@ impl Postgres {
     }
 
     /// Returns the state of the replica at the last check.
-    pub fn replica(&self) -> Replica {
+    pub fn replica(&self) -> ReplicaState {
         self.watched.0.lock().replica
     }
 
@@ -145,20 +150,20 @@ impl Postgres {
         };
         let state = self.replica();
         match state {
-            Replica::Unknown | Replica::Away => self.primary().await.map(fresh),
-            Replica::Fresh | Replica::Alone => match in_time(replica).await {
+            ReplicaState::Unknown | ReplicaState::Unreachable => self.primary().await.map(fresh),
+            ReplicaState::Fresh | ReplicaState::Alone => match in_time(replica).await {
                 Some(connection) => Ok(Reader {
                     connection,
-                    is_fresh: state == Replica::Fresh,
+                    is_fresh: state == ReplicaState::Fresh,
                 }),
                 None => {
                     // the next check finds out more
-                    self.watched.0.lock().replica = Replica::Away;
+                    self.watched.0.lock().replica = ReplicaState::Unreachable;
                     self.primary().await.map(fresh)
                 }
             },
-            Replica::Behind => match self.primary().await {
-                Err(error) if error.is_away() => {
+            ReplicaState::Behind => match self.primary().await {
+                Err(error) if error.is_transient() => {
                     let connection = in_time(replica).await.ok_or(error)?;
                     Ok(Reader {
                         connection,
@@ -187,17 +192,20 @@ async fn in_time(replica: &Server) -> Option<Connection> {
 }
 
 /// Returns the position of a server, or `None` if it does not respond in time.
-async fn place(server: &Server) -> Option<Place> {
+async fn wal_position(server: &Server) -> Option<WalPosition> {
     let asked = async {
         let connection = server.connection().await.ok()?;
-        let said = connection.alone("look", Purpose::Read, PLACE).await.ok()?;
-        said.into_iter().find_map(|message| {
+        let messages = connection
+            .without_transaction("look", Purpose::Read, WAL_POSITION)
+            .await
+            .ok()?;
+        messages.into_iter().find_map(|message| {
             let SimpleQueryMessage::Row(row) = message else {
                 return None;
             };
             let at = row.get(0)?.parse().ok()?;
             let follows = row.get(1)? == "t";
-            Some(Place { at, follows })
+            Some(WalPosition { at, follows })
         })
     };
     tokio::time::timeout(LOOK_WITHIN, asked).await.ok()?
@@ -207,8 +215,8 @@ async fn place(server: &Server) -> Option<Place> {
 mod tests {
     use super::*;
 
-    fn at(at: i64, follows: bool) -> Place {
-        Place { at, follows }
+    fn at(at: i64, follows: bool) -> WalPosition {
+        WalPosition { at, follows }
     }
 
     fn seconds(seconds: u64) -> Duration {
@@ -217,56 +225,59 @@ mod tests {
 
     #[test]
     fn an_idle_primary_is_not_lag_but_a_stopped_replay_is() {
-        let mut seen = Seen::default();
+        let mut seen = ReplicaCheck::default();
         for minute in 0..10 {
-            let judged = seen.judge(
+            let judged = seen.evaluate(
                 seconds(minute * 60),
                 Some(at(100, false)),
                 Some(at(100, true)),
             );
-            assert_eq!(judged, Replica::Fresh);
+            assert_eq!(judged, ReplicaState::Fresh);
         }
         // the primary was last at the replayed position at 540 s
-        let judged = seen.judge(seconds(600), Some(at(101, false)), Some(at(100, true)));
-        assert_eq!(judged, Replica::Behind);
+        let judged = seen.evaluate(seconds(600), Some(at(101, false)), Some(at(100, true)));
+        assert_eq!(judged, ReplicaState::Behind);
     }
 
     #[test]
     fn lag_is_measured_from_the_newest_replayed_position() {
-        let mut seen = Seen::default();
-        let mut judge = |second: u64, primary: i64, replica: i64| {
-            seen.judge(
+        let mut seen = ReplicaCheck::default();
+        let mut state_at = |second: u64, primary: i64, replica: i64| {
+            seen.evaluate(
                 seconds(second),
                 Some(at(primary, false)),
                 Some(at(replica, true)),
             )
         };
         assert_eq!(
-            judge(0, 100, 90),
-            Replica::Behind,
+            state_at(0, 100, 90),
+            ReplicaState::Behind,
             "position 90 was never observed"
         );
         assert_eq!(
-            judge(3, 110, 100),
-            Replica::Fresh,
+            state_at(3, 110, 100),
+            ReplicaState::Fresh,
             "it has everything from second 0"
         );
-        assert_eq!(judge(6, 120, 100), Replica::Fresh);
-        assert_eq!(judge(9, 130, 109), Replica::Fresh);
-        assert_eq!(judge(12, 140, 109), Replica::Behind, "12 s behind");
-        assert_eq!(judge(15, 150, 135), Replica::Fresh, "6 s behind");
-        assert_eq!(judge(18, 5, 3), Replica::Behind, "another primary");
-        assert_eq!(judge(21, 6, 5), Replica::Fresh);
+        assert_eq!(state_at(6, 120, 100), ReplicaState::Fresh);
+        assert_eq!(state_at(9, 130, 109), ReplicaState::Fresh);
+        assert_eq!(state_at(12, 140, 109), ReplicaState::Behind, "12 s behind");
+        assert_eq!(state_at(15, 150, 135), ReplicaState::Fresh, "6 s behind");
+        assert_eq!(state_at(18, 5, 3), ReplicaState::Behind, "another primary");
+        assert_eq!(state_at(21, 6, 5), ReplicaState::Fresh);
     }
 
     #[test]
     fn the_only_server_that_responds_is_used() {
-        let mut seen = Seen::default();
+        let mut seen = ReplicaCheck::default();
         let now = seconds(1);
         let (primary, follower) = (Some(at(9, false)), Some(at(9, true)));
-        assert_eq!(seen.judge(now, None, follower), Replica::Alone);
-        assert_eq!(seen.judge(now, follower, follower), Replica::Alone);
-        assert_eq!(seen.judge(now, primary, None), Replica::Away);
-        assert_eq!(seen.judge(now, primary, Some(at(1, false))), Replica::Fresh);
+        assert_eq!(seen.evaluate(now, None, follower), ReplicaState::Alone);
+        assert_eq!(seen.evaluate(now, follower, follower), ReplicaState::Alone);
+        assert_eq!(seen.evaluate(now, primary, None), ReplicaState::Unreachable);
+        assert_eq!(
+            seen.evaluate(now, primary, Some(at(1, false))),
+            ReplicaState::Fresh
+        );
     }
 }

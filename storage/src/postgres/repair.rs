@@ -17,13 +17,13 @@ use crate::history::event::Spooled;
 const FOUND_MAX: usize = 8;
 
 /// The events of a batch, and which of their bodies must be escaped.
-pub(super) struct Bodies<'a> {
+pub(super) struct BatchBodies<'a> {
     events: &'a [Spooled],
     forced: Vec<bool>,
     found: usize,
 }
 
-impl<'a> Bodies<'a> {
+impl<'a> BatchBodies<'a> {
     pub(super) fn of(events: &'a [Spooled]) -> Self {
         Self {
             events,

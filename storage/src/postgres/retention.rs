@@ -6,7 +6,7 @@ use tokio_postgres::error::SqlState;
 use tokio_postgres::types::Type;
 
 use super::days::{self, Day};
-use super::lease::{self, Held};
+use super::lease::{self, LeaseFence};
 use super::partitions::{self, PLAIN, Spans};
 use super::rows::Parameter;
 use super::{Connection, Error, Purpose, Transaction};
@@ -23,7 +23,7 @@ const STREAM_DAYS: u64 = 400;
 
 /// The retention times.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Kept {
+pub struct RetentionPeriods {
     /// Wall time in milliseconds since 1970. The time of the server is used if it is earlier.
     pub now_ms: u64,
     /// Retention of status history, in days.
@@ -34,7 +34,7 @@ pub struct Kept {
 
 /// What one call deleted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Swept {
+pub struct DeletedCounts {
     /// Partitions of status history.
     pub partitions: u64,
     /// Partitions that were in use. The next call tries again.
@@ -87,13 +87,17 @@ DELETE FROM history_cursor WHERE stream IN (
 /// # Errors
 /// Fails if a query fails, or with [`Error::StaleFence`] if a newer holder of the lease has written. Earlier steps
 /// stay applied.
-pub async fn sweep(connection: &mut Connection, held: Held, kept: Kept) -> Result<Swept, Error> {
+pub async fn sweep(
+    connection: &mut Connection,
+    held: LeaseFence,
+    kept: RetentionPeriods,
+) -> Result<DeletedCounts, Error> {
     let tx = guarded(connection, held).await?;
     let spans = Spans::read(&tx).await?;
     tx.commit().await?;
     // deleted data cannot be restored, so the earlier of the two clocks counts
     let now_ms = kept.now_ms.min(spans.now_ms);
-    let mut swept = Swept::default();
+    let mut swept = DeletedCounts::default();
     let oldest = Day::of(now_ms).before(kept.history_days);
     drop_partitions(connection, held, (&spans, oldest), &mut swept).await?;
     let back = |days: u64| now_ms.saturating_sub(days.saturating_mul(days::DAY_MS));
@@ -115,7 +119,7 @@ pub async fn sweep(connection: &mut Connection, held: Held, kept: Kept) -> Resul
 
 async fn delete(
     connection: &mut Connection,
-    held: Held,
+    held: LeaseFence,
     sql: &str,
     before_ms: u64,
 ) -> Result<u64, Error> {
@@ -127,19 +131,19 @@ async fn delete(
     Ok(gone)
 }
 
-async fn guarded(connection: &mut Connection, held: Held) -> Result<Transaction<'_>, Error> {
+async fn guarded(connection: &mut Connection, held: LeaseFence) -> Result<Transaction<'_>, Error> {
     let tx = connection.begin(Purpose::Upkeep).await?;
     tx.batch("settings", PLAIN).await?;
-    lease::show(&tx, held).await?;
+    lease::record_fence(&tx, held).await?;
     Ok(tx)
 }
 
 /// Drops the partitions of complete days before the oldest day that is kept.
 async fn drop_partitions(
     connection: &mut Connection,
-    held: Held,
+    held: LeaseFence,
     (spans, oldest): (&Spans, Day),
-    swept: &mut Swept,
+    swept: &mut DeletedCounts,
 ) -> Result<(), Error> {
     let mut old = spans
         .iter()

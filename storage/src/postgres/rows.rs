@@ -8,7 +8,7 @@ use std::borrow::Cow;
 use tokio_postgres::Row;
 use tokio_postgres::types::{FromSql, ToSql, Type};
 
-use super::lease::{self, Held};
+use super::lease::{self, LeaseFence};
 use super::storable::{escaped, storable};
 use super::{Connection, Error, Purpose, cursor};
 
@@ -35,7 +35,7 @@ pub(super) trait Columns: Sized + Send + Sync {
     const INSERT: &'static str;
 
     /// Converts rows to columns.
-    fn of(rows: &[Self::Row], form: Form) -> Result<Self, Error>;
+    fn of(rows: &[Self::Row], form: TextEncoding) -> Result<Self, Error>;
 
     /// Returns the arrays.
     fn parameters(&self) -> Vec<Parameter<'_>>;
@@ -43,14 +43,14 @@ pub(super) trait Columns: Sized + Send + Sync {
 
 /// How texts are encoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Form {
+pub(super) enum TextEncoding {
     /// Unchanged, except for characters that Postgres cannot store.
     Plain,
     /// In ASCII, because the server rejected the plain text.
     Ascii,
 }
 
-impl Form {
+impl TextEncoding {
     /// Encodes a text for a `text` column, which stores everything except NUL.
     pub(super) fn text(self, text: &str) -> Cow<'_, str> {
         let is_held = |c: char| match self {
@@ -82,7 +82,7 @@ impl Form {
 
 /// The movement of a cursor, as the caller expects it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Move {
+pub struct CursorMove {
     /// The least current position. Everything before it is stored.
     pub from: u64,
     /// The new position.
@@ -92,39 +92,39 @@ pub struct Move {
 /// Writes rows and moves the cursor. Rows that the server rejects are escaped one by one.
 pub(super) async fn put<C: Columns>(
     connection: &mut Connection,
-    held: Held,
-    (key, way): (&str, Move),
+    held: LeaseFence,
+    (key, way): (&str, CursorMove),
     rows: &[C::Row],
 ) -> Result<(), Error> {
-    let stays = Move {
+    let stays = CursorMove {
         upto: way.from,
         ..way
     };
-    match insert::<C>(connection, held, (key, way), rows, Form::Plain).await {
+    match insert::<C>(connection, held, (key, way), rows, TextEncoding::Plain).await {
         Err(error) if error.is_about_data() => {}
         done => return done,
     }
     for row in rows.chunks(1) {
-        match insert::<C>(connection, held, (key, stays), row, Form::Plain).await {
+        match insert::<C>(connection, held, (key, stays), row, TextEncoding::Plain).await {
             Err(error) if error.is_about_data() => {
-                insert::<C>(connection, held, (key, stays), row, Form::Ascii).await?;
+                insert::<C>(connection, held, (key, stays), row, TextEncoding::Ascii).await?;
             }
             done => done?,
         }
     }
-    insert::<C>(connection, held, (key, way), &[], Form::Plain).await
+    insert::<C>(connection, held, (key, way), &[], TextEncoding::Plain).await
 }
 
 async fn insert<C: Columns>(
     connection: &mut Connection,
-    held: Held,
-    (key, way): (&str, Move),
+    held: LeaseFence,
+    (key, way): (&str, CursorMove),
     rows: &[C::Row],
-    form: Form,
+    form: TextEncoding,
 ) -> Result<(), Error> {
     let columns = C::of(rows, form)?;
     let tx = connection.begin(Purpose::Write).await?;
-    lease::show(&tx, held).await?;
+    lease::record_fence(&tx, held).await?;
     let stands = cursor::lock(&tx, key).await?;
     if stands < way.from {
         return Err(Error::SetBack {
@@ -143,12 +143,12 @@ async fn insert<C: Columns>(
 
 #[cfg(test)]
 mod tests {
-    use super::Form;
+    use super::TextEncoding;
 
     #[test]
     fn characters_that_a_column_cannot_store_are_escaped() {
-        assert_eq!(Form::Plain.text("é\n"), "é\n");
-        assert_eq!(Form::Plain.text("a\0b"), "a\\u{0}b");
-        assert_eq!(Form::Ascii.text("aé"), "a\\u{e9}");
+        assert_eq!(TextEncoding::Plain.text("é\n"), "é\n");
+        assert_eq!(TextEncoding::Plain.text("a\0b"), "a\\u{0}b");
+        assert_eq!(TextEncoding::Ascii.text("aé"), "a\\u{e9}");
     }
 }

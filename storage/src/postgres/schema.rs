@@ -6,7 +6,7 @@ use tokio_postgres::Client;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::Type;
 
-use super::connect::Door;
+use super::connect::Connector;
 use super::pool::{Postgres, Purpose};
 use super::{Error, pool};
 
@@ -91,8 +91,8 @@ impl Postgres {
     /// - [`Error::Migrating`] if another migration does not finish in time.
     /// - [`Error::Migration`] if a migration fails. Earlier ones stay applied.
     pub async fn migrate(&self) -> Result<Migrated, Error> {
-        let door = &self.primary.door;
-        let mut session = Session::open(door).await?;
+        let connector = &self.primary.connector;
+        let mut session = MigrationSession::open(connector).await?;
         session.lock().await?;
         let from = session.version().await?;
         let known = known_version();
@@ -116,37 +116,37 @@ fn version_of(number: i64) -> u32 {
 }
 
 /// A dedicated connection on which settings and locks persist.
-struct Session<'a> {
+struct MigrationSession<'a> {
     client: Client,
-    door: &'a Door,
+    connector: &'a Connector,
     backend: i32,
 }
 
-impl<'a> Session<'a> {
+impl<'a> MigrationSession<'a> {
     /// Connects, and checks that no pooler assigns another backend to each transaction.
     ///
     /// An idle pooler assigns the same backend to the same client again, so querying the backend twice proves
     /// nothing. But it also assigns that backend to the next client. While a second connection is in a transaction,
     /// the backend of the first one is therefore either in use by the second, or really dedicated.
-    async fn open(door: &'a Door) -> Result<Self, Error> {
-        let client = in_time(door, "connect", door.connect()).await?;
+    async fn open(connector: &'a Connector) -> Result<Self, Error> {
+        let client = in_time(connector, "connect", connector.connect()).await?;
         let mut session = Self {
             client,
-            door,
+            connector,
             backend: 0,
         };
         session.backend = session.backend_now().await?;
-        let other = in_time(door, "connect", door.connect()).await?;
+        let other = in_time(connector, "connect", connector.connect()).await?;
         let begun = other.batch_execute("BEGIN");
-        session.asked("begin", begun).await?;
+        session.timed("begin", begun).await?;
         let taken = session
-            .asked("backend", other.query_typed(BACKEND, &[]))
+            .timed("backend", other.query_typed(BACKEND, &[]))
             .await?;
         let taken: i32 = pool::value(&taken, "backend")?;
         let is_pooled = taken == session.backend || session.backend_now().await? != session.backend;
         // a pooler would close the backend of a client that disconnects within a transaction
         session
-            .asked("rollback", other.batch_execute("ROLLBACK"))
+            .timed("rollback", other.batch_execute("ROLLBACK"))
             .await?;
         if is_pooled {
             return Err(session.pooled());
@@ -160,26 +160,26 @@ impl<'a> Session<'a> {
             "SET statement_timeout = 0; SET lock_timeout = {}",
             LOCK_WITHIN.as_millis()
         );
-        self.asked("limits", self.client.batch_execute(&wait))
+        self.timed("limits", self.client.batch_execute(&wait))
             .await?;
         let key = [(&LOCK as _, Type::INT8)];
         let lock = self.client.query_typed("SELECT pg_advisory_lock($1)", &key);
-        match self.asked("lock", lock).await {
+        match self.timed("lock", lock).await {
             Err(Error::Query { code, .. }) if code == SqlState::LOCK_NOT_AVAILABLE => {
-                let server = self.door.shown.to_string();
+                let server = self.connector.shown.to_string();
                 return Err(Error::Migrating { server });
             }
             taken => drop(taken?),
         }
         let held = self.client.query_typed(HOLDS_LOCK, &key);
-        let held = self.asked("lock", held).await?;
+        let held = self.timed("lock", held).await?;
         if !pool::value::<bool>(&held, "lock")? || self.backend_now().await? != self.backend {
             // another backend took the lock: release it
             self.unlock().await?;
             return Err(self.pooled());
         }
         let wait = format!("SET lock_timeout = {}", TABLE_WITHIN.as_millis());
-        self.asked("limits", self.client.batch_execute(&wait)).await
+        self.timed("limits", self.client.batch_execute(&wait)).await
     }
 
     async fn unlock(&self) -> Result<(), Error> {
@@ -187,17 +187,17 @@ impl<'a> Session<'a> {
         let unlock = self
             .client
             .query_typed("SELECT pg_advisory_unlock($1)", &key);
-        self.asked("unlock", unlock).await.map(drop)
+        self.timed("unlock", unlock).await.map(drop)
     }
 
     async fn version(&self) -> Result<u32, Error> {
         let has = self.client.query_typed(HAS_TABLE, &[]);
-        let has = self.asked("schema", has).await?;
+        let has = self.timed("schema", has).await?;
         if !pool::value::<bool>(&has, "schema")? {
             return Ok(0);
         }
         let applied = self.client.query_typed(APPLIED, &[]);
-        let applied = self.asked("schema", applied).await?;
+        let applied = self.timed("schema", applied).await?;
         pool::value(&applied, "schema").map(version_of)
     }
 
@@ -207,7 +207,7 @@ impl<'a> Session<'a> {
             .set_abort_divergent(true)
             .set_abort_missing(true);
         runner.set_migration_table_name(TABLE);
-        let server = || self.door.shown.to_string();
+        let server = || self.connector.shown.to_string();
         let run = runner.run_async(&mut self.client);
         match tokio::time::timeout(MIGRATION_WITHIN, run).await {
             Ok(run) => run.map(drop).map_err(|source| Error::Migration {
@@ -224,39 +224,39 @@ impl<'a> Session<'a> {
 
     async fn backend_now(&self) -> Result<i32, Error> {
         let backend = self.client.query_typed(BACKEND, &[]);
-        pool::value(&self.asked("backend", backend).await?, "backend")
+        pool::value(&self.timed("backend", backend).await?, "backend")
     }
 
     fn pooled(&self) -> Error {
         Error::Pooled {
-            server: self.door.shown.to_string(),
+            server: self.connector.shown.to_string(),
         }
     }
 
-    async fn asked<T>(
+    async fn timed<T>(
         &self,
         name: &'static str,
         query: impl Future<Output = Result<T, tokio_postgres::Error>>,
     ) -> Result<T, Error> {
-        let server = &self.door.shown;
+        let server = &self.connector.shown;
         let named = async {
             query
                 .await
                 .map_err(|error| Error::querying(name, server, error))
         };
-        in_time(self.door, name, named).await
+        in_time(self.connector, name, named).await
     }
 }
 
 async fn in_time<T>(
-    door: &Door,
+    connector: &Connector,
     what: &'static str,
     asked: impl Future<Output = Result<T, Error>>,
 ) -> Result<T, Error> {
     let answer = tokio::time::timeout(ANSWER_WITHIN, asked).await;
     answer.unwrap_or_else(|_| {
         Err(Error::Timeout {
-            server: door.shown.to_string(),
+            server: connector.shown.to_string(),
             what,
             seconds: ANSWER_WITHIN.as_secs(),
         })

@@ -36,8 +36,8 @@ impl Sink for PostgresSink {
             let events = cursor::events_key(stream.id);
             let latest = cursor::latest_key(stream.id);
             Ok(Cursors {
-                events: cursor::standing_at(&mut connection, &events).await?,
-                latest: cursor::standing_at(&mut connection, &latest).await?,
+                events: cursor::read_committed(&mut connection, &events).await?,
+                latest: cursor::read_committed(&mut connection, &latest).await?,
             })
         }
         .boxed()

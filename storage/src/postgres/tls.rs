@@ -37,7 +37,7 @@ pub enum Tls {
 
 impl Tls {
     /// Parses a value of `postgres.tls` or of `sslmode` in a URL.
-    pub fn from_word(word: &str) -> Option<Self> {
+    pub fn from_name(word: &str) -> Option<Self> {
         match word {
             "disable" => Some(Self::Disable),
             "require" => Some(Self::Require),

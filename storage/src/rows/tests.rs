@@ -49,7 +49,7 @@ impl Writer {
     }
 
     fn stage(&self, dirty: Vec<RowKey>, puts: Vec<(RowKey, Option<Row>)>) {
-        self.rows.stage(Change {
+        self.rows.stage(EntryChanges {
             state: AppliedState::default(),
             fleet: self.fleet.clone(),
             dirty,

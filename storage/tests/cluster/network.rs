@@ -9,8 +9,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use ampora_raft::consensus::{
-    Begin, Committed, Consensus, ConsensusConfig, EffectSink, LogLimits, PeerNetwork, ProposeError,
-    RaftRequest, RaftResponse, Timings,
+    BootstrapMode, Committed, Consensus, ConsensusConfig, EffectSink, LogLimits, PeerNetwork,
+    ProposeError, RaftRequest, RaftResponse, Timings,
 };
 use ampora_raft::effect::Effect;
 use ampora_raft::ids::NodeId;
@@ -139,7 +139,7 @@ impl Cluster {
         self.cut.lock().remove(&node);
     }
 
-    pub(crate) async fn start(self: &Arc<Self>, id: NodeId, begin: Begin) -> Member {
+    pub(crate) async fn start(self: &Arc<Self>, id: NodeId, begin: BootstrapMode) -> Member {
         let kv: Arc<dyn Kv> = Arc::new(CrashKv::default());
         let flusher = Flusher::start(kv.clone(), untimed()).expect("starts");
         let rows =
@@ -160,9 +160,9 @@ impl Cluster {
         let started = Consensus::start(config, log, rows, node.clone(), node.clone(), node.clone());
         let consensus = started.await.expect("starts");
         let mut tasks = JoinSet::new();
-        tasks.spawn(consensus.clone().keep_time());
-        tasks.spawn(consensus.clone().keep_leases());
-        tasks.spawn(consensus.clone().keep_progress());
+        tasks.spawn(consensus.clone().drive_time());
+        tasks.spawn(consensus.clone().drive_leases());
+        tasks.spawn(consensus.clone().drive_progress());
         self.nodes.lock().insert(id, consensus.clone());
         Member {
             id,

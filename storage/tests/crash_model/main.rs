@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ampora_raft::consensus::type_config::{Runtime, TypeConfig};
-use ampora_raft::consensus::{EffectSink, Machine, RowStore, SnapshotData};
+use ampora_raft::consensus::{EffectSink, RowStore, SnapshotData, StateMachine};
 use ampora_raft::effect::Effect;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::rows::{Row, RowKey};
@@ -74,7 +74,7 @@ struct Node {
     tape: Tape,
     log: Log,
     rows: Arc<Rows>,
-    machine: Machine,
+    machine: StateMachine,
     fleet: Fleet,
     applied: u64,
     last: u64,
@@ -132,7 +132,7 @@ async fn start(world: &mut World, left: CrashKv, moment: usize) -> Node {
         );
     }
     check_promises(world, moment, &mut log, (purged, applied), &found).await;
-    let machine = Machine::load(rows.clone(), Arc::new(IgnoreEffects), last).expect("loads");
+    let machine = StateMachine::load(rows.clone(), Arc::new(IgnoreEffects), last).expect("loads");
     let mut node = Node {
         tape,
         log,

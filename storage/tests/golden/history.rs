@@ -5,7 +5,7 @@ use std::sync::Arc;
 use ampora_raft::ids::{BodyHash, Fence, InstanceUid, NodeId};
 use ampora_storage::history::event::{Document, Event, EventKind, StreamId};
 use ampora_storage::history::query::Query;
-use ampora_storage::history::spool::{Limits, Spool};
+use ampora_storage::history::spool::{Spool, SpoolLimits};
 use ampora_storage::kv::{CrashKv, Kv, Op};
 
 use super::{check_bytes, check_names, lines};
@@ -40,7 +40,7 @@ fn events() -> Vec<Event> {
 #[test]
 fn the_spool_format_is_unchanged() {
     let kv = CrashKv::default();
-    let limits = Limits::default();
+    let limits = SpoolLimits::default();
     let spool = Spool::open(Arc::new(kv.clone()), NodeId(9), STREAM, limits).expect("opens");
     spool.append(&events(), &[document()]).expect("kept");
     spool.sent(STREAM, 1).expect("kept");
@@ -66,7 +66,7 @@ fn an_old_spool_can_be_opened() {
     });
     kv.batch(pairs.collect()).expect("written");
     let kv: Arc<dyn Kv> = Arc::new(kv);
-    let limits = Limits::default();
+    let limits = SpoolLimits::default();
     let open = |stream| Spool::open(kv.clone(), NodeId(9), stream, limits);
     assert!(open(STREAM).is_err(), "a stream ID can only be used once");
     let spool = open(StreamId(2)).expect("opens");

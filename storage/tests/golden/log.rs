@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ampora_raft::consensus::type_config::{Runtime, TypeConfig};
-use ampora_raft::consensus::{EffectSink, Machine, RowStore};
+use ampora_raft::consensus::{EffectSink, RowStore, StateMachine};
 use ampora_raft::effect::Effect;
 use ampora_raft::proposal::Proposal;
 use ampora_storage::codec::Kind;
@@ -79,7 +79,7 @@ async fn written(kv: &Arc<dyn Kv>) {
     log.append(entries(), IOFlushed::noop())
         .await
         .expect("kept");
-    let mut machine = Machine::load(rows.clone(), Arc::new(IgnoreEffects), 0).expect("loads");
+    let mut machine = StateMachine::load(rows.clone(), Arc::new(IgnoreEffects), 0).expect("loads");
     let all = entries().into_iter().map(|entry| Ok((entry, None)));
     machine
         .apply(futures_util::stream::iter(all))
@@ -163,7 +163,8 @@ fn an_old_store_can_be_opened() {
         assert_eq!(vote, Some(VoteOf::<TypeConfig>::new(3, 1)));
         let committed = log.read_committed().await.expect("read");
         assert_eq!(committed, Some(log_id(301)));
-        let mut machine = Machine::load(rows.clone(), Arc::new(IgnoreEffects), 0).expect("loads");
+        let mut machine =
+            StateMachine::load(rows.clone(), Arc::new(IgnoreEffects), 0).expect("loads");
         let (last, membership) = machine.applied_state().await.expect("known");
         assert_eq!(last, Some(log_id(302)));
         assert_eq!(membership.voter_ids().collect::<Vec<_>>(), [1, 2]);

@@ -8,27 +8,27 @@ use ampora_raft::records::AuditRecord;
 use ampora_storage::postgres::audit::{AuditQuery, audit, write_audit};
 use ampora_storage::postgres::cursor::dispatch_key;
 use ampora_storage::postgres::envelopes::{Envelope, envelopes, write_envelopes};
-use ampora_storage::postgres::lease::Held;
-use ampora_storage::postgres::retention::{Kept, sweep};
-use ampora_storage::postgres::{Error, Move};
+use ampora_storage::postgres::lease::LeaseFence;
+use ampora_storage::postgres::retention::{RetentionPeriods, sweep};
+use ampora_storage::postgres::{CursorMove, Error};
 
 use crate::data::{HELD, Store, agent};
 use crate::postgres::{Server, Version};
 
 const LINEAGE: u128 = 0xfeed;
 
-const EXPORT: Held = Held {
+const EXPORT: LeaseFence = LeaseFence {
     lineage: LINEAGE,
     name: "history-export",
     fence: 3,
 };
 
 /// Returns a move to a position from any current position.
-fn upto(upto: u64) -> Move {
-    Move { from: 0, upto }
+fn upto(upto: u64) -> CursorMove {
+    CursorMove { from: 0, upto }
 }
 
-fn all_of(records: &[Arc<AuditRecord>]) -> Move {
+fn all_of(records: &[Arc<AuditRecord>]) -> CursorMove {
     upto(records.last().expect("some").seq)
 }
 
@@ -129,7 +129,7 @@ async fn nothing_is_written_after_a_gap() {
         .expect("written");
     // replace the database by an older copy
     store.sql("UPDATE history_cursor SET seq = 2; DELETE FROM audit_events WHERE seq > 2");
-    let way = Move { from: 4, upto: 6 };
+    let way = CursorMove { from: 4, upto: 6 };
     let refused = write_audit(&mut connection, EXPORT, way, &records[4..]).await;
     let is_told = |found: &Error| {
         matches!(
@@ -144,7 +144,13 @@ async fn nothing_is_written_after_a_gap() {
     assert!(refused.as_ref().is_err_and(is_told), "{refused:?}");
     let refused = write_envelopes(&mut connection, EXPORT, way, &[envelope(6)]).await;
     assert!(refused.as_ref().is_err_and(is_told), "{refused:?}");
-    let written = write_audit(&mut connection, EXPORT, Move { from: 2, upto: 6 }, &records).await;
+    let written = write_audit(
+        &mut connection,
+        EXPORT,
+        CursorMove { from: 2, upto: 6 },
+        &records,
+    )
+    .await;
     assert_eq!(written.expect("written"), 6);
     assert_eq!(store.sql("SELECT count(*) FROM audit_events"), "6");
     assert_eq!(store.sql("SELECT count(*) FROM dispatch_envelopes"), "1");
@@ -163,7 +169,7 @@ async fn records_under_a_stale_fence_are_not_written() {
     )
     .await
     .expect("written");
-    let stale = Held { fence: 2, ..EXPORT };
+    let stale = LeaseFence { fence: 2, ..EXPORT };
     let refused = write_audit(&mut connection, stale, all_of(&records), &records).await;
     assert!(
         matches!(refused, Err(Error::StaleFence { fence: 2, .. })),
@@ -253,7 +259,7 @@ async fn old_records_and_deliveries_have_a_retention_of_their_own() {
     write_envelopes(&mut connection, EXPORT, upto(4), &all)
         .await
         .expect("written");
-    let kept = |now_ms| Kept {
+    let kept = |now_ms| RetentionPeriods {
         now_ms,
         history_days: 30,
         audit_days: 10,

@@ -9,12 +9,12 @@ use ampora_storage::history::export::Batch;
 use ampora_storage::history::spool::Stream;
 use ampora_storage::postgres::cursor;
 use ampora_storage::postgres::export::write_events;
-use ampora_storage::postgres::lease::Held;
+use ampora_storage::postgres::lease::LeaseFence;
 use ampora_storage::postgres::{Connection, Error, Observer, Options, Postgres, Purpose, Target};
 
 use crate::postgres::{Database, Server, sql_at};
 
-pub(crate) const HELD: Held = Held {
+pub(crate) const HELD: LeaseFence = LeaseFence {
     lineage: 0xfeed,
     name: "history-retention",
     fence: 7,

@@ -140,7 +140,7 @@ async fn a_partition_that_cannot_be_created_does_not_stop_writes() {
         "ALTER TABLE agent_status_history DETACH PARTITION {kept}"
     ));
     let made = ensure_ahead(&mut connection, today.start_ms()).await;
-    assert!(made.is_err_and(|error| !error.is_away()));
+    assert!(made.is_err_and(|error| !error.is_transient()));
     let late = [event(1, today.before(1).start_ms() + 5, "{}")];
     let written = write(&mut connection, source(1), &late).await;
     assert_eq!(written.expect("written"), 1);

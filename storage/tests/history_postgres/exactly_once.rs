@@ -109,7 +109,7 @@ async fn a_connection_that_is_killed_in_a_transaction_writes_nothing() {
             tokio::task::yield_now().await;
         }
     });
-    assert!(written.expect_err("killed").is_away());
+    assert!(written.expect_err("killed").is_transient());
     drop(holding);
     assert_eq!(store.rows(), (10, 10));
     let mut connection = store.connection().await;

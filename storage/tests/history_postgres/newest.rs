@@ -61,7 +61,7 @@ fn fold(
             let event = &one.event;
             let order = (lineage, event.fence.0, event.at_ms, one.seq, number);
             let newest = all.entry(event.agent).or_default();
-            let newest = newest.entry(event.kind.word()).or_insert(order);
+            let newest = newest.entry(event.kind.as_str()).or_insert(order);
             *newest = order.max(*newest);
         }
     }

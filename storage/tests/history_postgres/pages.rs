@@ -219,7 +219,7 @@ async fn events_of_the_later_cluster_are_newer() {
     assert_eq!(last(&mut connection).await, Some(EventKind::Connected));
     assert_eq!(
         store.sql("SELECT kind FROM agent_latest"),
-        EventKind::Connected.word()
+        EventKind::Connected.as_str()
     );
 }
 

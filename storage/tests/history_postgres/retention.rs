@@ -6,16 +6,16 @@ use ampora_storage::postgres::cursor::events_key;
 use ampora_storage::postgres::days::Day;
 use ampora_storage::postgres::export::write_events;
 use ampora_storage::postgres::latest::write_latest;
-use ampora_storage::postgres::lease::Held;
+use ampora_storage::postgres::lease::LeaseFence;
 use ampora_storage::postgres::partitions::ensure_ahead;
-use ampora_storage::postgres::retention::{Kept, Swept, sweep};
+use ampora_storage::postgres::retention::{DeletedCounts, RetentionPeriods, sweep};
 use ampora_storage::postgres::{Error, Purpose};
 
 use crate::data::{HELD, LINEAGE, Store, agent, batch, event, hash, now_ms, source, write};
 use crate::postgres::{Server, Version};
 
-fn kept(history_days: u64) -> Kept {
-    Kept {
+fn kept(history_days: u64) -> RetentionPeriods {
+    RetentionPeriods {
         now_ms: now_ms(),
         history_days,
         audit_days: 365,
@@ -62,7 +62,7 @@ async fn partitions_of_expired_days_are_dropped_except_those_of_operators() {
         assert_eq!(store.sql(left), format!("6|{} 00:00:00", today.before(5)));
         assert_eq!(store.sql(PARTITIONS), "8");
         let again = sweep(&mut connection, HELD, kept(5)).await.expect("swept");
-        assert_eq!(again, Swept::default());
+        assert_eq!(again, DeletedCounts::default());
     }
 }
 
@@ -75,11 +75,11 @@ async fn a_stale_fence_changes_nothing() {
     write(&mut connection, source(1), &old)
         .await
         .expect("written");
-    let newer = Held { fence: 8, ..HELD };
+    let newer = LeaseFence { fence: 8, ..HELD };
     let none = sweep(&mut connection, newer, kept(30))
         .await
         .expect("swept");
-    assert_eq!(none, Swept::default());
+    assert_eq!(none, DeletedCounts::default());
     let stale = sweep(&mut connection, HELD, kept(5)).await;
     assert!(
         matches!(stale, Err(Error::StaleFence { fence: 7, .. })),
@@ -103,12 +103,12 @@ async fn a_clock_that_is_ahead_deletes_nothing() {
     write(&mut connection, source(1), &some)
         .await
         .expect("written");
-    let ahead = Kept {
+    let ahead = RetentionPeriods {
         now_ms: now_ms() + 20 * 365 * 86_400_000,
         ..kept(30)
     };
     let swept = sweep(&mut connection, HELD, ahead).await.expect("swept");
-    assert_eq!(swept, Swept::default());
+    assert_eq!(swept, DeletedCounts::default());
     assert_eq!(store.rows().0, 5);
     assert_eq!(store.cursor(&events_key(source(1).id)).await, 5);
 }
@@ -127,7 +127,7 @@ async fn another_lineage_has_fences_of_its_own() {
     sweep(&mut connection, HELD, kept(300))
         .await
         .expect("swept");
-    let anew = Held {
+    let anew = LeaseFence {
         lineage: 0xbeef,
         fence: 1,
         ..HELD

@@ -93,7 +93,7 @@ async fn a_restarted_server_can_be_used_again() {
     assert_eq!(number(&postgres, "SELECT 1::bigint").await.unwrap(), 1);
     server.stop();
     let error = number(&postgres, "SELECT 1::bigint").await.unwrap_err();
-    assert!(error.is_away(), "{}", error.reason());
+    assert!(error.is_transient(), "{}", error.reason());
     server.start_again();
     assert_eq!(number(&postgres, "SELECT 2::bigint").await.unwrap(), 2);
     // the same with a server that is killed during a transaction
@@ -101,7 +101,7 @@ async fn a_restarted_server_can_be_used_again() {
     let transaction = connection.begin(Purpose::Write).await.unwrap();
     server.kill();
     let error = transaction.query("q", "SELECT 1", &[]).await.unwrap_err();
-    assert!(error.is_away(), "{}", error.reason());
+    assert!(error.is_transient(), "{}", error.reason());
     drop(transaction);
     drop(connection);
     server.start_again();
@@ -147,7 +147,7 @@ async fn waiting_for_a_frozen_server_has_a_time_limit() {
         ),
         "{new}"
     );
-    assert!(old.is_away() && new.is_away());
+    assert!(old.is_transient() && new.is_transient());
     drop(transaction);
     drop(connection);
     assert_eq!(
@@ -184,7 +184,7 @@ async fn an_exhausted_pool_is_an_error() {
     let held = postgres.primary().await.unwrap();
     let error = postgres.primary().await.err().expect("none is left");
     assert!(matches!(error, Error::Full { size: 1, .. }), "{error}");
-    assert!(error.is_away());
+    assert!(error.is_transient());
     drop(held);
     assert!(postgres.primary().await.is_ok());
 }
@@ -207,7 +207,7 @@ async fn a_statement_that_runs_too_long_is_ended_by_the_server() {
         matches!(&error, Error::Query { code, .. } if code.code() == "57014"),
         "{error}"
     );
-    assert!(error.is_away());
+    assert!(error.is_transient());
     drop(transaction);
     drop(connection);
     assert_eq!(
@@ -258,7 +258,7 @@ async fn connection_errors_have_a_reason_but_no_password() {
         let told = format!("{} {error:?} {postgres:?} {asked:?}", error.reason());
         assert!(told.contains(says), "{told}");
         assert!(!told.contains("hunter2"), "{told}");
-        assert_eq!(error.is_away(), is_away, "{told}");
+        assert_eq!(error.is_transient(), is_away, "{told}");
     }
 }
 
@@ -274,7 +274,7 @@ fn invalid_settings_are_rejected_without_connecting() {
         let error = Postgres::new(&options(url)).unwrap_err();
         let told = format!("{} {error:?}", error.reason());
         assert!(told.contains(says) && !told.contains("hunter2"), "{told}");
-        assert!(!error.is_away());
+        assert!(!error.is_transient());
     }
     assert!(ampora_storage::postgres::connect::check_url("postgres:///d").is_err());
 }

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ampora_storage::postgres::reader::{BEHIND_MAX, LOOK_EVERY, Replica};
+use ampora_storage::postgres::reader::{BEHIND_MAX, LOOK_EVERY, ReplicaState};
 use ampora_storage::postgres::{Postgres, Purpose, Target};
 
 use crate::postgres::{Listen, PASSWORD, Server, Version};
@@ -12,9 +12,9 @@ use crate::watcher::{Watcher, open, options};
 
 /// Checks repeatedly until the state is as expected, because replay may be slow on a busy machine. The clock of the
 /// node stands still.
-async fn look_until(postgres: &Postgres, expected: Replica) {
+async fn look_until(postgres: &Postgres, expected: ReplicaState) {
     for _ in 0..500 {
-        if postgres.look().await == expected {
+        if postgres.check_replica().await == expected {
             return;
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
@@ -24,13 +24,13 @@ async fn look_until(postgres: &Postgres, expected: Replica) {
 
 /// Checks servers that are running. Repeats the check if a server did not respond in time, because nothing was
 /// learned then.
-async fn look(postgres: &Postgres) -> Replica {
-    look_past(postgres, &[Replica::Away, Replica::Alone]).await
+async fn look(postgres: &Postgres) -> ReplicaState {
+    look_past(postgres, &[ReplicaState::Unreachable, ReplicaState::Alone]).await
 }
 
-async fn look_past(postgres: &Postgres, late: &[Replica]) -> Replica {
+async fn look_past(postgres: &Postgres, late: &[ReplicaState]) -> ReplicaState {
     for _ in 0..20 {
-        let seen = postgres.look().await;
+        let seen = postgres.check_replica().await;
         if !late.contains(&seen) {
             return seen;
         }
@@ -72,38 +72,38 @@ async fn readers_use_the_replica_while_it_is_up_to_date() {
             Target::Primary,
             "the servers were not checked yet"
         );
-        look_until(&postgres, Replica::Fresh).await;
+        look_until(&postgres, ReplicaState::Fresh).await;
         assert_eq!(target(&postgres).await, Target::Replica);
         // an hour without writes
         watcher.pass(Duration::from_secs(3600));
-        look_until(&postgres, Replica::Fresh).await;
+        look_until(&postgres, ReplicaState::Fresh).await;
 
         // the replica stops replaying while the primary continues
         replica.sql("postgres", "SELECT pg_wal_replay_pause()");
         primary.sql("postgres", "CREATE TABLE t (n int)");
         for _ in 0..BEHIND_MAX.as_secs() / LOOK_EVERY.as_secs() {
             watcher.pass(LOOK_EVERY);
-            assert_eq!(look(&postgres).await, Replica::Fresh);
+            assert_eq!(look(&postgres).await, ReplicaState::Fresh);
         }
         watcher.pass(LOOK_EVERY);
-        assert_eq!(look(&postgres).await, Replica::Behind);
+        assert_eq!(look(&postgres).await, ReplicaState::Behind);
         assert_eq!(target(&postgres).await, Target::Primary);
         replica.sql("postgres", "SELECT pg_wal_replay_resume()");
-        look_until(&postgres, Replica::Fresh).await;
+        look_until(&postgres, ReplicaState::Fresh).await;
         assert_eq!(target(&postgres).await, Target::Replica);
 
         // the replica stops between two checks and is restarted
         replica.stop();
         assert_eq!(target(&postgres).await, Target::Primary);
-        assert_eq!(postgres.look().await, Replica::Away);
+        assert_eq!(postgres.check_replica().await, ReplicaState::Unreachable);
         replica.start_again();
-        look_until(&postgres, Replica::Fresh).await;
+        look_until(&postgres, ReplicaState::Fresh).await;
         assert_eq!(target(&postgres).await, Target::Replica);
 
         // the primary stops: only the data of the replica is left
         primary.stop();
-        let seen = look_past(&postgres, &[Replica::Away]).await;
-        assert_eq!(seen, Replica::Alone);
+        let seen = look_past(&postgres, &[ReplicaState::Unreachable]).await;
+        assert_eq!(seen, ReplicaState::Alone);
         assert_eq!(target(&postgres).await, Target::Replica);
         let seen = watcher.seen();
         for target in [Target::Primary, Target::Replica] {
@@ -122,7 +122,7 @@ async fn a_frozen_replica_is_detected_by_one_check() {
     let mut asked = options(&primary.url("postgres"));
     asked.read_url = Some(replica.url("postgres"));
     let postgres = Postgres::new(&asked).unwrap();
-    look_until(&postgres, Replica::Fresh).await;
+    look_until(&postgres, ReplicaState::Fresh).await;
     // a reader before the next check must not wait long; one of three is enough, because the machine may pause
     let mut is_prompt = false;
     for _ in 0..3 {
@@ -134,13 +134,13 @@ async fn a_frozen_replica_is_detected_by_one_check() {
             break;
         }
         replica.thaw();
-        look_until(&postgres, Replica::Fresh).await;
+        look_until(&postgres, ReplicaState::Fresh).await;
     }
     assert!(is_prompt, "three readers had to wait");
-    assert_eq!(postgres.look().await, Replica::Away);
+    assert_eq!(postgres.check_replica().await, ReplicaState::Unreachable);
     assert_eq!(target(&postgres).await, Target::Primary);
     replica.thaw();
-    look_until(&postgres, Replica::Fresh).await;
+    look_until(&postgres, ReplicaState::Fresh).await;
 }
 
 #[tokio::test]
@@ -152,7 +152,7 @@ async fn a_replica_that_lost_its_primary_is_not_up_to_date() {
     asked.read_url = Some(replica.url("postgres"));
     asked.observer = Arc::<Watcher>::clone(&watcher);
     let postgres = Postgres::new(&asked).unwrap();
-    look_until(&postgres, Replica::Fresh).await;
+    look_until(&postgres, ReplicaState::Fresh).await;
     // the replica has replayed everything that it received, but receives nothing new
     replica.sql(
         "postgres",
@@ -170,7 +170,7 @@ async fn a_replica_that_lost_its_primary_is_not_up_to_date() {
     primary.sql("postgres", "CREATE TABLE t (n int)");
     look(&postgres).await;
     watcher.pass(BEHIND_MAX + LOOK_EVERY);
-    assert_eq!(look(&postgres).await, Replica::Behind);
+    assert_eq!(look(&postgres).await, ReplicaState::Behind);
     assert_eq!(target(&postgres).await, Target::Primary);
 }
 
@@ -197,7 +197,7 @@ async fn the_primary_is_found_among_several_hosts_of_a_url() {
     }
     old.stop();
     let error = write("INSERT INTO t VALUES (1)").await.unwrap_err();
-    assert!(error.is_away(), "{}", error.reason());
+    assert!(error.is_transient(), "{}", error.reason());
     new.sql("postgres", "SELECT pg_promote()");
     write("INSERT INTO t VALUES (2)").await.unwrap();
     assert_eq!(new.sql("postgres", "SELECT n FROM t"), "2");
@@ -207,13 +207,13 @@ async fn the_primary_is_found_among_several_hosts_of_a_url() {
 async fn readers_use_the_primary_if_there_is_no_replica() {
     let database = Server::shared(Version::Distribution).database();
     let postgres = open(&database.url);
-    assert_eq!(postgres.look().await, Replica::Unknown);
+    assert_eq!(postgres.check_replica().await, ReplicaState::Unknown);
     assert_eq!(target(&postgres).await, Target::Primary);
     // a server that is not a replica is always up to date
     let mut asked = options(&database.url);
     asked.read_url = Some(database.url.clone());
     let postgres = Postgres::new(&asked).unwrap();
-    assert_eq!(look(&postgres).await, Replica::Fresh);
+    assert_eq!(look(&postgres).await, ReplicaState::Fresh);
     assert_eq!(
         postgres.reader().await.unwrap().connection.target(),
         Target::Replica

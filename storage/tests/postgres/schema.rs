@@ -95,7 +95,7 @@ async fn a_newer_schema_is_not_changed() {
             told.contains(&format!("up to {}", known_version())),
             "{told}"
         );
-        assert!(!error.is_away());
+        assert!(!error.is_transient());
     }
 }
 
@@ -143,7 +143,9 @@ async fn migrating_through_a_pooler_in_transaction_mode_is_an_error() {
             held.push(through.primary().await.unwrap());
         }
         for one in &held {
-            one.alone("one", Purpose::Read, "SELECT 1").await.unwrap();
+            one.without_transaction("one", Purpose::Read, "SELECT 1")
+                .await
+                .unwrap();
         }
         let migrated = through.migrate().await;
         if mode == "session" {

@@ -64,7 +64,7 @@ async fn connect(url: &str, tls: Option<Tls>) -> Result<bool, Error> {
     let connection = Postgres::new(&asked)?.primary().await?;
     let sql = "SELECT ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()";
     let purpose = ampora_storage::postgres::Purpose::Read;
-    let said = connection.alone("ssl", purpose, sql).await?;
+    let said = connection.without_transaction("ssl", purpose, sql).await?;
     let is_on =
         |message| matches!(message, SimpleQueryMessage::Row(row) if row.get(0) == Some("t"));
     Ok(said.into_iter().any(is_on))
@@ -134,7 +134,7 @@ async fn each_mode_verifies_what_it_promises() {
                 told.contains(says) && !told.contains("hunter2"),
                 "{tls:?}: {told}"
             );
-            assert!(!error.is_away());
+            assert!(!error.is_transient());
         }
         // the server requires TLS, but the client does not use it
         let error = connect(&named(""), Some(Tls::Disable)).await.unwrap_err();

@@ -16,7 +16,7 @@
 
 use ampora_storage::history::event::Event;
 use ampora_storage::history::export::ExportLimits;
-use ampora_storage::history::spool::{Keep, Limits};
+use ampora_storage::history::spool::{ShrinkPolicy, SpoolLimits};
 use proptest::prelude::*;
 use proptest::sample::select;
 
@@ -30,7 +30,7 @@ enum Step {
     Flush,
     Export,
     Fault(Option<(u8, Fault)>),
-    Shrink(u64, Keep),
+    Shrink(u64, ShrinkPolicy),
     Reopen,
     Crash(usize),
     Copy,
@@ -43,7 +43,13 @@ fn fault() -> impl Strategy<Value = Step> {
 }
 
 fn step() -> impl Strategy<Value = Step> {
-    let keep = select(&[Keep::Collapse, Keep::Collapse, Keep::Oldest][..]);
+    let keep = select(
+        &[
+            ShrinkPolicy::Collapse,
+            ShrinkPolicy::Collapse,
+            ShrinkPolicy::Oldest,
+        ][..],
+    );
     prop_oneof![
         6 => prop::collection::vec(event(), 1..8).prop_map(Step::Append),
         5 => Just(Step::Flush),
@@ -56,10 +62,10 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-fn limits() -> impl Strategy<Value = Limits> {
+fn limits() -> impl Strategy<Value = SpoolLimits> {
     let batch_ops = select(&[1, 9, 40, 512][..]);
     let step_events = select(&[1, 3, 4096][..]);
-    (batch_ops, step_events).prop_map(|(batch_ops, step_events)| Limits {
+    (batch_ops, step_events).prop_map(|(batch_ops, step_events)| SpoolLimits {
         batch_ops,
         step_events,
     })
@@ -82,7 +88,7 @@ fn export_limits() -> impl Strategy<Value = ExportLimits> {
         )
 }
 
-fn run(limits: Limits, export_limits: ExportLimits, steps: Vec<Step>) {
+fn run(limits: SpoolLimits, export_limits: ExportLimits, steps: Vec<Step>) {
     let mut world = World::new(limits, export_limits);
     for step in steps {
         match step {

@@ -4,15 +4,15 @@ use std::sync::Arc;
 
 use ampora_raft::ids::{Fence, InstanceUid, NodeId};
 use ampora_storage::history::event::{Event, EventKind, StreamId};
-use ampora_storage::history::export::{Cursors, ExportLimits, Exporter, Progress, SinkError};
-use ampora_storage::history::spool::{Keep, Limits, Spool};
+use ampora_storage::history::export::{Cursors, ExportLimits, ExportStep, Exporter, SinkError};
+use ampora_storage::history::spool::{ShrinkPolicy, Spool, SpoolLimits};
 use ampora_storage::kv::CrashKv;
 use futures_util::FutureExt;
 
 use super::sink::{Fault, ModelSink};
 
 fn open(kv: &CrashKv, number: u128) -> Spool {
-    let limits = Limits::default();
+    let limits = SpoolLimits::default();
     Spool::open(Arc::new(kv.clone()), NodeId(1), StreamId(number), limits).expect("opens")
 }
 
@@ -38,7 +38,7 @@ fn limits(events: usize, latest_steps: u32) -> ExportLimits {
     }
 }
 
-fn step(exporter: &mut Exporter, spool: &Spool, sink: &ModelSink) -> Result<Progress, SinkError> {
+fn step(exporter: &mut Exporter, spool: &Spool, sink: &ModelSink) -> Result<ExportStep, SinkError> {
     let step = exporter.step(spool, sink).now_or_never();
     step.expect("the model never blocks")
 }
@@ -250,7 +250,7 @@ fn events_that_may_be_in_the_sink_are_not_counted_by_the_next_process() {
     let spool = open(&kv, 2);
     let mut counted = 0;
     loop {
-        let shrunk = spool.shrink_to(0, Keep::Oldest).expect("shrinks");
+        let shrunk = spool.shrink_to(0, ShrinkPolicy::Oldest).expect("shrinks");
         counted += shrunk.dropped;
         if !shrunk.more {
             break;

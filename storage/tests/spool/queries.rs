@@ -7,7 +7,7 @@ use std::sync::Arc;
 use ampora_raft::ids::NodeId;
 use ampora_storage::history::event::{Event, StreamId};
 use ampora_storage::history::query::{Item, Position, Query};
-use ampora_storage::history::spool::{Limits, Spool};
+use ampora_storage::history::spool::{Spool, SpoolLimits};
 use ampora_storage::kv::{CrashKv, Kv, SledKv};
 use proptest::prelude::*;
 
@@ -85,13 +85,13 @@ fn all_pages(spool: &Spool, query: &Query) -> Vec<Item> {
     }
 }
 
-fn open(kv: &Arc<dyn Kv>, number: u16, limits: Limits) -> Option<Spool> {
+fn open(kv: &Arc<dyn Kv>, number: u16, limits: SpoolLimits) -> Option<Spool> {
     let node = NodeId(u64::from(number));
     Spool::open(kv.clone(), node, StreamId(number.into()), limits).ok()
 }
 
 fn run(kv: &Arc<dyn Kv>, steps: Vec<Step>, queries: &[Query]) {
-    let limits = Limits {
+    let limits = SpoolLimits {
         batch_ops: 30,
         step_events: 7,
     };

@@ -7,11 +7,11 @@ use ampora_storage::history::event::{
     DOCUMENT_BYTES_MAX, Document, EVENT_BYTES_MAX, Event, EventKind, StreamId,
 };
 use ampora_storage::history::query::{PAGE_MAX, Query};
-use ampora_storage::history::spool::{Keep, Limits, Spool};
+use ampora_storage::history::spool::{ShrinkPolicy, Spool, SpoolLimits};
 use ampora_storage::kv::{CrashKv, Kv};
 
 fn open(kv: &CrashKv, number: u128) -> std::io::Result<Spool> {
-    let limits = Limits::default();
+    let limits = SpoolLimits::default();
     Spool::open(Arc::new(kv.clone()), NodeId(1), StreamId(number), limits)
 }
 
@@ -223,9 +223,9 @@ fn a_page_is_limited_in_bytes_and_has_a_continuation() {
 #[test]
 fn shrinking_is_bounded_and_keeps_events_that_may_be_in_the_sink() {
     let kv = CrashKv::default();
-    let limits = Limits {
+    let limits = SpoolLimits {
         step_events: 10,
-        ..Limits::default()
+        ..SpoolLimits::default()
     };
     let spool = Spool::open(Arc::new(kv), NodeId(1), StreamId(1), limits).expect("opens");
     let events: Vec<Event> = (0..100).map(|n| event(n, 1000)).collect();
@@ -235,13 +235,15 @@ fn shrinking_is_bounded_and_keeps_events_that_may_be_in_the_sink() {
     spool.sending(StreamId(1), 30).expect("known");
     let cap = spool.bytes();
     assert_eq!(
-        spool.shrink_to(cap, Keep::Oldest).expect("shrinks"),
+        spool.shrink_to(cap, ShrinkPolicy::Oldest).expect("shrinks"),
         Default::default()
     );
     let mut dropped = 0;
     let mut steps = 0;
     loop {
-        let shrunk = spool.shrink_to(cap / 2, Keep::Oldest).expect("shrinks");
+        let shrunk = spool
+            .shrink_to(cap / 2, ShrinkPolicy::Oldest)
+            .expect("shrinks");
         assert_eq!(shrunk.collapsed, 0);
         assert!(shrunk.dropped <= 10, "a bounded step");
         dropped += shrunk.dropped;
@@ -280,7 +282,9 @@ fn collapsing_keeps_the_last_event_by_fence_then_time() {
     spool.flush().expect("flushed");
     let mut collapsed = 0;
     loop {
-        let shrunk = spool.shrink_to(2000, Keep::Collapse).expect("shrinks");
+        let shrunk = spool
+            .shrink_to(2000, ShrinkPolicy::Collapse)
+            .expect("shrinks");
         assert_eq!(shrunk.dropped, 0);
         collapsed += shrunk.collapsed;
         if !shrunk.more {

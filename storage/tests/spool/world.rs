@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use ampora_raft::ids::NodeId;
 use ampora_storage::history::event::{Event, StreamId};
-use ampora_storage::history::export::{ExportLimits, Exporter, Progress, SinkError};
-use ampora_storage::history::spool::{Keep, Limits, Spool};
+use ampora_storage::history::export::{ExportLimits, ExportStep, Exporter, SinkError};
+use ampora_storage::history::spool::{ShrinkPolicy, Spool, SpoolLimits};
 use ampora_storage::kv::CrashKv;
 use futures_util::FutureExt;
 
@@ -19,7 +19,7 @@ pub(crate) struct World {
     /// An earlier copy of the disk.
     copy: Option<CrashKv>,
     spool: Spool,
-    limits: Limits,
+    limits: SpoolLimits,
     sink: ModelSink,
     exporter: Exporter,
     export_limits: ExportLimits,
@@ -45,12 +45,12 @@ pub(crate) struct World {
     whole: bool,
 }
 
-fn open(disk: &CrashKv, number: u128, limits: Limits) -> Spool {
+fn open(disk: &CrashKv, number: u128, limits: SpoolLimits) -> Spool {
     Spool::open(Arc::new(disk.clone()), NodeId(1), StreamId(number), limits).expect("opens")
 }
 
 impl World {
-    pub(crate) fn new(limits: Limits, export_limits: ExportLimits) -> Self {
+    pub(crate) fn new(limits: SpoolLimits, export_limits: ExportLimits) -> Self {
         let disk = CrashKv::default();
         Self {
             spool: open(&disk, 1, limits),
@@ -197,7 +197,7 @@ impl World {
         self.sink.tables.lock().fault = fault;
     }
 
-    pub(crate) fn export(&mut self) -> Result<Progress, SinkError> {
+    pub(crate) fn export(&mut self) -> Result<ExportStep, SinkError> {
         let there = self.there();
         let before: BTreeMap<StreamId, u64> = {
             let tables = self.sink.tables.lock();
@@ -223,7 +223,7 @@ impl World {
         progress
     }
 
-    pub(crate) fn shrink(&mut self, share: u64, keep: Keep) {
+    pub(crate) fn shrink(&mut self, share: u64, keep: ShrinkPolicy) {
         let unflushed = |world: &Self| {
             let id = world.spool.current().id;
             let from = world.spool.flushed() + 1;

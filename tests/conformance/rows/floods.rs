@@ -29,9 +29,9 @@ pub(crate) const FLOODS: &[(&str, fn())] = &[
 ];
 
 /// Returns how many connections of a listener the server has closed for a reason.
-fn cut(server: &Server, door: &str, reason: &str) -> f64 {
+fn cut(server: &Server, listener: &str, reason: &str) -> f64 {
     server.metric(&format!(
-        "ampora_connections_cut_total{{door=\"{door}\",reason=\"{reason}\"}}"
+        "ampora_connections_cut_total{{listener=\"{listener}\",reason=\"{reason}\"}}"
     ))
 }
 
@@ -89,8 +89,8 @@ fn dripping_headers_are_cut() {
     let server = Server::start(&["opamp.request_timeout_seconds=1"]);
     let mut bystander = Agent::introduced(&server, Via::WebSocket);
     let head = http::head("GET", Server::PATH, &UPGRADE);
-    for (door, address) in [("opamp", server.opamp), ("admin", server.admin)] {
-        let before = cut(&server, door, "silent");
+    for (listener, address) in [("opamp", server.opamp), ("admin", server.admin)] {
+        let before = cut(&server, listener, "silent");
         let mut drips: Vec<_> = (0..50).map(|_| Http::connect(address)).collect();
         let mut sent = 0;
         until_true("all connections are closed", || {
@@ -106,7 +106,9 @@ fn dripping_headers_are_cut() {
             drips.retain_mut(|http| http.try_send(&[byte]));
             drips.is_empty()
         });
-        until_true("a count", || cut(&server, door, "silent") >= before + 50.0);
+        until_true("a count", || {
+            cut(&server, listener, "silent") >= before + 50.0
+        });
     }
 }
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use ampora_raft::ids::{InstanceUid, NodeId};
 use ampora_raft::records::{AgentRecord, ConfigState, Description, Label};
-use ampora_raft::selector::{Expr, SOURCE_BYTES_MAX, Selector, Step};
+use ampora_raft::selector::{EncodedNode, Expr, SOURCE_BYTES_MAX, Selector};
 
 /// Panics if a guarantee is violated.
 pub(crate) fn check(bytes: &[u8]) {
@@ -29,7 +29,7 @@ pub(crate) fn check(bytes: &[u8]) {
     assert_eq!(&*selector.source, source);
     let chosen = selector.matches(&agent);
 
-    let steps = Vec::<Step>::from(selector.expr().clone());
+    let steps = Vec::<EncodedNode>::from(selector.expr().clone());
     assert_eq!(
         Expr::try_from(steps).as_ref(),
         Ok(selector.expr()),

@@ -145,10 +145,10 @@ impl Cluster {
     }
 
     fn args(&self, slot: u64, flags: &[String]) -> Vec<String> {
-        let doors = ["opamp", "admin", "peer"];
-        let doors = doors.map(|door| format!("{door}.listen=127.0.0.{slot}:0"));
+        let listeners = ["opamp", "admin", "peer"];
+        let listeners = listeners.map(|listener| format!("{listener}.listen=127.0.0.{slot}:0"));
         let net = self.net.as_ref().map(|net| net.settings(slot));
-        let sets = doors.into_iter().chain(net.into_iter().flatten());
+        let sets = listeners.into_iter().chain(net.into_iter().flatten());
         let sets = sets.chain(self.settings.iter().cloned());
         let sets = sets.flat_map(|set| ["--set".to_owned(), set]);
         sets.chain(flags.iter().cloned()).collect()

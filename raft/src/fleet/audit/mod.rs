@@ -25,7 +25,7 @@ use crate::rows::{Row, RowKey};
 
 /// A change as reported by the code of a proposal.
 #[derive(Debug)]
-pub(super) struct Change {
+pub(super) struct AuditedChange {
     pub(super) action: &'static str,
     pub(super) target: Arc<str>,
     pub(super) before: Json,
@@ -54,7 +54,7 @@ impl Fleet {
         cx: &mut Context<'_>,
         actor: Arc<str>,
         from: Arc<str>,
-        change: Change,
+        change: AuditedChange,
     ) {
         let mut head = (*self.audit).clone();
         head.last = head.last.saturating_add(1);

@@ -3,7 +3,7 @@
 //! It is computed on demand. Updating it with each entry would hash every changed row twice, which costs more than
 //! `apply` itself.
 
-mod feed;
+mod serializer;
 
 use serde::Serialize;
 use sha2::{Digest, Sha256};
@@ -33,7 +33,7 @@ fn row_digest(bytes: &mut Vec<u8>, key: &RowKey, row: &Row) -> u128 {
     let key = key.to_bytes();
     bytes.extend((key.len() as u64).to_le_bytes());
     bytes.extend(key);
-    let fed = row.serialize(&mut feed::Feed(bytes));
+    let fed = row.serialize(&mut serializer::DigestSerializer(bytes));
     debug_assert!(fed.is_ok(), "every row can be serialized");
     let hash = Sha256::digest(&*bytes);
     let (first, _) = hash.split_first_chunk::<16>().unwrap_or((&[0; 16], &[]));

@@ -6,8 +6,8 @@
 use std::sync::Arc;
 
 use super::super::Fleet;
-use super::super::blame::Failure;
 use super::super::context::Context;
+use super::super::rollout_failures::ReportedFailure;
 use super::Owner;
 use super::report::{take_update, within_limits};
 use crate::effect::Effect;
@@ -60,12 +60,12 @@ impl Fleet {
         let described = first.and_then(|first| describe(&agent, owner, first, cx.wall_ms));
         let failure = described
             .as_ref()
-            .and_then(|described| Failure::of(&agent, described));
+            .and_then(|described| ReportedFailure::of(&agent, described));
         let placement = created || described.is_some();
         self.put_agent(cx, described.unwrap_or(agent));
         cx.effect(Effect::AgentChanged { uid, placement });
         if let Some(failure) = failure {
-            self.blame(cx, uid, &failure);
+            self.record_failure(cx, uid, &failure);
         }
         OpOutcome::Granted {
             fence,

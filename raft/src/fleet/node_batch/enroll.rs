@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::super::Fleet;
 use super::super::context::Context;
 use super::super::create_token::fits;
-use super::super::enrollment::{EnrollmentLimits, Standing};
+use super::super::enrollment::{EnrollmentCheck, EnrollmentLimits};
 use super::super::sizes::record_bytes;
 use super::Owner;
 use super::claim::new_record;
@@ -32,10 +32,10 @@ impl Fleet {
             agents: owner.agents_max,
             per_token,
         };
-        match self.standing(agent, token, cx.deadline_ms, limits) {
-            Standing::Enrolled => return OpOutcome::Done,
-            Standing::Refused(refusal) => return OpOutcome::NotEnrolled(refusal),
-            Standing::Welcome => {}
+        match self.check_enrollment(agent, token, cx.deadline_ms, limits) {
+            EnrollmentCheck::Enrolled => return OpOutcome::Done,
+            EnrollmentCheck::Refused(refusal) => return OpOutcome::NotEnrolled(refusal),
+            EnrollmentCheck::Eligible => {}
         }
         let Some(token) = self.enrollment_token(token).cloned() else {
             return OpOutcome::NotEnrolled(EnrollmentRefusal::Revoked);

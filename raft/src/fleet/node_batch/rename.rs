@@ -42,9 +42,9 @@ impl Fleet {
         let Some(spare) = cx.rows_left().checked_sub(needed) else {
             return OpOutcome::TooLarge;
         };
-        let room = spare / 3;
-        let queued: Vec<_> = self.queued_for(from).take(room + 1).collect();
-        if queued.len() > room {
+        let capacity = spare / 3;
+        let queued: Vec<_> = self.queued_for(from).take(capacity + 1).collect();
+        if queued.len() > capacity {
             return OpOutcome::TooLarge;
         }
         for dispatch in queued {

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use super::super::Fleet;
-use super::super::blame::{Failure, as_ours};
 use super::super::context::Context;
 use super::super::limits::{DETAIL_BYTES_MAX, OPAQUE_HASH_BYTES_MAX};
+use super::super::rollout_failures::{ReportedFailure, to_config_hash};
 use super::super::sizes::record_bytes;
 use super::Owner;
 use crate::effect::Effect;
@@ -38,11 +38,11 @@ impl Fleet {
         }
         let placement = agent.description != known.description;
         agent.last_change_ms = cx.wall_ms;
-        let failure = Failure::of(known, &agent);
+        let failure = ReportedFailure::of(known, &agent);
         self.put_agent(cx, agent);
         cx.effect(Effect::AgentChanged { uid, placement });
         if let Some(failure) = failure {
-            self.blame(cx, uid, &failure);
+            self.record_failure(cx, uid, &failure);
         }
         OpOutcome::Done
     }
@@ -104,10 +104,10 @@ fn take_health(known: Option<&Health>, given: &Health, wall_ms: u64) -> Health {
 /// A failure and its text are kept until the same hash is applied or another one fails. A report about another hash,
 /// as after a rollback, does not clear it. Hashes of other servers cannot fail.
 fn take_config(config: &mut ConfigState, report: &ConfigReport, is_unhealthy: bool) {
-    let had = as_ours(config.reported_hash.as_deref());
+    let had = to_config_hash(config.reported_hash.as_deref());
     let was = std::mem::replace(&mut config.status, report.status);
     config.reported_hash = (!report.hash.is_empty()).then(|| report.hash.clone());
-    let Some(hash) = as_ours(Some(&report.hash)) else {
+    let Some(hash) = to_config_hash(Some(&report.hash)) else {
         return;
     };
     let text = match report.status {
@@ -139,7 +139,7 @@ fn take_config(config: &mut ConfigState, report: &ConfigReport, is_unhealthy: bo
 
 /// Clears a failure once the agent reports the same hash as APPLIED and is healthy, in any order.
 fn end_failure(config: &mut ConfigState, is_unhealthy: bool) {
-    let runs = as_ours(config.reported_hash.as_deref());
+    let runs = to_config_hash(config.reported_hash.as_deref());
     let is_over = config.status == ConfigStatus::Applied && runs == config.failed_hash;
     if is_over && runs.is_some() && !is_unhealthy {
         config.failed_hash = None;

@@ -32,7 +32,7 @@ impl Fleet {
                 return Ok(Outcome::Removed { count, more: true });
             }
             let Some(released) = agent.released.filter(|_| agent.session.is_none()) else {
-                self.note_gone(cx, &agent);
+                self.mark_disconnected(cx, &agent);
                 continue;
             };
             let kept_ms = if is_bare(&agent) {
@@ -52,7 +52,7 @@ impl Fleet {
     }
 
     /// Marks an agent as disconnected from now on, because its owner died without releasing the session.
-    fn note_gone(&mut self, cx: &mut Context<'_>, agent: &AgentRecord) {
+    fn mark_disconnected(&mut self, cx: &mut Context<'_>, agent: &AgentRecord) {
         let mut agent = agent.clone();
         agent.session = None;
         agent.released = Some(Released {

@@ -20,7 +20,7 @@ impl Fleet {
         let mut count = 0;
         for id in dispatches {
             let known = self.dispatches.get(id);
-            if !known.is_some_and(|dispatch| may_leave(dispatch, cx.time_ms)) {
+            if !known.is_some_and(|dispatch| is_past_retention(dispatch, cx.time_ms)) {
                 continue;
             }
             while cx.rows_left() > 0 {
@@ -41,7 +41,7 @@ impl Fleet {
 }
 
 /// Returns `true` if a dispatch has reached the end of its retention.
-pub fn may_leave(dispatch: &Dispatch, now_ms: u64) -> bool {
+pub fn is_past_retention(dispatch: &Dispatch, now_ms: u64) -> bool {
     match dispatch.state {
         DispatchState::Done { finished_at_ms, .. } => {
             is_due(finished_at_ms, DISPATCH_KEPT_MS, now_ms)

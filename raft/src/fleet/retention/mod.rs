@@ -8,7 +8,7 @@ mod versions;
 
 pub use agents::is_bare;
 pub(super) use agents::never_configured;
-pub use dispatches::may_leave;
+pub use dispatches::is_past_retention;
 
 use super::context::Context;
 use super::limits::{BODY_PARTS_MAX, KEY_KEPT_MS};

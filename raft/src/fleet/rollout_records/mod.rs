@@ -2,7 +2,7 @@
 //!
 //! A group has at most one open rollout. It starts when an operator changes the version that the group should run. It
 //! ends when a later one replaces it, when it has been rolled back, or when the task `rollout` reports that it has
-//! finished. The steps themselves are in `arrange`, `move_rollout` and `blame`.
+//! finished. The steps themselves are in `arrange`, `move_rollout` and `inject_failure`.
 
 mod failures;
 mod note;
@@ -13,7 +13,7 @@ pub(super) use self::failures::Counted;
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
-use super::audit::{Change, Json};
+use super::audit::{AuditedChange, Json};
 use super::context::Context;
 use super::limits::{DETAIL_BYTES_MAX, ROLLOUT_KEPT_MS, ROLLOUT_RECORDS_MAX, TEXT_BYTES_MAX};
 use super::{Fleet, SAFETY_LEVEL};
@@ -118,7 +118,7 @@ impl Fleet {
                 plan,
                 ..(*open).clone()
             };
-            self.turn_rollout(cx, &known, RolloutState::Running, "");
+            self.set_rollout_state(cx, &known, RolloutState::Running, "");
         }
     }
 
@@ -170,16 +170,16 @@ impl Fleet {
         };
         if open.state == RolloutState::RollingBack {
             let reason = Arc::clone(&open.reason);
-            self.turn_rollout(cx, &open, RolloutState::RolledBack, &reason);
+            self.set_rollout_state(cx, &open, RolloutState::RolledBack, &reason);
         } else {
-            self.turn_rollout(cx, &open, state, reason);
+            self.set_rollout_state(cx, &open, state, reason);
         }
     }
 
     /// Starts rolling back the open rollout of a group. Returns `false` if it is for another version.
     ///
     /// If no version was settled before, agents keep their configuration.
-    pub(super) fn return_rollout(
+    pub(super) fn start_rollback(
         &mut self,
         cx: &mut Context<'_>,
         group: &Group,
@@ -196,12 +196,12 @@ impl Fleet {
         } else {
             RolloutState::RolledBack
         };
-        self.turn_rollout(cx, &open, state, reason);
+        self.set_rollout_state(cx, &open, state, reason);
         true
     }
 
     /// Changes the state of a rollout.
-    fn turn_rollout(
+    fn set_rollout_state(
         &mut self,
         cx: &mut Context<'_>,
         known: &RolloutRecord,
@@ -266,7 +266,7 @@ impl Fleet {
             return;
         }
         let end = target.floor_char_boundary(TEXT_BYTES_MAX.min(target.len()));
-        let change = Change {
+        let change = AuditedChange {
             action,
             target: target[..end].into(),
             before: Json::Null,

@@ -53,7 +53,7 @@ impl Fleet {
                 ("rollout", Json::text(known.id)),
             ]);
             let reason = std::sync::Arc::clone(&record.reason);
-            self.turn_rollout(cx, &record, state, &reason);
+            self.set_rollout_state(cx, &record, state, &reason);
             self.record_event(cx, ACTOR, (action, &target), after);
         }
         Ok(Outcome::Done)

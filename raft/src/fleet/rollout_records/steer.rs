@@ -7,7 +7,7 @@ use super::super::audit::Json;
 use super::super::context::Context;
 use crate::ids::RolloutId;
 use crate::outcome::{Outcome, Rejection};
-use crate::proposal::RolloutOrder;
+use crate::proposal::RolloutCommand;
 use crate::records::{RolloutCounts, RolloutRecord, RolloutState};
 
 impl Fleet {
@@ -16,18 +16,18 @@ impl Fleet {
         &mut self,
         cx: &mut Context<'_>,
         id: RolloutId,
-        to: RolloutOrder,
+        to: RolloutCommand,
     ) -> Result<Outcome, Rejection> {
         let known = self.rollout_record(id).cloned();
         let known = known.ok_or(Rejection::UnknownRollout(id))?;
         let record = match (to, known.state) {
-            (RolloutOrder::Pause, RolloutState::Paused)
-            | (RolloutOrder::Resume, RolloutState::Running)
-            | (RolloutOrder::RollBack, RolloutState::RollingBack) => known,
-            (RolloutOrder::Pause, RolloutState::Running) => self.pause_rollout(cx, &known)?,
-            (RolloutOrder::Resume, RolloutState::Paused) => self.resume_rollout(cx, &known),
-            (RolloutOrder::RollBack, RolloutState::Running | RolloutState::Paused) => {
-                self.take_rollout_back(cx, &known)?
+            (RolloutCommand::Pause, RolloutState::Paused)
+            | (RolloutCommand::Resume, RolloutState::Running)
+            | (RolloutCommand::RollBack, RolloutState::RollingBack) => known,
+            (RolloutCommand::Pause, RolloutState::Running) => self.pause_rollout(cx, &known)?,
+            (RolloutCommand::Resume, RolloutState::Paused) => self.resume_rollout(cx, &known),
+            (RolloutCommand::RollBack, RolloutState::Running | RolloutState::Paused) => {
+                self.roll_back(cx, &known)?
             }
             _ => return Err(Rejection::RolloutOver(id)),
         };
@@ -45,7 +45,7 @@ impl Fleet {
         }
         audit(cx, "rollout.pause", known);
         let reason = format!("paused by {}", cx.actor);
-        let record = self.turn_rollout(cx, known, RolloutState::Paused, &reason);
+        let record = self.set_rollout_state(cx, known, RolloutState::Paused, &reason);
         // This invalidates steps that were proposed earlier, and makes every node check its agents.
         let rollout = self.rollout_of(&known.group);
         self.put_rollout(cx, rollout);
@@ -76,17 +76,17 @@ impl Fleet {
             failures: Vec::new(),
             ..known.clone()
         };
-        self.turn_rollout(cx, &again, RolloutState::Running, "")
+        self.set_rollout_state(cx, &again, RolloutState::Running, "")
     }
 
-    fn take_rollout_back(
+    fn roll_back(
         &mut self,
         cx: &mut Context<'_>,
         known: &RolloutRecord,
     ) -> Result<Arc<RolloutRecord>, Rejection> {
         let group = self.groups.get(&known.group).cloned();
         let group = group.ok_or(Rejection::RolloutOver(known.id))?;
-        self.go_back(cx, "rollout.rollback", &group)?;
+        self.revert_to_previous(cx, "rollout.rollback", &group)?;
         let record = self.rollout_record(known.id).cloned();
         record.ok_or(Rejection::UnknownRollout(known.id))
     }

@@ -3,7 +3,7 @@
 use super::*;
 use crate::effect::Effect;
 use crate::fleet::limits::{OPS_MAX, ROWS_MAX, SWEEP_STEP};
-use crate::fleet::{EnrollmentLimits, SAFETY_LEVEL, Standing};
+use crate::fleet::{EnrollmentCheck, EnrollmentLimits, SAFETY_LEVEL};
 use crate::outcome::{EnrollmentRefusal, Rejection};
 use crate::records::{EnrollmentToken, Role, Token};
 
@@ -130,11 +130,11 @@ fn limits_of_the_cluster_and_the_token_apply() {
         agents: 1,
         per_token: None,
     };
-    let standing = |n| log.fleet.standing(uid(n), "a", 0, full);
-    assert_eq!(standing(1), Standing::Enrolled);
+    let standing = |n| log.fleet.check_enrollment(uid(n), "a", 0, full);
+    assert_eq!(standing(1), EnrollmentCheck::Enrolled);
     assert_eq!(
         standing(2),
-        Standing::Refused(EnrollmentRefusal::AgentLimit)
+        EnrollmentCheck::Refused(EnrollmentRefusal::AgentLimit)
     );
 }
 
@@ -182,9 +182,12 @@ fn a_change_of_uid_moves_the_enrollment() {
         to: uid(2),
     };
     assert_eq!(log.batch(vec![rename]), [OpOutcome::Done]);
-    let standing = |n| log.fleet.standing(uid(n), "a", 0, LIMITS);
-    assert_eq!(standing(2), Standing::Enrolled);
-    assert_eq!(standing(1), Standing::Refused(EnrollmentRefusal::Spent));
+    let standing = |n| log.fleet.check_enrollment(uid(n), "a", 0, LIMITS);
+    assert_eq!(standing(2), EnrollmentCheck::Enrolled);
+    assert_eq!(
+        standing(1),
+        EnrollmentCheck::Refused(EnrollmentRefusal::Spent)
+    );
 }
 
 #[test]
@@ -198,8 +201,11 @@ fn a_revoked_token_is_void_immediately_and_removed_in_steps() {
     }
     let revoked = log.revoke("a");
     assert!(revoked.dirty.len() <= ROWS_MAX, "{}", revoked.dirty.len());
-    let standing = log.fleet.standing(uid(3_001), "a", 0, LIMITS);
-    assert_eq!(standing, Standing::Refused(EnrollmentRefusal::Revoked));
+    let standing = log.fleet.check_enrollment(uid(3_001), "a", 0, LIMITS);
+    assert_eq!(
+        standing,
+        EnrollmentCheck::Refused(EnrollmentRefusal::Revoked)
+    );
     let mut sweeps = 0;
     while log.fleet.has_tokens_to_sweep(0) {
         let swept = log.apply(Proposal::SweepTokens { limit: u16::MAX });

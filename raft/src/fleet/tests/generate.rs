@@ -9,8 +9,8 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::proposal::{
-    Asker, ForgetFailures, MoveRollout, NoteRead, NoteSnapshot, NoteVersionRead, RawBody,
-    RolloutMove, RolloutNote, RolloutOrder, SnapshotStep,
+    ForgetFailures, MoveRollout, NoteRead, NoteSnapshot, NoteVersionRead, ProposerKind, RawBody,
+    RolloutCommand, RolloutMove, RolloutNote, SnapshotStep,
 };
 use crate::records::{
     ConfigReport, ConfigStatus, DeliveryError, EnrollmentToken, FileMeta, Health, Pace,
@@ -256,9 +256,9 @@ fn rollouts() -> BoxedStrategy<Proposal> {
 fn records() -> impl Strategy<Value = Proposal> {
     let id = || number().prop_map(RolloutId);
     let order = prop::sample::select(vec![
-        RolloutOrder::Pause,
-        RolloutOrder::Resume,
-        RolloutOrder::RollBack,
+        RolloutCommand::Pause,
+        RolloutCommand::Resume,
+        RolloutCommand::RollBack,
     ]);
     let note = (id(), any::<bool>(), any::<u32>()).prop_map(|(rollout, is_over, confirmed)| {
         let counts = RolloutCounts {
@@ -433,9 +433,9 @@ pub(super) fn entry() -> impl Strategy<Value = Entry> {
         .prop_map(|given| given.map(|(name, digest)| key(&name, digest)));
     let time = prop_oneof![99 => 0..5_000_u64, 1 => any::<u64>()];
     (proposal, any::<u8>(), idempotency, time).prop_map(|(proposal, by, idempotency, time_ms)| {
-        let asked = match proposal.asker() {
-            Asker::Operator | Asker::Step => by < 128,
-            Asker::System => by < 8,
+        let asked = match proposal.proposer() {
+            ProposerKind::Operator | ProposerKind::Preparation => by < 128,
+            ProposerKind::System => by < 8,
         };
         let proposal = if asked {
             proposal.asked("192.0.2.7".into())

@@ -11,7 +11,7 @@ use super::*;
 use crate::effect::Effect;
 use crate::fleet::limits::ROWS_MAX;
 use crate::fleet::sizes::record_bytes;
-use crate::proposal::Asker;
+use crate::proposal::ProposerKind;
 use crate::records::{AgentRecord, Delivery};
 use crate::rows::{Row, RowKey};
 
@@ -139,7 +139,7 @@ fn check_audit(before: &Fleet, after: &Fleet, applied: &Applied, entry: &Entry) 
     };
     let shows = notes && !repeated && !refused;
     let by_operator = matches!(entry.proposal, Proposal::Asked { .. })
-        && entry.proposal.inner().asker() == Asker::Operator;
+        && entry.proposal.inner().proposer() == ProposerKind::Operator;
     let joined = matches!(entry.proposal, Proposal::RedeemJoinToken { .. })
         && (&after.join_tokens).into_iter().ne(&before.join_tokens);
     let events = if by_operator {
@@ -302,7 +302,7 @@ fn is_moved(old: &crate::records::Group, new: &crate::records::Group) -> bool {
 }
 
 /// If the update reports a failure, makes it refer to a version on trial.
-fn blame(update: &mut AgentUpdate, fleet: &Fleet) {
+fn inject_failure(update: &mut AgentUpdate, fleet: &Fleet) {
     let trial = super::super::first(&fleet.derived.trials);
     if let (Some((hash, _)), Some(config)) = (trial, &mut update.config)
         && config.status == crate::records::ConfigStatus::Failed
@@ -314,7 +314,7 @@ fn blame(update: &mut AgentUpdate, fleet: &Fleet) {
 /// Makes changes of groups refer to existing objects.
 fn aim_at_changes(proposal: &mut Proposal, fleet: &Fleet) {
     if let Proposal::MoveRollout(step) = proposal
-        && let Some((group, rollout, _)) = fleet.under_way().next()
+        && let Some((group, rollout, _)) = fleet.running_rollouts().next()
     {
         step.group = Arc::clone(&group.name);
         step.seen = rollout.revision;
@@ -391,7 +391,7 @@ fn aim_batch(batch: &mut NodeBatch, fleet: &Fleet) {
             SessionOp::Release { uid, fence, .. } => {
                 *fence = fence_of(*uid).unwrap_or(*fence);
             }
-            SessionOp::Report { update, .. } => blame(update, fleet),
+            SessionOp::Report { update, .. } => inject_failure(update, fleet),
             SessionOp::Rename { .. } | SessionOp::Enroll { .. } => {}
         }
     }

@@ -252,7 +252,7 @@ fn a_newer_version_replaces_the_one_being_rolled_out() {
     );
     put(&mut log, 1, Pace::SlowStart);
     let assignment = group(&log).assignment.clone().expect("assigned");
-    assert!(assignment.next.is_none() && log.fleet.under_way().next().is_none());
+    assert!(assignment.next.is_none() && log.fleet.running_rollouts().next().is_none());
     put(&mut log, 2, Pace::SlowStart);
     moved(&mut log, all());
     put(&mut log, 2, Pace::SlowStart);
@@ -276,7 +276,15 @@ fn a_change_of_members_restarts_the_rollout() {
     moved(&mut log, all());
     log.group("g", 0, "env=prod", Assign::Keep);
     assert_eq!(wanted(&log), [Some(1); 4]);
-    assert_eq!(log.fleet.under_way().next().expect("under way").2.size, 0);
+    assert_eq!(
+        log.fleet
+            .running_rollouts()
+            .next()
+            .expect("under way")
+            .2
+            .size,
+        0
+    );
 }
 
 #[test]

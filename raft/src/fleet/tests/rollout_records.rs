@@ -5,7 +5,7 @@ use super::*;
 use crate::fleet::FEATURE_LEVEL;
 use crate::fleet::limits::{ROLLOUT_KEPT_MS, ROLLOUT_RECORDS_MAX};
 use crate::outcome::Rejection;
-use crate::proposal::{RolloutMove, RolloutNote, RolloutOrder};
+use crate::proposal::{RolloutCommand, RolloutMove, RolloutNote};
 use crate::records::{ConfigStatus, Pace, RolloutCounts, RolloutPlan, RolloutRecord, RolloutState};
 
 /// Like `settled`, at the feature level of rollout records.
@@ -29,7 +29,7 @@ fn states(log: &Log) -> Vec<RolloutState> {
     records.map(|record| record.state).collect()
 }
 
-fn steer(log: &mut Log, to: RolloutOrder) -> Outcome {
+fn steer(log: &mut Log, to: RolloutCommand) -> Outcome {
     let rollout = newest(log).id;
     log.outcome(Proposal::SteerRollout { rollout, to })
 }
@@ -119,7 +119,7 @@ fn a_rollout_succeeds_when_it_has_settled_and_finished() {
     assert_eq!(newest(&log).state, RolloutState::Succeeded);
     let over = newest(&log);
     assert_eq!(
-        steer(&mut log, RolloutOrder::RollBack),
+        steer(&mut log, RolloutCommand::RollBack),
         Outcome::Rejected(Rejection::RolloutOver(over.id))
     );
 }
@@ -171,7 +171,7 @@ fn a_paused_rollout_reaches_only_agents_that_were_sent_the_version() {
     says(&mut log, 2, 2, ConfigStatus::Applying);
     assert_eq!(wanted(&log), [Some(2); 4]);
     assert!(matches!(
-        steer(&mut log, RolloutOrder::Pause),
+        steer(&mut log, RolloutCommand::Pause),
         Outcome::Rollout(_)
     ));
     assert_eq!(wanted(&log), [Some(1), Some(2), Some(1), Some(1)]);
@@ -179,14 +179,14 @@ fn a_paused_rollout_reaches_only_agents_that_were_sent_the_version() {
     assert!(matches!(log.outcome(settle), Outcome::Rejected(_)));
     says(&mut log, 2, 2, ConfigStatus::Failed);
     assert_eq!(newest(&log).counts.failed, 1);
-    steer(&mut log, RolloutOrder::Resume);
+    steer(&mut log, RolloutCommand::Resume);
     assert_eq!(wanted(&log), [Some(2); 4]);
     let rollout = log.fleet.rollout("g").expect("there");
     let trial = rollout.trial.as_ref().expect("open");
     assert!(trial.failed.is_empty(), "failures count from zero");
     moved(&mut log, RolloutMove::Settle);
     let settled = Outcome::Rejected(Rejection::RolloutSettled(newest(&log).id));
-    assert_eq!(steer(&mut log, RolloutOrder::Pause), settled);
+    assert_eq!(steer(&mut log, RolloutCommand::Pause), settled);
 }
 
 #[test]
@@ -202,7 +202,7 @@ fn a_rollback_and_a_revert_end_the_same_rollout() {
             if by_group {
                 log.outcome(revert());
             } else {
-                steer(&mut log, RolloutOrder::RollBack);
+                steer(&mut log, RolloutCommand::RollBack);
             }
             assert_eq!(wanted(&log), [Some(1); 4]);
             assert_eq!(states(&log), [RolloutState::RollingBack]);

@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 
 use super::*;
 use crate::cli::args::{ClientArgs, SourceArgs};
-use crate::telemetry::logs::Outlet;
+use crate::telemetry::logs::StderrInfo;
 
 fn process(environment: &[(&str, &str)]) -> ProcessContext {
     let owned = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
     ProcessContext {
         environment: environment.iter().map(owned).collect::<BTreeMap<_, _>>(),
         host_name: None,
-        outlet: Outlet {
+        stderr: StderrInfo {
             is_terminal: false,
             allows_color: false,
         },
@@ -162,7 +162,7 @@ fn trust_comes_from_the_ca_file_or_the_local_node() {
     let dir = data_dir_with_token();
     let written = r#"{"admin_address": "127.0.0.1:39001", "admin_certificate": "/c.pem"}"#;
     std::fs::write(dir.path().join("node.json"), written).unwrap();
-    let own = Trust::Exactly("/c.pem".into());
+    let own = ServerTrust::Pinned("/c.pem".into());
     let none = process(&[]);
     let node = find(connection(None, None, dir.path(), &[]), &none).unwrap();
     assert_eq!(node.url.as_str(), "https://127.0.0.1:39001/");
@@ -170,10 +170,13 @@ fn trust_comes_from_the_ca_file_or_the_local_node() {
     let explicit = |url| connection(Some(url), Some("amp_x"), dir.path(), &[]);
     let trust_of = |connection| find(connection, &none).unwrap().trust;
     assert_eq!(trust_of(explicit("https://localhost:39001")), own);
-    assert_eq!(trust_of(explicit("https://localhost:1")), Trust::System);
+    assert_eq!(
+        trust_of(explicit("https://localhost:1")),
+        ServerTrust::System
+    );
     assert_eq!(
         trust_of(explicit("https://node.example:39001")),
-        Trust::System
+        ServerTrust::System
     );
 
     let files = process(&[
@@ -181,12 +184,12 @@ fn trust_comes_from_the_ca_file_or_the_local_node() {
         ("AMPORA_CLIENT_CERT", "me.pem"),
     ]);
     let node = find(explicit("https://localhost:39001"), &files).unwrap();
-    assert_eq!(node.trust, Trust::Authorities("env.pem".into()));
+    assert_eq!(node.trust, ServerTrust::Authorities("env.pem".into()));
     assert_eq!(node.identity, Some("me.pem".into()));
     let mut both = explicit("https://node.example");
     both.client.ca_file = Some("typed.pem".into());
     let node = find(both, &files).unwrap();
-    assert_eq!(node.trust, Trust::Authorities("typed.pem".into()));
+    assert_eq!(node.trust, ServerTrust::Authorities("typed.pem".into()));
 }
 
 #[test]

@@ -49,7 +49,7 @@ impl ScriptedServer {
         let connection = Connection {
             url,
             token,
-            trust: trust::Trust::System,
+            trust: trust::ServerTrust::System,
             identity: None,
         };
         Client::new(connection).unwrap()

@@ -24,7 +24,7 @@ fn calls() -> [PeerCall; 9] {
         cluster_id: Some(3),
         node: None,
     };
-    let redeem = Redeem {
+    let redeem = LegacyJoinRequest {
         secret: [1; 32],
         peer_address: "a:1".into(),
         name: "n".into(),
@@ -32,7 +32,7 @@ fn calls() -> [PeerCall; 9] {
         level: 2,
         wanted: Some(NodeId(300)),
     };
-    let join = Join {
+    let join = JoinRequest {
         public_key: Bytes::from_static(b"key"),
         signature: Bytes::from_static(b"sig"),
         peer_address: "a:1".into(),
@@ -41,7 +41,7 @@ fn calls() -> [PeerCall; 9] {
         level: 2,
         wanted: Some(NodeId(300)),
     };
-    let exchange = Exchange {
+    let exchange = ForwardedPoll {
         client: [192, 0, 2, 1].into(),
         token: None,
         headers: vec![("h".into(), Bytes::from_static(b"v"))],
@@ -63,7 +63,7 @@ fn calls() -> [PeerCall; 9] {
             below: Some(position()),
             limit: 300,
         }),
-        PeerCall::ReachedAt("a:1".into()),
+        PeerCall::AnnounceAddress("a:1".into()),
     ]
 }
 
@@ -75,50 +75,50 @@ fn answers() -> [PeerAnswer; 17] {
         cluster_id: None,
         node: Some(NodeId(1)),
     };
-    let member = Member {
+    let member = MemberAddress {
         node: NodeId(1),
         key: [2; 32],
         address: "a:1".into(),
     };
-    let joined = Joined {
+    let joined = JoinAccepted {
         node: NodeId(4),
         cluster_id: 3,
         members: vec![member.clone()],
     };
-    let refused = Redeemed::Refused {
+    let refused = JoinResponse::Refused {
         code: "c".into(),
         text: "t".into(),
     };
-    let exchanged = Exchanged {
+    let exchanged = ForwardedReply {
         status: 200,
         headers: vec![],
         body: Bytes::from_static(b"body"),
     };
-    let removed = Removed {
+    let removed = RemovalNotice {
         cluster_id: 3,
         node: NodeId(4),
     };
-    let seen = Seen {
+    let seen = AgentActivity {
         seen_wall_ms: 300,
         silent_ms: 4,
     };
     [
         PeerAnswer::Raft(raft),
         PeerAnswer::Hello(hello),
-        PeerAnswer::Redeemed(Redeemed::Joined(joined)),
+        PeerAnswer::Redeemed(JoinResponse::Joined(joined)),
         PeerAnswer::Redeemed(refused),
         PeerAnswer::Exchanged(exchanged),
         PeerAnswer::LastSeen(vec![None, Some(seen)]),
         PeerAnswer::Body(Some(Bytes::from_static(b"body"))),
-        PeerAnswer::Refused(Refusal::NotAMember),
-        PeerAnswer::Refused(Refusal::Unreadable),
-        PeerAnswer::Refused(Refusal::TooLarge),
-        PeerAnswer::Refused(Refusal::TooLate),
-        PeerAnswer::Refused(Refusal::NoToken),
-        PeerAnswer::Refused(Refusal::Retired),
-        PeerAnswer::Refused(Refusal::Unproven),
+        PeerAnswer::Refused(CallRefusal::NotAMember),
+        PeerAnswer::Refused(CallRefusal::Unreadable),
+        PeerAnswer::Refused(CallRefusal::TooLarge),
+        PeerAnswer::Refused(CallRefusal::TimedOut),
+        PeerAnswer::Refused(CallRefusal::NoToken),
+        PeerAnswer::Refused(CallRefusal::Obsolete),
+        PeerAnswer::Refused(CallRefusal::Unproven),
         PeerAnswer::Removed(removed),
-        PeerAnswer::History(Part {
+        PeerAnswer::History(PartialPage {
             items: vec![Item {
                 position: position(),
                 node: NodeId(1),

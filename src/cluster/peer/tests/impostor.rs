@@ -18,14 +18,14 @@ use tokio_rustls::TlsAcceptor;
 use super::super::testing::{LONG, known, node, pair};
 use super::super::*;
 use super::kind;
-use crate::cluster::peer::frames::{self, FRAME_BYTES_MAX, What};
+use crate::cluster::peer::frames::{self, FRAME_BYTES_MAX, FrameKind};
 use crate::cluster::peer::trust::server_settings;
 use crate::net;
 use crate::tasks::Tasks;
 
 /// The fault to inject into a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Misdeed {
+enum ResponseFault {
     None,
     /// Another call is answered.
     Unasked,
@@ -46,8 +46,8 @@ enum Misdeed {
 /// A peer that injects faults.
 struct Impostor {
     address: SocketAddr,
-    misdeed: Arc<Mutex<Misdeed>>,
-    met: Arc<AtomicUsize>,
+    fault: Arc<Mutex<ResponseFault>>,
+    connections: Arc<AtomicUsize>,
     tasks: Tasks,
 }
 
@@ -61,12 +61,12 @@ impl Impostor {
     async fn with(settings: ServerConfig) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("bound");
-        let (misdeed, met) = (
-            Arc::new(Mutex::new(Misdeed::None)),
+        let (fault, connections) = (
+            Arc::new(Mutex::new(ResponseFault::None)),
             Arc::new(AtomicUsize::new(0)),
         );
         let (tasks, acceptor) = (Tasks::new(), TlsAcceptor::from(Arc::new(settings)));
-        let (doing, meeting, answering) = (misdeed.clone(), met.clone(), tasks.clone());
+        let (doing, meeting, answering) = (fault.clone(), connections.clone(), tasks.clone());
         net::accept(
             listener,
             &tasks,
@@ -78,15 +78,15 @@ impl Impostor {
                 let answered = async move {
                     let mut stream = acceptor.accept(tcp).await?;
                     loop {
-                        let head = frames::read_head(&mut stream, FRAME_BYTES_MAX).await;
+                        let head = frames::read_header(&mut stream, FRAME_BYTES_MAX).await;
                         let Ok(Some(head)) = head else {
                             return Ok::<_, io::Error>(());
                         };
                         frames::read_body(&mut stream, head.bytes, || {}).await?;
-                        let misdeed = *doing.lock();
-                        stream.write_all(&misdeed.bytes(head.number).await).await?;
+                        let fault = *doing.lock();
+                        stream.write_all(&fault.bytes(head.number).await).await?;
                         stream.flush().await?;
-                        if misdeed == Misdeed::Cut {
+                        if fault == ResponseFault::Cut {
                             return Ok(());
                         }
                     }
@@ -101,34 +101,34 @@ impl Impostor {
         );
         Self {
             address,
-            misdeed,
-            met,
+            fault,
+            connections,
             tasks,
         }
     }
 }
 
-impl Misdeed {
+impl ResponseFault {
     /// Returns the bytes to send in response to a poll.
     async fn bytes(self, number: u64) -> Vec<u8> {
-        let exchanged = PeerAnswer::Exchanged(Exchanged {
+        let exchanged = PeerAnswer::Exchanged(ForwardedReply {
             status: 200,
             headers: vec![],
             body: "poll".into(),
         });
         let answer = encode_message(Kind::PeerAnswer, &exchanged).expect("small");
         let other = encode_message(Kind::PeerAnswer, &PeerAnswer::Body(None)).expect("small");
-        let (number, what, body) = match self {
-            Self::Unasked => (number + 1, What::Answer, answer),
-            Self::Call => (number, What::Call, answer),
-            Self::Garbage => (number, What::Answer, b"garbage".to_vec()),
-            Self::Other => (number, What::Answer, other),
+        let (number, kind, body) = match self {
+            Self::Unasked => (number + 1, FrameKind::Answer, answer),
+            Self::Call => (number, FrameKind::Call, answer),
+            Self::Garbage => (number, FrameKind::Answer, b"garbage".to_vec()),
+            Self::Other => (number, FrameKind::Answer, other),
             Self::None | Self::Cut | Self::Oversize | Self::Nonsense => {
-                (number, What::Answer, answer)
+                (number, FrameKind::Answer, answer)
             }
         };
         let mut frame = Vec::new();
-        let written = frames::write(&mut frame, number, Duration::ZERO, what, &body).await;
+        let written = frames::write(&mut frame, number, Duration::ZERO, kind, &body).await;
         written.expect("small");
         match self {
             Self::Oversize => frame[0] = 0xff,
@@ -146,31 +146,31 @@ async fn an_invalid_response_fails_only_its_call() {
     let settings = server_settings(&two.key, two.trust.clone()).expect("settings");
     let impostor = Impostor::with(settings).await;
     one.book.set(known([(two.id, two.known(impostor.address))]));
-    for (misdeed, costs_connection) in [
-        (Misdeed::Unasked, true),
-        (Misdeed::Oversize, true),
-        (Misdeed::Nonsense, true),
-        (Misdeed::Call, true),
-        (Misdeed::Cut, true),
-        (Misdeed::Garbage, false),
-        (Misdeed::Other, false),
+    for (fault, costs_connection) in [
+        (ResponseFault::Unasked, true),
+        (ResponseFault::Oversize, true),
+        (ResponseFault::Nonsense, true),
+        (ResponseFault::Call, true),
+        (ResponseFault::Cut, true),
+        (ResponseFault::Garbage, false),
+        (ResponseFault::Other, false),
     ] {
-        *impostor.misdeed.lock() = Misdeed::None;
-        one.says(&two, "poll").await.expect("answered");
-        let before = impostor.met.load(Ordering::Relaxed);
-        *impostor.misdeed.lock() = misdeed;
-        let failed = kind(one.says(&two, "poll").await);
+        *impostor.fault.lock() = ResponseFault::None;
+        one.poll(&two, "poll").await.expect("answered");
+        let before = impostor.connections.load(Ordering::Relaxed);
+        *impostor.fault.lock() = fault;
+        let failed = kind(one.poll(&two, "poll").await);
         assert!(
             !matches!(
                 failed,
                 io::ErrorKind::TimedOut | io::ErrorKind::NotConnected
             ),
-            "{misdeed:?}: {failed}"
+            "{fault:?}: {failed}"
         );
-        *impostor.misdeed.lock() = Misdeed::None;
-        one.says(&two, "poll").await.expect("answered again");
-        let more = impostor.met.load(Ordering::Relaxed) - before;
-        assert_eq!(more, usize::from(costs_connection), "{misdeed:?}");
+        *impostor.fault.lock() = ResponseFault::None;
+        one.poll(&two, "poll").await.expect("answered again");
+        let more = impostor.connections.load(Ordering::Relaxed) - before;
+        assert_eq!(more, usize::from(costs_connection), "{fault:?}");
     }
 }
 
@@ -191,17 +191,17 @@ async fn a_certificate_without_its_private_key_is_rejected() {
     settings.alpn_protocols = vec![b"ampora-peer/1".to_vec()];
     let impostor = Impostor::with(settings).await;
     one.book.set(known([(two.id, two.known(impostor.address))]));
-    let refused = one.says(&two, "poll").await;
+    let refused = one.poll(&two, "poll").await;
     assert_eq!(kind(refused), io::ErrorKind::NotConnected);
     let address = impostor.address.to_string();
     let keys = [two.key.key_hash()];
-    let bearer = NodeKey::of_bearer(&[3; 32]).expect("a key");
+    let bearer = NodeKey::from_join_secret(&[3; 32]).expect("a key");
     let joining = join(
         &address,
         &keys,
         &bearer,
         &one.key,
-        super::try_to_join(),
+        super::join_request(),
         LONG,
     )
     .await;

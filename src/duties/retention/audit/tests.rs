@@ -20,24 +20,24 @@ use crate::cluster::origin;
 
 const NODE: NodeId = NodeId(1);
 
-struct Deaf;
+struct NullSink;
 
-impl EffectSink for Deaf {
+impl EffectSink for NullSink {
     fn publish(&self, _index: u64, _effects: Vec<Effect>) {}
 }
 
-impl Timings for Deaf {
+impl Timings for NullSink {
     fn proposed(&self, _took: Duration) {}
 }
 
 /// A manually set clock. Boot time restarts at zero with each start.
 #[derive(Default)]
-struct Set {
+struct SettableClock {
     boot_ms: AtomicU64,
     wall_ms: AtomicU64,
 }
 
-impl Clock for Set {
+impl Clock for SettableClock {
     fn boot_ms(&self) -> u64 {
         self.boot_ms.fetch_add(1, Ordering::Relaxed)
     }
@@ -53,10 +53,17 @@ async fn start(kv: &CrashKv, wall_ms: u64) -> Consensus {
     let flusher = Flusher::start(kv.clone(), untimed()).expect("starts");
     let rows = Rows::start(kv.clone(), flusher.clone(), None, Arc::new(|_| {})).expect("starts");
     let config = ConsensusConfig::alone(NODE, "a:1".to_owned(), 7, LogLimits::default());
-    let clock = Arc::new(Set::default());
+    let clock = Arc::new(SettableClock::default());
     clock.wall_ms.store(wall_ms, Ordering::Relaxed);
     let log = Log::new(kv, flusher);
-    let started = Consensus::start(config, log, rows, clock, Arc::new(Deaf), Arc::new(Deaf));
+    let started = Consensus::start(
+        config,
+        log,
+        rows,
+        clock,
+        Arc::new(NullSink),
+        Arc::new(NullSink),
+    );
     let consensus = started.await.expect("starts");
     let correction_ms = consensus
         .clocks()
@@ -97,7 +104,7 @@ fn run<T>(test: impl Future<Output = T>) -> T {
 }
 
 /// Verifies the stored hash chain and returns its first and last sequence numbers.
-async fn whole(consensus: &Consensus) -> (u64, u64) {
+async fn verify_chain(consensus: &Consensus) -> (u64, u64) {
     let head = consensus.view().fleet.audit().clone();
     let mut previous = None;
     for read in consensus.read_audit(head.first..=head.last).await {
@@ -139,17 +146,17 @@ fn old_records_are_dropped_and_the_chain_of_the_others_stays_whole_over_restarts
         assert_eq!(trim(&first, NODE, 30 * DAY_MS).await, Ok(false));
         first.shutdown().await;
         let second = start(&kv, days(20)).await;
-        assert_eq!(whole(&second).await, (1, 300));
+        assert_eq!(verify_chain(&second).await, (1, 300));
         change(&second, 300).await;
         assert_eq!(trim(&second, NODE, 30 * DAY_MS).await, Ok(false));
-        assert_eq!(whole(&second).await, (1, 301));
+        assert_eq!(verify_chain(&second).await, (1, 301));
         second.shutdown().await;
         let third = start(&kv, days(40)).await;
         assert_eq!(trim(&third, NODE, 30 * DAY_MS).await, Ok(true));
-        assert_eq!(whole(&third).await, (257, 301));
+        assert_eq!(verify_chain(&third).await, (257, 301));
         assert_eq!(trim(&third, NODE, 30 * DAY_MS).await, Ok(false));
         assert_eq!(trim(&third, NODE, 30 * DAY_MS).await, Ok(false));
-        assert_eq!(whole(&third).await, (301, 301));
+        assert_eq!(verify_chain(&third).await, (301, 301));
         let gone = third.read_audit(1..=300).await;
         assert!(
             gone.into_iter()
@@ -204,8 +211,11 @@ fn an_unreadable_record_is_as_old_as_its_successors() {
         Ok(Some(Arc::new(record)))
     };
     let damaged = || Err(io::Error::other("damaged"));
-    assert_eq!(old(&[], 100), 0);
-    assert_eq!(old(&[record(99), record(100)], 100), 1);
-    assert_eq!(old(&[damaged(), Ok(None), record(99), damaged()], 100), 3);
-    assert_eq!(old(&[damaged(), record(100)], 100), 0);
+    assert_eq!(count_expired(&[], 100), 0);
+    assert_eq!(count_expired(&[record(99), record(100)], 100), 1);
+    assert_eq!(
+        count_expired(&[damaged(), Ok(None), record(99), damaged()], 100),
+        3
+    );
+    assert_eq!(count_expired(&[damaged(), record(100)], 100), 0);
 }

@@ -3,7 +3,7 @@
 //!
 //! Each pass scans the collections in bounded steps. It makes no proposal if nothing has expired.
 
-mod duty;
+mod planner;
 #[cfg(test)]
 mod tests;
 
@@ -12,60 +12,60 @@ use std::time::Duration;
 use ampora_raft::outcome::Outcome;
 use ampora_raft::proposal::{Proposal, Retention};
 
-pub(crate) use self::duty::Rules;
-use self::duty::{Duty, Step};
+pub(crate) use self::planner::RetentionRules;
+use self::planner::{RetentionPlanner, RetentionStep};
 use crate::duties::leases::LeaseGuard;
 use crate::duties::retention::exported::ExportProgress;
-use crate::telemetry::history::Dropped;
+use crate::telemetry::history::DropReason;
 
 /// The pause between proposals, which gives operators and agents priority.
 const ENTRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// Performs the duty while the lease is held.
-pub(crate) async fn perform(lease: LeaseGuard, rules: Rules, exported: ExportProgress) {
-    let mut duty = Duty::new(rules, exported);
+pub(crate) async fn perform(lease: LeaseGuard, rules: RetentionRules, exported: ExportProgress) {
+    let mut planner = RetentionPlanner::new(rules, exported);
     let mut tick = tokio::time::interval(rules.period());
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         tick.tick().await;
-        pass(&lease, &mut duty).await;
+        pass(&lease, &mut planner).await;
     }
 }
 
 /// Scans the whole fleet once. A failed proposal ends the pass, and the next one starts over.
-async fn pass(lease: &LeaseGuard, duty: &mut Duty) {
+async fn pass(lease: &LeaseGuard, planner: &mut RetentionPlanner) {
     let consensus = &lease.server().consensus;
-    duty.begin();
+    planner.begin();
     loop {
         let view = consensus.view();
         let now_ms = consensus.fleet_time_ms();
-        let given = match duty.next(&view.fleet, view.applied_index, now_ms) {
-            Step::Done => return,
-            Step::Looked => {
+        let removal = match planner.next(&view.fleet, view.applied_index, now_ms) {
+            RetentionStep::Done => return,
+            RetentionStep::Continue => {
                 tokio::task::yield_now().await;
                 continue;
             }
-            Step::Propose(given) => given,
+            RetentionStep::Propose(removal) => removal,
         };
-        let Some(more) = propose(lease, given.clone()).await else {
+        let Some(more) = propose(lease, removal.clone()).await else {
             return;
         };
         let after = consensus.view();
-        Dropped::Overdue.count(duty.overdue(&view.fleet, &after.fleet, &given));
-        duty.answered(given, more);
+        DropReason::Overdue.count(planner.overdue(&view.fleet, &after.fleet, &removal));
+        planner.record_applied(removal, more);
         tokio::time::sleep(ENTRY_PAUSE).await;
     }
 }
 
 /// Submits a proposal. Returns whether it must be repeated, or `None` if it failed.
-async fn propose(lease: &LeaseGuard, given: Retention) -> Option<bool> {
-    let what = name(&given);
+async fn propose(lease: &LeaseGuard, removal: Retention) -> Option<bool> {
+    let what = name(&removal);
     let server = lease.server();
     let before = server.consensus.view();
-    let proposal = Proposal::Retention(given.clone());
+    let proposal = Proposal::Retention(removal.clone());
     match lease.propose(proposal).await {
         Ok(committed) => {
-            server.owners_died(&before.fleet, &given);
+            server.owners_died(&before.fleet, &removal);
             let Outcome::Removed { count, more } = committed.outcome else {
                 tracing::warn!(outcome = ?committed.outcome, what, "retention was refused");
                 return None;
@@ -82,8 +82,8 @@ async fn propose(lease: &LeaseGuard, given: Retention) -> Option<bool> {
     }
 }
 
-fn name(given: &Retention) -> &'static str {
-    match given {
+fn name(removal: &Retention) -> &'static str {
+    match removal {
         Retention::ForgetAgents { .. } => "agents",
         Retention::TrimVersions { .. } => "versions",
         Retention::RetireDispatches { .. } => "dispatches",

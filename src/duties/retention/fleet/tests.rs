@@ -12,7 +12,7 @@ use ampora_raft::proposal::{
 };
 use ampora_raft::records::{Action, AgentUpdate, Description, ReleaseReason, Target, Transport};
 
-use super::duty::{Duty, Rules, Step};
+use super::planner::{RetentionPlanner, RetentionRules, RetentionStep};
 use super::propose;
 use crate::agents::testing::{TTL, TestAgent, TestNodes, run, until};
 use crate::cluster::origin;
@@ -32,7 +32,7 @@ struct World {
     index: u64,
     now_ms: u64,
     batches: u64,
-    duty: Duty,
+    planner: RetentionPlanner,
     /// Entries that the duty made.
     entries: usize,
     /// Deliveries removed before they were exported.
@@ -41,7 +41,7 @@ struct World {
 
 impl World {
     fn new(forget_after: Option<u64>) -> World {
-        let rules = Rules::new(
+        let rules = RetentionRules::new(
             forget_after.map(Duration::from_secs),
             Duration::from_secs(10),
         );
@@ -50,7 +50,7 @@ impl World {
             index: 0,
             now_ms: 1_000,
             batches: 0,
-            duty: Duty::new(rules, ExportProgress::default()),
+            planner: RetentionPlanner::new(rules, ExportProgress::default()),
             entries: 0,
             overdue: 0,
         };
@@ -108,7 +108,7 @@ impl World {
         outcomes.remove(0)
     }
 
-    fn come(&mut self, n: u128) {
+    fn connect(&mut self, n: u128) {
         let description = Description {
             name: "web-1".into(),
             ..Description::default()
@@ -125,7 +125,7 @@ impl World {
         assert!(matches!(granted, OpOutcome::Granted { .. }), "{granted:?}");
     }
 
-    fn go(&mut self, n: u128) {
+    fn disconnect(&mut self, n: u128) {
         let session = self.fleet.agent_record(uid(n)).unwrap().session.unwrap();
         let released = self.batch(SessionOp::Release {
             uid: uid(n),
@@ -163,20 +163,20 @@ impl World {
 
     /// One pass, as the node does it.
     fn advance(&mut self) {
-        self.duty.begin();
+        self.planner.begin();
         for _ in 0..10_000 {
-            match self.duty.next(&self.fleet, self.index, self.now_ms) {
-                Step::Done => return,
-                Step::Looked => {}
-                Step::Propose(given) => {
+            match self.planner.next(&self.fleet, self.index, self.now_ms) {
+                RetentionStep::Done => return,
+                RetentionStep::Continue => {}
+                RetentionStep::Propose(removal) => {
                     self.entries += 1;
                     let before = self.fleet.clone();
-                    let outcome = self.apply(Proposal::Retention(given.clone()));
+                    let outcome = self.apply(Proposal::Retention(removal.clone()));
                     let Outcome::Removed { more, .. } = outcome else {
                         panic!("{outcome:?}");
                     };
-                    self.overdue += self.duty.overdue(&before, &self.fleet, &given);
-                    self.duty.answered(given, more);
+                    self.overdue += self.planner.overdue(&before, &self.fleet, &removal);
+                    self.planner.record_applied(removal, more);
                 }
             }
         }
@@ -200,9 +200,9 @@ fn uid(n: u128) -> InstanceUid {
 fn abandoned_uids_are_forgotten() {
     let mut world = World::new(None);
     for n in 1..=10_000 {
-        world.come(n);
+        world.connect(n);
         if n < 10_000 {
-            world.go(n);
+            world.disconnect(n);
         }
         world.now_ms += 1_000;
     }
@@ -220,18 +220,18 @@ fn abandoned_uids_are_forgotten() {
 fn labeled_agents_stay_a_week_and_agents_of_a_dead_node_get_time_to_reconnect() {
     let mut world = World::new(None);
     for n in 1..=3 {
-        world.come(n);
+        world.connect(n);
     }
     let label = ("team".into(), "core".into());
     world.apply(Proposal::SetLabels(SetLabels {
         agent: uid(1),
         labels: vec![label],
     }));
-    world.go(1);
+    world.disconnect(1);
     // The duty has been running for a while when the node dies.
     world.wait(HOUR_MS, MINUTE_MS);
     world.register();
-    world.come(3);
+    world.connect(3);
     world.wait(40_000, 1_000);
     assert_eq!(world.entries, 0, "an agent may return to its node");
     world.wait(1_000, 1_000);
@@ -252,19 +252,20 @@ fn labeled_agents_stay_a_week_and_agents_of_a_dead_node_get_time_to_reconnect() 
 #[test]
 fn zero_disables_forgetting_and_other_values_set_the_retention() {
     let mut world = World::new(Some(0));
-    world.come(1);
-    world.go(1);
+    world.connect(1);
+    world.disconnect(1);
     world.wait(365 * DAY_MS, DAY_MS);
     assert_eq!((world.fleet.agent_records_len(), world.entries), (1, 0));
-    let rules =
-        |seconds: u64| Rules::new(Some(Duration::from_secs(seconds)), Duration::from_secs(10));
+    let rules = |seconds: u64| {
+        RetentionRules::new(Some(Duration::from_secs(seconds)), Duration::from_secs(10))
+    };
     assert_eq!(rules(2).period(), Duration::from_secs(1));
     assert_eq!(rules(40).period(), Duration::from_secs(10));
     assert_eq!(rules(0).period(), Duration::from_secs(60));
     for (seconds, kept_ms) in [(60, MINUTE_MS), (31_536_000, DAY_MS)] {
         let mut world = World::new(Some(seconds));
-        world.come(1);
-        world.go(1);
+        world.connect(1);
+        world.disconnect(1);
         world.wait(kept_ms - 1_000, kept_ms - 1_000);
         assert_eq!(world.fleet.agent_records_len(), 1);
         world.wait(1_000, 1_000);
@@ -301,7 +302,7 @@ fn the_number_of_versions_is_bounded() {
 #[test]
 fn finished_dispatches_and_keys_are_removed() {
     let mut world = World::new(None);
-    world.come(1);
+    world.connect(1);
     for n in 0..3_000 {
         world.order(n);
         if n % 6 == 0 {
@@ -334,8 +335,9 @@ fn finished_dispatches_and_keys_are_removed() {
 #[test]
 fn deliveries_wait_for_export_up_to_a_limit_and_losses_are_counted() {
     let mut world = World::new(None);
-    world.duty = Duty::new(Rules::new(None, TTL), ExportProgress::new(true));
-    world.come(1);
+    world.planner =
+        RetentionPlanner::new(RetentionRules::new(None, TTL), ExportProgress::new(true));
+    world.connect(1);
     for n in 0..5_001 {
         world.order(n);
     }
@@ -391,7 +393,7 @@ fn unused_uploads_are_removed_after_an_hour() {
 fn nothing_is_proposed_when_there_is_nothing_to_do() {
     let mut world = World::new(None);
     for n in 1..=10 {
-        world.come(n);
+        world.connect(n);
     }
     let hash = world.stage(1);
     world.apply(Proposal::CreateVersion(CreateVersion {
@@ -412,29 +414,29 @@ fn retention_records_the_disconnect_of_agents_whose_owner_died() {
         agent.connect().await;
         nodes.expire_lease(2).await;
         let (server, tasks) = (nodes.node(1), Tasks::new());
-        let rules = Rules::new(None, TTL);
-        let duty = leases::hold(
+        let rules = RetentionRules::new(None, TTL);
+        let planner = leases::hold(
             server.clone(),
             leases::RETENTION,
             TTL,
             tasks.stopping(),
             move |lease| async move {
                 let now_ms = lease.server().consensus.fleet_time_ms();
-                let mut duty = Duty::new(rules, ExportProgress::default());
+                let mut planner = RetentionPlanner::new(rules, ExportProgress::default());
                 lease.server().history.take_all();
                 let view = lease.server().consensus.view();
-                duty.begin();
+                planner.begin();
                 // The grace period starts when a pass first sees the dead owner.
-                while duty.next(&view.fleet, 1, now_ms) != Step::Done {}
+                while planner.next(&view.fleet, 1, now_ms) != RetentionStep::Done {}
                 let returned_ms = now_ms + DAY_MS;
-                duty.begin();
-                if let Step::Propose(given) = duty.next(&view.fleet, 1, returned_ms) {
-                    propose(&lease, given).await;
+                planner.begin();
+                if let RetentionStep::Propose(removal) = planner.next(&view.fleet, 1, returned_ms) {
+                    propose(&lease, removal).await;
                 }
                 std::future::pending::<()>().await;
             },
         );
-        tasks.spawn(duty);
+        tasks.spawn(planner);
         until(|| server.history.len() > 0).await;
         tasks.stop();
         let notes = server.history.take_all();

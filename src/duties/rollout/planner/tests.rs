@@ -7,11 +7,11 @@ use super::*;
 
 const TIMEOUT_MS: u64 = 60_000;
 
-fn trial(base: u64, size: u32) -> Trial {
-    Trial {
+fn trial(base: u64, size: u32) -> Candidate {
+    Candidate {
         base,
         size,
-        ..Trial::new(ConfigHash([1; 32]))
+        ..Candidate::new(ConfigHash([1; 32]))
     }
 }
 

@@ -8,4 +8,4 @@ pub mod sink;
 pub mod step;
 
 pub use sink::{Batch, Cursors, Sink, SinkError};
-pub use step::{ExportLimits, Exporter, Progress};
+pub use step::{ExportLimits, ExportStep, Exporter};

@@ -41,7 +41,7 @@ impl Default for ExportLimits {
 
 /// The result of a step.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Progress {
+pub struct ExportStep {
     /// Events that were newly stored in the sink.
     pub exported: u64,
     /// Events that the sink lost when it was reset to an older state and that the spool no longer has. This is an
@@ -53,7 +53,7 @@ pub struct Progress {
 
 /// What the exporter knows about one stream.
 #[derive(Clone, Copy, Debug)]
-struct Known {
+struct StreamState {
     cursors: Cursors,
     /// Steps since the latest state fell behind the events.
     waited: u32,
@@ -65,7 +65,7 @@ struct Known {
 #[derive(Debug)]
 pub struct Exporter {
     limits: ExportLimits,
-    known: BTreeMap<StreamId, Known>,
+    known: BTreeMap<StreamId, StreamState>,
     /// Events that the sink has stored and that no step has reported yet.
     unreported: u64,
     /// Events that the sink has lost and that no step has reported yet.
@@ -109,9 +109,9 @@ impl Exporter {
     /// # Errors
     /// Fails if the sink or the spool fails. The next step then reads the cursors again, because the failed batch may
     /// have been written.
-    pub async fn step(&mut self, spool: &Spool, sink: &dyn Sink) -> Result<Progress, SinkError> {
+    pub async fn step(&mut self, spool: &Spool, sink: &dyn Sink) -> Result<ExportStep, SinkError> {
         match self.try_step(spool, sink).await {
-            Ok(more) => Ok(Progress {
+            Ok(more) => Ok(ExportStep {
                 exported: std::mem::take(&mut self.unreported),
                 set_back: std::mem::take(&mut self.set_back),
                 more,
@@ -146,7 +146,7 @@ impl Exporter {
         spool: &Spool,
         sink: &dyn Sink,
         stream: Stream,
-    ) -> Result<Known, SinkError> {
+    ) -> Result<StreamState, SinkError> {
         if let Some(known) = self.known.get(&stream.id) {
             return Ok(*known);
         }
@@ -157,7 +157,7 @@ impl Exporter {
         }
         self.record_cursor(spool, stream, cursors.events)?;
         spool.sent(stream.id, cursors.events)?;
-        Ok(Known { cursors, waited: 0 })
+        Ok(StreamState { cursors, waited: 0 })
     }
 
     /// Sends one batch of a stream, with events or the latest state. Returns whether there was anything to do.
@@ -166,7 +166,7 @@ impl Exporter {
         spool: &Spool,
         sink: &dyn Sink,
         stream: Stream,
-        known: &mut Known,
+        known: &mut StreamState,
     ) -> Result<bool, SinkError> {
         let is_sent = self.send_events(spool, sink, stream, known).await?;
         let lag = known.cursors.events.saturating_sub(known.cursors.latest);
@@ -194,7 +194,7 @@ impl Exporter {
         spool: &Spool,
         sink: &dyn Sink,
         stream: Stream,
-        known: &mut Known,
+        known: &mut StreamState,
     ) -> Result<bool, SinkError> {
         let from = known.cursors.events;
         let events = (self.limits.events >> self.halvings).max(1);
@@ -259,7 +259,7 @@ impl Exporter {
         spool: &Spool,
         sink: &dyn Sink,
         stream: Stream,
-        known: &mut Known,
+        known: &mut StreamState,
     ) -> Result<(), SinkError> {
         let from = known.cursors.latest;
         let (upto, events) = self.fold(spool, stream, known.cursors)?;

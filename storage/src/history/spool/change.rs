@@ -8,8 +8,8 @@ use std::io;
 
 use ampora_raft::ids::BodyHash;
 
-use super::keys::{self, Named, Place, Totals};
-use super::open::{Spool, Writer};
+use super::keys::{self, DocumentRefs, EventLocation, Totals};
+use super::open::{Spool, WriteState};
 use crate::history::event::{Document, Event, StreamId};
 use crate::history::query::Position;
 use crate::kv::Op;
@@ -23,8 +23,8 @@ const DOCUMENT_BYTES: u64 = 90;
 
 /// An event and its location.
 #[derive(Debug)]
-pub(super) struct Placed<'a> {
-    pub(super) place: Place,
+pub(super) struct LocatedEvent<'a> {
+    pub(super) location: EventLocation,
     pub(super) stream: StreamId,
     pub(super) event: &'a Event,
     /// Stored size.
@@ -33,17 +33,17 @@ pub(super) struct Placed<'a> {
 
 /// A batch that is being assembled.
 #[derive(Debug)]
-pub(super) struct Change<'a> {
+pub(super) struct SpoolBatch<'a> {
     spool: &'a Spool,
     ops: Vec<Op>,
-    named: BTreeMap<BodyHash, Named>,
+    named: BTreeMap<BodyHash, DocumentRefs>,
     /// The reference count that was read last, if it is not in `named`.
-    looked: Option<(BodyHash, Named)>,
+    looked: Option<(BodyHash, DocumentRefs)>,
     totals: Totals,
 }
 
-impl<'a> Change<'a> {
-    pub(super) fn new(spool: &'a Spool, writer: &Writer) -> Self {
+impl<'a> SpoolBatch<'a> {
+    pub(super) fn new(spool: &'a Spool, writer: &WriteState) -> Self {
         Self {
             spool,
             ops: Vec::new(),
@@ -53,7 +53,7 @@ impl<'a> Change<'a> {
         }
     }
 
-    /// Returns the number of changes, including the reference counts that [`Change::commit`] adds.
+    /// Returns the number of changes, including the reference counts that [`SpoolBatch::commit`] adds.
     pub(super) fn len(&self) -> usize {
         self.ops.len() + self.named.len()
     }
@@ -63,7 +63,7 @@ impl<'a> Change<'a> {
         self.len() > 0 && self.len() + ops > self.spool.limits.batch_ops
     }
 
-    fn named(&mut self, hash: BodyHash) -> io::Result<Named> {
+    fn refs(&mut self, hash: BodyHash) -> io::Result<DocumentRefs> {
         if let Some(named) = self.named.get(&hash) {
             return Ok(*named);
         }
@@ -73,12 +73,14 @@ impl<'a> Change<'a> {
             return Ok(named);
         }
         let value = self.spool.kv.get(&keys::count(hash))?;
-        let named = value.map_or(Ok(Named::default()), |value| Named::read(&value))?;
+        let named = value.map_or(Ok(DocumentRefs::default()), |value| {
+            DocumentRefs::read(&value)
+        })?;
         self.looked = Some((hash, named));
         Ok(named)
     }
 
-    fn set_named(&mut self, hash: BodyHash, named: Named) {
+    fn set_refs(&mut self, hash: BodyHash, named: DocumentRefs) {
         self.looked = None;
         self.named.insert(hash, named);
     }
@@ -91,12 +93,12 @@ impl<'a> Change<'a> {
 
     /// Returns whether a document is stored.
     pub(super) fn is_kept(&mut self, hash: BodyHash) -> io::Result<bool> {
-        Ok(self.named(hash)?.bytes.is_some())
+        Ok(self.refs(hash)?.bytes.is_some())
     }
 
     /// Returns the size of a document if one event is its only reference.
-    pub(super) fn goes(&mut self, hash: BodyHash) -> io::Result<Option<usize>> {
-        let named = self.named(hash)?;
+    pub(super) fn freed_bytes(&mut self, hash: BodyHash) -> io::Result<Option<usize>> {
+        let named = self.refs(hash)?;
         let bytes = named.bytes.filter(|_| named.events == 1);
         Ok(bytes.and_then(|bytes| usize::try_from(bytes).ok()))
     }
@@ -104,22 +106,22 @@ impl<'a> Change<'a> {
     /// Adds an event, encoded as `sealed`, and its document unless that is already stored.
     pub(super) fn add(
         &mut self,
-        placed: &Placed<'_>,
+        located: &LocatedEvent<'_>,
         sealed: &[u8],
         document: Option<&Document>,
     ) -> io::Result<()> {
-        let event = placed.event;
-        parts::put_new(&mut self.ops, &keys::event(placed.place), sealed)?;
-        let value = keys::agent_value(placed.place.ordinal, event.fence);
-        self.ops.push(Op::Put(agent_key(placed), value));
-        let time = keys::time(event.at_ms, placed.place);
+        let event = located.event;
+        parts::put_new(&mut self.ops, &keys::event(located.location), sealed)?;
+        let value = keys::agent_value(located.location.ordinal, event.fence);
+        self.ops.push(Op::Put(agent_key(located), value));
+        let time = keys::time(event.at_ms, located.location);
         self.ops.push(Op::Put(time, Vec::new()));
         self.totals.events += 1;
-        self.totals.bytes += EVENT_BYTES + placed.bytes as u64;
+        self.totals.bytes += EVENT_BYTES + located.bytes as u64;
         let Some(hash) = event.document else {
             return Ok(());
         };
-        let mut named = self.named(hash)?;
+        let mut named = self.refs(hash)?;
         named.events += 1;
         if let (None, Some(document)) = (named.bytes, document) {
             let text = document.body.as_bytes();
@@ -128,32 +130,32 @@ impl<'a> Change<'a> {
             named.bytes = Some(bytes);
             self.totals.bytes += DOCUMENT_BYTES + u64::from(bytes);
         }
-        self.set_named(hash, named);
+        self.set_refs(hash, named);
         Ok(())
     }
 
     /// Removes an event, and its document if no other event refers to it.
-    pub(super) fn remove(&mut self, placed: &Placed<'_>) -> io::Result<()> {
-        let event = placed.event;
-        let key = keys::event(placed.place);
-        for part in 0..parts::count(placed.bytes) {
+    pub(super) fn remove(&mut self, located: &LocatedEvent<'_>) -> io::Result<()> {
+        let event = located.event;
+        let key = keys::event(located.location);
+        for part in 0..parts::count(located.bytes) {
             self.ops.push(Op::Remove(parts::part_key(&key, part)?));
         }
-        self.ops.push(Op::Remove(agent_key(placed)));
-        let time = keys::time(event.at_ms, placed.place);
+        self.ops.push(Op::Remove(agent_key(located)));
+        let time = keys::time(event.at_ms, located.location);
         self.ops.push(Op::Remove(time));
         self.totals.events = self.totals.events.saturating_sub(1);
-        self.forget_bytes(EVENT_BYTES + placed.bytes as u64);
+        self.forget_bytes(EVENT_BYTES + located.bytes as u64);
         let Some(hash) = event.document else {
             return Ok(());
         };
-        let mut named = self.named(hash)?;
+        let mut named = self.refs(hash)?;
         named.events = named.events.saturating_sub(1);
         if let (0, Some(bytes)) = (named.events, named.bytes) {
             parts::remove(&*self.spool.kv, &mut self.ops, &keys::document(hash))?;
             self.forget_bytes(DOCUMENT_BYTES + u64::from(bytes));
         }
-        self.set_named(hash, named);
+        self.set_refs(hash, named);
         Ok(())
     }
 
@@ -162,7 +164,7 @@ impl<'a> Change<'a> {
     }
 
     /// Writes the batch and starts the next one.
-    pub(super) fn commit(&mut self, writer: &mut Writer) -> io::Result<()> {
+    pub(super) fn commit(&mut self, writer: &mut WriteState) -> io::Result<()> {
         if self.ops.is_empty() {
             return Ok(());
         }
@@ -181,11 +183,11 @@ impl<'a> Change<'a> {
     }
 }
 
-fn agent_key(placed: &Placed<'_>) -> Vec<u8> {
+fn agent_key(located: &LocatedEvent<'_>) -> Vec<u8> {
     let position = Position {
-        at_ms: placed.event.at_ms,
-        stream: placed.stream,
-        seq: placed.place.seq,
+        at_ms: located.event.at_ms,
+        stream: located.stream,
+        seq: located.location.seq,
     };
-    keys::agent(placed.event.agent, placed.event.kind, position)
+    keys::agent(located.event.agent, located.event.kind, position)
 }

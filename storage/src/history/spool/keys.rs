@@ -38,7 +38,7 @@ const PLACE_BYTES: usize = 32;
 
 /// The location of an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Place {
+pub(super) struct EventLocation {
     /// The ordinal of its stream.
     pub(super) ordinal: u32,
     /// Its number.
@@ -61,11 +61,11 @@ fn key(letter: u8, parts: &[&[u8]]) -> Vec<u8> {
 }
 
 /// Reads numbers from the front of a key or value.
-struct Front<'a> {
+struct KeyReader<'a> {
     left: &'a [u8],
 }
 
-impl Front<'_> {
+impl KeyReader<'_> {
     fn take<const N: usize>(&mut self) -> io::Result<[u8; N]> {
         let (front, left) = self.left.split_first_chunk().ok_or_else(damaged)?;
         self.left = left;
@@ -97,7 +97,7 @@ pub(super) fn head(ordinal: u32) -> Vec<u8> {
 
 /// Returns the ordinal in the key of a stream header or of an export position.
 pub(super) fn ordinal(key: &[u8]) -> io::Result<u32> {
-    let mut front = Front {
+    let mut front = KeyReader {
         left: key.get(1..).unwrap_or_default(),
     };
     let ordinal = u32::from_be_bytes(front.take()?);
@@ -113,7 +113,7 @@ pub(super) fn id_value(ordinal: u32) -> Vec<u8> {
 }
 
 pub(super) fn id_ordinal(value: &[u8]) -> io::Result<u32> {
-    let mut front = Front { left: value };
+    let mut front = KeyReader { left: value };
     let ordinal = u32::from_be_bytes(front.take()?);
     front.end().map(|()| ordinal)
 }
@@ -123,10 +123,10 @@ pub(super) fn events() -> (Vec<u8>, Vec<u8>) {
 }
 
 /// Returns the key of an event. It sorts before all parts of the event.
-pub(super) fn event(place: Place) -> Vec<u8> {
+pub(super) fn event(location: EventLocation) -> Vec<u8> {
     key(
         EVENTS,
-        &[&place.ordinal.to_be_bytes(), &place.seq.to_be_bytes()],
+        &[&location.ordinal.to_be_bytes(), &location.seq.to_be_bytes()],
     )
 }
 
@@ -136,11 +136,11 @@ pub(super) fn events_end(ordinal: u32) -> Vec<u8> {
 }
 
 /// Returns the location in an event's key, with or without a part number at the end.
-pub(super) fn event_place(key: &[u8]) -> io::Result<Place> {
-    let mut front = Front {
+pub(super) fn event_location(key: &[u8]) -> io::Result<EventLocation> {
+    let mut front = KeyReader {
         left: key.get(1..).unwrap_or_default(),
     };
-    Ok(Place {
+    Ok(EventLocation {
         ordinal: u32::from_be_bytes(front.take()?),
         seq: u64::from_be_bytes(front.take()?),
     })
@@ -198,7 +198,7 @@ pub(super) fn agent_group(key: &[u8]) -> io::Result<&[u8]> {
 }
 
 pub(super) fn agent_position(key: &[u8]) -> io::Result<Position> {
-    let mut front = Front {
+    let mut front = KeyReader {
         left: &key[agent_group(key)?.len()..],
     };
     Ok(Position {
@@ -213,14 +213,14 @@ pub(super) fn agent_value(ordinal: u32, fence: Fence) -> Vec<u8> {
 }
 
 pub(super) fn agent_numbers(value: &[u8]) -> io::Result<(u32, Fence)> {
-    let mut front = Front { left: value };
+    let mut front = KeyReader { left: value };
     let ordinal = u32::from_be_bytes(front.take()?);
     let fence = Fence(u64::from_be_bytes(front.take()?));
     front.end().map(|()| (ordinal, fence))
 }
 
-pub(super) fn time(at_ms: u64, place: Place) -> Vec<u8> {
-    let (ordinal, seq) = (place.ordinal.to_be_bytes(), place.seq.to_be_bytes());
+pub(super) fn time(at_ms: u64, location: EventLocation) -> Vec<u8> {
+    let (ordinal, seq) = (location.ordinal.to_be_bytes(), location.seq.to_be_bytes());
     key(TIMES, &[&at_ms.to_be_bytes(), &ordinal, &seq])
 }
 
@@ -234,16 +234,16 @@ pub(super) fn all_times() -> (Vec<u8>, Vec<u8>) {
     all(TIMES)
 }
 
-pub(super) fn time_of(key: &[u8]) -> io::Result<(u64, Place)> {
-    let mut front = Front {
+pub(super) fn time_of(key: &[u8]) -> io::Result<(u64, EventLocation)> {
+    let mut front = KeyReader {
         left: key.get(1..).unwrap_or_default(),
     };
     let at_ms = u64::from_be_bytes(front.take()?);
-    let place = Place {
+    let location = EventLocation {
         ordinal: u32::from_be_bytes(front.take()?),
         seq: u64::from_be_bytes(front.take()?),
     };
-    front.end().map(|()| (at_ms, place))
+    front.end().map(|()| (at_ms, location))
 }
 
 pub(super) fn document(hash: BodyHash) -> Vec<u8> {
@@ -256,12 +256,12 @@ pub(super) fn count(hash: BodyHash) -> Vec<u8> {
 
 /// How many events refer to a document, and its size if it is stored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Named {
+pub(super) struct DocumentRefs {
     pub(super) events: u64,
     pub(super) bytes: Option<u32>,
 }
 
-impl Named {
+impl DocumentRefs {
     pub(super) fn value(self) -> Vec<u8> {
         let mut out = self.events.to_be_bytes().to_vec();
         if let Some(bytes) = self.bytes {
@@ -271,7 +271,7 @@ impl Named {
     }
 
     pub(super) fn read(value: &[u8]) -> io::Result<Self> {
-        let mut front = Front { left: value };
+        let mut front = KeyReader { left: value };
         let events = u64::from_be_bytes(front.take()?);
         if front.left.is_empty() {
             return Ok(Self {
@@ -297,7 +297,7 @@ impl Totals {
     }
 
     pub(super) fn read(value: &[u8]) -> io::Result<Self> {
-        let mut front = Front { left: value };
+        let mut front = KeyReader { left: value };
         let bytes = u64::from_be_bytes(front.take()?);
         let events = u64::from_be_bytes(front.take()?);
         front.end().map(|()| Self { bytes, events })
@@ -306,7 +306,7 @@ impl Totals {
 
 /// How far a sink has stored the events of a stream.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Sent {
+pub(super) struct SentCursor {
     /// The sink has all events up to here.
     pub(super) surely: u64,
     /// The sink may have the events up to here.
@@ -321,13 +321,13 @@ pub(super) fn all_sent() -> (Vec<u8>, Vec<u8>) {
     all(SENT)
 }
 
-impl Sent {
+impl SentCursor {
     pub(super) fn value(self) -> Vec<u8> {
         [self.surely.to_be_bytes(), self.perhaps.to_be_bytes()].concat()
     }
 
     pub(super) fn read(value: &[u8]) -> io::Result<Self> {
-        let mut front = Front { left: value };
+        let mut front = KeyReader { left: value };
         let surely = u64::from_be_bytes(front.take()?);
         let perhaps = u64::from_be_bytes(front.take()?);
         front.end().map(|()| Self { surely, perhaps })

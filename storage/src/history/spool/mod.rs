@@ -20,7 +20,7 @@ mod remove;
 mod shrink;
 mod write;
 
-pub use open::{Limits, Spool, Stream};
+pub use open::{Spool, SpoolLimits, Stream};
 pub use read::Page;
-pub use remove::Removed;
-pub use shrink::{Keep, Shrunk};
+pub use remove::RemovalResult;
+pub use shrink::{ShrinkPolicy, ShrinkResult};

@@ -9,8 +9,8 @@ use ampora_raft::ids::NodeId;
 use parking_lot::{Mutex, RwLock};
 use serde::{Deserialize, Serialize};
 
-use super::keys::{self, Place, Sent, Totals};
-use super::shrink::Shrinking;
+use super::keys::{self, EventLocation, SentCursor, Totals};
+use super::shrink::ShrinkState;
 use crate::codec::{Kind, decode, encode};
 use crate::history::event::StreamId;
 use crate::history::query::Position;
@@ -22,7 +22,7 @@ const HEADS_PAGE: usize = 256;
 
 /// Limits on the work that is done at once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Limits {
+pub struct SpoolLimits {
     /// Most changes in a batch, unless a single event needs more (at most 300). The store holds a process-wide lock
     /// while it applies a batch.
     pub batch_ops: usize,
@@ -30,7 +30,7 @@ pub struct Limits {
     pub step_events: usize,
 }
 
-impl Default for Limits {
+impl Default for SpoolLimits {
     fn default() -> Self {
         Self {
             batch_ops: 512,
@@ -52,29 +52,29 @@ pub struct Stream {
 #[derive(Debug)]
 pub struct Spool {
     pub(super) kv: Arc<dyn Kv>,
-    pub(super) limits: Limits,
+    pub(super) limits: SpoolLimits,
     pub(super) current: Stream,
     pub(super) ordinal: u32,
     /// The last number that survives a crash.
     pub(super) flushed: AtomicU64,
     /// State that changes with the store. Every change of the store holds the lock, because counts and totals are
     /// read and written back.
-    pub(super) writer: Mutex<Writer>,
+    pub(super) writer: Mutex<WriteState>,
     /// Readers of values with several parts hold a read lock, removals a write lock. Appends need neither.
     pub(super) reading: RwLock<()>,
 }
 
 /// State that changes with the store.
 #[derive(Debug)]
-pub(super) struct Writer {
+pub(super) struct WriteState {
     /// The last number of the current stream.
     pub(super) appended: u64,
     /// How often events were removed.
     pub(super) removals: u64,
     pub(super) totals: Totals,
-    pub(super) shrinking: Shrinking,
+    pub(super) shrinking: ShrinkState,
     /// How far the sink has stored each stream, by ordinal, as stored on disk.
-    pub(super) sent: BTreeMap<u32, Sent>,
+    pub(super) sent: BTreeMap<u32, SentCursor>,
 }
 
 impl Spool {
@@ -87,7 +87,7 @@ impl Spool {
         kv: Arc<dyn Kv>,
         node: NodeId,
         stream: StreamId,
-        limits: Limits,
+        limits: SpoolLimits,
     ) -> io::Result<Self> {
         if kv.get(&keys::id(stream))?.is_some() {
             return Err(io::Error::new(
@@ -114,11 +114,11 @@ impl Spool {
             current,
             ordinal,
             flushed: AtomicU64::new(0),
-            writer: Mutex::new(Writer {
+            writer: Mutex::new(WriteState {
                 appended: 0,
                 removals: 0,
                 totals,
-                shrinking: Shrinking::default(),
+                shrinking: ShrinkState::default(),
                 sent,
             }),
             reading: RwLock::default(),
@@ -182,20 +182,20 @@ impl Spool {
     /// # Errors
     /// Fails if the store fails.
     pub fn latest(&self) -> io::Result<Option<Position>> {
-        let end = keys::event(Place {
+        let end = keys::event(EventLocation {
             ordinal: self.ordinal,
             seq: self.flushed() + 1,
         });
         let Some((key, _)) = self.kv.last(&keys::events().0, &end)? else {
             return Ok(None);
         };
-        let place = keys::event_place(&key)?;
+        let location = keys::event_location(&key)?;
         // also `None` if the event is removed at this moment
-        let (event, stream) = (self.event(place)?, self.stream(place.ordinal)?);
+        let (event, stream) = (self.event(location)?, self.stream(location.ordinal)?);
         Ok(event.zip(stream).map(|(event, stream)| Position {
             at_ms: event.at_ms,
             stream: stream.id,
-            seq: place.seq,
+            seq: location.seq,
         }))
     }
 
@@ -245,7 +245,7 @@ fn prepare(kv: &dyn Kv) -> io::Result<u32> {
 
 /// Returns whether a stream has no events.
 pub(super) fn is_empty(kv: &dyn Kv, ordinal: u32) -> io::Result<bool> {
-    let first = keys::event(Place { ordinal, seq: 0 });
+    let first = keys::event(EventLocation { ordinal, seq: 0 });
     Ok(kv.range(&first, &keys::events_end(ordinal), 1)?.is_empty())
 }
 
@@ -272,7 +272,7 @@ fn for_each_head(
     })
 }
 
-fn read_sent(kv: &dyn Kv) -> io::Result<BTreeMap<u32, Sent>> {
+fn read_sent(kv: &dyn Kv) -> io::Result<BTreeMap<u32, SentCursor>> {
     let (mut from, to) = keys::all_sent();
     let mut sent = BTreeMap::new();
     loop {
@@ -282,7 +282,7 @@ fn read_sent(kv: &dyn Kv) -> io::Result<BTreeMap<u32, Sent>> {
         };
         from = [&last[..], &[0]].concat();
         for (key, value) in page {
-            sent.insert(keys::ordinal(&key)?, Sent::read(&value)?);
+            sent.insert(keys::ordinal(&key)?, SentCursor::read(&value)?);
         }
     }
 }

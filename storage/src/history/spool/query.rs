@@ -8,10 +8,10 @@ use std::io;
 
 use ampora_raft::ids::NodeId;
 
-use super::keys::{self, Place};
+use super::keys::{self, EventLocation};
 use super::open::Spool;
 use crate::history::event::EventKind;
-use crate::history::query::{Item, PAGE_BYTES_MAX, PAGE_MAX, Part, Position, Query};
+use crate::history::query::{Item, PAGE_BYTES_MAX, PAGE_MAX, PartialPage, Position, Query};
 
 /// Most index entries that are examined for one page: its items, and entries that are not flushed or were removed.
 const LOOKS_MAX: usize = 8 * PAGE_MAX;
@@ -20,14 +20,14 @@ const LOOKS_MAX: usize = 8 * PAGE_MAX;
 const PLACES: usize = 64;
 
 /// Iterates over the index entries of one kind, newest first.
-struct Places {
+struct IndexCursor {
     kind: EventKind,
     from: Vec<u8>,
     to: Vec<u8>,
     read: VecDeque<(Position, u32)>,
 }
 
-impl Places {
+impl IndexCursor {
     fn new(query: &Query, kind: EventKind) -> Self {
         let newest = match query.until_ms {
             Some(until_ms) => until_ms.checked_sub(1),
@@ -69,20 +69,20 @@ impl Places {
 }
 
 /// Consumes the newest entry of all kinds.
-fn next_place(
+fn next_location(
     spool: &Spool,
-    kinds: &mut [Places],
+    kinds: &mut [IndexCursor],
 ) -> io::Result<Option<(EventKind, Position, u32)>> {
     let mut newest: Option<(Position, usize)> = None;
-    for (at, places) in kinds.iter_mut().enumerate() {
-        if let Some(position) = places.peek(spool)? {
+    for (at, locations) in kinds.iter_mut().enumerate() {
+        if let Some(position) = locations.peek(spool)? {
             newest = newest.max(Some((position, at)));
         }
     }
     let taken = newest.and_then(|(_, at)| {
-        let places = &mut kinds[at];
-        let (position, ordinal) = places.read.pop_front()?;
-        Some((places.kind, position, ordinal))
+        let locations = &mut kinds[at];
+        let (position, ordinal) = locations.read.pop_front()?;
+        Some((locations.kind, position, ordinal))
     });
     Ok(taken)
 }
@@ -93,18 +93,18 @@ impl Spool {
     ///
     /// # Errors
     /// Fails if the store fails.
-    pub fn query(&self, query: &Query) -> io::Result<Part> {
+    pub fn query(&self, query: &Query) -> io::Result<PartialPage> {
         let limit = usize::from(query.limit).clamp(1, PAGE_MAX);
-        let mut kinds: Vec<Places> = EventKind::ALL
+        let mut kinds: Vec<IndexCursor> = EventKind::ALL
             .into_iter()
             .filter(|kind| query.kinds.is_empty() || query.kinds.contains(kind))
-            .map(|kind| Places::new(query, kind))
+            .map(|kind| IndexCursor::new(query, kind))
             .collect();
         let mut nodes = BTreeMap::new();
-        let mut found = Part::default();
+        let mut found = PartialPage::default();
         let mut bytes = 0;
         for _ in 0..LOOKS_MAX {
-            let Some((kind, position, ordinal)) = next_place(self, &mut kinds)? else {
+            let Some((kind, position, ordinal)) = next_location(self, &mut kinds)? else {
                 found.next = None;
                 return Ok(found);
             };
@@ -134,7 +134,7 @@ impl Spool {
         ordinal: u32,
     ) -> io::Result<Option<Item>> {
         let seq = position.seq;
-        let Some(event) = self.event(Place { ordinal, seq })? else {
+        let Some(event) = self.event(EventLocation { ordinal, seq })? else {
             return Ok(None);
         };
         let node = match nodes.get(&ordinal) {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use ampora_raft::ids::BodyHash;
 
-use super::keys::{self, Place};
+use super::keys::{self, EventLocation};
 use super::open::Spool;
 use crate::codec::{Kind, decode};
 use crate::history::event::{Document, Event, Spooled, StreamId};
@@ -69,11 +69,11 @@ impl Spool {
         if events_max == 0 || after >= end {
             return Ok(page);
         }
-        let from = keys::event(Place {
+        let from = keys::event(EventLocation {
             ordinal,
             seq: after + 1,
         });
-        let to = keys::event(Place {
+        let to = keys::event(EventLocation {
             ordinal,
             seq: end + 1,
         });
@@ -81,7 +81,7 @@ impl Spool {
         let mut seen = BTreeSet::new();
         let _reading = self.reading.read();
         parts::walk(&*self.kv, &from, &to, |key, value| {
-            let place = keys::event_place(key)?;
+            let location = keys::event_location(key)?;
             let event: Event = decode(Kind::SpooledEvent, &value)?;
             bytes += value.len();
             let mut document = None;
@@ -97,7 +97,7 @@ impl Spool {
             seen.extend(event.document);
             page.documents.extend(document);
             page.events.push(Spooled {
-                seq: place.seq,
+                seq: location.seq,
                 event,
             });
             Ok(page.events.len() < events_max)
@@ -127,14 +127,14 @@ impl Spool {
     }
 
     /// Returns an event.
-    pub(super) fn event(&self, place: Place) -> io::Result<Option<Event>> {
+    pub(super) fn event(&self, location: EventLocation) -> io::Result<Option<Event>> {
         let _reading = self.reading.read();
-        Ok(self.event_of(place)?.map(|(event, _)| event))
+        Ok(self.event_of(location)?.map(|(event, _)| event))
     }
 
     /// Returns an event and its stored size.
-    pub(super) fn event_of(&self, place: Place) -> io::Result<Option<(Event, usize)>> {
-        let Some(sealed) = parts::get(&*self.kv, &keys::event(place))? else {
+    pub(super) fn event_of(&self, location: EventLocation) -> io::Result<Option<(Event, usize)>> {
+        let Some(sealed) = parts::get(&*self.kv, &keys::event(location))? else {
             return Ok(None);
         };
         Ok(Some((decode(Kind::SpooledEvent, &sealed)?, sealed.len())))

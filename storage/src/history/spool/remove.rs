@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
-use super::change::{Change, Placed};
-use super::keys::{self, Place};
-use super::open::{Spool, Writer, forget, is_empty};
+use super::change::{LocatedEvent, SpoolBatch};
+use super::keys::{self, EventLocation};
+use super::open::{Spool, WriteState, forget, is_empty};
 use crate::codec::{Kind, decode};
 use crate::history::event::{Event, StreamId};
 use crate::parts;
@@ -18,7 +18,7 @@ const CHUNK_BYTES: usize = 1024 * 1024;
 
 /// The result of a removal step.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Removed {
+pub struct RemovalResult {
     /// Number of removed events.
     pub events: u64,
     /// Whether another step would remove more.
@@ -27,8 +27,8 @@ pub struct Removed {
 
 /// An event that is about to be removed.
 #[derive(Debug)]
-pub(super) struct Going {
-    pub(super) place: Place,
+pub(super) struct RemovalCandidate {
+    pub(super) location: EventLocation,
     pub(super) event: Event,
     /// Stored size.
     pub(super) bytes: usize,
@@ -36,7 +36,7 @@ pub(super) struct Going {
 
 /// What to do with an examined event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Pick {
+pub(super) enum RemovalChoice {
     Take,
     Leave,
     Stop,
@@ -48,26 +48,26 @@ impl Spool {
     ///
     /// # Errors
     /// Fails if the store fails.
-    pub fn trim(&self, stream: StreamId, upto: u64) -> io::Result<Removed> {
-        let mut removed = Removed::default();
+    pub fn trim(&self, stream: StreamId, upto: u64) -> io::Result<RemovalResult> {
+        let mut removed = RemovalResult::default();
         let Some(ordinal) = self.ordinal(stream)? else {
             return Ok(removed);
         };
-        let from = Place { ordinal, seq: 0 };
-        let upto = Place {
+        let from = EventLocation { ordinal, seq: 0 };
+        let upto = EventLocation {
             ordinal,
             seq: upto.min(self.readable(ordinal)),
         };
         for _ in 0..self.chunks() {
             let mut writer = self.writer.lock();
-            let going = self.oldest(from, upto, self.chunk(), |_| Pick::Take)?;
-            removed.more = !going.is_empty();
+            let candidate = self.oldest(from, upto, self.chunk(), |_| RemovalChoice::Take)?;
+            removed.more = !candidate.is_empty();
             if !removed.more {
                 self.forget_empty(&mut writer, ordinal)?;
                 break;
             }
-            removed.events += going.len() as u64;
-            self.remove(&mut writer, &going)?;
+            removed.events += candidate.len() as u64;
+            self.remove(&mut writer, &candidate)?;
         }
         Ok(removed)
     }
@@ -77,8 +77,8 @@ impl Spool {
     ///
     /// # Errors
     /// Fails if the store fails.
-    pub fn expire(&self, before_ms: u64) -> io::Result<Removed> {
-        let mut removed = Removed::default();
+    pub fn expire(&self, before_ms: u64) -> io::Result<RemovalResult> {
+        let mut removed = RemovalResult::default();
         let (from, to) = keys::times(before_ms);
         for _ in 0..self.chunks() {
             let mut writer = self.writer.lock();
@@ -87,13 +87,13 @@ impl Spool {
             if !removed.more {
                 break;
             }
-            let mut going = Vec::new();
+            let mut candidate = Vec::new();
             for (key, _) in page {
-                let (_, place) = keys::time_of(&key)?;
-                going.push(self.going(place)?.ok_or_else(missing)?);
+                let (_, location) = keys::time_of(&key)?;
+                candidate.push(self.candidate(location)?.ok_or_else(missing)?);
             }
-            removed.events += going.len() as u64;
-            self.remove(&mut writer, &going)?;
+            removed.events += candidate.len() as u64;
+            self.remove(&mut writer, &candidate)?;
         }
         Ok(removed)
     }
@@ -109,10 +109,13 @@ impl Spool {
     }
 
     /// Returns an event for removal.
-    pub(super) fn going(&self, place: Place) -> io::Result<Option<Going>> {
-        let found = self.event_of(place)?;
-        Ok(found.map(|(event, bytes)| Going {
-            place,
+    pub(super) fn candidate(
+        &self,
+        location: EventLocation,
+    ) -> io::Result<Option<RemovalCandidate>> {
+        let found = self.event_of(location)?;
+        Ok(found.map(|(event, bytes)| RemovalCandidate {
+            location,
             event,
             bytes,
         }))
@@ -122,14 +125,14 @@ impl Spool {
     /// large. To remove them, the caller must hold the writer lock from here on.
     pub(super) fn oldest(
         &self,
-        from: Place,
-        upto: Place,
+        from: EventLocation,
+        upto: EventLocation,
         limit: usize,
-        mut pick: impl FnMut(&Going) -> Pick,
-    ) -> io::Result<Vec<Going>> {
-        let mut going = Vec::new();
+        mut pick: impl FnMut(&RemovalCandidate) -> RemovalChoice,
+    ) -> io::Result<Vec<RemovalCandidate>> {
+        let mut candidate = Vec::new();
         let mut held = 0;
-        let to = Place {
+        let to = EventLocation {
             seq: upto.seq.saturating_add(1),
             ..upto
         };
@@ -138,32 +141,36 @@ impl Spool {
             &keys::event(from),
             &keys::event(to),
             |key, value| {
-                let one = Going {
-                    place: keys::event_place(key)?,
+                let one = RemovalCandidate {
+                    location: keys::event_location(key)?,
                     event: decode(Kind::SpooledEvent, &value)?,
                     bytes: value.len(),
                 };
                 match pick(&one) {
-                    Pick::Take => {
+                    RemovalChoice::Take => {
                         held += one.bytes;
-                        going.push(one);
+                        candidate.push(one);
                     }
-                    Pick::Leave => {}
-                    Pick::Stop => return Ok(false),
+                    RemovalChoice::Leave => {}
+                    RemovalChoice::Stop => return Ok(false),
                 }
-                Ok(going.len() < limit && held < CHUNK_BYTES)
+                Ok(candidate.len() < limit && held < CHUNK_BYTES)
             },
         )?;
-        Ok(going)
+        Ok(candidate)
     }
 
     /// Removes events, and earlier streams that become empty.
-    pub(super) fn remove(&self, writer: &mut Writer, going: &[Going]) -> io::Result<()> {
+    pub(super) fn remove(
+        &self,
+        writer: &mut WriteState,
+        candidate: &[RemovalCandidate],
+    ) -> io::Result<()> {
         writer.removals += 1;
         let mut streams = BTreeMap::new();
-        let mut change = Change::new(self, writer);
-        for one in going {
-            let ordinal = one.place.ordinal;
+        let mut change = SpoolBatch::new(self, writer);
+        for one in candidate {
+            let ordinal = one.location.ordinal;
             let stream = match streams.get(&ordinal) {
                 Some(stream) => *stream,
                 None => {
@@ -173,14 +180,14 @@ impl Spool {
                 }
             };
             let document = match one.event.document {
-                Some(hash) => change.goes(hash)?,
+                Some(hash) => change.freed_bytes(hash)?,
                 None => None,
             };
-            if change.is_full(Change::cost(one.bytes, document)) {
+            if change.is_full(SpoolBatch::cost(one.bytes, document)) {
                 self.commit_removal(&mut change, writer)?;
             }
-            change.remove(&Placed {
-                place: one.place,
+            change.remove(&LocatedEvent {
+                location: one.location,
                 stream,
                 event: &one.event,
                 bytes: one.bytes,
@@ -194,12 +201,16 @@ impl Spool {
         Ok(())
     }
 
-    fn commit_removal(&self, change: &mut Change<'_>, writer: &mut Writer) -> io::Result<()> {
+    fn commit_removal(
+        &self,
+        change: &mut SpoolBatch<'_>,
+        writer: &mut WriteState,
+    ) -> io::Result<()> {
         let _alone = self.reading.write();
         change.commit(writer)
     }
 
-    fn forget_empty(&self, writer: &mut Writer, ordinal: u32) -> io::Result<()> {
+    fn forget_empty(&self, writer: &mut WriteState, ordinal: u32) -> io::Result<()> {
         if ordinal == self.ordinal || !is_empty(&*self.kv, ordinal)? {
             return Ok(());
         }

@@ -6,15 +6,15 @@ use std::io;
 
 use ampora_raft::ids::Fence;
 
-use super::keys::{self, Place, Sent};
-use super::open::{Spool, Writer};
-use super::remove::{Going, Pick};
+use super::keys::{self, EventLocation, SentCursor};
+use super::open::{Spool, WriteState};
+use super::remove::{RemovalCandidate, RemovalChoice};
 use crate::history::event::StreamId;
 use crate::kv::Op;
 
 /// What to keep in a spool that is too large.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Keep {
+pub enum ShrinkPolicy {
     /// The last event of each agent and kind, by fence, then time, as long as that is enough. Suits a queue to a
     /// sink, whose latest state is then correct.
     Collapse,
@@ -24,7 +24,7 @@ pub enum Keep {
 
 /// The result of a shrinking step. Each removed event is counted once.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Shrunk {
+pub struct ShrinkResult {
     /// Events that were removed because a later event of the same agent and kind exists.
     pub collapsed: u64,
     /// Events that were removed because they were the oldest.
@@ -39,7 +39,7 @@ pub struct Shrunk {
 /// The state of shrinking. It starts above the limit and ends an eighth below it, so that a full spool does not scan
 /// all events for each new one.
 #[derive(Debug, Default)]
-pub(super) enum Shrinking {
+pub(super) enum ShrinkState {
     /// Not started.
     #[default]
     Idle,
@@ -48,40 +48,40 @@ pub(super) enum Shrinking {
         /// The next key to examine.
         from: Vec<u8>,
         /// The last event of the agent and kind that was examined last.
-        best: Option<Best>,
+        best: Option<LatestEvent>,
     },
     /// Removing the oldest events, except those that may be on their way to a sink.
     Dropping {
         /// The last examined event.
-        from: Place,
+        from: EventLocation,
     },
 }
 
 /// The last event of an agent and kind so far.
 #[derive(Debug)]
-pub(super) struct Best {
+pub(super) struct LatestEvent {
     group: Vec<u8>,
-    rank: (Fence, u64, Place),
+    rank: (Fence, u64, EventLocation),
 }
 
 /// How many events were removed.
 #[derive(Debug, Default)]
-struct Gone {
+struct RemovedCounts {
     /// Events that the sink has stored.
     exported: u64,
     /// Events that no sink has.
     lost: u64,
 }
 
-impl Gone {
-    fn count(writer: &Writer, going: &[Going]) -> Self {
-        let is_lost = |one: &&Going| {
-            let sent = writer.sent.get(&one.place.ordinal);
-            sent.is_none_or(|sent| one.place.seq > sent.surely)
+impl RemovedCounts {
+    fn count(writer: &WriteState, candidate: &[RemovalCandidate]) -> Self {
+        let is_lost = |one: &&RemovalCandidate| {
+            let sent = writer.sent.get(&one.location.ordinal);
+            sent.is_none_or(|sent| one.location.seq > sent.surely)
         };
-        let lost = going.iter().filter(is_lost).count() as u64;
+        let lost = candidate.iter().filter(is_lost).count() as u64;
         Self {
-            exported: going.len() as u64 - lost,
+            exported: candidate.len() as u64 - lost,
             lost,
         }
     }
@@ -108,14 +108,14 @@ impl Spool {
     /// Fails if the store fails.
     pub fn sent(&self, stream: StreamId, upto: u64) -> io::Result<()> {
         self.note_sent(stream, |sent| {
-            *sent = Sent {
+            *sent = SentCursor {
                 surely: upto,
                 perhaps: upto,
             };
         })
     }
 
-    fn note_sent(&self, stream: StreamId, change: impl FnOnce(&mut Sent)) -> io::Result<()> {
+    fn note_sent(&self, stream: StreamId, change: impl FnOnce(&mut SentCursor)) -> io::Result<()> {
         let mut writer = self.writer.lock();
         let Some(ordinal) = self.ordinal(stream)? else {
             return Ok(());
@@ -136,34 +136,34 @@ impl Spool {
     ///
     /// # Errors
     /// Fails if the store fails. Some events may have been removed then.
-    pub fn shrink_to(&self, cap: u64, keep: Keep) -> io::Result<Shrunk> {
-        let mut shrunk = Shrunk::default();
+    pub fn shrink_to(&self, cap: u64, keep: ShrinkPolicy) -> io::Result<ShrinkResult> {
+        let mut shrunk = ShrinkResult::default();
         for _ in 0..self.chunks() {
             let mut writer = self.writer.lock();
             let goal = match writer.shrinking {
-                Shrinking::Idle => cap,
-                Shrinking::Collapsing { .. } | Shrinking::Dropping { .. } => cap - cap / 8,
+                ShrinkState::Idle => cap,
+                ShrinkState::Collapsing { .. } | ShrinkState::Dropping { .. } => cap - cap / 8,
             };
             shrunk.more = writer.totals.bytes > goal;
             if !shrunk.more {
-                writer.shrinking = Shrinking::Idle;
+                writer.shrinking = ShrinkState::Idle;
                 break;
             }
             match std::mem::take(&mut writer.shrinking) {
-                Shrinking::Idle => {
+                ShrinkState::Idle => {
                     writer.shrinking = begin(keep);
                 }
-                Shrinking::Collapsing { from, best } => {
-                    let going = self.collapse(&mut writer, from, best)?;
-                    shrunk.exported += going.exported;
-                    shrunk.collapsed += going.lost;
+                ShrinkState::Collapsing { from, best } => {
+                    let candidate = self.collapse(&mut writer, from, best)?;
+                    shrunk.exported += candidate.exported;
+                    shrunk.collapsed += candidate.lost;
                 }
-                Shrinking::Dropping { from } => {
-                    let going = self.drop_oldest(&mut writer, from, cap - cap / 8)?;
-                    shrunk.exported += going.exported;
-                    shrunk.dropped += going.lost;
+                ShrinkState::Dropping { from } => {
+                    let candidate = self.drop_oldest(&mut writer, from, cap - cap / 8)?;
+                    shrunk.exported += candidate.exported;
+                    shrunk.dropped += candidate.lost;
                     // no event is left that may be removed
-                    shrunk.more = !matches!(writer.shrinking, Shrinking::Idle);
+                    shrunk.more = !matches!(writer.shrinking, ShrinkState::Idle);
                     if !shrunk.more {
                         break;
                     }
@@ -179,29 +179,29 @@ impl Spool {
     /// Examines one page of the index by agent and kind.
     fn collapse(
         &self,
-        writer: &mut Writer,
+        writer: &mut WriteState,
         from: Vec<u8>,
-        mut best: Option<Best>,
-    ) -> io::Result<Gone> {
+        mut best: Option<LatestEvent>,
+    ) -> io::Result<RemovedCounts> {
         let (start, to) = keys::agents();
         let from = if from.is_empty() { start } else { from };
         let page = self.kv.range(&from, &to, self.chunk())?;
         let Some((last, _)) = page.last() else {
-            let from = Place { ordinal: 0, seq: 0 };
-            writer.shrinking = Shrinking::Dropping { from };
-            return Ok(Gone::default());
+            let from = EventLocation { ordinal: 0, seq: 0 };
+            writer.shrinking = ShrinkState::Dropping { from };
+            return Ok(RemovedCounts::default());
         };
         let next = [&last[..], &[0]].concat();
-        let mut going = Vec::new();
+        let mut candidate = Vec::new();
         for (key, value) in &page {
             let group = keys::agent_group(key)?;
             let position = keys::agent_position(key)?;
             let (ordinal, fence) = keys::agent_numbers(value)?;
-            let place = Place {
+            let location = EventLocation {
                 ordinal,
                 seq: position.seq,
             };
-            let rank = (fence, position.at_ms, place);
+            let rank = (fence, position.at_ms, location);
             let loser = match &mut best {
                 Some(best) if best.group == group => {
                     let smaller = best.rank.min(rank);
@@ -210,66 +210,71 @@ impl Spool {
                 }
                 Some(_) | None => {
                     let group = group.to_vec();
-                    best = Some(Best { group, rank });
+                    best = Some(LatestEvent { group, rank });
                     continue;
                 }
             };
             if !in_doubt(writer, loser) {
                 // the best event so far may have been exported and removed meanwhile
-                going.extend(self.going(loser)?);
+                candidate.extend(self.candidate(loser)?);
             }
         }
-        let gone = Gone::count(writer, &going);
-        self.remove(writer, &going)?;
-        writer.shrinking = Shrinking::Collapsing { from: next, best };
+        let gone = RemovedCounts::count(writer, &candidate);
+        self.remove(writer, &candidate)?;
+        writer.shrinking = ShrinkState::Collapsing { from: next, best };
         Ok(gone)
     }
 
     /// Removes one chunk of the oldest events.
-    fn drop_oldest(&self, writer: &mut Writer, from: Place, goal: u64) -> io::Result<Gone> {
+    fn drop_oldest(
+        &self,
+        writer: &mut WriteState,
+        from: EventLocation,
+        goal: u64,
+    ) -> io::Result<RemovedCounts> {
         let mut left = writer.totals.bytes;
         let mut seen = from;
-        let upto = Place {
+        let upto = EventLocation {
             ordinal: u32::MAX,
             seq: 0,
         };
-        let going = self.oldest(from, upto, self.chunk(), |one| {
+        let candidate = self.oldest(from, upto, self.chunk(), |one| {
             if left <= goal {
-                return Pick::Stop;
+                return RemovalChoice::Stop;
             }
-            seen = one.place;
-            if in_doubt(writer, one.place) {
-                return Pick::Leave;
+            seen = one.location;
+            if in_doubt(writer, one.location) {
+                return RemovalChoice::Leave;
             }
             left = left.saturating_sub(one.bytes as u64);
-            Pick::Take
+            RemovalChoice::Take
         })?;
-        if going.is_empty() {
-            return Ok(Gone::default());
+        if candidate.is_empty() {
+            return Ok(RemovedCounts::default());
         }
-        let gone = Gone::count(writer, &going);
-        self.remove(writer, &going)?;
-        writer.shrinking = Shrinking::Dropping { from: seen };
+        let gone = RemovedCounts::count(writer, &candidate);
+        self.remove(writer, &candidate)?;
+        writer.shrinking = ShrinkState::Dropping { from: seen };
         Ok(gone)
     }
 }
 
-fn begin(keep: Keep) -> Shrinking {
+fn begin(keep: ShrinkPolicy) -> ShrinkState {
     match keep {
-        Keep::Collapse => Shrinking::Collapsing {
+        ShrinkPolicy::Collapse => ShrinkState::Collapsing {
             from: Vec::new(),
             best: None,
         },
-        Keep::Oldest => Shrinking::Dropping {
-            from: Place { ordinal: 0, seq: 0 },
+        ShrinkPolicy::Oldest => ShrinkState::Dropping {
+            from: EventLocation { ordinal: 0, seq: 0 },
         },
     }
 }
 
 /// Returns whether an event may be on its way to the sink.
-fn in_doubt(writer: &Writer, place: Place) -> bool {
+fn in_doubt(writer: &WriteState, location: EventLocation) -> bool {
     writer
         .sent
-        .get(&place.ordinal)
-        .is_some_and(|sent| place.seq > sent.surely && place.seq <= sent.perhaps)
+        .get(&location.ordinal)
+        .is_some_and(|sent| location.seq > sent.surely && location.seq <= sent.perhaps)
 }

@@ -6,8 +6,8 @@ use std::sync::atomic::Ordering;
 
 use ampora_raft::ids::BodyHash;
 
-use super::change::{Change, Placed};
-use super::keys::Place;
+use super::change::{LocatedEvent, SpoolBatch};
+use super::keys::EventLocation;
 use super::open::Spool;
 use crate::codec::{Kind, encode};
 use crate::history::event::{DOCUMENT_BYTES_MAX, Document, EVENT_BYTES_MAX, Event};
@@ -29,7 +29,7 @@ impl Spool {
             .map(|document| (document.hash, document))
             .collect();
         let mut writer = self.writer.lock();
-        let mut change = Change::new(self, &writer);
+        let mut change = SpoolBatch::new(self, &writer);
         let mut seq = writer.appended;
         for event in events {
             let sealed = encode(Kind::SpooledEvent, event)?;
@@ -39,14 +39,14 @@ impl Spool {
             {
                 document = documents.get(&hash).copied();
             }
-            let cost = Change::cost(sealed.len(), document.map(|it| it.body.len()));
+            let cost = SpoolBatch::cost(sealed.len(), document.map(|it| it.body.len()));
             if change.is_full(cost) {
                 change.commit(&mut writer)?;
                 writer.appended = seq;
             }
             seq += 1;
-            let placed = Placed {
-                place: Place {
+            let located = LocatedEvent {
+                location: EventLocation {
                     ordinal: self.ordinal,
                     seq,
                 },
@@ -54,7 +54,7 @@ impl Spool {
                 event,
                 bytes: sealed.len(),
             };
-            change.add(&placed, &sealed, document)?;
+            change.add(&located, &sealed, document)?;
         }
         change.commit(&mut writer)?;
         writer.appended = seq;

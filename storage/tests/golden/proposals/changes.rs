@@ -102,9 +102,9 @@ pub(super) fn records() -> Vec<Proposal> {
         is_over: true,
     });
     let orders = [
-        RolloutOrder::Pause,
-        RolloutOrder::Resume,
-        RolloutOrder::RollBack,
+        RolloutCommand::Pause,
+        RolloutCommand::Resume,
+        RolloutCommand::RollBack,
     ];
     let mut all = vec![
         Proposal::NoteRollouts(notes.into()),

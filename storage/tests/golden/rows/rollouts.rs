@@ -15,14 +15,14 @@ pub(super) fn rollouts() -> [Row; 3] {
         version: 3,
         hash: hash(2),
     };
-    let trial = Trial {
+    let trial = Candidate {
         base: 1 << 40,
         size: 10,
         opened_at_ms: 300,
         opened_ms: 400,
         settled_at_ms: Some(70_000),
         failed: vec![uid(1), uid(2)],
-        ..Trial::new(hash(2))
+        ..Candidate::new(hash(2))
     };
     let quarantined = Quarantined {
         version: reference.clone(),

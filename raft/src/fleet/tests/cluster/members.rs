@@ -51,19 +51,19 @@ fn a_demoted_node_stays_demoted_until_an_operator_promotes_it() {
     assert_eq!((&*record.actor, &*record.from), ("somebody", "192.0.2.7"));
     assert_eq!(&*record.before, "{\"held\":false,\"role\":\"voter\"}");
     assert_eq!(&*record.after, "{\"held\":true,\"role\":\"learner\"}");
-    assert!(log.fleet.is_held_back(SECOND) && log.fleet.held_back().eq([SECOND]));
+    assert!(log.fleet.is_demoted(SECOND) && log.fleet.demoted_nodes().eq([SECOND]));
     assert_eq!(log.reloaded(), log.fleet);
     log.outcome(Proposal::LeaderStart { grace_ms: 1 });
     log.register(SECOND);
     assert!(
-        log.fleet.is_held_back(SECOND),
+        log.fleet.is_demoted(SECOND),
         "a restart does not promote it"
     );
     let again = log.apply(role(SECOND, Learner, Learner));
     assert_eq!(recorded(&again), None, "nothing changed");
     let back = log.apply(role(SECOND, Learner, Voter));
     assert_eq!(&*recorded(&back).expect("a record").action, "node.promote");
-    assert!(!log.fleet.is_held_back(SECOND));
+    assert!(!log.fleet.is_demoted(SECOND));
     assert!(log.fleet.row(&RowKey::MemberNote(SECOND)).is_none());
     assert_eq!(recorded(&log.apply(role(SECOND, Voter, Voter))), None);
 }
@@ -118,7 +118,7 @@ fn a_removed_node_is_recognized_by_its_key_until_it_joins_again() {
     let mut log = Log::of_two();
     log.outcome(role(SECOND, ALL[1], MemberRole::Learner));
     assert_eq!(log.remove(2), Outcome::Done);
-    assert!(!log.fleet.is_held_back(SECOND));
+    assert!(!log.fleet.is_demoted(SECOND));
     assert_eq!(log.fleet.removed_peer(&[2; 32]), Some(SECOND));
     assert_eq!(
         log.fleet.removed_peer(&[1; 32]),

@@ -47,7 +47,7 @@ fn the_entry_with_the_last_failure_quarantines_the_version() {
     assert_eq!(quarantined.failures, 3);
     assert!(quarantined.reason.contains("no such exporter"));
     assert!(log.fleet.is_held(group(&log)));
-    assert!(rollout.trial.is_none() && log.fleet.under_way().next().is_none());
+    assert!(rollout.trial.is_none() && log.fleet.running_rollouts().next().is_none());
     put(&mut log, 2, Pace::AllAtOnce);
     assert_eq!(wanted(&log), [Some(1); 4], "the pace does not matter");
     put(&mut log, 1, Pace::AllAtOnce);
@@ -116,8 +116,8 @@ fn failures_of_a_settled_version_are_counted_for_a_limited_time() {
     let mut log = settled();
     put(&mut log, 2, Pace::AllAtOnce);
     let ends_ms = log.time_ms + RolloutRules::default().confirm_timeout_ms;
-    assert_eq!(log.fleet.on_trial(ends_ms).count(), 1);
-    assert_eq!(log.fleet.on_trial(ends_ms + 1).count(), 0);
+    assert_eq!(log.fleet.candidates(ends_ms).count(), 1);
+    assert_eq!(log.fleet.candidates(ends_ms + 1).count(), 0);
     log.time_ms = ends_ms + 1;
     says(&mut log, 1, 2, ConfigStatus::Failed);
     let rollout = log.fleet.rollout("g").expect("there");
@@ -217,7 +217,7 @@ fn after_a_quarantine_the_rollout_starts_with_the_first_batch() {
     assert!(matches!(log.outcome(lift()), Outcome::Group { .. }));
     assert!(group(&log).revision > before, "an operator changed it");
     assert_eq!(wanted(&log), [Some(1); 4], "no batch is open yet");
-    let (_, _, trial) = log.fleet.under_way().next().expect("under way");
+    let (_, _, trial) = log.fleet.running_rollouts().next().expect("under way");
     assert_eq!((trial.size, trial.failed.len()), (0, 0));
     let forgotten = log.apply(Proposal::ForgetFailures(ForgetFailures {
         hash: hash(2),

@@ -12,11 +12,11 @@ use crate::flush::Flusher;
 use crate::kv::{Fatal, Kv};
 
 impl Rows {
-    /// Opens the rows in `kv` without a thread. Only [`Rows::take_turn`] writes them.
+    /// Opens the rows in `kv` without a thread. Only [`Rows::write_once`] writes them.
     ///
     /// # Errors
     /// Fails if the header cannot be read.
-    pub fn by_turns(
+    pub fn manual(
         kv: Arc<dyn Kv>,
         flusher: Flusher,
         disk: Option<Disk>,
@@ -38,8 +38,8 @@ impl Rows {
     }
 
     /// Writes all waiting rows, as the writer thread would do after its delay.
-    pub fn take_turn(&self) {
+    pub fn write_once(&self) {
         let urgent = std::mem::take(&mut self.shared.waiting.lock().urgent);
-        self.shared.write_and_tell(urgent);
+        self.shared.write_and_notify(urgent);
     }
 }

@@ -14,7 +14,7 @@ pub const CAUGHT_UP_LAG: u64 = 1_000;
 
 /// The leader's view of the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Members {
+pub struct MembershipView {
     /// The current voters and live nodes.
     pub now: Voters,
     /// The current learners.
@@ -26,31 +26,31 @@ pub struct Members {
     /// The current leader.
     pub leader: NodeId,
     /// The nodes that an operator has demoted, including those that still vote.
-    pub held: BTreeSet<NodeId>,
+    pub demoted: BTreeSet<NodeId>,
     /// `cluster.voters`, odd.
     pub voters_max: usize,
 }
 
 /// A planned membership change.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Step {
+pub enum MembershipChange {
     /// Add a node that has joined as a learner.
     AddLearner(NodeId),
     /// Replace the set of voters.
-    Vote(BTreeSet<NodeId>),
+    SetVoters(BTreeSet<NodeId>),
     /// Remove a learner that is no longer in the fleet.
     Remove(NodeId),
     /// Transfer leadership, because the leader is being demoted.
-    HandOver,
+    TransferLeadership,
 }
 
 /// The next step, if there is one.
 #[must_use]
-pub fn next(members: &Members) -> Option<Step> {
+pub fn next(members: &MembershipView) -> Option<MembershipChange> {
     let is_member =
         |node: &NodeId| members.now.voters.contains(node) || members.learners.contains(node);
     if let Some(joined) = members.peers.iter().find(|node| !is_member(node)) {
-        return Some(Step::AddLearner(*joined));
+        return Some(MembershipChange::AddLearner(*joined));
     }
     // A single node has no peer records before its first join token.
     if !members.peers.is_empty()
@@ -59,25 +59,25 @@ pub fn next(members: &Members) -> Option<Step> {
             .iter()
             .find(|node| !members.peers.contains(node))
     {
-        return Some(Step::Remove(*gone));
+        return Some(MembershipChange::Remove(*gone));
     }
-    demoted(members).or_else(|| promoted(members).map(Step::Vote))
+    plan_demotion(members).or_else(|| plan_promotion(members).map(MembershipChange::SetVoters))
 }
 
 /// Plans the next demotion that does not lose the quorum.
-fn demoted(members: &Members) -> Option<Step> {
-    let voting = members.held.intersection(&members.now.voters);
+fn plan_demotion(members: &MembershipView) -> Option<MembershipChange> {
+    let voting = members.demoted.intersection(&members.now.voters);
     let mut may_go = voting.filter(|node| members.now.may_lose(**node, "demoting").is_ok());
     let node = may_go.next()?;
     if *node == members.leader {
-        return Some(Step::HandOver);
+        return Some(MembershipChange::TransferLeadership);
     }
     let rest = members.now.voters.iter().filter(|voter| *voter != node);
-    Some(Step::Vote(rest.copied().collect()))
+    Some(MembershipChange::SetVoters(rest.copied().collect()))
 }
 
 /// Returns the voters plus enough ready learners to reach the next odd number, if possible.
-fn promoted(members: &Members) -> Option<BTreeSet<NodeId>> {
+fn plan_promotion(members: &MembershipView) -> Option<BTreeSet<NodeId>> {
     let mut ready: Vec<NodeId> = members
         .learners
         .iter()
@@ -97,9 +97,9 @@ fn promoted(members: &Members) -> Option<BTreeSet<NodeId>> {
     allowed.is_ok().then_some(after)
 }
 
-fn is_ready(members: &Members, node: NodeId) -> bool {
+fn is_ready(members: &MembershipView, node: NodeId) -> bool {
     let lag = members.lag.get(&node).copied();
-    !members.held.contains(&node)
+    !members.demoted.contains(&node)
         && members.now.live.contains(&node)
         && lag.is_some_and(|lag| lag <= CAUGHT_UP_LAG)
 }
@@ -113,9 +113,9 @@ mod tests {
     }
 
     /// Returns a cluster in which all nodes are live and caught up.
-    fn members(voters: &[u64], learners: &[u64]) -> Members {
+    fn members(voters: &[u64], learners: &[u64]) -> MembershipView {
         let all: BTreeSet<NodeId> = ids(&[voters, learners].concat());
-        Members {
+        MembershipView {
             now: Voters {
                 voters: ids(voters),
                 live: all.clone(),
@@ -124,7 +124,7 @@ mod tests {
             lag: all.iter().map(|node| (*node, 0)).collect(),
             peers: all,
             leader: NodeId(1),
-            held: BTreeSet::new(),
+            demoted: BTreeSet::new(),
             voters_max: 5,
         }
     }
@@ -133,7 +133,10 @@ mod tests {
     fn a_joined_node_starts_as_a_learner() {
         let mut joining = members(&[1], &[]);
         joining.peers = ids(&[1, 2, 3]);
-        assert_eq!(next(&joining), Some(Step::AddLearner(NodeId(2))));
+        assert_eq!(
+            next(&joining),
+            Some(MembershipChange::AddLearner(NodeId(2)))
+        );
     }
 
     #[test]
@@ -141,16 +144,19 @@ mod tests {
         assert_eq!(next(&members(&[1], &[])), None);
         assert_eq!(next(&members(&[1], &[2])), None);
         let step = next(&members(&[1], &[2, 3]));
-        assert_eq!(step, Some(Step::Vote(ids(&[1, 2, 3]))));
+        assert_eq!(step, Some(MembershipChange::SetVoters(ids(&[1, 2, 3]))));
         assert_eq!(next(&members(&[1, 2, 3], &[4])), None);
         let step = next(&members(&[1, 2, 3], &[4, 5]));
-        assert_eq!(step, Some(Step::Vote(ids(&[1, 2, 3, 4, 5]))));
+        assert_eq!(
+            step,
+            Some(MembershipChange::SetVoters(ids(&[1, 2, 3, 4, 5])))
+        );
     }
 
     #[test]
     fn one_promotion_restores_an_odd_number() {
         let step = next(&members(&[1, 2], &[4]));
-        assert_eq!(step, Some(Step::Vote(ids(&[1, 2, 4]))));
+        assert_eq!(step, Some(MembershipChange::SetVoters(ids(&[1, 2, 4]))));
         assert_eq!(next(&members(&[1, 2], &[])), None);
     }
 
@@ -176,30 +182,36 @@ mod tests {
         let mut dead = ready.clone();
         dead.now.live.remove(&NodeId(3));
         assert_eq!(next(&dead), None);
-        let mut held = ready;
-        held.held.insert(NodeId(2));
-        assert_eq!(next(&held), None);
+        let mut demoted = ready;
+        demoted.demoted.insert(NodeId(2));
+        assert_eq!(next(&demoted), None);
     }
 
     #[test]
     fn a_demoted_node_stops_voting_and_a_leader_hands_over_first() {
         let mut three = members(&[1, 2, 3], &[]);
-        three.held.insert(NodeId(3));
-        assert_eq!(next(&three), Some(Step::Vote(ids(&[1, 2]))));
-        three.held = ids(&[1]);
-        assert_eq!(next(&three), Some(Step::HandOver));
+        three.demoted.insert(NodeId(3));
+        assert_eq!(
+            next(&three),
+            Some(MembershipChange::SetVoters(ids(&[1, 2])))
+        );
+        three.demoted = ids(&[1]);
+        assert_eq!(next(&three), Some(MembershipChange::TransferLeadership));
         three.leader = NodeId(2);
-        assert_eq!(next(&three), Some(Step::Vote(ids(&[2, 3]))));
+        assert_eq!(
+            next(&three),
+            Some(MembershipChange::SetVoters(ids(&[2, 3])))
+        );
     }
 
     #[test]
     fn demotion_waits_while_the_quorum_needs_the_voter() {
         let mut three = members(&[1, 2, 3], &[]);
-        three.held.insert(NodeId(2));
+        three.demoted.insert(NodeId(2));
         three.now.live.remove(&NodeId(3));
         assert_eq!(next(&three), None);
         let mut one = members(&[1], &[2]);
-        one.held.insert(NodeId(1));
+        one.demoted.insert(NodeId(1));
         assert_eq!(next(&one), None);
     }
 
@@ -207,14 +219,17 @@ mod tests {
     fn the_learner_with_the_smallest_lag_is_promoted_first() {
         let mut four = members(&[1, 2], &[3, 4]);
         four.lag.insert(NodeId(3), 9);
-        assert_eq!(next(&four), Some(Step::Vote(ids(&[1, 2, 4]))));
+        assert_eq!(
+            next(&four),
+            Some(MembershipChange::SetVoters(ids(&[1, 2, 4])))
+        );
     }
 
     #[test]
     fn a_learner_without_a_peer_record_is_removed() {
         let mut gone = members(&[1, 2, 3], &[4]);
         gone.peers.remove(&NodeId(4));
-        assert_eq!(next(&gone), Some(Step::Remove(NodeId(4))));
+        assert_eq!(next(&gone), Some(MembershipChange::Remove(NodeId(4))));
         let mut alone = members(&[1], &[]);
         alone.peers.clear();
         assert_eq!(next(&alone), None);

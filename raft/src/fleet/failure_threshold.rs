@@ -11,12 +11,12 @@ use std::sync::Arc;
 use super::limits::{FAILURES_MAX, SETTLED_FAILURES_SHARE};
 use super::{Fleet, SAFETY_LEVEL};
 use crate::ids::InstanceUid;
-use crate::records::{Group, RolloutRules, Trial};
+use crate::records::{Candidate, Group, RolloutRules};
 
 impl Fleet {
     /// Returns `true` if enough agents have failed to quarantine the version on trial. `members` is the number of
     /// connected members.
-    pub fn has_failed(&self, group: &Group, trial: &Trial, members: u32) -> bool {
+    pub fn has_failed(&self, group: &Group, trial: &Candidate, members: u32) -> bool {
         let needed = votes_needed(self.rollout_rules(), trial, members);
         if trial.failed.len() < needed {
             return false;
@@ -34,7 +34,7 @@ impl Fleet {
 
     /// Returns `true` if the failure of an agent is to be stored. Each agent counts once, and guests can only fill
     /// half of the list.
-    pub fn notes_failure(&self, group: &Group, trial: &Trial, uid: InstanceUid) -> bool {
+    pub fn counts_failure(&self, group: &Group, trial: &Candidate, uid: InstanceUid) -> bool {
         let noted = trial.failed.len();
         let of_guests = FAILURES_MAX / 2;
         let of_guests = of_guests.max(self.rollout_rules().quarantine_failures as usize);
@@ -63,7 +63,7 @@ impl Fleet {
 }
 
 /// The number of votes that quarantine a version in a group with this number of connected members.
-fn votes_needed(rules: RolloutRules, trial: &Trial, members: u32) -> usize {
+fn votes_needed(rules: RolloutRules, trial: &Candidate, members: u32) -> usize {
     let share = trial
         .settled_at_ms
         .map_or(0, |_| members.div_ceil(SETTLED_FAILURES_SHARE));

@@ -29,7 +29,7 @@ const STEP_ENTRIES: u64 = 512;
 
 /// A position in the log: the index, and the bytes applied since the process started.
 #[derive(Clone, Copy, Debug, Default)]
-struct Mark {
+struct LogPosition {
     index: u64,
     bytes: u64,
 }
@@ -39,21 +39,21 @@ struct Mark {
 /// The sizes of entries from before the start are unknown. They only count as entries, and are purged first. The log
 /// therefore does not grow with repeated restarts.
 #[derive(Debug)]
-pub(super) struct Kept {
+pub(super) struct LogUsage {
     limits: LogLimits,
     /// The start and end of the counted part of the log.
-    first: Option<Mark>,
-    last: Mark,
+    first: Option<LogPosition>,
+    last: LogPosition,
     /// The ends of purge steps, oldest first. They are removed with their entries, so the limits bound them.
-    marks: VecDeque<Mark>,
+    marks: VecDeque<LogPosition>,
 }
 
-impl Kept {
+impl LogUsage {
     pub(super) fn new(limits: LogLimits) -> Self {
         Self {
             limits,
             first: None,
-            last: Mark::default(),
+            last: LogPosition::default(),
             marks: VecDeque::new(),
         }
     }
@@ -61,7 +61,7 @@ impl Kept {
     /// Counts an applied entry.
     pub(super) fn applied(&mut self, index: u64, bytes: usize) {
         let bytes = u64::try_from(bytes).unwrap_or(u64::MAX);
-        let before = Mark {
+        let before = LogPosition {
             index: index.saturating_sub(1),
             bytes: 0,
         };
@@ -104,7 +104,7 @@ mod tests {
 
     #[test]
     fn many_entries_are_purged_in_steps_until_the_log_is_within_its_limits() {
-        let mut kept = Kept::new(LogLimits {
+        let mut kept = LogUsage::new(LogLimits {
             bytes: u64::MAX,
             entries: 10_000,
         });
@@ -122,7 +122,7 @@ mod tests {
 
     #[test]
     fn large_entries_are_purged_by_their_size() {
-        let mut kept = Kept::new(LogLimits {
+        let mut kept = LogUsage::new(LogLimits {
             bytes: 40 * STEP_BYTES,
             entries: u64::MAX,
         });
@@ -143,7 +143,7 @@ mod tests {
         let mut purged = 0;
         let mut last = 0;
         for _ in 0..20 {
-            let mut kept = Kept::new(LogLimits {
+            let mut kept = LogUsage::new(LogLimits {
                 bytes: u64::MAX,
                 entries: 1_000,
             });
@@ -162,7 +162,7 @@ mod tests {
 
     #[test]
     fn a_log_within_its_limits_is_not_purged() {
-        let mut kept = Kept::new(LogLimits::default());
+        let mut kept = LogUsage::new(LogLimits::default());
         for index in 1..=100_000 {
             kept.applied(index, 200);
         }

@@ -42,14 +42,14 @@ const P256_ALGORITHM: std::ops::Range<usize> = 4..23;
 const P256_POINT_BYTES: usize = 65;
 
 /// Keying material that only the two ends of one TLS session know.
-pub(super) type Channel = [u8; 32];
+pub(super) type ChannelBinding = [u8; 32];
 
 impl NodeKey {
     /// Derives the handshake key from the secret of a join token.
     ///
     /// # Errors
     /// Fails only if the cryptographic library fails.
-    pub fn of_bearer(secret: &[u8; 32]) -> Result<Self, KeyError> {
+    pub fn from_join_secret(secret: &[u8; 32]) -> Result<Self, KeyError> {
         let seed = Sha256::new().chain_update(SEED_DOMAIN).chain_update(secret);
         let der = [&ED25519_PKCS8[..], &seed.finalize()].concat();
         let der = PrivatePkcs8KeyDer::from(der);
@@ -58,7 +58,7 @@ impl NodeKey {
     }
 
     /// Returns the public key and a signature that proves its possession in this session.
-    pub(super) fn prove(&self, channel: &Channel) -> io::Result<(Bytes, Bytes)> {
+    pub(super) fn prove(&self, channel: &ChannelBinding) -> io::Result<(Bytes, Bytes)> {
         let certified = self.certified();
         let unfit = || io::Error::other("the key of this node is not an ECDSA P-256 key");
         let public = certified.key.public_key().ok_or_else(unfit)?;
@@ -70,7 +70,11 @@ impl NodeKey {
 }
 
 /// Verifies a proof of key possession. Returns the key's hash if the proof is valid.
-pub(super) fn proven(public: &[u8], signature: &[u8], channel: &Channel) -> Option<KeyHash> {
+pub(super) fn verify_proof(
+    public: &[u8],
+    signature: &[u8],
+    channel: &ChannelBinding,
+) -> Option<KeyHash> {
     let point = public.strip_prefix(&P256_SPKI)?;
     if point.len() != P256_POINT_BYTES {
         return None;
@@ -88,12 +92,14 @@ pub(super) fn proven(public: &[u8], signature: &[u8], channel: &Channel) -> Opti
     Some(Sha256::digest(public).into())
 }
 
-fn signed(channel: &Channel) -> Vec<u8> {
+fn signed(channel: &ChannelBinding) -> Vec<u8> {
     [PROOF_DOMAIN, channel].concat()
 }
 
 /// Exports the channel binding of a session after its handshake.
-pub(super) fn channel<Data>(session: &rustls::ConnectionCommon<Data>) -> io::Result<Channel> {
+pub(super) fn channel<Data>(
+    session: &rustls::ConnectionCommon<Data>,
+) -> io::Result<ChannelBinding> {
     let exported = session.export_keying_material([0; 32], EXPORT_LABEL, None);
     exported.map_err(io::Error::other)
 }
@@ -102,22 +108,26 @@ pub(super) fn channel<Data>(session: &rustls::ConnectionCommon<Data>) -> io::Res
 mod tests {
     use super::*;
 
-    const CHANNEL: Channel = [5; 32];
+    const CHANNEL: ChannelBinding = [5; 32];
 
     fn node() -> NodeKey {
         let dir = tempfile::tempdir().expect("a directory");
-        NodeKey::load_or_make(dir.path()).expect("a key")
+        NodeKey::load_or_generate(dir.path()).expect("a key")
     }
 
     /// Stored tokens and nodes of other versions depend on this derivation.
     #[test]
     fn key_derivation_is_stable() {
-        let hash = NodeKey::of_bearer(&[7; 32]).expect("a key").key_hash();
+        let hash = NodeKey::from_join_secret(&[7; 32])
+            .expect("a key")
+            .key_hash();
         assert_eq!(
             hex::encode(hash),
             "02930ac8c3aa6af8a92facd07d6927dd5ece440bff263e0f42960edfc1633811"
         );
-        let other = NodeKey::of_bearer(&[8; 32]).expect("a key").key_hash();
+        let other = NodeKey::from_join_secret(&[8; 32])
+            .expect("a key")
+            .key_hash();
         assert_ne!(hash, other);
     }
 
@@ -125,29 +135,36 @@ mod tests {
     fn a_proof_is_valid_only_for_its_key_and_session() {
         let (one, two) = (node(), node());
         let (public, signature) = one.prove(&CHANNEL).expect("a proof");
-        assert_eq!(proven(&public, &signature, &CHANNEL), Some(one.key_hash()));
-        assert_eq!(proven(&public, &signature, &[6; 32]), None);
+        assert_eq!(
+            verify_proof(&public, &signature, &CHANNEL),
+            Some(one.key_hash())
+        );
+        assert_eq!(verify_proof(&public, &signature, &[6; 32]), None);
         let (other, _) = two.prove(&CHANNEL).expect("a proof");
-        assert_eq!(proven(&other, &signature, &CHANNEL), None);
+        assert_eq!(verify_proof(&other, &signature, &CHANNEL), None);
     }
 
     #[test]
     fn truncated_altered_and_foreign_proofs_are_rejected() {
         let (public, signature) = node().prove(&CHANNEL).expect("a proof");
         for end in 0..public.len() {
-            assert_eq!(proven(&public[..end], &signature, &CHANNEL), None, "{end}");
+            assert_eq!(
+                verify_proof(&public[..end], &signature, &CHANNEL),
+                None,
+                "{end}"
+            );
         }
         for at in 0..public.len() {
             let mut changed = public.to_vec();
             changed[at] ^= 1;
-            assert_eq!(proven(&changed, &signature, &CHANNEL), None, "{at}");
+            assert_eq!(verify_proof(&changed, &signature, &CHANNEL), None, "{at}");
         }
         let longer = [&public[..], &[0]].concat();
-        assert_eq!(proven(&longer, &signature, &CHANNEL), None);
-        assert_eq!(proven(&public, &[], &CHANNEL), None);
-        assert_eq!(proven(&public, &signature[1..], &CHANNEL), None);
+        assert_eq!(verify_proof(&longer, &signature, &CHANNEL), None);
+        assert_eq!(verify_proof(&public, &[], &CHANNEL), None);
+        assert_eq!(verify_proof(&public, &signature[1..], &CHANNEL), None);
         // A key derived from a token cannot be a node key.
-        let bearer = NodeKey::of_bearer(&[7; 32]).expect("a key");
+        let bearer = NodeKey::from_join_secret(&[7; 32]).expect("a key");
         bearer.prove(&CHANNEL).expect_err("no proof");
     }
 }

@@ -10,7 +10,7 @@ use tokio::net::{TcpListener, TcpSocket};
 
 use super::run::RunError;
 use crate::config::{Config, Tls};
-use crate::net::{Certificates, Entrance, TlsError};
+use crate::net::{Certificates, ConnectionAcceptor, TlsError};
 use crate::tasks::Tasks;
 
 /// The kernel's default limit for the accept queue (`somaxconn`). A SYN above it is retried after a
@@ -19,12 +19,12 @@ const BACKLOG: u32 = 4096;
 
 /// The certificates of the listeners that use TLS.
 #[derive(Debug)]
-pub(super) struct Protection {
+pub(super) struct ListenerCertificates {
     opamp: Option<Arc<Certificates>>,
     admin: Option<Arc<Certificates>>,
 }
 
-impl Protection {
+impl ListenerCertificates {
     /// Reads the certificates. Blocks.
     ///
     /// # Errors
@@ -44,13 +44,13 @@ impl Protection {
     }
 
     /// Returns the acceptor of the OpAMP listener.
-    pub(super) fn opamp_entrance(&self, config: &Config) -> Entrance {
-        Entrance::new("opamp", self.opamp.clone(), &config.opamp.trusted_proxies)
+    pub(super) fn opamp_acceptor(&self, config: &Config) -> ConnectionAcceptor {
+        ConnectionAcceptor::new("opamp", self.opamp.clone(), &config.opamp.trusted_proxies)
     }
 
     /// Returns the acceptor of the admin listener.
-    pub(super) fn admin_entrance(&self, config: &Config) -> Entrance {
-        Entrance::new("admin", self.admin.clone(), &config.admin.trusted_proxies)
+    pub(super) fn admin_acceptor(&self, config: &Config) -> ConnectionAcceptor {
+        ConnectionAcceptor::new("admin", self.admin.clone(), &config.admin.trusted_proxies)
     }
 }
 
@@ -62,7 +62,7 @@ pub(super) fn certificate_file(tls: &Tls) -> Option<PathBuf> {
 
 /// Both listeners, bound but not yet served.
 #[derive(Debug)]
-pub(super) struct Doors {
+pub(super) struct BoundListeners {
     /// The OpAMP listener.
     pub(super) opamp: TcpListener,
     /// The bound address of the OpAMP listener.
@@ -76,7 +76,7 @@ pub(super) struct Doors {
 /// The OpAMP listener and both addresses. The admin listener is split off because it is served
 /// first.
 #[derive(Debug)]
-pub(super) struct AgentsDoor {
+pub(super) struct OpampSocket {
     /// The OpAMP listener.
     pub(super) opamp: TcpListener,
     /// The bound address of the OpAMP listener.
@@ -85,10 +85,10 @@ pub(super) struct AgentsDoor {
     pub(super) admin_address: SocketAddr,
 }
 
-impl Doors {
+impl BoundListeners {
     /// Splits off the admin listener.
-    pub(super) fn part(self) -> (AgentsDoor, TcpListener) {
-        let rest = AgentsDoor {
+    pub(super) fn split_admin(self) -> (OpampSocket, TcpListener) {
+        let rest = OpampSocket {
             opamp: self.opamp,
             opamp_address: self.opamp_address,
             admin_address: self.admin_address,

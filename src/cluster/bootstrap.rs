@@ -7,23 +7,23 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ampora_raft::consensus::Begin;
+use ampora_raft::consensus::BootstrapMode;
 use ampora_raft::ids::NodeId;
 
-use super::ask::{FILE_BYTES_MAX, JoinError, Newcomer, ask};
+use super::join::{FILE_BYTES_MAX, JoinError, JoiningNode, request_join};
 use super::peering::{Peering, PeeringError};
 use super::token::JoinToken;
-use crate::cluster::identity::{Identity, IdentityError};
-use crate::cluster::peer::PeerCalls;
-use crate::cluster::peer::{Joined, Known};
+use crate::cluster::identity::{IdentityError, NodeIdentity};
+use crate::cluster::peer::PeerHandler;
+use crate::cluster::peer::{JoinAccepted, PeerEndpoint};
 use crate::config::{Config, JoinBy};
 
 /// The time for which a starting node retries joining, so that nodes can start in any order.
-const PATIENCE: Duration = Duration::from_secs(30);
+const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// An error in determining the node's identity.
 #[derive(Debug, thiserror::Error)]
-pub enum PlaceError {
+pub enum BootstrapError {
     /// The identity cannot be stored.
     #[error(transparent)]
     Identity(#[from] IdentityError),
@@ -37,18 +37,18 @@ pub enum PlaceError {
 
 /// The identity of a starting node and the way in which its log begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Place {
+pub struct Bootstrap {
     /// The node's identity.
-    pub identity: Identity,
+    pub identity: NodeIdentity,
     /// Whether a node with an empty log founds a cluster or joins one.
-    pub begin: Begin,
+    pub begin: BootstrapMode,
 }
 
-impl Place {
-    fn of(identity: Identity) -> Self {
+impl Bootstrap {
+    fn of(identity: NodeIdentity) -> Self {
         let begin = match identity.cluster {
-            Some(_) => Begin::Join,
-            None => Begin::Found,
+            Some(_) => BootstrapMode::Join,
+            None => BootstrapMode::Found,
         };
         Self { identity, begin }
     }
@@ -58,43 +58,45 @@ impl Place {
 ///
 /// # Errors
 /// Fails if listening, joining or storing the identity fails. The next start tries again.
-pub async fn find(
+pub async fn resolve_identity(
     config: &Config,
-    kept: Option<Identity>,
+    stored: Option<NodeIdentity>,
     peering: &Peering,
-    answers: &Arc<impl PeerCalls>,
-) -> Result<Place, PlaceError> {
-    if let Some(identity) = kept {
+    peer_service: &Arc<impl PeerHandler>,
+) -> Result<Bootstrap, BootstrapError> {
+    if let Some(identity) = stored {
         let all = peering.addresses();
         if !all.is_empty() {
             let near = all.iter().find(|(node, _)| **node != identity.node);
             let near = near.map(|(_, address)| &**address);
-            peering.open(Some(identity.node), near, answers).await?;
+            peering
+                .open(Some(identity.node), near, peer_service)
+                .await?;
         }
-        return Ok(Place::of(identity));
+        return Ok(Bootstrap::of(identity));
     }
     let Some(by) = &config.cluster.join else {
-        let identity = Identity::founder(config.node.id);
+        let identity = NodeIdentity::founder(config.node.id);
         identity.write(&config.node.data_dir)?;
-        return Ok(Place::of(identity));
+        return Ok(Bootstrap::of(identity));
     };
     let (token, first) = read_token(by, config.cluster.join_token_file.as_deref())?;
     let near = first.or_else(|| token.addresses.first().map(|address| &**address));
-    let address = peering.open(None, near, answers).await?;
+    let address = peering.open(None, near, peer_service).await?;
     let newcomer = newcomer(config, peering, address);
-    let joined = ask(&token, first, &newcomer, PATIENCE).await?;
-    let identity = take(&joined, &newcomer, peering)?;
+    let joined = request_join(&token, first, &newcomer, JOIN_TIMEOUT).await?;
+    let identity = store_membership(&joined, &newcomer, peering)?;
     tracing::info!(
         node = identity.node.0,
         cluster = %format_args!("{:032x}", joined.cluster_id),
         "joined the cluster"
     );
-    Ok(Place::of(identity))
+    Ok(Bootstrap::of(identity))
 }
 
 /// Describes this node for a join request.
-fn newcomer(config: &Config, peering: &Peering, address: Arc<str>) -> Newcomer {
-    Newcomer {
+fn newcomer(config: &Config, peering: &Peering, address: Arc<str>) -> JoiningNode {
+    JoiningNode {
         key: peering.key.clone(),
         address,
         name: node_name(config),
@@ -104,13 +106,13 @@ fn newcomer(config: &Config, peering: &Peering, address: Arc<str>) -> Newcomer {
 
 /// Stores the result of a join. The peers are stored first, because the identity is useless without
 /// them.
-fn take(
-    joined: &Joined,
-    newcomer: &Newcomer,
+fn store_membership(
+    joined: &JoinAccepted,
+    newcomer: &JoiningNode,
     peering: &Peering,
-) -> Result<Identity, IdentityError> {
-    peering.know(all(joined, newcomer));
-    let identity = Identity {
+) -> Result<NodeIdentity, IdentityError> {
+    peering.set_peers(endpoints(joined, newcomer));
+    let identity = NodeIdentity {
         node: joined.node,
         cluster: Some(joined.cluster_id),
     };
@@ -119,15 +121,18 @@ fn take(
 }
 
 /// Returns the address book entries of all members, including the new node.
-pub(super) fn all(joined: &Joined, newcomer: &Newcomer) -> BTreeMap<NodeId, Known> {
+pub(super) fn endpoints(
+    joined: &JoinAccepted,
+    newcomer: &JoiningNode,
+) -> BTreeMap<NodeId, PeerEndpoint> {
     let others = joined.members.iter().map(|member| {
-        let known = Known {
+        let known = PeerEndpoint {
             address: member.address.clone(),
             key: member.key,
         };
         (member.node, known)
     });
-    let own = Known {
+    let own = PeerEndpoint {
         address: newcomer.address.clone(),
         key: newcomer.key.key_hash(),
     };

@@ -9,7 +9,7 @@
 
 use std::sync::Arc;
 
-use super::audit::{Change, Json};
+use super::audit::{AuditedChange, Json};
 use super::context::Context;
 use super::limits::{AUDIT_ROWS, DETAIL_BYTES_MAX, FORGET_MAX, QUARANTINED_MAX};
 use super::rollout_records::Counted;
@@ -26,7 +26,7 @@ const ROWS: usize = 2 + AUDIT_ROWS;
 const ACTOR: &str = "rollout";
 
 /// A failure reported by an agent.
-pub(super) struct Failure {
+pub(super) struct ReportedFailure {
     hash: ConfigHash,
     text: Arc<str>,
 }
@@ -36,9 +36,14 @@ impl Fleet {
     ///
     /// If the entry has no rows left for it, the failure is not counted. The rollout then waits for this agent, and
     /// does not continue either.
-    pub(super) fn blame(&mut self, cx: &mut Context<'_>, uid: InstanceUid, failure: &Failure) {
+    pub(super) fn record_failure(
+        &mut self,
+        cx: &mut Context<'_>,
+        uid: InstanceUid,
+        failure: &ReportedFailure,
+    ) {
         let hash = failure.hash;
-        if !self.is_on_trial(hash) {
+        if !self.is_candidate(hash) {
             return;
         }
         let group = self.agents.get(&uid);
@@ -54,7 +59,7 @@ impl Fleet {
             cx.time_ms > settled_at_ms.saturating_add(rules.confirm_timeout_ms)
         });
         let rows = ROWS + usize::from(self.meta.feature_level >= SAFETY_LEVEL);
-        if is_over || !self.notes_failure(&group, trial, uid) || cx.rows_left() < rows {
+        if is_over || !self.counts_failure(&group, trial, uid) || cx.rows_left() < rows {
             return;
         }
         trial.failed.push(uid);
@@ -89,7 +94,7 @@ impl Fleet {
         };
         let mut counted = Vec::new();
         for uid in unhealthy {
-            if self.notes_failure(group, trial, *uid) {
+            if self.counts_failure(group, trial, *uid) {
                 trial.failed.push(*uid);
                 counted.push(*uid);
             }
@@ -98,7 +103,7 @@ impl Fleet {
         let is_bad = self.has_failed(group, trial, members);
         let last = trial.failed.last().copied();
         for uid in counted {
-            let text = &self.last_words(Some(uid), hash);
+            let text = &self.error_text(Some(uid), hash);
             let counted = Counted {
                 hash,
                 agent: uid,
@@ -108,7 +113,7 @@ impl Fleet {
             self.note_failure(cx, &group.name, &counted);
         }
         if is_bad {
-            let text = self.last_words(last, hash);
+            let text = self.error_text(last, hash);
             self.quarantine(cx, group, &mut rollout, &text);
         }
         self.put_rollout(cx, rollout);
@@ -116,7 +121,7 @@ impl Fleet {
     }
 
     /// The error text of a failed agent.
-    fn last_words(&self, uid: Option<InstanceUid>, hash: ConfigHash) -> Arc<str> {
+    fn error_text(&self, uid: Option<InstanceUid>, hash: ConfigHash) -> Arc<str> {
         let agent = uid.and_then(|uid| self.agents.get(&uid));
         let health = agent.and_then(|agent| agent.health.as_ref());
         let failed = agent.filter(|agent| agent.config.failed_hash == Some(hash));
@@ -130,7 +135,7 @@ impl Fleet {
         text.unwrap_or_else(|| "unhealthy".into())
     }
 
-    fn is_on_trial(&self, hash: ConfigHash) -> bool {
+    fn is_candidate(&self, hash: ConfigHash) -> bool {
         let from = (hash, Arc::<str>::from(""));
         let mut found = self
             .derived
@@ -159,7 +164,7 @@ impl Fleet {
             (assignment.settled, assignment.next)
         } else if assignment.settled.as_ref().is_some_and(has) {
             // A version that was quarantined and then assigned again was settled before itself.
-            let previous = self.still_there(rollout.previous.take());
+            let previous = self.existing_version(rollout.previous.take());
             let previous = previous.filter(|previous| previous.hash != trial.hash);
             (previous, assignment.settled)
         } else {
@@ -182,7 +187,7 @@ impl Fleet {
             }),
             ..group.clone()
         };
-        let change = Change {
+        let change = AuditedChange {
             action: "group.quarantine",
             target: Arc::clone(&group.name),
             before: Json::from(group),
@@ -200,11 +205,11 @@ impl Fleet {
         });
         let after = Arc::new(after);
         self.put_group_record(cx, Arc::clone(&after));
-        self.return_rollout(cx, &after, trial.hash, &reason);
+        self.start_rollback(cx, &after, trial.hash, &reason);
     }
 }
 
-impl Failure {
+impl ReportedFailure {
     /// Returns the version that a report shows as failed: the agent reported FAILED for it, or returned to another
     /// one. A repeated report is not a new failure.
     pub(super) fn of(before: &AgentRecord, after: &AgentRecord) -> Option<Self> {
@@ -220,7 +225,7 @@ impl Failure {
 }
 
 /// Converts a reported hash, if it has the length of this server's hashes.
-pub(super) fn as_ours(hash: Option<&[u8]>) -> Option<ConfigHash> {
+pub(super) fn to_config_hash(hash: Option<&[u8]>) -> Option<ConfigHash> {
     <[u8; 32]>::try_from(hash?).ok().map(ConfigHash)
 }
 

@@ -9,31 +9,31 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Sleep;
 
-use super::{Cut, cut};
+use super::{CutReason, count_cut};
 
 /// A stream with a limit on stalled writes.
 #[derive(Debug)]
-pub struct Unread<S> {
+pub struct WriteTimeout<S> {
     stream: S,
-    door: &'static str,
+    listener: &'static str,
     limit: Duration,
     /// Runs while a write is blocked.
     stalled: Option<Pin<Box<Sleep>>>,
 }
 
-impl<S> Unread<S> {
-    /// Wraps `stream` so that a write fails after `limit` without progress. `door` is the label in
+impl<S> WriteTimeout<S> {
+    /// Wraps `stream` so that a write fails after `limit` without progress. `listener` is the label in
     /// metrics.
-    pub fn new(stream: S, limit: Duration, door: &'static str) -> Self {
+    pub fn new(stream: S, limit: Duration, listener: &'static str) -> Self {
         Self {
             stream,
-            door,
+            listener,
             limit,
             stalled: None,
         }
     }
 
-    fn judged<T>(
+    fn check_stall<T>(
         &mut self,
         written: Poll<io::Result<T>>,
         cx: &mut Context<'_>,
@@ -49,12 +49,12 @@ impl<S> Unread<S> {
         if stalled.as_mut().poll(cx).is_pending() {
             return Poll::Pending;
         }
-        cut(self.door, Cut::Unread);
+        count_cut(self.listener, CutReason::Unread);
         Poll::Ready(Err(io::ErrorKind::TimedOut.into()))
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for Unread<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for WriteTimeout<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -64,14 +64,14 @@ impl<S: AsyncRead + Unpin> AsyncRead for Unread<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Unread<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for WriteTimeout<S> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
         buf: &[u8],
     ) -> Poll<io::Result<usize>> {
         let written = Pin::new(&mut self.stream).poll_write(cx, buf);
-        self.judged(written, cx)
+        self.check_stall(written, cx)
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -84,7 +84,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Unread<S> {
         bufs: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let written = Pin::new(&mut self.stream).poll_write_vectored(cx, bufs);
-        self.judged(written, cx)
+        self.check_stall(written, cx)
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -105,7 +105,7 @@ mod tests {
     #[tokio::test]
     async fn a_peer_that_reads_slowly_is_served() {
         let (mut peer, stream) = tokio::io::duplex(10);
-        let mut stream = Unread::new(stream, Duration::from_secs(60), "test");
+        let mut stream = WriteTimeout::new(stream, Duration::from_secs(60), "test");
         let slow = async {
             for _ in 0..10 {
                 tokio::time::sleep(Duration::from_millis(5)).await;
@@ -120,7 +120,7 @@ mod tests {
     #[tokio::test]
     async fn a_write_times_out_if_the_peer_stops_reading() {
         let (_peer, stream) = tokio::io::duplex(10);
-        let mut stream = Unread::new(stream, Duration::from_millis(10), "test");
+        let mut stream = WriteTimeout::new(stream, Duration::from_millis(10), "test");
         let failed = stream
             .write_all(&[7; 100])
             .await

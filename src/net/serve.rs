@@ -19,8 +19,8 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_util::sync::CancellationToken;
 
 use super::linger::Linger;
-use super::stream::Stream;
-use crate::net::limits::Unread;
+use super::stream::MaybeTlsStream;
+use crate::net::limits::WriteTimeout;
 use crate::tasks::Tasks;
 
 /// The maximum number of concurrent requests on an HTTP/2 connection. A proxy multiplexes the polls
@@ -37,14 +37,14 @@ const CONNECTION_WINDOW_BYTES: u32 = 1024 * 1024;
 const STREAM_SEND_BYTES: usize = 64 * 1024;
 
 /// The time limit for the graceful shutdown of an HTTP/2 connection.
-const LAST_WORDS: Duration = Duration::from_secs(10);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The number of consecutive `Connection: close` responses that close an HTTP/2 connection.
-const FAREWELLS_MAX: u32 = 32;
+const CLOSES_MAX: u32 = 32;
 
 /// The HTTP version of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Protocol {
+pub enum HttpVersion {
     /// HTTP/1.1. `WebSocket` upgrades are supported only in this version.
     Http1,
     /// HTTP/2, negotiated by ALPN.
@@ -63,20 +63,20 @@ pub struct HttpLimits {
     /// A connection is closed if a write makes no progress for this long.
     pub write_timeout: Duration,
     /// The name of the listener in metrics.
-    pub door: &'static str,
+    pub listener: &'static str,
 }
 
 /// The stream under an HTTP/1.1 connection, which an upgrade takes over.
-pub type Held = Linger<Unread<Stream>>;
+pub type UpgradableStream = Linger<WriteTimeout<MaybeTlsStream>>;
 
 /// Serves a connection until it is closed or upgraded. When `tasks` is stopped, requests in
 /// progress are completed first.
 ///
 /// # Errors
 /// Fails if the peer violates the protocol or the connection is lost.
-pub async fn speak<A, F, B>(
-    stream: Stream,
-    protocol: Protocol,
+pub async fn serve_http<A, F, B>(
+    stream: MaybeTlsStream,
+    protocol: HttpVersion,
     answer: A,
     limits: HttpLimits,
     tasks: &Tasks,
@@ -88,23 +88,23 @@ where
     B::Data: Send,
     B::Error: Into<Box<dyn Error + Send + Sync>>,
 {
-    let farewell = Arc::new(Farewell::default());
-    let ending = farewell.ending.clone();
+    let closes = Arc::new(CloseCounter::default());
+    let ending = closes.ending.clone();
     let service = service_fn(move |request| {
         let answering = answer(request);
-        let farewell = farewell.clone();
+        let closes = closes.clone();
         async move {
             let mut response = answering.await;
-            if protocol == Protocol::Http2 {
-                farewell.hear(response.headers_mut());
+            if protocol == HttpVersion::Http2 {
+                closes.observe(response.headers_mut());
             }
             Ok::<_, Infallible>(response)
         }
     });
     let stopping = tasks.stopping();
-    let stream = Unread::new(stream, limits.write_timeout, limits.door);
+    let stream = WriteTimeout::new(stream, limits.write_timeout, limits.listener);
     match protocol {
-        Protocol::Http1 => {
+        HttpVersion::Http1 => {
             let connection = http1::Builder::new()
                 .timer(TokioTimer::new())
                 .header_read_timeout(limits.head_timeout)
@@ -120,20 +120,20 @@ where
                 }
             }
         }
-        Protocol::Http2 => {
+        HttpVersion::Http2 => {
             let bytes = Arc::new(AtomicU64::new(0));
-            let watched = Watched {
+            let counting = CountingStream {
                 stream,
                 bytes: bytes.clone(),
             };
-            let connection = http2::Builder::new(Tracked(tasks.clone()))
+            let connection = http2::Builder::new(TaskExecutor(tasks.clone()))
                 .timer(TokioTimer::new())
                 .max_concurrent_streams(STREAMS_MAX)
                 .initial_stream_window_size(STREAM_WINDOW_BYTES)
                 .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
                 .max_send_buf_size(STREAM_SEND_BYTES)
                 .max_header_list_size(u32::try_from(limits.head_bytes).unwrap_or(u32::MAX))
-                .serve_connection(TokioIo::new(watched), service);
+                .serve_connection(TokioIo::new(counting), service);
             let mut connection = pin!(connection);
             tokio::select! {
                 ended = &mut connection => return ended,
@@ -143,8 +143,8 @@ where
             }
             connection.as_mut().graceful_shutdown();
             // A stalled peer must not keep the connection open.
-            let last_words = tokio::time::timeout(LAST_WORDS, connection);
-            last_words.await.unwrap_or(Ok(()))
+            let shutdown = tokio::time::timeout(SHUTDOWN_TIMEOUT, connection);
+            shutdown.await.unwrap_or(Ok(()))
         }
     }
 }
@@ -152,17 +152,17 @@ where
 /// Emulates `Connection: close` for HTTP/2, which has no such header. A proxy multiplexes many
 /// clients on one connection, so only a long run of such responses closes it.
 #[derive(Debug, Default)]
-struct Farewell {
+struct CloseCounter {
     in_a_row: AtomicU32,
     ending: CancellationToken,
 }
 
-impl Farewell {
-    fn hear(&self, headers: &mut HeaderMap) {
+impl CloseCounter {
+    fn observe(&self, headers: &mut HeaderMap) {
         let closing = headers.remove(CONNECTION);
         if closing.is_none_or(|value| value != "close") {
             self.in_a_row.store(0, Ordering::Relaxed);
-        } else if self.in_a_row.fetch_add(1, Ordering::Relaxed) + 1 >= FAREWELLS_MAX {
+        } else if self.in_a_row.fetch_add(1, Ordering::Relaxed) + 1 >= CLOSES_MAX {
             self.ending.cancel();
         }
     }
@@ -182,9 +182,9 @@ async fn idle(bytes: &AtomicU64, timeout: Duration) {
 
 /// Spawns the tasks of an HTTP/2 connection in a [`Tasks`] group.
 #[derive(Clone, Debug)]
-struct Tracked(Tasks);
+struct TaskExecutor(Tasks);
 
-impl<F> hyper::rt::Executor<F> for Tracked
+impl<F> hyper::rt::Executor<F> for TaskExecutor
 where
     F: Future + Send + 'static,
     F::Output: Send + 'static,
@@ -196,18 +196,18 @@ where
 
 /// A stream that counts its bytes.
 #[derive(Debug)]
-struct Watched {
-    stream: Unread<Stream>,
+struct CountingStream {
+    stream: WriteTimeout<MaybeTlsStream>,
     bytes: Arc<AtomicU64>,
 }
 
-impl Watched {
-    fn went(&self, bytes: usize) {
+impl CountingStream {
+    fn count(&self, bytes: usize) {
         self.bytes.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 }
 
-impl AsyncRead for Watched {
+impl AsyncRead for CountingStream {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -215,12 +215,12 @@ impl AsyncRead for Watched {
     ) -> Poll<io::Result<()>> {
         let before = buf.filled().len();
         let read = Pin::new(&mut self.stream).poll_read(cx, buf);
-        self.went(buf.filled().len() - before);
+        self.count(buf.filled().len() - before);
         read
     }
 }
 
-impl AsyncWrite for Watched {
+impl AsyncWrite for CountingStream {
     fn poll_write(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -228,7 +228,7 @@ impl AsyncWrite for Watched {
     ) -> Poll<io::Result<usize>> {
         let written = Pin::new(&mut self.stream).poll_write(cx, buf);
         if let Poll::Ready(Ok(bytes)) = &written {
-            self.went(*bytes);
+            self.count(*bytes);
         }
         written
     }
@@ -250,21 +250,21 @@ mod tests {
 
     #[test]
     fn consecutive_close_responses_end_an_http2_connection() {
-        let farewell = Farewell::default();
+        let closes = CloseCounter::default();
         let answer = |close: bool| {
             let mut headers = HeaderMap::new();
             if close {
                 headers.insert(CONNECTION, HeaderValue::from_static("close"));
             }
-            farewell.hear(&mut headers);
+            closes.observe(&mut headers);
             assert!(headers.is_empty(), "HTTP/2 has no such header");
-            farewell.ending.is_cancelled()
+            closes.ending.is_cancelled()
         };
         for _ in 0..10 {
-            assert!((1..FAREWELLS_MAX).all(|_| !answer(true)));
+            assert!((1..CLOSES_MAX).all(|_| !answer(true)));
             assert!(!answer(false), "another client is served");
         }
-        assert!((1..FAREWELLS_MAX).all(|_| !answer(true)));
+        assert!((1..CLOSES_MAX).all(|_| !answer(true)));
         assert!(answer(true));
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ampora_raft::fleet::limits::{AGENTS_STEP, DISPATCHES_MAX, DISPATCHES_STEP, KEY_KEPT_MS};
-use ampora_raft::fleet::{Fleet, is_bare, may_leave};
+use ampora_raft::fleet::{Fleet, is_bare, is_past_retention};
 use ampora_raft::ids::{DispatchId, Epoch, InstanceUid, NodeId};
 use ampora_raft::proposal::Retention;
 use ampora_raft::records::{AgentRecord, Session};
@@ -12,7 +12,7 @@ use ampora_raft::records::{AgentRecord, Session};
 use crate::duties::retention::exported::ExportProgress;
 
 /// The number of records scanned before yielding, which takes a few milliseconds.
-const LOOKED_AT_MAX: usize = 4_096;
+const SCANNED_MAX: usize = 4_096;
 
 /// The default retention of disconnected agents: one week.
 const FORGET_DEFAULT_MS: u64 = 604_800_000;
@@ -31,7 +31,7 @@ const DISPATCHES_WAITING_MAX: usize = DISPATCHES_MAX / 2;
 
 /// The configured retention rules.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Rules {
+pub(crate) struct RetentionRules {
     /// The retention of disconnected agents in fleet time: in general, and without a configuration
     /// or label. `None` keeps them forever.
     forget: Option<(u64, u64)>,
@@ -39,7 +39,7 @@ pub(crate) struct Rules {
     ttl_ms: u64,
 }
 
-impl Rules {
+impl RetentionRules {
     /// The rules of `agents.forget_after_seconds`, where `None` is the default and zero is never.
     pub(crate) fn new(forget_after: Option<Duration>, ttl: Duration) -> Self {
         let ms = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
@@ -68,18 +68,18 @@ impl Rules {
 
 /// The result of one planning step.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Step {
+pub(super) enum RetentionStep {
     /// Propose this removal.
     Propose(Retention),
     /// The step found nothing to remove, and the pass continues.
-    Looked,
+    Continue,
     /// The pass is over.
     Done,
 }
 
 /// The position of a pass.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Stage {
+enum PassStage {
     /// Agents after this one.
     Agents(Option<InstanceUid>),
     /// Configurations after this one.
@@ -92,29 +92,29 @@ enum Stage {
 
 /// The state of the planner between steps.
 #[derive(Debug)]
-pub(super) struct Duty {
-    rules: Rules,
+pub(super) struct RetentionPlanner {
+    rules: RetentionRules,
     exported: ExportProgress,
     /// The time at which each ended epoch that still has sessions was first seen. Bounded by the
     /// number of agents.
     over: BTreeMap<(NodeId, Epoch), u64>,
     /// The same map from the previous pass.
     over_before: BTreeMap<(NodeId, Epoch), u64>,
-    stage: Stage,
+    stage: PassStage,
     /// A proposal to repeat because it reached the row limit of an entry.
     again: Option<Retention>,
     /// A fleet time and the log index at that time. Uploads up to that index are at least that old.
     uploads: Option<(u64, u64)>,
 }
 
-impl Duty {
-    pub(super) fn new(rules: Rules, exported: ExportProgress) -> Self {
+impl RetentionPlanner {
+    pub(super) fn new(rules: RetentionRules, exported: ExportProgress) -> Self {
         Self {
             rules,
             exported,
             over: BTreeMap::new(),
             over_before: BTreeMap::new(),
-            stage: Stage::Over,
+            stage: PassStage::Over,
             again: None,
             uploads: None,
         }
@@ -122,20 +122,20 @@ impl Duty {
 
     /// Begins a pass.
     pub(super) fn begin(&mut self) {
-        self.stage = Stage::Agents(None);
+        self.stage = PassStage::Agents(None);
         self.again = None;
         self.over_before = std::mem::take(&mut self.over);
     }
 
     /// Records that a proposal was applied. `more` means that it must be repeated.
-    pub(super) fn answered(&mut self, given: Retention, more: bool) {
-        self.again = more.then_some(given);
+    pub(super) fn record_applied(&mut self, removal: Retention, more: bool) {
+        self.again = more.then_some(removal);
     }
 
     /// Counts the finished deliveries that a proposal removed before they were known to be
     /// exported.
-    pub(super) fn overdue(&self, before: &Fleet, after: &Fleet, given: &Retention) -> u64 {
-        let Retention::RetireDispatches { dispatches } = given else {
+    pub(super) fn overdue(&self, before: &Fleet, after: &Fleet, removal: &Retention) -> u64 {
+        let Retention::RetireDispatches { dispatches } = removal else {
             return 0;
         };
         let gone = dispatches.iter().filter(|id| {
@@ -150,32 +150,32 @@ impl Duty {
     }
 
     /// Advances the pass by one step.
-    pub(super) fn next(&mut self, fleet: &Fleet, index: u64, now_ms: u64) -> Step {
-        if let Some(given) = self.again.take() {
-            return Step::Propose(given);
+    pub(super) fn next(&mut self, fleet: &Fleet, index: u64, now_ms: u64) -> RetentionStep {
+        if let Some(removal) = self.again.take() {
+            return RetentionStep::Propose(removal);
         }
-        match std::mem::replace(&mut self.stage, Stage::Over) {
-            Stage::Agents(after) => self.agents(fleet, after, now_ms),
-            Stage::Versions(after) => self.versions(fleet, after.as_deref()),
-            Stage::Dispatches => {
-                self.stage = Stage::Keys;
+        match std::mem::replace(&mut self.stage, PassStage::Over) {
+            PassStage::Agents(after) => self.agents(fleet, after, now_ms),
+            PassStage::Versions(after) => self.versions(fleet, after.as_deref()),
+            PassStage::Dispatches => {
+                self.stage = PassStage::Keys;
                 let dispatches = self.due_dispatches(fleet, now_ms);
                 if dispatches.len() == DISPATCHES_STEP {
-                    self.stage = Stage::Dispatches;
+                    self.stage = PassStage::Dispatches;
                 }
                 propose(!dispatches.is_empty(), || Retention::RetireDispatches {
                     dispatches,
                 })
             }
-            Stage::Keys => {
-                self.stage = Stage::Staged;
+            PassStage::Keys => {
+                self.stage = PassStage::Staged;
                 let due = |at_ms: u64| at_ms.saturating_add(KEY_KEPT_MS) <= now_ms;
                 propose(fleet.oldest_key_ms().is_some_and(due), || {
                     Retention::ExpireKeys
                 })
             }
-            Stage::Staged => self.uploads(fleet, index, now_ms),
-            Stage::Over => Step::Done,
+            PassStage::Staged => self.uploads(fleet, index, now_ms),
+            PassStage::Over => RetentionStep::Done,
         }
     }
 
@@ -185,7 +185,7 @@ impl Duty {
         let mut kept: usize = 0;
         let (mut due, mut waiting) = (Vec::new(), Vec::new());
         for dispatch in fleet.dispatches(None) {
-            if !may_leave(dispatch, now_ms) {
+            if !is_past_retention(dispatch, now_ms) {
                 kept += 1;
             } else if self.exported.has_dispatch(dispatch.id) {
                 due.push(dispatch.id);
@@ -200,19 +200,19 @@ impl Duty {
         due
     }
 
-    fn agents(&mut self, fleet: &Fleet, after: Option<InstanceUid>, now_ms: u64) -> Step {
-        self.stage = Stage::Versions(None);
+    fn agents(&mut self, fleet: &Fleet, after: Option<InstanceUid>, now_ms: u64) -> RetentionStep {
+        self.stage = PassStage::Versions(None);
         let Some((after_ms, bare_after_ms)) = self.rules.forget else {
-            return Step::Looked;
+            return RetentionStep::Continue;
         };
         let mut agents = Vec::new();
-        let mut looked_at = 0;
+        let mut scanned = 0;
         for record in fleet.agent_records(after) {
-            if looked_at == LOOKED_AT_MAX || agents.len() == AGENTS_STEP {
+            if scanned == SCANNED_MAX || agents.len() == AGENTS_STEP {
                 break;
             }
-            looked_at += 1;
-            self.stage = Stage::Agents(Some(record.uid));
+            scanned += 1;
+            self.stage = PassStage::Agents(Some(record.uid));
             let kept_ms = if is_bare(record) {
                 bare_after_ms
             } else {
@@ -222,8 +222,8 @@ impl Duty {
                 agents.push(record.uid);
             }
         }
-        if looked_at == 0 {
-            self.stage = Stage::Versions(None);
+        if scanned == 0 {
+            self.stage = PassStage::Versions(None);
         }
         propose(!agents.is_empty(), || Retention::ForgetAgents {
             agents,
@@ -253,31 +253,33 @@ impl Duty {
         now_ms.saturating_sub(*first_ms)
     }
 
-    fn versions(&mut self, fleet: &Fleet, after: Option<&str>) -> Step {
-        self.stage = Stage::Dispatches;
-        for (looked_at, configuration) in fleet.configurations(after).enumerate() {
-            if looked_at == LOOKED_AT_MAX {
-                return Step::Looked;
+    fn versions(&mut self, fleet: &Fleet, after: Option<&str>) -> RetentionStep {
+        self.stage = PassStage::Dispatches;
+        for (scanned, configuration) in fleet.configurations(after).enumerate() {
+            if scanned == SCANNED_MAX {
+                return RetentionStep::Continue;
             }
-            self.stage = Stage::Versions(Some(configuration.name.to_string()));
+            self.stage = PassStage::Versions(Some(configuration.name.to_string()));
             if !fleet.spare_versions(configuration).is_empty() {
                 let configuration = configuration.name.clone();
-                return Step::Propose(Retention::TrimVersions { configuration });
+                return RetentionStep::Propose(Retention::TrimVersions { configuration });
             }
         }
-        self.stage = Stage::Dispatches;
-        Step::Looked
+        self.stage = PassStage::Dispatches;
+        RetentionStep::Continue
     }
 
     /// Finds expired uploads. They have no timestamp, so their age is inferred from their log
     /// index.
-    fn uploads(&mut self, fleet: &Fleet, index: u64, now_ms: u64) -> Step {
+    fn uploads(&mut self, fleet: &Fleet, index: u64, now_ms: u64) -> RetentionStep {
         let Some(oldest) = fleet.oldest_staged_index() else {
             self.uploads = None;
-            return Step::Looked;
+            return RetentionStep::Continue;
         };
         match self.uploads {
-            Some((since_ms, _)) if now_ms < since_ms.saturating_add(STAGED_KEPT_MS) => Step::Looked,
+            Some((since_ms, _)) if now_ms < since_ms.saturating_add(STAGED_KEPT_MS) => {
+                RetentionStep::Continue
+            }
             Some((_, until_index)) => {
                 self.uploads = Some((now_ms, index));
                 propose(oldest <= until_index, || Retention::DropStaged {
@@ -286,16 +288,16 @@ impl Duty {
             }
             None => {
                 self.uploads = Some((now_ms, index));
-                Step::Looked
+                RetentionStep::Continue
             }
         }
     }
 }
 
-fn propose(is_due: bool, given: impl FnOnce() -> Retention) -> Step {
+fn propose(is_due: bool, removal: impl FnOnce() -> Retention) -> RetentionStep {
     if is_due {
-        Step::Propose(given())
+        RetentionStep::Propose(removal())
     } else {
-        Step::Looked
+        RetentionStep::Continue
     }
 }

@@ -3,10 +3,10 @@
 //! The new version is settled at once, rolled out, kept in quarantine, or already in place.
 
 use super::Fleet;
-use crate::records::{Assignment, Pace, Rollout, Trial, VersionRef};
+use crate::records::{Assignment, Candidate, Pace, Rollout, VersionRef};
 
 /// The desired assignment of a group.
-pub(super) struct Wanted {
+pub(super) struct DesiredAssignment {
     /// The version; `None` removes the assignment.
     pub(super) version: Option<VersionRef>,
     /// How the version is rolled out.
@@ -21,10 +21,10 @@ pub(super) struct Wanted {
 ///
 /// A newer version replaces one that is being rolled out. Agents that have the replaced one are offered the settled
 /// version, or the newest once the rollout reaches them.
-pub(super) fn arrange(
+pub(super) fn plan_assignment(
     old: Option<&Assignment>,
     rollout: &mut Rollout,
-    wanted: Wanted,
+    wanted: DesiredAssignment,
 ) -> Option<Assignment> {
     let settled = old.and_then(|old| old.settled.clone());
     let next = old.and_then(|old| old.next.clone());
@@ -58,7 +58,7 @@ pub(super) fn arrange(
     let mut trial = rollout.trial.take().filter(|_| is_next);
     match wanted.pace {
         Pace::AllAtOnce => {
-            let mut trial = trial.unwrap_or_else(|| Trial::new(version.hash));
+            let mut trial = trial.unwrap_or_else(|| Candidate::new(version.hash));
             (trial.opened_at_ms, trial.opened_ms) = wanted.now_ms;
             trial.settled_at_ms = Some(wanted.now_ms.0);
             rollout.trial = Some(trial);
@@ -73,12 +73,12 @@ pub(super) fn arrange(
             let mut threshold = old.filter(|_| is_next).map_or(0, |old| old.threshold);
             if wanted.begins_again {
                 threshold = 0;
-                trial = trial.map(|trial| Trial {
+                trial = trial.map(|trial| Candidate {
                     failed: trial.failed,
-                    ..Trial::new(version.hash)
+                    ..Candidate::new(version.hash)
                 });
             }
-            rollout.trial = Some(trial.unwrap_or_else(|| Trial::new(version.hash)));
+            rollout.trial = Some(trial.unwrap_or_else(|| Candidate::new(version.hash)));
             Some(Assignment {
                 settled,
                 next: Some(version),
@@ -110,7 +110,7 @@ impl Fleet {
     }
 
     /// Returns the version if it still exists.
-    pub(super) fn still_there(&self, version: Option<VersionRef>) -> Option<VersionRef> {
+    pub(super) fn existing_version(&self, version: Option<VersionRef>) -> Option<VersionRef> {
         let version = version?;
         let configuration = self.configurations.get(&version.configuration)?;
         let mut versions = configuration.versions.iter();

@@ -10,36 +10,37 @@ use ampora_raft::consensus::{PeerNetwork, RaftRequest, RaftResponse};
 use ampora_raft::ids::{BodyHash, InstanceUid, NodeId};
 use ampora_raft::time::Clock;
 use ampora_storage::codec::{Kind, decode_message, encode_message};
-use ampora_storage::history::query::{Part, Query};
+use ampora_storage::history::query::{PartialPage, Query};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::time::timeout;
 
-use super::bearer::{Channel, channel};
-use super::book::AddressBook;
+use super::address_book::AddressBook;
 use super::calls::{
-    Exchange, Exchanged, Hello, Join, Member, PeerAnswer, PeerCall, Redeemed, Seen,
+    AgentActivity, ForwardedPoll, ForwardedReply, Hello, JoinRequest, JoinResponse, MemberAddress,
+    PeerAnswer, PeerCall,
 };
-use super::frames::{self, What};
+use super::frames::{self, FrameKind};
+use super::join_proof::{ChannelBinding, channel};
 use super::key::{KeyHash, NodeKey};
-use super::link::{Ground, Lane, Link, connect, plain, unknown};
+use super::link::{Lane, Link, LinkContext, connect, explain_tls_error, unknown_peer};
 use super::outages::Outages;
 use super::serve::SMALL_BYTES;
 use crate::clock::SystemClock;
 use crate::entropy::Entropy;
 use crate::tasks::Tasks;
-use crate::telemetry::peers::Refused;
+use crate::telemetry::peers::PeerRejection;
 
 /// A client for calls to other nodes. Clones share their connections.
 #[derive(Clone)]
 pub struct Peers {
-    shared: Arc<Shared>,
+    shared: Arc<PeersInner>,
 }
 
-struct Shared {
-    ground: Ground,
+struct PeersInner {
+    context: LinkContext,
     tasks: Tasks,
     links: Mutex<BTreeMap<(NodeId, Lane), Link>>,
 }
@@ -56,8 +57,8 @@ impl Peers {
     /// in `tasks`, on the runtime that first needs it.
     pub fn new(key: Arc<NodeKey>, book: AddressBook, tasks: &Tasks, entropy: Entropy) -> Self {
         Self {
-            shared: Arc::new(Shared {
-                ground: Ground {
+            shared: Arc::new(PeersInner {
+                context: LinkContext {
                     key,
                     book,
                     entropy,
@@ -75,7 +76,7 @@ impl Peers {
     /// Fails if the node is unknown, unreachable or does not respond, and fails immediately while
     /// it is known to be down. [`io::ErrorKind::NotConnected`] means that the call was not sent.
     /// After any other error, it may have been processed.
-    pub async fn ask(
+    pub async fn request(
         &self,
         node: NodeId,
         call: &PeerCall,
@@ -83,21 +84,21 @@ impl Peers {
     ) -> io::Result<PeerAnswer> {
         let body = encode_message(Kind::PeerCall, call)?;
         let lane = lane(call, body.len());
-        let answer = self.link(node, lane)?.ask(body, within).await?;
+        let answer = self.link(node, lane)?.request(body, within).await?;
         decode(&answer)
     }
 
     /// Sends a Raft request.
     ///
     /// # Errors
-    /// Fails like [`Peers::ask`], or if the node refuses.
+    /// Fails like [`Peers::request`], or if the node refuses.
     pub async fn raft(
         &self,
         node: NodeId,
         request: RaftRequest,
         within: Duration,
     ) -> io::Result<RaftResponse> {
-        let answer = self.ask(node, &PeerCall::Raft(request), within).await?;
+        let answer = self.request(node, &PeerCall::Raft(request), within).await?;
         if let PeerAnswer::Raft(response) = answer {
             return Ok(response);
         }
@@ -107,9 +108,9 @@ impl Peers {
     /// Requests the node's identity and version.
     ///
     /// # Errors
-    /// Fails like [`Peers::ask`], or if the node refuses.
+    /// Fails like [`Peers::request`], or if the node refuses.
     pub async fn hello(&self, node: NodeId, hello: Hello, within: Duration) -> io::Result<Hello> {
-        let answer = self.ask(node, &PeerCall::Hello(hello), within).await?;
+        let answer = self.request(node, &PeerCall::Hello(hello), within).await?;
         if let PeerAnswer::Hello(hello) = answer {
             return Ok(hello);
         }
@@ -119,15 +120,15 @@ impl Peers {
     /// Forwards an agent's poll to the owner of its session.
     ///
     /// # Errors
-    /// Fails like [`Peers::ask`], or if the node refuses or the poll is too large.
+    /// Fails like [`Peers::request`], or if the node refuses or the poll is too large.
     pub async fn exchange(
         &self,
         node: NodeId,
-        exchange: Exchange,
+        exchange: ForwardedPoll,
         within: Duration,
-    ) -> io::Result<Exchanged> {
+    ) -> io::Result<ForwardedReply> {
         let answer = self
-            .ask(node, &PeerCall::Exchange(exchange), within)
+            .request(node, &PeerCall::Exchange(exchange), within)
             .await?;
         if let PeerAnswer::Exchanged(exchanged) = answer {
             return Ok(exchanged);
@@ -138,15 +139,17 @@ impl Peers {
     /// Requests the last-seen times of up to 1000 agents.
     ///
     /// # Errors
-    /// Fails like [`Peers::ask`], or if the node refuses.
+    /// Fails like [`Peers::request`], or if the node refuses.
     pub async fn last_seen(
         &self,
         node: NodeId,
         uids: Vec<InstanceUid>,
         within: Duration,
-    ) -> io::Result<Vec<Option<Seen>>> {
+    ) -> io::Result<Vec<Option<AgentActivity>>> {
         let asked = uids.len();
-        let answer = self.ask(node, &PeerCall::LastSeen(uids), within).await?;
+        let answer = self
+            .request(node, &PeerCall::LastSeen(uids), within)
+            .await?;
         if let PeerAnswer::LastSeen(seen) = &answer
             && seen.len() == asked
         {
@@ -158,14 +161,14 @@ impl Peers {
     /// Fetches a body that an agent reported to the node.
     ///
     /// # Errors
-    /// Fails like [`Peers::ask`], or if the node refuses.
+    /// Fails like [`Peers::request`], or if the node refuses.
     pub async fn body(
         &self,
         node: NodeId,
         hash: BodyHash,
         within: Duration,
     ) -> io::Result<Option<Bytes>> {
-        let answer = self.ask(node, &PeerCall::Body(hash), within).await?;
+        let answer = self.request(node, &PeerCall::Body(hash), within).await?;
         if let PeerAnswer::Body(body) = answer {
             return Ok(body);
         }
@@ -175,9 +178,16 @@ impl Peers {
     /// Queries the node's local history of an agent.
     ///
     /// # Errors
-    /// Fails like [`Peers::ask`], or if the node refuses, as older versions do.
-    pub async fn history(&self, node: NodeId, query: Query, within: Duration) -> io::Result<Part> {
-        let answer = self.ask(node, &PeerCall::History(query), within).await?;
+    /// Fails like [`Peers::request`], or if the node refuses, as older versions do.
+    pub async fn history(
+        &self,
+        node: NodeId,
+        query: Query,
+        within: Duration,
+    ) -> io::Result<PartialPage> {
+        let answer = self
+            .request(node, &PeerCall::History(query), within)
+            .await?;
         if let PeerAnswer::History(part) = answer {
             return Ok(part);
         }
@@ -188,21 +198,23 @@ impl Peers {
     /// information.
     #[must_use]
     pub fn unreachable(&self) -> BTreeSet<NodeId> {
-        let outages = &self.shared.ground.outages;
+        let outages = &self.shared.context.outages;
         outages.unreachable(SystemClock.boot_ms())
     }
 
     /// Announces this node's address. Returns the addresses that have been announced to `node`.
     ///
     /// # Errors
-    /// Fails like [`Peers::ask`], or if the node refuses, as older versions do.
-    pub async fn say_address(
+    /// Fails like [`Peers::request`], or if the node refuses, as older versions do.
+    pub async fn announce_address(
         &self,
         node: NodeId,
         own: Arc<str>,
         within: Duration,
-    ) -> io::Result<Vec<Member>> {
-        let answer = self.ask(node, &PeerCall::ReachedAt(own), within).await?;
+    ) -> io::Result<Vec<MemberAddress>> {
+        let answer = self
+            .request(node, &PeerCall::AnnounceAddress(own), within)
+            .await?;
         if let PeerAnswer::Members(members) = answer {
             return Ok(members);
         }
@@ -212,20 +224,20 @@ impl Peers {
     /// Returns the link to a node. Creating one also drops the links to nodes that are no longer
     /// known.
     fn link(&self, node: NodeId, lane: Lane) -> io::Result<Link> {
-        let known = self.shared.ground.book.all();
+        let known = self.shared.context.book.all();
         let mut links = self.shared.links.lock();
-        if let Some(link) = links.get(&(node, lane)).filter(|link| !link.is_over()) {
+        if let Some(link) = links.get(&(node, lane)).filter(|link| !link.is_closed()) {
             return Ok(link.clone());
         }
         links.retain(|(node, _), _| known.contains_key(node));
         self.shared
-            .ground
+            .context
             .outages
             .retain(|node| known.contains_key(node));
         if !known.contains_key(&node) {
-            return Err(unknown());
+            return Err(unknown_peer());
         }
-        let (link, running) = Link::new(node, lane, self.shared.ground.clone());
+        let (link, running) = Link::new(node, lane, self.shared.context.clone());
         let stopping = self.shared.tasks.stopping();
         self.shared.tasks.spawn(async move {
             tokio::select! {
@@ -263,7 +275,7 @@ fn lane(call: &PeerCall, bytes: usize) -> Lane {
         | PeerCall::Exchange(_)
         | PeerCall::LastSeen(_)
         | PeerCall::Join(_)
-        | PeerCall::ReachedAt(_)
+        | PeerCall::AnnounceAddress(_)
             if bytes > SMALL_BYTES =>
         {
             Lane::Bulk
@@ -273,7 +285,7 @@ fn lane(call: &PeerCall, bytes: usize) -> Lane {
         | PeerCall::Exchange(_)
         | PeerCall::LastSeen(_)
         | PeerCall::Join(_)
-        | PeerCall::ReachedAt(_) => Lane::Calls,
+        | PeerCall::AnnounceAddress(_) => Lane::Calls,
     }
 }
 
@@ -288,14 +300,14 @@ pub async fn join(
     expected: &[KeyHash],
     bearer: &NodeKey,
     own: &NodeKey,
-    mut join: Join,
+    mut join: JoinRequest,
     within: Duration,
-) -> io::Result<Redeemed> {
-    let call = |channel: &Channel| {
+) -> io::Result<JoinResponse> {
+    let call = |channel: &ChannelBinding| {
         (join.public_key, join.signature) = own.prove(channel)?;
         Ok(PeerCall::Join(join))
     };
-    let answer = ask_at(address, expected, bearer, call, within).await?;
+    let answer = call_at(address, expected, bearer, call, within).await?;
     if let PeerAnswer::Redeemed(redeemed) = answer {
         return Ok(redeemed);
     }
@@ -306,15 +318,15 @@ pub async fn join(
 ///
 /// # Errors
 /// Fails like [`join`].
-pub async fn greet(
+pub async fn hello_at(
     address: &str,
     expected: &[KeyHash],
     bearer: &NodeKey,
     hello: Hello,
     within: Duration,
 ) -> io::Result<Hello> {
-    let call = |_: &Channel| Ok(PeerCall::Hello(hello));
-    let answer = ask_at(address, expected, bearer, call, within).await?;
+    let call = |_: &ChannelBinding| Ok(PeerCall::Hello(hello));
+    let answer = call_at(address, expected, bearer, call, within).await?;
     if let PeerAnswer::Hello(hello) = answer {
         return Ok(hello);
     }
@@ -326,15 +338,15 @@ pub async fn greet(
 ///
 /// # Errors
 /// Fails if no member responds at the address.
-pub async fn say_address(
+pub async fn announce_address(
     address: &str,
     expected: &[KeyHash],
     key: &NodeKey,
     own: Arc<str>,
     within: Duration,
-) -> io::Result<Vec<Member>> {
-    let call = |_: &Channel| Ok(PeerCall::ReachedAt(own));
-    let answer = ask_at(address, expected, key, call, within).await?;
+) -> io::Result<Vec<MemberAddress>> {
+    let call = |_: &ChannelBinding| Ok(PeerCall::AnnounceAddress(own));
+    let answer = call_at(address, expected, key, call, within).await?;
     if let PeerAnswer::Members(members) = answer {
         return Ok(members);
     }
@@ -342,11 +354,11 @@ pub async fn say_address(
 }
 
 /// Makes one call on a dedicated connection.
-async fn ask_at(
+async fn call_at(
     address: &str,
     expected: &[KeyHash],
     key: &NodeKey,
-    call: impl FnOnce(&Channel) -> io::Result<PeerCall>,
+    call: impl FnOnce(&ChannelBinding) -> io::Result<PeerCall>,
     within: Duration,
 ) -> io::Result<PeerAnswer> {
     let asking = async {
@@ -354,24 +366,24 @@ async fn ask_at(
         let call = call(&channel(stream.get_ref().1)?)?;
         let call = encode_message(Kind::PeerCall, &call)?;
         // A rejection arrives after the handshake and may fail the write, so read the alert first.
-        let sent = frames::write(&mut stream, 1, within, What::Call, &call).await;
-        let head = match frames::read_head(&mut stream, frames::FRAME_BYTES_MAX).await {
+        let sent = frames::write(&mut stream, 1, within, FrameKind::Call, &call).await;
+        let head = match frames::read_header(&mut stream, frames::FRAME_BYTES_MAX).await {
             Ok(Some(head)) => head,
             Ok(None) => return Err(io::ErrorKind::ConnectionReset.into()),
             Err(error) => return Err(error.into_io()),
         };
         sent?;
-        if (head.number, head.what) != (1, What::Answer) {
+        if (head.number, head.kind) != (1, FrameKind::Answer) {
             return Err(io::ErrorKind::InvalidData.into());
         }
         frames::read_body(&mut stream, head.bytes, || {}).await
     };
-    let answer = timeout(within, asking).await?.map_err(plain)?;
+    let answer = timeout(within, asking).await?.map_err(explain_tls_error)?;
     decode(&answer)
 }
 
 fn decode(answer: &[u8]) -> io::Result<PeerAnswer> {
-    decode_message(Kind::PeerAnswer, answer).inspect_err(|_| Refused::Malformed.count())
+    decode_message(Kind::PeerAnswer, answer).inspect_err(|_| PeerRejection::Malformed.count())
 }
 
 fn unexpected(answer: &PeerAnswer) -> io::Error {

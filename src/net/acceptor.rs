@@ -12,9 +12,9 @@ use tokio_rustls::LazyConfigAcceptor;
 
 use super::certificates::Certificates;
 use super::forwarded;
-use super::proxy_header::{self, Header};
-use super::speak::Protocol;
-use super::stream::{Stream, Wire};
+use super::proxy_header::{self, ProxyHeader};
+use super::serve::HttpVersion;
+use super::stream::{MaybeTlsStream, PeekableTcp};
 use crate::config::Network;
 use crate::telemetry::names;
 
@@ -25,7 +25,7 @@ const HANDSHAKE: u8 = 0x16;
 const BAD_PROXY_HEADER: &str = "the PROXY header cannot be read\n";
 
 /// The response to a plaintext request on a TLS listener.
-const SPEAK_TLS: &str = "this port speaks TLS: use https:// or wss://\n";
+const TLS_REQUIRED: &str = "this port speaks TLS: use https:// or wss://\n";
 
 /// Returns whether `bytes` start a TLS handshake.
 pub fn begins_tls(bytes: &[u8]) -> bool {
@@ -34,19 +34,19 @@ pub fn begins_tls(bytes: &[u8]) -> bool {
 
 /// Prepares the connections of one listener for HTTP.
 #[derive(Clone, Debug)]
-pub struct Entrance {
-    door: &'static str,
+pub struct ConnectionAcceptor {
+    listener: &'static str,
     certificates: Option<Arc<Certificates>>,
     trusted: Arc<[Network]>,
 }
 
 /// A connection that is ready for HTTP.
 #[derive(Debug)]
-pub struct Entered {
+pub struct AcceptedConnection {
     /// The byte stream, decrypted if the listener uses TLS.
-    pub stream: Stream,
+    pub stream: MaybeTlsStream,
     /// The negotiated HTTP version.
-    pub protocol: Protocol,
+    pub protocol: HttpVersion,
     /// The address of the peer, or the one in the PROXY header of a trusted proxy.
     /// `X-Forwarded-For` may override it for a request.
     pub client: IpAddr,
@@ -54,10 +54,10 @@ pub struct Entered {
 
 /// The reason why a connection was not established.
 #[derive(Debug, thiserror::Error)]
-pub enum Unwelcome {
+pub enum AcceptError {
     /// The client closed the connection early.
     #[error("the connection ended")]
-    Gone(#[source] io::Error),
+    Closed(#[source] io::Error),
     /// A trusted proxy sent a header that cannot be read.
     #[error("the PROXY header is malformed")]
     ProxyHeader,
@@ -66,42 +66,42 @@ pub enum Unwelcome {
     NotTls,
     /// The listener has no capacity for another handshake.
     #[error("the listener is too busy for another handshake")]
-    Crowded,
+    Overloaded,
     /// The required client certificate is missing or not trusted.
     #[error("the client certificate is missing or not trusted")]
-    Stranger(#[source] io::Error),
+    UntrustedClient(#[source] io::Error),
     /// The handshake failed for another reason, for example because the client does not trust the
     /// server.
     #[error("the TLS handshake failed")]
     Handshake(#[source] io::Error),
 }
 
-impl Unwelcome {
+impl AcceptError {
     fn of_handshake(error: io::Error) -> Self {
         let inner = error.get_ref().and_then(|inner| inner.downcast_ref());
         if matches!(
             inner,
             Some(rustls::Error::NoCertificatesPresented | rustls::Error::InvalidCertificate(_))
         ) {
-            Self::Stranger(error)
+            Self::UntrustedClient(error)
         } else {
             Self::Handshake(error)
         }
     }
 }
 
-impl Entrance {
+impl ConnectionAcceptor {
     /// Creates the acceptor for the listener with this name in the configuration.
     pub fn new(
-        door: &'static str,
+        listener: &'static str,
         certificates: Option<Arc<Certificates>>,
         trusted: &[Network],
     ) -> Self {
         if certificates.is_some() {
-            metrics::counter!(names::TLS_HANDSHAKE_FAILURES, "door" => door).absolute(0);
+            metrics::counter!(names::TLS_HANDSHAKE_FAILURES, "listener" => listener).absolute(0);
         }
         Self {
-            door,
+            listener,
             certificates,
             trusted: trusted.into(),
         }
@@ -123,48 +123,49 @@ impl Entrance {
 
     /// Reads the PROXY header and performs the TLS handshake, where they apply.
     ///
-    /// `has_room` is called after the `ClientHello`, before any expensive work. The caller must
+    /// `has_capacity` is called after the `ClientHello`, before any expensive work. The caller must
     /// apply a timeout.
     ///
     /// # Errors
     /// Fails if the connection cannot carry HTTP. Unexpected plaintext and malformed PROXY headers
     /// get a 400 response first.
-    pub async fn enter(
+    pub async fn establish(
         &self,
         tcp: TcpStream,
         peer: SocketAddr,
-        has_room: impl FnOnce(IpAddr) -> bool,
-    ) -> Result<Entered, Unwelcome> {
-        let mut wire = Wire::new(tcp);
+        has_capacity: impl FnOnce(IpAddr) -> bool,
+    ) -> Result<AcceptedConnection, AcceptError> {
+        let mut socket = PeekableTcp::new(tcp);
         let peer = peer.ip().to_canonical();
         let client = if self.is_trusted(peer) {
-            proxied(&mut wire).await?.unwrap_or(peer)
+            read_proxy_header(&mut socket).await?.unwrap_or(peer)
         } else {
             peer
         };
         let Some(certificates) = &self.certificates else {
-            return Ok(Entered {
-                stream: Stream::Left(wire),
-                protocol: Protocol::Http1,
+            return Ok(AcceptedConnection {
+                stream: MaybeTlsStream::Left(socket),
+                protocol: HttpVersion::Http1,
                 client,
             });
         };
-        if wire.ahead().is_empty() {
-            wire.read_ahead(1).await.map_err(Unwelcome::Gone)?;
+        if socket.ahead().is_empty() {
+            socket.read_ahead(1).await.map_err(AcceptError::Closed)?;
         }
-        if !begins_tls(wire.ahead()) {
-            refuse(&mut wire, SPEAK_TLS).await;
-            return Err(Unwelcome::NotTls);
+        if !begins_tls(socket.ahead()) {
+            refuse(&mut socket, TLS_REQUIRED).await;
+            return Err(AcceptError::NotTls);
         }
-        let handshake = secure(wire, certificates, || has_room(client)).await;
+        let handshake = tls_handshake(socket, certificates, || has_capacity(client)).await;
         if matches!(
             handshake,
-            Err(Unwelcome::Handshake(_) | Unwelcome::Stranger(_))
+            Err(AcceptError::Handshake(_) | AcceptError::UntrustedClient(_))
         ) {
-            metrics::counter!(names::TLS_HANDSHAKE_FAILURES, "door" => self.door).increment(1);
+            metrics::counter!(names::TLS_HANDSHAKE_FAILURES, "listener" => self.listener)
+                .increment(1);
         }
         let (stream, protocol) = handshake?;
-        Ok(Entered {
+        Ok(AcceptedConnection {
             stream,
             protocol,
             client,
@@ -172,54 +173,54 @@ impl Entrance {
     }
 }
 
-async fn secure(
-    wire: Wire,
+async fn tls_handshake(
+    socket: PeekableTcp,
     certificates: &Certificates,
-    has_room: impl FnOnce() -> bool,
-) -> Result<(Stream, Protocol), Unwelcome> {
-    let hello = LazyConfigAcceptor::new(Acceptor::default(), wire);
-    let hello = hello.await.map_err(Unwelcome::Handshake)?;
-    if !has_room() {
-        return Err(Unwelcome::Crowded);
+    has_capacity: impl FnOnce() -> bool,
+) -> Result<(MaybeTlsStream, HttpVersion), AcceptError> {
+    let hello = LazyConfigAcceptor::new(Acceptor::default(), socket);
+    let hello = hello.await.map_err(AcceptError::Handshake)?;
+    if !has_capacity() {
+        return Err(AcceptError::Overloaded);
     }
     let handshake = hello.into_stream(certificates.current());
-    let stream = handshake.await.map_err(Unwelcome::of_handshake)?;
+    let stream = handshake.await.map_err(AcceptError::of_handshake)?;
     let protocol = match stream.get_ref().1.alpn_protocol() {
-        Some(b"h2") => Protocol::Http2,
-        Some(_) | None => Protocol::Http1,
+        Some(b"h2") => HttpVersion::Http2,
+        Some(_) | None => HttpVersion::Http1,
     };
-    Ok((Stream::Right(Box::new(stream)), protocol))
+    Ok((MaybeTlsStream::Right(Box::new(stream)), protocol))
 }
 
 /// Reads the optional PROXY header and returns its client address.
-async fn proxied(wire: &mut Wire) -> Result<Option<IpAddr>, Unwelcome> {
+async fn read_proxy_header(socket: &mut PeekableTcp) -> Result<Option<IpAddr>, AcceptError> {
     loop {
-        match proxy_header::read(wire.ahead()) {
-            Header::Absent => return Ok(None),
-            Header::Present { bytes, client } => {
-                wire.discard(bytes);
+        match proxy_header::parse(socket.ahead()) {
+            ProxyHeader::Absent => return Ok(None),
+            ProxyHeader::Present { bytes, client } => {
+                socket.discard(bytes);
                 return Ok(client);
             }
-            Header::More => {
-                let read = wire.read_ahead(proxy_header::BYTES_MAX).await;
-                read.map_err(Unwelcome::Gone)?;
+            ProxyHeader::Incomplete => {
+                let read = socket.read_ahead(proxy_header::BYTES_MAX).await;
+                read.map_err(AcceptError::Closed)?;
             }
-            Header::Broken => {
-                refuse(wire, BAD_PROXY_HEADER).await;
-                return Err(Unwelcome::ProxyHeader);
+            ProxyHeader::Malformed => {
+                refuse(socket, BAD_PROXY_HEADER).await;
+                return Err(AcceptError::ProxyHeader);
             }
         }
     }
 }
 
 /// Sends a plaintext 400 response and closes the connection.
-async fn refuse(wire: &mut Wire, why: &str) {
+async fn refuse(socket: &mut PeekableTcp, why: &str) {
     let length = why.len();
     let answer = format!(
         "HTTP/1.1 400 Bad Request\r\nConnection: close\r\nContent-Type: text/plain; charset=utf-8\r\n\
          Content-Length: {length}\r\n\r\n{why}"
     );
     // Best effort: the client may be gone.
-    drop(wire.write_all(answer.as_bytes()).await);
-    drop(wire.shutdown().await);
+    drop(socket.write_all(answer.as_bytes()).await);
+    drop(socket.shutdown().await);
 }

@@ -8,14 +8,15 @@ use ampora_raft::fleet::FEATURE_LEVEL;
 use ampora_raft::ids::NodeId;
 use bytes::Bytes;
 
-use super::token::{JoinToken, TokenError};
+use super::token::{JoinToken, JoinTokenError};
 use crate::clock::SystemClock;
 use crate::cluster::peer::{
-    Hello, Join, Joined, KeyError, NodeKey, NotLetIn, Redeemed, Refusal, greet, join,
+    CallRefusal, Hello, JoinAccepted, JoinRequest, JoinResponse, KeyError, KeyRejected, NodeKey,
+    hello_at, join,
 };
 
 /// The timeout per member, long enough for an election and a commit.
-const WITHIN: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The initial backoff, which gives members time to apply a new token. It doubles with each
 /// attempt.
@@ -32,7 +33,7 @@ pub(super) const FILE_BYTES_MAX: u64 = 16 * 1024;
 pub enum JoinError {
     /// The token is invalid.
     #[error(transparent)]
-    Token(#[from] TokenError),
+    Token(#[from] JoinTokenError),
     /// The configuration has an address but no token.
     #[error(
         "`cluster.join` is an address: name the file of the join token with `cluster.join_token_file`, or give the token itself"
@@ -60,7 +61,7 @@ pub enum JoinError {
         /// The error for each address.
         text: String,
         /// Whether at least one failure may be temporary.
-        is_away: bool,
+        is_temporary: bool,
     },
     /// A member listed in the token rejected it in the handshake.
     #[error(
@@ -88,7 +89,7 @@ pub enum JoinError {
 
 /// A node that requests to join.
 #[derive(Clone, Debug)]
-pub struct Newcomer {
+pub struct JoiningNode {
     /// The node's key.
     pub key: Arc<NodeKey>,
     /// The advertised peer address.
@@ -101,28 +102,34 @@ pub struct Newcomer {
 
 /// Requests to join the cluster, trying `first` before the addresses in the token.
 ///
-/// Temporary failures are retried for `patience`. An unknown token is retried once, because members
+/// Temporary failures are retried for `retry_for`. An unknown token is retried once, because members
 /// may not have applied it yet.
 ///
 /// # Errors
 /// Fails if no member is reachable or the cluster refuses.
-pub async fn ask(
+pub async fn request_join(
     token: &JoinToken,
     first: Option<&str>,
-    newcomer: &Newcomer,
-    patience: Duration,
-) -> Result<Joined, JoinError> {
+    newcomer: &JoiningNode,
+    retry_for: Duration,
+) -> Result<JoinAccepted, JoinError> {
     let bearer = token.key()?;
     let (since, mut pause, mut tries) = (SystemClock.micros(), PAUSE, 0);
     loop {
-        let asked = ask_all(token, &bearer, first, newcomer).await;
+        let asked = try_members(token, &bearer, first, newcomer).await;
         tries += 1;
         let Err(error @ (JoinError::Unreachable { .. } | JoinError::UnknownToken { .. })) = asked
         else {
             return asked;
         };
-        let is_away = matches!(error, JoinError::Unreachable { is_away: true, .. });
-        let is_over = !is_away || SystemClock.elapsed(since) >= patience;
+        let is_temporary = matches!(
+            error,
+            JoinError::Unreachable {
+                is_temporary: true,
+                ..
+            }
+        );
+        let is_over = !is_temporary || SystemClock.elapsed(since) >= retry_for;
         if tries > 1 && is_over {
             return Err(error);
         }
@@ -133,69 +140,73 @@ pub async fn ask(
 }
 
 /// A failed attempt at one address.
-struct Missed<'a> {
+struct FailedJoin<'a> {
     address: &'a str,
     why: String,
     /// The member rejected the token.
-    is_closed: bool,
+    is_token_rejected: bool,
     /// The failure may be temporary.
-    is_away: bool,
+    is_temporary: bool,
 }
 
-impl<'a> Missed<'a> {
+impl<'a> FailedJoin<'a> {
     fn by(address: &'a str, error: &io::Error) -> Self {
         Self {
             address,
             why: error.to_string(),
-            is_closed: error.get_ref().is_some_and(|inner| inner.is::<NotLetIn>()),
+            is_token_rejected: error
+                .get_ref()
+                .is_some_and(|inner| inner.is::<KeyRejected>()),
             // A wrong key, a wrong protocol and an explicit refusal are permanent.
-            is_away: error.kind() != io::ErrorKind::InvalidData
-                && !error.get_ref().is_some_and(|inner| inner.is::<Refusal>()),
+            is_temporary: error.kind() != io::ErrorKind::InvalidData
+                && !error
+                    .get_ref()
+                    .is_some_and(|inner| inner.is::<CallRefusal>()),
         }
     }
 
-    fn for_now(address: &'a str, why: &str) -> Self {
+    fn temporary(address: &'a str, why: &str) -> Self {
         Self {
             address,
             why: why.to_owned(),
-            is_closed: false,
-            is_away: true,
+            is_token_rejected: false,
+            is_temporary: true,
         }
     }
 }
 
-fn missed(all: &[Missed<'_>]) -> JoinError {
+fn join_error(all: &[FailedJoin<'_>]) -> JoinError {
     let texts = all
         .iter()
         .map(|one| format!("{}: {}", one.address, one.why));
     let text = texts.collect::<Vec<_>>().join("; ");
-    if all.iter().any(|one| one.is_closed) {
+    if all.iter().any(|one| one.is_token_rejected) {
         return JoinError::UnknownToken { text };
     }
-    let is_away = all.iter().any(|one| one.is_away);
-    JoinError::Unreachable { text, is_away }
+    let is_temporary = all.iter().any(|one| one.is_temporary);
+    JoinError::Unreachable { text, is_temporary }
 }
 
 /// Tries each member once.
-async fn ask_all(
+async fn try_members(
     token: &JoinToken,
     bearer: &NodeKey,
     first: Option<&str>,
-    newcomer: &Newcomer,
-) -> Result<Joined, JoinError> {
+    newcomer: &JoiningNode,
+) -> Result<JoinAccepted, JoinError> {
     let named = token.addresses.iter().map(|address| &**address);
-    let mut tried: Vec<Missed<'_>> = Vec::new();
+    let mut tried: Vec<FailedJoin<'_>> = Vec::new();
     for address in first.into_iter().chain(named) {
         if tried.iter().any(|before| before.address == address) {
             continue;
         }
         // Verify the cluster before changing anything in it.
-        let greeted = greet(
+        let greeted = hello_at(
             address,
             &token.keys,
             bearer,
-            greeting(token.cluster),
-            WITHIN,
+            hello_request(token.cluster),
+            TIMEOUT,
         )
         .await;
         match greeted.map(|hello| hello.cluster_id) {
@@ -207,29 +218,43 @@ async fn ask_all(
             }
             Ok(Some(_)) => {}
             Ok(None) => {
-                tried.push(Missed::for_now(address, "it belongs to no cluster yet"));
+                tried.push(FailedJoin::temporary(
+                    address,
+                    "it belongs to no cluster yet",
+                ));
                 continue;
             }
             Err(error) => {
-                tried.push(Missed::by(address, &error));
+                tried.push(FailedJoin::by(address, &error));
                 continue;
             }
         }
         let own = &newcomer.key;
-        match join(address, &token.keys, bearer, own, request(newcomer), WITHIN).await {
-            Ok(Redeemed::Joined(joined)) => return Ok(joined),
-            Ok(Redeemed::Refused { code, text }) if &*code == "unavailable" => {
-                tried.push(Missed::for_now(address, &text));
+        match join(
+            address,
+            &token.keys,
+            bearer,
+            own,
+            request(newcomer),
+            TIMEOUT,
+        )
+        .await
+        {
+            Ok(JoinResponse::Joined(joined)) => return Ok(joined),
+            Ok(JoinResponse::Refused { code, text }) if &*code == "unavailable" => {
+                tried.push(FailedJoin::temporary(address, &text));
             }
-            Ok(Redeemed::Refused { code, text }) => return Err(JoinError::Refused { code, text }),
-            Err(error) => tried.push(Missed::by(address, &error)),
+            Ok(JoinResponse::Refused { code, text }) => {
+                return Err(JoinError::Refused { code, text });
+            }
+            Err(error) => tried.push(FailedJoin::by(address, &error)),
         }
     }
-    Err(missed(&tried))
+    Err(join_error(&tried))
 }
 
 /// Returns the hello of a node that is not known to be a member.
-pub(super) fn greeting(cluster: u128) -> Hello {
+pub(super) fn hello_request(cluster: u128) -> Hello {
     Hello {
         version: env!("CARGO_PKG_VERSION").into(),
         level: FEATURE_LEVEL,
@@ -239,8 +264,8 @@ pub(super) fn greeting(cluster: u128) -> Hello {
 }
 
 /// Builds a join request. The proof is added once the TLS session exists.
-fn request(newcomer: &Newcomer) -> Join {
-    Join {
+fn request(newcomer: &JoiningNode) -> JoinRequest {
+    JoinRequest {
         public_key: Bytes::new(),
         signature: Bytes::new(),
         peer_address: newcomer.address.clone(),

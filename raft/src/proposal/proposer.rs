@@ -5,18 +5,18 @@ use crate::fleet::SAFETY_LEVEL;
 
 /// Who may make a proposal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Asker {
+pub enum ProposerKind {
     /// Operators. Changes leave an audit record.
     Operator,
     /// Operators, as a preparation for a proposal that leaves the audit record.
-    Step,
+    Preparation,
     /// Only nodes.
     System,
 }
 
 impl Proposal {
     /// Returns who may make this proposal.
-    pub fn asker(&self) -> Asker {
+    pub fn proposer(&self) -> ProposerKind {
         match self {
             Self::CreateVersion(_)
             | Self::PutGroup(_)
@@ -43,8 +43,8 @@ impl Proposal {
             | Self::NoteVersionRead(_)
             | Self::DeleteJoinToken { .. }
             | Self::SteerRollout { .. }
-            | Self::DeleteConfiguration { .. } => Asker::Operator,
-            Self::StageBody(_) => Asker::Step,
+            | Self::DeleteConfiguration { .. } => ProposerKind::Operator,
+            Self::StageBody(_) => ProposerKind::Preparation,
             Self::Found { .. }
             | Self::RegisterNode(_)
             | Self::NodeBatch(_)
@@ -70,7 +70,7 @@ impl Proposal {
             | Self::RedeemJoinToken { .. }
             | Self::NoteProgress(_)
             | Self::NoteClock(_)
-            | Self::NoteRollouts(_) => Asker::System,
+            | Self::NoteRollouts(_) => ProposerKind::System,
         }
     }
 

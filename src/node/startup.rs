@@ -15,13 +15,13 @@ use ampora_raft::time::Clock;
 use ampora_storage::store::Store;
 use tokio::runtime::{Builder, Handle, Runtime};
 
-use super::doors::{AgentsDoor, Doors};
+use super::listeners::{BoundListeners, OpampSocket};
 use super::run::RunError;
 use crate::access::admin_token;
 use crate::agents::changes::Changes;
-use crate::cluster::identity::Identity;
+use crate::cluster::identity::NodeIdentity;
 use crate::cluster::origin;
-use crate::cluster::{Peering, Place};
+use crate::cluster::{Bootstrap, Peering};
 use crate::config::Config;
 use crate::entropy;
 use crate::telemetry::names;
@@ -31,15 +31,15 @@ const FIRST_PROPOSAL_TRIES: u32 = 50;
 const FIRST_PROPOSAL_PAUSE: Duration = Duration::from_millis(100);
 
 /// The delay before the first warning about a missing leader. It doubles with each warning.
-const BELONG_WORD: Duration = Duration::from_secs(2);
+const WARNING_DELAY: Duration = Duration::from_secs(2);
 
 /// The maximum interval between those warnings.
-const BELONG_WORD_MAX: Duration = Duration::from_secs(32);
+const WARNING_DELAY_MAX: Duration = Duration::from_secs(32);
 
 /// Records proposal durations as metrics.
-struct Measured;
+struct ProposalMetrics;
 
-impl Timings for Measured {
+impl Timings for ProposalMetrics {
     fn proposed(&self, took: Duration) {
         metrics::histogram!(names::RAFT_PROPOSE_DURATION).record(took.as_secs_f64());
     }
@@ -47,17 +47,17 @@ impl Timings for Measured {
 
 /// The replicated log and its dedicated runtime, on which no other work delays heartbeats.
 #[derive(Debug)]
-pub(super) struct Log {
+pub(super) struct RunningLog {
     /// The handle.
     pub(super) consensus: Consensus,
-    threads: Threads,
+    threads: RaftRuntime,
 }
 
 /// The dedicated runtime for Raft and peer connections.
 #[derive(Debug)]
-pub(super) struct Threads(Option<Runtime>);
+pub(super) struct RaftRuntime(Option<Runtime>);
 
-impl Threads {
+impl RaftRuntime {
     /// Starts the runtime.
     ///
     /// # Errors
@@ -81,7 +81,7 @@ impl Threads {
     }
 }
 
-impl Drop for Threads {
+impl Drop for RaftRuntime {
     fn drop(&mut self) {
         // Dropping a runtime inside an async task would panic.
         if let Some(runtime) = self.0.take() {
@@ -90,14 +90,14 @@ impl Drop for Threads {
     }
 }
 
-impl Log {
+impl RunningLog {
     /// Opens the log of `store` on its own runtime.
     ///
     /// # Errors
     /// Fails when the runtime or the log does not start.
     pub(super) async fn start(
         config: ConsensusConfig,
-        threads: Threads,
+        threads: RaftRuntime,
         store: &Store,
         clock: Arc<dyn Clock>,
         changes: Arc<Changes>,
@@ -107,13 +107,13 @@ impl Log {
         let runtime = threads.handle().ok_or(ProposeError::Stopped)?.clone();
         let consensus = runtime
             .spawn(async move {
-                Consensus::start(config, log, rows, clock, changes, Arc::new(Measured)).await
+                Consensus::start(config, log, rows, clock, changes, Arc::new(ProposalMetrics)).await
             })
             .await
             .map_err(|source| RunError::Panicked { source })??;
-        runtime.spawn(consensus.clone().keep_time());
-        runtime.spawn(consensus.clone().keep_leases());
-        runtime.spawn(consensus.clone().keep_progress());
+        runtime.spawn(consensus.clone().drive_time());
+        runtime.spawn(consensus.clone().drive_leases());
+        runtime.spawn(consensus.clone().drive_progress());
         let watched = consensus.clone();
         runtime.spawn(async move {
             if let Some(why) = watched.failed().await {
@@ -131,18 +131,18 @@ impl Log {
 }
 
 /// Builds the consensus configuration of this node.
-pub(super) fn consensus(
+pub(super) fn consensus_config(
     config: &Config,
-    place: Place,
-    doors: &Doors,
+    bootstrap: Bootstrap,
+    listeners: &BoundListeners,
     peering: &Peering,
 ) -> ConsensusConfig {
     ConsensusConfig {
-        node: place.identity.node,
-        address: doors.opamp_address.to_string(),
+        node: bootstrap.identity.node,
+        address: listeners.opamp_address.to_string(),
         seed: entropy::number(),
         log: config.cluster.log,
-        begin: place.begin,
+        begin: bootstrap.begin,
         liveness_ttl: config.dispatch.ownership_ttl,
         network: Arc::new(peering.peers.clone()),
     }
@@ -153,11 +153,14 @@ pub(super) fn consensus(
 ///
 /// # Errors
 /// Fails if the log belongs to another cluster or this node was removed.
-pub(super) async fn belong(consensus: &Consensus, place: Place) -> Result<(), RunError> {
-    let Some(cluster) = place.identity.cluster else {
+pub(super) async fn wait_for_cluster(
+    consensus: &Consensus,
+    bootstrap: Bootstrap,
+) -> Result<(), RunError> {
+    let Some(cluster) = bootstrap.identity.cluster else {
         return Ok(());
     };
-    let (mut waited, mut word) = (Duration::ZERO, BELONG_WORD);
+    let (mut waited, mut warn_after) = (Duration::ZERO, WARNING_DELAY);
     loop {
         let (view, status) = (consensus.view(), consensus.status());
         let lineage = view.fleet.meta().lineage;
@@ -173,8 +176,8 @@ pub(super) async fn belong(consensus: &Consensus, place: Place) -> Result<(), Ru
         if lineage == cluster && status.leader.is_some() {
             return Ok(());
         }
-        if waited >= word {
-            (waited, word) = (Duration::ZERO, (word * 2).min(BELONG_WORD_MAX));
+        if waited >= warn_after {
+            (waited, warn_after) = (Duration::ZERO, (warn_after * 2).min(WARNING_DELAY_MAX));
             tracing::warn!(
                 applied = view.applied_index,
                 "this node has not heard from a leader yet"
@@ -189,12 +192,13 @@ pub(super) async fn belong(consensus: &Consensus, place: Place) -> Result<(), Ru
 ///
 /// # Errors
 /// Fails if the proposal is not committed.
-async fn begin(consensus: &Consensus, node: NodeId) -> Result<(), RunError> {
+async fn record_downtime(consensus: &Consensus, node: NodeId) -> Result<(), RunError> {
     let Some(correction_ms) = consensus.clocks().await.correction_ms else {
         // The leader records it as soon as a majority of the clocks agree.
         return Ok(());
     };
-    let outcome = first(consensus, node, consensus.clock_note(true, correction_ms)).await?;
+    let outcome =
+        propose_at_startup(consensus, node, consensus.clock_note(true, correction_ms)).await?;
     if outcome == Outcome::Done {
         return Ok(());
     }
@@ -210,32 +214,32 @@ pub(super) async fn register(
     config: &Config,
     consensus: &Consensus,
     node: NodeId,
-    doors: &AgentsDoor,
+    listeners: &OpampSocket,
 ) -> Result<Epoch, RunError> {
     let status = consensus.status();
     if status.leader.is_none_or(|leader| leader == node) {
-        begin(consensus, node).await?;
+        record_downtime(consensus, node).await?;
     }
     if consensus.view().fleet.meta().lineage == 0 {
         let lineage = u128::from_be_bytes(entropy::bytes());
-        let outcome = first(consensus, node, Proposal::Found { lineage }).await?;
+        let outcome = propose_at_startup(consensus, node, Proposal::Found { lineage }).await?;
         let founded = Outcome::Rejected(Rejection::AlreadyFounded);
         if outcome != Outcome::Done && outcome != founded {
             return Err(RunError::Refused(Box::new(outcome)));
         }
         let level = FEATURE_LEVEL;
-        first(consensus, node, Proposal::SetFeatureLevel { level }).await?;
+        propose_at_startup(consensus, node, Proposal::SetFeatureLevel { level }).await?;
     }
     let proposal = Proposal::RegisterNode(RegisterNode {
         node,
         name: crate::cluster::node_name(config),
         version: env!("CARGO_PKG_VERSION").into(),
-        opamp_address: advertised(config.opamp.advertise.as_deref(), doors.opamp_address),
-        admin_address: doors.admin_address.to_string().into(),
+        opamp_address: advertised(config.opamp.advertise.as_deref(), listeners.opamp_address),
+        admin_address: listeners.admin_address.to_string().into(),
     });
     // A delayed retry must not end the epoch that an earlier attempt started.
     let origin = origin::of_node_once(node, entropy::bytes());
-    let outcome = tried(consensus, node, origin, proposal).await?;
+    let outcome = propose_with_retries(consensus, node, origin, proposal).await?;
     if let Outcome::Registered { epoch } = outcome {
         return Ok(epoch);
     }
@@ -246,17 +250,17 @@ pub(super) async fn register(
 ///
 /// # Errors
 /// Fails if the file cannot be written.
-pub(super) fn keep_cluster(
+pub(super) fn store_lineage(
     consensus: &Consensus,
-    place: Place,
+    bootstrap: Bootstrap,
     data_dir: &Path,
 ) -> Result<(), RunError> {
     let lineage = consensus.view().fleet.meta().lineage;
-    let identity = Identity {
-        node: place.identity.node,
+    let identity = NodeIdentity {
+        node: bootstrap.identity.node,
         cluster: Some(lineage),
     };
-    if identity == place.identity {
+    if identity == bootstrap.identity {
         return Ok(());
     }
     Ok(identity.write(data_dir)?)
@@ -277,7 +281,7 @@ pub(super) async fn announce(
     if consensus.view().fleet.peer(node).map(|peer| &**peer) == Some(&own) {
         return Ok(());
     }
-    let outcome = first(consensus, node, Proposal::PutPeer { peer: own }).await?;
+    let outcome = propose_at_startup(consensus, node, Proposal::PutPeer { peer: own }).await?;
     if outcome == Outcome::Done {
         return Ok(());
     }
@@ -288,7 +292,7 @@ pub(super) async fn announce(
 ///
 /// # Errors
 /// Fails if the proposal is rejected or not committed.
-pub(super) async fn tell_rules(
+pub(super) async fn publish_rollout_rules(
     config: &Config,
     consensus: &Consensus,
     node: NodeId,
@@ -301,7 +305,7 @@ pub(super) async fn tell_rules(
     if consensus.view().fleet.rollout_rules() == rules {
         return Ok(());
     }
-    let outcome = first(consensus, node, Proposal::PutRolloutRules { rules }).await?;
+    let outcome = propose_at_startup(consensus, node, Proposal::PutRolloutRules { rules }).await?;
     if outcome == Outcome::Done {
         return Ok(());
     }
@@ -331,7 +335,7 @@ pub(super) async fn renew_token(
         source,
     })?;
     let Some(token) = token else { return Ok(()) };
-    let outcome = first(consensus, node, Proposal::PutToken { token }).await?;
+    let outcome = propose_at_startup(consensus, node, Proposal::PutToken { token }).await?;
     if outcome == Outcome::Done {
         return Ok(());
     }
@@ -340,15 +344,15 @@ pub(super) async fn renew_token(
 
 /// Submits an idempotent proposal and retries temporary failures. Only a sole voter gives up; other
 /// nodes wait for their cluster.
-async fn first(
+async fn propose_at_startup(
     consensus: &Consensus,
     node: NodeId,
     proposal: Proposal,
 ) -> Result<Outcome, RunError> {
-    tried(consensus, node, origin::of_node(node), proposal).await
+    propose_with_retries(consensus, node, origin::of_node(node), proposal).await
 }
 
-async fn tried(
+async fn propose_with_retries(
     consensus: &Consensus,
     node: NodeId,
     origin: Origin,

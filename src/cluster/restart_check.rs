@@ -9,11 +9,11 @@ use ampora_raft::consensus::{MemberState, RaftRequest};
 use ampora_raft::ids::NodeId;
 use futures_util::future::join_all;
 
-use super::ask::greeting;
+use super::join::hello_request;
 use super::peering::Peering;
 use crate::clock::SystemClock;
-use crate::cluster::identity::Identity;
-use crate::cluster::peer::greet;
+use crate::cluster::identity::NodeIdentity;
+use crate::cluster::peer::hello_at;
 
 /// How long one member may take to answer.
 const ASK_WITHIN: Duration = Duration::from_secs(1);
@@ -29,13 +29,13 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 const LEADER_WITHIN: Duration = Duration::from_secs(15);
 
 /// The timeout for probing this node's own address for a duplicate process.
-const GREET_WITHIN: Duration = Duration::from_millis(1_500);
+const PROBE_TIMEOUT: Duration = Duration::from_millis(1_500);
 
 /// The interval between checks of this node's lease when that probe is inconclusive.
 const LEASE_PAUSE: Duration = Duration::from_millis(500);
 
 /// The number of such checks, enough to outlast a lease that is not renewed.
-const LEASE_LOOKS: u32 = 40;
+const LEASE_CHECKS: u32 = 40;
 
 /// The number of renewals that prove a duplicate process. One may have been in flight when this
 /// node was killed.
@@ -43,7 +43,7 @@ const RENEWALS_MIN: u32 = 2;
 
 /// The result of the restart checks.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Finding {
+pub enum RestartCheck {
     /// The node can continue with its log.
     Resume,
     /// The node has lost acknowledged entries and must not vote with this log.
@@ -61,17 +61,21 @@ pub enum Finding {
 }
 
 /// Asks the other members about this node, whose log ends at `last_index`.
-pub async fn look(peering: Arc<Peering>, identity: Identity, last_index: u64) -> Finding {
+pub async fn check_restart(
+    peering: Arc<Peering>,
+    identity: NodeIdentity,
+    last_index: u64,
+) -> RestartCheck {
     // Use the Raft runtime, because Raft reuses these connections.
     let runtime = peering.runtime().clone();
-    let looking = runtime.spawn(async move { look_at(&peering, identity, last_index).await });
-    looking.await.unwrap_or_else(|error| {
+    let checking = runtime.spawn(async move { run_checks(&peering, identity, last_index).await });
+    checking.await.unwrap_or_else(|error| {
         tracing::error!(%error, "the other members could not be asked about this node");
-        Finding::Resume
+        RestartCheck::Resume
     })
 }
 
-async fn look_at(peering: &Peering, identity: Identity, last_index: u64) -> Finding {
+async fn run_checks(peering: &Peering, identity: NodeIdentity, last_index: u64) -> RestartCheck {
     let node = identity.node;
     let others: Vec<NodeId> = peering
         .addresses()
@@ -79,23 +83,23 @@ async fn look_at(peering: &Peering, identity: Identity, last_index: u64) -> Find
         .filter(|other| *other != node)
         .collect();
     if others.is_empty() {
-        return Finding::Resume;
+        return RestartCheck::Resume;
     }
     let began = SystemClock.micros();
     let mut is_alone = false;
     loop {
         let states = ask_all(peering, &others).await;
         if !is_alone && let Some(state) = states.iter().find(|state| state.is_live) {
-            if let Some(address) = copied(peering, identity, &others, state).await {
-                return Finding::Copied { address };
+            if let Some(address) = find_duplicate(peering, identity, &others, state).await {
+                return RestartCheck::Copied { address };
             }
             is_alone = true;
         }
-        if let Some(finding) = judge(last_index, &states, SystemClock.elapsed(began)) {
+        if let Some(finding) = decide(last_index, &states, SystemClock.elapsed(began)) {
             let lost = states
                 .iter()
                 .any(|state| state.confirmed_index > last_index);
-            if lost && finding == Finding::Resume {
+            if lost && finding == RestartCheck::Resume {
                 tracing::warn!(
                     last_index,
                     "this node has lost entries of the log that it had confirmed, and the cluster has no leader without it: it goes on with what it has"
@@ -108,22 +112,22 @@ async fn look_at(peering: &Peering, identity: Identity, last_index: u64) -> Find
 }
 
 /// Decides from the members' responses, or returns `None` to ask again.
-fn judge(last_index: u64, states: &[MemberState], waited: Duration) -> Option<Finding> {
+fn decide(last_index: u64, states: &[MemberState], waited: Duration) -> Option<RestartCheck> {
     if states.is_empty() {
-        return (waited >= ANSWER_WITHIN).then_some(Finding::Resume);
+        return (waited >= ANSWER_WITHIN).then_some(RestartCheck::Resume);
     }
     let confirmed = states.iter().map(|state| state.confirmed_index);
     let confirmed_index = confirmed.max().unwrap_or_default();
     if confirmed_index <= last_index {
-        return Some(Finding::Resume);
+        return Some(RestartCheck::Resume);
     }
     if states.iter().any(|state| state.has_leader) {
-        return Some(Finding::Lost {
+        return Some(RestartCheck::Lost {
             last_index,
             confirmed_index,
         });
     }
-    (waited >= LEADER_WITHIN).then_some(Finding::Resume)
+    (waited >= LEADER_WITHIN).then_some(RestartCheck::Resume)
 }
 
 async fn ask_all(peering: &Peering, others: &[NodeId]) -> Vec<MemberState> {
@@ -141,16 +145,16 @@ async fn ask_all(peering: &Peering, others: &[NodeId]) -> Vec<MemberState> {
 
 /// Returns the address of another process with this node's identity, if any. The peer listener must
 /// still be closed, so that the node does not find itself.
-async fn copied(
+async fn find_duplicate(
     peering: &Peering,
-    identity: Identity,
+    identity: NodeIdentity,
     others: &[NodeId],
     state: &MemberState,
 ) -> Option<Arc<str>> {
     let address = state.address.clone()?;
     let (key, own) = (&peering.key, peering.key.key_hash());
-    let hello = greeting(identity.cluster.unwrap_or_default());
-    let greeted = greet(&address, &[own], key, hello, GREET_WITHIN).await;
+    let hello = hello_request(identity.cluster.unwrap_or_default());
+    let greeted = hello_at(&address, &[own], key, hello, PROBE_TIMEOUT).await;
     let is_there = match greeted {
         Ok(_) => true,
         // The machine may be down or behind a firewall.
@@ -172,7 +176,7 @@ fn is_unclear(error: &io::Error) -> bool {
 /// Whether another process renews the lease of this node.
 async fn is_renewed(peering: &Peering, others: &[NodeId]) -> bool {
     let (mut ends_ms, mut renewals) = (None, 0);
-    for _ in 0..LEASE_LOOKS {
+    for _ in 0..LEASE_CHECKS {
         let states = ask_all(peering, others).await;
         let led = states.iter().filter(|state| state.has_leader);
         let Some(state) = led.max_by_key(|state| state.lease_ends_ms) else {
@@ -209,11 +213,11 @@ mod tests {
 
     #[test]
     fn a_member_with_a_complete_log_resumes_immediately() {
-        let resumes = Some(Finding::Resume);
-        assert_eq!(judge(7, &[state(7, true), state(5, true)], NOW), resumes);
-        assert_eq!(judge(9, &[state(7, false)], NOW), resumes);
+        let resumes = Some(RestartCheck::Resume);
+        assert_eq!(decide(7, &[state(7, true), state(5, true)], NOW), resumes);
+        assert_eq!(decide(9, &[state(7, false)], NOW), resumes);
         assert_eq!(
-            judge(0, &[state(0, true)], NOW),
+            decide(0, &[state(0, true)], NOW),
             resumes,
             "it has just joined"
         );
@@ -221,22 +225,22 @@ mod tests {
 
     #[test]
     fn a_member_that_lost_entries_waits_a_limited_time_for_a_leader() {
-        let lost = Finding::Lost {
+        let lost = RestartCheck::Lost {
             last_index: 6,
             confirmed_index: 7,
         };
         assert_eq!(
-            judge(6, &[state(3, true), state(7, false)], NOW),
+            decide(6, &[state(3, true), state(7, false)], NOW),
             Some(lost)
         );
-        assert_eq!(judge(6, &[state(7, false)], ANSWER_WITHIN), None);
-        let resumes = Some(Finding::Resume);
-        assert_eq!(judge(6, &[state(7, false)], LEADER_WITHIN), resumes);
+        assert_eq!(decide(6, &[state(7, false)], ANSWER_WITHIN), None);
+        let resumes = Some(RestartCheck::Resume);
+        assert_eq!(decide(6, &[state(7, false)], LEADER_WITHIN), resumes);
     }
 
     #[test]
     fn a_member_resumes_soon_if_no_peer_responds() {
-        assert_eq!(judge(6, &[], NOW), None);
-        assert_eq!(judge(6, &[], ANSWER_WITHIN), Some(Finding::Resume));
+        assert_eq!(decide(6, &[], NOW), None);
+        assert_eq!(decide(6, &[], ANSWER_WITHIN), Some(RestartCheck::Resume));
     }
 }

@@ -12,10 +12,10 @@ use ampora_raft::ids::NodeId;
 use ampora_storage::store::{OpenError, check_empty};
 use serde::{Deserialize, Serialize};
 
-use super::ask::Newcomer;
-use super::place::all;
-use crate::cluster::identity::{Identity, IdentityError, replace};
-use crate::cluster::peer::{AddressBook, BookError, Joined, KeyHash, Known};
+use super::bootstrap::endpoints;
+use super::join::JoiningNode;
+use crate::cluster::identity::{IdentityError, NodeIdentity, replace};
+use crate::cluster::peer::{AddressBook, AddressBookError, JoinAccepted, KeyHash, PeerEndpoint};
 
 /// The file that holds a pending move.
 const FILE: &str = "moving.json";
@@ -37,32 +37,32 @@ pub enum MoveError {
     Identity(#[from] IdentityError),
     /// The address book could not be saved.
     #[error(transparent)]
-    Book(#[from] BookError),
+    Book(#[from] AddressBookError),
 }
 
 /// A pending move: this node's identity and peers in the new cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Moving {
+pub struct PendingMove {
     node_id: u64,
     cluster_id: u128,
-    members: Vec<Other>,
+    members: Vec<StoredMember>,
     /// The wall time in the name of the directory for the old data.
     noted_ms: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Other {
+struct StoredMember {
     node_id: u64,
     address: Arc<str>,
     key: KeyHash,
 }
 
-impl Moving {
+impl PendingMove {
     /// Creates a pending move from the response to a join request.
     #[must_use]
-    pub fn to(joined: &Joined, newcomer: &Newcomer, wall_ms: u64) -> Self {
-        let all = all(joined, newcomer).into_iter();
-        let members = all.map(|(node, known)| Other {
+    pub fn to(joined: &JoinAccepted, newcomer: &JoiningNode, wall_ms: u64) -> Self {
+        let all = endpoints(joined, newcomer).into_iter();
+        let members = all.map(|(node, known)| StoredMember {
             node_id: node.0,
             address: known.address,
             key: known.key,
@@ -79,7 +79,7 @@ impl Moving {
     ///
     /// # Errors
     /// Fails if the file cannot be written.
-    pub fn note(&self, data_dir: &Path) -> io::Result<()> {
+    pub fn save(&self, data_dir: &Path) -> io::Result<()> {
         let bytes = serde_json::to_vec(self).map_err(io::Error::from)?;
         replace(&data_dir.join(FILE), &bytes)
     }
@@ -112,15 +112,15 @@ impl Moving {
                 std::fs::rename(from, to)?;
             }
         }
-        moving.take(data_dir)?;
+        moving.install(data_dir)?;
         std::fs::remove_file(data_dir.join(FILE))?;
         std::fs::File::open(data_dir)?.sync_all()?;
         Ok(Some(aside))
     }
 
-    fn take(self, data_dir: &Path) -> Result<(), MoveError> {
+    fn install(self, data_dir: &Path) -> Result<(), MoveError> {
         let others = self.members.into_iter().map(|other| {
-            let known = Known {
+            let known = PeerEndpoint {
                 address: other.address,
                 key: other.key,
             };
@@ -129,7 +129,7 @@ impl Moving {
         let book = AddressBook::new();
         book.set(others.collect::<BTreeMap<_, _>>());
         book.save(data_dir)?;
-        let identity = Identity {
+        let identity = NodeIdentity {
             node: NodeId(self.node_id),
             cluster: Some(self.cluster_id),
         };
@@ -140,17 +140,17 @@ impl Moving {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::peer::{Member, NodeKey};
+    use crate::cluster::peer::{MemberAddress, NodeKey};
 
     fn there(path: &Path) -> bool {
         path.try_exists().unwrap()
     }
 
-    fn joined() -> Joined {
-        Joined {
+    fn joined() -> JoinAccepted {
+        JoinAccepted {
             node: NodeId(3),
             cluster_id: 0xa1,
-            members: vec![Member {
+            members: vec![MemberAddress {
                 node: NodeId(1),
                 key: [7; 32],
                 address: "127.0.0.1:4322".into(),
@@ -158,10 +158,10 @@ mod tests {
         }
     }
 
-    fn newcomer() -> Newcomer {
+    fn newcomer() -> JoiningNode {
         let dir = tempfile::tempdir().unwrap();
-        Newcomer {
-            key: Arc::new(NodeKey::load_or_make(dir.path()).unwrap()),
+        JoiningNode {
+            key: Arc::new(NodeKey::load_or_generate(dir.path()).unwrap()),
             address: "127.0.0.3:4322".into(),
             name: "n".into(),
             wanted: None,
@@ -174,47 +174,50 @@ mod tests {
         std::fs::write(dir.path().join("store/rows"), "old").unwrap();
         std::fs::write(dir.path().join("format"), "ampora-data 1\n").unwrap();
         std::fs::write(dir.path().join("peer.key"), "key").unwrap();
-        Identity::founder(None).write(dir.path()).unwrap();
+        NodeIdentity::founder(None).write(dir.path()).unwrap();
         dir
     }
 
     #[test]
     fn nothing_changes_without_a_pending_move() {
         let dir = alone();
-        assert_eq!(Moving::finish(dir.path()).unwrap(), None);
+        assert_eq!(PendingMove::finish(dir.path()).unwrap(), None);
         assert!(there(&dir.path().join("store/rows")));
     }
 
     #[test]
     fn old_data_is_set_aside_and_the_new_identity_is_stored() {
         let dir = alone();
-        Moving::to(&joined(), &newcomer(), 5)
-            .note(dir.path())
+        PendingMove::to(&joined(), &newcomer(), 5)
+            .save(dir.path())
             .unwrap();
-        let aside = Moving::finish(dir.path()).unwrap().unwrap();
+        let aside = PendingMove::finish(dir.path()).unwrap().unwrap();
         assert_eq!(std::fs::read(aside.join("store/rows")).unwrap(), b"old");
         assert!(there(&aside.join("identity.json")));
         assert!(!there(&dir.path().join("store")) && there(&dir.path().join("peer.key")));
-        let identity = Identity::read(dir.path(), None).unwrap().unwrap();
+        let identity = NodeIdentity::read(dir.path(), None).unwrap().unwrap();
         assert_eq!((identity.node, identity.cluster), (NodeId(3), Some(0xa1)));
         let book = AddressBook::load(dir.path()).unwrap();
         assert_eq!(book.of(NodeId(1)).unwrap().key, [7; 32]);
         assert_eq!(&*book.of(NodeId(3)).unwrap().address, "127.0.0.3:4322");
-        assert_eq!(Moving::finish(dir.path()).unwrap(), None);
+        assert_eq!(PendingMove::finish(dir.path()).unwrap(), None);
     }
 
     #[test]
     fn a_crash_half_way_is_finished_by_the_next_start() {
         let dir = alone();
-        Moving::to(&joined(), &newcomer(), 5)
-            .note(dir.path())
+        PendingMove::to(&joined(), &newcomer(), 5)
+            .save(dir.path())
             .unwrap();
         let note = std::fs::read(dir.path().join(FILE)).unwrap();
-        let aside = Moving::finish(dir.path()).unwrap().unwrap();
+        let aside = PendingMove::finish(dir.path()).unwrap().unwrap();
         // Simulate a crash after the new identity was written, but before the file was removed.
         std::fs::write(dir.path().join(FILE), note).unwrap();
-        assert_eq!(Moving::finish(dir.path()).unwrap(), Some(aside.clone()));
-        let identity = Identity::read(dir.path(), None).unwrap().unwrap();
+        assert_eq!(
+            PendingMove::finish(dir.path()).unwrap(),
+            Some(aside.clone())
+        );
+        let identity = NodeIdentity::read(dir.path(), None).unwrap().unwrap();
         assert_eq!(identity.node, NodeId(3));
         let old = std::fs::read_to_string(aside.join("identity.json")).unwrap();
         assert!(old.contains("\"node_id\":1"), "{old}");

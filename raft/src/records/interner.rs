@@ -14,11 +14,11 @@ const BYTES_MAX: usize = 128;
 ///
 /// It does not affect the content of records. If a string was replaced, its next occurrence is stored once more.
 #[derive(Clone, Debug)]
-pub struct Texts {
+pub struct StringInterner {
     slots: Vec<Option<Arc<str>>>,
 }
 
-impl Default for Texts {
+impl Default for StringInterner {
     fn default() -> Self {
         Self {
             slots: vec![None; SLOTS],
@@ -26,7 +26,7 @@ impl Default for Texts {
     }
 }
 
-impl Texts {
+impl StringInterner {
     /// Shares the strings of a record loaded from the store.
     pub fn share_record(&mut self, record: &mut AgentRecord) {
         self.share_description(&mut record.description);
@@ -127,7 +127,7 @@ mod tests {
         })
     }
 
-    fn shared(texts: &mut Texts, name: &str) -> Arc<Description> {
+    fn shared(texts: &mut StringInterner, name: &str) -> Arc<Description> {
         let mut update = AgentUpdate {
             description: Some(description(name)),
             ..AgentUpdate::default()
@@ -138,7 +138,7 @@ mod tests {
 
     #[test]
     fn repeated_strings_are_shared_and_records_stay_equal() {
-        let mut texts = Texts::default();
+        let mut texts = StringInterner::default();
         let one = shared(&mut texts, "a");
         let two = shared(&mut texts, "b");
         assert_eq!(*two, *description("b"));
@@ -149,7 +149,7 @@ mod tests {
 
     #[test]
     fn memory_is_bounded_by_the_number_of_slots() {
-        let mut texts = Texts::default();
+        let mut texts = StringInterner::default();
         for number in 0..3 * SLOTS {
             shared(&mut texts, &format!("host-{number}"));
         }

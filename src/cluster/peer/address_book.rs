@@ -20,7 +20,7 @@ const FILE_BYTES_MAX: u64 = 1024 * 1024;
 
 /// The address and key of a peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Known {
+pub struct PeerEndpoint {
     /// The `host:port` of the node's peer listener.
     pub address: Arc<str>,
     /// The hash of the node's public key.
@@ -30,12 +30,12 @@ pub struct Known {
 /// The addresses and keys of all peers. Clones share the state.
 #[derive(Clone, Debug, Default)]
 pub struct AddressBook {
-    known: Arc<ArcSwap<BTreeMap<NodeId, Known>>>,
+    known: Arc<ArcSwap<BTreeMap<NodeId, PeerEndpoint>>>,
 }
 
 /// An error in loading or saving the address book.
 #[derive(Debug, thiserror::Error)]
-pub enum BookError {
+pub enum AddressBookError {
     /// The file cannot be read or written.
     #[error("cannot read or write the peer addresses in {BOOK_FILE}")]
     Io(#[from] io::Error),
@@ -44,11 +44,11 @@ pub enum BookError {
     Damaged(#[source] serde_json::Error),
     /// The file contains an invalid key hash.
     #[error("{BOOK_FILE} is damaged: `{0}` is not a key hash")]
-    NoKey(String),
+    InvalidKey(String),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-struct Line {
+struct StoredPeer {
     node_id: u64,
     address: Arc<str>,
     key: String,
@@ -62,17 +62,17 @@ impl AddressBook {
     }
 
     /// Returns all entries.
-    pub fn all(&self) -> Arc<BTreeMap<NodeId, Known>> {
+    pub fn all(&self) -> Arc<BTreeMap<NodeId, PeerEndpoint>> {
         self.known.load_full()
     }
 
     /// Returns the entry of one node.
-    pub fn of(&self, node: NodeId) -> Option<Known> {
+    pub fn of(&self, node: NodeId) -> Option<PeerEndpoint> {
         self.known.load().get(&node).cloned()
     }
 
     /// Replaces all entries. The next call to a node whose entry changed reconnects.
-    pub fn set(&self, known: BTreeMap<NodeId, Known>) {
+    pub fn set(&self, known: BTreeMap<NodeId, PeerEndpoint>) {
         self.known.store(Arc::new(known));
     }
 
@@ -80,7 +80,7 @@ impl AddressBook {
     ///
     /// # Errors
     /// Fails if the file is unreadable or damaged.
-    pub fn load(data_dir: &Path) -> Result<Self, BookError> {
+    pub fn load(data_dir: &Path) -> Result<Self, AddressBookError> {
         let mut bytes = Vec::new();
         match std::fs::File::open(data_dir.join(BOOK_FILE)) {
             Ok(file) => {
@@ -89,15 +89,16 @@ impl AddressBook {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Self::new()),
             Err(error) => return Err(error.into()),
         };
-        let lines: Vec<Line> = serde_json::from_slice(&bytes).map_err(BookError::Damaged)?;
+        let lines: Vec<StoredPeer> =
+            serde_json::from_slice(&bytes).map_err(AddressBookError::Damaged)?;
         let mut known = BTreeMap::new();
         for line in lines {
             let mut key = KeyHash::default();
             if hex::decode_to_slice(&line.key, &mut key).is_err() {
-                return Err(BookError::NoKey(line.key));
+                return Err(AddressBookError::InvalidKey(line.key));
             }
             let address = line.address;
-            known.insert(NodeId(line.node_id), Known { address, key });
+            known.insert(NodeId(line.node_id), PeerEndpoint { address, key });
         }
         let book = Self::new();
         book.set(known);
@@ -108,11 +109,11 @@ impl AddressBook {
     ///
     /// # Errors
     /// Fails if the file cannot be written.
-    pub fn save(&self, data_dir: &Path) -> Result<(), BookError> {
+    pub fn save(&self, data_dir: &Path) -> Result<(), AddressBookError> {
         let known = self.all();
-        let lines: Vec<Line> = known
+        let lines: Vec<StoredPeer> = known
             .iter()
-            .map(|(node, known)| Line {
+            .map(|(node, known)| StoredPeer {
                 node_id: node.0,
                 address: known.address.clone(),
                 key: hex::encode(known.key),
@@ -139,7 +140,7 @@ mod tests {
                 .is_empty()
         );
         let book = AddressBook::new();
-        let known = |port: u16, key| Known {
+        let known = |port: u16, key| PeerEndpoint {
             address: format!("node.example:{port}").into(),
             key: [key; 32],
         };

@@ -11,27 +11,27 @@ use serde::ser::{
 };
 
 /// A serializer that appends to a buffer.
-pub(super) struct Feed<'a>(pub(super) &'a mut Vec<u8>);
+pub(super) struct DigestSerializer<'a>(pub(super) &'a mut Vec<u8>);
 
 /// A value cannot be serialized. This does not happen for rows.
 #[derive(Debug)]
-pub(super) struct Refused;
+pub(super) struct SerializeError;
 
-impl Display for Refused {
+impl Display for SerializeError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("the value cannot be serialized")
     }
 }
 
-impl std::error::Error for Refused {}
+impl std::error::Error for SerializeError {}
 
-impl Error for Refused {
+impl Error for SerializeError {
     fn custom<T: Display>(_: T) -> Self {
         Self
     }
 }
 
-impl Feed<'_> {
+impl DigestSerializer<'_> {
     fn length(&mut self, length: usize) {
         self.0.extend((length as u64).to_le_bytes());
     }
@@ -39,18 +39,18 @@ impl Feed<'_> {
 
 macro_rules! numbers {
     ($($method:ident: $kind:ty,)*) => {
-        $(fn $method(self, value: $kind) -> Result<(), Refused> {
+        $(fn $method(self, value: $kind) -> Result<(), SerializeError> {
             self.0.extend(value.to_le_bytes());
             Ok(())
         })*
     };
 }
 
-type Done = Result<(), Refused>;
+type Done = Result<(), SerializeError>;
 
-impl Serializer for &mut Feed<'_> {
+impl Serializer for &mut DigestSerializer<'_> {
     type Ok = ();
-    type Error = Refused;
+    type Error = SerializeError;
     type SerializeSeq = Self;
     type SerializeTuple = Self;
     type SerializeTupleStruct = Self;
@@ -128,16 +128,16 @@ impl Serializer for &mut Feed<'_> {
         value.serialize(self)
     }
 
-    fn serialize_seq(self, length: Option<usize>) -> Result<Self, Refused> {
-        self.length(length.ok_or(Refused)?);
+    fn serialize_seq(self, length: Option<usize>) -> Result<Self, SerializeError> {
+        self.length(length.ok_or(SerializeError)?);
         Ok(self)
     }
 
-    fn serialize_tuple(self, _: usize) -> Result<Self, Refused> {
+    fn serialize_tuple(self, _: usize) -> Result<Self, SerializeError> {
         Ok(self)
     }
 
-    fn serialize_tuple_struct(self, _: &'static str, _: usize) -> Result<Self, Refused> {
+    fn serialize_tuple_struct(self, _: &'static str, _: usize) -> Result<Self, SerializeError> {
         Ok(self)
     }
 
@@ -147,16 +147,16 @@ impl Serializer for &mut Feed<'_> {
         index: u32,
         _: &'static str,
         _: usize,
-    ) -> Result<Self, Refused> {
+    ) -> Result<Self, SerializeError> {
         self.0.extend(index.to_le_bytes());
         Ok(self)
     }
 
-    fn serialize_map(self, length: Option<usize>) -> Result<Self, Refused> {
+    fn serialize_map(self, length: Option<usize>) -> Result<Self, SerializeError> {
         self.serialize_seq(length)
     }
 
-    fn serialize_struct(self, _: &'static str, _: usize) -> Result<Self, Refused> {
+    fn serialize_struct(self, _: &'static str, _: usize) -> Result<Self, SerializeError> {
         Ok(self)
     }
 
@@ -166,7 +166,7 @@ impl Serializer for &mut Feed<'_> {
         index: u32,
         _: &'static str,
         _: usize,
-    ) -> Result<Self, Refused> {
+    ) -> Result<Self, SerializeError> {
         self.0.extend(index.to_le_bytes());
         Ok(self)
     }
@@ -178,9 +178,9 @@ impl Serializer for &mut Feed<'_> {
 
 macro_rules! parts {
     ($($part:ident::$method:ident,)*) => {
-        $(impl $part for &mut Feed<'_> {
+        $(impl $part for &mut DigestSerializer<'_> {
             type Ok = ();
-            type Error = Refused;
+            type Error = SerializeError;
 
             fn $method<T: Serialize + ?Sized>(&mut self, value: &T) -> Done {
                 value.serialize(&mut **self)
@@ -202,9 +202,9 @@ parts! {
 
 macro_rules! fields {
     ($($part:ident,)*) => {
-        $(impl $part for &mut Feed<'_> {
+        $(impl $part for &mut DigestSerializer<'_> {
             type Ok = ();
-            type Error = Refused;
+            type Error = SerializeError;
 
             fn serialize_field<T: Serialize + ?Sized>(&mut self, _: &'static str, value: &T) -> Done {
                 value.serialize(&mut **self)
@@ -222,9 +222,9 @@ fields! {
     SerializeStructVariant,
 }
 
-impl SerializeMap for &mut Feed<'_> {
+impl SerializeMap for &mut DigestSerializer<'_> {
     type Ok = ();
-    type Error = Refused;
+    type Error = SerializeError;
 
     fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Done {
         key.serialize(&mut **self)

@@ -1,0 +1,183 @@
+//! Limits the number of connections by evicting idle ones.
+//!
+//! When all slots are taken, a new connection replaces the one that has been idle longest. Silent
+//! connections therefore cannot lock out a client that sends its request promptly.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use tokio_util::sync::CancellationToken;
+
+use super::{CutReason, count_cut};
+
+/// The connection slots of one listener.
+#[derive(Debug)]
+pub struct ConnectionSlots {
+    listener: &'static str,
+    max: usize,
+    state: Mutex<SlotTable>,
+}
+
+#[derive(Debug, Default)]
+struct SlotTable {
+    taken: usize,
+    /// Incremented whenever a connection becomes idle.
+    turn: u64,
+    /// The idle connections, longest idle first.
+    idle: BTreeMap<u64, CancellationToken>,
+}
+
+impl SlotTable {
+    fn mark_idle(&mut self, cut: &CancellationToken) -> u64 {
+        self.turn += 1;
+        self.idle.insert(self.turn, cut.clone());
+        self.turn
+    }
+}
+
+/// The slot of one connection, released on drop.
+#[derive(Debug)]
+pub struct ConnectionSlot {
+    slots: Arc<ConnectionSlots>,
+    cut: CancellationToken,
+    turn: Mutex<SlotActivity>,
+}
+
+/// Tracks whether a connection is idle or busy.
+#[derive(Debug)]
+struct SlotActivity {
+    /// The key among the idle connections, or `None` while busy.
+    idle_key: Option<u64>,
+    /// The number of requests in progress.
+    calls: usize,
+}
+
+impl ConnectionSlots {
+    /// Creates `max` slots. `listener` is the label in metrics.
+    pub fn new(listener: &'static str, max: usize) -> Arc<Self> {
+        Arc::new(Self {
+            listener,
+            max,
+            state: Mutex::default(),
+        })
+    }
+
+    /// Returns the number of slots in use.
+    pub fn taken(&self) -> usize {
+        self.state.lock().taken
+    }
+
+    /// Takes a slot for a new, idle connection. Returns `None` if all slots hold busy connections.
+    pub fn take(self: &Arc<Self>) -> Option<ConnectionSlot> {
+        let mut state = self.state.lock();
+        if state.taken >= self.max {
+            count_cut(self.listener, CutReason::Crowded);
+            let (_, oldest) = state.idle.pop_first()?;
+            oldest.cancel();
+            state.taken -= 1;
+        }
+        state.taken += 1;
+        let cut = CancellationToken::new();
+        let turn = state.mark_idle(&cut);
+        Some(ConnectionSlot {
+            slots: self.clone(),
+            cut,
+            turn: Mutex::new(SlotActivity {
+                idle_key: Some(turn),
+                calls: 0,
+            }),
+        })
+    }
+}
+
+impl ConnectionSlot {
+    /// Returns a token that is cancelled when the connection is evicted.
+    pub fn evicted(&self) -> CancellationToken {
+        self.cut.clone()
+    }
+
+    /// Marks the start of a request. A busy connection is not evicted.
+    pub fn begin_request(&self) {
+        let mut turn = self.turn.lock();
+        turn.calls += 1;
+        if let Some(idle_key) = turn.idle_key.take() {
+            self.slots.state.lock().idle.remove(&idle_key);
+        }
+    }
+
+    /// Marks the end of a request.
+    pub fn end_request(&self) {
+        let mut turn = self.turn.lock();
+        turn.calls = turn.calls.saturating_sub(1);
+        let mut state = self.slots.state.lock();
+        if turn.calls == 0 && turn.idle_key.is_none() && !self.cut.is_cancelled() {
+            turn.idle_key = Some(state.mark_idle(&self.cut));
+        }
+    }
+}
+
+impl Drop for ConnectionSlot {
+    fn drop(&mut self) {
+        let mut state = self.slots.state.lock();
+        if let Some(idle_key) = self.turn.get_mut().idle_key {
+            state.idle.remove(&idle_key);
+        }
+        // Eviction has released the slot already.
+        if !self.cut.is_cancelled() {
+            state.taken -= 1;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn cut_of(slots: &[&ConnectionSlot]) -> Vec<bool> {
+        slots.iter().map(|slot| slot.cut.is_cancelled()).collect()
+    }
+
+    #[test]
+    fn the_longest_idle_connection_is_evicted() {
+        let slots = ConnectionSlots::new("test", 3);
+        let [a, b, c] = [(); 3].map(|()| slots.take().expect("a slot"));
+        a.begin_request();
+        let d = slots.take().expect("a slot");
+        assert_eq!(cut_of(&[&a, &b, &c, &d]), [false, true, false, false]);
+        a.end_request();
+        c.begin_request();
+        let e = slots.take().expect("a slot");
+        assert_eq!(cut_of(&[&a, &c, &d, &e]), [false, false, true, false]);
+        assert_eq!(slots.taken(), 3);
+        drop((a, b, c, d, e));
+        assert_eq!(slots.taken(), 0);
+        assert!(slots.state.lock().idle.is_empty());
+    }
+
+    #[test]
+    fn a_busy_connection_is_never_evicted() {
+        let slots = ConnectionSlots::new("test", 2);
+        let all = [(); 2].map(|()| slots.take().expect("a slot"));
+        all.iter().for_each(ConnectionSlot::begin_request);
+        assert!(slots.take().is_none());
+        all[0].end_request();
+        assert!(slots.take().is_some() && all[0].cut.is_cancelled());
+        // The evicted task has not noticed yet.
+        all[0].begin_request();
+        all[0].end_request();
+        assert_eq!(slots.state.lock().idle.len(), 0);
+    }
+
+    #[test]
+    fn a_connection_is_idle_after_its_last_request_ends() {
+        let slots = ConnectionSlots::new("test", 1);
+        let slot = slots.take().expect("a slot");
+        slot.begin_request();
+        slot.begin_request();
+        slot.end_request();
+        assert!(slots.take().is_none());
+        slot.end_request();
+        assert!(slots.take().is_some());
+    }
+}
