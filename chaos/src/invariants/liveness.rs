@@ -120,11 +120,11 @@ fn of_dispatches(fleet: &Fleet) -> Option<String> {
 }
 
 fn of_changes(fleet: &Fleet) -> Option<String> {
-    let (group, _, trial) = fleet.running_rollouts().next()?;
+    let (group, _, candidate) = fleet.running_rollouts().next()?;
     Some(format!(
-        "the rollout of {} to {} is unfinished: {trial:?}",
+        "the rollout of {} to {} is unfinished: {candidate:?}",
         group.name,
-        hex(&trial.hash.0)
+        hex(&candidate.hash.0)
     ))
 }
 

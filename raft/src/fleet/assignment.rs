@@ -30,7 +30,7 @@ pub(super) fn plan_assignment(
     let next = old.and_then(|old| old.next.clone());
     let Some(version) = wanted.version else {
         rollout.previous = settled.or(rollout.previous.take());
-        rollout.trial = None;
+        rollout.candidate = None;
         return None;
     };
     let is_settled = settled
@@ -38,7 +38,7 @@ pub(super) fn plan_assignment(
         .is_some_and(|settled| settled.hash == version.hash);
     if is_settled {
         if next.is_some() {
-            rollout.trial = None;
+            rollout.candidate = None;
         }
         return Some(Assignment {
             settled: Some(version),
@@ -48,20 +48,20 @@ pub(super) fn plan_assignment(
     }
     let is_next = next.is_some_and(|next| next.hash == version.hash);
     if is_quarantined(rollout, &version) {
-        rollout.trial = None;
+        rollout.candidate = None;
         return Some(Assignment {
             settled,
             next: Some(version),
             threshold: 0,
         });
     }
-    let mut trial = rollout.trial.take().filter(|_| is_next);
+    let mut candidate = rollout.candidate.take().filter(|_| is_next);
     match wanted.pace {
         Pace::AllAtOnce => {
-            let mut trial = trial.unwrap_or_else(|| Candidate::new(version.hash));
-            (trial.opened_at_ms, trial.opened_ms) = wanted.now_ms;
-            trial.settled_at_ms = Some(wanted.now_ms.0);
-            rollout.trial = Some(trial);
+            let mut candidate = candidate.unwrap_or_else(|| Candidate::new(version.hash));
+            (candidate.opened_at_ms, candidate.opened_ms) = wanted.now_ms;
+            candidate.settled_at_ms = Some(wanted.now_ms.0);
+            rollout.candidate = Some(candidate);
             rollout.previous = settled.or(rollout.previous.take());
             Some(Assignment {
                 settled: Some(version),
@@ -73,12 +73,12 @@ pub(super) fn plan_assignment(
             let mut threshold = old.filter(|_| is_next).map_or(0, |old| old.threshold);
             if wanted.begins_again {
                 threshold = 0;
-                trial = trial.map(|trial| Candidate {
-                    failed: trial.failed,
+                candidate = candidate.map(|candidate| Candidate {
+                    failed: candidate.failed,
                     ..Candidate::new(version.hash)
                 });
             }
-            rollout.trial = Some(trial.unwrap_or_else(|| Candidate::new(version.hash)));
+            rollout.candidate = Some(candidate.unwrap_or_else(|| Candidate::new(version.hash)));
             Some(Assignment {
                 settled,
                 next: Some(version),
@@ -102,7 +102,7 @@ impl Fleet {
                 group: std::sync::Arc::clone(name),
                 revision: 0,
                 previous: None,
-                trial: None,
+                candidate: None,
                 quarantined: Vec::new(),
             },
             |known| (**known).clone(),

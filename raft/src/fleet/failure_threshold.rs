@@ -16,14 +16,14 @@ use crate::records::{Candidate, Group, RolloutRules};
 impl Fleet {
     /// Returns `true` if enough agents have failed to quarantine the version on trial. `members` is the number of
     /// connected members.
-    pub fn has_failed(&self, group: &Group, trial: &Candidate, members: u32) -> bool {
-        let needed = votes_needed(self.rollout_rules(), trial, members);
-        if trial.failed.len() < needed {
+    pub fn has_failed(&self, group: &Group, candidate: &Candidate, members: u32) -> bool {
+        let needed = votes_needed(self.rollout_rules(), candidate, members);
+        if candidate.failed.len() < needed {
             return false;
         }
         let mut tokens = BTreeSet::new();
         let mut votes = 0;
-        for uid in &trial.failed {
+        for uid in &candidate.failed {
             match self.token_of_guest(group, *uid) {
                 Some(token) if !tokens.insert(token) => {}
                 Some(_) | None => votes += 1,
@@ -34,12 +34,12 @@ impl Fleet {
 
     /// Returns `true` if the failure of an agent is to be stored. Each agent counts once, and guests can only fill
     /// half of the list.
-    pub fn counts_failure(&self, group: &Group, trial: &Candidate, uid: InstanceUid) -> bool {
-        let noted = trial.failed.len();
+    pub fn counts_failure(&self, group: &Group, candidate: &Candidate, uid: InstanceUid) -> bool {
+        let noted = candidate.failed.len();
         let of_guests = FAILURES_MAX / 2;
         let of_guests = of_guests.max(self.rollout_rules().quarantine_failures as usize);
         noted < FAILURES_MAX
-            && !trial.failed.contains(&uid)
+            && !candidate.failed.contains(&uid)
             && (noted < of_guests || self.token_of_guest(group, uid).is_none())
     }
 
@@ -63,8 +63,8 @@ impl Fleet {
 }
 
 /// The number of votes that quarantine a version in a group with this number of connected members.
-fn votes_needed(rules: RolloutRules, trial: &Candidate, members: u32) -> usize {
-    let share = trial
+fn votes_needed(rules: RolloutRules, candidate: &Candidate, members: u32) -> usize {
+    let share = candidate
         .settled_at_ms
         .map_or(0, |_| members.div_ceil(SETTLED_FAILURES_SHARE));
     (rules.quarantine_failures.max(share) as usize).clamp(1, FAILURES_MAX)

@@ -29,7 +29,7 @@ impl Fleet {
             quarantined.any(|held| held.version.hash == next.hash)
         });
         if let Some(held) = held {
-            rollout.trial = Some(Candidate::new(held.hash));
+            rollout.candidate = Some(Candidate::new(held.hash));
         }
         rollout.quarantined.clear();
         let group = self.changed_by_operator(cx, "group.lift", &known, (*known).clone());

@@ -166,7 +166,7 @@ struct Derived {
     /// Bodies that no version uses, oldest first.
     staged: Index<(u64, ConfigHash)>,
     /// Versions whose failures are counted, with their groups.
-    trials: Index<(ConfigHash, Arc<str>)>,
+    candidates: Index<(ConfigHash, Arc<str>)>,
     /// API tokens by deadline.
     token_expiry: Index<(u64, Arc<str>)>,
     /// Enrollment tokens by the hash of their secret.

@@ -23,8 +23,8 @@ impl Fleet {
         let assignment = group.assignment.as_ref().ok_or_else(moved)?;
         let mut rollout = (**rollout).clone();
         let next = assignment.next.as_ref().map(|next| next.hash);
-        let trial = rollout.trial.as_mut().ok_or_else(moved)?;
-        let is_under_way = trial.settled_at_ms.is_none() && Some(trial.hash) == next;
+        let candidate = rollout.candidate.as_mut().ok_or_else(moved)?;
+        let is_under_way = candidate.settled_at_ms.is_none() && Some(candidate.hash) == next;
         if let RolloutMove::Count { unhealthy, members } = &given.to {
             let group = Arc::clone(group);
             return self.count_failures(cx, &group, rollout, unhealthy, *members);
@@ -38,17 +38,17 @@ impl Fleet {
                 if threshold < assignment.threshold {
                     return Err(moved());
                 }
-                trial.base = assignment.threshold;
-                trial.size = size;
-                trial.opened_at_ms = cx.time_ms;
-                trial.opened_ms = cx.wall_ms;
+                candidate.base = assignment.threshold;
+                candidate.size = size;
+                candidate.opened_at_ms = cx.time_ms;
+                candidate.opened_ms = cx.wall_ms;
                 Assignment {
                     threshold,
                     ..assignment.clone()
                 }
             }
             RolloutMove::Settle => {
-                trial.settled_at_ms = Some(cx.time_ms);
+                candidate.settled_at_ms = Some(cx.time_ms);
                 rollout.previous = assignment.settled.clone().or(rollout.previous.take());
                 Assignment {
                     settled: assignment.next.clone(),

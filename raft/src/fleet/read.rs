@@ -118,15 +118,17 @@ impl Fleet {
     pub fn running_rollouts(
         &self,
     ) -> impl Iterator<Item = (&Arc<Group>, &Arc<Rollout>, &Candidate)> {
-        (&self.derived.trials).into_iter().filter_map(|(_, name)| {
-            let rollout = self.rollouts.get(name)?;
-            let trial = rollout.trial.as_ref()?;
-            let group = self.groups.get(name)?;
-            trial
-                .settled_at_ms
-                .is_none()
-                .then_some((group, rollout, trial))
-        })
+        (&self.derived.candidates)
+            .into_iter()
+            .filter_map(|(_, name)| {
+                let rollout = self.rollouts.get(name)?;
+                let candidate = rollout.candidate.as_ref()?;
+                let group = self.groups.get(name)?;
+                candidate
+                    .settled_at_ms
+                    .is_none()
+                    .then_some((group, rollout, candidate))
+            })
     }
 
     /// Iterates over the groups whose failures are counted: those of [`Self::running_rollouts`], and those whose version
@@ -136,14 +138,15 @@ impl Fleet {
         time_ms: u64,
     ) -> impl Iterator<Item = (&Arc<Group>, &Arc<Rollout>, &Candidate)> {
         let kept_ms = self.rollout_rules().confirm_timeout_ms;
-        (&self.derived.trials)
+        (&self.derived.candidates)
             .into_iter()
             .filter_map(move |(_, name)| {
                 let rollout = self.rollouts.get(name)?;
-                let trial = rollout.trial.as_ref()?;
+                let candidate = rollout.candidate.as_ref()?;
                 let group = self.groups.get(name)?;
-                let settled_ms = trial.settled_at_ms.unwrap_or(time_ms);
-                (time_ms <= settled_ms.saturating_add(kept_ms)).then_some((group, rollout, trial))
+                let settled_ms = candidate.settled_at_ms.unwrap_or(time_ms);
+                (time_ms <= settled_ms.saturating_add(kept_ms))
+                    .then_some((group, rollout, candidate))
             })
     }
 

@@ -47,7 +47,7 @@ impl Fleet {
             let previous = previous.filter(|previous| Some(previous.hash) != hash);
             Some(previous.ok_or_else(|| Rejection::NothingToRevert(Arc::clone(name)))?)
         };
-        rollout.trial = None;
+        rollout.candidate = None;
         let assignment = settled.map(|settled| Assignment {
             settled: Some(settled),
             next: None,

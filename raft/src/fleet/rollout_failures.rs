@@ -52,18 +52,22 @@ impl Fleet {
         };
         let rules = self.rollout_rules();
         let mut rollout = self.rollout_of(&group.name);
-        let Some(trial) = rollout.trial.as_mut().filter(|trial| trial.hash == hash) else {
+        let Some(candidate) = rollout
+            .candidate
+            .as_mut()
+            .filter(|candidate| candidate.hash == hash)
+        else {
             return;
         };
-        let is_over = trial.settled_at_ms.is_some_and(|settled_at_ms| {
+        let is_over = candidate.settled_at_ms.is_some_and(|settled_at_ms| {
             cx.time_ms > settled_at_ms.saturating_add(rules.confirm_timeout_ms)
         });
         let rows = ROWS + usize::from(self.meta.feature_level >= SAFETY_LEVEL);
-        if is_over || !self.counts_failure(&group, trial, uid) || cx.rows_left() < rows {
+        if is_over || !self.counts_failure(&group, candidate, uid) || cx.rows_left() < rows {
             return;
         }
-        trial.failed.push(uid);
-        let is_bad = trial.settled_at_ms.is_none() && self.has_failed(&group, trial, 0);
+        candidate.failed.push(uid);
+        let is_bad = candidate.settled_at_ms.is_none() && self.has_failed(&group, candidate, 0);
         let counted = Counted {
             hash,
             agent: uid,
@@ -89,19 +93,19 @@ impl Fleet {
         if unhealthy.len() > FORGET_MAX {
             return Err(Rejection::TooLarge("agents".into()));
         }
-        let Some(trial) = rollout.trial.as_mut() else {
+        let Some(candidate) = rollout.candidate.as_mut() else {
             return Err(Rejection::RolloutMoved(Arc::clone(&rollout.group)));
         };
         let mut counted = Vec::new();
         for uid in unhealthy {
-            if self.counts_failure(group, trial, *uid) {
-                trial.failed.push(*uid);
+            if self.counts_failure(group, candidate, *uid) {
+                candidate.failed.push(*uid);
                 counted.push(*uid);
             }
         }
-        let hash = trial.hash;
-        let is_bad = self.has_failed(group, trial, members);
-        let last = trial.failed.last().copied();
+        let hash = candidate.hash;
+        let is_bad = self.has_failed(group, candidate, members);
+        let last = candidate.failed.last().copied();
         for uid in counted {
             let text = &self.error_text(Some(uid), hash);
             let counted = Counted {
@@ -139,7 +143,7 @@ impl Fleet {
         let from = (hash, Arc::<str>::from(""));
         let mut found = self
             .derived
-            .trials
+            .candidates
             .range::<(ConfigHash, Arc<str>), _>(from..);
         found.next().is_some_and(|(found, _)| *found == hash)
     }
@@ -153,28 +157,28 @@ impl Fleet {
         rollout: &mut Rollout,
         text: &str,
     ) {
-        let Some(trial) = rollout.trial.take() else {
+        let Some(candidate) = rollout.candidate.take() else {
             return;
         };
         let Some(assignment) = group.assignment.clone() else {
             return;
         };
-        let has = |version: &crate::records::VersionRef| version.hash == trial.hash;
+        let has = |version: &crate::records::VersionRef| version.hash == candidate.hash;
         let (settled, bad) = if assignment.next.as_ref().is_some_and(has) {
             (assignment.settled, assignment.next)
         } else if assignment.settled.as_ref().is_some_and(has) {
             // A version that was quarantined and then assigned again was settled before itself.
             let previous = self.existing_version(rollout.previous.take());
-            let previous = previous.filter(|previous| previous.hash != trial.hash);
+            let previous = previous.filter(|previous| previous.hash != candidate.hash);
             (previous, assignment.settled)
         } else {
             return;
         };
         let Some(version) = bad else { return };
-        let failures = u32::try_from(trial.failed.len()).unwrap_or(u32::MAX);
+        let failures = u32::try_from(candidate.failed.len()).unwrap_or(u32::MAX);
         rollout
             .quarantined
-            .retain(|held| held.version.hash != trial.hash);
+            .retain(|held| held.version.hash != candidate.hash);
         if rollout.quarantined.len() >= QUARANTINED_MAX {
             rollout.quarantined.remove(0);
         }
@@ -205,7 +209,7 @@ impl Fleet {
         });
         let after = Arc::new(after);
         self.put_group_record(cx, Arc::clone(&after));
-        self.start_rollback(cx, &after, trial.hash, &reason);
+        self.start_rollback(cx, &after, candidate.hash, &reason);
     }
 }
 

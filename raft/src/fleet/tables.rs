@@ -279,16 +279,16 @@ impl Derived {
     }
 
     pub(super) fn index_candidate(&mut self, rollout: &Rollout) {
-        if let Some(trial) = &rollout.trial {
-            self.trials
-                .insert_cow((trial.hash, Arc::clone(&rollout.group)));
+        if let Some(candidate) = &rollout.candidate {
+            self.candidates
+                .insert_cow((candidate.hash, Arc::clone(&rollout.group)));
         }
     }
 
     fn unindex_candidate(&mut self, rollout: &Rollout) {
-        if let Some(trial) = &rollout.trial {
-            self.trials
-                .remove_cow(&(trial.hash, Arc::clone(&rollout.group)));
+        if let Some(candidate) = &rollout.candidate {
+            self.candidates
+                .remove_cow(&(candidate.hash, Arc::clone(&rollout.group)));
         }
     }
 

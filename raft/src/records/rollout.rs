@@ -17,7 +17,7 @@ pub struct Rollout {
     /// The version that was settled before the current one. A revert returns to it.
     pub previous: Option<VersionRef>,
     /// The version whose failures are counted; `None` if there is no rollout, or its version is quarantined.
-    pub trial: Option<Candidate>,
+    pub candidate: Option<Candidate>,
     /// Versions that are not offered to this group, oldest first. At most [`crate::fleet::limits::QUARANTINED_MAX`].
     pub quarantined: Vec<Quarantined>,
 }

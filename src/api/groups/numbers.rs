@@ -183,9 +183,9 @@ fn has_failed(fleet: &Fleet, group: &Group, record: &AgentRecord) -> bool {
     let assignment = group.assignment.as_ref();
     let assigned = assignment.and_then(|given| given.next.as_ref().or(given.settled.as_ref()));
     let rollout = fleet.rollout(&group.name);
-    let trial = rollout.and_then(|rollout| rollout.trial.as_ref());
+    let candidate = rollout.and_then(|rollout| rollout.candidate.as_ref());
     assigned.is_some_and(|version| record.config.failed_hash == Some(version.hash))
-        || trial.is_some_and(|trial| trial.failed.contains(&record.uid))
+        || candidate.is_some_and(|candidate| candidate.failed.contains(&record.uid))
 }
 
 /// The agents that a change affects.

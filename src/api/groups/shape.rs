@@ -186,7 +186,7 @@ impl GroupShown {
         let next = assignment.and_then(|assignment| assignment.next.as_ref());
         let rollout = fleet.rollout(&group.name);
         let quarantined = rollout.map_or(&[][..], |rollout| &rollout.quarantined);
-        let trial = rollout.and_then(|rollout| rollout.trial.as_ref());
+        let candidate = rollout.and_then(|rollout| rollout.candidate.as_ref());
         let previous = rollout.and_then(|rollout| rollout.previous.as_ref());
         GroupShown {
             affected: numbers.affected,
@@ -223,7 +223,7 @@ impl GroupShown {
             taken_by: None,
             warnings: None,
             would_change: None,
-            window: trial.and_then(Window::of),
+            window: candidate.and_then(Window::of),
         }
     }
 }
@@ -240,11 +240,11 @@ impl GroupShown {
 
 impl Window {
     /// Returns the current batch, if a slow start is in progress.
-    fn of(trial: &Candidate) -> Option<Window> {
-        (trial.settled_at_ms.is_none() && trial.size > 0).then(|| Window {
-            agents: trial.size,
-            failed: trial.failed.len(),
-            opened_at: rfc3339(trial.opened_ms),
+    fn of(candidate: &Candidate) -> Option<Window> {
+        (candidate.settled_at_ms.is_none() && candidate.size > 0).then(|| Window {
+            agents: candidate.size,
+            failed: candidate.failed.len(),
+            opened_at: rfc3339(candidate.opened_ms),
         })
     }
 }

@@ -175,10 +175,10 @@ fn until_ms(fleet: &Fleet, record: &RolloutRecord, now: Now) -> Option<u64> {
         return None;
     }
     let rollout = fleet.rollout(&record.group)?;
-    let trial = rollout.trial.as_ref()?;
-    let settled_ms = trial
+    let candidate = rollout.candidate.as_ref()?;
+    let settled_ms = candidate
         .settled_at_ms
-        .filter(|_| trial.hash == record.to.hash)?;
+        .filter(|_| candidate.hash == record.to.hash)?;
     let ends_ms = settled_ms.saturating_add(fleet.rollout_rules().confirm_timeout_ms);
     let left_ms = ends_ms.checked_sub(now.fleet_ms)?;
     Some(now.wall_ms.saturating_add(left_ms))

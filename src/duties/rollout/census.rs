@@ -82,18 +82,18 @@ fn add_member(
         census.tally.add(member_progress);
     }
     let rollout = fleet.rollout(&group.name);
-    let Some(trial) = rollout.and_then(|rollout| rollout.trial.as_ref()) else {
+    let Some(candidate) = rollout.and_then(|rollout| rollout.candidate.as_ref()) else {
         return;
     };
     let session = fleet.valid_session(record);
-    let placement = placement(record.uid, trial.hash);
-    if is_stale(record, trial) {
+    let placement = placement(record.uid, candidate.hash);
+    if is_stale(record, candidate) {
         census.stale.push((placement, record.uid));
     }
-    let period = session.and_then(|session| unhealthy_period(record, session, trial));
+    let period = session.and_then(|session| unhealthy_period(record, session, candidate));
     let status = match session {
-        Some(session) => Some(status(record, session, trial, period.is_some())),
-        None => status_of_absent(record, trial),
+        Some(session) => Some(status(record, session, candidate, period.is_some())),
+        None => status_of_absent(record, candidate),
     };
     census.connected += u32::from(session.is_some());
     census
@@ -112,15 +112,16 @@ fn member_progress(
 ) -> MemberProgress {
     let hash = open.to.hash;
     let rollout = fleet.rollout(&open.group);
-    let trial = rollout.and_then(|rollout| rollout.trial.as_ref());
-    let trial = trial.filter(|trial| trial.hash == hash);
+    let candidate = rollout.and_then(|rollout| rollout.candidate.as_ref());
+    let candidate = candidate.filter(|candidate| candidate.hash == hash);
     let session = fleet.valid_session(record);
     let is_unhealthy = session
-        .zip(trial)
-        .is_some_and(|(session, trial)| unhealthy_period(record, session, trial).is_some());
-    let has_failed = trial.is_some_and(|trial| trial.failed.contains(&record.uid));
-    let since_ms = trial.map_or(open.changed_at_ms, |trial| trial.opened_at_ms);
-    let is_earlier = trial.is_some_and(|trial| placement(record.uid, hash) < trial.base);
+        .zip(candidate)
+        .is_some_and(|(session, candidate)| unhealthy_period(record, session, candidate).is_some());
+    let has_failed = candidate.is_some_and(|candidate| candidate.failed.contains(&record.uid));
+    let since_ms = candidate.map_or(open.changed_at_ms, |candidate| candidate.opened_at_ms);
+    let is_earlier =
+        candidate.is_some_and(|candidate| placement(record.uid, hash) < candidate.base);
     let ends_ms = since_ms.saturating_add(fleet.rollout_rules().confirm_timeout_ms);
     MemberProgress {
         is_connected: session.is_some(),
@@ -135,14 +136,14 @@ fn member_progress(
 fn status(
     record: &AgentRecord,
     session: Session,
-    trial: &Candidate,
+    candidate: &Candidate,
     is_unhealthy: bool,
 ) -> MemberStatus {
-    if trial.failed.contains(&record.uid) {
+    if candidate.failed.contains(&record.uid) {
         MemberStatus::Failed
-    } else if is_confirmed(record, trial.hash) && !is_unhealthy {
+    } else if is_confirmed(record, candidate.hash) && !is_unhealthy {
         MemberStatus::Confirmed
-    } else if session.transport == Transport::Http && !has_seen(record, trial.hash) {
+    } else if session.transport == Transport::Http && !has_seen(record, candidate.hash) {
         MemberStatus::NotPolled
     } else {
         MemberStatus::Waiting
@@ -153,15 +154,15 @@ fn status(
 ///
 /// It only counts if it received the version and left during the current batch, since the version
 /// may be the cause. A confirmed agent that disconnected cleanly stays confirmed.
-fn status_of_absent(record: &AgentRecord, trial: &Candidate) -> Option<MemberStatus> {
+fn status_of_absent(record: &AgentRecord, candidate: &Candidate) -> Option<MemberStatus> {
     let left_ms = record.released.map(|released| released.at_ms);
-    let is_gone = left_ms.is_some_and(|left_ms| left_ms < trial.opened_at_ms);
-    if trial.size == 0 || is_gone || !has_seen(record, trial.hash) {
+    let is_gone = left_ms.is_some_and(|left_ms| left_ms < candidate.opened_at_ms);
+    if candidate.size == 0 || is_gone || !has_seen(record, candidate.hash) {
         return None;
     }
     let reason = record.released.map(|released| released.reason);
-    let is_done = is_confirmed(record, trial.hash) && reason == Some(ReleaseReason::Goodbye);
-    Some(match trial.failed.contains(&record.uid) {
+    let is_done = is_confirmed(record, candidate.hash) && reason == Some(ReleaseReason::Goodbye);
+    Some(match candidate.failed.contains(&record.uid) {
         true => MemberStatus::Failed,
         false if is_done => MemberStatus::Confirmed,
         false => MemberStatus::Gone,
@@ -173,11 +174,11 @@ fn status_of_absent(record: &AgentRecord, trial: &Candidate) -> Option<MemberSta
 fn unhealthy_period(
     record: &AgentRecord,
     session: Session,
-    trial: &Candidate,
+    candidate: &Candidate,
 ) -> Option<UnhealthyPeriod> {
     let health = record.health.as_ref().filter(|health| !health.healthy)?;
-    let is_opened = trial.opened_ms > 0 && health.since_ms >= trial.opened_ms;
-    (is_opened && has_seen(record, trial.hash)).then_some(UnhealthyPeriod {
+    let is_opened = candidate.opened_ms > 0 && health.since_ms >= candidate.opened_ms;
+    (is_opened && has_seen(record, candidate.hash)).then_some(UnhealthyPeriod {
         since_ms: health.since_ms,
         fence: session.fence,
     })
@@ -188,6 +189,6 @@ fn has_seen(record: &AgentRecord, hash: ConfigHash) -> bool {
     record.config.sent_hash == Some(hash) || record.config.reported_hash.as_deref() == Some(&hash.0)
 }
 
-fn is_stale(record: &AgentRecord, trial: &Candidate) -> bool {
-    record.config.failed_hash == Some(trial.hash) && !trial.failed.contains(&record.uid)
+fn is_stale(record: &AgentRecord, candidate: &Candidate) -> bool {
+    record.config.failed_hash == Some(candidate.hash) && !candidate.failed.contains(&record.uid)
 }

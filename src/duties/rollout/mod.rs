@@ -129,15 +129,15 @@ async fn advance_group(
 ) -> Option<u64> {
     let group = fleet.group(name)?;
     let rollout = fleet.rollout(name)?;
-    let trial = rollout.trial.as_ref()?;
+    let candidate = rollout.candidate.as_ref()?;
     let timeout_ms = fleet.rollout_rules().confirm_timeout_ms;
-    let settled_ms = trial.settled_at_ms;
+    let settled_ms = candidate.settled_at_ms;
     if settled_ms.is_some_and(|settled_ms| now_ms > settled_ms.saturating_add(timeout_ms)) {
         return None;
     }
     let limit_ms = UNHEALTHY_MS.min(timeout_ms);
     let (lasting, next_ms) = watch.health.observe(&census.unhealthy, limit_ms, now_ms);
-    if let Some(to) = failures_to_count(fleet, group, trial, census, lasting) {
+    if let Some(to) = failures_to_count(fleet, group, candidate, census, lasting) {
         let step = Proposal::MoveRollout(MoveRollout {
             group: Arc::clone(name),
             seen: rollout.revision,
@@ -157,9 +157,9 @@ async fn advance_group(
     let decision = plan(&PlannerInput {
         members: &census.members,
         threshold,
-        trial,
+        candidate,
         timeout_ms,
-        since_ms: trial.opened_at_ms.max(watched_since_ms),
+        since_ms: candidate.opened_at_ms.max(watched_since_ms),
         complete_since_ms: complete.map(|(_, since_ms)| since_ms),
         now_ms,
     });
@@ -169,7 +169,7 @@ async fn advance_group(
         } => complete.or(Some((rollout.revision, now_ms))),
         Decision::Wait { .. } | Decision::Move(_) => None,
     };
-    let seen = (rollout.revision, trial.hash);
+    let seen = (rollout.revision, candidate.hash);
     let until_ms = carry_out(lease, name, census, decision, seen, now_ms).await;
     [until_ms, next_ms].into_iter().flatten().min()
 }
@@ -178,14 +178,14 @@ async fn advance_group(
 fn failures_to_count(
     fleet: &Fleet,
     group: &Group,
-    trial: &Candidate,
+    candidate: &Candidate,
     census: &Census,
     mut unhealthy: Vec<InstanceUid>,
 ) -> Option<RolloutMove> {
-    unhealthy.retain(|uid| fleet.counts_failure(group, trial, *uid));
+    unhealthy.retain(|uid| fleet.counts_failure(group, candidate, *uid));
     unhealthy.truncate(FORGET_MAX);
     let members = census.connected;
-    let is_over = trial.settled_at_ms.is_some() && fleet.has_failed(group, trial, members);
+    let is_over = candidate.settled_at_ms.is_some() && fleet.has_failed(group, candidate, members);
     let is_due = is_over || !unhealthy.is_empty();
     let is_known = fleet.meta().feature_level >= SAFETY_LEVEL;
     (is_due && is_known).then_some(RolloutMove::Count { unhealthy, members })

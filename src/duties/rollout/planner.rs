@@ -55,7 +55,7 @@ pub struct PlannerInput<'a> {
     /// Agents placed below this value are offered the next version.
     pub threshold: u64,
     /// The candidate version and its current batch.
-    pub trial: &'a Candidate,
+    pub candidate: &'a Candidate,
     /// The time that a batch has to confirm.
     pub timeout_ms: u64,
     /// Fleet time since which the batch has been open and observed by this duty.
@@ -99,7 +99,7 @@ pub fn plan(input: &PlannerInput<'_>) -> Decision {
     let total = input.members.len();
     let batch = count(input);
     let ends_ms = input.since_ms.saturating_add(input.timeout_ms);
-    let is_opened = input.trial.size > 0;
+    let is_opened = input.candidate.size > 0;
     let is_over = is_opened && input.now_ms >= ends_ms;
     if batch.waiting > 0 && !is_over {
         return wait(Some(ends_ms), false);
@@ -154,7 +154,7 @@ fn count(input: &PlannerInput<'_>) -> BatchCounts {
             .partition_point(|member| member.placement < limit)
     };
     let covered = below(input.threshold);
-    let base = below(input.trial.base).min(covered);
+    let base = below(input.candidate.base).min(covered);
     // A small batch is too small a sample, so include preceding agents.
     let from = base.min(covered.saturating_sub(FIRST_BATCH));
     let of = |from: usize, status: MemberStatus| {

@@ -129,9 +129,9 @@ fn wait(
 
 /// When the version of an open rollout settled in its group.
 fn settled_ms(fleet: &Fleet, known: &RolloutRecord) -> Option<u64> {
-    let trial = fleet.rollout(&known.group)?.trial.as_ref();
-    let trial = trial.filter(|trial| trial.hash == known.to.hash);
-    let at_ms = trial.and_then(|trial| trial.settled_at_ms);
+    let candidate = fleet.rollout(&known.group)?.candidate.as_ref();
+    let candidate = candidate.filter(|candidate| candidate.hash == known.to.hash);
+    let at_ms = candidate.and_then(|candidate| candidate.settled_at_ms);
     let is_settled = fleet.has_settled(known);
     is_settled.then(|| at_ms.unwrap_or(known.changed_at_ms))
 }

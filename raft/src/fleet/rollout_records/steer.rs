@@ -60,10 +60,10 @@ impl Fleet {
     ) -> Arc<RolloutRecord> {
         audit(cx, "rollout.resume", known);
         let mut rollout = self.rollout_of(&known.group);
-        if let Some(trial) = &mut rollout.trial {
-            trial.failed.clear();
-            if trial.size > 0 {
-                (trial.opened_at_ms, trial.opened_ms) = (cx.time_ms, cx.wall_ms);
+        if let Some(candidate) = &mut rollout.candidate {
+            candidate.failed.clear();
+            if candidate.size > 0 {
+                (candidate.opened_at_ms, candidate.opened_ms) = (cx.time_ms, cx.wall_ms);
             }
         }
         self.put_rollout(cx, rollout);

@@ -303,8 +303,8 @@ fn is_moved(old: &crate::records::Group, new: &crate::records::Group) -> bool {
 
 /// If the update reports a failure, makes it refer to a version on trial.
 fn inject_failure(update: &mut AgentUpdate, fleet: &Fleet) {
-    let trial = super::super::first(&fleet.derived.trials);
-    if let (Some((hash, _)), Some(config)) = (trial, &mut update.config)
+    let candidate = super::super::first(&fleet.derived.candidates);
+    if let (Some((hash, _)), Some(config)) = (candidate, &mut update.config)
         && config.status == crate::records::ConfigStatus::Failed
     {
         config.hash = hash.0.to_vec();

@@ -182,8 +182,8 @@ fn a_paused_rollout_reaches_only_agents_that_were_sent_the_version() {
     steer(&mut log, RolloutCommand::Resume);
     assert_eq!(wanted(&log), [Some(2); 4]);
     let rollout = log.fleet.rollout("g").expect("there");
-    let trial = rollout.trial.as_ref().expect("open");
-    assert!(trial.failed.is_empty(), "failures count from zero");
+    let candidate = rollout.candidate.as_ref().expect("open");
+    assert!(candidate.failed.is_empty(), "failures count from zero");
     moved(&mut log, RolloutMove::Settle);
     let settled = Outcome::Rejected(Rejection::RolloutSettled(newest(&log).id));
     assert_eq!(steer(&mut log, RolloutCommand::Pause), settled);

@@ -133,7 +133,10 @@ fn failures_of_guests_leave_space_for_members() {
     }
     let noted = |log: &Log| {
         let rollout = log.fleet.rollout("g").expect("there");
-        rollout.trial.as_ref().map(|trial| trial.failed.len())
+        rollout
+            .candidate
+            .as_ref()
+            .map(|candidate| candidate.failed.len())
     };
     assert_eq!(noted(&log), Some(FAILURES_MAX / 2));
     fail(&mut log, 1);

@@ -7,7 +7,7 @@ use super::*;
 
 const TIMEOUT_MS: u64 = 60_000;
 
-fn trial(base: u64, size: u32) -> Candidate {
+fn candidate(base: u64, size: u32) -> Candidate {
     Candidate {
         base,
         size,
@@ -34,7 +34,7 @@ fn decide(statuses: &[MemberStatus], done: u64, covered: u64, now_ms: u64) -> De
     plan(&PlannerInput {
         members: &members,
         threshold: covered * 10 + u64::from(covered > 0),
-        trial: &trial(
+        candidate: &candidate(
             done * 10 + u64::from(done > 0),
             u32::try_from(covered).expect("small"),
         ),

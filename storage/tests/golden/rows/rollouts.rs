@@ -15,7 +15,7 @@ pub(super) fn rollouts() -> [Row; 3] {
         version: 3,
         hash: hash(2),
     };
-    let trial = Candidate {
+    let candidate = Candidate {
         base: 1 << 40,
         size: 10,
         opened_at_ms: 300,
@@ -34,12 +34,12 @@ pub(super) fn rollouts() -> [Row; 3] {
         group: "edge".into(),
         revision: 12,
         previous: Some(reference),
-        trial: Some(trial),
+        candidate: Some(candidate),
         quarantined: vec![quarantined],
     };
     let begun = Rollout {
         previous: None,
-        trial: None,
+        candidate: None,
         quarantined: Vec::new(),
         ..rollout.clone()
     };

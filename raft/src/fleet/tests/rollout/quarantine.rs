@@ -47,7 +47,7 @@ fn the_entry_with_the_last_failure_quarantines_the_version() {
     assert_eq!(quarantined.failures, 3);
     assert!(quarantined.reason.contains("no such exporter"));
     assert!(log.fleet.is_held(group(&log)));
-    assert!(rollout.trial.is_none() && log.fleet.running_rollouts().next().is_none());
+    assert!(rollout.candidate.is_none() && log.fleet.running_rollouts().next().is_none());
     put(&mut log, 2, Pace::AllAtOnce);
     assert_eq!(wanted(&log), [Some(1); 4], "the pace does not matter");
     put(&mut log, 1, Pace::AllAtOnce);
@@ -121,7 +121,7 @@ fn failures_of_a_settled_version_are_counted_for_a_limited_time() {
     log.time_ms = ends_ms + 1;
     says(&mut log, 1, 2, ConfigStatus::Failed);
     let rollout = log.fleet.rollout("g").expect("there");
-    assert!(rollout.trial.as_ref().expect("kept").failed.is_empty());
+    assert!(rollout.candidate.as_ref().expect("kept").failed.is_empty());
 }
 
 /// The record shows why the version changed, although no operator changed it.
@@ -198,7 +198,7 @@ fn an_agent_that_returns_to_the_previous_version_has_failed() {
     says(&mut log, 1, 1, ConfigStatus::Applied);
     assert_eq!(failed(&log), Some(hash(2)));
     let rollout = log.fleet.rollout("g").expect("there");
-    assert_eq!(rollout.trial.as_ref().expect("open").failed, [uid(1)]);
+    assert_eq!(rollout.candidate.as_ref().expect("open").failed, [uid(1)]);
     sent(&mut reverted, 1);
     says(&mut reverted, 1, 1, ConfigStatus::Applied);
     assert_eq!(failed(&reverted), None, "the server requested it");
@@ -217,8 +217,8 @@ fn after_a_quarantine_the_rollout_starts_with_the_first_batch() {
     assert!(matches!(log.outcome(lift()), Outcome::Group { .. }));
     assert!(group(&log).revision > before, "an operator changed it");
     assert_eq!(wanted(&log), [Some(1); 4], "no batch is open yet");
-    let (_, _, trial) = log.fleet.running_rollouts().next().expect("under way");
-    assert_eq!((trial.size, trial.failed.len()), (0, 0));
+    let (_, _, candidate) = log.fleet.running_rollouts().next().expect("under way");
+    assert_eq!((candidate.size, candidate.failed.len()), (0, 0));
     let forgotten = log.apply(Proposal::ForgetFailures(ForgetFailures {
         hash: hash(2),
         agents: vec![uid(1), uid(4), uid(77)],
