@@ -97,7 +97,7 @@ fn authenticate(headers: &HeaderMap, view: &View, now: Now) -> Result<Caller, Pr
 /// # Errors
 ///
 /// Returns 403 if the role is insufficient.
-pub fn authorise(caller: &Caller, needs: Role) -> Result<(), Problem> {
+pub fn authorize(caller: &Caller, needs: Role) -> Result<(), Problem> {
     if caller.role >= needs {
         return Ok(());
     }

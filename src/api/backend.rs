@@ -47,13 +47,13 @@ pub trait Backend: Send + Sync + 'static {
 
     /// Records that this node accepted a dispatch with a selector, so that its deliveries are
     /// counted when they are created.
-    fn accepted(&self, _dispatch: DispatchId) {}
+    fn dispatch_accepted(&self, _dispatch: DispatchId) {}
 
     /// Asks the owners of these agents when they last saw them. Owners that time out are omitted.
-    fn heard(
+    fn last_seen(
         &self,
         _owners: BTreeMap<NodeId, Vec<InstanceUid>>,
-    ) -> BoxFuture<'_, BTreeMap<InstanceUid, Heard>> {
+    ) -> BoxFuture<'_, BTreeMap<InstanceUid, LastSeen>> {
         Box::pin(std::future::ready(BTreeMap::new()))
     }
 
@@ -102,7 +102,7 @@ pub trait Backend: Send + Sync + 'static {
 
     /// Reads the redacted copy of an effective configuration from history. Returns `None` if no
     /// reachable store has it.
-    fn kept_document(&self, _hash: BodyHash) -> BoxFuture<'_, Option<String>> {
+    fn history_document(&self, _hash: BodyHash) -> BoxFuture<'_, Option<String>> {
         Box::pin(std::future::ready(None))
     }
 
@@ -157,7 +157,7 @@ pub trait Backend: Send + Sync + 'static {
     /// # Errors
     ///
     /// Fails if the listener cannot be opened or the address cannot be recorded.
-    fn open_to_peers(&self) -> BoxFuture<'_, Result<(), ClusterError>>;
+    fn open_peer_listener(&self) -> BoxFuture<'_, Result<(), ClusterError>>;
 
     /// Asks the leader to change the voters or transfer leadership. The caller must check that the
     /// change is safe.
@@ -165,10 +165,10 @@ pub trait Backend: Send + Sync + 'static {
     /// # Errors
     ///
     /// See [`Backend::propose`].
-    fn step(&self, step: MemberStep) -> BoxFuture<'_, Result<(), ProposeError>>;
+    fn change_membership(&self, step: MemberStep) -> BoxFuture<'_, Result<(), ProposeError>>;
 
     /// Waits until a member has the given role. Returns `false` after a timeout of some seconds.
-    fn settled(&self, node: NodeId, role: MemberRole) -> BoxFuture<'_, bool>;
+    fn wait_for_role(&self, node: NodeId, role: MemberRole) -> BoxFuture<'_, bool>;
 
     /// Asks the leader for the replication progress of all members. Returns `None` on timeout.
     fn progress(&self) -> BoxFuture<'_, Option<Progress>>;
@@ -178,7 +178,11 @@ pub trait Backend: Send + Sync + 'static {
     /// # Errors
     ///
     /// Fails, without any change, if the cluster is unreachable or rejects the node.
-    fn move_to(&self, address: String, token: String) -> BoxFuture<'_, Result<(), ClusterError>>;
+    fn join_cluster(
+        &self,
+        address: String,
+        token: String,
+    ) -> BoxFuture<'_, Result<(), ClusterError>>;
 }
 
 /// A change of voters or leadership.
@@ -195,7 +199,7 @@ pub enum MemberStep {
 pub enum ClusterError {
     /// The peer listener cannot be opened.
     #[error("{0}")]
-    Door(String),
+    Listener(String),
     /// The join token is malformed.
     #[error("{0}")]
     Token(String),
@@ -302,7 +306,7 @@ pub struct Presence {
 
 /// The time of an agent's last message, as reported by its owner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Heard {
+pub struct LastSeen {
     /// Wall time of the last message, for display.
     pub last_seen_ms: u64,
     /// Time elapsed since the last message.
@@ -322,7 +326,7 @@ pub struct Now {
 
 /// The health state of a subsystem.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum PartState {
+pub enum SubsystemState {
     /// The subsystem works normally.
     Ok,
     /// The subsystem is impaired, but the node can serve agents.
@@ -333,19 +337,19 @@ pub enum PartState {
 
 /// The health of a subsystem.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Part {
+pub struct SubsystemHealth {
     /// The current state.
-    pub state: PartState,
+    pub state: SubsystemState,
     /// The cause of a degraded or failed state; otherwise empty.
     pub reason: String,
 }
 
-impl Part {
+impl SubsystemHealth {
     /// Returns a healthy state.
     #[must_use]
-    pub fn ok() -> Part {
-        Part {
-            state: PartState::Ok,
+    pub fn ok() -> SubsystemHealth {
+        SubsystemHealth {
+            state: SubsystemState::Ok,
             reason: String::new(),
         }
     }
@@ -357,11 +361,11 @@ pub struct Health {
     /// Whether startup is complete: rows are loaded, the log is replayed and listeners are open.
     pub started: bool,
     /// The replicated log.
-    pub raft: Part,
+    pub raft: SubsystemHealth,
     /// The durable store.
-    pub storage: Part,
+    pub storage: SubsystemHealth,
     /// The history store and its spool.
-    pub history: Part,
+    pub history: SubsystemHealth,
     /// The OpAMP listener.
-    pub opamp: Part,
+    pub opamp: SubsystemHealth,
 }

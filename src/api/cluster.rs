@@ -1,12 +1,12 @@
 //! `GET /cluster`: reports this node's view of the cluster, even without a leader.
 
-#[cfg(test)]
-mod asked_tests;
 pub(crate) mod join;
 pub(crate) mod join_tokens;
 pub(crate) mod leader;
 pub(crate) mod leases;
 pub(crate) mod members;
+#[cfg(test)]
+mod membership_tests;
 #[cfg(test)]
 mod ownership_tests;
 pub(crate) mod sessions;
@@ -26,9 +26,9 @@ use utoipa::{IntoParams, ToSchema};
 
 use super::Api;
 use super::agents::state::AgentState;
-use super::agents::{Lens, STRIDE};
+use super::agents::{AgentPresenter, STRIDE};
 use super::backend::{Progress, RaftStatus, View};
-use super::extract::Params;
+use super::extract::QueryParams;
 use super::openapi::Operation;
 use super::problem::Problem;
 
@@ -55,7 +55,7 @@ pub(crate) struct Cluster {
     leader_id: Option<u64>,
     /// The ID of the responding node.
     node_id: u64,
-    nodes: Vec<Node>,
+    nodes: Vec<ClusterNode>,
     /// Whether the cluster has a quorum and accepts changes.
     quorum: bool,
     snapshot_index: u64,
@@ -79,7 +79,7 @@ pub(crate) struct AgentCounts {
 
 /// A member of the cluster.
 #[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct Node {
+pub(crate) struct ClusterNode {
     /// Empty until the node has registered.
     admin_address: Arc<str>,
     /// The highest feature level that the node supports; null unless it is registered as a peer.
@@ -127,9 +127,9 @@ pub(crate) fn operations() -> Vec<Operation> {
     all.push(sessions::operation());
     all.push(
         Operation::get("/api/v1/cluster", "show_cluster", "Get the cluster status")
-            .says("Also works without a leader.")
+            .description("Also works without a leader.")
             .query::<NoQuery>()
-            .answers::<Cluster>(200, "The responding node's view of the cluster"),
+            .response::<Cluster>(200, "The responding node's view of the cluster"),
     );
     all
 }
@@ -137,12 +137,12 @@ pub(crate) fn operations() -> Vec<Operation> {
 /// `GET /cluster`.
 pub(crate) async fn show(
     State(api): State<Api>,
-    Params(NoQuery {}): Params<NoQuery>,
+    QueryParams(NoQuery {}): QueryParams<NoQuery>,
 ) -> Result<Json<Cluster>, Problem> {
     let view = api.backend.view();
     let status = api.backend.status();
-    let lens = Lens::new(&api, &view);
-    let (counted, progress) = tokio::join!(counted(&view, &lens), api.backend.progress());
+    let presenter = AgentPresenter::new(&api, &view);
+    let (counted, progress) = tokio::join!(count_agents(&view, &presenter), api.backend.progress());
     let (sessions, agents_by_state) = counted;
     let unreachable = api.backend.unreachable();
     let progress = progress.unwrap_or_default();
@@ -176,9 +176,9 @@ pub(crate) async fn show(
 fn ids(view: &View, status: &RaftStatus) -> BTreeSet<NodeId> {
     let registered = view.fleet.nodes().filter(|node| node.live);
     let registered = registered.map(|node| node.id);
-    let let_in = view.fleet.peers().map(|peer| peer.id);
+    let peers = view.fleet.peers().map(|peer| peer.id);
     let members = status.voters.iter().chain(&status.learners).copied();
-    registered.chain(let_in).chain(members).collect()
+    registered.chain(peers).chain(members).collect()
 }
 
 fn node(
@@ -187,13 +187,13 @@ fn node(
     progress: &Progress,
     id: NodeId,
     sessions: usize,
-) -> Node {
+) -> ClusterNode {
     let registered = view.fleet.node(id);
     let peer = view.fleet.peer(id);
     let text = |of: fn(&records::Node) -> &Arc<str>| {
         registered.map_or_else(|| Arc::from(""), |node| of(node).clone())
     };
-    Node {
+    ClusterNode {
         admin_address: text(|node| &node.admin_address),
         feature_level: peer.map(|peer| peer.level),
         held: view.fleet.is_demoted(id),
@@ -225,7 +225,10 @@ fn lag(view: &View, status: &RaftStatus, progress: &Progress, id: NodeId) -> Opt
 }
 
 /// Counts valid sessions by node and agents by state, yielding periodically.
-async fn counted(view: &View, lens: &Lens<'_>) -> (BTreeMap<NodeId, usize>, AgentCounts) {
+async fn count_agents(
+    view: &View,
+    presenter: &AgentPresenter<'_>,
+) -> (BTreeMap<NodeId, usize>, AgentCounts) {
     let (mut counts, mut agents) = (BTreeMap::new(), AgentCounts::default());
     let mut after = None;
     loop {
@@ -233,7 +236,7 @@ async fn counted(view: &View, lens: &Lens<'_>) -> (BTreeMap<NodeId, usize>, Agen
         for record in view.fleet.agent_records(after).take(STRIDE) {
             seen += 1;
             after = Some(record.uid);
-            agents.add(record, lens.state(record));
+            agents.add(record, presenter.state(record));
             if let Some(session) = record.session
                 && view.fleet.session_valid(record)
             {

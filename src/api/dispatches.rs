@@ -1,8 +1,8 @@
 //! `/dispatches`: sends instructions to agents and reports the state of their deliveries.
 
-mod described;
-mod reach;
-mod shape;
+mod recipients;
+mod response;
+mod spec;
 
 use std::sync::Arc;
 
@@ -21,16 +21,16 @@ use http::{StatusCode, header};
 use serde::Deserialize;
 use utoipa::{IntoParams, ToSchema};
 
-pub(crate) use self::described::operations;
+pub(crate) use self::spec::operations;
 
-use self::shape::{List as DispatchList, Summary, Whole, with_deliveries};
+use self::response::{DispatchBody, DispatchList, DispatchSummary, with_deliveries};
 use super::Api;
 use super::agents::{STRIDE, parse_selector};
-use super::extract::{Params, Segments, Write};
-use super::groups::trial::ChangeQuery;
+use super::extract::{PathParams, QueryParams, WriteRequest};
+use super::groups::dry_run::ChangeQuery;
 use super::paging::{List, Page, take};
 use super::problem::{Code, Problem};
-use super::reject::refused;
+use super::reject::outcome_error;
 
 /// The default for `expires_in_seconds`.
 const EXPIRES_DEFAULT_S: u64 = 3600;
@@ -38,7 +38,7 @@ const EXPIRES_DEFAULT_S: u64 = 3600;
 /// Pagination parameters for dispatches and deliveries.
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct ListQuery {
+pub(crate) struct DispatchListQuery {
     limit: Option<String>,
     r#continue: Option<String>,
 }
@@ -46,10 +46,9 @@ pub(crate) struct ListQuery {
 /// An instruction to send to agents.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-#[schema(as = NewDispatch)]
-struct Form {
-    action: ActionForm,
-    target: TargetForm,
+struct NewDispatch {
+    action: NewAction,
+    target: NewTarget,
     /// Seconds after which queued deliveries expire. Defaults to 3600.
     #[schema(minimum = 1, maximum = 604_800, default = 3600)]
     expires_in_seconds: Option<u64>,
@@ -61,19 +60,18 @@ struct Form {
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(as = NewAction, min_properties = 1, max_properties = 1)]
-struct ActionForm {
+struct NewAction {
     /// Restarts the agent at most once. The restart is not repeated if the agent's node fails.
-    restart: Option<Empty>,
+    restart: Option<NoOptions>,
     /// Offers the desired configuration again, even if the agent rejected it.
-    push_config: Option<Empty>,
-    custom_message: Option<MessageForm>,
+    push_config: Option<NoOptions>,
+    custom_message: Option<NewMessage>,
 }
 
 /// A custom message, which the server passes on without interpreting it.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-#[schema(as = NewMessage)]
-struct MessageForm {
+struct NewMessage {
     /// A custom capability that the agent announces.
     #[schema(min_length = 1)]
     capability: String,
@@ -86,14 +84,12 @@ struct MessageForm {
 /// An empty object.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-#[schema(as = Nothing)]
-struct Empty {}
+struct NoOptions {}
 
 /// The recipients. Exactly one field must be set.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-#[schema(as = NewTarget)]
-struct TargetForm {
+struct NewTarget {
     /// An instance uid.
     #[schema(format = "uuid")]
     agent: Option<String>,
@@ -102,12 +98,16 @@ struct TargetForm {
     selector: Option<String>,
 }
 
-impl ActionForm {
+impl NewAction {
     /// Validates the action and returns it with the capability bits that it requires.
     fn read(self) -> Result<(Action, u64), Problem> {
         match (self.restart, self.push_config, self.custom_message) {
-            (Some(Empty {}), None, None) => Ok((Action::Restart, agent::ACCEPTS_RESTART_COMMAND)),
-            (None, Some(Empty {}), None) => Ok((Action::PushConfig, agent::ACCEPTS_REMOTE_CONFIG)),
+            (Some(NoOptions {}), None, None) => {
+                Ok((Action::Restart, agent::ACCEPTS_RESTART_COMMAND))
+            }
+            (None, Some(NoOptions {}), None) => {
+                Ok((Action::PushConfig, agent::ACCEPTS_REMOTE_CONFIG))
+            }
             (None, None, Some(message)) => Ok((message.read()?, 0)),
             _ => Err(Problem::at(
                 Code::ValidationFailed,
@@ -118,7 +118,7 @@ impl ActionForm {
     }
 }
 
-impl MessageForm {
+impl NewMessage {
     fn read(self) -> Result<Action, Problem> {
         let invalid = |pointer, text: &str| Problem::at(Code::ValidationFailed, pointer, text);
         if self.capability.is_empty() {
@@ -141,7 +141,7 @@ impl MessageForm {
     }
 }
 
-impl TargetForm {
+impl NewTarget {
     fn read(self) -> Result<Target, Problem> {
         match (self.agent, self.selector) {
             (Some(uid), None) => InstanceUid::parse_str(&uid)
@@ -163,7 +163,7 @@ impl TargetForm {
     }
 }
 
-impl Form {
+impl NewDispatch {
     /// Validates the request and converts it to a proposal.
     fn read(self) -> Result<CreateDispatch, Problem> {
         let (action, requires) = self.action.read()?;
@@ -192,20 +192,20 @@ impl Form {
 /// `POST /dispatches`.
 pub(crate) async fn create(
     State(api): State<Api>,
-    Params(query): Params<ChangeQuery>,
-    write: Write,
+    QueryParams(query): QueryParams<ChangeQuery>,
+    write: WriteRequest,
 ) -> Result<Response, Problem> {
-    let form: Form = write.json()?;
+    let form: NewDispatch = write.json()?;
     let query = query.or_max(form.max_affected);
     let dispatch = form.read()?;
-    let reach = reach::asked(&api, query, &dispatch).await?;
-    if let Some(reach) = reach.filter(|_| query.is_dry()) {
+    let reach = recipients::count_if_requested(&api, query, &dispatch).await?;
+    if let Some(reach) = reach.filter(|_| query.is_dry_run()) {
         return Ok(Json(reach).into_response());
     }
     let proposal = Proposal::CreateDispatch(dispatch);
-    let committed = write.ask(&api, proposal).await?;
+    let committed = write.propose(&api, proposal).await?;
     let Outcome::Dispatch(dispatch) = committed.outcome else {
-        return Err(refused(committed.outcome));
+        return Err(outcome_error(committed.outcome));
     };
     if let Target::Agent(uid) = &dispatch.target {
         let view = api.backend.view();
@@ -216,9 +216,9 @@ pub(crate) async fn create(
         let owner = session.map(|session| session.node);
         crate::telemetry::dispatches::accepted(owner, api.backend.status().node);
     } else {
-        api.backend.accepted(dispatch.id);
+        api.backend.dispatch_accepted(dispatch.id);
     }
-    let dispatch = end_if_for_nobody(&api, &write, dispatch).await;
+    let dispatch = finish_if_unmatched(&api, &write, dispatch).await;
     let location = format!("/api/v1/dispatches/{}", dispatch.id);
     let page = first_page(&dispatch)?;
     let body = with_deliveries(&api.backend.view(), &dispatch, &page, None);
@@ -233,7 +233,11 @@ pub(crate) async fn create(
 /// Completes a dispatch that matches no agent, so that the response already shows it as done.
 ///
 /// The delivery task expands all other dispatches, and takes over if a proposal fails here.
-async fn end_if_for_nobody(api: &Api, write: &Write, made: Arc<Dispatch>) -> Arc<Dispatch> {
+async fn finish_if_unmatched(
+    api: &Api,
+    write: &WriteRequest,
+    made: Arc<Dispatch>,
+) -> Arc<Dispatch> {
     let Target::Selector(selector) = &made.target else {
         return made;
     };
@@ -277,13 +281,13 @@ fn first_page(dispatch: &Dispatch) -> Result<Page, Problem> {
 /// `GET /dispatches`, newest first, without deliveries.
 pub(crate) async fn list(
     State(api): State<Api>,
-    Params(query): Params<ListQuery>,
+    QueryParams(query): QueryParams<DispatchListQuery>,
 ) -> Result<Json<DispatchList>, Problem> {
     let page = Page::new(List::Dispatches, query.limit.as_deref(), &[])?;
     let before = match page.after(query.r#continue.as_deref())? {
         None => None,
         Some(key) => {
-            let id: [u8; 8] = key.try_into().map_err(|_| page.foreign())?;
+            let id: [u8; 8] = key.try_into().map_err(|_| page.invalid_token())?;
             Some(DispatchId(u64::from_be_bytes(id)))
         }
     };
@@ -294,7 +298,10 @@ pub(crate) async fn list(
     Ok(Json(DispatchList {
         applied_index: view.applied_index,
         r#continue: next,
-        items: items.into_iter().map(|item| Summary::of(item)).collect(),
+        items: items
+            .into_iter()
+            .map(|item| DispatchSummary::of(item))
+            .collect(),
     }))
 }
 
@@ -311,9 +318,9 @@ fn parse_id(text: &str) -> Result<DispatchId, Problem> {
 /// `GET /dispatches/{id}` with a page of deliveries in uid order.
 pub(crate) async fn show(
     State(api): State<Api>,
-    Segments(id): Segments<String>,
-    Params(query): Params<ListQuery>,
-) -> Result<Json<Whole>, Problem> {
+    PathParams(id): PathParams<String>,
+    QueryParams(query): QueryParams<DispatchListQuery>,
+) -> Result<Json<DispatchBody>, Problem> {
     let id = parse_id(&id)?;
     let view = api.backend.view();
     let dispatch = view.fleet.dispatch(id).cloned().ok_or_else(|| {
@@ -326,7 +333,7 @@ pub(crate) async fn show(
     let page = Page::new(List::Deliveries, limit, &[Some(&id.to_string())])?;
     let after = page
         .after(query.r#continue.as_deref())?
-        .map(|key| InstanceUid::from_slice(&key).map_err(|_| page.foreign()))
+        .map(|key| InstanceUid::from_slice(&key).map_err(|_| page.invalid_token()))
         .transpose()?;
     Ok(Json(with_deliveries(&view, &dispatch, &page, after)))
 }
@@ -334,15 +341,15 @@ pub(crate) async fn show(
 /// `DELETE /dispatches/{id}`: cancels queued deliveries. Sent deliveries are not affected.
 pub(crate) async fn cancel(
     State(api): State<Api>,
-    Segments(id): Segments<String>,
-    write: Write,
-) -> Result<Json<Whole>, Problem> {
+    PathParams(id): PathParams<String>,
+    write: WriteRequest,
+) -> Result<Json<DispatchBody>, Problem> {
     let id = parse_id(&id)?;
     let proposal = || Proposal::CancelDispatch { dispatch: id };
-    let mut committed = write.ask(&api, proposal()).await?;
+    let mut committed = write.propose(&api, proposal()).await?;
     for _ in 0..CANCEL_STEPS_MAX {
         let Outcome::Deliveries { more, .. } = committed.outcome else {
-            return Err(refused(committed.outcome));
+            return Err(outcome_error(committed.outcome));
         };
         if !more {
             break;

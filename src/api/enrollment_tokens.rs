@@ -20,12 +20,12 @@ use utoipa::ToSchema;
 
 use super::Api;
 use super::backend::{Now, View};
-use super::extract::{Params, Segments, Write};
+use super::extract::{PathParams, QueryParams, WriteRequest};
 use super::openapi::Operation;
 use super::paging::{List, Page, take};
 use super::problem::{Code, Problem};
-use super::reject::refused;
-use super::tokens::{Life, ListQuery, after, checked_label, fresh};
+use super::reject::outcome_error;
+use super::tokens::{TokenExpiry, TokenListQuery, after, generate_secret, validate_token_name};
 use crate::access::secrets;
 use crate::view::timestamp::rfc3339;
 
@@ -35,8 +35,7 @@ type Labels = Vec<(Arc<str>, Arc<str>)>;
 /// A request to create an enrollment token.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-#[schema(as = NewEnrollmentToken)]
-struct Form {
+struct NewEnrollmentToken {
     #[schema(pattern = "^[A-Za-z0-9]([A-Za-z0-9 ._@+-]{0,61}[A-Za-z0-9._@+-])?$")]
     name: String,
     /// Maximum number of distinct agents that may enroll. Unlimited by default.
@@ -55,13 +54,13 @@ struct Form {
 pub(crate) struct EnrollmentTokenList {
     applied_index: u64,
     r#continue: Option<String>,
-    items: Vec<TokenShown>,
+    items: Vec<EnrollmentTokenBody>,
 }
 
 /// An enrollment token.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = EnrollmentToken)]
-pub(crate) struct TokenShown {
+pub(crate) struct EnrollmentTokenBody {
     created_at: String,
     /// The name of the creator's token.
     created_by: Arc<str>,
@@ -90,41 +89,41 @@ pub(crate) fn operations() -> Vec<Operation> {
             "list_enrollment_tokens",
             "List enrollment tokens by ID",
         )
-        .query::<ListQuery>()
-        .answers::<EnrollmentTokenList>(200, "A page of results"),
+        .query::<TokenListQuery>()
+        .response::<EnrollmentTokenList>(200, "A page of results"),
         Operation::write(
             Method::POST,
             ALL,
             "create_enrollment_token",
             "Create an enrollment token",
         )
-        .says(
+        .description(
             "The secret is returned only in this response. `uses` counts distinct agents. \
-                 Expiry only prevents new enrollments.",
+             Expiry only prevents new enrollments.",
         )
-        .takes::<Form>(&json!({
+        .json_body::<NewEnrollmentToken>(&json!({
             "name": "factory",
             "uses": 100,
             "ttl_seconds": 86400,
             "labels": {"env": "prod"},
         }))
-        .answers::<TokenShown>(201, "The token"),
+        .response::<EnrollmentTokenBody>(201, "The token"),
         Operation::write(
             Method::DELETE,
             "/api/v1/enrollment-tokens/{id}",
             "delete_enrollment_token",
             "Revoke an enrollment token",
         )
-        .says("Immediately disconnects all agents that enrolled with the token.")
-        .answers_nothing(204, "The token was revoked")
-        .fails(&[Code::TokenNotFound]),
+        .description("Immediately disconnects all agents that enrolled with the token.")
+        .empty_response(204, "The token was revoked")
+        .errors(&[Code::TokenNotFound]),
     ]
 }
 
 /// `GET /enrollment-tokens`, by id.
 pub(crate) async fn list(
     State(api): State<Api>,
-    Params(query): Params<ListQuery>,
+    QueryParams(query): QueryParams<TokenListQuery>,
 ) -> Result<Json<EnrollmentTokenList>, Problem> {
     let page = Page::new(List::EnrollmentTokens, query.limit.as_deref(), &[])?;
     let after = after(&page, query.r#continue.as_deref())?;
@@ -134,7 +133,7 @@ pub(crate) async fn list(
     let (items, next) = take(tokens, &page, |token| token.id.as_bytes());
     let items = items
         .into_iter()
-        .map(|token| shown(&view, now, token))
+        .map(|token| to_body(&view, now, token))
         .collect();
     Ok(Json(EnrollmentTokenList {
         applied_index: view.applied_index,
@@ -144,10 +143,13 @@ pub(crate) async fn list(
 }
 
 /// `POST /enrollment-tokens`.
-pub(crate) async fn create(State(api): State<Api>, write: Write) -> Result<Response, Problem> {
-    let form: Form = write.json()?;
+pub(crate) async fn create(
+    State(api): State<Api>,
+    write: WriteRequest,
+) -> Result<Response, Problem> {
+    let form: NewEnrollmentToken = write.json()?;
     let now = api.backend.now();
-    let life = Life::of(form.ttl_seconds, &api.backend.view(), now)?;
+    let expiry = TokenExpiry::of(form.ttl_seconds, &api.backend.view(), now)?;
     if form
         .uses
         .is_some_and(|uses| !(1..=TOKEN_USES_MAX).contains(&uses))
@@ -160,24 +162,24 @@ pub(crate) async fn create(State(api): State<Api>, write: Write) -> Result<Respo
             ),
         ));
     }
-    let (text, id) = fresh(&api);
+    let (text, id) = generate_secret(&api);
     let token = EnrollmentToken {
         id: id.clone(),
-        name: checked_label(&form.name)?,
+        name: validate_token_name(&form.name)?,
         hash: secrets::hash(&text),
         uses: form.uses,
-        expires_at_ms: life.at_ms,
-        expires_wall_ms: life.wall_ms,
+        expires_at_ms: expiry.at_ms,
+        expires_wall_ms: expiry.wall_ms,
         labels: labels(form.labels.unwrap_or_default())?,
         created_ms: now.wall_ms,
         created_by: write.origin.actor.clone(),
     };
     let proposal = Proposal::CreateEnrollmentToken { token };
-    let committed = write.ask(&api, proposal).await?;
+    let committed = write.propose(&api, proposal).await?;
     let Outcome::EnrollmentToken(made) = committed.outcome else {
-        return Err(refused(committed.outcome));
+        return Err(outcome_error(committed.outcome));
     };
-    let mut body = shown(&api.backend.view(), now, &made);
+    let mut body = to_body(&api.backend.view(), now, &made);
     // A replayed request returns the original token, whose secret is not stored.
     if made.id == id {
         body.token = Some(text);
@@ -188,13 +190,13 @@ pub(crate) async fn create(State(api): State<Api>, write: Write) -> Result<Respo
 /// `DELETE /enrollment-tokens/{id}`: revokes a token and disconnects its agents.
 pub(crate) async fn delete(
     State(api): State<Api>,
-    Segments(id): Segments<String>,
-    write: Write,
+    PathParams(id): PathParams<String>,
+    write: WriteRequest,
 ) -> Result<StatusCode, Problem> {
     let proposal = Proposal::DeleteEnrollmentToken { id: id.into() };
-    let committed = write.ask(&api, proposal).await?;
+    let committed = write.propose(&api, proposal).await?;
     if committed.outcome != Outcome::Done {
-        return Err(refused(committed.outcome));
+        return Err(outcome_error(committed.outcome));
     }
     Ok(StatusCode::NO_CONTENT)
 }
@@ -237,7 +239,7 @@ fn labels(given: BTreeMap<String, String>) -> Result<Labels, Problem> {
         .collect())
 }
 
-fn shown(view: &View, now: Now, token: &EnrollmentToken) -> TokenShown {
+fn to_body(view: &View, now: Now, token: &EnrollmentToken) -> EnrollmentTokenBody {
     let used = view.fleet.enrolled_len(&token.id);
     let state = if token
         .expires_at_ms
@@ -249,7 +251,7 @@ fn shown(view: &View, now: Now, token: &EnrollmentToken) -> TokenShown {
     } else {
         "active"
     };
-    TokenShown {
+    EnrollmentTokenBody {
         created_at: rfc3339(token.created_ms),
         created_by: token.created_by.clone(),
         expires_at: token.expires_wall_ms.map(rfc3339),

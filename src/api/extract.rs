@@ -15,11 +15,11 @@ use http_body_util::{BodyExt, LengthLimitError, Limited};
 use serde::de::DeserializeOwned;
 
 use super::Api;
-use super::answer::Permit;
 use super::auth::Caller;
 use super::backend::Committed;
 use super::idempotency::{self, idempotency};
-use super::problem::{Code, Detail, Problem};
+use super::problem::{Code, Problem, ProblemDetail};
+use super::request_layer::RequestPermit;
 use crate::view::timestamp::parse_rfc3339;
 
 /// The request ID, set by the outermost middleware.
@@ -46,7 +46,7 @@ impl FromRequestParts<Api> for ClientAddr {
 
 /// A mutating request, with its headers, buffered body and idempotency key.
 #[derive(Clone, Debug)]
-pub(crate) struct Write {
+pub(crate) struct WriteRequest {
     /// The headers.
     pub(crate) headers: HeaderMap,
     /// The whole body.
@@ -57,7 +57,7 @@ pub(crate) struct Write {
     pub(crate) client: ClientAddr,
 }
 
-impl Write {
+impl WriteRequest {
     /// Returns the lowercase media type without parameters, or an empty string if there is none.
     pub(crate) fn media_type(&self) -> String {
         self.headers
@@ -90,7 +90,11 @@ impl Write {
     /// # Errors
     ///
     /// Fails if the proposal could not be committed.
-    pub(crate) async fn ask(&self, api: &Api, proposal: Proposal) -> Result<Committed, Problem> {
+    pub(crate) async fn propose(
+        &self,
+        api: &Api,
+        proposal: Proposal,
+    ) -> Result<Committed, Problem> {
         let asked = proposal.asked(self.client.0.to_string().into());
         let committed = api.backend.propose(self.origin.clone(), asked).await?;
         Ok(committed)
@@ -121,7 +125,7 @@ fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {
             | serde_json::error::Category::Syntax
             | serde_json::error::Category::Eof => Code::InvalidJson,
         };
-        Problem::new(code, &error).with(Detail {
+        Problem::new(code, &error).with(ProblemDetail {
             pointer: None,
             line: Some(error.line() as u64),
             column: Some(error.column() as u64),
@@ -130,28 +134,28 @@ fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {
     })
 }
 
-impl FromRequest<Api> for Write {
+impl FromRequest<Api> for WriteRequest {
     type Rejection = Problem;
 
-    async fn from_request(request: Request, api: &Api) -> Result<Write, Problem> {
+    async fn from_request(request: Request, api: &Api) -> Result<WriteRequest, Problem> {
         let (parts, body) = request.into_parts();
         let caller = extension::<Caller>(&parts)?;
         let request_id = extension::<RequestId>(&parts)?.0;
         let client = extension::<ClientAddr>(&parts)?;
-        not_encoded(&parts.headers)?;
-        let permit = extension::<Permit>(&parts)?;
+        reject_content_encoding(&parts.headers)?;
+        let permit = extension::<RequestPermit>(&parts)?;
         let body = {
-            let Some(_arrival) = api.arrivals.begin(&caller.token) else {
+            let Some(_slot) = api.body_limiter.begin(&caller.token) else {
                 let detail = "too many request bodies are being received";
                 return Err(Problem::new(Code::Overloaded, detail));
             };
-            permit.leave();
+            permit.release();
             read(&parts.headers, body, api).await?
         };
-        permit.again(api)?;
+        permit.reacquire(api)?;
         let key: Idempotency = idempotency(
             &parts.headers,
-            idempotency::Request {
+            idempotency::RequestFingerprint {
                 method: parts.method.as_str(),
                 path: parts.uri.path(),
                 query: parts.uri.query().unwrap_or_default(),
@@ -160,7 +164,7 @@ impl FromRequest<Api> for Write {
             },
             api.backend.random(),
         )?;
-        Ok(Write {
+        Ok(WriteRequest {
             headers: parts.headers,
             body,
             origin: Origin {
@@ -175,20 +179,20 @@ impl FromRequest<Api> for Write {
 
 /// A read request that depends on the caller's role or must be audited.
 #[derive(Clone, Debug)]
-pub(crate) struct Reader {
+pub(crate) struct ReadRequest {
     /// The authenticated caller.
     pub(crate) caller: Caller,
     request_id: Arc<str>,
     client: ClientAddr,
 }
 
-impl Reader {
+impl ReadRequest {
     /// Submits a proposal whose only effect is an audit record.
     ///
     /// # Errors
     ///
     /// Fails if the proposal could not be committed.
-    pub(crate) async fn note(&self, api: &Api, proposal: Proposal) -> Result<Committed, Problem> {
+    pub(crate) async fn audit(&self, api: &Api, proposal: Proposal) -> Result<Committed, Problem> {
         let origin = Origin {
             actor: self.caller.actor.clone(),
             request_id: recorded_id(&self.request_id, &self.caller),
@@ -199,11 +203,11 @@ impl Reader {
     }
 }
 
-impl FromRequestParts<Api> for Reader {
+impl FromRequestParts<Api> for ReadRequest {
     type Rejection = Problem;
 
-    async fn from_request_parts(parts: &mut Parts, _api: &Api) -> Result<Reader, Problem> {
-        Ok(Reader {
+    async fn from_request_parts(parts: &mut Parts, _api: &Api) -> Result<ReadRequest, Problem> {
+        Ok(ReadRequest {
             caller: extension::<Caller>(parts)?,
             request_id: extension::<RequestId>(parts)?.0,
             client: extension::<ClientAddr>(parts)?,
@@ -212,11 +216,11 @@ impl FromRequestParts<Api> for Reader {
 }
 
 /// Separates the request ID from the token ID in audit records.
-pub(crate) const TOKEN_MARK: char = '@';
+pub(crate) const TOKEN_SEPARATOR: char = '@';
 
 /// Appends the token ID to a request ID for the audit record, because token names are not unique.
 fn recorded_id(request_id: &str, caller: &Caller) -> Arc<str> {
-    Arc::from(format!("{request_id}{TOKEN_MARK}{}", caller.token))
+    Arc::from(format!("{request_id}{TOKEN_SEPARATOR}{}", caller.token))
 }
 
 /// Returns a request extension that a middleware has set.
@@ -229,7 +233,7 @@ fn extension<T: Clone + Send + Sync + 'static>(parts: &Parts) -> Result<T, Probl
 }
 
 /// Rejects a `Content-Encoding`. Bodies are not decoded, so the compressed bytes would be stored.
-fn not_encoded(headers: &HeaderMap) -> Result<(), Problem> {
+fn reject_content_encoding(headers: &HeaderMap) -> Result<(), Problem> {
     let mut codings = headers.get_all(header::CONTENT_ENCODING).iter();
     if codings.all(|coding| coding.as_bytes().eq_ignore_ascii_case(b"identity")) {
         return Ok(());
@@ -282,14 +286,14 @@ async fn read(headers: &HeaderMap, body: Body, api: &Api) -> Result<Bytes, Probl
 /// Query parameters. The types reject unknown ones, so a misspelled filter never matches
 /// everything.
 #[derive(Clone, Debug)]
-pub(crate) struct Params<T>(pub(crate) T);
+pub(crate) struct QueryParams<T>(pub(crate) T);
 
-impl<T: DeserializeOwned + Send> FromRequestParts<Api> for Params<T> {
+impl<T: DeserializeOwned + Send> FromRequestParts<Api> for QueryParams<T> {
     type Rejection = Problem;
 
-    async fn from_request_parts(parts: &mut Parts, _api: &Api) -> Result<Params<T>, Problem> {
+    async fn from_request_parts(parts: &mut Parts, _api: &Api) -> Result<QueryParams<T>, Problem> {
         match Query::<T>::try_from_uri(&parts.uri) {
-            Ok(Query(params)) => Ok(Params(params)),
+            Ok(Query(params)) => Ok(QueryParams(params)),
             Err(rejection) => Err(Problem::at(
                 Code::InvalidParameter,
                 "/query",
@@ -301,14 +305,14 @@ impl<T: DeserializeOwned + Send> FromRequestParts<Api> for Params<T> {
 
 /// Path parameters.
 #[derive(Clone, Debug)]
-pub(crate) struct Segments<T>(pub(crate) T);
+pub(crate) struct PathParams<T>(pub(crate) T);
 
-impl<T: DeserializeOwned + Send> FromRequestParts<Api> for Segments<T> {
+impl<T: DeserializeOwned + Send> FromRequestParts<Api> for PathParams<T> {
     type Rejection = Problem;
 
-    async fn from_request_parts(parts: &mut Parts, api: &Api) -> Result<Segments<T>, Problem> {
+    async fn from_request_parts(parts: &mut Parts, api: &Api) -> Result<PathParams<T>, Problem> {
         match Path::<T>::from_request_parts(parts, api).await {
-            Ok(Path(segments)) => Ok(Segments(segments)),
+            Ok(Path(segments)) => Ok(PathParams(segments)),
             Err(rejection) => Err(Problem::at(
                 Code::InvalidParameter,
                 "/path",

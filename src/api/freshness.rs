@@ -27,7 +27,7 @@ pub(crate) async fn read(api: &Api, mut request: Request, next: Next) -> Respons
     if request.method() != Method::GET {
         return next.run(request).await;
     }
-    match taken(request.uri()) {
+    match split_consistent(request.uri()) {
         Ok((consistent, uri)) => {
             *request.uri_mut() = uri;
             if consistent && let Err(error) = api.backend.read_barrier().await {
@@ -51,7 +51,7 @@ pub(crate) async fn read(api: &Api, mut request: Request, next: Next) -> Respons
 }
 
 /// Returns the value of `consistent` and the URI without it, as handlers reject unknown parameters.
-fn taken(uri: &Uri) -> Result<(bool, Uri), Problem> {
+fn split_consistent(uri: &Uri) -> Result<(bool, Uri), Problem> {
     let query = uri.query().unwrap_or_default();
     let is_ours = |part: &&str| part.split('=').next() == Some(CONSISTENT);
     if !query.split('&').any(|part| is_ours(&part)) {
@@ -87,8 +87,8 @@ fn taken(uri: &Uri) -> Result<(bool, Uri), Problem> {
 mod tests {
     use super::*;
 
-    fn asked(uri: &str) -> Option<(bool, String)> {
-        let taken = taken(&uri.parse().expect("a valid URI")).ok()?;
+    fn split(uri: &str) -> Option<(bool, String)> {
+        let taken = split_consistent(&uri.parse().expect("a valid URI")).ok()?;
         Some((taken.0, taken.1.to_string()))
     }
 
@@ -112,7 +112,7 @@ mod tests {
         ];
         for (uri, wanted) in cases {
             let wanted = wanted.map(|(consistent, uri)| (consistent, uri.to_owned()));
-            assert_eq!(asked(uri), wanted, "{uri}");
+            assert_eq!(split(uri), wanted, "{uri}");
         }
     }
 }

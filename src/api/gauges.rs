@@ -7,10 +7,10 @@ use ampora_raft::ids::NodeId;
 use ampora_raft::records::{AgentRecord, ConfigStatus, Transport};
 
 use super::Api;
-use super::agents::shape::Lens;
-use super::agents::state::{AgentState, standing};
+use super::agents::response::AgentPresenter;
+use super::agents::state::{AgentState, drift_status};
 use super::backend::RaftStatus;
-use super::backend::{Part, PartState};
+use super::backend::{SubsystemHealth, SubsystemState};
 use crate::telemetry::names;
 
 /// Number of records to scan before yielding. Each one is matched against the group selectors.
@@ -25,7 +25,7 @@ pub(super) struct Sampler(tokio::sync::Mutex<u64>);
 
 /// The totals from one scan of the fleet.
 #[derive(Debug, Default)]
-struct Counts {
+struct GaugeCounts {
     connected: u32,
     stale: u32,
     disconnected: u32,
@@ -57,10 +57,10 @@ pub(super) async fn sample(api: &Api) {
 async fn count_all(api: &Api) {
     let status = api.backend.status();
     let leads = status.leader == Some(status.node);
-    metrics::gauge!(names::RAFT_TERM).set(whole(status.term));
+    metrics::gauge!(names::RAFT_TERM).set(to_gauge(status.term));
     metrics::gauge!(names::RAFT_LEADER).set(f64::from(u8::from(leads)));
-    metrics::gauge!(names::RAFT_LAST_LOG_INDEX).set(whole(status.last_log_index));
-    metrics::gauge!(names::RAFT_APPLIED_INDEX).set(whole(status.applied_index));
+    metrics::gauge!(names::RAFT_LAST_LOG_INDEX).set(to_gauge(status.last_log_index));
+    metrics::gauge!(names::RAFT_APPLIED_INDEX).set(to_gauge(status.applied_index));
     replication_lag(&status);
     metrics::gauge!(names::BUILD_INFO, "version" => env!("CARGO_PKG_VERSION")).set(1.0);
     metrics::gauge!(names::MAX_SESSIONS).set(f64::from(api.settings.max_connections));
@@ -82,20 +82,21 @@ fn replication_lag(status: &RaftStatus) {
     for peer in members.filter(|peer| **peer != status.node) {
         let matched = status.matched.iter().find(|(node, _)| node == peer);
         let lag = matched.map_or(0, |(_, index)| status.last_log_index.saturating_sub(*index));
-        metrics::gauge!(names::RAFT_REPLICATION_LAG, "peer" => peer.0.to_string()).set(whole(lag));
+        metrics::gauge!(names::RAFT_REPLICATION_LAG, "peer" => peer.0.to_string())
+            .set(to_gauge(lag));
     }
 }
 
-async fn count(api: &Api) -> Counts {
+async fn count(api: &Api) -> GaugeCounts {
     let own = api.backend.status().node;
     let view = api.backend.view();
-    let lens = Lens::new(api, &view);
+    let presenter = AgentPresenter::new(api, &view);
     let fleet = &view.fleet;
     // A quarantined version that was reverted or replaced no longer needs attention.
     let held = fleet.groups(None).filter(|group| fleet.is_held(group));
-    let mut counts = Counts {
+    let mut counts = GaugeCounts {
         quarantined: u32::try_from(held.count()).unwrap_or(u32::MAX),
-        ..Counts::default()
+        ..GaugeCounts::default()
     };
     let mut after = None;
     loop {
@@ -103,7 +104,7 @@ async fn count(api: &Api) -> Counts {
         let last = after;
         for record in stride {
             after = Some(record.uid);
-            count_agent(&mut counts, record, &lens, (fleet, own));
+            count_agent(&mut counts, record, &presenter, (fleet, own));
         }
         if after == last {
             return counts;
@@ -113,9 +114,9 @@ async fn count(api: &Api) -> Counts {
 }
 
 fn count_agent(
-    counts: &mut Counts,
+    counts: &mut GaugeCounts,
     record: &AgentRecord,
-    lens: &Lens<'_>,
+    presenter: &AgentPresenter<'_>,
     (fleet, own): (&Fleet, NodeId),
 ) {
     let session = fleet.valid_session(record).filter(|held| held.node == own);
@@ -127,7 +128,7 @@ fn count_agent(
     if !record.is_described() {
         return;
     }
-    let state = lens.state(record);
+    let state = presenter.state(record);
     match state {
         AgentState::Connected => counts.connected += 1,
         AgentState::Stale => counts.stale += 1,
@@ -141,12 +142,12 @@ fn count_agent(
         counts.unhealthy += 1;
     }
     let desired = fleet.desired(record);
-    let standing = standing(record, &desired, fleet, state);
+    let standing = drift_status(record, &desired, fleet, state);
     count_config(counts, record, standing.drifted);
 }
 
 /// Counts an agent under one configuration status; `drifted` takes precedence.
-fn count_config(counts: &mut Counts, record: &AgentRecord, drifted: bool) {
+fn count_config(counts: &mut GaugeCounts, record: &AgentRecord, drifted: bool) {
     let count = match (drifted, record.config.status) {
         (true, _) => &mut counts.drifted,
         (false, ConfigStatus::Applied) => &mut counts.applied,
@@ -157,7 +158,7 @@ fn count_config(counts: &mut Counts, record: &AgentRecord, drifted: bool) {
     *count += 1;
 }
 
-fn set(counts: &Counts) {
+fn set(counts: &GaugeCounts) {
     for (state, count) in [
         ("connected", counts.connected),
         ("stale", counts.stale),
@@ -182,11 +183,11 @@ fn set(counts: &Counts) {
     metrics::gauge!(names::CONFIG_QUARANTINED).set(f64::from(counts.quarantined));
 }
 
-fn severity(part: &Part) -> f64 {
+fn severity(part: &SubsystemHealth) -> f64 {
     match part.state {
-        PartState::Ok => 0.0,
-        PartState::Degraded => 1.0,
-        PartState::Failed => 2.0,
+        SubsystemState::Ok => 0.0,
+        SubsystemState::Degraded => 1.0,
+        SubsystemState::Failed => 2.0,
     }
 }
 
@@ -195,6 +196,6 @@ fn severity(part: &Part) -> f64 {
     clippy::cast_precision_loss,
     reason = "gauges are floats, and these numbers stay below 2^53"
 )]
-fn whole(number: u64) -> f64 {
+fn to_gauge(number: u64) -> f64 {
     number as f64
 }

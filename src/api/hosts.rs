@@ -17,7 +17,7 @@ const LOCALHOST: &str = "localhost";
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Hosts {
     /// Any name. The listener uses TLS, and browsers verify the name against its certificate.
-    Certified,
+    Any,
     /// The listed names, in lower case.
     Named(Arc<BTreeSet<String>>),
 }
@@ -37,7 +37,7 @@ impl Hosts {
 
     /// Returns whether the URI authority (HTTP/2) and every `Host` header (HTTP/1) are allowed. A
     /// request with neither is accepted, because it cannot come from a browser.
-    pub(super) fn takes(&self, uri: &Uri, headers: &HeaderMap) -> bool {
+    pub(super) fn allows(&self, uri: &Uri, headers: &HeaderMap) -> bool {
         let given = uri.authority().map(Authority::as_str);
         let headers = headers.get_all(header::HOST).iter();
         // A non-ASCII value becomes the empty name, which is rejected.
@@ -73,12 +73,12 @@ mod tests {
 
     use super::*;
 
-    fn takes(hosts: &Hosts, uri: &str, headers: &[&str]) -> bool {
+    fn allows(hosts: &Hosts, uri: &str, headers: &[&str]) -> bool {
         let mut map = HeaderMap::new();
         for host in headers {
             map.append(header::HOST, HeaderValue::from_str(host).expect("a value"));
         }
-        hosts.takes(&uri.parse().expect("a valid URI"), &map)
+        hosts.allows(&uri.parse().expect("a valid URI"), &map)
     }
 
     #[test]
@@ -96,11 +96,11 @@ mod tests {
             "AMPORA.example.com.:8443",
             "node-1:4321",
         ] {
-            assert!(takes(&hosts, "/", &[name]), "{name}");
-            assert!(takes(&hosts, &format!("http://{name}/"), &[]), "{name}");
+            assert!(allows(&hosts, "/", &[name]), "{name}");
+            assert!(allows(&hosts, &format!("http://{name}/"), &[]), "{name}");
         }
         assert!(
-            takes(&hosts, "/", &[]),
+            allows(&hosts, "/", &[]),
             "HTTP/1.0 health checks send no host"
         );
     }
@@ -119,10 +119,10 @@ mod tests {
             "",
             "a b",
         ] {
-            assert!(!takes(&hosts, "/", &[name]), "{name}");
+            assert!(!allows(&hosts, "/", &[name]), "{name}");
         }
-        assert!(!takes(&hosts, "/", &["localhost", "evil.example"]));
-        assert!(!takes(&hosts, "http://evil.example/", &["localhost"]));
-        assert!(takes(&Hosts::Certified, "/", &["evil.example"]));
+        assert!(!allows(&hosts, "/", &["localhost", "evil.example"]));
+        assert!(!allows(&hosts, "http://evil.example/", &["localhost"]));
+        assert!(allows(&Hosts::Any, "/", &["evil.example"]));
     }
 }

@@ -15,7 +15,7 @@ pub(crate) const KEY_BYTES_MAX: usize = 128;
 
 /// The parts of a request that must match when a key is reused.
 #[derive(Clone, Copy, Debug)]
-pub struct Request<'a> {
+pub struct RequestFingerprint<'a> {
     /// The method.
     pub method: &'a str,
     /// The path.
@@ -35,7 +35,7 @@ pub struct Request<'a> {
 /// Returns 400 if the header is empty, longer than 128 bytes, repeated, or not printable ASCII.
 pub fn idempotency(
     headers: &HeaderMap,
-    request: Request<'_>,
+    request: RequestFingerprint<'_>,
     random: [u8; 16],
 ) -> Result<Idempotency, Problem> {
     let mut values = headers.get_all(HEADER).iter();
@@ -43,7 +43,7 @@ pub fn idempotency(
         (None, _) => Arc::from(format!("made-{}", hex::encode(random))),
         (Some(value), None) => {
             let key = value.to_str().ok().filter(|key| valid(key));
-            own_key(request.user, key.ok_or_else(refuse)?)
+            scoped_key(request.user, key.ok_or_else(refuse)?)
         }
         (Some(_), Some(_)) => return Err(refuse()),
     };
@@ -54,7 +54,7 @@ pub fn idempotency(
 }
 
 /// Returns the stored form of a key: a fixed-length hash of the token ID and the key.
-fn own_key(user: &str, key: &str) -> Arc<str> {
+fn scoped_key(user: &str, key: &str) -> Arc<str> {
     let digest = fields_digest(&[user.as_bytes(), key.as_bytes()]);
     Arc::from(format!("given-{}", hex::encode(digest)))
 }
@@ -73,7 +73,7 @@ fn refuse() -> Problem {
     )
 }
 
-fn digest(request: Request<'_>) -> [u8; 32] {
+fn digest(request: RequestFingerprint<'_>) -> [u8; 32] {
     fields_digest(&[
         request.method.as_bytes(),
         request.path.as_bytes(),
@@ -99,7 +99,7 @@ mod tests {
 
     use super::*;
 
-    const REQUEST: Request<'static> = Request {
+    const REQUEST: RequestFingerprint<'static> = RequestFingerprint {
         method: "POST",
         path: "/a",
         query: "",
@@ -118,9 +118,9 @@ mod tests {
     #[test]
     fn supplied_key_is_scoped_to_the_token_and_missing_key_is_generated() {
         let given = with("k 1").unwrap().key;
-        assert_eq!(given, own_key(REQUEST.user, "k 1"));
-        assert_ne!(given, own_key("other", "k 1"));
-        assert_ne!(given, own_key(REQUEST.user, "k 2"));
+        assert_eq!(given, scoped_key(REQUEST.user, "k 1"));
+        assert_ne!(given, scoped_key("other", "k 1"));
+        assert_ne!(given, scoped_key(REQUEST.user, "k 2"));
         let made = idempotency(&HeaderMap::new(), REQUEST, [7; 16]).unwrap();
         assert_eq!(&*made.key, "made-07070707070707070707070707070707");
     }
@@ -141,27 +141,27 @@ mod tests {
     fn each_field_of_the_request_changes_the_digest() {
         let base = digest(REQUEST);
         for other in [
-            Request {
+            RequestFingerprint {
                 method: "PUT",
                 ..REQUEST
             },
-            Request {
+            RequestFingerprint {
                 path: "/b",
                 ..REQUEST
             },
-            Request {
+            RequestFingerprint {
                 query: "q",
                 ..REQUEST
             },
-            Request {
+            RequestFingerprint {
                 user: "other",
                 ..REQUEST
             },
-            Request {
+            RequestFingerprint {
                 body: b"y",
                 ..REQUEST
             },
-            Request {
+            RequestFingerprint {
                 path: "/",
                 query: "a",
                 ..REQUEST

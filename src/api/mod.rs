@@ -14,11 +14,10 @@ use crate::telemetry::log_limiter::LogLimiter;
 
 mod activity;
 mod agents;
-mod answer;
-mod arrivals;
 mod audit;
 pub mod auth;
 pub mod backend;
+mod body_limiter;
 mod cluster;
 mod configurations;
 mod dispatches;
@@ -39,6 +38,7 @@ mod probes;
 pub mod problem;
 mod refusals;
 mod reject;
+mod request_layer;
 mod rollouts;
 mod router;
 #[cfg(test)]
@@ -66,7 +66,7 @@ pub struct Api {
     attempts: Arc<FailedAttempts>,
     sampler: Arc<gauges::Sampler>,
     /// Request bodies that are being received.
-    arrivals: Arc<arrivals::Arrivals>,
+    body_limiter: Arc<body_limiter::BodyLimiter>,
     /// Rate-limits log lines about rejected requests.
     refusals: Arc<LogLimiter>,
 }
@@ -84,7 +84,7 @@ impl Api {
             snapshots,
             attempts: Arc::default(),
             sampler: Arc::default(),
-            arrivals: Arc::default(),
+            body_limiter: Arc::default(),
             refusals: Arc::default(),
         }
     }

@@ -157,7 +157,7 @@ impl Page {
 
     /// Returns the error for a malformed key, which only a forged token can contain.
     #[must_use]
-    pub fn foreign(&self) -> Problem {
+    pub fn invalid_token(&self) -> Problem {
         Problem::at(
             Code::ContinueInvalid,
             "/query/continue",

@@ -11,11 +11,11 @@ use proptest::prelude::*;
 use serde_json::{Value, json};
 
 use super::backend::Backend;
-use super::testing::Site;
+use super::testing::TestApp;
 
 /// A list endpoint under test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum List {
+enum ListEndpoint {
     Agents,
     Configurations,
     Versions,
@@ -24,60 +24,60 @@ enum List {
     Deliveries,
 }
 
-const LISTS: [List; 6] = [
-    List::Agents,
-    List::Configurations,
-    List::Versions,
-    List::Groups,
-    List::Dispatches,
-    List::Deliveries,
+const LISTS: [ListEndpoint; 6] = [
+    ListEndpoint::Agents,
+    ListEndpoint::Configurations,
+    ListEndpoint::Versions,
+    ListEndpoint::Groups,
+    ListEndpoint::Dispatches,
+    ListEndpoint::Deliveries,
 ];
 
 /// A change made between two pages. The number identifies the item.
 #[derive(Clone, Copy, Debug)]
-enum Act {
+enum Mutation {
     Add(u8),
     Remove(u8),
 }
 
-impl List {
+impl ListEndpoint {
     fn path(self) -> (&'static str, &'static str, &'static str) {
         match self {
-            List::Agents => ("/agents?selector=*", "items", "/instance_uid"),
-            List::Configurations => ("/configurations?", "items", "/name"),
-            List::Versions => ("/configurations/edge?", "versions", "/version"),
-            List::Groups => ("/groups?", "items", "/name"),
-            List::Dispatches => ("/dispatches?", "items", "/id"),
-            List::Deliveries => ("/dispatches/1?", "deliveries", "/agent"),
+            ListEndpoint::Agents => ("/agents?selector=*", "items", "/instance_uid"),
+            ListEndpoint::Configurations => ("/configurations?", "items", "/name"),
+            ListEndpoint::Versions => ("/configurations/edge?", "versions", "/version"),
+            ListEndpoint::Groups => ("/groups?", "items", "/name"),
+            ListEndpoint::Dispatches => ("/dispatches?", "items", "/id"),
+            ListEndpoint::Deliveries => ("/dispatches/1?", "deliveries", "/agent"),
         }
     }
 
     /// Reads all current items directly from the fleet.
-    fn all(self, site: &Site) -> BTreeSet<String> {
-        let fleet = site.memory.view().fleet;
+    fn all(self, app: &TestApp) -> BTreeSet<String> {
+        let fleet = app.memory.view().fleet;
         match self {
-            List::Agents => fleet
+            ListEndpoint::Agents => fleet
                 .agents(None)
                 .map(|item| item.uid.to_string())
                 .collect(),
-            List::Configurations => fleet
+            ListEndpoint::Configurations => fleet
                 .configurations(None)
                 .map(|item| item.name.to_string())
                 .collect(),
-            List::Versions => {
+            ListEndpoint::Versions => {
                 let edge = fleet.configuration("edge");
                 let versions = edge.into_iter().flat_map(|edge| &edge.versions);
                 versions.map(|version| version.number.to_string()).collect()
             }
-            List::Groups => fleet
+            ListEndpoint::Groups => fleet
                 .groups(None)
                 .map(|item| item.name.to_string())
                 .collect(),
-            List::Dispatches => fleet
+            ListEndpoint::Dispatches => fleet
                 .dispatches(None)
                 .map(|item| item.id.to_string())
                 .collect(),
-            List::Deliveries => {
+            ListEndpoint::Deliveries => {
                 let deliveries = fleet.deliveries(DispatchId(1), None);
                 deliveries
                     .map(|delivery| delivery.agent.to_string())
@@ -86,55 +86,60 @@ impl List {
         }
     }
 
-    async fn act(self, site: &Site, act: Act) {
+    async fn act(self, app: &TestApp, act: Mutation) {
         match (self, act) {
-            (List::Agents, Act::Add(n)) => drop(site.agent(u128::from(n) + 1, &[])),
-            (List::Agents, Act::Remove(n)) => remove_agent(site, n).await,
-            (List::Configurations, Act::Add(n)) => {
-                drop(site.version(&format!("c{n}"), "a: 1\n").await)
+            (ListEndpoint::Agents, Mutation::Add(n)) => drop(app.agent(u128::from(n) + 1, &[])),
+            (ListEndpoint::Agents, Mutation::Remove(n)) => remove_agent(app, n).await,
+            (ListEndpoint::Configurations, Mutation::Add(n)) => {
+                drop(app.version(&format!("c{n}"), "a: 1\n").await)
             }
-            (List::Versions, Act::Add(n)) => drop(site.version("edge", &format!("a: {n}\n")).await),
-            (List::Groups, Act::Add(n)) => {
-                let put = site.write(Method::PUT, &format!("/groups/g{n}"));
+            (ListEndpoint::Versions, Mutation::Add(n)) => {
+                drop(app.version("edge", &format!("a: {n}\n")).await)
+            }
+            (ListEndpoint::Groups, Mutation::Add(n)) => {
+                let put = app.write(Method::PUT, &format!("/groups/g{n}"));
                 put.json(&json!({"selector": "*"})).send().await;
             }
-            (List::Groups, Act::Remove(n)) => {
+            (ListEndpoint::Groups, Mutation::Remove(n)) => {
                 let path = format!("/groups/g{n}");
-                site.write(Method::DELETE, &path).send().await;
+                app.write(Method::DELETE, &path).send().await;
             }
-            (List::Dispatches, Act::Add(_)) => {
+            (ListEndpoint::Dispatches, Mutation::Add(_)) => {
                 let nobody = json!({"action": {"restart": {}}, "target": {"selector": "no=body"}});
-                let made = site
+                let made = app
                     .write(Method::POST, "/dispatches")
                     .json(&nobody)
                     .send()
                     .await;
                 made.ok(202);
             }
-            (List::Deliveries, Act::Add(n)) => {
-                site.agent(u128::from(n) + 1, &[]);
-                expand(site);
+            (ListEndpoint::Deliveries, Mutation::Add(n)) => {
+                app.agent(u128::from(n) + 1, &[]);
+                expand(app);
             }
-            (List::Dispatches, Act::Remove(n)) => retire(site, n),
-            (List::Configurations | List::Versions | List::Deliveries, Act::Remove(_)) => {}
+            (ListEndpoint::Dispatches, Mutation::Remove(n)) => retire(app, n),
+            (
+                ListEndpoint::Configurations | ListEndpoint::Versions | ListEndpoint::Deliveries,
+                Mutation::Remove(_),
+            ) => {}
         }
     }
 }
 
-async fn remove_agent(site: &Site, n: u8) {
+async fn remove_agent(app: &TestApp, n: u8) {
     let uid = InstanceUid::from_u128(u128::from(n) + 1);
-    let session = site
+    let session = app
         .memory
         .view()
         .fleet
         .agent(uid)
         .map(|agent| agent.session);
     match session {
-        Some(Some(_)) => site.release(uid, ReleaseReason::Lost),
+        Some(Some(_)) => app.release(uid, ReleaseReason::Lost),
         Some(None) => {}
         None => return,
     }
-    let gone = site
+    let gone = app
         .write(Method::DELETE, &format!("/agents/{uid}"))
         .send()
         .await;
@@ -142,50 +147,50 @@ async fn remove_agent(site: &Site, n: u8) {
 }
 
 /// Advances time past the retention period and removes one dispatch.
-fn retire(site: &Site, n: u8) {
-    let mut now = site.memory.now();
+fn retire(app: &TestApp, n: u8) {
+    let mut now = app.memory.now();
     now.fleet_ms += DISPATCH_KEPT_MS;
-    site.set_now(now);
-    let fleet = site.memory.view().fleet;
+    app.set_now(now);
+    let fleet = app.memory.view().fleet;
     let ids: Vec<DispatchId> = fleet.dispatches(None).map(|dispatch| dispatch.id).collect();
     if let Some(id) = ids.get(usize::from(n) % ids.len().max(1)) {
         let dispatches = vec![*id];
-        site.apply(Proposal::Retention(Retention::RetireDispatches {
+        app.apply(Proposal::Retention(Retention::RetireDispatches {
             dispatches,
         }));
     }
 }
 
 /// Creates the next deliveries of the first dispatch, which targets all agents.
-fn expand(site: &Site) {
+fn expand(app: &TestApp) {
     let dispatch = DispatchId(1);
-    let found = site.memory.view().fleet.dispatch(dispatch).cloned();
+    let found = app.memory.view().fleet.dispatch(dispatch).cloned();
     if let Some(DispatchState::Expanding { cursor }) = found.map(|found| found.state) {
-        site.apply(Proposal::ExpandDispatch { dispatch, cursor });
+        app.apply(Proposal::ExpandDispatch { dispatch, cursor });
     }
 }
 
 /// Reads all pages, applying changes in between, and checks the returned items.
-async fn check(list: List, first: &[u8], limit: usize, mut acts: Vec<Vec<Act>>) {
-    let site = Site::new();
-    if list == List::Deliveries {
+async fn check(list: ListEndpoint, first: &[u8], limit: usize, mut acts: Vec<Vec<Mutation>>) {
+    let app = TestApp::new();
+    if list == ListEndpoint::Deliveries {
         let all = json!({"action": {"restart": {}}, "target": {"selector": "*"}});
         for n in first {
-            site.agent(u128::from(*n) + 1, &[]);
+            app.agent(u128::from(*n) + 1, &[]);
         }
-        site.write(Method::POST, "/dispatches")
+        app.write(Method::POST, "/dispatches")
             .json(&all)
             .send()
             .await
             .ok(202);
-        expand(&site);
+        expand(&app);
     } else {
-        site.version("edge", "first: 1\n").await;
+        app.version("edge", "first: 1\n").await;
         for n in first {
-            list.act(&site, Act::Add(*n)).await;
+            list.act(&app, Mutation::Add(*n)).await;
         }
     }
-    let mut throughout = list.all(&site);
+    let mut throughout = list.all(&app);
     let mut seen: BTreeMap<String, usize> = BTreeMap::new();
     let mut token: Option<String> = None;
     let (path, field, name) = list.path();
@@ -194,7 +199,7 @@ async fn check(list: List, first: &[u8], limit: usize, mut acts: Vec<Vec<Act>>) 
         let next = token
             .take()
             .map_or(String::new(), |token| format!("&continue={token}"));
-        let answer = site
+        let answer = app
             .get(&format!("{path}&limit={limit}{next}"))
             .await
             .ok(200);
@@ -209,8 +214,8 @@ async fn check(list: List, first: &[u8], limit: usize, mut acts: Vec<Vec<Act>>) 
         }
         assert_eq!(items.len(), limit, "only the last page is short");
         for act in acts.pop().unwrap_or_default() {
-            list.act(&site, act).await;
-            let now = list.all(&site);
+            list.act(&app, act).await;
+            let now = list.all(&app);
             throughout.retain(|item| now.contains(item));
         }
     }
@@ -228,11 +233,11 @@ fn text(item: Option<&Value>) -> String {
         .map_or_else(|| item.to_string(), str::to_owned)
 }
 
-fn act() -> impl Strategy<Value = Act> {
+fn act() -> impl Strategy<Value = Mutation> {
     let number = 0..40_u8;
     prop_oneof![
-        number.clone().prop_map(Act::Add),
-        number.prop_map(Act::Remove)
+        number.clone().prop_map(Mutation::Add),
+        number.prop_map(Mutation::Remove)
     ]
 }
 

@@ -7,7 +7,7 @@ use http::{StatusCode, header};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::backend::{Health, Part, PartState};
+use super::backend::{Health, SubsystemHealth, SubsystemState};
 use super::openapi::Operation;
 use super::problem::{Code, Problem};
 use super::{Api, auth};
@@ -17,15 +17,15 @@ const METRICS_TYPE: &str = "text/plain; version=0.0.4";
 
 /// The response of the liveness probe.
 #[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct Live {
+pub(crate) struct Liveness {
     /// Always `ok`.
     status: &'static str,
 }
 
 /// The health of a node.
 #[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct Report {
-    parts: Parts,
+pub(crate) struct HealthReport {
+    parts: Subsystems,
     /// `starting`, or the worst status of any subsystem.
     #[schema(example = "ok")]
     status: &'static str,
@@ -33,16 +33,16 @@ pub(crate) struct Report {
 
 /// The health of each subsystem.
 #[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct Parts {
-    history: PartReport,
-    opamp: PartReport,
-    raft: PartReport,
-    storage: PartReport,
+pub(crate) struct Subsystems {
+    history: SubsystemReport,
+    opamp: SubsystemReport,
+    raft: SubsystemReport,
+    storage: SubsystemReport,
 }
 
 /// The health of one subsystem.
 #[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct PartReport {
+pub(crate) struct SubsystemReport {
     /// The cause of a degraded or failed status; otherwise empty.
     reason: String,
     /// `ok`, `degraded` or `failed`.
@@ -54,42 +54,42 @@ pub(crate) struct PartReport {
 pub(crate) fn operations() -> Vec<Operation> {
     vec![
         Operation::get("/health/live", "live", "Check liveness")
-            .answers::<Live>(200, "The process is responsive"),
+            .response::<Liveness>(200, "The process is responsive"),
         Operation::get(
             "/health/ready",
             "ready",
             "Check whether the node can serve agents",
         )
-        .says(
+        .description(
             "Returns 503 only during startup or if a subsystem has failed. Postgres failures \
-                 count as `degraded`. Reasons include the Postgres address only for authenticated \
-                 callers.",
+             count as `degraded`. Reasons include the Postgres address only for authenticated \
+             callers.",
         )
-        .answers::<Report>(200, "The node is ready")
-        .answers::<Report>(503, "The node is not ready"),
+        .response::<HealthReport>(200, "The node is ready")
+        .response::<HealthReport>(503, "The node is not ready"),
         Operation::get(
             "/health/startup",
             "startup",
             "Check whether startup is complete",
         )
-        .answers::<Report>(200, "Startup is complete")
-        .answers::<Report>(503, "The node is starting"),
+        .response::<HealthReport>(200, "Startup is complete")
+        .response::<HealthReport>(503, "The node is starting"),
         Operation::get("/metrics", "metrics", "Get Prometheus metrics")
-            .says("With `metrics.auth: token`, a token of any role is required.")
-            .answers_as::<String>(200, "text/plain", "Prometheus' text format 0.0.4")
-            .fails(&[Code::TooManyAttempts, Code::Unauthenticated]),
+            .description("With `metrics.auth: token`, a token of any role is required.")
+            .response_as::<String>(200, "text/plain", "Prometheus' text format 0.0.4")
+            .errors(&[Code::TooManyAttempts, Code::Unauthenticated]),
     ]
 }
 
 /// `GET /health/live`: always succeeds.
-pub(crate) async fn live() -> Json<Live> {
-    Json(Live { status: "ok" })
+pub(crate) async fn live() -> Json<Liveness> {
+    Json(Liveness { status: "ok" })
 }
 
 /// `GET /health/ready`: returns 503 only during startup or if a subsystem has failed.
 pub(crate) async fn ready(State(api): State<Api>, request: Request) -> Response {
     let health = health(&api, &request);
-    let is_ready = health.started && worst(&health) != PartState::Failed;
+    let is_ready = health.started && worst(&health) != SubsystemState::Failed;
     report(&health, is_ready)
 }
 
@@ -111,20 +111,20 @@ fn health(api: &Api, request: &Request) -> Health {
             &mut health.history,
             &mut health.opamp,
         ] {
-            part.reason = for_strangers(&part.reason);
+            part.reason = anonymize(&part.reason);
         }
     }
     health
 }
 
 /// The text that precedes the database address in a reason.
-const PLACE: &str = "Postgres at ";
+const ADDRESS_PREFIX: &str = "Postgres at ";
 
 /// Removes the database address and quoted names, such as user names, from a reason.
-fn for_strangers(reason: &str) -> String {
+fn anonymize(reason: &str) -> String {
     let mut shown = String::with_capacity(reason.len());
     let mut rest = reason;
-    while let Some((before, after)) = rest.split_once(PLACE) {
+    while let Some((before, after)) = rest.split_once(ADDRESS_PREFIX) {
         shown.push_str(before);
         shown.push_str("Postgres");
         rest = after.find(' ').map_or("", |end| &after[end..]);
@@ -158,8 +158,8 @@ fn report(health: &Health, is_good: bool) -> Response {
         (false, _) => "starting",
         (true, state) => state_name(state),
     };
-    let body = Report {
-        parts: Parts {
+    let body = HealthReport {
+        parts: Subsystems {
             history: part(&health.history),
             opamp: part(&health.opamp),
             raft: part(&health.raft),
@@ -170,7 +170,7 @@ fn report(health: &Health, is_good: bool) -> Response {
     (status, Json(body)).into_response()
 }
 
-fn worst(health: &Health) -> PartState {
+fn worst(health: &Health) -> SubsystemState {
     [
         &health.raft,
         &health.storage,
@@ -180,20 +180,20 @@ fn worst(health: &Health) -> PartState {
     .into_iter()
     .map(|part| part.state)
     .max()
-    .unwrap_or(PartState::Ok)
+    .unwrap_or(SubsystemState::Ok)
 }
 
-fn part(part: &Part) -> PartReport {
-    PartReport {
+fn part(part: &SubsystemHealth) -> SubsystemReport {
+    SubsystemReport {
         reason: part.reason.clone(),
         status: state_name(part.state),
     }
 }
 
-fn state_name(state: PartState) -> &'static str {
+fn state_name(state: SubsystemState) -> &'static str {
     match state {
-        PartState::Ok => "ok",
-        PartState::Degraded => "degraded",
-        PartState::Failed => "failed",
+        SubsystemState::Ok => "ok",
+        SubsystemState::Degraded => "degraded",
+        SubsystemState::Failed => "failed",
     }
 }

@@ -212,8 +212,7 @@ impl Code {
 
 /// An error at a specific location in the request.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, ToSchema)]
-#[schema(as = ProblemPlace)]
-pub struct Detail {
+pub struct ProblemDetail {
     /// The column number, starting at 1.
     #[schema(required)]
     pub column: Option<u64>,
@@ -230,13 +229,13 @@ pub struct Detail {
 /// The body of every error (RFC 9457).
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = Problem)]
-pub struct Body<'a> {
+pub struct ProblemBody<'a> {
     /// A stable, machine-readable error code.
     code: &'a str,
     /// A description of this occurrence.
     detail: &'a str,
     /// Up to 32 errors at specific locations in the request.
-    errors: &'a [Detail],
+    errors: &'a [ProblemDetail],
     /// Whether the request may have taken effect. If `unknown`, check before retrying.
     #[schema(pattern = "^(no|yes|unknown)$")]
     may_have_taken_effect: &'a str,
@@ -257,7 +256,7 @@ pub struct Body<'a> {
 pub struct Problem {
     code: Code,
     detail: String,
-    errors: Vec<Detail>,
+    errors: Vec<ProblemDetail>,
     headers: Vec<(HeaderName, HeaderValue)>,
 }
 
@@ -279,16 +278,16 @@ impl Problem {
     /// Creates a problem that points to one location in the request.
     pub fn at(code: Code, pointer: impl Into<String>, detail: impl fmt::Display) -> Problem {
         let detail = detail.to_string();
-        Problem::new(code, &detail).with(Detail {
+        Problem::new(code, &detail).with(ProblemDetail {
             pointer: Some(pointer.into()),
             detail,
-            ..Detail::default()
+            ..ProblemDetail::default()
         })
     }
 
     /// Adds an entry to `errors`. Entries beyond 32 are dropped.
     #[must_use]
-    pub fn with(mut self, detail: Detail) -> Problem {
+    pub fn with(mut self, detail: ProblemDetail) -> Problem {
         if self.errors.len() < DETAILS_MAX {
             self.errors.push(detail);
         }
@@ -310,8 +309,8 @@ impl Problem {
 
     /// Returns the response body.
     #[must_use]
-    pub fn body<'a>(&'a self, request_id: &'a str) -> Body<'a> {
-        Body {
+    pub fn body<'a>(&'a self, request_id: &'a str) -> ProblemBody<'a> {
+        ProblemBody {
             code: self.code.as_str(),
             detail: &self.detail,
             errors: &self.errors,
@@ -326,7 +325,7 @@ impl Problem {
 
     /// Renders the complete response.
     #[must_use]
-    pub fn into_answer(self, request_id: &str) -> Response {
+    pub fn render(self, request_id: &str) -> Response {
         let body = Json(self.body(request_id));
         let mut response = (self.code.status(), body).into_response();
         let media = HeaderValue::from_static(MEDIA_TYPE);

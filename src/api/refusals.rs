@@ -23,7 +23,7 @@ pub(super) fn describe() {
 }
 
 /// Counts and logs a response if it is a rejection.
-pub(super) fn note(api: &Api, status: StatusCode, path: &str, client: Option<ClientAddr>) {
+pub(super) fn record(api: &Api, status: StatusCode, path: &str, client: Option<ClientAddr>) {
     let is_api = path.starts_with("/api/");
     let reason = REASONS.iter().find(|(refused, _)| *refused == status);
     let Some((_, reason)) = reason.filter(|(_, reason)| is_api || *reason != "overload") else {

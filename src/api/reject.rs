@@ -60,7 +60,7 @@ impl From<ClusterError> for Problem {
     fn from(error: ClusterError) -> Problem {
         let code = match error {
             ClusterError::Log(error) => return error.into(),
-            ClusterError::Door(_) => Code::PeerListenerClosed,
+            ClusterError::Listener(_) => Code::PeerListenerClosed,
             ClusterError::Token(_) => Code::ValidationFailed,
             ClusterError::Refused(_) => Code::JoinRefused,
             ClusterError::Unreachable(_) => Code::PeerUnreachable,
@@ -84,7 +84,7 @@ impl From<ProposeError> for Problem {
 }
 
 /// Converts a rejection to its problem, and any other unexpected outcome to an internal error.
-pub(crate) fn refused(outcome: Outcome) -> Problem {
+pub(crate) fn outcome_error(outcome: Outcome) -> Problem {
     if let Outcome::Rejected(rejection) = outcome {
         return rejection.into();
     }
@@ -93,7 +93,7 @@ pub(crate) fn refused(outcome: Outcome) -> Problem {
 }
 
 /// Logs a failure to read a stored body and returns an internal error.
-pub(crate) fn unreadable(error: &std::io::Error) -> Problem {
+pub(crate) fn read_error(error: &std::io::Error) -> Problem {
     tracing::error!(%error, "failed to read a stored body");
     Problem::new(Code::Internal, "a stored body could not be read")
 }
@@ -103,7 +103,7 @@ pub(crate) fn unreadable(error: &std::io::Error) -> Problem {
 /// # Errors
 ///
 /// Returns 422 if the name does not match `[a-z0-9][a-z0-9._-]{0,62}`.
-pub(crate) fn checked_name(name: &str) -> Result<Arc<str>, Problem> {
+pub(crate) fn validate_name(name: &str) -> Result<Arc<str>, Problem> {
     let first = name.bytes().next();
     let starts = first.is_some_and(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit());
     let rest = name.bytes().all(|byte| {
@@ -130,10 +130,10 @@ mod tests {
     #[test]
     fn names_follow_the_pattern_of_the_contract() {
         for good in ["a", "0", "edge-1.2_x", &"a".repeat(63)] {
-            assert!(checked_name(good).is_ok(), "{good}");
+            assert!(validate_name(good).is_ok(), "{good}");
         }
         for bad in ["", "-a", ".a", "A", "a/b", "ä", &"a".repeat(64)] {
-            assert!(checked_name(bad).is_err(), "{bad}");
+            assert!(validate_name(bad).is_err(), "{bad}");
         }
     }
 

@@ -8,12 +8,12 @@ use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::{MethodRouter, delete, get, post, put};
 use http::Method;
 
-use super::answer::Permit;
 use super::auth::{self, Access, Caller};
 use super::problem::{Code, Problem};
+use super::request_layer::RequestPermit;
 use super::{
-    Api, activity, agents, answer, audit, cluster, configurations, dispatches, enrollment_tokens,
-    freshness, groups, openapi, probes, rollouts, tokens,
+    Api, activity, agents, audit, cluster, configurations, dispatches, enrollment_tokens,
+    freshness, groups, openapi, probes, request_layer, rollouts, tokens,
 };
 
 use Access::{Needs, Open};
@@ -87,7 +87,7 @@ pub(crate) fn routes() -> Vec<Route> {
     routes.push(read("/api/v1/groups/{name}/preview", get(groups::preview)));
     routes.extend(access_routes());
     routes.extend(probe_routes());
-    routes.extend(about_routes());
+    routes.extend(docs_routes());
     routes
 }
 
@@ -290,7 +290,7 @@ fn probe_routes() -> Vec<Route> {
 }
 
 /// Returns the routes for the API documentation.
-fn about_routes() -> Vec<Route> {
+fn docs_routes() -> Vec<Route> {
     let open = |path, handler| Route::new(Method::GET, path, Open, handler);
     vec![
         open("/api/v1/openapi.json", get(openapi::json)),
@@ -315,9 +315,12 @@ fn assemble(api: Api, routes: Vec<Route>) -> Router {
         router = router.route(route.path, route.handler.route_layer(guard));
     }
     router
-        .fallback(nothing_here)
+        .fallback(not_found)
         .method_not_allowed_fallback(wrong_method)
-        .layer(middleware::from_fn_with_state(api.clone(), answer::answer))
+        .layer(middleware::from_fn_with_state(
+            api.clone(),
+            request_layer::handle,
+        ))
         .with_state(api)
 }
 
@@ -334,7 +337,7 @@ async fn guard(
         Ok(caller) => caller,
         Err(problem) => return problem.into_response(),
     };
-    let permit = auth::authorise(&caller, role).and_then(|()| Permit::take(&api));
+    let permit = auth::authorize(&caller, role).and_then(|()| RequestPermit::take(&api));
     let mut response = match permit {
         Ok(permit) => {
             request.extensions_mut().insert(caller.clone());
@@ -350,12 +353,12 @@ async fn guard(
 }
 
 /// Paths that users are likely to try in a browser. They redirect to the API documentation.
-const FRONT_PATHS: [&str; 5] = ["/", "/api", "/api/", "/api/v1", "/api/v1/"];
+const DOCS_REDIRECTS: [&str; 5] = ["/", "/api", "/api/", "/api/v1", "/api/v1/"];
 
 /// Handles unknown paths. Only authenticated callers learn that a path does not exist.
-async fn nothing_here(State(api): State<Api>, request: Request) -> Response {
+async fn not_found(State(api): State<Api>, request: Request) -> Response {
     let path = request.uri().path();
-    if request.method() == Method::GET && FRONT_PATHS.contains(&path) {
+    if request.method() == Method::GET && DOCS_REDIRECTS.contains(&path) {
         return Redirect::temporary("/api/docs").into_response();
     }
     match auth::identify(&api, &request) {
@@ -369,8 +372,8 @@ async fn nothing_here(State(api): State<Api>, request: Request) -> Response {
 }
 
 async fn wrong_method(State(api): State<Api>, request: Request) -> Problem {
-    let path = answer::matched(&request).unwrap_or_else(|| request.uri().path());
-    let mut open = probe_routes().into_iter().chain(about_routes());
+    let path = request_layer::matched(&request).unwrap_or_else(|| request.uri().path());
+    let mut open = probe_routes().into_iter().chain(docs_routes());
     if open.any(|route| route.path == path) {
         return not_allowed(&request);
     }

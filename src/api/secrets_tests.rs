@@ -14,45 +14,45 @@ use serde_json::{Value, json};
 
 use super::backend::Backend;
 use super::openapi;
-use super::testing::{Site, WALL_MS};
+use super::testing::{TestApp, WALL_MS};
 
 const SECRET: &str = "S3CRETx9";
 
 /// Creates a test API and an agent whose text fields all contain the secret.
-async fn site() -> (Site, InstanceUid) {
-    let site = Site::new();
-    site.apply(Proposal::SetFeatureLevel {
+async fn app() -> (TestApp, InstanceUid) {
+    let app = TestApp::new();
+    app.apply(Proposal::SetFeatureLevel {
         level: FEATURE_LEVEL,
     });
-    let said = format!("refused: password={SECRET}");
+    let leaky = format!("refused: password={SECRET}");
     let labels = [
         ("env", "prod"),
         ("db.password", SECRET),
         ("source", &*format!("http://u:{SECRET}@h/")),
     ];
-    let uid = site.agent(1, &labels);
-    site.enroll(uid, &[("proxy_password", SECRET)]);
+    let uid = app.agent(1, &labels);
+    app.enroll(uid, &[("proxy_password", SECRET)]);
     let labels = json!({"license_key": SECRET, "team": format!("token={SECRET}")});
-    let put = site.write(Method::PUT, &format!("/agents/{uid}/labels"));
+    let put = app.write(Method::PUT, &format!("/agents/{uid}/labels"));
     put.json(&labels).send().await.ok(200);
     let document = format!("a: 1\napi: {{key: {SECRET}}}\n# password: {SECRET}\n");
     for text in [document.clone(), format!("{document}b: 2\n")] {
-        let post = site.write(Method::POST, "/configurations/edge/versions");
-        let form = json!({"files": [{"name": "a", "content_type": "text/yaml", "body": text}], "comment": said});
+        let post = app.write(Method::POST, "/configurations/edge/versions");
+        let form = json!({"files": [{"name": "a", "content_type": "text/yaml", "body": text}], "comment": leaky});
         post.json(&form).send().await.ok(201);
     }
-    let version = site.get("/configurations/edge/versions/2").await.ok(200);
+    let version = app.get("/configurations/edge/versions/2").await.ok(200);
     let group = json!({
         "selector": format!("env=prod, db.password={SECRET}"),
         "configuration": {"name": "edge"},
         "pace": "all-at-once",
         "max_affected": 10,
     });
-    let put = site.write(Method::PUT, "/groups/edge");
+    let put = app.write(Method::PUT, "/groups/edge");
     assert!(put.json(&group).send().await.status.is_success());
     let hash = version["hash"].as_str().unwrap();
-    site.report_config(uid, hash, ConfigStatus::Failed, &said);
-    report(&site, uid, &said, &document);
+    app.report_config(uid, hash, ConfigStatus::Failed, &leaky);
+    report(&app, uid, &leaky, &document);
     let kinds = [
         EventKind::Description,
         EventKind::Health,
@@ -67,45 +67,45 @@ async fn site() -> (Site, InstanceUid) {
         node: NodeId(1),
         fence: Fence(1),
         kind,
-        body: json!({"name": said, "labels": {"api_key": SECRET}, "error": said}).to_string(),
+        body: json!({"name": leaky, "labels": {"api_key": SECRET}, "error": leaky}).to_string(),
     });
-    site.happened(uid, items.collect());
+    app.set_history(uid, items.collect());
     let target = json!({"selector": format!("db.password={SECRET}")});
-    let message = json!({"capability": said, "type": said, "data_base64": ""});
+    let message = json!({"capability": leaky, "type": leaky, "data_base64": ""});
     let form = json!({"action": {"custom_message": message}, "target": target});
-    let post = site.write(Method::POST, "/dispatches");
+    let post = app.write(Method::POST, "/dispatches");
     post.json(&form).send().await.ok(202);
-    (site, uid)
+    (app, uid)
 }
 
 /// Reports the secret in the agent's health, configuration and components.
-fn report(site: &Site, uid: InstanceUid, said: &str, document: &str) {
+fn report(app: &TestApp, uid: InstanceUid, leaky: &str, document: &str) {
     let tree = json!({
-        "healthy": false, "status": said, "last_error": said, "start_time": null, "status_time": null,
+        "healthy": false, "status": leaky, "last_error": leaky, "start_time": null, "status_time": null,
         "components": {}, "attributes": {"api_key": SECRET},
     });
-    site.report(
+    app.report(
         uid,
         AgentUpdate {
             health: Some(Health {
                 healthy: false,
-                status: Arc::from(said),
-                last_error: Arc::from(said),
+                status: Arc::from(leaky),
+                last_error: Arc::from(leaky),
                 since_ms: 0,
-                body: Some(site.keep_json(tree)),
+                body: Some(app.store_json(tree)),
             }),
-            effective: Some(site.keep_files(&[("", document)])),
+            effective: Some(app.store_files(&[("", document)])),
             components_hash: Some(vec![1]),
-            components: Some(site.keep_json(json!({"receivers": {"note": said}}))),
-            custom_capabilities: Some(vec![Arc::from(said)]),
+            components: Some(app.store_json(json!({"receivers": {"note": leaky}}))),
+            custom_capabilities: Some(vec![Arc::from(leaky)]),
             ..AgentUpdate::default()
         },
     );
 }
 
 /// Replaces the parameters of an OpenAPI path with values that exist in the fixture.
-fn filled(site: &Site, path: &str, uid: InstanceUid) -> String {
-    let view = site.memory.view();
+fn filled(app: &TestApp, path: &str, uid: InstanceUid) -> String {
+    let view = app.memory.view();
     let rollout = view.fleet.rollout_records(None).next();
     let rollout = rollout.expect("the group has a rollout").id.to_string();
     let id = if path.contains("dispatches") {
@@ -129,7 +129,7 @@ fn filled(site: &Site, path: &str, uid: InstanceUid) -> String {
 
 #[tokio::test]
 async fn no_viewer_reads_a_secret_anywhere() {
-    let (site, uid) = site().await;
+    let (app, uid) = app().await;
     let document = openapi::document();
     let mut asked = 0;
     for (path, item) in document["paths"].as_object().unwrap() {
@@ -138,7 +138,7 @@ async fn no_viewer_reads_a_secret_anywhere() {
         if operation.is_null() || !is_open && operation["x-role"] != "viewer" {
             continue;
         }
-        let mut paths = vec![filled(&site, path, uid)];
+        let mut paths = vec![filled(&app, path, uid)];
         if path.ends_with("/diff") {
             paths[0].push_str("?from=1&to=2");
         }
@@ -146,7 +146,7 @@ async fn no_viewer_reads_a_secret_anywhere() {
             paths.push(format!("{path}?at=2033-11-14T22:13:20.003Z"));
         }
         for path in paths {
-            let answer = site.ask(Method::GET, &path).role("viewer").send().await;
+            let answer = app.request(Method::GET, &path).role("viewer").send().await;
             let text = String::from_utf8_lossy(&answer.body);
             assert_eq!(answer.status, 200, "{path}: {text}");
             assert!(!text.contains(SECRET), "{path}: {text}");
@@ -158,24 +158,24 @@ async fn no_viewer_reads_a_secret_anywhere() {
 
 #[tokio::test]
 async fn viewers_cannot_probe_secret_labels_with_selectors() {
-    let (site, _) = site().await;
+    let (app, _) = app().await;
     let guess = "selector=db.password%3D~S*";
     for path in ["/agents", "/groups/edge/preview"] {
-        site.get(&format!("{path}?{guess}"))
+        app.get(&format!("{path}?{guess}"))
             .await
             .problem(403, "forbidden");
-        let asked = site.ask(Method::GET, &format!("/api/v1{path}?{guess}"));
+        let asked = app.request(Method::GET, &format!("/api/v1{path}?{guess}"));
         asked.role("operator").send().await.ok(200);
     }
 }
 
 #[tokio::test]
 async fn raw_version_reads_require_an_operator_and_are_audited() {
-    let (site, _) = site().await;
+    let (app, _) = app().await;
     let records = async || -> Vec<Value> {
         let path = "/api/v1/audit?action=configuration.read_raw";
-        let answer = site
-            .ask(Method::GET, path)
+        let answer = app
+            .request(Method::GET, path)
             .role("admin")
             .send()
             .await
@@ -186,9 +186,9 @@ async fn raw_version_reads_require_an_operator_and_are_audited() {
         "/configurations/edge/versions/1?raw=true",
         "/configurations/edge/diff?from=1&to=2&raw=true",
     ] {
-        site.get(path).await.problem(403, "forbidden");
+        app.get(path).await.problem(403, "forbidden");
         let before = records().await.len();
-        let asked = site.ask(Method::GET, &format!("/api/v1{path}"));
+        let asked = app.request(Method::GET, &format!("/api/v1{path}"));
         let answer = asked.role("operator").send().await;
         assert_eq!(answer.ok(200)["redacted"], false);
         assert!(String::from_utf8_lossy(&answer.body).contains(SECRET));
@@ -203,8 +203,8 @@ async fn raw_version_reads_require_an_operator_and_are_audited() {
         ),
         (&json!(2), &json!(1))
     );
-    let shown = site.get("/configurations/edge/versions/1").await.ok(200);
-    let post = site.write(Method::POST, "/configurations/edge/versions");
+    let shown = app.get("/configurations/edge/versions/1").await.ok(200);
+    let post = app.write(Method::POST, "/configurations/edge/versions");
     let form = json!({"files": [{"name": "a", "content_type": "text/yaml", "body": shown["files"][0]["body"]}]});
     let refused = post.json(&form).send().await;
     refused.problem(422, "validation_failed");

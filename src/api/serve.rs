@@ -15,9 +15,9 @@ use hyper::body::Incoming;
 use tokio::net::{TcpListener, TcpStream};
 use tower::ServiceExt;
 
-use super::answer::ToKnownCaller;
 use super::extract::ClientAddr;
 use super::refusals;
+use super::request_layer::Authenticated;
 use crate::net::limits::{ConnectionSlot, ConnectionSlots, CutReason, count_cut};
 use crate::net::{self, ConnectionAcceptor, HttpLimits};
 use crate::tasks::Tasks;
@@ -43,12 +43,12 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 const ANONYMOUS_MAX: u32 = 64;
 
 /// The name of this listener in metrics.
-const DOOR: &str = "admin";
+const LISTENER: &str = "admin";
 
 /// Serves `router` on `listener` until `tasks` is stopped.
 pub fn serve(listener: TcpListener, acceptor: ConnectionAcceptor, router: Router, tasks: &Tasks) {
     refusals::describe();
-    let slots = ConnectionSlots::new(DOOR, CONNECTIONS_MAX);
+    let slots = ConnectionSlots::new(LISTENER, CONNECTIONS_MAX);
     let failed = |error: &std::io::Error| {
         tracing::warn!(%error, "failed to accept an admin connection");
     };
@@ -89,7 +89,7 @@ async fn connection(
             tracing::debug!(client.address = %peer.ip(), cause, "admin connection handshake failed: {why}");
             return;
         }
-        Err(_) => return count_cut(DOOR, CutReason::Silent),
+        Err(_) => return count_cut(LISTENER, CutReason::Silent),
     };
     let slot = Arc::new(slot);
     let nearest = entered.client;
@@ -105,7 +105,7 @@ async fn connection(
             let answered = answering.await;
             slot.end_request();
             match answered {
-                Ok(response) => bounded(response, &anonymous),
+                Ok(response) => limit_anonymous(response, &anonymous),
                 Err(never) => match never {},
             }
         }
@@ -115,20 +115,20 @@ async fn connection(
         head_bytes: HEADER_BYTES_MAX,
         idle_timeout: IDLE_TIMEOUT,
         write_timeout: WRITE_TIMEOUT,
-        listener: DOOR,
+        listener: LISTENER,
     };
     let ended = net::serve_http(entered.stream, entered.protocol, answer, limits, tasks).await;
     if let Err(error) = ended {
         if error.is_timeout() {
-            count_cut(DOOR, CutReason::Silent);
+            count_cut(LISTENER, CutReason::Silent);
         }
         tracing::debug!(%error, client.address = %nearest, "admin connection failed");
     }
 }
 
 /// Adds `Connection: close` after too many consecutive unauthenticated requests.
-fn bounded(mut response: Response, anonymous: &AtomicU32) -> Response {
-    if response.extensions().get::<ToKnownCaller>().is_some() {
+fn limit_anonymous(mut response: Response, anonymous: &AtomicU32) -> Response {
+    if response.extensions().get::<Authenticated>().is_some() {
         anonymous.store(0, Ordering::Relaxed);
     } else if anonymous.fetch_add(1, Ordering::Relaxed) + 1 >= ANONYMOUS_MAX {
         let close = HeaderValue::from_static("close");
@@ -147,9 +147,9 @@ mod tests {
         let ends = |is_known: bool| {
             let mut response = Response::new(Body::empty());
             if is_known {
-                response.extensions_mut().insert(ToKnownCaller);
+                response.extensions_mut().insert(Authenticated);
             }
-            bounded(response, &anonymous)
+            limit_anonymous(response, &anonymous)
                 .headers()
                 .contains_key(CONNECTION)
         };

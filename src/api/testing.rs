@@ -1,9 +1,9 @@
 //! Test support: the real router over an in-memory fleet that applies proposals directly.
 
-mod ask;
 mod cluster;
 mod enroll;
 mod past;
+mod request;
 mod rows;
 mod time;
 
@@ -32,11 +32,11 @@ use parking_lot::Mutex;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
-pub(crate) use ask::{Answer, Ask};
+pub(crate) use request::{TestRequest, TestResponse};
 
 use super::backend::{
-    Backend, ClusterError, Committed, Health, MemberStep, Now, Part, Presence, Progress,
-    ProposeError, RaftStatus, Reported, ReportedFile, ReportedKind, View,
+    Backend, ClusterError, Committed, Health, MemberStep, Now, Presence, Progress, ProposeError,
+    RaftStatus, Reported, ReportedFile, ReportedKind, SubsystemHealth, View,
 };
 use super::settings::Settings;
 use super::{Api, admin};
@@ -48,11 +48,11 @@ pub(crate) const WALL_MS: u64 = 1_700_000_000_000;
 pub(crate) const CAPABLE: u64 = 0x1 | 0x2 | 0x4 | 0x400 | 0x800 | 0x1000;
 
 #[derive(Default)]
-struct State {
+struct MemoryState {
     fleet: Fleet,
     index: u64,
     now: Now,
-    beside: BTreeMap<RowKey, Row>,
+    stored_rows: BTreeMap<RowKey, Row>,
     files: BTreeMap<BodyHash, Vec<ReportedFile>>,
     json: BTreeMap<BodyHash, Value>,
     presence: BTreeMap<InstanceUid, Presence>,
@@ -60,17 +60,17 @@ struct State {
     randoms: u8,
     fails: Option<ProposeError>,
     health: Option<Health>,
-    among: cluster::Among,
-    past: past::Past,
+    cluster: cluster::FakeCluster,
+    past: past::FakeHistory,
 }
 
 /// An in-memory backend.
 #[derive(Default)]
-pub(crate) struct Memory {
-    state: Mutex<State>,
+pub(crate) struct MemoryBackend {
+    state: Mutex<MemoryState>,
 }
 
-impl State {
+impl MemoryState {
     fn apply(&mut self, origin: Origin, proposal: Proposal) -> Committed {
         self.index += 1;
         let entry = Entry {
@@ -82,8 +82,8 @@ impl State {
         let applied = self.fleet.apply(self.index, &entry);
         for (key, value) in applied.puts {
             match value {
-                Some(row) => self.beside.insert(key, row),
-                None => self.beside.remove(&key),
+                Some(row) => self.stored_rows.insert(key, row),
+                None => self.stored_rows.remove(&key),
             };
         }
         Committed {
@@ -93,7 +93,7 @@ impl State {
     }
 }
 
-impl Backend for Memory {
+impl Backend for MemoryBackend {
     fn view(&self) -> View {
         let state = self.state.lock();
         View {
@@ -124,11 +124,11 @@ impl Backend for Memory {
         let state = self.state.lock();
         let index = state.index;
         let alone = || (vec![NodeId(1)], Vec::new());
-        let (voters, learners) = state.among.members.clone().unwrap_or_else(alone);
+        let (voters, learners) = state.cluster.members.clone().unwrap_or_else(alone);
         RaftStatus {
             node: NodeId(1),
-            leader: Some(state.among.leader.unwrap_or(NodeId(1))),
-            term: 3 + state.among.terms,
+            leader: Some(state.cluster.leader.unwrap_or(NodeId(1))),
+            term: 3 + state.cluster.terms,
             last_log_index: index,
             committed_index: index,
             applied_index: index,
@@ -151,7 +151,7 @@ impl Backend for Memory {
             (0..meta.parts)
                 .flat_map(|part| {
                     let key = RowKey::BodyPart(hash, part);
-                    let Row::BodyPart(bytes) = &state.beside[&key] else {
+                    let Row::BodyPart(bytes) = &state.stored_rows[&key] else {
                         panic!("{key:?} is not a body part");
                     };
                     bytes.to_vec()
@@ -166,7 +166,7 @@ impl Backend for Memory {
         numbers: RangeInclusive<u64>,
     ) -> BoxFuture<'_, Vec<io::Result<Option<Arc<AuditRecord>>>>> {
         let state = self.state.lock();
-        let read = numbers.map(|seq| match state.beside.get(&RowKey::Audit(seq)) {
+        let read = numbers.map(|seq| match state.stored_rows.get(&RowKey::Audit(seq)) {
             Some(Row::Audit(record)) => Ok(Some(Arc::clone(record))),
             Some(_) => Err(io::Error::other("unexpected row type")),
             None => Ok(None),
@@ -175,7 +175,7 @@ impl Backend for Memory {
     }
 
     fn row(&self, key: &RowKey) -> io::Result<Option<Row>> {
-        Ok(self.state.lock().beside.get(key).cloned())
+        Ok(self.state.lock().stored_rows.get(key).cloned())
     }
 
     fn reported_files(
@@ -227,10 +227,10 @@ impl Backend for Memory {
     fn health(&self) -> Health {
         self.state.lock().health.clone().unwrap_or(Health {
             started: true,
-            raft: Part::ok(),
-            storage: Part::ok(),
-            history: Part::ok(),
-            opamp: Part::ok(),
+            raft: SubsystemHealth::ok(),
+            storage: SubsystemHealth::ok(),
+            history: SubsystemHealth::ok(),
+            opamp: SubsystemHealth::ok(),
         })
     }
 
@@ -238,53 +238,57 @@ impl Backend for Memory {
         "# HELP ampora_agents Agents.\n".to_owned()
     }
 
-    fn open_to_peers(&self) -> BoxFuture<'_, Result<(), ClusterError>> {
-        Box::pin(std::future::ready(self.opened()))
+    fn open_peer_listener(&self) -> BoxFuture<'_, Result<(), ClusterError>> {
+        Box::pin(std::future::ready(self.open_listener()))
     }
 
-    fn step(&self, step: MemberStep) -> BoxFuture<'_, Result<(), ProposeError>> {
-        self.stepped(step);
+    fn change_membership(&self, step: MemberStep) -> BoxFuture<'_, Result<(), ProposeError>> {
+        self.apply_step(step);
         Box::pin(std::future::ready(Ok(())))
     }
 
-    fn settled(&self, node: NodeId, role: MemberRole) -> BoxFuture<'_, bool> {
-        Box::pin(std::future::ready(self.settles(node, role)))
+    fn wait_for_role(&self, node: NodeId, role: MemberRole) -> BoxFuture<'_, bool> {
+        Box::pin(std::future::ready(self.apply_role(node, role)))
     }
 
     fn progress(&self) -> BoxFuture<'_, Option<Progress>> {
-        let progress = self.state.lock().among.progress.clone();
+        let progress = self.state.lock().cluster.progress.clone();
         Box::pin(std::future::ready(progress))
     }
 
-    fn move_to(&self, address: String, token: String) -> BoxFuture<'_, Result<(), ClusterError>> {
-        Box::pin(std::future::ready(self.moved_to(address, token)))
+    fn join_cluster(
+        &self,
+        address: String,
+        token: String,
+    ) -> BoxFuture<'_, Result<(), ClusterError>> {
+        Box::pin(std::future::ready(self.record_join(address, token)))
     }
 }
 
 /// The real router over an in-memory backend, with one token per role.
-pub(crate) struct Site {
-    pub(crate) memory: Arc<Memory>,
+pub(crate) struct TestApp {
+    pub(crate) memory: Arc<MemoryBackend>,
     pub(crate) router: Router,
 }
 
-impl Site {
-    pub(crate) fn new() -> Site {
-        Site::with(Settings::default())
+impl TestApp {
+    pub(crate) fn new() -> TestApp {
+        TestApp::with(Settings::default())
     }
 
-    pub(crate) fn with(settings: Settings) -> Site {
-        let memory = Arc::new(Memory::default());
+    pub(crate) fn with(settings: Settings) -> TestApp {
+        let memory = Arc::new(MemoryBackend::default());
         memory.state.lock().now = Now {
             boot_ms: 1_000,
             wall_ms: WALL_MS,
             fleet_ms: 5_000,
         };
-        let site = Site {
+        let app = TestApp {
             router: admin(Api::new(Arc::clone(&memory) as Arc<dyn Backend>, settings)),
             memory,
         };
-        site.apply(Proposal::Found { lineage: 0xa1 });
-        site.apply(Proposal::RegisterNode(RegisterNode {
+        app.apply(Proposal::Found { lineage: 0xa1 });
+        app.apply(Proposal::RegisterNode(RegisterNode {
             node: NodeId(1),
             name: Arc::from("node-one"),
             version: Arc::from("0.1.0"),
@@ -296,9 +300,9 @@ impl Site {
             ("operator", Role::Operator),
             ("admin", Role::Admin),
         ] {
-            site.token(name, role, None);
+            app.token(name, role, None);
         }
-        site
+        app
     }
 
     pub(crate) fn token(&self, name: &str, role: Role, expires_at_ms: Option<u64>) {
@@ -376,7 +380,7 @@ impl Site {
                 ..AgentUpdate::default()
             },
         );
-        self.present(
+        self.set_presence(
             uid,
             Presence {
                 connected: true,
@@ -431,12 +435,12 @@ impl Site {
         self.memory.state.lock().presence.remove(&uid);
     }
 
-    pub(crate) fn present(&self, uid: InstanceUid, presence: Presence) {
+    pub(crate) fn set_presence(&self, uid: InstanceUid, presence: Presence) {
         self.memory.state.lock().presence.insert(uid, presence);
     }
 
     /// Stores a reported body and returns its hash.
-    pub(crate) fn keep_files(&self, files: &[(&str, &str)]) -> BodyHash {
+    pub(crate) fn store_files(&self, files: &[(&str, &str)]) -> BodyHash {
         let files: Vec<ReportedFile> = files
             .iter()
             .map(|(name, body)| ReportedFile {
@@ -450,7 +454,7 @@ impl Site {
         hash
     }
 
-    pub(crate) fn keep_json(&self, value: Value) -> BodyHash {
+    pub(crate) fn store_json(&self, value: Value) -> BodyHash {
         let hash = BodyHash(Sha256::digest(value.to_string()).into());
         self.memory.state.lock().json.insert(hash, value);
         hash
@@ -465,19 +469,20 @@ impl Site {
         self.memory.state.lock().health = Some(health);
     }
 
-    pub(crate) fn ask(&self, method: Method, path: &str) -> Ask<'_> {
-        Ask::new(self, method, path)
+    pub(crate) fn request(&self, method: Method, path: &str) -> TestRequest<'_> {
+        TestRequest::new(self, method, path)
     }
 
     /// Sends a `GET` request as a viewer. The path is relative to `/api/v1`.
-    pub(crate) async fn get(&self, path: &str) -> Answer {
+    pub(crate) async fn get(&self, path: &str) -> TestResponse {
         let path = format!("/api/v1{path}");
-        self.ask(Method::GET, &path).role("viewer").send().await
+        self.request(Method::GET, &path).role("viewer").send().await
     }
 
     /// Builds a request as an operator. The path is relative to `/api/v1`.
-    pub(crate) fn write(&self, method: Method, path: &str) -> Ask<'_> {
-        self.ask(method, &format!("/api/v1{path}")).role("operator")
+    pub(crate) fn write(&self, method: Method, path: &str) -> TestRequest<'_> {
+        self.request(method, &format!("/api/v1{path}"))
+            .role("operator")
     }
 
     /// Uploads a YAML configuration version and returns the response body.

@@ -16,11 +16,11 @@ use utoipa::{IntoParams, ToSchema};
 use super::Api;
 use super::auth::role_name;
 use super::backend::{Now, View};
-use super::extract::{Params, Segments, Write};
+use super::extract::{PathParams, QueryParams, WriteRequest};
 use super::openapi::Operation;
 use super::paging::{List, Page, take};
 use super::problem::{Code, Problem};
-use super::reject::refused;
+use super::reject::outcome_error;
 use crate::access::secrets;
 use crate::view::timestamp::rfc3339;
 
@@ -33,7 +33,7 @@ const NAME_BYTES_MAX: usize = 63;
 /// Pagination parameters for token lists.
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct ListQuery {
+pub(crate) struct TokenListQuery {
     pub(super) limit: Option<String>,
     pub(super) r#continue: Option<String>,
 }
@@ -41,8 +41,7 @@ pub(crate) struct ListQuery {
 /// A request to create an API token.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-#[schema(as = NewToken)]
-struct Form {
+struct NewToken {
     /// The name that identifies the actor in logs and audit records.
     #[schema(pattern = "^[A-Za-z0-9]([A-Za-z0-9 ._@+-]{0,61}[A-Za-z0-9._@+-])?$")]
     name: String,
@@ -59,13 +58,13 @@ struct Form {
 pub(crate) struct TokenList {
     applied_index: u64,
     r#continue: Option<String>,
-    items: Vec<TokenShown>,
+    items: Vec<TokenBody>,
 }
 
 /// An API token.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = Token)]
-pub(crate) struct TokenShown {
+pub(crate) struct TokenBody {
     created_at: String,
     /// The name of the creator's token; null for the initial token.
     created_by: Option<Arc<str>>,
@@ -87,27 +86,29 @@ const ALL: &str = "/api/v1/tokens";
 pub(crate) fn operations() -> Vec<Operation> {
     vec![
         Operation::get(ALL, "list_tokens", "List API tokens by ID")
-            .query::<ListQuery>()
-            .answers::<TokenList>(200, "A page of results"),
+            .query::<TokenListQuery>()
+            .response::<TokenList>(200, "A page of results"),
         Operation::write(Method::POST, ALL, "create_token", "Create an API token")
-            .says("The secret is returned only in this response.")
-            .takes::<Form>(&json!({"name": "deploy", "role": "operator", "ttl_seconds": 86400}))
-            .answers::<TokenShown>(201, "The token"),
+            .description("The secret is returned only in this response.")
+            .json_body::<NewToken>(
+                &json!({"name": "deploy", "role": "operator", "ttl_seconds": 86400}),
+            )
+            .response::<TokenBody>(201, "The token"),
         Operation::write(
             Method::DELETE,
             "/api/v1/tokens/{id}",
             "delete_token",
             "Revoke an API token immediately",
         )
-        .answers_nothing(204, "The token was revoked")
-        .fails(&[Code::LastAdminToken, Code::TokenNotFound]),
+        .empty_response(204, "The token was revoked")
+        .errors(&[Code::LastAdminToken, Code::TokenNotFound]),
     ]
 }
 
 /// `GET /tokens`, by id.
 pub(crate) async fn list(
     State(api): State<Api>,
-    Params(query): Params<ListQuery>,
+    QueryParams(query): QueryParams<TokenListQuery>,
 ) -> Result<Json<TokenList>, Problem> {
     let page = Page::new(List::Tokens, query.limit.as_deref(), &[])?;
     let after = after(&page, query.r#continue.as_deref())?;
@@ -117,7 +118,7 @@ pub(crate) async fn list(
     let (items, next) = take(tokens, &page, |token| token.id.as_bytes());
     let items = items
         .into_iter()
-        .map(|token| shown(&view, now, token))
+        .map(|token| to_body(&view, now, token))
         .collect();
     Ok(Json(TokenList {
         applied_index: view.applied_index,
@@ -129,33 +130,36 @@ pub(crate) async fn list(
 /// Decodes the ID after which a page starts.
 pub(crate) fn after(page: &Page, token: Option<&str>) -> Result<Option<String>, Problem> {
     page.after(token)?
-        .map(|key| String::from_utf8(key).map_err(|_| page.foreign()))
+        .map(|key| String::from_utf8(key).map_err(|_| page.invalid_token()))
         .transpose()
 }
 
 /// `POST /tokens`.
-pub(crate) async fn create(State(api): State<Api>, write: Write) -> Result<Response, Problem> {
-    let form: Form = write.json()?;
+pub(crate) async fn create(
+    State(api): State<Api>,
+    write: WriteRequest,
+) -> Result<Response, Problem> {
+    let form: NewToken = write.json()?;
     let now = api.backend.now();
-    let life = Life::of(form.ttl_seconds, &api.backend.view(), now)?;
-    let (text, id) = fresh(&api);
+    let expiry = TokenExpiry::of(form.ttl_seconds, &api.backend.view(), now)?;
+    let (text, id) = generate_secret(&api);
     let token = Token {
         id: id.clone(),
-        name: checked_label(&form.name)?,
+        name: validate_token_name(&form.name)?,
         role: role(&form.role)?,
         hash: secrets::hash(&text),
         created_ms: now.wall_ms,
-        expires_at_ms: life.at_ms,
+        expires_at_ms: expiry.at_ms,
     };
     let proposal = Proposal::CreateToken {
         token,
-        expires_wall_ms: life.wall_ms,
+        expires_wall_ms: expiry.wall_ms,
     };
-    let committed = write.ask(&api, proposal).await?;
+    let committed = write.propose(&api, proposal).await?;
     let Outcome::Token(made) = committed.outcome else {
-        return Err(refused(committed.outcome));
+        return Err(outcome_error(committed.outcome));
     };
-    let mut body = shown(&api.backend.view(), now, &made);
+    let mut body = to_body(&api.backend.view(), now, &made);
     // A replayed request returns the original token, whose secret is not stored.
     if made.id == id {
         body.token = Some(text);
@@ -166,19 +170,19 @@ pub(crate) async fn create(State(api): State<Api>, write: Write) -> Result<Respo
 /// `DELETE /tokens/{id}`.
 pub(crate) async fn delete(
     State(api): State<Api>,
-    Segments(id): Segments<String>,
-    write: Write,
+    PathParams(id): PathParams<String>,
+    write: WriteRequest,
 ) -> Result<StatusCode, Problem> {
     let proposal = Proposal::DeleteToken { id: id.into() };
-    let committed = write.ask(&api, proposal).await?;
+    let committed = write.propose(&api, proposal).await?;
     if committed.outcome != Outcome::Done {
-        return Err(refused(committed.outcome));
+        return Err(outcome_error(committed.outcome));
     }
     Ok(StatusCode::NO_CONTENT)
 }
 
 /// Generates a 256-bit secret and an independent random ID.
-pub(super) fn fresh(api: &Api) -> (String, Arc<str>) {
+pub(super) fn generate_secret(api: &Api) -> (String, Arc<str>) {
     let mut random = [0; 32];
     random[..16].copy_from_slice(&api.backend.random());
     random[16..].copy_from_slice(&api.backend.random());
@@ -187,20 +191,24 @@ pub(super) fn fresh(api: &Api) -> (String, Arc<str>) {
 }
 
 /// The expiry of a token, in deadline time for enforcement and in wall time for display.
-pub(super) struct Life {
+pub(super) struct TokenExpiry {
     pub(super) at_ms: Option<u64>,
     pub(super) wall_ms: Option<u64>,
 }
 
-impl Life {
+impl TokenExpiry {
     /// Computes the expiry from an optional lifetime.
     ///
     /// # Errors
     ///
     /// Returns 422 if `ttl_seconds` is out of range.
-    pub(super) fn of(ttl_seconds: Option<u64>, view: &View, now: Now) -> Result<Life, Problem> {
+    pub(super) fn of(
+        ttl_seconds: Option<u64>,
+        view: &View,
+        now: Now,
+    ) -> Result<TokenExpiry, Problem> {
         let Some(seconds) = ttl_seconds else {
-            return Ok(Life {
+            return Ok(TokenExpiry {
                 at_ms: None,
                 wall_ms: None,
             });
@@ -212,7 +220,7 @@ impl Life {
                 format_args!("ttl_seconds must be from 1 to {TTL_SECONDS_MAX}"),
             ));
         }
-        Ok(Life {
+        Ok(TokenExpiry {
             at_ms: Some(view.fleet.deadline_ms(now.fleet_ms) + seconds * 1_000),
             wall_ms: Some(now.wall_ms + seconds * 1_000),
         })
@@ -220,7 +228,7 @@ impl Life {
 }
 
 /// Validates a token name, which appears as the actor in logs and audit records.
-pub(super) fn checked_label(name: &str) -> Result<Arc<str>, Problem> {
+pub(super) fn validate_token_name(name: &str) -> Result<Arc<str>, Problem> {
     let bytes = name.as_bytes();
     let starts = bytes.first().is_some_and(u8::is_ascii_alphanumeric);
     let ends = bytes.last().is_some_and(|byte| *byte != b' ');
@@ -249,12 +257,12 @@ fn role(text: &str) -> Result<Role, Problem> {
         })
 }
 
-fn shown(view: &View, now: Now, token: &Token) -> TokenShown {
+fn to_body(view: &View, now: Now, token: &Token) -> TokenBody {
     let note = view.fleet.token_note(&token.id);
     let expired = token
         .expires_at_ms
         .is_some_and(|at| at <= view.fleet.deadline_ms(now.fleet_ms));
-    TokenShown {
+    TokenBody {
         created_at: rfc3339(token.created_ms),
         created_by: note.map(|note| note.created_by.clone()),
         expired,

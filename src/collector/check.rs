@@ -4,9 +4,9 @@
 //! The checks accept anything they cannot resolve, because `${…}`, aliases and merge keys can
 //! supply components. A finding is an error only if a collector would reject the configuration.
 
-use super::components::{Component, Kind};
-use super::tree::{self, Node, Place};
-use super::yaml::{self, Fault};
+use super::components::{Component, ComponentKind};
+use super::tree::{self, SourceRange, YamlNode};
+use super::yaml::{self, SyntaxError};
 use super::{pipelines, settings};
 
 /// Maximum number of findings in a report.
@@ -14,7 +14,7 @@ const FINDINGS_MAX: usize = 100;
 
 /// A file of a configuration.
 #[derive(Clone, Copy, Debug)]
-pub struct Source<'a> {
+pub struct SourceFile<'a> {
     /// The file name, which may be empty.
     pub name: &'a str,
     /// The file content.
@@ -51,7 +51,7 @@ pub struct Finding {
     /// A one-sentence description.
     pub message: String,
     /// The location in the source files.
-    pub place: Place,
+    pub place: SourceRange,
     /// The setting, as collectors write it: `service::pipelines::traces`.
     pub path: String,
 }
@@ -80,7 +80,7 @@ impl Pipeline {
 
 /// The structure of a configuration and the issues found in it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Report {
+pub struct CheckReport {
     /// The findings, ordered by severity and location.
     pub findings: Vec<Finding>,
     /// The pipelines, in source order.
@@ -95,12 +95,12 @@ pub struct Report {
 
 /// Checks a configuration. `is_secret` decides from a setting's name and value if it is a secret.
 #[must_use]
-pub fn check(files: &[Source<'_>], is_secret: fn(&str, &str) -> bool) -> Report {
-    let mut order: Vec<(usize, &Source<'_>)> = files.iter().enumerate().collect();
+pub fn check(files: &[SourceFile<'_>], is_secret: fn(&str, &str) -> bool) -> CheckReport {
+    let mut order: Vec<(usize, &SourceFile<'_>)> = files.iter().enumerate().collect();
     order.sort_by_key(|(_, file)| (file.name.is_empty(), file.name));
-    let mut report = Report::default();
-    let mut merged: Option<Node> = None;
-    let mut is_whole = true;
+    let mut report = CheckReport::default();
+    let mut merged: Option<YamlNode> = None;
+    let mut is_complete = true;
     for (at, file) in order {
         let text = match yaml::read(file.body) {
             Ok(read) => {
@@ -119,17 +119,17 @@ pub fn check(files: &[Source<'_>], is_secret: fn(&str, &str) -> bool) -> Report 
             (Some(root), None) => merged = Some(root),
             // An empty file adds nothing.
             (None, _) if text.is_some_and(|text| text.trim().is_empty()) => {}
-            (None, _) => is_whole = false,
+            (None, _) => is_complete = false,
         }
     }
-    if let Some(root) = merged.filter(|_| is_whole) {
+    if let Some(root) = merged.filter(|_| is_complete) {
         pipelines::check(&root, &mut report);
         settings::check(&root, is_secret, &mut report.findings);
-        report.needs = needs(&root);
+        report.needs = required_components(&root);
     }
     let findings = &mut report.findings;
     findings.sort_by_key(|found| {
-        let Place {
+        let SourceRange {
             file, line, column, ..
         } = found.place;
         (found.severity, file, line, column)
@@ -138,8 +138,8 @@ pub fn check(files: &[Source<'_>], is_secret: fn(&str, &str) -> bool) -> Report 
     report
 }
 
-fn unreadable(file: usize, fault: Fault) -> Finding {
-    let Fault {
+fn unreadable(file: usize, fault: SyntaxError) -> Finding {
+    let SyntaxError {
         line,
         column,
         message,
@@ -148,7 +148,7 @@ fn unreadable(file: usize, fault: Fault) -> Finding {
         severity: Severity::Error,
         rule: "invalid_yaml",
         message,
-        place: Place {
+        place: SourceRange {
             file,
             line,
             column,
@@ -164,7 +164,7 @@ fn ignored_document(file: usize) -> Finding {
         severity: Severity::Warning,
         rule: "ignored_document",
         message: "collectors read the first document only and ignore the rest".to_owned(),
-        place: Place {
+        place: SourceRange {
             file,
             line: 1,
             column: 1,
@@ -176,11 +176,11 @@ fn ignored_document(file: usize) -> Finding {
 }
 
 /// Returns the types of all defined components. Collectors reject unknown types even if unused.
-fn needs(root: &Node) -> Vec<Component> {
+fn required_components(root: &YamlNode) -> Vec<Component> {
     let mut needs = Vec::new();
-    for kind in Kind::ALL {
+    for kind in ComponentKind::ALL {
         let section = root.get(kind.section());
-        for (name, _) in section.map(Node::entries).unwrap_or_default() {
+        for (name, _) in section.map(YamlNode::entries).unwrap_or_default() {
             let component = name.text().and_then(|id| Component::of(kind, id));
             if let Some(component) = component.filter(|component| !needs.contains(component)) {
                 needs.push(component);
@@ -194,10 +194,10 @@ fn needs(root: &Node) -> Vec<Component> {
 mod tests {
     use super::*;
 
-    fn of(files: &[(&str, &str)]) -> Report {
+    fn of(files: &[(&str, &str)]) -> CheckReport {
         let files: Vec<_> = files
             .iter()
-            .map(|(name, text)| Source {
+            .map(|(name, text)| SourceFile {
                 name,
                 body: text.as_bytes(),
             })

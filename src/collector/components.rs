@@ -4,7 +4,7 @@ use serde_json::Value;
 
 /// The role of a component in a collector.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum ComponentKind {
     /// Receives telemetry.
     Receiver,
     /// Transforms telemetry.
@@ -17,7 +17,7 @@ pub enum Kind {
     Extension,
 }
 
-impl Kind {
+impl ComponentKind {
     /// All kinds.
     pub const ALL: [Self; 5] = [
         Self::Receiver,
@@ -56,7 +56,7 @@ impl Kind {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Component {
     /// The kind, such as exporter.
-    pub kind: Kind,
+    pub kind: ComponentKind,
     /// The type name, such as `kafka`.
     pub name: String,
 }
@@ -64,7 +64,7 @@ pub struct Component {
 impl Component {
     /// Extracts the type from an ID such as `otlp/2`. Returns `None` if it is not a literal name.
     #[must_use]
-    pub fn of(kind: Kind, id: &str) -> Option<Self> {
+    pub fn of(kind: ComponentKind, id: &str) -> Option<Self> {
         let name = id.split('/').next().unwrap_or(id).trim();
         let is_type = !name.is_empty() && name != "<<" && !name.contains('$');
         is_type.then(|| Self {
@@ -80,15 +80,15 @@ impl Component {
         let Some(known) = section.as_object().filter(|known| !known.is_empty()) else {
             return false;
         };
-        let name = plain(&self.name);
-        !known.keys().any(|known| plain(known) == name)
+        let name = normalized(&self.name);
+        !known.keys().any(|known| normalized(known) == name)
     }
 }
 
 /// Normalizes a type name for comparison. Collectors are renaming components to snake case and keep
 /// the old names as unreported aliases: `otlphttp` is `otlp_http`, and the exporter `otlp` is
 /// `otlp_grpc`.
-fn plain(name: &str) -> String {
+fn normalized(name: &str) -> String {
     let plain = name.replace('_', "").to_ascii_lowercase();
     if plain == "otlpgrpc" {
         return "otlp".to_owned();
@@ -112,15 +112,18 @@ mod tests {
             let component = Component::of(kind, id).expect("a type");
             component.is_missing(&reported)
         };
-        assert!(is_missing(Kind::Exporter, "kafka/2"));
+        assert!(is_missing(ComponentKind::Exporter, "kafka/2"));
         for known in ["otlp", "otlp/x", "otlphttp", "otlp_http", "k8sattributes"] {
-            assert!(!is_missing(Kind::Exporter, known), "{known}");
+            assert!(!is_missing(ComponentKind::Exporter, known), "{known}");
         }
-        assert!(!is_missing(Kind::Receiver, "otlp"), "the section is empty");
         assert!(
-            !is_missing(Kind::Processor, "batch"),
+            !is_missing(ComponentKind::Receiver, "otlp"),
+            "the section is empty"
+        );
+        assert!(
+            !is_missing(ComponentKind::Processor, "batch"),
             "the section is absent"
         );
-        assert_eq!(Component::of(Kind::Receiver, "${env:X}"), None);
+        assert_eq!(Component::of(ComponentKind::Receiver, "${env:X}"), None);
     }
 }

@@ -3,59 +3,60 @@
 
 use std::collections::BTreeSet;
 
-use super::check::{Finding, Pipeline, Report, Severity};
-use super::components::Kind;
-use super::tree::{Node, Value};
+use super::check::{CheckReport, Finding, Pipeline, Severity};
+use super::components::ComponentKind;
+use super::tree::{YamlNode, YamlValue};
 
 /// The extension that a supervisor defines itself.
 const SUPERVISOR_EXTENSION: &str = "opamp";
 
 /// The component IDs in a section or list.
-struct Names<'a> {
-    nodes: Vec<&'a Node>,
+struct ComponentIds<'a> {
+    nodes: Vec<&'a YamlNode>,
     /// Whether all IDs are known, with none supplied by variables, aliases or merge keys.
-    is_whole: bool,
+    is_complete: bool,
 }
 
-impl<'a> Names<'a> {
+impl<'a> ComponentIds<'a> {
     /// Returns the IDs that a section such as `receivers` defines; none if it is missing or empty.
-    fn defined(root: &'a Node, section: &str) -> Self {
+    fn defined(root: &'a YamlNode, section: &str) -> Self {
         let node = root.get(section);
-        let keys = node.map(Node::entries).unwrap_or_default();
-        let is_map = node.is_none_or(|node| node.is_null() || matches!(node.value, Value::Map(_)));
+        let keys = node.map(YamlNode::entries).unwrap_or_default();
+        let is_map =
+            node.is_none_or(|node| node.is_null() || matches!(node.value, YamlValue::Map(_)));
         let mut names = Self::of(keys.iter().map(|(name, _)| name));
-        names.is_whole &= is_map && root.get("<<").is_none();
+        names.is_complete &= is_map && root.get("<<").is_none();
         names
     }
 
     /// Returns the IDs in a list, such as the receivers of a pipeline.
-    fn listed(user: &'a Node, field: &str) -> Self {
+    fn listed(user: &'a YamlNode, field: &str) -> Self {
         let list = user.get(field).filter(|list| !list.is_null());
-        let is_map = user.is_null() || matches!(user.value, Value::Map(_));
+        let is_map = user.is_null() || matches!(user.value, YamlValue::Map(_));
         let is_merged = user.get("<<").is_some() || !is_map;
         let mut names = match list.map(|list| &list.value) {
             None => Self::of([].iter()),
-            Some(Value::List(items)) => Self::of(items.iter()),
-            Some(Value::Text(_) | Value::Map(_) | Value::Alias) => Self {
+            Some(YamlValue::List(items)) => Self::of(items.iter()),
+            Some(YamlValue::Text(_) | YamlValue::Map(_) | YamlValue::Alias) => Self {
                 nodes: Vec::new(),
-                is_whole: false,
+                is_complete: false,
             },
         };
-        names.is_whole &= !is_merged;
+        names.is_complete &= !is_merged;
         names
     }
 
-    fn of(nodes: impl Iterator<Item = &'a Node>) -> Self {
+    fn of(nodes: impl Iterator<Item = &'a YamlNode>) -> Self {
         let mut names = Self {
             nodes: Vec::new(),
-            is_whole: true,
+            is_complete: true,
         };
         for node in nodes {
             let is_name = |text: &str| text != "<<" && !text.contains('$');
             if node.text().is_some_and(is_name) {
                 names.nodes.push(node);
             } else {
-                names.is_whole = false;
+                names.is_complete = false;
             }
         }
         names
@@ -63,64 +64,64 @@ impl<'a> Names<'a> {
 
     fn has(&self, id: &str) -> bool {
         let mut nodes = self.nodes.iter();
-        nodes.any(|node| plain(node) == plain_id(id))
+        nodes.any(|node| normalized(node) == normalize_id(id))
     }
 
     fn texts(&self) -> Vec<String> {
-        self.nodes.iter().map(|node| plain(node)).collect()
+        self.nodes.iter().map(|node| normalized(node)).collect()
     }
 }
 
 /// Removes the whitespace around both parts of `type/name`, as collectors do.
-fn plain_id(id: &str) -> String {
+fn normalize_id(id: &str) -> String {
     match id.split_once('/') {
         None => id.trim().to_owned(),
         Some((kind, name)) => format!("{}/{}", kind.trim(), name.trim()),
     }
 }
 
-fn plain(node: &Node) -> String {
-    plain_id(node.text().unwrap_or_default())
+fn normalized(node: &YamlNode) -> String {
+    normalize_id(node.text().unwrap_or_default())
 }
 
 /// The component lists of one pipeline.
-struct Lists<'a> {
-    name: &'a Node,
-    receivers: Names<'a>,
-    processors: Names<'a>,
-    exporters: Names<'a>,
+struct PipelineIds<'a> {
+    name: &'a YamlNode,
+    receivers: ComponentIds<'a>,
+    processors: ComponentIds<'a>,
+    exporters: ComponentIds<'a>,
 }
 
-impl Lists<'_> {
-    fn is_whole(&self) -> bool {
-        self.receivers.is_whole && self.processors.is_whole && self.exporters.is_whole
+impl PipelineIds<'_> {
+    fn is_complete(&self) -> bool {
+        self.receivers.is_complete && self.processors.is_complete && self.exporters.is_complete
     }
 
     fn path(&self) -> String {
-        format!("service::pipelines::{}", plain(self.name))
+        format!("service::pipelines::{}", normalized(self.name))
     }
 }
 
-fn lists_of(pipelines: Option<&Node>) -> Vec<Lists<'_>> {
-    let pipelines = pipelines.map(Node::entries).unwrap_or_default();
+fn lists_of(pipelines: Option<&YamlNode>) -> Vec<PipelineIds<'_>> {
+    let pipelines = pipelines.map(YamlNode::entries).unwrap_or_default();
     pipelines
         .iter()
-        .map(|(name, pipeline)| Lists {
+        .map(|(name, pipeline)| PipelineIds {
             name,
-            receivers: Names::listed(pipeline, "receivers"),
-            processors: Names::listed(pipeline, "processors"),
-            exporters: Names::listed(pipeline, "exporters"),
+            receivers: ComponentIds::listed(pipeline, "receivers"),
+            processors: ComponentIds::listed(pipeline, "processors"),
+            exporters: ComponentIds::listed(pipeline, "exporters"),
         })
         .collect()
 }
 
 /// Checks the pipelines of a configuration and describes them.
-pub(super) fn check(root: &Node, report: &mut Report) {
-    let defined = Kind::ALL.map(|kind| Names::defined(root, kind.section()));
+pub(super) fn check(root: &YamlNode, report: &mut CheckReport) {
+    let defined = ComponentKind::ALL.map(|kind| ComponentIds::defined(root, kind.section()));
     let [_, _, _, connectors, extensions] = &defined;
     let service = root.get("service");
     let pipelines = service.and_then(|service| service.get("pipelines"));
-    let is_collector = Kind::ALL
+    let is_collector = ComponentKind::ALL
         .iter()
         .any(|kind| root.get(kind.section()).is_some());
     if is_collector && has_no_pipelines(root) {
@@ -142,28 +143,28 @@ pub(super) fn check(root: &Node, report: &mut Report) {
     for pipeline in &lists {
         check_one(pipeline, &defined, findings);
     }
-    let started = service.map(|service| Names::listed(service, "extensions"));
+    let started = service.map(|service| ComponentIds::listed(service, "extensions"));
     if let Some(started) = &started {
         let path = "service::extensions".to_owned();
-        undefined(
+        check_undefined(
             started,
             &[extensions],
-            ("service", Kind::Extension, path),
+            ("service", ComponentKind::Extension, path),
             findings,
         );
     }
-    let is_whole = lists.iter().all(Lists::is_whole)
-        && pipelines.is_some_and(|pipelines| matches!(pipelines.value, Value::Map(_)));
-    if is_whole {
-        one_sided(connectors, &lists, findings);
-        unused(&defined, &lists, started.as_ref(), findings);
+    let is_complete = lists.iter().all(PipelineIds::is_complete)
+        && pipelines.is_some_and(|pipelines| matches!(pipelines.value, YamlValue::Map(_)));
+    if is_complete {
+        check_connectors(connectors, &lists, findings);
+        check_unused(&defined, &lists, started.as_ref(), findings);
     }
     report.connectors = connectors.texts();
     report.extensions = started.map(|started| started.texts()).unwrap_or_default();
     report.pipelines = lists
         .iter()
         .map(|pipeline| Pipeline {
-            name: plain(pipeline.name),
+            name: normalized(pipeline.name),
             receivers: pipeline.receivers.texts(),
             processors: pipeline.processors.texts(),
             exporters: pipeline.exporters.texts(),
@@ -172,34 +173,42 @@ pub(super) fn check(root: &Node, report: &mut Report) {
 }
 
 /// Checks one pipeline.
-fn check_one(pipeline: &Lists<'_>, defined: &[Names<'_>; 5], findings: &mut Vec<Finding>) {
+fn check_one(
+    pipeline: &PipelineIds<'_>,
+    defined: &[ComponentIds<'_>; 5],
+    findings: &mut Vec<Finding>,
+) {
     let [receivers, processors, exporters, connectors, _] = defined;
-    let user = format!("pipeline {}", plain(pipeline.name));
+    let user = format!("pipeline {}", normalized(pipeline.name));
     for (kind, names, defined) in [
         (
-            Kind::Receiver,
+            ComponentKind::Receiver,
             &pipeline.receivers,
             vec![receivers, connectors],
         ),
-        (Kind::Processor, &pipeline.processors, vec![processors]),
         (
-            Kind::Exporter,
+            ComponentKind::Processor,
+            &pipeline.processors,
+            vec![processors],
+        ),
+        (
+            ComponentKind::Exporter,
             &pipeline.exporters,
             vec![exporters, connectors],
         ),
     ] {
         let path = format!("{}::{}", pipeline.path(), kind.section());
-        undefined(names, &defined, (&user, kind, path), findings);
+        check_undefined(names, &defined, (&user, kind, path), findings);
     }
-    open_ends(pipeline, findings);
-    order(pipeline, findings);
+    check_ends(pipeline, findings);
+    check_order(pipeline, findings);
 }
 
 fn finding(
     severity: Severity,
     rule: &'static str,
     message: String,
-    at: &Node,
+    at: &YamlNode,
     path: String,
 ) -> Finding {
     Finding {
@@ -211,31 +220,31 @@ fn finding(
     }
 }
 
-fn has_no_pipelines(root: &Node) -> bool {
-    let of = |node: &Node, field: &str| {
-        let names = Names::defined(node, field);
-        names.is_whole && names.nodes.is_empty()
+fn has_no_pipelines(root: &YamlNode) -> bool {
+    let of = |node: &YamlNode, field: &str| {
+        let names = ComponentIds::defined(node, field);
+        names.is_complete && names.nodes.is_empty()
     };
     let service = root.get("service").filter(|service| !service.is_null());
     match service {
         None => root.get("<<").is_none(),
-        Some(service) => matches!(service.value, Value::Map(_)) && of(service, "pipelines"),
+        Some(service) => matches!(service.value, YamlValue::Map(_)) && of(service, "pipelines"),
     }
 }
 
 /// Reports references to undefined components.
-fn undefined(
-    names: &Names<'_>,
-    defined: &[&Names<'_>],
-    (user, kind, path): (&str, Kind, String),
+fn check_undefined(
+    names: &ComponentIds<'_>,
+    defined: &[&ComponentIds<'_>],
+    (user, kind, path): (&str, ComponentKind, String),
     findings: &mut Vec<Finding>,
 ) {
-    if defined.iter().any(|defined| !defined.is_whole) {
+    if defined.iter().any(|defined| !defined.is_complete) {
         return;
     }
     for node in &names.nodes {
-        let id = plain(node);
-        let is_own = kind == Kind::Extension && id == SUPERVISOR_EXTENSION;
+        let id = normalized(node);
+        let is_own = kind == ComponentKind::Extension && id == SUPERVISOR_EXTENSION;
         if is_own || defined.iter().any(|defined| defined.has(&id)) {
             continue;
         }
@@ -253,13 +262,17 @@ fn undefined(
 }
 
 /// Reports a pipeline without receivers or exporters.
-fn open_ends(pipeline: &Lists<'_>, findings: &mut Vec<Finding>) {
+fn check_ends(pipeline: &PipelineIds<'_>, findings: &mut Vec<Finding>) {
     for (names, kind) in [
-        (&pipeline.receivers, Kind::Receiver),
-        (&pipeline.exporters, Kind::Exporter),
+        (&pipeline.receivers, ComponentKind::Receiver),
+        (&pipeline.exporters, ComponentKind::Exporter),
     ] {
-        if names.is_whole && names.nodes.is_empty() {
-            let message = format!("pipeline {} has no {}", plain(pipeline.name), kind.name());
+        if names.is_complete && names.nodes.is_empty() {
+            let message = format!(
+                "pipeline {} has no {}",
+                normalized(pipeline.name),
+                kind.name()
+            );
             let path = format!("{}::{}", pipeline.path(), kind.section());
             let at = pipeline.name;
             let found = finding(Severity::Error, "incomplete_pipeline", message, at, path);
@@ -269,10 +282,10 @@ fn open_ends(pipeline: &Lists<'_>, findings: &mut Vec<Finding>) {
 }
 
 /// Reports a `memory_limiter` that comes after `batch`.
-fn order(pipeline: &Lists<'_>, findings: &mut Vec<Finding>) {
+fn check_order(pipeline: &PipelineIds<'_>, findings: &mut Vec<Finding>) {
     let position = |kind: &str| {
         let mut names = pipeline.processors.nodes.iter();
-        names.position(|node| plain(node).split('/').next() == Some(kind))
+        names.position(|node| normalized(node).split('/').next() == Some(kind))
     };
     if let (Some(batch), Some(limiter)) = (position("batch"), position("memory_limiter"))
         && batch < limiter
@@ -292,9 +305,13 @@ fn order(pipeline: &Lists<'_>, findings: &mut Vec<Finding>) {
 }
 
 /// Reports connectors that are used only as an exporter or only as a receiver.
-fn one_sided(connectors: &Names<'_>, lists: &[Lists<'_>], findings: &mut Vec<Finding>) {
+fn check_connectors(
+    connectors: &ComponentIds<'_>,
+    lists: &[PipelineIds<'_>],
+    findings: &mut Vec<Finding>,
+) {
     for connector in &connectors.nodes {
-        let id = plain(connector);
+        let id = normalized(connector);
         let takes = lists.iter().any(|pipeline| pipeline.exporters.has(&id));
         let gives = lists.iter().any(|pipeline| pipeline.receivers.has(&id));
         let message = match (takes, gives) {
@@ -309,10 +326,10 @@ fn one_sided(connectors: &Names<'_>, lists: &[Lists<'_>], findings: &mut Vec<Fin
 }
 
 /// Reports components that are defined but unused.
-fn unused(
-    defined: &[Names<'_>; 5],
-    lists: &[Lists<'_>],
-    started: Option<&Names<'_>>,
+fn check_unused(
+    defined: &[ComponentIds<'_>; 5],
+    lists: &[PipelineIds<'_>],
+    started: Option<&ComponentIds<'_>>,
     findings: &mut Vec<Finding>,
 ) {
     let mut used = BTreeSet::new();
@@ -321,27 +338,32 @@ fn unused(
         used.extend(pipeline.processors.texts().into_iter().map(|id| (1, id)));
         used.extend(pipeline.exporters.texts().into_iter().map(|id| (2, id)));
     }
-    for (place, (kind, names)) in Kind::ALL.into_iter().zip(defined).enumerate() {
+    for (place, (kind, names)) in ComponentKind::ALL.into_iter().zip(defined).enumerate() {
         for node in &names.nodes {
-            let id = plain(node);
+            let id = normalized(node);
             let is_used = match kind {
-                Kind::Receiver | Kind::Processor | Kind::Exporter => {
+                ComponentKind::Receiver | ComponentKind::Processor | ComponentKind::Exporter => {
                     used.contains(&(place, id.clone()))
                 }
-                Kind::Connector => [0, 2]
+                ComponentKind::Connector => [0, 2]
                     .into_iter()
                     .any(|side| used.contains(&(side, id.clone()))),
-                Kind::Extension => {
+                ComponentKind::Extension => {
                     let own = id == SUPERVISOR_EXTENSION;
-                    own || started.is_some_and(|started| !started.is_whole || started.has(&id))
+                    own || started.is_some_and(|started| !started.is_complete || started.has(&id))
                 }
             };
             if is_used {
                 continue;
             }
             let message = match kind {
-                Kind::Extension => format!("extension {id:?} is not in service::extensions"),
-                Kind::Receiver | Kind::Processor | Kind::Exporter | Kind::Connector => {
+                ComponentKind::Extension => {
+                    format!("extension {id:?} is not in service::extensions")
+                }
+                ComponentKind::Receiver
+                | ComponentKind::Processor
+                | ComponentKind::Exporter
+                | ComponentKind::Connector => {
                     format!("{} {id:?} is in no pipeline", kind.name())
                 }
             };

@@ -1,19 +1,23 @@
 //! Finds risky settings: plaintext secrets, listeners on all interfaces, and disabled TLS.
 
 use super::check::{Finding, Severity};
-use super::components::Kind;
-use super::tree::{Node, Value};
+use super::components::ComponentKind;
+use super::tree::{YamlNode, YamlValue};
 
 /// Settings that hold the address of a listener.
 const LISTENERS: [&str; 2] = ["endpoint", "listen_address"];
 
 /// Checks the settings of all components.
-pub(super) fn check(root: &Node, is_secret: fn(&str, &str) -> bool, findings: &mut Vec<Finding>) {
-    for kind in Kind::ALL {
-        let section = root.get(kind.section()).map(Node::entries);
+pub(super) fn check(
+    root: &YamlNode,
+    is_secret: fn(&str, &str) -> bool,
+    findings: &mut Vec<Finding>,
+) {
+    for kind in ComponentKind::ALL {
+        let section = root.get(kind.section()).map(YamlNode::entries);
         for (name, settings) in section.unwrap_or_default() {
             let id = name.text().unwrap_or_default();
-            let mut walk = Walk {
+            let mut walk = SettingsVisitor {
                 kind,
                 is_secret,
                 path: vec![kind.section().to_owned(), id.to_owned()],
@@ -25,15 +29,15 @@ pub(super) fn check(root: &Node, is_secret: fn(&str, &str) -> bool, findings: &m
 }
 
 /// Visits the settings of one component. The nesting depth has already been checked.
-struct Walk<'a> {
-    kind: Kind,
+struct SettingsVisitor<'a> {
+    kind: ComponentKind,
     is_secret: fn(&str, &str) -> bool,
     path: Vec<String>,
     findings: &'a mut Vec<Finding>,
 }
 
-impl Walk<'_> {
-    fn map(&mut self, settings: &Node) {
+impl SettingsVisitor<'_> {
+    fn map(&mut self, settings: &YamlNode) {
         for (name, value) in settings.entries() {
             let name = name.text().unwrap_or_default();
             self.path.push(name.to_owned());
@@ -41,35 +45,38 @@ impl Walk<'_> {
             self.below(value);
             self.path.pop();
         }
-        if self.kind == Kind::Exporter {
+        if self.kind == ComponentKind::Exporter {
             self.without_tls(settings);
         }
     }
 
-    fn below(&mut self, value: &Node) {
+    fn below(&mut self, value: &YamlNode) {
         match &value.value {
-            Value::Map(_) => self.map(value),
-            Value::List(items) => items.iter().for_each(|item| self.below(item)),
-            Value::Text(_) | Value::Alias => {}
+            YamlValue::Map(_) => self.map(value),
+            YamlValue::List(items) => items.iter().for_each(|item| self.below(item)),
+            YamlValue::Text(_) | YamlValue::Alias => {}
         }
     }
 
-    fn setting(&mut self, name: &str, value: &Node) {
+    fn setting(&mut self, name: &str, value: &YamlNode) {
         let Some(text) = value.text() else { return };
         if (self.is_secret)(name, text) {
             let message = format!("{name} holds a secret in plain text: use ${{env:NAME}}");
             self.find("plain_secret", message, value);
         }
-        let listens = matches!(self.kind, Kind::Receiver | Kind::Extension);
+        let listens = matches!(
+            self.kind,
+            ComponentKind::Receiver | ComponentKind::Extension
+        );
         if listens && LISTENERS.contains(&name) && is_every_address(text) {
             let message = format!("{text} listens on all addresses of the host");
             self.find("open_listener", message, value);
         }
     }
 
-    fn without_tls(&mut self, settings: &Node) {
+    fn without_tls(&mut self, settings: &YamlNode) {
         let insecure = settings.get("tls").and_then(|tls| tls.get("insecure"));
-        let endpoint = settings.get("endpoint").and_then(Node::text);
+        let endpoint = settings.get("endpoint").and_then(YamlNode::text);
         if let (Some(insecure), Some(endpoint)) = (insecure, endpoint)
             && insecure.text() == Some("true")
             && is_other_host(endpoint)
@@ -81,7 +88,7 @@ impl Walk<'_> {
         }
     }
 
-    fn find(&mut self, rule: &'static str, message: String, at: &Node) {
+    fn find(&mut self, rule: &'static str, message: String, at: &YamlNode) {
         self.findings.push(Finding {
             severity: Severity::Warning,
             rule,
@@ -118,12 +125,12 @@ fn is_other_host(endpoint: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use crate::collector::check::{Source, check};
+    use crate::collector::check::{SourceFile, check};
 
     fn found(text: &str) -> Vec<(&'static str, String, usize)> {
         let body = text.as_bytes();
         let is_secret = |name: &str, value: &str| name == "password" && !value.starts_with('$');
-        let report = check(&[Source { name: "", body }], is_secret);
+        let report = check(&[SourceFile { name: "", body }], is_secret);
         let findings = report.findings.into_iter();
         let settings = findings.filter(|found| found.rule != "no_pipelines");
         settings

@@ -7,14 +7,14 @@ use serde_saphyr::granit_parser::{Event, Parser, Span};
 
 /// A value and its source position.
 #[derive(Clone, Debug)]
-pub(super) struct Node {
-    pub(super) value: Value,
-    pub(super) place: Place,
+pub(super) struct YamlNode {
+    pub(super) value: YamlValue,
+    pub(super) place: SourceRange,
 }
 
 /// A range in a source file. Lines and columns start at 1, and the end is exclusive.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Place {
+pub struct SourceRange {
     /// The index of the file.
     pub file: usize,
     /// The start line.
@@ -29,17 +29,17 @@ pub struct Place {
 
 /// A YAML value.
 #[derive(Clone, Debug)]
-pub(super) enum Value {
+pub(super) enum YamlValue {
     /// A scalar as text.
     Text(String),
-    List(Vec<Node>),
-    Map(Vec<(Node, Node)>),
+    List(Vec<YamlNode>),
+    Map(Vec<(YamlNode, YamlNode)>),
     /// An unresolved alias.
     Alias,
 }
 
 /// Parses the first document of a text. `file` is the index to record in positions.
-pub(super) fn read(text: &str, file: usize) -> Option<Node> {
+pub(super) fn read(text: &str, file: usize) -> Option<YamlNode> {
     let mut events = Parser::new_from_str(text).map_while(Result::ok);
     loop {
         match events.next()? {
@@ -54,18 +54,18 @@ fn node<'a>(
     (event, span): (Event<'a>, Span),
     file: usize,
     events: &mut impl Iterator<Item = (Event<'a>, Span)>,
-) -> Option<Node> {
+) -> Option<YamlNode> {
     let mut end = span.end;
     let value = match event {
-        Event::Scalar(text, ..) => Value::Text(text.into_owned()),
-        Event::Alias(_) => Value::Alias,
+        Event::Scalar(text, ..) => YamlValue::Text(text.into_owned()),
+        Event::Alias(_) => YamlValue::Alias,
         Event::SequenceStart(..) => {
             let mut items = Vec::new();
             loop {
                 match events.next()? {
                     (Event::SequenceEnd, span) => {
                         end = span.end;
-                        break Value::List(items);
+                        break YamlValue::List(items);
                     }
                     next => items.push(node(next, file, events)?),
                 }
@@ -77,7 +77,7 @@ fn node<'a>(
                 let key = match events.next()? {
                     (Event::MappingEnd, span) => {
                         end = span.end;
-                        break Value::Map(entries);
+                        break YamlValue::Map(entries);
                     }
                     next => node(next, file, events)?,
                 };
@@ -95,22 +95,22 @@ fn node<'a>(
         | Event::UnresolvedAlias(_)
         | _ => return None,
     };
-    let place = Place {
+    let place = SourceRange {
         file,
         line: span.start.line(),
         column: span.start.col() + 1,
         end_line: end.line(),
         end_column: end.col() + 1,
     };
-    Some(Node { value, place })
+    Some(YamlNode { value, place })
 }
 
-impl Node {
+impl YamlNode {
     /// Returns the text of a scalar.
     pub(super) fn text(&self) -> Option<&str> {
         match &self.value {
-            Value::Text(text) => Some(text),
-            Value::List(_) | Value::Map(_) | Value::Alias => None,
+            YamlValue::Text(text) => Some(text),
+            YamlValue::List(_) | YamlValue::Map(_) | YamlValue::Alias => None,
         }
     }
 
@@ -120,29 +120,29 @@ impl Node {
     }
 
     /// Returns the value of a key in a map.
-    pub(super) fn get(&self, key: &str) -> Option<&Node> {
+    pub(super) fn get(&self, key: &str) -> Option<&YamlNode> {
         let mut entries = self.entries().iter();
         entries.find_map(|(known, value)| (known.text() == Some(key)).then_some(value))
     }
 
     /// Returns the entries of a map, or none for other values.
-    pub(super) fn entries(&self) -> &[(Node, Node)] {
+    pub(super) fn entries(&self) -> &[(YamlNode, YamlNode)] {
         match &self.value {
-            Value::Map(entries) => entries,
-            Value::Text(_) | Value::List(_) | Value::Alias => &[],
+            YamlValue::Map(entries) => entries,
+            YamlValue::Text(_) | YamlValue::List(_) | YamlValue::Alias => &[],
         }
     }
 
     /// Merges another file into this one. Maps are merged and other values are replaced, except
     /// that `service::extensions` lists are concatenated, as supervisors do.
-    pub(super) fn merge(&mut self, other: Node) {
+    pub(super) fn merge(&mut self, other: YamlNode) {
         self.merge_at(other, &mut Vec::new());
     }
 
-    fn merge_at(&mut self, other: Node, path: &mut Vec<String>) {
+    fn merge_at(&mut self, other: YamlNode, path: &mut Vec<String>) {
         let is_extensions = path.iter().eq(["service", "extensions"]);
         match (&mut self.value, other.value) {
-            (Value::Map(entries), Value::Map(others)) => {
+            (YamlValue::Map(entries), YamlValue::Map(others)) => {
                 for (key, value) in others {
                     let text = key.text().map(str::to_owned);
                     let known = entries.iter_mut().find(|(known, _)| {
@@ -158,7 +158,9 @@ impl Node {
                     }
                 }
             }
-            (Value::List(items), Value::List(others)) if is_extensions => items.extend(others),
+            (YamlValue::List(items), YamlValue::List(others)) if is_extensions => {
+                items.extend(others)
+            }
             (_, value) => {
                 self.value = value;
                 self.place = other.place;

@@ -28,7 +28,7 @@ use super::peer_service::PeerService;
 use super::{health, startup};
 use crate::agents::server::AgentServer;
 use crate::api::backend::{
-    Backend, ClusterError, Committed, Health, Heard, MemberStep, Now, Presence, Progress,
+    Backend, ClusterError, Committed, Health, LastSeen, MemberStep, Now, Presence, Progress,
     ProposeError, RaftStatus, Reported, ReportedFile, ReportedKind, View,
 };
 use crate::cluster::token::JoinToken;
@@ -178,7 +178,7 @@ impl NodeBackend {
             .peering
             .open(Some(node), None, &parts.peer_service)
             .await;
-        opened.map_err(|error| ClusterError::Door(error_chain(&error)))?;
+        opened.map_err(|error| ClusterError::Listener(error_chain(&error)))?;
         let announced = startup::announce(self.consensus(), &parts.peering, node).await;
         announced.map_err(|error| ClusterError::Failed(error_chain(&error)))?;
         parts
@@ -189,7 +189,7 @@ impl NodeBackend {
         Ok(())
     }
 
-    async fn change_membership(&self, step: MemberStep) -> Result<(), ProposeError> {
+    async fn apply_member_step(&self, step: MemberStep) -> Result<(), ProposeError> {
         let before = self.consensus().status().leader;
         let step = match step {
             MemberStep::Vote(voters) => consensus::MemberStep::Vote(voters),
@@ -222,7 +222,7 @@ impl NodeBackend {
             .peering
             .open(Some(own), near, &parts.peer_service)
             .await;
-        let opened = opened.map_err(|error| ClusterError::Door(error_chain(&error)))?;
+        let opened = opened.map_err(|error| ClusterError::Listener(error_chain(&error)))?;
         let newcomer = JoiningNode {
             key: parts.peering.key.clone(),
             address: opened,
@@ -294,7 +294,7 @@ impl Backend for NodeBackend {
         self.parts.peering.peers.unreachable()
     }
 
-    fn accepted(&self, dispatch: DispatchId) {
+    fn dispatch_accepted(&self, dispatch: DispatchId) {
         if let Some(server) = self.server.get() {
             server.accepted.add(dispatch);
             // Its deliveries may already exist.
@@ -302,10 +302,10 @@ impl Backend for NodeBackend {
         }
     }
 
-    fn heard(
+    fn last_seen(
         &self,
         owners: BTreeMap<NodeId, Vec<InstanceUid>>,
-    ) -> BoxFuture<'_, BTreeMap<InstanceUid, Heard>> {
+    ) -> BoxFuture<'_, BTreeMap<InstanceUid, LastSeen>> {
         async move {
             let Some(elsewhere) = self
                 .server
@@ -320,7 +320,7 @@ impl Backend for NodeBackend {
                 let seen = seen.ok().and_then(Result::ok).unwrap_or_default();
                 uids.into_iter().zip(seen).filter_map(|(uid, seen)| {
                     seen.map(|seen| {
-                        let heard = Heard {
+                        let heard = LastSeen {
                             last_seen_ms: seen.seen_wall_ms,
                             silent_ms: seen.silent_ms,
                         };
@@ -370,7 +370,7 @@ impl Backend for NodeBackend {
         .boxed()
     }
 
-    fn kept_document(&self, hash: BodyHash) -> BoxFuture<'_, Option<String>> {
+    fn history_document(&self, hash: BodyHash) -> BoxFuture<'_, Option<String>> {
         async move { self.past().ok()?.document(hash).await }.boxed()
     }
 
@@ -444,15 +444,15 @@ impl Backend for NodeBackend {
         self.parts.metrics.render()
     }
 
-    fn open_to_peers(&self) -> BoxFuture<'_, Result<(), ClusterError>> {
+    fn open_peer_listener(&self) -> BoxFuture<'_, Result<(), ClusterError>> {
         self.open().boxed()
     }
 
-    fn step(&self, step: MemberStep) -> BoxFuture<'_, Result<(), ProposeError>> {
-        self.change_membership(step).boxed()
+    fn change_membership(&self, step: MemberStep) -> BoxFuture<'_, Result<(), ProposeError>> {
+        self.apply_member_step(step).boxed()
     }
 
-    fn settled(&self, node: NodeId, role: MemberRole) -> BoxFuture<'_, bool> {
+    fn wait_for_role(&self, node: NodeId, role: MemberRole) -> BoxFuture<'_, bool> {
         cluster::wait_for_role(self.consensus(), node, role).boxed()
     }
 
@@ -460,7 +460,11 @@ impl Backend for NodeBackend {
         self.consensus().progress(PROGRESS_WITHIN).boxed()
     }
 
-    fn move_to(&self, address: String, token: String) -> BoxFuture<'_, Result<(), ClusterError>> {
+    fn join_cluster(
+        &self,
+        address: String,
+        token: String,
+    ) -> BoxFuture<'_, Result<(), ClusterError>> {
         self.join_other_cluster(address, token).boxed()
     }
 }

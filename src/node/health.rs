@@ -7,7 +7,7 @@ use ampora_raft::consensus::RaftStatus;
 use ampora_raft::ids::NodeId;
 use ampora_storage::disk::DiskState;
 
-use crate::api::backend::{Health, Part, PartState};
+use crate::api::backend::{Health, SubsystemHealth, SubsystemState};
 use crate::cluster::no_leader;
 
 /// Computes the node's health from the state of its parts.
@@ -26,13 +26,13 @@ pub(super) fn of(
         storage: match disk {
             Ok(state) => state
                 .refusal()
-                .map_or_else(Part::ok, |reason| degraded(&reason)),
+                .map_or_else(SubsystemHealth::ok, |reason| degraded(&reason)),
             Err(error) => failed(&format!("the disk does not answer: {error}")),
         },
         // Never a failure: history is read from the nodes until Postgres is back.
-        history: history.map_or_else(Part::ok, |reason| degraded(&reason)),
+        history: history.map_or_else(SubsystemHealth::ok, |reason| degraded(&reason)),
         opamp: match (started, draining) {
-            (true, false) => Part::ok(),
+            (true, false) => SubsystemHealth::ok(),
             (false, _) if is_member(status) => failed("the node is starting"),
             (false, _) => failed("the node is joining a cluster and catching up"),
             (true, true) => failed("the node is stopping"),
@@ -47,9 +47,9 @@ fn is_member(status: &RaftStatus) -> bool {
 }
 
 /// A missing quorum only degrades the node, because it still serves agents.
-fn raft(status: &RaftStatus, unreachable: &BTreeSet<NodeId>) -> Part {
+fn raft(status: &RaftStatus, unreachable: &BTreeSet<NodeId>) -> SubsystemHealth {
     if status.quorum {
-        return Part::ok();
+        return SubsystemHealth::ok();
     }
     degraded(&format!(
         "changes are refused and reads may be stale: {}",
@@ -57,16 +57,16 @@ fn raft(status: &RaftStatus, unreachable: &BTreeSet<NodeId>) -> Part {
     ))
 }
 
-fn degraded(reason: &str) -> Part {
-    Part {
-        state: PartState::Degraded,
+fn degraded(reason: &str) -> SubsystemHealth {
+    SubsystemHealth {
+        state: SubsystemState::Degraded,
         reason: reason.to_owned(),
     }
 }
 
-fn failed(reason: &str) -> Part {
-    Part {
-        state: PartState::Failed,
+fn failed(reason: &str) -> SubsystemHealth {
+    SubsystemHealth {
+        state: SubsystemState::Failed,
         reason: reason.to_owned(),
     }
 }

@@ -445,7 +445,7 @@ fn api_settings(config: &Config) -> api::settings::Settings {
 /// Returns the allowed host names: `admin.hosts`, the node's name and its advertised addresses.
 fn hosts(config: &Config) -> Hosts {
     if config.admin.tls.is_configured() {
-        return Hosts::Certified;
+        return Hosts::Any;
     }
     let own = [
         &config.node.name,

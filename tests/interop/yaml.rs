@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io::Write;
 use std::process::{Command, Stdio};
 
-use ampora::collector::yaml::{self, Reading};
+use ampora::collector::yaml::{self, YamlSummary};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
@@ -123,7 +123,7 @@ fn files_are_accepted_and_rejected_like_by_collectors() {
 }
 
 /// Returns whether a difference is accepted, because it needs something that does not occur in files for collectors.
-fn is_known(file: &[u8], ours: Option<&Reading>) -> bool {
+fn is_known(file: &[u8], ours: Option<&YamlSummary>) -> bool {
     let text = String::from_utf8_lossy(file);
     // explicit tags for types of YAML on values of another type: the parser checks fewer of them
     let has_tags = text.contains("!!binary") || text.contains("!!null") || text.contains("!!map");

@@ -3,7 +3,7 @@
 //! Both come from the audit chain, which has the same order on every node. Only admins see states
 //! and client addresses. Secrets are redacted for all roles.
 
-mod described;
+mod spec;
 #[cfg(test)]
 mod tests;
 
@@ -16,11 +16,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::{IntoParams, ToSchema};
 
-pub(crate) use self::described::operations;
+pub(crate) use self::spec::operations;
 
 use super::Api;
-use super::audit::{self, Step};
-use super::extract::{Params, Reader};
+use super::audit::{self, ScanStep};
+use super::extract::{QueryParams, ReadRequest};
 use super::paging::{List, Page};
 use super::problem::Problem;
 use crate::api::extract::time_parameter;
@@ -29,12 +29,12 @@ use crate::view::timestamp::rfc3339;
 
 /// The assumed maximum clock skew between leaders. Records are in log order, not time order, so a
 /// scan stops only at a record that precedes `since` by more than this.
-const CLOCKS_DIFFER_MS: u64 = 3_600_000;
+const CLOCK_SKEW_MAX_MS: u64 = 3_600_000;
 
 /// The query of `GET /activity`.
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct ListQuery {
+pub(crate) struct ActivityQuery {
     /// The exact name of the actor's token.
     #[param(example = "admin")]
     actor: Option<String>,
@@ -97,8 +97,8 @@ const EVENTS: [(&str, &str); 5] = [
 /// `GET /activity`.
 pub(crate) async fn list(
     State(api): State<Api>,
-    Params(query): Params<ListQuery>,
-    reader: Reader,
+    QueryParams(query): QueryParams<ActivityQuery>,
+    reader: ReadRequest,
 ) -> Result<Json<ActivityList>, Problem> {
     let since = query.since.as_deref();
     let since_ms = since
@@ -113,19 +113,23 @@ pub(crate) async fn list(
     let next = audit::walk(&api, &view, (&page, after), |read| {
         // `/audit` reports unreadable records.
         let Ok(Some(record)) = read.row else {
-            return Step::Pass;
+            return ScanStep::Skip;
         };
         let since_ms = since_ms.unwrap_or(0);
         if record.at_ms < since_ms {
-            let is_older = record.at_ms.saturating_add(CLOCKS_DIFFER_MS) < since_ms;
-            return if is_older { Step::End } else { Step::Pass };
+            let is_older = record.at_ms.saturating_add(CLOCK_SKEW_MAX_MS) < since_ms;
+            return if is_older {
+                ScanStep::End
+            } else {
+                ScanStep::Skip
+            };
         }
         let shown = Activity::of(&record, is_admin);
         if !shown.is_wanted(&query) {
-            return Step::Pass;
+            return ScanStep::Skip;
         }
         items.push(shown);
-        Step::Take
+        ScanStep::Take
     })
     .await?;
     Ok(Json(ActivityList {
@@ -160,7 +164,7 @@ impl Activity {
         }
     }
 
-    fn is_wanted(&self, query: &ListQuery) -> bool {
+    fn is_wanted(&self, query: &ActivityQuery) -> bool {
         let actor = query.actor.as_deref();
         let kind = query.kind.as_deref();
         let first = self.action.split('.').next();

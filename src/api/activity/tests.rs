@@ -6,91 +6,91 @@ use ampora_raft::records::{ConfigStatus, RolloutRules};
 use http::Method;
 use serde_json::{Value, json};
 
-use crate::api::testing::{Answer, Site};
+use crate::api::testing::{TestApp, TestResponse};
 
-async fn ask(site: &Site, role: &str, query: &str) -> Answer {
+async fn ask(app: &TestApp, role: &str, query: &str) -> TestResponse {
     let path = format!("/api/v1/activity{query}");
-    site.ask(Method::GET, &path).role(role).send().await
+    app.request(Method::GET, &path).role(role).send().await
 }
 
-async fn items(site: &Site, role: &str, query: &str) -> Vec<Value> {
-    let list = ask(site, role, query).await.ok(200);
+async fn items(app: &TestApp, role: &str, query: &str) -> Vec<Value> {
+    let list = ask(app, role, query).await.ok(200);
     list["items"].as_array().expect("a list").clone()
 }
 
-async fn actions(site: &Site, query: &str) -> Vec<Value> {
-    let items = items(site, "viewer", query).await;
+async fn actions(app: &TestApp, query: &str) -> Vec<Value> {
+    let items = items(app, "viewer", query).await;
     items
         .into_iter()
         .map(|item| item["action"].clone())
         .collect()
 }
 
-async fn put(site: &Site, body: &Value) {
-    let put = site.write(Method::PUT, "/groups/prod").json(body);
+async fn put(app: &TestApp, body: &Value) {
+    let put = app.write(Method::PUT, "/groups/prod").json(body);
     assert!(put.send().await.status.is_success());
 }
 
 /// Creates a group whose version is quarantined after it failed on the only member.
-async fn quarantined() -> Site {
-    let site = Site::new();
+async fn quarantined() -> TestApp {
+    let app = TestApp::new();
     let level = FEATURE_LEVEL;
-    site.apply(Proposal::SetFeatureLevel { level });
-    site.apply(Proposal::PutRolloutRules {
+    app.apply(Proposal::SetFeatureLevel { level });
+    app.apply(Proposal::PutRolloutRules {
         rules: RolloutRules {
             quarantine_failures: 1,
             ..RolloutRules::default()
         },
     });
-    let uid = site.agent(1, &[("env", "prod")]);
-    let version = site.version("edge", "a: 1\n").await;
+    let uid = app.agent(1, &[("env", "prod")]);
+    let version = app.version("edge", "a: 1\n").await;
     let configuration = json!({"name": "edge"});
     put(
-        &site,
+        &app,
         &json!({"selector": "api_key=hunter22", "configuration": configuration}),
     )
     .await;
-    put(&site, &json!({"selector": "env=prod"})).await;
+    put(&app, &json!({"selector": "env=prod"})).await;
     let hash = version["hash"].as_str().expect("a hash");
-    site.report_config(uid, hash, ConfigStatus::Failed, "password=hunter22 refused");
-    site
+    app.report_config(uid, hash, ConfigStatus::Failed, "password=hunter22 refused");
+    app
 }
 
 #[tokio::test]
 async fn changes_and_events_are_listed_in_one_order() {
-    let site = quarantined().await;
+    let app = quarantined().await;
     let all = [
         "group.quarantined",
         "group.put",
         "group.put",
         "version.create",
     ];
-    assert_eq!(actions(&site, "").await, all);
-    assert_eq!(actions(&site, "?kind=version").await, ["version.create"]);
-    assert!(actions(&site, "?kind=vers").await.is_empty());
-    assert_eq!(actions(&site, "?actor=operator").await, &all[1..]);
-    assert!(actions(&site, "?actor=rollout").await.is_empty());
-    assert_eq!(actions(&site, "?since=2023-11-14T22:13:20Z").await, all);
+    assert_eq!(actions(&app, "").await, all);
+    assert_eq!(actions(&app, "?kind=version").await, ["version.create"]);
+    assert!(actions(&app, "?kind=vers").await.is_empty());
+    assert_eq!(actions(&app, "?actor=operator").await, &all[1..]);
+    assert!(actions(&app, "?actor=rollout").await.is_empty());
+    assert_eq!(actions(&app, "?since=2023-11-14T22:13:20Z").await, all);
     assert!(
-        actions(&site, "?since=2023-11-14T22:13:21Z")
+        actions(&app, "?since=2023-11-14T22:13:21Z")
             .await
             .is_empty()
     );
-    let first = ask(&site, "viewer", "?limit=3").await.ok(200);
+    let first = ask(&app, "viewer", "?limit=3").await.ok(200);
     let next = first["continue"].as_str().expect("a next page");
-    let rest = actions(&site, &format!("?limit=3&continue={next}")).await;
+    let rest = actions(&app, &format!("?limit=3&continue={next}")).await;
     assert_eq!(rest, &all[3..]);
-    let foreign = ask(&site, "viewer", &format!("?kind=group&continue={next}")).await;
+    let foreign = ask(&app, "viewer", &format!("?kind=group&continue={next}")).await;
     foreign.problem(400, "continue_invalid");
-    let bad = ask(&site, "viewer", "?since=yesterday").await;
+    let bad = ask(&app, "viewer", "?since=yesterday").await;
     bad.problem(400, "invalid_parameter");
 }
 
 #[tokio::test]
 async fn only_admins_see_states_and_addresses_and_secrets_are_redacted() {
-    let site = quarantined().await;
+    let app = quarantined().await;
     for role in ["viewer", "operator", "admin"] {
-        let items = items(&site, role, "").await;
+        let items = items(&app, role, "").await;
         let text = json!(items).to_string();
         assert!(!text.contains("hunter22"), "{role}: {text}");
         let (event, change) = (&items[0], &items[1]);

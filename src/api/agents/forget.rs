@@ -7,12 +7,12 @@ use axum::extract::State;
 use http::StatusCode;
 
 use super::parse_uid;
-use super::shape::Lens;
+use super::response::AgentPresenter;
 use super::state::AgentState;
 use crate::api::Api;
-use crate::api::extract::{Segments, Write};
+use crate::api::extract::{PathParams, WriteRequest};
 use crate::api::problem::{Code, Problem};
-use crate::api::reject::refused;
+use crate::api::reject::outcome_error;
 
 /// Maximum number of log entries per request. Each ends about 250 deliveries, and an agent has at
 /// most one delivery per dispatch.
@@ -21,14 +21,14 @@ const STEPS_MAX: usize = 64;
 /// `DELETE /agents/{uid}`.
 pub(crate) async fn forget(
     State(api): State<Api>,
-    Segments(uid): Segments<String>,
-    write: Write,
+    PathParams(uid): PathParams<String>,
+    write: WriteRequest,
 ) -> Result<StatusCode, Problem> {
     let uid = parse_uid(&uid)?;
-    let mut committed = write.ask(&api, proposal(&api, uid)?).await?;
+    let mut committed = write.propose(&api, proposal(&api, uid)?).await?;
     for _ in 0..STEPS_MAX {
         let Outcome::Removed { more, .. } = committed.outcome else {
-            return Err(refused(committed.outcome));
+            return Err(outcome_error(committed.outcome));
         };
         if !more {
             return Ok(StatusCode::NO_CONTENT);
@@ -51,9 +51,9 @@ pub(crate) async fn forget(
 /// idempotency keys.
 fn proposal(api: &Api, uid: InstanceUid) -> Result<Proposal, Problem> {
     let view = api.backend.view();
-    let lens = Lens::new(api, &view);
+    let presenter = AgentPresenter::new(api, &view);
     let record = view.fleet.agent(uid);
-    let fence = match record.map(|record| (record, lens.state(record))) {
+    let fence = match record.map(|record| (record, presenter.state(record))) {
         Some((_, AgentState::Stale)) => {
             return Err(Problem::new(
                 Code::AgentConnected,

@@ -12,10 +12,10 @@ use utoipa::{IntoParams, ToSchema};
 use super::parse_uid;
 use crate::api::Api;
 use crate::api::extract::time_parameter;
-use crate::api::extract::{Params, Segments};
+use crate::api::extract::{PathParams, QueryParams};
 use crate::api::paging::{List, Page};
 use crate::api::problem::{Code, Problem};
-use crate::api::reject::unreadable;
+use crate::api::reject::read_error;
 use crate::history::reader::HistoryError;
 use crate::tasks::heavy;
 use crate::view::redact;
@@ -91,8 +91,8 @@ impl HistoryItem {
 /// `GET /agents/{uid}/history`.
 pub(crate) async fn history(
     State(api): State<Api>,
-    Segments(uid): Segments<String>,
-    Params(query): Params<HistoryQuery>,
+    PathParams(uid): PathParams<String>,
+    QueryParams(query): QueryParams<HistoryQuery>,
 ) -> Result<Json<HistoryList>, Problem> {
     let agent = parse_uid(&uid)?;
     let page = Page::new(
@@ -117,19 +117,19 @@ pub(crate) async fn history(
         limit: u16::try_from(page.limit).unwrap_or(u16::MAX),
     };
     let view = api.backend.view();
-    let found = api.backend.history(asked).await.map_err(refused)?;
+    let found = api.backend.history(asked).await.map_err(history_error)?;
     let items = found.page.items;
-    let is_nothing = items.is_empty() && found.page.next.is_none() && below.is_none();
+    let is_empty = items.is_empty() && found.page.next.is_none() && below.is_none();
     // An unreachable store might know the agent, so only a complete result justifies a 404.
-    let is_told = is_nothing && found.complete;
-    if is_told && view.fleet.agent(agent).is_none() && !is_known(&api, agent).await? {
+    let is_conclusive = is_empty && found.complete;
+    if is_conclusive && view.fleet.agent(agent).is_none() && !is_known(&api, agent).await? {
         let text = format_args!("there is no agent {agent} in the fleet or in history");
         return Err(Problem::new(Code::AgentNotFound, text));
     }
     let items = heavy(move || items.into_iter().map(HistoryItem::of).collect());
     Ok(Json(HistoryList {
         r#continue: found.page.next.map(|next| page.token(&key(next))),
-        items: items.await.map_err(|error| unreadable(&error))?,
+        items: items.await.map_err(|error| read_error(&error))?,
         applied_index: view.applied_index,
         complete: found.complete,
     }))
@@ -145,7 +145,7 @@ async fn is_known(api: &Api, agent: InstanceUid) -> Result<bool, Problem> {
         below: None,
         limit: 1,
     };
-    let found = api.backend.history(any).await.map_err(refused)?;
+    let found = api.backend.history(any).await.map_err(history_error)?;
     Ok(!found.page.items.is_empty())
 }
 
@@ -194,9 +194,13 @@ fn key(position: Position) -> [u8; POSITION_BYTES] {
 }
 
 fn position(page: &Page, key: &[u8]) -> Result<Position, Problem> {
-    let (at, rest) = key.split_first_chunk().ok_or_else(|| page.foreign())?;
-    let (stream, seq) = rest.split_first_chunk().ok_or_else(|| page.foreign())?;
-    let seq = seq.try_into().map_err(|_| page.foreign())?;
+    let (at, rest) = key
+        .split_first_chunk()
+        .ok_or_else(|| page.invalid_token())?;
+    let (stream, seq) = rest
+        .split_first_chunk()
+        .ok_or_else(|| page.invalid_token())?;
+    let seq = seq.try_into().map_err(|_| page.invalid_token())?;
     Ok(Position {
         at_ms: u64::from_be_bytes(*at),
         stream: StreamId(u128::from_be_bytes(*stream)),
@@ -205,7 +209,7 @@ fn position(page: &Page, key: &[u8]) -> Result<Position, Problem> {
 }
 
 /// Converts a history error to a problem.
-pub(super) fn refused(error: HistoryError) -> Problem {
+pub(super) fn history_error(error: HistoryError) -> Problem {
     match error {
         HistoryError::Unavailable(reason) => Problem::new(Code::HistoryUnavailable, reason),
         HistoryError::Unsupported(reason) => Problem::new(Code::HistoryUnsupported, reason),

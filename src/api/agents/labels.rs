@@ -16,14 +16,14 @@ use serde::Deserialize;
 use utoipa::IntoParams;
 
 use super::parse_uid;
-use super::shape::{Agent, Lens};
+use super::response::{Agent, AgentPresenter};
 use crate::api::Api;
 use crate::api::backend::View;
-use crate::api::extract::{Params, Segments, Write};
-use crate::api::groups::trial::tried;
+use crate::api::extract::{PathParams, QueryParams, WriteRequest};
+use crate::api::groups::dry_run::apply_to_copy;
 use crate::api::groups::{WouldChange, changes};
-use crate::api::problem::{Code, Detail, Problem};
-use crate::api::reject::refused;
+use crate::api::problem::{Code, Problem, ProblemDetail};
+use crate::api::reject::outcome_error;
 
 /// Query parameters of a label change.
 #[derive(Debug, Deserialize, IntoParams)]
@@ -38,20 +38,20 @@ pub(crate) struct LabelsQuery {
 /// `PUT /agents/{uid}/labels`: replaces the server labels.
 pub(crate) async fn put_labels(
     State(api): State<Api>,
-    Segments(uid): Segments<String>,
-    Params(query): Params<LabelsQuery>,
-    write: Write,
+    PathParams(uid): PathParams<String>,
+    QueryParams(query): QueryParams<LabelsQuery>,
+    write: WriteRequest,
 ) -> Result<Json<Agent>, Problem> {
-    let labels = checked(write.json()?)?;
+    let labels = validate(write.json()?)?;
     change(&api, &uid, query, &write, labels).await
 }
 
 /// `DELETE /agents/{uid}/labels`: removes the server labels.
 pub(crate) async fn delete_labels(
     State(api): State<Api>,
-    Segments(uid): Segments<String>,
-    Params(query): Params<LabelsQuery>,
-    write: Write,
+    PathParams(uid): PathParams<String>,
+    QueryParams(query): QueryParams<LabelsQuery>,
+    write: WriteRequest,
 ) -> Result<Json<Agent>, Problem> {
     change(&api, &uid, query, &write, BTreeMap::new()).await
 }
@@ -61,11 +61,11 @@ async fn change(
     api: &Api,
     uid: &str,
     query: LabelsQuery,
-    write: &Write,
+    write: &WriteRequest,
     labels: BTreeMap<Arc<str>, Arc<str>>,
 ) -> Result<Json<Agent>, Problem> {
     let uid = parse_uid(uid)?;
-    keep_those_of_token(&api.backend.view(), uid, &labels)?;
+    protect_token_labels(&api.backend.view(), uid, &labels)?;
     let proposal = Proposal::SetLabels(SetLabels {
         agent: uid,
         labels: labels.into_iter().collect(),
@@ -73,7 +73,7 @@ async fn change(
     let dry_run = query.dry_run == Some(true);
     if dry_run || query.max_affected.is_some() {
         let before = api.backend.view();
-        let (after, _) = tried(api, &before, write.step_origin(), &proposal)?;
+        let (after, _) = apply_to_copy(api, &before, write.step_origin(), &proposal)?;
         let record = after.fleet.agent(uid);
         let changes = record.is_some_and(|record| changes(&before.fleet, &after.fleet, record));
         let is_connected = record.is_some_and(|record| after.fleet.session_valid(record));
@@ -85,7 +85,7 @@ async fn change(
             ));
         }
         if dry_run {
-            let mut answer = shown(api, &after, uid)?;
+            let mut answer = to_body(api, &after, uid)?;
             let changed = (changes && is_connected).then_some(uid);
             let agents: Vec<InstanceUid> = changed.into_iter().collect();
             answer.dry_run = Some(true);
@@ -97,20 +97,20 @@ async fn change(
             return Ok(Json(answer));
         }
     }
-    let committed = write.ask(api, proposal).await?;
+    let committed = write.propose(api, proposal).await?;
     if committed.outcome != Outcome::Done {
-        return Err(refused(committed.outcome));
+        return Err(outcome_error(committed.outcome));
     }
-    shown(api, &api.backend.view(), uid).map(Json)
+    to_body(api, &api.backend.view(), uid).map(Json)
 }
 
-fn shown(api: &Api, view: &View, uid: InstanceUid) -> Result<Agent, Problem> {
+fn to_body(api: &Api, view: &View, uid: InstanceUid) -> Result<Agent, Problem> {
     let record = super::find(view, &uid.to_string())?;
-    Ok(Lens::new(api, view).agent(&record))
+    Ok(AgentPresenter::new(api, view).agent(&record))
 }
 
 /// Validates label syntax and size limits, and reports every violation.
-fn checked(given: BTreeMap<String, String>) -> Result<BTreeMap<Arc<str>, Arc<str>>, Problem> {
+fn validate(given: BTreeMap<String, String>) -> Result<BTreeMap<Arc<str>, Arc<str>>, Problem> {
     let mut wrong = Vec::new();
     if given.len() > SERVER_LABELS_MAX {
         wrong.push((
@@ -130,8 +130,8 @@ fn checked(given: BTreeMap<String, String>) -> Result<BTreeMap<Arc<str>, Arc<str
     }
     for (key, value) in &given {
         let pointer = pointer(key);
-        wrong.extend(wrong_key(key).map(|why| (pointer.clone(), why)));
-        wrong.extend(wrong_value(value).map(|why| (pointer, why)));
+        wrong.extend(key_error(key).map(|why| (pointer.clone(), why)));
+        wrong.extend(value_error(value).map(|why| (pointer, why)));
     }
     refuse(wrong)?;
     let pair = |(key, value): (String, String)| (key.into(), value.into());
@@ -139,7 +139,7 @@ fn checked(given: BTreeMap<String, String>) -> Result<BTreeMap<Arc<str>, Arc<str
 }
 
 /// Rejects changes to labels from the enrollment token. Omitted token labels are preserved.
-fn keep_those_of_token(
+fn protect_token_labels(
     view: &View,
     uid: InstanceUid,
     given: &BTreeMap<Arc<str>, Arc<str>>,
@@ -160,10 +160,10 @@ fn refuse(wrong: Vec<(String, String)>) -> Result<(), Problem> {
         return Ok(());
     }
     let problem = Problem::new(Code::ValidationFailed, "the labels are not valid");
-    let details = wrong.into_iter().map(|(pointer, detail)| Detail {
+    let details = wrong.into_iter().map(|(pointer, detail)| ProblemDetail {
         pointer: Some(pointer),
         detail,
-        ..Detail::default()
+        ..ProblemDetail::default()
     });
     Err(details.fold(problem, Problem::with))
 }
@@ -174,7 +174,7 @@ fn pointer(key: &str) -> String {
 }
 
 /// Returns an error message if selectors could not refer to a label by this key.
-fn wrong_key(key: &str) -> Option<String> {
+fn key_error(key: &str) -> Option<String> {
     let is_fine =
         |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'/' | b'-');
     let begins = key
@@ -192,7 +192,7 @@ fn wrong_key(key: &str) -> Option<String> {
     (prefixed || is_field).then(|| "this key is reserved in selectors".to_owned())
 }
 
-fn wrong_value(value: &str) -> Option<String> {
+fn value_error(value: &str) -> Option<String> {
     let is_wrong =
         value.len() > SERVER_LABEL_VALUE_BYTES_MAX || value.chars().any(char::is_control);
     is_wrong.then(|| {

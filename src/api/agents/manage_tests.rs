@@ -6,36 +6,36 @@ use http::Method;
 use serde_json::{Value, json};
 
 use crate::api::backend::{Now, Presence};
-use crate::api::testing::{Answer, Site, WALL_MS};
+use crate::api::testing::{TestApp, TestResponse, WALL_MS};
 
-async fn put(site: &Site, uid: InstanceUid, query: &str, labels: &Value) -> Answer {
+async fn put(app: &TestApp, uid: InstanceUid, query: &str, labels: &Value) -> TestResponse {
     let path = format!("/agents/{uid}/labels{query}");
-    site.write(Method::PUT, &path).json(labels).send().await
+    app.write(Method::PUT, &path).json(labels).send().await
 }
 
-async fn forget(site: &Site, uid: InstanceUid, key: &str) -> Answer {
-    site.write(Method::DELETE, &format!("/agents/{uid}"))
+async fn forget(app: &TestApp, uid: InstanceUid, key: &str) -> TestResponse {
+    app.write(Method::DELETE, &format!("/agents/{uid}"))
         .header("idempotency-key", key)
         .send()
         .await
 }
 
 /// Creates a group for `env=prod` with a configuration.
-async fn group(site: &Site) {
-    site.version("edge", "a: 1\n").await;
+async fn group(app: &TestApp) {
+    app.version("edge", "a: 1\n").await;
     let body =
         json!({"selector": "env=prod", "configuration": {"name": "edge"}, "pace": "all-at-once"});
-    let put = site.write(Method::PUT, "/groups/prod").json(&body);
+    let put = app.write(Method::PUT, "/groups/prod").json(&body);
     put.send().await.ok(201);
 }
 
 #[tokio::test]
 async fn server_labels_are_replaced_and_override_reported_labels() {
-    let site = Site::new();
-    let uid = site.agent(1, &[("env", "dev"), ("zone", "a")]);
-    group(&site).await;
+    let app = TestApp::new();
+    let uid = app.agent(1, &[("env", "dev"), ("zone", "a")]);
+    group(&app).await;
     let labels = json!({"env": "prod", "team": "core"});
-    let agent = put(&site, uid, "", &labels).await.ok(200);
+    let agent = put(&app, uid, "", &labels).await.ok(200);
     assert_eq!(agent["server_labels"], labels);
     assert_eq!(
         agent["labels"]["env"], "dev",
@@ -46,9 +46,9 @@ async fn server_labels_are_replaced_and_override_reported_labels() {
         (&json!("prod"), &json!("edge"))
     );
     let found = |selector: &'static str| {
-        let site = &site;
+        let app = &app;
         async move {
-            let list = site
+            let list = app
                 .get(&format!("/agents?selector={selector}"))
                 .await
                 .ok(200);
@@ -59,7 +59,7 @@ async fn server_labels_are_replaced_and_override_reported_labels() {
     assert_eq!(found("env=dev").await, 0);
     assert_eq!(found("reported.env=dev").await, 1);
     assert_eq!(found("server.team=core").await, 1);
-    let agent = put(&site, uid, "", &json!({"team": "edge"})).await.ok(200);
+    let agent = put(&app, uid, "", &json!({"team": "edge"})).await.ok(200);
     assert_eq!(
         agent["server_labels"],
         json!({"team": "edge"}),
@@ -67,13 +67,13 @@ async fn server_labels_are_replaced_and_override_reported_labels() {
     );
     assert_eq!(agent["group"], Value::Null);
     let path = format!("/agents/{uid}/labels");
-    let agent = site.write(Method::DELETE, &path).send().await.ok(200);
+    let agent = app.write(Method::DELETE, &path).send().await.ok(200);
     assert_eq!(agent["server_labels"], json!({}));
     let nobody = InstanceUid::from_u128(9);
-    put(&site, nobody, "", &labels)
+    put(&app, nobody, "", &labels)
         .await
         .problem(404, "agent_not_found");
-    site.ask(Method::PUT, &format!("/api/v1{path}"))
+    app.request(Method::PUT, &format!("/api/v1{path}"))
         .role("viewer")
         .json(&labels)
         .send()
@@ -83,8 +83,8 @@ async fn server_labels_are_replaced_and_override_reported_labels() {
 
 #[tokio::test]
 async fn invalid_labels_are_rejected_with_a_pointer() {
-    let site = Site::new();
-    let uid = site.agent(1, &[]);
+    let app = TestApp::new();
+    let uid = app.agent(1, &[]);
     let (long_key, long) = ("k".repeat(65), "v".repeat(129));
     let bad = [
         ("", "v"),
@@ -101,23 +101,23 @@ async fn invalid_labels_are_rejected_with_a_pointer() {
         ("a", &long),
     ];
     for (key, value) in bad {
-        let problem = put(&site, uid, "", &json!({key: value})).await;
+        let problem = put(&app, uid, "", &json!({key: value})).await;
         let problem = problem.problem(422, "validation_failed");
         assert_eq!(problem["errors"][0]["pointer"], format!("/{key}"));
     }
-    let problem = put(&site, uid, "", &json!({"a/b": "\u{7}"})).await;
+    let problem = put(&app, uid, "", &json!({"a/b": "\u{7}"})).await;
     assert_eq!(
         problem.problem(422, "validation_failed")["errors"][0]["pointer"],
         "/a~1b"
     );
     let many: serde_json::Map<_, _> = (0..33).map(|n| (format!("k{n}"), json!(""))).collect();
-    put(&site, uid, "", &Value::Object(many))
+    put(&app, uid, "", &Value::Object(many))
         .await
         .problem(422, "validation_failed");
     let wide: serde_json::Map<_, _> = (0..5)
         .map(|n| (format!("k{n}"), json!("v".repeat(101))))
         .collect();
-    put(&site, uid, "", &Value::Object(wide))
+    put(&app, uid, "", &Value::Object(wide))
         .await
         .problem(422, "validation_failed");
     for shape in [
@@ -126,27 +126,27 @@ async fn invalid_labels_are_rejected_with_a_pointer() {
         json!([["a", "b"]]),
         json!("a"),
     ] {
-        put(&site, uid, "", &shape)
+        put(&app, uid, "", &shape)
             .await
             .problem(422, "validation_failed");
     }
-    let agent = site.get(&format!("/agents/{uid}")).await.ok(200);
+    let agent = app.get(&format!("/agents/{uid}")).await.ok(200);
     assert_eq!(agent["server_labels"], json!({}), "no label was applied");
     let fine = json!({"a.b/c_d-e": "", "0": "grün"});
     assert_eq!(
-        put(&site, uid, "", &fine).await.ok(200)["server_labels"],
+        put(&app, uid, "", &fine).await.ok(200)["server_labels"],
         fine
     );
 }
 
 #[tokio::test]
 async fn token_labels_are_preserved_and_listed_separately() {
-    let site = Site::new();
-    let uid = site.agent(1, &[("env", "dev")]);
+    let app = TestApp::new();
+    let uid = app.agent(1, &[("env", "dev")]);
     let fixed = json!({"env": "prod"});
-    site.enroll(uid, &[("env", "prod")]);
+    app.enroll(uid, &[("env", "prod")]);
     for query in ["", "?dry_run=true"] {
-        let refused = put(&site, uid, query, &json!({"env": "dev", "team": "core"})).await;
+        let refused = put(&app, uid, query, &json!({"env": "dev", "team": "core"})).await;
         let refused = refused.problem(422, "validation_failed");
         assert_eq!(refused["errors"][0]["pointer"], "/env");
     }
@@ -158,7 +158,7 @@ async fn token_labels_are_preserved_and_listed_separately() {
         (json!({"env": "prod"}), fixed.clone()),
         (json!({}), fixed.clone()),
     ] {
-        let agent = put(&site, uid, "", &given).await.ok(200);
+        let agent = put(&app, uid, "", &given).await.ok(200);
         assert_eq!(
             (&agent["server_labels"], &agent["token_labels"]),
             (&kept, &fixed)
@@ -168,11 +168,11 @@ async fn token_labels_are_preserved_and_listed_separately() {
 
 #[tokio::test]
 async fn dry_run_reports_whether_the_agent_would_change() {
-    let site = Site::new();
-    let uid = site.agent(1, &[("env", "dev")]);
-    group(&site).await;
+    let app = TestApp::new();
+    let uid = app.agent(1, &[("env", "dev")]);
+    group(&app).await;
     let prod = json!({"env": "prod"});
-    let trial = put(&site, uid, "?dry_run=true", &prod).await.ok(200);
+    let trial = put(&app, uid, "?dry_run=true", &prod).await.ok(200);
     assert_eq!(
         (&trial["dry_run"], &trial["group"]),
         (&json!(true), &json!("prod"))
@@ -181,74 +181,70 @@ async fn dry_run_reports_whether_the_agent_would_change() {
         trial["would_change"],
         json!({"count": 1, "agents": [uid], "disconnected": 0})
     );
-    put(&site, uid, "?max_affected=0", &prod)
+    put(&app, uid, "?max_affected=0", &prod)
         .await
         .problem(409, "too_many_affected");
-    let agent = site.get(&format!("/agents/{uid}")).await.ok(200);
+    let agent = app.get(&format!("/agents/{uid}")).await.ok(200);
     assert_eq!(agent["server_labels"], json!({}), "nothing was proposed");
     let trial = put(
-        &site,
+        &app,
         uid,
         "?dry_run=true&max_affected=0",
         &json!({"team": "core"}),
     )
     .await;
     assert_eq!(trial.ok(200)["would_change"]["count"], 0);
-    put(&site, uid, "?max_affected=1", &prod).await.ok(200);
-    put(&site, uid, "?max_affected=0", &prod).await.ok(200);
-    put(&site, uid, "?max_affected=-1", &prod)
+    put(&app, uid, "?max_affected=1", &prod).await.ok(200);
+    put(&app, uid, "?max_affected=0", &prod).await.ok(200);
+    put(&app, uid, "?max_affected=-1", &prod)
         .await
         .problem(400, "invalid_parameter");
-    put(&site, uid, "?dryrun=true", &prod)
+    put(&app, uid, "?dryrun=true", &prod)
         .await
         .problem(400, "invalid_parameter");
 }
 
 #[tokio::test]
 async fn an_agent_is_forgotten_only_when_it_is_disconnected() {
-    let site = Site::new();
-    let uid = site.agent(1, &[]);
-    forget(&site, uid, "a")
-        .await
-        .problem(409, "agent_connected");
+    let app = TestApp::new();
+    let uid = app.agent(1, &[]);
+    forget(&app, uid, "a").await.problem(409, "agent_connected");
     let order = json!({"action": {"restart": {}}, "target": {"agent": uid}});
-    let order = site
+    let order = app
         .write(Method::POST, "/dispatches")
         .json(&order)
         .send()
         .await
         .ok(202);
-    site.release(uid, ReleaseReason::Drained);
-    let stale = forget(&site, uid, "b").await;
+    app.release(uid, ReleaseReason::Drained);
+    let stale = forget(&app, uid, "b").await;
     let stale = stale.problem(409, "agent_connected");
     assert!(stale["detail"].as_str().unwrap().contains("stale"));
-    site.set_now(Now {
+    app.set_now(Now {
         boot_ms: 1_000,
         wall_ms: WALL_MS,
         fleet_ms: 100_000,
     });
-    let gone = forget(&site, uid, "c").await;
+    let gone = forget(&app, uid, "c").await;
     assert_eq!((gone.status.as_u16(), gone.body.len()), (204, 0));
-    site.get(&format!("/agents/{uid}"))
+    app.get(&format!("/agents/{uid}"))
         .await
         .problem(404, "agent_not_found");
     let path = format!("/dispatches/{}", order["id"].as_str().unwrap());
-    let dispatch = site.get(&path).await.ok(200);
+    let dispatch = app.get(&path).await.ok(200);
     assert_eq!(dispatch["state"], "done");
     assert_eq!(dispatch["deliveries"][0]["error"], "agent_forgotten");
-    forget(&site, uid, "d")
-        .await
-        .problem(404, "agent_not_found");
-    site.agent(1, &[]);
-    let again = forget(&site, uid, "c").await;
+    forget(&app, uid, "d").await.problem(404, "agent_not_found");
+    app.agent(1, &[]);
+    let again = forget(&app, uid, "c").await;
     assert_eq!(again.status, 204, "a replay returns the original response");
-    site.get(&format!("/agents/{uid}")).await.ok(200);
+    app.get(&format!("/agents/{uid}")).await.ok(200);
 }
 
 #[tokio::test]
 async fn silent_agent_can_be_forgotten_while_its_socket_is_open() {
-    let site = Site::new();
-    let uid = site.agent(1, &[]);
+    let app = TestApp::new();
+    let uid = app.agent(1, &[]);
     let silent = |silent_ms| Presence {
         connected: true,
         transport: ampora_raft::records::Transport::WebSocket,
@@ -256,35 +252,33 @@ async fn silent_agent_can_be_forgotten_while_its_socket_is_open() {
         silent_ms,
         heartbeats: true,
     };
-    site.present(uid, silent(100_000));
-    forget(&site, uid, "a")
-        .await
-        .problem(409, "agent_connected");
-    site.present(uid, silent(180_000));
-    assert_eq!(forget(&site, uid, "b").await.status, 204);
+    app.set_presence(uid, silent(100_000));
+    forget(&app, uid, "a").await.problem(409, "agent_connected");
+    app.set_presence(uid, silent(180_000));
+    assert_eq!(forget(&app, uid, "b").await.status, 204);
 }
 
 #[tokio::test]
 async fn an_agent_with_very_many_deliveries_is_forgotten_in_one_call() {
-    let site = Site::new();
-    let uid = site.agent(1, &[]);
+    let app = TestApp::new();
+    let uid = app.agent(1, &[]);
     for part in 0..600 {
         let order = json!({"action": {"restart": {}}, "target": {"agent": uid}});
-        let made = site
+        let made = app
             .write(Method::POST, "/dispatches")
             .json(&order)
             .send()
             .await;
         assert_eq!(made.status, 202, "{part}");
     }
-    site.release(uid, ReleaseReason::Lost);
-    assert_eq!(forget(&site, uid, "a").await.status, 204);
+    app.release(uid, ReleaseReason::Lost);
+    assert_eq!(forget(&app, uid, "a").await.status, 204);
     assert_eq!(
-        forget(&site, uid, "a").await.status,
+        forget(&app, uid, "a").await.status,
         204,
         "the first step is replayed"
     );
-    let list = site.get("/dispatches?limit=1000").await.ok(200);
+    let list = app.get("/dispatches?limit=1000").await.ok(200);
     let items = list["items"].as_array().unwrap();
     assert!(
         items.iter().all(|item| item["counts"]["failed"] == 1),
@@ -294,15 +288,15 @@ async fn an_agent_with_very_many_deliveries_is_forgotten_in_one_call() {
 
 #[tokio::test]
 async fn changes_to_agents_are_audited() {
-    let site = Site::new();
-    let uid = site.agent(1, &[]);
-    put(&site, uid, "", &json!({"team": "core"})).await.ok(200);
-    put(&site, uid, "?dry_run=true", &json!({})).await.ok(200);
-    site.release(uid, ReleaseReason::Lost);
-    assert_eq!(forget(&site, uid, "a").await.status, 204);
+    let app = TestApp::new();
+    let uid = app.agent(1, &[]);
+    put(&app, uid, "", &json!({"team": "core"})).await.ok(200);
+    put(&app, uid, "?dry_run=true", &json!({})).await.ok(200);
+    app.release(uid, ReleaseReason::Lost);
+    assert_eq!(forget(&app, uid, "a").await.status, 204);
     let path = "/api/v1/audit";
-    let audit = site
-        .ask(Method::GET, path)
+    let audit = app
+        .request(Method::GET, path)
         .role("admin")
         .send()
         .await

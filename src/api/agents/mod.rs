@@ -1,6 +1,7 @@
 //! `/agents`: lists agents and serves their reports.
 
-mod described;
+#[cfg(test)]
+mod body_tests;
 mod failure;
 mod forget;
 mod history;
@@ -9,7 +10,8 @@ mod labels;
 mod manage_tests;
 mod past;
 mod raw;
-pub(crate) mod shape;
+pub(crate) mod response;
+mod spec;
 pub(crate) mod state;
 #[cfg(test)]
 mod tests;
@@ -27,22 +29,22 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use utoipa::{IntoParams, ToSchema};
 
-pub(crate) use described::operations;
 pub(crate) use forget::forget;
 pub(crate) use history::history;
 pub(crate) use labels::{delete_labels, put_labels};
-pub(crate) use shape::Lens;
+pub(crate) use response::AgentPresenter;
+pub(crate) use spec::operations;
 
 use self::past::PastAgentList;
-use self::raw::{BodyQuery, Components, EffectiveConfig, HealthTree, Raw};
-use self::shape::Agent;
+use self::raw::{BodyQuery, Components, EffectiveConfig, HealthTree, RawAccess};
+use self::response::Agent;
 use self::state::AgentState;
 use super::Api;
 use super::backend::{Reported, ReportedKind, View};
-use super::extract::{Params, Reader, Segments};
+use super::extract::{PathParams, QueryParams, ReadRequest};
 use super::paging::{List, Page};
-use super::problem::{Code, Detail, Problem};
-use super::reject::unreadable;
+use super::problem::{Code, Problem, ProblemDetail};
+use super::reject::read_error;
 use crate::tasks::heavy;
 use crate::view::redact;
 
@@ -52,7 +54,7 @@ pub(crate) const STRIDE: usize = 1024;
 /// The query of `GET /agents`.
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct ListQuery {
+pub(crate) struct AgentListQuery {
     /// A label selector such as `env in (prod,staging), !legacy, team=core`. Supports `&&`, `||`,
     /// `!`, parentheses and `=~ glob`; `*` matches all agents.
     #[param(
@@ -81,11 +83,11 @@ pub(crate) struct ListQuery {
 /// A page of current or historical agents.
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(untagged)]
-pub(crate) enum Listed {
+pub(crate) enum AgentPage {
     /// Without `at`.
-    Now(AgentList),
+    Current(AgentList),
     /// With `at`.
-    Then(PastAgentList),
+    Past(PastAgentList),
 }
 
 /// A page of agents, in uid order.
@@ -110,7 +112,7 @@ struct Filter {
 }
 
 impl Filter {
-    fn parse(query: &ListQuery) -> Result<Filter, Problem> {
+    fn parse(query: &AgentListQuery) -> Result<Filter, Problem> {
         let selector = query
             .selector
             .as_deref()
@@ -138,7 +140,7 @@ impl Filter {
         })
     }
 
-    fn is_open(&self) -> bool {
+    fn is_empty(&self) -> bool {
         self.selector.is_none()
             && self.needle.is_none()
             && self.state.is_none()
@@ -146,7 +148,7 @@ impl Filter {
     }
 
     /// Returns the selector to search by: the explicit one, or else that of the group.
-    fn chooses<'a>(&'a self, view: &'a View) -> Option<&'a Selector> {
+    fn search_selector<'a>(&'a self, view: &'a View) -> Option<&'a Selector> {
         let group = self.group.as_deref();
         let group = group.and_then(|name| view.fleet.group(name));
         self.selector
@@ -155,7 +157,7 @@ impl Filter {
     }
 
     /// Applies the filters that the selector search does not cover.
-    fn takes(&self, record: &AgentRecord, view: &View, lens: &Lens<'_>) -> bool {
+    fn matches(&self, record: &AgentRecord, view: &View, presenter: &AgentPresenter<'_>) -> bool {
         self.needle
             .as_ref()
             .is_none_or(|needle| contains(record, needle))
@@ -163,7 +165,9 @@ impl Filter {
                 let member = view.fleet.desired(record).group;
                 member.is_some_and(|member| &*member.name == group)
             })
-            && self.state.is_none_or(|state| lens.state(record) == state)
+            && self
+                .state
+                .is_none_or(|state| presenter.state(record) == state)
     }
 }
 
@@ -187,7 +191,7 @@ fn contains(record: &AgentRecord, needle: &str) -> bool {
 /// Returns 422 with the position of the syntax error.
 pub(crate) fn parse_selector(text: &str, pointer: &str) -> Result<Selector, Problem> {
     Selector::parse(text).map_err(|error| {
-        Problem::new(Code::InvalidSelector, &error.message).with(Detail {
+        Problem::new(Code::InvalidSelector, &error.message).with(ProblemDetail {
             pointer: Some(pointer.to_owned()),
             line: Some(1),
             column: Some(error.offset as u64 + 1),
@@ -199,17 +203,17 @@ pub(crate) fn parse_selector(text: &str, pointer: &str) -> Result<Selector, Prob
 /// `GET /agents`.
 pub(crate) async fn list(
     State(api): State<Api>,
-    Params(query): Params<ListQuery>,
-    reader: Reader,
-) -> Result<Json<Listed>, Problem> {
+    QueryParams(query): QueryParams<AgentListQuery>,
+    reader: ReadRequest,
+) -> Result<Json<AgentPage>, Problem> {
     let role = reader.caller.role;
-    not_guessing(query.selector.as_deref(), role)?;
+    authorize_selector(query.selector.as_deref(), role)?;
     if let Some(at) = query.at.as_deref() {
         let then = past::list(&api, &query, at).await?;
-        return Ok(Json(Listed::Then(then)));
+        return Ok(Json(AgentPage::Past(then)));
     }
     let list = now(&api, &query, role).await?;
-    Ok(Json(Listed::Now(list)))
+    Ok(Json(AgentPage::Current(list)))
 }
 
 /// Prevents viewers from selecting by redacted labels, whose values glob patterns would reveal
@@ -218,8 +222,8 @@ pub(crate) async fn list(
 /// # Errors
 ///
 /// Returns 403 if a viewer's selector refers to such a label.
-pub(crate) fn not_guessing(selector: Option<&str>, role: Role) -> Result<(), Problem> {
-    if role > Role::Viewer || !selector.is_some_and(redact::is_telling_selector) {
+pub(crate) fn authorize_selector(selector: Option<&str>, role: Role) -> Result<(), Problem> {
+    if role > Role::Viewer || !selector.is_some_and(redact::is_sensitive_selector) {
         return Ok(());
     }
     Err(Problem::at(
@@ -230,7 +234,7 @@ pub(crate) fn not_guessing(selector: Option<&str>, role: Role) -> Result<(), Pro
 }
 
 /// Lists the current agents.
-async fn now(api: &Api, query: &ListQuery, role: Role) -> Result<AgentList, Problem> {
+async fn now(api: &Api, query: &AgentListQuery, role: Role) -> Result<AgentList, Problem> {
     let filter = Filter::parse(query)?;
     let page = Page::new(
         List::Agents,
@@ -244,11 +248,11 @@ async fn now(api: &Api, query: &ListQuery, role: Role) -> Result<AgentList, Prob
     )?;
     let mut after = page
         .after(query.r#continue.as_deref())?
-        .map(|key| InstanceUid::from_slice(&key).map_err(|_| page.foreign()))
+        .map(|key| InstanceUid::from_slice(&key).map_err(|_| page.invalid_token()))
         .transpose()?;
     let view = api.backend.view();
-    let mut lens = Lens::new(api, &view);
-    let search = view.fleet.search(filter.chooses(&view));
+    let mut presenter = AgentPresenter::new(api, &view);
+    let search = view.fleet.search(filter.search_selector(&view));
     let mut found: Vec<Arc<AgentRecord>> = Vec::new();
     let mut more = false;
     'scan: loop {
@@ -260,7 +264,7 @@ async fn now(api: &Api, query: &ListQuery, role: Role) -> Result<AgentList, Prob
         };
         let stride = search.stride(after, most);
         for record in stride.agents {
-            if !filter.takes(record, &view, &lens) {
+            if !filter.matches(record, &view, &presenter) {
                 continue;
             }
             if found.len() == page.limit {
@@ -275,16 +279,16 @@ async fn now(api: &Api, query: &ListQuery, role: Role) -> Result<AgentList, Prob
         }
         tokio::task::yield_now().await;
     }
-    lens.ask_owners(&found).await;
+    presenter.fetch_last_seen(&found).await;
     let last = found.last().map(|record| record.uid);
     Ok(AgentList {
         items: found
             .iter()
-            .map(|record| lens.agent(record).seen_by(role))
+            .map(|record| presenter.agent(record).redacted_for(role))
             .collect(),
         r#continue: last.filter(|_| more).map(|uid| page.token(uid.as_bytes())),
         applied_index: view.applied_index,
-        total: filter.is_open().then(|| view.fleet.agents_len()),
+        total: filter.is_empty().then(|| view.fleet.agents_len()),
     })
 }
 
@@ -310,17 +314,21 @@ fn find(view: &View, uid: &str) -> Result<Arc<AgentRecord>, Problem> {
 /// `GET /agents/{uid}`.
 pub(crate) async fn show(
     State(api): State<Api>,
-    Segments(uid): Segments<String>,
-    reader: Reader,
+    PathParams(uid): PathParams<String>,
+    reader: ReadRequest,
 ) -> Result<Json<Agent>, Problem> {
     let view = api.backend.view();
     let record = find(&view, &uid)?;
-    let mut lens = Lens::new(&api, &view);
-    lens.ask_owners(std::slice::from_ref(&record)).await;
-    Ok(Json(lens.agent(&record).seen_by(reader.caller.role)))
+    let mut presenter = AgentPresenter::new(&api, &view);
+    presenter
+        .fetch_last_seen(std::slice::from_ref(&record))
+        .await;
+    Ok(Json(
+        presenter.agent(&record).redacted_for(reader.caller.role),
+    ))
 }
 
-fn of(record: &AgentRecord, body: RawBody, hash: Option<BodyHash>) -> NoteRead {
+fn raw_read(record: &AgentRecord, body: RawBody, hash: Option<BodyHash>) -> NoteRead {
     NoteRead {
         agent: record.uid,
         body,
@@ -329,7 +337,7 @@ fn of(record: &AgentRecord, body: RawBody, hash: Option<BodyHash>) -> NoteRead {
 }
 
 /// Returns a reference to a reported body on the agent's home node.
-pub(crate) fn home(record: &AgentRecord, hash: BodyHash) -> Reported {
+pub(crate) fn body_ref(record: &AgentRecord, hash: BodyHash) -> Reported {
     Reported {
         hash,
         home: record.home,
@@ -355,28 +363,28 @@ fn unavailable(hash: BodyHash) -> Problem {
 /// `GET /agents/{uid}/effective-config`.
 pub(crate) async fn effective_config(
     State(api): State<Api>,
-    Segments(uid): Segments<String>,
-    Params(query): Params<BodyQuery>,
-    reader: Reader,
+    PathParams(uid): PathParams<String>,
+    QueryParams(query): QueryParams<BodyQuery>,
+    reader: ReadRequest,
 ) -> Result<Json<EffectiveConfig>, Problem> {
-    let raw = query.wants(&reader)?;
+    let raw = query.authorize_raw(&reader)?;
     let record = find(&api.backend.view(), &uid)?;
     let hash = record
         .effective
         .ok_or_else(|| not_reported("an effective configuration"))?;
-    let read = of(&record, RawBody::EffectiveConfig, Some(hash));
-    raw.note(&api, &reader, read).await?;
+    let read = raw_read(&record, RawBody::EffectiveConfig, Some(hash));
+    raw.audit(&api, &reader, read).await?;
     let files = api
         .backend
-        .reported_files(home(&record, hash))
+        .reported_files(body_ref(&record, hash))
         .await
-        .map_err(|error| unreadable(&error))?;
+        .map_err(|error| read_error(&error))?;
     let Some(files) = files else {
         return from_history(&api, raw, hash).await.map(Json);
     };
     let files = heavy(move || files.iter().map(|file| raw.file(file)).collect());
     Ok(Json(EffectiveConfig {
-        files: files.await.map_err(|error| unreadable(&error))?,
+        files: files.await.map_err(|error| read_error(&error))?,
         hash: hash.to_string(),
         redacted: !raw.0,
     }))
@@ -384,17 +392,21 @@ pub(crate) async fn effective_config(
 
 /// Falls back to history if the home node cannot provide an effective configuration. History has
 /// only the redacted form.
-async fn from_history(api: &Api, raw: Raw, hash: BodyHash) -> Result<EffectiveConfig, Problem> {
+async fn from_history(
+    api: &Api,
+    raw: RawAccess,
+    hash: BodyHash,
+) -> Result<EffectiveConfig, Problem> {
     if raw.0 {
         return Err(unavailable(hash));
     }
-    let kept = api.backend.kept_document(hash).await;
+    let kept = api.backend.history_document(hash).await;
     let kept = kept.ok_or_else(|| unavailable(hash))?;
     let read = heavy(move || {
         let read = serde_json::from_str(&kept).ok();
         read.map(EffectiveConfig::redacted_again)
     });
-    let read = read.await.map_err(|error| unreadable(&error))?;
+    let read = read.await.map_err(|error| read_error(&error))?;
     read.ok_or_else(|| unavailable(hash))
 }
 
@@ -403,40 +415,40 @@ async fn reported(
     api: &Api,
     kind: ReportedKind,
     body: Reported,
-    raw: Raw,
+    raw: RawAccess,
 ) -> Result<(Value, bool), Problem> {
     let mut value = api
         .backend
         .reported_json(kind, body)
         .await
-        .map_err(|error| unreadable(&error))?
+        .map_err(|error| read_error(&error))?
         .ok_or_else(|| unavailable(body.hash))?;
     let shown = heavy(move || {
-        let is_cut = tree::cut(&mut value);
+        let is_cut = tree::truncate(&mut value);
         raw.json(&mut value);
         (value, is_cut)
     });
-    shown.await.map_err(|error| unreadable(&error))
+    shown.await.map_err(|error| read_error(&error))
 }
 
 /// `GET /agents/{uid}/health`.
 pub(crate) async fn health(
     State(api): State<Api>,
-    Segments(uid): Segments<String>,
-    Params(query): Params<BodyQuery>,
-    reader: Reader,
+    PathParams(uid): PathParams<String>,
+    QueryParams(query): QueryParams<BodyQuery>,
+    reader: ReadRequest,
 ) -> Result<Json<Value>, Problem> {
-    let raw = query.wants(&reader)?;
+    let raw = query.authorize_raw(&reader)?;
     let record = find(&api.backend.view(), &uid)?;
     let health = record
         .health
         .as_ref()
         .ok_or_else(|| not_reported("its health"))?;
-    let read = of(&record, RawBody::Health, health.body);
-    raw.note(&api, &reader, read).await?;
+    let read = raw_read(&record, RawBody::Health, health.body);
+    raw.audit(&api, &reader, read).await?;
     let value = match health.body {
         Some(hash) => {
-            let body = home(&record, hash);
+            let body = body_ref(&record, hash);
             let (mut tree, is_cut) = reported(&api, ReportedKind::Health, body, raw).await?;
             if is_cut {
                 tree["truncated"] = true.into();
@@ -460,19 +472,21 @@ pub(crate) async fn health(
 /// `GET /agents/{uid}/components`.
 pub(crate) async fn components(
     State(api): State<Api>,
-    Segments(uid): Segments<String>,
-    Params(query): Params<BodyQuery>,
-    reader: Reader,
+    PathParams(uid): PathParams<String>,
+    QueryParams(query): QueryParams<BodyQuery>,
+    reader: ReadRequest,
 ) -> Result<Json<Components>, Problem> {
-    let raw = query.wants(&reader)?;
+    let raw = query.authorize_raw(&reader)?;
     let record = find(&api.backend.view(), &uid)?;
     if record.components_hash.is_none() && record.components.is_none() {
         return Err(not_reported("its components"));
     }
-    let read = of(&record, RawBody::Components, record.components);
-    raw.note(&api, &reader, read).await?;
+    let read = raw_read(&record, RawBody::Components, record.components);
+    raw.audit(&api, &reader, read).await?;
     let (components, is_cut) = match record.components {
-        Some(hash) => reported(&api, ReportedKind::Components, home(&record, hash), raw).await?,
+        Some(hash) => {
+            reported(&api, ReportedKind::Components, body_ref(&record, hash), raw).await?
+        }
         None => (Value::Null, false),
     };
     Ok(Json(Components {

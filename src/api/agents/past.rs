@@ -9,13 +9,13 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use utoipa::ToSchema;
 
-use super::ListQuery;
-use super::history::refused;
+use super::AgentListQuery;
+use super::history::history_error;
 use crate::api::Api;
 use crate::api::extract::time_parameter;
 use crate::api::paging::{List, Page};
 use crate::api::problem::{Code, Problem};
-use crate::api::reject::unreadable;
+use crate::api::reject::read_error;
 use crate::tasks::heavy;
 use crate::view::redact;
 use crate::view::timestamp::rfc3339;
@@ -66,13 +66,15 @@ impl PastAgent {
         let mut ends = then.items.iter().rev().map(|item| item.kind);
         let last_end =
             ends.find(|kind| [EventKind::Connected, EventKind::Disconnected].contains(kind));
-        let is_here = last_end == Some(EventKind::Connected);
+        let is_connected = last_end == Some(EventKind::Connected);
         let mut by_kind: BTreeMap<EventKind, Item> = BTreeMap::new();
         for item in then.items {
             by_kind.insert(item.kind, item);
         }
-        let came = by_kind.remove(&EventKind::Connected).filter(|_| is_here);
-        let owner_node = came.as_ref().map(|came| came.node.0);
+        let connected = by_kind
+            .remove(&EventKind::Connected)
+            .filter(|_| is_connected);
+        let owner_node = connected.as_ref().map(|connected| connected.node.0);
         let mut body = |kind| by_kind.remove(&kind).map(read);
         let mut description = body(EventKind::Description).unwrap_or_default();
         let mut word = |field: &str| Some(description.get_mut(field)?.take().as_str()?.to_owned());
@@ -81,10 +83,14 @@ impl PastAgent {
             name: word("name"),
             agent_type: word("agent_type"),
             agent_version: word("agent_version"),
-            state: if is_here { "connected" } else { "disconnected" },
-            transport: came
+            state: if is_connected {
+                "connected"
+            } else {
+                "disconnected"
+            },
+            transport: connected
                 .map(read)
-                .and_then(|came| Some(came["transport"].as_str()?.to_owned())),
+                .and_then(|connected| Some(connected["transport"].as_str()?.to_owned())),
             owner_node,
             labels: match description.get_mut("labels").map(Value::take) {
                 Some(labels @ Value::Object(_)) => labels,
@@ -107,7 +113,11 @@ fn read(item: Item) -> Value {
 }
 
 /// Lists agents at a past time.
-pub(super) async fn list(api: &Api, query: &ListQuery, at: &str) -> Result<PastAgentList, Problem> {
+pub(super) async fn list(
+    api: &Api,
+    query: &AgentListQuery,
+    at: &str,
+) -> Result<PastAgentList, Problem> {
     let at_ms = time_parameter(at, "/query/at")?;
     for (given, place) in [
         (&query.selector, "/query/selector"),
@@ -122,17 +132,17 @@ pub(super) async fn list(api: &Api, query: &ListQuery, at: &str) -> Result<PastA
     }
     let page = Page::new(List::PastAgents, query.limit.as_deref(), &[Some(at)])?;
     let after = page.after(query.r#continue.as_deref())?;
-    let uid = |key: Vec<u8>| InstanceUid::from_slice(&key).map_err(|_| page.foreign());
+    let uid = |key: Vec<u8>| InstanceUid::from_slice(&key).map_err(|_| page.invalid_token());
     let after = after.map(uid).transpose()?;
     let view = api.backend.view();
     let limit = u16::try_from(page.limit).unwrap_or(u16::MAX);
     let asked = api.backend.fleet_at(at_ms, after, limit);
-    let found = asked.await.map_err(refused)?;
+    let found = asked.await.map_err(history_error)?;
     let agents = found.agents;
     let items = heavy(move || agents.into_iter().map(PastAgent::of).collect());
     Ok(PastAgentList {
         r#continue: found.next.map(|uid| page.token(uid.as_bytes())),
-        items: items.await.map_err(|error| unreadable(&error))?,
+        items: items.await.map_err(|error| read_error(&error))?,
         applied_index: view.applied_index,
         complete: found.complete,
         at: rfc3339(at_ms),

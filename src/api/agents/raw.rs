@@ -15,9 +15,9 @@ use utoipa::{IntoParams, ToSchema};
 use crate::api::Api;
 use crate::api::auth;
 use crate::api::backend::ReportedFile;
-use crate::api::extract::Reader;
+use crate::api::extract::ReadRequest;
 use crate::api::problem::Problem;
-use crate::api::reject::refused;
+use crate::api::reject::outcome_error;
 use crate::view::redact;
 
 /// Query parameters for reported bodies.
@@ -98,7 +98,7 @@ pub(crate) struct Components {
 
 /// Whether a body is returned without redaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Raw(pub(super) bool);
+pub(super) struct RawAccess(pub(super) bool);
 
 impl BodyQuery {
     /// Returns whether the raw body is requested, and checks that the caller may read it.
@@ -106,35 +106,35 @@ impl BodyQuery {
     /// # Errors
     ///
     /// Returns 403 if a caller other than an admin requests the raw body.
-    pub(super) fn wants(&self, reader: &Reader) -> Result<Raw, Problem> {
+    pub(super) fn authorize_raw(&self, reader: &ReadRequest) -> Result<RawAccess, Problem> {
         let raw = self.raw == Some(true);
         if raw {
-            auth::authorise(&reader.caller, Role::Admin)?;
+            auth::authorize(&reader.caller, Role::Admin)?;
         }
-        Ok(Raw(raw))
+        Ok(RawAccess(raw))
     }
 }
 
-impl Raw {
+impl RawAccess {
     /// Commits the audit record of a raw read. Must be called before any data is returned.
     ///
     /// # Errors
     ///
     /// Fails if the record cannot be committed, for example without a quorum.
-    pub(super) async fn note(
+    pub(super) async fn audit(
         self,
         api: &Api,
-        reader: &Reader,
+        reader: &ReadRequest,
         read: NoteRead,
     ) -> Result<(), Problem> {
         if !self.0 {
             return Ok(());
         }
-        let committed = reader.note(api, Proposal::NoteRead(read)).await?;
+        let committed = reader.audit(api, Proposal::NoteRead(read)).await?;
         if committed.outcome == Outcome::Done {
             Ok(())
         } else {
-            Err(refused(committed.outcome))
+            Err(outcome_error(committed.outcome))
         }
     }
 

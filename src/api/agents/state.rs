@@ -11,7 +11,7 @@ use crate::agents::confirmed::{accepts, is_confirmed};
 use crate::api::backend::{Now, Presence};
 
 /// The time, in addition to the liveness TTL, that agents of a stopped node have to reconnect.
-const RETURN_MS: u64 = 30_000;
+const RECONNECT_GRACE_MS: u64 = 30_000;
 
 /// The connection state of an agent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -62,12 +62,12 @@ pub(crate) enum Owner {
         gone_ms: u64,
     },
     /// The agent has no session.
-    Nobody,
+    Unowned,
 }
 
 /// The timeouts that determine the connection state.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Windows {
+pub(crate) struct StateTimeouts {
     /// The silence after which an agent is stale. After twice as long it is disconnected.
     pub(crate) silence_ms: u64,
     /// The TTL of a node's liveness lease.
@@ -79,9 +79,9 @@ pub(crate) fn agent_state(
     record: &AgentRecord,
     owner: Owner,
     now: Now,
-    windows: Windows,
+    windows: StateTimeouts,
 ) -> AgentState {
-    let returns_ms = windows.ttl_ms.saturating_add(RETURN_MS);
+    let returns_ms = windows.ttl_ms.saturating_add(RECONNECT_GRACE_MS);
     match owner {
         Owner::Here(Some(presence)) if presence.connected => silence(presence, windows),
         Owner::Here(_) => AgentState::Disconnected,
@@ -89,7 +89,7 @@ pub(crate) fn agent_state(
             silent_for(silent_ms, windows)
         }),
         Owner::Dead { gone_ms } => stale_within(gone_ms, returns_ms),
-        Owner::Nobody => match record.released {
+        Owner::Unowned => match record.released {
             Some(released) => match released.reason {
                 // `OwnerDied` is recorded only after the time to reconnect has passed.
                 ReleaseReason::Goodbye | ReleaseReason::Lost | ReleaseReason::OwnerDied => {
@@ -113,7 +113,7 @@ fn stale_within(gone_ms: u64, limit_ms: u64) -> AgentState {
 }
 
 /// Applies the silence timeout, but only to agents that poll or send heartbeats.
-fn silence(presence: Presence, windows: Windows) -> AgentState {
+fn silence(presence: Presence, windows: StateTimeouts) -> AgentState {
     if presence.heartbeats {
         silent_for(presence.silent_ms, windows)
     } else {
@@ -121,7 +121,7 @@ fn silence(presence: Presence, windows: Windows) -> AgentState {
     }
 }
 
-fn silent_for(silent_ms: u64, windows: Windows) -> AgentState {
+fn silent_for(silent_ms: u64, windows: StateTimeouts) -> AgentState {
     if silent_ms <= windows.silence_ms {
         AgentState::Connected
     } else {
@@ -131,7 +131,7 @@ fn silent_for(silent_ms: u64, windows: Windows) -> AgentState {
 
 /// The reason why an agent does not run the version assigned to its group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Why {
+pub(crate) enum DriftReason {
     /// The agent runs the version, or none is assigned.
     None,
     /// The agent does not accept remote configuration.
@@ -148,38 +148,40 @@ pub(crate) enum Why {
     Quarantined,
 }
 
-impl Why {
+impl DriftReason {
     /// Returns the API name of the reason.
     pub(crate) fn as_str(self) -> &'static str {
         match self {
-            Why::None => "none",
-            Why::NoCapability => "no_capability",
-            Why::Offline => "offline",
-            Why::Applying => "applying",
-            Why::Failed => "failed",
-            Why::OutsideWindow => "outside_window",
-            Why::Quarantined => "quarantined",
+            DriftReason::None => "none",
+            DriftReason::NoCapability => "no_capability",
+            DriftReason::Offline => "offline",
+            DriftReason::Applying => "applying",
+            DriftReason::Failed => "failed",
+            DriftReason::OutsideWindow => "outside_window",
+            DriftReason::Quarantined => "quarantined",
         }
     }
 
     /// Returns a suggested action, given the agent's reported error and the name of its group.
     pub(crate) fn hint(self, uid: InstanceUid, error: &str, group: &str) -> Cow<'static, str> {
         let text = match self {
-            Why::None => "",
-            Why::NoCapability => {
+            DriftReason::None => "",
+            DriftReason::NoCapability => {
                 "the agent does not announce AcceptsRemoteConfig: put `capabilities: accepts_remote_config: true` \
                  into its supervisor's file and restart the supervisor, or take the agent out of the group"
             }
-            Why::Offline => "the agent is not connected: it gets the configuration when it returns",
-            Why::Applying => {
+            DriftReason::Offline => {
+                "the agent is not connected: it gets the configuration when it returns"
+            }
+            DriftReason::Applying => {
                 "the agent was offered the configuration and has not confirmed it yet: wait, or read its log"
             }
-            Why::OutsideWindow => {
+            DriftReason::OutsideWindow => {
                 "the rollout has not reached this agent yet: wait, or set the pace of the group to \
                  all-at-once"
             }
-            Why::Failed => return Cow::Owned(failure::config_hint(uid, error)),
-            Why::Quarantined => {
+            DriftReason::Failed => return Cow::Owned(failure::config_hint(uid, error)),
+            DriftReason::Quarantined => {
                 return Cow::Owned(format!(
                     "the next configuration failed on too many agents of group {group} and is not offered there: \
                      assign a corrected version, give it up with `ampora groups revert {group}`, or offer it \
@@ -193,50 +195,50 @@ impl Why {
 
 /// The state of an agent relative to its desired configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Standing {
+pub(crate) struct DriftStatus {
     /// Whether the agent accepts remote configuration but has not confirmed the desired hash.
     pub(crate) drifted: bool,
     /// Whether the agent's last failure concerns the desired hash.
     pub(crate) failed: bool,
     /// The reason why the agent does not run its group's version.
-    pub(crate) why: Why,
+    pub(crate) why: DriftReason,
 }
 
 /// Compares an agent's reports with its desired configuration.
-pub(crate) fn standing(
+pub(crate) fn drift_status(
     record: &AgentRecord,
     desired: &Desired,
     fleet: &Fleet,
     state: AgentState,
-) -> Standing {
-    let still = |why| Standing {
+) -> DriftStatus {
+    let still = |why| DriftStatus {
         drifted: false,
         failed: false,
         why,
     };
-    let waits = waits(desired, fleet);
+    let waits = withheld_reason(desired, fleet);
     let Some(version) = &desired.version else {
         return still(match waits {
-            Some(_) if !accepts(record) => Why::NoCapability,
+            Some(_) if !accepts(record) => DriftReason::NoCapability,
             Some(why) => why,
-            None => Why::None,
+            None => DriftReason::None,
         });
     };
     if !accepts(record) {
-        return still(Why::NoCapability);
+        return still(DriftReason::NoCapability);
     }
     if is_confirmed(record, version.hash) {
-        return still(waits.unwrap_or(Why::None));
+        return still(waits.unwrap_or(DriftReason::None));
     }
     let failed = record.config.failed_hash == Some(version.hash);
     let why = if failed {
-        Why::Failed
+        DriftReason::Failed
     } else if state == AgentState::Connected {
-        Why::Applying
+        DriftReason::Applying
     } else {
-        Why::Offline
+        DriftReason::Offline
     };
-    Standing {
+    DriftStatus {
         drifted: true,
         failed,
         why,
@@ -244,15 +246,15 @@ pub(crate) fn standing(
 }
 
 /// Returns the reason why the group's next version is withheld from an agent, if it is.
-fn waits(desired: &Desired, fleet: &Fleet) -> Option<Why> {
+fn withheld_reason(desired: &Desired, fleet: &Fleet) -> Option<DriftReason> {
     let group = desired.group.as_deref()?;
     let next = group.assignment.as_ref()?.next.as_ref()?;
     let wants = desired.version.as_ref().map(|version| version.hash);
     if wants == Some(next.hash) {
         None
     } else if fleet.is_held(group) {
-        Some(Why::Quarantined)
+        Some(DriftReason::Quarantined)
     } else {
-        Some(Why::OutsideWindow)
+        Some(DriftReason::OutsideWindow)
     }
 }

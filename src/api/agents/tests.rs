@@ -11,11 +11,11 @@ use ampora_raft::records::{
 use http::Method;
 use serde_json::{Value, json};
 
-use super::state::{AgentState, Owner, Why, Windows, agent_state, standing};
-use crate::api::backend::{Health, Now, Part, Presence};
-use crate::api::testing::{CAPABLE, Site};
+use super::state::{AgentState, DriftReason, Owner, StateTimeouts, agent_state, drift_status};
+use crate::api::backend::{Health, Now, Presence, SubsystemHealth};
+use crate::api::testing::{CAPABLE, TestApp};
 
-const WINDOWS: Windows = Windows {
+const WINDOWS: StateTimeouts = StateTimeouts {
     silence_ms: 90_000,
     ttl_ms: 10_000,
 };
@@ -27,9 +27,9 @@ const NOW: Now = Now {
 
 /// Returns the record of a new agent, without a session.
 fn record() -> AgentRecord {
-    let site = Site::new();
-    let uid = site.agent(1, &[]);
-    let fleet: Fleet = crate::api::backend::Backend::view(&*site.memory).fleet;
+    let app = TestApp::new();
+    let uid = app.agent(1, &[]);
+    let fleet: Fleet = crate::api::backend::Backend::view(&*app.memory).fleet;
     let mut record = AgentRecord::clone(fleet.agent(uid).unwrap());
     record.session = None;
     record
@@ -70,7 +70,7 @@ fn silence_affects_only_agents_that_send_heartbeats() {
             },
             AgentState::Stale,
         ),
-        (Owner::Nobody, AgentState::Disconnected),
+        (Owner::Unowned, AgentState::Disconnected),
         (Owner::Dead { gone_ms: 39_999 }, AgentState::Stale),
         (Owner::Dead { gone_ms: 40_000 }, AgentState::Disconnected),
         (Owner::Dead { gone_ms: 0 }, AgentState::Stale),
@@ -99,24 +99,26 @@ fn released_agent_is_stale_only_after_a_drain() {
             wall_ms: 0,
             last_sequence: None,
         });
-        let state = agent_state(&record, Owner::Nobody, NOW, WINDOWS);
+        let state = agent_state(&record, Owner::Unowned, NOW, WINDOWS);
         assert_eq!(state, expected, "{reason:?} {at_ms}");
     }
 }
 
 #[test]
 fn drift_follows_the_latest_status_report() {
+    use DriftReason::{Applying, Failed, NoCapability, Offline};
+
     let wanted = ConfigHash([1; 32]);
     let other = vec![2; 32];
     let same = vec![1; 32];
-    let word = |hash: &[u8], status| ConfigState {
+    let reported = |hash: &[u8], status| ConfigState {
         reported_hash: Some(hash.to_vec()),
         status,
         ..ConfigState::default()
     };
     let failed = ConfigState {
         failed_hash: Some(wanted),
-        ..word(&other, ConfigStatus::Applied)
+        ..reported(&other, ConfigStatus::Applied)
     };
     let sent = ConfigState {
         sent_hash: Some(wanted),
@@ -138,35 +140,35 @@ fn drift_follows_the_latest_status_report() {
             }),
         };
         let (fleet, nothing) = (Fleet::default(), Desired::default());
-        let found = standing(&record, &desired, &fleet, state);
+        let found = drift_status(&record, &desired, &fleet, state);
         assert_eq!((found.drifted, found.why), (drifted, why), "{record:?}");
-        let without = standing(&record, &nothing, &fleet, state);
-        assert_eq!(without.why, Why::None);
+        let without = drift_status(&record, &nothing, &fleet, state);
+        assert_eq!(without.why, DriftReason::None);
         assert_eq!(
-            found.why == Why::None,
+            found.why == DriftReason::None,
             found.why.hint(record.uid, "", "g").is_empty()
         );
     };
-    let applied = |hash: &[u8]| word(hash, ConfigStatus::Applied);
-    let applying = word(&same, ConfigStatus::Applying);
-    check(CAPABLE, applied(&same), connected, false, Why::None);
-    check(CAPABLE, applying, connected, true, Why::Applying);
-    check(CAPABLE, applied(&other), connected, true, Why::Applying);
-    check(CAPABLE, silent(), connected, true, Why::Applying);
-    check(CAPABLE, silent(), AgentState::Stale, true, Why::Offline);
+    let applied = |hash: &[u8]| reported(hash, ConfigStatus::Applied);
+    let applying = reported(&same, ConfigStatus::Applying);
+    check(CAPABLE, applied(&same), connected, false, DriftReason::None);
+    check(CAPABLE, applying, connected, true, Applying);
+    check(CAPABLE, applied(&other), connected, true, Applying);
+    check(CAPABLE, silent(), connected, true, Applying);
+    check(CAPABLE, silent(), AgentState::Stale, true, Offline);
     let gone = AgentState::Disconnected;
-    check(CAPABLE, silent(), gone, true, Why::Offline);
-    check(CAPABLE, failed.clone(), connected, true, Why::Failed);
-    check(CAPABLE, failed, gone, true, Why::Failed);
+    check(CAPABLE, silent(), gone, true, Offline);
+    check(CAPABLE, failed.clone(), connected, true, Failed);
+    check(CAPABLE, failed, gone, true, Failed);
     let incapable = CAPABLE & !0x2;
-    check(incapable, silent(), connected, false, Why::NoCapability);
-    check(blind, sent.clone(), connected, false, Why::None);
-    check(blind, silent(), connected, true, Why::Applying);
-    check(CAPABLE, sent, connected, true, Why::Applying);
+    check(incapable, silent(), connected, false, NoCapability);
+    check(blind, sent.clone(), connected, false, DriftReason::None);
+    check(blind, silent(), connected, true, Applying);
+    check(CAPABLE, sent, connected, true, Applying);
 }
 
 /// Returns the report of an unhealthy agent.
-fn unwell(site: &Site) -> AgentUpdate {
+fn unhealthy_report(app: &TestApp) -> AgentUpdate {
     AgentUpdate {
         health: Some(records::Health {
             healthy: false,
@@ -181,29 +183,29 @@ fn unwell(site: &Site) -> AgentUpdate {
             pending: 2,
             failed: 3,
         }),
-        effective: Some(site.keep_files(&[("", "a: 1\n")])),
+        effective: Some(app.store_files(&[("", "a: 1\n")])),
         ..AgentUpdate::default()
     }
 }
 
 #[tokio::test]
 async fn an_agent_is_shown_with_every_field_of_the_contract() {
-    let site = Site::new();
-    let uid = site.agent(1, &[("env", "prod"), ("service.name", "otelcol")]);
-    let hash = site.version("edge", "a: 1\n").await["hash"]
+    let app = TestApp::new();
+    let uid = app.agent(1, &[("env", "prod"), ("service.name", "otelcol")]);
+    let hash = app.version("edge", "a: 1\n").await["hash"]
         .as_str()
         .unwrap()
         .to_owned();
     let body =
         json!({"selector": "env=prod", "configuration": {"name": "edge"}, "pace": "all-at-once"});
-    site.write(Method::PUT, "/groups/all")
+    app.write(Method::PUT, "/groups/all")
         .json(&body)
         .send()
         .await
         .ok(201);
-    site.report(uid, unwell(&site));
-    site.report_config(uid, &hash, ConfigStatus::Failed, "no such receiver");
-    let agent = site.get(&format!("/agents/{uid}")).await.ok(200);
+    app.report(uid, unhealthy_report(&app));
+    app.report_config(uid, &hash, ConfigStatus::Failed, "no such receiver");
+    let agent = app.get(&format!("/agents/{uid}")).await.ok(200);
     let wall = "2023-11-14T22:13:20.000Z";
     let expected = json!({
         "instance_uid": "00000000-0000-0000-0000-000000000001",
@@ -258,28 +260,28 @@ async fn an_agent_is_shown_with_every_field_of_the_contract() {
 
 #[tokio::test]
 async fn agents_of_the_previous_epoch_are_stale_during_startup() {
-    let site = Site::new();
-    let uid = site.agent(1, &[]);
-    site.absent(uid);
+    let app = TestApp::new();
+    let uid = app.agent(1, &[]);
+    app.clear_presence(uid);
     for (started, state) in [(false, "stale"), (true, "disconnected")] {
-        site.health(Health {
+        app.health(Health {
             started,
-            raft: Part::ok(),
-            storage: Part::ok(),
-            history: Part::ok(),
-            opamp: Part::ok(),
+            raft: SubsystemHealth::ok(),
+            storage: SubsystemHealth::ok(),
+            history: SubsystemHealth::ok(),
+            opamp: SubsystemHealth::ok(),
         });
-        let agent = site.get(&format!("/agents/{uid}")).await.ok(200);
+        let agent = app.get(&format!("/agents/{uid}")).await.ok(200);
         assert_eq!(agent["state"], state);
     }
 }
 
 #[tokio::test]
 async fn disconnected_agent_has_no_owner() {
-    let site = Site::new();
-    let uid = site.agent(1, &[]);
-    site.release(uid, ReleaseReason::Goodbye);
-    let agent = site.get(&format!("/agents/{uid}")).await.ok(200);
+    let app = TestApp::new();
+    let uid = app.agent(1, &[]);
+    app.release(uid, ReleaseReason::Goodbye);
+    let agent = app.get(&format!("/agents/{uid}")).await.ok(200);
     assert_eq!(agent["state"], "disconnected");
     for field in [
         "owner_node",
@@ -311,13 +313,13 @@ fn uids(list: &Value) -> Vec<u128> {
 
 #[tokio::test]
 async fn lists_are_filtered_by_selector_text_state_and_group() {
-    let site = Site::new();
-    site.agent(3, &[("env", "prod")]);
-    site.agent(1, &[("env", "prod"), ("team", "core")]);
-    let gone = site.agent(2, &[("env", "dev")]);
-    site.release(gone, ReleaseReason::Lost);
+    let app = TestApp::new();
+    app.agent(3, &[("env", "prod")]);
+    app.agent(1, &[("env", "prod"), ("team", "core")]);
+    let gone = app.agent(2, &[("env", "dev")]);
+    app.release(gone, ReleaseReason::Lost);
     let body = json!({"selector": "team=core"});
-    site.write(Method::PUT, "/groups/core")
+    app.write(Method::PUT, "/groups/core")
         .json(&body)
         .send()
         .await
@@ -335,20 +337,20 @@ async fn lists_are_filtered_by_selector_text_state_and_group() {
         ("?group=core", vec![1]),
         ("?group=none", vec![]),
     ] {
-        let list = site.get(&format!("/agents{query}")).await.ok(200);
+        let list = app.get(&format!("/agents{query}")).await.ok(200);
         assert_eq!(uids(&list), expected, "{query}");
         assert_eq!(list["continue"], Value::Null);
         assert!(list["applied_index"].as_u64().unwrap() > 0);
         assert_eq!(list.get("total").is_some(), query.is_empty());
     }
-    assert_eq!(site.get("/agents").await.ok(200)["total"], 3);
+    assert_eq!(app.get("/agents").await.ok(200)["total"], 3);
 }
 
 #[tokio::test]
 async fn pages_return_each_agent_once_and_tokens_are_bound_to_filters() {
-    let site = Site::new();
+    let app = TestApp::new();
     for number in 1..=7 {
-        site.agent(
+        app.agent(
             number,
             &[("env", if number % 2 == 0 { "even" } else { "odd" })],
         );
@@ -359,7 +361,7 @@ async fn pages_return_each_agent_once_and_tokens_are_bound_to_filters() {
         let next = token
             .as_ref()
             .map_or(String::new(), |token| format!("&continue={token}"));
-        let list = site
+        let list = app
             .get(&format!("/agents?limit=2&selector=env=odd{next}"))
             .await
             .ok(200);
@@ -371,117 +373,28 @@ async fn pages_return_each_agent_once_and_tokens_are_bound_to_filters() {
     }
     assert_eq!(seen, [1, 3, 5, 7]);
     let token = token.unwrap();
-    let other = site.get(&format!("/agents?limit=2&continue={token}")).await;
+    let other = app.get(&format!("/agents?limit=2&continue={token}")).await;
     other.problem(400, "continue_invalid");
 }
 
 #[tokio::test]
 async fn invalid_selector_error_includes_the_position() {
-    let site = Site::new();
+    let app = TestApp::new();
     for (text, column) in [("", 1), ("env%20in%20(", 9)] {
-        let answer = site.get(&format!("/agents?selector={text}")).await;
+        let answer = app.get(&format!("/agents?selector={text}")).await;
         let problem = answer.problem(422, "invalid_selector");
         let place = &problem["errors"][0];
         assert_eq!(place["pointer"], "/query/selector");
         assert!(place["column"].as_u64().unwrap() >= column, "{problem}");
     }
-    site.get("/agents?state=asleep")
+    app.get("/agents?state=asleep")
         .await
         .problem(400, "invalid_parameter");
-    site.get("/agents/nobody")
+    app.get("/agents/nobody")
         .await
         .problem(400, "invalid_parameter");
     let unknown = InstanceUid::from_u128(9);
-    site.get(&format!("/agents/{unknown}"))
+    app.get(&format!("/agents/{unknown}"))
         .await
         .problem(404, "agent_not_found");
-}
-
-#[tokio::test]
-async fn effective_configuration_is_redacted_or_reported_as_missing() {
-    let site = Site::new();
-    let uid = site.agent(1, &[]);
-    let path = format!("/agents/{uid}/effective-config");
-    site.get(&path).await.problem(404, "not_reported");
-    let hash = site.keep_files(&[("", "a: 1\npassword: hunter2\n")]);
-    site.report(
-        uid,
-        AgentUpdate {
-            effective: Some(hash),
-            ..AgentUpdate::default()
-        },
-    );
-    let body = site.get(&path).await.ok(200);
-    let expected = json!({
-        "hash": hash.to_string(),
-        "files": [{"name": "", "content_type": "text/yaml", "body": "a: 1\npassword: \"[REDACTED]\"\n"}],
-        "redacted": true,
-    });
-    assert_eq!(body, expected);
-    let raw = site.get(&format!("{path}?raw=true")).await;
-    raw.problem(403, "forbidden");
-    site.report(
-        uid,
-        AgentUpdate {
-            effective: Some(ampora_raft::ids::BodyHash([9; 32])),
-            ..AgentUpdate::default()
-        },
-    );
-    site.get(&path).await.problem(503, "body_unavailable");
-}
-
-#[tokio::test]
-async fn health_and_components_come_from_their_bodies() {
-    let site = Site::new();
-    let uid = site.agent(1, &[]);
-    site.get(&format!("/agents/{uid}/health"))
-        .await
-        .problem(404, "not_reported");
-    site.get(&format!("/agents/{uid}/components"))
-        .await
-        .problem(404, "not_reported");
-    let below = json!({
-        "healthy": true, "status": "", "last_error": "token=abc123", "start_time": null, "status_time": null,
-        "components": {},
-    });
-    let tree = json!({
-        "healthy": true, "status": "", "last_error": "", "start_time": null, "status_time": null,
-        "components": {"p": below},
-    });
-    let components = json!({"receivers": {"components": {"otlp": {}}}});
-    let health = |body| records::Health {
-        healthy: true,
-        status: Arc::from("ok"),
-        last_error: Arc::from(""),
-        since_ms: 0,
-        body,
-    };
-    site.report(
-        uid,
-        AgentUpdate {
-            health: Some(health(None)),
-            components_hash: Some(vec![1, 2]),
-            ..AgentUpdate::default()
-        },
-    );
-    let bare = site.get(&format!("/agents/{uid}/health")).await.ok(200);
-    assert_eq!(
-        bare,
-        json!({"healthy": true, "status": "ok", "last_error": "", "start_time": null, "status_time": null, "components": {}})
-    );
-    let bare = site.get(&format!("/agents/{uid}/components")).await.ok(200);
-    assert_eq!(bare, json!({"hash": "0102", "components": null}));
-    site.report(
-        uid,
-        AgentUpdate {
-            health: Some(health(Some(site.keep_json(tree)))),
-            components_hash: Some(vec![1, 2]),
-            components: Some(site.keep_json(components.clone())),
-            ..AgentUpdate::default()
-        },
-    );
-    let whole = site.get(&format!("/agents/{uid}/health")).await.ok(200);
-    assert_eq!(whole["components"]["p"]["last_error"], "token=[REDACTED]");
-    let whole = site.get(&format!("/agents/{uid}/components")).await.ok(200);
-    assert_eq!(whole["components"], components);
 }

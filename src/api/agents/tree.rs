@@ -13,7 +13,7 @@ const COMPONENT_BYTES: usize = 64;
 const COMPONENTS: &str = "components";
 
 /// Removes the components beyond the size limit. Returns whether any were removed.
-pub(super) fn cut(tree: &mut Value) -> bool {
+pub(super) fn truncate(tree: &mut Value) -> bool {
     let mut left = BYTES_MAX;
     let Value::Object(fields) = tree else {
         return false;
@@ -63,8 +63,8 @@ mod tests {
             json!({"healthy": true, "components": names.collect::<Map<_, _>>()})
         };
         let (mut small, mut large) = (many(10), many(5_000));
-        assert!(!cut(&mut small) && small == many(10));
-        assert!(cut(&mut large));
+        assert!(!truncate(&mut small) && small == many(10));
+        assert!(truncate(&mut large));
         let left = large["components"].as_object().unwrap();
         assert!((500..1_100).contains(&left.len()), "{}", left.len());
         assert!(
@@ -72,6 +72,6 @@ mod tests {
                 .all(|one| one["healthy"] == true && one["components"].is_object())
         );
         let mut kinds = json!({"receivers": many(5_000)});
-        assert!(cut(&mut kinds) && kinds["receivers"]["components"].is_object());
+        assert!(truncate(&mut kinds) && kinds["receivers"]["components"].is_object());
     }
 }

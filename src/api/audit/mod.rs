@@ -1,7 +1,7 @@
 //! `/audit`: lists audit records and verifies their hash chain.
 
-mod described;
 mod record;
+mod spec;
 #[cfg(test)]
 mod tests;
 mod verify;
@@ -14,14 +14,14 @@ use axum::extract::State;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-pub(crate) use self::described::operations;
 pub(super) use self::record::state;
+pub(crate) use self::spec::operations;
 pub(crate) use self::verify::verify;
 
-use self::record::Item;
+use self::record::AuditItem;
 use super::Api;
 use super::backend::View;
-use super::extract::Params;
+use super::extract::QueryParams;
 use super::paging::{List, Page};
 use super::problem::Problem;
 use crate::api::extract::time_parameter;
@@ -30,12 +30,12 @@ use crate::api::extract::time_parameter;
 const STRIDE: u64 = 256;
 
 /// Maximum number of records scanned per page. The next page continues the scan.
-const LOOKED_AT_MAX: u64 = 10_000;
+const SCANNED_MAX: u64 = 10_000;
 
 /// The query of `GET /audit`.
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct ListQuery {
+pub(crate) struct AuditQuery {
     /// The exact name of the actor's token.
     #[param(example = "admin")]
     actor: Option<String>,
@@ -57,15 +57,14 @@ pub(crate) struct ListQuery {
 
 /// A page of audit records, newest first.
 #[derive(Debug, Serialize, ToSchema)]
-#[schema(as = AuditList)]
-pub(crate) struct Records {
+pub(crate) struct AuditList {
     applied_index: u64,
     r#continue: Option<String>,
-    items: Vec<Item>,
+    items: Vec<AuditItem>,
 }
 
 /// The parsed filters of an audit list.
-struct Filter {
+struct AuditFilter {
     actor: Option<String>,
     action: Option<String>,
     target: Option<String>,
@@ -73,13 +72,13 @@ struct Filter {
     until_ms: Option<u64>,
 }
 
-impl Filter {
-    fn parse(query: &ListQuery) -> Result<Filter, Problem> {
+impl AuditFilter {
+    fn parse(query: &AuditQuery) -> Result<AuditFilter, Problem> {
         let time = |text: &Option<String>, pointer| {
             let text = text.as_deref();
             text.map(|text| time_parameter(text, pointer)).transpose()
         };
-        Ok(Filter {
+        Ok(AuditFilter {
             actor: query.actor.clone(),
             action: query.action.clone(),
             target: query.target.clone(),
@@ -88,7 +87,7 @@ impl Filter {
         })
     }
 
-    fn takes(&self, record: &AuditRecord) -> bool {
+    fn matches(&self, record: &AuditRecord) -> bool {
         let is = |wanted: &Option<String>, text: &str| wanted.as_deref().is_none_or(|w| w == text);
         is(&self.actor, &record.actor)
             && is(&self.action, &record.action)
@@ -99,17 +98,17 @@ impl Filter {
 }
 
 /// Reads the records from `first` to `last` inclusive, with a separate result for each.
-async fn read(api: &Api, first: u64, last: u64) -> Vec<Read> {
+async fn read(api: &Api, first: u64, last: u64) -> Vec<AuditRow> {
     let numbers = first..=last;
     let read = api.backend.read_audit(numbers.clone()).await;
     numbers
         .zip(read)
-        .map(|(seq, row)| Read { seq, row })
+        .map(|(seq, row)| AuditRow { seq, row })
         .collect()
 }
 
 /// A sequence number and the result of reading its record.
-pub(super) struct Read {
+pub(super) struct AuditRow {
     pub(super) seq: u64,
     pub(super) row: std::io::Result<Option<Arc<AuditRecord>>>,
 }
@@ -119,9 +118,9 @@ pub(super) struct Read {
 /// An unreadable record might match the filter, so it is always listed as damaged.
 pub(crate) async fn list(
     State(api): State<Api>,
-    Params(query): Params<ListQuery>,
-) -> Result<Json<Records>, Problem> {
-    let filter = Filter::parse(&query)?;
+    QueryParams(query): QueryParams<AuditQuery>,
+) -> Result<Json<AuditList>, Problem> {
+    let filter = AuditFilter::parse(&query)?;
     let filters = [
         &query.actor,
         &query.action,
@@ -137,19 +136,19 @@ pub(crate) async fn list(
     let view = api.backend.view();
     let after = page.after(query.r#continue.as_deref())?;
     let mut items = Vec::new();
-    let next = walk(&api, &view, (&page, after), |Read { seq, row }| {
+    let next = walk(&api, &view, (&page, after), |AuditRow { seq, row }| {
         items.push(match row {
-            Ok(Some(record)) if filter.takes(&record) => Item::of(&record),
-            Ok(Some(_)) => return Step::Pass,
+            Ok(Some(record)) if filter.matches(&record) => AuditItem::of(&record),
+            Ok(Some(_)) => return ScanStep::Skip,
             // Retention removed the record during the scan.
-            Ok(None) if seq < api.backend.view().fleet.audit().first => return Step::Pass,
-            Ok(None) => Item::damaged(seq, "the record is missing"),
-            Err(error) => Item::damaged(seq, &error.to_string()),
+            Ok(None) if seq < api.backend.view().fleet.audit().first => return ScanStep::Skip,
+            Ok(None) => AuditItem::damaged(seq, "the record is missing"),
+            Err(error) => AuditItem::damaged(seq, &error.to_string()),
         });
-        Step::Take
+        ScanStep::Take
     })
     .await?;
-    Ok(Json(Records {
+    Ok(Json(AuditList {
         applied_index: view.applied_index,
         r#continue: next,
         items,
@@ -157,11 +156,11 @@ pub(crate) async fn list(
 }
 
 /// A visitor's decision about a record during a scan.
-pub(super) enum Step {
+pub(super) enum ScanStep {
     /// Counts the record toward the page.
     Take,
     /// Skips the record.
-    Pass,
+    Skip,
     /// Skips the record and ends the scan.
     End,
 }
@@ -171,7 +170,7 @@ pub(super) async fn walk(
     api: &Api,
     view: &View,
     (page, after): (&Page, Option<Vec<u8>>),
-    mut visit: impl FnMut(Read) -> Step,
+    mut visit: impl FnMut(AuditRow) -> ScanStep,
 ) -> Result<Option<String>, Problem> {
     let head = view.fleet.audit();
     let mut next = match after {
@@ -179,18 +178,18 @@ pub(super) async fn walk(
         Some(key) => number(page, key)?.saturating_sub(1).min(head.last),
     };
     let first = head.first.max(1);
-    let (mut taken, mut looked_at) = (0, 0);
-    while next >= first && looked_at < LOOKED_AT_MAX && taken < page.limit {
+    let (mut taken, mut scanned) = (0, 0);
+    while next >= first && scanned < SCANNED_MAX && taken < page.limit {
         let from = next.saturating_sub(STRIDE - 1).max(first);
         for record in read(api, from, next).await.into_iter().rev() {
             if taken == page.limit {
                 break;
             }
-            (next, looked_at) = (record.seq - 1, looked_at + 1);
+            (next, scanned) = (record.seq - 1, scanned + 1);
             match visit(record) {
-                Step::Take => taken += 1,
-                Step::Pass => {}
-                Step::End => return Ok(None),
+                ScanStep::Take => taken += 1,
+                ScanStep::Skip => {}
+                ScanStep::End => return Ok(None),
             }
         }
     }
@@ -199,6 +198,6 @@ pub(super) async fn walk(
 }
 
 fn number(page: &Page, key: Vec<u8>) -> Result<u64, Problem> {
-    let bytes = key.try_into().map_err(|_| page.foreign())?;
+    let bytes = key.try_into().map_err(|_| page.invalid_token())?;
     Ok(u64::from_be_bytes(bytes))
 }

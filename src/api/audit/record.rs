@@ -8,14 +8,13 @@ use serde::Serialize;
 use serde_json::Value;
 use utoipa::ToSchema;
 
-use super::super::extract::TOKEN_MARK;
+use super::super::extract::TOKEN_SEPARATOR;
 use crate::view::timestamp::rfc3339;
 
 /// An audit record, or a placeholder for an unreadable one.
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(untagged)]
-#[schema(as = AuditItem)]
-pub(super) enum Item {
+pub(super) enum AuditItem {
     Record(Box<Record>),
     Damaged(Damaged),
 }
@@ -64,9 +63,9 @@ pub(super) struct Damaged {
     seq: u64,
 }
 
-impl Item {
-    pub(super) fn of(record: &AuditRecord) -> Item {
-        Item::Record(Box::new(Record {
+impl AuditItem {
+    pub(super) fn of(record: &AuditRecord) -> AuditItem {
+        AuditItem::Record(Box::new(Record {
             action: record.action.clone(),
             actor: record.actor.clone(),
             after: state(&record.after),
@@ -83,14 +82,14 @@ impl Item {
             target: record.target.clone(),
             token_id: record
                 .request_id
-                .rsplit_once(TOKEN_MARK)
+                .rsplit_once(TOKEN_SEPARATOR)
                 .map(|(_, token)| token.to_owned()),
         }))
     }
 
-    pub(super) fn damaged(seq: u64, why: &str) -> Item {
+    pub(super) fn damaged(seq: u64, why: &str) -> AuditItem {
         let damaged = why.to_owned();
-        Item::Damaged(Damaged { damaged, seq })
+        AuditItem::Damaged(Damaged { damaged, seq })
     }
 }
 

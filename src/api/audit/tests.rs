@@ -6,20 +6,20 @@ use http::Method;
 use serde_json::{Value, json};
 
 use crate::api::backend::ProposeError;
-use crate::api::testing::{Answer, Site, WALL_MS};
+use crate::api::testing::{TestApp, TestResponse, WALL_MS};
 
-async fn ask(site: &Site, path: &str) -> Answer {
+async fn ask(app: &TestApp, path: &str) -> TestResponse {
     let path = format!("/api/v1{path}");
-    site.ask(Method::GET, &path).role("admin").send().await
+    app.request(Method::GET, &path).role("admin").send().await
 }
 
-async fn items(site: &Site, path: &str) -> Vec<Value> {
-    let answer = ask(site, path).await.ok(200);
+async fn items(app: &TestApp, path: &str) -> Vec<Value> {
+    let answer = ask(app, path).await.ok(200);
     answer["items"].as_array().expect("a list").clone()
 }
 
-async fn put(site: &Site, name: &str, priority: i32) {
-    let put = site.write(Method::PUT, &format!("/groups/{name}"));
+async fn put(app: &TestApp, name: &str, priority: i32) {
+    let put = app.write(Method::PUT, &format!("/groups/{name}"));
     let body = json!({"selector": "env=prod", "priority": priority});
     let key = format!("{name}-{priority}");
     let put = put
@@ -31,10 +31,10 @@ async fn put(site: &Site, name: &str, priority: i32) {
 
 #[tokio::test]
 async fn record_includes_all_hashed_fields() {
-    let site = Site::new();
-    put(&site, "edge", 5).await;
-    put(&site, "edge", 6).await;
-    let items = items(&site, "/audit").await;
+    let app = TestApp::new();
+    put(&app, "edge", 5).await;
+    put(&app, "edge", 6).await;
+    let items = items(&app, "/audit").await;
     let [newest, oldest] = &items[..] else {
         panic!("{items:?}");
     };
@@ -56,13 +56,13 @@ async fn record_includes_all_hashed_fields() {
 
 #[tokio::test]
 async fn filters_and_pagination_work_during_writes() {
-    let site = Site::new();
+    let app = TestApp::new();
     for name in ["a", "b", "a", "b", "a"] {
-        let priority = items(&site, "/audit").await.len();
-        put(&site, name, i32::try_from(priority).expect("a small count")).await;
+        let priority = items(&app, "/audit").await.len();
+        put(&app, name, i32::try_from(priority).expect("a small count")).await;
     }
     let found = |path: &'static str| async {
-        let items = items(&site, path).await;
+        let items = items(&app, path).await;
         let numbers = items
             .iter()
             .map(|item| item["seq"].as_u64().expect("a number"));
@@ -78,60 +78,60 @@ async fn filters_and_pagination_work_during_writes() {
     assert_eq!(found("/audit?since=2023-11-14T22:13:20Z").await.len(), 5);
     assert!(found("/audit?until=2023-11-14T22:13:20Z").await.is_empty());
     assert!(found("/audit?since=2023-11-14T22:13:21Z").await.is_empty());
-    let first = ask(&site, "/audit?target=a&limit=2").await.ok(200);
-    put(&site, "a", 77).await;
+    let first = ask(&app, "/audit?target=a&limit=2").await.ok(200);
+    put(&app, "a", 77).await;
     let token = first["continue"].as_str().expect("a next page");
-    let rest = ask(&site, &format!("/audit?target=a&limit=2&continue={token}")).await;
+    let rest = ask(&app, &format!("/audit?target=a&limit=2&continue={token}")).await;
     let rest = rest.ok(200);
     assert_eq!(
         (&rest["items"][0]["seq"], &rest["continue"]),
         (&json!(1), &Value::Null)
     );
-    let foreign = ask(&site, &format!("/audit?target=b&continue={token}")).await;
+    let foreign = ask(&app, &format!("/audit?target=b&continue={token}")).await;
     foreign.problem(400, "continue_invalid");
     for bad in ["since=yesterday", "until=2023-11-14", "limit=0", "who=me"] {
-        let answer = ask(&site, &format!("/audit?{bad}")).await;
+        let answer = ask(&app, &format!("/audit?{bad}")).await;
         answer.problem(400, "invalid_parameter");
     }
 }
 
 #[tokio::test]
 async fn chain_verifies_before_and_after_trimming() {
-    let site = Site::new();
-    let none = ask(&site, "/audit/verify").await.ok(200);
+    let app = TestApp::new();
+    let none = ask(&app, "/audit/verify").await.ok(200);
     assert_eq!((&none["ok"], &none["records"]), (&json!(true), &json!(0)));
     for priority in 0..600 {
-        put(&site, "edge", priority).await;
+        put(&app, "edge", priority).await;
     }
-    let whole = ask(&site, "/audit/verify").await.ok(200);
+    let whole = ask(&app, "/audit/verify").await.ok(200);
     assert_eq!(whole["ok"], true, "{whole}");
     assert_eq!(
         (&whole["first"], &whole["last"], &whole["records"]),
         (&json!(1), &json!(600), &json!(600))
     );
-    site.apply(Proposal::TrimAudit {
+    app.apply(Proposal::TrimAudit {
         first: 1,
         count: 100,
     });
-    let rest = ask(&site, "/audit/verify").await.ok(200);
+    let rest = ask(&app, "/audit/verify").await.ok(200);
     assert_eq!(rest["ok"], true, "{rest}");
     assert_eq!(
         (&rest["first"], &rest["records"]),
         (&json!(101), &json!(500))
     );
-    let all = items(&site, "/audit?limit=1000").await;
+    let all = items(&app, "/audit?limit=1000").await;
     assert_eq!(all.len(), 500);
 }
 
 #[tokio::test]
 async fn verification_locates_tampering() {
-    let broken = |change: fn(&Site)| async move {
-        let site = Site::new();
+    let broken = |change: fn(&TestApp)| async move {
+        let app = TestApp::new();
         for priority in 0..5 {
-            put(&site, "edge", priority).await;
+            put(&app, "edge", priority).await;
         }
-        change(&site);
-        let verified = ask(&site, "/audit/verify").await.ok(200);
+        change(&app);
+        let verified = ask(&app, "/audit/verify").await.ok(200);
         assert_eq!(verified["ok"], false, "{verified}");
         (
             verified["broken_at"].clone(),
@@ -139,8 +139,8 @@ async fn verification_locates_tampering() {
         )
     };
     // A modified record.
-    let (at, why) = broken(|site| {
-        site.tamper(3, |mut record| {
+    let (at, why) = broken(|app| {
+        app.tamper(3, |mut record| {
             record.actor = "intruder".into();
             Some(record)
         });
@@ -151,8 +151,8 @@ async fn verification_locates_tampering() {
         (json!(3), "the record's content does not match its hash")
     );
     // A modified record with a recomputed hash breaks the link from the next one.
-    let (at, why) = broken(|site| {
-        site.tamper(3, |mut record| {
+    let (at, why) = broken(|app| {
+        app.tamper(3, |mut record| {
             record.actor = "intruder".into();
             record.hash = record.digest();
             Some(record)
@@ -164,8 +164,8 @@ async fn verification_locates_tampering() {
         (json!(4), "the record does not link to the previous one")
     );
     // The newest record is checked against the hash in the fleet.
-    let (at, _) = broken(|site| {
-        site.tamper(5, |mut record| {
+    let (at, _) = broken(|app| {
+        app.tamper(5, |mut record| {
             record.after = "null".into();
             record.hash = record.digest();
             Some(record)
@@ -173,11 +173,11 @@ async fn verification_locates_tampering() {
     })
     .await;
     assert_eq!(at, json!(5));
-    let (at, why) = broken(|site| site.tamper(2, |_| None)).await;
+    let (at, why) = broken(|app| app.tamper(2, |_| None)).await;
     assert_eq!((at, &*why), (json!(2), "the record is missing"));
     // The first record must have no predecessor.
-    let (at, _) = broken(|site| {
-        site.tamper(1, |mut record| {
+    let (at, _) = broken(|app| {
+        app.tamper(1, |mut record| {
             record.previous = [1; 32];
             record.hash = record.digest();
             Some(record)
@@ -189,11 +189,11 @@ async fn verification_locates_tampering() {
 
 #[tokio::test]
 async fn a_record_that_is_missing_is_shown_as_damaged() {
-    let site = Site::new();
-    put(&site, "a", 1).await;
-    put(&site, "b", 1).await;
-    site.tamper(1, |_| None);
-    let items = items(&site, "/audit?target=b").await;
+    let app = TestApp::new();
+    put(&app, "a", 1).await;
+    put(&app, "b", 1).await;
+    app.tamper(1, |_| None);
+    let items = items(&app, "/audit?target=b").await;
     assert_eq!(
         items[1],
         json!({"seq": 1, "damaged": "the record is missing"})
@@ -202,10 +202,10 @@ async fn a_record_that_is_missing_is_shown_as_damaged() {
 
 #[tokio::test]
 async fn raw_reads_require_an_admin_and_are_audited_first() {
-    let site = Site::new();
-    let uid = site.agent(1, &[]);
+    let app = TestApp::new();
+    let uid = app.agent(1, &[]);
     let secret = "a: 1\npassword: hunter2\n";
-    let effective = site.keep_files(&[("", secret)]);
+    let effective = app.store_files(&[("", secret)]);
     let below = json!({
         "healthy": true, "status": "", "last_error": "token=abc123", "start_time": null, "status_time": null,
         "components": {},
@@ -219,9 +219,9 @@ async fn raw_reads_require_an_admin_and_are_audited_first() {
         status: "".into(),
         last_error: "".into(),
         since_ms: 0,
-        body: Some(site.keep_json(tree.clone())),
+        body: Some(app.store_json(tree.clone())),
     };
-    site.report(
+    app.report(
         uid,
         AgentUpdate {
             effective: Some(effective),
@@ -231,25 +231,25 @@ async fn raw_reads_require_an_admin_and_are_audited_first() {
     );
     let path = format!("/agents/{uid}/effective-config");
     for role in ["viewer", "operator"] {
-        let asked = site.ask(Method::GET, &format!("/api/v1{path}?raw=true"));
+        let asked = app.request(Method::GET, &format!("/api/v1{path}?raw=true"));
         asked.role(role).send().await.problem(403, "forbidden");
     }
-    assert!(ask(&site, &path).await.ok(200)["redacted"] == true);
-    site.fail(Some(ProposeError::Unavailable("no quorum".to_owned())));
-    let refused = ask(&site, &format!("{path}?raw=true")).await;
+    assert!(ask(&app, &path).await.ok(200)["redacted"] == true);
+    app.fail(Some(ProposeError::Unavailable("no quorum".to_owned())));
+    let refused = ask(&app, &format!("{path}?raw=true")).await;
     refused.problem(503, "unavailable");
-    site.fail(None);
-    assert!(items(&site, "/audit").await.is_empty());
-    let raw = ask(&site, &format!("{path}?raw=true")).await.ok(200);
+    app.fail(None);
+    assert!(items(&app, "/audit").await.is_empty());
+    let raw = ask(&app, &format!("{path}?raw=true")).await.ok(200);
     assert_eq!(
         (&raw["files"][0]["body"], &raw["redacted"]),
         (&json!(secret), &json!(false))
     );
-    let raw = ask(&site, &format!("/agents/{uid}/health?raw=true"))
+    let raw = ask(&app, &format!("/agents/{uid}/health?raw=true"))
         .await
         .ok(200);
     assert_eq!(raw, tree);
-    let records = items(&site, "/audit?action=agent.read_raw&actor=admin").await;
+    let records = items(&app, "/audit?action=agent.read_raw&actor=admin").await;
     assert_eq!(records.len(), 2);
     assert_eq!(records[0]["after"]["body"], "health");
     let shown = json!({"body": "effective-config", "hash": effective.to_string()});
@@ -262,18 +262,22 @@ async fn raw_reads_require_an_admin_and_are_audited_first() {
 #[tokio::test]
 async fn a_token_expires_while_the_node_is_off() {
     const HOUR_MS: u64 = 3_600_000;
-    let site = Site::new();
+    let app = TestApp::new();
     let begins = || Proposal::NoteWallTime { begins: true };
-    site.apply(begins());
-    site.token("short", Role::Viewer, Some(5_000 + HOUR_MS));
-    let asked = || site.ask(Method::GET, "/api/v1/groups").role("short").send();
+    app.apply(begins());
+    app.token("short", Role::Viewer, Some(5_000 + HOUR_MS));
+    let asked = || {
+        app.request(Method::GET, "/api/v1/groups")
+            .role("short")
+            .send()
+    };
     assert_eq!(asked().await.status, 200);
-    site.wall_passes(HOUR_MS);
+    app.advance_wall_time(HOUR_MS);
     assert_eq!(
         asked().await.status,
         200,
         "wall time alone does not expire a token"
     );
-    site.apply(begins());
+    app.apply(begins());
     asked().await.problem(401, "unauthenticated");
 }

@@ -6,10 +6,10 @@ use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use super::super::Api;
-use super::super::extract::Params;
+use super::super::extract::QueryParams;
 use super::super::paging::{List, Page};
 use super::super::problem::Problem;
-use super::{Read, STRIDE, number, read};
+use super::{AuditRow, STRIDE, number, read};
 
 /// Maximum number of records checked per request.
 const CHECKED_MAX: u64 = 20_000;
@@ -23,8 +23,7 @@ pub(crate) struct VerifyQuery {
 
 /// The verification result. The chain is intact if `ok` is true and `continue` is null.
 #[derive(Debug, Serialize, ToSchema)]
-#[schema(as = AuditVerdict)]
-pub(crate) struct Verdict {
+pub(crate) struct AuditVerification {
     applied_index: u64,
     /// The sequence number of the first invalid record.
     broken_at: Option<u64>,
@@ -42,7 +41,7 @@ pub(crate) struct Verdict {
 }
 
 /// The progress of a verification.
-struct Walk {
+struct VerifyProgress {
     /// The number of the next record.
     next: u64,
     /// The hash of the previous record, if known.
@@ -52,7 +51,7 @@ struct Walk {
 }
 
 /// The first invalid record in the chain.
-struct Break {
+struct ChainBreak {
     seq: u64,
     why: String,
 }
@@ -60,8 +59,8 @@ struct Break {
 /// `GET /audit/verify`.
 pub(crate) async fn verify(
     State(api): State<Api>,
-    Params(query): Params<VerifyQuery>,
-) -> Result<Json<Verdict>, Problem> {
+    QueryParams(query): QueryParams<VerifyQuery>,
+) -> Result<Json<AuditVerification>, Problem> {
     let page = Page::new(List::AuditVerify, None, &[])?;
     let from = match page.after(query.r#continue.as_deref())? {
         None => 0,
@@ -85,13 +84,13 @@ pub(crate) async fn verify(
     let is_over = walk.next > head.last;
     if broken.is_none() && is_over && head.last > 0 && walk.previous.is_some_and(|h| h != head.hash)
     {
-        broken = Some(Break {
+        broken = Some(ChainBreak {
             seq: head.last,
             why: "the record's hash does not match the head of the chain".to_owned(),
         });
     }
     let next = (!is_over && broken.is_none()).then(|| page.token(&walk.next.to_be_bytes()));
-    Ok(Json(Verdict {
+    Ok(Json(AuditVerification {
         applied_index: view.applied_index,
         broken_at: broken.as_ref().map(|found| found.seq),
         r#continue: next,
@@ -105,9 +104,9 @@ pub(crate) async fn verify(
 }
 
 /// Starts at the oldest record, or resumes where an earlier request stopped.
-async fn begin(api: &Api, first: u64, from: u64) -> Walk {
+async fn begin(api: &Api, first: u64, from: u64) -> VerifyProgress {
     if from <= first {
-        return Walk {
+        return VerifyProgress {
             next: first,
             // Record 1 has no predecessor; after trimming, the predecessor is unknown.
             previous: (first == 1).then_some([0; 32]),
@@ -116,16 +115,16 @@ async fn begin(api: &Api, first: u64, from: u64) -> Walk {
     }
     let before = read(api, from - 1, from - 1).await;
     let known = before.into_iter().next().and_then(|read| read.row.ok());
-    Walk {
+    VerifyProgress {
         next: from,
         previous: known.flatten().map(|record| record.hash),
         records: 0,
     }
 }
 
-fn step(api: &Api, walk: &mut Walk, read: Read) -> Result<(), Break> {
+fn step(api: &Api, walk: &mut VerifyProgress, read: AuditRow) -> Result<(), ChainBreak> {
     let seq = read.seq;
-    let broken = |why: &str| Break {
+    let broken = |why: &str| ChainBreak {
         seq,
         why: why.to_owned(),
     };

@@ -20,10 +20,10 @@ use utoipa::ToSchema;
 
 use crate::api::Api;
 use crate::api::backend::View;
-use crate::api::extract::Write;
+use crate::api::extract::WriteRequest;
 use crate::api::openapi::Operation;
 use crate::api::problem::{Code, Problem};
-use crate::api::reject::refused;
+use crate::api::reject::outcome_error;
 use crate::cluster::token::{ADDRESSES_MAX, JoinToken, KEYS_MAX};
 use crate::config::Secret;
 use crate::view::timestamp::rfc3339;
@@ -41,16 +41,15 @@ const USES: u32 = 1;
 const PEER_PORT: u16 = 4322;
 
 /// The port offset between nodes on the same machine.
-const PORTS_APART: u64 = 10;
+const PORT_OFFSET: u64 = 10;
 
 /// Maximum number of local nodes for which ports are suggested.
-const NODES_OF_ONE_MACHINE: u64 = 100;
+const LOCAL_NODES_MAX: u64 = 100;
 
 /// A request to create a join token.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-#[schema(as = NewJoinToken)]
-struct Form {
+struct NewJoinToken {
     /// The number of nodes that may join with the token. Defaults to 1.
     #[schema(minimum = 1, maximum = 64)]
     uses: Option<u32>,
@@ -62,7 +61,7 @@ struct Form {
 /// A new join token. The secret is omitted when the request is replayed.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = JoinToken)]
-pub(crate) struct Made {
+pub(crate) struct CreatedJoinToken {
     /// A shell command that starts a node and joins it to the cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -83,7 +82,7 @@ pub(crate) struct Made {
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(as = Join)]
-struct JoinForm {
+struct JoinClusterBody {
     /// Allows setting aside this node's data. Without it, only an empty node can join.
     #[serde(default)]
     discard: bool,
@@ -111,26 +110,26 @@ pub(super) fn operations() -> Vec<Operation> {
             "create_join_token",
             "Create a join token",
         )
-        .says(
+        .description(
             "Opens the peer listener on the responding node. The secret is returned only in this \
              response.",
         )
-        .takes::<Form>(&json!({"uses": 1, "ttl_seconds": 3600}))
-        .answers::<Made>(201, "The token and a command that starts a node with it")
-        .fails(&[Code::PeerListenerClosed]),
+        .json_body::<NewJoinToken>(&json!({"uses": 1, "ttl_seconds": 3600}))
+        .response::<CreatedJoinToken>(201, "The token and a command that starts a node with it")
+        .errors(&[Code::PeerListenerClosed]),
         Operation::write(
             Method::POST,
             "/api/v1/cluster/join",
             "join_cluster",
             "Join this standalone node to another cluster",
         )
-        .says(
+        .description(
             "Nothing changes until the other cluster admits the node. The node then sets its data \
              aside and restarts as a learner. `GET /cluster` shows its progress.",
         )
-        .takes::<JoinForm>(&json!({"peer_address": "10.0.0.1:4322", "token": "ampj_…"}))
-        .answers::<Joining>(202, "The node was admitted and is restarting")
-        .fails(&[
+        .json_body::<JoinClusterBody>(&json!({"peer_address": "10.0.0.1:4322", "token": "ampj_…"}))
+        .response::<Joining>(202, "The node was admitted and is restarting")
+        .errors(&[
             Code::AlreadyMember,
             Code::HoldsData,
             Code::JoinRefused,
@@ -143,9 +142,9 @@ pub(super) fn operations() -> Vec<Operation> {
 /// `POST /cluster/join-tokens`.
 pub(crate) async fn create_token(
     State(api): State<Api>,
-    write: Write,
+    write: WriteRequest,
 ) -> Result<Response, Problem> {
-    let form: Form = write.json()?;
+    let form: NewJoinToken = write.json()?;
     let uses = within(
         "/uses",
         form.uses.unwrap_or(USES).into(),
@@ -154,9 +153,9 @@ pub(crate) async fn create_token(
     let uses = u32::try_from(uses).unwrap_or(JOIN_USES_MAX);
     let ttl = form.ttl_seconds.unwrap_or(TTL_SECONDS);
     let ttl_ms = within("/ttl_seconds", ttl, TTL_SECONDS_MAX)? * 1_000;
-    api.backend.open_to_peers().await?;
+    api.backend.open_peer_listener().await?;
     let (view, now) = (api.backend.view(), api.backend.now());
-    let text = fresh(&api, &view);
+    let text = generate_token(&api, &view);
     let hash = text.key().map(|key| key.key_hash());
     let hash = hash.map_err(|error| Problem::new(Code::Internal, error))?;
     let id: Arc<str> = hex::encode(&api.backend.random()[..8]).into();
@@ -169,12 +168,14 @@ pub(crate) async fn create_token(
         created_by: Arc::from(""),
         redeemed: Vec::new(),
     };
-    let committed = write.ask(&api, Proposal::CreateJoinToken { token }).await?;
+    let committed = write
+        .propose(&api, Proposal::CreateJoinToken { token })
+        .await?;
     let Outcome::JoinToken(made) = committed.outcome else {
-        return Err(refused(committed.outcome));
+        return Err(outcome_error(committed.outcome));
     };
     // Make sure that this node accepts the new token immediately.
-    api.backend.open_to_peers().await?;
+    api.backend.open_peer_listener().await?;
     let expires_at = rfc3339(now.wall_ms + ttl_ms);
     // A replayed request returns the original token, whose secret is not stored.
     let shown = (made == id).then(|| text.encode());
@@ -183,7 +184,7 @@ pub(crate) async fn create_token(
         .as_deref()
         .map(|token| commands(token, first, &view, uses));
     let commands = commands.unwrap_or_default();
-    let body = Made {
+    let body = CreatedJoinToken {
         command: commands.first().cloned(),
         commands,
         expires_at,
@@ -198,12 +199,12 @@ fn within(pointer: &str, given: u64, most: u64) -> Result<u64, Problem> {
     if (1..=most).contains(&given) {
         return Ok(given);
     }
-    let says = format_args!("must be 1 to {most}");
-    Err(Problem::at(Code::ValidationFailed, pointer, says))
+    let detail = format_args!("must be 1 to {most}");
+    Err(Problem::at(Code::ValidationFailed, pointer, detail))
 }
 
 /// Generates a join token. It lists this node's peer address first, then those of the voters.
-fn fresh(api: &Api, view: &View) -> JoinToken {
+fn generate_token(api: &Api, view: &View) -> JoinToken {
     let mut secret = [0; 32];
     secret[..16].copy_from_slice(&api.backend.random());
     secret[16..].copy_from_slice(&api.backend.random());
@@ -246,23 +247,27 @@ fn commands(token: &str, first: &str, view: &View, uses: u32) -> Vec<String> {
     };
     let next = view.fleet.peers().map(|peer| peer.id.0).max().unwrap_or(1) + 1;
     let taken = ports(view);
-    let doors = [("opamp", 4320), ("admin", 4321), ("peer", PEER_PORT)];
-    let is_free = |up: u16| doors.iter().all(|(_, port)| !taken.contains(&(port + up)));
+    let defaults = [("opamp", 4320), ("admin", 4321), ("peer", PEER_PORT)];
+    let is_free = |up: u16| {
+        defaults
+            .iter()
+            .all(|(_, port)| !taken.contains(&(port + up)))
+    };
     // Node IDs in a restored cluster start at a high number.
     let members = view.fleet.peers().count() as u64;
-    let first = if next > NODES_OF_ONE_MACHINE {
+    let first = if next > LOCAL_NODES_MAX {
         members
     } else {
         next - 1
     };
-    let places = (first..=NODES_OF_ONE_MACHINE).filter_map(|place| {
-        let up = u16::try_from(PORTS_APART * place).ok()?;
+    let places = (first..=LOCAL_NODES_MAX).filter_map(|place| {
+        let up = u16::try_from(PORT_OFFSET * place).ok()?;
         is_free(up).then_some((place + 1, up))
     });
     let lines = places.take(uses as usize).map(|(number, up)| {
-        let listeners = doors.map(|(door, port)| {
+        let listeners = defaults.map(|(listener, port)| {
             format!(
-                "--set {door}.listen={}",
+                "--set {listener}.listen={}",
                 SocketAddr::new(here.ip(), port + up)
             )
         });
@@ -284,8 +289,8 @@ fn ports(view: &View) -> BTreeSet<u16> {
 }
 
 /// `POST /cluster/join`.
-pub(crate) async fn join(State(api): State<Api>, write: Write) -> Result<Response, Problem> {
-    let form: JoinForm = write.json()?;
+pub(crate) async fn join(State(api): State<Api>, write: WriteRequest) -> Result<Response, Problem> {
+    let form: JoinClusterBody = write.json()?;
     if let Err(error) = JoinToken::decode(&form.token) {
         return Err(Problem::at(Code::ValidationFailed, "/token", error));
     }
@@ -304,7 +309,7 @@ pub(crate) async fn join(State(api): State<Api>, write: Write) -> Result<Respons
         ));
     }
     if !form.discard
-        && let Some(what) = held(&view)
+        && let Some(what) = user_data(&view)
     {
         return Err(Problem::new(
             Code::HoldsData,
@@ -315,13 +320,13 @@ pub(crate) async fn join(State(api): State<Api>, write: Write) -> Result<Respons
         ));
     }
     let address = form.peer_address.unwrap_or_default();
-    api.backend.move_to(address, form.token).await?;
+    api.backend.join_cluster(address, form.token).await?;
     let body = Joining { state: "joining" };
     Ok((StatusCode::ACCEPTED, Json(body)).into_response())
 }
 
 /// Returns the first kind of user data that the node holds, if any.
-fn held(view: &View) -> Option<&'static str> {
+fn user_data(view: &View) -> Option<&'static str> {
     let fleet = &view.fleet;
     // Every node starts with one admin token.
     let tokens = fleet.tokens_after(None).nth(1).is_some();

@@ -13,12 +13,12 @@ use utoipa::ToSchema;
 
 use crate::api::Api;
 use crate::api::backend::{Now, View};
-use crate::api::extract::{Params, Segments, Write};
+use crate::api::extract::{PathParams, QueryParams, WriteRequest};
 use crate::api::openapi::Operation;
 use crate::api::paging::{List, Page, take};
 use crate::api::problem::{Code, Problem};
-use crate::api::reject::refused;
-use crate::api::tokens::{ListQuery, after};
+use crate::api::reject::outcome_error;
+use crate::api::tokens::{TokenListQuery, after};
 use crate::view::timestamp::rfc3339;
 
 /// A page of join tokens, by id.
@@ -26,13 +26,12 @@ use crate::view::timestamp::rfc3339;
 pub(crate) struct JoinTokenList {
     applied_index: u64,
     r#continue: Option<String>,
-    items: Vec<Shown>,
+    items: Vec<JoinTokenSummary>,
 }
 
 /// A join token without its secret.
 #[derive(Debug, Serialize, ToSchema)]
-#[schema(as = JoinTokenSummary)]
-pub(crate) struct Shown {
+pub(crate) struct JoinTokenSummary {
     created_at: String,
     /// The name of the creator's token.
     created_by: Arc<str>,
@@ -54,25 +53,25 @@ pub(super) fn operations() -> Vec<Operation> {
             "list_join_tokens",
             "List join tokens by ID",
         )
-        .says("Spent and expired tokens are listed until new tokens displace them.")
-        .query::<ListQuery>()
-        .answers::<JoinTokenList>(200, "A page of results"),
+        .description("Spent and expired tokens are listed until new tokens displace them.")
+        .query::<TokenListQuery>()
+        .response::<JoinTokenList>(200, "A page of results"),
         Operation::write(
             Method::DELETE,
             "/api/v1/cluster/join-tokens/{id}",
             "delete_join_token",
             "Revoke a join token",
         )
-        .says("Nodes that joined with it stay members.")
-        .answers_nothing(204, "The token was revoked")
-        .fails(&[Code::TokenNotFound]),
+        .description("Nodes that joined with it stay members.")
+        .empty_response(204, "The token was revoked")
+        .errors(&[Code::TokenNotFound]),
     ]
 }
 
 /// `GET /cluster/join-tokens`.
 pub(crate) async fn list(
     State(api): State<Api>,
-    Params(query): Params<ListQuery>,
+    QueryParams(query): QueryParams<TokenListQuery>,
 ) -> Result<Json<JoinTokenList>, Problem> {
     let page = Page::new(List::JoinTokens, query.limit.as_deref(), &[])?;
     let after = after(&page, query.r#continue.as_deref())?;
@@ -85,7 +84,7 @@ pub(crate) async fn list(
         r#continue: next,
         items: items
             .into_iter()
-            .map(|token| shown(&view, now, token))
+            .map(|token| to_body(&view, now, token))
             .collect(),
     }))
 }
@@ -93,21 +92,21 @@ pub(crate) async fn list(
 /// `DELETE /cluster/join-tokens/{id}`.
 pub(crate) async fn delete(
     State(api): State<Api>,
-    Segments(id): Segments<String>,
-    write: Write,
+    PathParams(id): PathParams<String>,
+    write: WriteRequest,
 ) -> Result<StatusCode, Problem> {
     let proposal = Proposal::DeleteJoinToken { id: id.into() };
-    let committed = write.ask(&api, proposal).await?;
+    let committed = write.propose(&api, proposal).await?;
     if committed.outcome != Outcome::Done {
-        return Err(refused(committed.outcome));
+        return Err(outcome_error(committed.outcome));
     }
     Ok(StatusCode::NO_CONTENT)
 }
 
-fn shown(view: &View, now: Now, token: &records::JoinToken) -> Shown {
+fn to_body(view: &View, now: Now, token: &records::JoinToken) -> JoinTokenSummary {
     let deadline_ms = view.fleet.deadline_ms(now.fleet_ms);
     let is_spent = token.redeemed.len() >= token.uses as usize;
-    Shown {
+    JoinTokenSummary {
         created_at: rfc3339(token.created_ms),
         created_by: token.created_by.clone(),
         // The expiry is stored in deadline time; convert it to wall time.

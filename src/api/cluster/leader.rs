@@ -11,19 +11,18 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use utoipa::ToSchema;
 
-use super::members::{answered, known, notes_roles, voters};
+use super::members::{records_roles, require_member, stored_result, voters};
 use crate::api::Api;
 use crate::api::backend::{MemberStep, RaftStatus, View};
-use crate::api::extract::Write;
+use crate::api::extract::WriteRequest;
 use crate::api::openapi::Operation;
 use crate::api::problem::{Code, Problem};
-use crate::api::reject::refused;
+use crate::api::reject::outcome_error;
 
 /// A request to transfer leadership.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-#[schema(as = NewLeader)]
-struct LeaderForm {
+struct NewLeader {
     /// The new leader. Defaults to any other voter.
     node_id: Option<u64>,
 }
@@ -31,8 +30,7 @@ struct LeaderForm {
 /// A request to raise the feature level.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-#[schema(as = NewFeatureLevel)]
-struct LevelForm {
+struct NewFeatureLevel {
     /// The new level. Defaults to the highest that every node supports.
     #[schema(minimum = 1)]
     level: Option<u16>,
@@ -46,7 +44,7 @@ pub(crate) struct Leader {
 
 /// The feature level of the cluster.
 #[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct Level {
+pub(crate) struct FeatureLevel {
     feature_level: u16,
 }
 
@@ -60,49 +58,54 @@ pub(super) fn operations() -> Vec<Operation> {
             "transfer_leader",
             "Transfer leadership",
         )
-        .takes::<LeaderForm>(&json!({"node_id": 2}))
-        .answers::<Leader>(200, "The new leader")
-        .fails(&quorum),
+        .json_body::<NewLeader>(&json!({"node_id": 2}))
+        .response::<Leader>(200, "The new leader")
+        .errors(&quorum),
         Operation::write(
             Method::POST,
             "/api/v1/cluster/feature-level",
             "set_feature_level",
             "Raise the feature level after upgrading all nodes",
         )
-        .says("This cannot be undone: nodes that do not support the level can no longer join.")
-        .takes::<LevelForm>(&json!({}))
-        .answers::<Level>(200, "The level")
-        .fails(&[Code::LevelRefused]),
+        .description(
+            "This cannot be undone: nodes that do not support the level can no longer join.",
+        )
+        .json_body::<NewFeatureLevel>(&json!({}))
+        .response::<FeatureLevel>(200, "The level")
+        .errors(&[Code::LevelRefused]),
     ]
 }
 
 /// `POST /cluster/leader`.
-pub(crate) async fn lead(State(api): State<Api>, write: Write) -> Result<Json<Leader>, Problem> {
-    let form: LeaderForm = write.json()?;
+pub(crate) async fn lead(
+    State(api): State<Api>,
+    write: WriteRequest,
+) -> Result<Json<Leader>, Problem> {
+    let form: NewLeader = write.json()?;
     let (view, status) = (api.backend.view(), api.backend.status());
     let to = form.node_id.map(NodeId);
-    let before = answered(&view, &write);
+    let before = stored_result(&view, &write);
     if before.is_none() {
         may_lead(&view, &status, to)?;
     }
-    let mut is_asked = to.is_none() || to != status.leader;
-    if notes_roles(&view) {
+    let mut must_transfer = to.is_none() || to != status.leader;
+    if records_roles(&view) {
         let proposal = Proposal::TransferLeader {
             before: status.leader,
             to,
             term: status.term,
         };
-        let committed = write.ask(&api, proposal).await?;
+        let committed = write.propose(&api, proposal).await?;
         let Outcome::LeaderAsked { term } = committed.outcome else {
-            return Err(refused(committed.outcome));
+            return Err(outcome_error(committed.outcome));
         };
         // A replay retries the transfer only if there has been no election since.
-        is_asked &= before.is_none() || api.backend.status().term == term;
+        must_transfer &= before.is_none() || api.backend.status().term == term;
     }
-    if is_asked {
-        api.backend.step(MemberStep::Lead(to)).await?;
+    if must_transfer {
+        api.backend.change_membership(MemberStep::Lead(to)).await?;
     }
-    let leader = to.filter(|_| is_asked).or(api.backend.status().leader);
+    let leader = to.filter(|_| must_transfer).or(api.backend.status().leader);
     Ok(Json(Leader {
         leader_id: leader.map(|leader| leader.0),
     }))
@@ -111,24 +114,27 @@ pub(crate) async fn lead(State(api): State<Api>, write: Write) -> Result<Json<Le
 /// Checks that the target is a live voter and that enough voters are live to elect it.
 fn may_lead(view: &View, status: &RaftStatus, to: Option<NodeId>) -> Result<(), Problem> {
     if let Some(node) = to {
-        known(view, status, node)?;
+        require_member(view, status, node)?;
     }
-    let judged = voters(view, status).may_lead(to, status.leader);
-    judged.map_err(|error| Problem::new(Code::QuorumWouldBeLost, error))
+    let checked = voters(view, status).may_lead(to, status.leader);
+    checked.map_err(|error| Problem::new(Code::QuorumWouldBeLost, error))
 }
 
 /// `POST /cluster/feature-level`.
-pub(crate) async fn finalize(State(api): State<Api>, write: Write) -> Result<Json<Level>, Problem> {
-    let form: LevelForm = write.json()?;
+pub(crate) async fn finalize(
+    State(api): State<Api>,
+    write: WriteRequest,
+) -> Result<Json<FeatureLevel>, Problem> {
+    let form: NewFeatureLevel = write.json()?;
     let view = api.backend.view();
     let lowest = view.fleet.peers().map(|peer| peer.level).min();
     let highest = lowest.unwrap_or(FEATURE_LEVEL).min(FEATURE_LEVEL);
     let level = form.level.unwrap_or(highest);
     let proposal = Proposal::SetFeatureLevel { level };
-    let committed = write.ask(&api, proposal).await?;
+    let committed = write.propose(&api, proposal).await?;
     if committed.outcome != Outcome::Done {
-        return Err(refused(committed.outcome));
+        return Err(outcome_error(committed.outcome));
     }
     let feature_level = api.backend.view().fleet.meta().feature_level;
-    Ok(Json(Level { feature_level }))
+    Ok(Json(FeatureLevel { feature_level }))
 }

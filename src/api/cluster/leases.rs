@@ -11,20 +11,20 @@ use utoipa::ToSchema;
 
 use super::NoQuery;
 use crate::api::Api;
-use crate::api::extract::Params;
+use crate::api::extract::QueryParams;
 use crate::api::openapi::Operation;
 use crate::api::problem::Problem;
 
 /// All named leases.
 #[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct Leases {
+pub(crate) struct LeaseList {
     applied_index: u64,
-    items: Vec<Named>,
+    items: Vec<NamedLease>,
 }
 
 /// The lease of a task that only one node performs at a time.
 #[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct Named {
+pub(crate) struct NamedLease {
     /// The holder's epoch when it acquired the lease.
     epoch: u64,
     /// Milliseconds of fleet time until the lease expires unless renewed. Null if it is not held or
@@ -40,33 +40,35 @@ pub(crate) struct Named {
 
 pub(super) fn operation() -> Operation {
     Operation::get("/api/v1/cluster/leases", "list_leases", "List named leases")
-        .says("Shows which node performs each cluster-wide task, according to the responding node.")
+        .description(
+            "Shows which node performs each cluster-wide task, according to the responding node.",
+        )
         .query::<NoQuery>()
-        .answers::<Leases>(200, "All leases, by name")
+        .response::<LeaseList>(200, "All leases, by name")
 }
 
 /// `GET /cluster/leases`; there are at most [`ampora_raft::fleet::limits::LEASES_MAX`].
 pub(crate) async fn list(
     State(api): State<Api>,
-    Params(NoQuery {}): Params<NoQuery>,
-) -> Result<Json<Leases>, Problem> {
+    QueryParams(NoQuery {}): QueryParams<NoQuery>,
+) -> Result<Json<LeaseList>, Problem> {
     let view = api.backend.view();
     let now_ms = api.backend.now().fleet_ms;
     let leases = view.fleet.leases();
-    Ok(Json(Leases {
+    Ok(Json(LeaseList {
         applied_index: view.applied_index,
         items: leases
-            .map(|lease| named(&view.fleet, lease, now_ms))
+            .map(|lease| to_body(&view.fleet, lease, now_ms))
             .collect(),
     }))
 }
 
-fn named(fleet: &Fleet, lease: &Lease, now_ms: u64) -> Named {
+fn to_body(fleet: &Fleet, lease: &Lease, now_ms: u64) -> NamedLease {
     let held = fleet.is_lease_held(lease);
     let liveness = fleet
         .liveness(lease.node)
         .filter(|liveness| held && liveness.ttl_ms > 0);
-    Named {
+    NamedLease {
         epoch: lease.epoch.0,
         expires_in_ms: liveness.map(|liveness| liveness.expires_ms.saturating_sub(now_ms)),
         fence: lease.fence.0,

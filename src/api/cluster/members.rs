@@ -19,17 +19,17 @@ use utoipa::ToSchema;
 use super::ids;
 use crate::api::Api;
 use crate::api::backend::{MemberStep, RaftStatus, View};
-use crate::api::extract::{Segments, Write};
+use crate::api::extract::{PathParams, WriteRequest};
 use crate::api::openapi::Operation;
 use crate::api::problem::{Code, Problem};
-use crate::api::reject::refused;
+use crate::api::reject::outcome_error;
 use crate::cluster::quorum::Voters;
 
 /// A request to change a member's role.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(as = MemberRole)]
-struct RoleForm {
+struct NewMemberRole {
     node_id: u64,
     /// `voter` or `learner`.
     #[schema(pattern = "^(voter|learner)$")]
@@ -54,36 +54,36 @@ pub(super) fn operations() -> Vec<Operation> {
             "set_member_role",
             "Promote or demote a member",
         )
-        .says(
+        .description(
             "The role persists across leader changes. A member that cannot vote yet is promoted \
              once it has caught up and the number of voters stays odd.",
         )
-        .takes::<RoleForm>(&json!({"node_id": 3, "role": "learner"}))
-        .answers::<Membership>(200, "The membership")
-        .answers::<Membership>(202, "The current membership; the change is pending")
-        .fails(&quorum)
-        .fails(&[Code::VotersLimit]),
+        .json_body::<NewMemberRole>(&json!({"node_id": 3, "role": "learner"}))
+        .response::<Membership>(200, "The membership")
+        .response::<Membership>(202, "The current membership; the change is pending")
+        .errors(&quorum)
+        .errors(&[Code::VotersLimit]),
         Operation::write(
             Method::DELETE,
             "/api/v1/cluster/members/{id}",
             "remove_member",
             "Remove a node permanently",
         )
-        .says(
+        .description(
             "Its ID is never reused. If the node is still running, it stops serving and reports \
              the reason.",
         )
-        .answers::<Membership>(200, "The membership")
-        .fails(&quorum),
+        .response::<Membership>(200, "The membership")
+        .errors(&quorum),
     ]
 }
 
 /// `POST /cluster/members`: records the desired role in the log, for the leader to carry out.
 pub(crate) async fn set_role(
     State(api): State<Api>,
-    write: Write,
+    write: WriteRequest,
 ) -> Result<(StatusCode, Json<Membership>), Problem> {
-    let form: RoleForm = write.json()?;
+    let form: NewMemberRole = write.json()?;
     let node = NodeId(form.node_id);
     let role = match form.role.as_str() {
         "voter" => MemberRole::Voter,
@@ -97,24 +97,24 @@ pub(crate) async fn set_role(
         }
     };
     let (view, status) = (api.backend.view(), api.backend.status());
-    let mut is_soon = true;
-    if !is_repeated(&view, &write) {
-        known(&view, &status, node)?;
-        is_soon = may_have(&api, &view, &status, node, role)?;
+    let mut is_immediate = true;
+    if !is_replay(&view, &write) {
+        require_member(&view, &status, node)?;
+        is_immediate = check_role_change(&api, &view, &status, node, role)?;
     }
-    if !notes_roles(&view) {
-        set_role_unnoted(&api, &status, node, role).await?;
+    if !records_roles(&view) {
+        set_role_directly(&api, &status, node, role).await?;
         return Ok((StatusCode::OK, Json(membership(&api.backend.status()))));
     }
     let before = role_of(&status, node);
     let proposal = Proposal::SetMemberRole { node, before, role };
-    let committed = write.ask(&api, proposal).await?;
+    let committed = write.propose(&api, proposal).await?;
     if committed.outcome != Outcome::Done {
-        return Err(refused(committed.outcome));
+        return Err(outcome_error(committed.outcome));
     }
     // A replayed request may have been superseded by a newer one.
     let is_wanted = api.backend.view().fleet.is_demoted(node) == (role == MemberRole::Learner);
-    let is_done = !is_wanted || is_soon && api.backend.settled(node, role).await;
+    let is_done = !is_wanted || is_immediate && api.backend.wait_for_role(node, role).await;
     let membership = membership(&api.backend.status());
     let code = if is_done {
         StatusCode::OK
@@ -126,7 +126,7 @@ pub(crate) async fn set_role(
 
 /// Validates a role change and returns whether it can take effect immediately. A held learner may
 /// be released even if it cannot vote yet.
-fn may_have(
+fn check_role_change(
     api: &Api,
     view: &View,
     status: &RaftStatus,
@@ -138,25 +138,25 @@ fn may_have(
     }
     let voters = voters(view, status);
     if role == MemberRole::Learner {
-        lost(voters.may_lose(node, &format!("demoting node {node}")))?;
+        require_quorum(voters.may_lose(node, &format!("demoting node {node}")))?;
         return Ok(true);
     }
     let mut after = voters.voters.clone();
     after.insert(node);
-    if let Err(problem) = may_vote(&voters, &after, api.settings.voters_max) {
+    if let Err(problem) = check_voter_count(&voters, &after, api.settings.voters_max) {
         return if view.fleet.is_demoted(node) {
             Ok(false)
         } else {
             Err(problem)
         };
     }
-    lost(voters.may_become(&after, &format!("promoting node {node}")))?;
+    require_quorum(voters.may_become(&after, &format!("promoting node {node}")))?;
     Ok(voters.live.contains(&node))
 }
 
 /// Changes a role directly, without an audit record, while the feature level is too low to store
 /// roles in the log.
-async fn set_role_unnoted(
+async fn set_role_directly(
     api: &Api,
     status: &RaftStatus,
     node: NodeId,
@@ -170,28 +170,28 @@ async fn set_role_unnoted(
         MemberRole::Voter => after.insert(node),
         MemberRole::Learner => after.remove(&node),
     };
-    stop_voting_or_begin(api, status, node, after).await
+    change_voters(api, status, node, after).await
 }
 
 /// `DELETE /cluster/members/{id}`: demotes the node if it is a voter, then removes it.
 pub(crate) async fn remove(
     State(api): State<Api>,
-    Segments(id): Segments<u64>,
-    write: Write,
+    PathParams(id): PathParams<u64>,
+    write: WriteRequest,
 ) -> Result<Json<Membership>, Problem> {
     let node = NodeId(id);
     let (view, status) = (api.backend.view(), api.backend.status());
-    if !is_repeated(&view, &write) {
-        known(&view, &status, node)?;
+    if !is_replay(&view, &write) {
+        require_member(&view, &status, node)?;
         let voters = voters(&view, &status);
-        lost(voters.may_lose(node, &format!("removing node {node}")))?;
+        require_quorum(voters.may_lose(node, &format!("removing node {node}")))?;
         if voters.voters.contains(&node) {
             stop_voting(&api, &write, node).await?;
         }
     }
-    let committed = write.ask(&api, Proposal::RemoveNode { node }).await?;
+    let committed = write.propose(&api, Proposal::RemoveNode { node }).await?;
     if committed.outcome != Outcome::Done {
-        return Err(refused(committed.outcome));
+        return Err(outcome_error(committed.outcome));
     }
     let mut membership = membership(&api.backend.status());
     // The node stays a learner briefly, so that it learns of its removal.
@@ -200,51 +200,56 @@ pub(crate) async fn remove(
 }
 
 /// Demotes a voter before its removal. This is audited separately and persists if removal fails.
-async fn stop_voting(api: &Api, write: &Write, node: NodeId) -> Result<(), Problem> {
+async fn stop_voting(api: &Api, write: &WriteRequest, node: NodeId) -> Result<(), Problem> {
     let (view, status) = (api.backend.view(), api.backend.status());
     let role = MemberRole::Learner;
-    if !notes_roles(&view) {
-        return set_role_unnoted(api, &status, node, role).await;
+    if !records_roles(&view) {
+        return set_role_directly(api, &status, node, role).await;
     }
     let before = role_of(&status, node);
     let proposal = Proposal::SetMemberRole { node, before, role };
     let asked = proposal.asked(write.client.0.to_string().into());
     let committed = api.backend.propose(write.step_origin(), asked).await?;
     if committed.outcome != Outcome::Done {
-        return Err(refused(committed.outcome));
+        return Err(outcome_error(committed.outcome));
     }
-    if api.backend.settled(node, role).await {
+    if api.backend.wait_for_role(node, role).await {
         return Ok(());
     }
-    let says = format_args!("node {node} has not stopped voting yet: retry the request");
-    Err(Problem::new(Code::OutcomeUnknown, says))
+    let detail = format_args!("node {node} has not stopped voting yet: retry the request");
+    Err(Problem::new(Code::OutcomeUnknown, detail))
 }
 
 /// Changes the voters. If the leader is being demoted, it transfers leadership first.
-async fn stop_voting_or_begin(
+async fn change_voters(
     api: &Api,
     status: &RaftStatus,
     node: NodeId,
     after: BTreeSet<NodeId>,
 ) -> Result<(), Problem> {
     if status.leader == Some(node) && !after.contains(&node) {
-        api.backend.step(MemberStep::Lead(None)).await?;
+        api.backend
+            .change_membership(MemberStep::Lead(None))
+            .await?;
     }
-    Ok(api.backend.step(MemberStep::Vote(after)).await?)
+    Ok(api
+        .backend
+        .change_membership(MemberStep::Vote(after))
+        .await?)
 }
 
 /// Returns whether the feature level supports recording member roles in the log.
-pub(super) fn notes_roles(view: &View) -> bool {
+pub(super) fn records_roles(view: &View) -> bool {
     view.fleet.meta().feature_level >= MEMBERS_LEVEL
 }
 
 /// Returns whether a request is a replay, which gets its original outcome without validation.
-fn is_repeated(view: &View, write: &Write) -> bool {
-    answered(view, write).is_some()
+fn is_replay(view: &View, write: &WriteRequest) -> bool {
+    stored_result(view, write).is_some()
 }
 
 /// Returns the stored result for the request's idempotency key, if any.
-pub(super) fn answered(view: &View, write: &Write) -> Option<Arc<IdempotencyRow>> {
+pub(super) fn stored_result(view: &View, write: &WriteRequest) -> Option<Arc<IdempotencyRow>> {
     let key = write.origin.idempotency.as_ref()?.key.clone();
     if let Row::Idempotency(row) = view.fleet.row(&RowKey::Idempotency(key))? {
         return Some(row);
@@ -260,25 +265,29 @@ fn role_of(status: &RaftStatus, node: NodeId) -> MemberRole {
     }
 }
 
-pub(super) fn known(view: &View, status: &RaftStatus, node: NodeId) -> Result<(), Problem> {
+pub(super) fn require_member(
+    view: &View,
+    status: &RaftStatus,
+    node: NodeId,
+) -> Result<(), Problem> {
     if ids(view, status).contains(&node) {
         return Ok(());
     }
-    let says = format_args!("no node {node} belongs to this cluster");
-    Err(Problem::new(Code::NodeNotFound, says))
+    let detail = format_args!("no node {node} belongs to this cluster");
+    Err(Problem::new(Code::NodeNotFound, detail))
 }
 
-fn lost(judged: Result<(), crate::cluster::quorum::QuorumError>) -> Result<(), Problem> {
-    judged.map_err(|error| Problem::new(Code::QuorumWouldBeLost, error))
+fn require_quorum(checked: Result<(), crate::cluster::quorum::QuorumError>) -> Result<(), Problem> {
+    checked.map_err(|error| Problem::new(Code::QuorumWouldBeLost, error))
 }
 
 /// Checks that the number of voters is within the limit and odd. An even number tolerates no more
 /// failures than the odd number below it.
-fn may_vote(now: &Voters, after: &BTreeSet<NodeId>, most: u32) -> Result<(), Problem> {
+fn check_voter_count(now: &Voters, after: &BTreeSet<NodeId>, most: u32) -> Result<(), Problem> {
     let (before, after) = (now.voters.len(), after.len());
     if u32::try_from(after).is_ok_and(|after| after > most) {
-        let says = format_args!("`cluster.voters` is {most}, and there are {before} voters");
-        return Err(Problem::new(Code::VotersLimit, says));
+        let detail = format_args!("`cluster.voters` is {most}, and there are {before} voters");
+        return Err(Problem::new(Code::VotersLimit, detail));
     }
     if after.is_multiple_of(2) {
         let survives = (before.max(1) - 1) / 2;

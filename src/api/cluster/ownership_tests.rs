@@ -5,7 +5,7 @@ use ampora_raft::outcome::Outcome;
 use ampora_raft::proposal::Proposal;
 use serde_json::{Value, json};
 
-use crate::api::testing::Site;
+use crate::api::testing::TestApp;
 
 fn acquire(name: &str, epoch: u64) -> Proposal {
     Proposal::AcquireLease {
@@ -18,15 +18,12 @@ fn acquire(name: &str, epoch: u64) -> Proposal {
 
 #[tokio::test]
 async fn leases_report_holder_and_remaining_time() {
-    let site = Site::new();
-    assert_eq!(
-        site.get("/cluster/leases").await.ok(200)["items"],
-        json!([])
-    );
-    let Outcome::Lease { fence } = site.apply(acquire("rollout", 1)) else {
+    let app = TestApp::new();
+    assert_eq!(app.get("/cluster/leases").await.ok(200)["items"], json!([]));
+    let Outcome::Lease { fence } = app.apply(acquire("rollout", 1)) else {
         panic!("not granted");
     };
-    let lease = site.get("/cluster/leases").await.ok(200)["items"][0].clone();
+    let lease = app.get("/cluster/leases").await.ok(200)["items"][0].clone();
     assert_eq!(
         lease,
         json!({
@@ -38,27 +35,24 @@ async fn leases_report_holder_and_remaining_time() {
             "node_id": 1,
         })
     );
-    site.apply(Proposal::Tick {
+    app.apply(Proposal::Tick {
         ttl_ms: 10_000,
         renewals: vec![(NodeId(1), Epoch(1))],
     });
-    let lease = site.get("/cluster/leases").await.ok(200)["items"][0].clone();
+    let lease = app.get("/cluster/leases").await.ok(200)["items"][0].clone();
     assert_eq!(lease["expires_in_ms"], 10_000);
-    site.apply(Proposal::LeaveNode {
+    app.apply(Proposal::LeaveNode {
         node: NodeId(1),
         epoch: Epoch(1),
     });
-    assert_eq!(
-        site.get("/cluster/leases").await.ok(200)["items"],
-        json!([])
-    );
+    assert_eq!(app.get("/cluster/leases").await.ok(200)["items"], json!([]));
 }
 
 #[tokio::test]
 async fn sessions_are_paginated_and_report_validity() {
-    let site = Site::new();
-    let uids: Vec<_> = (1..=5).map(|n| site.agent(n, &[]).to_string()).collect();
-    let first = site.get("/cluster/sessions?limit=3").await.ok(200);
+    let app = TestApp::new();
+    let uids: Vec<_> = (1..=5).map(|n| app.agent(n, &[]).to_string()).collect();
+    let first = app.get("/cluster/sessions?limit=3").await.ok(200);
     let of = |page: &Value| {
         let items = page["items"].as_array().expect("items").clone();
         items
@@ -74,39 +68,39 @@ async fn sessions_are_paginated_and_report_validity() {
         (&json!("node-one"), &json!(true))
     );
     let next = first["continue"].as_str().expect("a next page");
-    let second = site
+    let second = app
         .get(&format!("/cluster/sessions?limit=3&continue={next}"))
         .await
         .ok(200);
     assert_eq!(of(&second), uids[3..]);
     assert_eq!(second["continue"], Value::Null);
-    let whole = site.get("/cluster/sessions?limit=5&node=1").await.ok(200);
+    let whole = app.get("/cluster/sessions?limit=5&node=1").await.ok(200);
     assert_eq!((of(&whole).len(), &whole["continue"]), (5, &Value::Null));
-    let none = site.get("/cluster/sessions?node=2").await.ok(200);
+    let none = app.get("/cluster/sessions?node=2").await.ok(200);
     assert_eq!(of(&none).len(), 0);
-    site.get("/cluster/sessions?node=x")
+    app.get("/cluster/sessions?node=x")
         .await
         .problem(400, "invalid_parameter");
-    site.apply(Proposal::LeaveNode {
+    app.apply(Proposal::LeaveNode {
         node: NodeId(1),
         epoch: Epoch(1),
     });
-    let void = site.get("/cluster/sessions").await.ok(200);
+    let void = app.get("/cluster/sessions").await.ok(200);
     assert_eq!(void["items"][0]["valid"], false);
 }
 
 #[tokio::test]
 async fn agents_of_a_dead_node_are_stale_before_they_are_disconnected() {
-    let site = Site::new();
-    let uid = site.agent(1, &[]);
-    site.apply(Proposal::LeaveNode {
+    let app = TestApp::new();
+    let uid = app.agent(1, &[]);
+    app.apply(Proposal::LeaveNode {
         node: NodeId(1),
         epoch: Epoch(1),
     });
     let path = format!("/agents/{uid}");
-    assert_eq!(site.get(&path).await.ok(200)["state"], "stale");
-    site.fleet_passes(39_999);
-    assert_eq!(site.get(&path).await.ok(200)["state"], "stale");
-    site.fleet_passes(1);
-    assert_eq!(site.get(&path).await.ok(200)["state"], "disconnected");
+    assert_eq!(app.get(&path).await.ok(200)["state"], "stale");
+    app.advance_fleet_time(39_999);
+    assert_eq!(app.get(&path).await.ok(200)["state"], "stale");
+    app.advance_fleet_time(1);
+    assert_eq!(app.get(&path).await.ok(200)["state"], "disconnected");
 }

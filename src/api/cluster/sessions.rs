@@ -12,7 +12,7 @@ use utoipa::{IntoParams, ToSchema};
 
 use crate::api::Api;
 use crate::api::agents::STRIDE;
-use crate::api::extract::Params;
+use crate::api::extract::QueryParams;
 use crate::api::openapi::Operation;
 use crate::api::paging::{List, Page};
 use crate::api::problem::{Code, Problem};
@@ -21,7 +21,7 @@ use crate::view::names::transport_name;
 /// The query of `GET /cluster/sessions`.
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Query {
+pub(crate) struct SessionQuery {
     /// Lists only the sessions of this node.
     #[param(pattern = "^[0-9]{1,19}$", example = "1")]
     node: Option<String>,
@@ -33,15 +33,15 @@ pub(crate) struct Query {
 
 /// A page of sessions, in uid order.
 #[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct Sessions {
+pub(crate) struct AgentSessionList {
     applied_index: u64,
     r#continue: Option<String>,
-    items: Vec<Owned>,
+    items: Vec<AgentSession>,
 }
 
 /// An agent's session and its owner.
 #[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct Owned {
+pub(crate) struct AgentSession {
     /// The instance uid.
     agent: String,
     /// The owner's epoch when it claimed the session.
@@ -62,16 +62,16 @@ pub(super) fn operation() -> Operation {
         "list_sessions",
         "List agent sessions",
     )
-    .says("Shows which node owns each agent, according to the responding node.")
-    .query::<Query>()
-    .answers::<Sessions>(200, "A page of sessions, in uid order")
+    .description("Shows which node owns each agent, according to the responding node.")
+    .query::<SessionQuery>()
+    .response::<AgentSessionList>(200, "A page of sessions, in uid order")
 }
 
 /// `GET /cluster/sessions`.
 pub(crate) async fn list(
     State(api): State<Api>,
-    Params(query): Params<Query>,
-) -> Result<Json<Sessions>, Problem> {
+    QueryParams(query): QueryParams<SessionQuery>,
+) -> Result<Json<AgentSessionList>, Problem> {
     let page = Page::new(
         List::Sessions,
         query.limit.as_deref(),
@@ -81,12 +81,12 @@ pub(crate) async fn list(
     let mut after = match page.after(query.r#continue.as_deref())? {
         None => None,
         Some(key) => {
-            let uid: [u8; 16] = key.try_into().map_err(|_| page.foreign())?;
+            let uid: [u8; 16] = key.try_into().map_err(|_| page.invalid_token())?;
             Some(InstanceUid::from_bytes(uid))
         }
     };
     let view = api.backend.view();
-    let mut items: Vec<Owned> = Vec::new();
+    let mut items: Vec<AgentSession> = Vec::new();
     let mut last = None;
     let mut more = false;
     loop {
@@ -106,7 +106,7 @@ pub(crate) async fn list(
             }
             after = Some(record.uid);
             last = after;
-            items.push(owned(&view.fleet, record, session));
+            items.push(to_body(&view.fleet, record, session));
         }
         if more || seen < STRIDE {
             break;
@@ -114,15 +114,15 @@ pub(crate) async fn list(
         tokio::task::yield_now().await;
     }
     let last = last.filter(|_| more);
-    Ok(Json(Sessions {
+    Ok(Json(AgentSessionList {
         applied_index: view.applied_index,
         r#continue: last.map(|uid| page.token(uid.as_bytes())),
         items,
     }))
 }
 
-fn owned(fleet: &Fleet, record: &AgentRecord, session: Session) -> Owned {
-    Owned {
+fn to_body(fleet: &Fleet, record: &AgentRecord, session: Session) -> AgentSession {
+    AgentSession {
         agent: record.uid.to_string(),
         epoch: session.epoch.0,
         fence: session.fence.0,

@@ -30,29 +30,29 @@ use utoipa::ToSchema;
 use super::NoQuery;
 use crate::api::Api;
 use crate::api::backend::Backend;
-use crate::api::extract::{Params, Reader, Segments, Write};
+use crate::api::extract::{PathParams, QueryParams, ReadRequest, WriteRequest};
 use crate::api::openapi::Operation;
 use crate::api::problem::{Code, Problem};
-use crate::api::reject::refused;
+use crate::api::reject::outcome_error;
 use crate::api::settings::Limits;
 use crate::view::timestamp::rfc3339;
 
 /// Number of chunks buffered per download, of about 256 KiB each.
-const CHUNKS_WAITING: usize = 4;
+const CHUNKS_BUFFERED: usize = 4;
 
 /// The interval at which a full download buffer is polled.
-const LOOK: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The interval at which expired snapshots are dropped.
-const SWEEP: Duration = Duration::from_secs(10);
+const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The snapshots that this node retains.
 pub(crate) struct Snapshots {
-    held: Mutex<VecDeque<Arc<Held>>>,
+    held: Mutex<VecDeque<Arc<RetainedSnapshot>>>,
     readers: Arc<Semaphore>,
 }
 
-struct Held {
+struct RetainedSnapshot {
     header: Header,
     fleet: Fleet,
     agents: usize,
@@ -70,7 +70,7 @@ impl Snapshots {
     }
 
     /// Adds a snapshot, evicting the oldest if there are more than `max`.
-    fn keep(&self, held: Arc<Held>, max: usize) {
+    fn keep(&self, held: Arc<RetainedSnapshot>, max: usize) {
         let mut all = self.held.lock();
         all.push_back(held);
         while all.len() > max {
@@ -78,7 +78,7 @@ impl Snapshots {
         }
     }
 
-    fn get(&self, id: &str, boot_ms: u64) -> Option<Arc<Held>> {
+    fn get(&self, id: &str, boot_ms: u64) -> Option<Arc<RetainedSnapshot>> {
         let mut all = self.held.lock();
         all.retain(|held| held.until_boot_ms > boot_ms);
         all.iter().find(|held| held.header.id == id).cloned()
@@ -87,7 +87,7 @@ impl Snapshots {
 
 /// Periodically drops expired snapshots until `stop` is cancelled.
 pub(crate) async fn sweep(api: Api, stop: CancellationToken) {
-    let mut tick = tokio::time::interval(SWEEP);
+    let mut tick = tokio::time::interval(SWEEP_INTERVAL);
     loop {
         tokio::select! {
             _ = tick.tick() => drop(api.snapshots.get("", api.backend.now().boot_ms)),
@@ -99,7 +99,7 @@ pub(crate) async fn sweep(api: Api, stop: CancellationToken) {
 /// The optional body of `POST /cluster/snapshots`: an empty object.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Nothing {}
+struct EmptyBody {}
 
 /// A snapshot that can be downloaded.
 #[derive(Debug, Serialize, ToSchema)]
@@ -125,28 +125,28 @@ const ALL: &str = "/api/v1/cluster/snapshots";
 pub(super) fn operations() -> Vec<Operation> {
     vec![
         Operation::write(Method::POST, ALL, "take_snapshot", "Take a snapshot")
-            .says(
+            .description(
                 "The responding node retains up to two snapshots for ten minutes each. The request \
                  is audited.",
             )
             .query::<NoQuery>()
-            .fails(&[Code::InvalidJson, Code::ValidationFailed])
-            .answers::<Snapshot>(201, "The snapshot")
-            .with("Location", "The download path"),
+            .errors(&[Code::InvalidJson, Code::ValidationFailed])
+            .response::<Snapshot>(201, "The snapshot")
+            .response_header("Location", "The download path"),
         Operation::get(
             "/api/v1/cluster/snapshots/{id}",
             "read_snapshot",
             "Download a snapshot as a backup",
         )
-        .says(
+        .description(
             "Must be sent to the node that took the snapshot. An interrupted download lacks the \
              end marker. The request is audited.",
         )
         .query::<NoQuery>()
-        .answers_as::<String>(200, "application/octet-stream", "The backup")
-        .with("Content-Disposition", "A suggested file name")
-        .fails(&[Code::SnapshotNotFound])
-        .asks_the_log(),
+        .response_as::<String>(200, "application/octet-stream", "The backup")
+        .response_header("Content-Disposition", "A suggested file name")
+        .errors(&[Code::SnapshotNotFound])
+        .with_proposal_errors(),
     ]
 }
 
@@ -155,20 +155,20 @@ pub(super) fn operations() -> Vec<Operation> {
 /// A replayed request returns the same snapshot as long as it is retained.
 pub(crate) async fn take(
     State(api): State<Api>,
-    Params(NoQuery {}): Params<NoQuery>,
-    write: Write,
+    QueryParams(NoQuery {}): QueryParams<NoQuery>,
+    write: WriteRequest,
 ) -> Result<Response, Problem> {
     if !write.body.is_empty() {
-        let Nothing {} = write.json()?;
+        let EmptyBody {} = write.json()?;
     }
     let id = id(&write);
     let note = NoteSnapshot {
         id: Arc::from(&*id),
         step: SnapshotStep::Take,
     };
-    let committed = write.ask(&api, Proposal::NoteSnapshot(note)).await?;
+    let committed = write.propose(&api, Proposal::NoteSnapshot(note)).await?;
     if committed.outcome != Outcome::Done {
-        return Err(refused(committed.outcome));
+        return Err(outcome_error(committed.outcome));
     }
     let held = match api.snapshots.get(&id, api.backend.now().boot_ms) {
         Some(held) => held,
@@ -180,7 +180,7 @@ pub(crate) async fn take(
         }
     };
     let location = format!("/api/v1/cluster/snapshots/{}", held.header.id);
-    let mut response = (StatusCode::CREATED, Json(shown(&held))).into_response();
+    let mut response = (StatusCode::CREATED, Json(to_body(&held))).into_response();
     if let Ok(location) = HeaderValue::from_str(&location) {
         response.headers_mut().insert(header::LOCATION, location);
     }
@@ -188,7 +188,7 @@ pub(crate) async fn take(
 }
 
 /// Derives the snapshot ID from the idempotency key. It cannot be guessed without the key.
-fn id(write: &Write) -> String {
+fn id(write: &WriteRequest) -> String {
     let mut sha = Sha256::new();
     if let Some(key) = &write.origin.idempotency {
         sha.update(key.digest);
@@ -198,12 +198,12 @@ fn id(write: &Write) -> String {
     hex::encode(digest.get(..16).unwrap_or_default())
 }
 
-fn copy(api: &Api, id: String) -> Held {
+fn copy(api: &Api, id: String) -> RetainedSnapshot {
     let (view, now) = (api.backend.view(), api.backend.now());
     let kept = api.settings.limits.snapshot_kept;
     let kept_ms = u64::try_from(kept.as_millis()).unwrap_or(u64::MAX);
     let meta = view.fleet.meta();
-    Held {
+    RetainedSnapshot {
         header: Header {
             id,
             lineage: meta.lineage,
@@ -221,7 +221,7 @@ fn copy(api: &Api, id: String) -> Held {
     }
 }
 
-fn shown(held: &Held) -> Snapshot {
+fn to_body(held: &RetainedSnapshot) -> Snapshot {
     let header = &held.header;
     Snapshot {
         agents: held.agents,
@@ -238,9 +238,9 @@ fn shown(held: &Held) -> Snapshot {
 /// `GET /cluster/snapshots/{id}`: streams a snapshot in the backup format.
 pub(crate) async fn read(
     State(api): State<Api>,
-    Params(NoQuery {}): Params<NoQuery>,
-    Segments(id): Segments<String>,
-    reader: Reader,
+    QueryParams(NoQuery {}): QueryParams<NoQuery>,
+    PathParams(id): PathParams<String>,
+    reader: ReadRequest,
 ) -> Result<Response, Problem> {
     let held = api
         .snapshots
@@ -262,9 +262,9 @@ pub(crate) async fn read(
         id: Arc::from(&*held.header.id),
         step: SnapshotStep::Read,
     };
-    let committed = reader.note(&api, Proposal::NoteSnapshot(note)).await?;
+    let committed = reader.audit(&api, Proposal::NoteSnapshot(note)).await?;
     if committed.outcome != Outcome::Done {
-        return Err(refused(committed.outcome));
+        return Err(outcome_error(committed.outcome));
     }
     let name = format!(
         "attachment; filename=\"ampora-{:08x}-{}.backup\"",
@@ -280,7 +280,7 @@ pub(crate) async fn read(
     Ok((headers, body).into_response())
 }
 
-enum Piece {
+enum BackupChunk {
     Bytes(Bytes),
     End,
     Failed(io::Error),
@@ -290,40 +290,44 @@ enum Piece {
 /// that it cannot pin the snapshot forever.
 fn chunks(
     backend: Arc<dyn Backend>,
-    held: Arc<Held>,
+    held: Arc<RetainedSnapshot>,
     permit: OwnedSemaphorePermit,
     stall: Duration,
 ) -> impl Stream<Item = io::Result<Bytes>> {
-    let (pieces, made) = mpsc::channel(CHUNKS_WAITING);
+    let (pieces, made) = mpsc::channel(CHUNKS_BUFFERED);
     drop(tokio::task::spawn_blocking(move || {
         let read = |key: &_| backend.row(key);
-        let out = |chunk| hand_over(&pieces, Piece::Bytes(Bytes::from(chunk)), stall);
+        let out = |chunk| send_chunk(&pieces, BackupChunk::Bytes(Bytes::from(chunk)), stall);
         let ended = match backup::export(&held.fleet, &held.header, read, out) {
-            Ok(()) => Piece::End,
+            Ok(()) => BackupChunk::End,
             Err(error) => {
                 let moved = error
                     .get_ref()
                     .is_some_and(|inner| inner.is::<BodyRemoved>());
                 tracing::warn!(%error, snapshot.id = held.header.id, moved, "snapshot download failed");
-                Piece::Failed(error)
+                BackupChunk::Failed(error)
             }
         };
         // This fails only if the client has disconnected or stalled.
-        drop(hand_over(&pieces, ended, stall));
+        drop(send_chunk(&pieces, ended, stall));
         drop(permit);
     }));
     stream::unfold(Some(made), |made| async move {
         let mut made = made?;
         match made.recv().await {
-            Some(Piece::Bytes(bytes)) => Some((Ok(bytes), Some(made))),
-            Some(Piece::End) => None,
-            Some(Piece::Failed(error)) => Some((Err(error), None)),
+            Some(BackupChunk::Bytes(bytes)) => Some((Ok(bytes), Some(made))),
+            Some(BackupChunk::End) => None,
+            Some(BackupChunk::Failed(error)) => Some((Err(error), None)),
             None => Some((Err(io::Error::other("the export was aborted")), None)),
         }
     })
 }
 
-fn hand_over(pieces: &mpsc::Sender<Piece>, piece: Piece, stall: Duration) -> io::Result<()> {
+fn send_chunk(
+    pieces: &mpsc::Sender<BackupChunk>,
+    piece: BackupChunk,
+    stall: Duration,
+) -> io::Result<()> {
     let mut piece = piece;
     let mut waited = Duration::ZERO;
     loop {
@@ -337,8 +341,8 @@ fn hand_over(pieces: &mpsc::Sender<Piece>, piece: Piece, stall: Duration) -> io:
             }
             Err(mpsc::error::TrySendError::Full(back)) => piece = back,
         }
-        std::thread::park_timeout(LOOK);
-        waited += LOOK;
+        std::thread::park_timeout(POLL_INTERVAL);
+        waited += POLL_INTERVAL;
     }
 }
 

@@ -6,27 +6,27 @@ use http::Method;
 use serde_json::{Value, json};
 
 use crate::api::backend::{ClusterError, MemberStep};
-use crate::api::testing::{Answer, Ask, Site};
+use crate::api::testing::{TestApp, TestRequest, TestResponse};
 use crate::cluster::token::JoinToken;
 
-impl Site {
-    fn admin(&self, method: Method, path: &str) -> Ask<'_> {
-        self.ask(method, &format!("/api/v1/cluster{path}"))
+impl TestApp {
+    fn admin(&self, method: Method, path: &str) -> TestRequest<'_> {
+        self.request(method, &format!("/api/v1/cluster{path}"))
             .role("admin")
     }
 
-    async fn tell(&self, path: &str, form: Value) -> Answer {
+    async fn post_cluster(&self, path: &str, form: Value) -> TestResponse {
         self.admin(Method::POST, path).json(&form).send().await
     }
 
-    async fn remove(&self, id: u64) -> Answer {
+    async fn remove(&self, id: u64) -> TestResponse {
         self.admin(Method::DELETE, &format!("/members/{id}"))
             .send()
             .await
     }
 
     /// Marks a node as stopped.
-    pub(super) fn dies(&self, id: u64) {
+    pub(super) fn stop_node(&self, id: u64) {
         let (node, epoch) = (NodeId(id), Epoch(1));
         self.apply(Proposal::LeaveNode { node, epoch });
     }
@@ -34,9 +34,9 @@ impl Site {
 
 #[tokio::test]
 async fn join_token_includes_addresses_keys_and_a_command() {
-    let site = Site::new();
-    let made = site
-        .tell("/join-tokens", json!({"uses": 2, "ttl_seconds": 60}))
+    let app = TestApp::new();
+    let made = app
+        .post_cluster("/join-tokens", json!({"uses": 2, "ttl_seconds": 60}))
         .await
         .ok(201);
     let text = made["token"].as_str().expect("a text");
@@ -64,7 +64,7 @@ async fn join_token_includes_addresses_keys_and_a_command() {
     let joins = "--set cluster.join=127.0.0.1:4322 --set cluster.join_token_file=ampora-join.token";
     assert!(started.ends_with(joins), "{command}");
     assert!(!started.contains(text), "{command}");
-    let view = crate::api::backend::Backend::view(&*site.memory);
+    let view = crate::api::backend::Backend::view(&*app.memory);
     let kept = view
         .fleet
         .join_tokens()
@@ -79,9 +79,9 @@ async fn join_token_includes_addresses_keys_and_a_command() {
 
 #[tokio::test]
 async fn replay_creates_one_token_and_omits_the_secret() {
-    let site = Site::new();
+    let app = TestApp::new();
     let ask = || {
-        let asked = site.admin(Method::POST, "/join-tokens").json(&json!({}));
+        let asked = app.admin(Method::POST, "/join-tokens").json(&json!({}));
         asked.header("idempotency-key", "k")
     };
     let first = ask().send().await.ok(201);
@@ -96,13 +96,13 @@ async fn replay_creates_one_token_and_omits_the_secret() {
 
 #[tokio::test]
 async fn join_tokens_are_listed_without_secrets_and_revoked() {
-    let site = Site::new();
-    let made = site
-        .tell("/join-tokens", json!({"uses": 2, "ttl_seconds": 60}))
+    let app = TestApp::new();
+    let made = app
+        .post_cluster("/join-tokens", json!({"uses": 2, "ttl_seconds": 60}))
         .await
         .ok(201);
     let list = async || {
-        let asked = site.admin(Method::GET, "/join-tokens").send().await;
+        let asked = app.admin(Method::GET, "/join-tokens").send().await;
         asked.ok(200)["items"].clone()
     };
     let shown = json!([{
@@ -111,35 +111,35 @@ async fn join_tokens_are_listed_without_secrets_and_revoked() {
     }]);
     assert_eq!(list().await, shown);
     let path = format!("/join-tokens/{}", made["id"].as_str().expect("an id"));
-    let revoke = || site.admin(Method::DELETE, &path).send();
+    let revoke = || app.admin(Method::DELETE, &path).send();
     assert_eq!(revoke().await.status, 204);
     assert_eq!(list().await, json!([]));
     revoke().await.problem(404, "token_not_found");
-    assert_eq!(site.noted("join_token.delete").await, 1);
+    assert_eq!(app.audit_count("join_token.delete").await, 1);
 }
 
 #[tokio::test]
 async fn join_tokens_are_validated_and_require_the_peer_listener() {
-    let site = Site::new();
+    let app = TestApp::new();
     for form in [
         json!({"uses": 0}),
         json!({"uses": 65}),
         json!({"ttl_seconds": 0}),
         json!({"ttl_seconds": 2_592_001}),
     ] {
-        site.tell("/join-tokens", form)
+        app.post_cluster("/join-tokens", form)
             .await
             .problem(422, "validation_failed");
     }
-    site.refuse(ClusterError::Door("the port is taken".to_owned()));
-    site.tell("/join-tokens", json!({}))
+    app.fail_peers(ClusterError::Listener("the port is taken".to_owned()));
+    app.post_cluster("/join-tokens", json!({}))
         .await
         .problem(409, "peer_listener_closed");
 }
 
 #[tokio::test]
 async fn cluster_changes_require_the_admin_role() {
-    let site = Site::new();
+    let app = TestApp::new();
     for (method, path) in [
         (Method::POST, "/join-tokens"),
         (Method::POST, "/join"),
@@ -148,24 +148,24 @@ async fn cluster_changes_require_the_admin_role() {
         (Method::POST, "/leader"),
         (Method::POST, "/feature-level"),
     ] {
-        let answer = site.write(method, &format!("/cluster{path}")).send().await;
+        let answer = app.write(method, &format!("/cluster{path}")).send().await;
         answer.problem(403, "forbidden");
     }
 }
 
 #[tokio::test]
 async fn quorum_loss_is_rejected_with_an_explanation() {
-    let site = Site::new();
-    site.members(3, 0);
-    site.dies(3);
-    let refused = site.remove(2).await.problem(409, "quorum_would_be_lost");
+    let app = TestApp::new();
+    app.members(3, 0);
+    app.stop_node(3);
+    let refused = app.remove(2).await.problem(409, "quorum_would_be_lost");
     assert_eq!(
         refused["detail"],
         "3 voters, 2 live; removing node 2 leaves 2 voters of which 1 is live: quorum needs 2"
     );
     let demote = json!({"node_id": 2, "role": "learner"});
-    let refused = site
-        .tell("/members", demote)
+    let refused = app
+        .post_cluster("/members", demote)
         .await
         .problem(409, "quorum_would_be_lost");
     assert!(
@@ -175,25 +175,25 @@ async fn quorum_loss_is_rejected_with_an_explanation() {
             .contains("demoting node 2"),
         "{refused}"
     );
-    assert_eq!(site.steps(), []);
-    let left = site.remove(3).await.ok(200);
+    assert_eq!(app.steps(), []);
+    let left = app.remove(3).await.ok(200);
     assert_eq!(left["voters"], json!([1, 2]));
 }
 
 #[tokio::test]
 async fn a_removed_node_stops_voting_first_and_is_forgotten() {
-    let site = Site::new();
-    site.members(3, 0);
-    let left = site.remove(3).await.ok(200);
+    let app = TestApp::new();
+    app.members(3, 0);
+    let left = app.remove(3).await.ok(200);
     assert_eq!(
         left,
         json!({"leader_id": 1, "learners": [], "voters": [1, 2]})
     );
     assert_eq!(
-        site.steps(),
+        app.steps(),
         [MemberStep::Vote([NodeId(1), NodeId(2)].into())]
     );
-    let shown = site.get("/cluster").await.ok(200);
+    let shown = app.get("/cluster").await.ok(200);
     let names: Vec<&Value> = shown["nodes"]
         .as_array()
         .expect("nodes")
@@ -205,32 +205,32 @@ async fn a_removed_node_stops_voting_first_and_is_forgotten() {
         ["node-one", "node-2", ""],
         "the node is a learner until the leader drops it"
     );
-    site.remove(9).await.problem(404, "node_not_found");
+    app.remove(9).await.problem(404, "node_not_found");
 }
 
 #[tokio::test]
 async fn a_leader_hands_over_before_it_stops_voting() {
-    let site = Site::new();
+    let app = TestApp::new();
     // Only below the required feature level does the handler perform the steps itself.
-    site.members_as_they_are(3, 0);
-    site.tell("/members", json!({"node_id": 1, "role": "learner"}))
+    app.members_before_upgrade(3, 0);
+    app.post_cluster("/members", json!({"node_id": 1, "role": "learner"}))
         .await
         .ok(200);
     let voters = [NodeId(2), NodeId(3)].into();
     assert_eq!(
-        site.steps(),
+        app.steps(),
         [MemberStep::Lead(None), MemberStep::Vote(voters)]
     );
-    assert_eq!(site.noted("node.demote").await, 0);
+    assert_eq!(app.audit_count("node.demote").await, 0);
 }
 
 #[tokio::test]
 async fn the_number_of_voters_stays_odd() {
-    let site = Site::new();
-    site.members(1, 1);
+    let app = TestApp::new();
+    app.members(1, 1);
     let promote = json!({"node_id": 2, "role": "voter"});
-    let refused = site
-        .tell("/members", promote)
+    let refused = app
+        .post_cluster("/members", promote)
         .await
         .problem(409, "voters_limit");
     assert!(
@@ -240,56 +240,59 @@ async fn the_number_of_voters_stays_odd() {
             .starts_with("2 voters survive the loss of 0"),
         "{refused}"
     );
-    site.members(2, 1);
-    let promoted = site
-        .tell("/members", json!({"node_id": 3, "role": "voter"}))
+    app.members(2, 1);
+    let promoted = app
+        .post_cluster("/members", json!({"node_id": 3, "role": "voter"}))
         .await
         .ok(200);
     assert_eq!(promoted["voters"], json!([1, 2, 3]));
-    site.members(5, 2);
-    let refused = site
-        .tell("/members", json!({"node_id": 6, "role": "voter"}))
+    app.members(5, 2);
+    let refused = app
+        .post_cluster("/members", json!({"node_id": 6, "role": "voter"}))
         .await;
     let refused = refused.problem(409, "voters_limit");
     assert_eq!(
         refused["detail"],
         "`cluster.voters` is 5, and there are 5 voters"
     );
-    let wrong = site
-        .tell("/members", json!({"node_id": 6, "role": "boss"}))
+    let wrong = app
+        .post_cluster("/members", json!({"node_id": 6, "role": "boss"}))
         .await;
     wrong.problem(422, "validation_failed");
 }
 
 #[tokio::test]
 async fn only_a_live_voter_leads() {
-    let site = Site::new();
-    site.members(3, 1);
-    site.dies(3);
+    let app = TestApp::new();
+    app.members(3, 1);
+    app.stop_node(3);
     for id in [3, 4] {
-        site.tell("/leader", json!({"node_id": id}))
+        app.post_cluster("/leader", json!({"node_id": id}))
             .await
             .problem(409, "quorum_would_be_lost");
     }
-    site.tell("/leader", json!({"node_id": 9}))
+    app.post_cluster("/leader", json!({"node_id": 9}))
         .await
         .problem(404, "node_not_found");
-    let leads = site.tell("/leader", json!({"node_id": 2})).await.ok(200);
+    let leads = app
+        .post_cluster("/leader", json!({"node_id": 2}))
+        .await
+        .ok(200);
     assert_eq!(leads["leader_id"], 2);
-    assert_eq!(site.steps(), [MemberStep::Lead(Some(NodeId(2)))]);
+    assert_eq!(app.steps(), [MemberStep::Lead(Some(NodeId(2)))]);
 }
 
 #[tokio::test]
 async fn only_an_empty_standalone_node_joins_without_discard() {
-    let site = Site::new();
-    let made = site.tell("/join-tokens", json!({})).await.ok(201);
+    let app = TestApp::new();
+    let made = app.post_cluster("/join-tokens", json!({})).await.ok(201);
     let token = made["token"].clone();
-    let wrong = site.tell("/join", json!({"token": "ampj_x"})).await;
+    let wrong = app.post_cluster("/join", json!({"token": "ampj_x"})).await;
     wrong.problem(422, "validation_failed");
     // The test tokens count as user data.
     let form = json!({"peer_address": "h:1", "token": token});
-    let refused = site
-        .tell("/join", form.clone())
+    let refused = app
+        .post_cluster("/join", form.clone())
         .await
         .problem(409, "holds_data");
     assert!(
@@ -299,35 +302,36 @@ async fn only_an_empty_standalone_node_joins_without_discard() {
             .contains("holds tokens"),
         "{refused}"
     );
-    assert_eq!(site.moved(), None);
+    assert_eq!(app.moved(), None);
     let discard = json!({"peer_address": "h:1", "token": token, "discard": true});
-    let answer = site.tell("/join", discard.clone()).await.ok(202);
+    let answer = app.post_cluster("/join", discard.clone()).await.ok(202);
     assert_eq!(answer["state"], "joining");
-    assert_eq!(site.moved().expect("a join request").0, "h:1");
-    site.refuse(ClusterError::Refused(
+    assert_eq!(app.moved().expect("a join request").0, "h:1");
+    app.fail_peers(ClusterError::Refused(
         "the join token is used up".to_owned(),
     ));
-    let refused = site
-        .tell("/join", discard.clone())
+    let refused = app
+        .post_cluster("/join", discard.clone())
         .await
         .problem(409, "join_refused");
     assert_eq!(refused["detail"], "the join token is used up");
-    site.members(3, 0);
-    site.tell("/join", discard)
+    app.members(3, 0);
+    app.post_cluster("/join", discard)
         .await
         .problem(409, "already_member");
 }
 
 #[tokio::test]
 async fn feature_level_rises_only_to_what_all_nodes_support() {
-    let site = Site::new();
-    site.members(2, 0);
-    let level = site.tell("/feature-level", json!({})).await.ok(200)["feature_level"].clone();
+    let app = TestApp::new();
+    app.members(2, 0);
+    let level =
+        app.post_cluster("/feature-level", json!({})).await.ok(200)["feature_level"].clone();
     assert_eq!(level, ampora_raft::fleet::FEATURE_LEVEL);
-    site.tell("/feature-level", json!({"level": 999}))
+    app.post_cluster("/feature-level", json!({"level": 999}))
         .await
         .problem(409, "level_refused");
-    site.tell("/feature-level", json!({"level": 1}))
+    app.post_cluster("/feature-level", json!({"level": 1}))
         .await
         .problem(409, "level_refused");
 }

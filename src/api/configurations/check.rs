@@ -5,16 +5,16 @@ use ampora_proto::config::{File, Files};
 use serde_json::Value;
 
 use crate::api::findings::Finding;
-use crate::api::problem::{Code, Detail, Problem};
+use crate::api::problem::{Code, Problem, ProblemDetail};
 use crate::collector;
-use crate::collector::check::{Report, Source};
-use crate::collector::yaml::{self, Fault};
+use crate::collector::check::{CheckReport, SourceFile};
+use crate::collector::yaml::{self, SyntaxError};
 use crate::tasks::{Tasks, heavy};
 use crate::view::redact;
 
 /// The format of a file, derived from its content type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Format {
+enum FileFormat {
     Yaml,
     Json,
     Other,
@@ -49,12 +49,12 @@ fn check(files: &Files, allow_empty: bool) -> Result<Vec<Finding>, Problem> {
     if !empty.is_empty() {
         return Ok(Vec::new());
     }
-    Ok(as_collectors(files).1)
+    Ok(check_merged(files).1)
 }
 
 /// Runs the collector checks on a thread for CPU-heavy work.
-pub(super) async fn report(files: Files) -> Result<(Report, Vec<Finding>), Problem> {
-    let checked = heavy(move || as_collectors(&files)).await;
+pub(super) async fn report(files: Files) -> Result<(CheckReport, Vec<Finding>), Problem> {
+    let checked = heavy(move || check_merged(&files)).await;
     checked.map_err(|error| {
         tracing::error!(%error, "the check of a configuration failed");
         Problem::new(Code::Internal, "the files could not be checked")
@@ -62,12 +62,12 @@ pub(super) async fn report(files: Files) -> Result<(Report, Vec<Finding>), Probl
 }
 
 /// Checks the YAML files of a version, merged as a collector would receive them.
-pub(super) fn as_collectors(files: &Files) -> (Report, Vec<Finding>) {
-    let sources = files.iter().map(|file| Source {
+pub(super) fn check_merged(files: &Files) -> (CheckReport, Vec<Finding>) {
+    let sources = files.iter().map(|file| SourceFile {
         name: &file.name,
-        body: match Format::of(&file.content_type) {
-            Format::Yaml => &file.body,
-            Format::Json | Format::Other => &[],
+        body: match FileFormat::of(&file.content_type) {
+            FileFormat::Yaml => &file.body,
+            FileFormat::Json | FileFormat::Other => &[],
         },
     });
     let sources: Vec<_> = sources.collect();
@@ -79,33 +79,35 @@ pub(super) fn as_collectors(files: &Files) -> (Report, Vec<Finding>) {
 
 /// Parses a file according to its format, and returns whether it has content.
 fn read(at: usize, file: &File) -> Result<bool, Problem> {
-    match Format::of(&file.content_type) {
-        Format::Yaml => {
+    match FileFormat::of(&file.content_type) {
+        FileFormat::Yaml => {
             let read = yaml::read(&file.body);
             let read = read.map_err(|fault| refuse(Code::InvalidYaml, at, file, fault))?;
             Ok(read.has_content)
         }
-        Format::Json => {
+        FileFormat::Json => {
             let value = serde_json::from_slice::<Value>(&file.body);
             let value = value
-                .map_err(|error| refuse(Code::ValidationFailed, at, file, json_fault(&error)))?;
+                .map_err(|error| refuse(Code::ValidationFailed, at, file, json_error(&error)))?;
             Ok(has_content(&value))
         }
         // A file with only comments or `null` counts as empty in any format.
-        Format::Other => Ok(yaml::read(&file.body).map_or(true, |read| read.has_content)),
+        FileFormat::Other => Ok(yaml::read(&file.body).map_or(true, |read| read.has_content)),
     }
 }
 
-impl Format {
+impl FileFormat {
     /// Returns the format of a content type; `Other` if it is empty or unknown.
-    fn of(content_type: &str) -> Format {
+    fn of(content_type: &str) -> FileFormat {
         let media = content_type.split(';').next().unwrap_or_default();
         match &*media.trim().to_ascii_lowercase() {
-            "text/yaml" | "application/yaml" | "application/x-yaml" | "text/x-yaml" => Format::Yaml,
-            "application/json" | "text/json" => Format::Json,
-            media if media.ends_with("+yaml") => Format::Yaml,
-            media if media.ends_with("+json") => Format::Json,
-            _ => Format::Other,
+            "text/yaml" | "application/yaml" | "application/x-yaml" | "text/x-yaml" => {
+                FileFormat::Yaml
+            }
+            "application/json" | "text/json" => FileFormat::Json,
+            media if media.ends_with("+yaml") => FileFormat::Yaml,
+            media if media.ends_with("+json") => FileFormat::Json,
+            _ => FileFormat::Other,
         }
     }
 }
@@ -125,11 +127,11 @@ fn has_content(value: &Value) -> bool {
     }
 }
 
-fn json_fault(error: &serde_json::Error) -> Fault {
+fn json_error(error: &serde_json::Error) -> SyntaxError {
     let (line, column) = (error.line(), error.column());
     // The library's message repeats the position.
     let place = format!(" at line {line} column {column}");
-    Fault {
+    SyntaxError {
         line,
         column,
         message: error.to_string().replacen(&place, "", 1),
@@ -156,8 +158,8 @@ fn place(file: &File) -> String {
     format!("{}: ", file.name)
 }
 
-fn refuse(code: Code, at: usize, file: &File, fault: Fault) -> Problem {
-    Problem::new(code, format_args!("{}{fault}", place(file))).with(Detail {
+fn refuse(code: Code, at: usize, file: &File, fault: SyntaxError) -> Problem {
+    Problem::new(code, format_args!("{}{fault}", place(file))).with(ProblemDetail {
         pointer: Some(format!("/files/{at}/body")),
         line: Some(fault.line as u64),
         column: Some(fault.column as u64),

@@ -8,9 +8,9 @@ use axum::extract::State;
 use http::StatusCode;
 
 use crate::api::Api;
-use crate::api::extract::{Segments, Write};
+use crate::api::extract::{PathParams, WriteRequest};
 use crate::api::problem::{Code, Problem};
-use crate::api::reject::refused;
+use crate::api::reject::outcome_error;
 
 /// Maximum number of log entries per request. Each removes about seven or more of at most 1000
 /// versions.
@@ -19,17 +19,17 @@ const STEPS_MAX: usize = 256;
 /// `DELETE /configurations/{name}`.
 pub(crate) async fn delete(
     State(api): State<Api>,
-    Segments(name): Segments<String>,
-    write: Write,
+    PathParams(name): PathParams<String>,
+    write: WriteRequest,
 ) -> Result<StatusCode, Problem> {
     let name: Arc<str> = name.into();
     let step = || Proposal::DeleteConfiguration {
         name: Arc::clone(&name),
     };
-    let mut committed = write.ask(&api, step()).await?;
+    let mut committed = write.propose(&api, step()).await?;
     for _ in 0..STEPS_MAX {
         let Outcome::Removed { more, .. } = committed.outcome else {
-            return Err(refused(committed.outcome));
+            return Err(outcome_error(committed.outcome));
         };
         if !more {
             return Ok(StatusCode::NO_CONTENT);

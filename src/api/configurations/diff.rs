@@ -14,9 +14,9 @@ use serde::{Deserialize, Serialize};
 use similar::TextDiff;
 use utoipa::{IntoParams, ToSchema};
 
-use super::{find, find_version, note_raw, read_files, wants_raw};
+use super::{audit_raw_read, authorize_raw, find, find_version, read_files};
 use crate::api::Api;
-use crate::api::extract::{Params, Reader, Segments};
+use crate::api::extract::{PathParams, QueryParams, ReadRequest};
 use crate::api::problem::{Code, Problem};
 use crate::clock::SystemClock;
 use crate::tasks::Tasks;
@@ -50,8 +50,7 @@ pub(crate) struct DiffQuery {
 
 /// The differences between two versions of a configuration.
 #[derive(Debug, Serialize, ToSchema)]
-#[schema(as = VersionDiff)]
-pub(crate) struct Differences {
+pub(crate) struct VersionDiff {
     /// All files of either version.
     files: Vec<FileDiff>,
     from: u32,
@@ -80,11 +79,11 @@ pub(crate) struct FileDiff {
 /// `GET /configurations/{name}/diff?from=&to=`.
 pub(crate) async fn diff(
     State(api): State<Api>,
-    Segments(name): Segments<String>,
-    Params(query): Params<DiffQuery>,
-    reader: Reader,
-) -> Result<Json<Differences>, Problem> {
-    let raw = wants_raw(query.raw, &reader)?;
+    PathParams(name): PathParams<String>,
+    QueryParams(query): QueryParams<DiffQuery>,
+    reader: ReadRequest,
+) -> Result<Json<VersionDiff>, Problem> {
+    let raw = authorize_raw(query.raw, &reader)?;
     let (configuration, _) = find(&api, &name)?;
     let named = |text: Option<String>, pointer: &str| {
         let missing = || Problem::at(Code::InvalidParameter, pointer, "from and to are required");
@@ -93,7 +92,7 @@ pub(crate) async fn diff(
     let from = named(query.from, "/query/from")?;
     let to = named(query.to, "/query/to")?;
     if raw {
-        note_raw(&api, &reader, &configuration, to, Some(from.number)).await?;
+        audit_raw_read(&api, &reader, &configuration, to, Some(from.number)).await?;
     }
     let (old, new) = (read_files(&api, from).await?, read_files(&api, to).await?);
     let labels = [from, to].map(|version| format!("{name}@{}", version.number));
@@ -102,7 +101,7 @@ pub(crate) async fn diff(
         tracing::error!(%error, "a comparison of versions panicked");
         Problem::new(Code::Internal, "the versions could not be compared")
     })?;
-    Ok(Json(Differences {
+    Ok(Json(VersionDiff {
         files,
         from: from.number,
         name,
@@ -180,15 +179,15 @@ fn compare_file(
 }
 
 /// A diff without secrets.
-struct Redacted {
+struct RedactedDiff {
     text: String,
     only_secrets: bool,
 }
 
 /// Compares texts with numbered markers in place of secrets, so that a changed secret changes its
 /// line. The markers are then replaced with the placeholder.
-fn redacted(texts: [&str; 2], paths: &[String; 2], search: Duration) -> Redacted {
-    let mut marks = redact::Marks::default();
+fn redacted(texts: [&str; 2], paths: &[String; 2], search: Duration) -> RedactedDiff {
+    let mut marks = redact::SecretMarkers::default();
     let marked = texts.map(|text| redact::marked(text, &mut marks));
     let [old, new] = marked.each_ref().map(|text| redact::unmarked(text, |_| ""));
     let known: BTreeSet<&str> = redact::numbers(&marked[0]).collect();
@@ -203,7 +202,7 @@ fn redacted(texts: [&str; 2], paths: &[String; 2], search: Duration) -> Redacted
             }
         })
     });
-    Redacted {
+    RedactedDiff {
         text: shown.collect(),
         only_secrets: old == new && marked[0] != marked[1],
     }

@@ -8,18 +8,17 @@ use utoipa::ToSchema;
 
 use super::check;
 use super::missing::{self, MissingComponent};
-use super::upload::{AgentsForm, Draft};
+use super::upload::{CheckScope, Draft};
 use crate::api::Api;
 use crate::api::agents::parse_selector;
-use crate::api::extract::{Params, Write};
+use crate::api::extract::{QueryParams, WriteRequest};
 use crate::api::findings::Finding;
 use crate::api::problem::{Code, Problem};
-use crate::collector::check::{Pipeline, Report};
+use crate::collector::check::{CheckReport, Pipeline};
 
 /// The structure of a configuration and the issues found in it.
 #[derive(Debug, Serialize, ToSchema)]
-#[schema(as = CheckedConfiguration)]
-pub(crate) struct Checked {
+pub(crate) struct CheckedConfiguration {
     /// The connectors that are defined.
     connectors: Vec<String>,
     /// The extensions that are started.
@@ -28,13 +27,13 @@ pub(crate) struct Checked {
     findings: Vec<Finding>,
     /// The component types that the selected agents lack.
     missing_components: Vec<MissingComponent>,
-    pipelines: Vec<PipelineShown>,
+    pipelines: Vec<PipelineBody>,
 }
 
 /// A pipeline of a collector.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = Pipeline)]
-struct PipelineShown {
+struct PipelineBody {
     exporters: Vec<String>,
     #[schema(example = "traces/2")]
     name: String,
@@ -45,25 +44,21 @@ struct PipelineShown {
     signal: String,
 }
 
-impl Checked {
-    fn of(report: Report, findings: Vec<Finding>) -> Checked {
-        Checked {
+impl CheckedConfiguration {
+    fn of(report: CheckReport, findings: Vec<Finding>) -> CheckedConfiguration {
+        CheckedConfiguration {
             connectors: report.connectors,
             extensions: report.extensions,
             findings,
             missing_components: Vec::new(),
-            pipelines: report
-                .pipelines
-                .into_iter()
-                .map(PipelineShown::of)
-                .collect(),
+            pipelines: report.pipelines.into_iter().map(PipelineBody::of).collect(),
         }
     }
 }
 
-impl PipelineShown {
-    fn of(pipeline: Pipeline) -> PipelineShown {
-        PipelineShown {
+impl PipelineBody {
+    fn of(pipeline: Pipeline) -> PipelineBody {
+        PipelineBody {
             signal: pipeline.signal().to_owned(),
             exporters: pipeline.exporters,
             name: pipeline.name,
@@ -76,9 +71,9 @@ impl PipelineShown {
 /// `POST /configurations/check`.
 pub(crate) async fn check_draft(
     State(api): State<Api>,
-    Params(query): Params<AgentsForm>,
-    write: Write,
-) -> Result<Json<Checked>, Problem> {
+    QueryParams(query): QueryParams<CheckScope>,
+    write: WriteRequest,
+) -> Result<Json<CheckedConfiguration>, Problem> {
     let Draft { files, agents } = Draft::parse(&write, query)?;
     let (report, findings) = check::report(files).await?;
     let view = api.backend.view();
@@ -100,14 +95,14 @@ pub(crate) async fn check_draft(
             return Err(Problem::at(Code::ValidationFailed, "/selector", detail));
         }
     };
-    Ok(Json(Checked {
+    Ok(Json(CheckedConfiguration {
         missing_components,
-        ..Checked::of(report, findings)
+        ..CheckedConfiguration::of(report, findings)
     }))
 }
 
 /// Checks files offline, without looking for missing components.
-pub(crate) fn check_files(files: &Files) -> Checked {
-    let (report, findings) = check::as_collectors(files);
-    Checked::of(report, findings)
+pub(crate) fn check_files(files: &Files) -> CheckedConfiguration {
+    let (report, findings) = check::check_merged(files);
+    CheckedConfiguration::of(report, findings)
 }

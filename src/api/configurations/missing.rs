@@ -16,9 +16,9 @@ use utoipa::ToSchema;
 
 use super::{check, find_version, read_files};
 use crate::api::Api;
-use crate::api::agents::{STRIDE, home};
+use crate::api::agents::{STRIDE, body_ref};
 use crate::api::backend::{Reported, ReportedKind};
-use crate::api::problem::{Code, Detail, Problem};
+use crate::api::problem::{Code, Problem, ProblemDetail};
 use crate::collector::components::Component;
 
 /// Maximum number of distinct component lists to read.
@@ -43,7 +43,7 @@ pub(crate) struct MissingComponent {
 }
 
 /// The connected agents that reported the same component list.
-struct Alike {
+struct AgentsWithList {
     agents: usize,
     examples: Vec<InstanceUid>,
     list: Reported,
@@ -60,8 +60,8 @@ pub(super) async fn of_group(
         let desired = fleet.desired(record);
         desired.group.is_some_and(|found| found.name == group.name)
     };
-    let alike = alike(fleet, &group.selector, is_member).await;
-    lacked(api, alike, needs).await
+    let alike = group_by_list(fleet, &group.selector, is_member).await;
+    find_missing(api, alike, needs).await
 }
 
 /// Returns the required components that agents matching a selector lack.
@@ -71,17 +71,17 @@ pub(super) async fn of_selected(
     selector: &Selector,
     needs: &[Component],
 ) -> Vec<MissingComponent> {
-    let alike = alike(fleet, selector, |_| true).await;
-    lacked(api, alike, needs).await
+    let alike = group_by_list(fleet, selector, |_| true).await;
+    find_missing(api, alike, needs).await
 }
 
-async fn alike(
+async fn group_by_list(
     fleet: &Fleet,
     selector: &Selector,
     is_meant: impl Fn(&AgentRecord) -> bool,
-) -> Vec<Alike> {
+) -> Vec<AgentsWithList> {
     let search = fleet.search(Some(selector));
-    let mut lists: BTreeMap<BodyHash, Alike> = BTreeMap::new();
+    let mut lists: BTreeMap<BodyHash, AgentsWithList> = BTreeMap::new();
     let mut after = None;
     loop {
         let stride = search.stride(after, STRIDE);
@@ -93,10 +93,10 @@ async fn alike(
             if is_new && lists.len() == LISTS_MAX || !is_meant(record) {
                 continue;
             }
-            let alike = lists.entry(hash).or_insert_with(|| Alike {
+            let alike = lists.entry(hash).or_insert_with(|| AgentsWithList {
                 agents: 0,
                 examples: Vec::new(),
-                list: home(record, hash),
+                list: body_ref(record, hash),
             });
             alike.agents += 1;
             if alike.examples.len() < EXAMPLES_MAX {
@@ -111,7 +111,11 @@ async fn alike(
     }
 }
 
-async fn lacked(api: &Api, alike: Vec<Alike>, needs: &[Component]) -> Vec<MissingComponent> {
+async fn find_missing(
+    api: &Api,
+    alike: Vec<AgentsWithList>,
+    needs: &[Component],
+) -> Vec<MissingComponent> {
     let mut missing: Vec<MissingComponent> = Vec::new();
     let until = tokio::time::sleep(READ_TIMEOUT);
     tokio::pin!(until);
@@ -160,7 +164,7 @@ fn add(
 /// # Errors
 ///
 /// Returns 409 `components_missing` with the list of components.
-pub(crate) async fn refuse_missing(
+pub(crate) async fn require_components(
     api: &Api,
     fleet: &Fleet,
     group: &Group,
@@ -185,7 +189,7 @@ pub(crate) async fn refuse_missing(
     let problem = Problem::new(Code::ComponentsMissing, detail);
     Err(missing.iter().fold(problem, |problem, one| {
         let examples: Vec<_> = one.examples.iter().map(ToString::to_string).collect();
-        problem.with(Detail {
+        problem.with(ProblemDetail {
             pointer: Some("/configuration".to_owned()),
             detail: format!(
                 "{} agents lack the {} {}, such as {}",
@@ -194,7 +198,7 @@ pub(crate) async fn refuse_missing(
                 one.r#type,
                 examples.join(", ")
             ),
-            ..Detail::default()
+            ..ProblemDetail::default()
         })
     }))
 }

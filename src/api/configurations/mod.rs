@@ -6,11 +6,11 @@
 
 mod check;
 mod delete;
-mod described;
 mod diff;
 mod draft;
 mod missing;
-mod shape;
+mod response;
+mod spec;
 #[cfg(test)]
 mod tests;
 mod upload;
@@ -31,24 +31,25 @@ use serde::{Deserialize, Serialize};
 use utoipa::IntoParams;
 
 pub(crate) use self::delete::delete;
-pub(crate) use self::described::operations;
 pub(crate) use self::diff::diff;
 pub(crate) use self::draft::{check_draft, check_files};
-pub(crate) use self::missing::refuse_missing;
+pub(crate) use self::missing::require_components;
+pub(crate) use self::spec::operations;
 
-use self::shape::{
-    ConfigurationList, Listed, Summary, UserShown, VersionMade, VersionShown, VersionWithFiles,
+use self::response::{
+    ConfigurationHead, ConfigurationList, ConfigurationSummary, ConfigurationUser, CreatedVersion,
+    VersionBody, VersionWithFiles,
 };
 use self::upload::Upload;
 use super::Api;
 use super::auth;
 use super::backend::View;
-use super::extract::{Params, Reader, Segments, Write};
-use super::groups::{has_text, members};
+use super::extract::{PathParams, QueryParams, ReadRequest, WriteRequest};
+use super::groups::{members, name_contains};
 use super::paging::{List, Page, take};
 use super::precondition;
-use super::problem::{Code, Detail, Problem};
-use super::reject::{checked_name, refused, unreadable};
+use super::problem::{Code, Problem, ProblemDetail};
+use super::reject::{outcome_error, read_error, validate_name};
 use crate::tasks::heavy;
 use crate::view::redact;
 
@@ -58,7 +59,7 @@ const PART_BYTES: usize = 240 * 1024;
 /// Pagination parameters for the versions of a configuration.
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct ListQuery {
+pub(crate) struct VersionListQuery {
     limit: Option<String>,
     r#continue: Option<String>,
 }
@@ -66,7 +67,7 @@ pub(crate) struct ListQuery {
 /// The query of `GET /configurations`.
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct FindQuery {
+pub(crate) struct ConfigurationListQuery {
     /// A case-insensitive substring of the name.
     #[param(example = "edge")]
     text: Option<String>,
@@ -77,22 +78,22 @@ pub(crate) struct FindQuery {
 /// `GET /configurations`.
 pub(crate) async fn list(
     State(api): State<Api>,
-    Params(query): Params<FindQuery>,
+    QueryParams(query): QueryParams<ConfigurationListQuery>,
 ) -> Result<Json<ConfigurationList>, Problem> {
     let text = query.text.as_deref();
     let page = Page::new(List::Configurations, query.limit.as_deref(), &[text])?;
     let after = page
         .after(query.r#continue.as_deref())?
-        .map(|key| String::from_utf8(key).map_err(|_| page.foreign()))
+        .map(|key| String::from_utf8(key).map_err(|_| page.invalid_token()))
         .transpose()?;
     let view = api.backend.view();
     let found = view.fleet.configurations(after.as_deref());
-    let found = found.filter(|item| has_text(&item.name, text));
+    let found = found.filter(|item| name_contains(&item.name, text));
     let (items, next) = take(found, &page, |item| item.name.as_bytes());
     let mut users = users(&view).await;
     let items = items.into_iter().map(|item| {
         let used_by = users.remove(&item.name).unwrap_or_default();
-        Listed::of(item, used_by)
+        ConfigurationSummary::of(item, used_by)
     });
     Ok(Json(ConfigurationList {
         applied_index: view.applied_index,
@@ -102,14 +103,14 @@ pub(crate) async fn list(
 }
 
 /// Maps each configuration name to the groups that use it.
-async fn users(view: &View) -> BTreeMap<Arc<str>, Vec<UserShown>> {
+async fn users(view: &View) -> BTreeMap<Arc<str>, Vec<ConfigurationUser>> {
     let members = members(view).await;
-    let mut users: BTreeMap<Arc<str>, Vec<UserShown>> = BTreeMap::new();
+    let mut users: BTreeMap<Arc<str>, Vec<ConfigurationUser>> = BTreeMap::new();
     for group in view.fleet.groups(None) {
         let assignment = group.assignment.as_ref();
         let assigned = assignment.and_then(|given| given.next.as_ref().or(given.settled.as_ref()));
         if let Some(version) = assigned {
-            let user = UserShown {
+            let user = ConfigurationUser {
                 agents: members.get(&group.name).copied().unwrap_or_default(),
                 group: Arc::clone(&group.name),
                 version: version.version,
@@ -135,14 +136,14 @@ fn find(api: &Api, name: &str) -> Result<(Arc<Configuration>, u64), Problem> {
 /// `GET /configurations/{name}`: the summary and a page of its versions, newest first.
 pub(crate) async fn show(
     State(api): State<Api>,
-    Segments(name): Segments<String>,
-    Params(query): Params<ListQuery>,
+    PathParams(name): PathParams<String>,
+    QueryParams(query): QueryParams<VersionListQuery>,
 ) -> Result<Response, Problem> {
     let (configuration, applied_index) = find(&api, &name)?;
     let page = Page::new(List::Versions, query.limit.as_deref(), &[Some(&name)])?;
     let before = match page.after(query.r#continue.as_deref())? {
         None => u32::MAX,
-        Some(key) => u32::from_be_bytes(key.try_into().map_err(|_| page.foreign())?),
+        Some(key) => u32::from_be_bytes(key.try_into().map_err(|_| page.invalid_token())?),
     };
     let older = configuration
         .versions
@@ -152,9 +153,9 @@ pub(crate) async fn show(
     let (versions, next) = take(older, &page, |version| version.number.to_be_bytes());
     let versions = versions
         .into_iter()
-        .map(|version| VersionShown::of(&configuration.name, version))
+        .map(|version| VersionBody::of(&configuration.name, version))
         .collect();
-    let answer = Summary::of(&configuration).with(versions, next, applied_index);
+    let answer = ConfigurationHead::of(&configuration).with(versions, next, applied_index);
     Ok(tagged(StatusCode::OK, answer, configuration.newest))
 }
 
@@ -170,20 +171,20 @@ fn tagged<T: Serialize>(status: StatusCode, answer: T, newest: u32) -> Response 
 /// `GET /configurations/{name}/versions/{n}`, where `n` is a number or `newest`.
 pub(crate) async fn version(
     State(api): State<Api>,
-    Segments((name, number)): Segments<(String, String)>,
-    Params(query): Params<RawQuery>,
-    reader: Reader,
+    PathParams((name, number)): PathParams<(String, String)>,
+    QueryParams(query): QueryParams<RawQuery>,
+    reader: ReadRequest,
 ) -> Result<Json<VersionWithFiles>, Problem> {
-    let raw = query.wants(&reader)?;
+    let raw = query.authorize_raw(&reader)?;
     let (configuration, _) = find(&api, &name)?;
     let version = find_version(&configuration, &number, "/path/version")?;
     if raw {
-        note_raw(&api, &reader, &configuration, version, None).await?;
+        audit_raw_read(&api, &reader, &configuration, version, None).await?;
     }
     let files = read_files(&api, version).await?;
-    let shown = VersionShown::of(&configuration.name, version);
+    let shown = VersionBody::of(&configuration.name, version);
     let answer = heavy(move || shown.with(&files, raw)).await;
-    answer.map(Json).map_err(|error| unreadable(&error))
+    answer.map(Json).map_err(|error| read_error(&error))
 }
 
 /// Query parameters for reading a version.
@@ -200,23 +201,23 @@ impl RawQuery {
     /// # Errors
     ///
     /// Returns 403 if a viewer requests it.
-    fn wants(&self, reader: &Reader) -> Result<bool, Problem> {
-        wants_raw(self.raw, reader)
+    fn authorize_raw(&self, reader: &ReadRequest) -> Result<bool, Problem> {
+        authorize_raw(self.raw, reader)
     }
 }
 
-fn wants_raw(raw: Option<bool>, reader: &Reader) -> Result<bool, Problem> {
+fn authorize_raw(raw: Option<bool>, reader: &ReadRequest) -> Result<bool, Problem> {
     let raw = raw == Some(true);
     if raw {
-        auth::authorise(&reader.caller, Role::Operator)?;
+        auth::authorize(&reader.caller, Role::Operator)?;
     }
     Ok(raw)
 }
 
 /// Commits the audit record of a raw read. Without a quorum, this fails and no secret is returned.
-async fn note_raw(
+async fn audit_raw_read(
     api: &Api,
-    reader: &Reader,
+    reader: &ReadRequest,
     configuration: &Configuration,
     version: &Version,
     compared_with: Option<u32>,
@@ -226,11 +227,11 @@ async fn note_raw(
         version: version.number,
         compared_with,
     });
-    let committed = reader.note(api, read).await?;
+    let committed = reader.audit(api, read).await?;
     if committed.outcome == Outcome::Done {
         Ok(())
     } else {
-        Err(refused(committed.outcome))
+        Err(outcome_error(committed.outcome))
     }
 }
 
@@ -267,7 +268,7 @@ async fn read_files(api: &Api, version: &Version) -> Result<Files, Problem> {
         .backend
         .read_body(version.hash)
         .await
-        .map_err(|error| unreadable(&error))?;
+        .map_err(|error| read_error(&error))?;
     stored
         .and_then(|bytes| config::decode_files(Bytes::from(bytes)).ok())
         .ok_or_else(|| {
@@ -294,18 +295,18 @@ pub(crate) struct CreateQuery {
 /// unless the newest one has the same content. `If-Match` gives the expected newest version.
 pub(crate) async fn create(
     State(api): State<Api>,
-    Segments(name): Segments<String>,
-    Params(query): Params<CreateQuery>,
-    write: Write,
+    PathParams(name): PathParams<String>,
+    QueryParams(query): QueryParams<CreateQuery>,
+    write: WriteRequest,
 ) -> Result<Response, Problem> {
-    let name = checked_name(&name)?;
+    let name = validate_name(&name)?;
     let Upload {
         files,
         comment,
         allow_empty,
     } = Upload::parse(&write, query.comment, query.allow_empty)?;
     let findings = check::files(&files, allow_empty).await?;
-    not_redacted(&files)?;
+    reject_placeholders(&files)?;
     let current = find(&api, &name).ok().map(|(known, _)| known.newest.into());
     let newest = precondition::revision(&write.headers, current)?;
     let hash = ampora_raft::ids::ConfigHash(config::hash(&files));
@@ -328,9 +329,9 @@ pub(crate) async fn create(
             version,
         },
     };
-    let committed = write.ask(&api, proposal).await?;
+    let committed = write.propose(&api, proposal).await?;
     let Outcome::Version { version, created } = committed.outcome else {
-        return Err(refused(committed.outcome));
+        return Err(outcome_error(committed.outcome));
     };
     let status = if created {
         StatusCode::CREATED
@@ -338,12 +339,12 @@ pub(crate) async fn create(
         StatusCode::OK
     };
     let (configuration, _) = find(&api, &name)?;
-    let answer = VersionMade::of(&configuration, &version, findings);
+    let answer = CreatedVersion::of(&configuration, &version, findings);
     Ok(tagged(status, answer, configuration.newest))
 }
 
 /// Rejects files copied from redacted output, which would send placeholders to agents.
-fn not_redacted(files: &Files) -> Result<(), Problem> {
+fn reject_placeholders(files: &Files) -> Result<(), Problem> {
     for (at, file) in files.iter().enumerate() {
         let text = std::str::from_utf8(&file.body).unwrap_or_default();
         if let Some(line) = redact::placeholder(text) {
@@ -352,12 +353,14 @@ fn not_redacted(files: &Files) -> Result<(), Problem> {
                  NAME --raw`, and change that text",
                 redact::REPLACEMENT
             );
-            return Err(Problem::new(Code::ValidationFailed, &detail).with(Detail {
-                pointer: Some(format!("/files/{at}/body")),
-                line: Some(line as u64),
-                column: None,
-                detail,
-            }));
+            return Err(
+                Problem::new(Code::ValidationFailed, &detail).with(ProblemDetail {
+                    pointer: Some(format!("/files/{at}/body")),
+                    line: Some(line as u64),
+                    column: None,
+                    detail,
+                }),
+            );
         }
     }
     Ok(())
@@ -366,7 +369,7 @@ fn not_redacted(files: &Files) -> Result<(), Problem> {
 /// Stages the canonical bytes in the log, one part per entry.
 async fn stage(
     api: &Api,
-    write: &Write,
+    write: &WriteRequest,
     hash: ampora_raft::ids::ConfigHash,
     files: &Files,
 ) -> Result<(), Problem> {
@@ -389,7 +392,7 @@ async fn stage(
         });
         let committed = api.backend.propose(write.step_origin(), proposal).await?;
         if committed.outcome != Outcome::Done {
-            return Err(refused(committed.outcome));
+            return Err(outcome_error(committed.outcome));
         }
     }
     Ok(())

@@ -3,21 +3,21 @@
 use http::Method;
 use serde_json::{Value, json};
 
-use crate::api::testing::{Ask, Site};
+use crate::api::testing::{TestApp, TestRequest};
 
 mod checks;
 mod lists;
 
 const YAML: &str = "receivers:\n  otlp: {}\n# a comment\n";
 
-fn post<'a>(site: &'a Site, name: &str) -> Ask<'a> {
-    site.write(Method::POST, &format!("/configurations/{name}/versions"))
+fn post<'a>(app: &'a TestApp, name: &str) -> TestRequest<'a> {
+    app.write(Method::POST, &format!("/configurations/{name}/versions"))
 }
 
 #[tokio::test]
 async fn raw_yaml_is_stored_unchanged_as_one_unnamed_file() {
-    let site = Site::new();
-    let answer = post(&site, "edge")
+    let app = TestApp::new();
+    let answer = post(&app, "edge")
         .raw("text/yaml; charset=utf-8", YAML)
         .send()
         .await;
@@ -48,10 +48,10 @@ async fn raw_yaml_is_stored_unchanged_as_one_unnamed_file() {
             }],
         })
     );
-    let whole = site.get("/configurations/edge/versions/1").await.ok(200);
+    let whole = app.get("/configurations/edge/versions/1").await.ok(200);
     assert_eq!(whole["files"][0]["body"], YAML);
     assert_eq!(whole["hash"], hash);
-    let newest = site
+    let newest = app
         .get("/configurations/edge/versions/newest")
         .await
         .ok(200);
@@ -59,14 +59,14 @@ async fn raw_yaml_is_stored_unchanged_as_one_unnamed_file() {
 }
 
 /// Reads a path without redaction, as an operator.
-async fn raw(site: &Site, path: &str) -> Value {
-    let asked = site.ask(Method::GET, &format!("/api/v1{path}?raw=true"));
+async fn raw(app: &TestApp, path: &str) -> Value {
+    let asked = app.request(Method::GET, &format!("/api/v1{path}?raw=true"));
     asked.role("operator").send().await.ok(200)
 }
 
 #[tokio::test]
 async fn text_and_binary_files_round_trip() {
-    let site = Site::new();
+    let app = TestApp::new();
     let body = json!({
         "files": [
             {"name": "b.bin", "content_type": "application/octet-stream", "body_base64": "/wA="},
@@ -74,9 +74,9 @@ async fn text_and_binary_files_round_trip() {
         ],
         "comment": "first",
     });
-    let version = post(&site, "multi").json(&body).send().await.ok(201);
+    let version = post(&app, "multi").json(&body).send().await.ok(201);
     assert_eq!(version["comment"], "first");
-    let whole = raw(&site, "/configurations/multi/versions/1").await;
+    let whole = raw(&app, "/configurations/multi/versions/1").await;
     assert_eq!(
         whole["files"],
         json!([
@@ -88,14 +88,14 @@ async fn text_and_binary_files_round_trip() {
 
 #[tokio::test]
 async fn upload_is_deduplicated_only_against_the_newest_version() {
-    let site = Site::new();
-    site.version("edge", "a: 1\n").await;
-    let second = site.version("edge", "a: 2\n").await;
+    let app = TestApp::new();
+    app.version("edge", "a: 1\n").await;
+    let second = app.version("edge", "a: 2\n").await;
     assert_eq!(
         (&second["version"], &second["same_bytes_as"]),
         (&json!(2), &json!(null))
     );
-    let give = |body: &'static str| post(&site, "edge").raw("text/yaml", body).send();
+    let give = |body: &'static str| post(&app, "edge").raw("text/yaml", body).send();
     assert_eq!(give("a: 2\n").await.ok(200)["version"], 2);
     let back = give("a: 1\n").await.ok(201);
     assert_eq!(
@@ -103,7 +103,7 @@ async fn upload_is_deduplicated_only_against_the_newest_version() {
         (&json!(3), &json!(1))
     );
     assert_eq!(give("a: 1\n").await.ok(200)["version"], 3);
-    let shown = site.get("/configurations/edge").await.ok(200);
+    let shown = app.get("/configurations/edge").await.ok(200);
     assert_eq!(shown["newest"], 3);
     let numbers: Vec<&Value> = shown["versions"]
         .as_array()
@@ -112,16 +112,16 @@ async fn upload_is_deduplicated_only_against_the_newest_version() {
         .map(|version| &version["version"])
         .collect();
     assert_eq!(numbers, [3, 2, 1]);
-    let whole = site.get("/configurations/edge/versions/3").await.ok(200);
+    let whole = app.get("/configurations/edge/versions/3").await.ok(200);
     assert_eq!(whole["files"][0]["body"], "a: 1\n");
     let group = json!({"selector": "*", "configuration": {"name": "edge"}});
-    let group = site
+    let group = app
         .write(Method::PUT, "/groups/all")
         .json(&group)
         .send()
         .await;
     assert_eq!(group.ok(201)["configuration"]["version"], 3);
-    let put = site
+    let put = app
         .write(Method::PUT, "/configurations/other")
         .raw("text/yaml", "a: 1\n")
         .send()
@@ -131,10 +131,10 @@ async fn upload_is_deduplicated_only_against_the_newest_version() {
 
 #[tokio::test]
 async fn concurrent_identical_uploads_create_one_version() {
-    let site = Site::new();
-    site.version("edge", "a: 1\n").await;
-    site.version("edge", "a: 2\n").await;
-    let give = || post(&site, "edge").raw("text/yaml", "a: 1\n").send();
+    let app = TestApp::new();
+    app.version("edge", "a: 1\n").await;
+    app.version("edge", "a: 2\n").await;
+    let give = || post(&app, "edge").raw("text/yaml", "a: 1\n").send();
     let (one, other) = tokio::join!(give(), give());
     let mut statuses = [one.status.as_u16(), other.status.as_u16()];
     statuses.sort_unstable();
@@ -150,16 +150,16 @@ async fn concurrent_identical_uploads_create_one_version() {
 
 #[tokio::test]
 async fn replay_returns_the_original_response() {
-    let site = Site::new();
+    let app = TestApp::new();
     let ask = |body: &'static str| {
-        post(&site, "edge")
+        post(&app, "edge")
             .header("idempotency-key", "k1")
             .raw("text/yaml", body)
             .send()
     };
     let first = ask("a: 1\n").await;
     assert_eq!(first.status, 201);
-    site.version("edge", "a: 2\n").await;
+    app.version("edge", "a: 2\n").await;
     let second = ask("a: 1\n").await;
     assert_eq!((second.status, second.json()), (first.status, first.json()));
     ask("a: 3\n").await.problem(409, "idempotency_key_reused");
@@ -167,18 +167,18 @@ async fn replay_returns_the_original_response() {
 
 #[tokio::test]
 async fn size_limit_is_exactly_one_mebibyte() {
-    let site = Site::new();
+    let app = TestApp::new();
     let largest = format!("a: {}\n", "x".repeat(1024 * 1024 - 4));
     assert_eq!(largest.len(), 1024 * 1024);
-    post(&site, "big")
+    post(&app, "big")
         .raw("text/yaml", largest.clone())
         .send()
         .await
         .ok(201);
-    let whole = site.get("/configurations/big/versions/1").await.ok(200);
+    let whole = app.get("/configurations/big/versions/1").await.ok(200);
     assert_eq!(whole["files"][0]["body"], largest);
     let larger = format!("{largest} ");
-    post(&site, "big")
+    post(&app, "big")
         .raw("text/yaml", larger)
         .send()
         .await
@@ -187,9 +187,9 @@ async fn size_limit_is_exactly_one_mebibyte() {
 
 #[tokio::test]
 async fn invalid_names_files_and_types_are_rejected() {
-    let site = Site::new();
+    let app = TestApp::new();
     for name in ["Edge", "-x", "a%2Fb", &"x".repeat(64)] {
-        post(&site, name)
+        post(&app, name)
             .raw("text/yaml", YAML)
             .send()
             .await
@@ -201,19 +201,19 @@ async fn invalid_names_files_and_types_are_rejected() {
         json!([{"name": "a", "body": "1", "body_base64": "MQ=="}]),
         json!([{"name": "a", "body_base64": "*"}]),
     ] {
-        post(&site, "edge")
+        post(&app, "edge")
             .json(&json!({"files": files}))
             .send()
             .await
             .problem(422, "validation_failed");
     }
-    post(&site, "edge")
+    post(&app, "edge")
         .raw("text/html", YAML)
         .send()
         .await
         .problem(415, "unsupported_media_type");
     let long = json!({"files": [{"name": "", "body": "a: 1"}], "comment": "x".repeat(513)});
-    post(&site, "edge")
+    post(&app, "edge")
         .json(&long)
         .send()
         .await
@@ -222,20 +222,20 @@ async fn invalid_names_files_and_types_are_rejected() {
 
 #[tokio::test]
 async fn unknown_resources_are_404_and_lists_are_paginated() {
-    let site = Site::new();
-    site.get("/configurations/none")
+    let app = TestApp::new();
+    app.get("/configurations/none")
         .await
         .problem(404, "configuration_not_found");
     for name in ["b", "a", "c"] {
-        site.version(name, "a: 1\n").await;
+        app.version(name, "a: 1\n").await;
     }
-    site.get("/configurations/a/versions/2")
+    app.get("/configurations/a/versions/2")
         .await
         .problem(404, "version_not_found");
-    site.get("/configurations/a/versions/x")
+    app.get("/configurations/a/versions/x")
         .await
         .problem(400, "invalid_parameter");
-    let first = site.get("/configurations?limit=2").await.ok(200);
+    let first = app.get("/configurations?limit=2").await.ok(200);
     let names = |list: &Value| -> Vec<String> {
         let items = list["items"].as_array().unwrap();
         items
@@ -246,33 +246,33 @@ async fn unknown_resources_are_404_and_lists_are_paginated() {
     assert_eq!(names(&first), ["a", "b"]);
     assert_eq!(first["items"][0]["newest"], 1);
     let token = first["continue"].as_str().unwrap();
-    let second = site
+    let second = app
         .get(&format!("/configurations?limit=2&continue={token}"))
         .await
         .ok(200);
     assert_eq!(names(&second), ["c"]);
     assert_eq!(second["continue"], Value::Null);
-    site.get(&format!("/groups?continue={token}"))
+    app.get(&format!("/groups?continue={token}"))
         .await
         .problem(400, "continue_invalid");
-    site.version("a", "a: 2\n").await;
-    let newest = site.get("/configurations/a?limit=1").await.ok(200);
+    app.version("a", "a: 2\n").await;
+    let newest = app.get("/configurations/a?limit=1").await.ok(200);
     let token = newest["continue"].as_str().unwrap();
-    let older = site
+    let older = app
         .get(&format!("/configurations/a?limit=1&continue={token}"))
         .await
         .ok(200);
     assert_eq!(older["versions"][0]["version"], 1);
-    site.get(&format!("/configurations/b?continue={token}"))
+    app.get(&format!("/configurations/b?continue={token}"))
         .await
         .problem(400, "continue_invalid");
 }
 
 #[tokio::test]
 async fn failed_preconditions_create_no_version() {
-    let site = Site::new();
+    let app = TestApp::new();
     let with = |header: &'static str, value: &str, body: &'static str| {
-        post(&site, "edge")
+        post(&app, "edge")
             .header(header, value)
             .raw("text/yaml", body)
             .send()
@@ -287,7 +287,7 @@ async fn failed_preconditions_create_no_version() {
     first.ok(201);
     assert_eq!(first.header("etag"), "\"1\"");
     assert_eq!(
-        site.get("/configurations/edge").await.header("etag"),
+        app.get("/configurations/edge").await.header("etag"),
         "\"1\""
     );
     for body in [YAML, "a: 1\n"] {
@@ -302,7 +302,7 @@ async fn failed_preconditions_create_no_version() {
         .await
         .problem(412, "precondition_failed");
     let put = |tag: &'static str| {
-        let put = site.write(Method::PUT, "/configurations/edge");
+        let put = app.write(Method::PUT, "/configurations/edge");
         put.header("if-match", tag)
             .raw("text/yaml", "a: 2\n")
             .send()
@@ -323,12 +323,12 @@ async fn failed_preconditions_create_no_version() {
 
 #[tokio::test]
 async fn differences_of_two_versions_are_shown_by_file() {
-    let site = Site::new();
+    let app = TestApp::new();
     let files = |body: &str| json!({"files": [{"name": "a.yaml", "body": body}, {"name": "b", "body": "x: 1\n"}]});
     for body in ["password: one\n", "password: two\n"] {
-        post(&site, "edge").json(&files(body)).send().await.ok(201);
+        post(&app, "edge").json(&files(body)).send().await.ok(201);
     }
-    let diff = site
+    let diff = app
         .get("/configurations/edge/diff?from=1&to=2")
         .await
         .ok(200);
@@ -362,7 +362,7 @@ async fn differences_of_two_versions_are_shown_by_file() {
             ],
         })
     );
-    let same = site
+    let same = app
         .get("/configurations/edge/diff?from=newest&to=2")
         .await
         .ok(200);
@@ -376,14 +376,14 @@ async fn differences_of_two_versions_are_shown_by_file() {
         ("?from=x&to=1", "/query/from"),
         ("?from=1&to=-1", "/query/to"),
     ] {
-        let problem = site.get(&format!("/configurations/edge/diff{query}")).await;
+        let problem = app.get(&format!("/configurations/edge/diff{query}")).await;
         let problem = problem.problem(400, "invalid_parameter");
         assert_eq!(problem["errors"][0]["pointer"], pointer);
     }
-    site.get("/configurations/edge/diff?from=1&to=3")
+    app.get("/configurations/edge/diff?from=1&to=3")
         .await
         .problem(404, "version_not_found");
-    site.get("/configurations/none/diff?from=1&to=2")
+    app.get("/configurations/none/diff?from=1&to=2")
         .await
         .problem(404, "configuration_not_found");
 }

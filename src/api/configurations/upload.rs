@@ -7,7 +7,7 @@ use bytes::Bytes;
 use serde::Deserialize;
 use utoipa::{IntoParams, ToSchema};
 
-use crate::api::extract::Write;
+use crate::api::extract::WriteRequest;
 use crate::api::problem::{Code, Problem};
 use crate::collector;
 
@@ -33,9 +33,8 @@ pub(super) struct Upload {
 /// A request to create a version.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-#[schema(as = NewVersion)]
-pub(super) struct Form {
-    files: Vec<FormFile>,
+pub(super) struct NewVersion {
+    files: Vec<NewFile>,
     /// A description of the change, of at most 512 bytes.
     #[serde(default)]
     #[schema(max_length = 512)]
@@ -48,8 +47,7 @@ pub(super) struct Form {
 /// A file: either `body` or `body_base64`.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-#[schema(as = NewFile)]
-struct FormFile {
+struct NewFile {
     /// The key in the OpAMP config map. It must be unique within the version.
     #[serde(default)]
     name: String,
@@ -71,7 +69,7 @@ impl Upload {
     ///
     /// Returns 415 for another content type, and another 4xx status for invalid content.
     pub(super) fn parse(
-        write: &Write,
+        write: &WriteRequest,
         comment: Option<String>,
         allow_empty: Option<bool>,
     ) -> Result<Upload, Problem> {
@@ -88,7 +86,7 @@ impl Upload {
                 allow_empty: allow_empty.unwrap_or(false),
             }
         } else if media == "application/json" {
-            let form: Form = write.json()?;
+            let form: NewVersion = write.json()?;
             Upload {
                 files: read_files(form.files)?,
                 comment: comment.unwrap_or(form.comment),
@@ -115,13 +113,13 @@ impl Upload {
 #[derive(Debug)]
 pub(super) struct Draft {
     pub(super) files: Files,
-    pub(super) agents: AgentsForm,
+    pub(super) agents: CheckScope,
 }
 
 /// The agents to check for missing components.
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct AgentsForm {
+pub(crate) struct CheckScope {
     /// Reports the components that members of this group lack.
     #[param(example = "prod")]
     pub(super) group: Option<String>,
@@ -133,9 +131,8 @@ pub(crate) struct AgentsForm {
 /// Files to check, in the same format as a new version.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-#[schema(as = ConfigurationDraft)]
-pub(super) struct DraftForm {
-    files: Vec<FormFile>,
+pub(super) struct ConfigurationDraft {
+    files: Vec<NewFile>,
     /// Ignored.
     #[serde(default, rename = "comment")]
     #[schema(max_length = 512)]
@@ -156,15 +153,15 @@ impl Draft {
     /// # Errors
     ///
     /// Returns 415 for another content type, and another 4xx status for invalid content.
-    pub(super) fn parse(write: &Write, agents: AgentsForm) -> Result<Draft, Problem> {
+    pub(super) fn parse(write: &WriteRequest, agents: CheckScope) -> Result<Draft, Problem> {
         if write.media_type() != "application/json" {
             let files = Upload::parse(write, None, None)?.files;
             return Ok(Draft { files, agents });
         }
-        let form: DraftForm = write.json()?;
+        let form: ConfigurationDraft = write.json()?;
         Ok(Draft {
             files: read_files(form.files)?,
-            agents: AgentsForm {
+            agents: CheckScope {
                 group: agents.group.or(form.group),
                 selector: agents.selector.or(form.selector),
             },
@@ -172,13 +169,13 @@ impl Draft {
     }
 }
 
-fn read_files(files: Vec<FormFile>) -> Result<Files, Problem> {
+fn read_files(files: Vec<NewFile>) -> Result<Files, Problem> {
     let files = files.into_iter().enumerate();
     let files: Result<Vec<File>, Problem> = files.map(|(at, file)| file.read(at)).collect();
     collect(files?)
 }
 
-impl FormFile {
+impl NewFile {
     fn read(self, at: usize) -> Result<File, Problem> {
         let pointer = |field: &str| format!("/files/{at}/{field}");
         let is_text = self.body.is_some();

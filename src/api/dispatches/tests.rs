@@ -6,10 +6,10 @@ use ampora_raft::records::AgentUpdate;
 use http::Method;
 use serde_json::{Value, json};
 
-use crate::api::testing::{Answer, Site};
+use crate::api::testing::{TestApp, TestResponse};
 
-async fn post(site: &Site, body: Value) -> Answer {
-    site.write(Method::POST, "/dispatches")
+async fn post(app: &TestApp, body: Value) -> TestResponse {
+    app.write(Method::POST, "/dispatches")
         .json(&body)
         .send()
         .await
@@ -17,10 +17,10 @@ async fn post(site: &Site, body: Value) -> Answer {
 
 #[tokio::test]
 async fn restart_of_one_agent_is_accepted_with_a_location() {
-    let site = Site::new();
-    let uid = site.agent(1, &[]);
+    let app = TestApp::new();
+    let uid = app.agent(1, &[]);
     let answer = post(
-        &site,
+        &app,
         json!({"action": {"restart": {}}, "target": {"agent": uid}}),
     )
     .await;
@@ -55,70 +55,70 @@ async fn restart_of_one_agent_is_accepted_with_a_location() {
     });
     assert_eq!(body, expected);
     assert_eq!(
-        site.get(&format!("/dispatches/{id}")).await.ok(200),
+        app.get(&format!("/dispatches/{id}")).await.ok(200),
         expected
     );
-    let list = site.get("/dispatches").await.ok(200);
+    let list = app.get("/dispatches").await.ok(200);
     assert_eq!(list["items"][0]["id"], id);
     assert!(list["items"][0].get("deliveries").is_none());
 }
 
 #[tokio::test]
 async fn invalid_dispatches_are_rejected() {
-    let site = Site::new();
-    let uid = site.agent(1, &[]);
+    let app = TestApp::new();
+    let uid = app.agent(1, &[]);
     let restart = |target: Value| json!({"action": {"restart": {}}, "target": target});
     let nobody = InstanceUid::from_u128(9);
-    post(&site, restart(json!({"agent": nobody})))
+    post(&app, restart(json!({"agent": nobody})))
         .await
         .problem(404, "agent_not_found");
-    post(&site, restart(json!({"agent": "x"})))
+    post(&app, restart(json!({"agent": "x"})))
         .await
         .problem(422, "validation_failed");
-    post(&site, restart(json!({"selector": "a=("})))
+    post(&app, restart(json!({"selector": "a=("})))
         .await
         .problem(422, "invalid_selector");
-    post(&site, restart(json!({})))
+    post(&app, restart(json!({})))
         .await
         .problem(422, "validation_failed");
-    site.report(
+    app.report(
         uid,
         AgentUpdate {
             capabilities: Some(0x1),
             ..AgentUpdate::default()
         },
     );
-    post(&site, restart(json!({"agent": uid})))
+    post(&app, restart(json!({"agent": uid})))
         .await
         .problem(409, "lacks_capability");
     let push = json!({"action": {"push_config": {}}, "target": {"agent": uid}});
-    post(&site, push).await.problem(409, "lacks_capability");
+    post(&app, push).await.problem(409, "lacks_capability");
     let message = |capability: &str, data: &str| {
         json!({
             "action": {"custom_message": {"capability": capability, "type": "t", "data_base64": data}},
             "target": {"agent": uid},
         })
     };
-    post(&site, message("c", ""))
+    post(&app, message("c", ""))
         .await
         .problem(409, "lacks_capability");
     for (capability, data) in [("", ""), ("c", "%%")] {
-        post(&site, message(capability, data))
+        post(&app, message(capability, data))
             .await
             .problem(422, "validation_failed");
     }
     for seconds in [0, 604_801] {
         let mut body = restart(json!({"agent": uid}));
         body["expires_in_seconds"] = json!(seconds);
-        post(&site, body).await.problem(422, "validation_failed");
+        post(&app, body).await.problem(422, "validation_failed");
     }
-    site.get("/dispatches/77")
+    app.get("/dispatches/77")
         .await
         .problem(404, "dispatch_not_found");
-    site.get("/dispatches/x")
+    app.get("/dispatches/x")
         .await
         .problem(400, "invalid_parameter");
-    site.write(Method::DELETE, "/dispatches/77")
+    app.write(Method::DELETE, "/dispatches/77")
         .send()
         .await
         .problem(404, "dispatch_not_found");
@@ -126,12 +126,12 @@ async fn invalid_dispatches_are_rejected() {
 
 #[tokio::test]
 async fn max_affected_and_dry_run_create_no_dispatch() {
-    let site = Site::new();
+    let app = TestApp::new();
     for agent in 1..=3 {
-        site.agent(agent, &[]);
+        app.agent(agent, &[]);
     }
-    let unable = site.agent(4, &[]);
-    site.report(
+    let unable = app.agent(4, &[]);
+    app.report(
         unable,
         AgentUpdate {
             capabilities: Some(0x1),
@@ -139,10 +139,10 @@ async fn max_affected_and_dry_run_create_no_dispatch() {
         },
     );
     let restart = |max: usize| json!({"action": {"restart": {}}, "target": {"selector": "*"}, "max_affected": max});
-    let refused = post(&site, restart(2)).await;
+    let refused = post(&app, restart(2)).await;
     let refused = refused.problem(409, "too_many_affected");
     assert_eq!(refused["detail"], "3 agents would get this, 2 are allowed");
-    let trial = site
+    let trial = app
         .write(Method::POST, "/dispatches?dry_run=true")
         .json(&restart(3))
         .send()
@@ -152,15 +152,15 @@ async fn max_affected_and_dry_run_create_no_dispatch() {
         trial,
         json!({"dry_run": true, "eligible": 3, "skipped": [{"count": 1, "reason": "lacks_capability"}]})
     );
-    let list = site.get("/dispatches").await.ok(200);
+    let list = app.get("/dispatches").await.ok(200);
     assert_eq!(list["items"], json!([]));
-    post(&site, restart(3)).await.ok(202);
+    post(&app, restart(3)).await.ok(202);
 }
 
 /// Expands a dispatch with a selector, as the delivery task does.
-fn expand(site: &Site, body: &Value) {
+fn expand(app: &TestApp, body: &Value) {
     let dispatch = ampora_raft::ids::DispatchId(body["id"].as_str().unwrap().parse().unwrap());
-    site.apply(Proposal::ExpandDispatch {
+    app.apply(Proposal::ExpandDispatch {
         dispatch,
         cursor: None,
     });
@@ -168,9 +168,9 @@ fn expand(site: &Site, body: &Value) {
 
 #[tokio::test]
 async fn dispatch_without_matches_is_done_and_failures_have_codes() {
-    let site = Site::new();
-    let poor = site.agent(1, &[]);
-    site.report(
+    let app = TestApp::new();
+    let poor = app.agent(1, &[]);
+    app.report(
         poor,
         AgentUpdate {
             capabilities: Some(0x1),
@@ -178,7 +178,7 @@ async fn dispatch_without_matches_is_done_and_failures_have_codes() {
         },
     );
     let body = post(
-        &site,
+        &app,
         json!({"action": {"restart": {}}, "target": {"selector": "x=y"}}),
     )
     .await
@@ -190,19 +190,19 @@ async fn dispatch_without_matches_is_done_and_failures_have_codes() {
     assert_eq!(body["deliveries"], json!([]));
     let id = body["id"].as_str().unwrap();
     assert_eq!(
-        site.get(&format!("/dispatches/{id}")).await.ok(200)["state"],
+        app.get(&format!("/dispatches/{id}")).await.ok(200)["state"],
         "done"
     );
     let body = post(
-        &site,
+        &app,
         json!({"action": {"restart": {}}, "target": {"selector": "*"}}),
     )
     .await
     .ok(202);
     assert_eq!(body["expanding"], true);
-    expand(&site, &body);
+    expand(&app, &body);
     let id = body["id"].as_str().unwrap();
-    let done = site.get(&format!("/dispatches/{id}")).await.ok(200);
+    let done = app.get(&format!("/dispatches/{id}")).await.ok(200);
     assert_eq!(done["deliveries"][0]["error"], "lacks_capability");
     assert_eq!(
         (&done["state"], &done["counts"]["failed"]),
@@ -212,31 +212,31 @@ async fn dispatch_without_matches_is_done_and_failures_have_codes() {
 
 #[tokio::test]
 async fn deliveries_are_paged_and_cancelled() {
-    let site = Site::new();
+    let app = TestApp::new();
     for number in 1..=300 {
-        site.agent(number, &[]);
+        app.agent(number, &[]);
     }
     let body = post(
-        &site,
+        &app,
         json!({"action": {"restart": {}}, "target": {"selector": "*"}}),
     )
     .await
     .ok(202);
-    expand(&site, &body);
+    expand(&app, &body);
     let id = body["id"].as_str().unwrap().to_owned();
-    let first = site
+    let first = app
         .get(&format!("/dispatches/{id}?limit=150"))
         .await
         .ok(200);
     assert_eq!(first["deliveries"].as_array().unwrap().len(), 150);
     let token = first["continue"].as_str().unwrap();
-    let second = site
+    let second = app
         .get(&format!("/dispatches/{id}?limit=150&continue={token}"))
         .await
         .ok(200);
     assert!(second["deliveries"].as_array().unwrap().len() >= 100);
     assert_ne!(first["deliveries"][149], second["deliveries"][0]);
-    let cancelled = site
+    let cancelled = app
         .write(Method::DELETE, &format!("/dispatches/{id}"))
         .send()
         .await
@@ -248,17 +248,17 @@ async fn deliveries_are_paged_and_cancelled() {
 
 #[tokio::test]
 async fn dispatches_are_listed_newest_first() {
-    let site = Site::new();
-    let uid = site.agent(1, &[]);
+    let app = TestApp::new();
+    let uid = app.agent(1, &[]);
     for _ in 0..3 {
         post(
-            &site,
+            &app,
             json!({"action": {"push_config": {}}, "target": {"agent": uid}}),
         )
         .await
         .ok(202);
     }
-    let first = site.get("/dispatches?limit=2").await.ok(200);
+    let first = app.get("/dispatches?limit=2").await.ok(200);
     let ids = |list: &Value| -> Vec<u64> {
         let items = list["items"].as_array().unwrap();
         items
@@ -268,7 +268,7 @@ async fn dispatches_are_listed_newest_first() {
     };
     assert_eq!(ids(&first), [3, 2]);
     let token = first["continue"].as_str().unwrap();
-    let second = site
+    let second = app
         .get(&format!("/dispatches?limit=2&continue={token}"))
         .await
         .ok(200);

@@ -1,15 +1,15 @@
 //! `/groups`: manages groups and their assignments, and reports their progress.
 
-mod described;
+mod counts;
+pub(crate) mod dry_run;
 mod named_files;
-mod numbers;
 mod preview;
-mod shape;
+mod response;
+mod rollback;
+mod spec;
 #[cfg(test)]
 mod tests;
-pub(crate) mod trial;
 mod warnings;
-mod ways_back;
 
 use std::sync::Arc;
 
@@ -23,28 +23,28 @@ use http::{StatusCode, header};
 use serde::{Deserialize, Deserializer};
 use utoipa::{IntoParams, ToSchema};
 
-pub(crate) use self::described::operations;
-pub(crate) use self::numbers::{changes, members};
+pub(crate) use self::counts::{changes, members};
 pub(crate) use self::preview::preview;
-pub(crate) use self::shape::{VersionShown, WouldChange};
-pub(crate) use self::ways_back::{lift, revert};
+pub(crate) use self::response::{GroupVersion, WouldChange};
+pub(crate) use self::rollback::{lift, revert};
+pub(crate) use self::spec::operations;
 
-use self::shape::{DryDelete, GroupAgents, GroupList, GroupShown};
-use self::trial::{ChangeQuery, Trial};
+use self::dry_run::{ChangeQuery, DryRun};
+use self::response::{DeleteDryRun, GroupAgents, GroupBody, GroupList};
 use super::Api;
 use super::agents::parse_selector;
 use super::backend::View;
-use super::configurations::refuse_missing;
-use super::extract::{Params, Reader, Segments, Write};
+use super::configurations::require_components;
+use super::extract::{PathParams, QueryParams, ReadRequest, WriteRequest};
 use super::paging::{List, Page, take};
 use super::precondition;
 use super::problem::{Code, Problem};
-use super::reject::{checked_name, refused};
+use super::reject::{outcome_error, validate_name};
 
 /// The query of `GET /groups`.
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct ListQuery {
+pub(crate) struct GroupListQuery {
     /// A case-insensitive substring of the name.
     #[param(example = "prod")]
     text: Option<String>,
@@ -55,25 +55,25 @@ pub(crate) struct ListQuery {
 /// `GET /groups`, by name.
 pub(crate) async fn list(
     State(api): State<Api>,
-    Params(query): Params<ListQuery>,
-    reader: Reader,
+    QueryParams(query): QueryParams<GroupListQuery>,
+    reader: ReadRequest,
 ) -> Result<Json<GroupList>, Problem> {
     let text = query.text.as_deref();
     let page = Page::new(List::Groups, query.limit.as_deref(), &[text])?;
     let after = page
         .after(query.r#continue.as_deref())?
-        .map(|key| String::from_utf8(key).map_err(|_| page.foreign()))
+        .map(|key| String::from_utf8(key).map_err(|_| page.invalid_token()))
         .transpose()?;
     let view = api.backend.view();
-    let numbers = numbers::of_groups(&view).await;
+    let numbers = counts::of_groups(&view).await;
     let groups = view.fleet.groups(after.as_deref());
-    let groups = groups.filter(|group| has_text(&group.name, text));
+    let groups = groups.filter(|group| name_contains(&group.name, text));
     let (items, next) = take(groups, &page, |group| group.name.as_bytes());
     let items = items
         .into_iter()
         .map(|group| {
             let numbers = numbers.get(&group.name).cloned().unwrap_or_default();
-            GroupShown::of(&view.fleet, group, &numbers).seen_by(reader.caller.role)
+            GroupBody::of(&view.fleet, group, &numbers).redacted_for(reader.caller.role)
         })
         .collect();
     Ok(Json(GroupList {
@@ -84,15 +84,15 @@ pub(crate) async fn list(
 }
 
 /// Returns whether a lowercase name contains the search text, ignoring the text's case.
-pub(crate) fn has_text(name: &str, text: Option<&str>) -> bool {
+pub(crate) fn name_contains(name: &str, text: Option<&str>) -> bool {
     text.is_none_or(|text| name.contains(&*text.to_lowercase()))
 }
 
 /// `GET /groups/{name}`.
 pub(crate) async fn show(
     State(api): State<Api>,
-    Segments(name): Segments<String>,
-    reader: Reader,
+    PathParams(name): PathParams<String>,
+    reader: ReadRequest,
 ) -> Result<Response, Problem> {
     let view = api.backend.view();
     let group = view.fleet.group(&name).cloned().ok_or_else(|| {
@@ -102,14 +102,14 @@ pub(crate) async fn show(
         )
     })?;
     let role = reader.caller.role;
-    Ok(answer(&api, StatusCode::OK, &group, role).await)
+    Ok(group_response(&api, StatusCode::OK, &group, role).await)
 }
 
 /// Builds the response for one group, with its counts and `ETag`, redacted for `role`.
-async fn answer(api: &Api, status: StatusCode, group: &Arc<Group>, role: Role) -> Response {
+async fn group_response(api: &Api, status: StatusCode, group: &Arc<Group>, role: Role) -> Response {
     let view = api.backend.view();
-    let (numbers, taken) = numbers::of_group(&view, group).await;
-    let mut body = GroupShown::of(&view.fleet, group, &numbers).seen_by(role);
+    let (numbers, taken) = counts::of_group(&view, group).await;
+    let mut body = GroupBody::of(&view.fleet, group, &numbers).redacted_for(role);
     body.taken_by = Some(GroupAgents::of(taken));
     body.warnings = Some(warnings::of(api, &view.fleet, group).await);
     body.applied_index = Some(view.applied_index);
@@ -130,7 +130,7 @@ fn current(api: &Api, name: &str) -> Option<u64> {
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(as = PutGroup)]
-struct Form {
+struct PutGroupBody {
     /// Selects the members. Required for a new group.
     #[schema(format = "ampora-selector")]
     selector: Option<String>,
@@ -138,8 +138,8 @@ struct Form {
     priority: Option<i32>,
     /// The version to assign, or null to remove the assignment.
     #[serde(default, deserialize_with = "present")]
-    #[schema(value_type = Option<VersionForm>)]
-    configuration: Option<Option<VersionForm>>,
+    #[schema(value_type = Option<NewAssignment>)]
+    configuration: Option<Option<NewAssignment>>,
     /// `slow-start` or `all-at-once`.
     #[schema(pattern = "^(slow-start|all-at-once)$")]
     pace: Option<String>,
@@ -155,7 +155,7 @@ struct Form {
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(as = Assignment)]
-struct VersionForm {
+struct NewAssignment {
     name: String,
     /// The version number. Defaults to the currently newest version.
     version: Option<u32>,
@@ -164,11 +164,11 @@ struct VersionForm {
 /// Distinguishes a null field from an absent one.
 fn present<'de, D: Deserializer<'de>>(
     deserializer: D,
-) -> Result<Option<Option<VersionForm>>, D::Error> {
+) -> Result<Option<Option<NewAssignment>>, D::Error> {
     Option::deserialize(deserializer).map(Some)
 }
 
-impl Form {
+impl PutGroupBody {
     fn read(self, name: Arc<str>, revision: Option<u64>) -> Result<PutGroup, Problem> {
         let selector = self
             .selector
@@ -208,12 +208,12 @@ impl Form {
 /// `PUT /groups/{name}`. New groups default to slow start.
 pub(crate) async fn put(
     State(api): State<Api>,
-    Segments(name): Segments<String>,
-    Params(query): Params<ChangeQuery>,
-    write: Write,
+    PathParams(name): PathParams<String>,
+    QueryParams(query): QueryParams<ChangeQuery>,
+    write: WriteRequest,
 ) -> Result<Response, Problem> {
-    let name = checked_name(&name)?;
-    let form: Form = write.json()?;
+    let name = validate_name(&name)?;
+    let form: PutGroupBody = write.json()?;
     let query = query.or_max(form.max_affected);
     let allow_missing = form.allow_missing;
     let view = api.backend.view();
@@ -233,10 +233,10 @@ pub(crate) async fn put(
 async fn check_components(
     api: &Api,
     view: &View,
-    write: &Write,
+    write: &WriteRequest,
     proposal: &Proposal,
 ) -> Result<(), Problem> {
-    let tried = trial::tried(api, view, write.step_origin(), proposal);
+    let tried = dry_run::apply_to_copy(api, view, write.step_origin(), proposal);
     let Ok((after, Outcome::Group { group, .. })) = tried else {
         return Ok(());
     };
@@ -245,7 +245,7 @@ async fn check_components(
     let version = after.fleet.eventual(&group);
     let is_new = |version: &&VersionRef| before.is_none_or(|before| before.hash != version.hash);
     match version.filter(is_new) {
-        Some(version) => refuse_missing(api, &after.fleet, &group, version).await,
+        Some(version) => require_components(api, &after.fleet, &group, version).await,
         None => Ok(()),
     }
 }
@@ -254,44 +254,44 @@ async fn check_components(
 async fn change_group(
     api: &Api,
     query: ChangeQuery,
-    write: Write,
+    write: WriteRequest,
     proposal: Proposal,
 ) -> Result<Response, Problem> {
-    let trial = trial::asked(api, query, &write, &proposal).await?;
-    if let Some(trial) = trial.filter(|_| query.is_dry()) {
-        return dry_answer(api, trial).await;
+    let dry_run = dry_run::run_if_requested(api, query, &write, &proposal).await?;
+    if let Some(dry_run) = dry_run.filter(|_| query.is_dry_run()) {
+        return dry_run_response(api, dry_run).await;
     }
-    let committed = write.ask(api, proposal).await?;
+    let committed = write.propose(api, proposal).await?;
     let Outcome::Group { group, created } = committed.outcome else {
-        return Err(refused(committed.outcome));
+        return Err(outcome_error(committed.outcome));
     };
     let status = if created {
         StatusCode::CREATED
     } else {
         StatusCode::OK
     };
-    Ok(answer(api, status, &group, Role::Operator).await)
+    Ok(group_response(api, status, &group, Role::Operator).await)
 }
 
-async fn dry_answer(api: &Api, trial: Trial) -> Result<Response, Problem> {
-    let Outcome::Group { group, .. } = trial.outcome else {
-        return Err(refused(trial.outcome));
+async fn dry_run_response(api: &Api, dry_run: DryRun) -> Result<Response, Problem> {
+    let Outcome::Group { group, .. } = dry_run.outcome else {
+        return Err(outcome_error(dry_run.outcome));
     };
-    let (numbers, taken) = numbers::of_group(&trial.view, &group).await;
-    let mut body = GroupShown::of(&trial.view.fleet, &group, &numbers);
+    let (numbers, taken) = counts::of_group(&dry_run.view, &group).await;
+    let mut body = GroupBody::of(&dry_run.view.fleet, &group, &numbers);
     body.taken_by = Some(GroupAgents::of(taken));
-    body.warnings = Some(warnings::of(api, &trial.view.fleet, &group).await);
+    body.warnings = Some(warnings::of(api, &dry_run.view.fleet, &group).await);
     body.dry_run = Some(true);
-    body.would_change = Some(WouldChange::of(trial.change));
+    body.would_change = Some(WouldChange::of(dry_run.change));
     Ok(Json(body).into_response())
 }
 
 /// `DELETE /groups/{name}`: its agents go to the next group that matches them.
 pub(crate) async fn delete(
     State(api): State<Api>,
-    Segments(name): Segments<String>,
-    Params(query): Params<ChangeQuery>,
-    write: Write,
+    PathParams(name): PathParams<String>,
+    QueryParams(query): QueryParams<ChangeQuery>,
+    write: WriteRequest,
 ) -> Result<Response, Problem> {
     let revision = precondition::revision(&write.headers, current(&api, &name))?;
     let name: Arc<str> = Arc::from(name);
@@ -299,18 +299,18 @@ pub(crate) async fn delete(
         name: Arc::clone(&name),
         revision,
     };
-    let trial = trial::asked(&api, query, &write, &proposal).await?;
-    if let Some(trial) = trial.filter(|_| query.is_dry()) {
-        let body = DryDelete {
+    let dry_run = dry_run::run_if_requested(&api, query, &write, &proposal).await?;
+    if let Some(dry_run) = dry_run.filter(|_| query.is_dry_run()) {
+        let body = DeleteDryRun {
             dry_run: true,
             name,
-            would_change: WouldChange::of(trial.change),
+            would_change: WouldChange::of(dry_run.change),
         };
         return Ok(Json(body).into_response());
     }
-    let committed = write.ask(&api, proposal).await?;
+    let committed = write.propose(&api, proposal).await?;
     if committed.outcome != Outcome::Done {
-        return Err(refused(committed.outcome));
+        return Err(outcome_error(committed.outcome));
     }
     Ok(StatusCode::NO_CONTENT.into_response())
 }

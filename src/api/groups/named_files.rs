@@ -7,7 +7,7 @@ use ampora_raft::fleet::Fleet;
 use ampora_raft::records::{Group, VersionRef};
 
 use crate::api::Api;
-use crate::api::agents::{STRIDE, home};
+use crate::api::agents::{STRIDE, body_ref};
 
 /// Maximum number of distinct effective configurations to read.
 const SAMPLE: usize = 4;
@@ -53,7 +53,7 @@ async fn reported_name(api: &Api, fleet: &Fleet, group: &Group) -> Option<String
             break;
         }
         read.push(hash);
-        let files = api.backend.reported_files(home(record, hash)).await;
+        let files = api.backend.reported_files(body_ref(record, hash)).await;
         let files = files.ok().flatten().unwrap_or_default();
         if files.iter().all(|file| !file.name.is_empty())
             && let Some(file) = files.first()

@@ -13,16 +13,16 @@ use axum::extract::State;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use super::numbers::{TakenBy, Walk, changes, falls_short};
-use super::shape::{GroupAgents, VersionShown};
-use super::{trial, warnings};
+use super::counts::{AgentScan, TakenBy, changes, is_outdated};
+use super::response::{GroupAgents, GroupVersion};
+use super::{dry_run, warnings};
 use crate::api::Api;
-use crate::api::agents::{not_guessing, parse_selector};
+use crate::api::agents::{authorize_selector, parse_selector};
 use crate::api::backend::View;
-use crate::api::extract::{Params, Reader, Segments};
+use crate::api::extract::{PathParams, QueryParams, ReadRequest};
 use crate::api::paging::{List, Page};
 use crate::api::problem::{Code, Problem};
-use crate::api::reject::{checked_name, refused};
+use crate::api::reject::{outcome_error, validate_name};
 use crate::view::redact;
 
 /// The proposed change and the pagination parameters.
@@ -100,7 +100,7 @@ pub(crate) struct Preview {
     r#continue: Option<String>,
     /// The number of disconnected agents that would change, in addition to `would_change`.
     disconnected: usize,
-    items: Vec<Previewed>,
+    items: Vec<PreviewAgent>,
     /// The number of members.
     matched: usize,
     name: Arc<str>,
@@ -113,10 +113,10 @@ pub(crate) struct Preview {
 
 /// An agent in a group preview.
 #[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct Previewed {
+pub(crate) struct PreviewAgent {
     changes: bool,
     /// The agent's current target version.
-    from: Option<VersionShown>,
+    from: Option<GroupVersion>,
     /// The agent's current group.
     group: Option<Arc<str>>,
     #[schema(value_type = String, format = "uuid")]
@@ -125,11 +125,11 @@ pub(crate) struct Previewed {
     matches: bool,
     name: Arc<str>,
     /// The agent's target version after the change.
-    to: Option<VersionShown>,
+    to: Option<GroupVersion>,
 }
 
 /// The fleet before and after a proposed change.
-struct Both {
+struct FleetComparison {
     before: Fleet,
     after: Fleet,
     name: Arc<str>,
@@ -137,28 +137,28 @@ struct Both {
     is_change: bool,
 }
 
-impl Both {
+impl FleetComparison {
     /// Returns whether the agent belongs to the group, and whether it would change.
-    fn judge(&self, record: &AgentRecord) -> (bool, bool) {
+    fn classify(&self, record: &AgentRecord) -> (bool, bool) {
         let desired = self.after.desired(record);
         let group = desired.group.as_deref();
         let belongs = group.is_some_and(|group| group.name == self.name);
         let changes = if self.is_change {
             changes(&self.before, &self.after, record)
         } else {
-            belongs && falls_short(&self.after, &desired, record)
+            belongs && is_outdated(&self.after, &desired, record)
         };
         (belongs, changes)
     }
 
-    fn item(&self, record: &AgentRecord, (belongs, changes): (bool, bool)) -> Previewed {
+    fn item(&self, record: &AgentRecord, (belongs, changes): (bool, bool)) -> PreviewAgent {
         let (was, is) = (self.before.desired(record), self.after.desired(record));
         let version = |fleet: &Fleet, group: Option<&Group>| {
             group
                 .and_then(|group| fleet.eventual(group))
-                .map(VersionShown::of)
+                .map(GroupVersion::of)
         };
-        Previewed {
+        PreviewAgent {
             changes,
             from: version(&self.before, was.group.as_deref()),
             group: was.group.as_ref().map(|group| group.name.clone()),
@@ -173,12 +173,12 @@ impl Both {
 /// `GET /groups/{name}/preview`.
 pub(crate) async fn preview(
     State(api): State<Api>,
-    Segments(name): Segments<String>,
-    Params(query): Params<PreviewQuery>,
-    reader: Reader,
+    PathParams(name): PathParams<String>,
+    QueryParams(query): QueryParams<PreviewQuery>,
+    reader: ReadRequest,
 ) -> Result<Json<Preview>, Problem> {
-    not_guessing(query.selector.as_deref(), reader.caller.role)?;
-    let name = checked_name(&name)?;
+    authorize_selector(query.selector.as_deref(), reader.caller.role)?;
+    let name = validate_name(&name)?;
     let priority = query.priority.map(|priority| priority.to_string());
     let page = Page::new(
         List::Preview,
@@ -192,31 +192,31 @@ pub(crate) async fn preview(
     )?;
     let after = page
         .after(query.r#continue.as_deref())?
-        .map(|key| InstanceUid::from_slice(&key).map_err(|_| page.foreign()))
+        .map(|key| InstanceUid::from_slice(&key).map_err(|_| page.invalid_token()))
         .transpose()?;
     let view = api.backend.view();
-    let both = both(&api, &view, &query, &name).await?;
+    let both = compare(&api, &view, &query, &name).await?;
     let (mut matched, mut count, mut disconnected) = (0, 0, 0);
     let mut items = Vec::new();
     let (mut last, mut more) = (None, false);
-    let (mut walk, mut taken) = (Walk::default(), TakenBy::default());
+    let (mut walk, mut taken) = (AgentScan::default(), TakenBy::default());
     let group = both.after.group(&name);
     while let Some(agents) = walk.next(&both.after).await {
         for record in agents {
-            let judged = both.judge(&record);
-            if !judged.0 && group.is_some_and(|group| group.selector.matches(&record)) {
-                taken.note(&name, &both.after.desired(&record));
+            let class = both.classify(&record);
+            if !class.0 && group.is_some_and(|group| group.selector.matches(&record)) {
+                taken.add(&name, &both.after.desired(&record));
             }
-            matched += usize::from(judged.0);
+            matched += usize::from(class.0);
             let is_connected = both.before.session_valid(&record);
-            count += usize::from(judged.1 && is_connected);
-            disconnected += usize::from(judged.1 && !is_connected);
-            let is_listed = (judged.0 || judged.1) && after.is_none_or(|after| record.uid > after);
+            count += usize::from(class.1 && is_connected);
+            disconnected += usize::from(class.1 && !is_connected);
+            let is_listed = (class.0 || class.1) && after.is_none_or(|after| record.uid > after);
             if !is_listed {
                 continue;
             }
             if items.len() < page.limit {
-                items.push(both.item(&record, judged));
+                items.push(both.item(&record, class));
                 last = Some(record.uid);
             } else {
                 more = true;
@@ -240,12 +240,12 @@ pub(crate) async fn preview(
     }))
 }
 
-async fn both(
+async fn compare(
     api: &Api,
     view: &View,
     query: &PreviewQuery,
     name: &Arc<str>,
-) -> Result<Both, Problem> {
+) -> Result<FleetComparison, Problem> {
     let known = view.fleet.group(name).is_some();
     let Some(proposal) = query.proposal(name, known)? else {
         if !known {
@@ -253,7 +253,7 @@ async fn both(
                 format_args!("there is no group {name:?}: specify a selector to preview it");
             return Err(Problem::new(Code::GroupNotFound, detail));
         }
-        return Ok(Both {
+        return Ok(FleetComparison {
             before: view.fleet.clone(),
             after: view.fleet.clone(),
             name: Arc::clone(name),
@@ -265,13 +265,13 @@ async fn both(
         request_id: Arc::from(""),
         idempotency: None,
     };
-    let trial = trial::run(api, view, origin, &proposal).await?;
-    if !matches!(trial.outcome, Outcome::Group { .. }) {
-        return Err(refused(trial.outcome));
+    let dry_run = dry_run::run(api, view, origin, &proposal).await?;
+    if !matches!(dry_run.outcome, Outcome::Group { .. }) {
+        return Err(outcome_error(dry_run.outcome));
     }
-    Ok(Both {
+    Ok(FleetComparison {
         before: view.fleet.clone(),
-        after: trial.view.fleet,
+        after: dry_run.view.fleet,
         name: Arc::clone(name),
         is_change: true,
     })

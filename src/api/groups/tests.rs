@@ -5,13 +5,13 @@ use http::Method;
 use serde_json::{Value, json};
 
 use crate::api::settings::Settings;
-use crate::api::testing::{Answer, Site};
+use crate::api::testing::{TestApp, TestResponse};
 
 mod changes;
 mod components;
 
-async fn put(site: &Site, name: &str, body: Value) -> Answer {
-    site.write(Method::PUT, &format!("/groups/{name}"))
+async fn put(app: &TestApp, name: &str, body: Value) -> TestResponse {
+    app.write(Method::PUT, &format!("/groups/{name}"))
         .json(&body)
         .send()
         .await
@@ -19,19 +19,19 @@ async fn put(site: &Site, name: &str, body: Value) -> Answer {
 
 #[tokio::test]
 async fn group_has_all_fields_and_current_counts() {
-    let site = Site::new();
+    let app = TestApp::new();
     let agents: Vec<_> = (1..=4)
-        .map(|number| site.agent(number, &[("env", "prod")]))
+        .map(|number| app.agent(number, &[("env", "prod")]))
         .collect();
-    site.agent(9, &[("env", "dev")]);
-    let version = site.version("edge", "a: 1\n").await;
+    app.agent(9, &[("env", "dev")]);
+    let version = app.version("edge", "a: 1\n").await;
     let hash = version["hash"].as_str().unwrap();
-    let answer = put(&site, "prod", json!({"selector": "env=prod", "priority": 10, "pace": "all-at-once", "configuration": {"name": "edge", "version": 1}})).await;
+    let answer = put(&app, "prod", json!({"selector": "env=prod", "priority": 10, "pace": "all-at-once", "configuration": {"name": "edge", "version": 1}})).await;
     assert_eq!(answer.ok(201)["affected"], 4);
-    site.report_config(agents[0], hash, ConfigStatus::Applied, "");
-    site.report_config(agents[1], hash, ConfigStatus::Failed, "bad");
-    site.report_config(agents[2], hash, ConfigStatus::Applying, "");
-    let answer = site.get("/groups/prod").await;
+    app.report_config(agents[0], hash, ConfigStatus::Applied, "");
+    app.report_config(agents[1], hash, ConfigStatus::Failed, "bad");
+    app.report_config(agents[2], hash, ConfigStatus::Applying, "");
+    let answer = app.get("/groups/prod").await;
     let group = answer.ok(200);
     let reference = json!({"name": "edge", "version": 1, "hash": hash});
     let expected = json!({
@@ -62,40 +62,40 @@ async fn group_has_all_fields_and_current_counts() {
     });
     assert_eq!(group, expected);
     assert_eq!(answer.header("etag"), format!("\"{}\"", group["revision"]));
-    let list = site.get("/groups").await.ok(200);
+    let list = app.get("/groups").await.ok(200);
     assert_eq!(list["items"][0]["matched"], 4);
     assert_eq!(list["continue"], Value::Null);
 }
 
 #[tokio::test]
 async fn shadowed_group_lists_the_groups_that_have_its_agents() {
-    let site = Site::new();
+    let app = TestApp::new();
     for number in 1..=3 {
-        site.agent(number, &[("env", "prod")]);
+        app.agent(number, &[("env", "prod")]);
     }
     let everyone = json!({"selector": "env", "priority": 1});
-    put(&site, "everyone", everyone).await.ok(201);
-    let made = put(&site, "prod", json!({"selector": "env=prod"})).await;
+    put(&app, "everyone", everyone).await.ok(201);
+    let made = put(&app, "prod", json!({"selector": "env=prod"})).await;
     let taken = json!([{"name": "everyone", "agents": 3}]);
     let made = made.ok(201);
     assert_eq!((&made["matched"], &made["taken_by"]), (&json!(0), &taken));
-    let tried = site.get("/groups/other/preview?selector=env=prod").await;
+    let tried = app.get("/groups/other/preview?selector=env=prod").await;
     assert_eq!(tried.ok(200)["taken_by"], taken);
-    let tried = site.get("/groups/other/preview?selector=env=prod&priority=2");
+    let tried = app.get("/groups/other/preview?selector=env=prod&priority=2");
     assert_eq!(tried.await.ok(200)["taken_by"], json!([]));
 }
 
 #[tokio::test]
 async fn selector_on_reported_labels_causes_a_warning() {
-    let site = Site::with(Settings {
+    let app = TestApp::with(Settings {
         agents_enroll: true,
         ..Settings::default()
     });
     let warnings = async |selector: &str| {
-        let group = put(&site, "prod", json!({"selector": selector})).await;
+        let group = put(&app, "prod", json!({"selector": selector})).await;
         let group = group.json();
         let preview = format!("/groups/other/preview?selector={selector}");
-        let preview = site.get(&preview).await.ok(200);
+        let preview = app.get(&preview).await.ok(200);
         assert_eq!(preview["warnings"], group["warnings"], "{selector}");
         group["warnings"].clone()
     };
@@ -105,7 +105,7 @@ async fn selector_on_reported_labels_causes_a_warning() {
     assert_eq!(warnings("server.env=prod").await, json!([]));
     for (name, labels) in [("labelled", json!({"env": "dev"})), ("bare", json!({}))] {
         let path = "/api/v1/enrollment-tokens";
-        let token = site.ask(Method::POST, path).role("admin");
+        let token = app.request(Method::POST, path).role("admin");
         let token = token.json(&json!({"name": name, "labels": labels}));
         token.send().await.ok(201);
     }
@@ -121,53 +121,51 @@ async fn selector_on_reported_labels_causes_a_warning() {
 
 #[tokio::test]
 async fn omitted_fields_are_unchanged_and_null_unassigns() {
-    let site = Site::new();
-    site.version("edge", "a: 1\n").await;
-    site.version("edge", "a: 2\n").await;
+    let app = TestApp::new();
+    app.version("edge", "a: 1\n").await;
+    app.version("edge", "a: 2\n").await;
     put(
-        &site,
+        &app,
         "g",
         json!({"selector": "a=b", "configuration": {"name": "edge"}}),
     )
     .await
     .ok(201);
-    let kept = put(&site, "g", json!({"priority": -5})).await.ok(200);
+    let kept = put(&app, "g", json!({"priority": -5})).await.ok(200);
     assert_eq!(
         (&kept["priority"], &kept["selector"]),
         (&json!(-5), &json!("a=b"))
     );
     assert_eq!(kept["configuration"]["version"], 2);
-    let nothing = put(&site, "g", json!({"configuration": null}))
-        .await
-        .ok(200);
+    let nothing = put(&app, "g", json!({"configuration": null})).await.ok(200);
     assert_eq!(nothing["configuration"], Value::Null);
-    put(&site, "new", json!({"priority": 1}))
+    put(&app, "new", json!({"priority": 1}))
         .await
         .problem(422, "validation_failed");
-    put(&site, "g", json!({"configuration": {"name": "none"}}))
+    put(&app, "g", json!({"configuration": {"name": "none"}}))
         .await
         .problem(404, "configuration_not_found");
     put(
-        &site,
+        &app,
         "g",
         json!({"configuration": {"name": "edge", "version": 9}}),
     )
     .await
     .problem(404, "version_not_found");
-    let problem = put(&site, "g", json!({"selector": ""}))
+    let problem = put(&app, "g", json!({"selector": ""}))
         .await
         .problem(422, "invalid_selector");
     assert_eq!(problem["errors"][0]["pointer"], "/selector");
-    put(&site, "Upper", json!({"selector": "*"}))
+    put(&app, "Upper", json!({"selector": "*"}))
         .await
         .problem(422, "validation_failed");
 }
 
 #[tokio::test]
 async fn failed_preconditions_prevent_changes() {
-    let site = Site::new();
+    let app = TestApp::new();
     let with = |method: Method, header: &'static str, value: String| {
-        site.write(method, "/groups/g")
+        app.write(method, "/groups/g")
             .header(header, &value)
             .json(&json!({"selector": "*"}))
             .send()
@@ -181,7 +179,7 @@ async fn failed_preconditions_prevent_changes() {
     with(Method::PUT, "if-none-match", "*".to_owned())
         .await
         .problem(412, "precondition_failed");
-    let second = site
+    let second = app
         .write(Method::PUT, "/groups/g")
         .header("if-match", &tag)
         .json(&json!({"priority": 3}))
@@ -201,8 +199,8 @@ async fn failed_preconditions_prevent_changes() {
             .problem(400, "invalid_parameter");
     }
     with(Method::DELETE, "if-match", second.header("etag").to_owned()).await;
-    site.get("/groups/g").await.problem(404, "group_not_found");
-    site.write(Method::DELETE, "/groups/g")
+    app.get("/groups/g").await.problem(404, "group_not_found");
+    app.write(Method::DELETE, "/groups/g")
         .send()
         .await
         .problem(404, "group_not_found");
@@ -210,19 +208,19 @@ async fn failed_preconditions_prevent_changes() {
 
 #[tokio::test]
 async fn dry_run_reports_affected_agents_and_changes_nothing() {
-    let site = Site::new();
-    let done = site.agent(1, &[("env", "prod")]);
-    site.agent(2, &[("env", "prod")]);
-    site.agent(3, &[("env", "dev")]);
-    let version = site.version("edge", "a: 1\n").await;
-    site.report_config(
+    let app = TestApp::new();
+    let done = app.agent(1, &[("env", "prod")]);
+    app.agent(2, &[("env", "prod")]);
+    app.agent(3, &[("env", "dev")]);
+    let version = app.version("edge", "a: 1\n").await;
+    app.report_config(
         done,
         version["hash"].as_str().unwrap(),
         ConfigStatus::Applied,
         "",
     );
     let body = json!({"selector": "env=prod", "configuration": {"name": "edge"}});
-    let dry = site
+    let dry = app
         .write(Method::PUT, "/groups/g?dry_run=true")
         .json(&body)
         .send()
@@ -234,42 +232,42 @@ async fn dry_run_reports_affected_agents_and_changes_nothing() {
         dry["would_change"],
         json!({"count": 1, "agents": ["00000000-0000-0000-0000-000000000002"], "disconnected": 0})
     );
-    site.get("/groups/g").await.problem(404, "group_not_found");
+    app.get("/groups/g").await.problem(404, "group_not_found");
     let mut bounded = body.clone();
     bounded["max_affected"] = json!(0);
-    put(&site, "g", bounded.clone())
+    put(&app, "g", bounded.clone())
         .await
         .problem(409, "too_many_affected");
-    site.get("/groups/g").await.problem(404, "group_not_found");
+    app.get("/groups/g").await.problem(404, "group_not_found");
     bounded["max_affected"] = json!(1);
-    put(&site, "g", bounded).await.ok(201);
+    put(&app, "g", bounded).await.ok(201);
 }
 
 #[tokio::test]
 async fn replayed_put_returns_the_group_and_changes_nothing() {
-    let site = Site::new();
+    let app = TestApp::new();
     let ask = || {
-        site.write(Method::PUT, "/groups/g")
+        app.write(Method::PUT, "/groups/g")
             .header("idempotency-key", "k")
             .json(&json!({"selector": "*"}))
             .send()
     };
     let first = ask().await.ok(201);
-    put(&site, "g", json!({"priority": 5})).await.ok(200);
+    put(&app, "g", json!({"priority": 5})).await.ok(200);
     let second = ask().await.ok(201);
     assert_eq!(first["revision"], second["revision"]);
-    assert_eq!(site.get("/groups/g").await.ok(200)["priority"], 5);
+    assert_eq!(app.get("/groups/g").await.ok(200)["priority"], 5);
 }
 
 #[tokio::test]
 async fn unnamed_file_for_agents_with_named_files_causes_a_warning() {
-    let site = Site::new();
-    let uid = site.agent(1, &[("env", "prod")]);
-    site.agent(2, &[("env", "dev")]);
-    site.version("edge", "a: 1\n").await;
+    let app = TestApp::new();
+    let uid = app.agent(1, &[("env", "prod")]);
+    app.agent(2, &[("env", "dev")]);
+    app.version("edge", "a: 1\n").await;
     let form = json!({"selector": "env=prod", "configuration": {"name": "edge"}});
     let warnings =
-        async |form: &Value| put(&site, "prod", form.clone()).await.json()["warnings"].clone();
+        async |form: &Value| put(&app, "prod", form.clone()).await.json()["warnings"].clone();
     assert_eq!(
         warnings(&form).await,
         json!([]),
@@ -279,8 +277,8 @@ async fn unnamed_file_for_agents_with_named_files_causes_a_warning() {
         (&[("", "a: 1\n")][..], 0),
         (&[("collector.yaml", "a: 1\n")][..], 1),
     ] {
-        let effective = Some(site.keep_files(files));
-        site.report(
+        let effective = Some(app.store_files(files));
+        app.report(
             uid,
             AgentUpdate {
                 effective,
@@ -289,14 +287,14 @@ async fn unnamed_file_for_agents_with_named_files_causes_a_warning() {
         );
         let found = warnings(&form).await;
         assert_eq!(found.as_array().map(Vec::len), Some(count), "{found}");
-        let preview = site
+        let preview = app
             .get("/groups/prod/preview?configuration=edge")
             .await
             .ok(200);
         assert_eq!(preview["warnings"], found);
     }
     let named = json!({"files": [{"name": "collector.yaml", "body": "a: 1\n"}]});
-    let made = site.write(Method::POST, "/configurations/edge/versions");
+    let made = app.write(Method::POST, "/configurations/edge/versions");
     made.json(&named).send().await.ok(201);
     assert_eq!(warnings(&form).await, json!([]));
 }

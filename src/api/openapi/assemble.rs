@@ -6,10 +6,10 @@ use http::{Method, StatusCode};
 use serde_json::{Map, Value, json};
 use utoipa::{PartialSchema, ToSchema};
 
-use super::operation::{Answer, Header, Operation, Schemas};
+use super::operation::{HeaderSpec, Operation, ResponseSpec, Schemas};
 use super::parameters;
 use crate::api::auth::{Access, role_name};
-use crate::api::problem::{Body, Code, MEDIA_TYPE};
+use crate::api::problem::{Code, MEDIA_TYPE, ProblemBody};
 use crate::api::router::{Route, routes};
 
 const ABOUT: &str = "The control plane for OpAMP agents. Unless it is marked as open, an operation requires a \
@@ -22,7 +22,7 @@ const ABOUT: &str = "The control plane for OpAMP agents. Unless it is marked as 
      `retryable` indicates whether the same request may succeed later, and `may_have_taken_effect` \
      whether anything may have changed. An unsupported method returns 405 with an `Allow` header.";
 
-const HEADINGS: [(&str, &str); 12] = [
+const TAGS: [(&str, &str); 12] = [
     (
         "agents",
         "Agents, their reports and their configuration state.",
@@ -58,13 +58,13 @@ pub(crate) fn document() -> Value {
         let method = route.method.as_str().to_ascii_lowercase();
         item[method] = operation
             .as_ref()
-            .map_or_else(|| bare(&route), |operation| whole(&route, operation));
+            .map_or_else(|| security(&route), |operation| describe(&route, operation));
         if let Some(operation) = operation {
-            collect(&mut schemas, operation.taken, false);
-            collect(&mut schemas, operation.shown, true);
+            collect(&mut schemas, operation.request_schemas, false);
+            collect(&mut schemas, operation.response_schemas, true);
         }
     }
-    let tags = HEADINGS.map(|(name, text)| json!({"name": name, "description": text}));
+    let tags = TAGS.map(|(name, text)| json!({"name": name, "description": text}));
     json!({
         "openapi": "3.1.0",
         "info": {
@@ -93,16 +93,16 @@ pub(crate) fn document() -> Value {
 
 fn problem_schemas() -> Schemas {
     let mut schemas = Vec::new();
-    Body::schemas(&mut schemas);
-    schemas.push((Body::name().into_owned(), Body::schema()));
+    ProblemBody::schemas(&mut schemas);
+    schemas.push((ProblemBody::name().into_owned(), ProblemBody::schema()));
     schemas
 }
 
 /// Adds named schemas. In responses, nullable fields are always present and so marked as required.
-fn collect(into: &mut BTreeMap<String, Value>, schemas: Schemas, shown: bool) {
+fn collect(into: &mut BTreeMap<String, Value>, schemas: Schemas, response_schemas: bool) {
     for (name, schema) in schemas {
         let mut schema = json!(schema);
-        if shown {
+        if response_schemas {
             require_nullable(&mut schema);
         }
         into.insert(name, schema);
@@ -125,15 +125,15 @@ fn require_nullable(schema: &mut Value) {
 }
 
 /// Returns the security fields of an operation, which depend only on its route.
-fn bare(route: &Route) -> Value {
+fn security(route: &Route) -> Value {
     match route.access {
         Access::Open => json!({"security": [], "x-open": true}),
         Access::Needs(role) => json!({"security": [{"bearer": []}], "x-role": role_name(role)}),
     }
 }
 
-fn whole(route: &Route, operation: &Operation) -> Value {
-    let mut described = bare(route);
+fn describe(route: &Route, operation: &Operation) -> Value {
+    let mut described = security(route);
     let who = match route.access {
         Access::Open => "Open: needs no token.".to_owned(),
         Access::Needs(role) => format!("Needs the role `{}`.", role_name(role)),
@@ -188,10 +188,10 @@ fn parameters(operation: &Operation) -> Vec<Value> {
 fn responses(route: &Route, operation: &Operation) -> Value {
     let mut responses = Map::new();
     for (status, answer) in &operation.answers {
-        let mut answer = good(answer);
+        let mut answer = success_response(answer);
         if is_read(route) {
             for (name, text) in FRESHNESS {
-                answer["headers"][name] = parameters::of_answer(sometimes(text));
+                answer["headers"][name] = parameters::response_header(optional_header(text));
             }
         }
         responses.insert(status.to_string(), answer);
@@ -204,7 +204,7 @@ fn responses(route: &Route, operation: &Operation) -> Value {
             codes.sort_unstable();
         }
     };
-    for code in everywhere(route) {
+    for code in middleware_errors(route) {
         add(*code);
     }
     if is_read(route) {
@@ -220,13 +220,13 @@ fn responses(route: &Route, operation: &Operation) -> Value {
     for (status, codes) in failures {
         responses
             .entry(status.as_str())
-            .or_insert_with(|| bad(status, &codes));
+            .or_insert_with(|| error_response(status, &codes));
     }
     Value::from(responses)
 }
 
 /// Returns the error codes that the middleware can produce for a route.
-fn everywhere(route: &Route) -> &'static [Code] {
+fn middleware_errors(route: &Route) -> &'static [Code] {
     if route.access != Access::Open {
         &[
             Code::Unauthenticated,
@@ -249,10 +249,10 @@ fn everywhere(route: &Route) -> &'static [Code] {
     }
 }
 
-fn good(answer: &Answer) -> Value {
+fn success_response(answer: &ResponseSpec) -> Value {
     let mut headers = headers();
     for (name, header) in &answer.headers {
-        headers.insert((*name).to_owned(), parameters::of_answer(*header));
+        headers.insert((*name).to_owned(), parameters::response_header(*header));
     }
     let mut response = json!({"description": answer.text, "headers": headers});
     if let Some((media, schema)) = &answer.content {
@@ -261,20 +261,20 @@ fn good(answer: &Answer) -> Value {
     response
 }
 
-fn bad(status: StatusCode, codes: &[Code]) -> Value {
+fn error_response(status: StatusCode, codes: &[Code]) -> Value {
     let mut headers = headers();
     if status == StatusCode::UNAUTHORIZED {
         let text = "The authentication challenge.";
         headers.insert(
             "WWW-Authenticate".to_owned(),
-            parameters::of_answer(always(text)),
+            parameters::response_header(required_header(text)),
         );
     }
     if status == StatusCode::SERVICE_UNAVAILABLE || status == StatusCode::TOO_MANY_REQUESTS {
         let text = "Seconds to wait before retrying.";
         headers.insert(
             "Retry-After".to_owned(),
-            parameters::of_answer(always(text)),
+            parameters::response_header(required_header(text)),
         );
     }
     let lines: Vec<String> = codes
@@ -286,18 +286,18 @@ fn bad(status: StatusCode, codes: &[Code]) -> Value {
         "description": lines.join("\n"),
         "x-codes": words,
         "headers": headers,
-        "content": {MEDIA_TYPE: {"schema": {"$ref": format!("#/components/schemas/{}", Body::name())}}},
+        "content": {MEDIA_TYPE: {"schema": {"$ref": format!("#/components/schemas/{}", ProblemBody::name())}}},
     })
 }
 
-fn always(text: &'static str) -> Header {
+fn required_header(text: &'static str) -> HeaderSpec {
     let required = true;
-    Header { text, required }
+    HeaderSpec { text, required }
 }
 
-fn sometimes(text: &'static str) -> Header {
+fn optional_header(text: &'static str) -> HeaderSpec {
     let required = false;
-    Header { text, required }
+    HeaderSpec { text, required }
 }
 
 /// The freshness headers of read responses.
@@ -323,6 +323,6 @@ fn headers() -> Map<String, Value> {
          output.";
     Map::from_iter([(
         "X-Request-Id".to_owned(),
-        parameters::of_answer(always(text)),
+        parameters::response_header(required_header(text)),
     )])
 }

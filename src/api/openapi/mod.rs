@@ -9,9 +9,9 @@ mod page;
 mod parameters;
 mod reference;
 #[cfg(test)]
-pub(super) mod shape;
-#[cfg(test)]
 mod tests;
+#[cfg(test)]
+pub(super) mod validate;
 
 use std::sync::LazyLock;
 
@@ -57,10 +57,10 @@ fn own_operations() -> Vec<Operation> {
             "Get the OpenAPI document",
         )
         .tag("about")
-        .answers_as::<serde_json::Value>(200, "application/json", "OpenAPI 3.1"),
+        .response_as::<serde_json::Value>(200, "application/json", "OpenAPI 3.1"),
         Operation::get("/api/docs", "docs", "Browse the API documentation")
             .tag("about")
-            .answers_as::<String>(200, "text/html", "A self-contained HTML page"),
+            .response_as::<String>(200, "text/html", "A self-contained HTML page"),
     ]
 }
 

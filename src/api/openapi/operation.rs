@@ -26,22 +26,22 @@ pub(crate) struct Operation {
     pub(super) headers: Vec<&'static str>,
     /// Request bodies by media type.
     pub(super) body: BTreeMap<&'static str, Value>,
-    pub(super) answers: BTreeMap<u16, Answer>,
+    pub(super) answers: BTreeMap<u16, ResponseSpec>,
     pub(super) codes: BTreeSet<Code>,
-    pub(super) taken: Schemas,
-    pub(super) shown: Schemas,
+    pub(super) request_schemas: Schemas,
+    pub(super) response_schemas: Schemas,
 }
 
 /// A response other than a problem.
-pub(super) struct Answer {
+pub(super) struct ResponseSpec {
     pub(super) text: &'static str,
     pub(super) content: Option<(&'static str, Value)>,
-    pub(super) headers: BTreeMap<&'static str, Header>,
+    pub(super) headers: BTreeMap<&'static str, HeaderSpec>,
 }
 
 /// A response header.
 #[derive(Clone, Copy)]
-pub(super) struct Header {
+pub(super) struct HeaderSpec {
     pub(super) text: &'static str,
     /// Whether the header is always present.
     pub(super) required: bool,
@@ -68,8 +68,8 @@ impl Operation {
             body: BTreeMap::new(),
             answers: BTreeMap::new(),
             codes: BTreeSet::new(),
-            taken: Vec::new(),
-            shown: Vec::new(),
+            request_schemas: Vec::new(),
+            response_schemas: Vec::new(),
         }
     }
 
@@ -87,7 +87,7 @@ impl Operation {
     ) -> Operation {
         Operation::new(method, path, id, summary)
             .header("Idempotency-Key")
-            .fails(&[
+            .errors(&[
                 Code::IdempotencyKeyInvalid,
                 Code::IdempotencyKeyReused,
                 Code::LimitReached,
@@ -95,12 +95,12 @@ impl Operation {
                 Code::RequestTimeout,
                 Code::UnsupportedMediaType,
             ])
-            .asks_the_log()
+            .with_proposal_errors()
     }
 
     /// Adds the errors that submitting a proposal can cause.
-    pub(crate) fn asks_the_log(self) -> Operation {
-        self.fails(&[
+    pub(crate) fn with_proposal_errors(self) -> Operation {
+        self.errors(&[
             Code::NodeStopping,
             Code::NotLeader,
             Code::OutcomeUnknown,
@@ -116,7 +116,7 @@ impl Operation {
     }
 
     /// Sets the long description.
-    pub(crate) fn says(mut self, text: &'static str) -> Operation {
+    pub(crate) fn description(mut self, text: &'static str) -> Operation {
         self.text = text;
         self
     }
@@ -132,7 +132,7 @@ impl Operation {
         if self.query.iter().any(|one| one["name"] == "continue") {
             self.codes.insert(Code::ContinueInvalid);
         }
-        self.fails(&[Code::InvalidParameter])
+        self.errors(&[Code::InvalidParameter])
     }
 
     /// Adds a request header.
@@ -142,10 +142,10 @@ impl Operation {
     }
 
     /// Adds a JSON request body of type `T`.
-    pub(crate) fn takes<T: ToSchema>(mut self, example: &Value) -> Operation {
-        let content = json!({"schema": named::<T>(&mut self.taken), "example": example});
+    pub(crate) fn json_body<T: ToSchema>(mut self, example: &Value) -> Operation {
+        let content = json!({"schema": named::<T>(&mut self.request_schemas), "example": example});
         self.body.insert("application/json", content);
-        self.fails(&[
+        self.errors(&[
             Code::InvalidJson,
             Code::UnsupportedMediaType,
             Code::ValidationFailed,
@@ -153,30 +153,30 @@ impl Operation {
     }
 
     /// Adds a text request body.
-    pub(crate) fn takes_text(mut self, media: &'static str, example: &str) -> Operation {
+    pub(crate) fn text_body(mut self, media: &'static str, example: &str) -> Operation {
         let content = json!({"schema": {"type": "string"}, "example": example});
         self.body.insert(media, content);
         self
     }
 
     /// Adds a JSON response of type `T`.
-    pub(crate) fn answers<T: ToSchema>(self, status: u16, text: &'static str) -> Operation {
-        self.answers_as::<T>(status, "application/json", text)
+    pub(crate) fn response<T: ToSchema>(self, status: u16, text: &'static str) -> Operation {
+        self.response_as::<T>(status, "application/json", text)
     }
 
     /// Adds a response with the given media type.
-    pub(crate) fn answers_as<T: ToSchema>(
+    pub(crate) fn response_as<T: ToSchema>(
         mut self,
         status: u16,
         media: &'static str,
         text: &'static str,
     ) -> Operation {
-        let schema = named::<T>(&mut self.shown);
+        let schema = named::<T>(&mut self.response_schemas);
         self.answer(status, text, Some((media, schema)))
     }
 
     /// Adds a response without a body.
-    pub(crate) fn answers_nothing(self, status: u16, text: &'static str) -> Operation {
+    pub(crate) fn empty_response(self, status: u16, text: &'static str) -> Operation {
         self.answer(status, text, None)
     }
 
@@ -187,7 +187,7 @@ impl Operation {
         content: Option<(&'static str, Value)>,
     ) -> Operation {
         let headers = BTreeMap::new();
-        let answer = Answer {
+        let answer = ResponseSpec {
             text,
             content,
             headers,
@@ -197,18 +197,22 @@ impl Operation {
     }
 
     /// Adds a required header to the responses declared so far.
-    pub(crate) fn with(self, name: &'static str, text: &'static str) -> Operation {
+    pub(crate) fn response_header(self, name: &'static str, text: &'static str) -> Operation {
         let required = true;
-        self.headed(name, Header { text, required })
+        self.add_response_header(name, HeaderSpec { text, required })
     }
 
     /// Adds an optional header to the responses declared so far.
-    pub(crate) fn may_have(self, name: &'static str, text: &'static str) -> Operation {
+    pub(crate) fn optional_response_header(
+        self,
+        name: &'static str,
+        text: &'static str,
+    ) -> Operation {
         let required = false;
-        self.headed(name, Header { text, required })
+        self.add_response_header(name, HeaderSpec { text, required })
     }
 
-    fn headed(mut self, name: &'static str, header: Header) -> Operation {
+    fn add_response_header(mut self, name: &'static str, header: HeaderSpec) -> Operation {
         for answer in self.answers.values_mut() {
             answer.headers.insert(name, header);
         }
@@ -216,7 +220,7 @@ impl Operation {
     }
 
     /// Adds error codes.
-    pub(crate) fn fails(mut self, codes: &[Code]) -> Operation {
+    pub(crate) fn errors(mut self, codes: &[Code]) -> Operation {
         self.codes.extend(codes);
         self
     }

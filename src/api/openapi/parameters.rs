@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::operation::Header;
+use super::operation::HeaderSpec;
 use crate::api::freshness::CONSISTENT;
 use crate::api::idempotency::KEY_BYTES_MAX;
 use crate::api::paging::{LIMIT_DEFAULT, LIMIT_MAX};
@@ -116,6 +116,6 @@ pub(super) fn of_header(name: &str) -> Option<Value> {
 }
 
 /// Describes a response header.
-pub(super) fn of_answer(header: Header) -> Value {
+pub(super) fn response_header(header: HeaderSpec) -> Value {
     json!({"description": header.text, "required": header.required, "schema": {"type": "string"}})
 }

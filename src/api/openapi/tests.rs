@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::{document, operations};
 use crate::api::auth::{Access, role_name};
 use crate::api::router::routes;
-use crate::api::testing::Site;
+use crate::api::testing::TestApp;
 
 fn by_method(path: &'static str, method: &Method) -> (&'static str, String) {
     (path, method.as_str().to_ascii_lowercase())
@@ -151,10 +151,13 @@ fn references(value: &Value, into: &mut BTreeSet<String>) {
 
 #[tokio::test]
 async fn document_and_page_are_public_and_self_contained() {
-    let site = Site::new();
-    let answer = site.ask(Method::GET, "/api/v1/openapi.json").send().await;
+    let app = TestApp::new();
+    let answer = app
+        .request(Method::GET, "/api/v1/openapi.json")
+        .send()
+        .await;
     assert_eq!(answer.ok(200), document());
-    let page = site.ask(Method::GET, "/api/docs").send().await;
+    let page = app.request(Method::GET, "/api/docs").send().await;
     assert_eq!(page.status, 200);
     assert_eq!(page.header("content-type"), "text/html; charset=utf-8");
     let text = std::str::from_utf8(&page.body).unwrap();

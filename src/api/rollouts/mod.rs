@@ -1,7 +1,7 @@
 //! `/rollouts`: lists, pauses, resumes and rolls back rollouts.
 
-mod described;
-mod shape;
+mod response;
+mod spec;
 #[cfg(test)]
 mod tests;
 
@@ -13,19 +13,19 @@ use axum::extract::State;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-pub(crate) use self::described::operations;
+pub(crate) use self::spec::operations;
 
-use self::shape::{RolloutList, RolloutShown, STATES};
+use self::response::{RolloutBody, RolloutList, STATES};
 use super::Api;
-use super::extract::{Params, Segments, Write};
+use super::extract::{PathParams, QueryParams, WriteRequest};
 use super::paging::{List, Page, take};
 use super::problem::{Code, Problem};
-use super::reject::refused;
+use super::reject::outcome_error;
 
 /// The query of `GET /rollouts`.
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct ListQuery {
+pub(crate) struct RolloutListQuery {
     /// The exact name of a group.
     #[param(example = "edge")]
     group: Option<String>,
@@ -42,7 +42,7 @@ pub(crate) struct ListQuery {
 /// `GET /rollouts`, the newest first.
 pub(crate) async fn list(
     State(api): State<Api>,
-    Params(query): Params<ListQuery>,
+    QueryParams(query): QueryParams<RolloutListQuery>,
 ) -> Result<Json<RolloutList>, Problem> {
     let wanted = query.state.as_deref();
     if wanted.is_some_and(|state| !STATES.contains(&state)) {
@@ -54,7 +54,7 @@ pub(crate) async fn list(
     let before = match page.after(query.r#continue.as_deref())? {
         None => None,
         Some(key) => {
-            let bytes = key.try_into().map_err(|_| page.foreign())?;
+            let bytes = key.try_into().map_err(|_| page.invalid_token())?;
             Some(RolloutId(u64::from_be_bytes(bytes)))
         }
     };
@@ -68,7 +68,7 @@ pub(crate) async fn list(
                 .as_ref()
                 .is_none_or(|name| **name == *record.group)
         })
-        .map(|record| (record.id, RolloutShown::of(&view.fleet, record, now)))
+        .map(|record| (record.id, RolloutBody::of(&view.fleet, record, now)))
         .filter(|(_, shown)| wanted.is_none_or(|state| state == shown.state));
     let (items, next) = take(rollouts, &page, |(id, _)| id.0.to_be_bytes());
     Ok(Json(RolloutList {
@@ -81,13 +81,13 @@ pub(crate) async fn list(
 /// `GET /rollouts/{id}`.
 pub(crate) async fn show(
     State(api): State<Api>,
-    Segments(id): Segments<String>,
-) -> Result<Json<RolloutShown>, Problem> {
+    PathParams(id): PathParams<String>,
+) -> Result<Json<RolloutBody>, Problem> {
     let id = parse_id(&id)?;
     let view = api.backend.view();
     let record = view.fleet.rollout_record(id);
     let record = record.ok_or(Rejection::UnknownRollout(id))?;
-    let mut shown = RolloutShown::of(&view.fleet, record, api.backend.now());
+    let mut shown = RolloutBody::of(&view.fleet, record, api.backend.now());
     shown.applied_index = Some(view.applied_index);
     Ok(Json(shown))
 }
@@ -95,27 +95,27 @@ pub(crate) async fn show(
 /// `POST /rollouts/{id}/pause`: stops further offers.
 pub(crate) async fn pause(
     State(api): State<Api>,
-    Segments(id): Segments<String>,
-    write: Write,
-) -> Result<Json<RolloutShown>, Problem> {
+    PathParams(id): PathParams<String>,
+    write: WriteRequest,
+) -> Result<Json<RolloutBody>, Problem> {
     steer(&api, &id, RolloutCommand::Pause, &write).await
 }
 
 /// `POST /rollouts/{id}/resume`: continues the rollout and resets its failure count.
 pub(crate) async fn resume(
     State(api): State<Api>,
-    Segments(id): Segments<String>,
-    write: Write,
-) -> Result<Json<RolloutShown>, Problem> {
+    PathParams(id): PathParams<String>,
+    write: WriteRequest,
+) -> Result<Json<RolloutBody>, Problem> {
     steer(&api, &id, RolloutCommand::Resume, &write).await
 }
 
 /// `POST /rollouts/{id}/rollback`: restores the previous version.
 pub(crate) async fn rollback(
     State(api): State<Api>,
-    Segments(id): Segments<String>,
-    write: Write,
-) -> Result<Json<RolloutShown>, Problem> {
+    PathParams(id): PathParams<String>,
+    write: WriteRequest,
+) -> Result<Json<RolloutBody>, Problem> {
     steer(&api, &id, RolloutCommand::RollBack, &write).await
 }
 
@@ -123,17 +123,17 @@ async fn steer(
     api: &Api,
     id: &str,
     to: RolloutCommand,
-    write: &Write,
-) -> Result<Json<RolloutShown>, Problem> {
+    write: &WriteRequest,
+) -> Result<Json<RolloutBody>, Problem> {
     let rollout = parse_id(id)?;
     let committed = write
-        .ask(api, Proposal::SteerRollout { rollout, to })
+        .propose(api, Proposal::SteerRollout { rollout, to })
         .await?;
     let Outcome::Rollout(record) = committed.outcome else {
-        return Err(refused(committed.outcome));
+        return Err(outcome_error(committed.outcome));
     };
     let view = api.backend.view();
-    let mut shown = RolloutShown::of(&view.fleet, &record, api.backend.now());
+    let mut shown = RolloutBody::of(&view.fleet, &record, api.backend.now());
     shown.applied_index = Some(view.applied_index);
     Ok(Json(shown))
 }

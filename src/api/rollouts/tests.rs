@@ -7,27 +7,27 @@ use ampora_raft::records::{ConfigStatus, RolloutCounts, RolloutState};
 use http::Method;
 use serde_json::{Value, json};
 
-use crate::api::testing::{Answer, Site};
+use crate::api::testing::{TestApp, TestResponse};
 
 /// Creates three agents and two configuration versions.
-async fn site() -> (Site, Vec<Value>) {
-    let site = Site::new();
-    site.apply(Proposal::SetFeatureLevel {
+async fn app() -> (TestApp, Vec<Value>) {
+    let app = TestApp::new();
+    app.apply(Proposal::SetFeatureLevel {
         level: FEATURE_LEVEL,
     });
     for number in 1..=3 {
-        site.agent(number, &[("env", "prod")]);
+        app.agent(number, &[("env", "prod")]);
     }
     let mut versions = Vec::new();
     for number in 1..=2 {
-        versions.push(site.version("edge", &format!("a: {number}\n")).await);
+        versions.push(app.version("edge", &format!("a: {number}\n")).await);
     }
-    (site, versions)
+    (app, versions)
 }
 
-async fn put(site: &Site, version: u32, pace: &str) -> Value {
+async fn put(app: &TestApp, version: u32, pace: &str) -> Value {
     let configuration = json!({"name": "edge", "version": version});
-    let put = site.write(Method::PUT, "/groups/prod").json(&json!({
+    let put = app.write(Method::PUT, "/groups/prod").json(&json!({
         "selector": "env=prod",
         "pace": pace,
         "configuration": configuration,
@@ -35,13 +35,13 @@ async fn put(site: &Site, version: u32, pace: &str) -> Value {
     put.send().await.json()
 }
 
-async fn steer(site: &Site, id: &str, to: &str) -> Answer {
+async fn steer(app: &TestApp, id: &str, to: &str) -> TestResponse {
     let path = format!("/rollouts/{id}/{to}");
-    site.write(Method::POST, &path).send().await
+    app.write(Method::POST, &path).send().await
 }
 
-fn note(site: &Site, id: &str, counts: RolloutCounts) {
-    site.apply(Proposal::NoteRollouts(vec![RolloutNote {
+fn note(app: &TestApp, id: &str, counts: RolloutCounts) {
+    app.apply(Proposal::NoteRollouts(vec![RolloutNote {
         rollout: RolloutId(id.parse().expect("a number")),
         seen: RolloutState::Running,
         counts,
@@ -51,13 +51,13 @@ fn note(site: &Site, id: &str, counts: RolloutCounts) {
 
 #[tokio::test]
 async fn group_change_creates_a_rollout_that_is_shown_and_listed() {
-    let (site, versions) = site().await;
-    let first = put(&site, 1, "all-at-once").await;
-    let second = put(&site, 2, "slow-start").await;
+    let (app, versions) = app().await;
+    let first = put(&app, 1, "all-at-once").await;
+    let second = put(&app, 2, "slow-start").await;
     let id = second["rollout"].as_str().expect("an id");
     assert_ne!(first["rollout"], second["rollout"]);
-    assert_eq!(put(&site, 2, "slow-start").await["rollout"], id);
-    let shown = site.get(&format!("/rollouts/{id}")).await.ok(200);
+    assert_eq!(put(&app, 2, "slow-start").await["rollout"], id);
+    let shown = app.get(&format!("/rollouts/{id}")).await.ok(200);
     let version = |number: usize| json!({"name": "edge", "version": number, "hash": versions[number - 1]["hash"]});
     assert_eq!((&shown["from"], &shown["to"]), (&version(1), &version(2)));
     let words = ["state", "plan", "group", "started_by"].map(|key| shown[key].clone());
@@ -67,7 +67,7 @@ async fn group_change_creates_a_rollout_that_is_shown_and_listed() {
         (&Value::Null, &json!([]))
     );
     let ids = async |query: &str| {
-        let list = site.get(&format!("/rollouts{query}")).await.ok(200);
+        let list = app.get(&format!("/rollouts{query}")).await.ok(200);
         let items = list["items"].as_array().expect("a list").iter();
         let ids: Vec<_> = items.map(|item| item["id"].clone()).collect();
         (ids, list["continue"].as_str().map(str::to_owned))
@@ -81,21 +81,21 @@ async fn group_change_creates_a_rollout_that_is_shown_and_listed() {
     let next = next.expect("a next page");
     let rest = ids(&format!("?group=prod&limit=1&continue={next}")).await;
     assert_eq!(rest, (vec![old], None));
-    let bad = site.get("/rollouts?state=open").await;
+    let bad = app.get("/rollouts?state=open").await;
     bad.problem(400, "invalid_parameter");
-    site.get("/rollouts/1")
+    app.get("/rollouts/1")
         .await
         .problem(404, "rollout_not_found");
-    site.get("/rollouts/x")
+    app.get("/rollouts/x")
         .await
         .problem(400, "invalid_parameter");
 }
 
 #[tokio::test]
 async fn failures_are_shown_without_secrets_and_the_most_frequent_first() {
-    let (site, versions) = site().await;
-    put(&site, 1, "all-at-once").await;
-    let group = put(&site, 2, "all-at-once").await;
+    let (app, versions) = app().await;
+    put(&app, 1, "all-at-once").await;
+    let group = put(&app, 2, "all-at-once").await;
     let hash = versions[1]["hash"].as_str().expect("a hash");
     let texts = [
         "no such exporter",
@@ -104,10 +104,10 @@ async fn failures_are_shown_without_secrets_and_the_most_frequent_first() {
     ];
     for (number, text) in (1..).zip(texts) {
         let uid = ampora_raft::ids::InstanceUid::from_u128(number);
-        site.report_config(uid, hash, ConfigStatus::Failed, text);
+        app.report_config(uid, hash, ConfigStatus::Failed, text);
     }
     let id = group["rollout"].as_str().expect("an id");
-    let shown = site.get(&format!("/rollouts/{id}")).await.ok(200);
+    let shown = app.get(&format!("/rollouts/{id}")).await.ok(200);
     assert_eq!(shown["counts"]["failed"], 3);
     let failures = shown["failures"].as_array().expect("a list");
     let agents: Vec<_> = failures.iter().map(|one| one["agents"].clone()).collect();
@@ -117,11 +117,11 @@ async fn failures_are_shown_without_secrets_and_the_most_frequent_first() {
 
 #[tokio::test]
 async fn a_settled_version_soaks_while_its_failures_count() {
-    let (site, _) = site().await;
-    let group = put(&site, 1, "all-at-once").await;
+    let (app, _) = app().await;
+    let group = put(&app, 1, "all-at-once").await;
     let id = group["rollout"].as_str().expect("an id");
     let state = async || {
-        let shown = site.get(&format!("/rollouts/{id}")).await.ok(200);
+        let shown = app.get(&format!("/rollouts/{id}")).await.ok(200);
         assert_eq!(shown["until"], "2023-11-14T22:14:20.000Z");
         shown["state"].clone()
     };
@@ -131,44 +131,39 @@ async fn a_settled_version_soaks_while_its_failures_count() {
         confirmed: 2,
         ..RolloutCounts::default()
     };
-    note(&site, id, counts);
+    note(&app, id, counts);
     assert_eq!(state().await, "running");
     counts.confirmed = 3;
-    note(&site, id, counts);
+    note(&app, id, counts);
     assert_eq!(state().await, "soaking");
 }
 
 #[tokio::test]
 async fn a_rollout_is_paused_resumed_and_rolled_back() {
-    let (site, _) = site().await;
-    put(&site, 1, "all-at-once").await;
-    let group = put(&site, 2, "slow-start").await;
+    let (app, _) = app().await;
+    put(&app, 1, "all-at-once").await;
+    let group = put(&app, 2, "slow-start").await;
     let id = group["rollout"].as_str().expect("an id").to_owned();
-    let paused = steer(&site, &id, "pause").await.ok(200);
+    let paused = steer(&app, &id, "pause").await.ok(200);
     assert_eq!(
         (&paused["state"], &paused["reason"]),
         (&json!("paused"), &json!("paused by operator"))
     );
-    assert_eq!(
-        steer(&site, &id, "resume").await.ok(200)["state"],
-        "running"
-    );
-    let back = steer(&site, &id, "rollback").await.ok(200);
+    assert_eq!(steer(&app, &id, "resume").await.ok(200)["state"], "running");
+    let back = steer(&app, &id, "rollback").await.ok(200);
     assert_eq!(back["state"], "rolling_back");
-    let group = site.get("/groups/prod").await.ok(200);
+    let group = app.get("/groups/prod").await.ok(200);
     assert_eq!(group["configuration"]["version"], 1);
     assert_eq!(
         group["rollout"],
         json!(id),
         "the rollback is still in progress"
     );
-    steer(&site, &id, "pause")
-        .await
-        .problem(409, "rollout_over");
-    let settled = put(&site, 2, "all-at-once").await;
+    steer(&app, &id, "pause").await.problem(409, "rollout_over");
+    let settled = put(&app, 2, "all-at-once").await;
     let settled = settled["rollout"].as_str().expect("an id");
-    let refused = steer(&site, settled, "pause").await;
+    let refused = steer(&app, settled, "pause").await;
     refused.problem(409, "rollout_settled");
-    let viewer = site.ask(Method::POST, &format!("/api/v1/rollouts/{id}/pause"));
+    let viewer = app.request(Method::POST, &format!("/api/v1/rollouts/{id}/pause"));
     viewer.role("viewer").send().await.problem(403, "forbidden");
 }

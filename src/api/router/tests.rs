@@ -6,9 +6,9 @@ use ampora_raft::records::Role;
 use http::Method;
 
 use super::{Access, routes};
-use crate::api::backend::{Health, Part, PartState, ProposeError};
+use crate::api::backend::{Health, ProposeError, SubsystemHealth, SubsystemState};
 use crate::api::settings::{Limits, Settings};
-use crate::api::testing::Site;
+use crate::api::testing::TestApp;
 
 mod refusals;
 
@@ -22,11 +22,11 @@ fn filled(path: &str) -> String {
 
 #[tokio::test]
 async fn every_route_needs_a_role_or_is_one_of_the_open_ones() {
-    let site = Site::new();
+    let app = TestApp::new();
     let mut open = BTreeSet::new();
     for route in routes() {
         let path = filled(route.path);
-        let anonymous = site.ask(route.method.clone(), &path).send().await;
+        let anonymous = app.request(route.method.clone(), &path).send().await;
         match route.access {
             Access::Open => {
                 assert_eq!(anonymous.status, 200, "{path}");
@@ -40,8 +40,8 @@ async fn every_route_needs_a_role_or_is_one_of_the_open_ones() {
                     ("admin", Role::Admin),
                 ];
                 for (name, has) in roles {
-                    let asked = site
-                        .ask(route.method.clone(), &path)
+                    let asked = app
+                        .request(route.method.clone(), &path)
                         .role(name)
                         .send()
                         .await;
@@ -103,9 +103,9 @@ async fn writes_require_an_operator_and_administration_an_admin() {
 
 #[tokio::test]
 async fn tokens_that_are_unknown_expired_or_malformed_are_refused_with_a_challenge() {
-    let site = Site::new();
-    site.token("old", Role::Admin, Some(4_999));
-    site.token("young", Role::Viewer, Some(5_001));
+    let app = TestApp::new();
+    app.token("old", Role::Admin, Some(4_999));
+    app.token("young", Role::Viewer, Some(5_001));
     let path = "/api/v1/agents";
     for credentials in [
         "Bearer amp_nobody",
@@ -115,8 +115,8 @@ async fn tokens_that_are_unknown_expired_or_malformed_are_refused_with_a_challen
         "amp_viewer",
         "",
     ] {
-        let answer = site
-            .ask(Method::GET, path)
+        let answer = app
+            .request(Method::GET, path)
             .header("authorization", credentials)
             .send()
             .await;
@@ -131,8 +131,8 @@ async fn tokens_that_are_unknown_expired_or_malformed_are_refused_with_a_challen
         "bearer amp_viewer",
         "Bearer  amp_viewer",
     ] {
-        let answer = site
-            .ask(Method::GET, path)
+        let answer = app
+            .request(Method::GET, path)
             .header("authorization", credentials)
             .send()
             .await;
@@ -142,24 +142,24 @@ async fn tokens_that_are_unknown_expired_or_malformed_are_refused_with_a_challen
 
 #[tokio::test]
 async fn unknown_paths_and_methods_are_revealed_only_after_authentication() {
-    let site = Site::new();
-    site.get("/nothing").await.problem(404, "not_found");
-    site.get("/agents/").await.problem(404, "not_found");
-    site.ask(Method::GET, "/nothing")
+    let app = TestApp::new();
+    app.get("/nothing").await.problem(404, "not_found");
+    app.get("/agents/").await.problem(404, "not_found");
+    app.request(Method::GET, "/nothing")
         .send()
         .await
         .problem(401, "unauthenticated");
-    let answer = site.write(Method::POST, "/groups/edge").send().await;
+    let answer = app.write(Method::POST, "/groups/edge").send().await;
     answer.problem(405, "method_not_allowed");
     let allow = answer.header("allow");
     for method in ["GET", "PUT", "DELETE"] {
         assert!(allow.contains(method), "{allow}");
     }
-    site.ask(Method::POST, "/metrics")
+    app.request(Method::POST, "/metrics")
         .send()
         .await
         .problem(405, "method_not_allowed");
-    site.ask(Method::POST, "/api/v1/agents")
+    app.request(Method::POST, "/api/v1/agents")
         .send()
         .await
         .problem(401, "unauthenticated");
@@ -167,9 +167,9 @@ async fn unknown_paths_and_methods_are_revealed_only_after_authentication() {
 
 #[tokio::test]
 async fn valid_request_id_is_echoed_and_invalid_one_is_replaced() {
-    let site = Site::new();
+    let app = TestApp::new();
     let ask = |id: String| {
-        site.ask(Method::GET, "/health/live")
+        app.request(Method::GET, "/health/live")
             .header("x-request-id", &id)
             .send()
     };
@@ -187,7 +187,7 @@ async fn valid_request_id_is_echoed_and_invalid_one_is_replaced() {
 
 #[tokio::test]
 async fn long_uris_large_bodies_and_excess_requests_are_rejected() {
-    let site = Site::with(Settings {
+    let app = TestApp::with(Settings {
         limits: Limits {
             uri_bytes: 100,
             body_bytes: 50,
@@ -195,10 +195,10 @@ async fn long_uris_large_bodies_and_excess_requests_are_rejected() {
         },
         ..Settings::default()
     });
-    site.get(&format!("/agents?q={}", "x".repeat(100)))
+    app.get(&format!("/agents?q={}", "x".repeat(100)))
         .await
         .problem(414, "uri_too_long");
-    let answer = site
+    let answer = app
         .write(Method::POST, "/dispatches")
         .raw("application/json", "x".repeat(51))
         .send()
@@ -207,14 +207,14 @@ async fn long_uris_large_bodies_and_excess_requests_are_rejected() {
     let chunks =
         futures_util::stream::iter([Ok::<_, std::io::Error>("x".repeat(40)), Ok("x".repeat(40))]);
     let body = axum::body::Body::from_stream(chunks);
-    let answer = site
+    let answer = app
         .write(Method::POST, "/dispatches")
         .raw("application/json", body)
         .send()
         .await;
     answer.problem(413, "payload_too_large");
 
-    let full = Site::with(Settings {
+    let full = TestApp::with(Settings {
         limits: Limits {
             concurrent_calls: 0,
             ..Limits::default()
@@ -224,14 +224,17 @@ async fn long_uris_large_bodies_and_excess_requests_are_rejected() {
     let answer = full.get("/agents").await;
     assert_eq!(answer.problem(503, "overloaded")["retryable"], true);
     assert_eq!(answer.header("retry-after"), "1");
-    full.ask(Method::GET, "/health/ready").send().await.ok(200);
-    let anonymous = full.ask(Method::GET, "/api/v1/agents").send().await;
+    full.request(Method::GET, "/health/ready")
+        .send()
+        .await
+        .ok(200);
+    let anonymous = full.request(Method::GET, "/api/v1/agents").send().await;
     anonymous.problem(401, "unauthenticated");
 }
 
 #[tokio::test]
 async fn stalled_body_times_out() {
-    let site = Site::with(Settings {
+    let app = TestApp::with(Settings {
         limits: Limits {
             body_timeout: std::time::Duration::from_millis(1),
             ..Limits::default()
@@ -241,7 +244,7 @@ async fn stalled_body_times_out() {
     let body = axum::body::Body::from_stream(futures_util::stream::pending::<
         Result<String, std::io::Error>,
     >());
-    let answer = site
+    let answer = app
         .write(Method::POST, "/dispatches")
         .raw("application/json", body)
         .send()
@@ -251,13 +254,13 @@ async fn stalled_body_times_out() {
 
 #[tokio::test]
 async fn entry_paths_redirect_to_the_api_documentation() {
-    let site = Site::new();
-    for path in super::FRONT_PATHS {
-        let answer = site.ask(Method::GET, path).send().await;
+    let app = TestApp::new();
+    for path in super::DOCS_REDIRECTS {
+        let answer = app.request(Method::GET, path).send().await;
         assert_eq!(answer.status, 307, "{path}");
         assert_eq!(answer.header("location"), "/api/docs", "{path}");
     }
-    let other = site.ask(Method::GET, "/api/v2").send().await;
+    let other = app.request(Method::GET, "/api/v2").send().await;
     other.problem(401, "unauthenticated");
 }
 
@@ -270,7 +273,7 @@ fn no_leader() -> ProposeError {
 
 #[tokio::test]
 async fn each_proposal_error_has_its_code() {
-    let site = Site::new();
+    let app = TestApp::new();
     let body = serde_json::json!({"selector": "*"});
     for (error, status, code, effect) in [
         (no_leader(), 503, "not_leader", "no"),
@@ -289,8 +292,8 @@ async fn each_proposal_error_has_its_code() {
             "no",
         ),
     ] {
-        site.fail(Some(error));
-        let answer = site
+        app.fail(Some(error));
+        let answer = app
             .write(Method::PUT, "/groups/edge")
             .json(&body)
             .send()
@@ -303,9 +306,9 @@ async fn each_proposal_error_has_its_code() {
 
 #[tokio::test]
 async fn encoded_body_is_rejected() {
-    let site = Site::new();
+    let app = TestApp::new();
     for method in [Method::PUT, Method::DELETE] {
-        let answer = site
+        let answer = app
             .write(method, "/groups/edge")
             .header("content-encoding", "gzip")
             .raw("application/json", "{}")
@@ -318,8 +321,8 @@ async fn encoded_body_is_rejected() {
 
 #[tokio::test]
 async fn invalid_keys_bodies_and_parameters_report_their_location() {
-    let site = Site::new();
-    let answer = site
+    let app = TestApp::new();
+    let answer = app
         .write(Method::PUT, "/groups/edge")
         .raw("application/json", "{\n  \"selector\": }")
         .send()
@@ -332,14 +335,14 @@ async fn invalid_keys_bodies_and_parameters_report_their_location() {
         ),
         (&2.into(), &15.into())
     );
-    let answer = site
+    let answer = app
         .write(Method::PUT, "/groups/edge")
         .raw("application/json", "{\n  \"selectr\": 1}")
         .send()
         .await;
     let problem = answer.problem(422, "validation_failed");
     assert_eq!(problem["errors"][0]["line"], 2);
-    let answer = site
+    let answer = app
         .write(Method::PUT, "/groups/edge")
         .raw("text/plain", "{}")
         .send()
@@ -350,37 +353,37 @@ async fn invalid_keys_bodies_and_parameters_report_their_location() {
         "[".repeat(1000),
         "]".repeat(1000)
     );
-    let answer = site
+    let answer = app
         .write(Method::POST, "/dispatches")
         .raw("application/json", deep)
         .send()
         .await;
     answer.problem(422, "validation_failed");
-    let answer = site
+    let answer = app
         .write(Method::PUT, "/groups/edge")
         .raw("application/json", "[\"*\"]")
         .send()
         .await;
     answer.problem(422, "validation_failed");
     let long = "k".repeat(129);
-    let answer = site
+    let answer = app
         .write(Method::PUT, "/groups/edge")
         .header("idempotency-key", &long)
         .raw("application/json", "{}")
         .send()
         .await;
     answer.problem(400, "idempotency_key_invalid");
-    let problem = site
+    let problem = app
         .get("/agents?limt=5")
         .await
         .problem(400, "invalid_parameter");
     assert_eq!(problem["errors"][0]["pointer"], "/query");
-    let problem = site
+    let problem = app
         .get("/agents?limit=0")
         .await
         .problem(400, "invalid_parameter");
     assert_eq!(problem["errors"][0]["pointer"], "/query/limit");
-    let problem = site
+    let problem = app
         .get("/agents?continue=AAAA")
         .await
         .problem(400, "continue_invalid");
@@ -389,20 +392,20 @@ async fn invalid_keys_bodies_and_parameters_report_their_location() {
 
 #[tokio::test]
 async fn health_names_each_part_and_fails_only_when_one_failed() {
-    let site = Site::new();
-    let ask = |path: &'static str| site.ask(Method::GET, path).send();
+    let app = TestApp::new();
+    let ask = |path: &'static str| app.request(Method::GET, path).send();
     assert_eq!(ask("/health/live").await.ok(200)["status"], "ok");
     let mut health = Health {
         started: true,
-        raft: Part::ok(),
-        storage: Part::ok(),
-        history: Part {
-            state: PartState::Degraded,
+        raft: SubsystemHealth::ok(),
+        storage: SubsystemHealth::ok(),
+        history: SubsystemHealth {
+            state: SubsystemState::Degraded,
             reason: "postgres is down".to_owned(),
         },
-        opamp: Part::ok(),
+        opamp: SubsystemHealth::ok(),
     };
-    site.health(health.clone());
+    app.health(health.clone());
     let ready = ask("/health/ready").await.ok(200);
     assert_eq!(ready["status"], "degraded");
     assert_eq!(ready["parts"]["history"]["reason"], "postgres is down");
@@ -411,24 +414,27 @@ async fn health_names_each_part_and_fails_only_when_one_failed() {
     }
     let away = "Postgres at db.internal:5432/ampora rejected the login: no user \"ann\"";
     health.history.reason = away.to_owned();
-    site.health(health.clone());
+    app.health(health.clone());
     let ready = ask("/health/ready").await.ok(200);
     let told = "Postgres rejected the login: no user \"…\"";
     assert_eq!(ready["parts"]["history"]["reason"], told);
-    let known = site.ask(Method::GET, "/health/ready").role("viewer").send();
+    let known = app
+        .request(Method::GET, "/health/ready")
+        .role("viewer")
+        .send();
     let known = known.await.ok(200);
     assert_eq!(known["parts"]["history"]["reason"], away);
-    health.raft = Part {
-        state: PartState::Failed,
+    health.raft = SubsystemHealth {
+        state: SubsystemState::Failed,
         reason: "the log is broken".to_owned(),
     };
-    site.health(health.clone());
+    app.health(health.clone());
     let answer = ask("/health/ready").await;
     assert_eq!(answer.ok(503)["parts"]["raft"]["status"], "failed");
     assert_eq!(answer.header("content-type"), "application/json");
     ask("/health/startup").await.ok(200);
     health.started = false;
-    site.health(health);
+    app.health(health);
     assert_eq!(ask("/health/startup").await.ok(503)["status"], "starting");
     let metrics = ask("/metrics").await;
     assert_eq!(metrics.header("content-type"), "text/plain; version=0.0.4");
@@ -437,9 +443,9 @@ async fn health_names_each_part_and_fails_only_when_one_failed() {
 
 #[tokio::test]
 async fn the_cluster_shows_its_nodes() {
-    let site = Site::new();
-    site.agent(1, &[]);
-    let body = site.get("/cluster").await.ok(200);
+    let app = TestApp::new();
+    app.agent(1, &[]);
+    let body = app.get("/cluster").await.ok(200);
     assert_eq!(body["cluster_id"], format!("{:032x}", 0xa1));
     assert_eq!(
         (&body["node_id"], &body["leader_id"], &body["term"]),
@@ -461,23 +467,23 @@ async fn the_cluster_shows_its_nodes() {
 
 #[tokio::test]
 async fn reads_report_freshness_and_can_be_consistent() {
-    let site = Site::new();
-    let local = site.get("/agents").await;
+    let app = TestApp::new();
+    let local = app.get("/agents").await;
     assert_eq!(local.status, 200);
     assert_eq!(local.header("ampora-leader-contact-ms"), "0");
     assert_ne!(local.header("ampora-applied-index"), "");
-    let waited = site.get("/agents?consistent=true&limit=5").await;
+    let waited = app.get("/agents?consistent=true&limit=5").await;
     assert_eq!(waited.status, 200);
-    let wrong = site.get("/agents?consistent=perhaps").await;
+    let wrong = app.get("/agents?consistent=perhaps").await;
     assert_eq!(
         wrong.problem(400, "invalid_parameter")["errors"][0]["pointer"],
         "/query/consistent"
     );
-    site.fail(Some(no_leader()));
-    let refused = site.get("/agents?consistent=true").await;
+    app.fail(Some(no_leader()));
+    let refused = app.get("/agents?consistent=true").await;
     assert_eq!(
         refused.problem(503, "not_leader")["may_have_taken_effect"],
         "no"
     );
-    assert_eq!(site.get("/agents?consistent=false").await.status, 200);
+    assert_eq!(app.get("/agents?consistent=false").await.status, 200);
 }

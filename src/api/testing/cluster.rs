@@ -8,12 +8,12 @@ use ampora_raft::ids::{InstanceUid, NodeId};
 use ampora_raft::proposal::{Origin, Proposal, RegisterNode};
 use ampora_raft::records::{MemberRole, Peer};
 
-use super::{Memory, Site};
+use super::{MemoryBackend, TestApp};
 use crate::api::backend::{ClusterError, MemberStep, Progress};
 
 /// The simulated membership, and the changes that handlers requested.
 #[derive(Default)]
-pub(super) struct Among {
+pub(super) struct FakeCluster {
     /// The voters and learners.
     pub(super) members: Option<(Vec<NodeId>, Vec<NodeId>)>,
     pub(super) steps: Vec<MemberStep>,
@@ -24,7 +24,7 @@ pub(super) struct Among {
     pub(super) progress: Option<Progress>,
     /// The address and token of the last join request.
     pub(super) moved: Option<(String, String)>,
-    pub(super) refuses: Option<ClusterError>,
+    pub(super) peer_error: Option<ClusterError>,
 }
 
 /// Returns the peer record of a test node.
@@ -37,11 +37,11 @@ fn peer(id: u64) -> Peer {
     }
 }
 
-impl Memory {
-    pub(super) fn opened(&self) -> Result<(), ClusterError> {
+impl MemoryBackend {
+    pub(super) fn open_listener(&self) -> Result<(), ClusterError> {
         let mut state = self.state.lock();
-        if let Some(refuses) = state.among.refuses.clone() {
-            return Err(refuses);
+        if let Some(peer_error) = state.cluster.peer_error.clone() {
+            return Err(peer_error);
         }
         let origin = Origin {
             actor: Arc::from("node:1"),
@@ -52,24 +52,30 @@ impl Memory {
         Ok(())
     }
 
-    pub(super) fn stepped(&self, step: MemberStep) {
+    pub(super) fn apply_step(&self, step: MemberStep) {
         let mut state = self.state.lock();
         if let MemberStep::Vote(after) = &step {
-            let (voters, learners) = state.among.members.clone().unwrap_or_default();
+            let (voters, learners) = state.cluster.members.clone().unwrap_or_default();
             let all = voters.into_iter().chain(learners);
             let (voters, learners) = all.partition(|node| after.contains(node));
-            state.among.members = Some((voters, learners));
+            state.cluster.members = Some((voters, learners));
         }
         if let MemberStep::Lead(to) = &step {
-            state.among.leader = to.or(Some(NodeId(2)));
-            state.among.terms += 1;
+            state.cluster.leader = to.or(Some(NodeId(2)));
+            state.cluster.terms += 1;
         }
-        state.among.steps.push(step);
+        state.cluster.steps.push(step);
     }
 
     /// Carries out a role change as the leader would.
-    pub(super) fn settles(&self, node: NodeId, role: MemberRole) -> bool {
-        let (voters, _) = self.state.lock().among.members.clone().unwrap_or_default();
+    pub(super) fn apply_role(&self, node: NodeId, role: MemberRole) -> bool {
+        let (voters, _) = self
+            .state
+            .lock()
+            .cluster
+            .members
+            .clone()
+            .unwrap_or_default();
         let mut after: BTreeSet<NodeId> = voters.into_iter().collect();
         match role {
             MemberRole::Voter => after.insert(node),
@@ -77,24 +83,24 @@ impl Memory {
         };
         let may = role == MemberRole::Learner || !after.len().is_multiple_of(2);
         if may {
-            self.stepped(MemberStep::Vote(after));
+            self.apply_step(MemberStep::Vote(after));
         }
         may
     }
 
-    pub(super) fn moved_to(&self, address: String, token: String) -> Result<(), ClusterError> {
+    pub(super) fn record_join(&self, address: String, token: String) -> Result<(), ClusterError> {
         let mut state = self.state.lock();
-        if let Some(refuses) = state.among.refuses.clone() {
-            return Err(refuses);
+        if let Some(peer_error) = state.cluster.peer_error.clone() {
+            return Err(peer_error);
         }
-        state.among.moved = Some((address, token));
+        state.cluster.moved = Some((address, token));
         Ok(())
     }
 }
 
-impl Site {
+impl TestApp {
     /// Removes an agent from the node's registry while leaving its session in the fleet.
-    pub(crate) fn absent(&self, uid: InstanceUid) {
+    pub(crate) fn clear_presence(&self, uid: InstanceUid) {
         self.memory.state.lock().presence.remove(&uid);
     }
 
@@ -102,11 +108,11 @@ impl Site {
     pub(crate) fn members(&self, voters: u64, learners: u64) {
         let level = FEATURE_LEVEL;
         self.apply(Proposal::SetFeatureLevel { level });
-        self.members_as_they_are(voters, learners);
+        self.members_before_upgrade(voters, learners);
     }
 
     /// Creates members without raising the feature level.
-    pub(crate) fn members_as_they_are(&self, voters: u64, learners: u64) {
+    pub(crate) fn members_before_upgrade(&self, voters: u64, learners: u64) {
         for id in 2..=voters + learners {
             self.apply(Proposal::RegisterNode(RegisterNode {
                 node: NodeId(id),
@@ -119,26 +125,26 @@ impl Site {
         }
         let ids = |ids: std::ops::RangeInclusive<u64>| ids.map(NodeId).collect();
         let members = (ids(1..=voters), ids(voters + 1..=voters + learners));
-        self.memory.state.lock().among.members = Some(members);
+        self.memory.state.lock().cluster.members = Some(members);
     }
 
     /// Returns the membership changes that handlers requested.
     pub(crate) fn steps(&self) -> Vec<MemberStep> {
-        self.memory.state.lock().among.steps.clone()
+        self.memory.state.lock().cluster.steps.clone()
     }
 
     /// Sets the replication progress that the leader reports.
-    pub(crate) fn says(&self, progress: Progress) {
-        self.memory.state.lock().among.progress = Some(progress);
+    pub(crate) fn set_progress(&self, progress: Progress) {
+        self.memory.state.lock().cluster.progress = Some(progress);
     }
 
     /// Returns the address and token of the last join request.
     pub(crate) fn moved(&self) -> Option<(String, String)> {
-        self.memory.state.lock().among.moved.clone()
+        self.memory.state.lock().cluster.moved.clone()
     }
 
     /// Makes subsequent peer operations fail with `error`.
-    pub(crate) fn refuse(&self, error: ClusterError) {
-        self.memory.state.lock().among.refuses = Some(error);
+    pub(crate) fn fail_peers(&self, error: ClusterError) {
+        self.memory.state.lock().cluster.peer_error = Some(error);
     }
 }

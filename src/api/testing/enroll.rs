@@ -5,9 +5,9 @@ use ampora_raft::outcome::OpOutcome;
 use ampora_raft::proposal::{Proposal, SessionOp};
 use ampora_raft::records::EnrollmentToken;
 
-use super::{Site, WALL_MS};
+use super::{TestApp, WALL_MS};
 
-impl Site {
+impl TestApp {
     /// Enrolls an agent with a new token that gives it these labels, sorted by key.
     pub(crate) fn enroll(&self, uid: InstanceUid, labels: &[(&str, &str)]) {
         let labels = labels.iter();

@@ -6,17 +6,17 @@ use ampora_raft::ids::InstanceUid;
 use ampora_storage::history::event::EventKind;
 use ampora_storage::history::query::{AgentSnapshot, Item, PartialPage, Query};
 
-use super::Site;
+use super::TestApp;
 use crate::history::reader::{FleetSnapshot, History, HistoryError};
 
 /// The events of each agent, and an optional injected error.
 #[derive(Default)]
-pub(super) struct Past {
+pub(super) struct FakeHistory {
     items: BTreeMap<InstanceUid, Vec<Item>>,
     fails: Option<HistoryError>,
 }
 
-impl Past {
+impl FakeHistory {
     pub(super) fn answer(&self, query: &Query) -> Result<History, HistoryError> {
         if let Some(error) = &self.fails {
             return Err(error.clone());
@@ -73,14 +73,14 @@ impl Past {
     }
 }
 
-impl Site {
+impl TestApp {
     /// Sets the history of an agent.
-    pub(crate) fn happened(&self, uid: InstanceUid, items: Vec<Item>) {
+    pub(crate) fn set_history(&self, uid: InstanceUid, items: Vec<Item>) {
         self.memory.state.lock().past.items.insert(uid, items);
     }
 
     /// Makes subsequent history queries fail with `error`.
-    pub(crate) fn past_fails(&self, error: HistoryError) {
+    pub(crate) fn fail_history(&self, error: HistoryError) {
         self.memory.state.lock().past.fails = Some(error);
     }
 }

@@ -5,23 +5,23 @@ use std::sync::Arc;
 use ampora_raft::records::AuditRecord;
 use ampora_raft::rows::{Row, RowKey};
 
-use super::Site;
+use super::TestApp;
 
-impl Site {
+impl TestApp {
     /// Modifies or deletes a stored audit record.
     pub(crate) fn tamper(&self, seq: u64, change: impl FnOnce(AuditRecord) -> Option<AuditRecord>) {
         let mut state = self.memory.state.lock();
         let key = RowKey::Audit(seq);
-        let Some(Row::Audit(record)) = state.beside.remove(&key) else {
+        let Some(Row::Audit(record)) = state.stored_rows.remove(&key) else {
             panic!("no record {seq}");
         };
         if let Some(changed) = change((*record).clone()) {
-            state.beside.insert(key, Row::Audit(Arc::new(changed)));
+            state.stored_rows.insert(key, Row::Audit(Arc::new(changed)));
         }
     }
 
     /// Deletes all stored rows, leaving only the in-memory fleet.
-    pub(crate) fn forget_rows_beside_memory(&self) {
-        self.memory.state.lock().beside.clear();
+    pub(crate) fn clear_stored_rows(&self) {
+        self.memory.state.lock().stored_rows.clear();
     }
 }

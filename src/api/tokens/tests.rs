@@ -4,29 +4,30 @@ use ampora_raft::records::Role;
 use http::Method;
 use serde_json::{Value, json};
 
-use crate::api::testing::{Answer, Ask, Site};
+use crate::api::testing::{TestApp, TestRequest, TestResponse};
 
-impl Site {
-    fn as_admin(&self, method: Method, path: &str) -> Ask<'_> {
-        self.ask(method, &format!("/api/v1{path}")).role("admin")
+impl TestApp {
+    fn as_admin(&self, method: Method, path: &str) -> TestRequest<'_> {
+        self.request(method, &format!("/api/v1{path}"))
+            .role("admin")
     }
 
-    async fn make(&self, path: &str, form: Value) -> Answer {
+    async fn make(&self, path: &str, form: Value) -> TestResponse {
         self.as_admin(Method::POST, path).json(&form).send().await
     }
 
-    async fn with_token(&self, token: &Value) -> Answer {
+    async fn with_token(&self, token: &Value) -> TestResponse {
         let header = format!("Bearer {}", token.as_str().expect("a text"));
-        let asked = self.ask(Method::GET, "/api/v1/agents");
+        let asked = self.request(Method::GET, "/api/v1/agents");
         asked.header("authorization", &header).send().await
     }
 }
 
 #[tokio::test]
 async fn a_token_is_shown_once_and_works_until_it_is_revoked() {
-    let site = Site::new();
+    let app = TestApp::new();
     let form = json!({"name": "ci bot", "role": "viewer", "ttl_seconds": 60});
-    let made = site.make("/tokens", form).await.ok(201);
+    let made = app.make("/tokens", form).await.ok(201);
     assert!(
         made["token"]
             .as_str()
@@ -34,26 +35,26 @@ async fn a_token_is_shown_once_and_works_until_it_is_revoked() {
     );
     assert_eq!(made["expires_at"], "2023-11-14T22:14:20.000Z");
     assert_eq!(made["created_by"], "admin");
-    site.with_token(&made["token"]).await.ok(200);
-    let listed = site.as_admin(Method::GET, "/tokens").send().await;
+    app.with_token(&made["token"]).await.ok(200);
+    let listed = app.as_admin(Method::GET, "/tokens").send().await;
     let text = String::from_utf8(listed.body.to_vec()).expect("text");
     assert!(!text.contains("amp_") && !text.contains("hash"), "{text}");
     let items = listed.ok(200)["items"].as_array().cloned().expect("items");
     let found = items.iter().find(|item| item["id"] == made["id"]);
     assert_eq!(found.expect("the token is listed")["role"], "viewer");
     let path = format!("/tokens/{}", made["id"].as_str().expect("an id"));
-    let revoked = site.as_admin(Method::DELETE, &path).send().await;
+    let revoked = app.as_admin(Method::DELETE, &path).send().await;
     assert_eq!(revoked.status, 204);
-    site.with_token(&made["token"])
+    app.with_token(&made["token"])
         .await
         .problem(401, "unauthenticated");
-    let again = site.as_admin(Method::DELETE, &path).send().await;
+    let again = app.as_admin(Method::DELETE, &path).send().await;
     again.problem(404, "token_not_found");
 }
 
 #[tokio::test]
 async fn replay_omits_the_secret() {
-    let site = Site::new();
+    let app = TestApp::new();
     for (path, form) in [
         ("/tokens", json!({"name": "a", "role": "operator"})),
         (
@@ -62,14 +63,14 @@ async fn replay_omits_the_secret() {
         ),
     ] {
         let ask = || {
-            let asked = site.as_admin(Method::POST, path).json(&form);
+            let asked = app.as_admin(Method::POST, path).json(&form);
             asked.header("idempotency-key", path).send()
         };
         let (mut first, second) = (ask().await.ok(201), ask().await.ok(201));
         let secret = first.as_object_mut().expect("an object").remove("token");
         assert!(secret.is_some_and(|text| text.is_string()));
         assert_eq!(first, second);
-        let listed = site.as_admin(Method::GET, path).send().await.ok(200);
+        let listed = app.as_admin(Method::GET, path).send().await.ok(200);
         let named = listed["items"].as_array().expect("items").iter();
         assert_eq!(named.filter(|item| item["name"] == "a").count(), 1);
     }
@@ -77,24 +78,24 @@ async fn replay_omits_the_secret() {
 
 #[tokio::test]
 async fn last_admin_token_cannot_be_revoked() {
-    let site = Site::new();
+    let app = TestApp::new();
     let delete = |id: &str| {
-        site.as_admin(Method::DELETE, &format!("/tokens/{id}"))
+        app.as_admin(Method::DELETE, &format!("/tokens/{id}"))
             .send()
     };
     delete("admin").await.problem(409, "last_admin_token");
-    site.token("short", Role::Admin, Some(5_000));
+    app.token("short", Role::Admin, Some(5_000));
     delete("admin").await.problem(409, "last_admin_token");
-    site.token("other", Role::Admin, None);
+    app.token("other", Role::Admin, None);
     assert_eq!(delete("admin").await.status, 204);
     delete("other").await.problem(401, "unauthenticated");
 }
 
 #[tokio::test]
 async fn invalid_token_requests_are_rejected_with_a_pointer() {
-    let site = Site::new();
+    let app = TestApp::new();
     let refused = |form: Value, pointer: &'static str| {
-        let asked = site.make("/tokens", form);
+        let asked = app.make("/tokens", form);
         async move {
             let body = asked.await.problem(422, "validation_failed");
             assert_eq!(body["errors"][0]["pointer"], pointer, "{body}");
@@ -115,7 +116,7 @@ async fn invalid_token_requests_are_rejected_with_a_pointer() {
         json!({"name": "a"}),
         json!({"name": "a", "role": "viewer", "more": 1}),
     ] {
-        site.make("/tokens", form)
+        app.make("/tokens", form)
             .await
             .problem(422, "validation_failed");
     }
@@ -128,7 +129,7 @@ async fn invalid_token_requests_are_rejected_with_a_pointer() {
             "/labels",
         ),
     ] {
-        let body = site.make("/enrollment-tokens", form).await;
+        let body = app.make("/enrollment-tokens", form).await;
         let body = body.problem(422, "validation_failed");
         assert_eq!(body["errors"][0]["pointer"], pointer, "{body}");
     }
@@ -136,8 +137,8 @@ async fn invalid_token_requests_are_rejected_with_a_pointer() {
 
 #[tokio::test]
 async fn enrollment_token_is_not_an_api_token() {
-    let site = Site::new();
-    let made = site
+    let app = TestApp::new();
+    let made = app
         .make("/enrollment-tokens", json!({"name": "edge"}))
         .await
         .ok(201);
@@ -145,16 +146,16 @@ async fn enrollment_token_is_not_an_api_token() {
         (&made["state"], &made["used"], &made["uses"]),
         (&json!("active"), &json!(0), &Value::Null)
     );
-    site.with_token(&made["token"])
+    app.with_token(&made["token"])
         .await
         .problem(401, "unauthenticated");
 }
 
 #[tokio::test]
 async fn lists_are_paged_by_id() {
-    let site = Site::new();
+    let app = TestApp::new();
     for n in 0..5 {
-        site.make("/enrollment-tokens", json!({"name": format!("t{n}")}))
+        app.make("/enrollment-tokens", json!({"name": format!("t{n}")}))
             .await
             .ok(201);
     }
@@ -162,7 +163,7 @@ async fn lists_are_paged_by_id() {
     let mut query = "?limit=2".to_owned();
     loop {
         let path = format!("/enrollment-tokens{query}");
-        let page = site.as_admin(Method::GET, &path).send().await.ok(200);
+        let page = app.as_admin(Method::GET, &path).send().await.ok(200);
         ids.extend(
             page["items"]
                 .as_array()
@@ -181,9 +182,9 @@ async fn lists_are_paged_by_id() {
 
 #[tokio::test]
 async fn invalid_tokens_are_rate_limited_but_valid_ones_are_not() {
-    let site = Site::new();
+    let app = TestApp::new();
     let guess = || {
-        let asked = site.ask(Method::GET, "/api/v1/agents");
+        let asked = app.request(Method::GET, "/api/v1/agents");
         asked.header("authorization", "Bearer amp_guess").send()
     };
     for _ in 0..60 {
@@ -192,13 +193,13 @@ async fn invalid_tokens_are_rate_limited_but_valid_ones_are_not() {
     let answer = guess().await;
     answer.problem(429, "too_many_attempts");
     assert_eq!(answer.header("retry-after"), "1");
-    site.ask(Method::GET, "/nowhere")
+    app.request(Method::GET, "/nowhere")
         .header("authorization", "Bearer amp_guess")
         .send()
         .await
         .problem(429, "too_many_attempts");
-    site.get("/agents").await.ok(200);
+    app.get("/agents").await.ok(200);
     // A request without credentials is not a failed attempt.
-    let nobody = site.ask(Method::GET, "/api/v1/agents").send().await;
+    let nobody = app.request(Method::GET, "/api/v1/agents").send().await;
     nobody.problem(401, "unauthenticated");
 }

@@ -1,6 +1,6 @@
 //! Tests of the pipeline checks.
 
-use crate::collector::check::{Report, Severity, Source, check};
+use crate::collector::check::{CheckReport, Severity, SourceFile, check};
 
 const COMPLETE: &str = "\
 receivers: {otlp: , hostmetrics/a: }
@@ -16,9 +16,9 @@ service:
     traces/2: {receivers: [forward], exporters: [otlp/x]}
 ";
 
-fn report(text: &str) -> Report {
+fn report(text: &str) -> CheckReport {
     let body = text.as_bytes();
-    check(&[Source { name: "", body }], |_, _| false)
+    check(&[SourceFile { name: "", body }], |_, _| false)
 }
 
 /// Returns the errors in a text, with their lines and columns.

@@ -15,7 +15,7 @@ const NODES_MAX: usize = 1024 * 1024;
 
 /// A summary of a decoded node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Found {
+pub(super) enum NodeSummary {
     Null,
     Scalar,
     Sequence {
@@ -29,7 +29,7 @@ pub(super) enum Found {
     },
 }
 
-impl Found {
+impl NodeSummary {
     fn is_value(self) -> bool {
         match self {
             Self::Null => false,
@@ -49,12 +49,12 @@ impl Found {
 
 /// Decodes one node and everything in it.
 #[derive(Clone, Copy)]
-pub(super) struct Node<'a> {
+pub(super) struct NodeDecoder<'a> {
     nodes: &'a Cell<usize>,
     is_root: bool,
 }
 
-impl<'a> Node<'a> {
+impl<'a> NodeDecoder<'a> {
     /// Decodes a document. The root of a configuration must be a map or null.
     ///
     /// # Errors
@@ -63,9 +63,9 @@ impl<'a> Node<'a> {
     pub(super) fn read(
         document: yaml_serde::Deserializer<'_>,
         is_root: bool,
-    ) -> Result<Found, (yaml_serde::Error, usize)> {
+    ) -> Result<NodeSummary, (yaml_serde::Error, usize)> {
         let nodes = Cell::new(0);
-        let node = Node {
+        let node = NodeDecoder {
             nodes: &nodes,
             is_root,
         };
@@ -73,8 +73,8 @@ impl<'a> Node<'a> {
         found.map_err(|error| (error, nodes.get()))
     }
 
-    fn inner(self) -> Node<'a> {
-        Node {
+    fn inner(self) -> NodeDecoder<'a> {
+        NodeDecoder {
             is_root: false,
             ..self
         }
@@ -89,7 +89,7 @@ impl<'a> Node<'a> {
     }
 
     /// Accepts a scalar or a list, except at the root.
-    fn other<E: Error>(self, found: Found) -> Result<Found, E> {
+    fn other<E: Error>(self, found: NodeSummary) -> Result<NodeSummary, E> {
         if self.is_root {
             return Err(E::custom(
                 "a collector's configuration is a map, such as `receivers:`",
@@ -99,83 +99,83 @@ impl<'a> Node<'a> {
     }
 }
 
-impl<'de> DeserializeSeed<'de> for Node<'_> {
-    type Value = Found;
+impl<'de> DeserializeSeed<'de> for NodeDecoder<'_> {
+    type Value = NodeSummary;
 
-    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Found, D::Error> {
+    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<NodeSummary, D::Error> {
         self.count()?;
         deserializer.deserialize_any(self)
     }
 }
 
-impl<'de> Visitor<'de> for Node<'_> {
-    type Value = Found;
+impl<'de> Visitor<'de> for NodeDecoder<'_> {
+    type Value = NodeSummary;
 
     fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str("a value")
     }
 
-    fn visit_none<E: Error>(self) -> Result<Found, E> {
-        Ok(Found::Null)
+    fn visit_none<E: Error>(self) -> Result<NodeSummary, E> {
+        Ok(NodeSummary::Null)
     }
 
-    fn visit_unit<E: Error>(self) -> Result<Found, E> {
-        Ok(Found::Null)
+    fn visit_unit<E: Error>(self) -> Result<NodeSummary, E> {
+        Ok(NodeSummary::Null)
     }
 
-    fn visit_bool<E: Error>(self, _: bool) -> Result<Found, E> {
-        self.other(Found::Scalar)
+    fn visit_bool<E: Error>(self, _: bool) -> Result<NodeSummary, E> {
+        self.other(NodeSummary::Scalar)
     }
 
-    fn visit_i64<E: Error>(self, _: i64) -> Result<Found, E> {
-        self.other(Found::Scalar)
+    fn visit_i64<E: Error>(self, _: i64) -> Result<NodeSummary, E> {
+        self.other(NodeSummary::Scalar)
     }
 
-    fn visit_i128<E: Error>(self, _: i128) -> Result<Found, E> {
-        self.other(Found::Scalar)
+    fn visit_i128<E: Error>(self, _: i128) -> Result<NodeSummary, E> {
+        self.other(NodeSummary::Scalar)
     }
 
-    fn visit_u64<E: Error>(self, _: u64) -> Result<Found, E> {
-        self.other(Found::Scalar)
+    fn visit_u64<E: Error>(self, _: u64) -> Result<NodeSummary, E> {
+        self.other(NodeSummary::Scalar)
     }
 
-    fn visit_u128<E: Error>(self, _: u128) -> Result<Found, E> {
-        self.other(Found::Scalar)
+    fn visit_u128<E: Error>(self, _: u128) -> Result<NodeSummary, E> {
+        self.other(NodeSummary::Scalar)
     }
 
-    fn visit_f64<E: Error>(self, _: f64) -> Result<Found, E> {
-        self.other(Found::Scalar)
+    fn visit_f64<E: Error>(self, _: f64) -> Result<NodeSummary, E> {
+        self.other(NodeSummary::Scalar)
     }
 
-    fn visit_str<E: Error>(self, _: &str) -> Result<Found, E> {
-        self.other(Found::Scalar)
+    fn visit_str<E: Error>(self, _: &str) -> Result<NodeSummary, E> {
+        self.other(NodeSummary::Scalar)
     }
 
     /// Decodes a node with a custom tag, such as `!env`.
-    fn visit_enum<A: EnumAccess<'de>>(self, tagged: A) -> Result<Found, A::Error> {
+    fn visit_enum<A: EnumAccess<'de>>(self, tagged: A) -> Result<NodeSummary, A::Error> {
         let (IgnoredAny, node) = tagged.variant()?;
         node.newtype_variant_seed(self)
     }
 
-    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Found, A::Error> {
+    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<NodeSummary, A::Error> {
         let mut is_empty = true;
         let mut has_only_maps = true;
         while let Some(item) = items.next_element_seed(self.inner())? {
             is_empty = false;
-            has_only_maps &= matches!(item, Found::Map { .. });
+            has_only_maps &= matches!(item, NodeSummary::Map { .. });
         }
-        self.other(Found::Sequence {
+        self.other(NodeSummary::Sequence {
             is_empty,
             has_only_maps,
         })
     }
 
-    fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<Found, A::Error> {
+    fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<NodeSummary, A::Error> {
         let mut keys = HashSet::new();
         let mut has_values = false;
         loop {
             let known = &keys;
-            let key = Key { known, map: self };
+            let key = KeyDecoder { known, map: self };
             let Some(key) = entries.next_key_seed(key)? else {
                 break;
             };
@@ -186,7 +186,7 @@ impl<'de> Visitor<'de> for Node<'_> {
             has_values |= value.is_value();
             keys.insert(key);
         }
-        Ok(Found::Map {
+        Ok(NodeSummary::Map {
             is_empty: keys.is_empty(),
             has_values,
         })
@@ -194,12 +194,12 @@ impl<'de> Visitor<'de> for Node<'_> {
 }
 
 /// Decodes a map key, which must be a unique scalar.
-struct Key<'a> {
+struct KeyDecoder<'a> {
     known: &'a HashSet<String>,
-    map: Node<'a>,
+    map: NodeDecoder<'a>,
 }
 
-impl Key<'_> {
+impl KeyDecoder<'_> {
     fn new_key<E: Error>(&self, key: String) -> Result<String, E> {
         self.map.count()?;
         if self.known.contains(&key) {
@@ -219,7 +219,7 @@ impl Key<'_> {
     }
 }
 
-impl<'de> DeserializeSeed<'de> for Key<'_> {
+impl<'de> DeserializeSeed<'de> for KeyDecoder<'_> {
     type Value = String;
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<String, D::Error> {
@@ -227,7 +227,7 @@ impl<'de> DeserializeSeed<'de> for Key<'_> {
     }
 }
 
-impl<'de> Visitor<'de> for Key<'_> {
+impl<'de> Visitor<'de> for KeyDecoder<'_> {
     type Value = String;
 
     fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -269,7 +269,7 @@ impl<'de> Visitor<'de> for Key<'_> {
     fn visit_enum<A: EnumAccess<'de>>(self, tagged: A) -> Result<String, A::Error> {
         let (IgnoredAny, key) = tagged.variant()?;
         let (known, map) = (self.known, self.map.inner());
-        let key = key.newtype_variant_seed(Key { known, map })?;
+        let key = key.newtype_variant_seed(KeyDecoder { known, map })?;
         self.other(key)
     }
 }

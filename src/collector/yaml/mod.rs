@@ -11,11 +11,11 @@ mod decode;
 mod tests;
 mod text;
 
-use self::decode::{Found, Node};
+use self::decode::{NodeDecoder, NodeSummary};
 
 /// A summary of a valid YAML file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Reading {
+pub struct YamlSummary {
     /// Whether any top-level key has a non-empty value.
     pub has_content: bool,
     /// Whether anything follows the first document. A collector ignores it.
@@ -25,7 +25,7 @@ pub struct Reading {
 /// An error that prevents a collector from reading a file.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("line {line}, column {column}: {message}")]
-pub struct Fault {
+pub struct SyntaxError {
     /// The line, starting at 1.
     pub line: usize,
     /// The column in characters, starting at 1.
@@ -39,25 +39,25 @@ pub struct Fault {
 /// # Errors
 ///
 /// Returns the first error for which a collector rejects the file.
-pub fn read(file: &[u8]) -> Result<Reading, Fault> {
+pub fn read(file: &[u8]) -> Result<YamlSummary, SyntaxError> {
     let text = text::decode(file)?;
     text::check_version(&text)?;
     text::check_depth(&text)?;
     let text = text::translate(&text);
     let mut documents = yaml_serde::Deserializer::from_str(&text);
     let found = match documents.next() {
-        Some(first) => Node::read(first, true).map_err(|(error, _)| fault(&error))?,
-        None => Found::Null,
+        Some(first) => NodeDecoder::read(first, true).map_err(|(error, _)| syntax_error(&error))?,
+        None => NodeSummary::Null,
     };
     let next = documents.next();
     let has_more_documents = next.is_some();
     if let Some(next) = next {
         look_ahead(next, &text)?;
     }
-    Ok(Reading {
+    Ok(YamlSummary {
         has_content: matches!(
             found,
-            Found::Map {
+            NodeSummary::Map {
                 has_values: true,
                 ..
             }
@@ -68,11 +68,11 @@ pub fn read(file: &[u8]) -> Result<Reading, Fault> {
 
 /// Emulates go-yaml, which scans two tokens past the first document and fails on errors there. It
 /// ignores less-indented text that follows without a document marker.
-fn look_ahead(next: yaml_serde::Deserializer<'_>, text: &str) -> Result<(), Fault> {
-    let Err((error, nodes)) = Node::read(next, false) else {
+fn look_ahead(next: yaml_serde::Deserializer<'_>, text: &str) -> Result<(), SyntaxError> {
+    let Err((error, nodes)) = NodeDecoder::read(next, false) else {
         return Ok(());
     };
-    let fault = fault(&error);
+    let fault = syntax_error(&error);
     if nodes > 1 {
         return Ok(());
     }
@@ -86,12 +86,12 @@ fn look_ahead(next: yaml_serde::Deserializer<'_>, text: &str) -> Result<(), Faul
     Err(fault)
 }
 
-fn fault(error: &yaml_serde::Error) -> Fault {
+fn syntax_error(error: &yaml_serde::Error) -> SyntaxError {
     let place = error.location();
     let (line, column) = place.map_or((1, 1), |place| (place.line(), place.column()));
     // The library's message repeats the position.
     let place = format!(" at line {line} column {column}");
-    Fault {
+    SyntaxError {
         line,
         column,
         message: error.to_string().replacen(&place, "", 1),

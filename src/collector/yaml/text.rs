@@ -5,7 +5,7 @@ use std::borrow::Cow;
 
 use serde_saphyr::granit_parser::{Event, Parser};
 
-use super::Fault;
+use super::SyntaxError;
 
 /// Maximum nesting depth. The decoder has the same limit.
 const DEPTH_MAX: usize = 128;
@@ -15,7 +15,7 @@ const BRACKETS_MAX: usize = 1024;
 const PLAIN: char = '\u{a789}';
 
 /// Decodes UTF-8, or UTF-16 with a byte order mark, which some editors write.
-pub(super) fn decode(file: &[u8]) -> Result<Cow<'_, str>, Fault> {
+pub(super) fn decode(file: &[u8]) -> Result<Cow<'_, str>, SyntaxError> {
     let wide = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
         let (pairs, rest) = bytes.as_chunks::<2>();
         let units: Vec<u16> = pairs.iter().copied().map(unit).collect();
@@ -31,7 +31,7 @@ pub(super) fn decode(file: &[u8]) -> Result<Cow<'_, str>, Fault> {
     text.ok_or_else(|| {
         let valid = file.utf8_chunks().next().map_or("", |chunk| chunk.valid());
         let last = valid.rsplit('\n').next().unwrap_or_default();
-        Fault {
+        SyntaxError {
             line: valid.matches('\n').count() + 1,
             column: last.chars().count() + 1,
             message: "the bytes are not UTF-8".to_owned(),
@@ -40,12 +40,12 @@ pub(super) fn decode(file: &[u8]) -> Result<Cow<'_, str>, Fault> {
 }
 
 /// Rejects a `%YAML` directive for any version but 1.1, as go-yaml does.
-pub(super) fn check_version(text: &str) -> Result<(), Fault> {
+pub(super) fn check_version(text: &str) -> Result<(), SyntaxError> {
     for (at, line) in text.lines().enumerate() {
         if let Some(version) = line.strip_prefix("%YAML") {
             let version = version.split('#').next().unwrap_or_default().trim();
             if version != "1.1" {
-                return Err(Fault {
+                return Err(SyntaxError {
                     line: at + 1,
                     column: 1,
                     message: "collectors read YAML 1.1 only: remove this line".to_owned(),
@@ -59,7 +59,7 @@ pub(super) fn check_version(text: &str) -> Result<(), Fault> {
 }
 
 /// Rejects deep nesting up front, because parse time grows with length times bracket depth.
-pub(super) fn check_depth(text: &str) -> Result<(), Fault> {
+pub(super) fn check_depth(text: &str) -> Result<(), SyntaxError> {
     let mut depth = 0_usize;
     for event in Parser::new_from_str(text) {
         let (line, column, message) = match event {
@@ -87,7 +87,7 @@ pub(super) fn check_depth(text: &str) -> Result<(), Fault> {
                 (error.marker().line(), error.marker().col(), error.info())
             }
         };
-        return Err(Fault {
+        return Err(SyntaxError {
             line,
             column: column + 1,
             message,

@@ -7,9 +7,9 @@ use super::{REPLACEMENT, Span};
 
 /// The way in which a span is replaced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Form {
+pub(super) enum EditKind {
     /// Removes the span.
-    Gone,
+    Remove,
     /// Inserts the unquoted placeholder, as part of a longer text.
     Part,
     /// Inserts the quoted placeholder. Without quotes, YAML would parse it as a list.
@@ -20,17 +20,17 @@ pub(super) enum Form {
 #[derive(Clone, Debug)]
 pub(super) struct Edit {
     pub(super) span: Span,
-    pub(super) form: Form,
+    pub(super) form: EditKind,
 }
 
 /// Assigns a number to each distinct secret, so that texts can be compared without revealing it.
 #[derive(Debug, Default)]
-pub struct Marks(BTreeMap<String, usize>);
+pub struct SecretMarkers(BTreeMap<String, usize>);
 
 /// The delimiters of a secret's number: private-use characters, which are rare in real text.
 const MARK: (char, char) = ('\u{e0f0}', '\u{e0f1}');
 
-impl Marks {
+impl SecretMarkers {
     fn of(&mut self, secret: &str) -> String {
         let next = self.0.len();
         let bare = secret.trim_matches(['"', '\'']).to_owned();
@@ -41,17 +41,17 @@ impl Marks {
 
 /// Replaces each marker with the placeholder, followed by the result of `note` for its number.
 pub fn unmarked(text: &str, note: impl Fn(&str) -> &'static str) -> String {
-    let mut shown = String::with_capacity(text.len());
+    let mut redacted = String::with_capacity(text.len());
     let mut rest = text;
     while let Some((before, after)) = rest.split_once(MARK.0) {
         let (number, after) = after.split_once(MARK.1).unwrap_or((after, ""));
-        shown.push_str(before);
-        shown.push_str(REPLACEMENT);
-        shown.push_str(note(number));
+        redacted.push_str(before);
+        redacted.push_str(REPLACEMENT);
+        redacted.push_str(note(number));
         rest = after;
     }
-    shown.push_str(rest);
-    shown
+    redacted.push_str(rest);
+    redacted
 }
 
 /// Returns the numbers of the secrets in a marked text.
@@ -64,30 +64,30 @@ pub fn numbers(text: &str) -> impl Iterator<Item = &str> {
 pub(super) fn apply<'a>(
     text: &'a str,
     mut edits: Vec<Edit>,
-    mut marks: Option<&mut Marks>,
+    mut marks: Option<&mut SecretMarkers>,
 ) -> Cow<'a, str> {
     edits.retain(|edit| !edit.span.is_empty() && !is_hidden(text, &edit.span));
     if edits.is_empty() {
         return Cow::Borrowed(text);
     }
     edits.sort_unstable_by_key(|edit| (edit.span.start, edit.span.end));
-    let mut shown = String::with_capacity(text.len());
+    let mut redacted = String::with_capacity(text.len());
     let mut at = 0;
     for Edit { span, form } in merged(edits) {
-        shown.push_str(&text[at..span.start]);
+        redacted.push_str(&text[at..span.start]);
         let secret = match &mut marks {
             Some(marks) => Cow::Owned(marks.of(&text[span.clone()])),
             None => Cow::Borrowed(REPLACEMENT),
         };
         match form {
-            Form::Gone => {}
-            Form::Part => shown.push_str(&secret),
-            Form::Scalar => shown.extend(["\"", &secret, "\""]),
+            EditKind::Remove => {}
+            EditKind::Part => redacted.push_str(&secret),
+            EditKind::Scalar => redacted.extend(["\"", &secret, "\""]),
         }
         at = span.end;
     }
-    shown.push_str(&text[at..]);
-    Cow::Owned(shown)
+    redacted.push_str(&text[at..]);
+    Cow::Owned(redacted)
 }
 
 /// Returns whether a span is already the placeholder, with or without its brackets.

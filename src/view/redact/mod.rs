@@ -8,12 +8,12 @@
 //! Doubtful values are redacted, because an operator can request the raw text but a leak cannot be
 //! undone. A YAML document keeps its structure. References such as `${env:TOKEN}` are preserved.
 
+mod classify;
 mod edit;
+mod formats;
 mod patterns;
-mod shapes;
 #[cfg(test)]
 mod tests;
-mod words;
 mod yaml;
 
 use std::borrow::Cow;
@@ -22,9 +22,9 @@ use std::sync::Arc;
 
 use serde_json::{Map, Value};
 
-use self::edit::{Edit, Form};
-pub use self::edit::{Marks, numbers, unmarked};
-use self::words::Telling;
+use self::classify::Sensitivity;
+use self::edit::{Edit, EditKind};
+pub use self::edit::{SecretMarkers, numbers, unmarked};
 
 /// The placeholder that replaces a secret.
 pub const REPLACEMENT: &str = "[REDACTED]";
@@ -42,7 +42,7 @@ pub fn body(bytes: &[u8]) -> String {
 /// Replaces secrets with markers that are equal for equal secrets. [`unmarked`] converts the result
 /// for display.
 #[must_use]
-pub fn marked(text: &str, marks: &mut Marks) -> String {
+pub fn marked(text: &str, marks: &mut SecretMarkers) -> String {
     edit::apply(text, edits(text), Some(marks)).into_owned()
 }
 
@@ -55,9 +55,9 @@ fn edits(text: &str) -> Vec<Edit> {
     patterns::anywhere(text, 0..text.len(), &mut spans);
     let edit = |span: Span| Edit {
         form: if is_value(text, &span) {
-            Form::Scalar
+            EditKind::Scalar
         } else {
-            Form::Part
+            EditKind::Part
         },
         span,
     };
@@ -97,7 +97,7 @@ pub fn text(text: &str) -> Cow<'_, str> {
     patterns::pairs(text, 0..text.len(), &mut spans);
     let part = |span| Edit {
         span,
-        form: Form::Part,
+        form: EditKind::Part,
     };
     edit::apply(text, spans.into_iter().map(part).collect(), None)
 }
@@ -107,14 +107,14 @@ pub fn text(text: &str) -> Cow<'_, str> {
 pub fn shared(given: &Arc<str>) -> Arc<str> {
     match text(given) {
         Cow::Borrowed(_) => Arc::clone(given),
-        Cow::Owned(shown) => Arc::from(shown),
+        Cow::Owned(redacted) => Arc::from(redacted),
     }
 }
 
 /// Redacts the value of a label or another named setting.
 #[must_use]
 pub fn labelled(name: &str, value: &Arc<str>) -> Arc<str> {
-    if words::telling(name) != Telling::Nothing && !words::is_harmless(value) {
+    if classify::sensitivity(name) != Sensitivity::None && !classify::is_harmless(value) {
         return Arc::from(REPLACEMENT);
     }
     shared(value)
@@ -123,23 +123,24 @@ pub fn labelled(name: &str, value: &Arc<str>) -> Arc<str> {
 /// Returns whether the value of a named setting contains a secret.
 #[must_use]
 pub fn is_secret(name: &str, value: &str) -> bool {
-    let is_told = words::telling(name) != Telling::Nothing && !words::is_harmless(value);
-    is_told || matches!(text(value), Cow::Owned(_))
+    let is_sensitive =
+        classify::sensitivity(name) != Sensitivity::None && !classify::is_harmless(value);
+    is_sensitive || matches!(text(value), Cow::Owned(_))
 }
 
 /// Returns whether a selector refers to labels with sensitive names. Both its text and its matches
 /// can reveal secrets.
 #[must_use]
-pub fn is_telling_selector(selector: &str) -> bool {
+pub fn is_sensitive_selector(selector: &str) -> bool {
     let is_inside = |letter: char| letter.is_alphanumeric() || "._-/:".contains(letter);
     let mut words = selector.split(|letter| !is_inside(letter));
-    words.any(|word| words::telling(word) != Telling::Nothing)
+    words.any(|word| classify::sensitivity(word) != Sensitivity::None)
 }
 
 /// Redacts a selector for viewers.
 #[must_use]
 pub fn selector(given: &Arc<str>) -> Arc<str> {
-    if is_telling_selector(given) {
+    if is_sensitive_selector(given) {
         return Arc::from(REPLACEMENT);
     }
     shared(given)
@@ -152,8 +153,8 @@ pub fn selector(given: &Arc<str>) -> Arc<str> {
 pub fn json(value: &mut Value) {
     match value {
         Value::String(string) => {
-            if let Cow::Owned(shown) = text(string) {
-                *string = shown;
+            if let Cow::Owned(redacted) = text(string) {
+                *string = redacted;
             }
         }
         Value::Array(items) => items.iter_mut().for_each(json),
@@ -164,10 +165,10 @@ pub fn json(value: &mut Value) {
 
 fn object(fields: &mut Map<String, Value>) {
     for (name, value) in fields.iter_mut() {
-        let is_secret = words::telling(name) != Telling::Nothing;
+        let is_secret = classify::sensitivity(name) != Sensitivity::None;
         if let Value::String(string) = value
             && is_secret
-            && !words::is_harmless(string)
+            && !classify::is_harmless(string)
         {
             REPLACEMENT.clone_into(string);
         } else if let Value::Array(items) = value

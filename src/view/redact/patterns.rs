@@ -1,8 +1,8 @@
 //! Finds secrets in unstructured text: HTTP credentials, passwords in URLs, private keys,
 //! `key=value` pairs, and lines of unparsable documents.
 
-use super::words::Telling;
-use super::{Span, shapes, words};
+use super::classify::Sensitivity;
+use super::{Span, classify, formats};
 
 /// Words that follow `Bearer` and `Basic` in prose.
 const PROSE: [&str; 8] = [
@@ -21,7 +21,7 @@ pub(super) fn anywhere(text: &str, region: Span, out: &mut Vec<Span>) {
     credentials(text, &region, out);
     addresses(text, &region, out);
     private_keys(text, &region, out);
-    shapes::anywhere(text, &region, out);
+    formats::anywhere(text, &region, out);
 }
 
 /// Finds the credentials after `Bearer` and `Basic`.
@@ -47,7 +47,8 @@ fn credentials(text: &str, region: &Span, out: &mut Vec<Span>) {
             let word = value
                 .trim_end_matches(['.', ':', ';', '}'])
                 .to_ascii_lowercase();
-            if !words::is_harmless(value) && !PROSE.contains(&&*word) && !value.starts_with('#') {
+            if !classify::is_harmless(value) && !PROSE.contains(&&*word) && !value.starts_with('#')
+            {
                 out.push(start..stop);
             }
             at = stop.max(end);
@@ -70,7 +71,7 @@ fn addresses(text: &str, region: &Span, out: &mut Vec<Span>) {
             let user_info = &text[start..start + at];
             if let Some(colon) = colon_outside_references(user_info) {
                 let password = start + colon + 1..start + at;
-                if !words::is_harmless(&text[password.clone()]) {
+                if !classify::is_harmless(&text[password.clone()]) {
                     out.push(password);
                 }
             } else if !is_user(&text[..from + found], user_info) {
@@ -85,7 +86,7 @@ fn addresses(text: &str, region: &Span, out: &mut Vec<Span>) {
 /// Returns whether URL user information without a password is a user name rather than a token.
 fn is_user(before: &str, user_info: &str) -> bool {
     let is_shell = before.ends_with("ssh") || before.ends_with("git") || before.ends_with("sftp");
-    is_shell || words::is_harmless(user_info)
+    is_shell || classify::is_harmless(user_info)
 }
 
 /// Returns the length of the URL authority, or of the whole word if the password contains an
@@ -114,7 +115,7 @@ fn authority(text: &str) -> usize {
     let mut at = 0;
     while at < text.len() {
         let rest = &text[at..];
-        if let Some(after) = words::reference(rest) {
+        if let Some(after) = classify::reference(rest) {
             at = text.len() - after.len();
             continue;
         }
@@ -136,7 +137,7 @@ fn colon_outside_references(text: &str) -> Option<usize> {
         if rest.starts_with(':') {
             return Some(at);
         }
-        at = match words::reference(rest) {
+        at = match classify::reference(rest) {
             Some(after) => text.len() - after.len(),
             None => at + rest.chars().next().map_or(1, char::len_utf8),
         };
@@ -168,7 +169,7 @@ fn private_keys(text: &str, region: &Span, out: &mut Vec<Span>) {
 
 /// Finds the values of sensitive keys in `key=value`, `key: value` and `--key value`.
 pub(super) fn pairs(text: &str, region: Span, out: &mut Vec<Span>) {
-    shapes::flags(text, &region, out);
+    formats::flags(text, &region, out);
     let bytes = text.as_bytes();
     let mut at = region.start;
     while at < region.end {
@@ -185,7 +186,7 @@ pub(super) fn pairs(text: &str, region: Span, out: &mut Vec<Span>) {
             continue;
         }
         let key = key_before(text, region.start, at - 1);
-        if !words::tells_in_prose(key, sign == b':') {
+        if !classify::is_sensitive_in_text(key, sign == b':') {
             continue;
         }
         if let Some(value) = value_after(text, at, region.end, sign == b':') {
@@ -238,7 +239,7 @@ fn value_after(text: &str, from: usize, to: usize, is_colon: bool) -> Option<Spa
     let bare = without_comment
         .trim_end()
         .trim_end_matches(['}', ']', ',', '"', '\'', '\\']);
-    let is_bare_harmless = words::is_harmless(bare) || words::is_harmless(without_comment);
+    let is_bare_harmless = classify::is_harmless(bare) || classify::is_harmless(without_comment);
     // After a harmless value, the caller scans the rest of the line for more keys.
     (!span.is_empty() && !is_bare_harmless).then_some(span)
 }
@@ -262,7 +263,7 @@ fn closing(text: &str, quote: char) -> Option<usize> {
 /// key.
 pub(super) fn lines(text: &str, out: &mut Vec<Span>) {
     pairs(text, 0..text.len(), out);
-    let mut below: Option<Below> = None;
+    let mut below: Option<IndentedBlock> = None;
     let mut at = 0;
     named(text, out);
     for line in text.split_inclusive('\n') {
@@ -282,14 +283,14 @@ pub(super) fn lines(text: &str, out: &mut Vec<Span>) {
         }
         let key = body.split([':', '=']).next().unwrap_or_default();
         let key = key.trim().trim_matches(['"', '\'']);
-        let is_headers = words::is_headers(key);
-        let telling = words::telling(key);
+        let is_headers = classify::is_headers(key);
+        let sensitivity = classify::sensitivity(key);
         let is_line = body.len() > key.len();
-        let opens = is_line && (is_headers || telling == Telling::Deep);
-        below = opens.then_some(Below { indent, is_headers });
-        let has_value = telling != Telling::Nothing && body.contains(": ");
+        let opens = is_line && (is_headers || sensitivity == Sensitivity::Deep);
+        below = opens.then_some(IndentedBlock { indent, is_headers });
+        let has_value = sensitivity != Sensitivity::None && body.contains(": ");
         if is_line && (is_headers || has_value) {
-            let value = Below {
+            let value = IndentedBlock {
                 indent,
                 is_headers: true,
             };
@@ -315,7 +316,7 @@ fn named(text: &str, out: &mut Vec<Span>) {
     }
     for (row, (key, value)) in lines.iter().enumerate() {
         if !matches!(*key, "name" | "key")
-            || words::telling(&text[value.clone()]) == Telling::Nothing
+            || classify::sensitivity(&text[value.clone()]) == Sensitivity::None
         {
             continue;
         }
@@ -327,12 +328,12 @@ fn named(text: &str, out: &mut Vec<Span>) {
 
 /// The block of lines indented under a sensitive key.
 #[derive(Clone, Copy, Debug)]
-struct Below {
+struct IndentedBlock {
     indent: usize,
     is_headers: bool,
 }
 
-impl Below {
+impl IndentedBlock {
     fn holds(self, indent: usize, indented: &str) -> bool {
         indent > self.indent || indent == self.indent && indented.starts_with("- ")
     }
@@ -340,7 +341,7 @@ impl Below {
     /// Redacts the value of a header, or else the whole line, since a secret can resemble a key.
     fn hide(self, body: &str, body_at: usize, out: &mut Vec<Span>) {
         let value = value_of(body);
-        if words::is_harmless(&body[value.clone()]) {
+        if classify::is_harmless(&body[value.clone()]) {
             return;
         }
         let from = if self.is_headers { value.start } else { 0 };

@@ -5,13 +5,13 @@ use serde_json::json;
 
 use super::*;
 
-fn shown(text: &str) -> String {
+fn redacted(text: &str) -> String {
     body(text.as_bytes())
 }
 
 #[track_caller]
 fn check(given: &str, expected: &str) {
-    assert_eq!(shown(given), expected);
+    assert_eq!(redacted(given), expected);
 }
 
 #[test]
@@ -83,9 +83,12 @@ fn credentials_and_addresses_are_hidden_anywhere() {
 #[test]
 fn private_keys_are_hidden_and_certificates_stay() {
     let text = "cert: |\n  -----BEGIN CERTIFICATE-----\n  AAAA\n  -----END CERTIFICATE-----\npem: |\n  -----BEGIN EC PRIVATE KEY-----\n  BBBB\n  -----END EC PRIVATE KEY-----\nz: 1\n";
-    let shown = shown(text);
-    assert!(shown.contains("AAAA") && !shown.contains("BBBB"), "{shown}");
-    assert!(shown.ends_with("z: 1\n"), "{shown}");
+    let redacted = redacted(text);
+    assert!(
+        redacted.contains("AAAA") && !redacted.contains("BBBB"),
+        "{redacted}"
+    );
+    assert!(redacted.ends_with("z: 1\n"), "{redacted}");
 }
 
 #[test]
@@ -129,12 +132,12 @@ fn json_strings_are_redacted_regardless_of_component_names() {
 
 #[test]
 fn bytes_that_are_not_text_do_not_panic() {
-    let shown = body(b"\xff\xfepassword: abc\n");
-    assert!(!shown.contains("abc"), "{shown}");
+    let redacted = body(b"\xff\xfepassword: abc\n");
+    assert!(!redacted.contains("abc"), "{redacted}");
 }
 
 /// Documents with the secret `S3CRETx9`, each with a text that must remain readable.
-const PLACES: &[(&str, &str)] = &[
+const EXAMPLES: &[(&str, &str)] = &[
     ("api: {key: S3CRETx9, url: a}", "url: a"),
     ("api:\n  key: S3CRETx9", "api:"),
     ("license_key: S3CRETx9", ""),
@@ -183,12 +186,16 @@ const PLACES: &[(&str, &str)] = &[
 
 #[test]
 fn secrets_are_found_by_name_or_format_and_yaml_stays_valid() {
-    for (given, stays) in PLACES {
-        let shown = shown(given);
-        assert!(!shown.contains("S3CRETx9"), "{given}\n----\n{shown}");
-        assert!(shown.contains(stays), "{given}\n----\n{shown}");
-        assert_eq!(shape(&shown), shape(given), "{given}\n----\n{shown}");
-        assert_eq!(self::shown(&shown), shown, "redaction is idempotent");
+    for (given, stays) in EXAMPLES {
+        let redacted = redacted(given);
+        assert!(!redacted.contains("S3CRETx9"), "{given}\n----\n{redacted}");
+        assert!(redacted.contains(stays), "{given}\n----\n{redacted}");
+        assert_eq!(shape(&redacted), shape(given), "{given}\n----\n{redacted}");
+        assert_eq!(
+            self::redacted(&redacted),
+            redacted,
+            "redaction is idempotent"
+        );
     }
 }
 
@@ -224,13 +231,15 @@ fn messages_labels_and_selectors_are_redacted() {
     let label = |name: &str, value: &str| labelled(name, &Arc::from(value)).to_string();
     assert_eq!(label("db.password", "x"), REPLACEMENT);
     assert_eq!(label("host.name", "web-1"), "web-1");
-    assert!(is_telling_selector("env=prod, api_key in (a,b)") && !is_telling_selector("env=prod"));
+    assert!(
+        is_sensitive_selector("env=prod, api_key in (a,b)") && !is_sensitive_selector("env=prod")
+    );
 }
 
 #[test]
 fn redacted_text_is_recognized() {
-    let shown = shown("a: 1\nexporters:\n  x: {password: p}\n");
-    assert_eq!(placeholder(&shown), Some(3));
+    let redacted = redacted("a: 1\nexporters:\n  x: {password: p}\n");
+    assert_eq!(placeholder(&redacted), Some(3));
     assert_eq!(placeholder("url: http://u:[REDACTED]@h/"), Some(1));
     let wanted = "- action: update\n  key: password\n  value: \"[REDACTED]\"\n";
     assert_eq!(
@@ -242,9 +251,9 @@ fn redacted_text_is_recognized() {
 
 /// One entry of a generated document.
 #[derive(Clone, Debug)]
-enum Entry {
+enum GeneratedEntry {
     Plain(String, String),
-    Section(String, Vec<Entry>),
+    Section(String, Vec<GeneratedEntry>),
     Secret(&'static str, usize, &'static str),
 }
 
@@ -277,37 +286,37 @@ const FORMS: [&str; 14] = [
     "env:\n~- name: API_TOKEN\n~  value: S",
 ];
 
-fn entries() -> impl Strategy<Value = Vec<Entry>> {
+fn entries() -> impl Strategy<Value = Vec<GeneratedEntry>> {
     let word = "[a-f][a-n]{0,6}";
     let leaf = prop_oneof![
-        (word, "[a-z0-9:/]{1,8}[a-z]").prop_map(|(key, value)| Entry::Plain(key, value)),
+        (word, "[a-z0-9:/]{1,8}[a-z]").prop_map(|(key, value)| GeneratedEntry::Plain(key, value)),
         (
             prop::sample::select(&SECRET_KEYS[..]),
             0..FORMS.len(),
             prop::sample::select(&["", "  # note"][..])
         )
-            .prop_map(|(key, form, tail)| Entry::Secret(key, form, tail)),
+            .prop_map(|(key, form, tail)| GeneratedEntry::Secret(key, form, tail)),
     ];
     let node = leaf.prop_recursive(3, 24, 4, move |inner| {
         (word, prop::collection::vec(inner, 1..4))
-            .prop_map(|(key, entries)| Entry::Section(key, entries))
+            .prop_map(|(key, entries)| GeneratedEntry::Section(key, entries))
     });
     prop::collection::vec(node, 1..6)
 }
 
 /// Writes entries; each key gets a number, because keys of one map are unique.
-fn write(entries: &[Entry], indent: usize, secret: Option<&str>, text: &mut String) {
+fn write(entries: &[GeneratedEntry], indent: usize, secret: Option<&str>, text: &mut String) {
     let pad = " ".repeat(indent);
     for (at, entry) in entries.iter().enumerate() {
         match entry {
-            Entry::Plain(key, value) => {
+            GeneratedEntry::Plain(key, value) => {
                 text.push_str(&format!("{pad}{key}{at}:   {value}x # note\n"));
             }
-            Entry::Section(key, inner) => {
+            GeneratedEntry::Section(key, inner) => {
                 text.push_str(&format!("{pad}{key}{at}:\n"));
                 write(inner, indent + 2, secret, text);
             }
-            Entry::Secret(key, form, tail) => {
+            GeneratedEntry::Secret(key, form, tail) => {
                 let Some(secret) = secret else {
                     text.push_str(&format!("{pad}k{at}: 1\n"));
                     continue;
@@ -317,11 +326,11 @@ fn write(entries: &[Entry], indent: usize, secret: Option<&str>, text: &mut Stri
                 } else {
                     tail
                 };
-                let planted = FORMS[*form]
+                let embedded = FORMS[*form]
                     .replace('~', &pad)
                     .replace("K:", &format!("{key}:"))
                     .replace('S', secret);
-                text.push_str(&format!("{pad}{planted}{tail}\n"));
+                text.push_str(&format!("{pad}{embedded}{tail}\n"));
             }
         }
     }
@@ -339,15 +348,15 @@ proptest! {
         if broken {
             text.push_str("z: [\n}");
         }
-        let shown = shown(&text);
-        prop_assert!(!shown.contains(&secret), "{}\n----\n{}", text, shown);
+        let redacted = redacted(&text);
+        prop_assert!(!redacted.contains(&secret), "{}\n----\n{}", text, redacted);
     }
 
     #[test]
     fn text_without_secrets_is_byte_identical(entries in entries()) {
         let mut text = String::new();
         write(&entries, 0, None, &mut text);
-        prop_assert_eq!(shown(&text), text);
+        prop_assert_eq!(redacted(&text), text);
     }
 
     #[test]
@@ -355,7 +364,7 @@ proptest! {
         let _ = body(&bytes);
         let _ = body(text.as_bytes());
         let keyed = format!("password: {text}");
-        let shown = body(keyed.as_bytes());
-        prop_assert!(shown.contains("password"), "{}", shown);
+        let redacted = body(keyed.as_bytes());
+        prop_assert!(redacted.contains("password"), "{}", redacted);
     }
 }

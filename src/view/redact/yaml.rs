@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use serde_saphyr::granit_parser::{Event, Parser, ScalarStyle, StructureStyle};
 
-use super::edit::{Edit, Form};
-use super::words::Telling;
-use super::{REPLACEMENT, Span, patterns, words};
+use super::classify::Sensitivity;
+use super::edit::{Edit, EditKind};
+use super::{REPLACEMENT, Span, classify, patterns};
 
 /// The result of scanning a document.
-pub(super) struct Found {
+pub(super) struct YamlSecrets {
     pub(super) edits: Vec<Edit>,
     /// The byte offset of the first placeholder that stands in for a secret.
     pub(super) placeholder: Option<usize>,
@@ -17,7 +17,7 @@ pub(super) struct Found {
 
 /// The reasons, if any, to redact the scalars of a collection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Shade {
+struct SecretScope {
     /// Inside a key whose nested values are all secret.
     deep: bool,
     /// Inside a key whose string or list of strings is secret.
@@ -28,13 +28,13 @@ struct Shade {
 
 /// The position and style of a scalar.
 #[derive(Clone, Debug)]
-struct Leaf {
+struct ScalarSpan {
     span: Span,
     style: ScalarStyle,
     in_flow: bool,
 }
 
-impl Leaf {
+impl ScalarSpan {
     /// Returns the span without quotes.
     fn inside(&self) -> Span {
         match self.style {
@@ -50,7 +50,7 @@ impl Leaf {
     }
 
     /// Returns whether `part` can be replaced without breaking the scalar's syntax.
-    fn takes_part(&self, text: &str, part: &Span) -> bool {
+    fn can_replace(&self, text: &str, part: &Span) -> bool {
         let inside = &text[self.inside()];
         match self.style {
             ScalarStyle::Plain => !self.in_flow && part.start > self.span.start,
@@ -63,8 +63,8 @@ impl Leaf {
 
 /// One open collection.
 #[derive(Debug)]
-struct Frame {
-    shade: Shade,
+struct OpenCollection {
+    scope: SecretScope,
     is_map: bool,
     in_flow: bool,
     /// In a map, the key whose value comes next.
@@ -74,11 +74,11 @@ struct Frame {
     /// Whether a sibling such as `name: API_TOKEN` marks `value` as secret.
     names_secret: bool,
     /// The scalars of `value` entries.
-    values: Vec<Leaf>,
+    values: Vec<ScalarSpan>,
     /// Whether a sibling such as `action: insert` marks `key` as an attribute name.
     names_attribute: bool,
     /// The scalars of `key` entries.
-    keys: Vec<Leaf>,
+    keys: Vec<ScalarSpan>,
     /// In a list, whether the previous item was a flag such as `--password`.
     after_flag: bool,
     anchor: usize,
@@ -88,10 +88,10 @@ struct Frame {
 }
 
 #[derive(Default)]
-struct Walk {
-    frames: Vec<Frame>,
+struct SecretScanner {
+    frames: Vec<OpenCollection>,
     /// All scalars that are values, in order.
-    leaves: Vec<Leaf>,
+    leaves: Vec<ScalarSpan>,
     /// The leaves of each anchor.
     anchors: BTreeMap<usize, std::ops::Range<usize>>,
     found: Vec<Edit>,
@@ -101,8 +101,8 @@ struct Walk {
 }
 
 /// Scans a document for secrets. Returns `None` if the text is not a YAML map or list.
-pub(super) fn read(text: &str) -> Option<Found> {
-    let mut walk = Walk::default();
+pub(super) fn read(text: &str) -> Option<YamlSecrets> {
+    let mut walk = SecretScanner::default();
     let mut is_structured = false;
     for event in Parser::new_from_str(text) {
         let (event, span) = event.ok()?;
@@ -111,7 +111,7 @@ pub(super) fn read(text: &str) -> Option<Found> {
             Event::Scalar(value, style, anchor, _) => {
                 walk.gap(text, span.start);
                 walk.gap_from = span.end.max(walk.gap_from);
-                let leaf = Leaf {
+                let leaf = ScalarSpan {
                     span: trimmed(text, span),
                     style,
                     in_flow: walk.frames.last().is_some_and(|frame| frame.in_flow),
@@ -137,7 +137,7 @@ pub(super) fn read(text: &str) -> Option<Found> {
     }
     walk.gap(text, text.len());
     // Almost any text parses as a single scalar, and is better redacted line by line.
-    is_structured.then_some(Found {
+    is_structured.then_some(YamlSecrets {
         edits: walk.found,
         placeholder: walk.placeholder,
     })
@@ -149,48 +149,48 @@ fn trimmed(text: &str, span: Span) -> Span {
     span.start..end
 }
 
-impl Walk {
+impl SecretScanner {
     /// Returns the redaction scope of the next node, from its parents and its key.
-    fn shade(&self) -> Shade {
+    fn scope(&self) -> SecretScope {
         let Some(frame) = self.frames.last() else {
-            return Shade::default();
+            return SecretScope::default();
         };
-        let mut shade = frame.shade;
+        let mut scope = frame.scope;
         if let Some(key) = frame.key.as_deref().filter(|_| frame.expects_value) {
-            match words::telling(key) {
-                Telling::Deep => shade.deep = true,
-                Telling::Shallow => shade.shallow = true,
-                Telling::Nothing => {}
+            match classify::sensitivity(key) {
+                Sensitivity::Deep => scope.deep = true,
+                Sensitivity::Shallow => scope.shallow = true,
+                Sensitivity::None => {}
             }
-            shade.headers |= words::is_headers(key);
+            scope.headers |= classify::is_headers(key);
         }
-        shade
+        scope
     }
 
-    fn scalar(&mut self, text: &str, value: &str, leaf: Leaf, anchor: usize) {
+    fn scalar(&mut self, text: &str, value: &str, leaf: ScalarSpan, anchor: usize) {
         if let Some(frame) = self.frames.last_mut()
             && frame.is_map
             && !frame.expects_value
         {
-            frame.names_attribute |= words::names_attribute(value);
+            frame.names_attribute |= classify::names_attribute(value);
             frame.key = Some(value.to_owned());
             frame.expects_value = true;
             self.embedded(text, &leaf);
             return;
         }
-        let shade = self.shade();
+        let scope = self.scope();
         let at = self.leaves.len();
         self.leaves.push(leaf.clone());
         if anchor != 0 {
             self.anchors.insert(anchor, at..at + 1);
         }
         let is_sure =
-            shade.deep || shade.headers && !self.is_header_name() || self.follows_flag(value);
-        let is_hidden = is_sure || shade.shallow;
-        if is_hidden && value.trim() == REPLACEMENT || is_shown_part(value) {
+            scope.deep || scope.headers && !self.is_header_name() || self.follows_flag(value);
+        let is_hidden = is_sure || scope.shallow;
+        if is_hidden && value.trim() == REPLACEMENT || has_placeholder(value) {
             self.placeholder.get_or_insert(leaf.span.start);
         }
-        if !is_hidden || words::is_harmless(value) {
+        if !is_hidden || classify::is_harmless(value) {
             self.named(value, &leaf);
             self.embedded(text, &leaf);
         } else if let Some(frame) = self.frames.last_mut()
@@ -211,7 +211,7 @@ impl Walk {
         let Some(frame) = self.frames.last_mut().filter(|frame| !frame.is_map) else {
             return false;
         };
-        std::mem::replace(&mut frame.after_flag, words::is_flag(value))
+        std::mem::replace(&mut frame.after_flag, classify::is_flag(value))
     }
 
     /// Returns whether the scalar is a header name in a list like `headers: [{key: X, value: Y}]`.
@@ -222,34 +222,38 @@ impl Walk {
     }
 
     /// Tracks pairs such as `{name: API_TOKEN, value: …}`.
-    fn named(&mut self, value: &str, leaf: &Leaf) {
+    fn named(&mut self, value: &str, leaf: &ScalarSpan) {
         let Some(frame) = self.frames.last_mut().filter(|frame| frame.is_map) else {
             return;
         };
         match frame.key.as_deref() {
             Some("name" | "key") => {
-                frame.names_secret |= words::telling(value) != Telling::Nothing;
+                frame.names_secret |= classify::sensitivity(value) != Sensitivity::None;
             }
-            Some("value") if !words::is_harmless(value) => frame.values.push(leaf.clone()),
+            Some("value") if !classify::is_harmless(value) => frame.values.push(leaf.clone()),
             Some(_) | None => {}
         }
     }
 
-    fn hide(&mut self, text: &str, leaf: &Leaf) {
+    fn hide(&mut self, text: &str, leaf: &ScalarSpan) {
         let is_block = matches!(leaf.style, ScalarStyle::Literal | ScalarStyle::Folded);
         self.found.push(Edit {
             span: leaf.span.clone(),
-            form: if is_block { Form::Part } else { Form::Scalar },
+            form: if is_block {
+                EditKind::Part
+            } else {
+                EditKind::Scalar
+            },
         });
         // A tag such as `!!int` would be invalid for the placeholder.
         if let Some(span) = tag_before(text, leaf.span.start) {
-            let form = Form::Gone;
+            let form = EditKind::Remove;
             self.found.push(Edit { span, form });
         }
     }
 
     /// Redacts secrets inside a scalar, which may be an embedded document.
-    fn embedded(&mut self, text: &str, leaf: &Leaf) {
+    fn embedded(&mut self, text: &str, leaf: &ScalarSpan) {
         let inside = leaf.inside();
         let mut parts = Vec::new();
         if text[inside.clone()].contains('\n') {
@@ -262,8 +266,8 @@ impl Walk {
         }
         patterns::anywhere(text, inside, &mut parts);
         parts.retain(|part| !part.is_empty());
-        if parts.iter().all(|part| leaf.takes_part(text, part)) {
-            let form = Form::Part;
+        if parts.iter().all(|part| leaf.can_replace(text, part)) {
+            let form = EditKind::Part;
             self.found
                 .extend(parts.into_iter().map(|span| Edit { span, form }));
         } else {
@@ -283,16 +287,16 @@ impl Walk {
         let from = self.gap_from;
         self.found.extend(parts.into_iter().map(|part| Edit {
             span: part.start + from..part.end + from,
-            form: Form::Part,
+            form: EditKind::Part,
         }));
     }
 
     fn open(&mut self, is_map: bool, in_flow: bool, anchor: usize) {
-        let mut shade = self.shade();
-        shade.shallow &= !is_map;
+        let mut scope = self.scope();
+        scope.shallow &= !is_map;
         let above = self.frames.last();
-        self.frames.push(Frame {
-            shade,
+        self.frames.push(OpenCollection {
+            scope,
             is_map,
             in_flow: in_flow || above.is_some_and(|frame| frame.in_flow),
             in_sequence: above.is_some_and(|frame| !frame.is_map),
@@ -326,10 +330,10 @@ impl Walk {
 
     /// Redacts the anchored value of an alias that is used as a secret.
     fn alias(&mut self, text: &str, anchor: usize) {
-        let shade = self.shade();
+        let scope = self.scope();
         let frame = self.frames.last();
         let is_value = frame.is_none_or(|frame| !frame.is_map || frame.expects_value);
-        if is_value && (shade.deep || shade.shallow || shade.headers) {
+        if is_value && (scope.deep || scope.shallow || scope.headers) {
             let leaves = self.anchors.get(&anchor).cloned().unwrap_or_default();
             for leaf in self.leaves.get(leaves).unwrap_or_default().to_vec() {
                 self.hide(text, &leaf);
@@ -350,7 +354,7 @@ impl Walk {
 }
 
 /// Returns whether a value has the placeholder as its URL password or HTTP credentials.
-fn is_shown_part(value: &str) -> bool {
+fn has_placeholder(value: &str) -> bool {
     let credentials = ["Bearer ", "Basic "];
     let mut bare = credentials
         .iter()
@@ -385,9 +389,9 @@ fn comments(gap: &str) -> String {
             |at: &usize| bytes[*at] == b'#' && (*at == 0 || bytes[*at - 1].is_ascii_whitespace());
         let end = line.trim_end_matches(['\n', '\r']).len();
         let hash = (0..end).find(is_start).unwrap_or(end);
-        let said = line[hash..end].trim_start_matches('#');
-        comments.extend(std::iter::repeat_n(' ', end - said.len()));
-        comments.push_str(said);
+        let comment = line[hash..end].trim_start_matches('#');
+        comments.extend(std::iter::repeat_n(' ', end - comment.len()));
+        comments.push_str(comment);
         comments.push_str(&line[end..]);
     }
     comments

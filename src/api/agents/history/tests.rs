@@ -3,7 +3,7 @@
 use ampora_raft::ids::{Fence, InstanceUid, NodeId};
 
 use super::*;
-use crate::api::testing::{Site, WALL_MS};
+use crate::api::testing::{TestApp, WALL_MS};
 
 /// An agent that exists only in history.
 const GONE: InstanceUid = InstanceUid::from_u128(77);
@@ -23,15 +23,15 @@ fn item(seq: u64, kind: EventKind) -> Item {
     }
 }
 
-fn site() -> Site {
-    let site = Site::new();
+fn app() -> TestApp {
+    let app = TestApp::new();
     let kinds = [EventKind::Health, EventKind::Connected];
     let items = (1..=6).map(|seq| item(seq, kinds[usize::from(seq % 3 == 0)]));
-    site.happened(GONE, items.collect());
-    site
+    app.set_history(GONE, items.collect());
+    app
 }
 
-impl Site {
+impl TestApp {
     async fn past(&self, query: &str) -> Value {
         let path = format!("/agents/{GONE}/history?{query}");
         self.get(&path).await.ok(200)
@@ -48,7 +48,7 @@ fn numbers(page: &Value) -> Vec<u64> {
 
 #[tokio::test]
 async fn item_has_time_node_and_body() {
-    let page = site().past("limit=1").await;
+    let page = app().past("limit=1").await;
     let expected = json!({
         "at": "2023-11-14T22:13:20.003Z", "node": 1, "seq": 6, "stream": format!("{:032x}", 9), "kind": "connected",
         "body": {"n": 6},
@@ -60,11 +60,11 @@ async fn item_has_time_node_and_body() {
 
 #[tokio::test]
 async fn pagination_returns_all_items() {
-    let site = site();
+    let app = app();
     let mut seen = Vec::new();
     let mut query = "limit=4".to_owned();
     loop {
-        let page = site.past(&query).await;
+        let page = app.past(&query).await;
         seen.push(numbers(&page));
         let Some(next) = page["continue"].as_str() else {
             break;
@@ -76,18 +76,18 @@ async fn pagination_returns_all_items() {
 
 #[tokio::test]
 async fn items_are_filtered_by_time_and_kind() {
-    let site = site();
+    let app = app();
     let since = "since=2023-11-14T22:13:20.001Z&until=2023-11-14T22:13:20.003Z";
-    assert_eq!(numbers(&site.past(since).await), [5, 4, 3, 2]);
+    assert_eq!(numbers(&app.past(since).await), [5, 4, 3, 2]);
     let health = format!("{since}&kind=health");
-    assert_eq!(numbers(&site.past(&health).await), [5, 4, 2]);
+    assert_eq!(numbers(&app.past(&health).await), [5, 4, 2]);
     let both = format!("{since}&kind=health,connected");
-    assert_eq!(numbers(&site.past(&both).await), [5, 4, 3, 2]);
+    assert_eq!(numbers(&app.past(&both).await), [5, 4, 3, 2]);
 }
 
 #[tokio::test]
 async fn invalid_queries_are_rejected_with_a_pointer() {
-    let site = site();
+    let app = app();
     for (query, place) in [
         ("since=yesterday", "/query/since"),
         ("until=2023", "/query/until"),
@@ -100,11 +100,11 @@ async fn invalid_queries_are_rejected_with_a_pointer() {
         ),
     ] {
         let path = format!("/agents/{GONE}/history?{query}");
-        let problem = site.get(&path).await.problem(400, "invalid_parameter");
+        let problem = app.get(&path).await.problem(400, "invalid_parameter");
         assert_eq!(problem["errors"][0]["pointer"], place, "{query}");
     }
     // A token is bound to the agent and the filters.
-    let next = site.past("limit=1").await["continue"]
+    let next = app.past("limit=1").await["continue"]
         .as_str()
         .expect("a next page")
         .to_owned();
@@ -116,41 +116,41 @@ async fn invalid_queries_are_rejected_with_a_pointer() {
         ),
         format!("/agents/{GONE}/history?continue=x{next}"),
     ] {
-        let answer = site.get(&path).await;
+        let answer = app.get(&path).await;
         answer.problem(400, "continue_invalid");
     }
 }
 
 #[tokio::test]
 async fn existing_agent_without_history_has_an_empty_page() {
-    let site = site();
-    let uid = site.agent(1, &[]);
+    let app = app();
+    let uid = app.agent(1, &[]);
     let of = |uid| format!("/agents/{uid}/history");
-    let page = site.get(&of(uid)).await.ok(200);
+    let page = app.get(&of(uid)).await.ok(200);
     assert_eq!(page["items"], json!([]));
     let nobody = InstanceUid::from_u128(79);
-    let answer = site.get(&of(nobody)).await;
+    let answer = app.get(&of(nobody)).await;
     answer.problem(404, "agent_not_found");
 }
 
 #[tokio::test]
 async fn store_errors_are_reported_with_their_reason() {
-    let site = site();
+    let app = app();
     let path = format!("/agents/{GONE}/history");
-    site.past_fails(HistoryError::Unavailable("the database is down".to_owned()));
-    let answer = site.get(&path).await;
+    app.fail_history(HistoryError::Unavailable("the database is down".to_owned()));
+    let answer = app.get(&path).await;
     let problem = answer.problem(503, "history_unavailable");
     assert_eq!(problem["detail"], "the database is down");
-    site.past_fails(HistoryError::Unsupported("no".to_owned()));
-    let answer = site.get(&path).await;
+    app.fail_history(HistoryError::Unsupported("no".to_owned()));
+    let answer = app.get(&path).await;
     answer.problem(409, "history_unsupported");
 }
 
 #[tokio::test]
 async fn filter_without_matches_returns_an_empty_page_for_a_known_agent() {
-    let page = site().past("kind=packages").await;
+    let page = app().past("kind=packages").await;
     assert_eq!(page["items"], json!([]));
     let nobody = InstanceUid::from_u128(78);
     let path = format!("/agents/{nobody}/history?kind=packages");
-    site().get(&path).await.problem(404, "agent_not_found");
+    app().get(&path).await.problem(404, "agent_not_found");
 }

@@ -5,7 +5,7 @@ use ampora_storage::history::event::StreamId;
 use ampora_storage::history::query::Position;
 
 use super::*;
-use crate::api::testing::{Site, WALL_MS};
+use crate::api::testing::{TestApp, WALL_MS};
 
 const UID: InstanceUid = InstanceUid::from_u128(77);
 
@@ -23,9 +23,9 @@ fn item(seq: u64, node: u64, fence: u64, kind: EventKind, body: &Value) -> Item 
     }
 }
 
-fn site() -> Site {
+fn app() -> TestApp {
     use EventKind::{Connected, Description, Disconnected, Health};
-    let site = Site::new();
+    let app = TestApp::new();
     let described =
         json!({"name": "a", "agent_type": "t", "agent_version": "1", "labels": {"env": "prod"}});
     let items = vec![
@@ -37,15 +37,15 @@ fn site() -> Site {
         item(6, 1, 1, Disconnected, &json!({"reason": "moved"})),
         item(9, 2, 2, Disconnected, &json!({"reason": "goodbye"})),
     ];
-    site.happened(UID, items);
-    site.happened(
+    app.set_history(UID, items);
+    app.set_history(
         InstanceUid::from_u128(78),
         vec![item(1, 1, 1, Health, &json!({}))],
     );
-    site
+    app
 }
 
-impl Site {
+impl TestApp {
     async fn then(&self, ms: u64, rest: &str) -> Value {
         let at = rfc3339(WALL_MS + ms);
         let path = format!("/agents?at={at}{rest}");
@@ -55,8 +55,8 @@ impl Site {
 
 #[tokio::test]
 async fn agent_state_is_reconstructed_from_history() {
-    let site = site();
-    let agent = site.then(3, "&limit=1").await["items"][0].take();
+    let app = app();
+    let agent = app.then(3, "&limit=1").await["items"][0].take();
     let expected = json!({
         "instance_uid": UID, "name": "a", "agent_type": "t", "agent_version": "1", "state": "connected",
         "transport": "websocket", "owner_node": 1, "labels": {"env": "prod"}, "health": {"healthy": true},
@@ -68,13 +68,13 @@ async fn agent_state_is_reconstructed_from_history() {
 
 #[tokio::test]
 async fn fences_order_events_despite_clock_skew() {
-    let site = site();
-    let moved = site.then(6, "&limit=1").await["items"][0].take();
+    let app = app();
+    let moved = app.then(6, "&limit=1").await["items"][0].take();
     assert_eq!(
         (&moved["state"], &moved["owner_node"]),
         (&json!("connected"), &json!(2))
     );
-    let gone = site.then(9, "&limit=1").await["items"][0].take();
+    let gone = app.then(9, "&limit=1").await["items"][0].take();
     assert_eq!(
         (&gone["state"], &gone["owner_node"]),
         (&json!("disconnected"), &Value::Null)
@@ -83,28 +83,28 @@ async fn fences_order_events_despite_clock_skew() {
 
 #[tokio::test]
 async fn past_agents_are_paginated() {
-    let site = site();
-    let first = site.then(9, "&limit=1").await;
+    let app = app();
+    let first = app.then(9, "&limit=1").await;
     let next = first["continue"].as_str().expect("a next page");
-    let second = site.then(9, &format!("&limit=1&continue={next}")).await;
+    let second = app.then(9, &format!("&limit=1&continue={next}")).await;
     assert_eq!(second["items"][0]["state"], "disconnected");
     assert_eq!(second["continue"], Value::Null);
-    assert_eq!(site.then(0, "").await["items"], json!([]));
+    assert_eq!(app.then(0, "").await["items"], json!([]));
 }
 
 #[tokio::test]
 async fn filters_and_invalid_times_are_rejected() {
-    let site = site();
+    let app = app();
     for (query, place) in [
         ("at=2023-11-14T22:13:20Z&q=a", "/query/q"),
         ("at=2023-11-14T22:13:20Z&selector=a", "/query/selector"),
         ("at=2023-11-14T22:13:20Z&state=stale", "/query/state"),
         ("at=2023-11-14T22:13:20Z&group=g", "/query/group"),
     ] {
-        let answer = site.get(&format!("/agents?{query}")).await;
+        let answer = app.get(&format!("/agents?{query}")).await;
         let problem = answer.problem(409, "history_unsupported");
         assert_eq!(problem["errors"][0]["pointer"], place, "{query}");
     }
-    let answer = site.get("/agents?at=then").await;
+    let answer = app.get("/agents?at=then").await;
     answer.problem(400, "invalid_parameter");
 }

@@ -4,12 +4,12 @@ use http::Method;
 use serde_json::{Value, json};
 
 use super::post;
-use crate::api::testing::Site;
+use crate::api::testing::TestApp;
 
 #[tokio::test]
 async fn invalid_yaml_is_rejected_with_its_position_and_other_types_are_accepted() {
-    let site = Site::new();
-    let problem = post(&site, "edge")
+    let app = TestApp::new();
+    let problem = post(&app, "edge")
         .raw("text/yaml", "a: 1\nb: 2\nc: d: e\n")
         .send()
         .await
@@ -18,7 +18,7 @@ async fn invalid_yaml_is_rejected_with_its_position_and_other_types_are_accepted
     assert_eq!(place["pointer"], "/files/0/body");
     assert_eq!(place["line"], 3);
     assert!(place["column"].as_u64().unwrap() >= 1);
-    let problem = post(&site, "edge")
+    let problem = post(&app, "edge")
         .raw("text/yaml", &b"a: 1\nb: \xff"[..])
         .send()
         .await
@@ -32,9 +32,9 @@ async fn invalid_yaml_is_rejected_with_its_position_and_other_types_are_accepted
     );
     let other =
         json!({"files": [{"name": "x", "content_type": "text/plain", "body": "b: [\nc: }"}]});
-    post(&site, "edge").json(&other).send().await.ok(201);
+    post(&app, "edge").json(&other).send().await.ok(201);
     let tabs = "a:\n  b: 1\n\n---\nc: ${env:X:-y}\nd: !!binary aGk=\n? {x: 1}\n: 2\n";
-    post(&site, "edge")
+    post(&app, "edge")
         .raw("application/yaml", tabs)
         .send()
         .await
@@ -43,7 +43,7 @@ async fn invalid_yaml_is_rejected_with_its_position_and_other_types_are_accepted
 
 #[tokio::test]
 async fn empty_files_require_allow_empty() {
-    let site = Site::new();
+    let app = TestApp::new();
     let file = |name: &str, content_type: &str, body: &str| json!({"name": name, "content_type": content_type, "body": body});
     let mut forms = vec![
         json!([]),
@@ -76,7 +76,7 @@ async fn empty_files_require_allow_empty() {
         forms.push(json!([file("", "application/json", body)]));
     }
     for files in &forms {
-        let give = |form: Value| post(&site, "stop").json(&form).send();
+        let give = |form: Value| post(&app, "stop").json(&form).send();
         let problem = give(json!({ "files": files })).await;
         let problem = problem.problem(422, "empty_configuration");
         let detail = problem["detail"].as_str().unwrap();
@@ -91,7 +91,7 @@ async fn empty_files_require_allow_empty() {
         }
     }
     let raw = |path: &str| {
-        site.write(Method::POST, path)
+        app.write(Method::POST, path)
             .raw("text/yaml", "---\n")
             .send()
     };
@@ -108,8 +108,8 @@ async fn empty_files_require_allow_empty() {
 
 #[tokio::test]
 async fn files_are_checked_by_their_content_type_which_follows_from_the_name() {
-    let site = Site::new();
-    let give = |files: Value| post(&site, "sdk").json(&json!({ "files": files })).send();
+    let app = TestApp::new();
+    let give = |files: Value| post(&app, "sdk").json(&json!({ "files": files })).send();
     let made = give(json!([
         {"name": "a.json", "body": "{\"a\": [1]}"},
         {"name": "b.yml", "body": "b: 1"},
@@ -157,9 +157,9 @@ async fn files_are_checked_by_their_content_type_which_follows_from_the_name() {
 
 #[tokio::test]
 async fn findings_do_not_prevent_an_upload() {
-    let site = Site::new();
+    let app = TestApp::new();
     let text = "receivers: {otlp: }\nexporters: {debug: }\nservice:\n  pipelines:\n    logs: {receivers: [otlp], exporters: [dbug]}\n";
-    let made = post(&site, "edge")
+    let made = post(&app, "edge")
         .raw("text/yaml", text)
         .send()
         .await
@@ -170,13 +170,13 @@ async fn findings_do_not_prevent_an_upload() {
         (&json!("undefined_component"), &json!(5))
     );
     let text = text.replace("dbug", "debug");
-    let made = post(&site, "edge")
+    let made = post(&app, "edge")
         .raw("text/yaml", text.clone())
         .send()
         .await
         .ok(201);
     assert_eq!(made["findings"], json!([]));
-    let made = post(&site, "edge")
+    let made = post(&app, "edge")
         .raw("text/yaml", format!("{text}---\na: 1\n"))
         .send()
         .await;

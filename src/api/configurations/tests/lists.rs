@@ -4,30 +4,30 @@ use http::Method;
 use serde_json::{Value, json};
 
 use super::post;
-use crate::api::testing::Site;
+use crate::api::testing::TestApp;
 
-async fn put(site: &Site, group: &str, body: Value) {
-    let put = site.write(Method::PUT, &format!("/groups/{group}"));
+async fn put(app: &TestApp, group: &str, body: Value) {
+    let put = app.write(Method::PUT, &format!("/groups/{group}"));
     assert!(put.json(&body).send().await.status.is_success());
 }
 
 #[tokio::test]
 async fn list_includes_the_latest_comment_and_assigned_groups() {
-    let site = Site::new();
+    let app = TestApp::new();
     for number in 1..=2 {
-        site.agent(number, &[("env", "prod")]);
+        app.agent(number, &[("env", "prod")]);
     }
     for (name, comment) in [("edge", "first"), ("edge", "more"), ("gateway", "")] {
         let body = format!("a: {comment}1\n");
-        let made = post(&site, name).json(&json!({"comment": comment, "files": [{"body": body}]}));
+        let made = post(&app, name).json(&json!({"comment": comment, "files": [{"body": body}]}));
         made.send().await.ok(201);
     }
     let configuration = json!({"name": "edge", "version": 1});
     let prod = json!({"selector": "env=prod", "configuration": configuration});
-    put(&site, "prod", prod).await;
+    put(&app, "prod", prod).await;
     let lab = json!({"selector": "env=lab", "configuration": {"name": "edge"}});
-    put(&site, "lab", lab).await;
-    let list = site.get("/configurations").await.ok(200);
+    put(&app, "lab", lab).await;
+    let list = app.get("/configurations").await.ok(200);
     let used_by = json!([
         {"group": "lab", "version": 2, "agents": 0},
         {"group": "prod", "version": 1, "agents": 2},
@@ -38,7 +38,7 @@ async fn list_includes_the_latest_comment_and_assigned_groups() {
         (&json!("more"), &used_by)
     );
     assert_eq!(gateway["used_by"], json!([]));
-    let found = site.get("/configurations?text=WAY&limit=1").await.ok(200);
+    let found = app.get("/configurations?text=WAY&limit=1").await.ok(200);
     let names: Vec<_> = found["items"].as_array().unwrap().iter().collect();
     assert_eq!((names.len(), &names[0]["name"]), (1, &json!("gateway")));
     assert_eq!(found["continue"], Value::Null);
@@ -46,20 +46,20 @@ async fn list_includes_the_latest_comment_and_assigned_groups() {
 
 #[tokio::test]
 async fn a_configuration_is_deleted_when_no_group_uses_it() {
-    let site = Site::new();
-    site.version("edge", "a: 1\n").await;
+    let app = TestApp::new();
+    app.version("edge", "a: 1\n").await;
     let delete = async || {
-        let delete = site.write(Method::DELETE, "/configurations/edge");
+        let delete = app.write(Method::DELETE, "/configurations/edge");
         delete.send().await
     };
     let group = json!({"selector": "*", "configuration": {"name": "edge"}});
-    put(&site, "all", group).await;
+    put(&app, "all", group).await;
     let refused = delete().await.problem(409, "configuration_in_use");
     assert!(refused["detail"].as_str().unwrap().contains("group all"));
-    put(&site, "all", json!({"configuration": null})).await;
+    put(&app, "all", json!({"configuration": null})).await;
     assert_eq!(delete().await.status, 204);
     delete().await.problem(404, "configuration_not_found");
-    let missing = site.get("/configurations/edge").await;
+    let missing = app.get("/configurations/edge").await;
     missing.problem(404, "configuration_not_found");
-    assert_eq!(site.version("edge", "a: 1\n").await["version"], 1);
+    assert_eq!(app.version("edge", "a: 1\n").await["version"], 1);
 }

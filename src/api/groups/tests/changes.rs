@@ -7,36 +7,36 @@ use http::Method;
 use serde_json::{Value, json};
 
 use super::put;
-use crate::api::testing::Site;
+use crate::api::testing::TestApp;
 
 /// Creates six agents on version 1 and starts a rollout of version 2. Also returns both hashes.
-async fn changing() -> (Site, Vec<InstanceUid>, [String; 2]) {
-    let site = Site::new();
+async fn changing() -> (TestApp, Vec<InstanceUid>, [String; 2]) {
+    let app = TestApp::new();
     let agents: Vec<_> = (1..=6)
-        .map(|number| site.agent(number, &[("env", "prod")]))
+        .map(|number| app.agent(number, &[("env", "prod")]))
         .collect();
     let mut hashes = [String::new(), String::new()];
     for (hash, body) in hashes.iter_mut().zip(["a: 1\n", "a: 2\n"]) {
-        let version = site.version("edge", body).await;
+        let version = app.version("edge", body).await;
         *hash = version["hash"].as_str().unwrap().to_owned();
     }
     let body = json!({"selector": "env=prod", "pace": "all-at-once", "configuration": {"name": "edge", "version": 1}});
-    put(&site, "prod", body).await.ok(201);
+    put(&app, "prod", body).await.ok(201);
     for uid in &agents {
-        site.report_config(*uid, &hashes[0], ConfigStatus::Applied, "");
+        app.report_config(*uid, &hashes[0], ConfigStatus::Applied, "");
     }
     let body = json!({"pace": "slow-start", "configuration": {"name": "edge", "version": 2}});
-    put(&site, "prod", body).await.ok(200);
-    (site, agents, hashes)
+    put(&app, "prod", body).await.ok(200);
+    (app, agents, hashes)
 }
 
-fn step(site: &Site, to: RolloutMove) {
+fn step(app: &TestApp, to: RolloutMove) {
     let group = "prod".into();
     let seen = {
         use crate::api::backend::Backend;
-        site.memory.view().fleet.rollout("prod").unwrap().revision
+        app.memory.view().fleet.rollout("prod").unwrap().revision
     };
-    site.apply(Proposal::MoveRollout(MoveRollout { group, seen, to }));
+    app.apply(Proposal::MoveRollout(MoveRollout { group, seen, to }));
 }
 
 const ALL: RolloutMove = RolloutMove::Window {
@@ -44,13 +44,13 @@ const ALL: RolloutMove = RolloutMove::Window {
     size: 6,
 };
 
-async fn why(site: &Site, uid: InstanceUid) -> (Value, Value) {
-    let agent = site.get(&format!("/agents/{uid}")).await.ok(200);
+async fn why(app: &TestApp, uid: InstanceUid) -> (Value, Value) {
+    let agent = app.get(&format!("/agents/{uid}")).await.ok(200);
     (agent["config"]["why"].clone(), agent["config"].clone())
 }
 
-async fn way(site: &Site, path: &str) -> Value {
-    let answer = site
+async fn post_action(app: &TestApp, path: &str) -> Value {
+    let answer = app
         .write(Method::POST, &format!("/groups/prod/{path}"))
         .send()
         .await;
@@ -59,15 +59,15 @@ async fn way(site: &Site, path: &str) -> Value {
 
 #[tokio::test]
 async fn new_group_defaults_to_slow_start() {
-    let site = Site::new();
+    let app = TestApp::new();
     for number in 1..=3 {
-        let uid = site.agent(number, &[]);
+        let uid = app.agent(number, &[]);
         // Agents without any configuration would get the first version immediately.
-        site.report_config(uid, &"09".repeat(32), ConfigStatus::Applied, "");
+        app.report_config(uid, &"09".repeat(32), ConfigStatus::Applied, "");
     }
-    site.version("edge", "a: 1\n").await;
+    app.version("edge", "a: 1\n").await;
     let body = json!({"selector": "*", "configuration": {"name": "edge"}});
-    let group = put(&site, "g", body).await.ok(201);
+    let group = put(&app, "g", body).await.ok(201);
     assert_eq!(group["pace"], "slow-start");
     assert_eq!(group["settled"], Value::Null);
     assert_eq!(group["next"]["version"], 1);
@@ -75,25 +75,25 @@ async fn new_group_defaults_to_slow_start() {
         (&group["matched"], &group["affected"]),
         (&json!(3), &json!(3))
     );
-    let (why, config) = why(&site, InstanceUid::from_u128(1)).await;
+    let (why, config) = why(&app, InstanceUid::from_u128(1)).await;
     assert_eq!(
         (why, &config["desired_hash"]),
         (json!("outside_window"), &Value::Null)
     );
-    put(&site, "g", json!({"selector": "*", "pace": "brisk"}))
+    put(&app, "g", json!({"selector": "*", "pace": "brisk"}))
         .await
         .problem(422, "validation_failed");
-    let kept = put(&site, "g", json!({"priority": 1})).await.ok(200);
+    let kept = put(&app, "g", json!({"priority": 1})).await.ok(200);
     assert_eq!(kept["pace"], "slow-start");
     let body = json!({"selector": "a=b", "pace": "all-at-once"});
-    let group = put(&site, "h", body).await.ok(201);
+    let group = put(&app, "h", body).await.ok(201);
     assert_eq!(group["pace"], "all-at-once");
 }
 
 #[tokio::test]
 async fn failing_version_is_quarantined_and_can_be_lifted() {
-    let (site, agents, hashes) = changing().await;
-    let group = site.get("/groups/prod").await.ok(200);
+    let (app, agents, hashes) = changing().await;
+    let group = app.get("/groups/prod").await.ok(200);
     assert_eq!(
         (&group["settled"]["version"], &group["next"]["version"]),
         (&json!(1), &json!(2))
@@ -102,43 +102,43 @@ async fn failing_version_is_quarantined_and_can_be_lifted() {
         (&group["affected"], &group["window"]),
         (&json!(6), &Value::Null)
     );
-    let (before, config) = why(&site, agents[0]).await;
+    let (before, config) = why(&app, agents[0]).await;
     assert_eq!(before, "outside_window");
     assert_eq!(
         (&config["desired_hash"], &config["drifted"]),
         (&json!(hashes[0]), &json!(false))
     );
-    step(&site, ALL);
-    assert_eq!(why(&site, agents[0]).await.0, "applying");
-    site.report_config(
+    step(&app, ALL);
+    assert_eq!(why(&app, agents[0]).await.0, "applying");
+    app.report_config(
         agents[0],
         &hashes[1],
         ConfigStatus::Failed,
         "password=hunter2 refused",
     );
-    let (failed, config) = why(&site, agents[0]).await;
+    let (failed, config) = why(&app, agents[0]).await;
     assert_eq!(failed, "failed");
     let hint = config["hint"].as_str().unwrap();
     assert!(
         hint.contains("refused") && !hint.contains("hunter2"),
         "{hint}"
     );
-    let group = site.get("/groups/prod").await.ok(200);
+    let group = app.get("/groups/prod").await.ok(200);
     assert_eq!(
         (&group["window"]["agents"], &group["window"]["failed"]),
         (&json!(6), &json!(1))
     );
     for uid in &agents[1..3] {
-        site.report_config(*uid, &hashes[1], ConfigStatus::Failed, "no");
+        app.report_config(*uid, &hashes[1], ConfigStatus::Failed, "no");
     }
-    let group = site.get("/groups/prod").await.ok(200);
+    let group = app.get("/groups/prod").await.ok(200);
     assert_eq!(group["quarantined"]["hash"], json!(hashes[1]));
     assert_eq!(
         (&group["quarantined"]["failures"], &group["failed"]),
         (&json!(3), &json!(3))
     );
     assert_eq!(group["affected"], 3, "the failed agents must revert");
-    let (held, config) = why(&site, agents[5]).await;
+    let (held, config) = why(&app, agents[5]).await;
     assert_eq!(held, "quarantined");
     assert!(
         config["hint"]
@@ -146,13 +146,13 @@ async fn failing_version_is_quarantined_and_can_be_lifted() {
             .unwrap()
             .contains("ampora groups lift prod")
     );
-    let lifted = way(&site, "quarantine/lift").await;
+    let lifted = post_action(&app, "quarantine/lift").await;
     assert_eq!(
         (&lifted["quarantined"], &lifted["next"]["version"]),
         (&Value::Null, &json!(2))
     );
-    assert_eq!(why(&site, agents[5]).await.0, "outside_window");
-    site.write(Method::POST, "/groups/prod/quarantine/lift")
+    assert_eq!(why(&app, agents[5]).await.0, "outside_window");
+    app.write(Method::POST, "/groups/prod/quarantine/lift")
         .send()
         .await
         .problem(409, "nothing_quarantined");
@@ -160,36 +160,36 @@ async fn failing_version_is_quarantined_and_can_be_lifted() {
 
 #[tokio::test]
 async fn revert_works_once_and_supports_dry_run() {
-    let (site, agents, hashes) = changing().await;
-    step(&site, ALL);
+    let (app, agents, hashes) = changing().await;
+    step(&app, ALL);
     for uid in &agents {
-        site.report_config(*uid, &hashes[1], ConfigStatus::Applied, "");
+        app.report_config(*uid, &hashes[1], ConfigStatus::Applied, "");
     }
-    step(&site, RolloutMove::Settle);
-    let group = site.get("/groups/prod").await.ok(200);
+    step(&app, RolloutMove::Settle);
+    let group = app.get("/groups/prod").await.ok(200);
     assert_eq!(
         (&group["settled"]["version"], &group["previous"]["version"]),
         (&json!(2), &json!(1))
     );
-    let dry = way(&site, "revert?dry_run=true").await;
+    let dry = post_action(&app, "revert?dry_run=true").await;
     assert_eq!(
         (&dry["dry_run"], &dry["would_change"]["count"]),
         (&json!(true), &json!(6))
     );
-    site.write(Method::POST, "/groups/prod/revert?max_affected=5")
+    app.write(Method::POST, "/groups/prod/revert?max_affected=5")
         .send()
         .await
         .problem(409, "too_many_affected");
     assert_eq!(
-        site.get("/groups/prod").await.ok(200)["settled"]["version"],
+        app.get("/groups/prod").await.ok(200)["settled"]["version"],
         2
     );
-    assert_eq!(way(&site, "revert").await["settled"]["version"], 1);
-    site.write(Method::POST, "/groups/prod/revert")
+    assert_eq!(post_action(&app, "revert").await["settled"]["version"], 1);
+    app.write(Method::POST, "/groups/prod/revert")
         .send()
         .await
         .problem(409, "nothing_to_revert");
-    site.write(Method::POST, "/groups/none/revert")
+    app.write(Method::POST, "/groups/none/revert")
         .send()
         .await
         .problem(404, "group_not_found");
@@ -197,10 +197,10 @@ async fn revert_works_once_and_supports_dry_run() {
 
 #[tokio::test]
 async fn a_revert_counts_agents_that_the_change_has_reached() {
-    let (site, agents, hashes) = changing().await;
-    step(&site, ALL);
-    site.report_config(agents[0], &hashes[1], ConfigStatus::Applied, "");
-    let dry = way(&site, "revert?dry_run=true").await;
+    let (app, agents, hashes) = changing().await;
+    step(&app, ALL);
+    app.report_config(agents[0], &hashes[1], ConfigStatus::Applied, "");
+    let dry = post_action(&app, "revert?dry_run=true").await;
     assert_eq!(
         dry["would_change"],
         json!({"count": 1, "agents": [agents[0]], "disconnected": 0})
@@ -209,12 +209,12 @@ async fn a_revert_counts_agents_that_the_change_has_reached() {
 
 #[tokio::test]
 async fn group_deletion_counts_agents_that_get_another_configuration() {
-    let (site, _, _) = changing().await;
+    let (app, _, _) = changing().await;
     let body = json!({"selector": "*", "priority": -1, "pace": "all-at-once", "configuration": {"name": "edge", "version": 2}});
-    put(&site, "rest", body).await.ok(201);
-    step(&site, ALL);
+    put(&app, "rest", body).await.ok(201);
+    step(&app, ALL);
     let delete = |query: &str| {
-        site.write(Method::DELETE, &format!("/groups/prod?{query}"))
+        app.write(Method::DELETE, &format!("/groups/prod?{query}"))
             .send()
     };
     let dry = delete("dry_run=true").await.ok(200);
@@ -222,7 +222,7 @@ async fn group_deletion_counts_agents_that_get_another_configuration() {
         dry["would_change"]["count"], 0,
         "both groups have the same target"
     );
-    way(&site, "revert").await;
+    post_action(&app, "revert").await;
     assert_eq!(
         delete("dry_run=true").await.ok(200)["would_change"]["count"],
         6
@@ -235,9 +235,9 @@ async fn group_deletion_counts_agents_that_get_another_configuration() {
 
 #[tokio::test]
 async fn preview_paginates_members_and_affected_agents() {
-    let (site, agents, _) = changing().await;
-    site.agent(9, &[("env", "dev")]);
-    let as_it_is = site.get("/groups/prod/preview?limit=4").await.ok(200);
+    let (app, agents, _) = changing().await;
+    app.agent(9, &[("env", "dev")]);
+    let as_it_is = app.get("/groups/prod/preview?limit=4").await.ok(200);
     assert_eq!(
         (&as_it_is["matched"], &as_it_is["would_change"]),
         (&json!(6), &json!(6))
@@ -254,16 +254,16 @@ async fn preview_paginates_members_and_affected_agents() {
         (&json!(2), &json!(2))
     );
     let token = as_it_is["continue"].as_str().unwrap();
-    let rest = site
+    let rest = app
         .get(&format!("/groups/prod/preview?limit=4&continue={token}"))
         .await
         .ok(200);
     assert_eq!(rest["items"].as_array().unwrap().len(), 2);
     assert_eq!(rest["continue"], Value::Null);
-    site.get(&format!("/groups/prod/preview?selector=*&continue={token}"))
+    app.get(&format!("/groups/prod/preview?selector=*&continue={token}"))
         .await
         .problem(400, "continue_invalid");
-    let back = site
+    let back = app
         .get("/groups/prod/preview?configuration=edge@1")
         .await
         .ok(200);
@@ -271,12 +271,12 @@ async fn preview_paginates_members_and_affected_agents() {
         (&back["matched"], &back["would_change"]),
         (&json!(6), &json!(0))
     );
-    let wider = site.get("/groups/prod/preview?selector=*").await.ok(200);
+    let wider = app.get("/groups/prod/preview?selector=*").await.ok(200);
     assert_eq!(
         (&wider["matched"], &wider["would_change"]),
         (&json!(7), &json!(1))
     );
-    let new = site
+    let new = app
         .get("/groups/new/preview?selector=env%3Ddev&configuration=edge&priority=3")
         .await
         .ok(200);
@@ -285,16 +285,14 @@ async fn preview_paginates_members_and_affected_agents() {
         (&json!(1), &json!(1))
     );
     assert_eq!(new["items"][0]["from"], Value::Null);
-    site.get("/groups/new/preview")
+    app.get("/groups/new/preview")
         .await
         .problem(404, "group_not_found");
-    site.get("/groups/new")
-        .await
-        .problem(404, "group_not_found");
-    site.get("/groups/prod/preview?configuration=edge@x")
+    app.get("/groups/new").await.problem(404, "group_not_found");
+    app.get("/groups/prod/preview?configuration=edge@x")
         .await
         .problem(400, "invalid_parameter");
-    site.get("/groups/prod/preview?configuration=edge@77")
+    app.get("/groups/prod/preview?configuration=edge@77")
         .await
         .problem(404, "version_not_found");
 }

@@ -5,7 +5,7 @@ use http::Method;
 use serde_json::{Value, json};
 
 use super::put;
-use crate::api::testing::{Answer, Site};
+use crate::api::testing::{TestApp, TestResponse};
 
 const KAFKA: &str = "\
 receivers: {otlp: }
@@ -14,34 +14,34 @@ service: {pipelines: {logs: {receivers: [otlp], exporters: [kafka/a]}}}
 ";
 
 /// Creates three agents: two lack the Kafka exporter, and one reports no components.
-fn site() -> Site {
-    let site = Site::new();
+fn app() -> TestApp {
+    let app = TestApp::new();
     let list = json!({
         "receivers": {"components": {"otlp": {}}},
         "exporters": {"components": {"debug": {}}},
     });
     for number in 1..=3 {
-        let uid = site.agent(number, &[("env", "prod")]);
-        let components = (number < 3).then(|| site.keep_json(list.clone()));
+        let uid = app.agent(number, &[("env", "prod")]);
+        let components = (number < 3).then(|| app.store_json(list.clone()));
         let update = AgentUpdate {
             components,
             ..AgentUpdate::default()
         };
-        site.report(uid, update);
+        app.report(uid, update);
     }
-    site
+    app
 }
 
-async fn check(site: &Site, query: &str, body: Value) -> Answer {
+async fn check(app: &TestApp, query: &str, body: Value) -> TestResponse {
     let path = format!("/api/v1/configurations/check{query}");
-    let check = site.ask(Method::POST, &path).role("viewer");
+    let check = app.request(Method::POST, &path).role("viewer");
     check.json(&body).send().await
 }
 
 #[tokio::test]
 async fn check_reports_pipelines_and_missing_components() {
-    let site = site();
-    put(&site, "prod", json!({"selector": "env=prod"}))
+    let app = app();
+    put(&app, "prod", json!({"selector": "env=prod"}))
         .await
         .ok(201);
     let files = json!([{"body": KAFKA}]);
@@ -52,17 +52,17 @@ async fn check_reports_pipelines_and_missing_components() {
         ("?selector=env=prod", json!({ "files": files })),
         ("", json!({"files": files, "group": "prod"})),
     ] {
-        let checked = check(&site, query, body).await.ok(200);
+        let checked = check(&app, query, body).await.ok(200);
         assert_eq!(checked["missing_components"], missing, "{query}");
         assert_eq!(checked["findings"], json!([]));
         let logs = json!({"name": "logs", "signal": "logs", "receivers": ["otlp"], "processors": [],
             "exporters": ["kafka/a"]});
         assert_eq!(checked["pipelines"], json!([logs]));
     }
-    let plain = check(&site, "", json!({ "files": files })).await.ok(200);
+    let plain = check(&app, "", json!({ "files": files })).await.ok(200);
     assert_eq!(plain["missing_components"], json!([]));
     let broken = check(
-        &site,
+        &app,
         "",
         json!({"files": [{"name": "a.yaml", "body": "a: ["}]}),
     )
@@ -70,32 +70,32 @@ async fn check_reports_pipelines_and_missing_components() {
     let found = &broken.ok(200)["findings"][0];
     let words = ["severity", "rule", "file"].map(|key| found[key].clone());
     assert_eq!(words, ["error", "invalid_yaml", "a.yaml"]);
-    let unknown = check(&site, "?group=none", json!({ "files": files })).await;
+    let unknown = check(&app, "?group=none", json!({ "files": files })).await;
     unknown.problem(404, "group_not_found");
-    let both = check(&site, "?group=prod&selector=*", json!({ "files": files })).await;
+    let both = check(&app, "?group=prod&selector=*", json!({ "files": files })).await;
     both.problem(422, "validation_failed");
 }
 
 #[tokio::test]
 async fn assignment_with_missing_components_requires_allow_missing() {
-    let site = site();
-    site.version("edge", KAFKA).await;
+    let app = app();
+    app.version("edge", KAFKA).await;
     let mut body = json!({"selector": "env=prod", "configuration": {"name": "edge"}});
-    let refused = put(&site, "prod", body.clone()).await;
+    let refused = put(&app, "prod", body.clone()).await;
     let refused = refused.problem(409, "components_missing");
     let place = refused["errors"][0]["detail"].as_str().unwrap();
     assert!(
         place.starts_with("2 agents lack the exporter kafka"),
         "{place}"
     );
-    site.get("/groups/prod")
+    app.get("/groups/prod")
         .await
         .problem(404, "group_not_found");
     body["allow_missing"] = json!(true);
-    put(&site, "prod", body.clone()).await.ok(201);
+    put(&app, "prod", body.clone()).await.ok(201);
     body["allow_missing"] = json!(false);
     body["priority"] = json!(4);
-    put(&site, "prod", body).await.ok(200);
+    put(&app, "prod", body).await.ok(200);
     let other = json!({"selector": "env=lab", "configuration": {"name": "edge"}});
-    put(&site, "lab", other).await.ok(201);
+    put(&app, "lab", other).await.ok(201);
 }

@@ -6,14 +6,14 @@ use bytes::Bytes;
 use http::Method;
 
 use crate::api::settings::{Limits, Settings};
-use crate::api::testing::Site;
+use crate::api::testing::TestApp;
 
 #[tokio::test]
 async fn dns_rebinding_is_rejected() {
-    let site = Site::new();
+    let app = TestApp::new();
     for path in ["/api/v1/cluster", "/health/live", "/metrics", "/api/docs"] {
         let ask = |host: &str| {
-            let asked = site.ask(Method::GET, path).role("viewer");
+            let asked = app.request(Method::GET, path).role("viewer");
             asked.header("host", host).send()
         };
         ask("evil.example:4321")
@@ -25,11 +25,11 @@ async fn dns_rebinding_is_rejected() {
 
 #[tokio::test]
 async fn metrics_may_need_a_token_and_probes_never_do() {
-    let site = Site::with(Settings {
+    let app = TestApp::with(Settings {
         metrics_need_token: true,
         ..Settings::default()
     });
-    let ask = |path: &'static str| site.ask(Method::GET, path);
+    let ask = |path: &'static str| app.request(Method::GET, path);
     ask("/metrics").send().await.problem(401, "unauthenticated");
     assert_eq!(ask("/metrics").role("viewer").send().await.status, 200);
     assert_eq!(ask("/health/live").send().await.status, 200);
@@ -37,7 +37,7 @@ async fn metrics_may_need_a_token_and_probes_never_do() {
 
 #[tokio::test]
 async fn stalled_bodies_do_not_block_other_requests() {
-    let site = Site::with(Settings {
+    let app = TestApp::with(Settings {
         limits: Limits {
             concurrent_calls: 1,
             ..Limits::default()
@@ -46,11 +46,11 @@ async fn stalled_bodies_do_not_block_other_requests() {
     });
     let never =
         axum::body::Body::from_stream(futures_util::stream::pending::<Result<Bytes, Infallible>>());
-    let stuck = site
+    let stuck = app
         .write(Method::POST, "/configurations/edge/versions")
         .raw("text/yaml", never)
         .send();
     let mut stuck = std::pin::pin!(stuck);
     assert!(futures_util::poll!(&mut stuck).is_pending());
-    assert_eq!(site.get("/cluster").await.status, 200);
+    assert_eq!(app.get("/cluster").await.status, 200);
 }

@@ -10,19 +10,19 @@ use http_body_util::BodyExt;
 use serde_json::Value;
 use tower::ServiceExt;
 
-use super::Site;
+use super::TestApp;
 use crate::api::extract::ClientAddr;
-use crate::api::openapi::{self, shape};
+use crate::api::openapi::{self, validate};
 
 /// A fully buffered response.
 #[derive(Debug)]
-pub(crate) struct Answer {
+pub(crate) struct TestResponse {
     pub(crate) status: StatusCode,
     pub(crate) headers: HeaderMap,
     pub(crate) body: Bytes,
 }
 
-impl Answer {
+impl TestResponse {
     #[track_caller]
     pub(crate) fn json(&self) -> Value {
         serde_json::from_slice(&self.body)
@@ -61,11 +61,11 @@ impl Answer {
 
     /// Asserts that the response conforms to the OpenAPI document.
     fn check(&self, method: &Method, path: &str) {
-        let Some(operation) = shape::operation(&DOCUMENT, method.as_str(), path) else {
+        let Some(operation) = validate::operation(&DOCUMENT, method.as_str(), path) else {
             return;
         };
         let (status, headers) = (self.status.as_u16(), &self.headers);
-        let checked = shape::check_answer(&DOCUMENT, operation, status, headers, &self.body);
+        let checked = validate::check_response(&DOCUMENT, operation, status, headers, &self.body);
         if let Err(why) = checked {
             panic!(
                 "{method} {path} returned {status}, but {why}: {:?}",
@@ -83,16 +83,16 @@ impl Answer {
 static DOCUMENT: LazyLock<Value> = LazyLock::new(openapi::document);
 
 /// A request under construction.
-pub(crate) struct Ask<'a> {
-    site: &'a Site,
+pub(crate) struct TestRequest<'a> {
+    app: &'a TestApp,
     request: http::request::Builder,
     body: Body,
 }
 
-impl<'a> Ask<'a> {
-    pub(super) fn new(site: &'a Site, method: Method, path: &str) -> Self {
+impl<'a> TestRequest<'a> {
+    pub(super) fn new(app: &'a TestApp, method: Method, path: &str) -> Self {
         Self {
-            site,
+            app,
             request: Request::builder().method(method).uri(path),
             body: Body::empty(),
         }
@@ -118,18 +118,18 @@ impl<'a> Ask<'a> {
         self.header("content-type", media)
     }
 
-    pub(crate) async fn send(self) -> Answer {
-        self.send_whole().await.unwrap()
+    pub(crate) async fn send(self) -> TestResponse {
+        self.try_send().await.unwrap()
     }
 
     /// Sends the request. Fails if the response body is aborted.
-    pub(crate) async fn send_whole(self) -> Result<Answer, axum::Error> {
+    pub(crate) async fn try_send(self) -> Result<TestResponse, axum::Error> {
         let request = self.request.extension(ClientAddr::LOCAL);
         let request: Request<Body> = request.body(self.body).unwrap();
         let (method, path) = (request.method().clone(), request.uri().path().to_owned());
-        let response: Response = self.site.router.clone().oneshot(request).await.unwrap();
+        let response: Response = self.app.router.clone().oneshot(request).await.unwrap();
         let (parts, body) = response.into_parts();
-        let answer = Answer {
+        let answer = TestResponse {
             status: parts.status,
             headers: parts.headers,
             body: body.collect().await?.to_bytes(),

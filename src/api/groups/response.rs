@@ -8,7 +8,7 @@ use ampora_raft::records::{Candidate, Group, Pace, Quarantined, Role, VersionRef
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::numbers::{Change, Numbers, TakenBy};
+use super::counts::{AffectedAgents, MemberCounts, TakenBy};
 use crate::view::redact;
 use crate::view::timestamp::rfc3339;
 
@@ -17,13 +17,13 @@ use crate::view::timestamp::rfc3339;
 pub(crate) struct GroupList {
     pub(super) applied_index: u64,
     pub(super) r#continue: Option<String>,
-    pub(super) items: Vec<GroupShown>,
+    pub(super) items: Vec<GroupBody>,
 }
 
 /// A group with its member counts.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = Group)]
-pub(crate) struct GroupShown {
+pub(crate) struct GroupBody {
     /// Connected members that do not run the target version.
     affected: usize,
     /// The last applied log index. Omitted from list items.
@@ -34,7 +34,7 @@ pub(crate) struct GroupShown {
     /// The name of the token that made the last change.
     changed_by: Arc<str>,
     /// The assigned version: `next` if set, otherwise `settled`.
-    configuration: Option<VersionShown>,
+    configuration: Option<GroupVersion>,
     /// Connected members that have confirmed the target version.
     confirmed: usize,
     /// Disconnected members. They count toward `matched`, but toward no other number.
@@ -48,14 +48,14 @@ pub(crate) struct GroupShown {
     /// The number of members.
     matched: usize,
     name: Arc<str>,
-    next: Option<VersionShown>,
+    next: Option<GroupVersion>,
     /// `slow-start` or `all-at-once`.
     pace: &'static str,
     /// The previously settled version, which `revert` restores.
-    previous: Option<VersionShown>,
+    previous: Option<GroupVersion>,
     priority: i32,
     /// The most recently quarantined version.
-    quarantined: Option<QuarantineShown>,
+    quarantined: Option<QuarantineBody>,
     /// The hashes of all versions quarantined in this group.
     quarantined_hashes: Vec<String>,
     /// The revision, which is also the `ETag`.
@@ -63,9 +63,9 @@ pub(crate) struct GroupShown {
     /// The id of the open rollout.
     rollout: Option<String>,
     /// The five most common versions among connected members.
-    running: Vec<RunningShown>,
+    running: Vec<RunningVersion>,
     selector: Arc<str>,
-    settled: Option<VersionShown>,
+    settled: Option<GroupVersion>,
     /// Other groups that contain agents matching the selector, largest overlap first. Omitted from
     /// list items.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -80,7 +80,7 @@ pub(crate) struct GroupShown {
     #[schema(nullable = false)]
     pub(super) warnings: Option<Vec<String>>,
     /// The progress of a slow start.
-    window: Option<Window>,
+    window: Option<GroupWindow>,
 }
 
 /// A group name and a number of agents.
@@ -93,7 +93,7 @@ pub(crate) struct GroupAgents {
 impl GroupAgents {
     /// Returns the groups with the largest overlap.
     pub(super) fn of(taken: TakenBy) -> Vec<GroupAgents> {
-        let groups = taken.most().into_iter();
+        let groups = taken.largest().into_iter();
         groups
             .map(|(name, agents)| GroupAgents { agents, name })
             .collect()
@@ -102,17 +102,16 @@ impl GroupAgents {
 
 /// A version that members run.
 #[derive(Debug, Serialize, ToSchema)]
-#[schema(as = RunningVersion)]
-pub(crate) struct RunningShown {
+pub(crate) struct RunningVersion {
     agents: usize,
     hash: String,
     name: Arc<str>,
     version: u32,
 }
 
-impl RunningShown {
-    fn of(version: &VersionRef, agents: usize) -> RunningShown {
-        RunningShown {
+impl RunningVersion {
+    fn of(version: &VersionRef, agents: usize) -> RunningVersion {
+        RunningVersion {
             agents,
             hash: version.hash.to_string(),
             name: Arc::clone(&version.configuration),
@@ -123,8 +122,7 @@ impl RunningShown {
 
 /// The current batch of a slow start.
 #[derive(Debug, Serialize, ToSchema)]
-#[schema(as = GroupWindow)]
-pub(crate) struct Window {
+pub(crate) struct GroupWindow {
     /// The number of agents that may receive the version so far.
     agents: u32,
     failed: usize,
@@ -134,7 +132,7 @@ pub(crate) struct Window {
 /// A version that failed on too many agents.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = Quarantine)]
-pub(crate) struct QuarantineShown {
+pub(crate) struct QuarantineBody {
     /// Agents on which it failed.
     agents: u32,
     /// The same as `agents`.
@@ -151,7 +149,7 @@ pub(crate) struct QuarantineShown {
 
 /// The result of a dry run of a deletion.
 #[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct DryDelete {
+pub(crate) struct DeleteDryRun {
     pub(super) dry_run: bool,
     pub(super) name: Arc<str>,
     pub(super) would_change: WouldChange,
@@ -159,8 +157,7 @@ pub(crate) struct DryDelete {
 
 /// A version by name, number and hash.
 #[derive(Debug, Serialize, ToSchema)]
-#[schema(as = GroupVersion)]
-pub(crate) struct VersionShown {
+pub(crate) struct GroupVersion {
     hash: String,
     name: Arc<str>,
     version: u32,
@@ -178,9 +175,9 @@ pub(crate) struct WouldChange {
     pub(crate) disconnected: usize,
 }
 
-impl GroupShown {
+impl GroupBody {
     /// Builds the representation of a group from its record and counts.
-    pub(super) fn of(fleet: &Fleet, group: &Group, numbers: &Numbers) -> GroupShown {
+    pub(super) fn of(fleet: &Fleet, group: &Group, numbers: &MemberCounts) -> GroupBody {
         let assignment = group.assignment.as_ref();
         let settled = assignment.and_then(|assignment| assignment.settled.as_ref());
         let next = assignment.and_then(|assignment| assignment.next.as_ref());
@@ -188,23 +185,23 @@ impl GroupShown {
         let quarantined = rollout.map_or(&[][..], |rollout| &rollout.quarantined);
         let candidate = rollout.and_then(|rollout| rollout.candidate.as_ref());
         let previous = rollout.and_then(|rollout| rollout.previous.as_ref());
-        GroupShown {
+        GroupBody {
             affected: numbers.affected,
             applied_index: None,
             changed_at: rfc3339(group.changed_ms),
             changed_by: group.changed_by.clone(),
-            configuration: next.or(settled).map(VersionShown::of),
+            configuration: next.or(settled).map(GroupVersion::of),
             confirmed: numbers.confirmed,
             disconnected: numbers.disconnected,
             dry_run: None,
             failed: numbers.failed,
             matched: numbers.matched,
             name: group.name.clone(),
-            next: next.map(VersionShown::of),
+            next: next.map(GroupVersion::of),
             pace: pace_name(group.pace),
-            previous: previous.map(VersionShown::of),
+            previous: previous.map(GroupVersion::of),
             priority: group.priority,
-            quarantined: quarantined.last().map(QuarantineShown::of),
+            quarantined: quarantined.last().map(QuarantineBody::of),
             quarantined_hashes: quarantined
                 .iter()
                 .map(|held| held.version.hash.to_string())
@@ -216,21 +213,21 @@ impl GroupShown {
             running: numbers
                 .running(fleet, group)
                 .into_iter()
-                .map(|(version, agents)| RunningShown::of(&version, agents))
+                .map(|(version, agents)| RunningVersion::of(&version, agents))
                 .collect(),
             selector: group.selector.source.clone(),
-            settled: settled.map(VersionShown::of),
+            settled: settled.map(GroupVersion::of),
             taken_by: None,
             warnings: None,
             would_change: None,
-            window: candidate.and_then(Window::of),
+            window: candidate.and_then(GroupWindow::of),
         }
     }
 }
 
-impl GroupShown {
+impl GroupBody {
     /// Redacts the selector for viewers. Operators see it unredacted because they write it back.
-    pub(super) fn seen_by(mut self, role: Role) -> GroupShown {
+    pub(super) fn redacted_for(mut self, role: Role) -> GroupBody {
         if role == Role::Viewer {
             self.selector = redact::selector(&self.selector);
         }
@@ -238,10 +235,10 @@ impl GroupShown {
     }
 }
 
-impl Window {
+impl GroupWindow {
     /// Returns the current batch, if a slow start is in progress.
-    fn of(candidate: &Candidate) -> Option<Window> {
-        (candidate.settled_at_ms.is_none() && candidate.size > 0).then(|| Window {
+    fn of(candidate: &Candidate) -> Option<GroupWindow> {
+        (candidate.settled_at_ms.is_none() && candidate.size > 0).then(|| GroupWindow {
             agents: candidate.size,
             failed: candidate.failed.len(),
             opened_at: rfc3339(candidate.opened_ms),
@@ -249,10 +246,10 @@ impl Window {
     }
 }
 
-impl QuarantineShown {
-    fn of(held: &Quarantined) -> QuarantineShown {
-        let version = VersionShown::of(&held.version);
-        QuarantineShown {
+impl QuarantineBody {
+    fn of(held: &Quarantined) -> QuarantineBody {
+        let version = GroupVersion::of(&held.version);
+        QuarantineBody {
             agents: held.failures,
             failures: held.failures,
             hash: version.hash,
@@ -265,10 +262,10 @@ impl QuarantineShown {
     }
 }
 
-impl VersionShown {
+impl GroupVersion {
     /// Converts a version reference.
-    pub(crate) fn of(version: &VersionRef) -> VersionShown {
-        VersionShown {
+    pub(crate) fn of(version: &VersionRef) -> GroupVersion {
+        GroupVersion {
             hash: version.hash.to_string(),
             name: version.configuration.clone(),
             version: version.version,
@@ -278,7 +275,7 @@ impl VersionShown {
 
 impl WouldChange {
     /// Converts the result of a comparison.
-    pub(super) fn of(change: Change) -> WouldChange {
+    pub(super) fn of(change: AffectedAgents) -> WouldChange {
         WouldChange {
             agents: change.first,
             count: change.agents,

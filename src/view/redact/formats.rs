@@ -1,7 +1,7 @@
 //! Finds secrets by their format: tokens of well-known services, webhook URLs, `user:password@host`
 //! without a scheme, and arguments such as `--password x`.
 
-use super::{Span, words};
+use super::{Span, classify};
 
 /// Token prefixes of well-known services, with the minimum number of characters that follow.
 const PREFIXES: [(&str, usize); 30] = [
@@ -126,7 +126,7 @@ fn bare_credentials(text: &str, word: &Span, out: &mut Vec<Span>) {
         return;
     }
     let password = colon + 1..at;
-    if !words::is_harmless(&whole[password.clone()]) {
+    if !classify::is_harmless(&whole[password.clone()]) {
         out.push(word.start + password.start..word.start + password.end);
     }
 }
@@ -145,9 +145,9 @@ pub(super) fn flags(text: &str, region: &Span, out: &mut Vec<Span>) {
         if bare.is_empty() {
             continue;
         }
-        if is_expected && !words::is_harmless(bare) {
+        if is_expected && !classify::is_harmless(bare) {
             out.push(start..start + bare.len());
         }
-        is_expected = words::is_flag(bare);
+        is_expected = classify::is_flag(bare);
     }
 }

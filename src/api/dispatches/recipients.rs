@@ -8,25 +8,23 @@ use utoipa::ToSchema;
 
 use crate::api::Api;
 use crate::api::agents::STRIDE;
-use crate::api::groups::trial::ChangeQuery;
+use crate::api::groups::dry_run::ChangeQuery;
 use crate::api::problem::{Code, Problem};
 
 /// The result of a dry run of a dispatch.
 #[derive(Debug, Serialize, ToSchema)]
-#[schema(as = DispatchTrial)]
-pub(crate) struct Reach {
+pub(crate) struct DispatchDryRun {
     /// Always true.
     dry_run: bool,
     /// The number of agents that would receive the instruction, now or when they connect.
     eligible: usize,
     /// Matching agents that would not receive the instruction.
-    skipped: Vec<Skipped>,
+    skipped: Vec<SkippedAgents>,
 }
 
 /// Agents that would not get the instruction.
 #[derive(Debug, Serialize, ToSchema)]
-#[schema(as = SkippedAgents)]
-struct Skipped {
+struct SkippedAgents {
     count: usize,
     /// `lacks_capability`.
     reason: &'static str,
@@ -37,12 +35,12 @@ struct Skipped {
 /// # Errors
 ///
 /// Returns 409 `too_many_affected` if they exceed `max_affected`.
-pub(super) async fn asked(
+pub(super) async fn count_if_requested(
     api: &Api,
     query: ChangeQuery,
     dispatch: &CreateDispatch,
-) -> Result<Option<Reach>, Problem> {
-    if !query.is_dry() && query.max().is_none() {
+) -> Result<Option<DispatchDryRun>, Problem> {
+    if !query.is_dry_run() && query.max().is_none() {
         return Ok(None);
     }
     let (eligible, lacking) = count(api, dispatch).await;
@@ -52,11 +50,11 @@ pub(super) async fn asked(
             "/max_affected",
             format_args!("{eligible} agents would get this, {max} are allowed"),
         )),
-        Some(_) | None => Ok(Some(Reach {
+        Some(_) | None => Ok(Some(DispatchDryRun {
             dry_run: true,
             eligible,
             skipped: (lacking > 0)
-                .then_some(Skipped {
+                .then_some(SkippedAgents {
                     count: lacking,
                     reason: "lacks_capability",
                 })

@@ -24,7 +24,7 @@ pub(crate) fn operation<'a>(document: &'a Value, method: &str, path: &str) -> Op
 }
 
 /// Validates a response against its operation, and reports the first mismatch.
-pub(crate) fn check_answer(
+pub(crate) fn check_response(
     document: &Value,
     operation: &Value,
     status: u16,

@@ -11,7 +11,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::api::backend::Now;
-use crate::api::groups::VersionShown;
+use crate::api::groups::GroupVersion;
 use crate::view::redact;
 use crate::view::timestamp::rfc3339;
 
@@ -37,23 +37,23 @@ const OTHER_MESSAGES: &str = "other messages";
 pub(crate) struct RolloutList {
     pub(super) applied_index: u64,
     pub(super) r#continue: Option<String>,
-    pub(super) items: Vec<RolloutShown>,
+    pub(super) items: Vec<RolloutBody>,
 }
 
 /// The change of a group from one version to another.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = Rollout)]
-pub(crate) struct RolloutShown {
+pub(crate) struct RolloutBody {
     /// The last applied log index. Omitted from list items.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub(super) applied_index: Option<u64>,
-    counts: CountsShown,
+    counts: RolloutCountsBody,
     ended_at: Option<String>,
     /// The errors that agents reported, most frequent first.
-    failures: Vec<FailureShown>,
+    failures: Vec<RolloutFailureBody>,
     /// The group's previous version.
-    from: Option<VersionShown>,
+    from: Option<GroupVersion>,
     /// The name of the group, which may have been deleted since.
     group: Arc<str>,
     #[schema(example = "1042")]
@@ -72,7 +72,7 @@ pub(crate) struct RolloutShown {
     /// `running`, `soaking` (every agent has answered, and failures still count), `paused`, `rolling_back`, `succeeded`,
     /// `rolled_back`, `cancelled` or `replaced`.
     pub(super) state: &'static str,
-    to: VersionShown,
+    to: GroupVersion,
     /// The time until which failures of the settled version still count.
     until: Option<String>,
 }
@@ -81,7 +81,7 @@ pub(crate) struct RolloutShown {
 /// not responded yet.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = RolloutCounts)]
-struct CountsShown {
+struct RolloutCountsBody {
     /// All targeted agents: members that accept remote configuration and are connected or were sent
     /// the version.
     agents: u32,
@@ -98,7 +98,7 @@ struct CountsShown {
 /// An error that agents reported. Numbers, addresses and identifiers in it may vary by agent.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = RolloutFailure)]
-struct FailureShown {
+struct RolloutFailureBody {
     agents: u32,
     /// Up to three of the agents.
     #[schema(value_type = Vec<String>)]
@@ -106,16 +106,16 @@ struct FailureShown {
     message: String,
 }
 
-impl RolloutShown {
-    pub(super) fn of(fleet: &Fleet, record: &RolloutRecord, now: Now) -> RolloutShown {
+impl RolloutBody {
+    pub(super) fn of(fleet: &Fleet, record: &RolloutRecord, now: Now) -> RolloutBody {
         let counts = record.counts;
         let until_ms = until_ms(fleet, record, now);
         let mut failures: Vec<_> = record.failures.iter().collect();
         failures.sort_by_key(|failure| std::cmp::Reverse(failure.agents));
         let reason = redact::text(&record.reason).into_owned();
-        RolloutShown {
+        RolloutBody {
             applied_index: None,
-            counts: CountsShown {
+            counts: RolloutCountsBody {
                 agents: counts.agents,
                 confirmed: counts.confirmed,
                 failed: counts.failed,
@@ -123,8 +123,8 @@ impl RolloutShown {
                 unhealthy: counts.unhealthy,
             },
             ended_at: (!record.is_open()).then(|| rfc3339(record.changed_ms)),
-            failures: failures.into_iter().map(FailureShown::of).collect(),
-            from: record.from.as_ref().map(VersionShown::of),
+            failures: failures.into_iter().map(RolloutFailureBody::of).collect(),
+            from: record.from.as_ref().map(GroupVersion::of),
             group: Arc::clone(&record.group),
             id: record.id.to_string(),
             plan: match record.plan {
@@ -136,19 +136,19 @@ impl RolloutShown {
             started_at: rfc3339(record.started_ms),
             started_by: Arc::clone(&record.started_by),
             state: state(record.state, until_ms.is_some() && has_answered(counts)),
-            to: VersionShown::of(&record.to),
+            to: GroupVersion::of(&record.to),
             until: until_ms.map(rfc3339),
         }
     }
 }
 
-impl FailureShown {
-    fn of(failure: &RolloutFailure) -> FailureShown {
+impl RolloutFailureBody {
+    fn of(failure: &RolloutFailure) -> RolloutFailureBody {
         let message = match &*failure.message {
             "" => OTHER_MESSAGES,
             message => message,
         };
-        FailureShown {
+        RolloutFailureBody {
             agents: failure.agents,
             examples: failure.examples.clone(),
             message: redact::text(message).into_owned(),

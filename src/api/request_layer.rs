@@ -23,10 +23,10 @@ const REQUEST_ID_MAX: usize = 64;
 
 /// A response extension that tells the listener that the caller had a valid token.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct ToKnownCaller;
+pub(super) struct Authenticated;
 
 /// Runs a request, adds the common response headers, and logs the result.
-pub(crate) async fn answer(State(api): State<Api>, mut request: Request, next: Next) -> Response {
+pub(crate) async fn handle(State(api): State<Api>, mut request: Request, next: Next) -> Response {
     let began = api.backend.now();
     let id = request_id(request.headers(), &api);
     request.extensions_mut().insert(RequestId(Arc::clone(&id)));
@@ -35,9 +35,9 @@ pub(crate) async fn answer(State(api): State<Api>, mut request: Request, next: N
     let path = request.uri().path().to_owned();
     let mut response = admit(&api, request, next).await;
     let actor = response.extensions_mut().remove::<Caller>();
-    let mut response = written(response, &id);
+    let mut response = render_problem(response, &id);
     if actor.is_some() {
-        response.extensions_mut().insert(ToKnownCaller);
+        response.extensions_mut().insert(Authenticated);
     }
     if let Ok(value) = HeaderValue::from_str(&id) {
         response.headers_mut().insert(REQUEST_ID, value);
@@ -50,10 +50,10 @@ pub(crate) async fn answer(State(api): State<Api>, mut request: Request, next: N
         header::X_CONTENT_TYPE_OPTIONS,
         HeaderValue::from_static("nosniff"),
     );
-    refusals::note(&api, response.status(), &path, client);
+    refusals::record(&api, response.status(), &path, client);
     let duration_ms = api.backend.now().boot_ms.saturating_sub(began.boot_ms);
     let status = response.status();
-    macro_rules! say {
+    macro_rules! log_request {
         ($level:ident) => {
             tracing::$level!(
                 http.method = %method,
@@ -69,16 +69,16 @@ pub(crate) async fn answer(State(api): State<Api>, mut request: Request, next: N
     }
     // Reads are frequent and change nothing.
     if method.is_safe() && !status.is_server_error() {
-        say!(debug);
+        log_request!(debug);
     } else {
-        say!(info);
+        log_request!(info);
     }
     response
 }
 
 /// Passes a request on if its host is allowed and its URI is within the length limit.
 async fn admit(api: &Api, request: Request, next: Next) -> Response {
-    if !api.settings.hosts.takes(request.uri(), request.headers()) {
+    if !api.settings.hosts.allows(request.uri(), request.headers()) {
         return Problem::new(
             Code::HostNotAllowed,
             "use the IP address of this node, or add the host name to `admin.hosts`",
@@ -104,17 +104,17 @@ async fn admit(api: &Api, request: Request, next: Next) -> Response {
 
 /// A slot in the limit on concurrent requests. Only authenticated callers hold one.
 #[derive(Clone, Debug)]
-pub(crate) struct Permit(Arc<Mutex<Option<OwnedSemaphorePermit>>>);
+pub(crate) struct RequestPermit(Arc<Mutex<Option<OwnedSemaphorePermit>>>);
 
-impl Permit {
+impl RequestPermit {
     /// Acquires a slot.
     ///
     /// # Errors
     ///
     /// Returns 503 if no slot is free.
-    pub(crate) fn take(api: &Api) -> Result<Permit, Problem> {
+    pub(crate) fn take(api: &Api) -> Result<RequestPermit, Problem> {
         let permit = Self::acquire(api)?;
-        Ok(Permit(Arc::new(Mutex::new(Some(permit)))))
+        Ok(RequestPermit(Arc::new(Mutex::new(Some(permit)))))
     }
 
     fn acquire(api: &Api) -> Result<OwnedSemaphorePermit, Problem> {
@@ -127,7 +127,7 @@ impl Permit {
     }
 
     /// Releases the slot while the request body is being received.
-    pub(crate) fn leave(&self) {
+    pub(crate) fn release(&self) {
         drop(self.0.lock().take());
     }
 
@@ -136,7 +136,7 @@ impl Permit {
     /// # Errors
     ///
     /// Returns 503 if no slot is free.
-    pub(crate) fn again(&self, api: &Api) -> Result<(), Problem> {
+    pub(crate) fn reacquire(&self, api: &Api) -> Result<(), Problem> {
         let permit = Self::acquire(api)?;
         *self.0.lock() = Some(permit);
         Ok(())
@@ -144,9 +144,9 @@ impl Permit {
 }
 
 /// Renders the problem that a handler returned, or creates one for an error status without a body.
-fn written(mut response: Response, id: &str) -> Response {
+fn render_problem(mut response: Response, id: &str) -> Response {
     if let Some(problem) = response.extensions_mut().remove::<Problem>() {
-        return keep_allow(&response, problem.into_answer(id));
+        return keep_allow(&response, problem.render(id));
     }
     let status = response.status();
     if status.is_client_error() || status.is_server_error() {
@@ -157,7 +157,7 @@ fn written(mut response: Response, id: &str) -> Response {
             .is_some_and(|value| value == "application/json");
         if !has_body {
             let problem = Problem::new(code_of_status(status), status);
-            return keep_allow(&response, problem.into_answer(id));
+            return keep_allow(&response, problem.render(id));
         }
     }
     response
@@ -173,7 +173,7 @@ fn keep_allow(from: &Response, mut to: Response) -> Response {
 
 /// Returns the client's request ID if it is valid, or a random one.
 fn request_id(headers: &HeaderMap, api: &Api) -> Arc<str> {
-    let sane = |id: &&str| {
+    let is_valid = |id: &&str| {
         (1..=REQUEST_ID_MAX).contains(&id.len())
             && id
                 .bytes()
@@ -182,7 +182,7 @@ fn request_id(headers: &HeaderMap, api: &Api) -> Arc<str> {
     headers
         .get(REQUEST_ID)
         .and_then(|value| value.to_str().ok())
-        .filter(sane)
+        .filter(is_valid)
         .map_or_else(|| Arc::from(hex::encode(api.backend.random())), Arc::from)
 }
 

@@ -5,12 +5,12 @@ use ampora_raft::proposal::{Entry, Origin, Proposal};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use super::numbers::{self, Change};
+use super::counts::{self, AffectedAgents};
 use crate::api::Api;
 use crate::api::backend::View;
-use crate::api::extract::Write;
+use crate::api::extract::WriteRequest;
 use crate::api::problem::{Code, Problem};
-use crate::api::reject::refused;
+use crate::api::reject::outcome_error;
 
 /// Query parameters that preview or limit a change.
 #[derive(Clone, Copy, Debug, Default, Deserialize, IntoParams)]
@@ -24,7 +24,7 @@ pub(crate) struct ChangeQuery {
 
 impl ChangeQuery {
     /// Returns whether a dry run is requested.
-    pub(crate) fn is_dry(self) -> bool {
+    pub(crate) fn is_dry_run(self) -> bool {
         self.dry_run == Some(true)
     }
 
@@ -43,13 +43,13 @@ impl ChangeQuery {
 }
 
 /// The result of applying a proposal to a copy of the fleet.
-pub(crate) struct Trial {
+pub(crate) struct DryRun {
     /// The fleet after the proposal.
     pub(crate) view: View,
     /// The result of `apply`.
     pub(crate) outcome: Outcome,
     /// The affected agents.
-    pub(crate) change: Change,
+    pub(crate) change: AffectedAgents,
 }
 
 /// Performs a dry run if `dry_run` or `max_affected` is set.
@@ -60,27 +60,27 @@ pub(crate) struct Trial {
 /// # Errors
 ///
 /// Returns the proposal's rejection, or 409 `too_many_affected`.
-pub(crate) async fn asked(
+pub(crate) async fn run_if_requested(
     api: &Api,
     query: ChangeQuery,
-    write: &Write,
+    write: &WriteRequest,
     proposal: &Proposal,
-) -> Result<Option<Trial>, Problem> {
-    if !query.is_dry() && query.max_affected.is_none() {
+) -> Result<Option<DryRun>, Problem> {
+    if !query.is_dry_run() && query.max_affected.is_none() {
         return Ok(None);
     }
     let origin = write.step_origin();
-    let trial = run(api, &api.backend.view(), origin, proposal).await?;
+    let dry_run = run(api, &api.backend.view(), origin, proposal).await?;
     match query.max_affected {
-        Some(max) if trial.change.agents > max => Err(Problem::at(
+        Some(max) if dry_run.change.agents > max => Err(Problem::at(
             Code::TooManyAffected,
             "/max_affected",
             format_args!(
                 "{} agents would change, {max} are allowed",
-                trial.change.agents
+                dry_run.change.agents
             ),
         )),
-        Some(_) | None => Ok(Some(trial)),
+        Some(_) | None => Ok(Some(dry_run)),
     }
 }
 
@@ -94,10 +94,10 @@ pub(super) async fn run(
     view: &View,
     origin: Origin,
     proposal: &Proposal,
-) -> Result<Trial, Problem> {
-    let (after, outcome) = tried(api, view, origin, proposal)?;
-    let change = numbers::change(&view.fleet, &after.fleet).await;
-    Ok(Trial {
+) -> Result<DryRun, Problem> {
+    let (after, outcome) = apply_to_copy(api, view, origin, proposal)?;
+    let change = counts::change(&view.fleet, &after.fleet).await;
+    Ok(DryRun {
         view: after,
         outcome,
         change,
@@ -109,7 +109,7 @@ pub(super) async fn run(
 /// # Errors
 ///
 /// Fails if the proposal would be rejected.
-pub(crate) fn tried(
+pub(crate) fn apply_to_copy(
     api: &Api,
     view: &View,
     origin: Origin,
@@ -127,7 +127,7 @@ pub(crate) fn tried(
         .fleet
         .apply(view.applied_index.saturating_add(1), &entry);
     if matches!(applied.outcome, Outcome::Rejected(_)) {
-        return Err(refused(applied.outcome));
+        return Err(outcome_error(applied.outcome));
     }
     Ok((copy, applied.outcome))
 }

@@ -6,18 +6,18 @@ use ampora_raft::proposal::Proposal;
 use axum::extract::State;
 use axum::response::Response;
 
-use super::trial::ChangeQuery;
+use super::dry_run::ChangeQuery;
 use super::{change_group, current};
-use crate::api::extract::{Params, Segments, Write};
+use crate::api::extract::{PathParams, QueryParams, WriteRequest};
 use crate::api::problem::Problem;
 use crate::api::{Api, precondition};
 
 /// Offers the quarantined version again, starting with ten agents.
 pub(crate) async fn lift(
     State(api): State<Api>,
-    Segments(name): Segments<String>,
-    Params(query): Params<ChangeQuery>,
-    write: Write,
+    PathParams(name): PathParams<String>,
+    QueryParams(query): QueryParams<ChangeQuery>,
+    write: WriteRequest,
 ) -> Result<Response, Problem> {
     let revision = precondition::revision(&write.headers, current(&api, &name))?;
     let name = Arc::from(name);
@@ -28,9 +28,9 @@ pub(crate) async fn lift(
 /// Reverts all agents at once to the previously settled version.
 pub(crate) async fn revert(
     State(api): State<Api>,
-    Segments(name): Segments<String>,
-    Params(query): Params<ChangeQuery>,
-    write: Write,
+    PathParams(name): PathParams<String>,
+    QueryParams(query): QueryParams<ChangeQuery>,
+    write: WriteRequest,
 ) -> Result<Response, Problem> {
     let revision = precondition::revision(&write.headers, current(&api, &name))?;
     let name = Arc::from(name);

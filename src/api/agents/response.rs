@@ -12,9 +12,9 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::failure;
-use super::state::{AgentState, Owner, Windows, agent_state, standing};
+use super::state::{AgentState, Owner, StateTimeouts, agent_state, drift_status};
 use crate::api::Api;
-use crate::api::backend::{Heard, Now, View};
+use crate::api::backend::{LastSeen, Now, View};
 use crate::api::groups::WouldChange;
 use crate::view::names::{status_name, transport_name};
 use crate::view::redact;
@@ -52,9 +52,9 @@ pub(crate) struct Agent {
     custom_capabilities: Vec<Arc<str>>,
     /// Whether the list exceeded the size limit. Omitted capabilities can still receive messages.
     custom_capabilities_truncated: bool,
-    health: Option<Health>,
-    config: Config,
-    packages: Option<Packages>,
+    health: Option<AgentHealth>,
+    config: AgentConfig,
+    packages: Option<AgentPackages>,
     /// The group that the agent belongs to.
     group: Option<Arc<str>>,
     first_seen: String,
@@ -74,8 +74,7 @@ pub(crate) struct Agent {
 
 /// The health that an agent reports.
 #[derive(Debug, Serialize, ToSchema)]
-#[schema(as = AgentHealth)]
-struct Health {
+struct AgentHealth {
     healthy: bool,
     status: Arc<str>,
     /// The last error. A long one is shortened in the middle.
@@ -87,8 +86,7 @@ struct Health {
 
 /// The desired and reported configuration state of an agent.
 #[derive(Debug, Serialize, ToSchema)]
-#[schema(as = AgentConfig)]
-struct Config {
+struct AgentConfig {
     /// The `hash` of the version that the agent should run.
     desired_hash: Option<String>,
     desired: Option<DesiredVersion>,
@@ -117,8 +115,7 @@ struct DesiredVersion {
 
 /// A summary of an agent's package statuses.
 #[derive(Debug, Serialize, ToSchema)]
-#[schema(as = AgentPackages)]
-struct Packages {
+struct AgentPackages {
     offered_hash: String,
     installed: u32,
     pending: u32,
@@ -126,26 +123,26 @@ struct Packages {
 }
 
 /// Builds the API representation of agents from one view of the fleet at one point in time.
-pub(crate) struct Lens<'a> {
+pub(crate) struct AgentPresenter<'a> {
     api: &'a Api,
     view: &'a View,
     now: Now,
-    windows: Windows,
+    windows: StateTimeouts,
     here: NodeId,
     /// Whether this node has completed startup and registered its new epoch.
     started: bool,
     /// Last-seen times of agents that other nodes own.
-    heard: BTreeMap<InstanceUid, Heard>,
+    heard: BTreeMap<InstanceUid, LastSeen>,
 }
 
-impl<'a> Lens<'a> {
+impl<'a> AgentPresenter<'a> {
     /// Creates a presenter for `view` at the current time.
-    pub(crate) fn new(api: &'a Api, view: &'a View) -> Lens<'a> {
-        Lens {
+    pub(crate) fn new(api: &'a Api, view: &'a View) -> AgentPresenter<'a> {
+        AgentPresenter {
             api,
             view,
             now: api.backend.now(),
-            windows: Windows {
+            windows: StateTimeouts {
                 silence_ms: api.settings.heartbeat_window_ms,
                 ttl_ms: api.settings.ownership_ttl_ms,
             },
@@ -156,7 +153,7 @@ impl<'a> Lens<'a> {
     }
 
     /// Fetches the last-seen times of these agents from the other nodes that own them.
-    pub(crate) async fn ask_owners(&mut self, records: &[Arc<AgentRecord>]) {
+    pub(crate) async fn fetch_last_seen(&mut self, records: &[Arc<AgentRecord>]) {
         let mut owners: BTreeMap<NodeId, Vec<InstanceUid>> = BTreeMap::new();
         for record in records {
             let session = self.view.fleet.valid_session(record);
@@ -165,14 +162,14 @@ impl<'a> Lens<'a> {
             }
         }
         if !owners.is_empty() {
-            self.heard = self.api.backend.heard(owners).await;
+            self.heard = self.api.backend.last_seen(owners).await;
         }
     }
 
     /// Returns the owner of the agent's session.
     fn owner(&self, record: &AgentRecord) -> Owner {
         let Some(session) = record.session else {
-            return Owner::Nobody;
+            return Owner::Unowned;
         };
         if !self.view.fleet.session_valid(record) {
             return Owner::Dead {
@@ -186,9 +183,9 @@ impl<'a> Lens<'a> {
                 presence => Owner::Here(presence),
             }
         } else {
-            let speaks = session.transport == Transport::Http
+            let heartbeats = session.transport == Transport::Http
                 || record.capabilities & REPORTS_HEARTBEAT != 0;
-            let heard = self.heard.get(&record.uid).filter(|_| speaks);
+            let heard = self.heard.get(&record.uid).filter(|_| heartbeats);
             Owner::Elsewhere {
                 silent_ms: heard.map(|heard| heard.silent_ms),
             }
@@ -221,7 +218,7 @@ impl<'a> Lens<'a> {
         let state = agent_state(record, owner, self.now, self.windows);
         let presence = match owner {
             Owner::Here(presence) => presence,
-            Owner::Elsewhere { .. } | Owner::Dead { .. } | Owner::Nobody => None,
+            Owner::Elsewhere { .. } | Owner::Dead { .. } | Owner::Unowned => None,
         };
         let valid = record
             .session
@@ -261,7 +258,7 @@ impl<'a> Lens<'a> {
             capabilities: capability_names(record.capabilities),
             custom_capabilities: record.custom_capability_names().cloned().collect(),
             custom_capabilities_truncated: record.has_more_custom_capabilities(),
-            health: record.health.as_ref().map(|health| Health {
+            health: record.health.as_ref().map(|health| AgentHealth {
                 healthy: health.healthy,
                 status: redact::shared(&health.status),
                 last_error: redact::shared(&health.last_error),
@@ -290,15 +287,15 @@ impl<'a> Lens<'a> {
         labels.cloned().collect()
     }
 
-    fn config(&self, record: &AgentRecord, state: AgentState) -> Config {
+    fn config(&self, record: &AgentRecord, state: AgentState) -> AgentConfig {
         let desired = self.view.fleet.desired(record);
         let version = desired.version.as_ref();
-        let standing = standing(record, &desired, &self.view.fleet, state);
+        let standing = drift_status(record, &desired, &self.view.fleet, state);
         let group = desired.group.as_ref().map_or("", |group| &*group.name);
-        let said = redact::shared(&record.config.error);
+        let error = redact::shared(&record.config.error);
         let concerns_desired =
             version.is_none_or(|version| record.config.failed_hash == Some(version.hash));
-        Config {
+        AgentConfig {
             desired_hash: version.map(|version| version.hash.to_string()),
             desired: version.map(|version| DesiredVersion {
                 name: version.configuration.clone(),
@@ -312,21 +309,21 @@ impl<'a> Lens<'a> {
                 record.config.status
             }),
             error: if concerns_desired {
-                Arc::clone(&said)
+                Arc::clone(&error)
             } else {
                 Arc::from("")
             },
             effective_hash: record.effective.map(|hash| hash.to_string()),
             drifted: standing.drifted,
             why: standing.why.as_str(),
-            hint: standing.why.hint(record.uid, &said, group),
+            hint: standing.why.hint(record.uid, &error, group),
         }
     }
 }
 
-fn packages(record: &AgentRecord) -> Option<Packages> {
+fn packages(record: &AgentRecord) -> Option<AgentPackages> {
     let packages = record.packages.as_ref()?;
-    Some(Packages {
+    Some(AgentPackages {
         offered_hash: hex::encode(&packages.offered_hash),
         installed: packages.installed,
         pending: packages.pending,
@@ -353,7 +350,7 @@ fn labels(labels: BTreeMap<Arc<str>, Arc<str>>) -> BTreeMap<Arc<str>, Arc<str>> 
 
 impl Agent {
     /// Redacts the agent for viewers. Operators see unredacted labels because they write them back.
-    pub(super) fn seen_by(self, role: Role) -> Agent {
+    pub(super) fn redacted_for(self, role: Role) -> Agent {
         if role > Role::Viewer {
             return self;
         }

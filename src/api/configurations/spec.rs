@@ -3,11 +3,11 @@
 use http::Method;
 use serde_json::json;
 
-use super::diff::{DiffQuery, Differences};
-use super::draft::Checked;
-use super::shape::{ConfigurationList, VersionMade, VersionWithFiles, Whole};
-use super::upload::{AgentsForm, DraftForm, Form};
-use super::{CreateQuery, FindQuery, ListQuery, RawQuery};
+use super::diff::{DiffQuery, VersionDiff};
+use super::draft::CheckedConfiguration;
+use super::response::{ConfigurationBody, ConfigurationList, CreatedVersion, VersionWithFiles};
+use super::upload::{CheckScope, ConfigurationDraft, NewVersion};
+use super::{ConfigurationListQuery, CreateQuery, RawQuery, VersionListQuery};
 use crate::api::openapi::Operation;
 use crate::api::problem::Code;
 
@@ -17,38 +17,38 @@ const EXAMPLE: &str = "receivers:\n  otlp:\n    protocols:\n      grpc:\n";
 
 /// Returns the OpenAPI operations of this module.
 pub(crate) fn operations() -> Vec<Operation> {
-    let mut operations = first_and_last();
+    let mut operations = check_and_delete();
     operations.extend([
         Operation::get(
             "/api/v1/configurations",
             "list_configurations",
             "List configurations by name",
         )
-        .query::<FindQuery>()
-        .answers::<ConfigurationList>(200, "A page of results"),
+        .query::<ConfigurationListQuery>()
+        .response::<ConfigurationList>(200, "A page of results"),
         Operation::get(
             ONE,
             "show_configuration",
             "Get a configuration and its versions",
         )
-        .says("Versions are listed newest first.")
-        .query::<ListQuery>()
-        .answers::<Whole>(200, "The configuration")
-        .with("ETag", TAG)
-        .fails(&[Code::ConfigurationNotFound]),
+        .description("Versions are listed newest first.")
+        .query::<VersionListQuery>()
+        .response::<ConfigurationBody>(200, "The configuration")
+        .response_header("ETag", TAG)
+        .errors(&[Code::ConfigurationNotFound]),
         Operation::get(
             "/api/v1/configurations/{name}/versions/{version}",
             "show_version",
             "Get a version and its files",
         )
-        .says(
+        .description(
             "Secrets are redacted unless an operator sets `raw`, which creates an audit record \
              first.",
         )
         .query::<RawQuery>()
-        .asks_the_log()
-        .answers::<VersionWithFiles>(200, "The version")
-        .fails(&[
+        .with_proposal_errors()
+        .response::<VersionWithFiles>(200, "The version")
+        .errors(&[
             Code::ConfigurationNotFound,
             Code::InvalidParameter,
             Code::VersionNotFound,
@@ -58,14 +58,14 @@ pub(crate) fn operations() -> Vec<Operation> {
             "diff_versions",
             "Compare two versions",
         )
-        .says(
+        .description(
             "Secrets are redacted, and a line whose secret changed is marked. Operators can set \
              `raw` to see the secrets.",
         )
         .query::<DiffQuery>()
-        .asks_the_log()
-        .answers::<Differences>(200, "The differences by file")
-        .fails(&[Code::ConfigurationNotFound, Code::VersionNotFound]),
+        .with_proposal_errors()
+        .response::<VersionDiff>(200, "The differences by file")
+        .errors(&[Code::ConfigurationNotFound, Code::VersionNotFound]),
         create(
             Method::PUT,
             ONE,
@@ -83,7 +83,7 @@ pub(crate) fn operations() -> Vec<Operation> {
 }
 
 /// Returns the OpenAPI operations that check and delete configurations.
-fn first_and_last() -> Vec<Operation> {
+fn check_and_delete() -> Vec<Operation> {
     vec![
         Operation::write(
             Method::POST,
@@ -91,31 +91,31 @@ fn first_and_last() -> Vec<Operation> {
             "check_configuration",
             "Check files as a collector reads them",
         )
-        .says(
+        .description(
             "Stores nothing. Files are merged in name order, with the unnamed file last. An \
              `error` means that collectors reject the configuration; unknown constructs are \
              accepted. With `group` or `selector`, `missing_components` lists the component types \
              that connected agents lack. Agents that do not report their components are ignored.",
         )
-        .query::<AgentsForm>()
-        .takes::<DraftForm>(&json!({
+        .query::<CheckScope>()
+        .json_body::<ConfigurationDraft>(&json!({
             "files": [{"name": "collector.yaml", "content_type": "text/yaml", "body": EXAMPLE}],
         }))
-        .takes_text("text/yaml", EXAMPLE)
-        .answers::<Checked>(200, "The result of the check")
-        .fails(&[Code::GroupNotFound, Code::InvalidSelector]),
+        .text_body("text/yaml", EXAMPLE)
+        .response::<CheckedConfiguration>(200, "The result of the check")
+        .errors(&[Code::GroupNotFound, Code::InvalidSelector]),
         Operation::write(
             Method::DELETE,
             ONE,
             "delete_configuration",
             "Delete a configuration with its versions",
         )
-        .says(
+        .description(
             "Fails while a group uses the configuration. Agents that run it keep running it. If \
              the name is reused, version numbers restart at 1.",
         )
-        .answers_nothing(204, "The resource was deleted")
-        .fails(&[Code::ConfigurationInUse, Code::ConfigurationNotFound]),
+        .empty_response(204, "The resource was deleted")
+        .errors(&[Code::ConfigurationInUse, Code::ConfigurationNotFound]),
     ]
 }
 
@@ -127,7 +127,7 @@ fn create(
     summary: &'static str,
 ) -> Operation {
     Operation::write(method, path, id, summary)
-        .says(
+        .description(
             "Stores the files unchanged as an immutable version, and creates the configuration if \
              necessary. Content equal to the newest version returns that version. Content equal to \
              an older version creates a new one, so deploying an earlier file rolls back. Invalid \
@@ -136,17 +136,17 @@ fn create(
              reported in `findings`. The total size is limited to 1 MiB.",
         )
         .query::<CreateQuery>()
-        .takes::<Form>(&json!({
+        .json_body::<NewVersion>(&json!({
             "files": [{"name": "collector.yaml", "content_type": "text/yaml", "body": EXAMPLE}],
             "comment": "first",
         }))
-        .takes_text("text/yaml", EXAMPLE)
-        .answers::<VersionMade>(200, "The newest version, which already has this content")
-        .answers::<VersionMade>(201, "The new version")
-        .with("ETag", TAG)
+        .text_body("text/yaml", EXAMPLE)
+        .response::<CreatedVersion>(200, "The newest version, which already has this content")
+        .response::<CreatedVersion>(201, "The new version")
+        .response_header("ETag", TAG)
         .header("If-Match")
         .header("If-None-Match")
-        .fails(&[
+        .errors(&[
             Code::PreconditionFailed,
             Code::BodyIncomplete,
             Code::EmptyConfiguration,

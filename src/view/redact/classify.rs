@@ -77,7 +77,7 @@ const HARMLESS_ENDS: [&str; 6] = ["file", "filename", "path", "url", "uri", "end
 const COMPONENTS: [&str; 3] = ["apikeyauth", "bearertokenauth", "webhookevent"];
 
 /// Names that are sensitive in a document but common in messages, as in `unknown key: endpoint`.
-const EVERYDAY: [&str; 9] = [
+const COMMON_WORDS: [&str; 9] = [
     "auth",
     "key",
     "keys",
@@ -91,10 +91,10 @@ const EVERYDAY: [&str; 9] = [
 
 /// The extent to which a setting's name marks its value as secret.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Telling {
+pub(super) enum Sensitivity {
     /// The name does not indicate a secret.
     #[default]
-    Nothing,
+    None,
     /// A string or list of strings is secret. The keys of a nested map are checked individually.
     Shallow,
     /// All nested values are secret.
@@ -102,7 +102,7 @@ pub(super) enum Telling {
 }
 
 /// Normalizes a name to lower case without word separators.
-fn plain(name: &str) -> String {
+fn normalize(name: &str) -> String {
     name.chars()
         .filter(|letter| letter.is_alphanumeric() || matches!(letter, '/' | ':'))
         .flat_map(char::to_lowercase)
@@ -116,31 +116,31 @@ const SHORTEST: usize = 2;
 const NAME_BYTES_MAX: usize = 512;
 
 /// Returns the sensitivity of a key in a document.
-pub(super) fn telling(name: &str) -> Telling {
+pub(super) fn sensitivity(name: &str) -> Sensitivity {
     if name.len() < SHORTEST || name.len() > NAME_BYTES_MAX {
-        return Telling::Nothing;
+        return Sensitivity::None;
     }
-    let whole = plain(name);
+    let whole = normalize(name);
     let kind = whole.split('/').next().unwrap_or_default();
     if COMPONENTS.contains(&kind) {
-        return Telling::Nothing;
+        return Sensitivity::None;
     }
     let is_place = HARMLESS_ENDS.iter().any(|end| whole.ends_with(end));
     if !is_place && DEEP.iter().any(|part| whole.contains(part)) {
-        return Telling::Deep;
+        return Sensitivity::Deep;
     }
     // The URL of a webhook is itself a credential.
     let is_webhook = whole.contains("webhook");
     if is_webhook || !is_place && (ends_with_key(&whole) || SHALLOW.contains(&&*last_word(name))) {
-        return Telling::Shallow;
+        return Sensitivity::Shallow;
     }
-    Telling::Nothing
+    Sensitivity::None
 }
 
 /// Returns whether the name in `name=value` or `name: value` is sensitive in free text.
-pub(super) fn tells_in_prose(name: &str, is_colon: bool) -> bool {
-    let is_everyday = || EVERYDAY.contains(&&*plain(name));
-    telling(name) != Telling::Nothing && !(is_colon && is_everyday())
+pub(super) fn is_sensitive_in_text(name: &str, is_colon: bool) -> bool {
+    let is_everyday = || COMMON_WORDS.contains(&&*normalize(name));
+    sensitivity(name) != Sensitivity::None && !(is_colon && is_everyday())
 }
 
 fn ends_with_key(plain: &str) -> bool {
@@ -170,14 +170,14 @@ fn last_word(name: &str) -> String {
 
 /// Returns whether a key holds headers, all of whose values are redacted.
 pub(super) fn is_headers(name: &str) -> bool {
-    plain(name).ends_with("headers")
+    normalize(name).ends_with("headers")
 }
 
 /// Returns whether an argument is a flag, such as `--password`, that is followed by a secret.
 pub(super) fn is_flag(argument: &str) -> bool {
     argument.starts_with('-')
         && !argument.contains(['=', ':', ' '])
-        && telling(argument) != Telling::Nothing
+        && sensitivity(argument) != Sensitivity::None
 }
 
 /// Returns whether this sibling implies that `key` names an attribute, label or header.
@@ -199,11 +199,11 @@ pub(super) fn names_attribute(sibling: &str) -> bool {
         "value",
         "values",
     ];
-    SIBLINGS.contains(&&*plain(sibling))
+    SIBLINGS.contains(&&*normalize(sibling))
 }
 
 /// The placeholder without its closing bracket, which some patterns strip.
-const SHOWN: &str = "[REDACTED";
+const PLACEHOLDER_PREFIX: &str = "[REDACTED";
 
 /// Returns whether a value is empty, a boolean, only references, or already redacted.
 pub(super) fn is_harmless(value: &str) -> bool {
@@ -212,7 +212,9 @@ pub(super) fn is_harmless(value: &str) -> bool {
         value.to_ascii_lowercase().as_str(),
         "" | "~" | "null" | "true" | "false" | "[]" | "{}"
     ) || is_reference(value)
-        || value.trim_start_matches(['"', '\'']).starts_with(SHOWN)
+        || value
+            .trim_start_matches(['"', '\''])
+            .starts_with(PLACEHOLDER_PREFIX)
 }
 
 /// Returns whether a value consists only of references, optionally after `Bearer` or `Basic`.
@@ -249,8 +251,8 @@ pub(super) fn reference(text: &str) -> Option<&str> {
         .find(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_')
         .unwrap_or(rest.len());
     let (name, after) = rest.split_at(end);
-    let shouted = name.bytes().all(|byte| !byte.is_ascii_lowercase());
-    (is_variable(name) && shouted).then_some(after)
+    let is_uppercase = name.bytes().all(|byte| !byte.is_ascii_lowercase());
+    (is_variable(name) && is_uppercase).then_some(after)
 }
 
 fn is_variable(name: &str) -> bool {
@@ -285,7 +287,7 @@ mod tests {
             "private_key_pem",
             "credentials",
         ] {
-            assert_eq!(telling(secret), Telling::Deep, "{secret}");
+            assert_eq!(sensitivity(secret), Sensitivity::Deep, "{secret}");
         }
         for secret in [
             "key",
@@ -306,7 +308,7 @@ mod tests {
             "slackWebhookUrl",
             "session-cookie",
         ] {
-            assert_eq!(telling(secret), Telling::Shallow, "{secret}");
+            assert_eq!(sensitivity(secret), Sensitivity::Shallow, "{secret}");
         }
         for harmless in [
             "endpoint",
@@ -325,14 +327,16 @@ mod tests {
             "",
             "--",
         ] {
-            assert_eq!(telling(harmless), Telling::Nothing, "{harmless}");
+            assert_eq!(sensitivity(harmless), Sensitivity::None, "{harmless}");
         }
     }
 
     #[test]
     fn common_words_in_messages_are_not_sensitive() {
-        assert!(!tells_in_prose("keys", true) && tells_in_prose("key", false));
-        assert!(tells_in_prose("license_key", true) && tells_in_prose("password", true));
+        assert!(!is_sensitive_in_text("keys", true) && is_sensitive_in_text("key", false));
+        assert!(
+            is_sensitive_in_text("license_key", true) && is_sensitive_in_text("password", true)
+        );
         assert!(is_flag("--password") && is_flag("-api-key") && !is_flag("--password=x"));
         assert!(!is_flag("--config") && !is_flag("password"));
     }

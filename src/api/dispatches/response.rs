@@ -15,19 +15,17 @@ use crate::view::timestamp::rfc3339;
 
 /// A page of dispatches, newest first.
 #[derive(Debug, Serialize, ToSchema)]
-#[schema(as = DispatchList)]
-pub(crate) struct List {
+pub(crate) struct DispatchList {
     pub(super) applied_index: u64,
     pub(super) r#continue: Option<String>,
-    pub(super) items: Vec<Summary>,
+    pub(super) items: Vec<DispatchSummary>,
 }
 
 /// A dispatch without its deliveries.
 #[derive(Debug, Serialize, ToSchema)]
-#[schema(as = DispatchSummary)]
-pub(crate) struct Summary {
-    action: ActionShown,
-    counts: Counts,
+pub(crate) struct DispatchSummary {
+    action: DispatchAction,
+    counts: DeliveryCountsBody,
     created_at: String,
     /// The name of the creator's token.
     created_by: Arc<str>,
@@ -39,21 +37,21 @@ pub(crate) struct Summary {
     id: String,
     /// `active` or `done`.
     state: &'static str,
-    target: TargetShown,
+    target: DispatchTarget,
 }
 
 /// A dispatch with a page of its deliveries, in uid order.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = Dispatch)]
-pub(crate) struct Whole {
-    action: ActionShown,
+pub(crate) struct DispatchBody {
+    action: DispatchAction,
     applied_index: u64,
     r#continue: Option<String>,
-    counts: Counts,
+    counts: DeliveryCountsBody,
     created_at: String,
     /// The name of the creator's token.
     created_by: Arc<str>,
-    deliveries: Vec<DeliveryShown>,
+    deliveries: Vec<DeliveryBody>,
     /// Whether deliveries are still being created for matching agents.
     expanding: bool,
     expires_at: String,
@@ -62,41 +60,39 @@ pub(crate) struct Whole {
     id: String,
     /// `active` or `done`.
     state: &'static str,
-    target: TargetShown,
+    target: DispatchTarget,
 }
 
 /// The action of a dispatch. Exactly one field is set.
 #[derive(Debug, Default, Serialize, ToSchema)]
-#[schema(as = DispatchAction)]
-pub(crate) struct ActionShown {
+pub(crate) struct DispatchAction {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
-    custom_message: Option<MessageShown>,
+    custom_message: Option<CustomMessageBody>,
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
-    push_config: Option<Done>,
+    push_config: Option<EmptyObject>,
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
-    restart: Option<Done>,
+    restart: Option<EmptyObject>,
 }
 
 /// An empty object.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = Empty)]
-pub(crate) struct Done {}
+pub(crate) struct EmptyObject {}
 
 /// A custom message without its data.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = CustomMessage)]
-pub(crate) struct MessageShown {
+pub(crate) struct CustomMessageBody {
     capability: Arc<str>,
     r#type: Arc<str>,
 }
 
 /// The target of a dispatch. Exactly one field is set.
 #[derive(Debug, Default, Serialize, ToSchema)]
-#[schema(as = DispatchTarget)]
-pub(crate) struct TargetShown {
+pub(crate) struct DispatchTarget {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>, format = "uuid", nullable = false)]
     agent: Option<InstanceUid>,
@@ -108,7 +104,7 @@ pub(crate) struct TargetShown {
 /// Deliveries by state.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = DeliveryCounts)]
-pub(crate) struct Counts {
+pub(crate) struct DeliveryCountsBody {
     cancelled: u32,
     expired: u32,
     failed: u32,
@@ -120,7 +116,7 @@ pub(crate) struct Counts {
 /// The instruction for one agent.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = Delivery)]
-pub(crate) struct DeliveryShown {
+pub(crate) struct DeliveryBody {
     #[schema(value_type = String, format = "uuid")]
     agent: InstanceUid,
     /// A stable error code, optionally followed by a colon and the agent's message.
@@ -134,16 +130,16 @@ pub(crate) struct DeliveryShown {
     state: &'static str,
 }
 
-impl Summary {
-    pub(super) fn of(dispatch: &Dispatch) -> Summary {
+impl DispatchSummary {
+    pub(super) fn of(dispatch: &Dispatch) -> DispatchSummary {
         let counts = dispatch.counts;
         let (state, finished_at) = match dispatch.state {
             DispatchState::Expanding { .. } | DispatchState::Active => ("active", None),
             DispatchState::Done { finished_ms, .. } => ("done", Some(rfc3339(finished_ms))),
         };
-        Summary {
+        DispatchSummary {
             action: action(&dispatch.action),
-            counts: Counts {
+            counts: DeliveryCountsBody {
                 cancelled: counts.cancelled,
                 expired: counts.expired,
                 failed: counts.failed,
@@ -163,23 +159,23 @@ impl Summary {
     }
 }
 
-fn action(action: &Action) -> ActionShown {
-    let none = ActionShown::default();
+fn action(action: &Action) -> DispatchAction {
+    let none = DispatchAction::default();
     match action {
-        Action::Restart => ActionShown {
-            restart: Some(Done {}),
+        Action::Restart => DispatchAction {
+            restart: Some(EmptyObject {}),
             ..none
         },
-        Action::PushConfig => ActionShown {
-            push_config: Some(Done {}),
+        Action::PushConfig => DispatchAction {
+            push_config: Some(EmptyObject {}),
             ..none
         },
         Action::CustomMessage {
             capability,
             message_type,
             ..
-        } => ActionShown {
-            custom_message: Some(MessageShown {
+        } => DispatchAction {
+            custom_message: Some(CustomMessageBody {
                 capability: redact::shared(capability),
                 r#type: redact::shared(message_type),
             }),
@@ -188,14 +184,14 @@ fn action(action: &Action) -> ActionShown {
     }
 }
 
-fn target(target: &Target) -> TargetShown {
-    let none = TargetShown::default();
+fn target(target: &Target) -> DispatchTarget {
+    let none = DispatchTarget::default();
     match target {
-        Target::Agent(uid) => TargetShown {
+        Target::Agent(uid) => DispatchTarget {
             agent: Some(*uid),
             ..none
         },
-        Target::Selector(selector) => TargetShown {
+        Target::Selector(selector) => DispatchTarget {
             selector: Some(redact::selector(&selector.source)),
             ..none
         },
@@ -207,11 +203,11 @@ pub(super) fn with_deliveries(
     dispatch: &Arc<Dispatch>,
     page: &Page,
     after: Option<InstanceUid>,
-) -> Whole {
+) -> DispatchBody {
     let deliveries = view.fleet.deliveries(dispatch.id, after);
     let (deliveries, next) = paging::take(deliveries, page, |delivery| *delivery.agent.as_bytes());
-    let summary = Summary::of(dispatch);
-    Whole {
+    let summary = DispatchSummary::of(dispatch);
+    DispatchBody {
         action: summary.action,
         applied_index: view.applied_index,
         r#continue: next,
@@ -231,13 +227,13 @@ pub(super) fn with_deliveries(
     }
 }
 
-fn delivery(view: &View, delivery: &Delivery) -> DeliveryShown {
+fn delivery(view: &View, delivery: &Delivery) -> DeliveryBody {
     let owner = delivery.sent_by.map(|(node, _, _)| node).or_else(|| {
         let record = view.fleet.agent(delivery.agent)?;
         let session = record.session?;
         view.fleet.session_valid(record).then_some(session.node)
     });
-    DeliveryShown {
+    DeliveryBody {
         agent: delivery.agent,
         error: delivery_error(&delivery.state),
         finished_at: delivery.finished_ms.map(rfc3339),

@@ -2,8 +2,8 @@
 
 use http::Method;
 
-use super::ListQuery;
-use super::shape::{RolloutList, RolloutShown};
+use super::RolloutListQuery;
+use super::response::{RolloutBody, RolloutList};
 use crate::api::openapi::Operation;
 use crate::api::problem::Code;
 
@@ -15,48 +15,48 @@ pub(crate) fn operations() -> Vec<Operation> {
             "list_rollouts",
             "List rollouts, newest first",
         )
-        .says(
+        .description(
             "Every change of a group's version is a rollout. A group has at most one open \
-                 rollout. Up to 10000 finished rollouts are retained for 90 days.",
+             rollout. Up to 10000 finished rollouts are retained for 90 days.",
         )
-        .query::<ListQuery>()
-        .answers::<RolloutList>(200, "A page of results"),
+        .query::<RolloutListQuery>()
+        .response::<RolloutList>(200, "A page of results"),
         Operation::get("/api/v1/rollouts/{id}", "show_rollout", "Get a rollout")
-            .answers::<RolloutShown>(200, "The rollout")
-            .fails(&[Code::InvalidParameter, Code::RolloutNotFound]),
+            .response::<RolloutBody>(200, "The rollout")
+            .errors(&[Code::InvalidParameter, Code::RolloutNotFound]),
         steer(
             "/api/v1/rollouts/{id}/pause",
             "pause_rollout",
             "Pause a rollout",
         )
-        .says(
+        .description(
             "Agents that received the version keep it. No other agent receives it, even if it \
              connects later. Returns 409 `rollout_settled` if every agent may already have it.",
         )
-        .fails(&[Code::RolloutSettled]),
+        .errors(&[Code::RolloutSettled]),
         steer(
             "/api/v1/rollouts/{id}/resume",
             "resume_rollout",
             "Resume a paused rollout",
         )
-        .says("The failure count is reset."),
+        .description("The failure count is reset."),
         steer(
             "/api/v1/rollouts/{id}/rollback",
             "roll_back_rollout",
             "Roll back to the previous version",
         )
-        .says(
+        .description(
             "Connected agents revert immediately, and others when they connect. If there is no \
              previous version, offers stop and agents keep their current configuration.",
         )
-        .fails(&[Code::NothingToRevert]),
+        .errors(&[Code::NothingToRevert]),
     ]
 }
 
 fn steer(path: &'static str, id: &'static str, summary: &'static str) -> Operation {
     Operation::write(Method::POST, path, id, summary)
-        .answers::<RolloutShown>(200, "The rollout")
-        .fails(&[
+        .response::<RolloutBody>(200, "The rollout")
+        .errors(&[
             Code::InvalidParameter,
             Code::RolloutNotFound,
             Code::RolloutOver,

@@ -8,8 +8,8 @@ use serde_json::json;
 use super::history::{HistoryList, HistoryQuery};
 use super::labels::LabelsQuery;
 use super::raw::{BodyQuery, Components, EffectiveConfig, HealthTree};
-use super::shape::Agent;
-use super::{ListQuery, Listed};
+use super::response::Agent;
+use super::{AgentListQuery, AgentPage};
 use crate::api::openapi::Operation;
 use crate::api::problem::Code;
 
@@ -18,68 +18,76 @@ const RAW: &str = "Secrets are redacted unless an admin sets `raw`. A raw read i
 
 /// Returns the OpenAPI operations of this module.
 pub(crate) fn operations() -> Vec<Operation> {
-    vec![
+    let mut operations = vec![
         Operation::get(
             "/api/v1/agents",
             "list_agents",
             "List the agents of the cluster in UID order",
         )
-        .query::<ListQuery>()
-        .says("With `at`, returns their state at that time from the history in Postgres.")
-        .answers::<Listed>(200, "A page of results")
-        .fails(&[
+        .query::<AgentListQuery>()
+        .description("With `at`, returns their state at that time from the history in Postgres.")
+        .response::<AgentPage>(200, "A page of results")
+        .errors(&[
             Code::HistoryUnavailable,
             Code::HistoryUnsupported,
             Code::InvalidSelector,
         ]),
         Operation::get("/api/v1/agents/{uid}", "show_agent", "Get an agent")
-            .answers::<Agent>(200, "The agent")
-            .fails(&[Code::AgentNotFound, Code::InvalidParameter]),
+            .response::<Agent>(200, "The agent")
+            .errors(&[Code::AgentNotFound, Code::InvalidParameter]),
         body(
             "/api/v1/agents/{uid}/effective-config",
             "show_effective_config",
             "Get the effective configuration of an agent",
         )
-        .answers::<EffectiveConfig>(200, "The reported files"),
+        .response::<EffectiveConfig>(200, "The reported files"),
         body(
             "/api/v1/agents/{uid}/health",
             "show_agent_health",
             "Get the health of an agent and its components",
         )
-        .answers::<HealthTree>(200, "The health tree"),
+        .response::<HealthTree>(200, "The health tree"),
         body(
             "/api/v1/agents/{uid}/components",
             "show_components",
             "Get the available components of an agent",
         )
-        .answers::<Components>(200, "The reported components"),
+        .response::<Components>(200, "The reported components"),
         Operation::get(
             "/api/v1/agents/{uid}/history",
             "list_agent_history",
             "List the history of an agent, newest first",
         )
-        .says(
+        .description(
             "Secrets are redacted. The history of a forgotten agent is retained for \
              `history.retention_days`. `complete` is false if a node that stores part of the \
              history is unreachable.",
         )
         .query::<HistoryQuery>()
-        .answers::<HistoryList>(200, "A page of results")
-        .fails(&[
+        .response::<HistoryList>(200, "A page of results")
+        .errors(&[
             Code::AgentNotFound,
             Code::HistoryUnavailable,
             Code::HistoryUnsupported,
             Code::InvalidParameter,
         ]),
+    ];
+    operations.extend(write_operations());
+    operations
+}
+
+/// Returns the operations that change or forget an agent.
+fn write_operations() -> Vec<Operation> {
+    vec![
         Operation::write(
             Method::DELETE,
             "/api/v1/agents/{uid}",
             "forget_agent",
             "Forget an agent",
         )
-        .says("The agent must be disconnected. Its history is retained.")
-        .answers_nothing(204, "The agent was forgotten")
-        .fails(&[
+        .description("The agent must be disconnected. Its history is retained.")
+        .empty_response(204, "The agent was forgotten")
+        .errors(&[
             Code::AgentConnected,
             Code::AgentNotFound,
             Code::InvalidParameter,
@@ -89,12 +97,12 @@ pub(crate) fn operations() -> Vec<Operation> {
             "put_labels",
             "Replace the server labels of an agent",
         )
-        .says(
+        .description(
             "Server labels override reported labels with the same key. At most 32 are allowed. \
-                 Keys consist of letters, digits, `.`, `_`, `/` and `-`; values must not contain \
-                 control characters. Labels from the enrollment token are preserved.",
+             Keys consist of letters, digits, `.`, `_`, `/` and `-`; values must not contain \
+             control characters. Labels from the enrollment token are preserved.",
         )
-        .takes::<BTreeMap<String, String>>(&json!({"team": "core"})),
+        .json_body::<BTreeMap<String, String>>(&json!({"team": "core"})),
         labels(
             Method::DELETE,
             "delete_labels",
@@ -107,20 +115,20 @@ pub(crate) fn operations() -> Vec<Operation> {
 fn labels(method: Method, id: &'static str, summary: &'static str) -> Operation {
     Operation::write(method, "/api/v1/agents/{uid}/labels", id, summary)
         .query::<LabelsQuery>()
-        .answers::<Agent>(200, "The updated agent, or a preview with `dry_run`")
-        .fails(&[Code::AgentNotFound, Code::TooManyAffected])
+        .response::<Agent>(200, "The updated agent, or a preview with `dry_run`")
+        .errors(&[Code::AgentNotFound, Code::TooManyAffected])
 }
 
 /// Describes an operation that reads a reported body.
 fn body(path: &'static str, id: &'static str, summary: &'static str) -> Operation {
     Operation::get(path, id, summary)
-        .says(RAW)
+        .description(RAW)
         .query::<BodyQuery>()
-        .fails(&[
+        .errors(&[
             Code::AgentNotFound,
             Code::BodyUnavailable,
             Code::InvalidParameter,
             Code::NotReported,
         ])
-        .asks_the_log()
+        .with_proposal_errors()
 }

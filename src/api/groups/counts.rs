@@ -20,7 +20,7 @@ const TAKEN_BY_MAX: usize = 5;
 /// The progress of a group's members toward its target version. Only connected members count as
 /// affected, confirmed or failed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Numbers {
+pub(super) struct MemberCounts {
     /// All members.
     pub(super) matched: usize,
     /// Members that are not connected.
@@ -41,7 +41,7 @@ pub(super) struct TakenBy(BTreeMap<Arc<str>, usize>);
 
 impl TakenBy {
     /// Counts an agent that matches group `name` if `desired` places it in another group.
-    pub(super) fn note(&mut self, name: &str, desired: &Desired) {
+    pub(super) fn add(&mut self, name: &str, desired: &Desired) {
         let other = desired.group.as_ref();
         if let Some(other) = other.filter(|other| *other.name != *name) {
             *self.0.entry(Arc::clone(&other.name)).or_default() += 1;
@@ -49,7 +49,7 @@ impl TakenBy {
     }
 
     /// Returns the groups with the most such agents.
-    pub(super) fn most(self) -> Vec<(Arc<str>, usize)> {
+    pub(super) fn largest(self) -> Vec<(Arc<str>, usize)> {
         let mut groups: Vec<_> = self.0.into_iter().collect();
         // The sort is stable, so ties stay in name order.
         groups.sort_by_key(|(_, agents)| std::cmp::Reverse(*agents));
@@ -59,16 +59,16 @@ impl TakenBy {
 }
 
 /// Returns whether an agent accepts remote configuration but does not run its target version.
-pub(super) fn falls_short(fleet: &Fleet, desired: &Desired, record: &AgentRecord) -> bool {
+pub(super) fn is_outdated(fleet: &Fleet, desired: &Desired, record: &AgentRecord) -> bool {
     let group = desired.group.as_deref();
     let version = group.and_then(|group| fleet.eventual(group));
     version.is_some_and(|version| accepts(record) && !is_confirmed(record, version.hash))
 }
 
 /// Returns the counts of every group that has members.
-pub(super) async fn of_groups(view: &View) -> BTreeMap<Arc<str>, Numbers> {
-    let mut groups: BTreeMap<Arc<str>, Numbers> = BTreeMap::new();
-    let mut walk = Walk::default();
+pub(super) async fn of_groups(view: &View) -> BTreeMap<Arc<str>, MemberCounts> {
+    let mut groups: BTreeMap<Arc<str>, MemberCounts> = BTreeMap::new();
+    let mut walk = AgentScan::default();
     while let Some(agents) = walk.next(&view.fleet).await {
         for record in agents {
             let desired = view.fleet.desired(&record);
@@ -90,9 +90,9 @@ pub(crate) async fn members(view: &View) -> BTreeMap<Arc<str>, usize> {
 }
 
 /// Returns the counts of one group and its overlap with others. Visits only matching agents.
-pub(super) async fn of_group(view: &View, group: &Group) -> (Numbers, TakenBy) {
+pub(super) async fn of_group(view: &View, group: &Group) -> (MemberCounts, TakenBy) {
     let search = view.fleet.search(Some(&group.selector));
-    let (mut numbers, mut taken, mut after) = (Numbers::default(), TakenBy::default(), None);
+    let (mut numbers, mut taken, mut after) = (MemberCounts::default(), TakenBy::default(), None);
     loop {
         let stride = search.stride(after, STRIDE);
         for record in stride.agents {
@@ -104,7 +104,7 @@ pub(super) async fn of_group(view: &View, group: &Group) -> (Numbers, TakenBy) {
             {
                 numbers.add(&view.fleet, group, &desired, record);
             }
-            taken.note(&group.name, &desired);
+            taken.add(&group.name, &desired);
         }
         match stride.next {
             Some(next) => after = Some(next),
@@ -114,9 +114,9 @@ pub(super) async fn of_group(view: &View, group: &Group) -> (Numbers, TakenBy) {
     }
 }
 
-impl Numbers {
+impl MemberCounts {
     fn add(&mut self, fleet: &Fleet, group: &Group, desired: &Desired, record: &AgentRecord) {
-        let is_affected = falls_short(fleet, desired, record);
+        let is_affected = is_outdated(fleet, desired, record);
         let version = fleet.eventual(group);
         let is_done = version.is_some_and(|version| is_confirmed(record, version.hash));
         self.matched += 1;
@@ -136,7 +136,7 @@ impl Numbers {
 /// Maximum number of versions listed in `running`.
 const RUNNING_MAX: usize = 5;
 
-impl Numbers {
+impl MemberCounts {
     /// Returns the most common versions among connected members, with their counts. Hashes that
     /// match no stored version are omitted.
     pub(super) fn running(&self, fleet: &Fleet, group: &Group) -> Vec<(VersionRef, usize)> {
@@ -190,7 +190,7 @@ fn has_failed(fleet: &Fleet, group: &Group, record: &AgentRecord) -> bool {
 
 /// The agents that a change affects.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Change {
+pub(crate) struct AffectedAgents {
     /// Connected agents whose target changes to a version that they do not run yet.
     pub(crate) agents: usize,
     /// Disconnected agents that would change when they reconnect.
@@ -200,9 +200,9 @@ pub(crate) struct Change {
 }
 
 /// Compares two states of the fleet and returns the agents that would eventually change.
-pub(crate) async fn change(before: &Fleet, after: &Fleet) -> Change {
-    let mut change = Change::default();
-    let mut walk = Walk::default();
+pub(crate) async fn change(before: &Fleet, after: &Fleet) -> AffectedAgents {
+    let mut change = AffectedAgents::default();
+    let mut walk = AgentScan::default();
     while let Some(agents) = walk.next(after).await {
         for record in agents {
             if !changes(before, after, &record) {
@@ -245,12 +245,12 @@ pub(crate) fn changes(before: &Fleet, after: &Fleet, record: &AgentRecord) -> bo
 
 /// A scan over all agents that yields to the runtime between chunks.
 #[derive(Default)]
-pub(super) struct Walk {
+pub(super) struct AgentScan {
     after: Option<InstanceUid>,
     done: bool,
 }
 
-impl Walk {
+impl AgentScan {
     pub(super) async fn next(&mut self, fleet: &Fleet) -> Option<Vec<Arc<AgentRecord>>> {
         if self.done {
             return None;

@@ -18,13 +18,12 @@ use crate::view::timestamp::rfc3339;
 pub(crate) struct ConfigurationList {
     pub(super) applied_index: u64,
     pub(super) r#continue: Option<String>,
-    pub(super) items: Vec<Listed>,
+    pub(super) items: Vec<ConfigurationSummary>,
 }
 
 /// A configuration in a list.
 #[derive(Debug, Serialize, ToSchema)]
-#[schema(as = ConfigurationSummary)]
-pub(crate) struct Listed {
+pub(crate) struct ConfigurationSummary {
     /// The comment on the newest version.
     comment: Arc<str>,
     /// The hash of the newest version.
@@ -36,14 +35,13 @@ pub(crate) struct Listed {
     /// The name of the token that created the newest version.
     updated_by: Option<Arc<str>>,
     /// The groups that the configuration is assigned to, by name.
-    used_by: Vec<UserShown>,
+    used_by: Vec<ConfigurationUser>,
     versions_count: usize,
 }
 
 /// A group that uses a configuration.
 #[derive(Debug, Serialize, ToSchema)]
-#[schema(as = ConfigurationUser)]
-pub(crate) struct UserShown {
+pub(crate) struct ConfigurationUser {
     /// The number of members in the group.
     pub(super) agents: usize,
     pub(super) group: Arc<str>,
@@ -53,7 +51,7 @@ pub(crate) struct UserShown {
 
 /// A configuration without its versions.
 #[derive(Debug)]
-pub(crate) struct Summary {
+pub(crate) struct ConfigurationHead {
     comment: Arc<str>,
     /// The hash of the newest version.
     hash: Option<String>,
@@ -69,7 +67,7 @@ pub(crate) struct Summary {
 /// A configuration with a page of its versions, newest first.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = Configuration)]
-pub(crate) struct Whole {
+pub(crate) struct ConfigurationBody {
     applied_index: u64,
     r#continue: Option<String>,
     /// The hash of the newest version.
@@ -80,19 +78,19 @@ pub(crate) struct Whole {
     updated_at: Option<String>,
     /// The name of the token that created the newest version.
     updated_by: Option<Arc<str>>,
-    versions: Vec<VersionShown>,
+    versions: Vec<VersionBody>,
     versions_count: usize,
 }
 
 /// A version without its file contents.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = Version)]
-pub(crate) struct VersionShown {
+pub(crate) struct VersionBody {
     comment: Arc<str>,
     created_at: String,
     /// The name of the creator's token.
     created_by: Arc<str>,
-    files: Vec<FileShown>,
+    files: Vec<FileSummary>,
     /// The configuration hash, which agents receive and report.
     hash: String,
     name: Arc<str>,
@@ -101,9 +99,9 @@ pub(crate) struct VersionShown {
 
 /// The version that an upload created or matched.
 #[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct VersionMade {
+pub(crate) struct CreatedVersion {
     #[serde(flatten)]
-    version: VersionShown,
+    version: VersionBody,
     /// The latest earlier version with the same content, if any.
     same_bytes_as: Option<u32>,
     /// Probable mistakes. They do not prevent the version from being stored.
@@ -113,7 +111,7 @@ pub(crate) struct VersionMade {
 /// A file without its content.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = File)]
-pub(crate) struct FileShown {
+pub(crate) struct FileSummary {
     content_type: Arc<str>,
     name: Arc<str>,
     /// The size in bytes.
@@ -151,10 +149,13 @@ pub(crate) struct FileWithBody {
     size: usize,
 }
 
-impl Listed {
-    pub(super) fn of(configuration: &Configuration, used_by: Vec<UserShown>) -> Listed {
-        let summary = Summary::of(configuration);
-        Listed {
+impl ConfigurationSummary {
+    pub(super) fn of(
+        configuration: &Configuration,
+        used_by: Vec<ConfigurationUser>,
+    ) -> ConfigurationSummary {
+        let summary = ConfigurationHead::of(configuration);
+        ConfigurationSummary {
             comment: summary.comment,
             hash: summary.hash,
             name: summary.name,
@@ -167,14 +168,14 @@ impl Listed {
     }
 }
 
-impl Summary {
-    pub(super) fn of(configuration: &Configuration) -> Summary {
+impl ConfigurationHead {
+    pub(super) fn of(configuration: &Configuration) -> ConfigurationHead {
         let newest = configuration
             .versions
             .iter()
             .find(|version| version.number == configuration.newest)
             .or(configuration.versions.last());
-        Summary {
+        ConfigurationHead {
             comment: newest.map_or_else(|| "".into(), |version| redact::shared(&version.comment)),
             hash: newest.map(|version| version.hash.to_string()),
             name: configuration.name.clone(),
@@ -188,11 +189,11 @@ impl Summary {
     /// Adds a page of versions.
     pub(super) fn with(
         self,
-        versions: Vec<VersionShown>,
+        versions: Vec<VersionBody>,
         r#continue: Option<String>,
         applied_index: u64,
-    ) -> Whole {
-        Whole {
+    ) -> ConfigurationBody {
+        ConfigurationBody {
             applied_index,
             r#continue,
             hash: self.hash,
@@ -206,13 +207,13 @@ impl Summary {
     }
 }
 
-impl VersionShown {
-    pub(super) fn of(name: &Arc<str>, version: &Version) -> VersionShown {
-        VersionShown {
+impl VersionBody {
+    pub(super) fn of(name: &Arc<str>, version: &Version) -> VersionBody {
+        VersionBody {
             comment: redact::shared(&version.comment),
             created_at: rfc3339(version.created_ms),
             created_by: version.created_by.clone(),
-            files: version.files.iter().map(FileShown::of).collect(),
+            files: version.files.iter().map(FileSummary::of).collect(),
             hash: version.hash.to_string(),
             name: name.clone(),
             version: version.number,
@@ -237,26 +238,26 @@ impl VersionShown {
     }
 }
 
-impl VersionMade {
+impl CreatedVersion {
     pub(super) fn of(
         configuration: &Configuration,
         version: &Version,
         findings: Vec<Finding>,
-    ) -> VersionMade {
+    ) -> CreatedVersion {
         let mut earlier = configuration.versions.iter().rev();
         let earlier =
             earlier.find(|known| known.number < version.number && known.hash == version.hash);
-        VersionMade {
-            version: VersionShown::of(&configuration.name, version),
+        CreatedVersion {
+            version: VersionBody::of(&configuration.name, version),
             same_bytes_as: earlier.map(|earlier| earlier.number),
             findings,
         }
     }
 }
 
-impl FileShown {
-    fn of(file: &FileMeta) -> FileShown {
-        FileShown {
+impl FileSummary {
+    fn of(file: &FileMeta) -> FileSummary {
+        FileSummary {
             content_type: file.content_type.clone(),
             name: file.name.clone(),
             size: file.size,

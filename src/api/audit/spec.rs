@@ -1,7 +1,7 @@
 //! OpenAPI operations for `/audit`.
 
-use super::verify::{Verdict, VerifyQuery};
-use super::{ListQuery, Records};
+use super::verify::{AuditVerification, VerifyQuery};
+use super::{AuditList, AuditQuery};
 use crate::api::openapi::Operation;
 
 /// Returns the OpenAPI operations of this module.
@@ -12,20 +12,20 @@ pub(crate) fn operations() -> Vec<Operation> {
             "list_audit",
             "List audit records, newest first",
         )
-        .says(
+        .description(
             "A request scans at most 10000 records, so a filtered page may be short or empty \
-                 and still have a `continue` token. Unreadable records are listed as damaged \
-                 regardless of the filter.",
+             and still have a `continue` token. Unreadable records are listed as damaged \
+             regardless of the filter.",
         )
-        .query::<ListQuery>()
-        .answers::<Records>(200, "A page of results"),
+        .query::<AuditQuery>()
+        .response::<AuditList>(200, "A page of results"),
         Operation::get(
             "/api/v1/audit/verify",
             "verify_audit",
             "Verify the audit chain",
         )
-        .says("Checks at most 20000 records. Pass `continue` to check the next ones.")
+        .description("Checks at most 20000 records. Pass `continue` to check the next ones.")
         .query::<VerifyQuery>()
-        .answers::<Verdict>(200, "The result of the check"),
+        .response::<AuditVerification>(200, "The result of the check"),
     ]
 }

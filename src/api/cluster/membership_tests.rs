@@ -6,23 +6,29 @@ use http::Method;
 use serde_json::{Value, json};
 
 use crate::api::backend::{Backend, MemberStep};
-use crate::api::testing::{Answer, Site};
+use crate::api::testing::{TestApp, TestResponse};
 
-impl Site {
+impl TestApp {
     /// Counts the audit records of an action.
-    pub(super) async fn noted(&self, action: &str) -> usize {
+    pub(super) async fn audit_count(&self, action: &str) -> usize {
         self.records(action).await.len()
     }
 
     async fn records(&self, action: &str) -> Vec<Value> {
         let path = format!("/api/v1/audit?action={action}");
-        let answer = self.ask(Method::GET, &path).role("admin").send().await;
+        let answer = self.request(Method::GET, &path).role("admin").send().await;
         let records = answer.ok(200)["items"].clone();
         records.as_array().expect("a list").clone()
     }
 
-    async fn keyed(&self, method: Method, path: &str, form: Option<Value>, key: &str) -> Answer {
-        let asked = self.ask(method, &format!("/api/v1/cluster{path}"));
+    async fn keyed(
+        &self,
+        method: Method,
+        path: &str,
+        form: Option<Value>,
+        key: &str,
+    ) -> TestResponse {
+        let asked = self.request(method, &format!("/api/v1/cluster{path}"));
         let asked = asked.role("admin").header("idempotency-key", key);
         match form {
             Some(form) => asked.json(&form).send().await,
@@ -30,7 +36,7 @@ impl Site {
         }
     }
 
-    async fn role(&self, node: u64, role: &str, key: &str) -> Answer {
+    async fn role(&self, node: u64, role: &str, key: &str) -> TestResponse {
         let form = json!({"node_id": node, "role": role});
         self.keyed(Method::POST, "/members", Some(form), key).await
     }
@@ -42,16 +48,16 @@ impl Site {
 
 #[tokio::test]
 async fn replayed_role_change_is_audited_once() {
-    let site = Site::new();
-    site.members(3, 0);
+    let app = TestApp::new();
+    app.members(3, 0);
     for _ in 0..2 {
-        let left = site.role(3, "learner", "k1").await.ok(200);
+        let left = app.role(3, "learner", "k1").await.ok(200);
         assert_eq!(
             (&left["voters"], &left["learners"]),
             (&json!([1, 2]), &json!([3]))
         );
     }
-    let records = site.records("node.demote").await;
+    let records = app.records("node.demote").await;
     assert_eq!(records.len(), 1);
     assert_eq!(
         (&records[0]["actor"], &records[0]["target"]),
@@ -65,125 +71,123 @@ async fn replayed_role_change_is_audited_once() {
         records[0]["after"],
         json!({"held": true, "role": "learner"})
     );
-    assert!(site.is_held(3));
-    let reused = site.role(2, "learner", "k1").await;
+    assert!(app.is_held(3));
+    let reused = app.role(2, "learner", "k1").await;
     reused.problem(409, "idempotency_key_reused");
-    let back = site.role(3, "voter", "k2").await.ok(200);
+    let back = app.role(3, "voter", "k2").await.ok(200);
     assert_eq!(back["voters"], json!([1, 2, 3]));
     assert_eq!(
-        (site.noted("node.promote").await, site.is_held(3)),
+        (app.audit_count("node.promote").await, app.is_held(3)),
         (1, false)
     );
     // A late replay does not undo the newer change.
-    let steps = site.steps().len();
-    let now = site.role(3, "learner", "k1").await.ok(200);
+    let steps = app.steps().len();
+    let now = app.role(3, "learner", "k1").await.ok(200);
     assert_eq!(now["voters"], json!([1, 2, 3]));
     assert_eq!(
-        (site.steps().len(), site.noted("node.demote").await),
+        (app.steps().len(), app.audit_count("node.demote").await),
         (steps, 1)
     );
-    site.dies(2);
-    let lost = site.role(3, "learner", "k3").await;
+    app.stop_node(2);
+    let lost = app.role(3, "learner", "k3").await;
     lost.problem(409, "quorum_would_be_lost");
-    let known = site.role(3, "learner", "k1").await;
+    let known = app.role(3, "learner", "k1").await;
     known.ok(200);
 }
 
 #[tokio::test]
 async fn removal_can_be_replayed_after_the_node_is_gone() {
-    let site = Site::new();
-    site.members(3, 0);
+    let app = TestApp::new();
+    app.members(3, 0);
     for _ in 0..2 {
-        let left = site.keyed(Method::DELETE, "/members/3", None, "k").await;
+        let left = app.keyed(Method::DELETE, "/members/3", None, "k").await;
         assert_eq!(left.ok(200)["voters"], json!([1, 2]));
         // The leader has dropped the learner.
-        site.members(2, 0);
+        app.members(2, 0);
     }
-    assert_eq!(site.noted("node.remove").await, 1);
+    assert_eq!(app.audit_count("node.remove").await, 1);
     assert_eq!(
-        site.noted("node.demote").await,
+        app.audit_count("node.demote").await,
         1,
         "it stopped voting first"
     );
-    assert_eq!(site.steps().len(), 1);
-    let other = site
-        .keyed(Method::DELETE, "/members/3", None, "other")
-        .await;
+    assert_eq!(app.steps().len(), 1);
+    let other = app.keyed(Method::DELETE, "/members/3", None, "other").await;
     other.problem(404, "node_not_found");
 }
 
 #[tokio::test]
 async fn leadership_transfer_is_audited_and_not_repeated() {
-    let site = Site::new();
-    site.members(3, 0);
+    let app = TestApp::new();
+    app.members(3, 0);
     let form = || Some(json!({"node_id": 2}));
     for _ in 0..2 {
-        let leads = site
+        let leads = app
             .keyed(Method::POST, "/leader", form(), "k")
             .await
             .ok(200);
         assert_eq!(leads["leader_id"], 2);
     }
-    assert_eq!(site.steps(), [MemberStep::Lead(Some(NodeId(2)))]);
-    let records = site.records("leader.transfer").await;
+    assert_eq!(app.steps(), [MemberStep::Lead(Some(NodeId(2)))]);
+    let records = app.records("leader.transfer").await;
     assert_eq!(records.len(), 1);
     assert_eq!(
         (&records[0]["before"], &records[0]["after"]),
         (&json!({"leader": 1}), &json!({"leader": 2}))
     );
     let back = json!({"node_id": 1});
-    site.keyed(Method::POST, "/leader", Some(back), "back")
+    app.keyed(Method::POST, "/leader", Some(back), "back")
         .await
         .ok(200);
-    let late = site
+    let late = app
         .keyed(Method::POST, "/leader", form(), "k")
         .await
         .ok(200);
     assert_eq!(late["leader_id"], 1, "the later transfer remains in effect");
-    assert_eq!(site.steps().len(), 2);
-    site.dies(2);
-    let dead = site.keyed(Method::POST, "/leader", form(), "new").await;
+    assert_eq!(app.steps().len(), 2);
+    app.stop_node(2);
+    let dead = app.keyed(Method::POST, "/leader", form(), "new").await;
     dead.problem(409, "quorum_would_be_lost");
-    let late = site.keyed(Method::POST, "/leader", form(), "k").await;
+    let late = app.keyed(Method::POST, "/leader", form(), "k").await;
     assert_eq!(late.ok(200)["leader_id"], 1);
 }
 
 #[tokio::test]
 async fn held_learner_can_be_released_before_it_can_vote() {
-    let site = Site::new();
-    site.members(1, 2);
+    let app = TestApp::new();
+    app.members(1, 2);
     for (node, key) in [(2, "h2"), (3, "h3")] {
-        let held = site.role(node, "learner", key).await.ok(200);
+        let held = app.role(node, "learner", key).await.ok(200);
         assert_eq!(held["voters"], json!([1]));
-        assert!(site.is_held(node));
+        assert!(app.is_held(node));
     }
-    let shown = site.get("/cluster").await.ok(200);
+    let shown = app.get("/cluster").await.ok(200);
     let held = |node: usize| shown["nodes"][node]["held"].clone();
     assert_eq!(
         [held(0), held(1), held(2)],
         [json!(false), json!(true), json!(true)]
     );
-    let soon = site.role(2, "voter", "p2").await.ok(202);
-    assert_eq!((&soon["voters"], site.is_held(2)), (&json!([1]), false));
-    let even = site.role(2, "voter", "again").await;
+    let soon = app.role(2, "voter", "p2").await.ok(202);
+    assert_eq!((&soon["voters"], app.is_held(2)), (&json!([1]), false));
+    let even = app.role(2, "voter", "again").await;
     even.problem(409, "voters_limit");
 }
 
 #[tokio::test]
 async fn lag_comes_from_the_leader() {
-    let site = Site::new();
-    site.members(3, 0);
-    let unknown = site.get("/cluster").await.ok(200);
+    let app = TestApp::new();
+    app.members(3, 0);
+    let unknown = app.get("/cluster").await.ok(200);
     let lags = |shown: &Value| [0, 1, 2].map(|node| shown["nodes"][node]["lag"].clone());
     assert_eq!(lags(&unknown), [json!(0), Value::Null, Value::Null]);
     let committed_index = unknown["applied_index"].as_u64().expect("a number") + 5;
-    site.says(Progress {
+    app.set_progress(Progress {
         committed_index,
         reached: vec![
             (NodeId(2), committed_index),
             (NodeId(3), committed_index - 2),
         ],
     });
-    let told = site.get("/cluster").await.ok(200);
+    let told = app.get("/cluster").await.ok(200);
     assert_eq!(lags(&told), [json!(5), json!(0), json!(2)]);
 }

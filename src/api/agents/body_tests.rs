@@ -1,0 +1,97 @@
+//! Tests of the endpoints that serve reported bodies.
+
+use std::sync::Arc;
+
+use ampora_raft::records::{self, AgentUpdate};
+use serde_json::json;
+
+use crate::api::testing::TestApp;
+
+#[tokio::test]
+async fn effective_configuration_is_redacted_or_reported_as_missing() {
+    let app = TestApp::new();
+    let uid = app.agent(1, &[]);
+    let path = format!("/agents/{uid}/effective-config");
+    app.get(&path).await.problem(404, "not_reported");
+    let hash = app.store_files(&[("", "a: 1\npassword: hunter2\n")]);
+    app.report(
+        uid,
+        AgentUpdate {
+            effective: Some(hash),
+            ..AgentUpdate::default()
+        },
+    );
+    let body = app.get(&path).await.ok(200);
+    let expected = json!({
+        "hash": hash.to_string(),
+        "files": [{"name": "", "content_type": "text/yaml", "body": "a: 1\npassword: \"[REDACTED]\"\n"}],
+        "redacted": true,
+    });
+    assert_eq!(body, expected);
+    let raw = app.get(&format!("{path}?raw=true")).await;
+    raw.problem(403, "forbidden");
+    app.report(
+        uid,
+        AgentUpdate {
+            effective: Some(ampora_raft::ids::BodyHash([9; 32])),
+            ..AgentUpdate::default()
+        },
+    );
+    app.get(&path).await.problem(503, "body_unavailable");
+}
+
+#[tokio::test]
+async fn health_and_components_come_from_their_bodies() {
+    let app = TestApp::new();
+    let uid = app.agent(1, &[]);
+    app.get(&format!("/agents/{uid}/health"))
+        .await
+        .problem(404, "not_reported");
+    app.get(&format!("/agents/{uid}/components"))
+        .await
+        .problem(404, "not_reported");
+    let below = json!({
+        "healthy": true, "status": "", "last_error": "token=abc123", "start_time": null, "status_time": null,
+        "components": {},
+    });
+    let tree = json!({
+        "healthy": true, "status": "", "last_error": "", "start_time": null, "status_time": null,
+        "components": {"p": below},
+    });
+    let components = json!({"receivers": {"components": {"otlp": {}}}});
+    let health = |body| records::Health {
+        healthy: true,
+        status: Arc::from("ok"),
+        last_error: Arc::from(""),
+        since_ms: 0,
+        body,
+    };
+    app.report(
+        uid,
+        AgentUpdate {
+            health: Some(health(None)),
+            components_hash: Some(vec![1, 2]),
+            ..AgentUpdate::default()
+        },
+    );
+    let bare = app.get(&format!("/agents/{uid}/health")).await.ok(200);
+    assert_eq!(
+        bare,
+        json!({"healthy": true, "status": "ok", "last_error": "", "start_time": null, "status_time": null, "components": {}})
+    );
+    let bare = app.get(&format!("/agents/{uid}/components")).await.ok(200);
+    assert_eq!(bare, json!({"hash": "0102", "components": null}));
+    app.report(
+        uid,
+        AgentUpdate {
+            health: Some(health(Some(app.store_json(tree)))),
+            components_hash: Some(vec![1, 2]),
+            components: Some(app.store_json(components.clone())),
+            ..AgentUpdate::default()
+        },
+    );
+    let whole = app.get(&format!("/agents/{uid}/health")).await.ok(200);
+    assert_eq!(whole["components"]["p"]["last_error"], "token=[REDACTED]");
+    let whole = app.get(&format!("/agents/{uid}/components")).await.ok(200);
+    assert_eq!(whole["components"], components);
+}
