@@ -166,7 +166,7 @@ pub(super) async fn wait_for_cluster(
         let lineage = view.fleet.meta().lineage;
         if lineage != 0 && lineage != cluster {
             return Err(RunError::OtherCluster {
-                kept: cluster,
+                stored: cluster,
                 found: lineage,
             });
         }
