@@ -12,8 +12,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::{ConfigHash, DispatchId, Epoch, Fence, InstanceUid, NodeId, RolloutId};
 use crate::records::{
-    Action, DeliveryError, EnrollmentToken, FileMeta, JoinToken, MemberRole, Pace, Peer,
-    RolloutRules, Target, Token,
+    Action, BrowserChange, DeliveryError, EnrollmentToken, FileMeta, JoinToken, MemberRole, Pace,
+    Peer, RolloutRules, Target, Token,
 };
 use crate::selector::Selector;
 
@@ -326,6 +326,8 @@ pub enum Proposal {
         /// Its name.
         name: Arc<str>,
     },
+    /// Signs a browser in or out with the API token of this id. A login link that has ended starts no session.
+    ChangeBrowserSessions(Arc<str>, BrowserChange),
 }
 
 /// See [`Proposal::RegisterNode`].

@@ -11,9 +11,10 @@ use serde::{Deserialize, Serialize};
 use crate::ids::{ConfigHash, DispatchId, InstanceUid, NodeId, RolloutId};
 use crate::outcome::Outcome;
 use crate::records::{
-    AgentRecord, AuditHead, AuditRecord, BodyMeta, ClusterHead, Configuration, Delivery, Dispatch,
-    Downtime, Enrollment, EnrollmentToken, FleetMeta, Group, JoinToken, Lease, Liveness,
-    LogProgress, MemberNote, Node, Peer, Rollout, RolloutRecord, RolloutRules, Token, TokenNote,
+    AgentRecord, AuditHead, AuditRecord, BodyMeta, BrowserSessions, ClusterHead, Configuration,
+    Delivery, Dispatch, Downtime, Enrollment, EnrollmentToken, FleetMeta, Group, JoinToken, Lease,
+    Liveness, LogProgress, MemberNote, Node, Peer, Rollout, RolloutRecord, RolloutRules, Token,
+    TokenNote,
 };
 
 /// The key of a row.
@@ -73,6 +74,8 @@ pub enum RowKey {
     LogProgress,
     /// The record of a rollout.
     RolloutRecord(RolloutId),
+    /// The browser sessions of the API token with this id.
+    BrowserSessions(Arc<str>),
 }
 
 /// The value of a row. Variants are only appended.
@@ -132,6 +135,8 @@ pub enum Row {
     LogProgress(Arc<LogProgress>),
     /// See [`RowKey::RolloutRecord`].
     RolloutRecord(Arc<RolloutRecord>),
+    /// See [`RowKey::BrowserSessions`].
+    BrowserSessions(Arc<BrowserSessions>),
 }
 
 /// The outcome of a request with an idempotency key.
@@ -191,6 +196,7 @@ impl RowKey {
             | Self::Rollout(name)
             | Self::EnrollmentToken(name)
             | Self::TokenNote(name)
+            | Self::BrowserSessions(name)
             | Self::Lease(name)
             | Self::JoinToken(name) => bytes.extend(name.as_bytes()),
         }
@@ -237,6 +243,7 @@ impl RowKey {
             24 => Self::MemberNote(node()?),
             25 if rest.is_empty() => Self::LogProgress,
             26 => Self::RolloutRecord(RolloutId(u64::from_be_bytes(rest.try_into().ok()?))),
+            40 => Self::BrowserSessions(name()?),
             _ => return None,
         })
     }
@@ -271,6 +278,7 @@ impl RowKey {
             Self::MemberNote(_) => 24,
             Self::LogProgress => 25,
             Self::RolloutRecord(_) => 26,
+            Self::BrowserSessions(_) => 40,
         }
     }
 }

@@ -244,6 +244,7 @@ fn ops_max(key: &RowKey) -> usize {
         | RowKey::AuditHead
         | RowKey::Downtime
         | RowKey::RolloutRules
+        | RowKey::BrowserSessions(_)
         | RowKey::TokenNote(_)
         | RowKey::Liveness(_)
         | RowKey::Lease(_)

@@ -66,6 +66,7 @@ impl fmt::Display for Entry {
             Proposal::NoteProgress(_) => "NoteProgress",
             Proposal::NoteClock(_) => "NoteClock",
             Proposal::NoteVersionRead(_) => "NoteVersionRead",
+            Proposal::ChangeBrowserSessions(..) => "ChangeBrowserSessions",
             Proposal::DeleteJoinToken { .. } => "DeleteJoinToken",
             Proposal::NoteRollouts(_) => "NoteRollouts",
             Proposal::SteerRollout { .. } => "SteerRollout",

@@ -127,6 +127,9 @@ impl Fleet {
             Proposal::NoteProgress(given) => self.note_progress(cx, given),
             Proposal::NoteClock(given) => Ok(self.note_clock(cx, *given)),
             Proposal::NoteVersionRead(read) => self.note_version_read(cx, read),
+            Proposal::ChangeBrowserSessions(token, change) => {
+                self.change_browser_sessions(cx, token, *change)
+            }
             Proposal::DeleteJoinToken { id } => self.delete_join_token(cx, id),
             Proposal::NoteRollouts(notes) => self.note_rollouts(cx, notes),
             Proposal::SteerRollout { rollout, to } => self.steer_rollout(cx, *rollout, *to),

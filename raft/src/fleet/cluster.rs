@@ -251,6 +251,7 @@ impl Fleet {
             | RowKey::EnrollmentToken(_)
             | RowKey::Enrollment(_)
             | RowKey::TokenNote(_)
+            | RowKey::BrowserSessions(_)
             | RowKey::RolloutRecord(_) => None,
         }
     }

@@ -12,8 +12,8 @@ use crate::outcome::{Outcome, Rejection};
 use crate::records::{Role, Token, TokenNote};
 use crate::rows::RowKey;
 
-/// Rows that the removal of one token changes: the token and its note.
-const TOKEN_ROWS: usize = 2;
+/// Rows that the removal of one token changes: the token, its note and its browser sessions.
+const TOKEN_ROWS: usize = 3;
 
 impl Fleet {
     /// Revokes an API token. A token of an administrator is kept if no other one is valid for at least as long.
@@ -104,6 +104,7 @@ impl Fleet {
         let id = &token.id;
         self.tokens.remove_cow(id);
         self.derived.forget_token(token);
+        self.end_browser_sessions(cx, id);
         cx.dirty(RowKey::Token(Arc::clone(id)));
         cx.effect(Effect::TokensChanged);
         if self.token_notes.remove_cow(id).is_some() {

@@ -147,6 +147,10 @@ impl Fleet {
                 self.index_enrollment(&given);
                 self.enrollments.insert_cow(*uid, given).is_some()
             }
+            (RowKey::BrowserSessions(id), Row::BrowserSessions(row)) => self
+                .browser_sessions
+                .insert_cow(Arc::clone(id), row)
+                .is_some(),
             (RowKey::TokenNote(id), Row::TokenNote(note)) if *id == note.token => {
                 self.token_notes.insert_cow(Arc::clone(id), note).is_some()
             }

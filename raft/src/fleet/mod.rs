@@ -15,6 +15,7 @@
 mod apply;
 mod assignment;
 pub mod audit;
+mod browser_sessions;
 mod cancel_dispatch;
 mod cluster;
 mod context;
@@ -90,9 +91,9 @@ use crate::effect::Effect;
 use crate::ids::{ConfigHash, DispatchId, InstanceUid, NodeId, RolloutId};
 use crate::outcome::{Outcome, Rejection};
 use crate::records::{
-    AgentRecord, AuditHead, BodyMeta, ClusterHead, Configuration, Delivery, Dispatch, Downtime,
-    Enrollment, EnrollmentToken, FleetMeta, Group, JoinToken, Lease, Liveness, LogProgress,
-    MemberNote, Node, Peer, Rollout, RolloutRecord, RolloutRules, Token, TokenNote,
+    AgentRecord, AuditHead, BodyMeta, BrowserSessions, ClusterHead, Configuration, Delivery,
+    Dispatch, Downtime, Enrollment, EnrollmentToken, FleetMeta, Group, JoinToken, Lease, Liveness,
+    LogProgress, MemberNote, Node, Peer, Rollout, RolloutRecord, RolloutRules, Token, TokenNote,
 };
 use crate::rows::{IdempotencyRow, Row, RowKey};
 
@@ -123,6 +124,7 @@ pub struct Fleet {
     enrollment_tokens: Table<Arc<str>, EnrollmentToken>,
     enrollments: Table<InstanceUid, Enrollment>,
     token_notes: Table<Arc<str>, TokenNote>,
+    browser_sessions: Table<Arc<str>, BrowserSessions>,
     liveness: Table<NodeId, Liveness>,
     leases: Table<Arc<str>, Lease>,
     peers: Table<NodeId, Peer>,

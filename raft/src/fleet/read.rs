@@ -325,6 +325,9 @@ impl Fleet {
                 .map(Row::EnrollmentToken),
             RowKey::Enrollment(uid) => self.enrollments.get(uid).cloned().map(Row::Enrollment),
             RowKey::TokenNote(id) => self.token_notes.get(id).cloned().map(Row::TokenNote),
+            RowKey::BrowserSessions(id) => {
+                self.browser_sessions(id).cloned().map(Row::BrowserSessions)
+            }
             RowKey::Liveness(_)
             | RowKey::Lease(_)
             | RowKey::Peer(_)
@@ -404,6 +407,7 @@ impl Fleet {
             )
             .chain(self.cluster_keys())
             .chain(self.rollout_record_keys())
+            .chain(self.browser_session_keys())
     }
 
     fn rollout_keys(&self) -> impl Iterator<Item = RowKey> {

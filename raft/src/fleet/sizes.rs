@@ -172,6 +172,7 @@ fn proposal_bytes(proposal: &Proposal) -> usize {
             NUMBER + given.confirmed.len() * 2 * NUMBER + 1 + NUMBER + UID + 1
         }
         Proposal::NoteVersionRead(read) => text(&read.configuration) + 2 * NUMBER + 1,
+        Proposal::ChangeBrowserSessions(token, _) => text(token) + 1 + 2 * HASH,
         Proposal::DeleteJoinToken { id } => text(id),
         Proposal::NoteRollouts(notes) => NUMBER + notes.len() * (6 * NUMBER + 2),
         Proposal::SteerRollout { .. } => NUMBER + 1,

@@ -130,6 +130,7 @@ impl Fleet {
         if let Some(old) = self.tokens.get(&id) {
             let old = Arc::clone(old);
             self.derived.forget_token(&old);
+            self.end_browser_sessions(cx, &id);
         }
         self.derived.index_token(&token);
         cx.dirty(RowKey::Token(Arc::clone(&id)));

@@ -42,6 +42,7 @@ impl Proposal {
             | Self::TransferLeader { .. }
             | Self::NoteVersionRead(_)
             | Self::DeleteJoinToken { .. }
+            | Self::ChangeBrowserSessions(..)
             | Self::SteerRollout { .. }
             | Self::DeleteConfiguration { .. } => ProposerKind::Operator,
             Self::StageBody(_) => ProposerKind::Preparation,
@@ -130,6 +131,7 @@ impl Proposal {
             | Self::NoteClock(_)
             | Self::NoteVersionRead(_)
             | Self::DeleteJoinToken { .. }
+            | Self::ChangeBrowserSessions(..)
             | Self::NoteRollouts(_)
             | Self::SteerRollout { .. }
             | Self::DeleteConfiguration { .. } => SAFETY_LEVEL,

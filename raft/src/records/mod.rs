@@ -4,6 +4,7 @@
 
 mod agent;
 mod audit;
+mod browser_session;
 mod cluster_head;
 mod configuration;
 mod dispatch;
@@ -27,6 +28,7 @@ pub use agent::{
     PackageAggregate, ReleaseReason, Released, Session, Transport,
 };
 pub use audit::{AuditHead, AuditRecord};
+pub use browser_session::{BrowserChange, BrowserSession, BrowserSessions, LoginLink};
 pub use cluster_head::ClusterHead;
 pub use configuration::{BodyMeta, Configuration, FileMeta, Version, VersionRef};
 pub use dispatch::{

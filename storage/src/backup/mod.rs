@@ -201,6 +201,7 @@ fn kind_name(key: &RowKey) -> &'static str {
         RowKey::RolloutRules => "rollout_rules",
         RowKey::EnrollmentToken(_) => "enrollment_tokens",
         RowKey::Enrollment(_) => "enrollments",
+        RowKey::BrowserSessions(_) => "browser_sessions",
         RowKey::TokenNote(_) => "token_notes",
         RowKey::Liveness(_) => "liveness",
         RowKey::Lease(_) => "leases",

@@ -18,7 +18,7 @@ use super::{check, check_names};
 const FILE: &str = "proposals.txt";
 
 /// The names of all kinds. The `match` in [`kind`] does not compile without the name of a new kind.
-const KINDS: [&str; 53] = [
+const KINDS: [&str; 54] = [
     "found",
     "register_node",
     "node_batch",
@@ -69,6 +69,7 @@ const KINDS: [&str; 53] = [
     "note_clock",
     "note_version_read",
     "delete_join_token",
+    "change_browser_sessions",
     "note_rollouts",
     "steer_rollout",
     "delete_configuration",
@@ -125,6 +126,7 @@ fn kind(proposal: &Proposal) -> &'static str {
         Proposal::NoteProgress(_) => "note_progress",
         Proposal::NoteClock(_) => "note_clock",
         Proposal::NoteVersionRead(_) => "note_version_read",
+        Proposal::ChangeBrowserSessions(..) => "change_browser_sessions",
         Proposal::DeleteJoinToken { .. } => "delete_join_token",
         Proposal::NoteRollouts(_) => "note_rollouts",
         Proposal::SteerRollout { .. } => "steer_rollout",

@@ -1,6 +1,6 @@
 //! Rows of every kind with every variant of the types in them, and the bytes of their keys.
 
-mod access;
+pub(crate) mod access;
 mod cluster;
 pub(crate) mod rollouts;
 
@@ -22,7 +22,7 @@ use super::{check, check_bytes, check_names};
 const FILE: &str = "rows.txt";
 const KEYS: &str = "keys.txt";
 
-const KINDS: [&str; 27] = [
+const KINDS: [&str; 28] = [
     "meta",
     "node",
     "agent",
@@ -42,6 +42,7 @@ const KINDS: [&str; 27] = [
     "enrollment_token",
     "enrollment",
     "token_note",
+    "browser_sessions",
     "liveness",
     "lease",
     "peer",
@@ -72,6 +73,7 @@ fn kind(row: &Row) -> &'static str {
         Row::RolloutRules(_) => "rollout_rules",
         Row::EnrollmentToken(_) => "enrollment_token",
         Row::Enrollment(_) => "enrollment",
+        Row::BrowserSessions(_) => "browser_sessions",
         Row::TokenNote(_) => "token_note",
         Row::Liveness(_) => "liveness",
         Row::Lease(_) => "lease",
@@ -104,6 +106,7 @@ fn kind_of_key(key: &RowKey) -> &'static str {
         RowKey::RolloutRules => "rollout_rules",
         RowKey::EnrollmentToken(_) => "enrollment_token",
         RowKey::Enrollment(_) => "enrollment",
+        RowKey::BrowserSessions(_) => "browser_sessions",
         RowKey::TokenNote(_) => "token_note",
         RowKey::Liveness(_) => "liveness",
         RowKey::Lease(_) => "lease",
@@ -451,6 +454,7 @@ fn the_format_of_keys_is_unchanged() {
         RowKey::RolloutRules,
         RowKey::EnrollmentToken("id".into()),
         RowKey::Enrollment(uid(7)),
+        RowKey::BrowserSessions("id".into()),
         RowKey::TokenNote("id".into()),
         RowKey::Liveness(NodeId(261)),
         RowKey::Lease("rollout".into()),

@@ -13,8 +13,9 @@ use crate::proposal::{
     RolloutCommand, RolloutMove, RolloutNote, SnapshotStep,
 };
 use crate::records::{
-    ConfigReport, ConfigStatus, DeliveryError, EnrollmentToken, FileMeta, Health, Pace,
-    PackageAggregate, ReleaseReason, Role, RolloutCounts, RolloutRules, RolloutState, Token,
+    BrowserChange, BrowserSession, ConfigReport, ConfigStatus, DeliveryError, EnrollmentToken,
+    FileMeta, Health, Pace, PackageAggregate, ReleaseReason, Role, RolloutCounts, RolloutRules,
+    RolloutState, Token,
 };
 
 fn number() -> impl Strategy<Value = u64> {
@@ -394,6 +395,12 @@ fn tokens() -> impl Strategy<Value = Proposal> {
                 expires_wall_ms: expires_at_ms,
             }
         ),
+        2 => ("[ab]", 0..2_u8, option::weighted(0.8, any::<u64>())).prop_map(|(id, hash, until)| {
+            let hash = [hash; 32];
+            let session = until.map(|expires_at_ms| BrowserSession { hash, expires_at_ms });
+            let change = session.map_or(BrowserChange::SignOut(hash), BrowserChange::SignIn);
+            Proposal::ChangeBrowserSessions(id.into(), change)
+        }),
         2 => "[ab]".prop_map(|id| Proposal::DeleteToken { id: id.into() }),
         3 => ("[ef]", option::of(0..4_u32), option::of(number()), labels).prop_map(
             |(id, uses, expires_at_ms, labels)| Proposal::CreateEnrollmentToken {

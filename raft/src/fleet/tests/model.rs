@@ -469,6 +469,7 @@ pub(super) fn aim(entry: &mut Entry, fleet: &Fleet) {
         | Proposal::TransferLeader { .. }
         | Proposal::NoteProgress(_)
         | Proposal::NoteClock(_)
+        | Proposal::ChangeBrowserSessions(..)
         | Proposal::DeleteJoinToken { .. }
         | Proposal::NoteRollouts(_)
         | Proposal::SteerRollout { .. }

@@ -66,6 +66,7 @@ fn kind(proposal: &Proposal) -> &'static str {
         Proposal::NoteProgress(_) => "note progress",
         Proposal::NoteClock(_) => "note clock",
         Proposal::NoteVersionRead(_) => "note version read",
+        Proposal::ChangeBrowserSessions(..) => "browser sessions",
         Proposal::DeleteJoinToken { .. } => "delete join token",
         Proposal::NoteRollouts(_) => "note rollouts",
         Proposal::SteerRollout { .. } => "steer rollout",
@@ -168,6 +169,7 @@ const AUDITED: &[&str] = &[
     "token",
     "create token",
     "delete token",
+    "browser sessions",
     "create enrollment token",
     "delete enrollment token",
     "note read",
@@ -227,7 +229,7 @@ fn any_log_preserves_the_invariants() {
         panic!("{error}");
     }
     let seen = seen.into_inner().expect("whole");
-    assert_eq!(seen.len(), 52, "kinds that took effect: {seen:?}");
+    assert_eq!(seen.len(), 53, "kinds that took effect: {seen:?}");
     assert!(seen.values().all(|count| *count >= 5), "{seen:?}");
     let recorded = recorded.into_inner().expect("whole");
     let kinds: BTreeSet<_> = recorded.keys().copied().collect();

@@ -4,6 +4,7 @@ use ampora_raft::ids::{DispatchId, Fence, RolloutId};
 use ampora_raft::proposal::*;
 use ampora_raft::records::{RolloutCounts, RolloutRules};
 
+use super::super::rows::access::BROWSER_CHANGES;
 use super::super::rows::rollouts::ROLLOUT_STATES;
 use super::{hash, uid};
 
@@ -113,5 +114,6 @@ pub(super) fn records() -> Vec<Proposal> {
         },
     ];
     all.extend(orders.map(|to| Proposal::SteerRollout { rollout, to }));
+    all.extend(BROWSER_CHANGES.map(|change| Proposal::ChangeBrowserSessions("id".into(), change)));
     all
 }

@@ -8,6 +8,23 @@ use ampora_raft::rows::{IdempotencyRow, Row};
 
 use crate::proposals::{enrollment_token, token, uid};
 
+pub(crate) const BROWSER_CHANGES: [BrowserChange; 4] = [
+    BrowserChange::SignIn(BrowserSession {
+        hash: [1; 32],
+        expires_at_ms: 2,
+    }),
+    BrowserChange::CreateLink(LoginLink {
+        hash: [3; 32],
+        expires_at_ms: 4,
+        session_expires_at_ms: 5,
+    }),
+    BrowserChange::RedeemLink {
+        link: [6; 32],
+        session: [7; 32],
+    },
+    BrowserChange::SignOut([8; 32]),
+];
+
 fn outcomes() -> Vec<Outcome> {
     let refusals = [
         EnrollmentRefusal::Revoked,
@@ -49,5 +66,11 @@ pub(super) fn rows() -> Vec<Row> {
         created_by: "admin".into(),
         expires_wall_ms: Some(8),
     })));
+    let sessions = BROWSER_CHANGES[..2]
+        .iter()
+        .try_fold(BrowserSessions::default(), |all, change| {
+            all.changed(*change, 0)
+        });
+    rows.extend(sessions.map(Arc::new).map(Row::BrowserSessions));
     rows
 }

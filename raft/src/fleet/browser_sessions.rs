@@ -1,0 +1,65 @@
+//! `ChangeBrowserSessions`: signs browsers in and out. The sessions of a token are one row, which ends with the token.
+
+use std::sync::Arc;
+
+use super::Fleet;
+use super::audit::Json;
+use super::context::Context;
+use crate::outcome::{Outcome, Rejection};
+use crate::records::{BrowserChange, BrowserSessions, Token};
+use crate::rows::RowKey;
+
+impl Fleet {
+    /// Returns the API token with this id.
+    pub fn token_with_id(&self, id: &str) -> Option<&Arc<Token>> {
+        self.tokens.get(id)
+    }
+
+    /// Returns the browser sessions of the API token with this id.
+    pub fn browser_sessions(&self, token: &str) -> Option<&Arc<BrowserSessions>> {
+        self.browser_sessions.get(token)
+    }
+
+    pub(super) fn change_browser_sessions(
+        &mut self,
+        cx: &mut Context<'_>,
+        id: &Arc<str>,
+        change: BrowserChange,
+    ) -> Result<Outcome, Rejection> {
+        if self.tokens.get(id).is_none() {
+            return Err(Rejection::UnknownToken(Arc::clone(id)));
+        }
+        let before = self.browser_sessions(id).cloned().unwrap_or_default();
+        let Some(after) = before.changed(change, cx.deadline_ms) else {
+            return Ok(Outcome::Done);
+        };
+        let action = match change {
+            BrowserChange::SignIn(_) | BrowserChange::RedeemLink { .. } => "session.create",
+            BrowserChange::CreateLink(_) => "session.link",
+            BrowserChange::SignOut(_) => "session.delete",
+        };
+        cx.audit(action, id, Json::Null, Json::Null);
+        cx.dirty(RowKey::BrowserSessions(Arc::clone(id)));
+        self.browser_sessions
+            .insert_cow(Arc::clone(id), Arc::new(after));
+        Ok(Outcome::Done)
+    }
+
+    /// Ends the sessions of a token that is removed or replaced.
+    pub(super) fn end_browser_sessions(&mut self, cx: &mut Context<'_>, token: &Arc<str>) {
+        if self.browser_sessions.remove_cow(token).is_some() {
+            cx.dirty(RowKey::BrowserSessions(Arc::clone(token)));
+        }
+    }
+
+    /// Ends all sessions after a restore, because their users may have signed out since the backup.
+    pub(super) fn end_all_browser_sessions(&mut self, cx: &mut Context<'_>) {
+        self.browser_session_keys().for_each(|key| cx.dirty(key));
+        self.browser_sessions = Default::default();
+    }
+
+    pub(super) fn browser_session_keys(&self) -> impl Iterator<Item = RowKey> {
+        let rows = (&self.browser_sessions).into_iter();
+        rows.map(|(token, _)| RowKey::BrowserSessions(Arc::clone(token)))
+    }
+}

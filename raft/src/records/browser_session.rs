@@ -1,0 +1,110 @@
+//! Browser sessions and login links of the dashboard. Only the hashes of their secrets are stored.
+
+use serde::{Deserialize, Serialize};
+
+/// Browser sessions of one token. One more ends the oldest.
+const SESSIONS_MAX: usize = 20;
+
+/// Unused login links of one token. One more ends the oldest.
+const LINKS_MAX: usize = 20;
+
+/// A browser that is signed in.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BrowserSession {
+    /// SHA-256 of the secret in the cookie.
+    pub hash: [u8; 32],
+    /// The time at which the session ends.
+    pub expires_at_ms: u64,
+}
+
+/// A link that signs one browser in.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LoginLink {
+    /// SHA-256 of the secret in the link.
+    pub hash: [u8; 32],
+    /// The time at which the link stops working.
+    pub expires_at_ms: u64,
+    /// The time at which its session ends. This keeps a session from extending itself with a link.
+    pub session_expires_at_ms: u64,
+}
+
+/// A change to the browser sessions of a token. Variants are only appended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum BrowserChange {
+    /// Starts a session.
+    SignIn(BrowserSession),
+    /// Creates a login link.
+    CreateLink(LoginLink),
+    /// Replaces a login link with a session.
+    RedeemLink {
+        /// The hash of the link.
+        link: [u8; 32],
+        /// The hash of the new session.
+        session: [u8; 32],
+    },
+    /// Ends the session with this hash.
+    SignOut([u8; 32]),
+}
+
+/// The browser sessions and login links of one API token, oldest first.
+///
+/// In the fleet, all times are deadline time. Expired items are ignored, and removed with the next change.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BrowserSessions {
+    sessions: Vec<BrowserSession>,
+    links: Vec<LoginLink>,
+}
+
+impl BrowserSessions {
+    /// Iterates over the sessions that have not expired.
+    pub fn active(&self, now_ms: u64) -> impl Iterator<Item = &BrowserSession> {
+        (self.sessions.iter()).filter(move |session| now_ms < session.expires_at_ms)
+    }
+
+    /// Returns the session with this hash, unless it has expired.
+    pub fn session(&self, hash: &[u8; 32], now_ms: u64) -> Option<&BrowserSession> {
+        self.active(now_ms).find(|session| session.hash == *hash)
+    }
+
+    /// Returns the login link with this hash, unless it has expired.
+    pub fn link(&self, hash: &[u8; 32], now_ms: u64) -> Option<&LoginLink> {
+        (self.links.iter()).find(|link| link.hash == *hash && now_ms < link.expires_at_ms)
+    }
+
+    /// Returns the state after a change, or `None` if it has no effect: it was already made, or it refers to a
+    /// session or link that has ended.
+    pub fn changed(&self, change: BrowserChange, now_ms: u64) -> Option<Self> {
+        let mut next = self.clone();
+        next.sessions.retain(|kept| now_ms < kept.expires_at_ms);
+        next.links.retain(|kept| now_ms < kept.expires_at_ms);
+        match change {
+            BrowserChange::SignIn(session) => push(&mut next.sessions, session, SESSIONS_MAX)?,
+            BrowserChange::CreateLink(link) => push(&mut next.links, link, LINKS_MAX)?,
+            BrowserChange::RedeemLink { link, session } => {
+                let session = BrowserSession {
+                    hash: session,
+                    expires_at_ms: self.link(&link, now_ms)?.session_expires_at_ms,
+                };
+                next.links.retain(|kept| kept.hash != link);
+                push(&mut next.sessions, session, SESSIONS_MAX)?;
+            }
+            BrowserChange::SignOut(hash) => {
+                self.session(&hash, now_ms)?;
+                next.sessions.retain(|kept| kept.hash != hash);
+            }
+        }
+        (next != *self).then_some(next)
+    }
+}
+
+/// Appends an item, and removes the oldest if there are more than `max`. Returns `None` if it is already there.
+fn push<T: PartialEq>(items: &mut Vec<T>, item: T, max: usize) -> Option<()> {
+    if items.contains(&item) {
+        return None;
+    }
+    if items.len() >= max {
+        items.remove(0);
+    }
+    items.push(item);
+    Some(())
+}
