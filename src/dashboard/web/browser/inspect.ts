@@ -1,9 +1,11 @@
-/** What is wrong with a page: accessibility, width, scripts that failed, requests to other hosts. */
+/** Finds defects of a page: accessibility, overflow, script errors, rejected requests and requests to other hosts. */
 import { readFileSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import type { Page } from 'playwright-core'
 
 const AXE = readFileSync(createRequire(import.meta.url).resolve('axe-core/axe.min.js'), 'utf8')
+
+export const UNKNOWN_UID = '00000000-0000-7000-8000-000000000000'
 
 interface Violation {
   id: string
@@ -16,23 +18,28 @@ export function watchErrors(page: Page, url: string): string[] {
   const errors: string[] = []
   page.on('pageerror', (error) => errors.push(`script: ${error.message}`))
   page.on('console', (message) => {
-    // The browser reports every answer with an error status; pages have to cope with those.
+    // Error responses are checked below.
     if (message.type() === 'error' && !message.text().startsWith('Failed to load resource')) errors.push(message.text())
   })
   page.on('request', (request) => {
     const { origin, protocol } = new URL(request.url())
     if (protocol.startsWith('http') && origin !== new URL(url).origin) errors.push(`request to ${request.url()}`)
   })
+  page.on('response', (response) => {
+    const isExpected = response.status() === 401 || response.url().endsWith(UNKNOWN_UID)
+    if (response.status() >= 400 && response.status() !== 503 && !isExpected)
+      errors.push(`${response.status()} for ${response.url()}`)
+  })
   return errors
 }
 
-export async function inspect(page: Page): Promise<string[]> {
-  // Through the debugger: the content policy of the page forbids it otherwise.
-  await page.evaluate(AXE)
-  const violations = await page.evaluate(async () => {
-    const { axe } = globalThis as unknown as { axe: { run: () => Promise<{ violations: Violation[] }> } }
-    return (await axe.run()).violations
-  })
+export async function inspect(page: Page, rules?: string[]): Promise<string[]> {
+  // The content security policy does not apply to the debugger.
+  if (await page.evaluate(() => !('axe' in globalThis))) await page.evaluate(AXE)
+  const violations = await page.evaluate(async (runOnly) => {
+    const { axe } = globalThis as unknown as { axe: { run: (options: object) => Promise<{ violations: Violation[] }> } }
+    return (await axe.run({ runOnly, resultTypes: ['violations'] })).violations
+  }, rules)
   const wide = await page.evaluate(() => document.documentElement.scrollWidth - document.documentElement.clientWidth)
   const found = violations.map(
     ({ id, help, nodes }) =>

@@ -1,66 +1,52 @@
-/** Every page in both schemes at the smallest supported size, and what the browser loads for the first one. */
-import { gzipSync } from 'node:zlib'
-import type { Browser, BrowserContext } from 'playwright-core'
-import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+/** `ampora demo`, and every page in both colour schemes at the smallest supported size. */
+import { existsSync } from 'node:fs'
+import type { Page } from 'playwright-core'
+import { beforeAll, expect, it } from 'vitest'
+import { open } from './chromium'
+import { newTab } from './fixture'
 import { inspect, watchErrors } from './inspect'
-import { settle, VIEWS } from './pages'
-import { launch, signedIn, target, type Target } from './target'
+import { AmporaNode } from './node'
+import { setScheme, show, VIEWS } from './pages'
 
-/** Only a hang takes so long. */
-const HANG_MS = 180_000
-const FIRST_LOAD_MAX = 250_000
-
-let node: Target
-let browser: Browser
-let context: BrowserContext
-
+let node: AmporaNode
 beforeAll(async () => {
-  node = await target()
-  browser = await launch()
-  context = await signedIn(browser, node)
-}, HANG_MS)
-afterAll(async () => {
-  await browser.close()
-  await node.close()
+  node = await AmporaNode.demo()
 })
 
-const isReal = Boolean(process.env.AMPORA_URL)
-const views = Object.entries(VIEWS).filter(([, view]) => !(isReal && view.isSample))
+async function defects(page: Page) {
+  await setScheme(page, 'light')
+  const light = await inspect(page)
+  await setScheme(page, 'dark')
+  // Only the colours differ.
+  return [...light, ...(await inspect(page, ['color-contrast', 'link-in-text-block']))]
+}
 
-describe('a page is accessible, fits and asks nobody else', () => {
-  it.each(views)(
-    '%s',
-    async (_, { path, act, isPublic }) => {
-      const page = await (isPublic ? await browser.newContext({ baseURL: node.url }) : context).newPage()
-      const errors = watchErrors(page, node.url)
-      await page.goto(typeof path === 'string' ? path : await path(node))
-      await settle(page)
-      await act?.(page)
-      const found = await inspect(page)
-      await page.emulateMedia({ colorScheme: 'dark' })
-      await page.locator(':root[data-mantine-color-scheme=dark]').waitFor()
-      expect([...errors, ...found, ...(await inspect(page))]).toEqual([])
-      await page.close()
-    },
-    HANG_MS,
-  )
+it.each(Object.entries(VIEWS))('%s is accessible, fits, and makes only valid requests to its node', async (_, view) => {
+  const page = await newTab(node)
+  const errors = watchErrors(page, node.url)
+  await show(page, node, view)
+  expect([...(await defects(page)), ...errors]).toEqual([])
 })
 
-it(
-  'the overview is usable after 250 kB of scripts',
-  async () => {
-    const page = await context.newPage()
-    const scripts: Promise<Buffer>[] = []
-    page.on('response', (response) => {
-      if (new URL(response.url()).pathname.endsWith('.js')) scripts.push(response.body())
-    })
-    await page.goto('/')
-    await settle(page)
-    const sizes = (await Promise.all(scripts)).map((body) => gzipSync(body, { level: 9 }).length)
-    const total = sizes.reduce((sum, size) => sum + size, 0)
-    console.log(`${(total / 1_000).toFixed(0)} kB of scripts, compressed`)
-    expect(total).toBeLessThan(FIRST_LOAD_MAX)
-    await page.close()
-  },
-  HANG_MS,
-)
+it('the sign-in form is accessible', async () => {
+  const page = await newTab({ url: node.url })
+  await open(page, '/')
+  expect(await defects(page)).toEqual([])
+})
+
+it('the overview needs less than 250 kB of scripts', async () => {
+  const page = await newTab(node)
+  let bytes = 0
+  page.on('response', (response) => {
+    if (response.url().endsWith('.js')) bytes += Number(response.headers()['content-length'])
+  })
+  await open(page, '/')
+  expect(bytes).toBeGreaterThan(0)
+  expect(bytes).toBeLessThan(250_000)
+})
+
+it('Ctrl-C stops the demo and removes its data', async () => {
+  await node.program.stop()
+  expect(node.program.child.exitCode).toBe(0)
+  expect(existsSync(node.directory)).toBe(false)
+})

@@ -1,4 +1,4 @@
-/** Runs a TypeScript module: `node scripts/run.mjs fake/main.ts …`. Vite compiles it. */
+/** Runs a TypeScript module: `node scripts/run.mjs browser/measure.ts …`. Vite compiles it. */
 import { runnerImport } from 'vite'
 
 const [path, ...args] = process.argv.slice(2)

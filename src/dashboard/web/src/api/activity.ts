@@ -4,7 +4,7 @@ import { BY_EVENTS } from './refresh'
 
 interface ActivityFilter {
   actor?: string
-  /** The first word of actions: `group`, `rollout`, `node` … */
+  /** The prefix of actions, such as `group`, `rollout` or `node`. */
   kind?: string
 }
 

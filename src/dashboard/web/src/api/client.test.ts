@@ -4,7 +4,7 @@ import { answer, api, ApiError, done, withSecret } from './client'
 const problem = (status: number, body = {}) =>
   new Response(JSON.stringify({ code: 'busy', detail: 'Too much to do.', ...body }), { status })
 
-/** What the node gets, and what it answers, in order; the last answer stays. */
+/** Records requests and returns these answers in order. The last one repeats. */
 let keys: (string | null)[]
 const respond = (...answers: (Response | Error)[]) =>
   vi.stubGlobal('fetch', (request: Request) => {
@@ -39,7 +39,7 @@ describe('a write', () => {
 
   it('keeps its key while its outcome is unknown, so that a second try happens once', async () => {
     respond(new TypeError('network'))
-    expect(await restart('b')).toMatchObject({ status: 0, message: expect.stringContaining('Trying again is safe') })
+    expect(await restart('b')).toMatchObject({ status: 0, isUncertain: true })
     respond(Response.json({ id: 'd2' }))
     await restart('b')
     await restart('b')
@@ -59,7 +59,7 @@ it('does not take a token without its secret for one', () => {
   expect(() => withSecret({ id: 't1', token: undefined }, 'token')).toThrow(/Create another/)
 })
 
-it('says how long the node wants to be left alone', async () => {
+it('reports Retry-After', async () => {
   respond(new Response('', { status: 429, headers: { 'Retry-After': '7' } }))
   const error = await answer(api.GET('/api/v1/summary', { baseUrl: 'http://node' })).catch((cause: ApiError) => cause)
   expect(error).toMatchObject({ status: 429, retryAfter: 7, isTemporary: true })

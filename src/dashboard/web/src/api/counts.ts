@@ -25,7 +25,7 @@ export interface Suggestion {
   count: number
 }
 
-/** What can follow `text` in a filter. */
+/** Completions for `text` in a filter. */
 export const suggestionsQuery = (filter: string, text: string) =>
   queryOptions({
     queryKey: ['agents', 'suggestions', filter, text],

@@ -1,4 +1,4 @@
-import { queryOptions } from '@tanstack/react-query'
+import { keepPreviousData, queryOptions } from '@tanstack/react-query'
 import { answer, api } from './client'
 
 export type OnboardingKind = 'supervisor' | 'extension' | 'kubernetes' | 'client'
@@ -8,5 +8,6 @@ export const onboardingQuery = (kind: OnboardingKind) =>
   queryOptions({
     queryKey: ['onboarding', kind],
     queryFn: () => answer(api.GET('/api/v1/onboarding/{kind}', { params: { path: { kind } } })),
-    staleTime: 60_000,
+    placeholderData: keepPreviousData,
+    gcTime: 0,
   })

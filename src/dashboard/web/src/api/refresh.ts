@@ -1,6 +1,6 @@
 /**
- * How often a query asks again by itself. Events do this work while the stream is open (`live/`); these intervals cover
- * what has no event, and the time without a stream.
+ * Refetch intervals. Events keep most queries current (`live/`); the intervals cover
+ * data without events, and detect a node that stopped answering.
  */
 import { ApiError } from './client'
 
@@ -8,14 +8,14 @@ interface Asked {
   state: { error: Error | null }
 }
 
-/** What does not exist is not asked for again, and nothing once the session is over. */
+/** Polling stops if the resource does not exist or the session has ended. */
 const isFinal = (error: Error | null) => error instanceof ApiError && [401, 404].includes(error.status)
 
 const every = (interval: number) => ({
   refetchInterval: ({ state }: Asked) => (isFinal(state.error) ? false : interval),
 })
 
-/** For what events keep current. */
+/** For queries that events keep current. */
 export const BY_EVENTS = every(60_000)
-/** For what no event speaks of. */
+/** For queries without events. */
 export const POLLED = every(15_000)

@@ -4,7 +4,7 @@ import { answer, api, done } from './client'
 import type { NewRollout } from './contract'
 import { BY_EVENTS } from './refresh'
 
-/** The newest first, as far as somebody has asked for them. */
+/** Rollouts, newest first. */
 export const rolloutsQuery = infiniteQueryOptions({
   queryKey: ['rollouts', 'list'],
   queryFn: ({ pageParam }) =>

@@ -1,7 +1,7 @@
 import { queryOptions } from '@tanstack/react-query'
 import { answer, api, done, withSecret } from './client'
 
-/** Who is signed in; 401 if nobody is. */
+/** The current user. Fails with 401 without a session. */
 export const sessionQuery = queryOptions({
   queryKey: ['session'],
   queryFn: () => answer(api.GET('/api/v1/session')),

@@ -1,10 +1,10 @@
 import { queryOptions } from '@tanstack/react-query'
 import { answer, api } from './client'
-import { BY_EVENTS } from './refresh'
+import { POLLED } from './refresh'
 
-/** The fleet and the cluster in numbers, and what needs attention. Costs the same at any size of the fleet. */
+/** Counts and problems of the fleet and the cluster. The cost does not depend on the size of the fleet. */
 export const summaryQuery = queryOptions({
   queryKey: ['summary'],
   queryFn: () => answer(api.GET('/api/v1/summary')),
-  ...BY_EVENTS,
+  ...POLLED,
 })

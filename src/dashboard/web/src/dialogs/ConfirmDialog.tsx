@@ -2,14 +2,14 @@ import { Button, Modal } from '@mantine/core'
 import { useMutation, useQueryClient } from '@tanstack/react-query'
 import type { ReactNode } from 'react'
 import dialog from '~/ui/Dialog.module.css'
-import { Note } from '~/ui/Note'
+import { Failure } from '~/ui/Failure'
 
 interface Props {
   title: string
-  /** What the button says. */
+  /** The label of the button. */
   verb: string
   isDangerous?: boolean
-  /** What will follow. */
+  /** The effect of the action. */
   children: ReactNode
   run: () => Promise<unknown>
   onDone?: () => unknown
@@ -22,7 +22,7 @@ export function ConfirmDialog({ title, verb, isDangerous, children, run, onDone,
   const order = useMutation({
     mutationFn: run,
     onSuccess: async () => {
-      // First away from what may no longer exist.
+      // Leave the page first, because its resource may no longer exist.
       await onDone?.()
       onClose()
       void client.invalidateQueries()
@@ -32,11 +32,7 @@ export function ConfirmDialog({ title, verb, isDangerous, children, run, onDone,
     <Modal opened onClose={onClose} title={title} size={460}>
       <div className={dialog.dialog}>
         <p>{children}</p>
-        {order.error && (
-          <Note tone="bad" title="Nothing was changed">
-            {order.error.message}
-          </Note>
-        )}
+        {order.error && <Failure title="Nothing was changed" error={order.error} />}
         <div className={dialog.buttons}>
           <Button onClick={onClose}>Cancel</Button>
           <Button

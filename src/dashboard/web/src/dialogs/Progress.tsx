@@ -13,7 +13,7 @@ interface Props {
   onClose: () => void
 }
 
-/** Counts agents that have confirmed, not those that were told. */
+/** The progress of a dispatch. It counts only agents that have confirmed. */
 export function Progress({ action, id, size, onClose }: Props) {
   const { data } = useQuery(dispatchQuery(id))
   const { succeeded = 0, failed = 0, expired = 0, cancelled = 0 } = data?.counts ?? {}

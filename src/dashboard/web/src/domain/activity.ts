@@ -21,7 +21,7 @@ const runs = (state: unknown) => {
 
 const nameIn = (state: unknown) => (state as { name?: string } | null | undefined)?.name
 
-/** Only administrators get the states before and after; others read what is true without them. */
+/** Describes a change of a group. Only administrators get the details from `before` and `after`. */
 function groupChange({ before, after, target }: Activity): string {
   if (before === undefined || after === undefined) return `changed group ${target}`
   if (!before) return `created group ${target}`
@@ -53,13 +53,27 @@ const CHANGES: Record<string, (entry: Activity) => string> = {
   'agent.forget': ({ target }) => `removed agent ${target}`,
   'node.join': ({ target, after }) => `let node ${nameIn(after) ?? target} join`,
   'join_token.create': () => 'created a join token',
+  'join_token.delete': () => 'revoked a join token',
+  'node.promote': ({ target }) => `made node ${target} a voter`,
+  'node.demote': ({ target }) => `made node ${target} a learner`,
+  'node.remove': ({ target }) => `removed node ${target}`,
+  'leader.transfer': () => 'transferred the leadership',
+  'feature_level.set': () => 'raised the feature level',
+  'cluster.restore': ({ target }) => `restored the cluster from ${target}`,
+  'snapshot.take': () => 'took a backup',
+  'snapshot.read': () => 'downloaded a backup',
+  'agent.read_raw': ({ target }) => `read agent ${target} with its secrets`,
+  'configuration.read_raw': ({ target }) => `read ${target} with its secrets`,
+  'session.create': () => 'signed in',
+  'session.delete': () => 'signed out',
+  'session.link': () => 'created a login link',
   'token.create': ({ after, target }) => `created API token ${nameIn(after) ?? target}`,
   'token.delete': ({ before, target }) => `revoked API token ${nameIn(before) ?? target}`,
   'enrollment_token.create': ({ after, target }) => `created enrollment token ${nameIn(after) ?? target}`,
   'enrollment_token.delete': ({ before, target }) => `revoked enrollment token ${nameIn(before) ?? target}`,
 }
 
-/** What happened without anybody doing it. */
+/** Events of the fleet, which have no actor. */
 const EVENTS: Record<string, { text: (target: string) => string; tone: Tone }> = {
   'group.quarantined': { text: (target) => `${target} was quarantined`, tone: 'warn' },
   'rollout.stage_opened': { text: (target) => `The next stage of ${target} opened`, tone: 'busy' },
@@ -81,7 +95,7 @@ function dispatched(after: unknown): string {
 
 const plain = ({ action, target }: Activity) => `${action.replaceAll(/[._]/g, ' ')} ${target}`
 
-/** An entry in words; `actor` is empty for what happened by itself. */
+/** Describes an entry. `actor` is empty for events of the fleet. */
 export function activityView(entry: Activity): { actor: string; text: string; tone: Tone } {
   const event = EVENTS[entry.action]
   if (event) return { actor: '', text: event.text(entry.target), tone: event.tone }

@@ -1,7 +1,7 @@
 import type { Concern } from '~/api/types'
 import type { Tone } from './tones'
 
-interface Way {
+interface ConcernLink {
   word: string
   to: '/groups' | '/agents' | '/cluster'
   filter?: string
@@ -9,7 +9,7 @@ interface Way {
 }
 
 /** Where a problem is solved: its agents, its group, or the cluster. */
-export function wayTo({ filter, groups, agents }: Concern): Way {
+export function linkTo({ filter, groups, agents }: Concern): ConcernLink {
   if (filter) return { word: 'Show agents', to: '/agents', filter }
   if (groups.length) return { word: 'Review', to: '/groups', hash: groups[0] }
   return agents ? { word: 'Show agents', to: '/agents' } : { word: 'Show cluster', to: '/cluster' }

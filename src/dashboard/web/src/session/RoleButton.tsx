@@ -6,7 +6,7 @@ interface Props extends ComponentProps<typeof ActionButton> {
   needs: Role
 }
 
-/** A button for what not everybody may do; disabled, it says why. */
+/** A button that needs a role and a quorum, and explains why it is disabled. */
 export function RoleButton({ needs, why, ...props }: Props) {
   const obstacle = useObstacle(needs)
   return <ActionButton why={obstacle ?? why} {...props} />

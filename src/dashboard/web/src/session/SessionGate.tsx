@@ -12,8 +12,8 @@ const SignIn = lazy(() => import('./SignIn'))
 const code = takeCode()
 
 /**
- * The dashboard for those who are signed in; for others the way in. If a session ends while somebody works, the page
- * stays behind the way in, so that a draft survives.
+ * Shows the dashboard or the sign-in form. If a session ends, the page stays mounted behind the form, so that
+ * a draft survives.
  */
 export function SessionGate({ children }: { children: ReactNode }) {
   const client = useQueryClient()
@@ -30,7 +30,7 @@ export function SessionGate({ children }: { children: ReactNode }) {
   }, [client])
 
   const enter = (next: Session) => {
-    // What one person had open is nothing for the next.
+    // Another user must not see the cached data.
     if (session.data && session.data.name !== next.name) return location.reload()
     client.setQueryData(sessionQuery.queryKey, next)
     void client.invalidateQueries()

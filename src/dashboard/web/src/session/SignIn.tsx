@@ -34,7 +34,7 @@ export default function SignIn({ problem, isOver, onEnter }: Props) {
       <form className={classes.form} onSubmit={submit}>
         <Logo size={34} />
         <h1>Sign in to Ampora</h1>
-        {isOver && <p>Your session is over. Sign in again to go on where you were.</p>}
+        {isOver && <p>Your session has ended. Sign in again to continue.</p>}
         {wrong && (
           <Note tone="bad" title="Not signed in">
             <span role="alert">{wrong}</span>

@@ -1,4 +1,4 @@
-/** The one-time code of a login link. It stands behind `#`, so that it reaches no log on its way. */
+/** The one-time code of a login link. As a fragment, it appears in no access log. */
 const CODE = /^#([\w-]{12,})$/
 
 /** Reads the code and takes it out of the address, so that it stays in no history. */
@@ -8,3 +8,8 @@ export function takeCode(): string | undefined {
   if (code || location.pathname === '/sign-in') history.replaceState(null, '', '/')
   return code
 }
+
+// Pasting a link into an open tab changes only the fragment.
+addEventListener('hashchange', () => {
+  if (location.pathname === '/' && CODE.test(location.hash)) location.reload()
+})

@@ -24,6 +24,8 @@ export const useIsAtLeast = (role: Role) => {
 export function useObstacle(role: Role): string | undefined {
   const session = useQuery(sessionQuery).data
   const quorum = useQuery({ ...summaryQuery, enabled: Boolean(session) }).data?.cluster.quorum
+  if (session?.read_only)
+    return 'This session began without a quorum and can only read. Sign in again when the cluster has a leader.'
   if (session && ROLES[session.role].rank < ROLES[role].rank)
     return `You are signed in as ${ROLES[session.role].word.toLowerCase()}. This needs the role ${ROLES[role].word.toLowerCase()}.`
   if (quorum === false)

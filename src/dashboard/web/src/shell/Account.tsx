@@ -6,11 +6,11 @@ import { sessionQuery, signOut } from '~/api/session'
 import { ROLES } from '~/session/permission'
 import { LinkDialog } from './LinkDialog'
 
-/** Who is signed in, and the ways out. */
+/** The menu of the current user. */
 export function Account({ className }: { className?: string }) {
   const { data } = useQuery(sessionQuery)
   const [linking, link] = useDisclosure(false)
-  // A page that starts anew holds nothing of what the person before could see.
+  // Reloading discards the cached data of this user.
   const leave = useMutation({ mutationFn: signOut, onSettled: () => location.assign('/') })
   if (!data) return null
   const role = ROLES[data.role]
@@ -27,8 +27,14 @@ export function Account({ className }: { className?: string }) {
           <Menu.Label>
             {data.name}, {role.word.toLowerCase()}
           </Menu.Label>
-          <Menu.Item onClick={link.open}>Sign in another browser…</Menu.Item>
-          <Menu.Item onClick={() => leave.mutate()}>Sign out</Menu.Item>
+          {data.via === 'cookie' ? (
+            <>
+              <Menu.Item onClick={link.open}>Sign in another browser…</Menu.Item>
+              <Menu.Item onClick={() => leave.mutate()}>Sign out</Menu.Item>
+            </>
+          ) : (
+            <Menu.Item disabled>Signed in by a proxy</Menu.Item>
+          )}
         </Menu.Dropdown>
       </Menu>
       {linking && <LinkDialog onClose={link.close} />}

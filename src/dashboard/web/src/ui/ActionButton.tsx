@@ -2,13 +2,13 @@ import { Button, Tooltip, type ButtonProps } from '@mantine/core'
 import type { ReactNode } from 'react'
 
 interface Props extends ButtonProps {
-  /** What is missing; the button is disabled while there is something. */
+  /** The reason why the button is disabled, if it is. */
   why?: string
   onClick?: () => void
   children: ReactNode
 }
 
-/** A button that stays reachable by keyboard while it is disabled, to say what is missing. */
+/** A button that stays focusable while it is disabled, so that its tooltip can give the reason. */
 export const ActionButton = ({ why, onClick, ...props }: Props) => (
   <Tooltip label={why} disabled={!why}>
     <Button

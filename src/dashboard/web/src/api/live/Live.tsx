@@ -13,7 +13,7 @@ const WITHOUT_STREAM_MS = 5_000
 
 const LiveContext = createContext<LiveValue>({ state: 'connecting', watch: () => {} })
 
-/** Keeps the queries below it current while `isOn`: as long as somebody is signed in. */
+/** Keeps queries current while `isOn`, that is, while a user is signed in. */
 export function Live({ isOn, children }: { isOn: boolean; children: ReactNode }) {
   const client = useQueryClient()
   const [state, setState] = useState<StreamState>('connecting')
@@ -27,7 +27,7 @@ export function Live({ isOn, children }: { isOn: boolean; children: ReactNode })
     connection.current = opened
     opened.restart()
     opened.watch(wanted.current)
-    // Rows that nobody sees need no events. A tab that comes back from the browser's cache had said goodbye.
+    // A hidden tab needs no agent events. A tab restored from the back-forward cache must register again.
     const look = () => opened.watch(document.hidden ? [] : wanted.current)
     addEventListener('pageshow', look)
     document.addEventListener('visibilitychange', look)
@@ -39,12 +39,12 @@ export function Live({ isOn, children }: { isOn: boolean; children: ReactNode })
     }
   }, [client, isOn])
 
-  // Without a stream, what is on the screen is asked for again and again; once it is back, once more.
+  // Active queries are polled while the stream is lost, and refetched once when it returns.
   const [hadTrouble, setTrouble] = useState(false)
   if (state === 'lost' && !hadTrouble) setTrouble(true)
   useEffect(() => {
     if (!isOn || !hadTrouble || state === 'connecting') return
-    // A node that answers slowly is not asked anew before it has answered.
+    // Pending requests are not restarted, because a slow node would never complete one.
     const refresh = () =>
       void client.invalidateQueries({ refetchType: document.hidden ? 'none' : 'active' }, { cancelRefetch: false })
     refresh()

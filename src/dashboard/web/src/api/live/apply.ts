@@ -1,24 +1,25 @@
-/** What events mean for the queries of a page: rows are changed in place, everything else is asked for again. */
+/** Applies events to queries: agent rows are updated in place, and other data is refetched. */
 import type { QueryClient, QueryKey } from '@tanstack/react-query'
 import type { AgentRow } from '../contract'
 import type { LiveEvent } from './protocol'
 
-/** The queries that a kind of event concerns, by the first word of the kind. */
+/** The queries that an event invalidates, by the prefix of its kind. */
 const CONCERNED: Record<string, QueryKey[]> = {
   configuration: [['configurations'], ['activity']],
-  group: [['groups'], ['agents', 'page'], ['agents', 'counts'], ['activity']],
+  group: [['groups'], ['agents'], ['configurations', 'list'], ['activity']],
+  watch: [['agents']],
   rollout: [['rollouts'], ['groups'], ['activity']],
-  dispatch: [['dispatches']],
+  dispatch: [['dispatches'], ['activity']],
   node: [['cluster'], ['activity']],
   leader: [['cluster'], ['activity']],
-  summary: [['summary'], ['agents', 'counts'], ['agents', 'page']],
+  summary: [['summary'], ['groups', 'list'], ['agents', 'counts'], ['agents', 'page']],
 }
 
 /** Queries that cost the node more, or that change all the time in a large fleet. */
 const SLOW_MS = 4_000
 const FAST_MS = 1_000
 const delayOf = ([topic, part]: QueryKey) =>
-  topic === 'agents' && (part === 'page' || part === 'counts') ? SLOW_MS : FAST_MS
+  ['agents page', 'agents counts', 'groups list'].includes(`${topic} ${part}`) ? SLOW_MS : FAST_MS
 
 interface Rows {
   items: AgentRow[]
@@ -51,7 +52,7 @@ export class Refresher {
     }
   }
 
-  /** Soon, once, however many events ask for it. */
+  /** Schedules one refetch, however many events need it. */
   private refresh(key: QueryKey) {
     const name = JSON.stringify(key)
     if (!this.due.has(name))
@@ -63,10 +64,10 @@ export class Refresher {
 
   private run(name: string, key: QueryKey) {
     this.due.delete(name)
-    // An answer on its way may be older than the event: once it is here, the query asks again. To start it anew would
+    // A pending response may be older than the event, so the refetch waits for it. Restarting the request would
     // never end where answers take longer than events.
     if (this.client.isFetching({ queryKey: key })) return this.refresh(key)
-    // A hidden tab only notes that its data is old; it asks when somebody looks.
+    // A hidden tab refetches when it becomes visible.
     void this.client.invalidateQueries({ queryKey: key, refetchType: document.hidden ? 'none' : 'active' })
   }
 

@@ -1,4 +1,4 @@
-/** The way of a tab to the event stream: through the worker that all tabs share, or without one where there is none. */
+/** Connects a tab to the event stream, through the shared worker if the browser supports it. */
 import type { FromStream, ToStream } from './protocol'
 import { EventStream, type Sink } from './stream'
 

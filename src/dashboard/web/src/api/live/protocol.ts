@@ -1,4 +1,4 @@
-/** What tabs and the worker that holds the event stream tell each other. */
+/** Messages between tabs and the worker that holds the event stream. */
 
 /** `data` of an event of `GET /api/v1/events`. */
 export interface LiveEvent {
@@ -13,9 +13,9 @@ export type StreamState = 'connecting' | 'open' | 'lost'
 export type ToStream =
   /** The agents whose events this tab wants: the rows that it shows. */
   | { type: 'watch'; uids: string[] }
-  /** Sent now and then, so that tabs that are gone can be told from silent ones. */
+  /** A heartbeat, by which the worker detects closed tabs. */
   | { type: 'alive' }
-  /** Somebody signed in or out. */
+  /** A user signed in. */
   | { type: 'restart' }
   | { type: 'bye' }
 

@@ -2,7 +2,7 @@ import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import type { LiveEvent, StreamState } from './protocol'
 import { EventStream } from './stream'
 
-/** Stands in for the browser's `EventSource`. */
+/** A test double for `EventSource`. */
 class Source extends EventTarget {
   onopen?: () => void
   onerror?: () => void
@@ -13,7 +13,7 @@ class Source extends EventTarget {
   close() {
     this.isClosed = true
   }
-  say(kind: string, object: object, id = '') {
+  emit(kind: string, object: object, id = '') {
     const data = JSON.stringify({ at: 'now', kind, object })
     this.dispatchEvent(new MessageEvent(kind, { data, lastEventId: id }))
   }
@@ -45,14 +45,16 @@ function open(...uids: string[]) {
   stream.watch(uids)
   vi.advanceTimersByTime(1_000)
   last().onopen?.()
+  vi.advanceTimersByTime(250)
+  batches = []
 }
 
 describe('the event stream', () => {
   it('merges what happens to one object into four updates a second', () => {
     open('a')
     for (let version = 1; version <= 500; version++) {
-      last().say('agent.changed', { instance_uid: 'a', version })
-      last().say('agent.changed', { instance_uid: 'b', version })
+      last().emit('agent.changed', { instance_uid: 'a', version })
+      last().emit('agent.changed', { instance_uid: 'b', version })
       vi.advanceTimersByTime(2)
     }
     vi.advanceTimersByTime(250)
@@ -60,9 +62,9 @@ describe('the event stream', () => {
     expect(batches.at(-1)!.map(({ object }) => object.version)).toEqual([500, 500])
   })
 
-  it('goes on where it broke, and waits longer each time', () => {
+  it('resumes after an error, and waits longer each time', () => {
     open('a')
-    last().say('agent.changed', { instance_uid: 'a' }, '41')
+    last().emit('agent.changed', { instance_uid: 'a' }, '41')
     for (let attempt = 0; attempt < 8; attempt++) {
       last().onerror?.()
       vi.advanceTimersByTime(30_000)
@@ -71,11 +73,11 @@ describe('the event stream', () => {
     expect(states.filter((state) => state === 'lost')).toHaveLength(8)
     const attempts = sources.length
     last().onerror?.()
-    vi.advanceTimersByTime(10_000)
+    vi.advanceTimersByTime(7_000)
     expect(sources).toHaveLength(attempts)
   })
 
-  it('has everything read again if nobody knows what was missed', () => {
+  it('requests a resync if it cannot resume', () => {
     open('a')
     last().onerror?.()
     vi.advanceTimersByTime(30_000)
@@ -86,12 +88,12 @@ describe('the event stream', () => {
 
   it('reads everything again instead of keeping more than it can', () => {
     open()
-    for (let name = 0; name < 5_000; name++) last().say('group.changed', { name })
+    for (let name = 0; name < 5_000; name++) last().emit('group.changed', { name })
     vi.advanceTimersByTime(250)
     expect(batches.at(-1)!.map(({ kind }) => kind)).toEqual(['resync'])
   })
 
-  it('is opened anew for other agents at most once a second, and not for the same', () => {
+  it('is reopened for other agents at most once a second, and not for the same', () => {
     open('a')
     for (let row = 0; row < 50; row++) stream.watch([`${row}`])
     stream.watch(['b', 'c'])

@@ -4,12 +4,12 @@ import { AGENT_KINDS, COMMON_KINDS, type LiveEvent, type StreamState } from './p
 /** How many agents one stream can watch. */
 const UIDS_MAX = 200
 const FLUSH_MS = 250
-/** A stream is opened anew for other agents at most this often. */
+/** The shortest time between two reopenings for other agents. */
 const REOPEN_MS = 1_000
 /** Objects that wait for the next update; with more, everything is read again. */
 const WAITING_MAX = 1_000
 const RETRY_MS = 1_000
-const RETRY_MAX_MS = 30_000
+const RETRY_MAX_MS = 15_000
 
 export interface Sink {
   events: (events: LiveEvent[]) => void
@@ -24,7 +24,6 @@ export class EventStream {
   /** The agents that the present connection was opened for. */
   private openedFor = ''
   private lastId = ''
-  private wasOpen = false
   private failures = 0
   private openedAt = -REOPEN_MS
   private readonly waiting = new Map<string, LiveEvent>()
@@ -45,7 +44,7 @@ export class EventStream {
     else this.reopenIn(Math.max(0, this.openedAt + REOPEN_MS - Date.now()))
   }
 
-  /** Tries at once what would otherwise wait: somebody has signed in. */
+  /** Connects without waiting for the backoff, after a user has signed in. */
   restart() {
     if (this.source) return
     this.failures = 0
@@ -68,6 +67,7 @@ export class EventStream {
   private open() {
     this.source?.close()
     this.openedAt = Date.now()
+    const hasOtherAgents = this.openedFor !== this.uids.join()
     this.openedFor = this.uids.join()
     const kinds = this.uids.length ? [...AGENT_KINDS, ...COMMON_KINDS] : COMMON_KINDS
     const query = new URLSearchParams({ kinds: kinds.join() })
@@ -77,9 +77,10 @@ export class EventStream {
     this.source = source
     source.onopen = () => {
       this.failures = 0
-      // Without an id to go on from, nobody knows what was missed.
-      if (this.wasOpen && !this.lastId) this.add({ at: '', kind: 'resync', object: {} })
-      this.wasOpen = true
+      // Without an event id, changes before this moment may have been missed.
+      if (!this.lastId) this.add({ at: '', kind: 'resync', object: {} })
+      // The previous stream did not include changes of the agents that are new to this one.
+      else if (hasOtherAgents) this.add({ at: '', kind: 'watch', object: {} })
       this.sink.state('open')
     }
     source.onerror = () => {
@@ -98,7 +99,7 @@ export class EventStream {
     this.add({ at: '', object: {}, ...(JSON.parse(data) as Partial<LiveEvent>), kind: type })
   }
 
-  /** The last word about an object replaces earlier ones. */
+  /** Queues an event. It replaces earlier events about the same object. */
   private add(event: LiveEvent) {
     if (event.kind === 'resync' || this.waiting.size >= WAITING_MAX) {
       this.waiting.clear()

@@ -2,7 +2,7 @@
 import type { FromStream, StreamState, ToStream } from './protocol'
 import { EventStream } from './stream'
 
-/** A tab that said nothing for so long is gone. Browsers slow down hidden tabs to one timer a minute. */
+/** A tab that is silent for this long counts as closed. Hidden tabs may run only one timer a minute. */
 const GONE_MS = 180_000
 
 interface Tab {

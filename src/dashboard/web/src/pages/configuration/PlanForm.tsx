@@ -2,7 +2,7 @@ import { Checkbox, NumberInput, SegmentedControl, TextInput } from '@mantine/cor
 import { percentsProblem, type PlanDraft } from './plan'
 import classes from './RollOutDialog.module.css'
 
-/** Stages of one's own: how large, how long each is watched, what happens at too many failures. */
+/** Edits the sizes, soak times and gates of a staged rollout. */
 export function PlanForm({ draft, onChange }: { draft: PlanDraft; onChange: (draft: PlanDraft) => void }) {
   const set = (part: Partial<PlanDraft>) => onChange({ ...draft, ...part })
   return (

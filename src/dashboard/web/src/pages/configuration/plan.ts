@@ -7,7 +7,7 @@ export interface PlanDraft {
   /** Agents that get the version before all others. */
   canary: string
   soakMinutes: number
-  /** Whether somebody opens each stage after the first. */
+  /** Whether an operator opens each stage after the first. */
   isManual: boolean
   onGate: 'rollback' | 'pause'
   /** Local time, as `datetime-local` writes it; empty for now. */
@@ -25,7 +25,7 @@ export const NEW_PLAN: PlanDraft = {
 
 const STAGES_MAX = 10
 
-/** What is wrong with the percentages. */
+/** Validates the percentages. */
 export function percentsProblem({ percents, canary }: PlanDraft): string | undefined {
   const numbers = percents.split(',').map((part) => Number(part.replace('%', '').trim() || NaN))
   if (numbers.some((number) => !(number > 0 && number <= 100))) return 'Numbers from 1 to 100, with commas between them'

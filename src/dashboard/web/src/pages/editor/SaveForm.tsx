@@ -6,6 +6,7 @@ import { createConfiguration, saveVersion } from '~/api/configurations'
 import type { File } from '~/api/types'
 import { plural } from '~/domain/format'
 import { RoleButton } from '~/session/RoleButton'
+import { Failure } from '~/ui/Failure'
 import { Note } from '~/ui/Note'
 import classes from './EditorPage.module.css'
 
@@ -56,11 +57,7 @@ export function SaveForm({ name, base, newest, files, isChanged, errors }: Props
           Yours will not have its changes.
         </Note>
       )}
-      {save.error && (
-        <Note tone="bad" title="Not saved">
-          {save.error.message}
-        </Note>
-      )}
+      {save.error && <Failure title="Not saved" error={save.error} />}
       <RoleButton
         needs="operator"
         why={missing}

@@ -6,7 +6,7 @@ import type { Rollout } from '~/api/types'
 import { agents, versionName } from '~/domain/format'
 import { phaseOf, stageName } from '~/domain/rollout'
 import dialog from '~/ui/Dialog.module.css'
-import { Note } from '~/ui/Note'
+import { Failure } from '~/ui/Failure'
 
 interface Words {
   title: string
@@ -48,7 +48,7 @@ const WORDS: Record<RolloutChange, Words> = {
   },
 }
 
-/** A pause is urgent and can be undone: it happens at once, and the dialog only says so if it did not. */
+/** Confirms a change of a rollout. A pause is urgent and reversible, so its dialog appears only on failure. */
 export function ChangeDialog({
   rollout,
   change,
@@ -77,11 +77,7 @@ export function ChangeDialog({
     <Modal opened onClose={onClose} title={title} size={460}>
       <div className={dialog.dialog}>
         <p>{effect(rollout)}</p>
-        {error && (
-          <Note tone="bad" title="Nothing was changed">
-            {error.message}
-          </Note>
-        )}
+        {error && <Failure title="Nothing was changed" error={error} />}
         <div className={dialog.buttons}>
           <Button onClick={onClose}>Close</Button>
           <Button

@@ -5,7 +5,7 @@ import { createToken } from '~/api/access'
 import { ROLES, type Role } from '~/session/permission'
 import { CodeBlock } from '~/ui/Copy'
 import dialog from '~/ui/Dialog.module.css'
-import { Note } from '~/ui/Note'
+import { Failure } from '~/ui/Failure'
 import classes from './SettingsPage.module.css'
 
 const DAY = 86_400
@@ -59,11 +59,7 @@ export function NewTokenDialog({ onClose }: { onClose: () => void }) {
           </div>
         </Radio.Group>
         <SegmentedControl aria-label="Lasts" data={LIVES} value={life} onChange={setLife} />
-        {create.error && (
-          <Note tone="bad" title="No token was created">
-            {create.error.message}
-          </Note>
-        )}
+        {create.error && <Failure title="No token was created" error={create.error} />}
         <div className={dialog.buttons}>
           <Button onClick={onClose}>Cancel</Button>
           <Button type="submit" variant="filled" disabled={!name.trim()} loading={create.isPending}>

@@ -6,7 +6,7 @@ import { ROLES } from '~/session/permission'
 import { Section } from '~/ui/Section'
 import classes from './SettingsPage.module.css'
 
-/** The browser session of the person who looks. */
+/** The current browser session. */
 export function ThisBrowser() {
   const { data } = useQuery(sessionQuery)
   const leave = useMutation({ mutationFn: signOut, onSettled: () => location.assign('/') })
@@ -19,9 +19,11 @@ export function ThisBrowser() {
           Signed in as <b>{data.name}</b>, {word.toLowerCase()}
           {data.expires_at && `, until ${exactTime(data.expires_at)}`}.<span className="quiet"> {may}</span>
         </p>
-        <Button loading={leave.isPending} onClick={() => leave.mutate()}>
-          Sign out
-        </Button>
+        {data.via === 'cookie' && (
+          <Button loading={leave.isPending} onClick={() => leave.mutate()}>
+            Sign out
+          </Button>
+        )}
       </div>
     </Section>
   )

@@ -1,0 +1,157 @@
+/** The list of agents: filters, live updates, bulk actions, hostile data, and a node that fails. */
+import { beforeAll, beforeEach, expect, it } from 'vitest'
+import { button, open, sees } from './chromium'
+import { newTab } from './fixture'
+import { watchErrors } from './inspect'
+import { AmporaNode, until } from './node'
+import { Relay } from './relay'
+
+let node: AmporaNode
+let relay: Relay
+beforeAll(async () => {
+  node = await AmporaNode.serve()
+  relay = await Relay.start(node.url)
+  await node.simulate('web', 5, '--label=env=prod')
+  await node.simulate('lab', 2, '--label=env=lab')
+})
+beforeEach(() => relay.fail(undefined))
+
+async function openAgents(filter: string) {
+  const page = await newTab({ url: relay.url, token: node.token })
+  await open(page, `/agents?${new URLSearchParams({ filter, sort: 'name', labels: 'env' })}`)
+  return page
+}
+
+it('a filter is typed by keyboard, and its link shows a colleague the same agents', async () => {
+  const page = await openAgents('')
+  await page.getByRole('combobox', { name: 'Filter agents' }).fill('env=pr')
+  await page.getByRole('option').first().filter({ hasText: 'prod' }).waitFor()
+  await page.keyboard.press('ArrowDown')
+  await page.keyboard.press('Enter')
+  await sees(page, '5 of 7 agents match')
+  const colleague = await newTab(node)
+  await open(colleague, page.url())
+  expect(await colleague.locator('tbody a').allTextContents()).toEqual([1, 2, 3, 4, 5].map((n) => `web-0${n}`))
+})
+
+it('rows are updated in place, even when they stop matching, and tabs share one stream', async () => {
+  const page = await openAgents('env=lab')
+  await open(await page.context().newPage(), '/groups')
+  await page.bringToFront()
+  await node.run('agents', 'label', 'lab-01', 'env=moved')
+  await node.simulate('added', 1, '--label=env=lab')
+  await sees(page, '1 new, refresh')
+  await sees(page, /^moved$/)
+  await until('one stream', () => relay.streams === 1)
+  expect(await page.locator('tbody a').allTextContents()).toEqual(['lab-01', 'lab-02'])
+  await button(page, '1 new, refresh').click()
+  await sees(page, 'added-01')
+})
+
+it('a restart reaches exactly the selection while agents come and go, once, even if its answer is lost', async () => {
+  const leaving = await node.simulate('leaving', 1, '--label=env=prod')
+  const page = await openAgents('env=prod')
+  await page.getByLabel('Select all on this page').check()
+  await page.getByLabel('Select web-01').uncheck()
+  await leaving.stop()
+  await node.hasAgents(5, 'env=prod, state=connected')
+  await button(page, 'Restart…').click()
+  await sees(page, 'skipped:')
+  await node.simulate('arriving', 2, '--label=env=prod')
+  relay.fail('lose-writes')
+  await button(page, 'Restart 4 agents').click()
+  await sees(page, 'The outcome is unknown')
+  relay.fail(undefined)
+  await button(page, 'Restart 4 agents').click()
+  await sees(page, '4 of 4 agents restarted')
+
+  const { items } = await node.get('/dispatches')
+  expect(items).toHaveLength(1)
+  const names = []
+  for (const { agent } of (await node.get(`/dispatches/${items[0].id}`)).deliveries)
+    names.push((await node.get(`/agents/${agent}`)).name)
+  expect(names.sort()).toEqual(['web-02', 'web-03', 'web-04', 'web-05'])
+})
+
+it.each([
+  [503, 'The node answered 503'],
+  [429, 'The node answered 429'],
+  ['silent', 'The node does not answer'],
+] as const)('if the API fails (%s), the page says so, keeps its rows and recovers', async (fault, message) => {
+  const page = await openAgents('text=web')
+  await sees(page, 'agents match')
+  await until('the stream', () => relay.streams)
+  relay.fail(fault)
+  await sees(page, message)
+  expect(await page.locator('tbody tr').count()).toBe(5)
+  relay.fail(undefined)
+  await page.getByRole('alert').waitFor({ state: 'detached' })
+})
+
+it('the page catches up when a killed node is back', async () => {
+  const page = await openAgents('text=web')
+  await sees(page, 'agents match')
+  await node.program.stop('SIGKILL')
+  await sees(page, 'The node does not answer')
+  node = await AmporaNode.serve([], node.directory)
+  await node.run('agents', 'label', 'web-01', 'env=meanwhile')
+  relay.upstream = node.url
+  await sees(page, /^meanwhile$/)
+  await page.getByText(/does not answer|updates are interrupted/).waitFor({ state: 'detached' })
+})
+
+const varint = (n: number): number[] => (n < 128 ? [n] : [(n & 127) | 128, ...varint(n >> 7)])
+
+/** Encodes a length-delimited Protobuf field. */
+function field(number: number, ...parts: (string | Buffer)[]) {
+  const body = Buffer.concat(parts.map((part) => Buffer.from(part)))
+  return Buffer.concat([Buffer.from([(number << 3) | 2, ...varint(body.length)]), body])
+}
+
+it('markup from an agent is shown as text, and a configuration of 5 MB in parts', async () => {
+  const markup = '<img src=x onerror=alert(1)>'
+  const uid = '01900000-0000-7000-8000-000000000001'
+  const attribute = (key: string) => field(1, field(1, key), field(2, field(1, markup)))
+  const configuration = `# ${markup} ${'and so on '.repeat(100)}\n`.repeat(5_000)
+  // The UID, description, capabilities, health and effective configuration of an `AgentToServer`.
+  const body = Buffer.concat([
+    field(1, Buffer.from(uid.replaceAll('-', ''), 'hex')),
+    field(3, ...['host.name', 'service.name', 'service.version', 'env', markup].map(attribute)),
+    Buffer.from([4 << 3, ...varint(0x805)]),
+    field(5, field(3, markup), field(6, field(1, markup), field(2, field(3, markup)))),
+    field(6, field(1, field(1, field(2, field(1, configuration))))),
+  ])
+  await fetch(`http://${node.opampAddress}/v1/opamp`, {
+    method: 'POST',
+    headers: { 'Content-Type': 'application/x-protobuf' },
+    body,
+  })
+  await node.hasAgents(1, 'state=unhealthy')
+  const page = await newTab(node)
+  const errors = watchErrors(page, node.url)
+  for (const path of [
+    '/',
+    '/agents?labels=env',
+    ...['pipelines', 'timeline', 'configuration'].map((tab) => `/agents/${uid}?tab=${tab}`),
+  ]) {
+    await open(page, path)
+    await sees(page, '<img src=x')
+    expect(await page.locator('img, [onerror]').count()).toBe(0)
+  }
+  await sees(page, /^Show more \(\d{4} kB left/)
+  expect(errors).toEqual([])
+})
+
+it('1 000 groups are shown in parts and found by name', async () => {
+  for (let first = 0; first < 1_000; first += 20)
+    await Promise.all(
+      Array.from({ length: 20 }, (_, n) =>
+        node.call('PUT', `/groups/site-${first + n}`, { selector: `site=${first + n}` }),
+      ),
+    )
+  const page = await newTab(node)
+  await open(page, '/groups')
+  await sees(page, 'Show more (950 left)')
+  await page.getByLabel('Find a group').fill('site-999')
+  await sees(page, 'site-999')
+})

@@ -1,0 +1,52 @@
+/** Starts Chromium and opens pages. */
+import { existsSync } from 'node:fs'
+import { delimiter, join } from 'node:path'
+import { chromium, type Browser, type BrowserContextOptions, type Page } from 'playwright-core'
+import { HANG_MS } from './node'
+
+const NAMES = ['chromium-headless-shell', 'chromium', 'google-chrome']
+
+export function launch(): Promise<Browser> {
+  const folders = (process.env.PATH ?? '').split(delimiter)
+  const executablePath = NAMES.flatMap((name) => folders.map((folder) => join(folder, name))).find(existsSync)
+  if (!executablePath) throw new Error(`none of ${NAMES.join(', ')} is on the PATH`)
+  return chromium.launch({ executablePath, args: ['--disable-gpu', '--disable-quic'] })
+}
+
+/** Opens a tab with cookies of its own, signed in if there is a token. */
+export async function newPage(
+  browser: Browser,
+  { url, token }: { url: string; token?: string },
+  options: BrowserContextOptions = {},
+): Promise<Page> {
+  const context = await browser.newContext({
+    baseURL: url,
+    viewport: { width: 1280, height: 720 },
+    reducedMotion: 'reduce',
+    ...options,
+  })
+  context.setDefaultTimeout(HANG_MS)
+  if (token) await context.request.post('/api/v1/session', { data: { token }, failOnStatusCode: true })
+  return context.newPage()
+}
+
+/** Waits until a page has loaded its data. */
+export const settle = (page: Page) =>
+  page.locator('body:has(h1):not(:has([aria-busy=true]))').waitFor({ state: 'attached' })
+
+export async function open(page: Page, path: string) {
+  await page.goto(path)
+  await settle(page)
+}
+
+export const button = (page: Page, name: string | RegExp) => page.getByRole('button', { name }).first()
+
+/** Waits for a text. The error contains the text of the page. */
+export const sees = (page: Page, text: string | RegExp) =>
+  page
+    .getByText(text)
+    .first()
+    .waitFor()
+    .catch(async (cause) => {
+      throw new Error(`${text} is not on the page:\n${(await page.innerText('body')).slice(0, 3_000)}`, { cause })
+    })

@@ -1,0 +1,99 @@
+/** A stock supervisor and collector, connected by the instructions and managed in the browser. */
+import { once } from 'node:events'
+import { writeFileSync } from 'node:fs'
+import { createServer, type AddressInfo } from 'node:net'
+import { join } from 'node:path'
+import type { Page } from 'playwright-core'
+import { beforeAll, expect, it } from 'vitest'
+import { parse, stringify } from 'yaml'
+import { button, open, sees } from './chromium'
+import { newTab } from './fixture'
+import { AmporaNode, Program, TARGET, temporaryDirectory } from './node'
+
+const COLLECTOR = join(TARGET, 'interop/bin/otelcol-quiet')
+const SUPERVISOR = join(TARGET, 'interop/bin/opampsupervisor')
+
+let node: AmporaNode
+beforeAll(async () => {
+  node = await AmporaNode.serve(['opamp.auth=token', 'rollout.quarantine_failures=1'])
+})
+
+const listeningOn = (port: number) => ({
+  receivers: { otlp: { protocols: { http: { endpoint: `127.0.0.1:${port}` } } } },
+  exporters: { debug: {} },
+  service: { pipelines: { traces: { receivers: ['otlp'], exporters: ['debug'] } } },
+})
+
+function start(executable: string, configuration: object) {
+  const directory = temporaryDirectory()
+  writeFileSync(join(directory, 'config.yaml'), stringify(configuration))
+  return new Program(['--config', 'config.yaml'], executable, directory)
+}
+
+async function addSupervisor(page: Page) {
+  await button(page, 'Add agents').click()
+  await button(page, 'Create enrollment token').click()
+  const file = parse(await page.locator('pre', { hasText: 'Bearer amp_' }).innerText())
+  // The collector must start within these times, also on a busy machine.
+  Object.assign(file.agent, { executable: COLLECTOR, bootstrap_timeout: '2m', config_apply_timeout: '10s' })
+  await sees(page, 'Waiting for the first agent')
+  start(SUPERVISOR, file)
+  await page
+    .getByRole('dialog')
+    .locator('p', { hasText: / connected$/ })
+    .getByRole('link')
+    .click()
+}
+
+it('an operator adds an agent, rolls out a version, lifts its quarantine and sees it applied', async () => {
+  const { token } = await node.call('POST', '/tokens', { name: 'ada', role: 'operator' })
+  const agent = await newTab({ url: node.url, token })
+  await open(agent, '/')
+  await addSupervisor(agent)
+  await sees(agent, 'In no group')
+
+  const page = await agent.context().newPage()
+  await open(page, '/groups')
+  await button(page, 'New group').click()
+  await page.getByLabel('Name').fill('everyone')
+  await page.getByLabel('Selector').fill('*')
+  await button(page, 'Create group').click()
+  await sees(agent, 'Group everyone assigns no configuration')
+
+  // The collector fails while its port is taken.
+  const occupant = createServer().listen(0, '127.0.0.1').unref()
+  await once(occupant, 'listening')
+  const { port } = occupant.address() as AddressInfo
+  await open(page, '/configurations/edge/edit')
+  await page.locator('.cm-content').fill(JSON.stringify(listeningOn(port)))
+  await button(page, 'Save version 1').click()
+  await button(page, /^Roll out version/).click()
+  await page.getByRole('radio', { name: 'everyone' }).check()
+  await button(page, 'Roll out to 1 agent').click()
+  await sees(page, 'edge@1 to everyone')
+  await open(page, '/groups')
+  await sees(page, 'edge@1 is quarantined')
+
+  occupant.close()
+  await button(page, 'Lift…').click()
+  await button(page, 'Lift quarantine').click()
+  await sees(agent, 'Up to date')
+  await sees(agent, /^debug$/)
+  expect((await fetch(`http://127.0.0.1:${port}/v1/traces`)).status).toBe(405)
+})
+
+it('`ampora agents onboard` prints a working configuration and waits for the agent', async () => {
+  const onboard = new Program([
+    'agents',
+    'onboard',
+    '--kind=extension',
+    '--label=site=oslo',
+    '--data-dir',
+    node.directory,
+  ])
+  const { extensions, service } = parse(await onboard.prints(/^extensions:.*# 2/ms))
+  const base = listeningOn(0)
+  start(COLLECTOR, { ...base, extensions, service: { ...base.service, ...service } })
+  const uid = await onboard.prints(/(?<=connected as )[\w-]{36}/)
+  await node.hasAgents(1, `server.site=oslo, text=${uid}`)
+})
