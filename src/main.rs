@@ -8,6 +8,7 @@ use std::{
 };
 
 use ampora::{
+    api::Dashboard,
     cli::{
         self, ProcessContext,
         args::{self, Cli},
@@ -56,6 +57,7 @@ fn process() -> ProcessContext {
         },
         is_input_terminal: std::io::stdin().is_terminal(),
         is_output_terminal: std::io::stdout().is_terminal(),
+        dashboard: Dashboard(ampora_dashboard::FILES),
     }
 }
 

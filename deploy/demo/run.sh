@@ -187,6 +187,16 @@ show ampora agents restart "$uid"
 prints '"succeeded":1' ampora dispatch show "$(ampora dispatch list --output name)"
 until_true "the agent is healthy" prints '"healthy":true' ampora agents show "$uid"
 
+if [ -t 0 ] && [ -t 1 ]; then
+	step "Open the dashboard"
+	ampora dashboard
+	note "for another link: $target/debug/ampora dashboard --data-dir $dir/data"
+	note "Ctrl-C stops the demo"
+	trap : INT
+	wait "$server" || true
+	trap 'exit 130' INT
+fi
+
 step "Stop everything"
 end "$supervisor" INT
 until_true "the agent has disconnected" prints '"state":"disconnected"' ampora agents list

@@ -1,18 +1,22 @@
-//! Authenticates callers by the SHA-256 hash of their bearer token, and checks their role.
+//! Authenticates callers by an API token, a session cookie or the headers of a trusted proxy, and checks their role.
 
 use std::sync::Arc;
 
-use ampora_raft::records::Role;
+use ampora_raft::records::{Role, Token};
 use http::{HeaderMap, HeaderValue, header};
 
 use super::Api;
-use super::backend::{Now, View};
+use super::backend::View;
+use super::browser;
 use super::extract::ClientAddr;
 use super::problem::{Code, Problem};
+use super::session::{self, Scope, Ticket};
 use crate::access::secrets;
 
 /// Maximum length of a token. A generated one has 47 characters: `amp_` and 256 bits in base64.
 const TOKEN_BYTES_MAX: usize = 256;
+
+pub(super) const INVALID_TOKEN: &str = "the token is unknown, revoked or expired";
 
 /// The credentials that a route requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,64 +36,130 @@ pub struct Caller {
     pub token: Arc<str>,
     /// The token's role.
     pub role: Role,
+    /// How the caller was authenticated.
+    pub(crate) credential: Credential,
 }
 
-/// Authenticates a request and rate-limits failed attempts per client address.
-///
-/// A valid token is always accepted, so clients that share an address cannot lock each other out.
-///
-/// # Errors
-///
-/// Returns 401 if the token is missing, unknown or expired, and 429 after too many invalid tokens.
-pub(crate) fn identify<B>(api: &Api, request: &http::Request<B>) -> Result<Caller, Problem> {
-    let headers = request.headers();
-    let now = api.backend.now();
-    let found = authenticate(headers, &api.backend.view(), now);
-    // A request without credentials is not a failed attempt.
-    let guessed = found.is_err() && headers.contains_key(header::AUTHORIZATION);
-    let client = request.extensions().get::<ClientAddr>();
-    if let Some(client) = client.filter(|_| guessed) {
-        api.attempts
-            .failed(client.0, now.boot_ms)
-            .map_err(|too_many| {
-                Problem::new(
-                    Code::TooManyAttempts,
-                    "too many invalid tokens were sent from this address",
-                )
-                .header(
-                    header::RETRY_AFTER,
-                    HeaderValue::from(too_many.retry_after_seconds),
-                )
-            })?;
-    }
-    found
+/// The proof of a caller's identity.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Credential {
+    /// An API token in the `Authorization` header.
+    Token,
+    /// The cookie of a browser session.
+    Session {
+        /// Where the session is stored.
+        scope: Scope,
+        /// The hash of its secret.
+        hash: [u8; 32],
+        /// The time until it expires.
+        left_ms: u64,
+    },
+    /// The headers of a trusted proxy.
+    Proxy,
 }
 
-/// Looks up the bearer token in the request headers.
-fn authenticate(headers: &HeaderMap, view: &View, now: Now) -> Result<Caller, Problem> {
-    let text = bearer(headers).ok_or_else(|| {
-        refuse(
-            "send the header \"Authorization: Bearer amp_…\"",
-            "Bearer realm=\"ampora\"",
-        )
-    })?;
-    let hash = secrets::hash(text);
-    let now_ms = view.fleet.deadline_ms(now.fleet_ms);
-    view.fleet
-        .token(&hash)
-        .filter(|token| secrets::equal(&token.hash, &hash))
-        .filter(|token| token.expires_at_ms.is_none_or(|at| now_ms < at))
-        .map(|token| Caller {
+impl From<&Token> for Caller {
+    fn from(token: &Token) -> Caller {
+        Caller {
             actor: token.name.clone(),
             token: token.id.clone(),
             role: token.role,
-        })
-        .ok_or_else(|| {
-            refuse(
-                "the token is unknown, revoked or expired",
-                "Bearer realm=\"ampora\", error=\"invalid_token\"",
-            )
-        })
+            credential: Credential::Token,
+        }
+    }
+}
+
+impl Caller {
+    /// Returns `true` for a browser session that began without a quorum.
+    pub(super) fn is_read_only(&self) -> bool {
+        matches!(
+            self.credential,
+            Credential::Session {
+                scope: Scope::Node,
+                ..
+            }
+        )
+    }
+}
+
+/// Authenticates a request. Valid credentials are accepted even after many failures from the same address, so that
+/// one client cannot lock others out.
+///
+/// # Errors
+/// 401 without valid credentials, 429 after too many invalid tokens, 403 for a change from a page of another origin.
+pub(crate) fn identify<B>(api: &Api, request: &http::Request<B>) -> Result<Caller, Problem> {
+    let headers = request.headers();
+    let found = match bearer(headers) {
+        Some(text) => token_with_text(api, text).map(|token| Caller::from(&*token)),
+        None => browser_user(api, request)?,
+    };
+    if let Some(caller) = found {
+        return Ok(caller);
+    }
+    if let Some(client) = request.extensions().get::<ClientAddr>()
+        && headers.contains_key(header::AUTHORIZATION)
+    {
+        count_failure(api, *client)?;
+    }
+    Err(if bearer(headers).is_some() {
+        refuse(
+            INVALID_TOKEN,
+            "Bearer realm=\"ampora\", error=\"invalid_token\"",
+        )
+    } else if session::names_user(request) {
+        unauthenticated("X-Forwarded-User is ignored unless `admin.proxy_auth` is true")
+    } else {
+        unauthenticated("send the header \"Authorization: Bearer amp_…\"")
+    })
+}
+
+/// Checks the credentials that a browser sends by itself. Other sites can make it send them too.
+fn browser_user<B>(api: &Api, request: &http::Request<B>) -> Result<Option<Caller>, Problem> {
+    let headers = request.headers();
+    let user = session::proxy_user(api, request)?
+        .or_else(|| Ticket::from_cookie(api, headers)?.caller(api));
+    if user.is_some()
+        && !request.method().is_safe()
+        && browser::is_same_origin(request.uri(), headers) != Some(true)
+    {
+        return Err(browser::cross_origin());
+    }
+    Ok(user)
+}
+
+/// Counts invalid credentials of a client. Fails with 429 if it has sent too many.
+pub(super) fn count_failure(api: &Api, client: ClientAddr) -> Result<(), Problem> {
+    let counted = api.attempts.failed(client.0, api.backend.now().boot_ms);
+    counted.map_err(|too_many| {
+        Problem::new(
+            Code::TooManyAttempts,
+            "too many invalid tokens came from this address",
+        )
+        .header(
+            header::RETRY_AFTER,
+            HeaderValue::from(too_many.retry_after_seconds),
+        )
+    })
+}
+
+/// Returns the token with this secret, unless it has expired.
+pub(super) fn token_with_text(api: &Api, text: &str) -> Option<Arc<Token>> {
+    let hash = secrets::hash(text);
+    let view = api.backend.view();
+    let token = view.fleet.token(&hash)?;
+    (secrets::equal(&token.hash, &hash) && is_current(api, &view, token)).then(|| token.clone())
+}
+
+/// Returns the token with this id, unless it has expired.
+pub(super) fn token_with_id(api: &Api, id: &str) -> Option<Arc<Token>> {
+    let view = api.backend.view();
+    let token = view.fleet.token_with_id(id)?;
+    is_current(api, &view, token).then(|| token.clone())
+}
+
+fn is_current(api: &Api, view: &View, token: &Token) -> bool {
+    let now_ms = view.fleet.deadline_ms(api.backend.now().fleet_ms);
+    token.expires_at_ms.is_none_or(|at| now_ms < at)
 }
 
 /// Checks that a caller may use a route.
@@ -100,6 +170,12 @@ fn authenticate(headers: &HeaderMap, view: &View, now: Now) -> Result<Caller, Pr
 pub fn authorize(caller: &Caller, needs: Role) -> Result<(), Problem> {
     if caller.role >= needs {
         return Ok(());
+    }
+    if caller.is_read_only() {
+        return Err(Problem::new(
+            Code::Forbidden,
+            "this browser session began without a quorum and can only read; sign in again",
+        ));
     }
     Err(Problem::new(
         Code::Forbidden,
@@ -135,6 +211,10 @@ fn bearer(headers: &HeaderMap) -> Option<&str> {
         && token.starts_with(secrets::PREFIX)
         && token.len() <= TOKEN_BYTES_MAX)
         .then_some(token)
+}
+
+pub(super) fn unauthenticated(detail: &str) -> Problem {
+    refuse(detail, "Bearer realm=\"ampora\"")
 }
 
 fn refuse(detail: &str, challenge: &'static str) -> Problem {

@@ -9,7 +9,7 @@ use ampora_raft::fleet::limits::{
 };
 use ampora_raft::outcome::Outcome;
 use ampora_raft::proposal::Proposal;
-use ampora_raft::records::EnrollmentToken;
+use ampora_raft::records::{EnrollmentToken, Role};
 use axum::Json;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
@@ -20,7 +20,7 @@ use utoipa::ToSchema;
 
 use super::Api;
 use super::backend::{Now, View};
-use super::extract::{PathParams, QueryParams, WriteRequest};
+use super::extract::{PathParams, QueryParams, ReadRequest, WriteRequest};
 use super::openapi::Operation;
 use super::paging::{List, Page, take};
 use super::problem::{Code, Problem};
@@ -79,6 +79,8 @@ pub(crate) struct EnrollmentTokenBody {
     uses: Option<u32>,
 }
 
+const OPERATOR_TTL_SECONDS_MAX: u64 = 86_400;
+
 const ALL: &str = "/api/v1/enrollment-tokens";
 
 /// Returns the OpenAPI operations of this module.
@@ -99,7 +101,8 @@ pub(crate) fn operations() -> Vec<Operation> {
         )
         .description(
             "The secret is returned only in this response. `uses` counts distinct agents. \
-             Expiry only prevents new enrollments.",
+             Expiry only prevents new enrollments. \
+             A token that lasts more than 24 hours needs the role `admin`.",
         )
         .json_body::<NewEnrollmentToken>(&json!({
             "name": "factory",
@@ -145,9 +148,20 @@ pub(crate) async fn list(
 /// `POST /enrollment-tokens`.
 pub(crate) async fn create(
     State(api): State<Api>,
+    reader: ReadRequest,
     write: WriteRequest,
 ) -> Result<Response, Problem> {
     let form: NewEnrollmentToken = write.json()?;
+    let is_brief = form
+        .ttl_seconds
+        .is_some_and(|seconds| seconds <= OPERATOR_TTL_SECONDS_MAX);
+    if reader.caller.role < Role::Admin && !is_brief {
+        return Err(Problem::at(
+            Code::Forbidden,
+            "/ttl_seconds",
+            "an enrollment token that lasts more than 24 hours needs the role admin",
+        ));
+    }
     let now = api.backend.now();
     let expiry = TokenExpiry::of(form.ttl_seconds, &api.backend.view(), now)?;
     if form

@@ -4,6 +4,7 @@
 
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use ampora_raft::proposal::{Idempotency, Origin, Proposal};
 use axum::body::Body;
@@ -60,12 +61,7 @@ pub(crate) struct WriteRequest {
 impl WriteRequest {
     /// Returns the lowercase media type without parameters, or an empty string if there is none.
     pub(crate) fn media_type(&self) -> String {
-        self.headers
-            .get(header::CONTENT_TYPE)
-            .and_then(|value| value.to_str().ok())
-            .and_then(|value| value.split(';').next())
-            .map(|value| value.trim().to_ascii_lowercase())
-            .unwrap_or_default()
+        media_type(&self.headers)
     }
 
     /// Parses the body as JSON.
@@ -75,14 +71,7 @@ impl WriteRequest {
     /// Returns 415 for another content type, 400 for invalid JSON, and 422 for a schema mismatch.
     /// The last two include the position.
     pub(crate) fn json<T: DeserializeOwned>(&self) -> Result<T, Problem> {
-        let media = self.media_type();
-        if media != "application/json" && !media.ends_with("+json") {
-            return Err(Problem::new(
-                Code::UnsupportedMediaType,
-                "send the body as application/json",
-            ));
-        }
-        parse(&self.body)
+        json(&self.headers, &self.body)
     }
 
     /// Submits a proposal on behalf of the caller, with an audit record.
@@ -107,6 +96,27 @@ impl WriteRequest {
             ..self.origin.clone()
         }
     }
+}
+
+fn media_type(headers: &HeaderMap) -> String {
+    headers
+        .get(header::CONTENT_TYPE)
+        .and_then(|value| value.to_str().ok())
+        .and_then(|value| value.split(';').next())
+        .map(|value| value.trim().to_ascii_lowercase())
+        .unwrap_or_default()
+}
+
+/// Parses a body that the headers must declare as JSON.
+pub(super) fn json<T: DeserializeOwned>(headers: &HeaderMap, body: &[u8]) -> Result<T, Problem> {
+    let media = media_type(headers);
+    if media != "application/json" && !media.ends_with("+json") {
+        return Err(Problem::new(
+            Code::UnsupportedMediaType,
+            "send the body as application/json",
+        ));
+    }
+    parse(body)
 }
 
 /// Parses a JSON object. `serde_json` limits the depth to 128.
@@ -150,7 +160,8 @@ impl FromRequest<Api> for WriteRequest {
                 return Err(Problem::new(Code::Overloaded, detail));
             };
             permit.release();
-            read(&parts.headers, body, api).await?
+            let limits = &api.settings.limits;
+            read(&parts.headers, body, limits.body_bytes, limits.body_timeout).await?
         };
         permit.reacquire(api)?;
         let key: Idempotency = idempotency(
@@ -250,29 +261,30 @@ fn reject_content_encoding(headers: &HeaderMap) -> Result<(), Problem> {
 }
 
 /// Reads a body within the size and time limits. An excessive `Content-Length` fails immediately.
-async fn read(headers: &HeaderMap, body: Body, api: &Api) -> Result<Bytes, Problem> {
-    let limits = &api.settings.limits;
+pub(super) async fn read(
+    headers: &HeaderMap,
+    body: Body,
+    bytes_max: usize,
+    timeout: Duration,
+) -> Result<Bytes, Problem> {
     let too_large = || {
         Problem::new(
             Code::PayloadTooLarge,
-            format_args!("the body must not exceed {} bytes", limits.body_bytes),
+            format_args!("the body must not exceed {bytes_max} bytes"),
         )
     };
     let declared = headers
         .get(header::CONTENT_LENGTH)
         .and_then(|value| value.to_str().ok())
         .and_then(|value| value.parse::<u64>().ok());
-    if declared.is_some_and(|length| length > limits.body_bytes as u64) {
+    if declared.is_some_and(|length| length > bytes_max as u64) {
         return Err(too_large());
     }
-    let whole = Limited::new(body, limits.body_bytes).collect();
-    match tokio::time::timeout(limits.body_timeout, whole).await {
+    let whole = Limited::new(body, bytes_max).collect();
+    match tokio::time::timeout(timeout, whole).await {
         Err(_) => Err(Problem::new(
             Code::RequestTimeout,
-            format_args!(
-                "the body did not arrive within {} s",
-                limits.body_timeout.as_secs()
-            ),
+            format_args!("the body did not arrive within {} s", timeout.as_secs()),
         )),
         Ok(Err(error)) if error.is::<LengthLimitError>() => Err(too_large()),
         Ok(Err(error)) => Err(Problem::new(

@@ -18,8 +18,10 @@ mod audit;
 pub mod auth;
 pub mod backend;
 mod body_limiter;
+mod browser;
 mod cluster;
 mod configurations;
+mod dashboard;
 mod dispatches;
 mod enrollment_tokens;
 mod extract;
@@ -29,6 +31,7 @@ mod gauges;
 mod groups;
 pub mod hosts;
 pub mod idempotency;
+mod onboarding;
 mod openapi;
 pub mod paging;
 #[cfg(test)]
@@ -44,12 +47,14 @@ mod router;
 #[cfg(test)]
 mod secrets_tests;
 mod serve;
+mod session;
 pub mod settings;
 #[cfg(test)]
 mod testing;
 mod tokens;
 
 pub(crate) use configurations::check_files;
+pub use dashboard::Dashboard;
 pub use openapi::reference;
 pub use router::{admin, probes_only};
 pub use serve::serve;
@@ -67,6 +72,9 @@ pub struct Api {
     sampler: Arc<gauges::Sampler>,
     /// Request bodies that are being received.
     body_limiter: Arc<body_limiter::BodyLimiter>,
+    /// Sign-ins in progress, by the address of the client.
+    sign_ins: Arc<body_limiter::BodyLimiter>,
+    local_sessions: Arc<session::LocalSessions>,
     /// Rate-limits log lines about rejected requests.
     refusals: Arc<LogLimiter>,
 }
@@ -85,6 +93,8 @@ impl Api {
             attempts: Arc::default(),
             sampler: Arc::default(),
             body_limiter: Arc::default(),
+            sign_ins: Arc::default(),
+            local_sessions: Arc::default(),
             refusals: Arc::default(),
         }
     }

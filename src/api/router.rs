@@ -9,11 +9,12 @@ use axum::routing::{MethodRouter, delete, get, post, put};
 use http::Method;
 
 use super::auth::{self, Access, Caller};
+use super::extract::ClientAddr;
 use super::problem::{Code, Problem};
 use super::request_layer::RequestPermit;
 use super::{
     Api, activity, agents, audit, cluster, configurations, dispatches, enrollment_tokens,
-    freshness, groups, openapi, probes, request_layer, rollouts, tokens,
+    freshness, groups, onboarding, openapi, probes, request_layer, rollouts, session, tokens,
 };
 
 use Access::{Needs, Open};
@@ -86,6 +87,7 @@ pub(crate) fn routes() -> Vec<Route> {
     routes.extend(cluster_routes());
     routes.push(read("/api/v1/groups/{name}/preview", get(groups::preview)));
     routes.extend(access_routes());
+    routes.extend(session_routes());
     routes.extend(probe_routes());
     routes.extend(docs_routes());
     routes
@@ -249,7 +251,18 @@ fn cluster_routes() -> Vec<Route> {
     ]
 }
 
-/// Returns the routes for token management, which require the admin role.
+/// Browser sessions.
+fn session_routes() -> Vec<Route> {
+    let (path, links) = ("/api/v1/session", "/api/v1/session/links");
+    vec![
+        Route::new(Method::POST, path, Open, post(session::sign_in)),
+        Route::new(Method::GET, path, VIEWER, get(session::show)),
+        Route::new(Method::DELETE, path, VIEWER, delete(session::sign_out)),
+        Route::new(Method::POST, links, VIEWER, post(session::create_link)),
+    ]
+}
+
+/// Tokens of operators and agents.
 fn access_routes() -> Vec<Route> {
     let of = |method, path, handler| Route::new(method, path, ADMIN, handler);
     vec![
@@ -265,9 +278,16 @@ fn access_routes() -> Vec<Route> {
             "/api/v1/enrollment-tokens",
             get(enrollment_tokens::list),
         ),
-        of(
+        Route::new(
+            Method::GET,
+            "/api/v1/onboarding/{kind}",
+            VIEWER,
+            get(onboarding::show),
+        ),
+        Route::new(
             Method::POST,
             "/api/v1/enrollment-tokens",
+            OPERATOR,
             post(enrollment_tokens::create),
         ),
         of(
@@ -333,6 +353,12 @@ async fn guard(
     let Needs(role) = access else {
         return next.run(request).await;
     };
+    let client = request.extensions().get::<ClientAddr>().copied();
+    if let Some((ticket, client)) =
+        session::Ticket::from_cookie(&api, request.headers()).zip(client)
+    {
+        ticket.catch_up(&api, client).await;
+    }
     let caller = match auth::identify(&api, &request) {
         Ok(caller) => caller,
         Err(problem) => return problem.into_response(),
@@ -353,13 +379,18 @@ async fn guard(
 }
 
 /// Paths that users are likely to try in a browser. They redirect to the API documentation.
-const DOCS_REDIRECTS: [&str; 5] = ["/", "/api", "/api/", "/api/v1", "/api/v1/"];
+const DOCS_REDIRECTS: [&str; 4] = ["/api", "/api/", "/api/v1", "/api/v1/"];
 
 /// Handles unknown paths. Only authenticated callers learn that a path does not exist.
 async fn not_found(State(api): State<Api>, request: Request) -> Response {
     let path = request.uri().path();
     if request.method() == Method::GET && DOCS_REDIRECTS.contains(&path) {
         return Redirect::temporary("/api/docs").into_response();
+    }
+    if matches!(*request.method(), Method::GET | Method::HEAD)
+        && let Some(file) = api.settings.dashboard.get(path, request.headers())
+    {
+        return file;
     }
     match auth::identify(&api, &request) {
         Err(problem) => problem,

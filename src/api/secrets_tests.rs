@@ -119,6 +119,7 @@ fn filled(app: &TestApp, path: &str, uid: InstanceUid) -> String {
         .replace("{uid}", &uid.to_string())
         .replace("{name}", "edge")
         .replace("{version}", "1")
+        .replace("{kind}", "client")
         .replace("{id}", id);
     assert!(
         !path.contains(['{', '?']),

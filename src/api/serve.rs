@@ -15,6 +15,7 @@ use hyper::body::Incoming;
 use tokio::net::{TcpListener, TcpStream};
 use tower::ServiceExt;
 
+use super::browser::Ingress;
 use super::extract::ClientAddr;
 use super::refusals;
 use super::request_layer::Authenticated;
@@ -93,11 +94,16 @@ async fn connection(
     };
     let slot = Arc::new(slot);
     let nearest = entered.client;
+    let ingress = Ingress {
+        is_tls: !acceptor.is_plain(),
+        is_trusted_proxy: acceptor.is_trusted(nearest),
+    };
     let anonymous = Arc::new(AtomicU32::new(0));
     let answer = move |request: Request<Incoming>| {
         let mut request = request.map(Body::new);
         let client = ClientAddr(acceptor.client(nearest, request.headers()));
         request.extensions_mut().insert(client);
+        request.extensions_mut().insert(ingress);
         let answering = router.clone().oneshot(request);
         let (slot, anonymous) = (slot.clone(), anonymous.clone());
         async move {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::Dashboard;
 use super::hosts::Hosts;
 
 /// Settings of the REST API.
@@ -21,6 +22,16 @@ pub struct Settings {
     pub metrics_need_token: bool,
     /// `admin.hosts` and the node's other host names.
     pub hosts: Hosts,
+    /// `admin.public_url`, without a trailing slash.
+    pub public_url: Option<String>,
+    /// `admin.proxy_auth`.
+    pub proxy_auth: bool,
+    /// `opamp.path`.
+    pub opamp_path: String,
+    /// Whether the OpAMP listener uses TLS.
+    pub opamp_tls: bool,
+    /// The files served at `/`.
+    pub dashboard: Dashboard,
     /// Limits of one listener.
     pub limits: Limits,
 }
@@ -35,6 +46,11 @@ impl Default for Settings {
             max_connections: 100_000,
             metrics_need_token: false,
             hosts: Hosts::default(),
+            public_url: None,
+            proxy_auth: false,
+            opamp_path: "/v1/opamp".to_owned(),
+            opamp_tls: false,
+            dashboard: Dashboard::default(),
             limits: Limits::default(),
         }
     }

@@ -65,6 +65,8 @@ pub(crate) struct TokenList {
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = Token)]
 pub(crate) struct TokenBody {
+    /// The number of browsers that are signed in with the token.
+    browser_sessions: usize,
     created_at: String,
     /// The name of the creator's token; null for the initial token.
     created_by: Option<Arc<str>>,
@@ -244,7 +246,7 @@ pub(super) fn validate_token_name(name: &str) -> Result<Arc<str>, Problem> {
     ))
 }
 
-fn role(text: &str) -> Result<Role, Problem> {
+pub(super) fn role(text: &str) -> Result<Role, Problem> {
     [Role::Viewer, Role::Operator, Role::Admin]
         .into_iter()
         .find(|role| role_name(*role) == text)
@@ -262,7 +264,10 @@ fn to_body(view: &View, now: Now, token: &Token) -> TokenBody {
     let expired = token
         .expires_at_ms
         .is_some_and(|at| at <= view.fleet.deadline_ms(now.fleet_ms));
+    let sessions = view.fleet.browser_sessions(&token.id);
+    let now_ms = view.fleet.deadline_ms(now.fleet_ms);
     TokenBody {
+        browser_sessions: sessions.map_or(0, |all| all.active(now_ms).count()),
         created_at: rfc3339(token.created_ms),
         created_by: note.map(|note| note.created_by.clone()),
         expired,

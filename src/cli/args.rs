@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use clap::{Args, CommandFactory, Parser, Subcommand};
 
-use super::client::CollectorArgs;
 use super::client::args::ClientCommand;
+use super::client::{CollectorArgs, OpenArgs};
 use super::simulate::SimulateCommand;
 
 /// Control plane for fleets of telemetry agents that speak OpAMP.
@@ -88,6 +88,8 @@ const CONNECTION_OPTIONS: [&str; 7] = [
 /// The subcommands of `ampora`.
 #[derive(Debug, Subcommand)]
 pub enum Command {
+    /// Run a temporary node with a simulated fleet and open its dashboard, until Ctrl-C
+    Demo(OpenArgs),
     /// Run a node in the foreground, until SIGTERM or Ctrl-C
     #[command(after_help = "\
 Examples:

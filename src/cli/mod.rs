@@ -15,6 +15,7 @@ use self::{
     simulate::SimulateCommand,
 };
 use crate::{
+    api::Dashboard,
     config::{self, ConfigError, Loaded, Sources},
     node::RunError,
     simulate::PlanError,
@@ -43,6 +44,8 @@ pub struct ProcessContext {
     pub is_input_terminal: bool,
     /// Whether standard output is a terminal.
     pub is_output_terminal: bool,
+    /// The files that a node serves at `/`.
+    pub dashboard: Dashboard,
 }
 
 /// The failure of a command.
@@ -114,8 +117,12 @@ pub fn run(cli: Cli, process: &ProcessContext) -> Result<(), CliError> {
     match cli.command {
         Command::Serve(from) => {
             let from = from.or(reject_client_args(before)?);
-            serve::serve(sources(from, process), process.stderr)
+            serve::serve(sources(from, process), process.stderr, process.dashboard)
         }
+        Command::Demo(_) if before != ConnectionArgs::default() => Err(CliError::Usage(
+            "`ampora demo` runs a node of its own and reads no configuration",
+        )),
+        Command::Demo(args) => client::demo(args, process),
         Command::Migrate(from) => {
             let from = from.or(reject_client_args(before)?);
             migrate::migrate(&sources(from, process))

@@ -8,6 +8,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use super::{CliError, files};
 use crate::{
+    api::Dashboard,
     config::{self, Config, Sources},
     node::{self, RunOutcome},
     telemetry::logs::{Logs, StderrInfo},
@@ -16,7 +17,11 @@ use crate::{
 /// How long the process waits at exit for its logs to be flushed.
 const LOG_FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
-pub(super) fn serve(sources: Sources, stderr: StderrInfo) -> Result<(), CliError> {
+pub(super) fn serve(
+    sources: Sources,
+    stderr: StderrInfo,
+    dashboard: Dashboard,
+) -> Result<(), CliError> {
     files::restrict_umask();
     let mut loaded = config::load(&sources)?;
     let started_with = loaded.config.clone();
@@ -31,7 +36,7 @@ pub(super) fn serve(sources: Sources, stderr: StderrInfo) -> Result<(), CliError
         .map_err(CliError::Runtime)?;
     let ended = runtime.block_on(async {
         tokio::select! {
-            ended = node::run(loaded.config) => ended,
+            ended = node::run(loaded.config, dashboard, node::banner::print) => ended,
             never = reload(&sources, &started_with, &logs) => match never {},
         }
     });

@@ -67,6 +67,7 @@ fn serve_takes_its_sources_from_flags() {
         },
         is_input_terminal: false,
         is_output_terminal: false,
+        dashboard: Default::default(),
     };
     let sources = sources(from, &process);
     assert_eq!(sources.file.as_deref(), Some("a.yaml".as_ref()));
@@ -127,6 +128,7 @@ fn exit_of(argv: &[&str]) -> String {
         },
         is_input_terminal: false,
         is_output_terminal: false,
+        dashboard: Default::default(),
     };
     let error = run(cli, &process).expect_err("a failure");
     format!("{:?} {error}", error.exit_code())

@@ -117,7 +117,8 @@ impl ConnectionAcceptor {
         forwarded::client(nearest, headers, |address| self.is_trusted(address))
     }
 
-    fn is_trusted(&self, address: IpAddr) -> bool {
+    /// Returns `true` if the address belongs to a trusted proxy.
+    pub fn is_trusted(&self, address: IpAddr) -> bool {
         self.trusted.iter().any(|network| network.contains(address))
     }
 

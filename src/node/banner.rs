@@ -1,15 +1,10 @@
 //! The startup banner: the node's addresses and a suggested next command.
 
 use crate::cluster::identity::RunningNode;
-use crate::config::{Auth, Config};
+use crate::config::Config;
 
-/// Returns the suggested command, with `--data-dir` unless it is the default.
-fn next(config: &Config) -> String {
-    let command = if config.opamp.auth == Some(Auth::Token) {
-        "enrollment create my-agents"
-    } else {
-        "agents list"
-    };
+/// Returns a command line, with `--data-dir` unless it is the default.
+fn command(config: &Config, command: &str) -> String {
     let data_dir = &config.node.data_dir;
     if *data_dir == Config::default().node.data_dir {
         format!("ampora {command}")
@@ -19,30 +14,34 @@ fn next(config: &Config) -> String {
 }
 
 /// Prints one screen on standard output.
-pub(super) fn print(running: &RunningNode, config: &Config) {
+pub fn print(running: &RunningNode, config: &Config) {
     let path = &config.opamp.path;
     let secure = |is_secure| if is_secure { "s" } else { "" };
     let opamp_s = secure(config.opamp.tls.is_configured());
     let admin_s = secure(config.admin.tls.is_configured());
     let data_dir = &config.node.data_dir;
+    let admin = config.admin.public_url.clone();
+    let admin = admin.unwrap_or_else(|| format!("http{admin_s}://{}", running.admin_address));
     let text = format!(
         "ampora {version} · node {node} is ready\n\
          \n\
          agents connect to  ws{opamp_s}://{opamp}{path}\n\
          \u{20}                  or http{opamp_s}://{opamp}{path}\n\
-         API and its docs   http{admin_s}://{admin}/api/docs\n\
+         dashboard          {admin}/\n\
+         API and its docs   {admin}/api/docs\n\
          data directory     {data}\n\
          admin token        {token}\n\
          \n\
          next, in another terminal:\n\
-         \u{20} {next}\n",
+         \u{20} {dashboard}        # opens the dashboard, signed in\n\
+         \u{20} {onboard}   # shows how to connect an agent\n",
         version = running.version,
         node = running.node_id,
         opamp = running.opamp_address,
-        admin = running.admin_address,
         data = data_dir.display(),
         token = crate::access::admin_token::path(data_dir).display(),
-        next = next(config),
+        dashboard = command(config, "dashboard"),
+        onboard = command(config, "agents onboard"),
     );
     // A closed standard output is not an error.
     drop(std::io::Write::write_all(
@@ -58,10 +57,11 @@ mod tests {
     #[test]
     fn the_next_command_finds_the_node() {
         let mut config = Config::default();
-        assert_eq!(next(&config), "ampora agents list");
+        assert_eq!(command(&config, "agents list"), "ampora agents list");
         config.node.data_dir = "d1".into();
-        assert_eq!(next(&config), "ampora agents list --data-dir d1");
-        config.opamp.auth = Some(Auth::Token);
-        assert!(next(&config).starts_with("ampora enrollment create my-agents"));
+        assert_eq!(
+            command(&config, "agents list"),
+            "ampora agents list --data-dir d1"
+        );
     }
 }

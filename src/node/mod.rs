@@ -2,7 +2,7 @@
 //! and operators, and drains. All other modules are wired together here.
 
 mod backend;
-mod banner;
+pub mod banner;
 mod catch_up;
 mod drain;
 mod duties;

@@ -22,7 +22,7 @@ use super::history::{self, HistoryParts};
 use super::listeners::{BoundListeners, ListenerCertificates, OpampSocket, certificate_file};
 use super::peer_service::PeerService;
 use super::startup::{self, RaftRuntime, RunningLog};
-use super::{banner, drain, duties, resume};
+use super::{drain, duties, resume};
 use crate::agents::batches::{Batcher, Proposer};
 use crate::agents::bodies::ReportedBodies;
 use crate::agents::changes::Changes;
@@ -31,7 +31,7 @@ use crate::agents::full_states::FullStateLimiter;
 use crate::agents::liveness::Liveness;
 use crate::agents::server::{AgentServer, AgentSettings};
 use crate::api::hosts::Hosts;
-use crate::api::{self, Api};
+use crate::api::{self, Api, Dashboard};
 use crate::clock::SystemClock;
 use crate::cluster::identity::{IdentityError, NodeIdentity, RunningNode};
 use crate::cluster::{self, Bootstrap, BootstrapError, MoveError, Peering, PeeringError};
@@ -141,7 +141,11 @@ pub enum RunOutcome {
 /// # Errors
 /// Fails if the node cannot start or was removed from its cluster. A fatal error at run time, such
 /// as a disk failure, exits the process instead.
-pub async fn run(config: Config) -> Result<RunOutcome, RunError> {
+pub async fn run(
+    config: Config,
+    dashboard: Dashboard,
+    on_ready: impl FnOnce(&RunningNode, &Config),
+) -> Result<RunOutcome, RunError> {
     let clock: Arc<dyn Clock> = Arc::new(SystemClock);
     let data_dir = config.node.data_dir.clone();
     let certificates = ListenerCertificates::load(&config)?;
@@ -175,7 +179,7 @@ pub async fn run(config: Config) -> Result<RunOutcome, RunError> {
     };
     let backend = NodeBackend::new(parts);
     let (listeners, admin) = listeners.split_admin();
-    let admin = serve_operators(&config, admin, &certificates, &backend);
+    let admin = serve_operators(&config, admin, &certificates, &backend, dashboard);
 
     let removal = cluster::wait_for_removal(&peering, &log.consensus, bootstrap.identity);
     let registering = async {
@@ -205,7 +209,7 @@ pub async fn run(config: Config) -> Result<RunOutcome, RunError> {
     let signals = drain::Signals::listen();
     running.write(&data_dir).map_err(setup_error("node.json"))?;
     backend.set_started();
-    banner::print(&running, &config);
+    on_ready(&running, &config);
     let removal = cluster::wait_for_removal(&peering, &log.consensus, bootstrap.identity);
     let why = drain::until_stopped(&config, &server, &backend, parts, removal, signals).await;
     log.stop().await;
@@ -419,16 +423,17 @@ fn serve_operators(
     admin: TcpListener,
     certificates: &ListenerCertificates,
     backend: &Arc<NodeBackend>,
+    dashboard: Dashboard,
 ) -> Tasks {
     let tasks = Tasks::new();
-    let api = Api::new(backend.clone(), api_settings(config));
+    let api = Api::new(backend.clone(), api_settings(config, dashboard));
     tasks.spawn(api.clone().sweep_snapshots(tasks.stopping()));
     let acceptor = certificates.admin_acceptor(config);
     crate::api::serve(admin, acceptor, crate::api::admin(api), &tasks);
     tasks
 }
 
-fn api_settings(config: &Config) -> api::settings::Settings {
+fn api_settings(config: &Config, dashboard: Dashboard) -> api::settings::Settings {
     let ms = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
     api::settings::Settings {
         heartbeat_window_ms: ms(config.opamp.heartbeat_window),
@@ -438,6 +443,11 @@ fn api_settings(config: &Config) -> api::settings::Settings {
         max_connections: config.opamp.max_connections,
         metrics_need_token: config.metrics.auth == Auth::Token,
         hosts: hosts(config),
+        public_url: config.admin.public_url.clone(),
+        proxy_auth: config.admin.proxy_auth,
+        opamp_path: config.opamp.path.clone(),
+        opamp_tls: config.opamp.tls.is_configured(),
+        dashboard,
         limits: api::settings::Limits::default(),
     }
 }
@@ -453,7 +463,20 @@ fn hosts(config: &Config) -> Hosts {
         &config.peer.advertise,
     ];
     let own = own.into_iter().flatten();
-    Hosts::named(config.admin.hosts.iter().chain(own).map(String::as_str))
+    let public = config
+        .admin
+        .public_url
+        .as_ref()
+        .and_then(|url| url.rsplit('/').next());
+    Hosts::named(
+        config
+            .admin
+            .hosts
+            .iter()
+            .chain(own)
+            .map(String::as_str)
+            .chain(public),
+    )
 }
 
 async fn upkeep(metrics: Metrics, stop: tokio_util::sync::CancellationToken) {

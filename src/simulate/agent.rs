@@ -99,7 +99,11 @@ impl SimulatedAgent {
         };
         let host = format!("host-{:06}", self.number);
         let mut other = vec![text("host.name", &host), text("os.type", "linux")];
-        other.extend(plan.labels.iter().map(|(key, value)| text(key, value)));
+        let number = format!("{:02}", self.number + 1);
+        for (key, value) in &plan.labels {
+            other.retain(|known| known.key != *key);
+            other.push(text(key, &value.replace("{#}", &number)));
+        }
         let description = wire::AgentDescription {
             identifying_attributes: vec![
                 text("service.name", "simulated"),

@@ -113,7 +113,7 @@ const RULES: &[Rule] = &[
     Rule {
         names: &["env::var", "env::vars", "env::var_os", "env::vars_os"],
         within: PRODUCT,
-        allowed: &["src/main.rs"],
+        allowed: &["src/main.rs", "src/dashboard/build.rs"],
         binds_tests: true,
         why: "pass the environment as an argument",
     },

@@ -22,7 +22,7 @@ const ABOUT: &str = "The control plane for OpAMP agents. Unless it is marked as 
      `retryable` indicates whether the same request may succeed later, and `may_have_taken_effect` \
      whether anything may have changed. An unsupported method returns 405 with an `Allow` header.";
 
-const TAGS: [(&str, &str); 12] = [
+const TAGS: &[(&str, &str)] = &[
     (
         "agents",
         "Agents, their reports and their configuration state.",
@@ -39,6 +39,8 @@ const TAGS: [(&str, &str); 12] = [
     ("audit", "The hash-chained record of changes."),
     ("tokens", "Credentials for this API."),
     ("enrollment-tokens", "Credentials for agents."),
+    ("onboarding", "Instructions for connecting agents."),
+    ("session", "Browser sessions of the dashboard."),
     ("health", "Health probes and metrics."),
     ("about", "This document."),
 ];
@@ -64,7 +66,10 @@ pub(crate) fn document() -> Value {
             collect(&mut schemas, operation.response_schemas, true);
         }
     }
-    let tags = TAGS.map(|(name, text)| json!({"name": name, "description": text}));
+    let tags: Vec<_> = TAGS
+        .iter()
+        .map(|(name, text)| json!({"name": name, "description": text}))
+        .collect();
     json!({
         "openapi": "3.1.0",
         "info": {

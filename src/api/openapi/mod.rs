@@ -25,7 +25,7 @@ pub use reference::reference;
 
 use super::{
     activity, agents, audit, cluster, configurations, dispatches, enrollment_tokens, groups,
-    probes, rollouts, tokens,
+    onboarding, probes, rollouts, session, tokens,
 };
 
 /// Collects the operation descriptions of all modules.
@@ -41,6 +41,8 @@ fn operations() -> Vec<Operation> {
         audit::operations(),
         tokens::operations(),
         enrollment_tokens::operations(),
+        onboarding::operations(),
+        session::operations(),
         probes::operations(),
         own_operations(),
     ]

@@ -23,6 +23,11 @@ pub(super) fn of_path(path: &str, name: &str) -> Option<Value> {
             json!({"type": "string", "pattern": NAME}),
             "edge",
         ),
+        "kind" => (
+            "The kind of agent.",
+            json!({"type": "string", "enum": ["supervisor", "extension", "kubernetes", "client"]}),
+            "supervisor",
+        ),
         "version" => (
             "A version number, starting at 1, or `newest`.",
             json!({"type": "string", "pattern": "^([1-9][0-9]{0,8}|newest)$"}),

@@ -60,6 +60,7 @@ fn every_operation_has_the_role_of_its_route_or_is_one_of_the_open_ones() {
     let expected = [
         "/api/docs",
         "/api/v1/openapi.json",
+        "/api/v1/session",
         "/health/live",
         "/health/ready",
         "/health/startup",
@@ -121,7 +122,9 @@ fn every_operation_is_fully_described() {
         let keyed = parameters
             .iter()
             .any(|one| one["name"] == "Idempotency-Key");
-        assert_eq!(writes, keyed, "{method} {path}");
+        // A repeated sign-in creates another session, because the secret of the first one is not stored.
+        let is_session = path.starts_with("/api/v1/session");
+        assert_eq!(writes && !is_session, keyed, "{method} {path}");
     }
 }
 

@@ -18,6 +18,7 @@ fn filled(path: &str) -> String {
         .replace("{name}", "edge")
         .replace("{version}", "1")
         .replace("{id}", "1")
+        .replace("{kind}", "client")
 }
 
 #[tokio::test]
@@ -29,7 +30,12 @@ async fn every_route_needs_a_role_or_is_one_of_the_open_ones() {
         let anonymous = app.request(route.method.clone(), &path).send().await;
         match route.access {
             Access::Open => {
-                assert_eq!(anonymous.status, 200, "{path}");
+                let status = if route.method == Method::GET {
+                    200
+                } else {
+                    415
+                };
+                assert_eq!(anonymous.status, status, "{path}");
                 open.insert(route.path);
             }
             Access::Needs(role) => {
@@ -60,6 +66,7 @@ async fn every_route_needs_a_role_or_is_one_of_the_open_ones() {
         [
             "/api/docs",
             "/api/v1/openapi.json",
+            "/api/v1/session",
             "/health/live",
             "/health/ready",
             "/health/startup",
@@ -81,7 +88,11 @@ async fn writes_require_an_operator_and_administration_an_admin() {
         let changes_cluster =
             route.path.starts_with("/api/v1/cluster") && route.method != Method::GET;
         let is_guarded = guarded.iter().any(|path| route.path.starts_with(path));
-        let needs = if is_guarded || changes_cluster {
+        let needs = if route.path.starts_with("/api/v1/session") {
+            Role::Viewer
+        } else if route.path == "/api/v1/enrollment-tokens" && route.method == Method::POST {
+            Role::Operator
+        } else if is_guarded || changes_cluster {
             Role::Admin
         } else if route.method == Method::GET || route.path == "/api/v1/configurations/check" {
             // The check is read-only; it uses POST because its input does not fit in a URL.
@@ -145,7 +156,7 @@ async fn unknown_paths_and_methods_are_revealed_only_after_authentication() {
     let app = TestApp::new();
     app.get("/nothing").await.problem(404, "not_found");
     app.get("/agents/").await.problem(404, "not_found");
-    app.request(Method::GET, "/nothing")
+    app.request(Method::GET, "/api/nothing")
         .send()
         .await
         .problem(401, "unauthenticated");

@@ -11,6 +11,7 @@ use serde_json::Value;
 use tower::ServiceExt;
 
 use super::TestApp;
+use crate::api::browser::Ingress;
 use crate::api::extract::ClientAddr;
 use crate::api::openapi::{self, validate};
 
@@ -106,6 +107,11 @@ impl<'a> TestRequest<'a> {
     /// Authenticates with the token of a role.
     pub(crate) fn role(self, role: &str) -> Self {
         self.header("authorization", &format!("Bearer amp_{role}"))
+    }
+
+    pub(crate) fn ingress(mut self, ingress: Ingress) -> Self {
+        self.request = self.request.extension(ingress);
+        self
     }
 
     pub(crate) fn json(mut self, body: &Value) -> Self {

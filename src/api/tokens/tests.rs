@@ -193,7 +193,7 @@ async fn invalid_tokens_are_rate_limited_but_valid_ones_are_not() {
     let answer = guess().await;
     answer.problem(429, "too_many_attempts");
     assert_eq!(answer.header("retry-after"), "1");
-    app.request(Method::GET, "/nowhere")
+    app.request(Method::GET, "/api/nowhere")
         .header("authorization", "Bearer amp_guess")
         .send()
         .await

@@ -4,9 +4,9 @@ use clap::{Args, Subcommand};
 
 use super::{
     agents::AgentsCommand, audit::AuditCommand, backup::BackupCommand, cluster::ClusterCommand,
-    configs::ConfigsCommand, dispatch::DispatchCommand, enrollment::EnrollmentCommand,
-    groups::GroupsCommand, http::Call, rollouts::RolloutsCommand, times::time,
-    tokens::TokensCommand,
+    configs::ConfigsCommand, dashboard::DashboardArgs, dispatch::DispatchCommand,
+    enrollment::EnrollmentCommand, groups::GroupsCommand, http::Call, rollouts::RolloutsCommand,
+    times::time, tokens::TokensCommand,
 };
 use crate::cli::args::ConnectionArgs;
 
@@ -15,6 +15,8 @@ use crate::cli::args::ConnectionArgs;
 pub enum ClientCommand {
     /// Show the state of the node, its cluster and the agents
     Status(StatusArgs),
+    /// Open the dashboard with a login link that works once, within a minute
+    Dashboard(DashboardArgs),
     /// List, show, restart and label agents
     Agents(ResourceArgs<AgentsCommand>),
     /// Manage versioned agent configurations
@@ -48,6 +50,7 @@ impl ClientCommand {
         }
         std::mem::take(match self {
             Self::Status(args) => &mut args.connection,
+            Self::Dashboard(args) => &mut args.connection,
             Self::Agents(resource) => &mut resource.connection,
             Self::Configs(resource) => &mut resource.connection,
             Self::Groups(resource) => &mut resource.connection,

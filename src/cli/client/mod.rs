@@ -24,6 +24,8 @@ mod check;
 mod cluster;
 mod configs;
 mod connect;
+mod dashboard;
+mod demo;
 mod dispatch;
 mod enrollment;
 mod error;
@@ -42,6 +44,8 @@ mod watch;
 
 pub use check::CollectorArgs;
 pub(super) use check::check_collector;
+pub use dashboard::OpenArgs;
+pub(super) use demo::demo;
 pub use error::ClientError;
 
 /// The HTTP client and output settings of a command.
@@ -111,6 +115,7 @@ fn runtime() -> Result<Runtime, CliError> {
 async fn execute(command: ClientCommand, session: &Session) -> Result<(), CliError> {
     match command {
         ClientCommand::Status(args) => status::run(session, args).await,
+        ClientCommand::Dashboard(args) => dashboard::run(session, args.open).await,
         ClientCommand::Agents(resource) => agents::run(session, resource.command).await,
         ClientCommand::Configs(resource) => configs::run(session, resource.command).await,
         ClientCommand::Groups(resource) => groups::run(session, resource.command).await,

@@ -48,6 +48,10 @@ pub struct Admin {
     pub trusted_proxies: Vec<Network>,
     /// Host names accepted in addition to IP addresses and `localhost`.
     pub hosts: Vec<String>,
+    /// The address of the dashboard in browsers, without a trailing slash.
+    pub public_url: Option<String>,
+    /// Whether trusted proxies may name the user and the role.
+    pub proxy_auth: bool,
 }
 
 impl Default for Admin {
@@ -58,6 +62,8 @@ impl Default for Admin {
             tls: Tls::default(),
             trusted_proxies: Vec::new(),
             hosts: Vec::new(),
+            public_url: None,
+            proxy_auth: false,
         }
     }
 }
@@ -131,6 +137,18 @@ fn hosts(given: &RawValue) -> Result<Vec<String>, String> {
         )),
         None => Ok(names),
     }
+}
+
+fn public_url(given: &RawValue) -> Result<String, String> {
+    let url = url::Url::parse(given.text()?).ok();
+    let origin = url.and_then(|url| {
+        let origin = url.origin().ascii_serialization();
+        let is_bare = url.as_str().strip_suffix('/') == Some(&origin);
+        (is_bare && matches!(url.scheme(), "http" | "https")).then_some(origin)
+    });
+    origin.ok_or_else(|| {
+        "expected a URL without a path, such as https://ampora.example.com".to_owned()
+    })
 }
 
 pub(super) fn network_texts(networks: &[Network]) -> DisplayValue {
@@ -229,6 +247,24 @@ pub(super) const ADMIN: &[Key] = &[
             [] => DisplayValue::Unset,
             hosts => DisplayValue::List(hosts.to_vec()),
         },
+    },
+    Key {
+        name: "admin.public_url",
+        takes: "URL",
+        default: "the address of the request",
+        meaning: "The address of the dashboard in login links, such as `https://ampora.example.com`. Its name need not be in `admin.hosts`.",
+        effect: Effect::Now,
+        set: |config, given| public_url(given).map(|url| config.admin.public_url = Some(url)),
+        show: |config| DisplayValue::optional(config.admin.public_url.as_ref(), DisplayValue::text),
+    },
+    Key {
+        name: "admin.proxy_auth",
+        takes: "`true`, `false`",
+        default: "false",
+        meaning: "Lets `admin.trusted_proxies` name the user in `X-Forwarded-User` and the role in `X-Forwarded-Role`. They must replace both headers in every request.",
+        effect: Effect::Now,
+        set: |config, given| given.flag().map(|is_on| config.admin.proxy_auth = is_on),
+        show: |config| DisplayValue::Flag(config.admin.proxy_auth),
     },
 ];
 

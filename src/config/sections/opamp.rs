@@ -118,8 +118,8 @@ pub(super) const OPAMP: &[Key] = &[
         name: "opamp.advertise",
         takes: "host:port",
         default: "the listener's address",
-        meaning: "Address used by other nodes and in printed commands.",
-        effect: Effect::Later,
+        meaning: "The address that instructions for new agents use; port 443 implies TLS.",
+        effect: Effect::Now,
         set: |config, given| {
             given
                 .reachable()

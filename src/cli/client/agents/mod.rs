@@ -17,6 +17,7 @@ mod card;
 mod history;
 mod list;
 mod manage;
+mod onboard;
 mod past;
 
 /// The subcommands of `ampora agents`.
@@ -70,6 +71,12 @@ Examples:
     Label(manage::LabelArgs),
     /// Remove a disconnected agent from the list; if it comes back, it is new
     Forget(manage::ForgetArgs),
+    /// Print the file and commands that connect a new agent, and wait until it is connected
+    #[command(after_help = "\
+Examples:
+  ampora agents onboard --label env=prod
+  ampora agents onboard --kind kubernetes --no-wait")]
+    Onboard(onboard::OnboardArgs),
 }
 
 /// Arguments of `agents message`.
@@ -184,6 +191,7 @@ pub(super) async fn run(session: &Session, command: AgentsCommand) -> Result<(),
             instruct::run(session, action, args.instruct).await
         }
         AgentsCommand::Label(args) => manage::label(session, args).await,
+        AgentsCommand::Onboard(args) => onboard::run(session, args).await,
         AgentsCommand::Forget(args) => manage::forget(session, args).await,
     }
 }

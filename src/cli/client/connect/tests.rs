@@ -17,6 +17,7 @@ fn process(environment: &[(&str, &str)]) -> ProcessContext {
         },
         is_input_terminal: false,
         is_output_terminal: false,
+        dashboard: Default::default(),
     }
 }
 

@@ -1,0 +1,11 @@
+extensions:
+  opamp:
+    server:
+      ws:
+        endpoint: {{endpoint}}
+        headers: {Authorization: "Bearer {{token}}"}
+        tls: {insecure: {{insecure}}}
+    agent_description:
+      non_identifying_attributes: {{labels}}
+service:
+  extensions: [opamp]

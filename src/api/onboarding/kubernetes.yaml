@@ -1,0 +1,29 @@
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: {name: collector}
+spec:
+  serviceName: collector
+  selector:
+    matchLabels: {app: collector}
+  template:
+    metadata:
+      labels: {app: collector}
+    spec:
+      securityContext: {fsGroup: 10001}
+      containers:
+        - name: supervisor
+          image: YOUR_REGISTRY/collector
+          args: [--config, /etc/supervisor/supervisor.yaml]
+          workingDir: /data
+          volumeMounts:
+            - {name: config, mountPath: /etc/supervisor}
+            - {name: data, mountPath: /data}
+      volumes:
+        - name: config
+          secret: {secretName: supervisor}
+  volumeClaimTemplates:
+    - metadata: {name: data}
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests: {storage: 1Gi}

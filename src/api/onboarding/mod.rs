@@ -1,0 +1,168 @@
+//! `GET /onboarding/{kind}`: the files and commands that connect an agent to this cluster.
+
+mod texts;
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+use axum::Json;
+use axum::extract::State;
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+
+use self::texts::Kind;
+use super::Api;
+use super::browser::RequestedUrl;
+use super::extract::{PathParams, QueryParams};
+use super::openapi::Operation;
+use super::problem::{Code, Problem};
+use crate::view::timestamp::rfc3339;
+
+/// The query of `GET /onboarding/{kind}`.
+#[derive(Debug, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Query {
+    /// Labels that the agent should report, as a JSON object of strings.
+    #[param(example = "{\"env\": \"prod\"}")]
+    labels: Option<String>,
+}
+
+/// Instructions for connecting an agent.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct Onboarding {
+    about: &'static str,
+    /// The time on this node. Agents with a later `first_seen` are new.
+    at: String,
+    /// The WebSocket URL for agents.
+    endpoint: String,
+    /// Whether agents need an enrollment token. If so, `{{token}}` marks its place in the steps.
+    needs_token: bool,
+    /// A reason why the agent might not reach the endpoint.
+    note: Option<&'static str>,
+    steps: Vec<Step>,
+}
+
+/// A file to save or a command to run.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = OnboardingStep)]
+struct Step {
+    text: String,
+    title: &'static str,
+}
+
+const LOOPBACK: &str = "Only agents on the same machine can reach this address. For others, set opamp.listen and opamp.advertise.";
+
+pub(crate) fn operations() -> Vec<Operation> {
+    vec![
+        Operation::get(
+            "/api/v1/onboarding/{kind}",
+            "show_onboarding",
+            "Instructions for connecting an agent",
+        )
+        .query::<Query>()
+        .response::<Onboarding>(200, "The instructions"),
+    ]
+}
+
+/// `GET /onboarding/{kind}`.
+pub(crate) async fn show(
+    State(api): State<Api>,
+    PathParams(kind): PathParams<Kind>,
+    QueryParams(query): QueryParams<Query>,
+    url: RequestedUrl,
+) -> Result<Json<Onboarding>, Problem> {
+    let labels: BTreeMap<String, String> =
+        serde_json::from_str(query.labels.as_deref().unwrap_or("{}"))
+            .map_err(|error| Problem::at(Code::InvalidParameter, "/query/labels", error))?;
+    let view = api.backend.view();
+    let node = view.fleet.node(api.backend.status().node);
+    let node = node.ok_or_else(|| Problem::new(Code::Unavailable, "the node is starting"))?;
+    let address = reachable(&node.opamp_address, url.authority.host());
+    let is_tls = api.settings.opamp_tls || address.ends_with(":443");
+    let scheme = if is_tls { "wss" } else { "ws" };
+    let endpoint = format!("{scheme}://{address}{}", api.settings.opamp_path);
+    let needs_token = api.settings.agents_enroll;
+    let steps = kind.steps().iter().map(|&(title, text)| {
+        let lines = text
+            .split_inclusive('\n')
+            .filter(|line| needs_token || !line.contains("{{token}}"));
+        // JSON is valid YAML, and quotes whatever the values contain.
+        let text = lines
+            .collect::<String>()
+            .replace("{{endpoint}}", &endpoint)
+            .replace("{{http_endpoint}}", &endpoint.replacen("ws", "http", 1))
+            .replace("{{insecure}}", &(!is_tls).to_string())
+            .replace("{{labels}}", &serde_json::json!(labels).to_string());
+        Step { text, title }
+    });
+    let is_loopback = address
+        .parse::<SocketAddr>()
+        .is_ok_and(|address| address.ip().is_loopback());
+    Ok(Json(Onboarding {
+        about: kind.about(),
+        at: rfc3339(api.backend.now().wall_ms),
+        steps: steps.collect(),
+        endpoint,
+        needs_token,
+        note: is_loopback.then_some(LOOPBACK),
+    }))
+}
+
+/// Replaces the address of a listener on all interfaces with the host at which the client reached this node.
+fn reachable(advertised: &str, host: &str) -> String {
+    match advertised.parse::<SocketAddr>() {
+        Ok(address) if address.ip().is_unspecified() => format!("{host}:{}", address.port()),
+        _ => advertised.to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use http::Method;
+    use serde_json::json;
+
+    use super::reachable;
+    use crate::api::{settings::Settings, testing::TestApp};
+
+    #[tokio::test]
+    async fn instructions_are_complete_and_have_a_token_only_if_agents_need_one() {
+        for agents_enroll in [false, true] {
+            let app = TestApp::with(Settings {
+                agents_enroll,
+                ..Settings::default()
+            });
+            for kind in ["supervisor", "extension", "kubernetes", "client"] {
+                let path = format!("/onboarding/{kind}?labels=%7B%22site%22:%22oslo%22%7D");
+                let steps = app.get(&path).await.ok(200)["steps"].to_string();
+                assert!(
+                    steps.contains("ws://127.0.0.1:4320/v1/opamp") && steps.contains("oslo"),
+                    "{steps}"
+                );
+                assert_eq!(steps.matches("{{").count(), usize::from(agents_enroll));
+            }
+            app.get("/onboarding/other")
+                .await
+                .problem(400, "invalid_parameter");
+        }
+    }
+
+    #[test]
+    fn a_listener_on_all_interfaces_is_named_by_the_host_of_the_request() {
+        assert_eq!(reachable("[::]:4320", "a.example"), "a.example:4320");
+        assert_eq!(reachable("b.example:443", "a.example"), "b.example:443");
+    }
+
+    #[tokio::test]
+    async fn operators_create_enrollment_tokens_for_one_day_at_most() {
+        let app = TestApp::new();
+        for (ttl, status) in [(Some(86_400), 201), (Some(86_401), 403), (None, 403)] {
+            let ask = app
+                .request(Method::POST, "/api/v1/enrollment-tokens")
+                .role("operator");
+            ask.json(&json!({"name": "a", "ttl_seconds": ttl}))
+                .send()
+                .await
+                .ok(status);
+        }
+    }
+}

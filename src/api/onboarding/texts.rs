@@ -1,0 +1,80 @@
+//! The instructions for each kind of agent, with placeholders in double braces.
+
+use serde::Deserialize;
+
+/// A kind of agent.
+#[derive(Clone, Copy, Debug, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Kind {
+    Supervisor,
+    Extension,
+    Kubernetes,
+    Client,
+}
+
+const SUPERVISOR: &str = include_str!("supervisor.yaml");
+
+const DOCKERFILE: &str = "\
+FROM otel/opentelemetry-collector-contrib AS collector
+FROM otel/opentelemetry-collector-opampsupervisor
+COPY --from=collector /otelcol-contrib /usr/bin/otelcol-contrib";
+
+const DEPLOY: &str = "\
+docker build --push -t YOUR_REGISTRY/collector .
+kubectl create secret generic supervisor --from-file supervisor.yaml
+kubectl apply -f collector.yaml";
+
+const CLIENT: &str = "\
+WebSocket    {{endpoint}}
+or HTTP      {{http_endpoint}}
+header       Authorization: Bearer {{token}}
+attributes   {{labels}}";
+
+impl Kind {
+    pub(super) fn about(self) -> &'static str {
+        match self {
+            Kind::Supervisor => {
+                "The OpAMP supervisor runs a collector, so that Ampora can configure and restart it."
+            }
+            Kind::Extension => {
+                "A collector with the OpAMP extension reports its state. Ampora cannot configure or restart it."
+            }
+            Kind::Kubernetes => {
+                "Each pod runs a supervisor with its collector, and keeps its identity on a volume."
+            }
+            Kind::Client => {
+                "Any OpAMP client library can connect. The agent must send a description and keep its instance UID."
+            }
+        }
+    }
+
+    /// Returns the title and text of each step.
+    pub(super) fn steps(self) -> &'static [(&'static str, &'static str)] {
+        match self {
+            Kind::Supervisor => &[
+                (
+                    "Save as supervisor.yaml, with the path of your collector",
+                    SUPERVISOR,
+                ),
+                (
+                    "Start the supervisor",
+                    "opampsupervisor --config supervisor.yaml",
+                ),
+            ],
+            Kind::Extension => &[
+                (
+                    "Add to the configuration of the collector",
+                    include_str!("extension.yaml"),
+                ),
+                ("Restart the collector", "systemctl restart otelcol-contrib"),
+            ],
+            Kind::Kubernetes => &[
+                ("Save as Dockerfile", DOCKERFILE),
+                ("Save as supervisor.yaml", SUPERVISOR),
+                ("Save as collector.yaml", include_str!("kubernetes.yaml")),
+                ("Build and deploy", DEPLOY),
+            ],
+            Kind::Client => &[("Give the client these settings", CLIENT)],
+        }
+    }
+}

@@ -1,0 +1,332 @@
+//! `/session`: signs browsers in and out, and creates login links.
+
+mod proxy;
+mod store;
+#[cfg(test)]
+mod tests;
+mod ticket;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ampora_raft::records::{BrowserChange, BrowserSession, LoginLink, Token};
+use axum::extract::{Request, State};
+use axum::response::{IntoResponse, Response};
+use axum::{Extension, Json};
+use http::header::SET_COOKIE;
+use http::{Method, StatusCode};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use utoipa::ToSchema;
+
+pub(super) use self::proxy::{names_user, proxy_user};
+use self::store::Author;
+pub(super) use self::store::LocalSessions;
+pub(super) use self::store::Scope;
+pub(super) use self::ticket::Ticket;
+use super::auth::{self, Caller, Credential, role_name, unauthenticated};
+use super::backend::ProposeError;
+use super::body_limiter::BodySlot;
+use super::browser::{self, RequestedUrl};
+use super::extract::{ClientAddr, RequestId};
+use super::openapi::Operation;
+use super::problem::{Code, Problem};
+use super::{Api, extract};
+use crate::view::timestamp::rfc3339;
+
+const SESSION_MS: u64 = 12 * 3_600_000;
+const LINK_MS: u64 = 60_000;
+
+/// Limits of the body of a sign-in, which is read before the client is known.
+const BODY_BYTES_MAX: usize = 1024;
+const BODY_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// An API token, or the code of a login link.
+#[derive(Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase", deny_unknown_fields)]
+enum SignIn {
+    Token(String),
+    Code(String),
+}
+
+/// The current user.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct Session {
+    /// When the browser session ends; null for other callers.
+    expires_at: Option<String>,
+    /// The name of the token, or the user that a proxy names.
+    name: Arc<str>,
+    /// The session began without a quorum. It has the role `viewer` and works only on this node.
+    read_only: bool,
+    #[schema(pattern = "^(viewer|operator|admin)$")]
+    role: &'static str,
+    /// How the request was authenticated.
+    #[schema(pattern = "^(token|cookie|proxy)$")]
+    via: &'static str,
+}
+
+/// A link that signs one browser in.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = LoginLink)]
+pub(crate) struct Link {
+    expires_at: String,
+    /// The code follows the `#`, so that it appears in no access log.
+    url: String,
+}
+
+pub(crate) fn operations() -> Vec<Operation> {
+    const PATH: &str = "/api/v1/session";
+    vec![
+        Operation::get(PATH, "show_session", "The current user").response::<Session>(200, "The user"),
+        Operation::new(Method::POST, PATH, "sign_in", "Sign a browser in")
+            .description(
+                "The session has the name and role of the token, lasts at most 12 hours, and ends with the token. A \
+                 token has at most 20; a new one ends the oldest. Without a quorum, the session can only read.",
+            )
+            .json_body::<SignIn>(&json!({"token": "amp_…"}))
+            .response::<Session>(200, "The user")
+            .response_header("Set-Cookie", "The session cookie.")
+            .with_proposal_errors()
+            .errors(&[Code::Forbidden, Code::InvalidParameter, Code::PayloadTooLarge, Code::RequestTimeout, Code::TooManyAttempts, Code::Unauthenticated]),
+        Operation::new(Method::DELETE, PATH, "sign_out", "Sign a browser out")
+            .description("Ends the session on every node. The cookie is removed even if that fails.")
+            .empty_response(204, "The session has ended")
+            .with_proposal_errors()
+            .errors(&[Code::Forbidden]),
+        Operation::new(Method::POST, "/api/v1/session/links", "create_login_link", "Create a login link")
+            .description("The link works once, for 60 seconds. Its session does not outlast that of the caller.")
+            .response::<Link>(201, "The link")
+            .with_proposal_errors()
+            .errors(&[Code::Forbidden]),
+    ]
+}
+
+/// `GET /session`.
+pub(crate) async fn show(
+    State(api): State<Api>,
+    Extension(caller): Extension<Caller>,
+) -> Json<Session> {
+    Json(Session::of(&api, &caller))
+}
+
+/// `POST /session`.
+pub(crate) async fn sign_in(
+    State(api): State<Api>,
+    Extension(request_id): Extension<RequestId>,
+    client: ClientAddr,
+    url: RequestedUrl,
+    request: Request,
+) -> Result<Response, Problem> {
+    let (parts, body) = request.into_parts();
+    if browser::is_same_origin(&parts.uri, &parts.headers) == Some(false) {
+        return Err(browser::cross_origin());
+    }
+    let _waiting = admit_anonymous(&api, client)?;
+    let body = extract::read(&parts.headers, body, BODY_BYTES_MAX, BODY_TIMEOUT).await?;
+    let author = |token| Author {
+        token,
+        request_id,
+        client,
+    };
+    let (ticket, refusal) = match extract::json(&parts.headers, &body)? {
+        SignIn::Token(text) => (
+            with_token(&api, text.trim(), author).await?,
+            auth::INVALID_TOKEN,
+        ),
+        SignIn::Code(code) => (
+            with_code(&api, &code, client, author).await?,
+            "the link was already used or has expired; `ampora dashboard` creates a new one",
+        ),
+    };
+    let Some((caller, ticket)) = ticket.and_then(|ticket| Some((ticket.caller(&api)?, ticket)))
+    else {
+        auth::count_failure(&api, client)?;
+        return Err(unauthenticated(refusal));
+    };
+    let cookie = ticket::cookie(&api, &url, &ticket.to_string(), SESSION_MS)?;
+    let session = Session::of(&api, &caller);
+    Ok(([(SET_COOKIE, cookie)], Extension(caller), Json(session)).into_response())
+}
+
+async fn with_token(
+    api: &Api,
+    text: &str,
+    author: impl FnOnce(Arc<Token>) -> Author,
+) -> Result<Option<Ticket>, Problem> {
+    let Some(token) = auth::token_with_text(api, text) else {
+        return Ok(None);
+    };
+    let lifetime_ms = lifetime_ms(api, &token);
+    let change = |hash, now_ms| {
+        BrowserChange::SignIn(BrowserSession {
+            hash,
+            expires_at_ms: now_ms + lifetime_ms,
+        })
+    };
+    issue(api, &author(token), Scope::Cluster, change)
+        .await
+        .map(Some)
+}
+
+/// Redeems a login link. If another request redeems it first, the returned ticket has no session.
+async fn with_code(
+    api: &Api,
+    code: &str,
+    client: ClientAddr,
+    author: impl FnOnce(Arc<Token>) -> Author,
+) -> Result<Option<Ticket>, Problem> {
+    let Some(code) = Ticket::parse(code) else {
+        return Ok(None);
+    };
+    code.catch_up(api, client).await;
+    let (scope, link) = (code.scope(), code.hash());
+    // Guessed codes must not reach the log.
+    let has_link = |token: &Arc<Token>| {
+        let sessions = scope.sessions(api, token).unwrap_or_default();
+        sessions.link(&link, scope.now_ms(api)).is_some()
+    };
+    let Some(token) = code.token(api).filter(has_link) else {
+        return Ok(None);
+    };
+    let mut ticket = Ticket::new(api, &token);
+    let change = BrowserChange::RedeemLink {
+        link,
+        session: ticket.hash(),
+    };
+    ticket.index = scope.change(api, &author(token), change).await?;
+    Ok(Some(ticket))
+}
+
+/// `DELETE /session`.
+pub(crate) async fn sign_out(
+    State(api): State<Api>,
+    Extension(caller): Extension<Caller>,
+    Extension(request_id): Extension<RequestId>,
+    client: ClientAddr,
+    url: RequestedUrl,
+) -> Result<Response, Problem> {
+    let removal = ticket::cookie(&api, &url, "", 0)?;
+    if let Credential::Session { scope, hash, .. } = caller.credential
+        && let Some(token) = auth::token_with_id(&api, &caller.token)
+    {
+        let author = Author {
+            token,
+            request_id,
+            client,
+        };
+        let ended = scope
+            .change(&api, &author, BrowserChange::SignOut(hash))
+            .await;
+        ended.map_err(|error| Problem::from(error).header(SET_COOKIE, removal.clone()))?;
+    }
+    Ok((StatusCode::NO_CONTENT, [(SET_COOKIE, removal)]).into_response())
+}
+
+/// `POST /session/links`.
+pub(crate) async fn create_link(
+    State(api): State<Api>,
+    Extension(caller): Extension<Caller>,
+    Extension(request_id): Extension<RequestId>,
+    client: ClientAddr,
+    url: RequestedUrl,
+) -> Result<(StatusCode, Json<Link>), Problem> {
+    let (scope, left_ms) = match caller.credential {
+        Credential::Token => (Scope::Cluster, SESSION_MS),
+        Credential::Session { scope, left_ms, .. } => (scope, left_ms),
+        Credential::Proxy => {
+            return Err(Problem::new(
+                Code::Forbidden,
+                "users of a proxy sign in at the proxy",
+            ));
+        }
+    };
+    let token = auth::token_with_id(&api, &caller.token)
+        .ok_or_else(|| unauthenticated(auth::INVALID_TOKEN))?;
+    let left_ms = left_ms.min(lifetime_ms(&api, &token));
+    let change = |hash, now_ms| {
+        BrowserChange::CreateLink(LoginLink {
+            hash,
+            expires_at_ms: now_ms + LINK_MS,
+            session_expires_at_ms: now_ms + left_ms,
+        })
+    };
+    let expires_at = rfc3339(api.backend.now().wall_ms + LINK_MS);
+    let code = issue(
+        &api,
+        &Author {
+            token,
+            request_id,
+            client,
+        },
+        scope,
+        change,
+    )
+    .await?;
+    // The public address may lead to another node, which would not know a link in the memory of this one.
+    let public = api
+        .settings
+        .public_url
+        .as_ref()
+        .filter(|_| code.scope() == Scope::Cluster);
+    let url = match public {
+        Some(base) => format!("{base}/#{code}"),
+        None if url.is_https => format!("https://{}/#{code}", url.authority),
+        None => format!("http://{}/#{code}", url.authority),
+    };
+    Ok((StatusCode::CREATED, Json(Link { expires_at, url })))
+}
+
+/// Stores a new session or link, on this node if the log is unavailable. `change` gets its hash and the time.
+async fn issue(
+    api: &Api,
+    author: &Author,
+    scope: Scope,
+    change: impl Fn([u8; 32], u64) -> BrowserChange,
+) -> Result<Ticket, Problem> {
+    let store = |scope: Scope| {
+        let mut ticket = Ticket::new(api, &author.token);
+        let change = change(ticket.hash(), scope.now_ms(api));
+        async move {
+            ticket.index = scope.change(api, author, change).await?;
+            Ok(ticket)
+        }
+    };
+    let stored = match store(scope).await {
+        Err(
+            ProposeError::NotLeader { .. }
+            | ProposeError::Unavailable(_)
+            | ProposeError::OutcomeUnknown,
+        ) => store(Scope::Node).await,
+        stored => stored,
+    };
+    Ok(stored?)
+}
+
+/// Returns how long a new session of a token lasts.
+fn lifetime_ms(api: &Api, token: &Token) -> u64 {
+    let expires_at_ms = token.expires_at_ms.unwrap_or(u64::MAX);
+    SESSION_MS.min(expires_at_ms.saturating_sub(Scope::Cluster.now_ms(api)))
+}
+
+/// Limits the requests that wait before their client is authenticated, in total and for each address.
+fn admit_anonymous(api: &Api, client: ClientAddr) -> Result<BodySlot, Problem> {
+    let admitted = api.sign_ins.begin(&client.0.to_string().into());
+    admitted.ok_or_else(|| Problem::new(Code::Overloaded, "too many sign-ins are in progress"))
+}
+
+impl Session {
+    fn of(api: &Api, caller: &Caller) -> Session {
+        let (via, left_ms) = match caller.credential {
+            Credential::Token => ("token", None),
+            Credential::Session { left_ms, .. } => ("cookie", Some(left_ms)),
+            Credential::Proxy => ("proxy", None),
+        };
+        Session {
+            expires_at: left_ms.map(|left_ms| rfc3339(api.backend.now().wall_ms + left_ms)),
+            name: caller.actor.clone(),
+            read_only: caller.is_read_only(),
+            role: role_name(caller.role),
+            via,
+        }
+    }
+}

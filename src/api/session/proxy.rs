@@ -1,0 +1,55 @@
+//! Single sign-on: a trusted proxy names the user and the role in headers.
+
+use ampora_raft::records::Role;
+
+use crate::api::auth::{Caller, Credential, unauthenticated};
+use crate::api::browser::{Ingress, text};
+use crate::api::problem::Problem;
+use crate::api::{Api, tokens};
+
+const USER: &str = "x-forwarded-user";
+const ROLE: &str = "x-forwarded-role";
+const USER_BYTES_MAX: usize = 128;
+
+/// Returns the user that a trusted proxy names, or `None` if the headers are absent or must be ignored.
+///
+/// # Errors
+/// 401 if a header is invalid. That includes a repeated one, because the client may have sent one of the values.
+pub(crate) fn proxy_user<B>(
+    api: &Api,
+    request: &http::Request<B>,
+) -> Result<Option<Caller>, Problem> {
+    if !api.settings.proxy_auth || !names_user(request) {
+        return Ok(None);
+    }
+    let headers = request.headers();
+    let is_valid = |user: &&str| {
+        (1..=USER_BYTES_MAX).contains(&user.len()) && !user.contains(char::is_control)
+    };
+    let user = text(headers, USER).filter(is_valid).ok_or_else(|| {
+        unauthenticated(&format!(
+            "X-Forwarded-User must be one name of 1 to {USER_BYTES_MAX} bytes"
+        ))
+    })?;
+    let role = if headers.contains_key(ROLE) {
+        tokens::role(text(headers, ROLE).unwrap_or_default())
+            .map_err(|_| unauthenticated("X-Forwarded-Role must be viewer, operator or admin"))?
+    } else {
+        Role::Viewer
+    };
+    Ok(Some(Caller {
+        actor: user.into(),
+        token: format!(
+            "proxy-{}",
+            hex::encode(&crate::access::secrets::hash(user)[..8])
+        )
+        .into(),
+        role,
+        credential: Credential::Proxy,
+    }))
+}
+
+/// Returns whether a request comes from a trusted proxy and names a user.
+pub(crate) fn names_user<B>(request: &http::Request<B>) -> bool {
+    Ingress::of(request.extensions()).is_trusted_proxy && request.headers().contains_key(USER)
+}

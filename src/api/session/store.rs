@@ -1,0 +1,87 @@
+//! Stores browser sessions: in the fleet, or in the memory of this node while the log accepts no entries.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ampora_raft::proposal::{Origin, Proposal};
+use ampora_raft::records::{BrowserChange, BrowserSessions, Token};
+use parking_lot::Mutex;
+
+use crate::api::Api;
+use crate::api::backend::ProposeError;
+use crate::api::extract::{ClientAddr, RequestId, TOKEN_SEPARATOR};
+
+/// Where a session or login link is stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Scope {
+    /// In the fleet, so that it works on every node.
+    Cluster,
+    /// In the memory of this node. Such a session can only read.
+    Node,
+}
+
+/// The sessions of [`Scope::Node`], by the hash of their token. There is at most one entry for each token.
+pub(crate) type LocalSessions = Mutex<BTreeMap<[u8; 32], Arc<BrowserSessions>>>;
+
+/// The token whose sessions change, and the request for the audit record.
+pub(super) struct Author {
+    pub(super) token: Arc<Token>,
+    pub(super) request_id: RequestId,
+    pub(super) client: ClientAddr,
+}
+
+impl Scope {
+    /// The clock by which sessions expire. Deadline time stands still without a leader, so a node uses boot time.
+    pub(super) fn now_ms(self, api: &Api) -> u64 {
+        let now = api.backend.now();
+        match self {
+            Scope::Cluster => api.backend.view().fleet.deadline_ms(now.fleet_ms),
+            Scope::Node => now.boot_ms,
+        }
+    }
+
+    pub(super) fn sessions(self, api: &Api, token: &Token) -> Option<Arc<BrowserSessions>> {
+        match self {
+            Scope::Cluster => api
+                .backend
+                .view()
+                .fleet
+                .browser_sessions(&token.id)
+                .cloned(),
+            Scope::Node => api.local_sessions.lock().get(&token.hash).cloned(),
+        }
+    }
+
+    /// Makes a change and returns its log index, which is 0 for [`Scope::Node`].
+    pub(super) async fn change(
+        self,
+        api: &Api,
+        author: &Author,
+        change: BrowserChange,
+    ) -> Result<u64, ProposeError> {
+        let token = &author.token;
+        if self == Scope::Node {
+            let (fleet, now_ms) = (api.backend.view().fleet, self.now_ms(api));
+            let mut all = api.local_sessions.lock();
+            all.retain(|hash, _| fleet.token(hash).is_some());
+            let sessions = all.entry(token.hash).or_default();
+            if let Some(changed) = sessions.changed(change, now_ms) {
+                *sessions = Arc::new(changed);
+            }
+            return Ok(0);
+        }
+        if !api.backend.status().quorum {
+            return Err(ProposeError::Unavailable(
+                "the cluster has no quorum".to_owned(),
+            ));
+        }
+        let origin = Origin {
+            actor: token.name.clone(),
+            request_id: format!("{}{TOKEN_SEPARATOR}{}", author.request_id.0, token.id).into(),
+            idempotency: None,
+        };
+        let proposal = Proposal::ChangeBrowserSessions(token.id.clone(), change);
+        let asked = proposal.asked(author.client.0.to_string().into());
+        Ok(api.backend.propose(origin, asked).await?.index)
+    }
+}

@@ -1,0 +1,280 @@
+//! Tests of signing in, through the router.
+
+use ampora_raft::proposal::Proposal;
+use ampora_raft::records::Role;
+use http::Method;
+use serde_json::{Value, json};
+
+use super::{LINK_MS, SESSION_MS};
+use crate::api::backend::ProposeError;
+use crate::api::browser::Ingress;
+use crate::api::settings::Settings;
+use crate::api::testing::{TestApp, TestRequest, TestResponse};
+
+const SESSION: &str = "/api/v1/session";
+const LINKS: &str = "/api/v1/session/links";
+const PROXY: Ingress = Ingress {
+    is_tls: false,
+    is_trusted_proxy: true,
+};
+
+fn cookie(answer: &TestResponse) -> String {
+    answer.ok(200);
+    answer
+        .header("set-cookie")
+        .split(';')
+        .next()
+        .unwrap()
+        .to_owned()
+}
+
+async fn post(app: &TestApp, body: &Value) -> TestResponse {
+    app.request(Method::POST, SESSION).json(body).send().await
+}
+
+async fn sign_in(app: &TestApp, name: &str) -> String {
+    cookie(&post(app, &json!({"token": format!("amp_{name}")})).await)
+}
+
+fn from_page<'a>(app: &'a TestApp, cookie: &str, method: Method, path: &str) -> TestRequest<'a> {
+    let cookies = format!("other=ä; {cookie}");
+    app.request(method, path)
+        .header("cookie", &cookies)
+        .header("sec-fetch-site", "same-origin")
+}
+
+async fn is_signed_in(app: &TestApp, cookie: &str) -> bool {
+    let status = from_page(app, cookie, Method::GET, SESSION)
+        .send()
+        .await
+        .status;
+    assert!(status == 200 || status == 401, "{status}");
+    status == 200
+}
+
+/// Creates a login link and returns the body that redeems it.
+async fn link(app: &TestApp, cookie: &str) -> Value {
+    let link = from_page(app, cookie, Method::POST, LINKS)
+        .send()
+        .await
+        .ok(201);
+    json!({"code": link["url"].as_str().unwrap().split_once('#').unwrap().1})
+}
+
+#[tokio::test]
+async fn a_session_has_the_role_of_its_token_until_the_user_signs_out() {
+    let app = TestApp::new();
+    let (one, other) = (
+        sign_in(&app, "operator").await,
+        sign_in(&app, "operator").await,
+    );
+    let user = from_page(&app, &one, Method::GET, SESSION)
+        .send()
+        .await
+        .ok(200);
+    assert_eq!(user["role"], "operator");
+    assert_eq!(user["expires_at"], "2023-11-15T10:13:20.000Z");
+    sign_in(&app, "admin").await;
+    assert!(!is_signed_in(&app, &one.replace("operator", "admin")).await);
+    let out = from_page(&app, &one, Method::DELETE, SESSION).send().await;
+    assert!(out.header("set-cookie").contains("Max-Age=0"));
+    assert!(!is_signed_in(&app, &one).await);
+    assert!(is_signed_in(&app, &other).await);
+    assert_eq!(
+        app.get("/activity").await.ok(200)["items"][0]["action"],
+        "session.delete"
+    );
+}
+
+#[tokio::test]
+async fn a_session_ends_after_twelve_hours_or_with_its_token() {
+    let app = TestApp::new();
+    app.token("brief", Role::Viewer, Some(6_000));
+    let brief = sign_in(&app, "brief").await;
+    let revoked = sign_in(&app, "viewer").await;
+    let replaced = sign_in(&app, "operator").await;
+    let lasting = sign_in(&app, "admin").await;
+    app.apply(Proposal::DeleteToken {
+        id: "viewer".into(),
+    });
+    app.token("viewer", Role::Viewer, None);
+    app.token("operator", Role::Admin, None);
+    app.advance_fleet_time(SESSION_MS - 1);
+    for ended in [brief, revoked, replaced] {
+        assert!(!is_signed_in(&app, &ended).await, "{ended}");
+    }
+    assert!(is_signed_in(&app, &lasting).await);
+    app.advance_fleet_time(1);
+    assert!(!is_signed_in(&app, &lasting).await);
+}
+
+#[tokio::test]
+async fn the_twenty_first_session_ends_the_oldest() {
+    let app = TestApp::new();
+    let mut cookies = Vec::new();
+    for _ in 0..21 {
+        cookies.push(sign_in(&app, "viewer").await);
+    }
+    assert!(!is_signed_in(&app, &cookies[0]).await);
+    assert!(is_signed_in(&app, &cookies[1]).await);
+}
+
+#[tokio::test]
+async fn a_link_works_once_for_a_minute_and_does_not_extend_a_session() {
+    let app = TestApp::new();
+    let first = sign_in(&app, "admin").await;
+    let late = link(&app, &first).await;
+    app.advance_fleet_time(LINK_MS);
+    post(&app, &late).await.problem(401, "unauthenticated");
+    let code = link(&app, &first).await;
+    let as_cookie = format!("ampora_session_00000000={}", code["code"].as_str().unwrap());
+    assert!(!is_signed_in(&app, &as_cookie).await);
+    let second = cookie(&post(&app, &code).await);
+    post(&app, &code).await.problem(401, "unauthenticated");
+    assert!(is_signed_in(&app, &second).await);
+    app.advance_fleet_time(SESSION_MS - LINK_MS);
+    assert!(!is_signed_in(&app, &second).await);
+}
+
+#[tokio::test]
+async fn a_change_with_a_cookie_must_come_from_the_same_origin() {
+    let app = TestApp::new();
+    let cookie = sign_in(&app, "admin").await;
+    for (name, value, status) in [
+        ("accept", "*/*", 403),
+        ("sec-fetch-site", "same-site", 403),
+        ("sec-fetch-site", "none", 403),
+        ("origin", "null", 403),
+        ("origin", "http://localhost:4322", 403),
+        ("origin", "http://localhost:4321", 201),
+        ("sec-fetch-site", "same-origin", 201),
+    ] {
+        let ask = app
+            .request(Method::POST, LINKS)
+            .header("host", "localhost:4321");
+        let answer = ask
+            .header("cookie", &cookie)
+            .header(name, value)
+            .send()
+            .await;
+        assert_eq!(answer.status, status, "{name}: {value}");
+    }
+    let foreign = app
+        .request(Method::POST, SESSION)
+        .header("origin", "http://other.example");
+    foreign
+        .json(&json!({"token": "amp_admin"}))
+        .send()
+        .await
+        .problem(403, "forbidden");
+}
+
+#[tokio::test]
+async fn a_session_from_a_time_without_quorum_never_gains_more_than_reading() {
+    let app = TestApp::new();
+    app.fail(Some(ProposeError::Unavailable("no quorum".to_owned())));
+    let first = sign_in(&app, "admin").await;
+    app.fail(None);
+    let second = cookie(&post(&app, &link(&app, &first).await).await);
+    assert!(!is_signed_in(&app, &first.replace("=0_", "=1_")).await);
+    for cookie in [&first, &second] {
+        let user = from_page(&app, cookie, Method::GET, SESSION)
+            .send()
+            .await
+            .ok(200);
+        assert_eq!(user["read_only"], true);
+        let change = from_page(&app, cookie, Method::DELETE, "/api/v1/groups/a");
+        change.send().await.problem(403, "forbidden");
+    }
+    app.advance_boot_time(SESSION_MS);
+    assert!(!is_signed_in(&app, &first).await);
+}
+
+#[tokio::test]
+async fn a_node_that_is_behind_waits_for_the_session() {
+    // Both nodes draw the same random numbers, so the same calls give them the same log.
+    let (ahead, behind) = (TestApp::new(), TestApp::new());
+    let cookie = sign_in(&ahead, "admin").await;
+    let early = from_page(&behind, &cookie, Method::GET, SESSION).header("x-request-id", "a");
+    let (answer, _) = tokio::join!(biased; early.send(), sign_in(&behind, "admin"));
+    answer.ok(200);
+}
+
+#[tokio::test]
+async fn the_cookie_is_secure_if_the_browser_uses_https() {
+    let app = TestApp::new();
+    let tls = Ingress {
+        is_tls: true,
+        is_trusted_proxy: false,
+    };
+    for (ingress, end) in [
+        (Ingress::default(), ""),
+        (PROXY, "; Secure"),
+        (tls, "; Secure"),
+    ] {
+        let ask = app
+            .request(Method::POST, SESSION)
+            .ingress(ingress)
+            .header("x-forwarded-proto", "https");
+        let answer = ask.json(&json!({"token": "amp_admin"})).send().await;
+        let cookie = answer.header("set-cookie");
+        assert!(
+            cookie.ends_with(&format!("; HttpOnly; SameSite=Strict{end}")),
+            "{cookie}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn only_a_trusted_proxy_names_users_and_only_if_that_is_enabled() {
+    fn ask(app: &TestApp, method: Method, ingress: Ingress) -> TestRequest<'_> {
+        app.request(method, SESSION)
+            .ingress(ingress)
+            .header("x-forwarded-user", "ada@example.com")
+    }
+    let app = TestApp::with(Settings {
+        proxy_auth: true,
+        ..Settings::default()
+    });
+    let get = || ask(&app, Method::GET, PROXY);
+    assert_eq!(get().send().await.ok(200)["role"], "viewer");
+    assert_eq!(
+        get()
+            .header("x-forwarded-role", "admin")
+            .send()
+            .await
+            .ok(200)["role"],
+        "admin"
+    );
+    let disabled = TestApp::new();
+    for refused in [
+        ask(&disabled, Method::GET, PROXY),
+        ask(&app, Method::GET, Ingress::default()),
+        get().header("x-forwarded-role", "root"),
+        get().header("x-forwarded-user", "eve"),
+    ] {
+        refused.send().await.problem(401, "unauthenticated");
+    }
+    ask(&app, Method::DELETE, PROXY)
+        .send()
+        .await
+        .problem(403, "forbidden");
+}
+
+#[tokio::test]
+async fn guessing_is_limited_and_does_not_reach_the_log() {
+    let app = TestApp::new();
+    let index = async || app.get("/groups").await.ok(200)["applied_index"].clone();
+    let before = index().await;
+    post(&app, &json!({"token": "x".repeat(2_000)}))
+        .await
+        .problem(413, "payload_too_large");
+    for _ in 0..100 {
+        post(&app, &json!({"code": "1_admin_00"})).await;
+    }
+    post(&app, &json!({"token": "amp_guess"}))
+        .await
+        .problem(429, "too_many_attempts");
+    assert_eq!(index().await, before);
+    sign_in(&app, "admin").await;
+}

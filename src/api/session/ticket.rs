@@ -1,0 +1,143 @@
+//! The text of a session cookie or login code, and the cookie that carries it.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ampora_raft::records::{Role, Token};
+use http::{HeaderMap, HeaderValue, header};
+
+use super::store::Scope;
+use crate::access::secrets;
+use crate::api::Api;
+use crate::api::auth::{self, Caller, Credential};
+use crate::api::browser::RequestedUrl;
+use crate::api::extract::ClientAddr;
+use crate::api::problem::{Code, Problem};
+
+/// A node waits for the entry of a ticket in this many steps of [`CATCH_UP_STEP`].
+const CATCH_UP_STEPS: u32 = 100;
+const CATCH_UP_STEP: Duration = Duration::from_millis(20);
+
+/// Refers to a session or login link. Its text is `INDEX_TOKEN_SECRET`.
+pub(crate) struct Ticket {
+    /// The log index at which it was stored, or 0 for [`Scope::Node`].
+    pub(super) index: u64,
+    token: Arc<str>,
+    secret: String,
+}
+
+impl Ticket {
+    /// Creates a ticket with a secret of 256 random bits.
+    pub(super) fn new(api: &Api, token: &Token) -> Ticket {
+        Ticket {
+            index: 0,
+            token: token.id.clone(),
+            secret: hex::encode([api.backend.random(), api.backend.random()].concat()),
+        }
+    }
+
+    pub(super) fn parse(text: &str) -> Option<Ticket> {
+        let (index, rest) = text.split_once('_')?;
+        let (token, secret) = rest.rsplit_once('_')?;
+        Some(Ticket {
+            index: index.parse().ok()?,
+            token: token.into(),
+            secret: secret.to_owned(),
+        })
+    }
+
+    /// Reads the session cookie of this cluster.
+    pub(crate) fn from_cookie(api: &Api, headers: &HeaderMap) -> Option<Ticket> {
+        headers.get(header::COOKIE)?;
+        let prefix = format!("{}=", cookie_name(api));
+        // Cookies of other applications on the same host may contain any bytes.
+        let lines = headers.get_all(header::COOKIE).iter();
+        let mut pairs = lines.flat_map(|line| line.as_bytes().split(|byte| *byte == b';'));
+        let value = pairs.find_map(|pair| pair.trim_ascii().strip_prefix(prefix.as_bytes()))?;
+        Ticket::parse(std::str::from_utf8(value).ok()?)
+    }
+
+    pub(super) fn hash(&self) -> [u8; 32] {
+        secrets::hash(&self.secret)
+    }
+
+    pub(super) fn scope(&self) -> Scope {
+        if self.index == 0 {
+            Scope::Node
+        } else {
+            Scope::Cluster
+        }
+    }
+
+    /// Returns the token of the ticket, unless it was revoked or has expired.
+    pub(super) fn token(&self, api: &Api) -> Option<Arc<Token>> {
+        auth::token_with_id(api, &self.token)
+    }
+
+    /// Returns the user of the session, unless it has ended.
+    pub(crate) fn caller(&self, api: &Api) -> Option<Caller> {
+        let (token, scope, hash) = (self.token(api)?, self.scope(), self.hash());
+        let now_ms = scope.now_ms(api);
+        let left_ms = scope
+            .sessions(api, &token)?
+            .session(&hash, now_ms)?
+            .expires_at_ms
+            - now_ms;
+        Some(Caller {
+            role: match scope {
+                Scope::Cluster => token.role,
+                Scope::Node => Role::Viewer,
+            },
+            credential: Credential::Session {
+                scope,
+                hash,
+                left_ms,
+            },
+            ..Caller::from(&*token)
+        })
+    }
+
+    /// Waits a moment until this node has applied the entry of the ticket. Behind a load balancer, the first
+    /// request after signing in can be faster than replication.
+    pub(crate) async fn catch_up(&self, api: &Api, client: ClientAddr) {
+        let is_behind = || api.backend.view().applied_index < self.index;
+        if !is_behind() {
+            return;
+        }
+        let Ok(_waiting) = super::admit_anonymous(api, client) else {
+            return;
+        };
+        for _ in (0..CATCH_UP_STEPS).take_while(|_| is_behind()) {
+            tokio::time::sleep(CATCH_UP_STEP).await;
+        }
+    }
+}
+
+impl fmt::Display for Ticket {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}_{}_{}", self.index, self.token, self.secret)
+    }
+}
+
+/// Cookies ignore ports, so the name contains the start of the cluster id to keep clusters on one host apart.
+fn cookie_name(api: &Api) -> String {
+    format!(
+        "ampora_session_{:08x}",
+        api.backend.view().fleet.meta().lineage >> 96
+    )
+}
+
+/// Returns the value of `Set-Cookie`. A lifetime of 0 removes the cookie.
+pub(super) fn cookie(
+    api: &Api,
+    url: &RequestedUrl,
+    value: &str,
+    lifetime_ms: u64,
+) -> Result<HeaderValue, Problem> {
+    let (name, seconds) = (cookie_name(api), lifetime_ms.div_ceil(1_000));
+    let secure = if url.is_https { "; Secure" } else { "" };
+    let text =
+        format!("{name}={value}; Path=/; Max-Age={seconds}; HttpOnly; SameSite=Strict{secure}");
+    HeaderValue::try_from(text).map_err(|error| Problem::new(Code::Internal, error))
+}

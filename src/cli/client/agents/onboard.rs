@@ -1,0 +1,91 @@
+//! `ampora agents onboard`: prints the instructions for connecting an agent, and waits for it.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use clap::Args;
+use http::Method;
+use serde_json::{Value, json};
+
+use crate::cli::CliError;
+use crate::cli::client::http::{Body, Call};
+use crate::cli::client::output::{View, note};
+use crate::cli::client::text::{RenderOptions, cell, escape_lines, found, items};
+use crate::cli::client::{Session, enrollment};
+
+/// The longest lifetime of an enrollment token that operators may create.
+const TOKEN_SECONDS: u64 = 86_400;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Arguments of `agents onboard`.
+#[derive(Debug, Args)]
+pub struct OnboardArgs {
+    /// Kind of agent
+    #[arg(long, default_value = "supervisor", value_parser = ["supervisor", "extension", "kubernetes", "client"])]
+    kind: String,
+    /// Label of the agent; may be repeated
+    #[arg(long = "label", value_name = "KEY=VALUE", value_parser = enrollment::label)]
+    labels: Vec<(String, String)>,
+    /// Do not wait for the agent
+    #[arg(long)]
+    no_wait: bool,
+}
+
+const INSTRUCTIONS: View = View {
+    text,
+    names: |answer| vec![cell(answer, "/endpoint")],
+};
+
+pub(super) async fn run(session: &Session, args: OnboardArgs) -> Result<(), CliError> {
+    let labels = json!(args.labels.into_iter().collect::<BTreeMap<_, _>>());
+    let call = Call::get(&["onboarding", &args.kind]).with("labels", Some(&labels));
+    let mut answer = session.client.get(call).await?;
+    if answer["needs_token"] == true {
+        let form = json!({"name": format!("onboard {}", args.kind), "ttl_seconds": TOKEN_SECONDS, "labels": labels});
+        let call = Call::new(Method::POST, &["enrollment-tokens"]).body(Body::Json(form));
+        let token = found(&session.client.call(call).await?.body, "/token");
+        let token = token.ok_or_else(|| {
+            CliError::Found("the answer with the token was lost; try again".to_owned())
+        })?;
+        for step in answer["steps"].as_array_mut().into_iter().flatten() {
+            step["text"] = json!(
+                step["text"]
+                    .as_str()
+                    .map(|text| text.replace("{{token}}", &token))
+            );
+        }
+        note("Created an enrollment token. New agents can use it for 24 hours.");
+    }
+    session.show(&answer, INSTRUCTIONS)?;
+    if args.no_wait {
+        return Ok(());
+    }
+    note("\nWaiting for the agent; Ctrl-C stops waiting.");
+    let call = Call::get(&["agents"]).with("sort", Some("-last_change"));
+    loop {
+        let recent = session.client.get(call.clone()).await?;
+        let is_new = |agent: &&Value| agent["first_seen"].as_str() >= answer["at"].as_str();
+        if let Some(agent) = items(&recent, "items").iter().find(is_new) {
+            note(&format!(
+                "{} connected as {}.",
+                cell(agent, "/name"),
+                cell(agent, "/instance_uid")
+            ));
+            return Ok(());
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+fn text(answer: &Value, _: &RenderOptions) -> String {
+    let mut parts = vec![cell(answer, "/about")];
+    for (step, number) in items(answer, "steps").iter().zip(1..) {
+        parts.push(format!("# {number}. {}", cell(step, "/title")));
+        parts.push(escape_lines(
+            step["text"].as_str().unwrap_or_default().trim_end(),
+        ));
+    }
+    parts.extend(found(answer, "/note"));
+    parts.join("\n\n") + "\n"
+}

@@ -1,0 +1,63 @@
+//! `ampora dashboard`: prints a login link and opens it in the browser.
+
+use std::os::unix::process::CommandExt;
+use std::process::{Command, Stdio};
+
+use clap::Args;
+use http::Method;
+
+use super::Session;
+use super::http::Call;
+use super::output::{View, note};
+use super::text::cell;
+use crate::cli::{CliError, args::ConnectionArgs};
+
+/// Arguments of `dashboard`.
+#[derive(Debug, Args)]
+pub struct DashboardArgs {
+    #[command(flatten)]
+    pub(super) open: OpenArgs,
+    #[command(flatten)]
+    pub(super) connection: ConnectionArgs,
+}
+
+/// Whether to open a browser.
+#[derive(Debug, Clone, Copy, Args)]
+pub struct OpenArgs {
+    /// Only print the link; this is the default outside a terminal
+    #[arg(long)]
+    no_open: bool,
+}
+
+const LINK: View = View {
+    text: |link, _| format!("{}\n", cell(link, "/url")),
+    names: |link| vec![cell(link, "/url")],
+};
+
+pub(super) async fn run(session: &Session, args: OpenArgs) -> Result<(), CliError> {
+    let call = Call::new(Method::POST, &["session", "links"]);
+    let link = session.client.call(call).await?.body;
+    session.show(&link, LINK)?;
+    if session.output.is_human_readable() {
+        note("This link signs one browser in, within a minute.");
+        if session.output.is_terminal && !args.no_open {
+            open(&cell(&link, "/url"));
+        }
+    }
+    Ok(())
+}
+
+/// Starts the default browser, if there is one. The URL comes from the node, so other schemes are not opened.
+fn open(url: &str) {
+    if url.starts_with("http://") || url.starts_with("https://") {
+        // In a process group of its own, the browser survives Ctrl-C.
+        let started = Command::new("xdg-open")
+            .arg(url)
+            .process_group(0)
+            .stdin(Stdio::null())
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .spawn();
+        drop(started);
+    }
+}

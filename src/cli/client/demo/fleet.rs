@@ -1,0 +1,146 @@
+//! The fleet of the demo: three groups, one with an open rollout and one with a quarantined version.
+//!
+//! It is created through OpAMP and the REST API, like a real one.
+
+use std::io;
+use std::time::Duration;
+
+use http::Method;
+use serde_json::{Value, json};
+
+use crate::cli::CliError;
+use crate::cli::client::http::{Body, Call, Client};
+use crate::cli::client::text::items;
+use crate::simulate::{BAD, Plan, Profile, SimulatedFleet};
+
+const COLLECTOR: &str = include_str!("collector.yaml");
+
+/// The simulated agents: their labels `role`, `env` and `region`, their number and their behavior.
+const AGENTS: [(&str, &str, &str, usize, Profile); 7] = [
+    ("node", "prod", "eu-west", 64, Profile::Idle),
+    ("node", "prod", "us-east", 48, Profile::Idle),
+    ("node", "prod", "ap-south", 8, Profile::Silent),
+    ("gateway", "prod", "eu-west", 12, Profile::Refusing),
+    ("gateway", "prod", "us-east", 12, Profile::Refusing),
+    ("node", "staging", "eu-west", 22, Profile::Idle),
+    ("node", "staging", "us-east", 2, Profile::CrashLooping),
+];
+
+/// The name, selector and configuration of each group.
+const GROUPS: [(&str, &str, &str); 3] = [
+    ("prod-nodes", "env=prod, role=node", "node-agent"),
+    ("prod-gateways", "env=prod, role=gateway", "gateway"),
+    ("staging", "env=staging", "node-agent"),
+];
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const POLLS_MAX: u32 = 600;
+
+/// Creates the fleet and returns its agents.
+pub(super) async fn create(
+    client: &Client,
+    endpoint: &str,
+) -> Result<Vec<SimulatedFleet>, CliError> {
+    for name in ["node-agent", "gateway"] {
+        create_version(client, name, "First version", COLLECTOR.to_owned()).await?;
+    }
+    let agents = connect(endpoint).await.map_err(CliError::Simulate)?;
+    wait_for_agents(client, |_| true).await?;
+    for group in GROUPS {
+        assign(client, group, "all-at-once").await?;
+    }
+    wait_for_agents(client, |agent| agent["config"]["status"] == "applied").await?;
+    let changes = [
+        (
+            "Scrape hosts every 15 s",
+            "30s",
+            format!("15s # {BAD}: agents in ap-south never confirm this"),
+        ),
+        (
+            "Lower the memory limit",
+            "512",
+            format!("16 # {BAD}: gateways refuse this"),
+        ),
+    ];
+    for (group, (comment, old, new)) in GROUPS.into_iter().zip(changes) {
+        create_version(client, group.2, comment, COLLECTOR.replace(old, &new)).await?;
+        assign(client, group, "slow-start").await?;
+    }
+    Ok(agents)
+}
+
+async fn connect(endpoint: &str) -> io::Result<Vec<SimulatedFleet>> {
+    let mut fleets = Vec::new();
+    for ((role, env, region, agents, profile), seed) in AGENTS.into_iter().zip(1..) {
+        let name = format!("{env}-{role}-{region}-{{#}}");
+        let labels = [
+            ("role", role),
+            ("env", env),
+            ("region", region),
+            ("host.name", &name),
+        ];
+        let plan = Plan {
+            urls: vec![endpoint.parse().map_err(io::Error::other)?],
+            agents,
+            per_socket: 1,
+            profile,
+            connects_per_second: 100,
+            heartbeat: Duration::from_secs(30),
+            in_flight: 1,
+            effective_bytes: 0,
+            resume: false,
+            labels: labels
+                .map(|(key, value)| (key.to_owned(), value.to_owned()))
+                .into(),
+            seed,
+        };
+        fleets.push(SimulatedFleet::start(plan).await?);
+    }
+    Ok(fleets)
+}
+
+async fn create_version(
+    client: &Client,
+    name: &str,
+    comment: &str,
+    yaml: String,
+) -> Result<(), CliError> {
+    let call = Call::new(Method::POST, &["configurations", name, "versions"])
+        .with("comment", Some(comment));
+    client.call(call.body(Body::Yaml(yaml.into()))).await?;
+    Ok(())
+}
+
+/// Assigns the newest version of its configuration to a group.
+async fn assign(
+    client: &Client,
+    (name, selector, configuration): (&str, &str, &str),
+    pace: &str,
+) -> Result<(), CliError> {
+    let body =
+        json!({"selector": selector, "configuration": {"name": configuration}, "pace": pace});
+    client
+        .call(Call::new(Method::PUT, &["groups", name]).body(Body::Json(body)))
+        .await?;
+    Ok(())
+}
+
+/// Waits until all agents are listed and meet a condition.
+async fn wait_for_agents(client: &Client, is_ready: fn(&Value) -> bool) -> Result<(), CliError> {
+    let expected: usize = AGENTS.iter().map(|(.., agents, _)| agents).sum();
+    for _ in 0..POLLS_MAX {
+        let list = client.pages(Call::get(&["agents"]), "items", None).await?;
+        if items(&list, "items")
+            .iter()
+            .filter(|agent| is_ready(agent))
+            .count()
+            >= expected
+        {
+            return Ok(());
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    Err(CliError::Simulate(io::Error::other(
+        "the agents were not ready in time",
+    )))
+}

@@ -1,0 +1,95 @@
+//! `ampora demo`: runs a node with a simulated fleet in a temporary directory, and opens its dashboard.
+
+mod fleet;
+
+use std::convert::Infallible;
+use std::net::SocketAddr;
+use std::path::Path;
+
+use tokio::sync::oneshot;
+
+use super::dashboard::{self, OpenArgs};
+use super::http::Client;
+use super::output::note;
+use super::{Session, connect, output};
+use crate::cli::args::ConnectionArgs;
+use crate::cli::{CliError, ProcessContext, files};
+use crate::config::{self, Config, Sources};
+use crate::node;
+use crate::telemetry::logs::Logs;
+
+const SETTINGS: [&str; 6] = [
+    "opamp.listen=127.0.0.1:0",
+    "admin.listen=127.0.0.1:0",
+    "peer.listen=127.0.0.1:0",
+    "node.drain_seconds=2",
+    "log.level=error",
+    // The open rollout keeps waiting for its silent agents.
+    "rollout.confirm_timeout_seconds=86400",
+];
+
+/// Runs the demo until Ctrl-C. It ignores configuration files and the environment, so it cannot change a real node.
+pub(in crate::cli) fn demo(args: OpenArgs, process: &ProcessContext) -> Result<(), CliError> {
+    files::restrict_umask();
+    let directory = tempfile::TempDir::with_prefix("ampora-demo-").map_err(CliError::Simulate)?;
+    let sources = Sources {
+        set: SETTINGS.map(str::to_owned).into(),
+        data_dir: Some(directory.path().to_owned()),
+        host_name: Some("demo".to_owned()),
+        ..Sources::default()
+    };
+    let config = config::load(&sources)?.config;
+    let _logs = Logs::start(&config.log, process.stderr)?;
+    note("Starting a node with simulated agents…");
+    let (ready, addresses) = oneshot::channel();
+    let node = node::run(config, process.dashboard, |running, _| {
+        ready
+            .send((running.opamp_address, running.admin_address))
+            .ok();
+    });
+    let show = async {
+        match addresses.await {
+            Ok(addresses) => show(addresses, directory.path(), args, process).await,
+            // The node did not start, and reports why.
+            Err(_) => std::future::pending().await,
+        }
+    };
+    let runtime = tokio::runtime::Runtime::new().map_err(CliError::Runtime)?;
+    runtime.block_on(async {
+        tokio::select! {
+            ended = node => ended.map(drop).map_err(CliError::from),
+            Err(error) = show => Err(error),
+        }
+    })
+}
+
+/// Creates the fleet, prints the login link, and keeps the agents running.
+async fn show(
+    (opamp, admin): (SocketAddr, SocketAddr),
+    directory: &Path,
+    args: OpenArgs,
+    process: &ProcessContext,
+) -> Result<Infallible, CliError> {
+    let token = std::fs::read_to_string(crate::access::admin_token::path(directory))
+        .map_err(CliError::Simulate)?;
+    let mut connection = ConnectionArgs::default();
+    connection.client.url = Some(format!("http://{admin}"));
+    connection.client.token = Some(token.trim().to_owned());
+    let session = Session {
+        output: output(&connection, process),
+        client: Client::new(connect::find(connection, process)?)?,
+    };
+    let endpoint = format!("ws://{opamp}{}", Config::default().opamp.path);
+    let _agents = fleet::create(&session.client, &endpoint).await?;
+    note(&format!(
+        "\n\
+         agents connect to  {endpoint}\n\
+         command line       ampora status --data-dir {directory}\n\
+         another link       ampora dashboard --data-dir {directory}\n\
+         \n\
+         Ctrl-C stops the demo and removes its data. The dashboard:\n",
+        directory = directory.display()
+    ));
+    dashboard::run(&session, args).await?;
+    std::future::pending().await
+}

@@ -1,0 +1,165 @@
+//! Builds `web/` with npm and lists the result for `lib.rs`. Nothing is written to the source tree.
+//!
+//! All builds in one target directory share the installed packages and the result, keyed by the hash of their
+//! inputs. `AMPORA_DASHBOARD=skip` builds without the dashboard; `AMPORA_DASHBOARD=require` fails without Node.js.
+
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::path::{Path, PathBuf};
+use std::process::{Command, ExitCode, Stdio};
+use std::{env, fs, io};
+
+/// The inputs of `npm ci`.
+const MANIFESTS: &[&str] = &[".npmrc", "package.json", "package-lock.json"];
+
+/// The other inputs of the build.
+const SOURCES: &[&str] = &[
+    "index.html",
+    "public",
+    "src",
+    "tsconfig.json",
+    "vite.config.ts",
+];
+
+/// The oldest version of Node.js that Vite supports.
+const NODE_MIN: (u32, u32) = (20, 19);
+
+fn main() -> ExitCode {
+    let Err(error) = run() else {
+        return ExitCode::SUCCESS;
+    };
+    println!(
+        "cargo::error=cannot build the dashboard: {error}; AMPORA_DASHBOARD=skip builds without it"
+    );
+    ExitCode::FAILURE
+}
+
+fn run() -> io::Result<()> {
+    println!("cargo::rerun-if-env-changed=AMPORA_DASHBOARD");
+    let out = env::var_os("OUT_DIR").ok_or_else(|| io::Error::other("OUT_DIR is not set"))?;
+    let out = PathBuf::from(out);
+    let mode = env::var_os("AMPORA_DASHBOARD").unwrap_or_default();
+    let missing = format!(
+        "it needs npm and Node.js {}.{} or later",
+        NODE_MIN.0, NODE_MIN.1
+    );
+    let entries = match mode.to_str() {
+        Some("skip") => String::new(),
+        Some("" | "require") if has_node() => build(&out)?,
+        Some("require") => return Err(io::Error::other(missing)),
+        Some("") => {
+            println!("cargo::warning=building without the dashboard: {missing}");
+            String::new()
+        }
+        _ => {
+            return Err(io::Error::other(
+                "AMPORA_DASHBOARD must be `skip` or `require`",
+            ));
+        }
+    };
+    fs::write(out.join("files.rs"), format!("&[{entries}]"))
+}
+
+fn has_node() -> bool {
+    let version = |program| {
+        let output = Command::new(program).arg("--version").output().ok()?;
+        let text = String::from_utf8(output.stdout).ok()?;
+        let mut numbers = text.trim_start_matches('v').split('.');
+        Some((numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?))
+    };
+    version("node") >= Some(NODE_MIN) && version("npm").is_some()
+}
+
+/// Builds the dashboard, copies it to `out`, and returns the entries of `FILES` as Rust code.
+fn build(out: &Path) -> io::Result<String> {
+    let is_target =
+        |dir: &&Path| dir.join(".rustc_info.json").is_file() || dir.join("CACHEDIR.TAG").is_file();
+    let work = out
+        .ancestors()
+        .find(is_target)
+        .unwrap_or(out)
+        .join("dashboard");
+    fs::create_dir_all(&work)?;
+    let lock = fs::File::create(work.join("lock"))?;
+    lock.lock()?;
+
+    let mut hasher = DefaultHasher::new();
+    stage(MANIFESTS, &work, &mut hasher)?;
+    let install = [
+        "ci",
+        "--ignore-scripts",
+        "--include=dev",
+        "--prefer-offline",
+    ];
+    npm(&install, &work, "node_modules", hasher.finish())?;
+    stage(SOURCES, &work, &mut hasher)?;
+    npm(&["run", "build"], &work, "dist", hasher.finish())?;
+
+    let dist = work.join("dist");
+    let mut entries = String::new();
+    for (number, file) in files(&dist, Path::new(""))?.iter().enumerate() {
+        if let Some(path) = file.to_str().and_then(|path| path.strip_suffix(".gz")) {
+            fs::copy(dist.join(file), out.join(format!("{number}.gz")))?;
+            entries.push_str(&format!(
+                "(\"/{path}\", include_bytes!(\"{number}.gz\")),\n"
+            ));
+        }
+    }
+    Ok(entries)
+}
+
+/// Copies files and directories from `web/` to `work`, and hashes their names and contents.
+fn stage(inputs: &[&str], work: &Path, hasher: &mut DefaultHasher) -> io::Result<()> {
+    let web = Path::new("web");
+    for input in inputs {
+        println!("cargo::rerun-if-changed=web/{input}");
+        if work.join(input).is_dir() {
+            fs::remove_dir_all(work.join(input))?;
+        }
+        for file in files(web, Path::new(input))? {
+            let content = fs::read(web.join(&file))?;
+            (&file, &content).hash(hasher);
+            let copy = work.join(file);
+            fs::create_dir_all(copy.parent().unwrap_or(work))?;
+            fs::write(copy, content)?;
+        }
+    }
+    Ok(())
+}
+
+/// Runs npm to create the directory `output`, unless it was already created from inputs with this hash.
+fn npm(args: &[&str], work: &Path, output: &str, hash: u64) -> io::Result<()> {
+    let (stamp, hash) = (work.join(output).join(".inputs"), hash.to_string());
+    match fs::read_to_string(&stamp) {
+        Ok(known) if known == hash => return Ok(()),
+        Ok(_) => fs::remove_file(&stamp)?,
+        Err(_) => {}
+    }
+    // Cargo reads standard output as instructions.
+    let status = Command::new("npm")
+        .args(args)
+        .current_dir(work)
+        .env("NODE_ENV", "production")
+        .stdin(Stdio::null())
+        .stdout(io::stderr())
+        .status()?;
+    if !status.success() {
+        return Err(io::Error::other(format!(
+            "`npm {}` failed ({status})",
+            args.join(" ")
+        )));
+    }
+    fs::write(stamp, hash)
+}
+
+/// Lists the files at or below `path`, sorted. All paths are relative to `root`.
+fn files(root: &Path, path: &Path) -> io::Result<Vec<PathBuf>> {
+    if !root.join(path).is_dir() {
+        return Ok(vec![path.to_owned()]);
+    }
+    let mut found = Vec::new();
+    for entry in fs::read_dir(root.join(path))? {
+        found.extend(files(root, &path.join(entry?.file_name()))?);
+    }
+    found.sort();
+    Ok(found)
+}
