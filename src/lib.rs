@@ -14,6 +14,7 @@ pub mod config;
 pub mod duties;
 pub mod entropy;
 pub mod history;
+pub mod live;
 pub mod net;
 pub mod node;
 pub mod opamp;

@@ -39,8 +39,8 @@ struct Cost {
     memory: u64,
     /// Memory of the fleet alone.
     fleet_bytes: u64,
-    /// Name of each request, with its median and 99th percentile in microseconds.
-    times: Vec<(&'static str, u64, u64)>,
+    /// Name of each request, with its median, 95th and 99th percentile in microseconds.
+    times: Vec<(&'static str, [u64; 3])>,
 }
 
 impl FleetSizes {
@@ -52,9 +52,10 @@ impl FleetSizes {
         let (least, base) = costs.first().context("at least one size is required")?;
         let fleets = costs.iter().map(|(agents, cost)| {
             let times = cost.times.iter().zip(&base.times);
-            let questions = times.map(|((name, median, p99), (_, _, base))| {
+            let questions = times.map(|((name, [median, p95, p99]), (_, [_, _, base]))| {
                 let ratio = *p99 as f64 / (*base).max(1) as f64;
-                let value = json!({"median_us": median, "p99_us": p99, "p99_ratio": ratio});
+                let value =
+                    json!({"median_us": median, "p95_us": p95, "p99_us": p99, "p99_ratio": ratio});
                 ((*name).to_owned(), value)
             });
             let more = agents.saturating_sub(*least);
@@ -78,12 +79,22 @@ impl FleetSizes {
         let data = server.stop().await?;
         let fleet_bytes = fill_apart(data.path(), agents).await?;
         let server = Server::on(data, None, &[]).await?;
+        // The first list waits for the index of agents.
+        let first_page = server.ask(Method::GET, SORTED, None).await?;
         let memory = server.memory()?;
-        let questions = questions();
+        let mut questions = questions();
+        questions.extend(DASHBOARD.map(|(name, path)| (name, Method::GET, path, None)));
         let mut times = Vec::new();
         for (name, method, path, body) in &questions {
-            let (median, p99) = self.time(&server, method, path, body.as_ref()).await?;
-            times.push((*name, median, p99));
+            let percentiles = self.time(&server, method, path, body.as_ref()).await?;
+            times.push((*name, percentiles));
+        }
+        if let Some(token) = first_page["continue"].as_str() {
+            let path = format!("{SORTED}&continue={token}");
+            times.push((
+                "next_sorted_page",
+                self.time(&server, &Method::GET, &path, None).await?,
+            ));
         }
         Ok(Cost {
             memory,
@@ -98,7 +109,7 @@ impl FleetSizes {
         method: &Method,
         path: &str,
         body: Option<&Value>,
-    ) -> anyhow::Result<(u64, u64)> {
+    ) -> anyhow::Result<[u64; 3]> {
         let mut taken = Vec::new();
         for turn in 0..self.requests {
             let path = path.replace("{turn}", &turn.to_string());
@@ -121,7 +132,7 @@ impl FleetSizes {
         taken.sort_unstable();
         let at = |share: usize| taken.get(taken.len().saturating_sub(1) * share / 100);
         let micros = |share| at(share).copied().unwrap_or_default();
-        Ok((micros(50), micros(99)))
+        Ok([50, 95, 99].map(micros))
     }
 }
 
@@ -144,6 +155,30 @@ async fn prepare(server: &Server) -> anyhow::Result<()> {
     }
     Ok(())
 }
+
+const SORTED: &str = "/agents?fields=row&labels=env,team&sort=name";
+
+/// The requests of the dashboard.
+const DASHBOARD: [(&str, &str); 9] = [
+    ("sort_by_name", SORTED),
+    ("sort_by_state", "/agents?fields=row&sort=state"),
+    (
+        "filter_and_sort_by_label",
+        "/agents?fields=row&filter=state!=healthy,env!=e1&sort=-team",
+    ),
+    (
+        "filter_by_text",
+        "/agents?fields=row&filter=text=host-{turn}1&sort=name",
+    ),
+    (
+        "counts_with_facets",
+        "/agents/counts?filter=env=e1,config=offline&by=state,config&facets=true",
+    ),
+    ("suggested_keys", "/agents/suggestions?text=e"),
+    ("suggested_values", "/agents/suggestions?text=team=t"),
+    ("summary", "/summary"),
+    ("groups", "/groups"),
+];
 
 type Question = (&'static str, Method, &'static str, Option<Value>);
 

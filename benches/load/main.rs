@@ -3,6 +3,7 @@
 //! Every result is a ratio or a difference within one run on one machine. The results are printed as JSON.
 
 mod assign;
+mod events;
 mod fleet;
 mod flood;
 mod idle;
@@ -38,6 +39,8 @@ enum Question {
     Storm(storm::Storm),
     /// What do a page, a preview and a write cost in a large fleet, and how large is an agent record?
     Fleet(fleet::FleetSizes),
+    /// How many events are delivered per second of processor time, and how soon on another node?
+    Events(events::EventLoad),
     /// Write agents into the data directory of a stopped node. Used by `fleet`.
     #[command(hide = true)]
     Fill(fleet::Fill),
@@ -52,6 +55,7 @@ async fn main() -> anyhow::Result<()> {
         Question::Returning(returning) => returning.answer().await?,
         Question::Storm(storm) => storm.answer().await?,
         Question::Fleet(fleet) => fleet.answer().await?,
+        Question::Events(events) => events.answer().await?,
         Question::Fill(fill) => fill.answer()?,
     };
     let text = serde_json::to_string_pretty(&answer)?;

@@ -192,6 +192,19 @@ impl Server {
         Ok(answer.json().await?)
     }
 
+    /// Opens an event stream.
+    pub(crate) async fn subscribe(&self, kinds: &str) -> anyhow::Result<reqwest::Response> {
+        let (admin, token) = self.admin.as_ref().context("this server has no REST API")?;
+        let request = self
+            .client
+            .get(format!("{admin}/api/v1/events?kinds={kinds}"));
+        Ok(request
+            .bearer_auth(token)
+            .send()
+            .await?
+            .error_for_status()?)
+    }
+
     fn pid(&self) -> anyhow::Result<u32> {
         self.child.id().context("the server has ended")
     }

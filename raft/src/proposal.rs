@@ -19,7 +19,8 @@ use crate::selector::Selector;
 
 pub use batch::{NodeBatch, SessionOp};
 pub use notes::{
-    NoteClock, NoteProgress, NoteRead, NoteSnapshot, NoteVersionRead, RawBody, SnapshotStep,
+    NoteClock, NoteProgress, NoteRead, NoteSnapshot, NoteVersionRead, RawBody, SilenceNote,
+    SnapshotStep,
 };
 pub use proposer::ProposerKind;
 pub use rollout::{ForgetFailures, MoveRollout, RolloutCommand, RolloutMove, RolloutNote};
@@ -328,6 +329,8 @@ pub enum Proposal {
     },
     /// Signs a browser in or out with the API token of this id. A login link that has ended starts no session.
     ChangeBrowserSessions(Arc<str>, BrowserChange),
+    /// Records that agents fell silent, or no longer are. At most [`crate::fleet::limits::OPS_MAX`].
+    NoteSilence(Vec<(InstanceUid, SilenceNote)>),
 }
 
 /// See [`Proposal::RegisterNode`].

@@ -13,8 +13,8 @@ use crate::outcome::Outcome;
 use crate::records::{
     AgentRecord, AuditHead, AuditRecord, BodyMeta, BrowserSessions, ClusterHead, Configuration,
     Delivery, Dispatch, Downtime, Enrollment, EnrollmentToken, FleetMeta, Group, JoinToken, Lease,
-    Liveness, LogProgress, MemberNote, Node, Peer, Rollout, RolloutRecord, RolloutRules, Token,
-    TokenNote,
+    Liveness, LogProgress, MemberNote, Node, Peer, Rollout, RolloutRecord, RolloutRules, Silence,
+    Token, TokenNote,
 };
 
 /// The key of a row.
@@ -76,6 +76,8 @@ pub enum RowKey {
     RolloutRecord(RolloutId),
     /// The browser sessions of the API token with this id.
     BrowserSessions(Arc<str>),
+    /// The silence of a connected agent.
+    Silence(InstanceUid),
 }
 
 /// The value of a row. Variants are only appended.
@@ -137,6 +139,8 @@ pub enum Row {
     RolloutRecord(Arc<RolloutRecord>),
     /// See [`RowKey::BrowserSessions`].
     BrowserSessions(Arc<BrowserSessions>),
+    /// See [`RowKey::Silence`].
+    Silence(Arc<Silence>),
 }
 
 /// The outcome of a request with an idempotency key.
@@ -176,7 +180,9 @@ impl RowKey {
             Self::Node(id) | Self::Liveness(id) | Self::Peer(id) | Self::MemberNote(id) => {
                 bytes.extend(id.0.to_be_bytes());
             }
-            Self::Agent(uid) | Self::Enrollment(uid) => bytes.extend(uid.as_bytes()),
+            Self::Agent(uid) | Self::Enrollment(uid) | Self::Silence(uid) => {
+                bytes.extend(uid.as_bytes())
+            }
             Self::BodyMeta(hash) => bytes.extend(hash.0),
             Self::BodyPart(hash, part) => {
                 bytes.extend(hash.0);
@@ -244,6 +250,7 @@ impl RowKey {
             25 if rest.is_empty() => Self::LogProgress,
             26 => Self::RolloutRecord(RolloutId(u64::from_be_bytes(rest.try_into().ok()?))),
             40 => Self::BrowserSessions(name()?),
+            45 => Self::Silence(InstanceUid::from_bytes(rest.try_into().ok()?)),
             _ => return None,
         })
     }
@@ -279,6 +286,7 @@ impl RowKey {
             Self::LogProgress => 25,
             Self::RolloutRecord(_) => 26,
             Self::BrowserSessions(_) => 40,
+            Self::Silence(_) => 45,
         }
     }
 }

@@ -25,12 +25,12 @@ use serde::Serialize;
 use utoipa::{IntoParams, ToSchema};
 
 use super::Api;
-use super::agents::state::AgentState;
 use super::agents::{AgentPresenter, STRIDE};
 use super::backend::{Progress, RaftStatus, View};
 use super::extract::QueryParams;
 use super::openapi::Operation;
 use super::problem::Problem;
+use crate::live::state::AgentState;
 
 /// No parameters.
 #[derive(Debug, serde::Deserialize, IntoParams)]
@@ -173,7 +173,7 @@ pub(crate) async fn show(
 
 /// Returns the IDs of all live nodes, peers and Raft members. This excludes the nodes of the
 /// original cluster, whose records remain in a restored fleet.
-fn ids(view: &View, status: &RaftStatus) -> BTreeSet<NodeId> {
+pub(super) fn ids(view: &View, status: &RaftStatus) -> BTreeSet<NodeId> {
     let registered = view.fleet.nodes().filter(|node| node.live);
     let registered = registered.map(|node| node.id);
     let peers = view.fleet.peers().map(|peer| peer.id);
@@ -181,7 +181,7 @@ fn ids(view: &View, status: &RaftStatus) -> BTreeSet<NodeId> {
     registered.chain(peers).chain(members).collect()
 }
 
-fn node(
+pub(super) fn node(
     view: &View,
     status: &RaftStatus,
     progress: &Progress,

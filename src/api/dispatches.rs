@@ -1,7 +1,7 @@
 //! `/dispatches`: sends instructions to agents and reports the state of their deliveries.
 
 mod recipients;
-mod response;
+pub(super) mod response;
 mod spec;
 
 use std::sync::Arc;

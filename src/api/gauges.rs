@@ -8,9 +8,9 @@ use ampora_raft::records::{AgentRecord, ConfigStatus, Transport};
 
 use super::Api;
 use super::agents::response::AgentPresenter;
-use super::agents::state::{AgentState, drift_status};
 use super::backend::RaftStatus;
 use super::backend::{SubsystemHealth, SubsystemState};
+use crate::live::state::{AgentState, ConfigCondition};
 use crate::telemetry::names;
 
 /// Number of records to scan before yielding. Each one is matched against the group selectors.
@@ -142,8 +142,8 @@ fn count_agent(
         counts.unhealthy += 1;
     }
     let desired = fleet.desired(record);
-    let standing = drift_status(record, &desired, fleet, state);
-    count_config(counts, record, standing.drifted);
+    let config = ConfigCondition::of(record, &desired, fleet, state);
+    count_config(counts, record, config.is_drifted());
 }
 
 /// Counts an agent under one configuration status; `drifted` takes precedence.

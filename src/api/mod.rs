@@ -10,6 +10,7 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use crate::access::attempts::FailedAttempts;
+use crate::live::Journal;
 use crate::telemetry::log_limiter::LogLimiter;
 
 mod activity;
@@ -24,6 +25,7 @@ mod configurations;
 mod dashboard;
 mod dispatches;
 mod enrollment_tokens;
+mod events;
 mod extract;
 mod findings;
 mod freshness;
@@ -31,6 +33,7 @@ mod gauges;
 mod groups;
 pub mod hosts;
 pub mod idempotency;
+mod live;
 mod onboarding;
 mod openapi;
 pub mod paging;
@@ -49,6 +52,7 @@ mod secrets_tests;
 mod serve;
 mod session;
 pub mod settings;
+mod summary;
 #[cfg(test)]
 mod testing;
 mod tokens;
@@ -70,6 +74,8 @@ pub struct Api {
     /// Failed authentication attempts by client.
     attempts: Arc<FailedAttempts>,
     sampler: Arc<gauges::Sampler>,
+    live: Arc<live::LiveState>,
+    journal: Arc<Journal>,
     /// Request bodies that are being received.
     body_limiter: Arc<body_limiter::BodyLimiter>,
     /// Sign-ins in progress, by the address of the client.
@@ -82,11 +88,17 @@ pub struct Api {
 impl Api {
     /// Creates the API for a node.
     #[must_use]
-    pub fn new(backend: Arc<dyn backend::Backend>, settings: settings::Settings) -> Api {
+    pub fn new(
+        backend: Arc<dyn backend::Backend>,
+        settings: settings::Settings,
+        journal: Arc<Journal>,
+    ) -> Api {
         let calls = Arc::new(Semaphore::new(settings.limits.concurrent_calls));
         let snapshots = Arc::new(cluster::snapshots::Snapshots::new(&settings.limits));
         Api {
             backend,
+            live: Arc::new(live::LiveState::new(&settings.limits)),
+            journal,
             settings: Arc::new(settings),
             calls,
             snapshots,

@@ -167,6 +167,8 @@ codes! {
     QuorumWouldBeLost = "quorum_would_be_lost", CONFLICT, false, "the change would lose the quorum";
     /// The body did not arrive in time.
     RequestTimeout = "request_timeout", REQUEST_TIMEOUT, true, "the request did not arrive in time";
+    /// The selector of a group uses a key of filters, such as `state`. Write `reported.KEY` or `server.KEY` for a label of that name.
+    ReservedKey = "reserved_key", UNPROCESSABLE_ENTITY, false, "the key is reserved for filters";
     /// No rollout has this ID, or it is no longer retained.
     RolloutNotFound = "rollout_not_found", NOT_FOUND, false, "no such rollout";
     /// The rollout has ended or is being rolled back.

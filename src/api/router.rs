@@ -13,8 +13,9 @@ use super::extract::ClientAddr;
 use super::problem::{Code, Problem};
 use super::request_layer::RequestPermit;
 use super::{
-    Api, activity, agents, audit, cluster, configurations, dispatches, enrollment_tokens,
-    freshness, groups, onboarding, openapi, probes, request_layer, rollouts, session, tokens,
+    Api, activity, agents, audit, cluster, configurations, dispatches, enrollment_tokens, events,
+    freshness, groups, onboarding, openapi, probes, request_layer, rollouts, session, summary,
+    tokens,
 };
 
 use Access::{Needs, Open};
@@ -83,6 +84,7 @@ pub(crate) fn routes() -> Vec<Route> {
     ]);
     routes.extend(management_routes());
     routes.extend(rollout_routes());
+    routes.extend(live_routes());
     routes.extend(snapshot_routes());
     routes.extend(cluster_routes());
     routes.push(read("/api/v1/groups/{name}/preview", get(groups::preview)));
@@ -162,6 +164,20 @@ fn management_routes() -> Vec<Route> {
             "/api/v1/configurations/{name}/diff",
             get(configurations::diff),
         ),
+    ]
+}
+
+/// Counts and events of the whole fleet.
+fn live_routes() -> Vec<Route> {
+    let read = |path, handler| Route::new(Method::GET, path, VIEWER, handler);
+    vec![
+        read("/api/v1/agents/counts", get(agents::counts::counts)),
+        read(
+            "/api/v1/agents/suggestions",
+            get(agents::counts::suggestions),
+        ),
+        read("/api/v1/events", get(events::subscribe)),
+        read("/api/v1/summary", get(summary::show)),
     ]
 }
 

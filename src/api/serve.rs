@@ -9,23 +9,24 @@ use std::time::Duration;
 use axum::Router;
 use axum::body::Body;
 use axum::response::Response;
-use http::header::CONNECTION;
+use http::header::{CONNECTION, CONTENT_TYPE};
 use http::{HeaderValue, Request};
+use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use tokio::net::{TcpListener, TcpStream};
 use tower::ServiceExt;
 
 use super::browser::Ingress;
 use super::extract::ClientAddr;
-use super::refusals;
 use super::request_layer::Authenticated;
+use super::{events, refusals};
 use crate::net::limits::{ConnectionSlot, ConnectionSlots, CutReason, count_cut};
 use crate::net::{self, ConnectionAcceptor, HttpLimits};
 use crate::tasks::Tasks;
 
-/// Maximum number of connections, allowing for six per browser. At the limit, the connection that
-/// has been idle longest is closed.
-const CONNECTIONS_MAX: usize = 1024;
+/// Maximum number of connections: 1000 event streams, and as many for operators, scripts and Prometheus. Above it, the
+/// connection that has been idle longest is closed.
+const CONNECTIONS_MAX: usize = 2048;
 
 /// Timeout for the TLS handshake and for the head of each request.
 const HEADERS_TIMEOUT: Duration = Duration::from_secs(10);
@@ -107,11 +108,9 @@ async fn connection(
         let answering = router.clone().oneshot(request);
         let (slot, anonymous) = (slot.clone(), anonymous.clone());
         async move {
-            slot.begin_request();
-            let answered = answering.await;
-            slot.end_request();
-            match answered {
-                Ok(response) => limit_anonymous(response, &anonymous),
+            let busy = Busy::new(slot);
+            match answering.await {
+                Ok(response) => busy.extend_for_stream(limit_anonymous(response, &anonymous)),
                 Err(never) => match never {},
             }
         }
@@ -141,6 +140,38 @@ fn limit_anonymous(mut response: Response, anonymous: &AtomicU32) -> Response {
         response.headers_mut().insert(CONNECTION, close);
     }
     response
+}
+
+/// Protects a connection from eviction while it serves a request.
+struct Busy(Arc<ConnectionSlot>);
+
+impl Busy {
+    fn new(slot: Arc<ConnectionSlot>) -> Self {
+        slot.begin_request();
+        Self(slot)
+    }
+
+    /// Keeps the protection until an event stream ends. Streams would otherwise look like the longest idle connections.
+    fn extend_for_stream(self, response: Response) -> Response {
+        if response
+            .headers()
+            .get(CONTENT_TYPE)
+            .is_none_or(|media| media != events::MEDIA_TYPE)
+        {
+            return response;
+        }
+        let hold = move |frame| {
+            let _busy = &self;
+            frame
+        };
+        response.map(|body| Body::new(body.map_frame(hold)))
+    }
+}
+
+impl Drop for Busy {
+    fn drop(&mut self) {
+        self.0.end_request();
+    }
 }
 
 #[cfg(test)]

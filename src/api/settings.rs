@@ -8,8 +8,8 @@ use super::hosts::Hosts;
 /// Settings of the REST API.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// `opamp.heartbeat_window_seconds`: the silence after which an agent is stale.
-    pub heartbeat_window_ms: u64,
+    /// `live.coalesce_ms`: the time between two batches of events.
+    pub coalesce: Duration,
     /// `opamp.auth: token`: agents enroll, and their tokens give them labels.
     pub agents_enroll: bool,
     /// `dispatch.ownership_ttl_seconds`.
@@ -39,7 +39,7 @@ pub struct Settings {
 impl Default for Settings {
     fn default() -> Settings {
         Settings {
-            heartbeat_window_ms: 90_000,
+            coalesce: Duration::from_millis(250),
             agents_enroll: false,
             ownership_ttl_ms: 10_000,
             voters_max: 5,
@@ -67,6 +67,10 @@ pub struct Limits {
     /// Maximum number of concurrent API requests; others fail with `overloaded`. Each may hold a
     /// body in memory.
     pub concurrent_calls: usize,
+    /// Maximum number of open event streams.
+    pub streams: usize,
+    /// Memory for recent events, in bytes.
+    pub event_bytes: usize,
     /// Timeout for receiving a request body.
     pub body_timeout: Duration,
     /// Timeout for receiving a request head.
@@ -90,6 +94,8 @@ impl Default for Limits {
             body_bytes: 2 * 1024 * 1024,
             uri_bytes: 8 * 1024,
             concurrent_calls: 64,
+            streams: 1000,
+            event_bytes: 48 * 1024 * 1024,
             body_timeout: Duration::from_secs(30),
             header_timeout: Duration::from_secs(10),
             connections: 1024,

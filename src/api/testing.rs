@@ -2,6 +2,7 @@
 
 mod cluster;
 mod enroll;
+pub(crate) mod live;
 mod past;
 mod request;
 mod rows;
@@ -34,12 +35,12 @@ use sha2::{Digest, Sha256};
 
 pub(crate) use request::{TestRequest, TestResponse};
 
+use super::Api;
 use super::backend::{
     Backend, ClusterError, Committed, Health, MemberStep, Now, Presence, Progress, ProposeError,
     RaftStatus, Reported, ReportedFile, ReportedKind, SubsystemHealth, View,
 };
 use super::settings::Settings;
-use super::{Api, admin};
 use crate::history::reader::{FleetSnapshot, History, HistoryError};
 
 /// The wall time at which every test starts.
@@ -58,6 +59,7 @@ struct MemoryState {
     presence: BTreeMap<InstanceUid, Presence>,
     batch: u64,
     randoms: u8,
+    journals: Vec<Arc<crate::live::Journal>>,
     fails: Option<ProposeError>,
     health: Option<Health>,
     cluster: cluster::FakeCluster,
@@ -80,6 +82,9 @@ impl MemoryState {
             proposal,
         };
         let applied = self.fleet.apply(self.index, &entry);
+        for journal in &self.journals {
+            journal.note(self.index, &applied.effects);
+        }
         for (key, value) in applied.puts {
             match value {
                 Some(row) => self.stored_rows.insert(key, row),
@@ -269,6 +274,7 @@ impl Backend for MemoryBackend {
 pub(crate) struct TestApp {
     pub(crate) memory: Arc<MemoryBackend>,
     pub(crate) router: Router,
+    pub(crate) api: Api,
 }
 
 impl TestApp {
@@ -283,10 +289,7 @@ impl TestApp {
             wall_ms: WALL_MS,
             fleet_ms: 5_000,
         };
-        let app = TestApp {
-            router: admin(Api::new(Arc::clone(&memory) as Arc<dyn Backend>, settings)),
-            memory,
-        };
+        let app = TestApp::over(&memory, settings);
         app.apply(Proposal::Found { lineage: 0xa1 });
         app.apply(Proposal::RegisterNode(RegisterNode {
             node: NodeId(1),

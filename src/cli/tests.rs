@@ -91,7 +91,7 @@ fn usage_errors_exit_with_code_two() {
 #[test]
 fn checked_configuration_carries_its_notes_and_reads_back() {
     let set = vec![
-        "live.coalesce_ms=300".to_owned(),
+        "dispatch.leader_lease_seconds=30".to_owned(),
         "node.data_dir=/d".to_owned(),
     ];
     let loaded = config::load(&Sources {
@@ -102,7 +102,7 @@ fn checked_configuration_carries_its_notes_and_reads_back() {
     let text = format_loaded(&loaded);
     assert!(
         text.contains(
-            "# note: --set live.coalesce_ms: `live.coalesce_ms` takes effect with a later version\n"
+            "# note: --set dispatch.leader_lease_seconds: `dispatch.leader_lease_seconds` takes effect with a later version\n"
         ),
         "{text}"
     );

@@ -309,11 +309,11 @@ fn first_default_file_is_read_and_paths_start_from_it() {
 #[test]
 fn unimplemented_keys_cause_a_warning() {
     let notes = notes(
-        "live: {coalesce_ms: 300}\nopamp: {max_connections: 5}\n",
+        "dispatch: {leader_lease_seconds: 30}\nopamp: {max_connections: 5}\n",
         &[],
     );
     assert!(
-        notes.ends_with("`live.coalesce_ms` takes effect with a later version"),
+        notes.ends_with("`dispatch.leader_lease_seconds` takes effect with a later version"),
         "{notes}"
     );
     assert_eq!(notes.lines().count(), 1);

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::history::HistoryParts;
 use super::wall_time;
 use crate::agents::server::AgentServer;
-use crate::agents::{batches, delivery, enrollment, liveness, reconcile, sweep, timers};
+use crate::agents::{batches, delivery, enrollment, liveness, reconcile, silence, sweep, timers};
 use crate::config::Config;
 use crate::duties::deliveries;
 use crate::duties::export;
@@ -28,6 +28,7 @@ pub(super) fn start(
 ) -> Tasks {
     background.spawn(reconcile::drive(server.clone(), background.stopping()));
     background.spawn(timers::drive(server.clone(), background.stopping()));
+    background.spawn(silence::drive(server.clone(), background.stopping()));
     background.spawn(enrollment::drive(server.clone(), background.stopping()));
     background.spawn(sweep::drive(server.clone(), background.stopping()));
     background.spawn(delivery::drive_deliveries(

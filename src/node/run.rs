@@ -37,6 +37,7 @@ use crate::cluster::identity::{IdentityError, NodeIdentity, RunningNode};
 use crate::cluster::{self, Bootstrap, BootstrapError, MoveError, Peering, PeeringError};
 use crate::config::{Auth, Config};
 use crate::entropy::Entropy;
+use crate::live::Journal;
 use crate::net::TlsError;
 use crate::tasks::Tasks;
 use crate::telemetry::metrics::{Metrics, UPKEEP_PERIOD};
@@ -165,7 +166,9 @@ pub async fn run(
     let node = bootstrap.identity.node;
     let changes = Changes::new(node);
     let settings = startup::consensus_config(&config, bootstrap, &listeners, &peering);
-    let log = RunningLog::start(settings, threads, &store, clock.clone(), changes.clone()).await?;
+    let journal = Arc::<Journal>::default();
+    let effects = journal.before(changes.clone());
+    let log = RunningLog::start(settings, threads, &store, clock.clone(), effects).await?;
     let lag = LagStatus::default();
     let parts = NodeParts {
         consensus: log.consensus.clone(),
@@ -179,7 +182,7 @@ pub async fn run(
     };
     let backend = NodeBackend::new(parts);
     let (listeners, admin) = listeners.split_admin();
-    let admin = serve_operators(&config, admin, &certificates, &backend, dashboard);
+    let admin = serve_operators(&config, admin, &certificates, &backend, dashboard, journal);
 
     let removal = cluster::wait_for_removal(&peering, &log.consensus, bootstrap.identity);
     let registering = async {
@@ -424,9 +427,11 @@ fn serve_operators(
     certificates: &ListenerCertificates,
     backend: &Arc<NodeBackend>,
     dashboard: Dashboard,
+    journal: Arc<Journal>,
 ) -> Tasks {
     let tasks = Tasks::new();
-    let api = Api::new(backend.clone(), api_settings(config, dashboard));
+    let api = Api::new(backend.clone(), api_settings(config, dashboard), journal);
+    tasks.spawn(api.clone().publish_events(tasks.stopping()));
     tasks.spawn(api.clone().sweep_snapshots(tasks.stopping()));
     let acceptor = certificates.admin_acceptor(config);
     crate::api::serve(admin, acceptor, crate::api::admin(api), &tasks);
@@ -436,7 +441,7 @@ fn serve_operators(
 fn api_settings(config: &Config, dashboard: Dashboard) -> api::settings::Settings {
     let ms = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
     api::settings::Settings {
-        heartbeat_window_ms: ms(config.opamp.heartbeat_window),
+        coalesce: config.live.coalesce,
         agents_enroll: config.opamp.auth == Some(Auth::Token),
         ownership_ttl_ms: ms(config.dispatch.ownership_ttl),
         voters_max: config.cluster.voters,

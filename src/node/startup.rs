@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ampora_raft::consensus::{Consensus, ConsensusConfig, ProposeError, Timings};
+use ampora_raft::consensus::{Consensus, ConsensusConfig, EffectSink, ProposeError, Timings};
 use ampora_raft::fleet::FEATURE_LEVEL;
 use ampora_raft::ids::{Epoch, NodeId};
 use ampora_raft::outcome::{Outcome, Rejection};
@@ -18,7 +18,6 @@ use tokio::runtime::{Builder, Handle, Runtime};
 use super::listeners::{BoundListeners, OpampSocket};
 use super::run::RunError;
 use crate::access::admin_token;
-use crate::agents::changes::Changes;
 use crate::cluster::identity::NodeIdentity;
 use crate::cluster::origin;
 use crate::cluster::{Bootstrap, Peering};
@@ -100,14 +99,14 @@ impl RunningLog {
         threads: RaftRuntime,
         store: &Store,
         clock: Arc<dyn Clock>,
-        changes: Arc<Changes>,
+        effects: Arc<dyn EffectSink>,
     ) -> Result<Self, RunError> {
         let log = store.log();
         let rows = store.rows();
         let runtime = threads.handle().ok_or(ProposeError::Stopped)?.clone();
         let consensus = runtime
             .spawn(async move {
-                Consensus::start(config, log, rows, clock, changes, Arc::new(ProposalMetrics)).await
+                Consensus::start(config, log, rows, clock, effects, Arc::new(ProposalMetrics)).await
             })
             .await
             .map_err(|source| RunError::Panicked { source })??;

@@ -3,6 +3,7 @@
 pub mod dispatches;
 pub mod frames;
 pub mod history;
+pub mod live;
 pub(crate) mod log_limiter;
 pub mod logs;
 pub mod metrics;

@@ -100,3 +100,13 @@ pub const HISTORY_DROPPED: &str = "ampora_history_dropped_total";
 pub const DB_QUERY_DURATION: &str = "ampora_db_query_duration_seconds";
 /// Gauge, `state`: `idle`, `used`, `waiting`.
 pub const DB_POOL: &str = "ampora_db_pool_connections";
+/// Counter, `event_type`, `direction`: `published`, `delivered`.
+pub const LIVE_EVENTS: &str = "ampora_live_bus_events_total";
+/// Counter.
+pub const LIVE_COALESCED: &str = "ampora_live_bus_coalesced_total";
+/// Counter, `reason`: `expired`, `slow`, `restored`.
+pub const LIVE_RESYNCS: &str = "ampora_live_bus_resyncs_total";
+/// Counter, always 0.
+pub const LIVE_DROPPED: &str = "ampora_live_bus_dropped_total";
+/// Gauge.
+pub const LIVE_SUBSCRIBERS: &str = "ampora_live_bus_subscribers";

@@ -252,6 +252,7 @@ fn ops_max(key: &RowKey) -> usize {
         | RowKey::JoinToken(_)
         | RowKey::ClusterHead
         | RowKey::MemberNote(_)
+        | RowKey::Silence(_)
         | RowKey::LogProgress => 1,
         RowKey::Agent(_) | RowKey::RolloutRecord(_) => 3,
         RowKey::Audit(_) | RowKey::EnrollmentToken(_) | RowKey::Enrollment(_) => 2,

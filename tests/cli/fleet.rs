@@ -129,7 +129,17 @@ fn a_watched_list_is_printed_again_when_it_changes() {
     let shown = node.data_dir().join("shown");
     let read = || std::fs::read_to_string(&shown).unwrap_or_default();
     let output = std::fs::File::create(&shown).unwrap();
-    let mut command = typed(&node, &["agents", "watch"]);
+    let mut command = typed(
+        &node,
+        &[
+            "agents",
+            "watch",
+            "--filter",
+            "state=connected",
+            "--sort",
+            "-name",
+        ],
+    );
     let mut watch = Background::start(command.stdout(output));
     eventually("the empty list", SOON, || {
         read().starts_with("no agents\n").then_some(())
@@ -138,6 +148,10 @@ fn a_watched_list_is_printed_again_when_it_changes() {
     eventually("the list with the agent", SOON, || {
         let text = read();
         (text.contains("LAST SEEN") && text.contains(&agent.uid())).then_some(())
+    });
+    drop(agent);
+    eventually("the list without the agent", SOON, || {
+        (read().matches("no agents\n").count() > 1).then_some(())
     });
     watch.interrupt();
     let ended = eventually("the end of the watch", SOON, || watch.ended());

@@ -4,6 +4,7 @@ mod addresses;
 mod asked;
 mod dispatches;
 mod duplicates;
+mod events;
 mod joining;
 mod moving;
 mod partition;

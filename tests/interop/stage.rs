@@ -109,7 +109,7 @@ impl Stage {
             .await;
         let config = &agent["config"];
         assert_eq!(config["drifted"], false, "{agent:#}");
-        assert_eq!(config["why"], "none", "{agent:#}");
+        assert_eq!(config["why"], "current", "{agent:#}");
         assert_eq!(config["error"], "", "{agent:#}");
         agent
     }

@@ -99,6 +99,34 @@ async fn operators_come_through(home: &Home, node: &Node, name: &str, port: u16)
     );
 }
 
+/// Checks that the proxy passes on a single event without waiting for more.
+async fn events_come_through(home: &Home, node: &Node, name: &str, port: u16) {
+    let client = from_client(home, name, port);
+    let api = format!("https://{name}:{port}/api/v1");
+    let events = client
+        .get(format!("{api}/events?kinds=group.*"))
+        .bearer_auth(&node.token);
+    let mut events = events.send().await.unwrap();
+    assert_eq!(events.headers()["content-type"], "text/event-stream");
+    let put = client
+        .put(format!("{api}/groups/live"))
+        .bearer_auth(&node.token);
+    let put = put
+        .json(&serde_json::json!({"selector": "live"}))
+        .send()
+        .await;
+    put.unwrap().error_for_status().unwrap();
+    let mut text = String::new();
+    while !text.contains("event: group.changed\n") {
+        let chunk = events
+            .chunk()
+            .await
+            .unwrap()
+            .expect("the stream stays open");
+        text.push_str(&String::from_utf8_lossy(&chunk));
+    }
+}
+
 #[tokio::test]
 async fn nginx_forwards_agents_and_operators() {
     install();
@@ -131,6 +159,7 @@ async fn nginx_forwards_agents_and_operators() {
     let _proxy = run(&home, "nginx", &args, &[port]);
     agents_come_through(&home, &node, "agents.example.com", port).await;
     operators_come_through(&home, &node, "ampora.example.com", port).await;
+    events_come_through(&home, &node, "ampora.example.com", port).await;
 
     // an agent whose message did not reach a node must send it again
     drop(node);
@@ -174,4 +203,5 @@ async fn haproxy_forwards_agents_and_operators() {
     let _proxy = run(&home, "haproxy", &args, &[agents, operators]);
     agents_come_through(&home, &node, "agents.example.com", agents).await;
     operators_come_through(&home, &node, "ampora.example.com", operators).await;
+    events_come_through(&home, &node, "ampora.example.com", operators).await;
 }

@@ -11,7 +11,7 @@ use ampora::agents::changes::Changes;
 use ampora::agents::full_states::FullStateLimiter;
 use ampora::agents::liveness::{self, Liveness};
 use ampora::agents::server::{AgentServer, AgentSettings};
-use ampora::agents::{delivery, reconcile, timers};
+use ampora::agents::{delivery, reconcile, silence, timers};
 use ampora::cluster::origin;
 use ampora::duties::leases;
 use ampora::duties::rollout;
@@ -202,6 +202,7 @@ fn duties(server: &Arc<AgentServer>, place: &Place, tasks: &Tasks) {
     let stop = tasks.stopping();
     tasks.spawn(reconcile::drive(server.clone(), stop.clone()));
     tasks.spawn(timers::drive(server.clone(), stop.clone()));
+    tasks.spawn(silence::drive(server.clone(), stop.clone()));
     tasks.spawn(delivery::drive_deliveries(server.clone(), stop.clone()));
     tasks.spawn(delivery::drive_marks(server.clone(), stop.clone()));
     tasks.spawn(batches::drive(server.clone(), server.tasks.stopping()));

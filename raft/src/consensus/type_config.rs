@@ -68,6 +68,7 @@ impl fmt::Display for Entry {
             Proposal::NoteVersionRead(_) => "NoteVersionRead",
             Proposal::ChangeBrowserSessions(..) => "ChangeBrowserSessions",
             Proposal::DeleteJoinToken { .. } => "DeleteJoinToken",
+            Proposal::NoteSilence(_) => "NoteSilence",
             Proposal::NoteRollouts(_) => "NoteRollouts",
             Proposal::SteerRollout { .. } => "SteerRollout",
             Proposal::DeleteConfiguration { .. } => "DeleteConfiguration",

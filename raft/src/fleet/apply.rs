@@ -131,6 +131,7 @@ impl Fleet {
                 self.change_browser_sessions(cx, token, *change)
             }
             Proposal::DeleteJoinToken { id } => self.delete_join_token(cx, id),
+            Proposal::NoteSilence(notes) => self.note_silence(cx, notes),
             Proposal::NoteRollouts(notes) => self.note_rollouts(cx, notes),
             Proposal::SteerRollout { rollout, to } => self.steer_rollout(cx, *rollout, *to),
             Proposal::DeleteConfiguration { name } => self.delete_configuration(cx, name),

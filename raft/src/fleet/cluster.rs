@@ -252,6 +252,7 @@ impl Fleet {
             | RowKey::Enrollment(_)
             | RowKey::TokenNote(_)
             | RowKey::BrowserSessions(_)
+            | RowKey::Silence(_)
             | RowKey::RolloutRecord(_) => None,
         }
     }

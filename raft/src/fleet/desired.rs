@@ -36,11 +36,20 @@ impl Fleet {
     /// precede `*`, then the smallest name is used. If that group has no assignment, the agent gets nothing from
     /// other groups.
     pub fn desired(&self, agent: &AgentRecord) -> Desired {
-        let groups = (&self.derived.group_order).into_iter();
-        let group = groups
-            .filter_map(|(_, _, name)| self.groups.get(name))
-            .find(|group| group.selector.matches(agent))
-            .cloned();
+        let group = self
+            .ranked_groups()
+            .find(|group| group.selector.matches(agent));
+        self.desired_in(group.cloned(), agent)
+    }
+
+    /// All groups, in the order in which they are matched.
+    pub fn ranked_groups(&self) -> impl Iterator<Item = &Arc<Group>> {
+        let ranks = (&self.derived.group_order).into_iter();
+        ranks.filter_map(|(_, _, name)| self.groups.get(name))
+    }
+
+    /// Like [`Fleet::desired`], for a caller that already knows the agent's group.
+    pub fn desired_in(&self, group: Option<Arc<Group>>, agent: &AgentRecord) -> Desired {
         let assignment = group.as_ref().and_then(|group| group.assignment.as_ref());
         let version = assignment
             .and_then(|assignment| self.choose(group.as_deref()?, assignment, agent))

@@ -154,6 +154,9 @@ impl Fleet {
             (RowKey::TokenNote(id), Row::TokenNote(note)) if *id == note.token => {
                 self.token_notes.insert_cow(Arc::clone(id), note).is_some()
             }
+            (RowKey::Silence(uid), Row::Silence(row)) => {
+                self.silences.insert_cow(*uid, row).is_some()
+            }
             (RowKey::RolloutRecord(id), Row::RolloutRecord(record)) if *id == record.id => {
                 self.derived.index_rollout_record(&record);
                 self.rollout_records.insert_cow(*id, record).is_some()

@@ -26,6 +26,7 @@ mod delete_configuration;
 mod delete_group;
 mod delete_token;
 mod desired;
+mod diff;
 mod digest;
 mod enrollment;
 mod expand_dispatch;
@@ -47,6 +48,7 @@ mod named_lease;
 mod node_batch;
 mod note_progress;
 mod note_read;
+mod note_silence;
 mod note_snapshot;
 mod note_wall_time;
 mod peers;
@@ -80,6 +82,7 @@ use immutable_chunkmap::set::Set;
 
 pub use create_dispatch::can_take;
 pub use desired::{Desired, placement};
+pub use diff::changed_keys;
 pub use enrollment::{EnrollmentCheck, EnrollmentLimits};
 pub use found::{FEATURE_LEVEL, MEMBERS_LEVEL, SAFETY_LEVEL};
 pub use load::LoadError;
@@ -93,7 +96,8 @@ use crate::outcome::{Outcome, Rejection};
 use crate::records::{
     AgentRecord, AuditHead, BodyMeta, BrowserSessions, ClusterHead, Configuration, Delivery,
     Dispatch, Downtime, Enrollment, EnrollmentToken, FleetMeta, Group, JoinToken, Lease, Liveness,
-    LogProgress, MemberNote, Node, Peer, Rollout, RolloutRecord, RolloutRules, Token, TokenNote,
+    LogProgress, MemberNote, Node, Peer, Rollout, RolloutRecord, RolloutRules, Silence, Token,
+    TokenNote,
 };
 use crate::rows::{IdempotencyRow, Row, RowKey};
 
@@ -133,6 +137,7 @@ pub struct Fleet {
     member_notes: Table<NodeId, MemberNote>,
     log_progress: Arc<LogProgress>,
     rollout_records: Table<RolloutId, RolloutRecord>,
+    silences: Table<InstanceUid, Silence>,
     derived: Derived,
 }
 

@@ -335,6 +335,7 @@ impl Fleet {
             | RowKey::ClusterHead
             | RowKey::MemberNote(_)
             | RowKey::LogProgress => self.cluster_row(key),
+            RowKey::Silence(uid) => self.silences.get(uid).cloned().map(Row::Silence),
             RowKey::RolloutRecord(id) => self
                 .rollout_records
                 .get(id)
@@ -408,6 +409,7 @@ impl Fleet {
             .chain(self.cluster_keys())
             .chain(self.rollout_record_keys())
             .chain(self.browser_session_keys())
+            .chain(self.silences().map(|(uid, _)| RowKey::Silence(uid)))
     }
 
     fn rollout_keys(&self) -> impl Iterator<Item = RowKey> {

@@ -174,6 +174,7 @@ fn proposal_bytes(proposal: &Proposal) -> usize {
         Proposal::NoteVersionRead(read) => text(&read.configuration) + 2 * NUMBER + 1,
         Proposal::ChangeBrowserSessions(token, _) => text(token) + 1 + 2 * HASH,
         Proposal::DeleteJoinToken { id } => text(id),
+        Proposal::NoteSilence(notes) => NUMBER + notes.len() * (UID + 2 * NUMBER + 2),
         Proposal::NoteRollouts(notes) => NUMBER + notes.len() * (6 * NUMBER + 2),
         Proposal::SteerRollout { .. } => NUMBER + 1,
         Proposal::DeleteConfiguration { name } => text(name),

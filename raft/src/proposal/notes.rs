@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::ids::{BodyHash, InstanceUid, NodeId};
+use crate::ids::{BodyHash, Fence, InstanceUid, NodeId};
+use crate::records::Silence;
 
 /// See [`super::Proposal::NoteRead`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -77,4 +78,13 @@ pub struct NoteClock {
     pub begins: bool,
     /// The latest wall time that the clocks of a majority of voters have reached.
     pub wall_ms: u64,
+}
+
+/// See [`crate::proposal::Proposal::NoteSilence`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SilenceNote {
+    /// The agent is silent.
+    Silent(Silence),
+    /// The agent sent a message in the session with this fence, or that session has ended.
+    Ended(Fence),
 }

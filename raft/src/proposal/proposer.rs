@@ -71,6 +71,7 @@ impl Proposal {
             | Self::RedeemJoinToken { .. }
             | Self::NoteProgress(_)
             | Self::NoteClock(_)
+            | Self::NoteSilence(_)
             | Self::NoteRollouts(_) => ProposerKind::System,
         }
     }
@@ -129,6 +130,7 @@ impl Proposal {
             Self::SetMemberRole { .. } | Self::TransferLeader { .. } => 3,
             Self::NoteProgress(_)
             | Self::NoteClock(_)
+            | Self::NoteSilence(_)
             | Self::NoteVersionRead(_)
             | Self::DeleteJoinToken { .. }
             | Self::ChangeBrowserSessions(..)

@@ -21,6 +21,7 @@ mod node;
 mod peer;
 mod rollout;
 mod rollout_record;
+mod silence;
 mod token;
 
 pub use agent::{
@@ -47,4 +48,5 @@ pub use node::{FleetMeta, Node};
 pub use peer::Peer;
 pub use rollout::{Candidate, Quarantined, Rollout, RolloutRules};
 pub use rollout_record::{RolloutCounts, RolloutFailure, RolloutPlan, RolloutRecord, RolloutState};
+pub use silence::Silence;
 pub use token::{Role, Token};

@@ -10,6 +10,27 @@ use std::sync::Arc;
 use super::ast::{Expr, Field, Key, Term, Test};
 use crate::records::AgentRecord;
 
+impl Expr {
+    /// Returns `true` if the expression holds, given the result of each comparison. `None` means unknown.
+    pub fn holds(&self, term: &impl Fn(&Term) -> Option<bool>) -> bool {
+        truth(self, term) == Some(true)
+    }
+}
+
+impl Test {
+    /// Returns `true` if the condition holds for a value, or for its absence.
+    pub fn holds(&self, value: Option<&str>) -> bool {
+        holds(self, value)
+    }
+}
+
+impl Key {
+    /// The agent's value for this key: `Some(None)` if it is absent, `None` if it may have been cut.
+    pub fn value<'a>(&self, agent: &'a AgentRecord) -> Option<Option<&'a str>> {
+        value(self, agent)
+    }
+}
+
 pub(super) fn matches(expr: &Expr, agent: &AgentRecord) -> bool {
     truth(expr, &|term| term_truth(term, agent)) == Some(true)
 }

@@ -1,7 +1,11 @@
 //! Troubleshooting hints for agent failures: which program failed, and where to find the cause.
 
+use std::borrow::Cow;
+
 use ampora_proto::excerpt::CUT;
 use ampora_raft::ids::InstanceUid;
+
+use crate::live::state::ConfigCondition;
 
 /// Part of the supervisor's error when its collector has exited.
 const EXITED: &str = "exited unexpectedly";
@@ -29,7 +33,7 @@ pub(super) fn health_hint(uid: InstanceUid, error: &str) -> String {
 }
 
 /// Returns a hint for a configuration that failed on an agent.
-pub(super) fn config_hint(uid: InstanceUid, error: &str) -> String {
+fn config_hint(uid: InstanceUid, error: &str) -> String {
     let what = if error.is_empty() {
         "the agent reports that this configuration failed, without a reason: read its log"
             .to_owned()
@@ -49,6 +53,41 @@ pub(super) fn config_hint(uid: InstanceUid, error: &str) -> String {
         format!("the agent refused this configuration: {error}")
     };
     format!("{what} (assign a corrected version, or push it again once the cause is gone)")
+}
+
+/// Returns a suggested action, given the agent's reported error and the name of its group.
+pub(super) fn hint(
+    why: ConfigCondition,
+    uid: InstanceUid,
+    error: &str,
+    group: &str,
+) -> Cow<'static, str> {
+    let text = match why {
+        ConfigCondition::Current | ConfigCondition::Unmanaged => "",
+        ConfigCondition::NoCapability => {
+            "the agent does not announce AcceptsRemoteConfig: put `capabilities: accepts_remote_config: true` \
+             into its supervisor's file and restart the supervisor, or take the agent out of the group"
+        }
+        ConfigCondition::Offline => {
+            "the agent is not connected: it gets the configuration when it returns"
+        }
+        ConfigCondition::Applying => {
+            "the agent was offered the configuration and has not confirmed it yet: wait, or read its log"
+        }
+        ConfigCondition::Waiting => {
+            "the rollout has not reached this agent yet: wait, or set the pace of the group to \
+             all-at-once"
+        }
+        ConfigCondition::Failed => return Cow::Owned(config_hint(uid, error)),
+        ConfigCondition::Quarantined => {
+            return Cow::Owned(format!(
+                "the next configuration failed on too many agents of group {group} and is not offered there: \
+                 assign a corrected version, give it up with `ampora groups revert {group}`, or offer it \
+                 again with `ampora groups lift {group}`"
+            ));
+        }
+    };
+    Cow::Borrowed(text)
 }
 
 #[cfg(test)]

@@ -8,11 +8,11 @@ use http::StatusCode;
 
 use super::parse_uid;
 use super::response::AgentPresenter;
-use super::state::AgentState;
 use crate::api::Api;
 use crate::api::extract::{PathParams, WriteRequest};
 use crate::api::problem::{Code, Problem};
 use crate::api::reject::outcome_error;
+use crate::live::state::AgentState;
 
 /// Maximum number of log entries per request. Each ends about 250 deliveries, and an agent has at
 /// most one delivery per dispatch.

@@ -5,7 +5,7 @@ use ampora_raft::records::ReleaseReason;
 use http::Method;
 use serde_json::{Value, json};
 
-use crate::api::backend::{Now, Presence};
+use crate::api::backend::Now;
 use crate::api::testing::{TestApp, TestResponse, WALL_MS};
 
 async fn put(app: &TestApp, uid: InstanceUid, query: &str, labels: &Value) -> TestResponse {
@@ -243,18 +243,11 @@ async fn an_agent_is_forgotten_only_when_it_is_disconnected() {
 
 #[tokio::test]
 async fn silent_agent_can_be_forgotten_while_its_socket_is_open() {
-    let app = TestApp::new();
+    let app = TestApp::upgraded(Default::default());
     let uid = app.agent(1, &[]);
-    let silent = |silent_ms| Presence {
-        connected: true,
-        transport: ampora_raft::records::Transport::WebSocket,
-        last_seen_ms: WALL_MS,
-        silent_ms,
-        heartbeats: true,
-    };
-    app.set_presence(uid, silent(100_000));
+    app.report_silence(uid, false);
     forget(&app, uid, "a").await.problem(409, "agent_connected");
-    app.set_presence(uid, silent(180_000));
+    app.report_silence(uid, true);
     assert_eq!(forget(&app, uid, "b").await.status, 204);
 }
 

@@ -9,8 +9,8 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use utoipa::ToSchema;
 
-use super::AgentListQuery;
 use super::history::history_error;
+use super::list::AgentListQuery;
 use crate::api::Api;
 use crate::api::extract::time_parameter;
 use crate::api::paging::{List, Page};
@@ -119,12 +119,7 @@ pub(super) async fn list(
     at: &str,
 ) -> Result<PastAgentList, Problem> {
     let at_ms = time_parameter(at, "/query/at")?;
-    for (given, place) in [
-        (&query.selector, "/query/selector"),
-        (&query.q, "/query/q"),
-        (&query.state, "/query/state"),
-        (&query.group, "/query/group"),
-    ] {
+    for (given, place) in query.criteria() {
         if given.is_some() {
             let text = "filters cannot be combined with `at`";
             return Err(Problem::at(Code::HistoryUnsupported, place, text));

@@ -5,17 +5,17 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ampora_proto::capabilities;
-use ampora_proto::capabilities::agent::REPORTS_HEARTBEAT;
 use ampora_raft::ids::{InstanceUid, NodeId};
-use ampora_raft::records::{AgentRecord, ConfigStatus, ReleaseReason, Role, Session, Transport};
+use ampora_raft::records::{AgentRecord, ConfigStatus, ReleaseReason, Role};
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::failure;
-use super::state::{AgentState, Owner, StateTimeouts, agent_state, drift_status};
 use crate::api::Api;
-use crate::api::backend::{LastSeen, Now, View};
+use crate::api::backend::{LastSeen, Presence, View};
 use crate::api::groups::WouldChange;
+use crate::live::row::DesiredVersion;
+use crate::live::state::{AgentState, ConfigCondition, StateContext};
 use crate::view::names::{status_name, transport_name};
 use crate::view::redact;
 use crate::view::timestamp::rfc3339;
@@ -28,8 +28,7 @@ pub(crate) struct Agent {
     name: Arc<str>,
     agent_type: Arc<str>,
     agent_version: Arc<str>,
-    /// `connected`, `stale` or `disconnected`.
-    state: &'static str,
+    state: AgentState,
     /// `websocket` or `http`.
     transport: Option<&'static str>,
     /// The node that owns its session.
@@ -79,6 +78,8 @@ struct AgentHealth {
     status: Arc<str>,
     /// The last error. A long one is shortened in the middle.
     last_error: Arc<str>,
+    /// The failing component, such as `exporter otlp/tempo in traces`, if it is known.
+    component: Option<Arc<str>>,
     /// A hint on where to find the cause, if `last_error` does not include it.
     hint: String,
     since: String,
@@ -100,17 +101,9 @@ struct AgentConfig {
     effective_hash: Option<String>,
     /// Whether the agent accepts remote configuration but has not confirmed the desired hash.
     drifted: bool,
-    /// `none`, `no_capability`, `offline`, `applying`, `failed`, `quarantined` or `outside_window`.
-    why: &'static str,
+    why: ConfigCondition,
     /// A suggested action for the operator.
     hint: Cow<'static, str>,
-}
-
-/// A version by name and number.
-#[derive(Debug, Serialize, ToSchema)]
-struct DesiredVersion {
-    name: Arc<str>,
-    version: u32,
 }
 
 /// A summary of an agent's package statuses.
@@ -126,11 +119,8 @@ struct AgentPackages {
 pub(crate) struct AgentPresenter<'a> {
     api: &'a Api,
     view: &'a View,
-    now: Now,
-    windows: StateTimeouts,
+    context: StateContext,
     here: NodeId,
-    /// Whether this node has completed startup and registered its new epoch.
-    started: bool,
     /// Last-seen times of agents that other nodes own.
     heard: BTreeMap<InstanceUid, LastSeen>,
 }
@@ -141,18 +131,13 @@ impl<'a> AgentPresenter<'a> {
         AgentPresenter {
             api,
             view,
-            now: api.backend.now(),
-            windows: StateTimeouts {
-                silence_ms: api.settings.heartbeat_window_ms,
-                ttl_ms: api.settings.ownership_ttl_ms,
-            },
+            context: api.state_context(),
             here: api.backend.status().node,
-            started: api.backend.health().started,
             heard: BTreeMap::new(),
         }
     }
 
-    /// Fetches the last-seen times of these agents from the other nodes that own them.
+    /// Fetches the last-seen times and failing components of these agents, which are not in the log.
     pub(crate) async fn fetch_last_seen(&mut self, records: &[Arc<AgentRecord>]) {
         let mut owners: BTreeMap<NodeId, Vec<InstanceUid>> = BTreeMap::new();
         for record in records {
@@ -161,89 +146,61 @@ impl<'a> AgentPresenter<'a> {
                 owners.entry(session.node).or_default().push(record.uid);
             }
         }
-        if !owners.is_empty() {
-            self.heard = self.api.backend.last_seen(owners).await;
-        }
+        let faults = &self.api.live.faults;
+        let trees = faults.load(self.api, faults.missing(records.iter()));
+        (self.heard, ()) = tokio::join!(self.api.backend.last_seen(owners), trees);
     }
 
-    /// Returns the owner of the agent's session.
-    fn owner(&self, record: &AgentRecord) -> Owner {
-        let Some(session) = record.session else {
-            return Owner::Unowned;
-        };
-        if !self.view.fleet.session_valid(record) {
-            return Owner::Dead {
-                gone_ms: self.gone_ms(session),
-            };
-        }
-        if session.node == self.here {
-            match self.api.backend.presence(record.uid) {
-                // The session belongs to the previous epoch; the new one is not registered yet.
-                None if !self.started => Owner::Dead { gone_ms: 0 },
-                presence => Owner::Here(presence),
-            }
-        } else {
-            let heartbeats = session.transport == Transport::Http
-                || record.capabilities & REPORTS_HEARTBEAT != 0;
-            let heard = self.heard.get(&record.uid).filter(|_| heartbeats);
-            Owner::Elsewhere {
-                silent_ms: heard.map(|heard| heard.silent_ms),
-            }
-        }
+    /// Returns the agent's entry in the registry, if this node owns it.
+    fn presence(&self, record: &AgentRecord) -> Option<Presence> {
+        self.view
+            .fleet
+            .valid_session(record)
+            .filter(|session| session.node == self.here)?;
+        self.api.backend.presence(record.uid)
     }
 
-    /// Returns the time since the epoch that owns a session ended.
-    fn gone_ms(&self, session: Session) -> u64 {
-        let fleet = &self.view.fleet;
-        let Some(node) = fleet.node(session.node) else {
-            // The node was removed at an unknown time.
-            return u64::MAX;
-        };
-        if node.epoch > session.epoch {
-            // The old epoch ended no later than the new registration, which has a wall time.
-            return self.now.wall_ms.saturating_sub(node.registered_ms);
-        }
-        let lost_ms = fleet.liveness(node.id).and_then(|known| known.lost_ms);
-        lost_ms.map_or(0, |lost_ms| self.now.fleet_ms.saturating_sub(lost_ms))
+    /// Returns the time of the agent's last message, and whether it is exact.
+    pub(super) fn last_seen(&self, record: &AgentRecord) -> (String, bool) {
+        let here = self.presence(record).map(|presence| presence.last_seen_ms);
+        let elsewhere = self.heard.get(&record.uid).map(|heard| heard.last_seen_ms);
+        let released = record.released.filter(|released| {
+            record.session.is_none() && released.reason != ReleaseReason::OwnerDied
+        });
+        let exact = here
+            .or(elsewhere)
+            .or(released.map(|released| released.wall_ms));
+        (
+            rfc3339(exact.unwrap_or(record.last_change_ms)),
+            exact.is_some(),
+        )
     }
 
     /// Returns the connection state of an agent.
     pub(crate) fn state(&self, record: &AgentRecord) -> AgentState {
-        agent_state(record, self.owner(record), self.now, self.windows)
+        self.context.state(&self.view.fleet, record)
     }
 
     /// Returns the API representation of an agent.
     pub(crate) fn agent(&self, record: &AgentRecord) -> Agent {
-        let owner = self.owner(record);
-        let state = agent_state(record, owner, self.now, self.windows);
-        let presence = match owner {
-            Owner::Here(presence) => presence,
-            Owner::Elsewhere { .. } | Owner::Dead { .. } | Owner::Unowned => None,
-        };
-        let valid = record
-            .session
-            .filter(|_| matches!(owner, Owner::Here(_) | Owner::Elsewhere { .. }));
-        let transport = presence
+        self.agent_in_state(record, self.state(record))
+    }
+
+    /// Like [`Self::agent`], with the state by which a list has selected the agent.
+    pub(super) fn agent_in_state(&self, record: &AgentRecord, state: AgentState) -> Agent {
+        let valid = self.context.session(&self.view.fleet, record);
+        let transport = self
+            .presence(record)
             .map(|presence| presence.transport)
             .or(valid.map(|session| session.transport));
-        let heard = self.heard.get(&record.uid).map(|heard| heard.last_seen_ms);
-        let heard = presence.map(|presence| presence.last_seen_ms).or(heard);
-        let (last_seen_ms, last_seen_exact) = match (heard, record.released) {
-            (Some(heard_ms), _) => (heard_ms, true),
-            (None, Some(released))
-                if record.session.is_none() && released.reason != ReleaseReason::OwnerDied =>
-            {
-                (released.wall_ms, true)
-            }
-            _ => (record.last_change_ms, false),
-        };
+        let (last_seen, last_seen_exact) = self.last_seen(record);
         let description = &record.description;
         Agent {
             instance_uid: record.uid,
             name: description.name.clone(),
             agent_type: description.agent_type.clone(),
             agent_version: description.agent_version.clone(),
-            state: state.as_str(),
+            state,
             transport: transport.map(transport_name),
             owner_node: valid.map(|session| session.node.0),
             fence: valid.map(|session| session.fence.0),
@@ -262,6 +219,7 @@ impl<'a> AgentPresenter<'a> {
                 healthy: health.healthy,
                 status: redact::shared(&health.status),
                 last_error: redact::shared(&health.last_error),
+                component: self.api.live.faults.get(record),
                 hint: failure::health_hint(record.uid, &health.last_error),
                 since: rfc3339(health.since_ms),
             }),
@@ -274,7 +232,7 @@ impl<'a> AgentPresenter<'a> {
                 .group
                 .map(|group| group.name.clone()),
             first_seen: rfc3339(record.first_seen_ms),
-            last_seen: rfc3339(last_seen_ms),
+            last_seen,
             last_seen_exact,
             last_change: rfc3339(record.last_change_ms),
             dry_run: None,
@@ -290,20 +248,17 @@ impl<'a> AgentPresenter<'a> {
     fn config(&self, record: &AgentRecord, state: AgentState) -> AgentConfig {
         let desired = self.view.fleet.desired(record);
         let version = desired.version.as_ref();
-        let standing = drift_status(record, &desired, &self.view.fleet, state);
+        let why = ConfigCondition::of(record, &desired, &self.view.fleet, state);
         let group = desired.group.as_ref().map_or("", |group| &*group.name);
         let error = redact::shared(&record.config.error);
         let concerns_desired =
             version.is_none_or(|version| record.config.failed_hash == Some(version.hash));
         AgentConfig {
             desired_hash: version.map(|version| version.hash.to_string()),
-            desired: version.map(|version| DesiredVersion {
-                name: version.configuration.clone(),
-                version: version.version,
-            }),
+            desired: version.map(DesiredVersion::of),
             reported_hash: record.config.reported_hash.as_ref().map(hex::encode),
             // After a rollback or crash, the failure outranks the agent's latest status.
-            status: status_name(if standing.failed {
+            status: status_name(if why == ConfigCondition::Failed {
                 ConfigStatus::Failed
             } else {
                 record.config.status
@@ -314,9 +269,9 @@ impl<'a> AgentPresenter<'a> {
                 Arc::from("")
             },
             effective_hash: record.effective.map(|hash| hash.to_string()),
-            drifted: standing.drifted,
-            why: standing.why.as_str(),
-            hint: standing.why.hint(record.uid, &error, group),
+            drifted: why.is_drifted(),
+            why,
+            hint: failure::hint(why, record.uid, &error, group),
         }
     }
 }

@@ -7,9 +7,9 @@ use serde_json::json;
 
 use super::history::{HistoryList, HistoryQuery};
 use super::labels::LabelsQuery;
+use super::list::{AgentListQuery, AgentPage};
 use super::raw::{BodyQuery, Components, EffectiveConfig, HealthTree};
 use super::response::Agent;
-use super::{AgentListQuery, AgentPage};
 use crate::api::openapi::Operation;
 use crate::api::problem::Code;
 
@@ -22,7 +22,7 @@ pub(crate) fn operations() -> Vec<Operation> {
         Operation::get(
             "/api/v1/agents",
             "list_agents",
-            "List the agents of the cluster in UID order",
+            "List, filter and sort the agents of the whole cluster",
         )
         .query::<AgentListQuery>()
         .description("With `at`, returns their state at that time from the history in Postgres.")

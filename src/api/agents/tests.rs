@@ -6,23 +6,21 @@ use ampora_raft::fleet::{Desired, Fleet};
 use ampora_raft::ids::{ConfigHash, InstanceUid};
 use ampora_raft::records::{
     self, AgentRecord, AgentUpdate, ConfigState, ConfigStatus, PackageAggregate, ReleaseReason,
-    Released, Transport, VersionRef,
+    Released, VersionRef,
 };
 use http::Method;
 use serde_json::{Value, json};
 
-use super::state::{AgentState, DriftReason, Owner, StateTimeouts, agent_state, drift_status};
-use crate::api::backend::{Health, Now, Presence, SubsystemHealth};
+use super::failure::hint;
+use crate::api::backend::{Health, SubsystemHealth};
 use crate::api::testing::{CAPABLE, TestApp};
+use crate::live::state::{AgentState, ConfigCondition as Why, StateContext};
 
-const WINDOWS: StateTimeouts = StateTimeouts {
-    silence_ms: 90_000,
-    ttl_ms: 10_000,
-};
-const NOW: Now = Now {
-    boot_ms: 0,
-    wall_ms: 1_000_000,
+const CONTEXT: StateContext = StateContext {
     fleet_ms: 500_000,
+    wall_ms: 1_000_000,
+    ttl_ms: 10_000,
+    starting: None,
 };
 
 /// Returns the record of a new agent, without a session.
@@ -33,54 +31,6 @@ fn record() -> AgentRecord {
     let mut record = AgentRecord::clone(fleet.agent(uid).unwrap());
     record.session = None;
     record
-}
-
-fn here(connected: bool, silent_ms: u64, heartbeats: bool) -> Owner {
-    Owner::Here(Some(Presence {
-        connected,
-        transport: Transport::WebSocket,
-        last_seen_ms: 0,
-        silent_ms,
-        heartbeats,
-    }))
-}
-
-#[test]
-fn silence_affects_only_agents_that_send_heartbeats() {
-    let record = record();
-    for (owner, expected) in [
-        (here(true, 0, true), AgentState::Connected),
-        (here(true, 90_000, true), AgentState::Connected),
-        (here(true, 90_001, true), AgentState::Stale),
-        (here(true, 179_999, true), AgentState::Stale),
-        (here(true, 180_000, true), AgentState::Disconnected),
-        (here(true, u64::MAX, false), AgentState::Connected),
-        (here(false, 0, true), AgentState::Disconnected),
-        (Owner::Here(None), AgentState::Disconnected),
-        (Owner::Elsewhere { silent_ms: None }, AgentState::Connected),
-        (
-            Owner::Elsewhere {
-                silent_ms: Some(90_000),
-            },
-            AgentState::Connected,
-        ),
-        (
-            Owner::Elsewhere {
-                silent_ms: Some(90_001),
-            },
-            AgentState::Stale,
-        ),
-        (Owner::Unowned, AgentState::Disconnected),
-        (Owner::Dead { gone_ms: 39_999 }, AgentState::Stale),
-        (Owner::Dead { gone_ms: 40_000 }, AgentState::Disconnected),
-        (Owner::Dead { gone_ms: 0 }, AgentState::Stale),
-    ] {
-        assert_eq!(
-            agent_state(&record, owner, NOW, WINDOWS),
-            expected,
-            "{owner:?}"
-        );
-    }
 }
 
 #[test]
@@ -99,15 +49,13 @@ fn released_agent_is_stale_only_after_a_drain() {
             wall_ms: 0,
             last_sequence: None,
         });
-        let state = agent_state(&record, Owner::Unowned, NOW, WINDOWS);
+        let state = CONTEXT.state(&Fleet::default(), &record);
         assert_eq!(state, expected, "{reason:?} {at_ms}");
     }
 }
 
 #[test]
 fn drift_follows_the_latest_status_report() {
-    use DriftReason::{Applying, Failed, NoCapability, Offline};
-
     let wanted = ConfigHash([1; 32]);
     let other = vec![2; 32];
     let same = vec![1; 32];
@@ -140,31 +88,31 @@ fn drift_follows_the_latest_status_report() {
             }),
         };
         let (fleet, nothing) = (Fleet::default(), Desired::default());
-        let found = drift_status(&record, &desired, &fleet, state);
-        assert_eq!((found.drifted, found.why), (drifted, why), "{record:?}");
-        let without = drift_status(&record, &nothing, &fleet, state);
-        assert_eq!(without.why, DriftReason::None);
+        let found = Why::of(&record, &desired, &fleet, state);
+        assert_eq!((found.is_drifted(), found), (drifted, why), "{record:?}");
+        let without = Why::of(&record, &nothing, &fleet, state);
+        assert_eq!(without, Why::Unmanaged);
         assert_eq!(
-            found.why == DriftReason::None,
-            found.why.hint(record.uid, "", "g").is_empty()
+            found == Why::Current,
+            hint(found, record.uid, "", "g").is_empty()
         );
     };
     let applied = |hash: &[u8]| reported(hash, ConfigStatus::Applied);
     let applying = reported(&same, ConfigStatus::Applying);
-    check(CAPABLE, applied(&same), connected, false, DriftReason::None);
-    check(CAPABLE, applying, connected, true, Applying);
-    check(CAPABLE, applied(&other), connected, true, Applying);
-    check(CAPABLE, silent(), connected, true, Applying);
-    check(CAPABLE, silent(), AgentState::Stale, true, Offline);
+    check(CAPABLE, applied(&same), connected, false, Why::Current);
+    check(CAPABLE, applying, connected, true, Why::Applying);
+    check(CAPABLE, applied(&other), connected, true, Why::Applying);
+    check(CAPABLE, silent(), connected, true, Why::Applying);
+    check(CAPABLE, silent(), AgentState::Stale, true, Why::Offline);
     let gone = AgentState::Disconnected;
-    check(CAPABLE, silent(), gone, true, Offline);
-    check(CAPABLE, failed.clone(), connected, true, Failed);
-    check(CAPABLE, failed, gone, true, Failed);
+    check(CAPABLE, silent(), gone, true, Why::Offline);
+    check(CAPABLE, failed.clone(), connected, true, Why::Failed);
+    check(CAPABLE, failed, gone, true, Why::Failed);
     let incapable = CAPABLE & !0x2;
-    check(incapable, silent(), connected, false, NoCapability);
-    check(blind, sent.clone(), connected, false, DriftReason::None);
-    check(blind, silent(), connected, true, Applying);
-    check(CAPABLE, sent, connected, true, Applying);
+    check(incapable, silent(), connected, false, Why::NoCapability);
+    check(blind, sent.clone(), connected, false, Why::Current);
+    check(blind, silent(), connected, true, Why::Applying);
+    check(CAPABLE, sent, connected, true, Why::Applying);
 }
 
 /// Returns the report of an unhealthy agent.
@@ -228,7 +176,7 @@ async fn an_agent_is_shown_with_every_field_of_the_contract() {
         "custom_capabilities": [],
         "custom_capabilities_truncated": false,
         "health": {
-            "healthy": false,
+            "component": null, "healthy": false,
             "status": "StatusRecoverableError",
             "last_error": "GET http://u:[REDACTED]@h failed",
             "hint": "",
@@ -263,7 +211,7 @@ async fn agents_of_the_previous_epoch_are_stale_during_startup() {
     let app = TestApp::new();
     let uid = app.agent(1, &[]);
     app.clear_presence(uid);
-    for (started, state) in [(false, "stale"), (true, "disconnected")] {
+    for (started, state) in [(false, "stale"), (true, "connected")] {
         app.health(Health {
             started,
             raft: SubsystemHealth::ok(),
@@ -293,7 +241,7 @@ async fn disconnected_agent_has_no_owner() {
     ] {
         assert_eq!(agent[field], Value::Null, "{field}");
     }
-    assert_eq!(agent["config"]["why"], "none");
+    assert_eq!(agent["config"]["why"], "unmanaged");
     assert_eq!(agent["config"]["status"], "unset");
 }
 

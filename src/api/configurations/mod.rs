@@ -9,7 +9,7 @@ mod delete;
 mod diff;
 mod draft;
 mod missing;
-mod response;
+pub(super) mod response;
 mod spec;
 #[cfg(test)]
 mod tests;
@@ -43,13 +43,13 @@ use self::response::{
 use self::upload::Upload;
 use super::Api;
 use super::auth;
-use super::backend::View;
 use super::extract::{PathParams, QueryParams, ReadRequest, WriteRequest};
-use super::groups::{members, name_contains};
+use super::groups::name_contains;
 use super::paging::{List, Page, take};
 use super::precondition;
 use super::problem::{Code, Problem, ProblemDetail};
 use super::reject::{outcome_error, read_error, validate_name};
+use crate::live::index::AgentIndex;
 use crate::tasks::heavy;
 use crate::view::redact;
 
@@ -86,32 +86,31 @@ pub(crate) async fn list(
         .after(query.r#continue.as_deref())?
         .map(|key| String::from_utf8(key).map_err(|_| page.invalid_token()))
         .transpose()?;
-    let view = api.backend.view();
-    let found = view.fleet.configurations(after.as_deref());
+    let index = api.index().await?;
+    let found = index.fleet.configurations(after.as_deref());
     let found = found.filter(|item| name_contains(&item.name, text));
     let (items, next) = take(found, &page, |item| item.name.as_bytes());
-    let mut users = users(&view).await;
+    let mut users = users(&index);
     let items = items.into_iter().map(|item| {
         let used_by = users.remove(&item.name).unwrap_or_default();
         ConfigurationSummary::of(item, used_by)
     });
     Ok(Json(ConfigurationList {
-        applied_index: view.applied_index,
+        applied_index: index.applied_index,
         r#continue: next,
         items: items.collect(),
     }))
 }
 
 /// Maps each configuration name to the groups that use it.
-async fn users(view: &View) -> BTreeMap<Arc<str>, Vec<ConfigurationUser>> {
-    let members = members(view).await;
+pub(super) fn users(index: &AgentIndex) -> BTreeMap<Arc<str>, Vec<ConfigurationUser>> {
     let mut users: BTreeMap<Arc<str>, Vec<ConfigurationUser>> = BTreeMap::new();
-    for group in view.fleet.groups(None) {
+    for group in index.fleet.groups(None) {
         let assignment = group.assignment.as_ref();
         let assigned = assignment.and_then(|given| given.next.as_ref().or(given.settled.as_ref()));
         if let Some(version) = assigned {
             let user = ConfigurationUser {
-                agents: members.get(&group.name).copied().unwrap_or_default(),
+                agents: index.count_members(&group.name),
                 group: Arc::clone(&group.name),
                 version: version.version,
             };

@@ -150,7 +150,7 @@ pub(crate) struct FileWithBody {
 }
 
 impl ConfigurationSummary {
-    pub(super) fn of(
+    pub(crate) fn of(
         configuration: &Configuration,
         used_by: Vec<ConfigurationUser>,
     ) -> ConfigurationSummary {

@@ -131,7 +131,7 @@ pub(crate) struct DeliveryBody {
 }
 
 impl DispatchSummary {
-    pub(super) fn of(dispatch: &Dispatch) -> DispatchSummary {
+    pub(crate) fn of(dispatch: &Dispatch) -> DispatchSummary {
         let counts = dispatch.counts;
         let (state, finished_at) = match dispatch.state {
             DispatchState::Expanding { .. } | DispatchState::Active => ("active", None),
@@ -227,7 +227,7 @@ pub(super) fn with_deliveries(
     }
 }
 
-fn delivery(view: &View, delivery: &Delivery) -> DeliveryBody {
+pub(crate) fn delivery(view: &View, delivery: &Delivery) -> DeliveryBody {
     let owner = delivery.sent_by.map(|(node, _, _)| node).or_else(|| {
         let record = view.fleet.agent(delivery.agent)?;
         let session = record.session?;

@@ -7,9 +7,10 @@ use ampora_raft::fleet::{Desired, Fleet};
 use ampora_raft::ids::{ConfigHash, InstanceUid};
 use ampora_raft::records::{AgentRecord, Group, VersionRef};
 
-use crate::agents::confirmed::{accepts, is_confirmed, running};
 use crate::api::agents::STRIDE;
 use crate::api::backend::View;
+use crate::live::index::AgentIndex;
+use crate::view::confirmed::{accepts, is_confirmed, running};
 
 /// Maximum number of UIDs listed in a dry run. The count is always exact.
 const WOULD_CHANGE_MAX: usize = 1000;
@@ -20,7 +21,7 @@ const TAKEN_BY_MAX: usize = 5;
 /// The progress of a group's members toward its target version. Only connected members count as
 /// affected, confirmed or failed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct MemberCounts {
+pub(crate) struct MemberCounts {
     /// All members.
     pub(super) matched: usize,
     /// Members that are not connected.
@@ -65,27 +66,34 @@ pub(super) fn is_outdated(fleet: &Fleet, desired: &Desired, record: &AgentRecord
     version.is_some_and(|version| accepts(record) && !is_confirmed(record, version.hash))
 }
 
-/// Returns the counts of every group that has members.
-pub(super) async fn of_groups(view: &View) -> BTreeMap<Arc<str>, MemberCounts> {
-    let mut groups: BTreeMap<Arc<str>, MemberCounts> = BTreeMap::new();
-    let mut walk = AgentScan::default();
-    while let Some(agents) = walk.next(&view.fleet).await {
-        for record in agents {
-            let desired = view.fleet.desired(&record);
-            if let Some(group) = desired.group.as_ref() {
-                let numbers = groups.entry(Arc::clone(&group.name)).or_default();
-                numbers.add(&view.fleet, group, &desired, &record);
-            }
+/// Returns the counts of these groups. Takes one pass over the index, unless they have no members.
+pub(crate) fn of_groups(
+    index: &AgentIndex,
+    names: &[Arc<str>],
+) -> BTreeMap<Arc<str>, MemberCounts> {
+    let fleet = &index.fleet;
+    let groups = names
+        .iter()
+        .filter(|name| index.count_members(name) > 0)
+        .filter_map(|name| fleet.group(name));
+    let mut groups: BTreeMap<_, _> = groups
+        .map(|group| (&group.name, (group, MemberCounts::default())))
+        .collect();
+    if groups.is_empty() {
+        return BTreeMap::new();
+    }
+    for agent in index.agents(None) {
+        if let Some((group, counts)) = agent.group.as_ref().and_then(|name| groups.get_mut(name)) {
+            let desired = Desired {
+                group: Some(Arc::clone(group)),
+                version: agent.desired.clone(),
+            };
+            counts.add(fleet, group, &desired, &agent.record);
         }
     }
     groups
-}
-
-/// Returns the number of members of each group.
-pub(crate) async fn members(view: &View) -> BTreeMap<Arc<str>, usize> {
-    let numbers = of_groups(view).await.into_iter();
-    numbers
-        .map(|(name, numbers)| (name, numbers.matched))
+        .into_iter()
+        .map(|(name, (_, counts))| (Arc::clone(name), counts))
         .collect()
 }
 

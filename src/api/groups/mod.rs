@@ -23,16 +23,16 @@ use http::{StatusCode, header};
 use serde::{Deserialize, Deserializer};
 use utoipa::{IntoParams, ToSchema};
 
-pub(crate) use self::counts::{changes, members};
+pub(crate) use self::counts::{changes, of_groups};
 pub(crate) use self::preview::preview;
-pub(crate) use self::response::{GroupVersion, WouldChange};
+pub(crate) use self::response::{GroupBody, GroupVersion, WouldChange};
 pub(crate) use self::rollback::{lift, revert};
 pub(crate) use self::spec::operations;
 
 use self::dry_run::{ChangeQuery, DryRun};
-use self::response::{DeleteDryRun, GroupAgents, GroupBody, GroupList};
+use self::response::{DeleteDryRun, GroupAgents, GroupList};
 use super::Api;
-use super::agents::parse_selector;
+use super::agents::filter::parse_group_selector;
 use super::backend::View;
 use super::configurations::require_components;
 use super::extract::{PathParams, QueryParams, ReadRequest, WriteRequest};
@@ -64,11 +64,13 @@ pub(crate) async fn list(
         .after(query.r#continue.as_deref())?
         .map(|key| String::from_utf8(key).map_err(|_| page.invalid_token()))
         .transpose()?;
-    let view = api.backend.view();
-    let numbers = counts::of_groups(&view).await;
+    let index = api.index().await?;
+    let view = View::from(&*index);
     let groups = view.fleet.groups(after.as_deref());
     let groups = groups.filter(|group| name_contains(&group.name, text));
     let (items, next) = take(groups, &page, |group| group.name.as_bytes());
+    let names: Vec<_> = items.iter().map(|group| Arc::clone(&group.name)).collect();
+    let numbers = api.scan(move |_| of_groups(&index, &names)).await?;
     let items = items
         .into_iter()
         .map(|group| {
@@ -172,7 +174,7 @@ impl PutGroupBody {
     fn read(self, name: Arc<str>, revision: Option<u64>) -> Result<PutGroup, Problem> {
         let selector = self
             .selector
-            .map(|text| parse_selector(&text, "/selector"))
+            .map(|text| parse_group_selector(&text, "/selector"))
             .transpose()?;
         let pace = match self.pace.as_deref() {
             None => None,

@@ -17,7 +17,8 @@ use super::counts::{AgentScan, TakenBy, changes, is_outdated};
 use super::response::{GroupAgents, GroupVersion};
 use super::{dry_run, warnings};
 use crate::api::Api;
-use crate::api::agents::{authorize_selector, parse_selector};
+use crate::api::agents::authorize_selector;
+use crate::api::agents::filter::parse_group_selector;
 use crate::api::backend::View;
 use crate::api::extract::{PathParams, QueryParams, ReadRequest};
 use crate::api::paging::{List, Page};
@@ -57,7 +58,7 @@ impl PreviewQuery {
             name: Arc::clone(name),
             revision: None,
             selector: selector
-                .map(|text| parse_selector(text, "/query/selector"))
+                .map(|text| parse_group_selector(text, "/query/selector"))
                 .transpose()?,
             priority: self.priority,
             assign: self

@@ -177,7 +177,7 @@ pub(crate) struct WouldChange {
 
 impl GroupBody {
     /// Builds the representation of a group from its record and counts.
-    pub(super) fn of(fleet: &Fleet, group: &Group, numbers: &MemberCounts) -> GroupBody {
+    pub(crate) fn of(fleet: &Fleet, group: &Group, numbers: &MemberCounts) -> GroupBody {
         let assignment = group.assignment.as_ref();
         let settled = assignment.and_then(|assignment| assignment.settled.as_ref());
         let next = assignment.and_then(|assignment| assignment.next.as_ref());
@@ -227,7 +227,7 @@ impl GroupBody {
 
 impl GroupBody {
     /// Redacts the selector for viewers. Operators see it unredacted because they write it back.
-    pub(super) fn redacted_for(mut self, role: Role) -> GroupBody {
+    pub(crate) fn redacted_for(mut self, role: Role) -> GroupBody {
         if role == Role::Viewer {
             self.selector = redact::selector(&self.selector);
         }

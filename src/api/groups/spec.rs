@@ -44,6 +44,7 @@ pub(crate) fn operations() -> Vec<Operation> {
                 Code::ComponentsMissing,
                 Code::ConfigurationNotFound,
                 Code::InvalidSelector,
+                Code::ReservedKey,
                 Code::VersionNotFound,
             ]),
         change(Method::DELETE, ONE, "delete_group", "Delete a group")
@@ -65,6 +66,7 @@ pub(crate) fn operations() -> Vec<Operation> {
             Code::ConfigurationNotFound,
             Code::GroupNotFound,
             Code::InvalidSelector,
+            Code::ReservedKey,
             Code::LimitReached,
             Code::ValidationFailed,
             Code::VersionNotFound,

@@ -24,14 +24,16 @@ pub(crate) use page::page;
 pub use reference::reference;
 
 use super::{
-    activity, agents, audit, cluster, configurations, dispatches, enrollment_tokens, groups,
-    onboarding, probes, rollouts, session, tokens,
+    activity, agents, audit, cluster, configurations, dispatches, enrollment_tokens, events,
+    groups, onboarding, probes, rollouts, session, summary, tokens,
 };
 
 /// Collects the operation descriptions of all modules.
 fn operations() -> Vec<Operation> {
     [
         agents::operations(),
+        agents::counts::operations(),
+        vec![summary::operation(), events::operation()],
         configurations::operations(),
         groups::operations(),
         rollouts::operations(),

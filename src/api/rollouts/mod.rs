@@ -1,6 +1,6 @@
 //! `/rollouts`: lists, pauses, resumes and rolls back rollouts.
 
-mod response;
+pub(super) mod response;
 mod spec;
 #[cfg(test)]
 mod tests;

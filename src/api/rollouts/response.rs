@@ -107,7 +107,7 @@ struct RolloutFailureBody {
 }
 
 impl RolloutBody {
-    pub(super) fn of(fleet: &Fleet, record: &RolloutRecord, now: Now) -> RolloutBody {
+    pub(crate) fn of(fleet: &Fleet, record: &RolloutRecord, now: Now) -> RolloutBody {
         let counts = record.counts;
         let until_ms = until_ms(fleet, record, now);
         let mut failures: Vec<_> = record.failures.iter().collect();

@@ -134,7 +134,15 @@ impl<'a> TestRequest<'a> {
         let request: Request<Body> = request.body(self.body).unwrap();
         let (method, path) = (request.method().clone(), request.uri().path().to_owned());
         let response: Response = self.app.router.clone().oneshot(request).await.unwrap();
-        let (parts, body) = response.into_parts();
+        let (parts, mut body) = response.into_parts();
+        if parts
+            .headers
+            .get("content-type")
+            .is_some_and(|media| media == crate::api::events::MEDIA_TYPE)
+        {
+            // An event stream has no end.
+            body = Body::from_stream(futures_util::StreamExt::take(body.into_data_stream(), 1));
+        }
         let answer = TestResponse {
             status: parts.status,
             headers: parts.headers,

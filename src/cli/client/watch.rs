@@ -1,20 +1,31 @@
 //! Prints a response once, or whenever it changes.
+//!
+//! The event stream tells when to ask again. Its content is not needed, so a lost connection loses nothing.
 
+use std::convert::Infallible;
 use std::time::Duration;
 
 use ampora_raft::time::Clock;
 use serde_json::Value;
 use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::Notify;
 
 use super::Session;
 use super::args::WatchArgs;
 use super::error::ClientError;
+use super::http::Call;
 use super::output::{View, note};
 use crate::cli::{CliError, print};
 use crate::clock::SystemClock;
 
-/// The polling interval of `--watch`.
-const PERIOD: Duration = Duration::from_secs(2);
+/// The pause before the stream is opened again. It is the polling interval while there is no stream.
+const RETRY: Duration = Duration::from_secs(2);
+/// The shortest pause between two requests.
+const PAUSE_MIN_MS: u64 = 250;
+/// The pause after a request, as a multiple of its duration. It limits the cost of watching a large fleet.
+const PAUSE_FACTOR: u64 = 4;
+/// The events other than those of single agents.
+const FLEET_KINDS: &str = "configuration.*,group.*,rollout.*,dispatch.*,node.*,leader.*,summary.*";
 /// Clears a terminal.
 const CLEAR: &str = "\u{1b}[H\u{1b}[2J";
 
@@ -26,13 +37,46 @@ pub(super) async fn show(
     view: View,
     ask: impl AsyncFn() -> Result<Value, ClientError>,
 ) -> Result<(), CliError> {
+    let events = Call::get(&["events"]).with("kinds", Some(FLEET_KINDS));
+    show_on(session, watch, events, view, ask).await
+}
+
+/// The request for the events that can change how an agent is shown.
+pub(super) fn agent_events() -> Call<'static> {
+    Call::get(&["events"]).with("kinds", Some("agent.*,group.*,rollout.*"))
+}
+
+/// Like [`show`], for a result that changes with the given events.
+pub(super) async fn show_on(
+    session: &Session,
+    watch: WatchArgs,
+    events: Call<'_>,
+    view: View,
+    ask: impl AsyncFn() -> Result<Value, ClientError>,
+) -> Result<(), CliError> {
     if !watch.watch {
         return session.show_list(&ask().await?, view);
     }
     let mut interrupt = signal(SignalKind::interrupt()).map_err(CliError::Runtime)?;
+    let changed = Notify::new();
     tokio::select! {
-        ended = watch_loop(session, view, ask) => ended,
+        ended = watch_loop(session, &changed, view, ask) => ended,
+        never = follow(session, events, &changed) => match never {},
         _ = interrupt.recv() => Ok(()),
+    }
+}
+
+/// Signals whenever the stream opens, sends something or ends. Its keep-alive comments refresh the ages on the screen.
+async fn follow(session: &Session, events: Call<'_>, changed: &Notify) -> Infallible {
+    loop {
+        let stream = session.client.download(events.clone(), |_| {
+            changed.notify_one();
+            Ok(())
+        });
+        // If the error concerns more than the stream, the next request reports it.
+        drop(stream.await);
+        changed.notify_one();
+        tokio::time::sleep(RETRY).await;
     }
 }
 
@@ -66,12 +110,14 @@ fn strip_volatile(answer: &Value) -> Value {
 
 async fn watch_loop(
     session: &Session,
+    changed: &Notify,
     view: View,
     ask: impl AsyncFn() -> Result<Value, ClientError>,
 ) -> Result<(), CliError> {
     let mut answer = ask().await?;
     let mut shown = None;
     let mut last_error = None;
+    let mut took_ms = 0;
     loop {
         let render = |answer, now_ms| session.output.render(answer, view, now_ms);
         let text = render(&answer, SystemClock.wall_ms())?;
@@ -89,8 +135,19 @@ async fn watch_loop(
             }
         }
         loop {
-            tokio::time::sleep(PERIOD).await;
-            match ask().await {
+            tokio::time::sleep(Duration::from_millis(
+                PAUSE_MIN_MS.max(took_ms * PAUSE_FACTOR),
+            ))
+            .await;
+            changed.notified().await;
+            let began_ms = SystemClock.boot_ms();
+            let result = ask().await;
+            took_ms = if result.is_ok() {
+                SystemClock.boot_ms().saturating_sub(began_ms)
+            } else {
+                0
+            };
+            match result {
                 Ok(fresh) => {
                     answer = fresh;
                     if last_error.take().is_some() {

@@ -290,7 +290,7 @@ pub(super) const STREAMS: &[Key] = &[
         takes: "milliseconds, 10 to 10000",
         default: "250",
         meaning: "Window in which changes of the live stream are coalesced.",
-        effect: Effect::Later,
+        effect: Effect::Now,
         set: |config, given| {
             given
                 .millis(10..=10_000)

@@ -13,7 +13,7 @@ use ampora_raft::records::{
 use super::health::UnhealthyPeriod;
 use super::planner::{MemberStatus, RolloutMember};
 use super::progress::{MemberProgress, ProgressCounts};
-use crate::agents::confirmed::{accepts, is_confirmed};
+use crate::view::confirmed::{accepts, is_confirmed};
 
 /// The number of records processed before yielding, which takes a few hundred microseconds.
 const STRIDE: usize = 1024;

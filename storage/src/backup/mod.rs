@@ -210,6 +210,7 @@ fn kind_name(key: &RowKey) -> &'static str {
         RowKey::ClusterHead => "cluster_head",
         RowKey::MemberNote(_) => "member_notes",
         RowKey::LogProgress => "log_progress",
+        RowKey::Silence(_) => "silences",
         RowKey::RolloutRecord(_) => "rollout_records",
     }
 }

@@ -10,6 +10,7 @@ mod history;
 mod log;
 mod proposals;
 mod rows;
+mod silence;
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;

@@ -18,7 +18,7 @@ use super::{check, check_names};
 const FILE: &str = "proposals.txt";
 
 /// The names of all kinds. The `match` in [`kind`] does not compile without the name of a new kind.
-const KINDS: [&str; 54] = [
+const KINDS: &[&str] = &[
     "found",
     "register_node",
     "node_batch",
@@ -71,6 +71,7 @@ const KINDS: [&str; 54] = [
     "delete_join_token",
     "change_browser_sessions",
     "note_rollouts",
+    "note_silence",
     "steer_rollout",
     "delete_configuration",
 ];
@@ -128,6 +129,7 @@ fn kind(proposal: &Proposal) -> &'static str {
         Proposal::NoteVersionRead(_) => "note_version_read",
         Proposal::ChangeBrowserSessions(..) => "change_browser_sessions",
         Proposal::DeleteJoinToken { .. } => "delete_join_token",
+        Proposal::NoteSilence(_) => "note_silence",
         Proposal::NoteRollouts(_) => "note_rollouts",
         Proposal::SteerRollout { .. } => "steer_rollout",
         Proposal::DeleteConfiguration { .. } => "delete_configuration",
@@ -424,6 +426,7 @@ fn proposals() -> Vec<Proposal> {
     all.extend(changes::bounds());
     all.extend(changes::rollouts());
     all.extend(changes::records());
+    all.push(super::silence::proposal());
     all.extend(access::tokens());
     all.extend([SnapshotStep::Take, SnapshotStep::Read].map(|step| {
         let id = "5eb1".into();
@@ -467,5 +470,5 @@ fn the_format_of_proposals_is_unchanged() {
             "the counted size of {kind} is too small"
         );
     }
-    check_names(FILE, &KINDS, &names);
+    check_names(FILE, KINDS, &names);
 }

@@ -22,7 +22,7 @@ use super::{check, check_bytes, check_names};
 const FILE: &str = "rows.txt";
 const KEYS: &str = "keys.txt";
 
-const KINDS: [&str; 28] = [
+const KINDS: &[&str] = &[
     "meta",
     "node",
     "agent",
@@ -50,6 +50,7 @@ const KINDS: [&str; 28] = [
     "cluster_head",
     "member_note",
     "log_progress",
+    "silence",
     "rollout_record",
 ];
 
@@ -82,6 +83,7 @@ fn kind(row: &Row) -> &'static str {
         Row::ClusterHead(_) => "cluster_head",
         Row::MemberNote(_) => "member_note",
         Row::LogProgress(_) => "log_progress",
+        Row::Silence(_) => "silence",
         Row::RolloutRecord(_) => "rollout_record",
     }
 }
@@ -115,6 +117,7 @@ fn kind_of_key(key: &RowKey) -> &'static str {
         RowKey::ClusterHead => "cluster_head",
         RowKey::MemberNote(_) => "member_note",
         RowKey::LogProgress => "log_progress",
+        RowKey::Silence(_) => "silence",
         RowKey::RolloutRecord(_) => "rollout_record",
     }
 }
@@ -367,6 +370,7 @@ fn rows() -> Vec<Row> {
     })));
     rows.extend(rollouts::rollouts());
     rows.extend(access::rows());
+    rows.push(Row::Silence(Arc::new(super::silence::SILENCE)));
     rows.extend(cluster::rows());
     rows.extend(cluster::members());
     rows.extend(cluster::progress());
@@ -422,7 +426,7 @@ fn the_format_of_rows_is_unchanged() {
         check(FILE, &name, Kind::Row, &row);
         names.push(name);
     }
-    check_names(FILE, &KINDS, &names);
+    check_names(FILE, KINDS, &names);
 }
 
 #[test]
@@ -463,6 +467,7 @@ fn the_format_of_keys_is_unchanged() {
         RowKey::ClusterHead,
         RowKey::MemberNote(NodeId(263)),
         RowKey::LogProgress,
+        RowKey::Silence(uid(8)),
         RowKey::RolloutRecord(RolloutId(264)),
     ];
     let mut names = Vec::new();
@@ -472,5 +477,5 @@ fn the_format_of_keys_is_unchanged() {
         assert_eq!(RowKey::from_bytes(&key.to_bytes()), Some(key));
         names.push(name);
     }
-    check_names(KEYS, &KINDS, &names);
+    check_names(KEYS, KINDS, &names);
 }

@@ -472,6 +472,7 @@ pub(super) fn aim(entry: &mut Entry, fleet: &Fleet) {
         | Proposal::ChangeBrowserSessions(..)
         | Proposal::DeleteJoinToken { .. }
         | Proposal::NoteRollouts(_)
+        | Proposal::NoteSilence(_)
         | Proposal::SteerRollout { .. }
         | Proposal::DeleteConfiguration { .. }
         | Proposal::UnderLease { .. }

@@ -68,6 +68,7 @@ fn kind(proposal: &Proposal) -> &'static str {
         Proposal::NoteVersionRead(_) => "note version read",
         Proposal::ChangeBrowserSessions(..) => "browser sessions",
         Proposal::DeleteJoinToken { .. } => "delete join token",
+        Proposal::NoteSilence(_) => "note silence",
         Proposal::NoteRollouts(_) => "note rollouts",
         Proposal::SteerRollout { .. } => "steer rollout",
         Proposal::DeleteConfiguration { .. } => "delete configuration",

@@ -78,7 +78,7 @@ async fn new_group_defaults_to_slow_start() {
     let (why, config) = why(&app, InstanceUid::from_u128(1)).await;
     assert_eq!(
         (why, &config["desired_hash"]),
-        (json!("outside_window"), &Value::Null)
+        (json!("waiting"), &Value::Null)
     );
     put(&app, "g", json!({"selector": "*", "pace": "brisk"}))
         .await
@@ -103,7 +103,7 @@ async fn failing_version_is_quarantined_and_can_be_lifted() {
         (&json!(6), &Value::Null)
     );
     let (before, config) = why(&app, agents[0]).await;
-    assert_eq!(before, "outside_window");
+    assert_eq!(before, "waiting");
     assert_eq!(
         (&config["desired_hash"], &config["drifted"]),
         (&json!(hashes[0]), &json!(false))
@@ -151,7 +151,7 @@ async fn failing_version_is_quarantined_and_can_be_lifted() {
         (&lifted["quarantined"], &lifted["next"]["version"]),
         (&Value::Null, &json!(2))
     );
-    assert_eq!(why(&app, agents[5]).await.0, "outside_window");
+    assert_eq!(why(&app, agents[5]).await.0, "waiting");
     app.write(Method::POST, "/groups/prod/quarantine/lift")
         .send()
         .await

@@ -80,7 +80,7 @@ pub(super) fn config(agent: &Value) -> String {
         Some(why) if why == "quarantined" && runs != "-" => {
             format!("{status} ({runs}, next one quarantined)")
         }
-        Some(why) if why != "none" && why != status => {
+        Some(why) if !["current", "unmanaged", &status].contains(&&*why) => {
             format!("{status} ({})", why.replace('_', " "))
         }
         Some(_) | None => status,
@@ -141,7 +141,7 @@ mod tests {
     fn reason_is_omitted_if_it_repeats_the_status() {
         let of = |status, why| config(&json!({"config": {"status": status, "why": why}}));
         assert_eq!(of("unset", "no_capability"), "unset (no capability)");
-        assert_eq!(of("applied", "none"), "applied");
+        assert_eq!(of("applied", "current"), "applied");
         let runs = json!({"name": "edge", "version": 6});
         let held = json!({"config": {"status": "applied", "why": "quarantined", "desired": runs}});
         assert_eq!(config(&held), "applied (edge@6, next one quarantined)");

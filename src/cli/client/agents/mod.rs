@@ -27,6 +27,7 @@ pub enum AgentsCommand {
     #[command(after_help = "\
 Examples:
   ampora agents list
+  ampora agents list --filter 'state=unhealthy || config=failed' --sort -last_change
   ampora agents list --selector 'env in (prod,staging), !legacy' --state connected
   ampora agents list -q collector -o wide
   ampora agents list --at 2h")]
@@ -105,7 +106,7 @@ pub struct ListArgs {
         long,
         value_name = "TIME",
         value_parser = time,
-        conflicts_with_all = ["selector", "text", "state", "group", "watch"]
+        conflicts_with_all = ["expression", "sort", "selector", "text", "state", "group", "watch"]
     )]
     at: Option<String>,
     #[command(flatten)]
@@ -115,6 +116,12 @@ pub struct ListArgs {
 /// Filters for the list of agents.
 #[derive(Debug, Args)]
 pub struct FilterArgs {
+    /// Only agents that match a filter, such as `state=unhealthy, env=prod`
+    #[arg(long = "filter", value_name = "FILTER")]
+    expression: Option<String>,
+    /// Sort by name, state, config, group or another key; `-KEY` reverses the order
+    #[arg(long, value_name = "KEY", allow_hyphen_values = true)]
+    sort: Option<String>,
     /// Only agents whose labels match, such as `env=prod`
     #[arg(short = 'l', long, value_name = "SELECTOR")]
     selector: Option<String>,
@@ -206,9 +213,12 @@ async fn list(session: &Session, filter: FilterArgs, watch: WatchArgs) -> Result
     let call = Call::get(&["agents"])
         .with("selector", selector)
         .with("q", text)
+        .with("filter", filter.expression.as_ref())
+        .with("sort", filter.sort.as_ref())
         .with("state", state)
         .with("group", filter.group.as_ref());
-    let is_filtered = selector.is_some() || text.is_some() || state.is_some();
+    let is_filtered =
+        filter.expression.is_some() || selector.is_some() || text.is_some() || state.is_some();
     let ask = async || {
         let call = call.clone();
         let list = session.client.pages(call, "items", filter.limit.limit);
@@ -225,7 +235,8 @@ async fn list(session: &Session, filter: FilterArgs, watch: WatchArgs) -> Result
         }
         Ok(list)
     };
-    watch::show(session, watch, list::VIEW, ask).await
+    let events = watch::agent_events().with("filter", filter.expression.as_ref());
+    watch::show_on(session, watch, events, list::VIEW, ask).await
 }
 
 /// Returns a hint that explains an empty list.
@@ -273,5 +284,6 @@ async fn show(session: &Session, args: ShowArgs) -> Result<(), CliError> {
         card::VIEW
     };
     let ask = async || session.client.get(Call::get(&path)).await;
-    watch::show(session, args.watch, view, ask).await
+    let events = watch::agent_events().with("uids", Some(&uid));
+    watch::show_on(session, args.watch, events, view, ask).await
 }

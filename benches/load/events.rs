@@ -1,0 +1,186 @@
+//! Measures the event stream: events per second of processor time, and the delay from a change to its event.
+//!
+//! Labels of agents are changed through the first of three nodes, and all subscribers are on the third.
+
+use std::collections::BTreeMap;
+use std::process::Stdio;
+use std::time::Duration;
+
+use ampora::clock::SystemClock;
+use anyhow::{Context, ensure};
+use clap::Args;
+use futures_util::{StreamExt, TryStreamExt, stream};
+use reqwest::{Method, Response};
+use serde_json::{Value, json};
+use tokio::process::Command;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+use super::process::Server;
+
+const DELIVERED: &str =
+    "ampora_live_bus_events_total{event_type=\"agent.changed\",direction=\"delivered\"}";
+/// The number of changes in progress, below the limit of concurrent calls.
+const WRITERS: usize = 16;
+/// Time limit for the whole measurement.
+const LIMIT: Duration = Duration::from_secs(600);
+
+/// Options of the measurement.
+#[derive(Debug, Args)]
+pub(crate) struct EventLoad {
+    /// Number of streams. Each receives all events
+    #[arg(long, default_value_t = 1_000)]
+    subscribers: usize,
+    /// Number of agents. Each is changed once
+    #[arg(long, default_value_t = 5_000)]
+    agents: usize,
+    /// Changes per second
+    #[arg(long, default_value_t = 500, value_parser = clap::value_parser!(u64).range(1..))]
+    rate: u64,
+}
+
+impl EventLoad {
+    pub(crate) async fn answer(&self) -> anyhow::Result<Value> {
+        let first = Server::ampora(None, &["peer.listen=127.0.0.1:0"]).await?;
+        let body = Some(("application/json", json!({"uses": 2}).to_string()));
+        let token = first
+            .ask(Method::POST, "/cluster/join-tokens", body)
+            .await?;
+        let join = format!(
+            "cluster.join={}",
+            token["token"].as_str().context("no join token")?
+        );
+        let settings = ["peer.listen=127.0.0.1:0", &join];
+        let _second = Server::ampora(None, &settings).await?;
+        let third = Server::ampora(None, &settings).await?;
+        let _agents = Command::new(super::beside("ampora")?)
+            .args(["simulate", "agents", "--opamp-url", first.agents.as_str()])
+            .args(["--count", &self.agents.to_string()])
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .kill_on_drop(true)
+            .spawn()?;
+        timeout(LIMIT, self.measure(&first, &third)).await?
+    }
+
+    async fn measure(&self, writer: &Server, reader: &Server) -> anyhow::Result<Value> {
+        let uids = self.uids(reader).await?;
+        let memory = reader.memory()?;
+        let mut others = JoinSet::new();
+        for _ in 1..self.subscribers {
+            let mut stream = reader.subscribe("agent.changed").await?;
+            others.spawn(async move { while let Ok(Some(_)) = stream.chunk().await {} });
+        }
+        let timed = reader.subscribe("agent.changed").await?;
+        reader.forget_peak()?;
+        let before = (
+            reader.processor()?,
+            reader.metric(DELIVERED).await?,
+            SystemClock.micros(),
+        );
+        let (sent, received) =
+            tokio::try_join!(self.change(writer, &uids), arrivals(timed, uids.len()))?;
+        let seconds = (SystemClock.micros() - before.2) as f64 / 1e6;
+        let delivered = reader.metric(DELIVERED).await? - before.1;
+        let processor = reader.processor()? - before.0;
+        ensure!(others.try_join_next().is_none(), "a stream has ended");
+        let delays = sent
+            .iter()
+            .map(|(uid, at)| received.get(*uid)?.checked_sub(*at));
+        let mut delays: Vec<u64> = delays
+            .collect::<Option<_>>()
+            .context("an agent changed by itself")?;
+        delays.sort_unstable();
+        let delay_ms = |percent: usize| {
+            delays
+                .get(delays.len() * percent / 100)
+                .map(|micros| micros / 1000)
+        };
+        Ok(json!({
+            "subscribers": self.subscribers,
+            "changes_per_second": uids.len() as f64 / seconds,
+            "events_delivered": delivered,
+            "events_per_processor_second": delivered / processor,
+            "resyncs": reader.metric("ampora_live_bus_resyncs_total{reason=\"slow\"}").await?,
+            "peak_memory_growth_bytes": reader.peak_memory()?.saturating_sub(memory),
+            "request_to_event_ms": {"median": delay_ms(50), "p99": delay_ms(99)},
+        }))
+    }
+
+    /// Waits until all agents are connected and their first reports are published, and returns their UIDs.
+    async fn uids(&self, server: &Server) -> anyhow::Result<Vec<String>> {
+        while server.ask(Method::GET, "/summary", None).await?["agents"]["total"] != self.agents {
+            sleep(Duration::from_millis(200)).await;
+        }
+        let mut stream = server.subscribe("agent.*").await?;
+        while let Ok(chunk) = timeout(Duration::from_secs(3), stream.chunk()).await {
+            chunk?.context("the stream has ended")?;
+        }
+        let (mut uids, mut next) = (Vec::new(), String::new());
+        loop {
+            let page = server
+                .ask(
+                    Method::GET,
+                    &format!("/agents?fields=row&limit=1000{next}"),
+                    None,
+                )
+                .await?;
+            let rows = page["items"].as_array().into_iter().flatten();
+            uids.extend(
+                rows.filter_map(|row| row["instance_uid"].as_str())
+                    .map(str::to_owned),
+            );
+            let Some(token) = page["continue"].as_str() else {
+                return Ok(uids);
+            };
+            next = format!("&continue={token}");
+        }
+    }
+
+    /// Changes each agent once. Returns the times at which the requests were sent.
+    async fn change<'a>(
+        &self,
+        server: &Server,
+        uids: &'a [String],
+    ) -> anyhow::Result<Vec<(&'a String, u64)>> {
+        let start = SystemClock.micros();
+        let changes = stream::iter((0..).zip(uids)).map(|(number, uid)| async move {
+            let due: u64 = start + number * 1_000_000 / self.rate;
+            sleep(Duration::from_micros(
+                due.saturating_sub(SystemClock.micros()),
+            ))
+            .await;
+            let (sent, body) = (SystemClock.micros(), json!({"changed": "yes"}).to_string());
+            server
+                .ask(
+                    Method::PUT,
+                    &format!("/agents/{uid}/labels"),
+                    Some(("application/json", body)),
+                )
+                .await?;
+            Ok((uid, sent))
+        });
+        changes.buffer_unordered(WRITERS).try_collect().await
+    }
+}
+
+/// Reads events of `count` agents. Returns the time at which the first event of each arrived.
+async fn arrivals(mut stream: Response, count: usize) -> anyhow::Result<BTreeMap<String, u64>> {
+    let (mut times, mut buffer) = (BTreeMap::new(), Vec::new());
+    while times.len() < count {
+        buffer.extend(stream.chunk().await?.context("the stream has ended")?);
+        let end = buffer.iter().rposition(|byte| *byte == b'\n').unwrap_or(0);
+        for data in str::from_utf8(&buffer[..end])?
+            .lines()
+            .filter_map(|line| line.strip_prefix("data: "))
+        {
+            let event: Value = serde_json::from_str(data)?;
+            let uid = event["object"]["instance_uid"]
+                .as_str()
+                .context("the stream had to resynchronize")?;
+            times.entry(uid.to_owned()).or_insert(SystemClock.micros());
+        }
+        buffer.drain(..end);
+    }
+    Ok(times)
+}

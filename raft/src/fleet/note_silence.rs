@@ -1,0 +1,66 @@
+//! `NoteSilence`: records which connected agents have fallen silent, so that every node shows the same state.
+
+use std::sync::Arc;
+
+use super::Fleet;
+use super::context::Context;
+use super::limits::OPS_MAX;
+use crate::effect::Effect;
+use crate::ids::{Fence, InstanceUid};
+use crate::outcome::{Outcome, Rejection};
+use crate::proposal::SilenceNote;
+use crate::records::{AgentRecord, Silence};
+use crate::rows::RowKey;
+
+impl Fleet {
+    /// Returns the silence of an agent in its current session.
+    pub fn silence(&self, agent: &AgentRecord) -> Option<Silence> {
+        let silence = self.recorded_silence(agent.uid)?;
+        (agent.session?.fence == silence.fence).then_some(silence)
+    }
+
+    /// Returns the recorded silence of an agent, even if its session has ended.
+    pub fn recorded_silence(&self, uid: InstanceUid) -> Option<Silence> {
+        self.silences.get(&uid).map(|silence| **silence)
+    }
+
+    /// All recorded silences, including those of sessions that have ended.
+    pub fn silences(&self) -> impl Iterator<Item = (InstanceUid, Silence)> {
+        (&self.silences)
+            .into_iter()
+            .map(|(uid, silence)| (*uid, **silence))
+    }
+
+    /// Applies the notes. Notes about other sessions are ignored.
+    pub(super) fn note_silence(
+        &mut self,
+        cx: &mut Context<'_>,
+        notes: &[(InstanceUid, SilenceNote)],
+    ) -> Result<Outcome, Rejection> {
+        if notes.len() > OPS_MAX {
+            return Err(Rejection::TooLarge("silent agents".into()));
+        }
+        for &(uid, note) in notes {
+            let recorded = self.silences.get(&uid).map(|silence| silence.fence);
+            match note {
+                SilenceNote::Silent(silence) if self.valid_fence(uid) == Some(silence.fence) => {
+                    self.silences.insert_cow(uid, Arc::new(silence))
+                }
+                SilenceNote::Ended(fence) if recorded == Some(fence) => {
+                    self.silences.remove_cow(&uid)
+                }
+                SilenceNote::Silent(_) | SilenceNote::Ended(_) => continue,
+            };
+            cx.dirty(RowKey::Silence(uid));
+            cx.effect(Effect::AgentChanged {
+                uid,
+                placement: false,
+            });
+        }
+        Ok(Outcome::Done)
+    }
+
+    fn valid_fence(&self, uid: InstanceUid) -> Option<Fence> {
+        Some(self.valid_session(self.agents.get(&uid)?)?.fence)
+    }
+}

@@ -1,0 +1,16 @@
+//! Silence of connected agents. Heartbeats are not replicated, so the owner of an agent reports when they stop.
+
+use serde::{Deserialize, Serialize};
+
+use crate::ids::Fence;
+
+/// An agent that is known to heartbeat or poll has sent nothing for more than one heartbeat window.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Silence {
+    /// The session in which the agent fell silent. The row has no meaning after this session has ended.
+    pub fence: Fence,
+    /// Wall time of the agent's last message, for display.
+    pub since_ms: u64,
+    /// The silence has lasted two windows, so the agent counts as disconnected instead of stale.
+    pub is_long: bool,
+}

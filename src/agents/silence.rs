@@ -1,0 +1,103 @@
+//! Reports to the log when agents of this node fall silent and when they are heard again.
+//!
+//! Heartbeats never reach the log. Without these reports only the owner would know that an agent is stale.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ampora_raft::fleet::limits::OPS_MAX;
+use ampora_raft::fleet::{Fleet, SAFETY_LEVEL};
+use ampora_raft::ids::InstanceUid;
+use ampora_raft::proposal::{Proposal, SilenceNote};
+use ampora_raft::records::Silence;
+use tokio_util::sync::CancellationToken;
+
+use super::server::AgentServer;
+use crate::cluster::origin;
+
+/// How often silent agents are checked.
+const TICK_MS: u64 = 250;
+/// How often all agents are checked, per heartbeat window.
+const SWEEPS_PER_WINDOW: u64 = 20;
+
+/// Runs until `stop`.
+pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
+    let ticks_per_sweep =
+        (server.settings.heartbeat_window_ms / SWEEPS_PER_WINDOW / TICK_MS).max(1);
+    let work = async {
+        for tick in 0_u64.. {
+            tokio::time::sleep(Duration::from_millis(TICK_MS)).await;
+            report(&server, tick.is_multiple_of(ticks_per_sweep)).await;
+        }
+    };
+    stop.run_until_cancelled(work).await;
+}
+
+/// Proposes the differences between the fleet and the registry. Failed proposals are repeated by a later call.
+async fn report(server: &AgentServer, is_sweep: bool) {
+    let view = server.consensus.view();
+    let fleet = &view.fleet;
+    if fleet.meta().feature_level < SAFETY_LEVEL || !server.liveness.may_act(server.clock.boot_ms())
+    {
+        return;
+    }
+    let is_leader = server.consensus.status().leader == Some(server.proposer.node);
+    let mut uids: Vec<_> = fleet.silences().map(|(uid, _)| uid).collect();
+    if is_sweep {
+        let others = server.registry.uids().into_iter();
+        uids.extend(others.filter(|uid| fleet.recorded_silence(*uid).is_none()));
+    }
+    let mut notes = Vec::new();
+    for uids in uids.chunks(OPS_MAX) {
+        notes.extend(
+            uids.iter()
+                .filter_map(|uid| Some((*uid, note(server, fleet, *uid, is_leader)?))),
+        );
+        tokio::task::yield_now().await;
+    }
+    for notes in notes.chunks(OPS_MAX) {
+        let proposal = Proposal::NoteSilence(notes.to_vec());
+        if let Err(error) = server
+            .consensus
+            .propose(origin::of_node(server.proposer.node), proposal)
+            .await
+        {
+            tracing::debug!(%error, "cannot report silent agents");
+            return;
+        }
+    }
+}
+
+/// Returns the note that this node has to propose for an agent. The leader removes the rows of ended sessions.
+fn note(
+    server: &AgentServer,
+    fleet: &Fleet,
+    uid: InstanceUid,
+    is_leader: bool,
+) -> Option<SilenceNote> {
+    let window_ms = server.settings.heartbeat_window_ms;
+    let presence = server.presence(uid).filter(|presence| presence.connected);
+    let silent = presence.filter(|presence| presence.heartbeats && presence.silent_ms > window_ms);
+    let recorded = fleet.recorded_silence(uid);
+    if silent.is_none() && recorded.is_none() {
+        return None;
+    }
+    let session = fleet
+        .agent_record(uid)
+        .and_then(|record| fleet.valid_session(record));
+    if let Some(ended) =
+        recorded.filter(|recorded| session.is_none_or(|session| session.fence != recorded.fence))
+    {
+        return is_leader.then_some(SilenceNote::Ended(ended.fence));
+    }
+    // An agent that has left keeps its silence until its session is released.
+    let fence = session
+        .filter(|session| session.node == server.proposer.node && presence.is_some())?
+        .fence;
+    let actual = silent.map(|presence| Silence {
+        fence,
+        since_ms: presence.seen_wall_ms,
+        is_long: presence.silent_ms >= window_ms.saturating_mul(2),
+    });
+    (actual != recorded).then(|| actual.map_or(SilenceNote::Ended(fence), SilenceNote::Silent))
+}

@@ -1,0 +1,100 @@
+//! Finds the failing component of unhealthy agents.
+//!
+//! Health trees are files on the node that received them. They are read on demand, and the results are cached by hash.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ampora_raft::ids::BodyHash;
+use ampora_raft::records::AgentRecord;
+use futures_util::{StreamExt, stream};
+use parking_lot::Mutex;
+use serde_json::Value;
+
+use crate::api::Api;
+use crate::api::backend::{Reported, ReportedKind};
+use crate::view::redact;
+
+/// The number of cached results. A full cache is emptied.
+const CACHE_MAX: usize = 16_384;
+/// The number of trees that are read for one answer.
+const READS_MAX: usize = 200;
+/// The number of trees that are read at the same time.
+const CONCURRENT_READS: usize = 4;
+/// How long an answer waits for trees.
+const READ_TIMEOUT: Duration = Duration::from_millis(50);
+/// Components with longer names are ignored.
+const NAME_BYTES_MAX: usize = 256;
+
+/// Failing components by the hash of the health tree.
+#[derive(Debug, Default)]
+pub(crate) struct FaultCache(Mutex<BTreeMap<BodyHash, Option<Arc<str>>>>);
+
+impl FaultCache {
+    /// The failing component of an agent, if its health tree was loaded and names one.
+    pub(crate) fn get(&self, record: &AgentRecord) -> Option<Arc<str>> {
+        let hash = unhealthy_tree(record)?;
+        self.0.lock().get(&hash)?.clone()
+    }
+
+    /// The trees of these agents that are not cached.
+    pub(crate) fn missing<'a>(
+        &self,
+        records: impl Iterator<Item = &'a Arc<AgentRecord>>,
+    ) -> Vec<Reported> {
+        let trees =
+            records.filter_map(|record| Some(super::body_ref(record, unhealthy_tree(record)?)));
+        trees
+            .filter(|tree| !self.0.lock().contains_key(&tree.hash))
+            .take(READS_MAX)
+            .collect()
+    }
+
+    /// Loads as many trees as can be read in a short time.
+    pub(crate) async fn load(&self, api: &Api, trees: Vec<Reported>) {
+        let reads = stream::iter(trees).for_each_concurrent(CONCURRENT_READS, |tree| async move {
+            let Ok(Some(health)) = api.backend.reported_json(ReportedKind::Health, tree).await
+            else {
+                return;
+            };
+            let component = failing_component(&health);
+            let mut cache = self.0.lock();
+            if cache.len() >= CACHE_MAX {
+                cache.clear();
+            }
+            cache.insert(tree.hash, component);
+        });
+        // The remaining agents are shown without a component.
+        let _ = tokio::time::timeout(READ_TIMEOUT, reads).await;
+    }
+}
+
+fn unhealthy_tree(record: &AgentRecord) -> Option<BodyHash> {
+    record
+        .health
+        .as_ref()
+        .filter(|health| !health.healthy)?
+        .body
+}
+
+/// Follows the first unhealthy component of each level. Collectors use `pipeline:traces` and `exporter:otlp` as names.
+fn failing_component(mut tree: &Value) -> Option<Arc<str>> {
+    let (mut pipeline, mut component) = (None, None::<&str>);
+    while let Some((name, below)) = first_unhealthy(tree) {
+        pipeline = component
+            .and_then(|parent| parent.strip_prefix("pipeline:"))
+            .or(pipeline);
+        (component, tree) = (Some(name.as_str()), below);
+    }
+    let component = redact::text(component?).replacen(':', " ", 1);
+    Some(match pipeline {
+        Some(pipeline) => format!("{component} in {}", redact::text(pipeline)).into(),
+        None => component.into(),
+    })
+}
+
+fn first_unhealthy(tree: &Value) -> Option<(&String, &Value)> {
+    let mut components = tree["components"].as_object()?.iter();
+    components.find(|(name, below)| below["healthy"] == false && name.len() <= NAME_BYTES_MAX)
+}

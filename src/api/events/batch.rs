@@ -1,0 +1,231 @@
+//! Turns the difference between two states into events. Objects have the form that their lists return.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ampora_raft::ids::NodeId;
+use serde_json::json;
+
+use crate::api::backend::{Now, Progress, RaftStatus, View};
+use crate::api::summary::FleetSummary;
+use crate::api::{Api, cluster, configurations, dispatches, groups, rollouts};
+use crate::live::events::{AgentChange, EventBatch, EventId, LiveEvent, LiveKind, Subject};
+use crate::live::index::AgentIndex;
+
+/// Everything that events are about, at one time.
+pub(super) struct Observation {
+    pub(super) index: Arc<AgentIndex>,
+    pub(super) now: Now,
+    view: View,
+    status: RaftStatus,
+    summary: FleetSummary,
+}
+
+impl Observation {
+    pub(super) fn new(api: &Api, index: Arc<AgentIndex>) -> Self {
+        let status = api.backend.status();
+        Self {
+            now: api.backend.now(),
+            view: View::from(&*index),
+            summary: FleetSummary::of(api, &index, &status),
+            status,
+            index,
+        }
+    }
+
+    /// Returns `true` if there can be no event between the two.
+    pub(super) fn is_same_as(&self, other: &Self) -> bool {
+        let [a, b] =
+            [self, other].map(|one| (one.leadership(), &one.status.voters, &one.status.learners));
+        Arc::ptr_eq(&self.index, &other.index)
+            && a == b
+            && !self.summary.differs_from(&other.summary)
+    }
+
+    /// The leader and its term, if it has a quorum.
+    fn leadership(&self) -> Option<(NodeId, u64)> {
+        let leader = self.status.leader.filter(|_| self.status.quorum)?;
+        Some((leader, self.status.term))
+    }
+
+    /// The properties of a node whose change is an event. Lag and sessions change all the time.
+    fn node(&self, id: NodeId) -> impl PartialEq {
+        let fleet = &self.view.fleet;
+        let roles =
+            [&self.status.voters, &self.status.learners].map(|members| members.contains(&id));
+        (
+            fleet.node(id).map(|node| (node.epoch, node.live)),
+            fleet.peer(id),
+            fleet.is_demoted(id),
+            roles,
+        )
+    }
+}
+
+/// Returns the batch that leads from `old` to `new`.
+pub(super) fn between(
+    api: &Api,
+    old: &Observation,
+    new: &Observation,
+    agents: Vec<AgentChange>,
+) -> EventBatch {
+    let (from_index, id) = (old.index.applied_index, EventId::of(&new.index));
+    let touched = api.journal.take(from_index, id.index);
+    let is_journal_complete = touched.is_some();
+    let mut builder = BatchBuilder {
+        old,
+        new,
+        events: Vec::new(),
+        unreported: touched.unwrap_or_default(),
+    };
+    let mut has_unlogged = from_index == id.index;
+    builder.add_cluster();
+    has_unlogged |= !builder.events.is_empty();
+    builder.add_configurations();
+    builder.add_groups();
+    for mut change in agents {
+        change.component = api.live.faults.get(&change.agent.record);
+        change.first_index = builder.unreported.remove(&Subject::Agent(change.agent.uid));
+        has_unlogged |= change.first_index.is_none();
+        builder.events.push(change.into());
+    }
+    builder.add_dispatches();
+    if new.summary.differs_from(&old.summary) {
+        builder.add(LiveKind::SummaryChanged, &new.summary);
+    }
+    let is_invisible = |subject: &Subject| {
+        let Subject::Agent(uid) = subject else {
+            return false;
+        };
+        new.view
+            .fleet
+            .agent_record(*uid)
+            .is_some_and(|record| !record.is_described())
+    };
+    EventBatch {
+        from_index,
+        id,
+        wall_ms: new.now.wall_ms,
+        has_unlogged: has_unlogged && !builder.events.is_empty(),
+        hides_changes: !is_journal_complete || !builder.unreported.keys().all(is_invisible),
+        events: builder.events,
+    }
+}
+
+struct BatchBuilder<'a> {
+    old: &'a Observation,
+    new: &'a Observation,
+    events: Vec<LiveEvent>,
+    /// Objects that the log has touched and that have no event yet.
+    unreported: BTreeMap<Subject, u64>,
+}
+
+impl BatchBuilder<'_> {
+    fn add(&mut self, kind: LiveKind, object: &impl serde::Serialize) {
+        self.events
+            .push(LiveEvent::new(kind, self.new.now.wall_ms, object));
+    }
+
+    fn add_cluster(&mut self) {
+        let Self { old, new, .. } = *self;
+        let [before, after] = [old, new].map(|one| cluster::ids(&one.view, &one.status));
+        for &id in before
+            .union(&after)
+            .filter(|id| old.node(**id) != new.node(**id))
+        {
+            if after.contains(&id) {
+                let sessions = new.index.count_owned(id);
+                let node =
+                    cluster::node(&new.view, &new.status, &Progress::default(), id, sessions);
+                self.add(LiveKind::NodeChanged, &node);
+            } else {
+                self.add(
+                    LiveKind::NodeChanged,
+                    &json!({"id": id.0, "live": false, "removed": true}),
+                );
+            }
+        }
+        if old.leadership() != new.leadership() {
+            let id = new.leadership().map(|(id, _)| id);
+            let name = id
+                .and_then(|id| new.view.fleet.node(id))
+                .map(|node| &node.name);
+            let leader = json!({"id": id.map(|id| id.0), "name": name, "term": new.status.term});
+            self.add(LiveKind::LeaderChanged, &leader);
+        }
+    }
+
+    fn add_configurations(&mut self) {
+        let (old, new) = (&self.old.view.fleet, &self.new.view.fleet);
+        let mut users = None;
+        for name in new.changed_configurations(old) {
+            let [before, after] = [old, new].map(|fleet| fleet.configuration(&name));
+            match after {
+                None => self.add(LiveKind::ConfigurationDeleted, &json!({"name": name})),
+                // Only old versions were removed.
+                Some(after)
+                    if before
+                        .is_some_and(|before| before.versions.last() == after.versions.last()) => {}
+                Some(after) => {
+                    let users = users.get_or_insert_with(|| configurations::users(&self.new.index));
+                    let item = configurations::response::ConfigurationSummary::of(
+                        after,
+                        users.remove(&name).unwrap_or_default(),
+                    );
+                    self.add(LiveKind::ConfigurationCreated, &item);
+                }
+            }
+            self.unreported.remove(&Subject::Configuration(name));
+        }
+    }
+
+    fn add_groups(&mut self) {
+        let (old, new, now) = (&self.old.view.fleet, &self.new.view.fleet, self.new.now);
+        let names = new.changed_groups(old);
+        let mut numbers = groups::of_groups(&self.new.index, &names);
+        for name in names {
+            if let Some(group) = new.group(&name) {
+                let numbers = numbers.remove(&name).unwrap_or_default();
+                let item = |role| groups::GroupBody::of(new, group, &numbers).redacted_for(role);
+                self.events.push(LiveEvent::by_role(
+                    LiveKind::GroupChanged,
+                    now.wall_ms,
+                    item,
+                ));
+            } else {
+                self.add(LiveKind::GroupDeleted, &json!({"name": name}));
+            }
+            self.unreported.remove(&Subject::Group(name));
+        }
+        for record in new
+            .changed_rollouts(old)
+            .into_iter()
+            .filter_map(|id| new.rollout_record(id))
+        {
+            self.add(
+                LiveKind::RolloutChanged,
+                &rollouts::response::RolloutBody::of(new, record, now),
+            );
+        }
+    }
+
+    fn add_dispatches(&mut self) {
+        let (old, new) = (&self.old.view.fleet, &self.new.view.fleet);
+        for (id, agent) in new.changed_deliveries(old) {
+            if let Some(delivery) = new.delivery(id, agent) {
+                let item = dispatches::response::delivery(&self.new.view, delivery);
+                self.events
+                    .push(LiveEvent::delivery(id, self.new.now.wall_ms, &item));
+            }
+        }
+        for id in new.changed_dispatches(old) {
+            if let Some(dispatch) = new.dispatch(id) {
+                self.add(
+                    LiveKind::DispatchChanged,
+                    &dispatches::response::DispatchSummary::of(dispatch),
+                );
+            }
+            self.unreported.remove(&Subject::Dispatch(id));
+        }
+    }
+}

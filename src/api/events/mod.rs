@@ -1,0 +1,231 @@
+//! `GET /events`: the changes of the whole cluster as server-sent events. See `docs/events.md`.
+
+mod batch;
+mod publish;
+#[cfg(test)]
+mod tests;
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ampora_raft::ids::DispatchId;
+use ampora_raft::records::Role;
+use axum::body::Body;
+use axum::extract::{Request, State};
+use axum::response::{IntoResponse, Response};
+use futures_util::{StreamExt, stream};
+use serde::Deserialize;
+use tokio::sync::OwnedSemaphorePermit;
+use utoipa::IntoParams;
+
+pub(super) use self::publish::EventBus;
+use super::agents::filter::{invalid, parse_uids, query_filter, split_list};
+use super::extract::{QueryParams, ReadRequest};
+use super::openapi::Operation;
+use super::problem::{Code, Problem};
+use super::{Api, auth};
+use crate::live::events::{EventId, Interest, LiveKind, Subscription};
+
+/// The media type of the stream.
+pub(super) const MEDIA_TYPE: &str = "text/event-stream";
+
+/// The longest time without a byte. Proxies usually close a connection after 30 to 60 s.
+const KEEP_ALIVE_MS: u64 = 15_000;
+/// How often an idle stream checks its caller. The caller is also checked before every chunk.
+const CHECK_PERIOD_MS: u64 = 1_000;
+/// How long a stream waits for this node to reach an event id from another node.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
+/// How often it looks meanwhile.
+const CATCH_UP_PERIOD: Duration = Duration::from_millis(20);
+/// The maximum number of items in `kinds`.
+const KINDS_MAX: usize = 32;
+
+/// The query of `GET /events`.
+#[derive(Debug, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct EventsQuery {
+    /// Kinds, or prefixes that end with `*`, separated by commas. The default is all. `resync` is always sent.
+    #[param(example = "agent.*,rollout.changed")]
+    kinds: Option<String>,
+    /// Limits agent events to matching agents. One that stops matching is sent once more, with `"matches": false`.
+    #[param(
+        format = "ampora-selector",
+        max_length = 4096,
+        example = "state=unhealthy"
+    )]
+    filter: Option<String>,
+    /// Limits agent events to these instance uids: at most 200, separated by commas.
+    uids: Option<String>,
+    /// Adds `delivery.changed` for the dispatch with this id.
+    dispatch: Option<u64>,
+    /// Continues after the event with this id, from any node. The header `Last-Event-ID` takes precedence.
+    after: Option<String>,
+}
+
+impl EventsQuery {
+    fn interest(&self, role: Role) -> Result<Interest, Problem> {
+        let patterns = split_list(self.kinds.as_deref(), "kinds", KINDS_MAX)?;
+        let covers = |pattern: &str, kind: &LiveKind| match pattern.strip_suffix('*') {
+            Some(prefix) => kind.as_str().starts_with(prefix),
+            None => kind.as_str() == pattern,
+        };
+        let mut kinds = LiveKind::ALL.to_vec();
+        if !patterns
+            .iter()
+            .all(|pattern| kinds.iter().any(|kind| covers(pattern, kind)))
+        {
+            let known: Vec<_> = kinds.iter().map(|kind| kind.as_str()).collect();
+            return Err(invalid(
+                "kinds",
+                &format!("lists prefixes such as agent.*, or {}", known.join(", ")),
+            ));
+        }
+        kinds.retain(|kind| {
+            patterns.is_empty()
+                || *kind == LiveKind::DeliveryChanged
+                || patterns.iter().any(|pattern| covers(pattern, kind))
+        });
+        Ok(Interest {
+            role,
+            kinds,
+            filter: query_filter(self.filter.as_deref(), role)?,
+            uids: self.uids.as_deref().map(parse_uids).transpose()?,
+            dispatch: self.dispatch.map(DispatchId),
+        })
+    }
+}
+
+/// `GET /events`.
+pub(crate) async fn subscribe(
+    State(api): State<Api>,
+    QueryParams(query): QueryParams<EventsQuery>,
+    reader: ReadRequest,
+    request: Request,
+) -> Result<Response, Problem> {
+    let mut request = request.map(drop);
+    // A stream is not a call in progress: it has its own limit.
+    request
+        .extensions_mut()
+        .remove::<super::request_layer::RequestPermit>();
+    let role = reader.caller.role;
+    let interest = query.interest(role)?;
+    let bus = &api.live.bus;
+    let slot = Arc::clone(&bus.slots).try_acquire_owned().map_err(|_| {
+        let max = api.settings.limits.streams;
+        Problem::new(
+            Code::Overloaded,
+            format_args!("this node already serves {max} event streams"),
+        )
+    })?;
+    if bus.head().is_none() {
+        api.publish().await?;
+    }
+    let header = request.headers().get("last-event-id");
+    let header = header.map(|id| String::from_utf8_lossy(id.as_bytes()).into_owned());
+    let after = header
+        .into_iter()
+        .chain(query.after)
+        .find(|id| !id.is_empty());
+    let subscription = Subscription::new(bus.ring.subscribe(), interest);
+    let written_ms = api.backend.now().boot_ms;
+    let open = OpenStream {
+        api,
+        request,
+        role,
+        subscription,
+        after,
+        written_ms,
+        _slot: slot,
+    };
+    let chunks = stream::unfold(
+        open,
+        |mut open| async move { Some((open.next().await?, open)) },
+    );
+    // The first comment makes proxies pass the headers on at once.
+    let chunks = stream::iter([": open\n\n".to_owned()]).chain(chunks);
+    let headers = [("content-type", MEDIA_TYPE), ("x-accel-buffering", "no")];
+    Ok((headers, Body::from_stream(chunks.map(Ok::<_, Infallible>))).into_response())
+}
+
+/// The body of a stream. It produces a chunk only when the connection can take one.
+struct OpenStream {
+    api: Api,
+    /// The head of the request, to authenticate the caller again.
+    request: http::Request<()>,
+    role: Role,
+    subscription: Subscription,
+    /// The id from which the stream has yet to resume.
+    after: Option<String>,
+    /// Boot time of the last chunk.
+    written_ms: u64,
+    _slot: OwnedSemaphorePermit,
+}
+
+impl OpenStream {
+    /// Returns the next chunk, or `None` if the caller has lost access or the node stops.
+    async fn next(&mut self) -> Option<String> {
+        if let Some(after) = self.after.take() {
+            self.resume(EventId::parse(&after)).await;
+        }
+        loop {
+            let closed = &self.api.live.bus.closed;
+            let caller = auth::identify(&self.api, &self.request).ok()?;
+            if caller.role != self.role || closed.is_cancelled() {
+                return None;
+            }
+            let now = self.api.backend.now();
+            let due_ms = (self.written_ms + KEEP_ALIVE_MS).saturating_sub(now.boot_ms);
+            let chunk = match self.subscription.read(now.wall_ms) {
+                Some(chunk) if !chunk.is_empty() => chunk,
+                _ if due_ms == 0 => ": keep-alive\n\n".to_owned(),
+                Some(_) => {
+                    tokio::task::yield_now().await;
+                    continue;
+                }
+                None => {
+                    tokio::select! {
+                        () = self.subscription.changed() => {}
+                        () = closed.cancelled() => {}
+                        () = tokio::time::sleep(Duration::from_millis(due_ms.min(CHECK_PERIOD_MS))) => {}
+                    }
+                    continue;
+                }
+            };
+            self.written_ms = now.boot_ms;
+            // The connections of agents share this runtime.
+            tokio::task::yield_now().await;
+            return Some(chunk);
+        }
+    }
+
+    /// Moves to an id. The node that issued it may be ahead of this one.
+    async fn resume(&mut self, id: Option<EventId>) {
+        let bus = &self.api.live.bus;
+        let is_behind =
+            |(head, id): (EventId, EventId)| head.lineage == id.lineage && head.index < id.index;
+        let caught_up = async {
+            while bus.head().zip(id).is_some_and(is_behind) && !bus.closed.is_cancelled() {
+                tokio::time::sleep(CATCH_UP_PERIOD).await;
+            }
+        };
+        // After the timeout the id is unknown, and the client gets a resync.
+        let _ =
+            tokio::time::timeout(CATCH_UP_TIMEOUT + self.api.settings.coalesce, caught_up).await;
+        self.subscription.resume(id);
+    }
+}
+
+/// The description of the call.
+pub(crate) fn operation() -> Operation {
+    Operation::get("/api/v1/events", "stream_events", "Follow the changes of the whole cluster")
+        .tag("agents")
+        .description(
+            "Server-sent events whose `data` is `{\"at\", \"kind\", \"object\"}`. Changes are merged per object, and the \
+             last event of a batch has an `id`. After `resync` the client has to read its lists again. The stream ends \
+             when the caller loses access or the node stops. A node serves 1000 streams.",
+        )
+        .query::<EventsQuery>()
+        .response_as::<String>(200, MEDIA_TYPE, "An endless stream")
+        .errors(&[Code::Forbidden, Code::InvalidSelector, Code::Overloaded])
+}

@@ -1,0 +1,108 @@
+//! The task that publishes a batch of events once per `live.coalesce_ms`.
+
+use std::sync::Arc;
+
+use tokio::sync::{Mutex, Semaphore, watch};
+use tokio::time::MissedTickBehavior;
+use tokio_util::sync::CancellationToken;
+
+use super::batch::{self, Observation};
+use crate::api::Api;
+use crate::api::live::blocking;
+use crate::api::problem::Problem;
+use crate::live::events::{AgentChange, EventBatch, EventId, Ring};
+use crate::live::state::Condition;
+use crate::live::trend::HealthSample;
+
+/// The events of a node and the slots of its subscribers.
+pub(in crate::api) struct EventBus {
+    pub(super) ring: watch::Sender<Ring>,
+    pub(super) slots: Arc<Semaphore>,
+    /// Ends all streams.
+    pub(super) closed: CancellationToken,
+    /// The state after the last batch.
+    published: Mutex<Option<Arc<Observation>>>,
+}
+
+impl EventBus {
+    pub(in crate::api) fn new(streams: usize) -> Self {
+        Self {
+            ring: watch::Sender::default(),
+            slots: Arc::new(Semaphore::new(streams)),
+            closed: CancellationToken::new(),
+            published: Mutex::default(),
+        }
+    }
+
+    pub(super) fn head(&self) -> Option<EventId> {
+        self.ring.borrow().head()
+    }
+}
+
+impl Api {
+    /// Publishes events and samples the trend until `stop`, then ends all streams.
+    ///
+    /// It also runs without subscribers, because a client of another node may resume here.
+    pub async fn publish_events(self, stop: CancellationToken) {
+        let _close = self.live.bus.closed.clone().drop_guard();
+        let mut ticks = tokio::time::interval(self.settings.coalesce);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        while stop.run_until_cancelled(ticks.tick()).await.is_some() {
+            if let Err(problem) = self.publish().await {
+                tracing::error!(?problem, "cannot publish events");
+            }
+        }
+    }
+
+    /// Publishes the changes since the last call as one batch.
+    pub(in crate::api) async fn publish(&self) -> Result<(), Problem> {
+        let bus = &self.live.bus;
+        let mut published = bus.published.lock().await;
+        let new = Arc::new(Observation::new(self, self.index().await?));
+        let (id, wall_ms) = (EventId::of(&new.index), new.now.wall_ms);
+        let sample = HealthSample {
+            healthy: new.index.count(Condition::Healthy),
+            unhealthy: new.index.count(Condition::Unhealthy),
+            disconnected: new.index.count(Condition::Disconnected),
+        };
+        self.live.trend.lock().record(wall_ms, sample);
+        let batch = match &*published {
+            Some(old) if EventId::of(&old.index).lineage == id.lineage => {
+                self.compare(old, &new).await?
+            }
+            Some(_) | None => {
+                bus.ring.send_modify(|ring| ring.reset(id));
+                None
+            }
+        };
+        let mut removed = Vec::new();
+        bus.ring.send_if_modified(|ring| {
+            let has_events = batch.is_some_and(|batch| ring.push(batch));
+            removed = ring.trim(wall_ms, self.settings.limits.event_bytes);
+            has_events
+        });
+        *published = Some(new);
+        Ok(())
+    }
+
+    async fn compare(
+        &self,
+        old: &Arc<Observation>,
+        new: &Arc<Observation>,
+    ) -> Result<Option<EventBatch>, Problem> {
+        if new.is_same_as(old) {
+            return Ok(None);
+        }
+        let (before, after) = (Arc::clone(&old.index), Arc::clone(&new.index));
+        let agents = blocking(move || AgentChange::between(&before, &after)).await?;
+        if self.live.bus.ring.receiver_count() > 0 {
+            let trees = self
+                .live
+                .faults
+                .missing(agents.iter().map(|change| &change.agent.record));
+            self.live.faults.load(self, trees).await;
+        }
+        let (api, old, new) = (self.clone(), Arc::clone(old), Arc::clone(new));
+        blocking(move || Some(batch::between(&api, &old, &new, agents))).await
+    }
+}

@@ -1,0 +1,102 @@
+//! Keeps the index of agents current for the handlers and the event stream.
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use tokio::sync::Semaphore;
+
+use super::Api;
+use super::agents::faults::FaultCache;
+use super::backend::View;
+use super::events::EventBus;
+use super::problem::{Code, Problem};
+use super::settings::Limits;
+use crate::live::index::AgentIndex;
+use crate::live::state::StateContext;
+use crate::live::trend::Trend;
+use crate::tasks::Tasks;
+
+/// The number of queries that scan the index at the same time. Agents need the other cores.
+const SCANS_MAX: usize = 2;
+
+/// The state that a node derives from the fleet for operators.
+pub(super) struct LiveState {
+    index: Arc<tokio::sync::Mutex<Arc<AgentIndex>>>,
+    scans: Arc<Semaphore>,
+    pub(super) bus: EventBus,
+    pub(super) faults: FaultCache,
+    pub(super) trend: Mutex<Trend>,
+}
+
+impl LiveState {
+    pub(super) fn new(limits: &Limits) -> Self {
+        Self {
+            index: Arc::default(),
+            scans: Arc::new(Semaphore::new(SCANS_MAX)),
+            bus: EventBus::new(limits.streams),
+            faults: FaultCache::default(),
+            trend: Mutex::default(),
+        }
+    }
+}
+
+impl Api {
+    /// The current inputs of agents' states.
+    pub(super) fn state_context(&self) -> StateContext {
+        let now = self.backend.now();
+        StateContext {
+            fleet_ms: now.fleet_ms,
+            wall_ms: now.wall_ms,
+            ttl_ms: self.settings.ownership_ttl_ms,
+            starting: (!self.backend.health().started).then(|| self.backend.status().node),
+        }
+    }
+
+    /// Returns the index with every entry that this node had applied before the call.
+    pub(super) async fn index(&self) -> Result<Arc<AgentIndex>, Problem> {
+        let needed = self.backend.view().applied_index;
+        let mut index = Arc::clone(&self.live.index).lock_owned().await;
+        let context = self.state_context();
+        if index.is_current(needed, context) {
+            return Ok(Arc::clone(&index));
+        }
+        let view = self.backend.view();
+        // The thread owns the lock, so its work is kept if the caller goes away.
+        blocking(move || {
+            *index = Arc::new(index.advance(&view.fleet, view.applied_index, context));
+            Arc::clone(&index)
+        })
+        .await
+    }
+
+    /// Runs a query over the current index on a blocking thread.
+    pub(super) async fn scan<T: Send + 'static>(
+        &self,
+        query: impl FnOnce(Arc<AgentIndex>) -> T + Send + 'static,
+    ) -> Result<T, Problem> {
+        let permit = Arc::clone(&self.live.scans).acquire_owned().await;
+        let index = self.index().await?;
+        blocking(move || {
+            let _permit = permit;
+            query(index)
+        })
+        .await
+    }
+}
+
+/// Runs work on a blocking thread.
+pub(super) async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, Problem> {
+    let done = Tasks::new().spawn_blocking(work).await;
+    done.map_err(|error| Problem::new(Code::Internal, error))
+}
+
+impl From<&AgentIndex> for View {
+    fn from(index: &AgentIndex) -> Self {
+        Self {
+            fleet: index.fleet.clone(),
+            applied_index: index.applied_index,
+        }
+    }
+}

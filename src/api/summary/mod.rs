@@ -1,0 +1,153 @@
+//! `GET /summary`: the fleet at a glance. It reads counts that the index keeps, and never scans the agents.
+
+mod attention;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ampora_raft::records::RolloutState;
+use axum::Json;
+use axum::extract::State;
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use self::attention::Concern;
+use super::Api;
+use super::backend::{RaftStatus, View};
+use super::cluster::{self, NoQuery};
+use super::extract::QueryParams;
+use super::openapi::Operation;
+use super::problem::Problem;
+use crate::live::index::AgentIndex;
+use crate::live::state::{Condition, ConfigCondition};
+use crate::live::trend::TrendPoint;
+
+/// The state of the fleet.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct FleetSummary {
+    agents: AgentTotals,
+    /// Numbers of agents by the values of the filter key `config`.
+    config: BTreeMap<&'static str, usize>,
+    rollouts: RolloutTotals,
+    cluster: ClusterSummary,
+    /// At most 50 problems that an operator has to solve, the most severe first.
+    attention: Vec<Concern>,
+    /// The last 24 hours, or the time since this node started. Empty in events.
+    trend: Vec<TrendPoint>,
+    applied_index: u64,
+}
+
+/// Numbers of agents by the values of the filter key `state`.
+#[derive(Debug, PartialEq, Serialize, ToSchema)]
+struct AgentTotals {
+    total: usize,
+    healthy: usize,
+    unhealthy: usize,
+    unknown: usize,
+    stale: usize,
+    disconnected: usize,
+}
+
+/// Numbers of open rollouts.
+#[derive(Debug, PartialEq, Serialize, ToSchema)]
+struct RolloutTotals {
+    running: usize,
+    paused: usize,
+}
+
+/// The cluster as this node knows it.
+#[derive(Debug, PartialEq, Serialize, ToSchema)]
+struct ClusterSummary {
+    /// Null while the cluster has no name.
+    name: Option<Arc<str>>,
+    quorum: bool,
+    nodes: usize,
+    live: usize,
+    /// The name of the leader.
+    leader: Option<Arc<str>>,
+}
+
+impl FleetSummary {
+    /// Returns the summary without a trend.
+    pub(super) fn of(api: &Api, index: &AgentIndex, status: &RaftStatus) -> Self {
+        let fleet = &index.fleet;
+        let nodes = cluster::ids(&View::from(index), status);
+        let unreachable = api.backend.unreachable();
+        // Without a quorum, the log cannot record that a node is gone.
+        let is_down = |id: &_| {
+            fleet.node(*id).is_none_or(|node| !node.live)
+                || !status.quorum && unreachable.contains(id)
+        };
+        let down: Vec<_> = nodes.iter().copied().filter(is_down).collect();
+        let paused = fleet
+            .open_rollouts()
+            .filter(|rollout| rollout.state == RolloutState::Paused)
+            .count();
+        let leader = status
+            .leader
+            .filter(|_| status.quorum)
+            .and_then(|id| fleet.node(id));
+        Self {
+            agents: AgentTotals {
+                total: index.total(),
+                healthy: index.count(Condition::Healthy),
+                unhealthy: index.count(Condition::Unhealthy),
+                unknown: index.count(Condition::Unknown),
+                stale: index.count(Condition::Stale),
+                disconnected: index.count(Condition::Disconnected),
+            },
+            config: ConfigCondition::ALL
+                .iter()
+                .map(|one| (one.as_str(), index.count_config(*one)))
+                .collect(),
+            rollouts: RolloutTotals {
+                running: fleet.open_rollouts().count() - paused,
+                paused,
+            },
+            cluster: ClusterSummary {
+                name: None,
+                quorum: status.quorum,
+                nodes: nodes.len(),
+                live: nodes.len() - down.len(),
+                leader: leader.map(|node| Arc::clone(&node.name)),
+            },
+            attention: attention::concerns(index, status, &down, api.backend.now()),
+            trend: Vec::new(),
+            applied_index: index.applied_index,
+        }
+    }
+
+    /// Returns `true` if the summaries differ in more than times and the log index.
+    pub(super) fn differs_from(&self, other: &Self) -> bool {
+        let [a, b] =
+            [self, other].map(|one| (&one.agents, &one.config, &one.rollouts, &one.cluster));
+        let [these, those] = [self, other].map(|one| one.attention.iter().map(Concern::content));
+        a != b || these.ne(those)
+    }
+}
+
+/// `GET /summary`.
+pub(crate) async fn show(
+    State(api): State<Api>,
+    QueryParams(NoQuery {}): QueryParams<NoQuery>,
+) -> Result<Json<FleetSummary>, Problem> {
+    let index = api.index().await?;
+    let mut summary = FleetSummary::of(&api, &index, &api.backend.status());
+    summary.trend = api.live.trend.lock().points();
+    Ok(Json(summary))
+}
+
+/// The description of the call.
+pub(crate) fn operation() -> Operation {
+    Operation::get(
+        "/api/v1/summary",
+        "show_summary",
+        "Show counts, problems and the trend of the fleet",
+    )
+    .tag("agents")
+    .description(
+        "The cost does not depend on the number of agents. The call works without a leader.",
+    )
+    .query::<NoQuery>()
+    .response::<FleetSummary>(200, "The summary")
+}

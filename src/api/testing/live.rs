@@ -1,0 +1,124 @@
+//! Helpers for tests of lists and events.
+
+use std::sync::Arc;
+
+use ampora_raft::fleet::FEATURE_LEVEL;
+use ampora_raft::ids::InstanceUid;
+use ampora_raft::proposal::{Proposal, SilenceNote};
+use ampora_raft::records::{AgentUpdate, Health, Silence};
+use http::Method;
+use serde_json::Value;
+
+use super::{TestApp, WALL_MS};
+use crate::api::backend::Backend;
+use crate::api::settings::Settings;
+use crate::api::{Api, admin};
+
+/// Encodes the value of a query parameter.
+pub(crate) fn encoded(text: &str) -> String {
+    url::form_urlencoded::byte_serialize(text.as_bytes()).collect()
+}
+
+impl TestApp {
+    /// Returns a node at the newest feature level.
+    pub(crate) fn upgraded(settings: Settings) -> Self {
+        let app = Self::with(settings);
+        app.apply(Proposal::SetFeatureLevel {
+            level: FEATURE_LEVEL,
+        });
+        app
+    }
+
+    /// Returns a node with its own index and events over a backend, which may be shared.
+    pub(crate) fn over(memory: &Arc<super::MemoryBackend>, settings: Settings) -> Self {
+        let journal = Arc::default();
+        memory.state.lock().journals.push(Arc::clone(&journal));
+        let api = Api::new(Arc::clone(memory) as Arc<dyn Backend>, settings, journal);
+        Self {
+            memory: Arc::clone(memory),
+            router: admin(api.clone()),
+            api,
+        }
+    }
+
+    /// Reports an agent's health. It is healthy if the error is empty.
+    pub(crate) fn report_health(&self, uid: InstanceUid, error: &str) {
+        let health = Health {
+            healthy: error.is_empty(),
+            status: Arc::default(),
+            last_error: error.into(),
+            since_ms: WALL_MS,
+            body: None,
+        };
+        self.report(
+            uid,
+            AgentUpdate {
+                health: Some(health),
+                ..AgentUpdate::default()
+            },
+        );
+    }
+
+    /// Reports that an agent is silent in its current session.
+    pub(crate) fn report_silence(&self, uid: InstanceUid, is_long: bool) -> Silence {
+        let fence = self
+            .memory
+            .view()
+            .fleet
+            .agent(uid)
+            .unwrap()
+            .session
+            .unwrap()
+            .fence;
+        let silence = Silence {
+            fence,
+            since_ms: WALL_MS,
+            is_long,
+        };
+        self.apply(Proposal::NoteSilence(vec![(
+            uid,
+            SilenceNote::Silent(silence),
+        )]));
+        silence
+    }
+
+    /// Creates or changes a group.
+    pub(crate) async fn set_group(&self, name: &str, mut body: Value) -> Value {
+        body["max_affected"] = 1000.into();
+        let response = self
+            .write(Method::PUT, &format!("/groups/{name}"))
+            .json(&body)
+            .send()
+            .await;
+        assert!(response.status.is_success(), "{response:?}");
+        response.json()
+    }
+
+    /// Returns the numbers of the agents that a viewer gets for a query, read in pages of two.
+    pub(crate) async fn listed(&self, query: &str) -> Vec<u128> {
+        let (mut numbers, mut next) = (Vec::new(), String::new());
+        loop {
+            let page = self
+                .get(&format!("/agents?fields=row&limit=2&{query}{next}"))
+                .await
+                .ok(200);
+            numbers.extend(page["items"].as_array().unwrap().iter().map(number_of));
+            match page["continue"].as_str() {
+                Some(token) => next = format!("&continue={token}"),
+                None => return numbers,
+            }
+        }
+    }
+
+    /// Returns the numbers of the agents that match a filter for a viewer.
+    pub(crate) async fn filtered(&self, filter: &str) -> Vec<u128> {
+        self.listed(&format!("filter={}", encoded(filter))).await
+    }
+}
+
+/// The number from which the uid of an agent was made.
+pub(crate) fn number_of(agent: &Value) -> u128 {
+    InstanceUid::parse_str(agent["instance_uid"].as_str().unwrap())
+        .unwrap()
+        .as_u128()
+}

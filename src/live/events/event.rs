@@ -1,0 +1,193 @@
+//! Events and their encoding. An event is encoded once for all subscribers.
+
+use std::sync::{Arc, OnceLock};
+
+use ampora_raft::ids::{DispatchId, InstanceUid};
+use ampora_raft::records::Role;
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use crate::live::index::{AgentIndex, IndexedAgent};
+use crate::live::row::AgentRow;
+use crate::live::state::{AgentState, named_enum};
+use crate::view::timestamp::rfc3339;
+
+/// The estimated memory of an agent event: its text, and the records that it keeps alive.
+const AGENT_EVENT_BYTES: usize = 1536;
+
+named_enum! {
+    /// The kind of an event.
+    LiveKind {
+        AgentConnected = "agent.connected",
+        AgentDisconnected = "agent.disconnected",
+        AgentChanged = "agent.changed",
+        AgentForgotten = "agent.forgotten",
+        ConfigurationCreated = "configuration.created",
+        ConfigurationDeleted = "configuration.deleted",
+        GroupChanged = "group.changed",
+        GroupDeleted = "group.deleted",
+        RolloutChanged = "rollout.changed",
+        DispatchChanged = "dispatch.changed",
+        DeliveryChanged = "delivery.changed",
+        NodeChanged = "node.changed",
+        LeaderChanged = "leader.changed",
+        RegionChanged = "region.changed",
+        SummaryChanged = "summary.changed",
+        Resync = "resync",
+    }
+}
+
+/// An object that an effect of the log names.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Subject {
+    Agent(InstanceUid),
+    Configuration(Arc<str>),
+    Group(Arc<str>),
+    Dispatch(DispatchId),
+}
+
+/// A change of one object.
+#[derive(Debug)]
+pub(crate) struct LiveEvent {
+    pub(super) kind: LiveKind,
+    pub(super) payload: Payload,
+}
+
+#[derive(Debug)]
+pub(super) enum Payload {
+    Agent(AgentChange),
+    Encoded {
+        text: Arc<str>,
+        /// The text for viewers.
+        redacted: Arc<str>,
+        /// Only subscribers that follow this dispatch get the event.
+        dispatch: Option<DispatchId>,
+    },
+}
+
+impl LiveEvent {
+    /// An event whose object every role may see.
+    pub(crate) fn new(kind: LiveKind, at_ms: u64, object: &impl Serialize) -> Self {
+        let text = encode(kind, at_ms, object);
+        Self::encoded(kind, [Arc::clone(&text), text], None)
+    }
+
+    /// An event whose object depends on the role of the subscriber.
+    pub(crate) fn by_role<T: Serialize>(
+        kind: LiveKind,
+        at_ms: u64,
+        object: impl Fn(Role) -> T,
+    ) -> Self {
+        let texts = [Role::Operator, Role::Viewer].map(|role| encode(kind, at_ms, &object(role)));
+        Self::encoded(kind, texts, None)
+    }
+
+    /// The change of a delivery.
+    pub(crate) fn delivery(dispatch: DispatchId, at_ms: u64, object: &impl Serialize) -> Self {
+        let kind = LiveKind::DeliveryChanged;
+        let text = encode(kind, at_ms, object);
+        Self::encoded(kind, [Arc::clone(&text), text], Some(dispatch))
+    }
+
+    fn encoded(
+        kind: LiveKind,
+        [text, redacted]: [Arc<str>; 2],
+        dispatch: Option<DispatchId>,
+    ) -> Self {
+        Self {
+            kind,
+            payload: Payload::Encoded {
+                text,
+                redacted,
+                dispatch,
+            },
+        }
+    }
+
+    /// An estimate of the memory that the event holds.
+    pub(super) fn bytes(&self) -> usize {
+        match &self.payload {
+            Payload::Agent(_) => AGENT_EVENT_BYTES,
+            Payload::Encoded { text, .. } => size_of::<Self>() + text.len(),
+        }
+    }
+}
+
+/// The change of an agent. It is encoded when the first subscriber needs it.
+#[derive(Debug)]
+pub(crate) struct AgentChange {
+    kind: LiveKind,
+    pub(super) before: Option<Arc<IndexedAgent>>,
+    /// The new state, or the last one of a forgotten agent.
+    pub(crate) agent: Arc<IndexedAgent>,
+    /// The failing component.
+    pub(crate) component: Option<Arc<str>>,
+    /// The first log entry of the batch that changed the agent; `None` if the cause was time or its node.
+    pub(crate) first_index: Option<u64>,
+    /// By whether the text is redacted, and whether the agent matches.
+    texts: [[OnceLock<Arc<str>>; 2]; 2],
+}
+
+impl AgentChange {
+    /// Returns the agents whose own record or state differs, sorted by uid. Consequences of groups are left out.
+    pub(crate) fn between(old: &AgentIndex, new: &AgentIndex) -> Vec<Self> {
+        let changes = new.changed_since(old).into_iter().filter_map(|uid| {
+            let (before, after) = (old.agent(uid), new.agent(uid));
+            Some(Self {
+                kind: match after {
+                    Some(after) => kind_of_change(before.map(Arc::as_ref), after)?,
+                    None => LiveKind::AgentForgotten,
+                },
+                before: before.cloned(),
+                agent: Arc::clone(after.or(before)?),
+                component: None,
+                first_index: None,
+                texts: Default::default(),
+            })
+        });
+        changes.collect()
+    }
+
+    pub(super) fn text(&self, at_ms: u64, role: Role, matches: bool) -> &Arc<str> {
+        let is_redacted = !std::ptr::eq(self.agent.visible_to(role), &*self.agent.record);
+        self.texts[usize::from(is_redacted)][usize::from(matches)].get_or_init(|| {
+            let mut row = AgentRow::of(&self.agent, role, self.component.clone());
+            row.matches = (!matches).then_some(false);
+            encode(self.kind, at_ms, &row)
+        })
+    }
+}
+
+impl From<AgentChange> for LiveEvent {
+    fn from(change: AgentChange) -> Self {
+        Self {
+            kind: change.kind,
+            payload: Payload::Agent(change),
+        }
+    }
+}
+
+fn kind_of_change(before: Option<&IndexedAgent>, after: &IndexedAgent) -> Option<LiveKind> {
+    let unchanged = before.filter(|before| before.state == after.state);
+    if unchanged.is_some_and(|before| Arc::ptr_eq(&before.record, &after.record)) {
+        return None;
+    }
+    let is_same_session =
+        unchanged.is_some_and(|before| before.record.session == after.record.session);
+    Some(match after.state {
+        AgentState::Connected if !is_same_session => LiveKind::AgentConnected,
+        AgentState::Disconnected if unchanged.is_none() => LiveKind::AgentDisconnected,
+        AgentState::Connected | AgentState::Stale | AgentState::Disconnected => {
+            LiveKind::AgentChanged
+        }
+    })
+}
+
+/// Returns the lines `event` and `data`. JSON has no raw line breaks, so no text of an agent can start a line.
+pub(super) fn encode(kind: LiveKind, at_ms: u64, object: &impl Serialize) -> Arc<str> {
+    // Serialization fails only for maps whose keys are not strings.
+    let object = serde_json::to_string(object).unwrap_or_else(|_| "{}".to_owned());
+    let (kind, at) = (kind.as_str(), rfc3339(at_ms));
+    format!("event: {kind}\ndata: {{\"at\":\"{at}\",\"kind\":\"{kind}\",\"object\":{object}}}\n")
+        .into()
+}

@@ -1,0 +1,42 @@
+//! Event ids: positions in the history of the fleet that mean the same on every node.
+
+use std::fmt;
+
+use crate::live::index::AgentIndex;
+
+/// The state that a client knows after it has received a batch.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct EventId {
+    /// The history of the fleet. A restore begins a new one.
+    pub(crate) lineage: u128,
+    /// The last log entry.
+    pub(crate) index: u64,
+    /// Fleet time, for changes that happen without a log entry.
+    pub(crate) time_ms: u64,
+}
+
+impl EventId {
+    pub(crate) fn of(index: &AgentIndex) -> Self {
+        Self {
+            lineage: index.fleet.meta().lineage,
+            index: index.applied_index,
+            time_ms: index.checked_ms,
+        }
+    }
+
+    pub(crate) fn parse(text: &str) -> Option<Self> {
+        let (lineage, rest) = text.split_once('-')?;
+        let (index, time_ms) = rest.split_once('-')?;
+        Some(Self {
+            lineage: u128::from_str_radix(lineage, 16).ok()?,
+            index: index.parse().ok()?,
+            time_ms: time_ms.parse().ok()?,
+        })
+    }
+}
+
+impl fmt::Display for EventId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:032x}-{}-{}", self.lineage, self.index, self.time_ms)
+    }
+}

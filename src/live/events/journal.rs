@@ -1,0 +1,100 @@
+//! Notes which objects the log has touched since the last batch of events.
+//!
+//! Events come from comparing two states, which hides the states in between. A client that comes from another node may
+//! know such a state. The journal tells whether a batch is sufficient for that client.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ampora_raft::consensus::EffectSink;
+use ampora_raft::effect::Effect;
+use parking_lot::Mutex;
+
+use super::Subject;
+use crate::telemetry::live;
+
+/// The maximum number of notes between two batches.
+const NOTES_MAX: usize = 65_536;
+
+/// The objects that recent log entries have changed.
+#[derive(Debug, Default)]
+pub struct Journal(Mutex<Notes>);
+
+#[derive(Debug, Default)]
+struct Notes {
+    /// Subjects with their log index, oldest first.
+    touched: Vec<(u64, Subject)>,
+    /// All entries from this index on were noted. `None` until the first entry after a start.
+    complete_from: Option<u64>,
+}
+
+impl Journal {
+    /// Returns a sink that notes effects here and passes them on.
+    pub fn before(self: &Arc<Self>, next: Arc<dyn EffectSink>) -> Arc<dyn EffectSink> {
+        Arc::new(Journaled(Arc::clone(self), next))
+    }
+
+    /// Notes the effects of the entry at `index`.
+    pub(crate) fn note(&self, index: u64, effects: &[Effect]) {
+        let mut notes = self.0.lock();
+        notes.complete_from.get_or_insert(index);
+        if notes.touched.len() + effects.len() > NOTES_MAX {
+            notes.complete_from = Some(index + 1);
+            return;
+        }
+        notes.touched.extend(
+            effects
+                .iter()
+                .filter_map(|effect| Some((index, subject(effect)?))),
+        );
+    }
+
+    /// Removes the notes up to `to`. Returns the first index after `from` at which each object was touched, or `None`
+    /// if notes are missing.
+    pub(crate) fn take(&self, from: u64, to: u64) -> Option<BTreeMap<Subject, u64>> {
+        let (taken, complete_from) = {
+            let mut notes = self.0.lock();
+            let end = notes.touched.partition_point(|(index, _)| *index <= to);
+            let later = notes.touched.split_off(end);
+            (
+                std::mem::replace(&mut notes.touched, later),
+                notes.complete_from,
+            )
+        };
+        let (mut first, mut changes) = (BTreeMap::new(), 0);
+        for (index, subject) in taken.into_iter().filter(|(index, _)| *index > from) {
+            first.entry(subject).or_insert(index);
+            changes += 1;
+        }
+        live::coalesced(changes - first.len());
+        (complete_from? <= from + 1).then_some(first)
+    }
+}
+
+#[expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "other objects have no events, or exist longer than a batch"
+)]
+fn subject(effect: &Effect) -> Option<Subject> {
+    match effect {
+        Effect::AgentChanged { uid, .. } => Some(Subject::Agent(*uid)),
+        Effect::GroupChanged { name } => Some(Subject::Group(Arc::clone(name))),
+        Effect::ConfigurationChanged { name } => Some(Subject::Configuration(Arc::clone(name))),
+        Effect::DispatchChanged { dispatch } => Some(Subject::Dispatch(*dispatch)),
+        _ => None,
+    }
+}
+
+struct Journaled(Arc<Journal>, Arc<dyn EffectSink>);
+
+impl EffectSink for Journaled {
+    fn publish(&self, index: u64, effects: Vec<Effect>) {
+        self.0.note(index, &effects);
+        self.1.publish(index, effects);
+    }
+
+    fn replaced(&self, index: u64) {
+        self.0.0.lock().complete_from = Some(index + 1);
+        self.1.replaced(index);
+    }
+}

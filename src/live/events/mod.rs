@@ -1,0 +1,15 @@
+//! The event stream: batches of changes, kept in a ring from which every subscriber reads at its own pace.
+//!
+//! A batch is the difference between two states of this node. Subscribers have a position in the ring and no queue, so
+//! a slow one costs no memory and delays nothing.
+
+mod event;
+mod id;
+pub(crate) mod journal;
+mod ring;
+mod subscription;
+
+pub(crate) use event::{AgentChange, LiveEvent, LiveKind, Subject};
+pub(crate) use id::EventId;
+pub(crate) use ring::{EventBatch, Ring};
+pub(crate) use subscription::{Interest, Subscription};

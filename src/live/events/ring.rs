@@ -1,0 +1,138 @@
+//! The recent batches of events.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use super::{EventId, LiveEvent};
+use crate::telemetry::live::{self, ResyncReason};
+
+/// How long a batch is kept, unless the ring is full earlier.
+const KEPT_MS: u64 = 10 * 60 * 1000;
+
+/// The changes between two states of this node, merged per object.
+#[derive(Debug)]
+pub(crate) struct EventBatch {
+    /// The log index of the earlier state.
+    pub(crate) from_index: u64,
+    /// The later state.
+    pub(crate) id: EventId,
+    pub(crate) wall_ms: u64,
+    pub(crate) events: Vec<LiveEvent>,
+    /// Some changes did not come with a log entry, so other nodes may have seen them at a later index.
+    pub(crate) has_unlogged: bool,
+    /// An object may have changed and changed back without an event. A client that knows a state within the batch
+    /// cannot resume from it.
+    pub(crate) hides_changes: bool,
+}
+
+impl EventBatch {
+    /// The earliest position of a client that does not need this batch.
+    fn known_from(&self) -> (u64, u64) {
+        (
+            self.id.index,
+            if self.has_unlogged {
+                self.id.time_ms
+            } else {
+                0
+            },
+        )
+    }
+}
+
+fn precedes(id: EventId, (index, time_ms): (u64, u64)) -> bool {
+    id.index < index || id.time_ms < time_ms
+}
+
+/// Batches by consecutive numbers.
+#[derive(Debug, Default)]
+pub(crate) struct Ring {
+    /// The state after the newest batch; `None` before the first state.
+    head: Option<EventId>,
+    /// Batches with their sizes.
+    batches: VecDeque<(Arc<EventBatch>, usize)>,
+    /// The number of the oldest batch.
+    first: u64,
+    /// The earliest log index and fleet time from which a client can resume.
+    floor: (u64, u64),
+    bytes: usize,
+}
+
+impl Ring {
+    pub(crate) fn head(&self) -> Option<EventId> {
+        self.head
+    }
+
+    /// Discards all batches and starts at a state. Existing subscribers have to resynchronize.
+    pub(crate) fn reset(&mut self, id: EventId) {
+        *self = Self {
+            head: Some(id),
+            first: self.end() + 1,
+            floor: (id.index, 0),
+            ..Self::default()
+        };
+    }
+
+    /// Appends a batch. Returns `true` if it has events.
+    pub(crate) fn push(&mut self, mut batch: EventBatch) -> bool {
+        // A batch without a log entry needs an id of its own.
+        let earliest_ms = self.head.map_or(0, |head| head.time_ms) + u64::from(batch.has_unlogged);
+        batch.id.time_ms = batch.id.time_ms.max(earliest_ms);
+        self.head = Some(batch.id);
+        let has_events = !batch.events.is_empty();
+        for run in batch.events.chunk_by(|a, b| a.kind == b.kind) {
+            live::published(run[0].kind.as_str(), run.len());
+        }
+        if has_events || batch.hides_changes {
+            let bytes =
+                size_of::<EventBatch>() + batch.events.iter().map(LiveEvent::bytes).sum::<usize>();
+            self.bytes += bytes;
+            self.batches.push_back((Arc::new(batch), bytes));
+        }
+        has_events
+    }
+
+    /// Removes old batches and returns them, so that the caller can free them without a lock.
+    ///
+    /// A batch stays until `bytes_max` of newer events follow it. Subscribers therefore have time to read even a batch
+    /// that is larger than the limit.
+    pub(crate) fn trim(&mut self, wall_ms: u64, bytes_max: usize) -> Vec<Arc<EventBatch>> {
+        let mut removed = Vec::new();
+        while let Some((batch, bytes)) = self.batches.pop_front_if(|(batch, bytes)| {
+            self.bytes - *bytes > bytes_max || wall_ms.saturating_sub(batch.wall_ms) > KEPT_MS
+        }) {
+            let (index, time_ms) = batch.known_from();
+            self.floor = (index, time_ms.max(self.floor.1));
+            self.bytes -= bytes;
+            self.first += 1;
+            removed.push(batch);
+        }
+        removed
+    }
+
+    /// The number of the next batch.
+    pub(super) fn end(&self) -> u64 {
+        self.first + self.batches.len() as u64
+    }
+
+    pub(super) fn get(&self, number: u64) -> Option<&Arc<EventBatch>> {
+        let at = usize::try_from(number.checked_sub(self.first)?).ok()?;
+        self.batches.get(at).map(|(batch, _)| batch)
+    }
+
+    /// Returns the number of the first batch that a client needs after `id`, which may come from any node.
+    pub(super) fn resume(&self, id: EventId) -> Result<u64, ResyncReason> {
+        let head = self.head.unwrap_or_default();
+        if id.lineage != head.lineage {
+            return Err(ResyncReason::Restored);
+        }
+        let mut batches = self.batches.iter().map(|(batch, _)| batch);
+        let is_hidden = batches.clone().any(|batch| {
+            batch.hides_changes && batch.from_index < id.index && id.index < batch.id.index
+        });
+        if is_hidden || id.index > head.index || precedes(id, self.floor) {
+            return Err(ResyncReason::Expired);
+        }
+        let needed = batches.position(|batch| precedes(id, batch.known_from()));
+        Ok(needed.map_or(self.end(), |at| self.first + at as u64))
+    }
+}

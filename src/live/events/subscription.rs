@@ -1,0 +1,192 @@
+//! One subscriber: the events that it wants, and its position in the ring.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use ampora_raft::ids::{DispatchId, InstanceUid};
+use ampora_raft::records::Role;
+use serde_json::json;
+use tokio::sync::watch;
+
+use super::event::{Payload, encode};
+use super::{EventBatch, EventId, LiveEvent, LiveKind, Ring};
+use crate::live::query::AgentFilter;
+use crate::telemetry::live::{self, ResyncReason};
+
+/// A chunk ends after the event with which it reaches this size.
+const CHUNK_BYTES: usize = 16 * 1024;
+
+/// The number of events that are examined for one chunk, so that other tasks get their turn.
+const CHUNK_EVENTS: usize = 512;
+
+/// The events that a subscriber wants and may see.
+#[derive(Debug)]
+pub(crate) struct Interest {
+    pub(crate) role: Role,
+    pub(crate) kinds: Vec<LiveKind>,
+    pub(crate) filter: AgentFilter,
+    pub(crate) uids: Option<BTreeSet<InstanceUid>>,
+    pub(crate) dispatch: Option<DispatchId>,
+}
+
+/// A reader of the ring. It holds no batch between two reads.
+#[derive(Debug)]
+pub(crate) struct Subscription {
+    ring: watch::Receiver<Ring>,
+    interest: Interest,
+    lineage: u128,
+    /// The log index from which the client has resumed, or 0.
+    resumed_index: u64,
+    /// The number of the next batch.
+    batch: u64,
+    /// The next event in that batch.
+    offset: usize,
+    /// The latest selected event. It waits until it is known whether it is the last one, which carries the id.
+    held: Option<Arc<str>>,
+    resync: Option<ResyncReason>,
+}
+
+impl Subscription {
+    /// Subscribes to the batches that are published from now on.
+    pub(crate) fn new(ring: watch::Receiver<Ring>, interest: Interest) -> Self {
+        let (batch, head) = {
+            let ring = ring.borrow();
+            (ring.end(), ring.head().unwrap_or_default())
+        };
+        live::subscribers().increment(1);
+        Self {
+            ring,
+            interest,
+            lineage: head.lineage,
+            resumed_index: 0,
+            batch,
+            offset: 0,
+            held: None,
+            resync: None,
+        }
+    }
+
+    /// Moves back to an id, before the first read. `None` stands for an id that could not be parsed.
+    pub(crate) fn resume(&mut self, id: Option<EventId>) {
+        let id = id.ok_or(ResyncReason::Expired);
+        match id.and_then(|id| Ok((self.ring.borrow().resume(id)?, id.index))) {
+            Ok(position) => (self.batch, self.resumed_index) = position,
+            Err(reason) => self.resync = Some(reason),
+        }
+    }
+
+    /// Waits until there may be more to read.
+    pub(crate) async fn changed(&mut self) {
+        if self.ring.changed().await.is_err() {
+            std::future::pending().await
+        }
+    }
+
+    /// Returns the next whole events as text, which may be empty, or `None` at the end of the ring.
+    pub(crate) fn read(&mut self, wall_ms: u64) -> Option<String> {
+        let (batch, end, head) = {
+            let ring = self.ring.borrow_and_update();
+            (ring.get(self.batch).cloned(), ring.end(), ring.head()?)
+        };
+        let reason = match (self.resync.take(), batch) {
+            (Some(reason), _) => reason,
+            (None, Some(batch)) => return Some(self.read_batch(&batch)),
+            (None, None) if self.batch == end => return None,
+            (None, None) if self.lineage == head.lineage => ResyncReason::Slow,
+            (None, None) => ResyncReason::Restored,
+        };
+        live::resynced(reason);
+        self.held = None;
+        (self.batch, self.offset, self.lineage, self.resumed_index) = (end, 0, head.lineage, 0);
+        let text = encode(
+            LiveKind::Resync,
+            wall_ms,
+            &json!({"reason": reason.as_str()}),
+        );
+        Some(format!("{text}id: {head}\n\n"))
+    }
+
+    fn read_batch(&mut self, batch: &EventBatch) -> String {
+        let mut chunk = String::new();
+        let mut delivered = [0; LiveKind::ALL.len()];
+        let held = self.held.take();
+        let mut latest = held.as_ref();
+        for event in batch.events.iter().skip(self.offset).take(CHUNK_EVENTS) {
+            self.offset += 1;
+            let Some(text) = self.select(batch, event) else {
+                continue;
+            };
+            delivered[event.kind as usize] += 1;
+            if let Some(previous) = latest.replace(text) {
+                chunk.extend([&**previous, "\n"]);
+            }
+            if chunk.len() >= CHUNK_BYTES {
+                break;
+            }
+        }
+        if self.offset < batch.events.len() {
+            self.held = latest.cloned();
+        } else {
+            (self.batch, self.offset) = (self.batch + 1, 0);
+            chunk.extend(latest.map(|text| format!("{text}id: {}\n\n", batch.id)));
+        }
+        for (kind, count) in LiveKind::ALL
+            .iter()
+            .zip(delivered)
+            .filter(|(_, count)| *count > 0)
+        {
+            live::delivered(kind.as_str(), count);
+        }
+        chunk
+    }
+
+    /// Returns the text of an event if this subscriber gets it.
+    fn select<'a>(&self, batch: &EventBatch, event: &'a LiveEvent) -> Option<&'a Arc<str>> {
+        let Interest {
+            role,
+            kinds,
+            filter,
+            uids,
+            ..
+        } = &self.interest;
+        if !kinds.contains(&event.kind) {
+            return None;
+        }
+        match &event.payload {
+            Payload::Encoded {
+                text,
+                redacted,
+                dispatch,
+            } => {
+                let is_wanted = dispatch.is_none() || *dispatch == self.interest.dispatch;
+                is_wanted.then_some(if *role > Role::Viewer { text } else { redacted })
+            }
+            Payload::Agent(change) => {
+                if uids
+                    .as_ref()
+                    .is_some_and(|uids| !uids.contains(&change.agent.uid))
+                {
+                    return None;
+                }
+                let matches = filter.matches(&change.agent);
+                // On its previous node, the client may have seen a state between the two that this batch compares.
+                let may_have_matched = || {
+                    change
+                        .before
+                        .as_ref()
+                        .is_some_and(|before| filter.matches(before))
+                        || change
+                            .first_index
+                            .is_some_and(|index| index <= self.resumed_index)
+                };
+                (matches || may_have_matched()).then(|| change.text(batch.wall_ms, *role, matches))
+            }
+        }
+    }
+}
+
+impl Drop for Subscription {
+    fn drop(&mut self) {
+        live::subscribers().decrement(1);
+    }
+}

@@ -1,0 +1,93 @@
+//! One agent in the index.
+
+use std::sync::Arc;
+
+use ampora_raft::fleet::Fleet;
+use ampora_raft::ids::{InstanceUid, NodeId, RolloutId};
+use ampora_raft::records::{AgentRecord, Group, Role, VersionRef};
+
+use super::AgentIndex;
+use crate::live::state::{AgentState, Condition, ConfigCondition, StateContext};
+
+/// An agent with everything that is derived from the rest of the fleet.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct IndexedAgent {
+    pub(crate) uid: InstanceUid,
+    pub(crate) record: Arc<AgentRecord>,
+    /// The record without secrets in its description, labels and errors. It is `record` itself if there are none.
+    pub(crate) redacted: Arc<AgentRecord>,
+    pub(crate) state: AgentState,
+    pub(crate) condition: Condition,
+    pub(crate) config: ConfigCondition,
+    pub(crate) group: Option<Arc<str>>,
+    pub(crate) desired: Option<VersionRef>,
+    /// The latest rollout of its group.
+    pub(crate) rollout: Option<RolloutId>,
+    pub(super) owner: Option<NodeId>,
+    /// Wall time of its last message, if it is silent.
+    pub(super) silent_since_ms: Option<u64>,
+}
+
+impl IndexedAgent {
+    pub(super) fn new(
+        index: &AgentIndex,
+        record: &Arc<AgentRecord>,
+        redacted: Arc<AgentRecord>,
+        group: Option<&Arc<Group>>,
+        context: StateContext,
+    ) -> Self {
+        let fleet = &index.fleet;
+        let state = context.state(fleet, record);
+        let desired = fleet.desired_in(group.cloned(), record);
+        Self {
+            uid: record.uid,
+            record: Arc::clone(record),
+            redacted,
+            state,
+            condition: Condition::of(record, state),
+            config: ConfigCondition::of(record, &desired, fleet, state),
+            group: group.map(|group| Arc::clone(&group.name)),
+            desired: desired.version,
+            rollout: group
+                .and_then(|group| index.rollouts.get(&group.name))
+                .copied(),
+            owner: context.session(fleet, record).map(|session| session.node),
+            silent_since_ms: fleet.silence(record).map(|silence| silence.since_ms),
+        }
+    }
+
+    /// The record whose description and labels a role may see.
+    ///
+    /// Queries read only this record, so no filter, order or count depends on a secret that the caller cannot read.
+    pub(crate) fn visible_to(&self, role: Role) -> &AgentRecord {
+        if role > Role::Viewer {
+            &self.record
+        } else {
+            &self.redacted
+        }
+    }
+
+    /// The redacted error of its failed configuration, or else of its health.
+    pub(crate) fn error(&self) -> Option<&Arc<str>> {
+        let record = &self.redacted;
+        let config = (self.config == ConfigCondition::Failed).then_some(&record.config.error);
+        let unhealthy = record.health.iter().filter(|health| !health.healthy);
+        let mut errors = config
+            .into_iter()
+            .chain(unhealthy.map(|health| &health.last_error));
+        errors.find(|error| !error.is_empty())
+    }
+
+    /// Returns `true` if the agent lost its node, and becomes disconnected unless it returns in time.
+    pub(super) fn is_expected(&self) -> bool {
+        self.state == AgentState::Stale && self.owner.is_none()
+    }
+
+    /// Returns `true` if the same record has another state or owner now.
+    pub(super) fn is_outdated(&self, fleet: &Fleet, context: StateContext) -> bool {
+        let owner = context
+            .session(fleet, &self.record)
+            .map(|session| session.node);
+        owner != self.owner || context.state(fleet, &self.record) != self.state
+    }
+}

@@ -1,0 +1,262 @@
+//! The index of all agents with their group, state and configuration status.
+//!
+//! Like the fleet, the index is a persistent value: a clone takes constant time, and a query reads one consistent state
+//! without a lock. [`AgentIndex::advance`] recomputes only the agents that a change can affect.
+
+mod entry;
+mod problems;
+mod redaction;
+
+use std::cell::LazyCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound::{Excluded, Unbounded};
+use std::sync::Arc;
+
+use ampora_raft::fleet::{Fleet, changed_keys};
+use ampora_raft::ids::{InstanceUid, NodeId, RolloutId};
+use ampora_raft::records::{AgentRecord, Group};
+use immutable_chunkmap::map::Map;
+
+pub(crate) use self::entry::IndexedAgent;
+use self::problems::Problems;
+pub(crate) use self::problems::{ProblemKind, SharedProblem};
+use self::redaction::Redactor;
+use super::state::{Condition, ConfigCondition, StateContext};
+
+/// Elements per leaf of the persistent maps. The first change to a shared leaf copies it.
+const CHUNK: usize = 64;
+
+/// How often the deadlines of agents that are expected on another node are checked.
+const DEADLINE_PERIOD_MS: u64 = 1_000;
+
+/// All agents with a description, at one index of the log.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct AgentIndex {
+    /// The state from which the index was derived.
+    pub(crate) fleet: Fleet,
+    /// The last log entry in `fleet`.
+    pub(crate) applied_index: u64,
+    /// All deadlines up to this fleet time have taken effect.
+    pub(crate) checked_ms: u64,
+    starting: Option<NodeId>,
+    agents: Map<InstanceUid, Arc<IndexedAgent>, CHUNK>,
+    /// The latest rollout of each group.
+    rollouts: Map<Arc<str>, RolloutId, CHUNK>,
+    by_condition: [usize; Condition::ALL.len()],
+    by_config: [usize; ConfigCondition::ALL.len()],
+    by_owner: BTreeMap<NodeId, usize>,
+    by_group: Map<Arc<str>, usize, CHUNK>,
+    /// The number of agents that are expected on another node.
+    expected: usize,
+    problems: Problems,
+}
+
+/// The changes of groups between two states.
+#[derive(Default)]
+struct GroupChanges {
+    /// Groups whose members may have to run something else.
+    assignments: BTreeSet<Arc<str>>,
+    /// Groups that were created or deleted, or have another selector or priority, with their new records.
+    memberships: BTreeMap<Arc<str>, Option<Arc<Group>>>,
+}
+
+impl GroupChanges {
+    /// Returns `true` if the agent may belong to another group now.
+    fn may_move(&self, agent: &IndexedAgent) -> bool {
+        let mut changed = self.memberships.values().flatten();
+        agent
+            .group
+            .as_ref()
+            .is_some_and(|name| self.memberships.contains_key(name))
+            || changed.any(|group| group.selector.matches(&agent.record))
+    }
+
+    fn affect(&self, agent: &IndexedAgent) -> bool {
+        agent
+            .group
+            .as_ref()
+            .is_some_and(|name| self.assignments.contains(name))
+            || self.may_move(agent)
+    }
+}
+
+impl AgentIndex {
+    /// Returns `true` if the index contains this log entry and no state can have expired.
+    pub(crate) fn is_current(&self, applied_index: u64, context: StateContext) -> bool {
+        self.applied_index >= applied_index
+            && self.starting == context.starting
+            && !self.is_due(context)
+    }
+
+    fn is_due(&self, context: StateContext) -> bool {
+        self.expected > 0 && context.fleet_ms.abs_diff(self.checked_ms) >= DEADLINE_PERIOD_MS
+    }
+
+    /// Returns the index of a later state.
+    ///
+    /// Changes of agents cost time in proportion to their number. A change of a group or a node takes one pass over
+    /// the index.
+    pub(crate) fn advance(&self, fleet: &Fleet, applied_index: u64, context: StateContext) -> Self {
+        let mut next = Self {
+            fleet: fleet.clone(),
+            applied_index,
+            starting: context.starting,
+            ..self.clone()
+        };
+        let groups = next.compare_groups(&self.fleet);
+        let is_due = self.is_due(context);
+        if is_due || self.expected == 0 {
+            next.checked_ms = context.fleet_ms;
+        }
+        let nodes_changed =
+            self.starting != context.starting || !have_same_nodes(&self.fleet, fleet);
+        let mut uids = fleet.changed_agents(&self.fleet);
+        if is_due || nodes_changed || !groups.assignments.is_empty() {
+            let affected = self.agents(None).filter(|agent| {
+                groups.affect(agent)
+                    || (nodes_changed || agent.is_expected()) && agent.is_outdated(fleet, context)
+            });
+            uids.extend(affected.map(|agent| agent.uid));
+            uids.sort();
+            uids.dedup();
+        }
+        let ranked = LazyCell::new(|| fleet.ranked_groups().collect::<Vec<_>>());
+        let mut redactor = Redactor::default();
+        for uid in uids {
+            let new = fleet.agent(uid).map(|record| {
+                let known = self
+                    .agent(uid)
+                    .filter(|old| have_same_labels(&old.record, record));
+                let group = match known.filter(|old| !groups.may_move(old)) {
+                    Some(old) => old.group.as_ref().and_then(|name| fleet.group(name)),
+                    None => ranked
+                        .iter()
+                        .copied()
+                        .find(|group| group.selector.matches(record)),
+                };
+                let redacted = redactor.record(record, known.map(Arc::as_ref));
+                IndexedAgent::new(&next, record, redacted, group, context)
+            });
+            next.replace(uid, new.map(Arc::new));
+        }
+        next
+    }
+
+    /// Finds the groups that changed since `old`, and updates their latest rollouts.
+    fn compare_groups(&mut self, old: &Fleet) -> GroupChanges {
+        let mut changes = GroupChanges::default();
+        for name in self.fleet.changed_groups(old) {
+            let versions = [old.group(&name), self.fleet.group(&name)];
+            let [before, after] =
+                versions.map(|group| group.map(|group| (&group.selector, group.priority)));
+            if before != after {
+                changes
+                    .memberships
+                    .insert(Arc::clone(&name), versions[1].cloned());
+            }
+            changes.assignments.insert(name);
+        }
+        for id in self.fleet.changed_rollouts(old) {
+            match (old.rollout_record(id), self.fleet.rollout_record(id)) {
+                (Some(before), Some(after)) if before.state == after.state => {}
+                (_, Some(rollout)) => {
+                    let latest = self
+                        .rollouts
+                        .get_or_insert_cow(Arc::clone(&rollout.group), || id);
+                    *latest = id.max(*latest);
+                    changes.assignments.insert(Arc::clone(&rollout.group));
+                }
+                (Some(removed), None) if self.rollouts.get(&removed.group) == Some(&id) => {
+                    self.rollouts.remove_cow(&removed.group);
+                    changes.assignments.insert(Arc::clone(&removed.group));
+                }
+                (_, None) => {}
+            }
+        }
+        changes
+    }
+
+    fn replace(&mut self, uid: InstanceUid, new: Option<Arc<IndexedAgent>>) {
+        let old = match &new {
+            Some(new) => self.agents.insert_cow(uid, Arc::clone(new)),
+            None => self.agents.remove_cow(&uid),
+        };
+        for (agent, step) in [(old, -1), (new, 1)] {
+            let Some(agent) = agent else { continue };
+            let count = |count: &mut usize| *count = count.saturating_add_signed(step);
+            count(&mut self.by_condition[agent.condition as usize]);
+            count(&mut self.by_config[agent.config as usize]);
+            if let Some(owner) = agent.owner {
+                count(self.by_owner.entry(owner).or_default());
+            }
+            if let Some(group) = &agent.group {
+                problems::add(&mut self.by_group, Arc::clone(group), step);
+            }
+            if agent.is_expected() {
+                count(&mut self.expected);
+            }
+            self.problems.count(&agent, step);
+        }
+    }
+
+    pub(crate) fn agent(&self, uid: InstanceUid) -> Option<&Arc<IndexedAgent>> {
+        self.agents.get(&uid)
+    }
+
+    /// Iterates over the agents after `after`, sorted by uid.
+    pub(crate) fn agents(
+        &self,
+        after: Option<InstanceUid>,
+    ) -> impl Iterator<Item = &Arc<IndexedAgent>> {
+        let range = (after.map_or(Unbounded, Excluded), Unbounded);
+        self.agents
+            .range::<InstanceUid, _>(range)
+            .map(|(_, agent)| agent)
+    }
+
+    /// The agents that were recomputed since `old`, sorted.
+    pub(crate) fn changed_since(&self, old: &Self) -> Vec<InstanceUid> {
+        changed_keys(&old.agents, &self.agents)
+    }
+
+    /// The number of agents.
+    pub(crate) fn total(&self) -> usize {
+        self.agents.len()
+    }
+
+    /// The number of agents in a condition.
+    pub(crate) fn count(&self, condition: Condition) -> usize {
+        self.by_condition[condition as usize]
+    }
+
+    /// The number of agents whose configuration is in a condition.
+    pub(crate) fn count_config(&self, config: ConfigCondition) -> usize {
+        self.by_config[config as usize]
+    }
+
+    /// The number of members of a group.
+    pub(crate) fn count_members(&self, group: &str) -> usize {
+        self.by_group.get(group).copied().unwrap_or(0)
+    }
+
+    /// The number of agents that a node owns.
+    pub(crate) fn count_owned(&self, node: NodeId) -> usize {
+        self.by_owner.get(&node).copied().unwrap_or(0)
+    }
+
+    /// The problems of agents: errors before warnings, then the one with most agents first.
+    pub(crate) fn problems(&self) -> impl Iterator<Item = SharedProblem> {
+        self.problems.ranked(self)
+    }
+}
+
+/// Returns `true` if the same sessions are valid in both states.
+fn have_same_nodes(a: &Fleet, b: &Fleet) -> bool {
+    let [a, b] = [a, b].map(|fleet| fleet.nodes().map(|node| (node.id, node.epoch, node.live)));
+    a.eq(b)
+}
+
+/// Returns `true` if no selector can tell the records apart.
+fn have_same_labels(a: &AgentRecord, b: &AgentRecord) -> bool {
+    a.description == b.description && a.server_labels == b.server_labels
+}

@@ -1,0 +1,177 @@
+//! Groups agents that have the same problem, and keeps the groups ranked, so that a summary never scans the fleet.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+
+use ampora_raft::ids::InstanceUid;
+use ampora_raft::selector::{Key, PATTERN_BYTES_MAX, Term, Test};
+use immutable_chunkmap::map::Map;
+use immutable_chunkmap::set::Set;
+
+use super::{AgentIndex, CHUNK, IndexedAgent};
+use crate::live::state::{Condition, ConfigCondition};
+
+/// The number of groups that a problem names.
+const GROUPS_MAX: usize = 10;
+
+/// A problem of an agent. An agent is counted only for the first one that applies.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum ProblemKind {
+    ConfigFailed,
+    Unhealthy,
+    Silent,
+    NoCapability,
+}
+
+impl ProblemKind {
+    /// Returns `true` if the agent itself reports the problem. The others are warnings.
+    pub(crate) fn is_error(self) -> bool {
+        matches!(self, Self::ConfigFailed | Self::Unhealthy)
+    }
+}
+
+/// A problem and the agents that have it.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct SharedProblem {
+    pub(crate) kind: ProblemKind,
+    /// The redacted message of the agent that has had the problem longest.
+    pub(crate) message: Option<Arc<str>>,
+    pub(crate) since_ms: u64,
+    pub(crate) agents: usize,
+    /// The first groups of these agents, by name.
+    pub(crate) groups: Vec<Arc<str>>,
+    /// A filter that matches all of these agents, and possibly others with a similar message.
+    pub(crate) filter: String,
+}
+
+/// The key by which agents are grouped.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Cause {
+    kind: ProblemKind,
+    pattern: Option<Arc<str>>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Problems {
+    /// The agents of each cause, by the time at which it began.
+    members: Set<(Cause, u64, InstanceUid), CHUNK>,
+    sizes: Map<Cause, usize, CHUNK>,
+    groups: Map<(Cause, Arc<str>), usize, CHUNK>,
+    ranking: Set<(Reverse<(bool, usize)>, Cause), CHUNK>,
+}
+
+impl Problems {
+    /// Adds an agent if `step` is 1, and removes it if `step` is -1.
+    pub(super) fn count(&mut self, agent: &IndexedAgent, step: isize) {
+        let Some((cause, since_ms)) = Cause::of(agent) else {
+            return;
+        };
+        let rank = |size| (Reverse((cause.kind.is_error(), size)), cause.clone());
+        let size = add(&mut self.sizes, cause.clone(), step);
+        self.ranking
+            .remove_cow(&rank(size.saturating_add_signed(-step)));
+        if size > 0 {
+            self.ranking.insert_cow(rank(size));
+        }
+        if let Some(group) = &agent.group {
+            add(&mut self.groups, (cause.clone(), Arc::clone(group)), step);
+        }
+        let member = (cause, since_ms, agent.uid);
+        if step > 0 {
+            self.members.insert_cow(member);
+        } else {
+            self.members.remove_cow(&member);
+        }
+    }
+
+    pub(super) fn ranked(&self, index: &AgentIndex) -> impl Iterator<Item = SharedProblem> {
+        (&self.ranking)
+            .into_iter()
+            .filter_map(move |(Reverse((_, agents)), cause)| {
+                let mut members = self.members.range((cause.clone(), 0, InstanceUid::nil())..);
+                let (_, since_ms, first) = members.next()?;
+                let groups = self.groups.range((cause.clone(), Arc::<str>::from(""))..);
+                let groups =
+                    groups.map_while(|((of, group), _)| (of == cause).then(|| Arc::clone(group)));
+                let message = index.agent(*first)?.error();
+                Some(SharedProblem {
+                    kind: cause.kind,
+                    message: message.filter(|_| cause.kind.is_error()).cloned(),
+                    since_ms: *since_ms,
+                    agents: *agents,
+                    groups: groups.take(GROUPS_MAX).collect(),
+                    filter: cause.filter(),
+                })
+            })
+    }
+}
+
+/// Changes a count and returns it. Counts of 0 are removed.
+pub(super) fn add<K: Ord + Clone>(counts: &mut Map<K, usize, CHUNK>, key: K, step: isize) -> usize {
+    let count = counts.get(&key).unwrap_or(&0).saturating_add_signed(step);
+    match count {
+        0 => counts.remove_cow(&key),
+        _ => counts.insert_cow(key, count),
+    };
+    count
+}
+
+impl Cause {
+    /// The problem of an agent, and the wall time at which it began, as far as the record tells.
+    fn of(agent: &IndexedAgent) -> Option<(Self, u64)> {
+        let record = &agent.record;
+        let (kind, since_ms) = match (agent.condition, agent.config) {
+            (Condition::Disconnected, _) => return None,
+            (_, ConfigCondition::Failed) => (ProblemKind::ConfigFailed, record.last_change_ms),
+            (Condition::Unhealthy, _) => (ProblemKind::Unhealthy, record.health.as_ref()?.since_ms),
+            (Condition::Stale, _) => (ProblemKind::Silent, agent.silent_since_ms?),
+            (_, ConfigCondition::NoCapability) => {
+                (ProblemKind::NoCapability, record.last_change_ms)
+            }
+            (_, _) => return None,
+        };
+        let message = agent.error().filter(|_| kind.is_error());
+        let pattern = message.map(|message| pattern(message).into());
+        Some((Self { kind, pattern }, since_ms))
+    }
+
+    fn filter(&self) -> String {
+        let agents = match self.kind {
+            ProblemKind::ConfigFailed => "config=failed, state!=disconnected",
+            ProblemKind::Unhealthy => "state=unhealthy, config!=failed",
+            ProblemKind::Silent => "state=stale, config!=failed",
+            ProblemKind::NoCapability => "config=no_capability, state in (healthy, unknown)",
+        };
+        let test = match &self.pattern {
+            Some(pattern) if pattern.contains('*') => Test::Like(shorten(pattern).into()),
+            Some(message) => Test::Is(Arc::clone(message)),
+            None if self.kind.is_error() => return format!("{agents}, !error"),
+            None => return agents.to_owned(),
+        };
+        let key = Key::named("error");
+        format!("{agents}, {}", Term { key, test })
+    }
+}
+
+/// Replaces each word that contains a digit with `*`. This removes numbers, uids, addresses and times.
+fn pattern(message: &str) -> String {
+    let separates = |letter: char| !letter.is_alphanumeric() && !".:-_".contains(letter);
+    let mut pattern = String::new();
+    for piece in message.split_inclusive(separates) {
+        let (word, separator) = piece.split_at(piece.trim_end_matches(separates).len());
+        let has_digit = word.bytes().any(|byte| byte.is_ascii_digit());
+        pattern.extend([if has_digit { "*" } else { word }, separator]);
+    }
+    pattern
+}
+
+/// Replaces the middle of a pattern with `*` if it is too long for a filter.
+fn shorten(pattern: &str) -> String {
+    if pattern.len() <= PATTERN_BYTES_MAX {
+        return pattern.to_owned();
+    }
+    let half = PATTERN_BYTES_MAX / 2 - 1;
+    let head = &pattern[..pattern.floor_char_boundary(half)];
+    let tail = &pattern[pattern.ceil_char_boundary(pattern.len() - half)..];
+    format!("{head}*{tail}")
+}

@@ -1,0 +1,100 @@
+//! Removes secrets from agent records when they enter the index, so that queries do not have to.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use ampora_raft::records::{AgentRecord, Description, Label};
+
+use super::IndexedAgent;
+use crate::view::redact;
+
+/// The number of cached results. Texts that many agents share occur early.
+const CACHE_MAX: usize = 4096;
+
+type Pair = (Arc<str>, Arc<str>);
+
+/// Redacts the records of one update, and caches the results for repeated texts.
+#[derive(Default)]
+pub(super) struct Redactor {
+    labels: HashMap<Pair, Pair>,
+    texts: HashMap<Arc<str>, Arc<str>>,
+}
+
+impl Redactor {
+    /// Returns the record without secrets. `known` is an earlier entry with the same description and labels.
+    pub(super) fn record(
+        &mut self,
+        record: &Arc<AgentRecord>,
+        known: Option<&IndexedAgent>,
+    ) -> Arc<AgentRecord> {
+        if let Some(known) = known.filter(|known| Arc::ptr_eq(&known.record, record)) {
+            return Arc::clone(&known.redacted);
+        }
+        let mut shown = AgentRecord::clone(record);
+        if let Some(known) = known {
+            shown.description = Arc::clone(&known.redacted.description);
+            shown
+                .server_labels
+                .clone_from(&known.redacted.server_labels);
+        } else {
+            shown.description = Arc::new(self.description(&record.description));
+            for label in &mut shown.server_labels {
+                *label = self.label(&label.0, &label.1);
+            }
+        }
+        shown.config.error = self.text(&record.config.error);
+        if let Some(health) = &mut shown.health {
+            health.status = self.text(&health.status);
+            health.last_error = self.text(&health.last_error);
+        }
+        if shown == **record {
+            Arc::clone(record)
+        } else {
+            Arc::new(shown)
+        }
+    }
+
+    fn description(&mut self, description: &Description) -> Description {
+        let labels = description.labels.iter().map(|label| {
+            let (key, value) = self.label(&label.key, &label.value);
+            Label {
+                key,
+                value,
+                scalar: label.scalar,
+            }
+        });
+        Description {
+            labels: labels.collect(),
+            name: redact::shared(&description.name),
+            agent_type: self.text(&description.agent_type),
+            agent_version: self.text(&description.agent_version),
+            truncated: description.truncated,
+        }
+    }
+
+    fn label(&mut self, key: &Arc<str>, value: &Arc<str>) -> Pair {
+        let label = (Arc::clone(key), Arc::clone(value));
+        cached(&mut self.labels, &label, |_| {
+            (redact::shared(key), redact::labelled(key, value))
+        })
+    }
+
+    fn text(&mut self, text: &Arc<str>) -> Arc<str> {
+        cached(&mut self.texts, text, redact::shared)
+    }
+}
+
+fn cached<T: Clone + Eq + std::hash::Hash>(
+    cache: &mut HashMap<T, T>,
+    input: &T,
+    compute: impl FnOnce(&T) -> T,
+) -> T {
+    if let Some(known) = cache.get(input) {
+        return known.clone();
+    }
+    let output = compute(input);
+    if cache.len() < CACHE_MAX {
+        cache.insert(input.clone(), output.clone());
+    }
+    output
+}

@@ -1,0 +1,66 @@
+//! The keys by which agents are filtered, sorted and counted.
+
+use std::borrow::Cow;
+
+use ampora_raft::records::Role;
+use ampora_raft::selector::Key;
+
+use crate::live::index::IndexedAgent;
+
+/// A key of the filter language.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Column {
+    State,
+    Config,
+    Group,
+    Configuration,
+    Rollout,
+    Error,
+    /// Searches name, uid and type. It has no value of its own.
+    Text,
+    /// A key of the selector language.
+    Attribute(Key),
+}
+
+impl Column {
+    /// Parses an unquoted key.
+    pub(crate) fn named(name: &str) -> Self {
+        Self::of(&Key::named(name))
+    }
+
+    pub(super) fn of(key: &Key) -> Self {
+        Self::reserved(key).unwrap_or_else(|| Self::Attribute(key.clone()))
+    }
+
+    /// Returns the column if filters give this key a meaning other than a label.
+    pub(super) fn reserved(key: &Key) -> Option<Self> {
+        let Key::Label(name) = key else { return None };
+        Some(match &**name {
+            "state" => Self::State,
+            "config" => Self::Config,
+            "group" => Self::Group,
+            "configuration" => Self::Configuration,
+            "rollout" => Self::Rollout,
+            "error" => Self::Error,
+            "text" => Self::Text,
+            _ => return None,
+        })
+    }
+
+    /// The agent's value, as a role may see it.
+    pub(super) fn value<'a>(&self, agent: &'a IndexedAgent, role: Role) -> Option<Cow<'a, str>> {
+        Some(match self {
+            Self::State => agent.condition.as_str().into(),
+            Self::Config => agent.config.as_str().into(),
+            Self::Group => agent.group.as_deref()?.into(),
+            Self::Configuration => {
+                let desired = agent.desired.as_ref()?;
+                format!("{}@{}", desired.configuration, desired.version).into()
+            }
+            Self::Rollout => agent.rollout?.to_string().into(),
+            Self::Error => Cow::Borrowed(agent.error()?),
+            Self::Text => return None,
+            Self::Attribute(key) => key.value(agent.visible_to(role))??.into(),
+        })
+    }
+}

@@ -1,0 +1,94 @@
+//! Counts agents by the values of keys.
+
+use std::borrow::Cow;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, HashMap};
+
+use super::{AgentFilter, Column};
+use crate::live::index::AgentIndex;
+use crate::live::state::{Condition, ConfigCondition};
+
+/// The number of values that are listed for a key.
+const VALUES_MAX: usize = 50;
+
+/// The name under which the remaining values are counted together.
+const OTHERS: &str = "others";
+
+/// Numbers of agents by value.
+pub(super) type Histogram<'a> = HashMap<Cow<'a, str>, usize>;
+
+/// Returns the number of matching agents, and for each column their numbers by value.
+///
+/// With `facets`, each column is counted without the conditions that concern only this column.
+pub(crate) fn count(
+    index: &AgentIndex,
+    mut filter: AgentFilter,
+    columns: &[Column],
+    facets: bool,
+) -> (usize, Vec<BTreeMap<String, usize>>) {
+    if filter.is_all()
+        && let Some(counts) = columns
+            .iter()
+            .map(|column| precomputed(index, column))
+            .collect()
+    {
+        return (index.total(), counts);
+    }
+    let faceted = columns.iter().filter(|_| facets);
+    let own: Vec<_> = faceted.map(|column| filter.split_off(column)).collect();
+    let mut histograms = vec![Histogram::new(); columns.len()];
+    let mut total = 0;
+    for agent in index.agents(None).filter(|agent| filter.matches(agent)) {
+        let mut failed = (0..own.len()).filter(|at| !own[*at].matches(agent));
+        let counted = match (failed.next(), failed.next()) {
+            (None, _) => {
+                total += 1;
+                0..columns.len()
+            }
+            (Some(only), None) => only..only + 1,
+            (Some(_), Some(_)) => continue,
+        };
+        for at in counted {
+            if let Some(value) = columns[at].value(agent, filter.role) {
+                *histograms[at].entry(value).or_default() += 1;
+            }
+        }
+    }
+    (total, histograms.into_iter().map(most_frequent).collect())
+}
+
+/// The counts of all agents, if the index keeps them.
+fn precomputed(index: &AgentIndex, column: &Column) -> Option<BTreeMap<String, usize>> {
+    let mut counts: BTreeMap<_, _> = if *column == Column::State {
+        Condition::ALL
+            .iter()
+            .map(|one| (one.as_str().to_owned(), index.count(*one)))
+            .collect()
+    } else if *column == Column::Config {
+        ConfigCondition::ALL
+            .iter()
+            .map(|one| (one.as_str().to_owned(), index.count_config(*one)))
+            .collect()
+    } else {
+        return None;
+    };
+    counts.retain(|_, count| *count > 0);
+    Some(counts)
+}
+
+fn most_frequent(histogram: Histogram<'_>) -> BTreeMap<String, usize> {
+    let mut values: Vec<_> = histogram
+        .into_iter()
+        .map(|(value, count)| (Reverse(count), value))
+        .collect();
+    let mut counts = BTreeMap::new();
+    if values.len() > VALUES_MAX {
+        values.select_nth_unstable(VALUES_MAX);
+        let others = values.drain(VALUES_MAX..).map(|(count, _)| count.0);
+        counts.insert(OTHERS.to_owned(), others.sum());
+    }
+    for (Reverse(count), value) in values {
+        *counts.entry(value.into_owned()).or_default() += count;
+    }
+    counts
+}

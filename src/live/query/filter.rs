@@ -1,0 +1,240 @@
+//! Filters: selectors with additional keys for the state of agents. See `docs/selectors.md`.
+
+use std::slice;
+use std::sync::Arc;
+
+use ampora_raft::ids::InstanceUid;
+use ampora_raft::records::Role;
+use ampora_raft::selector::{Expr, Key, Selector, Term, Test};
+
+use super::{Column, contains_ignoring_case};
+use crate::live::index::{AgentIndex, IndexedAgent};
+use crate::live::state::{AgentState, Condition, ConfigCondition};
+use crate::view::redact;
+
+/// The maximum number of values for `text` in one filter. Each is searched for in every agent.
+const TEXTS_MAX: usize = 8;
+
+/// The number of candidates that are read from the search index of the fleet at a time.
+const CANDIDATES_STEP: usize = 128;
+
+/// A filter, evaluated on what one role may see.
+#[derive(Clone, Debug)]
+pub(crate) struct AgentFilter {
+    /// All of these must hold. Values of `text` are in lower case.
+    conditions: Vec<Expr>,
+    pub(super) role: Role,
+}
+
+impl AgentFilter {
+    /// Returns the filter that matches all agents.
+    pub(crate) fn all(role: Role) -> Self {
+        Self {
+            conditions: Vec::new(),
+            role,
+        }
+    }
+
+    /// Adds the conditions of an expression.
+    ///
+    /// # Errors
+    /// A message for the user, if a reserved key has a value that it can never have, or there are too many texts.
+    pub(crate) fn and(mut self, expr: &Expr) -> Result<Self, String> {
+        let mut texts = 0;
+        for term in terms(expr) {
+            check_values(term)?;
+            if Column::of(&term.key) == Column::Text {
+                texts += values(&term.test).len().max(1);
+            }
+        }
+        if texts > TEXTS_MAX {
+            return Err(format!(
+                "a filter has at most {TEXTS_MAX} values for `text`"
+            ));
+        }
+        let mut expr = expr.clone();
+        lower_texts(&mut expr);
+        self.push(expr);
+        Ok(self)
+    }
+
+    fn push(&mut self, expr: Expr) {
+        match expr {
+            Expr::Everyone => {}
+            Expr::And(children) => children.into_iter().for_each(|child| self.push(child)),
+            Expr::Term(_) | Expr::Not(_) | Expr::Or(_) => self.conditions.push(expr),
+        }
+    }
+
+    pub(crate) fn is_all(&self) -> bool {
+        self.conditions.is_empty()
+    }
+
+    pub(crate) fn matches(&self, agent: &IndexedAgent) -> bool {
+        self.conditions
+            .iter()
+            .all(|expr| expr.holds(&|term| self.test(term, agent)))
+    }
+
+    /// Removes the conditions that concern only this column, and returns them.
+    pub(super) fn split_off(&mut self, column: &Column) -> Self {
+        let is_own = |expr: &mut Expr| {
+            terms(expr)
+                .iter()
+                .all(|term| Column::of(&term.key) == *column)
+        };
+        Self {
+            conditions: self.conditions.extract_if(.., is_own).collect(),
+            role: self.role,
+        }
+    }
+
+    /// Returns the first `limit` agents after `after`, by uid, that match the filter and `accepts`.
+    ///
+    /// Comparisons of labels for equality use the search index of the fleet instead of a scan.
+    pub(crate) fn first(
+        &self,
+        index: &AgentIndex,
+        mut after: Option<InstanceUid>,
+        limit: usize,
+        accepts: impl Fn(&IndexedAgent) -> bool,
+    ) -> Vec<Arc<IndexedAgent>> {
+        let matches = |agent: &&Arc<IndexedAgent>| self.matches(agent) && accepts(agent);
+        let Some(selector) = self.equalities() else {
+            return index
+                .agents(after)
+                .filter(matches)
+                .take(limit)
+                .cloned()
+                .collect();
+        };
+        let search = index.fleet.search(Some(&selector));
+        let mut found = Vec::new();
+        loop {
+            let stride = search.stride(after, CANDIDATES_STEP);
+            let agents = stride
+                .agents
+                .iter()
+                .filter_map(|record| index.agent(record.uid));
+            found.extend(agents.filter(matches).take(limit - found.len()).cloned());
+            after = stride.next;
+            if after.is_none() || found.len() == limit {
+                return found;
+            }
+        }
+    }
+
+    /// A selector that matches the unredacted record of every agent that this filter matches.
+    fn equalities(&self) -> Option<Selector> {
+        let equalities = self.conditions.iter().filter(|expr| {
+            matches!(expr, Expr::Term(Term { key, test: Test::Is(_) | Test::In(_) }) if Column::reserved(key).is_none())
+        });
+        let texts = equalities.map(Expr::to_string);
+        let texts: Vec<_> = texts
+            .filter(|text| !text.contains(redact::REPLACEMENT))
+            .collect();
+        Selector::parse(&texts.join(",")).ok()
+    }
+
+    fn test(&self, Term { key, test }: &Term, agent: &IndexedAgent) -> Option<bool> {
+        let record = agent.visible_to(self.role);
+        let Some(column) = Column::reserved(key) else {
+            return key.value(record).map(|value| test.holds(value));
+        };
+        let is_negative = matches!(test, Test::IsNot(_) | Test::NotIn(_));
+        // A key with several values matches `=` if one of them does, and `!=` if all of them do.
+        let is_hit = |value: Option<&str>| test.holds(value) != is_negative;
+        let is_hit = if column == Column::Text {
+            let mut buffer = InstanceUid::encode_buffer();
+            let uid = &*agent.uid.hyphenated().encode_lower(&mut buffer);
+            let texts = [
+                &*record.description.name,
+                uid,
+                &*record.description.agent_type,
+            ];
+            texts.into_iter().any(|text| {
+                is_hit(Some(text))
+                    || values(test)
+                        .iter()
+                        .any(|part| contains_ignoring_case(text, part))
+            })
+        } else {
+            is_hit(broader_value(&column, agent))
+                || is_hit(column.value(agent, self.role).as_deref())
+        };
+        Some(is_hit != is_negative)
+    }
+}
+
+/// A second value that a column matches: `connected` for a state, and the name of a configuration without its version.
+fn broader_value<'a>(column: &Column, agent: &'a IndexedAgent) -> Option<&'a str> {
+    if *column == Column::State {
+        return Some(agent.state.as_str());
+    }
+    let desired = agent
+        .desired
+        .as_ref()
+        .filter(|_| *column == Column::Configuration);
+    desired.map(|version| &*version.configuration)
+}
+
+/// Returns the first key of a selector that is reserved for filters.
+pub(crate) fn reserved_key(selector: &Selector) -> Option<&Key> {
+    let mut keys = terms(selector.expr()).into_iter().map(|term| &term.key);
+    keys.find(|key| Column::reserved(key).is_some())
+}
+
+/// All comparisons of an expression.
+pub(crate) fn terms(expr: &Expr) -> Vec<&Term> {
+    match expr {
+        Expr::Everyone => Vec::new(),
+        Expr::Term(term) => vec![term],
+        Expr::Not(child) => terms(child),
+        Expr::And(children) | Expr::Or(children) => children.iter().flat_map(terms).collect(),
+    }
+}
+
+/// The literal values of a comparison.
+fn values(test: &Test) -> &[Arc<str>] {
+    match test {
+        Test::Exists | Test::Like(_) => &[],
+        Test::Is(value) | Test::IsNot(value) => slice::from_ref(value),
+        Test::In(values) | Test::NotIn(values) => values,
+    }
+}
+
+/// Refuses misspelled states: `state!=helthy` would otherwise select the whole fleet for a restart.
+fn check_values(Term { key, test }: &Term) -> Result<(), String> {
+    let known: Vec<&str> = match Column::reserved(key) {
+        Some(Column::State) => {
+            let conditions = Condition::ALL.iter().map(|condition| condition.as_str());
+            conditions.chain([AgentState::Connected.as_str()]).collect()
+        }
+        Some(Column::Config) => ConfigCondition::ALL
+            .iter()
+            .map(|config| config.as_str())
+            .collect(),
+        _ => return Ok(()),
+    };
+    if values(test).iter().all(|value| known.contains(&&**value)) {
+        return Ok(());
+    }
+    let known = known.join(", ");
+    Err(format!(
+        "`{key}` is one of {known}; for a label of this name write `reported.{key}` or `server.{key}`"
+    ))
+}
+
+fn lower_texts(expr: &mut Expr) {
+    let lower = |value: &mut Arc<str>| *value = value.to_lowercase().into();
+    match expr {
+        Expr::Term(term) if Column::of(&term.key) == Column::Text => match &mut term.test {
+            Test::Exists | Test::Like(_) => {}
+            Test::Is(value) | Test::IsNot(value) => lower(value),
+            Test::In(values) | Test::NotIn(values) => values.iter_mut().for_each(lower),
+        },
+        Expr::Everyone | Expr::Term(_) => {}
+        Expr::Not(child) => lower_texts(child),
+        Expr::And(children) | Expr::Or(children) => children.iter_mut().for_each(lower_texts),
+    }
+}

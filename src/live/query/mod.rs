@@ -1,0 +1,28 @@
+//! Queries over the index of agents: filters, sorted pages, counts and suggestions.
+//!
+//! Each query takes at most one pass over the index, which lasts tens of milliseconds for 100 000 agents. Callers run
+//! queries on a blocking thread.
+
+mod column;
+mod counts;
+mod filter;
+mod sort;
+mod suggestions;
+
+pub(crate) use column::Column;
+pub(crate) use counts::count;
+pub(crate) use filter::{AgentFilter, reserved_key, terms};
+pub(crate) use sort::{Order, SortKey};
+pub(crate) use suggestions::{Suggestion, suggest};
+
+/// Returns `true` if `text` contains `part`, which must be in lower case.
+pub(crate) fn contains_ignoring_case(text: &str, part: &str) -> bool {
+    if text
+        .bytes()
+        .all(|byte| byte.is_ascii() && !byte.is_ascii_uppercase())
+    {
+        text.contains(part)
+    } else {
+        text.to_lowercase().contains(part)
+    }
+}

@@ -1,0 +1,151 @@
+//! Sorted pages of agents. A page is selected in one pass with a heap of its size; no sorted list is kept.
+
+use std::collections::BinaryHeap;
+use std::sync::Arc;
+
+use ampora_raft::ids::InstanceUid;
+use ampora_raft::records::Role;
+use ampora_raft::selector::{Field, Key};
+
+use super::Column;
+use crate::live::index::{AgentIndex, IndexedAgent};
+
+/// Values are compared by this many bytes, so that a sort key fits in a continuation token.
+const VALUE_BYTES_MAX: usize = 150;
+
+/// The position of an agent in an order. Keys are always compared in ascending order.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct SortKey {
+    value: Vec<u8>,
+    pub(crate) uid: InstanceUid,
+}
+
+impl SortKey {
+    pub(crate) fn to_bytes(&self) -> Vec<u8> {
+        [&self.value[..], self.uid.as_bytes()].concat()
+    }
+
+    pub(crate) fn from_bytes(bytes: &[u8]) -> Option<Self> {
+        let (value, uid) = bytes.split_last_chunk()?;
+        Some(Self {
+            value: value.to_vec(),
+            uid: InstanceUid::from_bytes(*uid),
+        })
+    }
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum SortBy {
+    Uid,
+    LastChange,
+    Column(Column),
+}
+
+/// An order of agents. Agents without a value come last in both directions, and the uid breaks ties.
+#[derive(Debug)]
+pub(crate) struct Order {
+    by: SortBy,
+    is_descending: bool,
+    role: Role,
+}
+
+impl Order {
+    /// Parses a key with an optional `-` before it.
+    pub(crate) fn parse(text: &str, role: Role) -> Option<Self> {
+        let by = match text.strip_prefix('-').unwrap_or(text) {
+            "" | "text" => return None,
+            "uid" => SortBy::Uid,
+            "last_change" => SortBy::LastChange,
+            name => SortBy::Column(Column::named(name)),
+        };
+        Some(Self {
+            by,
+            is_descending: text.starts_with('-'),
+            role,
+        })
+    }
+
+    /// Returns `true` if this is the order of the index itself.
+    pub(crate) fn is_by_uid(&self) -> bool {
+        self.by == SortBy::Uid && !self.is_descending
+    }
+
+    pub(crate) fn key(&self, agent: &IndexedAgent) -> SortKey {
+        let mut key = SortKey::default();
+        self.write_key(agent, &mut key);
+        key
+    }
+
+    /// Returns the first `limit` of `agents` after `after`.
+    pub(crate) fn first<'a>(
+        &self,
+        index: &AgentIndex,
+        agents: impl Iterator<Item = &'a Arc<IndexedAgent>>,
+        after: Option<&SortKey>,
+        limit: usize,
+    ) -> Vec<Arc<IndexedAgent>> {
+        let mut page = BinaryHeap::new();
+        let mut key = SortKey::default();
+        for agent in agents {
+            self.write_key(agent, &mut key);
+            if after.is_some_and(|after| key <= *after) {
+                continue;
+            }
+            if page.len() < limit {
+                page.push(key.clone());
+            } else if let Some(mut last) = page.peek_mut().filter(|last| key < **last) {
+                std::mem::swap(&mut *last, &mut key);
+            }
+        }
+        let keys = page.into_sorted_vec().into_iter();
+        keys.filter_map(|key| index.agent(key.uid).cloned())
+            .collect()
+    }
+
+    fn write_key(&self, agent: &IndexedAgent, key: &mut SortKey) {
+        key.uid = agent.uid;
+        let bytes = &mut key.value;
+        bytes.clear();
+        // The first byte is 1 if the value is missing.
+        bytes.push(0);
+        match &self.by {
+            SortBy::Uid => bytes.extend(agent.uid.as_bytes()),
+            SortBy::LastChange => bytes.extend(agent.record.last_change_ms.to_be_bytes()),
+            SortBy::Column(Column::State) => bytes.push(agent.condition as u8),
+            SortBy::Column(Column::Config) => bytes.push(agent.config as u8),
+            SortBy::Column(column) => match column.value(agent, self.role) {
+                None => bytes[0] = 1,
+                Some(value) if has_numbers(column) => write_version(&value, bytes),
+                Some(value) => bytes.extend(value.as_bytes()),
+            },
+        }
+        bytes.truncate(1 + VALUE_BYTES_MAX);
+        if self.is_descending {
+            // The terminator puts a value after the longer values that begin with it.
+            bytes.push(0);
+            bytes[1..].iter_mut().for_each(|byte| *byte = !*byte);
+        }
+    }
+}
+
+fn has_numbers(column: &Column) -> bool {
+    matches!(
+        column,
+        Column::Attribute(Key::Field(Field::AgentVersion))
+            | Column::Configuration
+            | Column::Rollout
+    )
+}
+
+/// Puts its length before each number, so that 0.99 precedes 0.100.
+fn write_version(version: &str, bytes: &mut Vec<u8>) {
+    for run in version
+        .as_bytes()
+        .chunk_by(|a, b| a.is_ascii_digit() == b.is_ascii_digit())
+    {
+        if run[0].is_ascii_digit() {
+            bytes.extend([b'0', u8::try_from(run.len()).unwrap_or(u8::MAX)]);
+        }
+        bytes.extend(run);
+    }
+}

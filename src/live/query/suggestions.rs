@@ -1,0 +1,175 @@
+//! Suggests keys and values that complete a filter.
+
+use std::borrow::Cow;
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use ampora_raft::records::Role;
+use ampora_raft::selector::Key;
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use super::counts::Histogram;
+use super::{AgentFilter, Column, contains_ignoring_case};
+use crate::live::index::{AgentIndex, IndexedAgent};
+use crate::view::redact;
+
+/// The number of suggested values, and of suggested keys.
+const ITEMS_MAX: usize = 12;
+/// The number of label keys that are examined.
+const KEYS_MAX: usize = 256;
+/// The number of different values that are examined for each key.
+const VALUES_MAX: usize = 1000;
+/// With fewer agents, it is chance if each has its own value.
+const DISTINCT_MIN: usize = 5;
+
+/// The suggested keys that are not labels.
+const BUILT_IN: [&str; 7] = [
+    "state",
+    "config",
+    "group",
+    "configuration",
+    "agent_version",
+    "agent_type",
+    "name",
+];
+/// Keys that identify an agent, however small the fleet is.
+const IDENTIFYING: [&str; 3] = ["name", "host.name", "service.instance.id"];
+
+/// A way to continue a filter.
+#[derive(Debug, Serialize, ToSchema)]
+#[serde(untagged)]
+pub(crate) enum Suggestion {
+    /// A comparison, and the number of agents that it matches.
+    Value {
+        key: String,
+        value: String,
+        count: usize,
+    },
+    /// A key, and the number of its different values, counted up to 1000.
+    Key { key: String, values: usize },
+}
+
+/// Suggests how to complete `text`, which is a part of a key or a value, or `KEY=` and a part of a value.
+pub(crate) fn suggest(index: &AgentIndex, filter: &AgentFilter, text: &str) -> Vec<Suggestion> {
+    let agents = index
+        .agents(None)
+        .map(|agent| &**agent)
+        .filter(|agent| filter.matches(agent));
+    if let Some((key, part)) = text.split_once('=') {
+        let key = key.trim_end_matches('!').trim();
+        let (column, part) = (
+            Column::named(key),
+            part.trim_matches([' ', '"', '=', '~']).to_lowercase(),
+        );
+        let values = agents.filter_map(|agent| column.value(agent, filter.role));
+        let mut histogram = Histogram::new();
+        for value in values.filter(|value| contains_ignoring_case(value, &part)) {
+            *histogram.entry(value).or_default() += 1;
+        }
+        return best_values(&[(key.to_owned(), histogram)], "");
+    }
+    let part = text.trim().to_lowercase();
+    let mut keys = histograms(agents, filter.role);
+    keys.retain(|(key, values)| {
+        let is_named = !part.is_empty() && contains_ignoring_case(key, &part);
+        !values.is_empty() && (is_named || !is_identifying(key, values))
+    });
+    let named = keys
+        .iter()
+        .filter(|(key, _)| contains_ignoring_case(key, &part));
+    let mut named: Vec<_> = named
+        .map(|(key, values)| (key.clone(), values.len()))
+        .collect();
+    // A key with a single value rarely narrows the list.
+    named.sort_by_key(|(_, values)| *values == 1);
+    // Values of these keys were not counted to the end.
+    keys.retain(|(_, values)| !part.is_empty() && values.len() < VALUES_MAX);
+    let mut items = best_values(&keys, &part);
+    items.extend(
+        named
+            .into_iter()
+            .take(ITEMS_MAX)
+            .map(|(key, values)| Suggestion::Key { key, values }),
+    );
+    items
+}
+
+/// Counts the values of all keys that the role may use in a filter.
+fn histograms<'a>(
+    agents: impl Iterator<Item = &'a IndexedAgent>,
+    role: Role,
+) -> Vec<(String, Histogram<'a>)> {
+    let mut built_in = BUILT_IN.map(|key| (key, Column::named(key), Histogram::new()));
+    let mut labels: BTreeMap<&str, Histogram<'_>> = BTreeMap::new();
+    for agent in agents {
+        for (_, column, histogram) in &mut built_in {
+            if let Some(value) = column.value(agent, role) {
+                add(histogram, value);
+            }
+        }
+        let record = agent.visible_to(role);
+        let server = record.server_labels.iter().map(|(key, value)| (key, value));
+        let reported = record.description.labels.iter();
+        let reported = reported
+            .filter(|label| label.scalar && server.clone().all(|(key, _)| *key != label.key));
+        for (key, value) in reported
+            .map(|label| (&label.key, &label.value))
+            .chain(server.clone())
+        {
+            if labels.len() < KEYS_MAX || labels.contains_key(&**key) {
+                add(labels.entry(key).or_default(), Cow::Borrowed(value));
+            }
+        }
+    }
+    let labels = labels.into_iter().filter_map(|(name, histogram)| {
+        let key = Key::Label(name.into());
+        let is_allowed = role > Role::Viewer || !redact::is_sensitive_selector(name);
+        (is_allowed && Column::reserved(&key).is_none()).then(|| (key.to_string(), histogram))
+    });
+    let built_in = built_in.map(|(key, _, histogram)| (key.to_owned(), histogram));
+    built_in.into_iter().chain(labels).collect()
+}
+
+fn add<'a>(histogram: &mut Histogram<'a>, value: Cow<'a, str>) {
+    if histogram.len() < VALUES_MAX {
+        *histogram.entry(value).or_default() += 1;
+    }
+}
+
+/// Returns `true` if the values of a key name single agents.
+#[expect(clippy::disallowed_methods, reason = "the order does not matter")]
+fn is_identifying(key: &str, values: &Histogram<'_>) -> bool {
+    let is_distinct = || values.values().all(|count| *count == 1);
+    IDENTIFYING.contains(&key)
+        || values.len() >= VALUES_MAX
+        || values.len() >= DISTINCT_MIN && is_distinct()
+}
+
+/// The most frequent values that contain `part`.
+#[expect(
+    clippy::disallowed_methods,
+    reason = "the values are sorted afterwards"
+)]
+fn best_values(keys: &[(String, Histogram<'_>)], part: &str) -> Vec<Suggestion> {
+    let mut found = Vec::new();
+    for (key, histogram) in keys {
+        let values = histogram
+            .iter()
+            .filter(|(value, _)| contains_ignoring_case(value, part));
+        found.extend(values.map(|(value, count)| (Reverse(*count), value, key)));
+    }
+    if found.len() > ITEMS_MAX {
+        found.select_nth_unstable(ITEMS_MAX);
+        found.truncate(ITEMS_MAX);
+    }
+    found.sort_unstable();
+    let found = found
+        .into_iter()
+        .map(|(Reverse(count), value, key)| Suggestion::Value {
+            key: key.clone(),
+            value: value.to_string(),
+            count,
+        });
+    found.collect()
+}

@@ -1,0 +1,99 @@
+//! The health of the fleet over the last 24 hours, as this node has observed it since it started.
+
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use crate::view::timestamp::rfc3339;
+
+const MINUTE_MS: u64 = 60_000;
+const MINUTES_KEPT: u64 = 24 * 60;
+/// The number of points in a full trend: one for each quarter of an hour.
+const POINTS: u64 = 96;
+
+/// Numbers of agents at one time.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct HealthSample {
+    pub(crate) healthy: usize,
+    pub(crate) unhealthy: usize,
+    pub(crate) disconnected: usize,
+}
+
+/// Numbers of agents at the end of the worst minute of a period.
+#[derive(Debug, PartialEq, Eq, Serialize, ToSchema)]
+pub(crate) struct TrendPoint {
+    /// The beginning of the period.
+    at: String,
+    healthy: usize,
+    unhealthy: usize,
+    disconnected: usize,
+}
+
+/// The last sample of each minute, by minutes since 1970.
+#[derive(Debug, Default)]
+pub(crate) struct Trend(BTreeMap<u64, HealthSample>);
+
+impl Trend {
+    pub(crate) fn record(&mut self, wall_ms: u64, sample: HealthSample) {
+        let now = wall_ms / MINUTE_MS;
+        if self.0.insert(now, sample).is_none() {
+            // Samples lie in the future if the clock was set back.
+            self.0
+                .retain(|minute, _| *minute <= now && now - minute < MINUTES_KEPT);
+        }
+    }
+
+    /// Returns at most 97 points, oldest first. Their distance grows from 1 to 15 minutes during the first day.
+    pub(crate) fn points(&self) -> Vec<TrendPoint> {
+        let samples: Vec<_> = self.0.iter().collect();
+        let span = samples
+            .first()
+            .zip(samples.last())
+            .map_or(0, |(first, last)| last.0 - first.0);
+        let step = span / POINTS + 1;
+        let points = samples
+            .chunk_by(|a, b| a.0 / step == b.0 / step)
+            .filter_map(|period| {
+                let (minute, worst) = period
+                    .iter()
+                    .max_by_key(|(_, sample)| sample.unhealthy + sample.disconnected)?;
+                Some(TrendPoint {
+                    at: rfc3339(*minute / step * step * MINUTE_MS),
+                    healthy: worst.healthy,
+                    unhealthy: worst.unhealthy,
+                    disconnected: worst.disconnected,
+                })
+            });
+        points.collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_trend_covers_one_day_and_keeps_short_outages() {
+        let mut trend = Trend::default();
+        for minute in 0..2 * MINUTES_KEPT {
+            let unhealthy = usize::from(minute % MINUTES_KEPT == 20);
+            trend.record(
+                minute * MINUTE_MS,
+                HealthSample {
+                    healthy: 9,
+                    unhealthy,
+                    disconnected: 0,
+                },
+            );
+        }
+        let points = trend.points();
+        assert_eq!(points.len(), 96);
+        let outages = points.iter().filter(|point| point.unhealthy > 0);
+        assert!(
+            outages
+                .map(|point| &*point.at)
+                .eq(["1970-01-02T00:15:00.000Z"])
+        );
+    }
+}

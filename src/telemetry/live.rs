@@ -1,0 +1,87 @@
+//! Metrics of the event stream.
+
+use metrics::{Gauge, counter, describe_counter, describe_gauge, gauge};
+
+use super::names;
+
+/// Why a subscriber has to read its lists again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ResyncReason {
+    /// This node cannot continue from the event id of the client.
+    Expired,
+    /// Events were discarded before the client had read them.
+    Slow,
+    /// The client knows another history of the fleet.
+    Restored,
+}
+
+impl ResyncReason {
+    /// The name in events and metrics.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Expired => "expired",
+            Self::Slow => "slow",
+            Self::Restored => "restored",
+        }
+    }
+}
+
+/// Counts events that this node has produced.
+pub fn published(kind: &'static str, count: usize) {
+    counter!(names::LIVE_EVENTS, "event_type" => kind, "direction" => "published")
+        .increment(count as u64);
+}
+
+/// Counts events that were handed to a subscriber.
+pub fn delivered(kind: &'static str, count: usize) {
+    counter!(names::LIVE_EVENTS, "event_type" => kind, "direction" => "delivered")
+        .increment(count as u64);
+}
+
+/// Counts changes that were merged with another change of the same object.
+pub fn coalesced(count: usize) {
+    counter!(names::LIVE_COALESCED).increment(count as u64);
+}
+
+/// Counts a `resync` event.
+pub fn resynced(reason: ResyncReason) {
+    counter!(names::LIVE_RESYNCS, "reason" => reason.as_str()).increment(1);
+}
+
+/// The number of open streams.
+pub fn subscribers() -> Gauge {
+    gauge!(names::LIVE_SUBSCRIBERS)
+}
+
+/// Describes the metrics and makes them visible at 0.
+pub(super) fn register() {
+    describe_counter!(
+        names::LIVE_EVENTS,
+        "Events that were published, or delivered to a subscriber"
+    );
+    describe_counter!(
+        names::LIVE_COALESCED,
+        "Changes that were merged into another event"
+    );
+    describe_counter!(
+        names::LIVE_RESYNCS,
+        "Times that a subscriber had to read its lists again"
+    );
+    describe_counter!(
+        names::LIVE_DROPPED,
+        "Always 0: a subscriber that misses events gets a resync"
+    );
+    describe_gauge!(names::LIVE_SUBSCRIBERS, "Open event streams");
+    published("agent.changed", 0);
+    delivered("agent.changed", 0);
+    coalesced(0);
+    counter!(names::LIVE_DROPPED).absolute(0);
+    for reason in [
+        ResyncReason::Expired,
+        ResyncReason::Slow,
+        ResyncReason::Restored,
+    ] {
+        counter!(names::LIVE_RESYNCS, "reason" => reason.as_str()).absolute(0);
+    }
+    subscribers().set(0);
+}

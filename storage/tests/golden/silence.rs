@@ -1,0 +1,20 @@
+//! Samples of the silence of agents.
+
+use ampora_raft::ids::Fence;
+use ampora_raft::proposal::{Proposal, SilenceNote};
+use ampora_raft::records::Silence;
+
+use super::proposals::uid;
+
+pub(crate) const SILENCE: Silence = Silence {
+    fence: Fence(300),
+    since_ms: 1_700_000_000_000,
+    is_long: true,
+};
+
+pub(crate) fn proposal() -> Proposal {
+    Proposal::NoteSilence(vec![
+        (uid(1), SilenceNote::Silent(SILENCE)),
+        (uid(2), SilenceNote::Ended(Fence(301))),
+    ])
+}

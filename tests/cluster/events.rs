@@ -1,0 +1,197 @@
+//! Lists and events of real nodes: every node shows the same, and a stream continues on another node.
+
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpStream;
+
+use reqwest::Method;
+use serde_json::{Value, json};
+
+use crate::support::agent::Agent;
+use crate::support::cluster::{Cluster, SOON};
+use crate::support::{Node, eventually};
+
+/// A wait fails after this many comments, which a node sends after 15 s without events.
+const COMMENTS_MAX: usize = 6;
+
+/// A client of `GET /events`. It uses HTTP/1.0, so that the body is not chunked.
+struct Events {
+    reader: BufReader<TcpStream>,
+    last_id: String,
+}
+
+impl Events {
+    fn open(node: &Node, token: &str, kinds: &str, last_id: &str) -> Self {
+        let address = node.admin_url.trim_start_matches("http://");
+        let mut socket = TcpStream::connect(address).unwrap();
+        socket.set_read_timeout(Some(4 * SOON)).unwrap();
+        let headers =
+            format!("host: {address}\r\nauthorization: Bearer {token}\r\nlast-event-id: {last_id}");
+        write!(
+            socket,
+            "GET /api/v1/events?kinds={kinds} HTTP/1.0\r\n{headers}\r\n\r\n"
+        )
+        .unwrap();
+        let mut reader = BufReader::new(socket);
+        let mut status = String::new();
+        reader.read_line(&mut status).unwrap();
+        assert!(status.contains(" 200 "), "{status}");
+        Self {
+            reader,
+            last_id: last_id.to_owned(),
+        }
+    }
+
+    /// Returns the next batch, or `None` at the end of the stream.
+    fn batch(&mut self) -> Option<Vec<Value>> {
+        let (mut events, mut comments) = (Vec::new(), 0);
+        for line in (&mut self.reader).lines() {
+            match line.unwrap().split_once(": ") {
+                Some(("data", data)) => events.push(serde_json::from_str(data).unwrap()),
+                Some(("id", id)) => {
+                    id.clone_into(&mut self.last_id);
+                    return Some(events);
+                }
+                Some(("", _)) => comments += 1,
+                _ => {}
+            }
+            assert!(comments < COMMENTS_MAX, "the expected event did not come");
+        }
+        None
+    }
+
+    /// Reads until each expected event has come, given as its kind and fields of its object. A resync is a failure.
+    fn expect(&mut self, expected: &[(&str, Value)]) {
+        let mut missing = expected.to_vec();
+        while !missing.is_empty() {
+            for event in self.batch().expect("the stream is open") {
+                assert_ne!(event["kind"], "resync", "{event}");
+                missing.retain(|(kind, fields)| {
+                    let mut fields = fields.as_object().unwrap().iter();
+                    event["kind"] != *kind
+                        || fields.any(|(name, value)| event["object"][name] != *value)
+                });
+            }
+        }
+    }
+
+    fn expect_end(mut self) {
+        while self.batch().is_some() {}
+    }
+}
+
+/// Creates a viewer token that these nodes know. Returns its secret and its path.
+fn viewer(all: &Cluster, slots: &[u64]) -> (String, String) {
+    let (_, token) = all.change(
+        1,
+        Method::POST,
+        "/tokens",
+        &json!({"name": "watcher", "role": "viewer"}),
+    );
+    for slot in slots {
+        all.until(*slot, "/tokens", "the token is known", |list| {
+            list.to_string().contains("watcher").then_some(())
+        });
+    }
+    let field = |name: &str| token[name].as_str().expect("a new token");
+    (
+        field("token").to_owned(),
+        format!("/tokens/{}", field("id")),
+    )
+}
+
+#[test]
+fn a_stream_continues_on_another_node_after_the_leader_is_killed() {
+    let mut all = Cluster::three_with(&["opamp.auth=open"]);
+    let (token, token_path) = viewer(&all, &[1, 2, 3]);
+    let leader = all.leader(1);
+    let other = all.other(leader);
+    let mut events = Events::open(all.node(leader), &token, "", "");
+    let mut agent = Agent::connected("watched", all.node(other).opamp_addr);
+    agent.hello();
+    let row = json!({"instance_uid": agent.uid});
+    events.expect(&[("agent.connected", row.clone())]);
+
+    all.kill(leader);
+    all.write_until(other, "missed", 3 * SOON);
+    drop(agent);
+    let mut events = Events::open(all.node(other), &token, "", &events.last_id);
+    events.expect(&[
+        ("leader.changed", json!({})),
+        ("group.changed", json!({"name": "missed"})),
+        ("agent.disconnected", row),
+        ("node.changed", json!({"id": leader, "live": false})),
+    ]);
+    let summary = all.get(other, "/summary");
+    assert!(
+        summary["attention"].to_string().contains("node_down"),
+        "{summary}"
+    );
+
+    eventually("the token is revoked", SOON, || {
+        matches!(
+            all.try_ask(other, Method::DELETE, &token_path, None).0,
+            204 | 404
+        )
+        .then_some(())
+    });
+    events.expect_end();
+}
+
+#[test]
+fn every_node_shows_that_an_agent_fell_silent_and_was_heard_again() {
+    let all = Cluster::three_with(&["opamp.auth=open", "opamp.heartbeat_window_seconds=2"]);
+    let mut agent = Agent::connected("quiet", all.node(2).opamp_addr);
+    agent.hello();
+    for _ in 0..3 {
+        agent.beat();
+    }
+    for (state, beats) in [("disconnected", false), ("connected", true)] {
+        for slot in [1, 2, 3] {
+            all.until(
+                slot,
+                &format!("/agents?filter=state%3D{state}"),
+                state,
+                |list| {
+                    if beats {
+                        agent.beat()
+                    } else {
+                        agent.listen()
+                    }
+                    // The socket stays open, so the agent keeps its owner.
+                    (list["items"][0]["owner_node"] == 2).then_some(())
+                },
+            );
+        }
+    }
+}
+
+#[test]
+fn a_single_node_counts_its_streams_and_ends_them_when_it_stops() {
+    let mut all = Cluster::of_one();
+    let (token, _) = viewer(&all, &[1]);
+    let mut events = Events::open(all.node(1), &token, "group.*", "");
+    drop(Events::open(all.node(1), &token, "", ""));
+    all.put(1, "first");
+    events.expect(&[("group.changed", json!({"name": "first"}))]);
+    eventually("the closed stream is released", SOON, || {
+        (all.metric(1, "ampora_live_bus_subscribers") == 1.0).then_some(())
+    });
+    let delivered =
+        "ampora_live_bus_events_total{event_type=\"group.changed\",direction=\"delivered\"}";
+    assert!(all.metric(1, delivered) >= 1.0);
+    assert_eq!(all.get(1, "/summary")["trend"][0]["healthy"], 0);
+
+    let last_id = events.last_id.clone();
+    all.put(1, "second");
+    all.stop(1);
+    events.expect_end();
+    all.start_again(1);
+    let batch = Events::open(all.node(1), &token, "group.*", &last_id)
+        .batch()
+        .unwrap();
+    // The node has the change as an event only if it was still replaying its log when it began to publish.
+    assert!(
+        batch[0]["object"]["reason"] == "expired" || batch[0]["object"]["name"] == "second",
+        "{batch:?}"
+    );
+}
