@@ -1,4 +1,4 @@
-//! What does history in Postgres cost?
+//! Measures the cost of history in Postgres.
 //!
 //! Measures events per second written by the export, compared with plain COPY and with single inserts into the same
 //! table. Also measures the size of events, and the time of queries for pages of an agent and of the fleet at a past

@@ -17,7 +17,7 @@ const SOCKETS_PER_SOURCE: usize = 4_000;
 /// Interval between the bytes of a slow client.
 const DRIP: Duration = Duration::from_secs(1);
 
-/// What a client does.
+/// The behaviour of a client.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Kind {
     /// It sends nothing.

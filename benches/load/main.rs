@@ -26,7 +26,7 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Question {
-    /// What does an idle agent cost in memory, processor time and time to connect?
+    /// Measures the memory, processor time and time to connect of idle agents.
     Idle(idle::Idle),
     /// How many messages are answered per second of processor time, compared with a plain echo server and a server
     /// based on opamp-go?
@@ -35,9 +35,9 @@ enum Question {
     Assign(assign::Assign),
     /// How long does it take to request the full state of all agents after the server was killed?
     Returning(returning::Returning),
-    /// What do misbehaving clients cost, and how well are other agents served meanwhile?
+    /// Measures the cost of misbehaving clients and their effect on other agents.
     Storm(storm::Storm),
-    /// What do a page, a preview and a write cost in a large fleet, and how large is an agent record?
+    /// Measures pages, previews and writes in a large fleet, and the size of an agent record.
     Fleet(fleet::FleetSizes),
     /// How many events are delivered per second of processor time, and how soon on another node?
     Events(events::EventLoad),

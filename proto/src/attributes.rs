@@ -143,7 +143,7 @@ pub fn health_json(health: &wire::ComponentHealth) -> Value {
         .iter()
         .map(|(name, below)| (name.clone(), health_json(below)))
         .collect();
-    let mut shown = json!({
+    let mut object = json!({
         "healthy": health.healthy,
         "status": health.status,
         "last_error": health.last_error,
@@ -152,9 +152,9 @@ pub fn health_json(health: &wire::ComponentHealth) -> Value {
         "components": components,
     });
     if !health.attributes.is_empty() {
-        shown["attributes"] = map_json(&health.attributes);
+        object["attributes"] = map_json(&health.attributes);
     }
-    shown
+    object
 }
 
 /// The component list in the form that `/agents/{uid}/components` returns. The agent's hash is in lower-case hex.
@@ -165,17 +165,17 @@ pub fn components_json(list: &wire::AvailableComponents) -> Value {
 
 fn details_json(components: &BTreeMap<String, wire::ComponentDetails>) -> Value {
     let pairs = components.iter().map(|(name, details)| {
-        let mut shown = Map::new();
+        let mut object = Map::new();
         if !details.metadata.is_empty() {
-            shown.insert("metadata".to_owned(), map_json(&details.metadata));
+            object.insert("metadata".to_owned(), map_json(&details.metadata));
         }
         if !details.sub_component_map.is_empty() {
-            shown.insert(
+            object.insert(
                 "components".to_owned(),
                 details_json(&details.sub_component_map),
             );
         }
-        (name.clone(), Value::Object(shown))
+        (name.clone(), Value::Object(object))
     });
     Value::Object(pairs.collect())
 }

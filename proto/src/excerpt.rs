@@ -107,12 +107,12 @@ fn escape_around(text: &str, at: usize) -> Option<usize> {
             .iter()
             .rev()
             .take_while(|byte| **byte == b'\\');
-        let begins = match bytes[start] {
+        let is_escape_start = match bytes[start] {
             b'\\' => escaped.count() % 2 == 0,
             b'\x1b' => true,
             _ => false,
         };
-        begins && start + escape_bytes(&bytes[start..]) > at
+        is_escape_start && start + escape_bytes(&bytes[start..]) > at
     })
 }
 

@@ -158,11 +158,11 @@ pub struct IdempotencyRow {
 
 impl RowKey {
     /// The kinds of rows that are only on disk, ascending.
-    pub const BESIDE_MEMORY: [u8; 2] = [5, 12];
+    pub const DISK_ONLY_KINDS: [u8; 2] = [5, 12];
 
     /// Returns `true` if the row is only on disk. It is read and written through the store.
     pub fn is_disk_only(&self) -> bool {
-        Self::BESIDE_MEMORY.contains(&self.kind())
+        Self::DISK_ONLY_KINDS.contains(&self.kind())
     }
 
     /// Encodes the key: one byte for the kind, then the fields. Numbers are big-endian, and a name is last.

@@ -253,9 +253,9 @@ mod tests {
             body[..4].copy_from_slice(&n.to_be_bytes());
             bodies.put(&agent, BodyKind::Effective, body.into())
         };
-        let taken: Vec<_> = (0..100).map_while(report).collect();
-        assert_eq!(taken.len(), 16);
-        let newest = taken.last().expect("some");
+        let accepted: Vec<_> = (0..100).map_while(report).collect();
+        assert_eq!(accepted.len(), 16);
+        let newest = accepted.last().expect("some");
         assert_eq!(settled(&dir, &bodies, 2).await, [1024 * 1024; 2]);
         assert!(bodies.get(*newest).expect("readable").is_some());
         let other = Reporter::new(InstanceUid::from_u128(2), None, 0);

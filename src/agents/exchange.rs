@@ -149,10 +149,10 @@ pub fn begin(
             return Reply::ready(encode(source.transport, &reply), None);
         }
     };
-    let waits = !agent.with(|state| state.fence.is_some())
+    let must_wait = !agent.with(|state| state.fence.is_some())
         || !enrollment::is_enrolled(server, source, agent.uid)
         || source.transport == Transport::Http && delivery::is_waiting(server, agent.uid);
-    if !waits && let Ok(_turn) = agent.turn.try_lock() {
+    if !must_wait && let Ok(_guard) = agent.turn.try_lock() {
         last_seen::record(server, &agent, source, kind, incoming.message.sequence_num);
         let concluded = process(server, &agent, source, new_uid, incoming);
         return match concluded {
@@ -182,7 +182,7 @@ async fn handle(
     kind: MessageKind,
 ) -> ExchangeResult {
     let uid = incoming.uid;
-    let _turn = agent.turn.lock().await;
+    let _guard = agent.turn.lock().await;
     last_seen::record(server, &agent, source, kind, incoming.message.sequence_num);
     if let Err(error) = enrollment::enroll(server, source, agent.uid).await {
         server.leave(&agent, source.connection, ReleaseReason::Lost);
@@ -275,13 +275,13 @@ fn run_session(
             let bytes = incoming.message.encoded_len();
             server.full_states.settle(reserved, bytes, now_ms);
         }
-        let mut asked = None;
+        let mut reservation = None;
         let mut full_state_allowed = || {
-            asked = server.full_states.reserve(now_ms);
-            if asked.is_none() {
+            reservation = server.full_states.reserve(now_ms);
+            if reservation.is_none() {
                 server.deferred_full_states.lock().insert(agent.uid);
             }
-            asked.is_some()
+            reservation.is_some()
         };
         let components_known = |hash: &[u8]| {
             let view = server.consensus.view();
@@ -304,8 +304,8 @@ fn run_session(
         let acts = state.fence.is_some() && server.liveness.may_act(now_ms);
         state.session.set_owned(acts);
         let handled = state.session.handle_message(incoming, &mut context);
-        if let Some(asked) = asked {
-            state.full_state_reserved = asked;
+        if let Some(reservation) = reservation {
+            state.full_state_reserved = reservation;
         }
         server.schedule(agent.uid, state.session.poll_timeout());
         handled

@@ -154,8 +154,8 @@ async fn send_to_owner(
         headers: Vec::new(),
         body: body.clone(),
     };
-    let asked = remote_nodes.exchange(owner, exchange, FORWARD_TIMEOUT);
-    match tokio::time::timeout(FORWARD_TIMEOUT, asked).await {
+    let response = remote_nodes.exchange(owner, exchange, FORWARD_TIMEOUT);
+    match tokio::time::timeout(FORWARD_TIMEOUT, response).await {
         Ok(Ok(answer)) if answer.status == OK => Some(answer.body),
         Ok(Ok(answer)) => {
             tracing::debug!(
@@ -174,13 +174,13 @@ async fn send_to_owner(
 }
 
 /// Answers a forwarded poll if this node owns the session.
-pub async fn answer(server: &Arc<AgentServer>, asked: ForwardedPoll) -> ForwardedReply {
+pub async fn answer(server: &Arc<AgentServer>, request: ForwardedPoll) -> ForwardedReply {
     let without = |status| ForwardedReply {
         status,
         headers: Vec::new(),
         body: Bytes::new(),
     };
-    let Ok(incoming) = frame::decode_http(asked.body) else {
+    let Ok(incoming) = frame::decode_http(request.body) else {
         return without(BAD_REQUEST);
     };
     let Some(agent) = server.registry.get(incoming.uid) else {
@@ -198,7 +198,7 @@ pub async fn answer(server: &Arc<AgentServer>, asked: ForwardedPoll) -> Forwarde
         transport: Transport::Http,
         wake: None,
         client: None,
-        token: asked.token,
+        token: request.token,
         takes_over: false,
     };
     let reply = exchange::begin(server, &source, Ok(incoming));

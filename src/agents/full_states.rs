@@ -155,8 +155,8 @@ mod tests {
     #[test]
     fn unanswered_request_costs_its_estimate() {
         let mut budgets = Budgets::new(1_000_000, 1 << 20, 0);
-        let asked = (0..).take_while(|_| budgets.reserve(0).is_some()).count();
-        assert_eq!(asked, 32);
+        let granted = (0..).take_while(|_| budgets.reserve(0).is_some()).count();
+        assert_eq!(granted, 32);
         assert!(budgets.reserve(500).is_some());
     }
 

@@ -19,7 +19,7 @@ pub const LABELS_BYTES_MAX: usize = 4_416;
 const VALUE_BYTES_MAX: usize = 512;
 
 /// The total size of the keys kept for dropped labels.
-pub const CUT_BYTES_MAX: usize = 256;
+pub const DROPPED_KEYS_BYTES_MAX: usize = 256;
 
 /// Returns the labels that fit, sorted by key, and whether any were dropped.
 pub fn fitting(
@@ -38,12 +38,13 @@ pub fn fitting(
         .collect();
     // The sort is stable, so ties stay in key order.
     ranked.sort_by_key(|(rank, _)| *rank);
-    let (mut labels, mut server, mut cut_room) = (Vec::new(), LABELS_BYTES_MAX, CUT_BYTES_MAX);
+    let (mut labels, mut space, mut key_space) =
+        (Vec::new(), LABELS_BYTES_MAX, DROPPED_KEYS_BYTES_MAX);
     let mut is_cut = false;
     for ((_, _, bytes), attribute) in ranked {
         let key: Arc<str> = attribute.key.into();
-        if attribute.text.len() <= VALUE_BYTES_MAX && bytes <= server {
-            server -= bytes;
+        if attribute.text.len() <= VALUE_BYTES_MAX && bytes <= space {
+            space -= bytes;
             labels.push(Label {
                 key,
                 value: attribute.text.into(),
@@ -53,8 +54,8 @@ pub fn fitting(
         }
         is_cut = true;
         let bytes = label_bytes(&key, "");
-        if bytes <= cut_room {
-            cut_room -= bytes;
+        if bytes <= key_space {
+            key_space -= bytes;
             labels.push(Label::cut(key));
         }
     }

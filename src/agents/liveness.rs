@@ -253,9 +253,9 @@ async fn check_lease(server: &AgentServer) -> LeaseCheck {
 
 /// Registers a new epoch, discards the work of the old one, and reclaims all connected agents.
 async fn start_new_epoch(server: &Arc<AgentServer>) {
-    let over = server.liveness.epoch();
+    let ended_epoch = server.liveness.epoch();
     tracing::warn!(
-        epoch = over.0,
+        epoch = ended_epoch.0,
         "this node was declared dead; registering a new epoch"
     );
     server.liveness.invalidate();

@@ -91,28 +91,28 @@ impl LastReported {
         };
         match before.replace(digest.full) {
             Some(before) => before != digest.full,
-            None => record.is_none_or(|record| brief_of(record, digest.kind) != digest.brief),
+            None => record.is_none_or(|record| brief_hash(record, digest.kind) != digest.brief),
         }
     }
 
     /// Whether the report equals the last one of its kind.
     fn is_repeated(&self, digest: ReportDigest) -> bool {
-        let held = self.held.iter().flat_map(|held| held.iter());
-        let held = held.map(|held| held.digest);
-        let before = held.rev().find(|held| held.kind == digest.kind);
+        let pending = self.held.iter().flat_map(|pending| pending.iter());
+        let pending = pending.map(|pending| pending.digest);
+        let before = pending.rev().find(|pending| pending.kind == digest.kind);
         let event = || self.hashes.get(index_of(digest.kind)?).copied().flatten();
         before.map(|before| before.full).or_else(event) == Some(digest.full)
     }
 
     /// Holds a report until the fence of its session is known.
     fn hold(&mut self, digest: HeldReport) {
-        let held = self.held.get_or_insert_default();
-        let before = held.len();
-        held.retain(|held| held.digest.kind != digest.digest.kind);
-        if held.len() < before {
+        let pending = self.held.get_or_insert_default();
+        let before = pending.len();
+        pending.retain(|pending| pending.digest.kind != digest.digest.kind);
+        if pending.len() < before {
             DropReason::Collapsed.count(1);
         }
-        held.push(digest);
+        pending.push(digest);
     }
 }
 
@@ -140,10 +140,10 @@ impl AgentServer {
         let transport = state.transport;
         let at_ms = self.clock.wall_ms();
         self.record_event(uid, fence, at_ms, AgentEvent::Connected { transport });
-        let held = state.last_reported.held.take();
-        for held in held.into_iter().flat_map(|held| *held) {
-            if state.last_reported.update(held.digest, record) {
-                self.record_event(uid, fence, held.at_ms, held.event);
+        let pending = state.last_reported.held.take();
+        for pending in pending.into_iter().flat_map(|pending| *pending) {
+            if state.last_reported.update(pending.digest, record) {
+                self.record_event(uid, fence, pending.at_ms, pending.event);
             }
         }
     }
@@ -184,8 +184,8 @@ impl AgentServer {
             let released = ended.and_then(|record| record.released);
             let died = released.is_some_and(|released| released.reason == ReleaseReason::OwnerDied);
             if let Some(session) = session.filter(|_| died) {
-                let why = DisconnectReason::OwnerDied(session.node);
-                self.record_event(*uid, session.fence, at_ms, AgentEvent::Disconnected(why));
+                let reason = DisconnectReason::OwnerDied(session.node);
+                self.record_event(*uid, session.fence, at_ms, AgentEvent::Disconnected(reason));
             }
         }
     }
@@ -306,7 +306,7 @@ impl ReportDigest {
 }
 
 /// Computes the `brief` hash from a fleet record; 0 if the record has no such data.
-fn brief_of(record: &AgentRecord, kind: EventKind) -> u64 {
+fn brief_hash(record: &AgentRecord, kind: EventKind) -> u64 {
     let brief = match kind {
         EventKind::Connected | EventKind::Disconnected => None,
         EventKind::Health => record.health.as_ref().map(|health| {

@@ -74,9 +74,9 @@ impl Registry {
             }
         }
         // `make` reads the fleet, so call it without the lock.
-        let made = Arc::new(make());
+        let created = Arc::new(make());
         let mut shard = shard.write();
-        let agent = shard.entry(uid).or_insert(made);
+        let agent = shard.entry(uid).or_insert(created);
         (agent.clone(), f(agent))
     }
 

@@ -300,10 +300,10 @@ fn turns_unhealthy(
     record: Option<&AgentRecord>,
     last: Option<&LastProposed>,
 ) -> bool {
-    let held = record.and_then(|record| record.health.as_ref());
+    let stored = record.and_then(|record| record.health.as_ref());
     let was_healthy = last
         .and_then(|last| last.healthy)
-        .or(held.map(|held| held.healthy));
+        .or(stored.map(|stored| stored.healthy));
     let is_unhealthy = update.health.as_ref().is_some_and(|new| !new.healthy);
     was_healthy == Some(true) && is_unhealthy
 }

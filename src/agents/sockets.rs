@@ -39,10 +39,10 @@ impl SocketsByToken {
     /// Tells every socket whose token no longer exists to close.
     pub fn close_revoked(&self, fleet: &Fleet) {
         let by_token = self.by_token.lock();
-        let gone = by_token
+        let revoked = by_token
             .iter()
             .filter(|(token, _)| fleet.enrollment_token(token).is_none());
-        for wake in gone.flat_map(|(_, sockets)| sockets.values()) {
+        for wake in revoked.flat_map(|(_, sockets)| sockets.values()) {
             wake.revoke();
         }
     }
@@ -63,8 +63,11 @@ mod tests {
         }
         sockets.remove(&token, 2);
         sockets.close_revoked(&Fleet::default());
-        let taken = wakes.each_ref().map(|wake| wake.take());
-        assert_eq!(taken, [Some(Wakeup::Revoked), Some(Wakeup::Revoked), None]);
+        let wakeups = wakes.each_ref().map(|wake| wake.take());
+        assert_eq!(
+            wakeups,
+            [Some(Wakeup::Revoked), Some(Wakeup::Revoked), None]
+        );
         assert!(!wakes[0].is_set());
         for connection in 0..2 {
             sockets.remove(&token, connection);

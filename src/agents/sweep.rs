@@ -33,10 +33,10 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
         let now = UNIX_EPOCH + Duration::from_millis(server.clock.wall_ms());
         let sweeper = server.clone();
         let swept = server.tasks.spawn_blocking(move || {
-            let named = referenced_bodies(&view.fleet);
+            let referenced = referenced_bodies(&view.fleet);
             let older_than = now.checked_sub(AGE_MIN).unwrap_or(SystemTime::UNIX_EPOCH);
             let is_here = |uid| sweeper.registry.get(uid).is_some();
-            let keep = |hash| named.contains(&hash);
+            let keep = |hash| referenced.contains(&hash);
             let bodies = &sweeper.bodies;
             bodies.sweep(BODIES_BYTES_MAX, older_than, keep, is_here)
         });
@@ -55,11 +55,11 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
 
 /// Returns the bodies that records refer to.
 fn referenced_bodies(fleet: &Fleet) -> BTreeSet<BodyHash> {
-    let mut named = BTreeSet::new();
+    let mut referenced = BTreeSet::new();
     for agent in fleet.agent_records(None) {
-        named.extend(agent.effective);
-        named.extend(agent.components);
-        named.extend(agent.health.as_ref().and_then(|health| health.body));
+        referenced.extend(agent.effective);
+        referenced.extend(agent.components);
+        referenced.extend(agent.health.as_ref().and_then(|health| health.body));
     }
-    named
+    referenced
 }

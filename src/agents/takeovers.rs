@@ -26,22 +26,22 @@ struct TakeoverIndex {
 impl Takeovers {
     /// Records that the agent's session was taken from the node `from`.
     pub fn record(&self, uid: InstanceUid, from: NodeId, now_ms: u64) {
-        let mut taken = self.0.lock();
-        taken.expire(now_ms);
-        taken.remove(uid);
-        if taken.by_uid.len() >= TAKEOVERS_MAX
-            && let Some((_, oldest)) = taken.by_time.first().copied()
+        let mut takeovers = self.0.lock();
+        takeovers.expire(now_ms);
+        takeovers.remove(uid);
+        if takeovers.by_uid.len() >= TAKEOVERS_MAX
+            && let Some((_, oldest)) = takeovers.by_time.first().copied()
         {
-            taken.remove(oldest);
+            takeovers.remove(oldest);
         }
-        taken.by_uid.insert(uid, (now_ms, from));
-        taken.by_time.insert((now_ms, uid));
+        takeovers.by_uid.insert(uid, (now_ms, from));
+        takeovers.by_time.insert((now_ms, uid));
     }
 
     /// Returns the time until the session may be taken over again.
     pub fn wait_ms(&self, uid: InstanceUid, now_ms: u64) -> u64 {
-        let taken = self.0.lock();
-        let at_ms = taken.by_uid.get(&uid).map(|(at_ms, _)| *at_ms);
+        let takeovers = self.0.lock();
+        let at_ms = takeovers.by_uid.get(&uid).map(|(at_ms, _)| *at_ms);
         at_ms.map_or(0, |at_ms| {
             at_ms.saturating_add(TAKEOVER_MS).saturating_sub(now_ms)
         })
@@ -49,16 +49,16 @@ impl Takeovers {
 
     /// Whether the session was taken from any node within the last minute.
     pub fn is_recent(&self, uid: InstanceUid, now_ms: u64) -> bool {
-        let mut taken = self.0.lock();
-        taken.expire(now_ms);
-        taken.by_uid.contains_key(&uid)
+        let mut takeovers = self.0.lock();
+        takeovers.expire(now_ms);
+        takeovers.by_uid.contains_key(&uid)
     }
 
     /// Whether the session was taken from `node` within the last minute.
     pub fn was_taken_from(&self, uid: InstanceUid, node: NodeId, now_ms: u64) -> bool {
-        let mut taken = self.0.lock();
-        taken.expire(now_ms);
-        taken
+        let mut takeovers = self.0.lock();
+        takeovers.expire(now_ms);
+        takeovers
             .by_uid
             .get(&uid)
             .is_some_and(|(_, from)| *from == node)

@@ -14,7 +14,7 @@ use super::undescribed::Undescribed;
 const TICK: Duration = Duration::from_millis(250);
 
 /// The maximum number of deferred full state requests processed per tick.
-const ASKED_PER_TICK_MAX: usize = 4_096;
+const REQUESTS_PER_TICK_MAX: usize = 4_096;
 
 /// Ticks between checks of all polling agents. Their timeout is tens of seconds.
 const TICKS_PER_SWEEP: u32 = 20;
@@ -81,7 +81,7 @@ fn request_deferred_states(server: &AgentServer) {
     if !server.liveness.may_act(now_ms) {
         return;
     }
-    for _ in 0..ASKED_PER_TICK_MAX {
+    for _ in 0..REQUESTS_PER_TICK_MAX {
         if server.full_states.is_exhausted(now_ms) {
             return;
         }
@@ -91,19 +91,19 @@ fn request_deferred_states(server: &AgentServer) {
         let Some(agent) = server.registry.get(uid) else {
             continue;
         };
-        let asked = agent.with(|state| {
-            let mut asked = None;
+        let is_requested = agent.with(|state| {
+            let mut reservation = None;
             let mut allowed = || {
-                asked = server.full_states.reserve(now_ms);
-                asked.is_some()
+                reservation = server.full_states.reserve(now_ms);
+                reservation.is_some()
             };
             state.session.push_full_state(now_ms, &mut allowed);
-            if let Some(asked) = asked {
-                state.full_state_reserved = asked;
+            if let Some(reservation) = reservation {
+                state.full_state_reserved = reservation;
             }
-            asked.is_some()
+            reservation.is_some()
         });
-        if asked {
+        if is_requested {
             agent.wake();
         }
     }

@@ -231,11 +231,12 @@ fn labels(given: BTreeMap<String, String>) -> Result<Labels, Problem> {
             ),
         ));
     }
-    let fine = |text: &str, max: usize| text.len() <= max && !text.chars().any(char::is_control);
+    let is_valid =
+        |text: &str, max: usize| text.len() <= max && !text.chars().any(char::is_control);
     let is_bad = |(key, value): &(&String, &String)| {
         key.is_empty()
-            || !fine(key, SERVER_LABEL_KEY_BYTES_MAX)
-            || !fine(value, SERVER_LABEL_VALUE_BYTES_MAX)
+            || !is_valid(key, SERVER_LABEL_KEY_BYTES_MAX)
+            || !is_valid(value, SERVER_LABEL_VALUE_BYTES_MAX)
     };
     if given.iter().any(|label| is_bad(&label)) {
         return Err(Problem::at(

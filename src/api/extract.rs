@@ -84,8 +84,8 @@ impl WriteRequest {
         api: &Api,
         proposal: Proposal,
     ) -> Result<Committed, Problem> {
-        let asked = proposal.asked(self.client.0.to_string().into());
-        let committed = api.backend.propose(self.origin.clone(), asked).await?;
+        let audited = proposal.asked(self.client.0.to_string().into());
+        let committed = api.backend.propose(self.origin.clone(), audited).await?;
         Ok(committed)
     }
 
@@ -209,8 +209,8 @@ impl ReadRequest {
             request_id: recorded_id(&self.request_id, &self.caller),
             idempotency: None,
         };
-        let asked = proposal.asked(self.client.0.to_string().into());
-        Ok(api.backend.propose(origin, asked).await?)
+        let audited = proposal.asked(self.client.0.to_string().into());
+        Ok(api.backend.propose(origin, audited).await?)
     }
 }
 
@@ -280,8 +280,8 @@ pub(super) async fn read(
     if declared.is_some_and(|length| length > bytes_max as u64) {
         return Err(too_large());
     }
-    let whole = Limited::new(body, bytes_max).collect();
-    match tokio::time::timeout(timeout, whole).await {
+    let collected = Limited::new(body, bytes_max).collect();
+    match tokio::time::timeout(timeout, collected).await {
         Err(_) => Err(Problem::new(
             Code::RequestTimeout,
             format_args!("the body did not arrive within {} s", timeout.as_secs()),

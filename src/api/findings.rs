@@ -32,14 +32,14 @@ pub(crate) struct Finding {
 impl Finding {
     /// Converts a finding, resolving its file name and redacting its message.
     pub(crate) fn of(files: &Files, found: check::Finding) -> Finding {
-        let place = found.place;
-        let file = files.iter().nth(place.file);
+        let location = found.place;
+        let file = files.iter().nth(location.file);
         Finding {
-            column: place.column,
-            end_column: place.end_column,
-            end_line: place.end_line,
+            column: location.column,
+            end_column: location.end_column,
+            end_line: location.end_line,
             file: file.map_or_else(String::new, |file| file.name.clone()),
-            line: place.line,
+            line: location.line,
             message: redact::text(&found.message).into_owned(),
             path: found.path,
             rule: found.rule,

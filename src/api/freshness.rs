@@ -88,8 +88,8 @@ mod tests {
     use super::*;
 
     fn split(uri: &str) -> Option<(bool, String)> {
-        let taken = split_consistent(&uri.parse().expect("a valid URI")).ok()?;
-        Some((taken.0, taken.1.to_string()))
+        let parts = split_consistent(&uri.parse().expect("a valid URI")).ok()?;
+        Some((parts.0, parts.1.to_string()))
     }
 
     #[test]

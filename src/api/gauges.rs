@@ -56,9 +56,9 @@ pub(super) async fn sample(api: &Api) {
 
 async fn count_all(api: &Api) {
     let status = api.backend.status();
-    let leads = status.leader == Some(status.node);
+    let is_leader = status.leader == Some(status.node);
     metrics::gauge!(names::RAFT_TERM).set(to_gauge(status.term));
-    metrics::gauge!(names::RAFT_LEADER).set(f64::from(u8::from(leads)));
+    metrics::gauge!(names::RAFT_LEADER).set(f64::from(u8::from(is_leader)));
     metrics::gauge!(names::RAFT_LAST_LOG_INDEX).set(to_gauge(status.last_log_index));
     metrics::gauge!(names::RAFT_APPLIED_INDEX).set(to_gauge(status.applied_index));
     replication_lag(&status);

@@ -38,11 +38,14 @@ impl Hosts {
     /// Returns whether the URI authority (HTTP/2) and every `Host` header (HTTP/1) are allowed. A
     /// request with neither is accepted, because it cannot come from a browser.
     pub(super) fn allows(&self, uri: &Uri, headers: &HeaderMap) -> bool {
-        let given = uri.authority().map(Authority::as_str);
+        let authority = uri.authority().map(Authority::as_str);
         let headers = headers.get_all(header::HOST).iter();
         // A non-ASCII value becomes the empty name, which is rejected.
         let headers = headers.map(|value| value.to_str().unwrap_or_default());
-        given.into_iter().chain(headers).all(|name| self.has(name))
+        authority
+            .into_iter()
+            .chain(headers)
+            .all(|name| self.has(name))
     }
 
     fn has(&self, name: &str) -> bool {

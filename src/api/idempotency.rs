@@ -121,8 +121,8 @@ mod tests {
         assert_eq!(given, scoped_key(REQUEST.user, "k 1"));
         assert_ne!(given, scoped_key("other", "k 1"));
         assert_ne!(given, scoped_key(REQUEST.user, "k 2"));
-        let made = idempotency(&HeaderMap::new(), REQUEST, [7; 16]).unwrap();
-        assert_eq!(&*made.key, "made-07070707070707070707070707070707");
+        let generated = idempotency(&HeaderMap::new(), REQUEST, [7; 16]).unwrap();
+        assert_eq!(&*generated.key, "made-07070707070707070707070707070707");
     }
 
     #[test]

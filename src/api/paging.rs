@@ -177,14 +177,14 @@ pub fn take<T, K: AsRef<[u8]>>(
     page: &Page,
     key: impl Fn(&T) -> K,
 ) -> (Vec<T>, Option<String>) {
-    let mut taken: Vec<T> = items.take(page.limit + 1).collect();
-    let more = taken.len() > page.limit;
-    taken.truncate(page.limit);
-    let next = taken
+    let mut page_items: Vec<T> = items.take(page.limit + 1).collect();
+    let more = page_items.len() > page.limit;
+    page_items.truncate(page.limit);
+    let next = page_items
         .last()
         .filter(|_| more)
         .map(|last| page.token(key(last).as_ref()));
-    (taken, next)
+    (page_items, next)
 }
 
 #[cfg(test)]

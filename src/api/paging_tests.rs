@@ -105,13 +105,14 @@ impl ListEndpoint {
                 app.write(Method::DELETE, &path).send().await;
             }
             (ListEndpoint::Dispatches, Mutation::Add(_)) => {
-                let nobody = json!({"action": {"restart": {}}, "target": {"selector": "no=body"}});
-                let made = app
+                let unmatched =
+                    json!({"action": {"restart": {}}, "target": {"selector": "no=body"}});
+                let response = app
                     .write(Method::POST, "/dispatches")
-                    .json(&nobody)
+                    .json(&unmatched)
                     .send()
                     .await;
-                made.ok(202);
+                response.ok(202);
             }
             (ListEndpoint::Deliveries, Mutation::Add(n)) => {
                 app.agent(u128::from(n) + 1, &[]);

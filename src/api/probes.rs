@@ -122,15 +122,15 @@ const ADDRESS_PREFIX: &str = "Postgres at ";
 
 /// Removes the database address and quoted names, such as user names, from a reason.
 fn anonymize(reason: &str) -> String {
-    let mut shown = String::with_capacity(reason.len());
+    let mut output = String::with_capacity(reason.len());
     let mut rest = reason;
     while let Some((before, after)) = rest.split_once(ADDRESS_PREFIX) {
-        shown.push_str(before);
-        shown.push_str("Postgres");
+        output.push_str(before);
+        output.push_str("Postgres");
         rest = after.find(' ').map_or("", |end| &after[end..]);
     }
-    shown.push_str(rest);
-    let parts = shown.split('"').enumerate();
+    output.push_str(rest);
+    let parts = output.split('"').enumerate();
     let parts = parts.map(|(at, part)| if at % 2 == 0 { part } else { "\"…\"" });
     parts.collect()
 }

@@ -280,16 +280,16 @@ fn session_routes() -> Vec<Route> {
 
 /// Tokens of operators and agents.
 fn access_routes() -> Vec<Route> {
-    let of = |method, path, handler| Route::new(method, path, ADMIN, handler);
+    let admin_route = |method, path, handler| Route::new(method, path, ADMIN, handler);
     vec![
-        of(Method::GET, "/api/v1/tokens", get(tokens::list)),
-        of(Method::POST, "/api/v1/tokens", post(tokens::create)),
-        of(
+        admin_route(Method::GET, "/api/v1/tokens", get(tokens::list)),
+        admin_route(Method::POST, "/api/v1/tokens", post(tokens::create)),
+        admin_route(
             Method::DELETE,
             "/api/v1/tokens/{id}",
             delete(tokens::delete),
         ),
-        of(
+        admin_route(
             Method::GET,
             "/api/v1/enrollment-tokens",
             get(enrollment_tokens::list),
@@ -306,7 +306,7 @@ fn access_routes() -> Vec<Route> {
             OPERATOR,
             post(enrollment_tokens::create),
         ),
-        of(
+        admin_route(
             Method::DELETE,
             "/api/v1/enrollment-tokens/{id}",
             delete(enrollment_tokens::delete),

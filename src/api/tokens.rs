@@ -233,9 +233,9 @@ impl TokenExpiry {
 pub(super) fn validate_token_name(name: &str) -> Result<Arc<str>, Problem> {
     let bytes = name.as_bytes();
     let starts = bytes.first().is_some_and(u8::is_ascii_alphanumeric);
-    let ends = bytes.last().is_some_and(|byte| *byte != b' ');
-    let fine = |byte: &u8| byte.is_ascii_alphanumeric() || b" ._-@+".contains(byte);
-    if starts && ends && bytes.len() <= NAME_BYTES_MAX && bytes.iter().all(fine) {
+    let has_valid_end = bytes.last().is_some_and(|byte| *byte != b' ');
+    let is_allowed = |byte: &u8| byte.is_ascii_alphanumeric() || b" ._-@+".contains(byte);
+    if starts && has_valid_end && bytes.len() <= NAME_BYTES_MAX && bytes.iter().all(is_allowed) {
         return Ok(Arc::from(name));
     }
     Err(Problem::at(

@@ -14,11 +14,11 @@ fn options_that_choose_a_node_are_explained_once() {
     let mut command = args::command();
     command.build();
     let mut help = |words: &[&str]| {
-        let mut of = &mut command;
+        let mut current = &mut command;
         for word in words {
-            of = of.find_subcommand_mut(word).expect("a command");
+            current = current.find_subcommand_mut(word).expect("a command");
         }
-        of.render_long_help().to_string()
+        current.render_long_help().to_string()
     };
     assert!(help(&[]).contains("--client-cert") && help(&["serve"]).contains("--data-dir <DIR>"));
     for words in [

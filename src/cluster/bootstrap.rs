@@ -75,12 +75,12 @@ pub async fn resolve_identity(
         }
         return Ok(Bootstrap::of(identity));
     }
-    let Some(by) = &config.cluster.join else {
+    let Some(join_by) = &config.cluster.join else {
         let identity = NodeIdentity::founder(config.node.id);
         identity.write(&config.node.data_dir)?;
         return Ok(Bootstrap::of(identity));
     };
-    let (token, first) = read_token(by, config.cluster.join_token_file.as_deref())?;
+    let (token, first) = read_token(join_by, config.cluster.join_token_file.as_deref())?;
     let near = first.or_else(|| token.addresses.first().map(|address| &**address));
     let address = peering.open(None, near, peer_service).await?;
     let newcomer = newcomer(config, peering, address);

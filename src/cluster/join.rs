@@ -116,11 +116,12 @@ pub async fn request_join(
     let bearer = token.key()?;
     let (since, mut pause, mut tries) = (SystemClock.micros(), PAUSE, 0);
     loop {
-        let asked = try_members(token, &bearer, first, newcomer).await;
+        let response = try_members(token, &bearer, first, newcomer).await;
         tries += 1;
-        let Err(error @ (JoinError::Unreachable { .. } | JoinError::UnknownToken { .. })) = asked
+        let Err(error @ (JoinError::Unreachable { .. } | JoinError::UnknownToken { .. })) =
+            response
         else {
-            return asked;
+            return response;
         };
         let is_temporary = matches!(
             error,
@@ -194,9 +195,9 @@ async fn try_members(
     first: Option<&str>,
     newcomer: &JoiningNode,
 ) -> Result<JoinAccepted, JoinError> {
-    let named = token.addresses.iter().map(|address| &**address);
+    let addresses = token.addresses.iter().map(|address| &**address);
     let mut tried: Vec<FailedJoin<'_>> = Vec::new();
-    for address in first.into_iter().chain(named) {
+    for address in first.into_iter().chain(addresses) {
         if tried.iter().any(|before| before.address == address) {
             continue;
         }

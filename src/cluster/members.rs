@@ -26,7 +26,7 @@ const LEAVING_CHECKS_MIN: u32 = 3;
 const LEAVING_CHECKS_MAX: u32 = 12;
 
 /// The time limit for a role change, which may take a leadership transfer and two entries.
-const SETTLE_WITHIN: Duration = Duration::from_secs(10);
+const ROLE_CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 const SETTLE_POLL: Duration = Duration::from_millis(10);
 
 /// The state that the leader keeps between checks.
@@ -70,7 +70,7 @@ pub async fn wait_for_role(consensus: &Consensus, node: NodeId, role: MemberRole
         if status.voters.contains(&node) == (role == MemberRole::Voter) {
             return true;
         }
-        if waited >= SETTLE_WITHIN {
+        if waited >= ROLE_CHANGE_TIMEOUT {
             return false;
         }
         tokio::time::sleep(SETTLE_POLL).await;
@@ -199,11 +199,17 @@ mod tests {
     #[test]
     fn removal_waits_a_limited_time_for_the_node_to_catch_up() {
         let mut tracker = MembershipTracker::default();
-        let heard = |tracker: &mut MembershipTracker, lag| {
+        let checks_until_notified = |tracker: &mut MembershipTracker, lag| {
             (1..=LEAVING_CHECKS_MAX).find(|_| tracker.is_notified(NodeId(2), lag))
         };
-        assert_eq!(heard(&mut tracker, Some(0)), Some(LEAVING_CHECKS_MIN));
+        assert_eq!(
+            checks_until_notified(&mut tracker, Some(0)),
+            Some(LEAVING_CHECKS_MIN)
+        );
         tracker.observe(&status(&[1], &[]));
-        assert_eq!(heard(&mut tracker, Some(5)), Some(LEAVING_CHECKS_MAX));
+        assert_eq!(
+            checks_until_notified(&mut tracker, Some(5)),
+            Some(LEAVING_CHECKS_MAX)
+        );
     }
 }

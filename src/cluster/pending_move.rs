@@ -100,13 +100,13 @@ impl PendingMove {
             return Ok(None);
         }
         let moving: Self = serde_json::from_slice(&bytes).map_err(MoveError::Damaged)?;
-        let aside = data_dir.join(format!("set-aside-{}", moving.noted_ms));
-        let is_begun = aside.is_dir();
+        let archive_dir = data_dir.join(format!("set-aside-{}", moving.noted_ms));
+        let is_begun = archive_dir.is_dir();
         if !is_begun {
-            std::fs::create_dir(&aside)?;
+            std::fs::create_dir(&archive_dir)?;
         }
         for name in OLD {
-            let (from, to) = (data_dir.join(name), aside.join(name));
+            let (from, to) = (data_dir.join(name), archive_dir.join(name));
             // If the target exists, it was moved before a crash, and the source is already new.
             if !to.try_exists()? && from.try_exists()? {
                 std::fs::rename(from, to)?;
@@ -115,7 +115,7 @@ impl PendingMove {
         moving.install(data_dir)?;
         std::fs::remove_file(data_dir.join(FILE))?;
         std::fs::File::open(data_dir)?.sync_all()?;
-        Ok(Some(aside))
+        Ok(Some(archive_dir))
     }
 
     fn install(self, data_dir: &Path) -> Result<(), MoveError> {
@@ -142,7 +142,7 @@ mod tests {
     use super::*;
     use crate::cluster::peer::{MemberAddress, NodeKey};
 
-    fn there(path: &Path) -> bool {
+    fn path_exists(path: &Path) -> bool {
         path.try_exists().unwrap()
     }
 
@@ -182,7 +182,7 @@ mod tests {
     fn nothing_changes_without_a_pending_move() {
         let dir = alone();
         assert_eq!(PendingMove::finish(dir.path()).unwrap(), None);
-        assert!(there(&dir.path().join("store/rows")));
+        assert!(path_exists(&dir.path().join("store/rows")));
     }
 
     #[test]
@@ -193,8 +193,10 @@ mod tests {
             .unwrap();
         let aside = PendingMove::finish(dir.path()).unwrap().unwrap();
         assert_eq!(std::fs::read(aside.join("store/rows")).unwrap(), b"old");
-        assert!(there(&aside.join("identity.json")));
-        assert!(!there(&dir.path().join("store")) && there(&dir.path().join("peer.key")));
+        assert!(path_exists(&aside.join("identity.json")));
+        assert!(
+            !path_exists(&dir.path().join("store")) && path_exists(&dir.path().join("peer.key"))
+        );
         let identity = NodeIdentity::read(dir.path(), None).unwrap().unwrap();
         assert_eq!((identity.node, identity.cluster), (NodeId(3), Some(0xa1)));
         let book = AddressBook::load(dir.path()).unwrap();

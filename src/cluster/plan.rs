@@ -54,12 +54,12 @@ pub fn next(members: &MembershipView) -> Option<MembershipChange> {
     }
     // A single node has no peer records before its first join token.
     if !members.peers.is_empty()
-        && let Some(gone) = members
+        && let Some(removed) = members
             .learners
             .iter()
             .find(|node| !members.peers.contains(node))
     {
-        return Some(MembershipChange::Remove(*gone));
+        return Some(MembershipChange::Remove(*removed));
     }
     plan_demotion(members).or_else(|| plan_promotion(members).map(MembershipChange::SetVoters))
 }

@@ -33,7 +33,7 @@ pub enum QuorumError {
     /// Too few voters would be live after the change.
     #[error(
         "{before} {}, {live_before} live; {change} leaves {after} {} of which {live_after} {} live: quorum needs {needs}",
-        many(*before), many(*after), are(*live_after)
+        many(*before), many(*after), is_or_are(*live_after)
     )]
     WouldLose {
         /// The current number of voters.
@@ -51,7 +51,7 @@ pub enum QuorumError {
     },
     /// The proposed leader is not a live voter.
     #[error(
-        "{voters} {}, {live} live; node {node} {}: only a live voter can lead", many(*voters), unfit(*why)
+        "{voters} {}, {live} live; node {node} {}: only a live voter can lead", many(*voters), ineligible_text(*why)
     )]
     CannotLead {
         /// The proposed leader.
@@ -98,7 +98,7 @@ pub fn no_leader(status: &RaftStatus, unreachable: &BTreeSet<NodeId>) -> String 
     if reached < needs {
         return format!(
             "{reached} of {voters} voters {} in reach, {needs} are needed",
-            are(reached)
+            is_or_are(reached)
         );
     }
     match status.leader.filter(|leader| *leader != status.node) {
@@ -204,14 +204,14 @@ const fn many(count: usize) -> &'static str {
     if count == 1 { "voter" } else { "voters" }
 }
 
-const fn unfit(why: Ineligible) -> &'static str {
+const fn ineligible_text(why: Ineligible) -> &'static str {
     match why {
         Ineligible::NotVoter => "does not vote",
         Ineligible::NotLive => "is not live",
     }
 }
 
-const fn are(count: usize) -> &'static str {
+const fn is_or_are(count: usize) -> &'static str {
     if count == 1 { "is" } else { "are" }
 }
 

@@ -37,11 +37,12 @@ pub async fn wait_for_removal(peering: &Peering, consensus: &Consensus, identity
             .into_keys()
             .filter(|id| *id != identity.node)
             .collect();
-        let some = others.iter().cycle().skip(round * PEERS_PER_ROUND);
-        let some = some.take(others.len().min(PEERS_PER_ROUND));
+        let selected = others.iter().cycle().skip(round * PEERS_PER_ROUND);
+        let selected = selected.take(others.len().min(PEERS_PER_ROUND));
         round = (round + 1) % others.len().max(1);
         let call = PeerCall::Hello(hello_request(cluster));
-        let answers = join_all(some.map(|node| peering.peers.request(*node, &call, PERIOD))).await;
+        let answers =
+            join_all(selected.map(|node| peering.peers.request(*node, &call, PERIOD))).await;
         let own = RemovalNotice {
             cluster_id: cluster,
             node: identity.node,

@@ -103,8 +103,8 @@ impl JoinToken {
         }
         let bytes = URL_SAFE_NO_PAD.decode(coded);
         let bytes = bytes.map_err(|_| JoinTokenError::Damaged)?;
-        let cut = bytes.len().checked_sub(SUM_BYTES);
-        let (payload, checksum) = bytes.split_at(cut.ok_or(JoinTokenError::Damaged)?);
+        let payload_len = bytes.len().checked_sub(SUM_BYTES);
+        let (payload, checksum) = bytes.split_at(payload_len.ok_or(JoinTokenError::Damaged)?);
         if sum(payload) != *checksum {
             return Err(JoinTokenError::Damaged);
         }
@@ -158,16 +158,16 @@ impl TokenReader<'_> {
     }
 
     fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
-        let (taken, rest) = self.0.split_first_chunk()?;
+        let (head, rest) = self.0.split_first_chunk()?;
         self.0 = rest;
-        Some(*taken)
+        Some(*head)
     }
 
     fn address(&mut self) -> Option<Arc<str>> {
         let length = usize::from(self.byte()?);
-        let (taken, rest) = self.0.split_at_checked(length)?;
+        let (head, rest) = self.0.split_at_checked(length)?;
         self.0 = rest;
-        let text = std::str::from_utf8(taken).ok()?;
+        let text = std::str::from_utf8(head).ok()?;
         let is_sane = text.contains(':') && text.bytes().all(|byte| byte.is_ascii_graphic());
         (is_sane && length <= ADDRESS_BYTES_MAX).then(|| text.into())
     }

@@ -38,13 +38,13 @@ impl QuorumLoss {
             None if has_quorum => return None,
             since_ms => since_ms.unwrap_or(now_ms),
         };
-        let lasted = Duration::from_millis(now_ms.saturating_sub(since_ms));
+        let duration = Duration::from_millis(now_ms.saturating_sub(since_ms));
         if has_quorum {
             let before = std::mem::take(self);
-            return before.is_logged.then_some(QuorumEvent::Restored(lasted));
+            return before.is_logged.then_some(QuorumEvent::Restored(duration));
         }
         self.since_ms = Some(since_ms);
-        if self.is_logged || lasted < LOGGED_AFTER {
+        if self.is_logged || duration < LOGGED_AFTER {
             return None;
         }
         self.is_logged = true;

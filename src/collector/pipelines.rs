@@ -312,9 +312,9 @@ fn check_connectors(
 ) {
     for connector in &connectors.nodes {
         let id = normalized(connector);
-        let takes = lists.iter().any(|pipeline| pipeline.exporters.has(&id));
-        let gives = lists.iter().any(|pipeline| pipeline.receivers.has(&id));
-        let message = match (takes, gives) {
+        let is_exporter = lists.iter().any(|pipeline| pipeline.exporters.has(&id));
+        let is_receiver = lists.iter().any(|pipeline| pipeline.receivers.has(&id));
+        let message = match (is_exporter, is_receiver) {
             (true, false) => format!("connector {id:?} is the receiver of no pipeline"),
             (false, true) => format!("connector {id:?} is the exporter of no pipeline"),
             (true, true) | (false, false) => continue,

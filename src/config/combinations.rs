@@ -129,7 +129,7 @@ fn check_listeners(
             ),
         );
     }
-    let mut taken: Vec<(&str, SocketAddr)> = Vec::new();
+    let mut bound: Vec<(&str, SocketAddr)> = Vec::new();
     let all = [
         ("opamp.listen", Some(opamp.listen)),
         ("admin.listen", Some(admin.listen)),
@@ -140,12 +140,12 @@ fn check_listeners(
         let Some(listen) = listen.filter(|listen| listen.port() != 0) else {
             continue;
         };
-        if let Some((other, _)) = taken.iter().find(|(_, address)| collide(*address, listen)) {
+        if let Some((other, _)) = bound.iter().find(|(_, address)| collide(*address, listen)) {
             // Blame the key that was set, not the one that has its default.
             let set = if is_set(key) { key } else { *other };
             report(set, format!("`{key}` and `{other}` are both {listen}"));
         }
-        taken.push((key, listen));
+        bound.push((key, listen));
     }
 }
 

@@ -65,10 +65,11 @@ impl Layer {
         for (name, value) in environment {
             let unprefixed = name.strip_prefix("AMPORA_");
             let Some(path) = unprefixed.or(Some(name)).filter(|path| path.contains("__")) else {
-                if let Some(meant) = spelling::suggest_variable(name).filter(|_| !value.is_empty())
+                if let Some(suggestion) =
+                    spelling::suggest_variable(name).filter(|_| !value.is_empty())
                 {
                     layer.notes.push(format!(
-                        "environment variable {name} is ignored: did you mean {meant}?"
+                        "environment variable {name} is ignored: did you mean {suggestion}?"
                     ));
                 }
                 continue;
@@ -79,11 +80,11 @@ impl Layer {
             if unprefixed.is_none() && !spelling::is_legacy_section(section) {
                 continue;
             }
-            let given = RawValue {
+            let raw = RawValue {
                 value: text_value(value),
                 base: PathBuf::new(),
             };
-            layer.add(&path, name, given, Origin::Variable(name.clone()));
+            layer.add(&path, name, raw, Origin::Variable(name.clone()));
         }
         layer.reject_duplicates(false);
         layer
@@ -100,20 +101,20 @@ impl Layer {
                 continue;
             };
             let path: Vec<&str> = name.split(['.', ':']).collect();
-            let given = RawValue {
+            let raw = RawValue {
                 value: text_value(value),
                 base: PathBuf::new(),
             };
-            layer.add(&path, name, given, Origin::Flag(format!("--set {name}")));
+            layer.add(&path, name, raw, Origin::Flag(format!("--set {name}")));
         }
         if let Some(data_dir) = data_dir {
             let value = text_value(&data_dir.to_string_lossy());
-            let given = RawValue {
+            let raw = RawValue {
                 value,
                 base: PathBuf::new(),
             };
             let origin = Origin::Flag("--data-dir".to_owned());
-            layer.add(&["node", "data_dir"], "--data-dir", given, origin);
+            layer.add(&["node", "data_dir"], "--data-dir", raw, origin);
         }
         layer.reject_duplicates(true);
         layer

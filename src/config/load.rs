@@ -96,16 +96,19 @@ pub fn load(sources: &Sources) -> Result<Loaded, ConfigError> {
 
 /// Returns the file that was given explicitly, or else the first default file that exists.
 fn find_file(sources: &Sources) -> Option<PathBuf> {
-    let named = || {
+    let explicit_path = || {
         sources
             .environment
             .get("AMPORA_CONFIG")
             .filter(|path| !path.is_empty())
     };
-    let found = sources.file.clone().or_else(|| named().map(PathBuf::from));
+    let found = sources
+        .file
+        .clone()
+        .or_else(|| explicit_path().map(PathBuf::from));
     found.or_else(|| {
-        let is_there = |path: &&PathBuf| path.try_exists().unwrap_or(true);
-        sources.default_files.iter().find(is_there).cloned()
+        let exists = |path: &&PathBuf| path.try_exists().unwrap_or(true);
+        sources.default_files.iter().find(exists).cloned()
     })
 }
 

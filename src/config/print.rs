@@ -34,9 +34,9 @@ pub fn reference() -> String {
     let mut text = String::new();
     let mut section = "";
     for key in sections::keys() {
-        let of = key.name.split('.').next().unwrap_or_default();
-        if of != section {
-            section = of;
+        let prefix = key.name.split('.').next().unwrap_or_default();
+        if prefix != section {
+            section = prefix;
             let head = "| key | takes | default | meaning | takes effect |\n|---|---|---|---|---|";
             push_line(&mut text, 0, &format!("\n### `{section}`\n\n{head}"));
         }

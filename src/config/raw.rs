@@ -190,7 +190,7 @@ fn describe_range(range: &RangeInclusive<u64>) -> String {
 mod tests {
     use super::*;
 
-    fn given(text: &str) -> RawValue {
+    fn raw_text(text: &str) -> RawValue {
         RawValue {
             value: Value::Text(text.to_owned()),
             base: PathBuf::from("/etc/ampora"),
@@ -199,9 +199,9 @@ mod tests {
 
     #[test]
     fn integer_errors_name_the_range() {
-        assert_eq!(given("10_485_760").integer(1..=u64::MAX), Ok(10_485_760));
+        assert_eq!(raw_text("10_485_760").integer(1..=u64::MAX), Ok(10_485_760));
         for bad in ["0", "11", "-1", "1.5", "ten", "99999999999999999999"] {
-            let error = given(bad).integer(1..=10).unwrap_err();
+            let error = raw_text(bad).integer(1..=10).unwrap_err();
             assert_eq!(
                 error,
                 format!("expected a whole number from 1 to 10, found `{bad}`")
@@ -212,7 +212,7 @@ mod tests {
     #[test]
     fn reachable_addresses_need_a_host_and_a_port() {
         for good in ["ampora.example:4320", "10.0.0.1:1", "[::1]:4320"] {
-            assert_eq!(given(good).reachable().unwrap(), good);
+            assert_eq!(raw_text(good).reachable().unwrap(), good);
         }
         for bad in [
             "",
@@ -223,31 +223,31 @@ mod tests {
             "::1:4320",
             "http://host:1",
         ] {
-            assert!(given(bad).reachable().is_err(), "{bad}");
+            assert!(raw_text(bad).reachable().is_err(), "{bad}");
         }
     }
 
     #[test]
     fn relative_paths_start_from_the_directory_of_their_source() {
         assert_eq!(
-            given("tls/cert.pem").path().unwrap(),
+            raw_text("tls/cert.pem").path().unwrap(),
             Path::new("/etc/ampora/tls/cert.pem")
         );
         assert_eq!(
-            given("/srv/cert.pem").path().unwrap(),
+            raw_text("/srv/cert.pem").path().unwrap(),
             Path::new("/srv/cert.pem")
         );
     }
 
     #[test]
     fn lists_come_as_sequences_or_with_commas() {
-        assert_eq!(given("a, b,,c").list(), ["a", "b", "c"]);
+        assert_eq!(raw_text("a, b,,c").list(), ["a", "b", "c"]);
     }
 
     #[test]
     fn redacted_placeholder_is_refused_as_a_secret() {
-        assert!(given(REDACTED).secret().is_err());
-        assert_eq!(given("s3cret").secret().unwrap().expose(), "s3cret");
+        assert!(raw_text(REDACTED).secret().is_err());
+        assert_eq!(raw_text("s3cret").secret().unwrap().expose(), "s3cret");
     }
 
     #[test]
@@ -255,25 +255,25 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("password");
         std::fs::write(&file, "s3cret\r\n").unwrap();
-        let given = |name: &str| RawValue {
+        let raw_text = |name: &str| RawValue {
             value: Value::Text(name.to_owned()),
             base: dir.path().to_owned(),
         };
-        let (path, secret) = given("password").secret_file().unwrap();
+        let (path, secret) = raw_text("password").secret_file().unwrap();
         assert_eq!((path, secret.expose().as_str()), (file.clone(), "s3cret"));
         std::fs::write(&file, "\n").unwrap();
         assert!(
-            given("password")
+            raw_text("password")
                 .secret_file()
                 .unwrap_err()
                 .ends_with("is empty")
         );
         assert_eq!(
-            given("/dev/zero").secret_file().unwrap_err(),
+            raw_text("/dev/zero").secret_file().unwrap_err(),
             "/dev/zero is larger than 65536 bytes"
         );
         assert!(
-            given("absent")
+            raw_text("absent")
                 .secret_file()
                 .unwrap_err()
                 .starts_with("cannot read")

@@ -124,11 +124,11 @@ pub(super) fn unknown_key_message(path: &[&str]) -> String {
 /// `AMPORA_OPAMP_LISTEN`. Returns `None` if it resembles no key, because orchestrators derive
 /// unrelated variables from service names.
 pub(super) fn suggest_variable(name: &str) -> Option<String> {
-    let given = name.strip_prefix("AMPORA_")?;
-    if COMMAND_LINE_VARIABLES.contains(&given) {
+    let suffix = name.strip_prefix("AMPORA_")?;
+    if COMMAND_LINE_VARIABLES.contains(&suffix) {
         return None;
     }
-    let normalized = normalize(given);
+    let normalized = normalize(suffix);
     let is_last =
         |key: &str| normalize(key.split_once('.').map_or(key, |(_, last)| last)) == normalized;
     let by_last = || {
@@ -145,8 +145,8 @@ pub(super) fn suggest_variable(name: &str) -> Option<String> {
             .min()
             .map(|(_, key)| key)
     };
-    let whole = sections::keys().find(|key| normalize(key.name) == normalized);
-    let key = whole
+    let exact = sections::keys().find(|key| normalize(key.name) == normalized);
+    let key = exact
         .map(|key| key.name)
         .or_else(by_last)
         .or_else(by_edits)?;

@@ -30,7 +30,7 @@ const RECORDS: u64 = 256;
 const DELIVERIES: usize = 2_000;
 
 /// The number of deliveries examined before yielding to other tasks.
-const DELIVERIES_PER_TURN: usize = 4_096;
+const DELIVERIES_PER_YIELD: usize = 4_096;
 
 /// Performs the duty while the lease is held.
 pub async fn perform(lease: LeaseGuard, external: PostgresHandle) {
@@ -89,8 +89,8 @@ async fn pass(
     external: &PostgresHandle,
     position: &mut ExportPosition,
 ) -> Result<(), Error> {
-    let held = lease.for_postgres();
-    let fleet = held.lineage;
+    let fence = lease.for_postgres();
+    let fleet = fence.lineage;
     if position.fleet != fleet {
         *position = ExportPosition {
             fleet,
@@ -102,9 +102,9 @@ async fn pass(
         None => lineage_of(lease, external, fleet).await?,
     };
     position.lineage = Some(lineage);
-    let held = LeaseFence { lineage, ..held };
-    while lease.holds() && audit_step(lease, external, held, position).await? {}
-    while lease.holds() && deliveries_step(lease, external, held, position).await? {}
+    let fence = LeaseFence { lineage, ..fence };
+    while lease.holds() && audit_step(lease, external, fence, position).await? {}
+    while lease.holds() && deliveries_step(lease, external, fence, position).await? {}
     Ok(())
 }
 
@@ -128,14 +128,14 @@ async fn lineage_of(
         return Ok(known);
     }
     let exported = audit::hash_of(&mut connection, known, done).await?;
-    let here = consensus.read_audit(done..=done).await.pop();
-    let here = here
+    let local = consensus.read_audit(done..=done).await.pop();
+    let local = local
         .and_then(Result::ok)
         .flatten()
         .map(|record| record.hash);
-    let is_another = here
+    let is_another = local
         .zip(exported)
-        .is_some_and(|(here, exported)| here != exported);
+        .is_some_and(|(local, exported)| local != exported);
     let last = consensus.view().fleet.audit().last;
     if last >= done && !is_another {
         return Ok(known);
@@ -145,7 +145,7 @@ async fn lineage_of(
         exported = done,
         "Postgres has audit records that this fleet does not have, as after a restored disk: the export continues as another lineage"
     );
-    lineage::set_back(&mut connection, fleet).await
+    lineage::record_reset(&mut connection, fleet).await
 }
 
 /// Exports the next audit records. Returns `false` if there are none.
@@ -303,7 +303,7 @@ impl ExportedDeliveries {
             return true;
         }
         for (number, delivery) in fleet.deliveries(dispatch.id, None).enumerate() {
-            if number % DELIVERIES_PER_TURN == DELIVERIES_PER_TURN - 1 {
+            if number % DELIVERIES_PER_YIELD == DELIVERIES_PER_YIELD - 1 {
                 tokio::task::yield_now().await;
             }
             if exported.contains(&delivery.agent) {

@@ -146,21 +146,21 @@ pub async fn hold<F>(
 ) where
     F: Future<Output = ()>,
 {
-    let held = metrics::gauge!(names::LEADER_LEASE_HELD, "leader" => name);
-    held.set(0.0);
+    let held_gauge = metrics::gauge!(names::LEADER_LEASE_HELD, "leader" => name);
+    held_gauge.set(0.0);
     loop {
         let lease = tokio::select! {
             lease = acquire(&server, name, lock_delay) => lease,
             () = stop.cancelled() => return,
         };
-        held.set(1.0);
+        held_gauge.set(1.0);
         tracing::debug!(lease = name, fence = ?lease.fence, "acquired a lease");
         tokio::select! {
             () = duty(lease.clone()) => {}
             () = lease.lost() => {}
             () = stop.cancelled() => {}
         }
-        held.set(0.0);
+        held_gauge.set(0.0);
         if stop.is_cancelled() {
             // The drain releases all leases in one entry.
             return;

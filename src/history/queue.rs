@@ -172,12 +172,12 @@ impl HistoryQueue {
         };
         let mut state = shared.state.lock();
         let count = state.events.len().min(most);
-        let taken: Vec<_> = state.events.drain(..count).collect();
-        state.bytes -= taken
+        let batch: Vec<_> = state.events.drain(..count).collect();
+        state.bytes -= batch
             .iter()
             .map(|pending| cost(&pending.event))
             .sum::<usize>();
-        taken
+        batch
     }
 
     /// Returns the number of queued events.

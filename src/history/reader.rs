@@ -87,10 +87,10 @@ impl HistoryReader {
     /// Fails if the spool cannot be read.
     pub async fn read_local(&self, query: Query) -> io::Result<PartialPage> {
         let spool = self.spool.clone();
-        let begun = SystemClock.micros();
+        let started = SystemClock.micros();
         let read = tokio::task::spawn_blocking(move || spool.query(&query)).await;
         metrics::histogram!(names::DB_QUERY_DURATION, "query" => "history_page", "target" => "embedded")
-            .record(SystemClock.elapsed(begun).as_secs_f64());
+            .record(SystemClock.elapsed(started).as_secs_f64());
         read.map_err(io::Error::other)?
     }
 
@@ -147,11 +147,11 @@ impl HistoryReader {
             return Some(document.body.as_ref().to_owned());
         }
         let external = self.external.as_ref()?;
-        let asked = async {
+        let lookup = async {
             let mut reader = external.servers.reader().await?;
             read::document(&mut reader.connection, &hash).await
         };
-        let answered = with_timeout(asked).await;
+        let answered = with_timeout(lookup).await;
         answered
             .inspect_err(|reason| tracing::debug!(reason, "cannot read a document from Postgres"))
             .ok()?
@@ -212,12 +212,12 @@ impl HistoryReader {
             let text = "querying the fleet at a past time requires Postgres (`postgres.url`)";
             return Err(HistoryError::Unsupported(text.to_owned()));
         };
-        let asked = async {
+        let lookup = async {
             let mut reader = external.servers.reader().await?;
             let found = read::fleet_at(&mut reader.connection, at_ms, after, limit).await?;
             Ok((found, reader.is_fresh))
         };
-        let ((agents, next), complete) = with_timeout(asked)
+        let ((agents, next), complete) = with_timeout(lookup)
             .await
             .map_err(HistoryError::Unavailable)?;
         Ok(FleetSnapshot {
@@ -230,9 +230,9 @@ impl HistoryReader {
 
 /// Runs a Postgres query with a timeout.
 async fn with_timeout<T>(
-    asked: impl Future<Output = Result<T, ampora_storage::postgres::Error>>,
+    future: impl Future<Output = Result<T, ampora_storage::postgres::Error>>,
 ) -> Result<T, String> {
-    match tokio::time::timeout(POSTGRES_TIMEOUT, asked).await {
+    match tokio::time::timeout(POSTGRES_TIMEOUT, future).await {
         Ok(answered) => answered.map_err(|error| error.reason()),
         Err(_elapsed) => Err(format!(
             "Postgres has not answered within {} s",

@@ -77,7 +77,7 @@ pub enum AcceptError {
 }
 
 impl AcceptError {
-    fn of_handshake(error: io::Error) -> Self {
+    fn from_handshake(error: io::Error) -> Self {
         let inner = error.get_ref().and_then(|inner| inner.downcast_ref());
         if matches!(
             inner,
@@ -185,7 +185,7 @@ async fn tls_handshake(
         return Err(AcceptError::Overloaded);
     }
     let handshake = hello.into_stream(certificates.current());
-    let stream = handshake.await.map_err(AcceptError::of_handshake)?;
+    let stream = handshake.await.map_err(AcceptError::from_handshake)?;
     let protocol = match stream.get_ref().1.alpn_protocol() {
         Some(b"h2") => HttpVersion::Http2,
         Some(_) | None => HttpVersion::Http1,

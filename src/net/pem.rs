@@ -91,14 +91,15 @@ pub(super) struct TlsFileContents {
 impl TlsFiles {
     /// Returns the files of a listener, or `None` if it has no TLS.
     pub(super) fn of(listener: &str, tls: &Tls) -> Option<Self> {
-        let named = |key: &str, path: &Path| ConfiguredFile {
+        let configured_file = |key: &str, path: &Path| ConfiguredFile {
             key: format!("{listener}.tls.{key}"),
             path: path.to_owned(),
         };
         Some(Self {
-            certificate: named("cert_file", tls.cert_file.as_deref()?),
-            key: named("key_file", tls.key_file.as_deref()?),
-            authorities: (tls.client_ca_file.as_deref()).map(|path| named("client_ca_file", path)),
+            certificate: configured_file("cert_file", tls.cert_file.as_deref()?),
+            key: configured_file("key_file", tls.key_file.as_deref()?),
+            authorities: (tls.client_ca_file.as_deref())
+                .map(|path| configured_file("client_ca_file", path)),
         })
     }
 

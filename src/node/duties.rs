@@ -60,17 +60,17 @@ fn start_cluster_duties(
 ) {
     let lock_delay = config.dispatch.leader_lease;
     let hold = |name| (server.clone(), name, lock_delay, duties.stopping());
-    let (of, name, delay, stop) = hold(leases::ROLLOUT);
-    duties.spawn(leases::hold(of, name, delay, stop, rollout::perform));
-    let (of, name, delay, stop) = hold(leases::DELIVERIES);
-    duties.spawn(leases::hold(of, name, delay, stop, deliveries::perform));
-    let (of, name, delay, stop) = hold(leases::RETENTION);
+    let (handle, name, delay, stop) = hold(leases::ROLLOUT);
+    duties.spawn(leases::hold(handle, name, delay, stop, rollout::perform));
+    let (handle, name, delay, stop) = hold(leases::DELIVERIES);
+    duties.spawn(leases::hold(handle, name, delay, stop, deliveries::perform));
+    let (handle, name, delay, stop) = hold(leases::RETENTION);
     let rules =
         fleet::RetentionRules::new(config.agents.forget_after, config.dispatch.ownership_ttl);
     let audit_days = config.audit.retention_days;
     let exported = exported.clone();
     duties.spawn(leases::hold(
-        of,
+        handle,
         name,
         delay,
         stop,
@@ -98,9 +98,9 @@ fn start_postgres_duties(
     let lock_delay = config.dispatch.leader_lease;
     let to = external.clone();
     let export = move |lease| export::perform(lease, to.clone());
-    let (of, stop) = (server.clone(), duties.stopping());
+    let (handle, stop) = (server.clone(), duties.stopping());
     duties.spawn(leases::hold(
-        of,
+        handle,
         leases::HISTORY_EXPORT,
         lock_delay,
         stop,
@@ -110,11 +110,11 @@ fn start_postgres_duties(
         history: config.history.retention_days,
         audit: config.audit.retention_days,
     };
-    let of = external.clone();
-    let keep = move |lease| postgres::perform(lease, of.clone(), days);
-    let (of, stop) = (server.clone(), duties.stopping());
+    let handle = external.clone();
+    let keep = move |lease| postgres::perform(lease, handle.clone(), days);
+    let (handle, stop) = (server.clone(), duties.stopping());
     duties.spawn(leases::hold(
-        of,
+        handle,
         leases::HISTORY_RETENTION,
         lock_delay,
         stop,

@@ -93,8 +93,8 @@ pub(super) async fn may_use_log(
 /// # Errors
 /// Fails if the marker file cannot be written.
 pub(super) fn schedule_rebuild(data_dir: &Path) -> Result<(), RunError> {
-    let noted = rebuild::schedule(data_dir, SystemClock.wall_ms());
-    noted.map_err(|source| RunError::File {
+    let scheduled = rebuild::schedule(data_dir, SystemClock.wall_ms());
+    scheduled.map_err(|source| RunError::File {
         what: "begin-again.json",
         source,
     })
@@ -123,8 +123,8 @@ pub(super) async fn open_log(
         lag.set(None);
     }
     peer_service.set_log(consensus.clone(), peering.clone());
-    let named = rendezvous::configured_addresses(config);
-    let finding = rendezvous::discover_peers(peering.clone(), consensus.clone(), node, named);
+    let addresses = rendezvous::configured_addresses(config);
+    let finding = rendezvous::discover_peers(peering.clone(), consensus.clone(), node, addresses);
     peering.spawn(finding);
     Ok(())
 }

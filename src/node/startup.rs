@@ -115,8 +115,8 @@ impl RunningLog {
         runtime.spawn(consensus.clone().drive_progress());
         let watched = consensus.clone();
         runtime.spawn(async move {
-            if let Some(why) = watched.failed().await {
-                super::fatal("the replicated log failed", &why);
+            if let Some(reason) = watched.failed().await {
+                super::fatal("the replicated log failed", &reason);
             }
         });
         Ok(Self { consensus, threads })

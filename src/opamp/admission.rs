@@ -78,22 +78,22 @@ impl Admission {
     /// Handshakes are expensive, so in a storm most connections are just closed.
     pub(super) fn allows_refusal_handshake(&mut self, now_ms: u64) -> bool {
         self.refill(now_ms);
-        let may = self.refusals >= ONE;
-        if may {
+        let is_allowed = self.refusals >= ONE;
+        if is_allowed {
             self.refusals -= ONE;
         }
-        may
+        is_allowed
     }
 
     /// Whether a client that recently failed to authenticate gets a handshake. It is only admitted
     /// after it sends a valid token.
     pub(super) fn allows_suspect_handshake(&mut self, now_ms: u64) -> bool {
         self.refill(now_ms);
-        let may = self.suspects >= ONE;
-        if may {
+        let is_allowed = self.suspects >= ONE;
+        if is_allowed {
             self.suspects -= ONE;
         }
-        may
+        is_allowed
     }
 
     /// Refunds the rate budget of an admitted connection that failed to authenticate.
@@ -119,8 +119,8 @@ impl Admission {
         let burst = u64::from(self.rate_per_second) * ONE;
         self.credit = self.credit.saturating_add(earned).min(burst);
         self.backlog = self.backlog.saturating_sub(earned);
-        let told = self.refusals.saturating_add(earned / REFUSAL_SHARE);
-        self.refusals = told.min((burst / REFUSAL_SHARE).max(ONE));
+        let refusals = self.refusals.saturating_add(earned / REFUSAL_SHARE);
+        self.refusals = refusals.min((burst / REFUSAL_SHARE).max(ONE));
         let suspects = self.suspects.saturating_add(earned / SUSPECT_SHARE);
         self.suspects = suspects.min(suspects_max(self.rate_per_second));
     }
@@ -178,14 +178,14 @@ mod tests {
     #[test]
     fn refusal_handshakes_are_limited_to_half_the_accept_rate() {
         let mut admission = Admission::new(usize::MAX, 100, 0);
-        let told = |admission: &mut Admission, ms| {
+        let count_allowed = |admission: &mut Admission, ms| {
             (0..1000)
                 .filter(|_| admission.allows_refusal_handshake(ms))
                 .count()
         };
-        assert_eq!(told(&mut admission, 0), 50);
-        assert_eq!(told(&mut admission, 100), 5);
-        assert_eq!(told(&mut admission, 60_000), 50);
+        assert_eq!(count_allowed(&mut admission, 0), 50);
+        assert_eq!(count_allowed(&mut admission, 100), 5);
+        assert_eq!(count_allowed(&mut admission, 60_000), 50);
         assert!(
             Admission::new(1, 1, 0).allows_refusal_handshake(1000),
             "at least one"

@@ -73,14 +73,14 @@ impl Reservation {
         let wanted = u32::try_from(bytes.div_ceil(UNIT_BYTES))
             .unwrap_or(u32::MAX)
             .min(self.total);
-        let held = self.held.as_ref().map_or(0, |permit| {
+        let reserved = self.held.as_ref().map_or(0, |permit| {
             u32::try_from(permit.num_permits()).unwrap_or(u32::MAX)
         });
-        if wanted <= held || self.overdraft_permit.is_some() {
+        if wanted <= reserved || self.overdraft_permit.is_some() {
             return Poll::Ready(());
         }
         // The semaphores are never closed.
-        match self.budget.poll_acquire_many(cx, wanted - held) {
+        match self.budget.poll_acquire_many(cx, wanted - reserved) {
             Poll::Ready(Some(more)) => match &mut self.held {
                 Some(permit) => permit.merge(more),
                 None => self.held = Some(more),

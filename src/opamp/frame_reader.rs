@@ -79,8 +79,8 @@ impl<S> FrameReader<S> {
             let payload = usize::try_from(payload_bytes(header)?).ok()?;
             header_bytes(header)?.checked_add(payload)
         };
-        let ends = header.first().is_some_and(|first| first & FIN != 0);
-        ends && frame_bytes().is_some_and(|bytes| bytes <= self.ahead.len())
+        let is_final = header.first().is_some_and(|first| first & FIN != 0);
+        is_final && frame_bytes().is_some_and(|bytes| bytes <= self.ahead.len())
     }
 
     /// Whether a message has begun and not ended.
@@ -95,15 +95,15 @@ impl<S> FrameReader<S> {
 
     /// Copies from `source` to `buf` up to the end of the frame. Returns the number of bytes.
     fn copy_frame(&mut self, source: &[u8], buf: &mut ReadBuf<'_>) -> usize {
-        let mut taken = 0;
-        while taken < source.len() && buf.remaining() > 0 {
-            let rest = &source[taken..];
+        let mut copied = 0;
+        while copied < source.len() && buf.remaining() > 0 {
+            let rest = &source[copied..];
             match &mut self.frame {
                 FramePosition::Payload(left) => {
                     let some = usize::try_from(*left).unwrap_or(usize::MAX);
                     let some = some.min(rest.len()).min(buf.remaining());
                     buf.put_slice(&rest[..some]);
-                    taken += some;
+                    copied += some;
                     *left -= some as u64;
                     if *left == 0 {
                         self.frame = FRAME_START;
@@ -113,7 +113,7 @@ impl<S> FrameReader<S> {
                 FramePosition::Header(header, length) => {
                     let byte = rest[0];
                     buf.put_slice(&[byte]);
-                    taken += 1;
+                    copied += 1;
                     header[*length] = byte;
                     *length += 1;
                     let Some(payload) = payload_bytes(&header[..*length]) else {
@@ -127,7 +127,7 @@ impl<S> FrameReader<S> {
                 }
             }
         }
-        taken
+        copied
     }
 
     /// Starts a frame whose header is complete.
@@ -210,8 +210,8 @@ impl<S: AsyncRead + Unpin> AsyncRead for FrameReader<S> {
             // One read may contain thousands of tiny frames, so yield to other tasks.
             ready!(poll_proceed(cx)).made_progress();
             let ahead = this.ahead.clone();
-            let taken = this.copy_frame(&ahead, buf);
-            this.ahead.advance(taken);
+            let copied = this.copy_frame(&ahead, buf);
+            this.ahead.advance(copied);
             if this.ahead.is_empty() {
                 this.ahead = Bytes::new();
             }
@@ -221,9 +221,9 @@ impl<S: AsyncRead + Unpin> AsyncRead for FrameReader<S> {
             let mut read = ReadBuf::new(scratch);
             ready!(Pin::new(&mut this.stream).poll_read(cx, &mut read))?;
             let source = read.filled();
-            let taken = this.copy_frame(source, buf);
-            if taken < source.len() {
-                this.ahead = Bytes::copy_from_slice(&source[taken..]);
+            let copied = this.copy_frame(source, buf);
+            if copied < source.len() {
+                this.ahead = Bytes::copy_from_slice(&source[copied..]);
             }
             Poll::Ready(Ok(()))
         })

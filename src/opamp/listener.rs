@@ -94,8 +94,8 @@ impl<A: AgentHandler> OpampListener<A> {
     fn before_handshake(self: &Arc<Self>, client: IpAddr) -> Option<AdmissionState<A>> {
         if self.agents.is_suspect(client) {
             let now_ms = SystemClock.boot_ms();
-            let may = self.admission.lock().allows_suspect_handshake(now_ms);
-            return may.then_some(AdmissionState::Undecided);
+            let is_allowed = self.admission.lock().allows_suspect_handshake(now_ms);
+            return is_allowed.then_some(AdmissionState::Undecided);
         }
         match self.admit() {
             Ok(permit) => Some(AdmissionState::Admitted(Arc::new(permit))),
@@ -162,12 +162,12 @@ impl<A: AgentHandler> HttpConnection<A> {
     pub(super) fn permit(&self) -> Result<Arc<AdmissionPermit<A>>, Overloaded> {
         let mut state = self.state.lock();
         state.slot = None;
-        let asked = match std::mem::replace(&mut state.admission, AdmissionState::Undecided) {
+        let decision = match std::mem::replace(&mut state.admission, AdmissionState::Undecided) {
             AdmissionState::Admitted(permit) => Ok(permit),
             AdmissionState::Refused(refusal) => Err(refusal),
             AdmissionState::Undecided => self.shared.admit().map(Arc::new),
         };
-        match asked {
+        match decision {
             Ok(permit) => {
                 state.admission = AdmissionState::Admitted(permit.clone());
                 Ok(permit)

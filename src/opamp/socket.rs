@@ -142,9 +142,9 @@ where
         let mut ping = tokio::time::interval(shared.limits.ping_interval);
         ping.set_missed_tick_behavior(MissedTickBehavior::Delay);
         ping.reset();
-        let how = loop {
-            if let Err(how) = self.settle().await {
-                break how;
+        let reason = loop {
+            if let Err(reason) = self.settle().await {
+                break reason;
             }
             if self.grown {
                 return AfterServe::Rewrap;
@@ -162,11 +162,11 @@ where
                     Err(CloseReason::Draining)
                 }
             };
-            if let Err(how) = result {
-                break how;
+            if let Err(reason) = result {
+                break reason;
             }
         };
-        self.how = how;
+        self.how = reason;
         AfterServe::End
     }
 

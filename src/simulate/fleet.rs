@@ -92,11 +92,11 @@ impl SimulatedFleet {
                 self.connected_after_ms = u64::try_from(ran.as_millis()).ok();
             }
             progress(&self.summary());
-            let over = match length {
+            let is_finished = match length {
                 Some(length) => ran >= length,
                 None => self.connected_after_ms.is_some(),
             };
-            if over {
+            if is_finished {
                 return;
             }
         }

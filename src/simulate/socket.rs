@@ -44,7 +44,7 @@ const RETRY_LAST: Duration = Duration::from_secs(60);
 const WAITING_MAX: usize = 1024;
 
 /// The maximum number of messages read before their answers are sent.
-const AT_ONCE_MAX: usize = 64;
+const READ_BATCH_MAX: usize = 64;
 
 type Stream = WebSocketStream<Either<TcpStream, TlsStream<TcpStream>>>;
 
@@ -253,7 +253,7 @@ impl SocketAgents {
     ) -> Option<Vec<Vec<u8>>> {
         let mut out = Vec::new();
         let mut incoming = first;
-        for _ in 0..AT_ONCE_MAX {
+        for _ in 0..READ_BATCH_MAX {
             match incoming? {
                 Ok(Message::Binary(payload)) => out.extend(self.receive(plan, stats, &payload)),
                 Ok(_) => {}

@@ -94,9 +94,9 @@ impl Logs {
 
     /// Waits up to `wait_max` for all queued lines to be written. Returns whether they were.
     pub fn flush(&self, wait_max: Duration) -> bool {
-        let taken = self.queue.counts.taken.load(Ordering::Acquire);
+        let queued = self.queue.counts.taken.load(Ordering::Acquire);
         let mut written = self.queue.counts.written.lock();
-        let is_behind = |written: &mut u64| *written < taken;
+        let is_behind = |written: &mut u64| *written < queued;
         !self
             .queue
             .counts
@@ -320,11 +320,11 @@ mod tests {
 
     fn gated(format: LogFormat, then: impl FnOnce(&Logs, &SyncSender<()>)) -> String {
         let (opener, open) = sync_channel(1);
-        let taken = Arc::new(Mutex::new(Vec::new()));
+        let written = Arc::new(Mutex::new(Vec::new()));
         let out = GatedWriter {
             open,
             is_open: false,
-            taken: Arc::clone(&taken),
+            taken: Arc::clone(&written),
         };
         let log = Log {
             format: Some(format),
@@ -337,7 +337,7 @@ mod tests {
         let (subscriber, logs) = build(&log, stderr, out).unwrap();
         tracing::subscriber::with_default(subscriber, || then(&logs, &opener));
         assert!(logs.flush(TIMEOUT));
-        String::from_utf8(taken.lock().clone()).unwrap()
+        String::from_utf8(written.lock().clone()).unwrap()
     }
 
     #[test]

@@ -134,7 +134,7 @@ impl Bodies {
         keep: impl Fn(BodyHash) -> bool,
     ) -> io::Result<BodySweep> {
         let mut swept = BodySweep::default();
-        let mut kept = Vec::new();
+        let mut retained = Vec::new();
         for shard in std::fs::read_dir(&self.dir)? {
             let shard = shard?;
             if !shard.file_type()?.is_dir() {
@@ -146,17 +146,17 @@ impl Bodies {
                 let modified = metadata.modified()?;
                 let named = name(&shard.path(), &file.path());
                 if modified >= older_than || named.is_some_and(&keep) {
-                    kept.push((modified, metadata.len(), file.path()));
+                    retained.push((modified, metadata.len(), file.path()));
                 } else {
                     remove(&file.path())?;
                     swept.removed += 1;
                 }
             }
         }
-        kept.sort();
-        swept.kept_bytes = kept.iter().map(|(_, bytes, _)| bytes).sum();
-        swept.kept = kept.len() as u64;
-        for (_, bytes, path) in kept {
+        retained.sort();
+        swept.kept_bytes = retained.iter().map(|(_, bytes, _)| bytes).sum();
+        swept.kept = retained.len() as u64;
+        for (_, bytes, path) in retained {
             if swept.kept_bytes <= bytes_max {
                 break;
             }

@@ -86,7 +86,7 @@ impl Flusher {
     /// Creates a flusher without a thread. Flushes run only through the returned [`ManualFlusher`].
     pub fn manual(kv: Arc<dyn Kv>) -> (Self, ManualFlusher) {
         let (jobs, receiver) = sync_channel(WAITING_MAX);
-        let turns = ManualFlusher {
+        let manual = ManualFlusher {
             inner: Arc::new(Mutex::new(ManualFlushState {
                 kv,
                 jobs: receiver,
@@ -95,9 +95,9 @@ impl Flusher {
         };
         let flusher = Self {
             jobs,
-            turns: Some(turns.clone()),
+            turns: Some(manual.clone()),
         };
-        (flusher, turns)
+        (flusher, manual)
     }
 
     /// Calls `done` after the next flush that starts after this call.
@@ -115,9 +115,9 @@ impl Flusher {
     /// # Errors
     /// Fails if the flush fails.
     pub async fn flushed(&self) -> io::Result<()> {
-        let (tell, told) = tokio::sync::oneshot::channel();
-        self.then(move |result| drop(tell.send(result)))?;
-        told.await.map_err(io::Error::other)?
+        let (notifier, receiver) = tokio::sync::oneshot::channel();
+        self.then(move |result| drop(notifier.send(result)))?;
+        receiver.await.map_err(io::Error::other)?
     }
 
     /// Waits for a flush and blocks the current thread.
@@ -125,12 +125,12 @@ impl Flusher {
     /// # Errors
     /// Fails if the flush fails.
     pub fn wait(&self) -> io::Result<()> {
-        let (tell, told) = sync_channel(1);
-        self.then(move |result| drop(tell.send(result)))?;
-        if let Some(turns) = &self.turns {
-            turns.take();
+        let (notifier, receiver) = sync_channel(1);
+        self.then(move |result| drop(notifier.send(result)))?;
+        if let Some(flusher) = &self.turns {
+            flusher.take();
         }
-        told.recv().map_err(io::Error::other)?
+        receiver.recv().map_err(io::Error::other)?
     }
 }
 
@@ -180,13 +180,16 @@ mod tests {
     #[test]
     fn callers_are_notified_in_order() {
         let flusher = Flusher::start(Arc::new(CrashKv::default()), untimed()).expect("starts");
-        let (tell, told) = sync_channel(100);
+        let (notifier, receiver) = sync_channel(100);
         for number in 0..100 {
-            let tell = tell.clone();
-            let done = move |_| tell.send(number).expect("there is room");
+            let notifier = notifier.clone();
+            let done = move |_| notifier.send(number).expect("there is room");
             flusher.then(done).expect("runs");
         }
         flusher.wait().expect("flushed");
-        assert_eq!(told.try_iter().collect::<Vec<_>>(), Vec::from_iter(0..100));
+        assert_eq!(
+            receiver.try_iter().collect::<Vec<_>>(),
+            Vec::from_iter(0..100)
+        );
     }
 }

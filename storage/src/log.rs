@@ -150,8 +150,8 @@ impl Log {
                 return Ok(());
             };
             // a full page may end within an entry, which is then removed with the next page
-            let cut = (page.len() == PURGE_OPS).then(|| last.clone());
-            let unfinished = cut.as_ref().and_then(|key| key.get(..ENTRY_KEY_BYTES));
+            let last_key = (page.len() == PURGE_OPS).then(|| last.clone());
+            let unfinished = last_key.as_ref().and_then(|key| key.get(..ENTRY_KEY_BYTES));
             let keys = page.iter().map(|(key, _)| key);
             let ops: Vec<_> = keys
                 .filter(|key| unfinished.is_none_or(|entry| !key.starts_with(entry)))

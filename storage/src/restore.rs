@@ -114,8 +114,8 @@ impl<F: Read + Seek> VerifiedBackup<F> {
             else {
                 continue;
             };
-            let there = parts.get(hash).copied().unwrap_or_default();
-            if there.count_ones() != u32::from(meta.parts) {
+            let stored_parts = parts.get(hash).copied().unwrap_or_default();
+            if stored_parts.count_ones() != u32::from(meta.parts) {
                 return Err(RestoreError::Incomplete(*hash));
             }
         }
@@ -163,10 +163,10 @@ impl<F: Read + Seek> VerifiedBackup<F> {
         let own = own
             .into_iter()
             .filter_map(|(key, row)| row.map(|row| (key, row)));
-        let stays = |key: &RowKey| key.is_disk_only() && gone.iter().all(|(gone, _)| gone != key);
+        let keep = |key: &RowKey| key.is_disk_only() && gone.iter().all(|(gone, _)| gone != key);
         let beside_memory = beside
             .by_ref()
-            .filter(|read| read.as_ref().map_or(true, |(key, _)| stays(key)));
+            .filter(|read| read.as_ref().map_or(true, |(key, _)| keep(key)));
         let all = in_memory.chain(own).map(Ok).chain(beside_memory);
         let encoded = all.map(|read: Result<(RowKey, Row), BackupError>| {
             let (key, row) = read.map_err(io::Error::other)?;

@@ -214,7 +214,7 @@ fn kinds_in_memory(generation: &[u8], end: Vec<u8>) -> Vec<(Vec<u8>, Vec<u8>)> {
     let kind = |kind: u8| [generation, &[kind]].concat();
     let mut ranges = Vec::new();
     let mut first = generation.to_vec();
-    for beside in RowKey::BESIDE_MEMORY {
+    for beside in RowKey::DISK_ONLY_KINDS {
         ranges.push((first, kind(beside)));
         first = kind(beside + 1);
     }
@@ -265,7 +265,7 @@ fn ops_max(key: &RowKey) -> usize {
 }
 
 impl Segment {
-    fn takes(&self, change: &EntryChanges, bytes: usize, ops: usize) -> bool {
+    fn has_space_for(&self, change: &EntryChanges, bytes: usize, ops: usize) -> bool {
         let rows = change.dirty.len() + change.puts.len();
         self.dirty.len() + self.puts.len() + rows <= SEGMENT_ROWS_MAX
             && self.bytes + bytes <= SEGMENT_BYTES_MAX
@@ -425,7 +425,7 @@ impl RowStore for Rows {
         waiting.bytes += bytes;
         waiting.puts.extend(change.puts.iter().cloned());
         match waiting.segments.back_mut() {
-            Some(last) if last.takes(&change, bytes, ops) => {
+            Some(last) if last.has_space_for(&change, bytes, ops) => {
                 last.state = change.state;
                 last.fleet = change.fleet;
                 last.dirty.extend(change.dirty);

@@ -25,7 +25,7 @@ const FORMAT_NEW: &str = "format.new";
 const RESTORING: &str = "restoring";
 
 /// Attempts to take the lock while other processes briefly hold it shared to find its owner.
-const LOOKS_MAX: u32 = 10_000;
+const LOCK_ATTEMPTS_MAX: u32 = 10_000;
 
 /// Format version that this program writes. It reads no newer version.
 const FORMAT_VERSION: u32 = 1;
@@ -279,7 +279,7 @@ fn is_locked(file: &File) -> bool {
 /// Takes the lock. Returns false if another process owns it, but retries while other processes only hold it shared
 /// for a moment.
 fn take(file: &File) -> io::Result<bool> {
-    for _ in 0..LOOKS_MAX {
+    for _ in 0..LOCK_ATTEMPTS_MAX {
         match flock(file, FlockOperation::NonBlockingLockExclusive) {
             Ok(()) => return Ok(true),
             Err(Errno::WOULDBLOCK) if is_locked(file) => return Ok(false),

@@ -163,8 +163,8 @@ fn dispatches_can_be_rejected_listed_and_cancelled() {
     }
     let none = line(&node, "dispatch list").ok();
     has(&none, &["no dispatches: ", "`ampora agents restart`"]);
-    let nobody = line(&node, "agents restart --selector *").ok();
-    has(&nobody, &["no agent matched"]);
+    let output = line(&node, "agents restart --selector *").ok();
+    has(&output, &["no agent matched"]);
     assert_eq!(line(&node, "dispatch list -o name").ok(), "1\n");
     has(
         &line(&node, "dispatch show 1").ok(),

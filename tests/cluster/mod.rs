@@ -1,11 +1,11 @@
 //! Tests of a cluster of three real processes: forming it with a join token, and how it handles failures.
 
 mod addresses;
-mod asked;
 mod dispatches;
 mod duplicates;
 mod events;
 mod joining;
+mod membership;
 mod moving;
 mod partition;
 mod proxied;

@@ -5,7 +5,7 @@ use reqwest::Method;
 use serde_json::json;
 
 use super::fleet::Fleet;
-use super::stage::setting;
+use super::setup::setting;
 use super::tables::Tables;
 use crate::support::cluster::{Cluster, SOON};
 use crate::support::eventually;

@@ -6,7 +6,7 @@ use std::thread;
 use rcgen::{CertificateParams, KeyPair};
 
 use super::fleet::Fleet;
-use super::stage::{Answers, setting};
+use super::setup::{Answers, setting};
 use super::tables::Tables;
 use crate::support::cluster::{Cluster, SOON};
 use crate::support::postgres::{Database, Listen, PASSWORD, Server, Version};

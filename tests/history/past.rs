@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use super::stage::setting;
+use super::setup::setting;
 use super::tables::Tables;
 use crate::support::agent::Agent;
 use crate::support::cluster::{Cluster, SOON};

@@ -3,7 +3,7 @@
 use nix::sys::signal::Signal;
 
 use super::fleet::Fleet;
-use super::stage::setting;
+use super::setup::setting;
 use super::tables::Tables;
 use crate::support::cluster::{Cluster, SOON};
 use crate::support::eventually;

@@ -5,7 +5,7 @@
 use serde_json::Value;
 
 use super::fleet::Fleet;
-use super::stage::setting;
+use super::setup::setting;
 use super::tables::Tables;
 use crate::support::cluster::{Cluster, SOON};
 use crate::support::postgres::{Server, Version};

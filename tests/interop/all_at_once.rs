@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::clients::{Supervisor, Transport};
 use super::library::{Agent, Library};
 use super::server::Server;
-use super::stage::{Stage, pipeline};
+use super::testbed::{Testbed, pipeline};
 use super::wait::until;
 
 /// Minimum duration of the test. Every fault happens at least once.
@@ -32,7 +32,7 @@ const LIBRARIES: [(Library, Transport); 8] = [
     (Library::Java, Transport::Http),
 ];
 
-/// What happens to the server.
+/// The disruption of the server.
 #[derive(Clone, Copy, Debug)]
 enum Fault {
     Stopped,
@@ -47,13 +47,13 @@ struct Clients {
 }
 
 impl Clients {
-    async fn start(stage: &Stage) -> Self {
-        let opamp = &stage.server.opamp;
-        let dir = stage.client("supervisor");
+    async fn start(testbed: &Testbed) -> Self {
+        let opamp = &testbed.server.opamp;
+        let dir = testbed.client("supervisor");
         let supervisor = Supervisor::start(&dir, opamp, Transport::WebSocket);
         let mut agents = Vec::new();
         for (library, transport) in LIBRARIES {
-            let dir = stage.client(&format!("{}-{}", library.name(), transport.name()));
+            let dir = testbed.client(&format!("{}-{}", library.name(), transport.name()));
             let agent = Agent::restless(&dir, opamp, library, transport);
             let uid = agent.uid().await;
             agents.push((agent, uid));
@@ -80,10 +80,10 @@ impl Clients {
 
     /// Waits until all agents run a configuration that contains `marker` and the server knows it. No agent may have
     /// changed its identity.
-    async fn run(&mut self, stage: &Stage, marker: &str) {
+    async fn run(&mut self, testbed: &Testbed, marker: &str) {
         let expected = LIBRARIES.len() + 1;
         until("all agents are configured", BACK, async || {
-            let records = stage.rest().agents().await;
+            let records = testbed.rest().agents().await;
             let late = records.iter().filter(|record| {
                 let config = &record["config"];
                 record["state"] != "connected"
@@ -103,7 +103,7 @@ impl Clients {
                 .ok_or_else(|| format!("{} known, late: {late:#?}, {others:?}", records.len()))
         })
         .await;
-        let records = stage.rest().agents().await;
+        let records = testbed.rest().agents().await;
         for (agent, uid) in &mut self.agents {
             agent.assert_well();
             let same = |record: &&serde_json::Value| record["instance_uid"] == uid.as_str();
@@ -113,14 +113,14 @@ impl Clients {
             .iter()
             .find(|record| record["agent_type"] == "otelcol");
         let uid = supervisor.unwrap()["instance_uid"].as_str().unwrap();
-        stage.effective(uid, marker).await;
+        testbed.effective(uid, marker).await;
         assert!(self.supervisor.collector().is_some());
     }
 }
 
 /// Checks that no agent has sent an invalid message.
-async fn assert_nothing_malformed(stage: &Stage) {
-    let (others, _) = stage.rest().rejected().await;
+async fn assert_nothing_malformed(testbed: &Testbed) {
+    let (others, _) = testbed.rest().rejected().await;
     assert_eq!(
         others, 0.0,
         "messages were rejected for other reasons than overload"
@@ -128,8 +128,8 @@ async fn assert_nothing_malformed(stage: &Stage) {
 }
 
 /// Causes a fault, and starts the server again while the agents still try to reconnect.
-async fn happens(fault: Fault, stage: Stage, clients: &Clients) -> Stage {
-    let Stage { server, dir } = stage;
+async fn happens(fault: Fault, testbed: Testbed, clients: &Clients) -> Testbed {
+    let Testbed { server, dir } = testbed;
     let before = clients.failures();
     let stopped = match fault {
         Fault::Stopped | Fault::Refusing => server.stop().await,
@@ -148,29 +148,29 @@ async fn happens(fault: Fault, stage: Stage, clients: &Clients) -> Stage {
             Server::again(refusing.stop().await.with(&[])).await
         }
     };
-    Stage { server, dir }
+    Testbed { server, dir }
 }
 
 #[tokio::test]
 async fn clients_survive_all_faults() {
     let mut enough = Box::pin(tokio::time::sleep(LASTS));
-    let mut stage = Stage::new(&[]).await;
-    stage.rest().version("edge", &pipeline("round-0")).await;
-    stage.rest().assign("edge").await;
-    let mut clients = Clients::start(&stage).await;
-    clients.run(&stage, "round-0").await;
+    let mut testbed = Testbed::new(&[]).await;
+    testbed.rest().version("edge", &pipeline("round-0")).await;
+    testbed.rest().assign("edge").await;
+    let mut clients = Clients::start(&testbed).await;
+    clients.run(&testbed, "round-0").await;
     let faults = [Fault::Refusing, Fault::Stopped, Fault::Killed];
     for (round, fault) in (1..).zip(faults.into_iter().cycle()) {
         let is_enough = tokio::time::timeout(Duration::ZERO, enough.as_mut());
         if round > faults.len() && is_enough.await.is_ok() {
             break;
         }
-        assert_nothing_malformed(&stage).await;
-        stage = happens(fault, stage, &clients).await;
+        assert_nothing_malformed(&testbed).await;
+        testbed = happens(fault, testbed, &clients).await;
         let marker = format!("round-{round}");
-        stage.rest().version("edge", &pipeline(&marker)).await;
-        stage.rest().assign("edge").await;
-        clients.run(&stage, &marker).await;
+        testbed.rest().version("edge", &pipeline(&marker)).await;
+        testbed.rest().assign("edge").await;
+        clients.run(&testbed, &marker).await;
     }
-    assert_nothing_malformed(&stage).await;
+    assert_nothing_malformed(&testbed).await;
 }

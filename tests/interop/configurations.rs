@@ -7,31 +7,31 @@ use serde_json::json;
 use super::clients::{Supervisor, Transport};
 use super::contact::assert_health_tree;
 use super::server::Server;
-use super::stage::{PIPELINE_SECRET, REFUSED, Stage, pipeline};
+use super::testbed::{PIPELINE_SECRET, REFUSED, Testbed, pipeline};
 use super::wait::{POLLED, SOON, until};
 
 /// Starts a supervisor and waits until it runs the first version of `edge`.
-pub(crate) async fn running(stage: &Stage, transport: Transport) -> (Supervisor, String) {
-    stage.rest().version("edge", &pipeline("first")).await;
-    stage.rest().assign("edge").await;
-    let supervisor = Supervisor::start(&stage.client("agent"), &stage.server.opamp, transport);
-    let agent = stage.connected(SOON).await;
+pub(crate) async fn running(testbed: &Testbed, transport: Transport) -> (Supervisor, String) {
+    testbed.rest().version("edge", &pipeline("first")).await;
+    testbed.rest().assign("edge").await;
+    let supervisor = Supervisor::start(&testbed.client("agent"), &testbed.server.opamp, transport);
+    let agent = testbed.connected(SOON).await;
     let uid = agent["instance_uid"].as_str().unwrap().to_owned();
-    stage.applied(&uid, POLLED).await;
+    testbed.applied(&uid, POLLED).await;
     (supervisor, uid)
 }
 
 #[tokio::test]
 async fn a_connected_agent_receives_a_configuration_and_its_changes() {
-    let stage = Stage::new(&[]).await;
-    let dir = stage.client("agent");
-    let supervisor = Supervisor::start(&dir, &stage.server.opamp, Transport::WebSocket);
-    let agent = stage.connected(SOON).await;
+    let testbed = Testbed::new(&[]).await;
+    let dir = testbed.client("agent");
+    let supervisor = Supervisor::start(&dir, &testbed.server.opamp, Transport::WebSocket);
+    let agent = testbed.connected(SOON).await;
     let uid = agent["instance_uid"].as_str().unwrap();
     for (offers, marker) in [(1, "first"), (2, "second")] {
-        let number = stage.rest().version("edge", &pipeline(marker)).await;
-        stage.rest().assign("edge").await;
-        let agent = stage
+        let number = testbed.rest().version("edge", &pipeline(marker)).await;
+        testbed.rest().assign("edge").await;
+        let agent = testbed
             .agent(
                 uid,
                 "the agent has the new desired version",
@@ -40,19 +40,19 @@ async fn a_connected_agent_receives_a_configuration_and_its_changes() {
             )
             .await;
         assert_eq!(agent["group"], "everyone");
-        stage.applied(uid, SOON).await;
-        let shown = stage
+        testbed.applied(uid, SOON).await;
+        let shown = testbed
             .effective(uid, &format!("interop.marker: {marker}"))
             .await;
         assert!(!shown.contains(PIPELINE_SECRET), "{shown}");
-        assert_health_tree(&stage, uid).await;
+        assert_health_tree(&testbed, uid).await;
         assert_eq!(supervisor.offers(), offers);
     }
 }
 
 /// Waits until the agent reports that the desired configuration failed, with an error that contains `words`.
-pub(crate) async fn failed(stage: &Stage, uid: &str, words: &str) {
-    let agent = stage
+pub(crate) async fn failed(testbed: &Testbed, uid: &str, words: &str) {
+    let agent = testbed
         .agent(uid, "the configuration has failed", POLLED, |agent| {
             let config = &agent["config"];
             config["status"] == "failed" && config["reported_hash"] == config["desired_hash"]
@@ -78,41 +78,41 @@ async fn failed_starts(supervisor: &Supervisor) {
 }
 
 async fn refused_then_healed(transport: Transport) {
-    let stage = Stage::new(&[]).await;
-    let (supervisor, uid) = running(&stage, transport).await;
-    stage.rest().version("edge", REFUSED).await;
-    stage.rest().assign("edge").await;
-    failed(&stage, &uid, "exited unexpectedly").await;
+    let testbed = Testbed::new(&[]).await;
+    let (supervisor, uid) = running(&testbed, transport).await;
+    testbed.rest().version("edge", REFUSED).await;
+    testbed.rest().assign("edge").await;
+    failed(&testbed, &uid, "exited unexpectedly").await;
     failed_starts(&supervisor).await;
     assert_eq!(
         supervisor.offers(),
         2,
         "a failed configuration was offered again"
     );
-    let agent = stage.rest().agent(&uid).await;
+    let agent = testbed.rest().agent(&uid).await;
     assert_eq!(agent["health"]["healthy"], false, "{agent:#}");
     assert_eq!(agent["config"]["status"], "failed", "{agent:#}");
 
-    stage.rest().version("edge", &pipeline("healed")).await;
-    stage.rest().assign("edge").await;
-    stage.applied(&uid, POLLED).await;
-    stage.effective(&uid, "interop.marker: healed").await;
+    testbed.rest().version("edge", &pipeline("healed")).await;
+    testbed.rest().assign("edge").await;
+    testbed.applied(&uid, POLLED).await;
+    testbed.effective(&uid, "interop.marker: healed").await;
     assert_eq!(supervisor.offers(), 3);
 }
 
 /// The server remembers a failure, regardless of what the agent reports when it reconnects.
 #[tokio::test]
 async fn a_failed_configuration_is_not_offered_again_after_the_server_was_killed() {
-    let mut stage = Stage::new(&[]).await;
-    let (supervisor, uid) = running(&stage, Transport::WebSocket).await;
-    stage.rest().version("edge", REFUSED).await;
-    stage.rest().assign("edge").await;
-    failed(&stage, &uid, "exited unexpectedly").await;
-    let stopped = stage.server.kill().await;
-    stage.server = Server::again(stopped).await;
-    stage.connected(SOON).await;
+    let mut testbed = Testbed::new(&[]).await;
+    let (supervisor, uid) = running(&testbed, Transport::WebSocket).await;
+    testbed.rest().version("edge", REFUSED).await;
+    testbed.rest().assign("edge").await;
+    failed(&testbed, &uid, "exited unexpectedly").await;
+    let stopped = testbed.server.kill().await;
+    testbed.server = Server::again(stopped).await;
+    testbed.connected(SOON).await;
     failed_starts(&supervisor).await;
-    failed(&stage, &uid, "exited unexpectedly").await;
+    failed(&testbed, &uid, "exited unexpectedly").await;
     assert_eq!(
         supervisor.offers(),
         2,
@@ -132,15 +132,15 @@ async fn a_configuration_that_a_collector_rejects_is_not_offered_again_over_http
 
 /// The official supervisor keeps a failed configuration. The server must revert it, regardless of how it fails.
 async fn taken_back(version: &serde_json::Value, transport: Transport) {
-    let stage = Stage::new(&["rollout.quarantine_failures=1"]).await;
-    let (supervisor, uid) = running(&stage, transport).await;
-    let rest = stage.rest();
+    let testbed = Testbed::new(&["rollout.quarantine_failures=1"]).await;
+    let (supervisor, uid) = running(&testbed, transport).await;
+    let rest = testbed.rest();
     rest.post("/configurations/edge/versions", version)
         .await
         .ok(201);
     let slowly = json!({"configuration": {"name": "edge"}, "pace": "slow-start"});
     rest.put("/groups/everyone", &slowly).await.ok(200);
-    let agent = stage
+    let agent = testbed
         .agent(
             &uid,
             "the agent runs the previous version again",
@@ -156,7 +156,7 @@ async fn taken_back(version: &serde_json::Value, transport: Transport) {
         .await;
     assert_eq!(agent["config"]["desired"]["version"], 1, "{agent:#}");
     assert_eq!(agent["config"]["drifted"], false, "{agent:#}");
-    stage.effective(&uid, "interop.marker: first").await;
+    testbed.effective(&uid, "interop.marker: first").await;
     let group = rest.get("/groups/everyone").await.ok(200);
     assert_eq!(group["quarantined"]["version"], 2, "{group:#}");
     assert_eq!(group["quarantined"]["failures"], 1, "{group:#}");
@@ -184,11 +184,11 @@ async fn a_configuration_with_invalid_yaml_is_reverted() {
 
 #[tokio::test]
 async fn a_configuration_with_invalid_yaml_fails_without_affecting_the_collector() {
-    let stage = Stage::new(&[]).await;
-    let (supervisor, uid) = running(&stage, Transport::WebSocket).await;
+    let testbed = Testbed::new(&[]).await;
+    let (supervisor, uid) = running(&testbed, Transport::WebSocket).await;
     let collector = supervisor.collector();
     let broken = "receivers: [unclosed\n\tand: {worse";
-    let rest = stage.rest();
+    let rest = testbed.rest();
     let path = "/configurations/edge/versions";
     let file = |content_type: &str| {
         let file = json!({"name": "", "content_type": content_type, "body": broken});
@@ -200,14 +200,14 @@ async fn a_configuration_with_invalid_yaml_fails_without_affecting_the_collector
     // the server only checks files with a YAML content type, so the agent rejects this one
     rest.post(path, &file("text/plain")).await.ok(201);
     rest.assign("edge").await;
-    failed(&stage, &uid, "yaml").await;
+    failed(&testbed, &uid, "yaml").await;
     assert_eq!(supervisor.collector(), collector);
-    stage.effective(&uid, "interop.marker: first").await;
+    testbed.effective(&uid, "interop.marker: first").await;
     assert_eq!(supervisor.offers(), 2);
 
     rest.version("edge", &pipeline("healed")).await;
     rest.assign("edge").await;
-    stage.applied(&uid, SOON).await;
-    stage.effective(&uid, "interop.marker: healed").await;
+    testbed.applied(&uid, SOON).await;
+    testbed.effective(&uid, "interop.marker: healed").await;
     assert_eq!(supervisor.offers(), 3);
 }

@@ -5,7 +5,7 @@ use std::path::Path;
 use serde_json::Value;
 
 use super::clients::{Stock, Supervisor, Transport};
-use super::stage::{PIPELINE_SECRET, Stage, pipeline};
+use super::testbed::{PIPELINE_SECRET, Testbed, pipeline};
 use super::wait::{POLLED, SOON, until};
 
 /// Number of attempts if the supervisor has a race condition. It is rare, so a supervisor that always has it is
@@ -24,10 +24,10 @@ pub(crate) fn assert_described(agent: &Value, transport: Transport, stock: Stock
 }
 
 /// Checks that the components of the collector are available by kind.
-pub(crate) async fn assert_components(stage: &Stage, uid: &str) {
+pub(crate) async fn assert_components(testbed: &Testbed, uid: &str) {
     let path = format!("/agents/{uid}/components");
     let answer = until("components are known", SOON, async || {
-        let answer = stage.rest().get(&path).await.has(200)?;
+        let answer = testbed.rest().get(&path).await.has(200)?;
         // an agent first reports only their hash
         let text = answer.to_string();
         (!answer["components"].is_null())
@@ -47,10 +47,10 @@ pub(crate) async fn assert_components(stage: &Stage, uid: &str) {
 }
 
 /// Checks the health of an agent with one trace pipeline.
-pub(crate) async fn assert_health_tree(stage: &Stage, uid: &str) {
+pub(crate) async fn assert_health_tree(testbed: &Testbed, uid: &str) {
     let path = format!("/agents/{uid}/health");
     until("the pipeline is in the health tree", SOON, async || {
-        let health = stage.rest().get(&path).await.has(200)?;
+        let health = testbed.rest().get(&path).await.has(200)?;
         let text = format!("{health:#}");
         (health["healthy"] == true
             && health["start_time"].is_string()
@@ -62,9 +62,9 @@ pub(crate) async fn assert_health_tree(stage: &Stage, uid: &str) {
 }
 
 async fn first_contact(transport: Transport) {
-    let stage = Stage::new(&[]).await;
-    let supervisor = Supervisor::start(&stage.client("agent"), &stage.server.opamp, transport);
-    let agent = stage.connected(SOON).await;
+    let testbed = Testbed::new(&[]).await;
+    let supervisor = Supervisor::start(&testbed.client("agent"), &testbed.server.opamp, transport);
+    let agent = testbed.connected(SOON).await;
     let uid = agent["instance_uid"].as_str().unwrap();
     assert_described(&agent, transport, Stock::Newest);
     let labels = &agent["labels"];
@@ -88,7 +88,7 @@ async fn first_contact(transport: Transport) {
     }
     assert_eq!(agent["config"]["status"], "unset", "{agent:#}");
     assert_eq!(agent["config"]["desired_hash"], Value::Null, "{agent:#}");
-    assert_components(&stage, uid).await;
+    assert_components(&testbed, uid).await;
 
     for (query, count) in [
         ("selector=env=interop,team in (core)", 1),
@@ -96,12 +96,16 @@ async fn first_contact(transport: Transport) {
         ("state=connected", 1),
         ("state=stale", 0),
     ] {
-        let list = stage.rest().get(&format!("/agents?{query}")).await.ok(200);
+        let list = testbed
+            .rest()
+            .get(&format!("/agents?{query}"))
+            .await
+            .ok(200);
         assert_eq!(list["items"].as_array().unwrap().len(), count, "{query}");
     }
     // no configuration was assigned, so the collector has only the extension
-    stage.effective(uid, "opamp").await;
-    stage
+    testbed.effective(uid, "opamp").await;
+    testbed
         .agent(uid, "the agent is healthy", SOON, |agent| {
             agent["health"]["healthy"] == true
         })
@@ -140,27 +144,27 @@ async fn configured_at_once(transport: Transport) {
 
 /// Returns false if the race condition of the supervisor occurred.
 async fn is_configured_at_once(transport: Transport) -> bool {
-    let stage = Stage::new(&[]).await;
-    stage.rest().version("edge", &pipeline("first")).await;
-    let group = stage.rest().assign("edge").await;
+    let testbed = Testbed::new(&[]).await;
+    testbed.rest().version("edge", &pipeline("first")).await;
+    let group = testbed.rest().assign("edge").await;
     assert_eq!(group["matched"], 0, "{group:#}");
-    let dir = stage.client("agent");
-    let supervisor = Supervisor::start(&dir, &stage.server.opamp, transport);
-    let agent = stage.connected(SOON).await;
+    let dir = testbed.client("agent");
+    let supervisor = Supervisor::start(&dir, &testbed.server.opamp, transport);
+    let agent = testbed.connected(SOON).await;
     let uid = agent["instance_uid"].as_str().unwrap();
-    let agent = stage.applied(uid, POLLED).await;
+    let agent = testbed.applied(uid, POLLED).await;
     if !ran(&dir).contains("interop.marker") {
         return false;
     }
     assert_eq!(agent["group"], "everyone");
     assert_eq!(agent["config"]["desired"]["name"], "edge");
-    let shown = stage.effective(uid, "interop.marker: first").await;
+    let shown = testbed.effective(uid, "interop.marker: first").await;
     assert!(!shown.contains(PIPELINE_SECRET), "{shown}");
     assert!(shown.contains("interop.api_key: \"[REDACTED]\""), "{shown}");
-    assert_health_tree(&stage, uid).await;
-    assert_components(&stage, uid).await;
+    assert_health_tree(&testbed, uid).await;
+    assert_components(&testbed, uid).await;
     assert_eq!(supervisor.offers(), 1);
-    let group = stage.rest().get("/groups/everyone").await.ok(200);
+    let group = testbed.rest().get("/groups/everyone").await.ok(200);
     assert_eq!(
         (&group["matched"], &group["confirmed"], &group["failed"]),
         (&1.into(), &1.into(), &0.into()),

@@ -6,18 +6,18 @@ use serde_json::{Value, json};
 
 use super::clients::{Settings, Supervisor, Transport};
 use super::configurations::{failed, running};
-use super::stage::{Stage, pipeline};
+use super::testbed::{Testbed, pipeline};
 use super::wait::{POLLED, SOON, until};
 
 /// Time limit for pushing an unchanged configuration. The agent does not respond, which counts as success after 60 s.
 const SILENCE: Duration = Duration::from_secs(100);
 
 /// Creates a dispatch and waits until it is finished.
-pub(crate) async fn dispatch(stage: &Stage, body: &Value, within: Duration) -> Value {
-    let accepted = stage.rest().post("/dispatches", body).await.ok(202);
+pub(crate) async fn dispatch(testbed: &Testbed, body: &Value, within: Duration) -> Value {
+    let accepted = testbed.rest().post("/dispatches", body).await.ok(202);
     let path = format!("/dispatches/{}", accepted["id"].as_str().unwrap());
     let done = until("the dispatch is done", within, async || {
-        let shown = stage.rest().get(&path).await.ok(200);
+        let shown = testbed.rest().get(&path).await.ok(200);
         let text = format!("{shown:#}");
         (shown["state"] == "done").then_some(shown).ok_or(text)
     });
@@ -39,15 +39,15 @@ pub(crate) fn assert_succeeded(done: &Value, uid: &str) {
 }
 
 async fn restarted(transport: Transport, target: impl Fn(&str) -> Value) {
-    let stage = Stage::new(&[]).await;
-    let (supervisor, uid) = running(&stage, transport).await;
+    let testbed = Testbed::new(&[]).await;
+    let (supervisor, uid) = running(&testbed, transport).await;
     let before = supervisor.collector().unwrap();
     let body = json!({"action": {"restart": {}}, "target": target(&uid)});
-    let done = dispatch(&stage, &body, POLLED).await;
+    let done = dispatch(&testbed, &body, POLLED).await;
     assert_succeeded(&done, &uid);
     let after = supervisor.collector().unwrap();
     assert_ne!(before, after, "the collector is the same process");
-    stage.applied(&uid, POLLED).await;
+    testbed.applied(&uid, POLLED).await;
     // the instruction is carried out once
     assert_eq!(supervisor.restarts(), 1);
 }
@@ -70,15 +70,15 @@ async fn agents_can_be_restarted_by_selector_over_http() {
 /// restart.
 #[tokio::test]
 async fn a_restart_changes_the_start_time() {
-    let stage = Stage::new(&[]).await;
-    let (_supervisor, uid) = running(&stage, Transport::WebSocket).await;
+    let testbed = Testbed::new(&[]).await;
+    let (_supervisor, uid) = running(&testbed, Transport::WebSocket).await;
     let path = format!("/agents/{uid}/health");
-    let started = stage.rest().get(&path).await.ok(200)["start_time"].take();
+    let started = testbed.rest().get(&path).await.ok(200)["start_time"].take();
     assert!(started.is_string());
     let body = json!({"action": {"restart": {}}, "target": {"agent": uid}});
-    assert_succeeded(&dispatch(&stage, &body, SOON).await, &uid);
+    assert_succeeded(&dispatch(&testbed, &body, SOON).await, &uid);
     until("the new start time is available", POLLED, async || {
-        let health = stage.rest().get(&path).await.ok(200);
+        let health = testbed.rest().get(&path).await.ok(200);
         let text = format!("{started} before, now {health:#}");
         (health["healthy"] == true && health["start_time"] != started)
             .then_some(())
@@ -89,11 +89,11 @@ async fn a_restart_changes_the_start_time() {
 
 #[tokio::test]
 async fn an_unchanged_configuration_can_be_pushed_again() {
-    let stage = Stage::new(&[]).await;
-    let (supervisor, uid) = running(&stage, Transport::WebSocket).await;
+    let testbed = Testbed::new(&[]).await;
+    let (supervisor, uid) = running(&testbed, Transport::WebSocket).await;
     let collector = supervisor.collector();
     let body = json!({"action": {"push_config": {}}, "target": {"agent": uid}});
-    let done = dispatch(&stage, &body, SILENCE).await;
+    let done = dispatch(&testbed, &body, SILENCE).await;
     assert_succeeded(&done, &uid);
     // the configuration was offered twice, but it is unchanged, so nothing happens
     assert_eq!(supervisor.offers(), 2);
@@ -104,22 +104,22 @@ async fn an_unchanged_configuration_can_be_pushed_again() {
 /// healthy later.
 #[tokio::test]
 async fn a_failed_configuration_can_be_pushed_again_and_applied() {
-    let stage = Stage::new(&[]).await;
-    let dir = stage.client("agent");
-    let mut settings = Settings::new(&stage.server.opamp, Transport::WebSocket);
+    let testbed = Testbed::new(&[]).await;
+    let dir = testbed.client("agent");
+    let mut settings = Settings::new(&testbed.server.opamp, Transport::WebSocket);
     settings.apply = "1ms";
     let supervisor = Supervisor::with(&dir, &settings);
-    let agent = stage.connected(SOON).await;
+    let agent = testbed.connected(SOON).await;
     let uid = agent["instance_uid"].as_str().unwrap();
-    stage.rest().version("edge", &pipeline("first")).await;
-    stage.rest().assign("edge").await;
-    failed(&stage, uid, "timeout").await;
-    stage.effective(uid, "interop.marker: first").await;
+    testbed.rest().version("edge", &pipeline("first")).await;
+    testbed.rest().assign("edge").await;
+    failed(&testbed, uid, "timeout").await;
+    testbed.effective(uid, "interop.marker: first").await;
     assert_eq!(supervisor.offers(), 1);
 
     let body = json!({"action": {"push_config": {}}, "target": {"agent": uid}});
-    let done = dispatch(&stage, &body, SILENCE).await;
+    let done = dispatch(&testbed, &body, SILENCE).await;
     assert_succeeded(&done, uid);
-    stage.applied(uid, SOON).await;
+    testbed.applied(uid, SOON).await;
     assert_eq!(supervisor.offers(), 2);
 }

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use super::clients::{Collector, Stock, Supervisor, Transport, built};
-use super::stage::{Stage, pipeline};
+use super::testbed::{Testbed, pipeline};
 use super::wait::SOON;
 
 const PAGE: &str = include_str!("../../docs/clients.md");
@@ -37,14 +37,14 @@ fn with(text: &str, values: &[(&str, &str)]) -> String {
 
 #[tokio::test]
 async fn a_supervisor_starts_with_the_documented_file() {
-    let stage = Stage::new(&[]).await;
-    let dir = stage.client("agent");
+    let testbed = Testbed::new(&[]).await;
+    let dir = testbed.client("agent");
     let collector = built("collector").join("otelcol-quiet");
     let store = dir.join("supervisor-store");
     let settings = with(
         blocks("Supervisor")[0],
         &[
-            ("127.0.0.1:4320", &stage.server.opamp),
+            ("127.0.0.1:4320", &testbed.server.opamp),
             ("/usr/local/bin/otelcol", &collector.display().to_string()),
             ("/var/lib/otelcol/supervisor", &store.display().to_string()),
             // a busy machine needs more time than the default
@@ -55,7 +55,7 @@ async fn a_supervisor_starts_with_the_documented_file() {
         ],
     );
     let _supervisor = Supervisor::run(&dir, Stock::Newest, &settings);
-    let agent = stage.connected(SOON).await;
+    let agent = testbed.connected(SOON).await;
     assert_eq!(agent["labels"]["env"], "prod", "{agent:#}");
     let capabilities = agent["capabilities"].as_array().unwrap();
     for name in [
@@ -69,27 +69,30 @@ async fn a_supervisor_starts_with_the_documented_file() {
             "no {name}: {agent:#}"
         );
     }
-    stage.rest().version("edge", &pipeline("documented")).await;
-    stage.rest().assign("edge").await;
-    stage
+    testbed
+        .rest()
+        .version("edge", &pipeline("documented"))
+        .await;
+    testbed.rest().assign("edge").await;
+    testbed
         .applied(agent["instance_uid"].as_str().unwrap(), SOON)
         .await;
 }
 
 async fn collector_starts(extension: &str, transport: Transport) {
-    let stage = Stage::new(&[]).await;
-    let dir = stage.client("agent");
+    let testbed = Testbed::new(&[]).await;
+    let dir = testbed.client("agent");
     let write = |name: &str, text: &str| std::fs::write(Path::new(&dir).join(name), text).unwrap();
     write(
         "extension.yaml",
-        &with(extension, &[("127.0.0.1:4320", &stage.server.opamp)]),
+        &with(extension, &[("127.0.0.1:4320", &testbed.server.opamp)]),
     );
     write("pipelines.yaml", PIPELINES);
     let _collector = Collector::run(
         &dir,
         &["--config", "extension.yaml", "--config", "pipelines.yaml"],
     );
-    let agent = stage.connected(SOON).await;
+    let agent = testbed.connected(SOON).await;
     assert_eq!(agent["labels"]["env"], "prod", "{agent:#}");
     assert_eq!(agent["transport"], transport.name(), "{agent:#}");
 }

@@ -7,13 +7,13 @@ use serde_json::{Value, json};
 use super::clients::{Collector, EXTENSION_SECRET, Stock, Transport};
 use super::contact::{assert_components, assert_described, assert_health_tree};
 use super::server::{Server, Stopped};
-use super::stage::{Stage, pipeline};
+use super::testbed::{Testbed, pipeline};
 use super::wait::{SOON, until};
 
-async fn start(stage: &Stage, transport: Transport) -> (Collector, String) {
-    let dir = stage.client("agent");
-    let collector = Collector::start(&dir, &stage.server.opamp, transport);
-    let agent = stage.connected(SOON).await;
+async fn start(testbed: &Testbed, transport: Transport) -> (Collector, String) {
+    let dir = testbed.client("agent");
+    let collector = Collector::start(&dir, &testbed.server.opamp, transport);
+    let agent = testbed.connected(SOON).await;
     (
         collector,
         agent["instance_uid"].as_str().unwrap().to_owned(),
@@ -21,18 +21,18 @@ async fn start(stage: &Stage, transport: Transport) -> (Collector, String) {
 }
 
 async fn seen(transport: Transport) {
-    let stage = Stage::new(&[]).await;
-    let (_collector, uid) = start(&stage, transport).await;
-    let agent = stage.rest().agent(&uid).await;
+    let testbed = Testbed::new(&[]).await;
+    let (_collector, uid) = start(&testbed, transport).await;
+    let agent = testbed.rest().agent(&uid).await;
     assert_described(&agent, transport, Stock::Newest);
     assert_eq!(agent["labels"]["env"], "alone", "{agent:#}");
-    assert_components(&stage, &uid).await;
-    assert_health_tree(&stage, &uid).await;
-    let shown = stage.effective(&uid, "receivers").await;
+    assert_components(&testbed, &uid).await;
+    assert_health_tree(&testbed, &uid).await;
+    let shown = testbed.effective(&uid, "receivers").await;
     assert!(shown.contains("interop.api_key: \"[REDACTED]\""), "{shown}");
     assert!(!shown.contains(EXTENSION_SECRET), "{shown}");
 
-    let rest = stage.rest();
+    let rest = testbed.rest();
     rest.version("edge", &pipeline("first")).await;
     rest.assign("edge").await;
     let agent = rest.agent(&uid).await;
@@ -58,19 +58,19 @@ async fn a_collector_with_the_extension_is_visible_but_accepts_no_instructions_o
 }
 
 async fn server_comes_back(transport: Transport, leave: impl AsyncFn(Server) -> Stopped) {
-    let mut stage = Stage::new(&[]).await;
-    let (_collector, uid) = start(&stage, transport).await;
-    assert_health_tree(&stage, &uid).await;
-    stage.effective(&uid, "receivers").await;
-    let before = stage.rest().agent(&uid).await;
-    let stopped = leave(stage.server).await;
-    stage.server = Server::again(stopped).await;
-    let after = stage.connected(SOON).await;
+    let mut testbed = Testbed::new(&[]).await;
+    let (_collector, uid) = start(&testbed, transport).await;
+    assert_health_tree(&testbed, &uid).await;
+    testbed.effective(&uid, "receivers").await;
+    let before = testbed.rest().agent(&uid).await;
+    let stopped = leave(testbed.server).await;
+    testbed.server = Server::again(stopped).await;
+    let after = testbed.connected(SOON).await;
     for field in ["instance_uid", "labels", "capabilities", "first_seen"] {
         assert_eq!(after[field], before[field], "{field}");
     }
-    assert_health_tree(&stage, &uid).await;
-    stage.effective(&uid, "receivers").await;
+    assert_health_tree(&testbed, &uid).await;
+    testbed.effective(&uid, "receivers").await;
 }
 
 #[tokio::test]
@@ -93,25 +93,25 @@ async fn the_extension_reconnects_after_the_server_was_killed_over_http() {
     server_comes_back(Transport::Http, Server::kill).await;
 }
 
-async fn state_becomes(stage: &Stage, uid: &str, state: &str) -> Value {
+async fn state_becomes(testbed: &Testbed, uid: &str, state: &str) -> Value {
     let what = format!("the agent is {state}");
-    stage
+    testbed
         .agent(uid, &what, SOON, |agent| agent["state"] == state)
         .await
 }
 
 #[tokio::test]
 async fn the_extension_sends_a_disconnect_message() {
-    let stage = Stage::new(&[]).await;
-    let (collector, uid) = start(&stage, Transport::WebSocket).await;
+    let testbed = Testbed::new(&[]).await;
+    let (collector, uid) = start(&testbed, Transport::WebSocket).await;
     collector.stop().await;
-    stage.released(&uid).await;
+    testbed.released(&uid).await;
 
     // the collector has no configured instance UID, so it reconnects as another agent
-    let dir = stage.client("again");
-    let _collector = Collector::start(&dir, &stage.server.opamp, Transport::WebSocket);
+    let dir = testbed.client("again");
+    let _collector = Collector::start(&dir, &testbed.server.opamp, Transport::WebSocket);
     let connected = until("another agent is connected", SOON, async || {
-        let mut agents = stage.rest().agents().await;
+        let mut agents = testbed.rest().agents().await;
         agents.retain(|agent| agent["state"] == "connected");
         (agents.len() == 1)
             .then_some(agents)
@@ -119,25 +119,25 @@ async fn the_extension_sends_a_disconnect_message() {
     })
     .await;
     assert_ne!(connected[0]["instance_uid"], uid);
-    assert_eq!(stage.rest().agent(&uid).await["state"], "disconnected");
+    assert_eq!(testbed.rest().agent(&uid).await["state"], "disconnected");
 }
 
 /// A broken connection is detected immediately, even without a disconnect message.
 #[tokio::test]
 async fn a_killed_collector_is_disconnected() {
-    let stage = Stage::new(&[]).await;
-    let (collector, uid) = start(&stage, Transport::WebSocket).await;
+    let testbed = Testbed::new(&[]).await;
+    let (collector, uid) = start(&testbed, Transport::WebSocket).await;
     collector.kill();
-    state_becomes(&stage, &uid, "disconnected").await;
+    state_becomes(&testbed, &uid, "disconnected").await;
 }
 
 /// A polling client sends no disconnect message, so its state depends on the time since the last poll.
 #[tokio::test]
 async fn a_collector_that_stops_polling_is_stale_and_then_disconnected() {
-    let stage = Stage::new(&["opamp.heartbeat_window_seconds=3"]).await;
-    let (collector, uid) = start(&stage, Transport::Http).await;
+    let testbed = Testbed::new(&["opamp.heartbeat_window_seconds=3"]).await;
+    let (collector, uid) = start(&testbed, Transport::Http).await;
     collector.stop().await;
-    let seen = state_becomes(&stage, &uid, "stale").await["last_seen"].take();
-    let gone = state_becomes(&stage, &uid, "disconnected").await;
+    let seen = state_becomes(&testbed, &uid, "stale").await["last_seen"].take();
+    let gone = state_becomes(&testbed, &uid, "disconnected").await;
     assert_eq!(gone["last_seen"], seen, "{gone:#}");
 }

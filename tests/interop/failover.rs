@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::clients::{Supervisor, Transport};
-use super::stage::pipeline;
+use super::testbed::pipeline;
 use super::wait::POLLED;
 use crate::support::cluster::Cluster;
 use crate::support::front;

@@ -8,7 +8,7 @@ use tokio::net::TcpStream;
 
 use super::clients::Transport;
 use super::library::{Agent, Library};
-use super::stage::{Stage, pipeline};
+use super::testbed::{Testbed, pipeline};
 use super::wait::{SOON, until};
 
 const ULID: &str = "01J9ZC3V5M8Q2R4T6W8Y0A2C4E";
@@ -48,8 +48,8 @@ fn healthy() -> Vec<u8> {
     [uid, vec![0x10, 2, 0x20, 7], field(5, &[0x08, 1])].concat()
 }
 
-async fn exchange(stage: &Stage, request: &[u8], enough: impl Fn(&[u8]) -> bool) -> Vec<u8> {
-    let mut stream = TcpStream::connect(&stage.server.opamp).await.unwrap();
+async fn exchange(testbed: &Testbed, request: &[u8], enough: impl Fn(&[u8]) -> bool) -> Vec<u8> {
+    let mut stream = TcpStream::connect(&testbed.server.opamp).await.unwrap();
     stream.write_all(request).await.unwrap();
     read(&mut stream, enough).await
 }
@@ -82,21 +82,21 @@ fn assert_refused(message: &[u8]) {
     assert!(message.len() < 512, "{} bytes", message.len());
 }
 
-async fn served_beside(stage: &Stage) -> (Agent, String) {
-    stage.rest().version("edge", &pipeline("first")).await;
-    stage.rest().assign("edge").await;
-    let dir = stage.client("agent");
+async fn served_beside(testbed: &Testbed) -> (Agent, String) {
+    testbed.rest().version("edge", &pipeline("first")).await;
+    testbed.rest().assign("edge").await;
+    let dir = testbed.client("agent");
     let transport = Transport::WebSocket;
-    let agent = Agent::start(&dir, &stage.server.opamp, Library::Go023, transport);
+    let agent = Agent::start(&dir, &testbed.server.opamp, Library::Go023, transport);
     let uid = agent.uid().await;
-    agent.known(stage).await;
-    agent.applied(stage, &uid, "first").await;
+    agent.known(testbed).await;
+    agent.applied(testbed, &uid, "first").await;
     (agent, uid)
 }
 
-async fn harmed_nobody(stage: &Stage, refusals: f64, mut agent: Agent, uid: &str) {
+async fn harmed_nobody(testbed: &Testbed, refusals: f64, mut agent: Agent, uid: &str) {
     until("the rejections are counted", SOON, async || {
-        let rejected = stage.rest().metric("ampora_opamp_frames_rejected_total");
+        let rejected = testbed.rest().metric("ampora_opamp_frames_rejected_total");
         let rejected = rejected.await;
         let malformed = rejected
             .iter()
@@ -104,21 +104,21 @@ async fn harmed_nobody(stage: &Stage, refusals: f64, mut agent: Agent, uid: &str
         malformed.then_some(()).ok_or(format!("{rejected:?}"))
     })
     .await;
-    assert_eq!(stage.rest().agents().await.len(), 1);
-    stage.rest().version("edge", &pipeline("second")).await;
-    stage.rest().assign("edge").await;
-    agent.applied(stage, uid, "second").await;
+    assert_eq!(testbed.rest().agents().await.len(), 1);
+    testbed.rest().version("edge", &pipeline("second")).await;
+    testbed.rest().assign("edge").await;
+    agent.applied(testbed, uid, "second").await;
     assert_eq!(agent.connects(), 1);
     agent.assert_well();
 }
 
 #[tokio::test]
 async fn a_legacy_client_is_rejected_over_http() {
-    let stage = Stage::new(&[]).await;
-    let (agent, uid) = served_beside(&stage).await;
+    let testbed = Testbed::new(&[]).await;
+    let (agent, uid) = served_beside(&testbed).await;
     // the client continues after any status except 404
     let head = b"HEAD /v1/opamp HTTP/1.1\r\nhost: ampora\r\n\r\n";
-    let answer = exchange(&stage, head, ends_its_head).await;
+    let answer = exchange(&testbed, head, ends_its_head).await;
     let answer = String::from_utf8(answer).unwrap();
     assert!(answer.starts_with("HTTP/1.1 "), "{answer}");
     assert!(!answer.starts_with("HTTP/1.1 404"), "{answer}");
@@ -130,7 +130,7 @@ async fn a_legacy_client_is_rejected_over_http() {
             body.len()
         );
         let request = [post.as_bytes(), &body].concat();
-        let answer = exchange(&stage, &request, |_| false).await;
+        let answer = exchange(&testbed, &request, |_| false).await;
         let head = answer.windows(4).position(|four| four == b"\r\n\r\n");
         let (head, message) = answer.split_at(head.unwrap() + 4);
         let head = String::from_utf8(head.to_vec()).unwrap().to_lowercase();
@@ -139,14 +139,14 @@ async fn a_legacy_client_is_rejected_over_http() {
         assert!(head.contains(content_type), "{head}");
         assert_refused(message);
     }
-    harmed_nobody(&stage, REFUSALS, agent, &uid).await;
+    harmed_nobody(&testbed, REFUSALS, agent, &uid).await;
 }
 
 #[tokio::test]
 async fn a_legacy_client_is_rejected_over_websocket() {
-    let stage = Stage::new(&[]).await;
-    let (agent, uid) = served_beside(&stage).await;
-    let mut stream = TcpStream::connect(&stage.server.opamp).await.unwrap();
+    let testbed = Testbed::new(&[]).await;
+    let (agent, uid) = served_beside(&testbed).await;
+    let mut stream = TcpStream::connect(&testbed.server.opamp).await.unwrap();
     let opening =
         b"GET /v1/opamp HTTP/1.1\r\nhost: ampora\r\nconnection: upgrade\r\nupgrade: websocket\r\n\
         sec-websocket-version: 13\r\nsec-websocket-key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n";
@@ -166,5 +166,5 @@ async fn a_legacy_client_is_rejected_over_websocket() {
         assert_eq!(answer[2], 0, "no header: {answer:?}");
         assert_refused(&answer[3..]);
     }
-    harmed_nobody(&stage, REFUSALS, agent, &uid).await;
+    harmed_nobody(&testbed, REFUSALS, agent, &uid).await;
 }

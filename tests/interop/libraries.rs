@@ -10,7 +10,7 @@ use super::clients::Transport;
 use super::configurations::failed;
 use super::library::{Agent, Library};
 use super::server::{Server, Stopped};
-use super::stage::{Stage, pipeline};
+use super::testbed::{Testbed, pipeline};
 use super::wait::{POLLED, SOON, until};
 
 /// Number of polls after which the server would have offered a rejected configuration again.
@@ -29,20 +29,20 @@ const STOPS_WITHIN: Duration = Duration::from_secs(6);
 /// Number of attempts on a busy machine.
 const STOPS: usize = 3;
 
-async fn start(stage: &Stage, library: Library, transport: Transport) -> (Agent, String) {
-    let dir = stage.client("agent");
-    let agent = Agent::start(&dir, &stage.server.opamp, library, transport);
+async fn start(testbed: &Testbed, library: Library, transport: Transport) -> (Agent, String) {
+    let dir = testbed.client("agent");
+    let agent = Agent::start(&dir, &testbed.server.opamp, library, transport);
     let uid = agent.uid().await;
     (agent, uid)
 }
 
-async fn assign(stage: &Stage, yaml: &str) {
-    stage.rest().version("edge", yaml).await;
-    stage.rest().assign("edge").await;
+async fn assign(testbed: &Testbed, yaml: &str) {
+    testbed.rest().version("edge", yaml).await;
+    testbed.rest().assign("edge").await;
 }
 
-async fn frames(stage: &Stage) -> f64 {
-    let counts = stage.rest().metric("ampora_opamp_frames_received_total");
+async fn frames(testbed: &Testbed) -> f64 {
+    let counts = testbed.rest().metric("ampora_opamp_frames_received_total");
     counts.await.into_iter().map(|(_, count)| count).sum()
 }
 
@@ -57,26 +57,26 @@ fn assert_described(record: &Value, uid: &str, library: Library, transport: Tran
 }
 
 async fn is_configured(library: Library, transport: Transport) {
-    let stage = Stage::new(&[]).await;
-    let (mut agent, uid) = start(&stage, library, transport).await;
-    let record = agent.known(&stage).await;
+    let testbed = Testbed::new(&[]).await;
+    let (mut agent, uid) = start(&testbed, library, transport).await;
+    let record = agent.known(&testbed).await;
     assert_described(&record, &uid, library, transport);
     assert_eq!(record["config"]["status"], "unset", "{record:#}");
     for marker in ["first", "second"] {
-        assign(&stage, &pipeline(marker)).await;
-        agent.applied(&stage, &uid, marker).await;
+        assign(&testbed, &pipeline(marker)).await;
+        agent.applied(&testbed, &uid, marker).await;
         if library.capabilities().contains(&"ReportsEffectiveConfig") {
-            stage.effective(&uid, marker).await;
+            testbed.effective(&uid, marker).await;
         }
     }
     assert_eq!(agent.offers(), 2);
 
-    assign(&stage, "refuse-me: true").await;
-    failed(&stage, &uid, "this agent refuses it").await;
+    assign(&testbed, "refuse-me: true").await;
+    failed(&testbed, &uid, "this agent refuses it").await;
     if transport == Transport::Http {
-        let heard = frames(&stage).await;
+        let heard = frames(&testbed).await;
         until("the agent polls", SOON, async || {
-            let more = frames(&stage).await - heard;
+            let more = frames(&testbed).await - heard;
             (more >= POLLS).then_some(()).ok_or(more.to_string())
         })
         .await;
@@ -86,37 +86,37 @@ async fn is_configured(library: Library, transport: Transport) {
         3,
         "a failed configuration was offered again"
     );
-    assign(&stage, &pipeline("healed")).await;
-    agent.applied(&stage, &uid, "healed").await;
+    assign(&testbed, &pipeline("healed")).await;
+    agent.applied(&testbed, &uid, "healed").await;
     assert_eq!(agent.offers(), 4);
 
     agent.assert_well();
     assert_eq!(agent.failures(), 0);
-    assert_eq!(stage.rest().rejected().await, (0.0, 0.0));
+    assert_eq!(testbed.rest().rejected().await, (0.0, 0.0));
 }
 
 async fn outlives(library: Library, transport: Transport, leave: impl AsyncFn(Server) -> Stopped) {
-    let mut stage = Stage::new(&[]).await;
-    assign(&stage, &pipeline("first")).await;
-    let (mut agent, uid) = start(&stage, library, transport).await;
-    agent.known(&stage).await;
-    let before = agent.applied(&stage, &uid, "first").await;
+    let mut testbed = Testbed::new(&[]).await;
+    assign(&testbed, &pipeline("first")).await;
+    let (mut agent, uid) = start(&testbed, library, transport).await;
+    agent.known(&testbed).await;
+    let before = agent.applied(&testbed, &uid, "first").await;
     let (offers, connects) = (agent.offers(), agent.connects());
     if agent.is_silent() {
-        is_quiet(&stage).await;
+        is_quiet(&testbed).await;
     }
 
-    let stopped = leave(stage.server).await;
+    let stopped = leave(testbed.server).await;
     until("the agent has lost the server", SOON, async || {
         let failures = agent.failures();
         (failures > 0).then_some(()).ok_or_else(String::new)
     })
     .await;
-    stage.server = Server::again(stopped).await;
+    testbed.server = Server::again(stopped).await;
     if agent.is_silent() {
-        is_idle(&stage, &agent, connects).await;
+        is_idle(&testbed, &agent, connects).await;
     }
-    let after = stage
+    let after = testbed
         .agent(&uid, "the agent has reconnected", POLLED, |after| {
             after["fence"].as_u64() > before["fence"].as_u64() && after["state"] == "connected"
         })
@@ -124,27 +124,27 @@ async fn outlives(library: Library, transport: Transport, leave: impl AsyncFn(Se
     for field in ["first_seen", "group", "agent_type", "capabilities"] {
         assert_eq!(after[field], before[field], "{field}");
     }
-    agent.applied(&stage, &uid, "first").await;
+    agent.applied(&testbed, &uid, "first").await;
     assert_eq!(
         agent.offers(),
         offers,
         "the current configuration was offered again"
     );
 
-    assign(&stage, &pipeline("second")).await;
-    agent.applied(&stage, &uid, "second").await;
-    assert_eq!(stage.rest().agents().await.len(), 1);
-    assert_eq!(stage.rest().rejected().await, (0.0, 0.0));
+    assign(&testbed, &pipeline("second")).await;
+    agent.applied(&testbed, &uid, "second").await;
+    assert_eq!(testbed.rest().agents().await.len(), 1);
+    assert_eq!(testbed.rest().rejected().await, (0.0, 0.0));
     agent.assert_well();
 }
 
 /// Waits until no agent has sent anything for a while. Otherwise, the next server would first receive the messages
 /// that could not be sent before.
-async fn is_quiet(stage: &Stage) {
-    let heard = Cell::new((frames(stage).await, 0));
+async fn is_quiet(testbed: &Testbed) {
+    let heard = Cell::new((frames(testbed).await, 0));
     until("all agents are idle", SOON, async || {
         let (count, looks) = heard.get();
-        let now = frames(stage).await;
+        let now = frames(testbed).await;
         let looks = if now == count { looks + 1 } else { 0 };
         heard.set((now, looks));
         (looks >= QUIET_LOOKS).then_some(()).ok_or(now.to_string())
@@ -154,13 +154,13 @@ async fn is_quiet(stage: &Stage) {
 
 /// Waits until an agent has reconnected and is idle. The server must keep the connection until the agent sends
 /// something.
-async fn is_idle(stage: &Stage, agent: &Agent, connects: usize) {
+async fn is_idle(testbed: &Testbed, agent: &Agent, connects: usize) {
     until("the agent has connected again", POLLED, async || {
         let more = agent.connects() - connects;
         (more > 0).then_some(()).ok_or_else(String::new)
     })
     .await;
-    let agents = stage.rest().agents().await;
+    let agents = testbed.rest().agents().await;
     assert_ne!(agents[0]["state"], "connected", "{:#}", agents[0]);
     agent.touch();
 }
@@ -203,13 +203,13 @@ clients! {
 /// Checks that the disconnect message is processed. Python sends it twice, Go once over WebSocket, and Java once over
 /// both transports.
 async fn says_goodbye(library: Library, transport: Transport) {
-    let stage = Stage::new(&[]).await;
-    let (agent, uid) = start(&stage, library, transport).await;
-    agent.known(&stage).await;
+    let testbed = Testbed::new(&[]).await;
+    let (agent, uid) = start(&testbed, library, transport).await;
+    agent.known(&testbed).await;
     agent.stop().await;
-    stage.released(&uid).await;
-    assert_eq!(stage.rest().rejected().await, (0.0, 0.0));
-    assert_eq!(stage.rest().agents().await.len(), 1);
+    testbed.released(&uid).await;
+    assert_eq!(testbed.rest().rejected().await, (0.0, 0.0));
+    assert_eq!(testbed.rest().agents().await.len(), 1);
 }
 
 #[tokio::test]
@@ -238,10 +238,10 @@ async fn the_disconnect_message_of_java_is_processed_over_http() {
 /// following message.
 #[tokio::test]
 async fn a_java_agent_is_served_before_it_has_reported_its_description() {
-    let stage = Stage::new(&[]).await;
-    let (agent, uid) = start(&stage, Library::Java, Transport::WebSocket).await;
+    let testbed = Testbed::new(&[]).await;
+    let (agent, uid) = start(&testbed, Library::Java, Transport::WebSocket).await;
     let record = until("the agent is connected", SOON, async || {
-        let agents = stage.rest().agents().await;
+        let agents = testbed.rest().agents().await;
         let agent = agents
             .into_iter()
             .find(|agent| agent["state"] == "connected");
@@ -250,8 +250,8 @@ async fn a_java_agent_is_served_before_it_has_reported_its_description() {
     .await;
     assert_eq!(record["instance_uid"], uid, "{record:#}");
     assert_eq!(record["agent_type"], "", "{record:#}");
-    assign(&stage, &pipeline("first")).await;
-    let record = agent.applied(&stage, &uid, "first").await;
+    assign(&testbed, &pipeline("first")).await;
+    let record = agent.applied(&testbed, &uid, "first").await;
     assert_described(&record, &uid, Library::Java, Transport::WebSocket);
 }
 
@@ -259,10 +259,10 @@ async fn a_java_agent_is_served_before_it_has_reported_its_description() {
 #[tokio::test]
 async fn a_shutdown_does_not_wait_for_the_response_to_a_close_frame() {
     for _ in 0..STOPS {
-        let stage = Stage::new(&[]).await;
-        let (agent, _) = start(&stage, Library::Java, Transport::WebSocket).await;
-        agent.known(&stage).await;
-        let stopped = tokio::time::timeout(STOPS_WITHIN, stage.server.stop());
+        let testbed = Testbed::new(&[]).await;
+        let (agent, _) = start(&testbed, Library::Java, Transport::WebSocket).await;
+        agent.known(&testbed).await;
+        let stopped = tokio::time::timeout(STOPS_WITHIN, testbed.server.stop());
         if stopped.await.is_ok() {
             return;
         }
@@ -274,10 +274,10 @@ async fn a_shutdown_does_not_wait_for_the_response_to_a_close_frame() {
 /// decides, and are accepted when another agent has left.
 #[tokio::test]
 async fn agents_above_the_limit_are_accepted_when_another_agent_has_left() {
-    let mut stage = Stage::new(&["agents.max=1"]).await;
-    assign(&stage, &pipeline("first")).await;
-    let (_first, first) = start(&stage, Library::Go023, Transport::WebSocket).await;
-    stage.connected(SOON).await;
+    let mut testbed = Testbed::new(&["agents.max=1"]).await;
+    assign(&testbed, &pipeline("first")).await;
+    let (_first, first) = start(&testbed, Library::Go023, Transport::WebSocket).await;
+    testbed.connected(SOON).await;
     let mut waiting = Vec::new();
     for (library, transport) in [
         (Library::Go025, Transport::Http),
@@ -286,8 +286,8 @@ async fn agents_above_the_limit_are_accepted_when_another_agent_has_left() {
         (Library::Java, Transport::WebSocket),
         (Library::Java, Transport::Http),
     ] {
-        let dir = stage.client(&format!("{}-{}", library.name(), transport.name()));
-        let agent = Agent::restless(&dir, &stage.server.opamp, library, transport);
+        let dir = testbed.client(&format!("{}-{}", library.name(), transport.name()));
+        let agent = Agent::restless(&dir, &testbed.server.opamp, library, transport);
         until("the agent is rejected", SOON, async || {
             let refusals = agent.refusals();
             (refusals > 0).then_some(()).ok_or_else(String::new)
@@ -296,22 +296,22 @@ async fn agents_above_the_limit_are_accepted_when_another_agent_has_left() {
         let uid = agent.uid().await;
         waiting.push((agent, uid));
     }
-    let known = stage.rest().agents().await;
+    let known = testbed.rest().agents().await;
     assert_eq!(known.len(), 1, "{known:#?}");
     assert_eq!(known[0]["instance_uid"], first);
-    let (others, _) = stage.rest().rejected().await;
+    let (others, _) = testbed.rest().rejected().await;
     assert_eq!(others, 0.0);
 
-    stage.server = Server::again(stage.server.stop().await.with(&[])).await;
+    testbed.server = Server::again(testbed.server.stop().await.with(&[])).await;
     for (agent, uid) in &waiting {
         until("the agent is known", COMES_IN, async || {
-            let agents = stage.rest().agents().await;
+            let agents = testbed.rest().agents().await;
             let known = agents
                 .iter()
                 .any(|known| known["instance_uid"] == uid.as_str());
             known.then_some(()).ok_or(format!("{agents:#?}"))
         })
         .await;
-        agent.applied(&stage, uid, "first").await;
+        agent.applied(&testbed, uid, "first").await;
     }
 }

@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use super::clients::{Transport, built};
 use super::process::Process;
-use super::stage::Stage;
+use super::testbed::Testbed;
 use super::wait::{POLLED, SOON, until};
 
 /// A version of a client library.
@@ -208,7 +208,7 @@ impl Agent {
     }
 
     /// Waits until the server knows the agent and returns its record.
-    pub(crate) async fn known(&self, stage: &Stage) -> Value {
+    pub(crate) async fn known(&self, testbed: &Testbed) -> Value {
         if self.is_silent() {
             until("the agent is connected", SOON, async || {
                 let seen = self.connects();
@@ -217,11 +217,11 @@ impl Agent {
             .await;
             self.touch();
         }
-        stage.connected(SOON).await
+        testbed.connected(SOON).await
     }
 
     /// Waits until the server reports that the agent runs the desired configuration, and the agent agrees.
-    pub(crate) async fn applied(&self, stage: &Stage, uid: &str, marker: &str) -> Value {
+    pub(crate) async fn applied(&self, testbed: &Testbed, uid: &str, marker: &str) -> Value {
         let is_so = |agent: &Value| {
             let config = &agent["config"];
             self.runs().contains(marker)
@@ -230,7 +230,7 @@ impl Agent {
                 && config["reported_hash"] == config["desired_hash"]
                 && config["drifted"] == false
         };
-        stage
+        testbed
             .agent(uid, "the configuration is applied", POLLED, is_so)
             .await
     }

@@ -2,7 +2,7 @@
 
 use super::clients::{Settings, Supervisor, Transport};
 use super::configurations::failed;
-use super::stage::{Stage, pipeline};
+use super::testbed::{Testbed, pipeline};
 use super::wait::{SOON, until};
 
 /// The configuration contains the opamp extension, which is meant for collectors without a supervisor.
@@ -10,44 +10,44 @@ use super::wait::{SOON, until};
 /// The collector then connects to the server with the UID of its supervisor, which receives nothing from it.
 #[tokio::test]
 async fn the_error_names_a_collector_that_connects_to_the_server_itself() {
-    let stage = Stage::new(&[]).await;
-    let opamp = &stage.server.opamp;
+    let testbed = Testbed::new(&[]).await;
+    let opamp = &testbed.server.opamp;
     let settings = Settings::new(opamp, Transport::WebSocket);
-    let _supervisor = Supervisor::with(&stage.client("agent"), &settings);
-    let agent = stage.connected(SOON).await;
+    let _supervisor = Supervisor::with(&testbed.client("agent"), &settings);
+    let agent = testbed.connected(SOON).await;
     let uid = agent["instance_uid"].as_str().unwrap();
     let extension = format!(
         "extensions: {{opamp: {{server: {{ws: {{endpoint: \"ws://{opamp}/v1/opamp\", tls: {{insecure: true}}}}}}}}}}\n"
     );
-    stage
+    testbed
         .rest()
         .version("edge", &(extension + &pipeline("direct")))
         .await;
-    stage.rest().assign("edge").await;
-    failed(&stage, uid, "extension `opamp`").await;
+    testbed.rest().assign("edge").await;
+    failed(&testbed, uid, "extension `opamp`").await;
 }
 
 /// A collector exits if its port is in use, regardless of its configuration.
 #[tokio::test]
 async fn the_error_names_a_port_in_use_or_the_log_that_does() {
-    let stage = Stage::new(&[]).await;
+    let testbed = Testbed::new(&[]).await;
     let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let port = taken.local_addr().unwrap().port();
-    let mut settings = Settings::new(&stage.server.opamp, Transport::WebSocket);
+    let mut settings = Settings::new(&testbed.server.opamp, Transport::WebSocket);
     for (name, agent) in [
         ("silent", &[][..]),
         ("telling", &["collector_crash_log_snippet_kib: 1024"][..]),
     ] {
         settings.agent = agent;
-        let dir = stage.client(name);
+        let dir = testbed.client(name);
         let supervisor = Supervisor::with(&dir, &settings);
-        let agent = stage.connected(SOON).await;
+        let agent = testbed.connected(SOON).await;
         let uid = agent["instance_uid"].as_str().unwrap().to_owned();
         let yaml = pipeline(name).replace("127.0.0.1:0", &format!("127.0.0.1:{port}"));
-        stage.rest().version("edge", &yaml).await;
-        stage.rest().assign("edge").await;
-        failed(&stage, &uid, "exited unexpectedly").await;
-        let shown = stage
+        testbed.rest().version("edge", &yaml).await;
+        testbed.rest().assign("edge").await;
+        failed(&testbed, &uid, "exited unexpectedly").await;
+        let shown = testbed
             .agent(&uid, "the agent is unhealthy", SOON, |agent| {
                 agent["health"]["healthy"] == false
             })
@@ -69,10 +69,14 @@ async fn the_error_names_a_port_in_use_or_the_log_that_does() {
             assert!(log.contains("address already in use"), "{log}");
         }
         supervisor.stop().await;
-        stage.released(&uid).await;
-        stage.rest().delete(&format!("/agents/{uid}")).await.ok(204);
+        testbed.released(&uid).await;
+        testbed
+            .rest()
+            .delete(&format!("/agents/{uid}"))
+            .await
+            .ok(204);
         until("the agent is removed", SOON, async || {
-            let agents = stage.rest().agents().await;
+            let agents = testbed.rest().agents().await;
             agents
                 .is_empty()
                 .then_some(())

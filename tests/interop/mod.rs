@@ -33,6 +33,6 @@ mod restarts;
 mod schemathesis;
 mod secure;
 mod server;
-mod stage;
+mod testbed;
 mod wait;
 mod yaml;

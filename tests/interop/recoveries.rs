@@ -2,17 +2,17 @@
 //! original files.
 
 use super::clients::{Collector, Settings, Supervisor, Transport};
-use super::stage::{REFUSED, Stage, pipeline};
+use super::testbed::{REFUSED, Testbed, pipeline};
 use super::wait::{POLLED, SOON};
 
 /// Starts a supervisor and waits until it runs the first version.
-async fn running(stage: &Stage, settings: &Settings) -> (Supervisor, String) {
-    let supervisor = Supervisor::with(&stage.client("agent"), settings);
-    let agent = stage.connected(SOON).await;
+async fn running(testbed: &Testbed, settings: &Settings) -> (Supervisor, String) {
+    let supervisor = Supervisor::with(&testbed.client("agent"), settings);
+    let agent = testbed.connected(SOON).await;
     let uid = agent["instance_uid"].as_str().unwrap().to_owned();
-    stage.rest().version("edge", &pipeline("first")).await;
-    stage.rest().assign("edge").await;
-    stage.applied(&uid, POLLED).await;
+    testbed.rest().version("edge", &pipeline("first")).await;
+    testbed.rest().assign("edge").await;
+    testbed.applied(&uid, POLLED).await;
     (supervisor, uid)
 }
 
@@ -20,12 +20,12 @@ async fn running(stage: &Stage, settings: &Settings) -> (Supervisor, String) {
 /// version again.
 #[tokio::test]
 async fn a_supervisor_that_reverts_a_version_itself_is_not_offered_it_again() {
-    let stage = Stage::new(&[]).await;
-    let mut settings = Settings::new(&stage.server.opamp, Transport::WebSocket);
+    let testbed = Testbed::new(&[]).await;
+    let mut settings = Settings::new(&testbed.server.opamp, Transport::WebSocket);
     settings.agent = &["automatic_config_rollback: true"];
-    let (supervisor, uid) = running(&stage, &settings).await;
-    stage.rest().version("edge", REFUSED).await;
-    stage.rest().assign("edge").await;
+    let (supervisor, uid) = running(&testbed, &settings).await;
+    testbed.rest().version("edge", REFUSED).await;
+    testbed.rest().assign("edge").await;
     let is_back = |agent: &serde_json::Value| {
         let config = &agent["config"];
         config["status"] == "applied"
@@ -33,14 +33,14 @@ async fn a_supervisor_that_reverts_a_version_itself_is_not_offered_it_again() {
             && config["reported_hash"] != config["desired_hash"]
             && agent["health"]["healthy"] == true
     };
-    let agent = stage
+    let agent = testbed
         .agent(&uid, "the agent has reverted the version", POLLED, is_back)
         .await;
     let error = agent["config"]["error"].as_str().unwrap();
     assert!(error.contains("exited unexpectedly"), "{agent:#}");
-    stage.effective(&uid, "interop.marker: first").await;
+    testbed.effective(&uid, "interop.marker: first").await;
     assert_eq!(supervisor.offers(), 2);
-    let group = stage.rest().get("/groups/everyone").await.ok(200);
+    let group = testbed.rest().get("/groups/everyone").await.ok(200);
     assert_eq!(
         (&group["confirmed"], &group["failed"]),
         (&0.into(), &1.into()),
@@ -52,8 +52,8 @@ async fn a_supervisor_that_reverts_a_version_itself_is_not_offered_it_again() {
 /// as well.
 #[tokio::test]
 async fn the_original_configuration_is_shown_without_its_secrets() {
-    let stage = Stage::new(&[]).await;
-    let dir = stage.client("agent");
+    let testbed = Testbed::new(&[]).await;
+    let dir = testbed.client("agent");
     let yaml = format!(
         "extensions:
   opamp:
@@ -66,15 +66,15 @@ service:
   telemetry: {{metrics: {{level: none}}, resource: {{interop.api_key: swordfish-raw}}}}
   pipelines: {{traces: {{receivers: [nop], exporters: [nop]}}}}
 ",
-        stage.server.opamp
+        testbed.server.opamp
     );
     std::fs::write(dir.join("raw.yaml"), yaml).unwrap();
     let _collector = Collector::run(&dir, &["--config", "raw.yaml"]);
-    let agent = stage.connected(SOON).await;
+    let agent = testbed.connected(SOON).await;
     let uid = agent["instance_uid"].as_str().unwrap();
-    stage.effective(uid, "reports_raw_config").await;
+    testbed.effective(uid, "reports_raw_config").await;
     let path = format!("/agents/{uid}/effective-config");
-    let shown = stage.rest().get(&path).await.ok(200);
+    let shown = testbed.rest().get(&path).await.ok(200);
     let names: Vec<_> = shown["files"]
         .as_array()
         .unwrap()

@@ -5,7 +5,7 @@ use serde_json::Value;
 use super::clients::{Supervisor, Transport};
 use super::configurations::running;
 use super::server::{Server, Stopped};
-use super::stage::{Stage, pipeline};
+use super::testbed::{Testbed, pipeline};
 use super::wait::{POLLED, SOON};
 
 /// Returns the fields of an agent that must be the same before and after.
@@ -29,32 +29,32 @@ fn kept_by_agent(agent: &Value) -> Value {
 
 /// Stops the server with `leave` and starts it again on the same port.
 async fn server_comes_back(transport: Transport, leave: impl AsyncFn(Server) -> Stopped) {
-    let mut stage = Stage::new(&[]).await;
-    let (supervisor, uid) = running(&stage, transport).await;
-    let before = stage.rest().agent(&uid).await;
+    let mut testbed = Testbed::new(&[]).await;
+    let (supervisor, uid) = running(&testbed, transport).await;
+    let before = testbed.rest().agent(&uid).await;
     let (collector, offers) = (supervisor.collector(), supervisor.offers());
 
-    let stopped = leave(stage.server).await;
-    stage.server = Server::again(stopped).await;
-    let kept_at_once = stage.rest().agent(&uid).await;
+    let stopped = leave(testbed.server).await;
+    testbed.server = Server::again(stopped).await;
+    let kept_at_once = testbed.rest().agent(&uid).await;
     for field in ["labels", "config", "group", "first_seen"] {
         assert_eq!(kept_at_once[field], before[field], "{field}");
     }
 
-    let after = stage.connected(POLLED).await;
+    let after = testbed.connected(POLLED).await;
     assert_eq!(after["instance_uid"], uid);
     assert!(after["fence"].as_u64() > before["fence"].as_u64());
-    let after = stage.applied(&uid, SOON).await;
+    let after = testbed.applied(&uid, SOON).await;
     assert_eq!(kept(&after), kept(&before));
     assert_eq!(
         (supervisor.collector(), supervisor.offers()),
         (collector, offers)
     );
 
-    stage.rest().version("edge", &pipeline("second")).await;
-    stage.rest().assign("edge").await;
-    stage.effective(&uid, "interop.marker: second").await;
-    stage.applied(&uid, POLLED).await;
+    testbed.rest().version("edge", &pipeline("second")).await;
+    testbed.rest().assign("edge").await;
+    testbed.effective(&uid, "interop.marker: second").await;
+    testbed.applied(&uid, POLLED).await;
 }
 
 #[tokio::test]
@@ -80,43 +80,43 @@ async fn the_server_can_be_killed_and_started_over_http() {
 /// Changes that were made while an agent was disconnected take effect when it reconnects.
 #[tokio::test]
 async fn a_supervisor_disconnects_and_reconnects() {
-    let stage = Stage::new(&[]).await;
-    let (supervisor, uid) = running(&stage, Transport::WebSocket).await;
-    let before = stage.rest().agent(&uid).await;
+    let testbed = Testbed::new(&[]).await;
+    let (supervisor, uid) = running(&testbed, Transport::WebSocket).await;
+    let before = testbed.rest().agent(&uid).await;
     let dir = supervisor.stop().await;
-    let gone = stage.released(&uid).await;
+    let gone = testbed.released(&uid).await;
     assert_eq!(gone["group"], "everyone", "{gone:#}");
 
-    stage.rest().version("edge", &pipeline("second")).await;
-    stage.rest().assign("edge").await;
-    let waiting = stage.rest().agent(&uid).await;
+    testbed.rest().version("edge", &pipeline("second")).await;
+    testbed.rest().assign("edge").await;
+    let waiting = testbed.rest().agent(&uid).await;
     assert_eq!(waiting["config"]["why"], "offline", "{waiting:#}");
     assert_eq!(waiting["config"]["drifted"], true, "{waiting:#}");
 
     let supervisor = Supervisor::again(&dir);
-    let after = stage.connected(SOON).await;
+    let after = testbed.connected(SOON).await;
     assert_eq!(after["instance_uid"], uid);
     assert_eq!(after["first_seen"], before["first_seen"]);
-    stage.effective(&uid, "interop.marker: second").await;
-    stage.applied(&uid, SOON).await;
+    testbed.effective(&uid, "interop.marker: second").await;
+    testbed.applied(&uid, SOON).await;
     assert_eq!(supervisor.offers(), 2);
 }
 
 /// An agent that reconnects in an unchanged state receives no offer.
 #[tokio::test]
 async fn a_supervisor_that_kept_its_configuration_receives_no_offer() {
-    let stage = Stage::new(&[]).await;
-    let (supervisor, uid) = running(&stage, Transport::WebSocket).await;
-    let before = stage.rest().agent(&uid).await;
+    let testbed = Testbed::new(&[]).await;
+    let (supervisor, uid) = running(&testbed, Transport::WebSocket).await;
+    let before = testbed.rest().agent(&uid).await;
     let dir = supervisor.stop().await;
-    stage
+    testbed
         .agent(&uid, "the agent is disconnected", SOON, |agent| {
             agent["state"] == "disconnected"
         })
         .await;
     let supervisor = Supervisor::again(&dir);
-    stage.connected(SOON).await;
-    let after = stage.applied(&uid, SOON).await;
+    testbed.connected(SOON).await;
+    let after = testbed.applied(&uid, SOON).await;
     assert_eq!(kept_by_agent(&after), kept_by_agent(&before));
     assert_eq!(supervisor.offers(), 1);
 }

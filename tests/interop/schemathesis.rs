@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::clients::built;
 use super::process::Process;
-use super::stage::{Stage, pipeline};
+use super::testbed::{Testbed, pipeline};
 use super::wait::{SOON, until};
 
 /// Time limit, ten times as long as on an idle machine.
@@ -19,32 +19,32 @@ const WITHIN: Duration = Duration::from_secs(600);
 const AGENTS: &str = "5";
 
 /// Creates objects of every kind, so that requests refer to existing objects.
-async fn furnished(stage: &Stage) -> Process {
+async fn furnished(testbed: &Testbed) -> Process {
     for marker in ["first", "second"] {
-        stage.rest().version("edge", &pipeline(marker)).await;
+        testbed.rest().version("edge", &pipeline(marker)).await;
     }
-    stage.rest().assign("edge").await;
-    let url = format!("ws://{}/v1/opamp", stage.server.opamp);
+    testbed.rest().assign("edge").await;
+    let url = format!("ws://{}/v1/opamp", testbed.server.opamp);
     let arguments = ["simulate", "agents", "--opamp-url", &url, "--count", AGENTS];
     let program = std::path::Path::new(env!("CARGO_BIN_EXE_ampora"));
-    let agents = Process::start("simulate", program, &arguments, &stage.client("agents"));
+    let agents = Process::start("simulate", program, &arguments, &testbed.client("agents"));
     until("the agents are connected", SOON, async || {
-        let found = stage.rest().agents().await.len().to_string();
+        let found = testbed.rest().agents().await.len().to_string();
         if found == AGENTS { Ok(()) } else { Err(found) }
     })
     .await;
     let restart = json!({"action": {"restart": {}}, "target": {"selector": "*"}});
-    stage.rest().post("/dispatches", &restart).await.ok(202);
+    testbed.rest().post("/dispatches", &restart).await.ok(202);
     agents
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_response_conforms_to_the_document() {
     let program = built("schemathesis").join("schemathesis");
-    let stage = Stage::new(&["admin.trusted_proxies=127.0.0.0/8"]).await;
-    let _agents = furnished(&stage).await;
-    let (url, token) = stage.rest().place();
-    let dir = stage.client("schemathesis");
+    let testbed = Testbed::new(&["admin.trusted_proxies=127.0.0.0/8"]).await;
+    let _agents = furnished(&testbed).await;
+    let (url, token) = testbed.rest().place();
+    let dir = testbed.client("schemathesis");
     let run = Process::start("schemathesis", &program, &[&url, &token], &dir);
     let log = dir.join("schemathesis.log");
     let ended = run.ended_within(WITHIN).await;
@@ -54,5 +54,5 @@ async fn every_response_conforms_to_the_document() {
     for phase in ["Examples", "Coverage", "Fuzzing", "Stateful"] {
         assert!(said.contains(&format!("✅ {phase}")), "{phase}: {said}");
     }
-    stage.rest().get("/cluster").await.ok(200);
+    testbed.rest().get("/cluster").await.ok(200);
 }

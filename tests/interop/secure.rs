@@ -10,7 +10,7 @@ use tempfile::TempDir;
 
 use super::clients::{Supervisor, Transport};
 use super::library::Agent;
-use super::stage::{Stage, pipeline};
+use super::testbed::{Testbed, pipeline};
 use super::wait::{POLLED, SOON, until};
 
 /// The TLS files of a listener, and the authority that signs them.
@@ -47,20 +47,20 @@ impl Files {
         fs::write(self.path("key.pem"), key.serialize_pem()).unwrap();
     }
 
-    async fn stage(&self) -> Stage {
+    async fn testbed(&self) -> Testbed {
         let set = |key: &str| {
             let file = self.path(&format!("{key}.pem"));
             format!("opamp.tls.{key}_file={}", file.display())
         };
-        Stage::new(&[&set("cert"), &set("key")]).await
+        Testbed::new(&[&set("cert"), &set("key")]).await
     }
 
     /// Issues a new certificate and waits until the node uses it.
-    async fn renew(&self, stage: &Stage) {
+    async fn renew(&self, testbed: &Testbed) {
         self.sign();
-        stage.server.signal(Signal::SIGHUP);
+        testbed.server.signal(Signal::SIGHUP);
         until("the new certificate is in use", SOON, async || {
-            let counts = stage.rest().metric("ampora_tls_reloads_total").await;
+            let counts = testbed.rest().metric("ampora_tls_reloads_total").await;
             let taken_up = |(labels, count): &(String, f64)| {
                 labels.contains("\"opamp\"") && labels.contains("\"taken_up\"") && *count > 0.0
             };
@@ -71,25 +71,25 @@ impl Files {
     }
 }
 
-async fn assign(stage: &Stage, marker: &str) {
-    stage.rest().version("edge", &pipeline(marker)).await;
-    stage.rest().assign("edge").await;
+async fn assign(testbed: &Testbed, marker: &str) {
+    testbed.rest().version("edge", &pipeline(marker)).await;
+    testbed.rest().assign("edge").await;
 }
 
 async fn supervisor_is_served(transport: Transport) {
     let files = Files::new();
-    let stage = files.stage().await;
-    let dir = stage.client("agent");
+    let testbed = files.testbed().await;
+    let dir = testbed.client("agent");
     let authority = files.path("ca.pem");
-    let supervisor = Supervisor::secure(&dir, &stage.server.opamp, transport, &authority);
-    let agent = stage.connected(SOON).await;
+    let supervisor = Supervisor::secure(&dir, &testbed.server.opamp, transport, &authority);
+    let agent = testbed.connected(SOON).await;
     assert_eq!(agent["transport"], transport.name(), "{agent:#}");
     let uid = agent["instance_uid"].as_str().unwrap();
-    assign(&stage, "first").await;
-    stage.applied(uid, POLLED).await;
-    files.renew(&stage).await;
-    assign(&stage, "second").await;
-    stage.effective(uid, "second").await;
+    assign(&testbed, "first").await;
+    testbed.applied(uid, POLLED).await;
+    files.renew(&testbed).await;
+    assign(&testbed, "second").await;
+    testbed.effective(uid, "second").await;
     drop(supervisor);
 }
 
@@ -105,24 +105,24 @@ async fn a_supervisor_connects_by_https_with_a_private_authority() {
 
 async fn go_is_served(transport: Transport) {
     let files = Files::new();
-    let stage = files.stage().await;
-    let dir = stage.client("agent");
+    let testbed = files.testbed().await;
+    let dir = testbed.client("agent");
     let mut agent = Agent::secure(
         &dir,
-        &stage.server.opamp,
+        &testbed.server.opamp,
         transport,
         Path::new(&files.path("ca.pem")),
     );
     let uid = agent.uid().await;
-    agent.known(&stage).await;
+    agent.known(&testbed).await;
     for marker in ["first", "second"] {
-        assign(&stage, marker).await;
-        agent.applied(&stage, &uid, marker).await;
-        files.renew(&stage).await;
+        assign(&testbed, marker).await;
+        agent.applied(&testbed, &uid, marker).await;
+        files.renew(&testbed).await;
     }
     agent.assert_well();
     assert_eq!(agent.failures(), 0);
-    assert_eq!(stage.rest().rejected().await, (0.0, 0.0));
+    assert_eq!(testbed.rest().rejected().await, (0.0, 0.0));
 }
 
 #[tokio::test]
@@ -139,20 +139,20 @@ async fn a_go_agent_connects_by_https() {
 #[tokio::test]
 async fn a_failed_tls_handshake_is_logged_with_the_reason() {
     let (files, others) = (Files::new(), Files::new());
-    let secure = files.stage().await;
-    let plain = Stage::new(&[]).await;
+    let secure = files.testbed().await;
+    let plain = Testbed::new(&[]).await;
     let (by, authority) = (Transport::WebSocket, others.path("ca.pem"));
     let opamp = &secure.server.opamp;
     let _without = Supervisor::start(&secure.client("without"), opamp, by);
     let _stranger = Supervisor::secure(&secure.client("stranger"), opamp, by, &authority);
     let _with = Supervisor::secure(&plain.client("with"), &plain.server.opamp, by, &authority);
-    for (stage, reason) in [
+    for (testbed, reason) in [
         (&secure, "it does not use TLS"),
         (&secure, "it may not trust the authority"),
         (&plain, "it uses TLS, but opamp.tls is not set"),
     ] {
         until(reason, POLLED, async || {
-            let refusals = stage.server.refusals();
+            let refusals = testbed.server.refusals();
             let count = refusals.iter().filter(|line| line.contains(reason)).count();
             (count == 1).then_some(()).ok_or(format!("{refusals:#?}"))
         })

@@ -39,12 +39,12 @@ fn identifying_attributes_take_precedence_then_the_last_value() {
             pair("a", text_value("4")),
         ],
     };
-    let shown: Vec<_> = merged(&description)
+    let pairs: Vec<_> = merged(&description)
         .into_iter()
         .map(|a| (a.key, a.text))
         .collect();
     assert_eq!(
-        shown,
+        pairs,
         [
             ("a".to_owned(), "4".to_owned()),
             ("b".to_owned(), "2".to_owned())
@@ -86,7 +86,7 @@ fn every_kind_of_value_is_converted_to_text() {
 #[test]
 fn name_type_and_version_are_derived_from_attributes() {
     let uid = InstanceUid::from_u128(7);
-    let of = |pairs: &[(&str, &str)]| {
+    let summary_of = |pairs: &[(&str, &str)]| {
         let identifying_attributes = pairs.iter().map(|(k, v)| pair(k, text_value(v))).collect();
         let description = wire::AgentDescription {
             identifying_attributes,
@@ -94,9 +94,9 @@ fn name_type_and_version_are_derived_from_attributes() {
         };
         identity(&merged(&description), uid)
     };
-    assert_eq!(of(&[]).name, uid.to_string());
-    assert_eq!(of(&[("service.instance.id", "i")]).name, "i");
-    let all = of(&[
+    assert_eq!(summary_of(&[]).name, uid.to_string());
+    assert_eq!(summary_of(&[("service.instance.id", "i")]).name, "i");
+    let all = summary_of(&[
         ("service.instance.id", "i"),
         ("host.name", "h"),
         ("service.name", "t"),
@@ -111,22 +111,22 @@ fn name_type_and_version_are_derived_from_attributes() {
         ("h", "t", "v")
     );
     assert_eq!(
-        of(&[("host.name", ""), ("service.instance.id", "i")]).name,
+        summary_of(&[("host.name", ""), ("service.instance.id", "i")]).name,
         "i"
     );
 }
 
 #[test]
 fn the_fingerprint_distinguishes_keys_from_values() {
-    let of = |key: &str, text: &str| {
+    let fingerprint_of = |key: &str, text: &str| {
         fingerprint(&[Attribute {
             key: key.to_owned(),
             text: text.to_owned(),
             scalar: true,
         }])
     };
-    assert_eq!(of("ab", "c"), of("ab", "c"));
-    assert_ne!(of("ab", "c"), of("a", "bc"));
+    assert_eq!(fingerprint_of("ab", "c"), fingerprint_of("ab", "c"));
+    assert_ne!(fingerprint_of("ab", "c"), fingerprint_of("a", "bc"));
 }
 
 /// C-108, C-109, C-110.
@@ -206,10 +206,10 @@ fn the_deepest_message_is_converted_on_a_small_stack() {
         let message = wire::AgentToServer::decode(bytes.as_slice()).unwrap();
         health_json(&message.health.unwrap()).to_string().len()
     };
-    let shown = std::thread::Builder::new()
+    let worker = std::thread::Builder::new()
         .stack_size(512 * 1024)
         .spawn(show)
         .unwrap();
-    assert!(shown.join().unwrap() > deepest);
+    assert!(worker.join().unwrap() > deepest);
     assert!(wire::AgentToServer::decode(health(200).as_slice()).is_err());
 }

@@ -387,7 +387,7 @@ impl OfferState {
         }
         let hash = self.desired?;
         let before = self.offered.filter(|offered| offered.hash == hash);
-        // Retries are counted anew if a process used the configuration until it ended.
+        // The retry count is reset if a process used the configuration until it ended.
         let before = before.filter(|offered| !offered.ran_before_restart(now_ms));
         let tries = before.map_or(0, |offered| offered.tries).saturating_add(1);
         if let Some(failure) = &mut self.failure

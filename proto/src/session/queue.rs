@@ -326,15 +326,15 @@ impl InstructionQueue {
     ) {
         let events = &mut self.events;
         self.restarted.retain(|watch| {
-            let over = now_ms >= watch.since_ms.saturating_add(RESTART_CONFIRM_MS);
-            if over {
+            let is_expired = now_ms >= watch.since_ms.saturating_add(RESTART_CONFIRM_MS);
+            if is_expired {
                 events.push(SessionEvent::RestartTimedOut(watch.id));
             }
-            !over
+            !is_expired
         });
         self.pushed.retain(|watch| {
-            let over = now_ms >= watch.since_ms.saturating_add(PUSH_CONFIRM_MS);
-            if over {
+            let is_expired = now_ms >= watch.since_ms.saturating_add(PUSH_CONFIRM_MS);
+            if is_expired {
                 events.push(match unhealthy {
                     _ if !watch.written || !in_use(watch.hash) => {
                         SessionEvent::PushUnconfirmed(watch.id)
@@ -343,7 +343,7 @@ impl InstructionQueue {
                     None => SessionEvent::PushSucceeded(watch.id),
                 });
             }
-            !over
+            !is_expired
         });
     }
 

@@ -49,7 +49,7 @@ pub struct ConsensusConfig {
     pub seed: u64,
     /// How much of the log to keep.
     pub log: LogLimits,
-    /// What to do if the log is empty.
+    /// The way to start if the log is empty.
     pub begin: BootstrapMode,
     /// `dispatch.ownership_ttl_seconds`: how long a node stays live without a renewal.
     pub liveness_ttl: Duration,
@@ -72,7 +72,7 @@ impl ConsensusConfig {
     }
 }
 
-/// What a node with an empty log does.
+/// The way a node with an empty log starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BootstrapMode {
     /// Creates a cluster of one.
@@ -263,7 +263,7 @@ impl Consensus {
             let surplus = if mutants::is_active(Mutant::PurgeBeyondRows) {
                 // Simulates a snapshot that counts as durable as soon as it is taken.
                 self.raft.trigger().snapshot().await?;
-                Some(status.snapshot_index).filter(|taken| *taken > purged)
+                Some(status.snapshot_index).filter(|index| *index > purged)
             } else {
                 surplus
             };

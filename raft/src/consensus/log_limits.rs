@@ -85,9 +85,9 @@ impl LogUsage {
             self.marks.pop_front();
         }
         let first = self.first?;
-        let over = self.last.bytes - first.bytes > self.limits.bytes
+        let exceeds_limits = self.last.bytes - first.bytes > self.limits.bytes
             || self.last.index.saturating_sub(purged) > self.limits.entries;
-        if !over {
+        if !exceeds_limits {
             return None;
         }
         if purged < first.index {

@@ -17,7 +17,7 @@ use crate::ids::NodeId;
 use crate::outcome::Outcome;
 use crate::proposal::{NoteProgress, Proposal};
 
-/// What one member knows about another one.
+/// One member's view of another member.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberState {
     /// Whether the responding member leads or follows a leader with a quorum.

@@ -54,8 +54,8 @@ impl Consensus {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let status = self.status_of(&metrics);
-        let leads = status.leader == Some(status.node) && metrics.vote.is_committed();
-        let basis = leads.then(|| MembershipBasis {
+        let is_leader = status.leader == Some(status.node) && metrics.vote.is_committed();
+        let basis = is_leader.then(|| MembershipBasis {
             leader: metrics.vote.leader_id().to_committed(),
             membership: *metrics.membership_config.log_id(),
         });
@@ -146,8 +146,8 @@ impl Consensus {
         if !status.learners.contains(&node) {
             return Ok(());
         }
-        let gone = ChangeMembers::RemoveNodes(BTreeSet::from([node.0]));
-        done(self.raft.change_membership(gone, false).await)
+        let removal = ChangeMembers::RemoveNodes(BTreeSet::from([node.0]));
+        done(self.raft.change_membership(removal, false).await)
     }
 
     async fn transfer(&self, to: Option<NodeId>) -> Result<(), ProposeError> {
@@ -182,14 +182,14 @@ impl Consensus {
             .await
             .map_err(|_| ProposeError::Stopped)?;
         let mut metrics = self.raft.metrics();
-        let led = async {
+        let transferred = async {
             while metrics.borrow_watched().current_leader != Some(to.0) {
                 if metrics.changed().await.is_err() {
                     return;
                 }
             }
         };
-        match tokio::time::timeout(TRANSFER_DEADLINE, led).await {
+        match tokio::time::timeout(TRANSFER_DEADLINE, transferred).await {
             Ok(()) => Ok(()),
             Err(_elapsed) => Err(ProposeError::Unavailable(format!(
                 "node {} has not become the leader in time",

@@ -99,18 +99,18 @@ impl Connection {
         let mut number = 0;
         loop {
             let mut bytes = 0;
-            let mut taken: Vec<(RowKey, Row)> = Vec::new();
+            let mut batch: Vec<(RowKey, Row)> = Vec::new();
             while bytes < PART_BYTES
                 && let Some((key, row)) = rows.next()
             {
                 bytes += row_bytes(&row);
-                taken.push((key, row));
+                batch.push((key, row));
             }
             let part = SnapshotPart {
                 vote,
                 meta: meta.clone(),
                 number,
-                rows: taken,
+                rows: batch,
                 is_last: rows.peek().is_none(),
             };
             let answer = self.part(part, install).await?;

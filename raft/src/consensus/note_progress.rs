@@ -23,7 +23,7 @@ const NOTE_PERIOD_MS: u64 = 10_000;
 /// How often to compute digests while no node starts. Each one reads the whole fleet on every node.
 const DIGEST_PERIOD_MS: u64 = 300_000;
 
-/// What the leader has already recorded.
+/// The progress that the leader has already recorded.
 #[derive(Debug, Default)]
 struct RecordedProgress {
     noted_ms: Option<u64>,
@@ -45,10 +45,10 @@ impl RecordedProgress {
         let passed = |since_ms: u64, period_ms| now_ms.saturating_sub(since_ms) >= period_ms;
         let incarnations = fleet.nodes().filter(|node| node.live);
         let incarnations: Vec<_> = incarnations.map(|node| (node.id, node.epoch)).collect();
-        let is_asked = self.asked.as_ref().is_some_and(|(asked_ms, known)| {
+        let is_proposed = self.asked.as_ref().is_some_and(|(asked_ms, known)| {
             *known == incarnations && !passed(*asked_ms, DIGEST_PERIOD_MS)
         });
-        let takes_digest = !is_asked && is_one_version(fleet);
+        let takes_digest = !is_proposed && is_one_version(fleet);
         let digest = own.filter(|(index, _)| *index > self.sent);
         let is_due = self
             .noted_ms

@@ -152,7 +152,7 @@ impl PeerNetwork for NoPeers {
         _request: RaftRequest,
         _within: Duration,
     ) -> BoxFuture<'static, io::Result<RaftResponse>> {
-        let nobody = io::Error::new(io::ErrorKind::NotConnected, "this node has no peers");
-        Box::pin(std::future::ready(Err(nobody)))
+        let error = io::Error::new(io::ErrorKind::NotConnected, "this node has no peers");
+        Box::pin(std::future::ready(Err(error)))
     }
 }

@@ -152,8 +152,8 @@ impl Consensus {
     async fn wait_for_other_leader(&self, leader: NodeId) {
         let mut metrics = self.raft.metrics();
         loop {
-            let leads = metrics.borrow_watched().current_leader;
-            if leads.is_some_and(|leads| leads != leader.0) {
+            let current = metrics.borrow_watched().current_leader;
+            if current.is_some_and(|current| current != leader.0) {
                 tokio::time::sleep(FOLLOWED_AFTER).await;
                 return;
             }

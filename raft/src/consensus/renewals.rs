@@ -126,23 +126,23 @@ impl Consensus {
     pub async fn drive_leases(self) {
         let mut period = tokio::time::interval(TICK_PERIOD);
         period.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        let mut begun = None;
+        let mut started_term = None;
         loop {
             period.tick().await;
             let status = self.status();
             if status.leader != Some(status.node) {
-                begun = None;
+                started_term = None;
                 self.renewals.refuse_all(&ProposeError::NotLeader {
                     hint: status.leader,
                 });
                 continue;
             }
-            if begun != Some(status.term) {
+            if started_term != Some(status.term) {
                 let start = Proposal::LeaderStart { grace_ms: GRACE_MS };
                 if self.has_peers() && self.lead(start).await.is_err() {
                     continue;
                 }
-                begun = Some(status.term);
+                started_term = Some(status.term);
             }
             self.tick().await;
         }

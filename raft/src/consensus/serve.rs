@@ -63,8 +63,8 @@ impl IncomingSnapshot {
         }
         self.rows.extend(rows);
         if part.is_last {
-            let whole = std::mem::take(self);
-            return Ok(Some(whole.rows));
+            let complete = std::mem::take(self);
+            return Ok(Some(complete.rows));
         }
         self.of = Some(part);
         Ok(None)
@@ -122,8 +122,8 @@ impl Consensus {
 
     async fn snapshot_part(&self, from: NodeId, part: SnapshotPart) -> Response {
         let (vote, meta) = (part.vote, part.meta.clone());
-        let taken = self.incoming.lock().take(from, part);
-        let rows = match taken {
+        let assembled = self.incoming.lock().take(from, part);
+        let rows = match assembled {
             Ok(Some(rows)) => rows,
             Ok(None) => return Response::SnapshotPart,
             Err(why) => return Response::Refused(why),

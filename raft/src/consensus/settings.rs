@@ -12,12 +12,13 @@ pub(super) fn settings() -> Result<Config, StartError> {
         election_timeout_min: 300,
         election_timeout_max: 500,
         enable_pre_vote: Some(true),
-        // After an absence of unknown length, a node must be elected again before it leads.
+        // A restarted leader must win a new election, because the length of the downtime is unknown.
         enable_leader_restore: Some(false),
         backoff: "50ms 100ms ...1s".to_owned(),
-        // For a complete snapshot. Its parts have their own limit.
+        // Applies to the whole snapshot. Each part has a separate timeout.
         install_snapshot_timeout: 900_000,
-        // `Consensus::drive_time` takes snapshots and purges the log, because it counts bytes.
+        // The log is limited in bytes, but openraft counts only entries. `Consensus::drive_time` therefore takes
+        // the snapshots and purges the log.
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,
         max_payload_entries: 256,

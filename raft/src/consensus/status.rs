@@ -105,10 +105,10 @@ impl Consensus {
         view.fleet
             .peer(leader)
             .filter(|peer| peer.level >= MEMBERS_LEVEL)?;
-        let asked = self
+        let response = self
             .network
             .call(leader, RaftRequest(Request::Progress), within);
-        match tokio::time::timeout(within, asked).await {
+        match tokio::time::timeout(within, response).await {
             Ok(Ok(RaftResponse(Response::Progress(progress)))) => progress,
             Ok(Ok(_) | Err(_)) | Err(_) => None,
         }

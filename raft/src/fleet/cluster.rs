@@ -81,8 +81,8 @@ impl Fleet {
     /// Returns `true` if the node with this id was removed.
     pub fn is_removed(&self, node: NodeId) -> bool {
         let unknown = self.nodes.get(&node).is_none() && self.peers.get(&node).is_none();
-        let gone = node.0 <= self.head.removed_below;
-        unknown && (gone || self.head.removed.binary_search(&node).is_ok())
+        let is_below_floor = node.0 <= self.head.removed_below;
+        unknown && (is_below_floor || self.head.removed.binary_search(&node).is_ok())
     }
 
     pub(super) fn put_liveness(&mut self, cx: &mut Context<'_>, node: NodeId, given: Liveness) {
@@ -113,13 +113,13 @@ impl Fleet {
 
     pub(super) fn put_lease(&mut self, cx: &mut Context<'_>, lease: Lease) {
         let name = Arc::clone(&lease.name);
-        tell(cx, &name);
+        emit_lease_changed(cx, &name);
         self.leases.insert_cow(name, Arc::new(lease));
     }
 
     pub(super) fn remove_lease(&mut self, cx: &mut Context<'_>, name: &Arc<str>) {
         if self.leases.remove_cow(name).is_some() {
-            tell(cx, name);
+            emit_lease_changed(cx, name);
         }
     }
 
@@ -183,8 +183,8 @@ impl Fleet {
 
     /// The names of all leases that the node holds, in any epoch.
     pub(super) fn leases_of(&self, node: NodeId) -> Vec<Arc<str>> {
-        let held = self.leases().filter(|lease| lease.node == node);
-        held.map(|lease| Arc::clone(&lease.name)).collect()
+        let leases = self.leases().filter(|lease| lease.node == node);
+        leases.map(|lease| Arc::clone(&lease.name)).collect()
     }
 
     /// Releases all leases of a node. They can be acquired immediately.
@@ -307,7 +307,7 @@ impl Fleet {
     }
 }
 
-fn tell(cx: &mut Context<'_>, name: &Arc<str>) {
+fn emit_lease_changed(cx: &mut Context<'_>, name: &Arc<str>) {
     cx.dirty(RowKey::Lease(Arc::clone(name)));
     cx.effect(Effect::LeaseChanged {
         name: Arc::clone(name),

@@ -98,10 +98,10 @@ impl<'a> Context<'a> {
             return;
         }
         let target = target.to_string();
-        let cut = target.floor_char_boundary(TEXT_BYTES_MAX);
+        let end = target.floor_char_boundary(TEXT_BYTES_MAX);
         self.change = Some(AuditedChange {
             action,
-            target: target[..cut].into(),
+            target: target[..end].into(),
             before,
             after,
         });

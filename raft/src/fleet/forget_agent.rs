@@ -23,14 +23,14 @@ impl Fleet {
         fence: Option<Fence>,
     ) -> Result<Outcome, Rejection> {
         let agent = self.agents.get(&uid).ok_or(Rejection::UnknownAgent(uid))?;
-        if let Some(held) = self.valid_session(agent) {
-            if fence != Some(held.fence) {
+        if let Some(current) = self.valid_session(agent) {
+            if fence != Some(current.fence) {
                 return Err(Rejection::AgentConnected(uid));
             }
             cx.effect(Effect::SessionMoved {
                 uid,
-                from: held.node,
-                fence: held.fence,
+                from: current.node,
+                fence: current.fence,
             });
         }
         let queued = self.queued_for(uid).count() as u64;
@@ -41,10 +41,10 @@ impl Fleet {
             ("queued", Json::from(queued)),
         ]);
         cx.audit("agent.forget", &uid, before, Json::Null);
-        let gone = self.forget(cx, uid);
+        let removed = self.forget(cx, uid);
         Ok(Outcome::Removed {
-            count: u32::from(gone),
-            more: !gone,
+            count: u32::from(removed),
+            more: !removed,
         })
     }
 

@@ -28,12 +28,12 @@ impl Fleet {
             return Err(Rejection::TokenExists(Arc::clone(&given.id)));
         }
         let full = self.join_tokens.len() >= JOIN_TOKENS_MAX;
-        let over = full.then(|| self.oldest_expired(cx.deadline_ms)).flatten();
-        if full && over.is_none() {
+        let expired = full.then(|| self.oldest_expired(cx.deadline_ms)).flatten();
+        if full && expired.is_none() {
             return Err(limit_reached("join tokens", JOIN_TOKENS_MAX));
         }
-        if let Some(over) = over {
-            self.remove_join_token(cx, &over);
+        if let Some(expired) = expired {
+            self.remove_join_token(cx, &expired);
         }
         let token = JoinToken {
             created_by: Arc::clone(cx.actor),
@@ -68,10 +68,10 @@ impl Fleet {
     /// Finds the expired token to remove when there are too many. Others are kept, so that a node whose join response
     /// was lost can repeat the request.
     fn oldest_expired(&self, now_ms: u64) -> Option<Arc<str>> {
-        let over = self
+        let expired = self
             .join_tokens()
             .filter(|token| token.expires_ms <= now_ms);
-        let oldest = over.min_by(|a, b| (a.expires_ms, &a.id).cmp(&(b.expires_ms, &b.id)));
+        let oldest = expired.min_by(|a, b| (a.expires_ms, &a.id).cmp(&(b.expires_ms, &b.id)));
         oldest.map(|token| Arc::clone(&token.id))
     }
 
@@ -101,8 +101,8 @@ impl Fleet {
         if token.redeemed.len() >= token.uses as usize {
             return Err(Rejection::JoinTokenSpent);
         }
-        if let Some(taken) = wanted.filter(|wanted| self.is_taken(*wanted)) {
-            return Err(Rejection::NodeIdTaken(taken));
+        if let Some(duplicate) = wanted.filter(|wanted| self.is_taken(*wanted)) {
+            return Err(Rejection::NodeIdTaken(duplicate));
         }
         if self.nodes.len().max(self.peers.len()) >= NODES_MAX {
             return Err(limit_reached("nodes", NODES_MAX));

@@ -63,8 +63,8 @@ impl Fleet {
         cx.audit("node.remove", &node, before, Json::Null);
         let mut head = (*self.head).clone();
         head.next_node = self.next_node();
-        if let Err(place) = head.removed.binary_search(&node) {
-            head.removed.insert(place, node);
+        if let Err(index) = head.removed.binary_search(&node) {
+            head.removed.insert(index, node);
         }
         if head.removed.len() > REMOVED_MAX {
             let oldest = head.removed.remove(0);

@@ -17,24 +17,24 @@ impl Fleet {
         revision: Option<u64>,
     ) -> Result<Outcome, Rejection> {
         let known = self.group_at_revision(name, revision)?;
-        let had = self.eventual(&known).cloned();
+        let previous = self.eventual(&known).cloned();
         let mut rollout = self.rollout_of(name);
         if rollout.quarantined.is_empty() {
             return Err(Rejection::NothingQuarantined(Arc::clone(name)));
         }
         let assignment = known.assignment.as_ref();
         let next = assignment.and_then(|assignment| assignment.next.as_ref());
-        let held = next.filter(|next| {
+        let blocked = next.filter(|next| {
             let mut quarantined = rollout.quarantined.iter();
-            quarantined.any(|held| held.version.hash == next.hash)
+            quarantined.any(|blocked| blocked.version.hash == next.hash)
         });
-        if let Some(held) = held {
-            rollout.candidate = Some(Candidate::new(held.hash));
+        if let Some(blocked) = blocked {
+            rollout.candidate = Some(Candidate::new(blocked.hash));
         }
         rollout.quarantined.clear();
         let group = self.changed_by_operator(cx, "group.lift", &known, (*known).clone());
         self.put_rollout(cx, rollout);
-        self.follow_change(cx, Some(&known), had, &group);
+        self.follow_change(cx, Some(&known), previous, &group);
         Ok(Outcome::Group {
             group,
             created: false,

@@ -84,8 +84,8 @@ impl Fleet {
                 MemberNote::Removed { .. } => is_removed,
             };
             if !fits {
-                let what = "it does not match the state of the node";
-                return Err(contradiction(RowKey::MemberNote(*node), what));
+                let message = "it does not match the state of the node";
+                return Err(contradiction(RowKey::MemberNote(*node), message));
             }
         }
         Ok(())

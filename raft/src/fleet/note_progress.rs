@@ -40,9 +40,9 @@ impl Fleet {
             if *index == 0 {
                 known.remove(node);
             } else if self.nodes.get(node).is_some() || self.peers.get(node).is_some() {
-                let noted = known.entry(*node).or_default();
+                let entry = known.entry(*node).or_default();
                 // Entries after this one cannot have been confirmed yet.
-                *noted = (*noted).max((*index).min(cx.index));
+                *entry = (*entry).max((*index).min(cx.index));
             }
         }
         self.put_confirmed(cx, known.into_iter().take(CONFIRMED_MAX).collect());

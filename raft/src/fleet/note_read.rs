@@ -24,11 +24,11 @@ impl Fleet {
             RawBody::Health => "health",
             RawBody::Components => "components",
         };
-        let shown = Json::object([
+        let details = Json::object([
             ("body", Json::from(body)),
             ("hash", Json::of(given.hash.map(Json::text))),
         ]);
-        cx.audit("agent.read_raw", &given.agent, Json::Null, shown);
+        cx.audit("agent.read_raw", &given.agent, Json::Null, details);
         Ok(Outcome::Done)
     }
 
@@ -50,7 +50,7 @@ impl Fleet {
                     version: number,
                 })
         };
-        let shown = Json::object([
+        let details = Json::object([
             ("compared_with", Json::of(given.compared_with)),
             ("hash", Json::text(hash(given.version)?)),
             ("version", Json::from(given.version)),
@@ -58,7 +58,7 @@ impl Fleet {
         if let Some(other) = given.compared_with {
             hash(other)?;
         }
-        cx.audit("configuration.read_raw", name, Json::Null, shown);
+        cx.audit("configuration.read_raw", name, Json::Null, details);
         Ok(Outcome::Done)
     }
 }

@@ -19,8 +19,8 @@ impl Fleet {
             SnapshotStep::Read => "snapshot.read",
         };
         let lineage = format!("{:032x}", self.meta.lineage);
-        let of = Json::object([("lineage", Json::from(&*lineage))]);
-        cx.audit(action, &given.id, Json::Null, of);
+        let details = Json::object([("lineage", Json::from(&*lineage))]);
+        cx.audit(action, &given.id, Json::Null, details);
         Ok(Outcome::Done)
     }
 }

@@ -29,13 +29,13 @@ impl Fleet {
             let fleet_ms = cx.time_ms.saturating_sub(known.at_ms);
             added_ms = wall_ms.saturating_sub(fleet_ms).min(DOWNTIME_MAX_MS);
         }
-        let noted = Downtime {
+        let downtime = Downtime {
             total_ms: known.total_ms.saturating_add(added_ms),
             wall_ms: given.wall_ms,
             at_ms: cx.time_ms,
         };
-        if noted != known {
-            self.put_downtime(cx, Arc::new(noted));
+        if downtime != known {
+            self.put_downtime(cx, Arc::new(downtime));
         }
         Outcome::Done
     }

@@ -48,8 +48,13 @@ impl Fleet {
             return Err(Rejection::LevelTooHigh { level, highest });
         }
         if level > current {
-            let shown = |level: u16| Json::from(u32::from(level));
-            cx.audit("feature_level.set", &level, shown(current), shown(level));
+            let to_json = |level: u16| Json::from(u32::from(level));
+            cx.audit(
+                "feature_level.set",
+                &level,
+                to_json(current),
+                to_json(level),
+            );
             self.meta_mut().feature_level = level;
         }
         Ok(Outcome::Done)

@@ -115,8 +115,8 @@ fn block_of(blocks: &[Block], uid: InstanceUid) -> usize {
 }
 
 fn insert(blocks: &mut Vec<Block>, uid: InstanceUid) {
-    let place = block_of(blocks, uid).min(blocks.len().saturating_sub(1));
-    let Some(block) = blocks.get_mut(place) else {
+    let block_index = block_of(blocks, uid).min(blocks.len().saturating_sub(1));
+    let Some(block) = blocks.get_mut(block_index) else {
         return blocks.push(Arc::new(vec![uid]));
     };
     let Err(within) = block.binary_search(&uid) else {
@@ -127,20 +127,20 @@ fn insert(blocks: &mut Vec<Block>, uid: InstanceUid) {
     if block.len() > BLOCK_MAX {
         let half = block.split_off(BLOCK_MAX / 2);
         block.shrink_to_fit();
-        blocks.insert(place + 1, Arc::new(half));
+        blocks.insert(block_index + 1, Arc::new(half));
     }
 }
 
 fn remove(blocks: &mut Vec<Block>, uid: InstanceUid) {
-    let place = block_of(blocks, uid);
-    let Some(block) = blocks.get_mut(place) else {
+    let block_index = block_of(blocks, uid);
+    let Some(block) = blocks.get_mut(block_index) else {
         return;
     };
     let Ok(within) = block.binary_search(&uid) else {
         return;
     };
     if block.len() == 1 {
-        blocks.remove(place);
+        blocks.remove(block_index);
     } else {
         Arc::make_mut(block).remove(within);
     }

@@ -57,10 +57,10 @@ impl Fleet {
                 lineage: restore.lineage,
             },
         };
-        let nobody: Arc<str> = "".into();
+        let no_address: Arc<str> = "".into();
         let (time_ms, downtime_ms) = (self.meta.time_ms, self.downtime.total_ms);
         let mut cx = Context::new(restore.index, time_ms, downtime_ms, &entry);
-        cx.asked(&nobody);
+        cx.asked(&no_address);
         let lineage = |lineage: u128| Json::text(format_args!("{lineage:032x}"));
         let before = Json::object([("lineage", lineage(self.meta.lineage))]);
         let after = Json::object([("lineage", lineage(restore.lineage))]);

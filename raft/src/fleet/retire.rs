@@ -7,12 +7,12 @@ use super::limits::{DELIVERIES_MAX, DELIVERIES_STEP, DISPATCHES_MAX};
 use super::{Fleet, first};
 
 /// Rows that the proposal itself still needs: the deliveries of one step and their dispatch.
-const KEPT_FOR_THE_PROPOSAL: usize = DELIVERIES_STEP + 1;
+const PROPOSAL_ROWS: usize = DELIVERIES_STEP + 1;
 
 impl Fleet {
     /// Makes space for one more dispatch and one step of deliveries, as far as this entry has rows left.
     pub(super) fn retire(&mut self, cx: &mut Context<'_>) {
-        while self.is_over_limit() && cx.rows_left() > KEPT_FOR_THE_PROPOSAL {
+        while self.is_over_limit() && cx.rows_left() > PROPOSAL_ROWS {
             let Some(oldest) = first(&self.derived.finished) else {
                 return;
             };

@@ -163,10 +163,10 @@ impl Fleet {
         let Some(assignment) = group.assignment.clone() else {
             return;
         };
-        let has = |version: &crate::records::VersionRef| version.hash == candidate.hash;
-        let (settled, bad) = if assignment.next.as_ref().is_some_and(has) {
+        let is_candidate = |version: &crate::records::VersionRef| version.hash == candidate.hash;
+        let (settled, bad) = if assignment.next.as_ref().is_some_and(is_candidate) {
             (assignment.settled, assignment.next)
-        } else if assignment.settled.as_ref().is_some_and(has) {
+        } else if assignment.settled.as_ref().is_some_and(is_candidate) {
             // A version that was quarantined and then assigned again was settled before itself.
             let previous = self.existing_version(rollout.previous.take());
             let previous = previous.filter(|previous| previous.hash != candidate.hash);
@@ -219,9 +219,9 @@ impl ReportedFailure {
     pub(super) fn of(before: &AgentRecord, after: &AgentRecord) -> Option<Self> {
         let (was, is) = (&before.config, &after.config);
         let hash = is.failed_hash?;
-        let is_said = is.status == ConfigStatus::Failed
+        let is_new_report = is.status == ConfigStatus::Failed
             && (was.status != ConfigStatus::Failed || was.reported_hash != is.reported_hash);
-        (is_said || was.failed_hash != Some(hash)).then(|| Self {
+        (is_new_report || was.failed_hash != Some(hash)).then(|| Self {
             hash,
             text: Arc::clone(&is.error),
         })
@@ -235,7 +235,7 @@ pub(super) fn to_config_hash(hash: Option<&[u8]>) -> Option<ConfigHash> {
 
 fn reason(failures: u32, text: &str) -> Arc<str> {
     let agents = if failures == 1 { "agent" } else { "agents" };
-    let before = Quarantined::LAST_WORDS;
+    let before = Quarantined::LAST_ERROR_PREFIX;
     let reason = format!("{failures} {agents} failed, {before}{text}");
     let end = reason.floor_char_boundary(DETAIL_BYTES_MAX.min(reason.len()));
     reason[..end].into()

@@ -23,7 +23,7 @@ impl Fleet {
             return Err(Rejection::UnknownNode(node));
         }
         let (was_held, held) = (self.is_demoted(node), role == MemberRole::Learner);
-        let shown = |held: bool, role: MemberRole| {
+        let to_json = |held: bool, role: MemberRole| {
             Json::object([
                 ("held", Json::from(held)),
                 ("role", Json::from(role.as_str())),
@@ -34,7 +34,12 @@ impl Fleet {
                 MemberRole::Voter => "node.promote",
                 MemberRole::Learner => "node.demote",
             };
-            cx.audit(action, &node, shown(was_held, before), shown(held, role));
+            cx.audit(
+                action,
+                &node,
+                to_json(was_held, before),
+                to_json(held, role),
+            );
         }
         if !held {
             self.drop_member_note(cx, node);

@@ -83,12 +83,12 @@ impl Fleet {
             let Some(node) = live.map(Arc::clone) else {
                 continue;
             };
-            let told = if self.meta.feature_level < SAFETY_LEVEL {
+            let audit_rows = if self.meta.feature_level < SAFETY_LEVEL {
                 0
             } else {
                 AUDIT_ROWS
             };
-            if cx.rows_left() < DEATH_ROWS + told + self.leases_of(id).len() {
+            if cx.rows_left() < DEATH_ROWS + audit_rows + self.leases_of(id).len() {
                 return;
             }
             let name = Arc::clone(&node.name);

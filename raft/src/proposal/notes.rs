@@ -45,7 +45,7 @@ pub struct NoteVersionRead {
 pub struct NoteSnapshot {
     /// The id of the snapshot, at most 128 bytes.
     pub id: Arc<str>,
-    /// What the operator does.
+    /// The operator's action.
     pub step: SnapshotStep,
 }
 

@@ -103,8 +103,8 @@ impl Description {
 
     /// The keys of attributes that were cut. If there were many, some are missing.
     pub fn cut(&self) -> impl Iterator<Item = &Arc<str>> {
-        let cut = self.labels.iter().filter(|label| label.is_cut());
-        cut.map(|label| &label.key)
+        let truncated = self.labels.iter().filter(|label| label.is_cut());
+        truncated.map(|label| &label.key)
     }
 }
 

@@ -5,11 +5,11 @@ use serde::{Deserialize, Serialize};
 /// The liveness lease of one node, in fleet time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Liveness {
-    /// The duration of the last renewal; 0 before the first `Tick` that included the node.
+    /// The lease duration that the last renewal granted. It is 0 until a `Tick` includes the node.
     pub ttl_ms: u64,
-    /// When the node is marked dead unless it renews.
+    /// When the lease expires. Without a renewal, the node is then marked dead.
     pub expires_ms: u64,
-    /// The node is shutting down. It keeps its sessions until it releases them, and acquires no leases.
+    /// Whether the node is shutting down. A draining node keeps unreleased sessions but acquires no leases.
     pub draining: bool,
     /// When the node was marked dead; `None` while it is live.
     pub lost_ms: Option<u64>,

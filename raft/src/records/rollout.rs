@@ -72,11 +72,11 @@ pub struct Quarantined {
 
 impl Quarantined {
     /// The text that precedes the error of the agent that failed last.
-    pub(crate) const LAST_WORDS: &str = "the last one with: ";
+    pub(crate) const LAST_ERROR_PREFIX: &str = "the last one with: ";
 
     /// The error of the agent that failed last.
     pub fn message(&self) -> &str {
-        let words = self.reason.split_once(Self::LAST_WORDS);
+        let words = self.reason.split_once(Self::LAST_ERROR_PREFIX);
         words.map_or(&*self.reason, |(_, words)| words)
     }
 }

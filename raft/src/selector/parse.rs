@@ -23,7 +23,7 @@ pub const SOURCE_BYTES_MAX: usize = 4096;
 pub struct SelectorError {
     /// The byte offset of the error, at most the length of the text.
     pub offset: usize,
-    /// What is wrong at this offset, and what was expected.
+    /// Describes the error and the expected input.
     pub message: String,
 }
 

@@ -12,7 +12,7 @@ use crate::world::Left;
 /// The node that waits for the outcome of an entry.
 #[derive(Clone, Debug)]
 pub(crate) enum Waits {
-    Nobody,
+    NoCaller,
     Renewals(Vec<(usize, Epoch, RenewalStart)>),
     Registration(usize),
     Claims(usize, Epoch, Vec<u64>),

@@ -1,8 +1,8 @@
 //! The simulated cluster: true time, a network with delays and losses, one log, and checks of the invariants.
 
+mod behaviour;
 mod checks;
-mod harm;
-mod living;
+mod faults;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

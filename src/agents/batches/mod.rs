@@ -30,7 +30,7 @@ use crate::telemetry::names;
 const BATCH_BYTES_MAX: usize = ENTRY_BYTES_MAX - 2 * AgentRecord::BYTES_MAX;
 
 /// The most rows that one operation touches: a rename moves a record and its enrollment.
-const ROWS_OF_AN_OP_MAX: usize = 4;
+const ROWS_PER_OP_MAX: usize = 4;
 
 /// Used as the current time during shutdown: every report is due and no rate limit applies.
 const SHUTDOWN_MS: u64 = u64::MAX;
@@ -351,7 +351,7 @@ impl Batcher {
             };
         }
         let (mut rows, mut bytes) = (0, 0);
-        while rows + ROWS_OF_AN_OP_MAX <= OPS_PROPOSED_MAX && bytes < BATCH_BYTES_MAX {
+        while rows + ROWS_PER_OP_MAX <= OPS_PROPOSED_MAX && bytes < BATCH_BYTES_MAX {
             let next = queue.session_ops.pop_front();
             let Some(waiting) = next.or_else(|| queue.next_report(now_ms)) else {
                 break;
@@ -418,10 +418,10 @@ impl Completion {
 
 impl QueuedOp {
     fn done(&self) -> Option<Completion> {
-        let asked = || self.request_key().map(Completion::Requested);
+        let completion = || self.request_key().map(Completion::Requested);
         self.reporting_agent()
             .map(Completion::Reported)
-            .or_else(asked)
+            .or_else(completion)
     }
 }
 
@@ -470,7 +470,7 @@ fn rows_of(op: &SessionOp) -> usize {
         | SessionOp::Release { .. }
         | SessionOp::Report { .. } => 1,
         SessionOp::Enroll { .. } => 2,
-        SessionOp::Rename { .. } => ROWS_OF_AN_OP_MAX,
+        SessionOp::Rename { .. } => ROWS_PER_OP_MAX,
     }
 }
 

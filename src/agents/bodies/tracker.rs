@@ -123,11 +123,11 @@ impl BodyTracker {
     pub(super) fn retain(&mut self, is_here: impl Fn(InstanceUid) -> bool) {
         let mut left = Vec::new();
         self.agents.retain(|uid, account| {
-            let stays = is_here(*uid);
-            if !stays {
+            let keep = is_here(*uid);
+            if !keep {
                 left.append(&mut account.bodies);
             }
-            stays
+            keep
         });
         for (_, hash) in &left {
             self.created.remove(hash);
@@ -139,16 +139,16 @@ impl BodyTracker {
 
     /// Decrements reference counts and returns the bodies that reach zero.
     fn release(&mut self, bodies: Vec<(BodyKind, BodyHash)>) -> Vec<BodyHash> {
-        let mut gone = Vec::new();
+        let mut released = Vec::new();
         for (_, hash) in bodies {
             let agents = self.ref_counts.entry(hash).or_default();
             *agents = agents.saturating_sub(1);
             if *agents == 0 {
                 self.ref_counts.remove(&hash);
-                gone.push(hash);
+                released.push(hash);
             }
         }
-        gone
+        released
     }
 }
 

@@ -64,10 +64,10 @@ fn of_two_live_agents_with_one_uid_the_first_keeps_it_and_the_newcomer_gets_anot
         }
         let here = nodes.node(2);
         until(|| here.registry.get(second.uid).is_none()).await;
-        let told = new_uid(&second.heartbeat().await).expect("another uid");
+        let assigned = new_uid(&second.heartbeat().await).expect("another uid");
         assert_eq!(nodes.owner(first.uid), Some(1));
         assert_eq!(new_uid(&first.heartbeat().await), None);
-        let uid = ampora_raft::ids::InstanceUid::from_slice(&told).expect("16 bytes");
+        let uid = ampora_raft::ids::InstanceUid::from_slice(&assigned).expect("16 bytes");
         until(|| nodes.owner(uid) == Some(2)).await;
     });
 }
@@ -236,9 +236,9 @@ fn without_renewals_nothing_is_offered_and_everything_is_acknowledged() {
             requires: 0,
             expires_in_ms: 600_000,
         });
-        let made = nodes.propose(restart.asked("".into())).await;
-        let Outcome::Dispatch(dispatch) = made else {
-            panic!("{made:?}");
+        let outcome = nodes.propose(restart.asked("".into())).await;
+        let Outcome::Dispatch(dispatch) = outcome else {
+            panic!("{outcome:?}");
         };
         let state = || {
             let view = nodes.consensus.view();

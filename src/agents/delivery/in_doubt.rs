@@ -60,10 +60,10 @@ impl InDoubt {
     pub(super) fn of(&self, uid: InstanceUid) -> Vec<DispatchId> {
         let deliveries = self.0.lock();
         let first = (uid, DispatchId(0));
-        let of_it = deliveries
+        let entries = deliveries
             .unknown
             .range(first..=(uid, DispatchId(u64::MAX)));
-        of_it.map(|(_, dispatch)| *dispatch).collect()
+        entries.map(|(_, dispatch)| *dispatch).collect()
     }
 
     pub(super) fn all(&self) -> Vec<(InstanceUid, DispatchId)> {

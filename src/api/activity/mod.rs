@@ -124,11 +124,11 @@ pub(crate) async fn list(
                 ScanStep::Skip
             };
         }
-        let shown = Activity::of(&record, is_admin);
-        if !shown.is_wanted(&query) {
+        let activity = Activity::of(&record, is_admin);
+        if !activity.is_wanted(&query) {
             return ScanStep::Skip;
         }
-        items.push(shown);
+        items.push(activity);
         ScanStep::Take
     })
     .await?;

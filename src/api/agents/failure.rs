@@ -34,7 +34,7 @@ pub(super) fn health_hint(uid: InstanceUid, error: &str) -> String {
 
 /// Returns a hint for a configuration that failed on an agent.
 fn config_hint(uid: InstanceUid, error: &str) -> String {
-    let what = if error.is_empty() {
+    let message = if error.is_empty() {
         "the agent reports that this configuration failed, without a reason: read its log"
             .to_owned()
     } else if error.contains(CUT) {
@@ -52,7 +52,7 @@ fn config_hint(uid: InstanceUid, error: &str) -> String {
     } else {
         format!("the agent refused this configuration: {error}")
     };
-    format!("{what} (assign a corrected version, or push it again once the cause is gone)")
+    format!("{message} (assign a corrected version, or push it again once the cause is gone)")
 }
 
 /// Returns a suggested action, given the agent's reported error and the name of its group.

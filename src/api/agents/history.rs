@@ -108,7 +108,7 @@ pub(crate) async fn history(
     let (since_ms, until_ms) = range(&query)?;
     let below = page.after(query.r#continue.as_deref())?;
     let below = below.map(|key| position(&page, &key)).transpose()?;
-    let asked = Query {
+    let history_query = Query {
         agent,
         since_ms,
         until_ms,
@@ -117,7 +117,11 @@ pub(crate) async fn history(
         limit: u16::try_from(page.limit).unwrap_or(u16::MAX),
     };
     let view = api.backend.view();
-    let found = api.backend.history(asked).await.map_err(history_error)?;
+    let found = api
+        .backend
+        .history(history_query)
+        .await
+        .map_err(history_error)?;
     let items = found.page.items;
     let is_empty = items.is_empty() && found.page.next.is_none() && below.is_none();
     // An unreachable store might know the agent, so only a complete result justifies a 404.

@@ -177,11 +177,11 @@ fn pointer(key: &str) -> String {
 fn key_error(key: &str) -> Option<String> {
     let is_fine =
         |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'/' | b'-');
-    let begins = key
+    let has_valid_start = key
         .bytes()
         .next()
         .is_some_and(|byte| byte.is_ascii_alphanumeric());
-    if !begins || key.len() > SERVER_LABEL_KEY_BYTES_MAX || !key.bytes().all(is_fine) {
+    if !has_valid_start || key.len() > SERVER_LABEL_KEY_BYTES_MAX || !key.bytes().all(is_fine) {
         return Some(format!(
             "a key must have 1 to {SERVER_LABEL_KEY_BYTES_MAX} letters, digits, '.', '_', '/' and \
              '-', and begin with a letter or digit"

@@ -215,8 +215,8 @@ impl Criteria {
         let matches =
             |agent: &&Arc<IndexedAgent>| self.filter.matches(agent) && self.accepts(agent);
         if let Some(uids) = &self.uids {
-            let named = uids.iter().filter_map(|uid| index.agent(*uid));
-            order.first(index, named.filter(matches), after, limit)
+            let selected = uids.iter().filter_map(|uid| index.agent(*uid));
+            order.first(index, selected.filter(matches), after, limit)
         } else if order.is_by_uid() {
             self.filter
                 .first(index, after.map(|key| key.uid), limit, |agent| {

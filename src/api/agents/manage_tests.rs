@@ -69,8 +69,8 @@ async fn server_labels_are_replaced_and_override_reported_labels() {
     let path = format!("/agents/{uid}/labels");
     let agent = app.write(Method::DELETE, &path).send().await.ok(200);
     assert_eq!(agent["server_labels"], json!({}));
-    let nobody = InstanceUid::from_u128(9);
-    put(&app, nobody, "", &labels)
+    let unknown = InstanceUid::from_u128(9);
+    put(&app, unknown, "", &labels)
         .await
         .problem(404, "agent_not_found");
     app.request(Method::PUT, &format!("/api/v1{path}"))
@@ -257,12 +257,12 @@ async fn an_agent_with_very_many_deliveries_is_forgotten_in_one_call() {
     let uid = app.agent(1, &[]);
     for part in 0..600 {
         let order = json!({"action": {"restart": {}}, "target": {"agent": uid}});
-        let made = app
+        let response = app
             .write(Method::POST, "/dispatches")
             .json(&order)
             .send()
             .await;
-        assert_eq!(made.status, 202, "{part}");
+        assert_eq!(response.status, 202, "{part}");
     }
     app.release(uid, ReleaseReason::Lost);
     assert_eq!(forget(&app, uid, "a").await.status, 204);

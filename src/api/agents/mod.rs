@@ -193,10 +193,10 @@ async fn from_history(
     if raw.0 {
         return Err(unavailable(hash));
     }
-    let kept = api.backend.history_document(hash).await;
-    let kept = kept.ok_or_else(|| unavailable(hash))?;
+    let stored = api.backend.history_document(hash).await;
+    let stored = stored.ok_or_else(|| unavailable(hash))?;
     let read = heavy(move || {
-        let read = serde_json::from_str(&kept).ok();
+        let read = serde_json::from_str(&stored).ok();
         read.map(EffectiveConfig::redacted_again)
     });
     let read = read.await.map_err(|error| read_error(&error))?;
@@ -216,12 +216,12 @@ async fn reported(
         .await
         .map_err(|error| read_error(&error))?
         .ok_or_else(|| unavailable(body.hash))?;
-    let shown = heavy(move || {
+    let rendered = heavy(move || {
         let is_cut = tree::truncate(&mut value);
         raw.json(&mut value);
         (value, is_cut)
     });
-    shown.await.map_err(|error| read_error(&error))
+    rendered.await.map_err(|error| read_error(&error))
 }
 
 /// `GET /agents/{uid}/health`.

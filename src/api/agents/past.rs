@@ -63,9 +63,9 @@ impl PastAgent {
     fn of(then: AgentSnapshot) -> Self {
         let last = then.items.iter().map(|item| item.position.at_ms).max();
         // Events are in order, so the last connect or disconnect determines the state.
-        let mut ends = then.items.iter().rev().map(|item| item.kind);
+        let mut kinds = then.items.iter().rev().map(|item| item.kind);
         let last_end =
-            ends.find(|kind| [EventKind::Connected, EventKind::Disconnected].contains(kind));
+            kinds.find(|kind| [EventKind::Connected, EventKind::Disconnected].contains(kind));
         let is_connected = last_end == Some(EventKind::Connected);
         let mut by_kind: BTreeMap<EventKind, Item> = BTreeMap::new();
         for item in then.items {
@@ -131,8 +131,8 @@ pub(super) async fn list(
     let after = after.map(uid).transpose()?;
     let view = api.backend.view();
     let limit = u16::try_from(page.limit).unwrap_or(u16::MAX);
-    let asked = api.backend.fleet_at(at_ms, after, limit);
-    let found = asked.await.map_err(history_error)?;
+    let response = api.backend.fleet_at(at_ms, after, limit);
+    let found = response.await.map_err(history_error)?;
     let agents = found.agents;
     let items = heavy(move || agents.into_iter().map(PastAgent::of).collect());
     Ok(PastAgentList {

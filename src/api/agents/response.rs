@@ -162,12 +162,15 @@ impl<'a> AgentPresenter<'a> {
 
     /// Returns the time of the agent's last message, and whether it is exact.
     pub(super) fn last_seen(&self, record: &AgentRecord) -> (String, bool) {
-        let here = self.presence(record).map(|presence| presence.last_seen_ms);
-        let elsewhere = self.heard.get(&record.uid).map(|heard| heard.last_seen_ms);
+        let local = self.presence(record).map(|presence| presence.last_seen_ms);
+        let elsewhere = self
+            .heard
+            .get(&record.uid)
+            .map(|remote| remote.last_seen_ms);
         let released = record.released.filter(|released| {
             record.session.is_none() && released.reason != ReleaseReason::OwnerDied
         });
-        let exact = here
+        let exact = local
             .or(elsewhere)
             .or(released.map(|released| released.wall_ms));
         (

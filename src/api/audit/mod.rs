@@ -88,10 +88,11 @@ impl AuditFilter {
     }
 
     fn matches(&self, record: &AuditRecord) -> bool {
-        let is = |wanted: &Option<String>, text: &str| wanted.as_deref().is_none_or(|w| w == text);
-        is(&self.actor, &record.actor)
-            && is(&self.action, &record.action)
-            && is(&self.target, &record.target)
+        let accepts =
+            |wanted: &Option<String>, text: &str| wanted.as_deref().is_none_or(|w| w == text);
+        accepts(&self.actor, &record.actor)
+            && accepts(&self.action, &record.action)
+            && accepts(&self.target, &record.target)
             && self.since_ms.is_none_or(|since| record.at_ms >= since)
             && self.until_ms.is_none_or(|until| record.at_ms < until)
     }
@@ -178,16 +179,16 @@ pub(super) async fn walk(
         Some(key) => number(page, key)?.saturating_sub(1).min(head.last),
     };
     let first = head.first.max(1);
-    let (mut taken, mut scanned) = (0, 0);
-    while next >= first && scanned < SCANNED_MAX && taken < page.limit {
+    let (mut returned, mut scanned) = (0, 0);
+    while next >= first && scanned < SCANNED_MAX && returned < page.limit {
         let from = next.saturating_sub(STRIDE - 1).max(first);
         for record in read(api, from, next).await.into_iter().rev() {
-            if taken == page.limit {
+            if returned == page.limit {
                 break;
             }
             (next, scanned) = (record.seq - 1, scanned + 1);
             match visit(record) {
-                ScanStep::Take => taken += 1,
+                ScanStep::Take => returned += 1,
                 ScanStep::Skip => {}
                 ScanStep::End => return Ok(None),
             }

@@ -231,8 +231,8 @@ async fn raw_reads_require_an_admin_and_are_audited_first() {
     );
     let path = format!("/agents/{uid}/effective-config");
     for role in ["viewer", "operator"] {
-        let asked = app.request(Method::GET, &format!("/api/v1{path}?raw=true"));
-        asked.role(role).send().await.problem(403, "forbidden");
+        let request = app.request(Method::GET, &format!("/api/v1{path}?raw=true"));
+        request.role(role).send().await.problem(403, "forbidden");
     }
     assert!(ask(&app, &path).await.ok(200)["redacted"] == true);
     app.fail(Some(ProposeError::Unavailable("no quorum".to_owned())));
@@ -252,10 +252,10 @@ async fn raw_reads_require_an_admin_and_are_audited_first() {
     let records = items(&app, "/audit?action=agent.read_raw&actor=admin").await;
     assert_eq!(records.len(), 2);
     assert_eq!(records[0]["after"]["body"], "health");
-    let shown = json!({"body": "effective-config", "hash": effective.to_string()});
+    let details = json!({"body": "effective-config", "hash": effective.to_string()});
     assert_eq!(
         (&records[1]["target"], &records[1]["after"]),
-        (&json!(uid), &shown)
+        (&json!(uid), &details)
     );
 }
 
@@ -266,18 +266,18 @@ async fn a_token_expires_while_the_node_is_off() {
     let begins = || Proposal::NoteWallTime { begins: true };
     app.apply(begins());
     app.token("short", Role::Viewer, Some(5_000 + HOUR_MS));
-    let asked = || {
+    let request = || {
         app.request(Method::GET, "/api/v1/groups")
             .role("short")
             .send()
     };
-    assert_eq!(asked().await.status, 200);
+    assert_eq!(request().await.status, 200);
     app.advance_wall_time(HOUR_MS);
     assert_eq!(
-        asked().await.status,
+        request().await.status,
         200,
         "wall time alone does not expire a token"
     );
     app.apply(begins());
-    asked().await.problem(401, "unauthenticated");
+    request().await.problem(401, "unauthenticated");
 }

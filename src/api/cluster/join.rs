@@ -178,9 +178,9 @@ pub(crate) async fn create_token(
     api.backend.open_peer_listener().await?;
     let expires_at = rfc3339(now.wall_ms + ttl_ms);
     // A replayed request returns the original token, whose secret is not stored.
-    let shown = (made == id).then(|| text.encode());
+    let secret = (made == id).then(|| text.encode());
     let first = text.addresses.first().map_or("", |address| &**address);
-    let commands = shown
+    let commands = secret
         .as_deref()
         .map(|token| commands(token, first, &view, uses));
     let commands = commands.unwrap_or_default();
@@ -189,7 +189,7 @@ pub(crate) async fn create_token(
         commands,
         expires_at,
         id: made,
-        token: shown,
+        token: secret,
         uses,
     };
     Ok((StatusCode::CREATED, Json(body)).into_response())
@@ -234,8 +234,8 @@ fn commands(token: &str, first: &str, view: &View, uses: u32) -> Vec<String> {
     let keep = format!("(umask 077; printf '%s\\n' {token} > {TOKEN_FILE}) &&");
     let join = format!("--set cluster.join={first} --set cluster.join_token_file={TOKEN_FILE}");
     let address: Option<SocketAddr> = first.parse().ok();
-    let here = address.filter(|address| address.ip().is_loopback());
-    let Some(here) = here else {
+    let loopback = address.filter(|address| address.ip().is_loopback());
+    let Some(loopback) = loopback else {
         let any = if address.is_some_and(|address| address.is_ipv6()) {
             "[::]"
         } else {
@@ -246,12 +246,12 @@ fn commands(token: &str, first: &str, view: &View, uses: u32) -> Vec<String> {
         )];
     };
     let next = view.fleet.peers().map(|peer| peer.id.0).max().unwrap_or(1) + 1;
-    let taken = ports(view);
+    let used_ports = ports(view);
     let defaults = [("opamp", 4320), ("admin", 4321), ("peer", PEER_PORT)];
     let is_free = |up: u16| {
         defaults
             .iter()
-            .all(|(_, port)| !taken.contains(&(port + up)))
+            .all(|(_, port)| !used_ports.contains(&(port + up)))
     };
     // Node IDs in a restored cluster start at a high number.
     let members = view.fleet.peers().count() as u64;
@@ -260,15 +260,15 @@ fn commands(token: &str, first: &str, view: &View, uses: u32) -> Vec<String> {
     } else {
         next - 1
     };
-    let places = (first..=LOCAL_NODES_MAX).filter_map(|place| {
+    let candidates = (first..=LOCAL_NODES_MAX).filter_map(|place| {
         let up = u16::try_from(PORT_OFFSET * place).ok()?;
         is_free(up).then_some((place + 1, up))
     });
-    let lines = places.take(uses as usize).map(|(number, up)| {
+    let lines = candidates.take(uses as usize).map(|(number, up)| {
         let listeners = defaults.map(|(listener, port)| {
             format!(
                 "--set {listener}.listen={}",
-                SocketAddr::new(here.ip(), port + up)
+                SocketAddr::new(loopback.ip(), port + up)
             )
         });
         format!(
@@ -309,12 +309,12 @@ pub(crate) async fn join(State(api): State<Api>, write: WriteRequest) -> Result<
         ));
     }
     if !form.discard
-        && let Some(what) = user_data(&view)
+        && let Some(data) = user_data(&view)
     {
         return Err(Problem::new(
             Code::HoldsData,
             format_args!(
-                "this node holds {what}, which would be set aside: set \"discard\": true to \
+                "this node holds {data}, which would be set aside: set \"discard\": true to \
                  confirm"
             ),
         ));

@@ -28,11 +28,11 @@ impl TestApp {
         form: Option<Value>,
         key: &str,
     ) -> TestResponse {
-        let asked = self.request(method, &format!("/api/v1/cluster{path}"));
-        let asked = asked.role("admin").header("idempotency-key", key);
+        let request = self.request(method, &format!("/api/v1/cluster{path}"));
+        let request = request.role("admin").header("idempotency-key", key);
         match form {
-            Some(form) => asked.json(&form).send().await,
-            None => asked.send().await,
+            Some(form) => request.json(&form).send().await,
+            None => request.send().await,
         }
     }
 
@@ -161,8 +161,8 @@ async fn held_learner_can_be_released_before_it_can_vote() {
         assert_eq!(held["voters"], json!([1]));
         assert!(app.is_held(node));
     }
-    let shown = app.get("/cluster").await.ok(200);
-    let held = |node: usize| shown["nodes"][node]["held"].clone();
+    let body = app.get("/cluster").await.ok(200);
+    let held = |node: usize| body["nodes"][node]["held"].clone();
     assert_eq!(
         [held(0), held(1), held(2)],
         [json!(false), json!(true), json!(true)]
@@ -178,7 +178,7 @@ async fn lag_comes_from_the_leader() {
     let app = TestApp::new();
     app.members(3, 0);
     let unknown = app.get("/cluster").await.ok(200);
-    let lags = |shown: &Value| [0, 1, 2].map(|node| shown["nodes"][node]["lag"].clone());
+    let lags = |body: &Value| [0, 1, 2].map(|node| body["nodes"][node]["lag"].clone());
     assert_eq!(lags(&unknown), [json!(0), Value::Null, Value::Null]);
     let committed_index = unknown["applied_index"].as_u64().expect("a number") + 5;
     app.set_progress(Progress {
@@ -188,6 +188,6 @@ async fn lag_comes_from_the_leader() {
             (NodeId(3), committed_index - 2),
         ],
     });
-    let told = app.get("/cluster").await.ok(200);
-    assert_eq!(lags(&told), [json!(5), json!(0), json!(2)]);
+    let reported = app.get("/cluster").await.ok(200);
+    assert_eq!(lags(&reported), [json!(5), json!(0), json!(2)]);
 }

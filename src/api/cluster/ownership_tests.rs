@@ -53,14 +53,14 @@ async fn sessions_are_paginated_and_report_validity() {
     let app = TestApp::new();
     let uids: Vec<_> = (1..=5).map(|n| app.agent(n, &[]).to_string()).collect();
     let first = app.get("/cluster/sessions?limit=3").await.ok(200);
-    let of = |page: &Value| {
+    let uids_of = |page: &Value| {
         let items = page["items"].as_array().expect("items").clone();
         items
             .into_iter()
             .map(|item| item["agent"].clone())
             .collect::<Vec<_>>()
     };
-    assert_eq!(of(&first), uids[..3]);
+    assert_eq!(uids_of(&first), uids[..3]);
     let item = &first["items"][0];
     assert_eq!((&item["node_id"], &item["epoch"]), (&json!(1), &json!(1)));
     assert_eq!(
@@ -72,12 +72,15 @@ async fn sessions_are_paginated_and_report_validity() {
         .get(&format!("/cluster/sessions?limit=3&continue={next}"))
         .await
         .ok(200);
-    assert_eq!(of(&second), uids[3..]);
+    assert_eq!(uids_of(&second), uids[3..]);
     assert_eq!(second["continue"], Value::Null);
     let whole = app.get("/cluster/sessions?limit=5&node=1").await.ok(200);
-    assert_eq!((of(&whole).len(), &whole["continue"]), (5, &Value::Null));
+    assert_eq!(
+        (uids_of(&whole).len(), &whole["continue"]),
+        (5, &Value::Null)
+    );
     let none = app.get("/cluster/sessions?node=2").await.ok(200);
-    assert_eq!(of(&none).len(), 0);
+    assert_eq!(uids_of(&none).len(), 0);
     app.get("/cluster/sessions?node=x")
         .await
         .problem(400, "invalid_parameter");

@@ -200,8 +200,8 @@ fn id(write: &WriteRequest) -> String {
 
 fn copy(api: &Api, id: String) -> RetainedSnapshot {
     let (view, now) = (api.backend.view(), api.backend.now());
-    let kept = api.settings.limits.snapshot_kept;
-    let kept_ms = u64::try_from(kept.as_millis()).unwrap_or(u64::MAX);
+    let lifetime = api.settings.limits.snapshot_kept;
+    let kept_ms = u64::try_from(lifetime.as_millis()).unwrap_or(u64::MAX);
     let meta = view.fleet.meta();
     RetainedSnapshot {
         header: Header {
@@ -242,7 +242,7 @@ pub(crate) async fn read(
     PathParams(id): PathParams<String>,
     reader: ReadRequest,
 ) -> Result<Response, Problem> {
-    let held = api
+    let snapshot = api
         .snapshots
         .get(&id, api.backend.now().boot_ms)
         .ok_or_else(|| {
@@ -259,7 +259,7 @@ pub(crate) async fn read(
         ));
     };
     let note = NoteSnapshot {
-        id: Arc::from(&*held.header.id),
+        id: Arc::from(&*snapshot.header.id),
         step: SnapshotStep::Read,
     };
     let committed = reader.audit(&api, Proposal::NoteSnapshot(note)).await?;
@@ -268,11 +268,11 @@ pub(crate) async fn read(
     }
     let name = format!(
         "attachment; filename=\"ampora-{:08x}-{}.backup\"",
-        held.header.lineage >> 96,
-        held.header.applied_index
+        snapshot.header.lineage >> 96,
+        snapshot.header.applied_index
     );
     let stall = api.settings.limits.snapshot_stall;
-    let body = Body::from_stream(chunks(Arc::clone(&api.backend), held, permit, stall));
+    let body = Body::from_stream(chunks(Arc::clone(&api.backend), snapshot, permit, stall));
     let headers = [
         (header::CONTENT_TYPE, "application/octet-stream".to_owned()),
         (header::CONTENT_DISPOSITION, name),
@@ -325,13 +325,13 @@ fn chunks(
 
 fn send_chunk(
     pieces: &mpsc::Sender<BackupChunk>,
-    piece: BackupChunk,
+    chunk: BackupChunk,
     stall: Duration,
 ) -> io::Result<()> {
-    let mut piece = piece;
+    let mut chunk = chunk;
     let mut waited = Duration::ZERO;
     loop {
-        match pieces.try_send(piece) {
+        match pieces.try_send(chunk) {
             Ok(()) => return Ok(()),
             Err(mpsc::error::TrySendError::Closed(_)) => {
                 return Err(io::Error::other("the reader is gone"));
@@ -339,7 +339,7 @@ fn send_chunk(
             Err(mpsc::error::TrySendError::Full(_)) if waited >= stall => {
                 return Err(io::Error::other("the reader stalled for too long"));
             }
-            Err(mpsc::error::TrySendError::Full(back)) => piece = back,
+            Err(mpsc::error::TrySendError::Full(back)) => chunk = back,
         }
         std::thread::park_timeout(POLL_INTERVAL);
         waited += POLL_INTERVAL;

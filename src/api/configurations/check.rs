@@ -130,23 +130,23 @@ fn has_content(value: &Value) -> bool {
 fn json_error(error: &serde_json::Error) -> SyntaxError {
     let (line, column) = (error.line(), error.column());
     // The library's message repeats the position.
-    let place = format!(" at line {line} column {column}");
+    let suffix = format!(" at line {line} column {column}");
     SyntaxError {
         line,
         column,
-        message: error.to_string().replacen(&place, "", 1),
+        message: error.to_string().replacen(&suffix, "", 1),
     }
 }
 
 fn refuse_empty(empty: &[&File], count: usize) -> Problem {
-    let what = match empty {
+    let message = match empty {
         [file] if count > 1 => format!("the file {:?} has no content", file.name),
         _ if count == 0 => {
             "there are no files: every collector would run without pipelines".to_owned()
         }
         _ => "there is no content: every collector would run without pipelines".to_owned(),
     };
-    let detail = format!("{what}; set \"allow_empty\": true to confirm");
+    let detail = format!("{message}; set \"allow_empty\": true to confirm");
     Problem::new(Code::EmptyConfiguration, detail)
 }
 

@@ -85,12 +85,12 @@ pub(crate) async fn diff(
 ) -> Result<Json<VersionDiff>, Problem> {
     let raw = authorize_raw(query.raw, &reader)?;
     let (configuration, _) = find(&api, &name)?;
-    let named = |text: Option<String>, pointer: &str| {
+    let parse_version = |text: Option<String>, pointer: &str| {
         let missing = || Problem::at(Code::InvalidParameter, pointer, "from and to are required");
         find_version(&configuration, &text.ok_or_else(missing)?, pointer)
     };
-    let from = named(query.from, "/query/from")?;
-    let to = named(query.to, "/query/to")?;
+    let from = parse_version(query.from, "/query/from")?;
+    let to = parse_version(query.to, "/query/to")?;
     if raw {
         audit_raw_read(&api, &reader, &configuration, to, Some(from.number)).await?;
     }
@@ -152,9 +152,9 @@ fn compare_file(
             let text = if raw {
                 unified([old, new], paths, search)
             } else {
-                let shown = redacted([old, new], paths, search);
-                only_secrets = change == "changed" && shown.only_secrets;
-                shown.text
+                let output = redacted([old, new], paths, search);
+                only_secrets = change == "changed" && output.only_secrets;
+                output.text
             };
             if text.len() <= *left {
                 *left -= text.len();
@@ -192,7 +192,7 @@ fn redacted(texts: [&str; 2], paths: &[String; 2], search: Duration) -> Redacted
     let [old, new] = marked.each_ref().map(|text| redact::unmarked(text, |_| ""));
     let known: BTreeSet<&str> = redact::numbers(&marked[0]).collect();
     let diff = unified(marked.each_ref().map(String::as_str), paths, search);
-    let shown = diff.split_inclusive('\n').map(|line| {
+    let lines = diff.split_inclusive('\n').map(|line| {
         let is_added = line.starts_with('+');
         redact::unmarked(line, |secret| {
             if is_added && !known.contains(secret) {
@@ -203,7 +203,7 @@ fn redacted(texts: [&str; 2], paths: &[String; 2], search: Duration) -> Redacted
         })
     });
     RedactedDiff {
-        text: shown.collect(),
+        text: lines.collect(),
         only_secrets: old == new && marked[0] != marked[1],
     }
 }
@@ -253,24 +253,24 @@ mod tests {
             ("z", b"z"),
         ];
         let found = compared(old, new);
-        let of = |name: &str| found.iter().find(|file| file["name"] == name).unwrap();
+        let file_named = |name: &str| found.iter().find(|file| file["name"] == name).unwrap();
         assert_eq!(found.len(), 5);
-        assert_eq!(of("")["change"], "changed");
+        assert_eq!(file_named("")["change"], "changed");
         assert_eq!(
-            of("")["diff"],
+            file_named("")["diff"],
             "--- edge@1\n+++ edge@2\n@@ -1,2 +1,2 @@\n a: 1\n-b: 2\n+b: 3\n"
         );
-        assert_eq!(of("gone")["change"], "removed");
+        assert_eq!(file_named("gone")["change"], "removed");
         assert_eq!(
-            of("new")["diff"],
+            file_named("new")["diff"],
             "--- edge@1/new\n+++ edge@2/new\n@@ -0,0 +1 @@\n+y\n\\ No newline at end of file\n"
         );
         assert_eq!(
-            (&of("same")["change"], &of("same")["diff"]),
+            (&file_named("same")["change"], &file_named("same")["diff"]),
             (&json!("same"), &json!(""))
         );
-        assert_eq!(of("z")["omitted"], "not_text");
-        assert_eq!(of("z")["diff"], Value::Null);
+        assert_eq!(file_named("z")["omitted"], "not_text");
+        assert_eq!(file_named("z")["diff"], Value::Null);
     }
 
     #[test]

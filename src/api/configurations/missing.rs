@@ -60,8 +60,8 @@ pub(super) async fn of_group(
         let desired = fleet.desired(record);
         desired.group.is_some_and(|found| found.name == group.name)
     };
-    let alike = group_by_list(fleet, &group.selector, is_member).await;
-    find_missing(api, alike, needs).await
+    let by_list = group_by_list(fleet, &group.selector, is_member).await;
+    find_missing(api, by_list, needs).await
 }
 
 /// Returns the required components that agents matching a selector lack.
@@ -71,8 +71,8 @@ pub(super) async fn of_selected(
     selector: &Selector,
     needs: &[Component],
 ) -> Vec<MissingComponent> {
-    let alike = group_by_list(fleet, selector, |_| true).await;
-    find_missing(api, alike, needs).await
+    let by_list = group_by_list(fleet, selector, |_| true).await;
+    find_missing(api, by_list, needs).await
 }
 
 async fn group_by_list(
@@ -93,14 +93,14 @@ async fn group_by_list(
             if is_new && lists.len() == LISTS_MAX || !is_meant(record) {
                 continue;
             }
-            let alike = lists.entry(hash).or_insert_with(|| AgentsWithList {
+            let entry = lists.entry(hash).or_insert_with(|| AgentsWithList {
                 agents: 0,
                 examples: Vec::new(),
                 list: body_ref(record, hash),
             });
-            alike.agents += 1;
-            if alike.examples.len() < EXAMPLES_MAX {
-                alike.examples.push(record.uid);
+            entry.agents += 1;
+            if entry.examples.len() < EXAMPLES_MAX {
+                entry.examples.push(record.uid);
             }
         }
         match stride.next {

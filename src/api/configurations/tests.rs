@@ -60,8 +60,8 @@ async fn raw_yaml_is_stored_unchanged_as_one_unnamed_file() {
 
 /// Reads a path without redaction, as an operator.
 async fn raw(app: &TestApp, path: &str) -> Value {
-    let asked = app.request(Method::GET, &format!("/api/v1{path}?raw=true"));
-    asked.role("operator").send().await.ok(200)
+    let request = app.request(Method::GET, &format!("/api/v1{path}?raw=true"));
+    request.role("operator").send().await.ok(200)
 }
 
 #[tokio::test]
@@ -271,19 +271,19 @@ async fn unknown_resources_are_404_and_lists_are_paginated() {
 #[tokio::test]
 async fn failed_preconditions_create_no_version() {
     let app = TestApp::new();
-    let with = |header: &'static str, value: &str, body: &'static str| {
+    let with_header = |header: &'static str, value: &str, body: &'static str| {
         post(&app, "edge")
             .header(header, value)
             .raw("text/yaml", body)
             .send()
     };
-    with("if-match", "*", YAML)
+    with_header("if-match", "*", YAML)
         .await
         .problem(412, "precondition_failed");
-    with("if-match", "\"1\"", YAML)
+    with_header("if-match", "\"1\"", YAML)
         .await
         .problem(412, "precondition_failed");
-    let first = with("if-none-match", "*", YAML).await;
+    let first = with_header("if-none-match", "*", YAML).await;
     first.ok(201);
     assert_eq!(first.header("etag"), "\"1\"");
     assert_eq!(
@@ -291,14 +291,14 @@ async fn failed_preconditions_create_no_version() {
         "\"1\""
     );
     for body in [YAML, "a: 1\n"] {
-        with("if-none-match", "*", body)
+        with_header("if-none-match", "*", body)
             .await
             .problem(412, "precondition_failed");
     }
-    let second = with("if-match", "\"1\"", "a: 1\n").await;
+    let second = with_header("if-match", "\"1\"", "a: 1\n").await;
     second.ok(201);
     assert_eq!(second.header("etag"), "\"2\"");
-    with("if-match", "\"1\"", "a: 2\n")
+    with_header("if-match", "\"1\"", "a: 2\n")
         .await
         .problem(412, "precondition_failed");
     let put = |tag: &'static str| {
@@ -313,10 +313,10 @@ async fn failed_preconditions_create_no_version() {
         .problem(412, "precondition_failed");
     put("2").await.problem(400, "invalid_parameter");
     assert_eq!(put("*").await.ok(201)["version"], 3);
-    let old = with("if-match", "\"3\"", YAML).await;
+    let old = with_header("if-match", "\"3\"", YAML).await;
     assert_eq!(old.ok(201)["version"], 4, "an earlier file is deployed");
     assert_eq!(old.header("etag"), "\"4\"");
-    with("if-match", "\"3\"", YAML)
+    with_header("if-match", "\"3\"", YAML)
         .await
         .problem(412, "precondition_failed");
 }

@@ -67,11 +67,11 @@ pub(super) async fn count_if_requested(
 /// Counts the matching agents with and without the required capability.
 async fn count(api: &Api, dispatch: &CreateDispatch) -> (usize, usize) {
     let view = api.backend.view();
-    let takes = |agent| can_take(agent, &dispatch.action, dispatch.requires);
+    let is_capable = |agent| can_take(agent, &dispatch.action, dispatch.requires);
     let selector = match &dispatch.target {
         Target::Agent(uid) => {
             let agent = view.fleet.agent(*uid);
-            let is_able = agent.is_some_and(|agent| takes(agent));
+            let is_able = agent.is_some_and(|agent| is_capable(agent));
             return (usize::from(is_able), usize::from(!is_able));
         }
         Target::Selector(selector) => selector,
@@ -80,7 +80,11 @@ async fn count(api: &Api, dispatch: &CreateDispatch) -> (usize, usize) {
     let (mut eligible, mut lacking, mut after) = (0, 0, None);
     loop {
         let stride = search.stride(after, STRIDE);
-        let able = stride.agents.iter().filter(|agent| takes(agent)).count();
+        let able = stride
+            .agents
+            .iter()
+            .filter(|agent| is_capable(agent))
+            .count();
         eligible += able;
         lacking += stride.agents.len() - able;
         if stride.next.is_none() {

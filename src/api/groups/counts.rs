@@ -100,7 +100,8 @@ pub(crate) fn of_groups(
 /// Returns the counts of one group and its overlap with others. Visits only matching agents.
 pub(super) async fn of_group(view: &View, group: &Group) -> (MemberCounts, TakenBy) {
     let search = view.fleet.search(Some(&group.selector));
-    let (mut numbers, mut taken, mut after) = (MemberCounts::default(), TakenBy::default(), None);
+    let (mut numbers, mut taken_by, mut after) =
+        (MemberCounts::default(), TakenBy::default(), None);
     loop {
         let stride = search.stride(after, STRIDE);
         for record in stride.agents {
@@ -112,11 +113,11 @@ pub(super) async fn of_group(view: &View, group: &Group) -> (MemberCounts, Taken
             {
                 numbers.add(&view.fleet, group, &desired, record);
             }
-            taken.add(&group.name, &desired);
+            taken_by.add(&group.name, &desired);
         }
         match stride.next {
             Some(next) => after = Some(next),
-            None => return (numbers, taken),
+            None => return (numbers, taken_by),
         }
         tokio::task::yield_now().await;
     }
@@ -151,11 +152,11 @@ impl MemberCounts {
         let mut running: Vec<_> = self.running.iter().collect();
         // The sort is stable, so ties stay in hash order.
         running.sort_by_key(|(_, agents)| std::cmp::Reverse(**agents));
-        let named = running.into_iter().filter_map(|(hash, agents)| {
+        let versions = running.into_iter().filter_map(|(hash, agents)| {
             let version = version_of(fleet, group, *hash)?;
             Some((version, *agents))
         });
-        named.take(RUNNING_MAX).collect()
+        versions.take(RUNNING_MAX).collect()
     }
 }
 
@@ -233,21 +234,22 @@ pub(crate) async fn change(before: &Fleet, after: &Fleet) -> AffectedAgents {
 /// revert that reaches the agent in the middle of a rollout.
 pub(crate) fn changes(before: &Fleet, after: &Fleet, record: &AgentRecord) -> bool {
     // The agent's labels may have changed too.
-    let was = before.agent(record.uid);
-    let was = was.map_or_else(Desired::default, |record| before.desired(record));
-    let is = after.desired(record);
+    let previous = before.agent(record.uid);
+    let previous = previous.map_or_else(Desired::default, |record| before.desired(record));
+    let current = after.desired(record);
     let ends = |fleet: &Fleet, desired: &Desired| {
         let group = desired.group.as_deref();
         group
             .and_then(|group| fleet.eventual(group))
             .map(|version| version.hash)
     };
-    let Some(end) = ends(after, &is) else {
+    let Some(end) = ends(after, &current) else {
         return false;
     };
     let wants = |desired: &Desired| desired.version.as_ref().map(|version| version.hash);
-    let is_same = ends(before, &was) == Some(end);
-    let is_turned = wants(&was).is_some_and(|hash| hash != end) && wants(&is) == Some(end);
+    let is_same = ends(before, &previous) == Some(end);
+    let is_turned =
+        wants(&previous).is_some_and(|hash| hash != end) && wants(&current) == Some(end);
     (!is_same || is_turned) && !is_confirmed(record, end)
 }
 

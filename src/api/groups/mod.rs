@@ -110,9 +110,9 @@ pub(crate) async fn show(
 /// Builds the response for one group, with its counts and `ETag`, redacted for `role`.
 async fn group_response(api: &Api, status: StatusCode, group: &Arc<Group>, role: Role) -> Response {
     let view = api.backend.view();
-    let (numbers, taken) = counts::of_group(&view, group).await;
+    let (numbers, taken_by) = counts::of_group(&view, group).await;
     let mut body = GroupBody::of(&view.fleet, group, &numbers).redacted_for(role);
-    body.taken_by = Some(GroupAgents::of(taken));
+    body.taken_by = Some(GroupAgents::of(taken_by));
     body.warnings = Some(warnings::of(api, &view.fleet, group).await);
     body.applied_index = Some(view.applied_index);
     let mut response = (status, Json(body)).into_response();
@@ -221,10 +221,10 @@ pub(crate) async fn put(
     let view = api.backend.view();
     let revision = precondition::revision(&write.headers, current(&api, &name))?;
     let is_new = view.fleet.group(&name).is_none();
-    let mut given = form.read(name, revision)?;
-    given.pace = given.pace.or(is_new.then_some(Pace::SlowStart));
-    let assigns = matches!(given.assign, Assign::Version { .. });
-    let proposal = Proposal::PutGroup(given);
+    let mut requested = form.read(name, revision)?;
+    requested.pace = requested.pace.or(is_new.then_some(Pace::SlowStart));
+    let assigns = matches!(requested.assign, Assign::Version { .. });
+    let proposal = Proposal::PutGroup(requested);
     if assigns && !allow_missing {
         check_components(&api, &view, &write, &proposal).await?;
     }
@@ -279,9 +279,9 @@ async fn dry_run_response(api: &Api, dry_run: DryRun) -> Result<Response, Proble
     let Outcome::Group { group, .. } = dry_run.outcome else {
         return Err(outcome_error(dry_run.outcome));
     };
-    let (numbers, taken) = counts::of_group(&dry_run.view, &group).await;
+    let (numbers, taken_by) = counts::of_group(&dry_run.view, &group).await;
     let mut body = GroupBody::of(&dry_run.view.fleet, &group, &numbers);
-    body.taken_by = Some(GroupAgents::of(taken));
+    body.taken_by = Some(GroupAgents::of(taken_by));
     body.warnings = Some(warnings::of(api, &dry_run.view.fleet, &group).await);
     body.dry_run = Some(true);
     body.would_change = Some(WouldChange::of(dry_run.change));

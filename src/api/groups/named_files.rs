@@ -17,8 +17,8 @@ const READ_TIMEOUT: Duration = Duration::from_secs(1);
 /// Returns a warning if members may ignore an unnamed file in the group's version.
 pub(super) async fn warning(api: &Api, fleet: &Fleet, group: &Group) -> Option<String> {
     let version = with_unnamed_file(fleet, group)?;
-    let named = tokio::time::timeout(READ_TIMEOUT, reported_name(api, fleet, group)).await;
-    let name = named.ok().flatten()?;
+    let reported = tokio::time::timeout(READ_TIMEOUT, reported_name(api, fleet, group)).await;
+    let name = reported.ok().flatten()?;
     let (configuration, number) = (&version.configuration, version.version);
     Some(format!(
         "agents of this group use named files, such as {name:?}, and may ignore the file without a \

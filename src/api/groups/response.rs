@@ -92,8 +92,8 @@ pub(crate) struct GroupAgents {
 
 impl GroupAgents {
     /// Returns the groups with the largest overlap.
-    pub(super) fn of(taken: TakenBy) -> Vec<GroupAgents> {
-        let groups = taken.largest().into_iter();
+    pub(super) fn of(taken_by: TakenBy) -> Vec<GroupAgents> {
+        let groups = taken_by.largest().into_iter();
         groups
             .map(|(name, agents)| GroupAgents { agents, name })
             .collect()

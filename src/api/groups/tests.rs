@@ -75,12 +75,15 @@ async fn shadowed_group_lists_the_groups_that_have_its_agents() {
     }
     let everyone = json!({"selector": "env", "priority": 1});
     put(&app, "everyone", everyone).await.ok(201);
-    let made = put(&app, "prod", json!({"selector": "env=prod"})).await;
-    let taken = json!([{"name": "everyone", "agents": 3}]);
-    let made = made.ok(201);
-    assert_eq!((&made["matched"], &made["taken_by"]), (&json!(0), &taken));
+    let response = put(&app, "prod", json!({"selector": "env=prod"})).await;
+    let overlap = json!([{"name": "everyone", "agents": 3}]);
+    let response = response.ok(201);
+    assert_eq!(
+        (&response["matched"], &response["taken_by"]),
+        (&json!(0), &overlap)
+    );
     let tried = app.get("/groups/other/preview?selector=env=prod").await;
-    assert_eq!(tried.ok(200)["taken_by"], taken);
+    assert_eq!(tried.ok(200)["taken_by"], overlap);
     let tried = app.get("/groups/other/preview?selector=env=prod&priority=2");
     assert_eq!(tried.await.ok(200)["taken_by"], json!([]));
 }
@@ -164,19 +167,19 @@ async fn omitted_fields_are_unchanged_and_null_unassigns() {
 #[tokio::test]
 async fn failed_preconditions_prevent_changes() {
     let app = TestApp::new();
-    let with = |method: Method, header: &'static str, value: String| {
+    let with_header = |method: Method, header: &'static str, value: String| {
         app.write(method, "/groups/g")
             .header(header, &value)
             .json(&json!({"selector": "*"}))
             .send()
     };
-    with(Method::PUT, "if-match", "*".to_owned())
+    with_header(Method::PUT, "if-match", "*".to_owned())
         .await
         .problem(412, "precondition_failed");
-    let first = with(Method::PUT, "if-none-match", "*".to_owned()).await;
+    let first = with_header(Method::PUT, "if-none-match", "*".to_owned()).await;
     first.ok(201);
     let tag = first.header("etag").to_owned();
-    with(Method::PUT, "if-none-match", "*".to_owned())
+    with_header(Method::PUT, "if-none-match", "*".to_owned())
         .await
         .problem(412, "precondition_failed");
     let second = app
@@ -187,18 +190,18 @@ async fn failed_preconditions_prevent_changes() {
         .await;
     second.ok(200);
     assert_ne!(second.header("etag"), tag);
-    with(Method::PUT, "if-match", tag.clone())
+    with_header(Method::PUT, "if-match", tag.clone())
         .await
         .problem(412, "precondition_failed");
-    with(Method::DELETE, "if-match", tag)
+    with_header(Method::DELETE, "if-match", tag)
         .await
         .problem(412, "precondition_failed");
     for odd in ["7", "W/\"7\"", "\"a\"", "\"1\", \"2\"", "\"0\""] {
-        with(Method::PUT, "if-match", odd.to_owned())
+        with_header(Method::PUT, "if-match", odd.to_owned())
             .await
             .problem(400, "invalid_parameter");
     }
-    with(Method::DELETE, "if-match", second.header("etag").to_owned()).await;
+    with_header(Method::DELETE, "if-match", second.header("etag").to_owned()).await;
     app.get("/groups/g").await.problem(404, "group_not_found");
     app.write(Method::DELETE, "/groups/g")
         .send()
@@ -294,7 +297,7 @@ async fn unnamed_file_for_agents_with_named_files_causes_a_warning() {
         assert_eq!(preview["warnings"], found);
     }
     let named = json!({"files": [{"name": "collector.yaml", "body": "a: 1\n"}]});
-    let made = app.write(Method::POST, "/configurations/edge/versions");
-    made.json(&named).send().await.ok(201);
+    let request = app.write(Method::POST, "/configurations/edge/versions");
+    request.json(&named).send().await.ok(201);
     assert_eq!(warnings(&form).await, json!([]));
 }

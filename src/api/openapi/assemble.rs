@@ -139,13 +139,13 @@ fn security(route: &Route) -> Value {
 
 fn describe(route: &Route, operation: &Operation) -> Value {
     let mut described = security(route);
-    let who = match route.access {
+    let access = match route.access {
         Access::Open => "Open: needs no token.".to_owned(),
         Access::Needs(role) => format!("Needs the role `{}`.", role_name(role)),
     };
     let text = match operation.text {
-        "" => who,
-        text => format!("{text}\n\n{who}"),
+        "" => access,
+        text => format!("{text}\n\n{access}"),
     };
     described["operationId"] = json!(operation.id);
     described["tags"] = json!([operation.tag]);
@@ -180,13 +180,13 @@ fn parameters(operation: &Operation) -> Vec<Value> {
         .filter_map(|part| part.strip_prefix('{')?.strip_suffix('}'))
         .filter_map(|name| parameters::of_path(operation.path, name));
     let of_query = operation.query.iter().cloned().map(|mut parameter| {
-        parameters::of_lists(&mut parameter);
+        parameters::describe_paging(&mut parameter);
         parameter
     });
     let of_headers = operation
         .headers
         .iter()
-        .filter_map(|name| parameters::of_header(name));
+        .filter_map(|name| parameters::describe_header(name));
     of_path.chain(of_query).chain(of_headers).collect()
 }
 

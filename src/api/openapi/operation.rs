@@ -258,9 +258,9 @@ fn bounded(schema: &mut Value) {
 fn named<T: ToSchema>(into: &mut Schemas) -> Value {
     let schema = T::schema();
     T::schemas(into);
-    let whole = json!(schema);
-    if whole.get("properties").is_none() && whole.get("oneOf").is_none() {
-        return whole;
+    let value = json!(schema);
+    if value.get("properties").is_none() && value.get("oneOf").is_none() {
+        return value;
     }
     let name = T::name().into_owned();
     let reference = json!({"$ref": format!("#/components/schemas/{name}")});

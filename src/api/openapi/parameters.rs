@@ -74,7 +74,7 @@ pub(super) fn consistent() -> Value {
 }
 
 /// Completes the descriptions of `limit` and `continue`.
-pub(super) fn of_lists(parameter: &mut Value) {
+pub(super) fn describe_paging(parameter: &mut Value) {
     let (text, schema) = match parameter["name"].as_str() {
         Some("limit") => (
             "The maximum number of items per page.",
@@ -92,7 +92,7 @@ pub(super) fn of_lists(parameter: &mut Value) {
 }
 
 /// Describes a request header. Returns `None` for an unknown one.
-pub(super) fn of_header(name: &str) -> Option<Value> {
+pub(super) fn describe_header(name: &str) -> Option<Value> {
     let (text, schema, example) = match name {
         "Idempotency-Key" => (
             "Makes retries safe. Repeating a request with the same key returns the original \

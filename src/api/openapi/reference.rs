@@ -41,11 +41,11 @@ fn fields(value: &Value) -> impl Iterator<Item = (&String, &Value)> {
 /// Lists the query parameters, headers and request media types of an operation.
 fn parameters(operation: &Value) -> String {
     let parameters = operation["parameters"].as_array().into_iter().flatten();
-    let named = parameters
+    let names = parameters
         .filter(|one| one["in"] != "path")
         .filter_map(|one| one["name"].as_str());
     let bodies = fields(&operation["requestBody"]["content"]).map(|(media, _)| media.as_str());
-    let words: Vec<String> = named
+    let words: Vec<String> = names
         .chain(bodies)
         .map(|word| format!("`{word}`"))
         .collect();

@@ -7,17 +7,17 @@ use serde_json::Value;
 
 /// Finds the operation that matches a method and path.
 pub(crate) fn operation<'a>(document: &'a Value, method: &str, path: &str) -> Option<&'a Value> {
-    let given: Vec<&str> = path.split('?').next()?.split('/').collect();
+    let segments: Vec<&str> = path.split('?').next()?.split('/').collect();
     let paths = document["paths"].as_object()?;
-    let is_it = |template: &str| {
+    let is_match = |template: &str| {
         let parts: Vec<&str> = template.split('/').collect();
-        let fits = |(part, given): (&&str, &&str)| {
-            part == given || (part.starts_with('{') && !given.is_empty())
+        let fits = |(part, segment): (&&str, &&str)| {
+            part == segment || (part.starts_with('{') && !segment.is_empty())
         };
-        parts.len() == given.len() && parts.iter().zip(&given).all(fits)
+        parts.len() == segments.len() && parts.iter().zip(&segments).all(fits)
     };
     // Like the router, prefer literal segments to parameters.
-    let mut found: Vec<_> = paths.iter().filter(|(path, _)| is_it(path)).collect();
+    let mut found: Vec<_> = paths.iter().filter(|(path, _)| is_match(path)).collect();
     found.sort_by_key(|(path, _)| path.matches('{').count());
     let (_, item) = found.first()?;
     item.get(method.to_ascii_lowercase())

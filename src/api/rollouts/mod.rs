@@ -69,12 +69,12 @@ pub(crate) async fn list(
                 .is_none_or(|name| **name == *record.group)
         })
         .map(|record| (record.id, RolloutBody::of(&view.fleet, record, now)))
-        .filter(|(_, shown)| wanted.is_none_or(|state| state == shown.state));
+        .filter(|(_, body)| wanted.is_none_or(|state| state == body.state));
     let (items, next) = take(rollouts, &page, |(id, _)| id.0.to_be_bytes());
     Ok(Json(RolloutList {
         applied_index: view.applied_index,
         r#continue: next,
-        items: items.into_iter().map(|(_, shown)| shown).collect(),
+        items: items.into_iter().map(|(_, body)| body).collect(),
     }))
 }
 
@@ -87,9 +87,9 @@ pub(crate) async fn show(
     let view = api.backend.view();
     let record = view.fleet.rollout_record(id);
     let record = record.ok_or(Rejection::UnknownRollout(id))?;
-    let mut shown = RolloutBody::of(&view.fleet, record, api.backend.now());
-    shown.applied_index = Some(view.applied_index);
-    Ok(Json(shown))
+    let mut body = RolloutBody::of(&view.fleet, record, api.backend.now());
+    body.applied_index = Some(view.applied_index);
+    Ok(Json(body))
 }
 
 /// `POST /rollouts/{id}/pause`: stops further offers.
@@ -133,9 +133,9 @@ async fn steer(
         return Err(outcome_error(committed.outcome));
     };
     let view = api.backend.view();
-    let mut shown = RolloutBody::of(&view.fleet, &record, api.backend.now());
-    shown.applied_index = Some(view.applied_index);
-    Ok(Json(shown))
+    let mut body = RolloutBody::of(&view.fleet, &record, api.backend.now());
+    body.applied_index = Some(view.applied_index);
+    Ok(Json(body))
 }
 
 fn parse_id(text: &str) -> Result<RolloutId, Problem> {

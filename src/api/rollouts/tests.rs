@@ -57,13 +57,13 @@ async fn group_change_creates_a_rollout_that_is_shown_and_listed() {
     let id = second["rollout"].as_str().expect("an id");
     assert_ne!(first["rollout"], second["rollout"]);
     assert_eq!(put(&app, 2, "slow-start").await["rollout"], id);
-    let shown = app.get(&format!("/rollouts/{id}")).await.ok(200);
+    let body = app.get(&format!("/rollouts/{id}")).await.ok(200);
     let version = |number: usize| json!({"name": "edge", "version": number, "hash": versions[number - 1]["hash"]});
-    assert_eq!((&shown["from"], &shown["to"]), (&version(1), &version(2)));
-    let words = ["state", "plan", "group", "started_by"].map(|key| shown[key].clone());
+    assert_eq!((&body["from"], &body["to"]), (&version(1), &version(2)));
+    let words = ["state", "plan", "group", "started_by"].map(|key| body[key].clone());
     assert_eq!(words, ["running", "slow-start", "prod", "operator"]);
     assert_eq!(
-        (&shown["until"], &shown["stages"]),
+        (&body["until"], &body["stages"]),
         (&Value::Null, &json!([]))
     );
     let ids = async |query: &str| {
@@ -107,12 +107,12 @@ async fn failures_are_shown_without_secrets_and_the_most_frequent_first() {
         app.report_config(uid, hash, ConfigStatus::Failed, text);
     }
     let id = group["rollout"].as_str().expect("an id");
-    let shown = app.get(&format!("/rollouts/{id}")).await.ok(200);
-    assert_eq!(shown["counts"]["failed"], 3);
-    let failures = shown["failures"].as_array().expect("a list");
+    let body = app.get(&format!("/rollouts/{id}")).await.ok(200);
+    assert_eq!(body["counts"]["failed"], 3);
+    let failures = body["failures"].as_array().expect("a list");
     let agents: Vec<_> = failures.iter().map(|one| one["agents"].clone()).collect();
     assert_eq!(agents, [2, 1]);
-    assert!(!shown.to_string().contains("hunter22"), "{shown}");
+    assert!(!body.to_string().contains("hunter22"), "{body}");
 }
 
 #[tokio::test]
@@ -121,9 +121,9 @@ async fn a_settled_version_soaks_while_its_failures_count() {
     let group = put(&app, 1, "all-at-once").await;
     let id = group["rollout"].as_str().expect("an id");
     let state = async || {
-        let shown = app.get(&format!("/rollouts/{id}")).await.ok(200);
-        assert_eq!(shown["until"], "2023-11-14T22:14:20.000Z");
-        shown["state"].clone()
+        let body = app.get(&format!("/rollouts/{id}")).await.ok(200);
+        assert_eq!(body["until"], "2023-11-14T22:14:20.000Z");
+        body["state"].clone()
     };
     assert_eq!(state().await, "running");
     let mut counts = RolloutCounts {

@@ -81,7 +81,7 @@ impl Scope {
             idempotency: None,
         };
         let proposal = Proposal::ChangeBrowserSessions(token.id.clone(), change);
-        let asked = proposal.asked(author.client.0.to_string().into());
-        Ok(api.backend.propose(origin, asked).await?.index)
+        let audited = proposal.asked(author.client.0.to_string().into());
+        Ok(api.backend.propose(origin, audited).await?.index)
     }
 }

@@ -120,19 +120,19 @@ impl Concern {
             .as_ref()?
             .next
             .as_ref()?;
-        let held = rollout
+        let blocked = rollout
             .quarantined
             .iter()
-            .find(|held| held.version.hash == next.hash)?;
+            .find(|blocked| blocked.version.hash == next.hash)?;
         let text = format!(
             "{}@{} is quarantined in {}",
             next.configuration, next.version, rollout.group
         );
         Some(Self {
-            message: Some(redact::text(held.message()).into()),
-            agents: held.failures as usize,
+            message: Some(redact::text(blocked.message()).into()),
+            agents: blocked.failures as usize,
             groups: vec![Arc::clone(&rollout.group)],
-            ..Self::warning("quarantined", text, held.since_ms)
+            ..Self::warning("quarantined", text, blocked.since_ms)
         })
     }
 

@@ -18,8 +18,8 @@ impl TestApp {
 
     async fn with_token(&self, token: &Value) -> TestResponse {
         let header = format!("Bearer {}", token.as_str().expect("a text"));
-        let asked = self.request(Method::GET, "/api/v1/agents");
-        asked.header("authorization", &header).send().await
+        let request = self.request(Method::GET, "/api/v1/agents");
+        request.header("authorization", &header).send().await
     }
 }
 
@@ -27,25 +27,25 @@ impl TestApp {
 async fn a_token_is_shown_once_and_works_until_it_is_revoked() {
     let app = TestApp::new();
     let form = json!({"name": "ci bot", "role": "viewer", "ttl_seconds": 60});
-    let made = app.make("/tokens", form).await.ok(201);
+    let created = app.make("/tokens", form).await.ok(201);
     assert!(
-        made["token"]
+        created["token"]
             .as_str()
             .is_some_and(|text| text.starts_with("amp_") && text.len() == 47)
     );
-    assert_eq!(made["expires_at"], "2023-11-14T22:14:20.000Z");
-    assert_eq!(made["created_by"], "admin");
-    app.with_token(&made["token"]).await.ok(200);
+    assert_eq!(created["expires_at"], "2023-11-14T22:14:20.000Z");
+    assert_eq!(created["created_by"], "admin");
+    app.with_token(&created["token"]).await.ok(200);
     let listed = app.as_admin(Method::GET, "/tokens").send().await;
     let text = String::from_utf8(listed.body.to_vec()).expect("text");
     assert!(!text.contains("amp_") && !text.contains("hash"), "{text}");
     let items = listed.ok(200)["items"].as_array().cloned().expect("items");
-    let found = items.iter().find(|item| item["id"] == made["id"]);
+    let found = items.iter().find(|item| item["id"] == created["id"]);
     assert_eq!(found.expect("the token is listed")["role"], "viewer");
-    let path = format!("/tokens/{}", made["id"].as_str().expect("an id"));
+    let path = format!("/tokens/{}", created["id"].as_str().expect("an id"));
     let revoked = app.as_admin(Method::DELETE, &path).send().await;
     assert_eq!(revoked.status, 204);
-    app.with_token(&made["token"])
+    app.with_token(&created["token"])
         .await
         .problem(401, "unauthenticated");
     let again = app.as_admin(Method::DELETE, &path).send().await;
@@ -63,8 +63,8 @@ async fn replay_omits_the_secret() {
         ),
     ] {
         let ask = || {
-            let asked = app.as_admin(Method::POST, path).json(&form);
-            asked.header("idempotency-key", path).send()
+            let request = app.as_admin(Method::POST, path).json(&form);
+            request.header("idempotency-key", path).send()
         };
         let (mut first, second) = (ask().await.ok(201), ask().await.ok(201));
         let secret = first.as_object_mut().expect("an object").remove("token");
@@ -95,9 +95,9 @@ async fn last_admin_token_cannot_be_revoked() {
 async fn invalid_token_requests_are_rejected_with_a_pointer() {
     let app = TestApp::new();
     let refused = |form: Value, pointer: &'static str| {
-        let asked = app.make("/tokens", form);
+        let request = app.make("/tokens", form);
         async move {
-            let body = asked.await.problem(422, "validation_failed");
+            let body = request.await.problem(422, "validation_failed");
             assert_eq!(body["errors"][0]["pointer"], pointer, "{body}");
         }
     };
@@ -138,15 +138,15 @@ async fn invalid_token_requests_are_rejected_with_a_pointer() {
 #[tokio::test]
 async fn enrollment_token_is_not_an_api_token() {
     let app = TestApp::new();
-    let made = app
+    let created = app
         .make("/enrollment-tokens", json!({"name": "edge"}))
         .await
         .ok(201);
     assert_eq!(
-        (&made["state"], &made["used"], &made["uses"]),
+        (&created["state"], &created["used"], &created["uses"]),
         (&json!("active"), &json!(0), &Value::Null)
     );
-    app.with_token(&made["token"])
+    app.with_token(&created["token"])
         .await
         .problem(401, "unauthenticated");
 }
@@ -184,8 +184,8 @@ async fn lists_are_paged_by_id() {
 async fn invalid_tokens_are_rate_limited_but_valid_ones_are_not() {
     let app = TestApp::new();
     let guess = || {
-        let asked = app.request(Method::GET, "/api/v1/agents");
-        asked.header("authorization", "Bearer amp_guess").send()
+        let request = app.request(Method::GET, "/api/v1/agents");
+        request.header("authorization", "Bearer amp_guess").send()
     };
     for _ in 0..60 {
         guess().await.problem(401, "unauthenticated");
@@ -200,6 +200,6 @@ async fn invalid_tokens_are_rate_limited_but_valid_ones_are_not() {
         .problem(429, "too_many_attempts");
     app.get("/agents").await.ok(200);
     // A request without credentials is not a failed attempt.
-    let nobody = app.request(Method::GET, "/api/v1/agents").send().await;
-    nobody.problem(401, "unauthenticated");
+    let response = app.request(Method::GET, "/api/v1/agents").send().await;
+    response.problem(401, "unauthenticated");
 }

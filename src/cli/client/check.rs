@@ -223,7 +223,7 @@ fn pipeline(pipeline: &Value) -> String {
 mod tests {
     use super::*;
 
-    fn shown(source: &str) -> String {
+    fn output_for(source: &str) -> String {
         let files = [InputFile {
             path: "conf/collector.yaml".to_owned(),
             name: String::new(),
@@ -242,7 +242,7 @@ service:
     logs: {receivers: [otlp], exporters: [debug, dbug]}
 ";
         assert_eq!(
-            shown(source),
+            output_for(source),
             "\
 error: pipeline logs names the exporter \"dbug\", which is not defined
  --> conf/collector.yaml:5:50
@@ -255,7 +255,7 @@ logs
 └─ exporters: debug, dbug
 "
         );
-        assert_eq!(shown("a: 1\n"), "no problems found\n");
+        assert_eq!(output_for("a: 1\n"), "no problems found\n");
     }
 
     #[test]

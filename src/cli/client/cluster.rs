@@ -74,8 +74,8 @@ pub(super) const VIEW: View = View {
 pub(super) async fn run(session: &Session, command: ClusterCommand) -> Result<(), CliError> {
     match command {
         ClusterCommand::Status(args) => {
-            let ask = async || session.client.get(Call::get(&["cluster"])).await;
-            watch::show(session, args, VIEW, ask).await
+            let fetch = async || session.client.get(Call::get(&["cluster"])).await;
+            watch::show(session, args, VIEW, fetch).await
         }
         ClusterCommand::JoinToken(args) => change::join_token(session, &args).await,
         ClusterCommand::JoinTokens(limit) => {
@@ -92,8 +92,8 @@ pub(super) async fn run(session: &Session, command: ClusterCommand) -> Result<()
         ClusterCommand::Remove(args) => change::remove(session, &args).await,
         ClusterCommand::TransferLeader { node } => change::transfer_leader(session, node).await,
         ClusterCommand::Leases(args) => {
-            let ask = async || session.client.get(Call::get(&["cluster", "leases"])).await;
-            watch::show(session, args, LEASES, ask).await
+            let fetch = async || session.client.get(Call::get(&["cluster", "leases"])).await;
+            watch::show(session, args, LEASES, fetch).await
         }
         ClusterCommand::FinalizeUpgrade => change::finalize(session).await,
     }
@@ -189,9 +189,9 @@ pub(super) fn leader(answer: &Value) -> String {
     let live = voters.iter().filter(|node| is_live(node)).count();
     let needed = voters.len() / 2 + 1;
     if live < needed {
-        let are = if live == 1 { "answers" } else { "answer" };
+        let verb = if live == 1 { "answers" } else { "answer" };
         format!(
-            "none: {live} of {} voters {are}, changes need {needed}",
+            "none: {live} of {} voters {verb}, changes need {needed}",
             voters.len()
         )
     } else {

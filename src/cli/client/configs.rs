@@ -154,11 +154,11 @@ pub(super) async fn run(session: &Session, command: ConfigsCommand) -> Result<()
         ConfigsCommand::Put(args) => put(session, args).await,
         ConfigsCommand::List(args) => {
             let call = Call::get(&["configurations"]);
-            let ask = async || {
+            let fetch = async || {
                 let call = call.clone();
                 session.client.pages(call, "items", args.limit.limit).await
             };
-            watch::show(session, args.watch, LIST, ask).await
+            watch::show(session, args.watch, LIST, fetch).await
         }
         ConfigsCommand::Show(args) => show(session, args).await,
         ConfigsCommand::Versions(args) => {
@@ -269,7 +269,7 @@ fn hash(item: &Value, options: &RenderOptions) -> String {
 
 fn put_text(answer: &Value, is_created: bool) -> String {
     let (version, hash) = (version(answer, ""), cell(answer, "/hash"));
-    let what = match found(answer, "/same_bytes_as") {
+    let message = match found(answer, "/same_bytes_as") {
         _ if !is_created => {
             format!("{version} is the newest version and has these bytes already, hash {hash}")
         }
@@ -281,7 +281,7 @@ fn put_text(answer: &Value, is_created: bool) -> String {
     };
     let findings = items(answer, "findings").iter();
     let warnings: String = findings.map(|found| warning(found) + "\n").collect();
-    format!("{what}\nassign it with: ampora groups put GROUP --config {version}\n{warnings}")
+    format!("{message}\nassign it with: ampora groups put GROUP --config {version}\n{warnings}")
 }
 
 fn details_text(answer: &Value, options: &RenderOptions) -> String {

@@ -44,8 +44,8 @@ impl AgentName {
         };
         let by_name = Call::get(&["agents"]).with("selector", Some(name_selector(text)));
         let limit = u32::try_from(LISTED_MAX + 1).ok();
-        let named = session.client.pages(by_name, "items", limit).await?;
-        let mut found: Vec<Value> = items(&named, "items").to_vec();
+        let matching = session.client.pages(by_name, "items", limit).await?;
+        let mut found: Vec<Value> = items(&matching, "items").to_vec();
         if found.is_empty() && is_uid_prefix(text) {
             let start = text.to_ascii_lowercase();
             let by_text = Call::get(&["agents"]).with("q", Some(&start));
@@ -112,9 +112,9 @@ pub(super) fn find<'a>(
     if let Some(item) = listed.iter().find(|item| cell(item, "/id") == text) {
         return Ok(Some(item));
     }
-    let named = listed.iter().filter(|item| cell(item, "/name") == text);
-    let named: Vec<&Value> = named.collect();
-    match named.as_slice() {
+    let matching = listed.iter().filter(|item| cell(item, "/name") == text);
+    let matching: Vec<&Value> = matching.collect();
+    match matching.as_slice() {
         [] => Ok(None),
         [item] => Ok(Some(item)),
         several => {

@@ -201,25 +201,28 @@ mod tests {
 
     #[test]
     fn unknown_code_gets_a_generic_hint() {
-        let of = |retryable, effect| {
+        let problem_with = |retryable, effect| {
             problem(json!({
                 "title": "t", "code": "later", "status": 500,
                 "retryable": retryable, "may_have_taken_effect": effect,
             }))
         };
         assert!(
-            of(true, "no")
+            problem_with(true, "no")
                 .to_string()
                 .ends_with("hint: try again later")
         );
         assert!(
-            of(false, "unknown")
+            problem_with(false, "unknown")
                 .to_string()
                 .ends_with("check before you retry")
         );
-        assert_eq!(of(false, "no").to_string(), "t\ncode: later (HTTP 500)");
-        assert!(of(true, "no").may_retry() && of(true, "unknown").may_retry());
-        assert!(!of(true, "yes").may_retry() && !of(false, "no").may_retry());
+        assert_eq!(
+            problem_with(false, "no").to_string(),
+            "t\ncode: later (HTTP 500)"
+        );
+        assert!(problem_with(true, "no").may_retry() && problem_with(true, "unknown").may_retry());
+        assert!(!problem_with(true, "yes").may_retry() && !problem_with(false, "no").may_retry());
     }
 
     #[test]

@@ -100,16 +100,16 @@ pub(super) async fn run(session: &Session, command: RolloutsCommand) -> Result<(
             let call = Call::get(&["rollouts"])
                 .with("group", args.group.as_ref())
                 .with("state", state.as_ref().map(|state| state.get_name()));
-            let ask = async || {
+            let fetch = async || {
                 let call = call.clone();
                 session.client.pages(call, "items", args.limit.limit).await
             };
-            watch::show(session, args.watch, LIST, ask).await
+            watch::show(session, args.watch, LIST, fetch).await
         }
         RolloutsCommand::Show(args) => {
             let id = args.rollout.id.to_string();
-            let ask = async || session.client.get(Call::get(&["rollouts", &id])).await;
-            watch::show(session, args.watch, DETAILS, ask).await
+            let fetch = async || session.client.get(Call::get(&["rollouts", &id])).await;
+            watch::show(session, args.watch, DETAILS, fetch).await
         }
         RolloutsCommand::Pause(args) => steer(session, args.id, "pause").await,
         RolloutsCommand::Resume(args) => steer(session, args.id, "resume").await,
@@ -190,9 +190,9 @@ fn details_text(rollout: &Value, options: &RenderOptions) -> String {
     ];
     lines.extend(found(rollout, "/reason").map(|reason| ("reason", reason)));
     lines.extend(found(rollout, "/until").map(|until| ("until", until)));
-    let by = cell(rollout, "/started_by");
+    let author = cell(rollout, "/started_by");
     let started = age(rollout, "/started_at", options.now_ms);
-    lines.push(("started", format!("{started} by {by}")));
+    lines.push(("started", format!("{started} by {author}")));
     if found(rollout, "/ended_at").is_some() {
         lines.push(("ended", age(rollout, "/ended_at", options.now_ms)));
     }

@@ -85,16 +85,16 @@ pub(super) fn found(value: &Value, pointer: &str) -> Option<String> {
 
 /// Formats a warning with its location.
 pub(super) fn warning(warning: &Value) -> String {
-    let place = [("/file", ""), ("/line", "line "), ("/column", "column ")];
-    let place = place.iter().filter_map(|(pointer, name)| {
+    let location = [("/file", ""), ("/line", "line "), ("/column", "column ")];
+    let location = location.iter().filter_map(|(pointer, name)| {
         found(warning, pointer).map(|value| format!("{name}{value}"))
     });
-    let place = place.collect::<Vec<_>>().join(", ");
+    let location = location.collect::<Vec<_>>().join(", ");
     let message = cell(warning, "/message");
-    if place.is_empty() {
+    if location.is_empty() {
         return format!("warning: {message}");
     }
-    format!("warning: {place}: {message}")
+    format!("warning: {location}: {message}")
 }
 
 /// The text at a JSON pointer, or a dash.
@@ -162,8 +162,8 @@ pub(super) fn truncate(text: &str, chars_max: usize) -> String {
     if text.chars().count() <= chars_max {
         return text.to_owned();
     }
-    let kept: String = text.chars().take(chars_max.saturating_sub(1)).collect();
-    format!("{}…", kept.trim_end())
+    let prefix: String = text.chars().take(chars_max.saturating_sub(1)).collect();
+    format!("{}…", prefix.trim_end())
 }
 
 /// `1 agent`, `2 agents`.
@@ -247,12 +247,12 @@ mod tests {
     #[test]
     fn ages_have_one_unit() {
         let at = json!({"at": "1970-01-01T00:00:10.000Z", "odd": "soon"});
-        let of = |seconds: u64| age(&at, "/at", (10 + seconds) * 1000);
-        assert_eq!(of(0), "now");
-        assert_eq!(of(119), "119s ago");
-        assert_eq!(of(120), "2m ago");
-        assert_eq!(of(7_200), "2h ago");
-        assert_eq!(of(172_800), "2d ago");
+        let age_after = |seconds: u64| age(&at, "/at", (10 + seconds) * 1000);
+        assert_eq!(age_after(0), "now");
+        assert_eq!(age_after(119), "119s ago");
+        assert_eq!(age_after(120), "2m ago");
+        assert_eq!(age_after(7_200), "2h ago");
+        assert_eq!(age_after(172_800), "2d ago");
         assert_eq!(age(&at, "/at", 0), "now");
         assert_eq!(age(&at, "/odd", 0), "soon");
         assert_eq!(age(&at, "/none", 0), "-");

@@ -60,13 +60,15 @@ fn time_at(text: &str, now_ms: u64) -> Result<String, String> {
         return Ok(rfc3339(now_ms.saturating_sub(ago.saturating_mul(1000))));
     }
     let text = text.replacen(' ', "T", 1);
-    let whole = match text.len() {
+    let timestamp = match text.len() {
         10 => format!("{text}T00:00:00Z"),
         16 => format!("{text}:00Z"),
         19 => format!("{text}Z"),
         _ => return Err(refused()),
     };
-    parse_rfc3339(&whole).map(|_| whole).ok_or_else(refused)
+    parse_rfc3339(&timestamp)
+        .map(|_| timestamp)
+        .ok_or_else(refused)
 }
 
 #[cfg(test)]

@@ -96,10 +96,10 @@ const VOLATILE: [&str; 8] = [
 fn strip_volatile(answer: &Value) -> Value {
     match answer {
         Value::Object(fields) => {
-            let lasting = fields
+            let stable = fields
                 .iter()
                 .filter(|(name, _)| !VOLATILE.contains(&name.as_str()));
-            lasting
+            stable
                 .map(|(name, value)| (name.clone(), strip_volatile(value)))
                 .collect()
         }
@@ -115,23 +115,23 @@ async fn watch_loop(
     ask: impl AsyncFn() -> Result<Value, ClientError>,
 ) -> Result<(), CliError> {
     let mut answer = ask().await?;
-    let mut shown = None;
+    let mut previous = None;
     let mut last_error = None;
     let mut took_ms = 0;
     loop {
         let render = |answer, now_ms| session.output.render(answer, view, now_ms);
         let text = render(&answer, SystemClock.wall_ms())?;
         if session.output.is_terminal {
-            if shown.as_ref() != Some(&text) {
+            if previous.as_ref() != Some(&text) {
                 print(&format!("{CLEAR}{text}"))?;
-                shown = Some(text);
+                previous = Some(text);
             }
         } else {
             // In a pipe, print only changes other than the passing of time.
             let stable_text = render(&strip_volatile(&answer), 0)?;
-            if shown.as_ref() != Some(&stable_text) {
+            if previous.as_ref() != Some(&stable_text) {
                 print(&text)?;
-                shown = Some(stable_text);
+                previous = Some(stable_text);
             }
         }
         loop {
@@ -151,7 +151,7 @@ async fn watch_loop(
                 Ok(fresh) => {
                     answer = fresh;
                     if last_error.take().is_some() {
-                        shown = None;
+                        previous = None;
                     }
                     break;
                 }

@@ -146,12 +146,12 @@ impl Peers {
         uids: Vec<InstanceUid>,
         within: Duration,
     ) -> io::Result<Vec<Option<AgentActivity>>> {
-        let asked = uids.len();
+        let requested = uids.len();
         let answer = self
             .request(node, &PeerCall::LastSeen(uids), within)
             .await?;
         if let PeerAnswer::LastSeen(seen) = &answer
-            && seen.len() == asked
+            && seen.len() == requested
         {
             return Ok(seen.clone());
         }
@@ -361,7 +361,7 @@ async fn call_at(
     call: impl FnOnce(&ChannelBinding) -> io::Result<PeerCall>,
     within: Duration,
 ) -> io::Result<PeerAnswer> {
-    let asking = async {
+    let exchange = async {
         let (mut stream, _) = connect(address, key, expected.to_vec()).await?;
         let call = call(&channel(stream.get_ref().1)?)?;
         let call = encode_message(Kind::PeerCall, &call)?;
@@ -378,7 +378,9 @@ async fn call_at(
         }
         frames::read_body(&mut stream, head.bytes, || {}).await
     };
-    let answer = timeout(within, asking).await?.map_err(explain_tls_error)?;
+    let answer = timeout(within, exchange)
+        .await?
+        .map_err(explain_tls_error)?;
     decode(&answer)
 }
 

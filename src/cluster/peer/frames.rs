@@ -68,8 +68,8 @@ impl FrameError {
 impl FrameHeader {
     fn encode(&self) -> io::Result<[u8; HEADER_BYTES]> {
         if self.bytes > FRAME_BYTES_MAX {
-            let why = FrameError::Oversize(self.bytes);
-            return Err(io::Error::new(io::ErrorKind::InvalidInput, why));
+            let error = FrameError::Oversize(self.bytes);
+            return Err(io::Error::new(io::ErrorKind::InvalidInput, error));
         }
         let length = u32::try_from(self.bytes).map_err(io::Error::other)?;
         let within_ms = u32::try_from(self.within.as_millis()).unwrap_or(u32::MAX);

@@ -70,8 +70,8 @@ impl NodeKey {
 
     pub(super) fn of(pair: &KeyPair) -> Result<Self, KeyError> {
         let params = CertificateParams::new(vec!["ampora-node".to_owned()]);
-        let made = params.and_then(|params| params.self_signed(pair));
-        let certificate = CertificateDer::from(made.map_err(KeyError::Make)?);
+        let signed = params.and_then(|params| params.self_signed(pair));
+        let certificate = CertificateDer::from(signed.map_err(KeyError::Make)?);
         let hash = hash_of(&certificate)?;
         let key = PrivateKeyDer::from(PrivatePkcs8KeyDer::from(pair.serialize_der()));
         let provider = rustls::crypto::aws_lc_rs::default_provider();
@@ -140,9 +140,9 @@ mod tests {
     #[test]
     fn a_key_is_generated_once_and_only_its_owner_can_read_it() {
         let dir = tempfile::tempdir().expect("a directory");
-        let made = NodeKey::load_or_generate(dir.path()).expect("made");
+        let generated = NodeKey::load_or_generate(dir.path()).expect("made");
         let again = NodeKey::load_or_generate(dir.path()).expect("kept");
-        assert_eq!(made.key_hash(), again.key_hash());
+        assert_eq!(generated.key_hash(), again.key_hash());
         let path = dir.path().join(KEY_FILE);
         let mode = std::fs::metadata(&path)
             .expect("a file")
@@ -155,7 +155,7 @@ mod tests {
         assert_eq!(names.len(), 1, "{names:?}");
         let pair = KeyPair::from_pem(&read(&path).expect("a file")).expect("a key");
         let expected: KeyHash = Sha256::digest(pair.subject_public_key_info()).into();
-        assert_eq!(made.key_hash(), expected);
+        assert_eq!(generated.key_hash(), expected);
     }
 
     #[test]

@@ -40,7 +40,7 @@ const WAITING_MAX: usize = 64;
 const WAITING_BYTES_MAX: usize = 2 * FRAME_BYTES_MAX;
 
 /// The time limit for connecting, including the handshake.
-const CONNECT_WITHIN: Duration = Duration::from_secs(2);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The initial backoff, which doubles with each failure.
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
@@ -448,7 +448,7 @@ pub(super) async fn connect(
         let shown = shown.ok_or(io::ErrorKind::InvalidData)?;
         Ok((stream, shown))
     };
-    timeout(CONNECT_WITHIN, connecting).await?
+    timeout(CONNECT_TIMEOUT, connecting).await?
 }
 
 /// Exponential backoff with jitter: between half and all of the nominal delay.

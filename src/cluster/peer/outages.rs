@@ -34,12 +34,12 @@ impl OutageWatch {
     /// Records a failed attempt to reach the node.
     pub(super) fn failed(&self, book: &AddressBook, why: &io::Error) {
         let node = self.node;
-        let Some(lasted) = self.outages.failed(node, SystemClock.boot_ms()) else {
+        let Some(duration) = self.outages.failed(node, SystemClock.boot_ms()) else {
             return;
         };
         let known = book.of(node);
         let address = known.map_or_else(|| "no address".into(), |known| known.address);
-        let seconds = lasted.as_secs();
+        let seconds = duration.as_secs();
         tracing::warn!(
             peer.id = node.0,
             "node {node} ({address}) has not answered for {seconds} s: {why}"
@@ -49,8 +49,8 @@ impl OutageWatch {
     /// Records a response from the node.
     pub(super) fn answered(&self, address: &str) {
         let node = self.node;
-        if let Some(lasted) = self.outages.answered(node, SystemClock.boot_ms()) {
-            let seconds = lasted.as_secs();
+        if let Some(duration) = self.outages.answered(node, SystemClock.boot_ms()) {
+            let seconds = duration.as_secs();
             tracing::info!(
                 peer.id = node.0,
                 "node {node} ({address}) answers again after {seconds} s"
@@ -88,12 +88,12 @@ impl Outages {
             *outage = fresh;
         }
         outage.last_attempt_ms = now_ms;
-        let lasted = passed(outage.since_ms, now_ms);
-        if outage.is_logged || lasted < LOGGED_AFTER {
+        let duration = passed(outage.since_ms, now_ms);
+        if outage.is_logged || duration < LOGGED_AFTER {
             return None;
         }
         outage.is_logged = true;
-        Some(lasted)
+        Some(duration)
     }
 
     /// Records a response. Returns the duration of the outage if its start was logged.

@@ -37,10 +37,10 @@ const HELD_URGENT_BYTES_MAX: usize = 32 * 1024 * 1024;
 pub(super) const BUDGET_UNIT_BYTES: usize = 1024;
 
 /// The maximum timeout of a call. The last chunk of a snapshot is answered only after installation.
-const CALL_WITHIN_MAX: Duration = Duration::from_secs(300);
+const CALL_TIMEOUT_MAX: Duration = Duration::from_secs(300);
 
 /// The time limit for a payload, counted from its header.
-const FRAME_WITHIN: Duration = Duration::from_secs(30);
+const PAYLOAD_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A connection is closed after this long without calls. The client normally closes it earlier.
 const IDLE: Duration = Duration::from_secs(90);
@@ -163,7 +163,7 @@ async fn read(
             return Err(protocol_error("the call number was already used"));
         }
         last = head.number;
-        let job = timeout(FRAME_WITHIN, read_call(stream, context, &head, slot)).await??;
+        let job = timeout(PAYLOAD_TIMEOUT, read_call(stream, context, &head, slot)).await??;
         if jobs.send(job).await.is_err() {
             return Ok(());
         }
@@ -206,8 +206,8 @@ async fn read_call(
         PeerRejection::Key.count();
         return Err(io::ErrorKind::PermissionDenied.into());
     };
-    let asked = authorize(caller, &body);
-    let answer = match &asked {
+    let authorized = authorize(caller, &body);
+    let answer = match &authorized {
         Ok((_, PeerCall::Body(_) | PeerCall::History(_))) => Some(
             context
                 .memory
@@ -218,8 +218,8 @@ async fn read_call(
     };
     Ok(IncomingCall {
         number: head.number,
-        within: head.within.min(CALL_WITHIN_MAX),
-        asked: asked.map(|call| (caller, call.1)),
+        within: head.within.min(CALL_TIMEOUT_MAX),
+        asked: authorized.map(|call| (caller, call.1)),
         permits: Permits {
             _slot: slot,
             _bytes: bytes,

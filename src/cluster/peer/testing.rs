@@ -71,8 +71,8 @@ pub(super) fn read_index() -> RaftRequest {
 /// Returns a Raft request that is answered immediately.
 pub(super) fn vote() -> RaftRequest {
     let vote = json!({"leader_id": {"term": 1, "node_id": 1}, "committed": false});
-    let asked = json!({"Vote": {"vote": vote, "last_log_id": null, "leader_transfer": false}});
-    serde_json::from_value(asked).expect("a request")
+    let request = json!({"Vote": {"vote": vote, "last_log_id": null, "leader_transfer": false}});
+    serde_json::from_value(request).expect("a request")
 }
 
 /// Returns a Raft response.

@@ -116,8 +116,8 @@ async fn a_join_token_only_allows_hello_and_join() {
     member.trust.set_join_tokens(&[token].into());
     let greeted = hello_at(address, keys, &bearer, hello(), LONG).await;
     assert_eq!(greeted.expect("may greet").node, Some(member.id));
-    let shown = Some(PeerIdentity::TokenHolder(token));
-    assert_eq!(*member.answers.caller.borrow(), shown);
+    let identity = Some(PeerIdentity::TokenHolder(token));
+    assert_eq!(*member.answers.caller.borrow(), identity);
     // Try a call that is reserved for members.
     newcomer.add_peers(&[&member]);
     let entropy = Entropy::from_fn(|| u64::MAX / 2);
@@ -334,8 +334,8 @@ async fn a_stalled_connection_is_reopened() {
             failed.expect_err("nothing comes through");
         }
     };
-    let anew = tokio::time::timeout(LONG, stuck).await;
-    anew.expect("another connection");
+    let reconnected = tokio::time::timeout(LONG, stuck).await;
+    reconnected.expect("another connection");
     wire.flow.send_replace(Flow::Open);
     // Attempts that were already in progress may still fail.
     let again = async { while one.poll(&two, "poll").await.is_err() {} };
@@ -386,15 +386,15 @@ async fn oversize_calls_are_refused_and_the_connection_stays_open() {
         .expect_err("too large");
     assert!(answer.to_string().contains("too large"), "{answer}");
     let uids = vec![InstanceUid::nil(); calls::UIDS_MAX + 1];
-    let asked = peers.last_seen(id, uids, LONG).await.expect_err("too many");
-    assert!(asked.to_string().contains("too large"), "{asked}");
+    let error = peers.last_seen(id, uids, LONG).await.expect_err("too many");
+    assert!(error.to_string().contains("too large"), "{error}");
     let mut headers = exchange("poll");
     headers.headers = vec![("a".into(), Bytes::new()); calls::HEADERS_MAX + 1];
-    let asked = peers
+    let error = peers
         .exchange(id, headers, LONG)
         .await
         .expect_err("too many");
-    assert!(asked.to_string().contains("too large"), "{asked}");
+    assert!(error.to_string().contains("too large"), "{error}");
     let mut long = exchange("poll");
     long.body = Bytes::from(vec![0; LARGE_BYTES + 64 * 1024]);
     peers.exchange(id, long, LONG).await.expect_err("too large");

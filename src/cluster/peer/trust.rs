@@ -134,14 +134,14 @@ pub(super) fn client_settings(
     expected: Vec<KeyHash>,
 ) -> Result<ClientConfig, Error> {
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-    let called = ServerKeyVerifier {
+    let verifier = ServerKeyVerifier {
         expected,
         provider: provider.clone(),
     };
     let mut settings = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])?
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(called))
+        .with_custom_certificate_verifier(Arc::new(verifier))
         .with_client_cert_resolver(Arc::new(SingleCertAndKey::from(key.certified())));
     settings.alpn_protocols = vec![PROTOCOL.to_vec()];
     settings.enable_sni = false;
@@ -151,9 +151,9 @@ pub(super) fn client_settings(
 
 /// Returns the peer's key after a completed handshake, if it negotiated the peer protocol.
 pub(super) fn peer_key(connection: &rustls::CommonState) -> Option<KeyHash> {
-    let speaks = connection.alpn_protocol() == Some(PROTOCOL);
-    let shown = connection.peer_certificates()?.first()?;
-    hash_of(shown).ok().filter(|_| speaks)
+    let is_peer_protocol = connection.alpn_protocol() == Some(PROTOCOL);
+    let certificate = connection.peer_certificates()?.first()?;
+    hash_of(certificate).ok().filter(|_| is_peer_protocol)
 }
 
 /// Verifies the key of the server.

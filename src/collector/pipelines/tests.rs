@@ -120,12 +120,12 @@ fn incomplete_pipelines_and_one_sided_connectors_are_errors() {
 
 #[test]
 fn memory_limiter_must_precede_batch() {
-    let with = |order: &str| {
+    let with_order = |order: &str| {
         let text = COMPLETE.replace("  batch:\n", "  batch:\n  memory_limiter/a:\n");
         rules(&text.replace("[batch]", order))
     };
-    assert_eq!(with("[batch, memory_limiter/a]"), ["processor_order"]);
-    assert!(with("[memory_limiter/a, batch]").is_empty());
+    assert_eq!(with_order("[batch, memory_limiter/a]"), ["processor_order"]);
+    assert!(with_order("[memory_limiter/a, batch]").is_empty());
 }
 
 #[test]

@@ -87,13 +87,13 @@ fn look_ahead(next: yaml_serde::Deserializer<'_>, text: &str) -> Result<(), Synt
 }
 
 fn syntax_error(error: &yaml_serde::Error) -> SyntaxError {
-    let place = error.location();
-    let (line, column) = place.map_or((1, 1), |place| (place.line(), place.column()));
+    let location = error.location();
+    let (line, column) = location.map_or((1, 1), |location| (location.line(), location.column()));
     // The library's message repeats the position.
-    let place = format!(" at line {line} column {column}");
+    let location = format!(" at line {line} column {column}");
     SyntaxError {
         line,
         column,
-        message: error.to_string().replacen(&place, "", 1),
+        message: error.to_string().replacen(&location, "", 1),
     }
 }

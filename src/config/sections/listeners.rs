@@ -128,8 +128,9 @@ fn hosts(given: &RawValue) -> Result<Vec<String>, String> {
         return Err(format!("expected at most {HOSTS_MAX} names"));
     }
     let is_name = |name: &String| {
-        let fine = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-' | b'_');
-        (1..=253).contains(&name.len()) && name.bytes().all(fine)
+        let is_allowed =
+            |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-' | b'_');
+        (1..=253).contains(&name.len()) && name.bytes().all(is_allowed)
     };
     match names.iter().find(|name| !is_name(name)) {
         Some(name) => Err(format!(

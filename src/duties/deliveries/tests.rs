@@ -126,7 +126,7 @@ fn unwritten_delivery_fails_when_the_agent_moves_to_another_node() {
 }
 
 /// Dispatches a restart to an agent on node 1 and waits until it is written.
-async fn told_to_restart(nodes: &TestNodes, client: &TestAgent) -> DispatchId {
+async fn dispatch_restart(nodes: &TestNodes, client: &TestAgent) -> DispatchId {
     let dispatch = restart(nodes, Target::Agent(client.uid)).await;
     let agent = nodes.node(1).registry.get(client.uid).expect("is served");
     let mut push = None;
@@ -159,7 +159,7 @@ fn unconfirmed_restart_explains_the_cause() {
             let mut client =
                 TestAgent::new(server, number, 10 * u64::try_from(number).expect("small"));
             client.connect().await;
-            let dispatch = told_to_restart(&nodes, &client).await;
+            let dispatch = dispatch_restart(&nodes, &client).await;
             match number {
                 1 => {
                     client.report_unhealthy("out of disk").await;

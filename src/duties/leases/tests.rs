@@ -30,7 +30,7 @@ impl Holders {
     }
 }
 
-fn hold_on(server: &Arc<AgentServer>, held: &Arc<Holders>, tasks: &Tasks) {
+fn spawn_holder(server: &Arc<AgentServer>, held: &Arc<Holders>, tasks: &Tasks) {
     let node = server.proposer.node.0;
     let held = held.clone();
     tasks.spawn(hold(
@@ -72,9 +72,9 @@ fn the_next_holder_waits_for_the_lock_delay_and_the_previous_one_is_fenced() {
         let nodes = TestNodes::start(2).await;
         let held = Arc::new(Holders::default());
         let tasks = Tasks::new();
-        hold_on(nodes.node(2), &held, &tasks);
+        spawn_holder(nodes.node(2), &held, &tasks);
         until(|| held.nodes() == [2]).await;
-        hold_on(nodes.node(1), &held, &tasks);
+        spawn_holder(nodes.node(1), &held, &tasks);
         let before = held.last();
         let epoch = nodes.node(2).liveness.epoch();
         assert!(before.propose(nothing(2, epoch)).await.is_ok());
@@ -117,7 +117,7 @@ fn a_restarted_node_reacquires_its_lease_immediately() {
         let nodes = TestNodes::start(2).await;
         let held = Arc::new(Holders::default());
         let tasks = Tasks::new();
-        hold_on(nodes.node(2), &held, &tasks);
+        spawn_holder(nodes.node(2), &held, &tasks);
         until(|| held.nodes() == [2]).await;
         let before = held.last();
         nodes.expire_lease(2).await;
@@ -136,9 +136,9 @@ fn a_draining_node_releases_its_lease() {
         let nodes = TestNodes::start(2).await;
         let held = Arc::new(Holders::default());
         let tasks = Tasks::new();
-        hold_on(nodes.node(2), &held, &tasks);
+        spawn_holder(nodes.node(2), &held, &tasks);
         until(|| held.nodes() == [2]).await;
-        hold_on(nodes.node(1), &held, &tasks);
+        spawn_holder(nodes.node(1), &held, &tasks);
         let drain = Proposal::DrainNode {
             node: NodeId(2),
             epoch: nodes.node(2).liveness.epoch(),

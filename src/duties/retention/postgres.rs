@@ -53,19 +53,19 @@ async fn pass(
     external: &PostgresHandle,
     days: RetentionDays,
 ) -> Result<(), Error> {
-    let held = lease.for_postgres();
+    let fence = lease.for_postgres();
     let mut connection = external.servers.primary().await?;
     let mut busy = 0;
     for _ in 0..STEPS_MAX {
         if !lease.holds() {
             return Ok(());
         }
-        let kept = RetentionPeriods {
+        let periods = RetentionPeriods {
             now_ms: lease.server().clock.wall_ms(),
             history_days: days.history.into(),
             audit_days: days.audit.into(),
         };
-        let swept = sweep(&mut connection, held, kept).await?;
+        let swept = sweep(&mut connection, fence, periods).await?;
         if swept.partitions + swept.audit + swept.deliveries > 0 {
             tracing::info!(?swept, "deleted expired data from Postgres");
         }

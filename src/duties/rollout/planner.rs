@@ -112,12 +112,12 @@ pub fn plan(input: &PlannerInput<'_>) -> Decision {
         return wait(Some(quiet_ms), false);
     }
     if batch.covered == total && is_opened {
-        let has = |status| input.members.iter().any(|member| member.status == status);
-        if has(MemberStatus::NotPolled) && !is_over {
+        let any_member = |status| input.members.iter().any(|member| member.status == status);
+        if any_member(MemberStatus::NotPolled) && !is_over {
             return wait(Some(ends_ms), true);
         }
         // A version that no agent runs is untested and must not settle.
-        return if has(MemberStatus::Confirmed) {
+        return if any_member(MemberStatus::Confirmed) {
             Decision::Move(RolloutMove::Settle)
         } else {
             wait(None, true)
@@ -157,17 +157,17 @@ fn count(input: &PlannerInput<'_>) -> BatchCounts {
     let base = below(input.candidate.base).min(covered);
     // A small batch is too small a sample, so include preceding agents.
     let from = base.min(covered.saturating_sub(FIRST_BATCH));
-    let of = |from: usize, status: MemberStatus| {
+    let count_from = |from: usize, status: MemberStatus| {
         let members = input.members[from..covered].iter();
         members.filter(|member| member.status == status).count()
     };
     BatchCounts {
         covered,
         added: covered - base,
-        added_reached: covered - base - of(base, MemberStatus::NotPolled),
-        evaluated: covered - from - of(from, MemberStatus::NotPolled),
-        confirmed: of(from, MemberStatus::Confirmed),
-        waiting: of(from, MemberStatus::Waiting),
+        added_reached: covered - base - count_from(base, MemberStatus::NotPolled),
+        evaluated: covered - from - count_from(from, MemberStatus::NotPolled),
+        confirmed: count_from(from, MemberStatus::Confirmed),
+        waiting: count_from(from, MemberStatus::Waiting),
     }
 }
 

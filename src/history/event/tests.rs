@@ -8,7 +8,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::view::reported::encoded;
 
-fn shown(event: AgentEvent) -> (Value, Option<Value>) {
+fn event_json(event: AgentEvent) -> (Value, Option<Value>) {
     let pending = PendingEvent {
         at_ms: 7,
         agent: InstanceUid::from_u128(1),
@@ -56,13 +56,13 @@ fn effective(files: &[(&str, &[u8])]) -> AgentEvent {
 
 #[test]
 fn connection_events_include_transport_reason_and_fence() {
-    let (body, _) = shown(AgentEvent::Connected {
+    let (body, _) = event_json(AgentEvent::Connected {
         transport: Transport::WebSocket,
     });
     assert_eq!(body, json!({"transport": "websocket", "fence": 3}));
-    let (body, _) = shown(AgentEvent::Disconnected(DisconnectReason::Lost));
+    let (body, _) = event_json(AgentEvent::Disconnected(DisconnectReason::Lost));
     assert_eq!(body, json!({"reason": "lost", "fence": 3}));
-    let (body, _) = shown(AgentEvent::Disconnected(DisconnectReason::OwnerDied(
+    let (body, _) = event_json(AgentEvent::Disconnected(DisconnectReason::OwnerDied(
         NodeId(9),
     )));
     assert_eq!(
@@ -84,7 +84,7 @@ fn a_health_tree_has_times_and_components_and_no_secret() {
         component_health_map: [("pipeline:traces".to_owned(), below)].into(),
         ..Default::default()
     };
-    let (body, _) = shown(AgentEvent::Health(encoded(&tree)));
+    let (body, _) = event_json(AgentEvent::Health(encoded(&tree)));
     assert_eq!(body["start_time"], "2023-11-14T22:13:20.123Z");
     assert_eq!(body["components"]["pipeline:traces"]["status"], "StatusOK");
     assert!(!body.to_string().contains("hunter2"), "{body}");
@@ -106,7 +106,7 @@ fn a_long_error_keeps_both_ends() {
         error: error.into(),
     };
     for (event, field) in [(health, "last_error"), (failed, "error")] {
-        let (body, _) = shown(event);
+        let (body, _) = event_json(event);
         let text = body[field].as_str().expect("a text");
         assert!(text.starts_with("collector exited\n"), "{text}");
         assert!(text.ends_with("\naddress already in use"), "{text}");
@@ -127,7 +127,7 @@ fn oversized_health_tree_drops_components_and_is_marked_truncated() {
         component_health_map: (0..100).map(|n| (n.to_string(), below.clone())).collect(),
         ..Default::default()
     };
-    let (body, _) = shown(AgentEvent::Health(encoded(&tree)));
+    let (body, _) = event_json(AgentEvent::Health(encoded(&tree)));
     assert_eq!(body["truncated"], true);
     assert_eq!(
         (&body["healthy"], &body["status"]),
@@ -143,7 +143,7 @@ fn events_use_the_field_names_of_the_rest_api() {
         value: value.into(),
         scalar: true,
     };
-    let (body, _) = shown(AgentEvent::Description {
+    let (body, _) = event_json(AgentEvent::Description {
         description: Arc::new(Description {
             name: "web-1".into(),
             agent_type: "otelcol".into(),
@@ -164,7 +164,7 @@ fn events_use_the_field_names_of_the_rest_api() {
     );
     assert!(!body.to_string().contains("hunter2"), "{body}");
 
-    let (body, _) = shown(AgentEvent::ConfigStatus {
+    let (body, _) = event_json(AgentEvent::ConfigStatus {
         hash: [0xfe, 0x01].into(),
         status: ConfigStatus::Failed,
         error: "password=hunter2 was refused".into(),
@@ -181,7 +181,7 @@ fn events_use_the_field_names_of_the_rest_api() {
         error_message: "Authorization: Bearer abcdef0123456789".to_owned(),
         ..Default::default()
     };
-    let (body, _) = shown(AgentEvent::Packages(encoded(&wire::PackageStatuses {
+    let (body, _) = event_json(AgentEvent::Packages(encoded(&wire::PackageStatuses {
         packages: [("collector".to_owned(), package)].into(),
         ..Default::default()
     })));
@@ -196,7 +196,7 @@ fn events_use_the_field_names_of_the_rest_api() {
 
 #[test]
 fn effective_configuration_is_stored_as_a_redacted_document() {
-    let (body, document) = shown(effective(&[
+    let (body, document) = event_json(effective(&[
         (
             "collector.yaml",
             b"exporters:\n  otlp:\n    api_key: hunter2\n",
@@ -225,7 +225,7 @@ fn effective_configuration_is_stored_as_a_redacted_document() {
         vec![b'x'; DOCUMENT_BYTES_MAX + 1],
         vec![0xff; DOCUMENT_BYTES_MAX / 2],
     ] {
-        let (body, document) = shown(effective(&[("a", &large)]));
+        let (body, document) = event_json(effective(&[("a", &large)]));
         assert_eq!(body["document"], "too_large");
         assert_eq!(body["files"][0]["bytes"], large.len());
         assert!(document.is_none());
@@ -307,6 +307,6 @@ proptest! {
 
     #[test]
     fn every_event_is_valid_json_within_the_size_limit(event in any_event()) {
-        shown(event);
+        event_json(event);
     }
 }

@@ -48,10 +48,10 @@ mod tests {
         let mut backoff = Backoff::new();
         let mut bound = FIRST;
         for _ in 0..20 {
-            let taken = backoff.next_delay();
+            let delay = backoff.next_delay();
             assert!(
-                taken >= bound / 2 && taken <= bound,
-                "{taken:?} of {bound:?}"
+                delay >= bound / 2 && delay <= bound,
+                "{delay:?} of {bound:?}"
             );
             bound = (bound * 2).min(LONGEST);
         }

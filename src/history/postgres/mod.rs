@@ -106,13 +106,13 @@ impl PostgresHandle {
     /// Replaces a task's error and returns the previous one.
     fn replace_error(&self, task: PostgresTask, last_error: Option<String>) -> Option<String> {
         let mut errors = self.errors.lock();
-        let noted = match task {
+        let slot = match task {
             PostgresTask::Export => &mut errors.export,
             PostgresTask::Partitions => &mut errors.partitions,
             PostgresTask::AuditExport => &mut errors.audit_export,
             PostgresTask::Retention => &mut errors.retention,
         };
-        std::mem::replace(noted, last_error)
+        std::mem::replace(slot, last_error)
     }
 
     /// Returns a guard to hold while this node performs a duty.

@@ -1,7 +1,7 @@
 //! Monitors the lag of the Postgres replica and the usage of the connection pool.
 
 use ampora_storage::postgres::PoolStatus;
-use ampora_storage::postgres::reader::LOOK_EVERY;
+use ampora_storage::postgres::reader::REPLICA_CHECK_INTERVAL;
 use tokio_util::sync::CancellationToken;
 
 use super::PostgresHandle;
@@ -21,7 +21,7 @@ pub async fn drive(external: PostgresHandle, stop: CancellationToken) {
                 let count = u32::try_from(count).unwrap_or(u32::MAX);
                 metrics::gauge!(names::DB_POOL, "state" => state).set(f64::from(count));
             }
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(REPLICA_CHECK_INTERVAL).await;
         }
     };
     tokio::select! {

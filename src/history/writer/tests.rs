@@ -37,13 +37,13 @@ impl EventSink for MemorySink {
             return Err(io::Error::from(io::ErrorKind::StorageFull));
         }
         let left = self.takes.map(|takes| takes - self.appended.lock().len());
-        let taken = events.len().min(left.unwrap_or(usize::MAX));
-        self.appended.lock().extend_from_slice(&events[..taken]);
+        let accepted = events.len().min(left.unwrap_or(usize::MAX));
+        self.appended.lock().extend_from_slice(&events[..accepted]);
         self.documents.lock().extend_from_slice(documents);
         let mut held = self.held.lock();
-        held.0 += taken;
+        held.0 += accepted;
         held.1 = held.1.max(held.0);
-        if taken < events.len() {
+        if accepted < events.len() {
             return Err(io::Error::from(io::ErrorKind::StorageFull));
         }
         Ok(())

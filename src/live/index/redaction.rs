@@ -30,27 +30,27 @@ impl Redactor {
         if let Some(known) = known.filter(|known| Arc::ptr_eq(&known.record, record)) {
             return Arc::clone(&known.redacted);
         }
-        let mut shown = AgentRecord::clone(record);
+        let mut redacted = AgentRecord::clone(record);
         if let Some(known) = known {
-            shown.description = Arc::clone(&known.redacted.description);
-            shown
+            redacted.description = Arc::clone(&known.redacted.description);
+            redacted
                 .server_labels
                 .clone_from(&known.redacted.server_labels);
         } else {
-            shown.description = Arc::new(self.description(&record.description));
-            for label in &mut shown.server_labels {
+            redacted.description = Arc::new(self.description(&record.description));
+            for label in &mut redacted.server_labels {
                 *label = self.label(&label.0, &label.1);
             }
         }
-        shown.config.error = self.text(&record.config.error);
-        if let Some(health) = &mut shown.health {
+        redacted.config.error = self.text(&record.config.error);
+        if let Some(health) = &mut redacted.health {
             health.status = self.text(&health.status);
             health.last_error = self.text(&health.last_error);
         }
-        if shown == **record {
+        if redacted == **record {
             Arc::clone(record)
         } else {
-            Arc::new(shown)
+            Arc::new(redacted)
         }
     }
 

@@ -75,19 +75,19 @@ pub(crate) fn suggest(index: &AgentIndex, filter: &AgentFilter, text: &str) -> V
         let is_named = !part.is_empty() && contains_ignoring_case(key, &part);
         !values.is_empty() && (is_named || !is_identifying(key, values))
     });
-    let named = keys
+    let matching = keys
         .iter()
         .filter(|(key, _)| contains_ignoring_case(key, &part));
-    let mut named: Vec<_> = named
+    let mut matching: Vec<_> = matching
         .map(|(key, values)| (key.clone(), values.len()))
         .collect();
     // A key with a single value rarely narrows the list.
-    named.sort_by_key(|(_, values)| *values == 1);
+    matching.sort_by_key(|(_, values)| *values == 1);
     // Values of these keys were not counted to the end.
     keys.retain(|(_, values)| !part.is_empty() && values.len() < VALUES_MAX);
     let mut items = best_values(&keys, &part);
     items.extend(
-        named
+        matching
             .into_iter()
             .take(ITEMS_MAX)
             .map(|(key, values)| Suggestion::Key { key, values }),

@@ -21,18 +21,18 @@ pub struct ConnectionSlots {
 
 #[derive(Debug, Default)]
 struct SlotTable {
-    taken: usize,
+    in_use: usize,
     /// Incremented whenever a connection becomes idle.
-    turn: u64,
+    last_idle_key: u64,
     /// The idle connections, longest idle first.
     idle: BTreeMap<u64, CancellationToken>,
 }
 
 impl SlotTable {
-    fn mark_idle(&mut self, cut: &CancellationToken) -> u64 {
-        self.turn += 1;
-        self.idle.insert(self.turn, cut.clone());
-        self.turn
+    fn mark_idle(&mut self, eviction: &CancellationToken) -> u64 {
+        self.last_idle_key += 1;
+        self.idle.insert(self.last_idle_key, eviction.clone());
+        self.last_idle_key
     }
 }
 
@@ -40,8 +40,8 @@ impl SlotTable {
 #[derive(Debug)]
 pub struct ConnectionSlot {
     slots: Arc<ConnectionSlots>,
-    cut: CancellationToken,
-    turn: Mutex<SlotActivity>,
+    eviction: CancellationToken,
+    activity: Mutex<SlotActivity>,
 }
 
 /// Tracks whether a connection is idle or busy.
@@ -50,7 +50,7 @@ struct SlotActivity {
     /// The key among the idle connections, or `None` while busy.
     idle_key: Option<u64>,
     /// The number of requests in progress.
-    calls: usize,
+    requests: usize,
 }
 
 impl ConnectionSlots {
@@ -65,27 +65,27 @@ impl ConnectionSlots {
 
     /// Returns the number of slots in use.
     pub fn taken(&self) -> usize {
-        self.state.lock().taken
+        self.state.lock().in_use
     }
 
     /// Takes a slot for a new, idle connection. Returns `None` if all slots hold busy connections.
     pub fn take(self: &Arc<Self>) -> Option<ConnectionSlot> {
         let mut state = self.state.lock();
-        if state.taken >= self.max {
+        if state.in_use >= self.max {
             count_cut(self.listener, CutReason::Crowded);
             let (_, oldest) = state.idle.pop_first()?;
             oldest.cancel();
-            state.taken -= 1;
+            state.in_use -= 1;
         }
-        state.taken += 1;
-        let cut = CancellationToken::new();
-        let turn = state.mark_idle(&cut);
+        state.in_use += 1;
+        let eviction = CancellationToken::new();
+        let key = state.mark_idle(&eviction);
         Some(ConnectionSlot {
             slots: self.clone(),
-            cut,
-            turn: Mutex::new(SlotActivity {
-                idle_key: Some(turn),
-                calls: 0,
+            eviction,
+            activity: Mutex::new(SlotActivity {
+                idle_key: Some(key),
+                requests: 0,
             }),
         })
     }
@@ -94,25 +94,25 @@ impl ConnectionSlots {
 impl ConnectionSlot {
     /// Returns a token that is cancelled when the connection is evicted.
     pub fn evicted(&self) -> CancellationToken {
-        self.cut.clone()
+        self.eviction.clone()
     }
 
     /// Marks the start of a request. A busy connection is not evicted.
     pub fn begin_request(&self) {
-        let mut turn = self.turn.lock();
-        turn.calls += 1;
-        if let Some(idle_key) = turn.idle_key.take() {
+        let mut activity = self.activity.lock();
+        activity.requests += 1;
+        if let Some(idle_key) = activity.idle_key.take() {
             self.slots.state.lock().idle.remove(&idle_key);
         }
     }
 
     /// Marks the end of a request.
     pub fn end_request(&self) {
-        let mut turn = self.turn.lock();
-        turn.calls = turn.calls.saturating_sub(1);
+        let mut activity = self.activity.lock();
+        activity.requests = activity.requests.saturating_sub(1);
         let mut state = self.slots.state.lock();
-        if turn.calls == 0 && turn.idle_key.is_none() && !self.cut.is_cancelled() {
-            turn.idle_key = Some(state.mark_idle(&self.cut));
+        if activity.requests == 0 && activity.idle_key.is_none() && !self.eviction.is_cancelled() {
+            activity.idle_key = Some(state.mark_idle(&self.eviction));
         }
     }
 }
@@ -120,12 +120,12 @@ impl ConnectionSlot {
 impl Drop for ConnectionSlot {
     fn drop(&mut self) {
         let mut state = self.slots.state.lock();
-        if let Some(idle_key) = self.turn.get_mut().idle_key {
+        if let Some(idle_key) = self.activity.get_mut().idle_key {
             state.idle.remove(&idle_key);
         }
         // Eviction has released the slot already.
-        if !self.cut.is_cancelled() {
-            state.taken -= 1;
+        if !self.eviction.is_cancelled() {
+            state.in_use -= 1;
         }
     }
 }
@@ -134,8 +134,11 @@ impl Drop for ConnectionSlot {
 mod tests {
     use super::*;
 
-    fn cut_of(slots: &[&ConnectionSlot]) -> Vec<bool> {
-        slots.iter().map(|slot| slot.cut.is_cancelled()).collect()
+    fn evictions(slots: &[&ConnectionSlot]) -> Vec<bool> {
+        slots
+            .iter()
+            .map(|slot| slot.eviction.is_cancelled())
+            .collect()
     }
 
     #[test]
@@ -144,11 +147,11 @@ mod tests {
         let [a, b, c] = [(); 3].map(|()| slots.take().expect("a slot"));
         a.begin_request();
         let d = slots.take().expect("a slot");
-        assert_eq!(cut_of(&[&a, &b, &c, &d]), [false, true, false, false]);
+        assert_eq!(evictions(&[&a, &b, &c, &d]), [false, true, false, false]);
         a.end_request();
         c.begin_request();
         let e = slots.take().expect("a slot");
-        assert_eq!(cut_of(&[&a, &c, &d, &e]), [false, false, true, false]);
+        assert_eq!(evictions(&[&a, &c, &d, &e]), [false, false, true, false]);
         assert_eq!(slots.taken(), 3);
         drop((a, b, c, d, e));
         assert_eq!(slots.taken(), 0);
@@ -162,7 +165,7 @@ mod tests {
         all.iter().for_each(ConnectionSlot::begin_request);
         assert!(slots.take().is_none());
         all[0].end_request();
-        assert!(slots.take().is_some() && all[0].cut.is_cancelled());
+        assert!(slots.take().is_some() && all[0].eviction.is_cancelled());
         // The evicted task has not noticed yet.
         all[0].begin_request();
         all[0].end_request();

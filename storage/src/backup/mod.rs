@@ -100,7 +100,7 @@ struct EndChunk {
     sha256: [u8; 32],
 }
 
-/// What a complete backup contains.
+/// A summary of a complete backup.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Summary {
     /// Number of chunks with rows.
@@ -147,7 +147,7 @@ pub enum BackupError {
     Damaged {
         /// The start of the damaged part.
         offset: u64,
-        /// What is wrong.
+        /// A description of the damage.
         what: String,
     },
     /// The backup could not be read.

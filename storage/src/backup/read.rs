@@ -43,7 +43,7 @@ impl<R: Read> Reader<R> {
                 BackupError::Foreign
             });
         }
-        let format = input.whole(4)?;
+        let format = input.take_exact(4)?;
         input.sha.update(&magic);
         input.sha.update(&format);
         let format = format.try_into().map_or(u32::MAX, u32::from_be_bytes);
@@ -111,8 +111,8 @@ impl<R: Read> Reader<R> {
     fn row(&mut self, stored: &StoredRow, offset: u64) -> Result<(RowKey, Row), BackupError> {
         let Some(key) = RowKey::from_bytes(&stored.key) else {
             let version = &self.header.version;
-            let what = format!("a row of an unknown kind, written by ampora {version}");
-            return Err(damaged(offset, &what));
+            let message = format!("a row of an unknown kind, written by ampora {version}");
+            return Err(damaged(offset, &message));
         };
         let row = decode(Kind::Row, &stored.row).map_err(unreadable(offset))?;
         self.counts.add(&key, &stored.key);
@@ -165,12 +165,12 @@ struct Input<R> {
 impl<R: Read> Input<R> {
     /// Reads up to `bytes` bytes, fewer at the end of the input.
     fn take(&mut self, bytes: usize) -> Result<Vec<u8>, BackupError> {
-        let mut taken = Vec::new();
+        let mut buffer = Vec::new();
         let limit = u64::try_from(bytes).unwrap_or(u64::MAX);
-        let read = self.inner.by_ref().take(limit).read_to_end(&mut taken);
-        self.offset += taken.len() as u64;
+        let read = self.inner.by_ref().take(limit).read_to_end(&mut buffer);
+        self.offset += buffer.len() as u64;
         match read {
-            Ok(_) => Ok(taken),
+            Ok(_) => Ok(buffer),
             Err(source) => Err(BackupError::Read {
                 offset: self.offset,
                 source,
@@ -178,10 +178,10 @@ impl<R: Read> Input<R> {
         }
     }
 
-    fn whole(&mut self, bytes: usize) -> Result<Vec<u8>, BackupError> {
-        let taken = self.take(bytes)?;
-        if taken.len() == bytes {
-            Ok(taken)
+    fn take_exact(&mut self, bytes: usize) -> Result<Vec<u8>, BackupError> {
+        let buffer = self.take(bytes)?;
+        if buffer.len() == bytes {
+            Ok(buffer)
         } else {
             Err(self.truncated())
         }
@@ -196,7 +196,7 @@ impl<R: Read> Input<R> {
     /// Returns the tag, the position and the envelope of the next chunk.
     fn chunk(&mut self) -> Result<(Tag, u64, Vec<u8>), BackupError> {
         let offset = self.offset;
-        let frame = self.whole(FRAME_BYTES)?;
+        let frame = self.take_exact(FRAME_BYTES)?;
         let (tag, length) = match frame.split_first() {
             Some((tag, length)) => (*tag, length),
             None => return Err(self.truncated()),
@@ -210,7 +210,7 @@ impl<R: Read> Input<R> {
         if length > ENVELOPE_BYTES_MAX {
             return Err(damaged(offset, "a chunk is longer than allowed"));
         }
-        let envelope = self.whole(length)?;
+        let envelope = self.take_exact(length)?;
         if tag != Tag::End {
             self.sha.update(&frame);
             self.sha.update(&envelope);

@@ -99,9 +99,9 @@ impl PartialPage {
             bytes = bytes.saturating_add(item.body.len());
             bytes <= PAGE_BYTES_MAX
         });
-        let taken = fits.count().max(1);
-        let is_more = items.len() > taken;
-        items.truncate(taken);
+        let count = fits.count().max(1);
+        let is_more = items.len() > count;
+        items.truncate(count);
         let last = items.last().filter(|_| is_more);
         Self {
             next: last.map(|item| item.position),

@@ -12,7 +12,7 @@ use tokio_postgres::config::{ChannelBinding, Config, TargetSessionAttrs};
 use super::tls::{Authorities, Tls};
 
 /// Time limit for connecting to one address, unless the URL sets another one.
-const CONNECT_WITHIN: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long sent data may stay unacknowledged before the connection is closed.
 const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(30);
 /// Idle time after which a keepalive probe is sent.
@@ -74,7 +74,7 @@ impl Address {
         let mut config = Config::new();
         config
             .application_name("ampora")
-            .connect_timeout(CONNECT_WITHIN)
+            .connect_timeout(CONNECT_TIMEOUT)
             .tcp_user_timeout(UNACKNOWLEDGED_MAX)
             .keepalives_idle(KEEPALIVE_AFTER)
             .keepalives_interval(KEEPALIVE_EVERY)
@@ -269,10 +269,10 @@ fn text(encoded: &str, what: &str) -> Result<String, String> {
 
 /// Decodes percent-encoding. As in libpq, a plus sign stands for itself.
 fn decoded(text: &str) -> Option<Vec<u8>> {
-    let mut pieces = text.split('%');
-    let mut bytes = pieces.next()?.as_bytes().to_vec();
-    for piece in pieces {
-        let (code, after) = piece.split_at_checked(2)?;
+    let mut parts = text.split('%');
+    let mut bytes = parts.next()?.as_bytes().to_vec();
+    for part in parts {
+        let (code, after) = part.split_at_checked(2)?;
         bytes.extend(hex::decode(code).ok()?);
         bytes.extend(after.as_bytes());
     }

@@ -1,6 +1,6 @@
-//! Cursors: how far each stream was written.
+//! Cursors: the sequence number of the last row exported from each stream.
 //!
-//! A cursor moves in the transaction that writes the rows it counts, so each row is written exactly once.
+//! One transaction both inserts the rows and advances the cursor, so each row is written exactly once.
 
 use tokio_postgres::types::Type;
 
@@ -10,38 +10,38 @@ use super::{Connection, Error, Purpose, Transaction};
 use crate::history::event::StreamId;
 use crate::history::export::Batch;
 
-/// Returns whether nothing of a batch is left to write. Either the cursor is past the batch, or it moved back and
-/// rows before the batch are missing.
+/// Returns `true` if the batch must be skipped. Either the cursor is already past the batch, or the database has lost
+/// earlier rows, which must be written first.
 pub(super) fn is_batch_obsolete(done: u64, batch: &Batch<'_>) -> bool {
     done < batch.from || done >= batch.upto
 }
 
-/// Returns the key for the events of a stream.
+/// Returns the cursor key for the events of a stream.
 pub fn events_key(stream: StreamId) -> String {
     format!("events:{stream}")
 }
 
-/// Returns the key for the latest states that come from a stream.
+/// Returns the cursor key for the latest states that come from a stream.
 pub fn latest_key(stream: StreamId) -> String {
     format!("latest:{stream}")
 }
 
-/// Returns the key for the audit records of a lineage.
+/// Returns the cursor key for the audit records of a lineage.
 pub fn audit_key(lineage: u128) -> String {
     format!("audit:{lineage:032x}")
 }
 
-/// Returns the key for the finished deliveries of a lineage.
+/// Returns the cursor key for the finished deliveries of a lineage.
 pub fn dispatch_key(lineage: u128) -> String {
     format!("dispatch:{lineage:032x}")
 }
 
-/// Returns the key that counts how often a fleet was reset to an older copy of its disk.
-pub(super) fn set_back_key(lineage: u128) -> String {
+/// Returns the key of the counter of resets. A reset is a restart of the cluster from an older copy of the disk.
+pub(super) fn reset_count_key(lineage: u128) -> String {
     format!("set-back:{lineage:032x}")
 }
 
-/// Returns the last written number, or 0.
+/// Returns the position of a cursor, or 0 if the cursor does not exist.
 ///
 /// # Errors
 /// Fails if the query fails.
@@ -52,7 +52,7 @@ pub async fn read(tx: &Transaction<'_>, key: &str) -> Result<u64, Error> {
         .map(Option::unwrap_or_default)
 }
 
-/// Returns the last written number in a transaction of its own.
+/// Reads the position of a cursor in a separate transaction.
 ///
 /// # Errors
 /// Fails if the query fails.
@@ -67,7 +67,7 @@ async fn query_position(tx: &Transaction<'_>, sql: &str, key: &str) -> Result<Op
     Ok(seq.map(i64::cast_unsigned))
 }
 
-/// Locks a cursor until the end of the transaction and returns its position. Creates it if it does not exist.
+/// Locks a cursor until the end of the transaction and returns its position. Creates a missing cursor.
 pub(super) async fn lock(tx: &Transaction<'_>, key: &str) -> Result<u64, Error> {
     let select = "SELECT seq FROM history_cursor WHERE stream = $1 FOR UPDATE";
     if let Some(seq) = query_position(tx, select, key).await? {
@@ -80,7 +80,7 @@ pub(super) async fn lock(tx: &Transaction<'_>, key: &str) -> Result<u64, Error> 
         .map(Option::unwrap_or_default)
 }
 
-/// Moves a locked cursor, but never back. For a stream of events, `lineage` is the number of its cluster.
+/// Advances a locked cursor; a lower position is ignored. For an event stream, `lineage` identifies the cluster.
 pub(super) async fn advance(
     tx: &Transaction<'_>,
     key: &str,

@@ -56,8 +56,8 @@ pub(super) async fn put(
     let hashes: Vec<&[u8]> = named.keys().map(|hash| &hash.0[..]).collect();
     let times: Vec<_> = named.values().map(|at| days::instant(*at)).collect();
     let tx = connection.begin(Purpose::Write).await?;
-    let asked: [Parameter<'_>; 1] = [(&hashes, Type::BYTEA_ARRAY)];
-    let rows = tx.query("documents_known", KNOWN, &asked).await?;
+    let parameters: [Parameter<'_>; 1] = [(&hashes, Type::BYTEA_ARRAY)];
+    let rows = tx.query("documents_known", KNOWN, &parameters).await?;
     let known = rows.iter().map(|row| get(row, 0));
     let known = known.collect::<Result<BTreeSet<Vec<u8>>, _>>()?;
     if !known.is_empty() {

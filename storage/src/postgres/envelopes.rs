@@ -166,7 +166,8 @@ fn envelope(row: &Row) -> Result<Envelope, Error> {
     let number = |at: usize| get::<i64>(row, at).map(i64::cast_unsigned);
     let node: Option<i64> = get(row, 9)?;
     let fence: Option<i64> = get(row, 10)?;
-    let of = |node: i64, fence: i64| (NodeId(node.cast_unsigned()), Fence(fence.cast_unsigned()));
+    let to_owner =
+        |node: i64, fence: i64| (NodeId(node.cast_unsigned()), Fence(fence.cast_unsigned()));
     let hash: Option<&[u8]> = get(row, 11)?;
     let hash = hash.and_then(|bytes| bytes.try_into().ok());
     Ok(Envelope {
@@ -179,7 +180,7 @@ fn envelope(row: &Row) -> Result<Envelope, Error> {
         queued_ms: days::millis(get(row, 6)?),
         sent_ms: get::<Option<_>>(row, 7)?.map(days::millis),
         finished_ms: days::millis(get(row, 8)?),
-        sent_by: node.zip(fence).map(|(node, fence)| of(node, fence)),
+        sent_by: node.zip(fence).map(|(node, fence)| to_owner(node, fence)),
         config_hash: hash.map(ConfigHash),
     })
 }

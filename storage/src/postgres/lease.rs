@@ -34,8 +34,8 @@ pub(super) async fn record_fence(tx: &Transaction<'_>, held: LeaseFence) -> Resu
         (&held.name, Type::TEXT),
         (&fence, Type::INT8),
     ];
-    let shown = tx.execute("fence", sql, &parameters).await?;
-    if shown == 0 {
+    let updated = tx.execute("fence", sql, &parameters).await?;
+    if updated == 0 {
         return Err(Error::StaleFence {
             name: held.name,
             fence: held.fence,

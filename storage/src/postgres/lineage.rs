@@ -36,7 +36,7 @@ pub async fn number(connection: &mut Connection, lineage: u128) -> Result<u64, E
 /// # Errors
 /// Fails if the query fails.
 pub async fn current(connection: &mut Connection, lineage: u128) -> Result<u128, Error> {
-    let times = cursor::read_committed(connection, &cursor::set_back_key(lineage)).await?;
+    let times = cursor::read_committed(connection, &cursor::reset_count_key(lineage)).await?;
     Ok(after(lineage, times))
 }
 
@@ -44,8 +44,8 @@ pub async fn current(connection: &mut Connection, lineage: u128) -> Result<u128,
 ///
 /// # Errors
 /// Fails if a query fails.
-pub async fn set_back(connection: &mut Connection, lineage: u128) -> Result<u128, Error> {
-    let key = cursor::set_back_key(lineage);
+pub async fn record_reset(connection: &mut Connection, lineage: u128) -> Result<u128, Error> {
+    let key = cursor::reset_count_key(lineage);
     let tx = connection.begin(Purpose::Write).await?;
     let times = cursor::lock(&tx, &key).await?.saturating_add(1);
     cursor::advance(&tx, &key, times, None).await?;

@@ -15,7 +15,7 @@ use super::{Connection, Error, Purpose, Transaction};
 pub const AHEAD_DAYS: u64 = 7;
 
 /// Most partitions that one call creates, enough for a long retention.
-pub const MADE_MAX: usize = 400;
+pub const CREATED_MAX: usize = 400;
 
 /// Key of the advisory lock that a transaction holds while it creates a partition.
 const LOCK: i64 = 0x616d_706f_7261_0070;
@@ -152,20 +152,20 @@ pub async fn ensure_ahead(connection: &mut Connection, now_ms: u64) -> Result<us
     .await
 }
 
-/// Creates missing partitions for the first [`MADE_MAX`] of `days`. Returns how many were created.
+/// Creates missing partitions for the first [`CREATED_MAX`] of `days`. Returns how many were created.
 pub(super) async fn ensure(
     connection: &mut Connection,
     days: impl IntoIterator<Item = Day>,
 ) -> Result<usize, Error> {
-    let mut made = 0;
+    let mut created = 0;
     let mut failed = None;
-    for day in days.into_iter().take(MADE_MAX) {
+    for day in days.into_iter().take(CREATED_MAX) {
         match ensure_day(connection, day).await {
-            Ok(is_new) => made += usize::from(is_new),
+            Ok(is_new) => created += usize::from(is_new),
             Err(error) => failed = Some(error),
         }
     }
-    failed.map_or(Ok(made), Err)
+    failed.map_or(Ok(created), Err)
 }
 
 async fn ensure_day(connection: &mut Connection, day: Day) -> Result<bool, Error> {

@@ -20,12 +20,12 @@ use super::{Error, Observer, Target};
 /// How long a caller waits for a connection while all are in use.
 const FULL_AFTER: Duration = Duration::from_secs(5);
 /// Time limit for a new connection, including name resolution, TLS and authentication.
-const CONNECT_WITHIN: Duration = Duration::from_secs(10);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time limit for testing a connection before reuse.
-const RECYCLE_WITHIN: Duration = Duration::from_secs(2);
+const RECYCLE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Longest time that a caller waits for a connection. A frozen server may leave many old connections, each of which
 /// is tested.
-const CONNECTION_WITHIN: Duration = Duration::from_secs(15);
+const ACQUIRE_TIMEOUT: Duration = Duration::from_secs(15);
 /// How much longer the client waits than the limit of the server. A frozen server does not enforce its limits.
 const GRACE: Duration = Duration::from_secs(5);
 /// Idle time after which the server ends a transaction, so that a crashed node does not hold locks.
@@ -164,9 +164,9 @@ impl Server {
     /// # Errors
     /// Fails if the server is unavailable, refuses the connection, or if the pool is exhausted.
     pub(super) async fn connection(&self) -> Result<Connection, Error> {
-        let object = tokio::time::timeout(CONNECTION_WITHIN, self.pool.get()).await;
+        let object = tokio::time::timeout(ACQUIRE_TIMEOUT, self.pool.get()).await;
         let object = object
-            .map_err(|_| self.late(CONNECTION_WITHIN))?
+            .map_err(|_| self.late(ACQUIRE_TIMEOUT))?
             .map_err(|error| self.refused(error))?;
         Ok(Connection {
             object: Some(object),
@@ -191,8 +191,8 @@ impl Server {
     fn refused(&self, error: PoolError) -> Error {
         let server = self.connector.shown.to_string();
         match error {
-            PoolError::Timeout(TimeoutType::Create) => self.late(CONNECT_WITHIN),
-            PoolError::Timeout(TimeoutType::Recycle) => self.late(RECYCLE_WITHIN),
+            PoolError::Timeout(TimeoutType::Create) => self.late(CONNECT_TIMEOUT),
+            PoolError::Timeout(TimeoutType::Recycle) => self.late(RECYCLE_TIMEOUT),
             PoolError::Backend(error) => Error::connecting(&server, error),
             PoolError::Timeout(TimeoutType::Wait)
             | PoolError::Closed
@@ -209,8 +209,8 @@ fn pool_of(connector: &Connector, size: u32) -> Pool {
     Pool::builder(connector.manager())
         .max_size(usize::try_from(size).unwrap_or(usize::MAX))
         .wait_timeout(Some(FULL_AFTER))
-        .create_timeout(Some(CONNECT_WITHIN))
-        .recycle_timeout(Some(RECYCLE_WITHIN))
+        .create_timeout(Some(CONNECT_TIMEOUT))
+        .recycle_timeout(Some(RECYCLE_TIMEOUT))
         .runtime(Runtime::Tokio1)
         .build()
         .expect("a pool with timeouts has a runtime")
@@ -235,9 +235,9 @@ impl ConnectionUsage {
         query: impl Future<Output = Result<T, tokio_postgres::Error>>,
     ) -> Result<T, Error> {
         self.running.fetch_add(1, Ordering::Relaxed);
-        let begun = self.observer.now();
+        let started = self.observer.now();
         let result = tokio::time::timeout(limit + GRACE, query).await;
-        let passed = self.observer.now().saturating_sub(begun);
+        let passed = self.observer.now().saturating_sub(started);
         self.observer.query(name, self.target, passed.as_secs_f64());
         let result = match result {
             Ok(result) => {

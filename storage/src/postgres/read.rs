@@ -102,8 +102,8 @@ pub async fn document(
 ) -> Result<Option<String>, Error> {
     let sql = "SELECT body FROM history_documents WHERE hash = $1";
     let tx = connection.begin(Purpose::Read).await?;
-    let asked: [Parameter<'_>; 1] = [(&&hash.0[..], Type::BYTEA)];
-    let rows = tx.query("document", sql, &asked).await?;
+    let parameters: [Parameter<'_>; 1] = [(&&hash.0[..], Type::BYTEA)];
+    let rows = tx.query("document", sql, &parameters).await?;
     let body: Option<Jsonb<String>> = rows.first().map(|row| get(row, 0)).transpose()?;
     Ok(body.map(|body| restored(body.0)))
 }

@@ -18,15 +18,15 @@ use super::pool::{Connection, Postgres, Purpose, Server};
 pub const BEHIND_MAX: Duration = Duration::from_secs(10);
 
 /// Interval between calls of [`Postgres::check_replica`].
-pub const LOOK_EVERY: Duration = Duration::from_secs(3);
+pub const REPLICA_CHECK_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Time limit for querying the position of one server.
-const LOOK_WITHIN: Duration = Duration::from_secs(2);
+const POSITION_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long a reader waits for a connection to the replica before it uses the primary.
-const REPLICA_WITHIN: Duration = Duration::from_secs(3);
+const REPLICA_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Number of recorded positions of the primary, more than there are looks in [`BEHIND_MAX`].
+/// Number of recorded positions of the primary, more than there are checks in [`BEHIND_MAX`].
 const PLACES_MAX: usize = 8;
 
 /// Selects the position of a server in the write-ahead log, and whether it is a replica.
@@ -107,7 +107,7 @@ impl ReplicaCheck {
 
 impl Postgres {
     /// Checks both servers, if there are two, and selects the one for read queries until the next check. One task
-    /// must call it every [`LOOK_EVERY`]. It takes at most twice 2 s.
+    /// must call it every [`REPLICA_CHECK_INTERVAL`]. It takes at most twice 2 s.
     pub async fn check_replica(&self) -> ReplicaState {
         let Some(replica) = &self.replica else {
             return ReplicaState::Unknown;
@@ -187,13 +187,13 @@ pub struct Reader {
 
 /// Returns a connection to the replica, unless it takes so long that the primary should be used instead.
 async fn in_time(replica: &Server) -> Option<Connection> {
-    let connection = tokio::time::timeout(REPLICA_WITHIN, replica.connection()).await;
+    let connection = tokio::time::timeout(REPLICA_TIMEOUT, replica.connection()).await;
     connection.ok()?.ok()
 }
 
 /// Returns the position of a server, or `None` if it does not respond in time.
 async fn wal_position(server: &Server) -> Option<WalPosition> {
-    let asked = async {
+    let lookup = async {
         let connection = server.connection().await.ok()?;
         let messages = connection
             .without_transaction("look", Purpose::Read, WAL_POSITION)
@@ -208,7 +208,7 @@ async fn wal_position(server: &Server) -> Option<WalPosition> {
             Some(WalPosition { at, follows })
         })
     };
-    tokio::time::timeout(LOOK_WITHIN, asked).await.ok()?
+    tokio::time::timeout(POSITION_TIMEOUT, lookup).await.ok()?
 }
 
 #[cfg(test)]

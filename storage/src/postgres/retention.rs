@@ -32,7 +32,7 @@ pub struct RetentionPeriods {
     pub audit_days: u64,
 }
 
-/// What one call deleted.
+/// Counts of the data that one call deleted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DeletedCounts {
     /// Partitions of status history.
@@ -100,9 +100,9 @@ pub async fn sweep(
     let mut swept = DeletedCounts::default();
     let oldest = Day::of(now_ms).before(kept.history_days);
     drop_partitions(connection, held, (&spans, oldest), &mut swept).await?;
-    let back = |days: u64| now_ms.saturating_sub(days.saturating_mul(days::DAY_MS));
-    let (history_ms, audit_ms) = (back(kept.history_days), back(kept.audit_days));
-    let streams_ms = back(kept.history_days.saturating_add(STREAM_DAYS));
+    let cutoff_ms = |days: u64| now_ms.saturating_sub(days.saturating_mul(days::DAY_MS));
+    let (history_ms, audit_ms) = (cutoff_ms(kept.history_days), cutoff_ms(kept.audit_days));
+    let streams_ms = cutoff_ms(kept.history_days.saturating_add(STREAM_DAYS));
     let steps = [
         (AGENTS, history_ms, &mut swept.agents),
         (DOCUMENTS, history_ms, &mut swept.documents),
@@ -126,9 +126,9 @@ async fn delete(
     let (before, rows_max) = (days::instant(before_ms), ROWS_MAX.cast_signed());
     let tx = guarded(connection, held).await?;
     let parameters: [Parameter<'_>; 2] = [(&before, Type::TIMESTAMPTZ), (&rows_max, Type::INT8)];
-    let gone = tx.execute("retention", sql, &parameters).await?;
+    let deleted = tx.execute("retention", sql, &parameters).await?;
     tx.commit().await?;
-    Ok(gone)
+    Ok(deleted)
 }
 
 async fn guarded(connection: &mut Connection, held: LeaseFence) -> Result<Transaction<'_>, Error> {

@@ -60,15 +60,15 @@ impl TextEncoding {
         if text.chars().all(is_held) {
             return Cow::Borrowed(text);
         }
-        let mut held = String::with_capacity(text.len() + 16);
+        let mut escaped = String::with_capacity(text.len() + 16);
         for c in text.chars() {
             if is_held(c) {
-                held.push(c);
+                escaped.push(c);
             } else {
-                held.extend(c.escape_unicode());
+                escaped.extend(c.escape_unicode());
             }
         }
-        Cow::Owned(held)
+        Cow::Owned(escaped)
     }
 
     /// Encodes JSON for a `jsonb` column.
@@ -96,7 +96,7 @@ pub(super) async fn put<C: Columns>(
     (key, way): (&str, CursorMove),
     rows: &[C::Row],
 ) -> Result<(), Error> {
-    let stays = CursorMove {
+    let unmoved = CursorMove {
         upto: way.from,
         ..way
     };
@@ -105,9 +105,9 @@ pub(super) async fn put<C: Columns>(
         done => return done,
     }
     for row in rows.chunks(1) {
-        match insert::<C>(connection, held, (key, stays), row, TextEncoding::Plain).await {
+        match insert::<C>(connection, held, (key, unmoved), row, TextEncoding::Plain).await {
             Err(error) if error.is_about_data() => {
-                insert::<C>(connection, held, (key, stays), row, TextEncoding::Ascii).await?;
+                insert::<C>(connection, held, (key, unmoved), row, TextEncoding::Ascii).await?;
             }
             done => done?,
         }
@@ -125,12 +125,12 @@ async fn insert<C: Columns>(
     let columns = C::of(rows, form)?;
     let tx = connection.begin(Purpose::Write).await?;
     lease::record_fence(&tx, held).await?;
-    let stands = cursor::lock(&tx, key).await?;
-    if stands < way.from {
+    let position = cursor::lock(&tx, key).await?;
+    if position < way.from {
         return Err(Error::SetBack {
             cursor: key.to_owned(),
             known: way.from,
-            found: stands,
+            found: position,
         });
     }
     if !rows.is_empty() {

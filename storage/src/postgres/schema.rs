@@ -17,16 +17,16 @@ const TABLE: &str = "ampora_schema_history";
 const LOCK: i64 = 0x616d_706f_7261_0001;
 
 /// How long a migration waits for another one to finish.
-const LOCK_WITHIN: Duration = Duration::from_secs(60);
+const MIGRATION_LOCK_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How long a migration waits for table locks, because other queries queue behind it.
-const TABLE_WITHIN: Duration = Duration::from_secs(10);
+const TABLE_LOCK_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Time limit for all migrations. Creating an index over years of history takes minutes.
-const MIGRATION_WITHIN: Duration = Duration::from_secs(3600);
+const MIGRATION_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// Time limit for everything else.
-const ANSWER_WITHIN: Duration = Duration::from_secs(90);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Selects the schema version of the database.
 const APPLIED: &str = "SELECT coalesce(max(version), 0)::bigint FROM ampora_schema_history";
@@ -66,9 +66,9 @@ impl Postgres {
     pub async fn check(&self) -> Result<u32, Error> {
         let mut connection = self.primary().await?;
         let transaction = connection.begin(Purpose::Read).await?;
-        let has = transaction.query("schema", HAS_TABLE, &[]).await?;
+        let table_exists = transaction.query("schema", HAS_TABLE, &[]).await?;
         let mut found = 0;
-        if pool::value(&has, "schema")? {
+        if pool::value(&table_exists, "schema")? {
             found = version_of(pool::value(
                 &transaction.query("schema", APPLIED, &[]).await?,
                 "schema",
@@ -137,13 +137,14 @@ impl<'a> MigrationSession<'a> {
         };
         session.backend = session.backend_now().await?;
         let other = in_time(connector, "connect", connector.connect()).await?;
-        let begun = other.batch_execute("BEGIN");
-        session.timed("begin", begun).await?;
-        let taken = session
+        let begin = other.batch_execute("BEGIN");
+        session.timed("begin", begin).await?;
+        let backend_pid = session
             .timed("backend", other.query_typed(BACKEND, &[]))
             .await?;
-        let taken: i32 = pool::value(&taken, "backend")?;
-        let is_pooled = taken == session.backend || session.backend_now().await? != session.backend;
+        let backend_pid: i32 = pool::value(&backend_pid, "backend")?;
+        let is_pooled =
+            backend_pid == session.backend || session.backend_now().await? != session.backend;
         // a pooler would close the backend of a client that disconnects within a transaction
         session
             .timed("rollback", other.batch_execute("ROLLBACK"))
@@ -158,7 +159,7 @@ impl<'a> MigrationSession<'a> {
     async fn lock(&self) -> Result<(), Error> {
         let wait = format!(
             "SET statement_timeout = 0; SET lock_timeout = {}",
-            LOCK_WITHIN.as_millis()
+            MIGRATION_LOCK_TIMEOUT.as_millis()
         );
         self.timed("limits", self.client.batch_execute(&wait))
             .await?;
@@ -171,14 +172,14 @@ impl<'a> MigrationSession<'a> {
             }
             taken => drop(taken?),
         }
-        let held = self.client.query_typed(HOLDS_LOCK, &key);
-        let held = self.timed("lock", held).await?;
-        if !pool::value::<bool>(&held, "lock")? || self.backend_now().await? != self.backend {
+        let holds_lock = self.client.query_typed(HOLDS_LOCK, &key);
+        let holds_lock = self.timed("lock", holds_lock).await?;
+        if !pool::value::<bool>(&holds_lock, "lock")? || self.backend_now().await? != self.backend {
             // another backend took the lock: release it
             self.unlock().await?;
             return Err(self.pooled());
         }
-        let wait = format!("SET lock_timeout = {}", TABLE_WITHIN.as_millis());
+        let wait = format!("SET lock_timeout = {}", TABLE_LOCK_TIMEOUT.as_millis());
         self.timed("limits", self.client.batch_execute(&wait)).await
     }
 
@@ -191,9 +192,9 @@ impl<'a> MigrationSession<'a> {
     }
 
     async fn version(&self) -> Result<u32, Error> {
-        let has = self.client.query_typed(HAS_TABLE, &[]);
-        let has = self.timed("schema", has).await?;
-        if !pool::value::<bool>(&has, "schema")? {
+        let table_exists = self.client.query_typed(HAS_TABLE, &[]);
+        let table_exists = self.timed("schema", table_exists).await?;
+        if !pool::value::<bool>(&table_exists, "schema")? {
             return Ok(0);
         }
         let applied = self.client.query_typed(APPLIED, &[]);
@@ -209,7 +210,7 @@ impl<'a> MigrationSession<'a> {
         runner.set_migration_table_name(TABLE);
         let server = || self.connector.shown.to_string();
         let run = runner.run_async(&mut self.client);
-        match tokio::time::timeout(MIGRATION_WITHIN, run).await {
+        match tokio::time::timeout(MIGRATION_TIMEOUT, run).await {
             Ok(run) => run.map(drop).map_err(|source| Error::Migration {
                 server: server(),
                 source: Box::new(source),
@@ -217,7 +218,7 @@ impl<'a> MigrationSession<'a> {
             Err(_) => Err(Error::Timeout {
                 server: server(),
                 what: "migrate",
-                seconds: MIGRATION_WITHIN.as_secs(),
+                seconds: MIGRATION_TIMEOUT.as_secs(),
             }),
         }
     }
@@ -239,26 +240,26 @@ impl<'a> MigrationSession<'a> {
         query: impl Future<Output = Result<T, tokio_postgres::Error>>,
     ) -> Result<T, Error> {
         let server = &self.connector.shown;
-        let named = async {
+        let labelled = async {
             query
                 .await
                 .map_err(|error| Error::querying(name, server, error))
         };
-        in_time(self.connector, name, named).await
+        in_time(self.connector, name, labelled).await
     }
 }
 
 async fn in_time<T>(
     connector: &Connector,
     what: &'static str,
-    asked: impl Future<Output = Result<T, Error>>,
+    future: impl Future<Output = Result<T, Error>>,
 ) -> Result<T, Error> {
-    let answer = tokio::time::timeout(ANSWER_WITHIN, asked).await;
+    let answer = tokio::time::timeout(RESPONSE_TIMEOUT, future).await;
     answer.unwrap_or_else(|_| {
         Err(Error::Timeout {
             server: connector.shown.to_string(),
             what,
-            seconds: ANSWER_WITHIN.as_secs(),
+            seconds: RESPONSE_TIMEOUT.as_secs(),
         })
     })
 }

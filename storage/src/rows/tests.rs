@@ -97,13 +97,13 @@ fn many_large_rows_are_written_in_several_batches() {
                 content_type: "".into(),
                 size: 1,
             };
-            let made = writer.apply(Proposal::CreateVersion(CreateVersion {
+            let created = writer.apply(Proposal::CreateVersion(CreateVersion {
                 configuration: name.clone(),
                 hash,
                 files: (0..250).map(file).collect(),
                 comment: "".into(),
             }));
-            assert!(!made.dirty.is_empty(), "{:?}", made.outcome);
+            assert!(!created.dirty.is_empty(), "{:?}", created.outcome);
         }
     }
     let all: Vec<_> = writer.fleet.row_keys().collect();
@@ -141,13 +141,13 @@ fn a_body_can_be_read_before_and_after_it_is_written_until_it_is_removed() {
 #[test]
 fn rows_that_cannot_be_written_are_fatal() {
     let kv = CrashKv::default();
-    let (tell, told) = sync_channel(1);
-    let fatal: Fatal = Arc::new(move |error| drop(tell.send(error.to_string())));
+    let (notifier, receiver) = sync_channel(1);
+    let fatal: Fatal = Arc::new(move |error| drop(notifier.send(error.to_string())));
     let mut writer = writer(&kv, fatal);
     let (_, staged) = writer.body(1);
     kv.fail();
     writer.stage(staged.dirty, staged.puts);
-    assert!(told.recv().expect("told").contains("the disk fails"));
+    assert!(receiver.recv().expect("told").contains("the disk fails"));
 }
 
 #[test]

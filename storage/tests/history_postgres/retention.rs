@@ -127,7 +127,7 @@ async fn another_lineage_has_fences_of_its_own() {
     sweep(&mut connection, HELD, kept(300))
         .await
         .expect("swept");
-    let anew = LeaseFence {
+    let other_lineage = LeaseFence {
         lineage: 0xbeef,
         fence: 1,
         ..HELD
@@ -135,12 +135,14 @@ async fn another_lineage_has_fences_of_its_own() {
     let mut other = store.connection().await;
     let (one, two) = tokio::join!(
         sweep(&mut connection, HELD, kept(5)),
-        sweep(&mut other, anew, kept(5))
+        sweep(&mut other, other_lineage, kept(5))
     );
     let (one, two) = (one.expect("swept"), two.expect("swept"));
     assert!(one.partitions + two.partitions <= 8, "{one:?} {two:?}");
     // one sweep may have dropped a partition that the other one waited for
-    let left = sweep(&mut other, anew, kept(5)).await.expect("swept");
+    let left = sweep(&mut other, other_lineage, kept(5))
+        .await
+        .expect("swept");
     assert_eq!(one.partitions + two.partitions + left.partitions, 8);
     assert_eq!(store.rows().0, 0);
     let leases = "SELECT string_agg(fence::text, ',' ORDER BY fence) FROM history_lease";

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ampora_storage::postgres::reader::{BEHIND_MAX, LOOK_EVERY, ReplicaState};
+use ampora_storage::postgres::reader::{BEHIND_MAX, REPLICA_CHECK_INTERVAL, ReplicaState};
 use ampora_storage::postgres::{Postgres, Purpose, Target};
 
 use crate::postgres::{Listen, PASSWORD, Server, Version};
@@ -81,11 +81,11 @@ async fn readers_use_the_replica_while_it_is_up_to_date() {
         // the replica stops replaying while the primary continues
         replica.sql("postgres", "SELECT pg_wal_replay_pause()");
         primary.sql("postgres", "CREATE TABLE t (n int)");
-        for _ in 0..BEHIND_MAX.as_secs() / LOOK_EVERY.as_secs() {
-            watcher.pass(LOOK_EVERY);
+        for _ in 0..BEHIND_MAX.as_secs() / REPLICA_CHECK_INTERVAL.as_secs() {
+            watcher.pass(REPLICA_CHECK_INTERVAL);
             assert_eq!(look(&postgres).await, ReplicaState::Fresh);
         }
-        watcher.pass(LOOK_EVERY);
+        watcher.pass(REPLICA_CHECK_INTERVAL);
         assert_eq!(look(&postgres).await, ReplicaState::Behind);
         assert_eq!(target(&postgres).await, Target::Primary);
         replica.sql("postgres", "SELECT pg_wal_replay_resume()");
@@ -169,7 +169,7 @@ async fn a_replica_that_lost_its_primary_is_not_up_to_date() {
     assert!(is_cut());
     primary.sql("postgres", "CREATE TABLE t (n int)");
     look(&postgres).await;
-    watcher.pass(BEHIND_MAX + LOOK_EVERY);
+    watcher.pass(BEHIND_MAX + REPLICA_CHECK_INTERVAL);
     assert_eq!(look(&postgres).await, ReplicaState::Behind);
     assert_eq!(target(&postgres).await, Target::Primary);
 }

@@ -43,7 +43,7 @@ pub(crate) struct ModelSink {
 }
 
 /// Keeps the later of two events, or the second one if they are equal.
-pub(crate) fn keep_later(latest: &mut Latest, place: Place, event: &Event) {
+pub(crate) fn keep_newer(latest: &mut Latest, place: Place, event: &Event) {
     let key = (event.agent, event.kind);
     let held = latest.get(&key);
     if held.is_none_or(|(_, held)| (held.fence, held.at_ms) <= (event.fence, event.at_ms)) {
@@ -122,7 +122,7 @@ impl Tables {
             return cursors.latest;
         }
         for one in batch.events.iter().filter(|one| one.seq > cursors.latest) {
-            keep_later(&mut self.latest, (batch.stream.id, one.seq), &one.event);
+            keep_newer(&mut self.latest, (batch.stream.id, one.seq), &one.event);
         }
         cursors.latest = cursors.latest.max(batch.upto);
         self.cursors.insert(batch.stream.id, cursors);

@@ -11,7 +11,7 @@ use ampora_storage::kv::CrashKv;
 use futures_util::FutureExt;
 
 use super::events::documents_of;
-use super::sink::{Fault, Latest, ModelSink, Place, keep_later};
+use super::sink::{Fault, Latest, ModelSink, Place, keep_newer};
 
 #[derive(Debug)]
 pub(crate) struct World {
@@ -216,7 +216,7 @@ impl World {
             let old = before.get(&stream).copied().unwrap_or(0);
             if seq > old && seq <= tables.cursors(stream).latest {
                 let place = (stream, seq);
-                keep_later(&mut self.latest, place, &self.appended[&place]);
+                keep_newer(&mut self.latest, place, &self.appended[&place]);
             }
         }
         drop(tables);
@@ -242,8 +242,8 @@ impl World {
         let counted = shrunk.collapsed + shrunk.dropped;
         assert_eq!(counted + shrunk.exported, removed.len() as u64);
         if self.is_copy {
-            let anew = lost.difference(&self.counted).count();
-            assert!(counted >= anew as u64, "{lost:?}");
+            let newly_lost = lost.difference(&self.counted).count();
+            assert!(counted >= newly_lost as u64, "{lost:?}");
         } else {
             assert_eq!(
                 counted,
@@ -338,7 +338,7 @@ impl World {
         if self.whole {
             let mut all = Latest::new();
             for (place, event) in &self.appended {
-                keep_later(&mut all, *place, event);
+                keep_newer(&mut all, *place, event);
             }
             assert_eq!(self.sink.tables.lock().latest, all);
         }

@@ -255,11 +255,15 @@ fn the_supervisor_is_offered_each_configuration_once() {
     let good = reported("supervisor-in-04.bin");
     let bad = reported("supervisor-in-12.bin");
     let mut dialogue = Dialogue::with_unknown_agent();
-    let mut heard = 0;
+    let mut received = 0;
     let mut next = |dialogue: &mut Dialogue, expected: Reply| {
-        heard += 1;
-        send(dialogue, &format!("supervisor-in-{heard:02}.bin"), expected);
-        assert_eq!(dialogue.next_push(), None, "after {heard}");
+        received += 1;
+        send(
+            dialogue,
+            &format!("supervisor-in-{received:02}.bin"),
+            expected,
+        );
+        assert_eq!(dialogue.next_push(), None, "after {received}");
     };
 
     next(&mut dialogue, COMPONENTS);

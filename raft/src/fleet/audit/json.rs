@@ -58,11 +58,11 @@ impl Json {
     /// Returns the canonical text. If it exceeds [`AUDIT_VALUE_BYTES_MAX`] bytes, it is replaced with its length and
     /// hash.
     pub fn canonical(&self) -> String {
-        let whole = self.to_string();
-        if whole.len() <= AUDIT_VALUE_BYTES_MAX {
-            return whole;
+        let text = self.to_string();
+        if text.len() <= AUDIT_VALUE_BYTES_MAX {
+            return text;
         }
-        Self::hashed(whole.as_bytes()).to_string()
+        Self::hashed(text.as_bytes()).to_string()
     }
 }
 

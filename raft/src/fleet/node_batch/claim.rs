@@ -33,14 +33,14 @@ impl Fleet {
             }
             None => {}
             Some(agent) => {
-                if let Some(held) = self.valid_session(agent) {
-                    if !owner.owns(agent) && expect != Some(held.fence) {
-                        return OpOutcome::Conflict(held);
+                if let Some(current) = self.valid_session(agent) {
+                    if !owner.owns(agent) && expect != Some(current.fence) {
+                        return OpOutcome::Conflict(current);
                     }
                     cx.effect(Effect::SessionMoved {
                         uid,
-                        from: held.node,
-                        fence: held.fence,
+                        from: current.node,
+                        fence: current.fence,
                     });
                 } else if agent.session.is_none() {
                     last_sequence = agent.released.and_then(|released| released.last_sequence);

@@ -20,8 +20,8 @@ impl Fleet {
         let Some(agent) = self.agents.get(&uid) else {
             return OpOutcome::NotOwner;
         };
-        let held = agent.session.map(|session| session.fence);
-        if !owner.owns(agent) || held != Some(fence) {
+        let current_fence = agent.session.map(|session| session.fence);
+        if !owner.owns(agent) || current_fence != Some(fence) {
             return OpOutcome::NotOwner;
         }
         let mut agent = (**agent).clone();

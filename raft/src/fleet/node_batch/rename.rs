@@ -14,7 +14,7 @@ use crate::records::{Delivery, DeliveryError, DeliveryState};
 pub(super) const RENAME_ROWS: usize = 2;
 
 /// Rows of the enrollment under both uids.
-const PLACE_ROWS: usize = 2;
+const ENROLLMENT_ROWS: usize = 2;
 
 impl Fleet {
     /// Moves a record with its labels, session and queued deliveries.
@@ -37,8 +37,8 @@ impl Fleet {
         }
         let mut agent = (**agent).clone();
         // Each delivery changes its old row, its new row and, if it cannot be moved, its dispatch.
-        let place = self.enrollments.get(&from).map_or(0, |_| PLACE_ROWS);
-        let needed = waiting + RENAME_ROWS + place;
+        let extra_rows = self.enrollments.get(&from).map_or(0, |_| ENROLLMENT_ROWS);
+        let needed = waiting + RENAME_ROWS + extra_rows;
         let Some(spare) = cx.rows_left().checked_sub(needed) else {
             return OpOutcome::TooLarge;
         };
@@ -61,10 +61,10 @@ impl Fleet {
                 self.put_delivery(cx, delivery);
             }
         }
-        if let Some(place) = self.take_enrollment(cx, from) {
-            let mut place = Arc::unwrap_or_clone(place);
-            place.agent = to;
-            self.put_enrollment(cx, place);
+        if let Some(enrollment) = self.take_enrollment(cx, from) {
+            let mut enrollment = Arc::unwrap_or_clone(enrollment);
+            enrollment.agent = to;
+            self.put_enrollment(cx, enrollment);
         }
         self.remove_agent(cx, from);
         agent.uid = to;

@@ -104,8 +104,8 @@ fn take_health(known: Option<&Health>, given: &Health, wall_ms: u64) -> Health {
 /// A failure and its text are kept until the same hash is applied or another one fails. A report about another hash,
 /// as after a rollback, does not clear it. Hashes of other servers cannot fail.
 fn take_config(config: &mut ConfigState, report: &ConfigReport, is_unhealthy: bool) {
-    let had = to_config_hash(config.reported_hash.as_deref());
-    let was = std::mem::replace(&mut config.status, report.status);
+    let previous_hash = to_config_hash(config.reported_hash.as_deref());
+    let previous_status = std::mem::replace(&mut config.status, report.status);
     config.reported_hash = (!report.hash.is_empty()).then(|| report.hash.clone());
     let Some(hash) = to_config_hash(Some(&report.hash)) else {
         return;
@@ -114,7 +114,9 @@ fn take_config(config: &mut ConfigState, report: &ConfigReport, is_unhealthy: bo
         ConfigStatus::Failed => Arc::clone(&report.error),
         // A supervisor reports APPLIED for an unchanged hash, even while its collector crashes.
         ConfigStatus::Applied
-            if is_unhealthy && was == ConfigStatus::Failed && had == Some(hash) =>
+            if is_unhealthy
+                && previous_status == ConfigStatus::Failed
+                && previous_hash == Some(hash) =>
         {
             if config.failed_hash == Some(hash) {
                 return;
@@ -123,11 +125,11 @@ fn take_config(config: &mut ConfigState, report: &ConfigReport, is_unhealthy: bo
         }
         // The agent returned to its previous configuration without reporting a result for the newest offer.
         ConfigStatus::Applied
-            if was == ConfigStatus::Applying
-                && had.is_some_and(|had| had != hash)
-                && had == config.sent_hash =>
+            if previous_status == ConfigStatus::Applying
+                && previous_hash.is_some_and(|previous_hash| previous_hash != hash)
+                && previous_hash == config.sent_hash =>
         {
-            config.failed_hash = had;
+            config.failed_hash = previous_hash;
             config.error = "the agent went back to another configuration".into();
             return;
         }

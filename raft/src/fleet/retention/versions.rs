@@ -20,7 +20,7 @@ impl Fleet {
         let known = self.configurations.get(name).cloned();
         let known = known.ok_or_else(|| Rejection::UnknownConfiguration(Arc::clone(name)))?;
         let spare = self.spare_versions(&known);
-        let mut gone = BTreeSet::new();
+        let mut removed = BTreeSet::new();
         for version in &known.versions {
             if !spare.contains(&version.number) {
                 continue;
@@ -30,17 +30,17 @@ impl Fleet {
                 break;
             }
             self.release_body(cx, version.hash);
-            gone.insert(version.number);
+            removed.insert(version.number);
         }
-        if !gone.is_empty() {
+        if !removed.is_empty() {
             let mut left = Arc::unwrap_or_clone(known);
             left.versions
-                .retain(|version| !gone.contains(&version.number));
+                .retain(|version| !removed.contains(&version.number));
             self.put_configuration(cx, left);
         }
         Ok(Outcome::Removed {
-            count: u32::try_from(gone.len()).unwrap_or(u32::MAX),
-            more: gone.len() < spare.len(),
+            count: u32::try_from(removed.len()).unwrap_or(u32::MAX),
+            more: removed.len() < spare.len(),
         })
     }
 

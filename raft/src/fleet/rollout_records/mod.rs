@@ -73,8 +73,8 @@ impl Fleet {
     pub fn has_settled(&self, rollout: &RolloutRecord) -> bool {
         let group = self.groups.get(&rollout.group);
         group.is_some_and(|group| {
-            let ends = self.eventual(group).map(|version| version.hash);
-            ends == Some(rollout.to.hash) && !self.is_under_way(group)
+            let target_hash = self.eventual(group).map(|version| version.hash);
+            target_hash == Some(rollout.to.hash) && !self.is_under_way(group)
         })
     }
 
@@ -87,13 +87,13 @@ impl Fleet {
         had: Option<VersionRef>,
         group: &Group,
     ) {
-        let has = self.eventual(group).cloned();
-        let hash = has.as_ref().map(|has| has.hash);
+        let target = self.eventual(group).cloned();
+        let hash = target.as_ref().map(|target| target.hash);
         if hash == had.as_ref().map(|had| had.hash) {
             self.follow_pace(cx, group, hash);
             return;
         }
-        let Some(to) = has else {
+        let Some(to) = target else {
             let reason = "nothing is assigned to the group any more";
             self.end_rollout(cx, &group.name, RolloutState::Cancelled, reason);
             return;

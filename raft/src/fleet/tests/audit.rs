@@ -40,7 +40,7 @@ fn a_record_contains_actor_address_action_and_both_states() {
         time_ms: 9,
         ..Log::default()
     };
-    let made = record(&asked(&mut log, put(5))).expect("a record");
+    let created = record(&asked(&mut log, put(5))).expect("a record");
     let changed = record(&asked(&mut log, put(6))).expect("a record");
     let group = |priority: i32, revision: u64| {
         format!(
@@ -60,13 +60,13 @@ fn a_record_contains_actor_address_action_and_both_states() {
         target: "edge".into(),
         before: group(5, 1).into(),
         after: group(6, 2).into(),
-        previous: made.hash,
+        previous: created.hash,
         hash: [0; 32],
     };
     expected.hash = expected.digest();
     assert_eq!(*changed, expected);
     assert_eq!(
-        (made.seq, made.previous, &*made.before),
+        (created.seq, created.previous, &*created.before),
         (1, [0; 32], "null")
     );
     let head = AuditHead {

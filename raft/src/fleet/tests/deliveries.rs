@@ -252,14 +252,15 @@ fn only_finished_dispatches_are_removed_at_the_limit() {
     for _ in 1..DISPATCHES_MAX {
         log.dispatch(Target::Agent(uid(1)));
     }
-    let made = log.apply(dispatch(Target::Agent(uid(1)), 1));
-    assert!(matches!(made.outcome, Outcome::Dispatch(_)));
+    let applied = log.apply(dispatch(Target::Agent(uid(1)), 1));
+    assert!(matches!(applied.outcome, Outcome::Dispatch(_)));
     assert!(
         log.fleet.dispatch(first).is_none(),
         "the oldest finished one is removed"
     );
     assert!(
-        made.effects
+        applied
+            .effects
             .contains(&Effect::DispatchChanged { dispatch: first })
     );
     let refused = log.outcome(dispatch(Target::Agent(uid(1)), 1));

@@ -43,8 +43,11 @@ fn enroll(n: u64, token: &str) -> SessionOp {
 
 impl Log {
     fn make(&mut self, token: EnrollmentToken) {
-        let made = self.outcome(Proposal::CreateEnrollmentToken { token });
-        assert!(matches!(made, Outcome::EnrollmentToken(_)), "{made:?}");
+        let outcome = self.outcome(Proposal::CreateEnrollmentToken { token });
+        assert!(
+            matches!(outcome, Outcome::EnrollmentToken(_)),
+            "{outcome:?}"
+        );
     }
 
     fn enrolled(&mut self, n: u64, token: &str) -> OpOutcome {
@@ -268,8 +271,8 @@ fn the_last_admin_token_is_kept_and_expired_tokens_are_removed() {
         ("b", Role::Admin, Some(100)),
         ("v", Role::Viewer, Some(50)),
     ] {
-        let made = log.outcome(operator(id, role, expires));
-        assert!(matches!(made, Outcome::Token(_)), "{made:?}");
+        let outcome = log.outcome(operator(id, role, expires));
+        assert!(matches!(outcome, Outcome::Token(_)), "{outcome:?}");
     }
     let exists = log.outcome(operator("a", Role::Viewer, None));
     assert_eq!(

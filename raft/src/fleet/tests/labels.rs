@@ -68,8 +68,8 @@ fn labels_are_sorted_and_affect_groups_and_survive_a_change_of_uid() {
     );
     assert_eq!(log.outcome(labels(2, &[])), Outcome::Done);
     assert_eq!(group(&log, 2).as_deref(), Some("reported"));
-    let nobody = log.outcome(labels(1, &[]));
-    assert_eq!(nobody, Outcome::Rejected(Rejection::UnknownAgent(uid(1))));
+    let unknown = log.outcome(labels(1, &[]));
+    assert_eq!(unknown, Outcome::Rejected(Rejection::UnknownAgent(uid(1))));
 }
 
 #[test]

@@ -206,8 +206,8 @@ fn an_idempotency_key_returns_the_stored_outcome_for_one_request() {
         .outcome;
     assert!(matches!(refused, Outcome::Rejected(_)));
     log.agent(5, "prod");
-    let made = log.entry(stamped(0, Some(key("l", 3)), unknown)).outcome;
-    assert!(matches!(made, Outcome::Dispatch(_)));
+    let outcome = log.entry(stamped(0, Some(key("l", 3)), unknown)).outcome;
+    assert!(matches!(outcome, Outcome::Dispatch(_)));
 }
 
 #[test]

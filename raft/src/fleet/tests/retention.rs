@@ -228,15 +228,15 @@ fn large(log: &mut Log, name: &str, n: u16, parts: u16) {
             bytes: vec![1; 8].into(),
         }));
     }
-    let made = log.outcome(Proposal::CreateVersion(CreateVersion {
+    let outcome = log.outcome(Proposal::CreateVersion(CreateVersion {
         configuration: name.into(),
         hash: ConfigHash(digest),
         files: Vec::new(),
         comment: "".into(),
     }));
     assert!(
-        matches!(made, Outcome::Version { created: true, .. }),
-        "{made:?}"
+        matches!(outcome, Outcome::Version { created: true, .. }),
+        "{outcome:?}"
     );
 }
 

@@ -15,7 +15,7 @@ pub(super) fn settled() -> Log {
     for n in 1..=4 {
         log.agent(n, "prod");
         says(&mut log, n, 1, ConfigStatus::Applied);
-        feels(&mut log, n, true);
+        send_health(&mut log, n, true);
     }
     for n in 1..=3 {
         log.version("edge", n);
@@ -52,7 +52,7 @@ pub(super) fn says(log: &mut Log, n: u64, version: u8, status: ConfigStatus) {
     assert_eq!(log.batch(vec![report(n, update)]), [OpOutcome::Done]);
 }
 
-fn feels(log: &mut Log, n: u64, healthy: bool) {
+fn send_health(log: &mut Log, n: u64, healthy: bool) {
     let health = Health {
         healthy,
         status: "".into(),

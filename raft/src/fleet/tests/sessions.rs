@@ -65,13 +65,13 @@ fn a_live_session_is_only_granted_to_a_claim_with_its_fence() {
         };
         assert!(matches!(outcomes[..], [OpOutcome::Conflict(held)] if held.fence == fence));
     }
-    let taken = log.apply(batch(other, epoch, 4, vec![claim(1, Some(fence))]));
+    let applied = log.apply(batch(other, epoch, 4, vec![claim(1, Some(fence))]));
     let moved = Effect::SessionMoved {
         uid: uid(1),
         from: NODE,
         fence,
     };
-    assert!(taken.effects.contains(&moved));
+    assert!(applied.effects.contains(&moved));
     // The previous owner can neither report nor release.
     let update = AgentUpdate {
         capabilities: Some(4),

@@ -125,11 +125,11 @@ async fn invalid_queries_are_rejected_with_a_pointer() {
 async fn existing_agent_without_history_has_an_empty_page() {
     let app = app();
     let uid = app.agent(1, &[]);
-    let of = |uid| format!("/agents/{uid}/history");
-    let page = app.get(&of(uid)).await.ok(200);
+    let path_of = |uid| format!("/agents/{uid}/history");
+    let page = app.get(&path_of(uid)).await.ok(200);
     assert_eq!(page["items"], json!([]));
-    let nobody = InstanceUid::from_u128(79);
-    let answer = app.get(&of(nobody)).await;
+    let unknown = InstanceUid::from_u128(79);
+    let answer = app.get(&path_of(unknown)).await;
     answer.problem(404, "agent_not_found");
 }
 
@@ -150,7 +150,7 @@ async fn store_errors_are_reported_with_their_reason() {
 async fn filter_without_matches_returns_an_empty_page_for_a_known_agent() {
     let page = app().past("kind=packages").await;
     assert_eq!(page["items"], json!([]));
-    let nobody = InstanceUid::from_u128(78);
-    let path = format!("/agents/{nobody}/history?kind=packages");
+    let unknown = InstanceUid::from_u128(78);
+    let path = format!("/agents/{unknown}/history?kind=packages");
     app().get(&path).await.problem(404, "agent_not_found");
 }

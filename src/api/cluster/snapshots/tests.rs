@@ -91,8 +91,11 @@ async fn snapshots_are_audited_and_idempotent() {
         .iter()
         .map(|item| (item["action"].clone(), item["target"].clone()))
         .collect();
-    let of = |action: &str| (json!(action), first["id"].clone());
-    assert_eq!(actions, [of("snapshot.read"), of("snapshot.take")]);
+    let record_of = |action: &str| (json!(action), first["id"].clone());
+    assert_eq!(
+        actions,
+        [record_of("snapshot.read"), record_of("snapshot.take")]
+    );
 }
 
 #[tokio::test]
@@ -120,8 +123,8 @@ async fn excess_downloads_and_unknown_fields_are_rejected() {
         },
         ..Settings::default()
     });
-    let taken = take(&app).await;
-    let answer = get(&app, &taken["id"]).await;
+    let snapshot = take(&app).await;
+    let answer = get(&app, &snapshot["id"]).await;
     answer.problem(503, "overloaded");
     post(&app).json(&json!({})).send().await.ok(201);
     let answer = post(&app).json(&json!({"name": "x"})).send().await;
@@ -131,15 +134,15 @@ async fn excess_downloads_and_unknown_fields_are_rejected() {
 /// A stalled client must not pin a snapshot or a thread.
 #[tokio::test]
 async fn stalled_download_is_aborted() {
-    let (pieces, mut made) = tokio::sync::mpsc::channel(1);
+    let (sender, mut receiver) = tokio::sync::mpsc::channel(1);
     let piece = || super::BackupChunk::Bytes(bytes::Bytes::new());
     let stall = Duration::from_millis(10);
-    super::send_chunk(&pieces, piece(), stall).expect("the buffer has space");
-    let given_up = super::send_chunk(&pieces, piece(), stall).expect_err("the buffer is full");
+    super::send_chunk(&sender, piece(), stall).expect("the buffer has space");
+    let given_up = super::send_chunk(&sender, piece(), stall).expect_err("the buffer is full");
     assert!(given_up.to_string().contains("too long"), "{given_up}");
-    assert!(made.recv().await.is_some());
-    drop(made);
-    let gone = super::send_chunk(&pieces, piece(), stall).expect_err("the reader is closed");
+    assert!(receiver.recv().await.is_some());
+    drop(receiver);
+    let gone = super::send_chunk(&sender, piece(), stall).expect_err("the reader is closed");
     assert!(gone.to_string().contains("gone"), "{gone}");
 }
 
@@ -148,11 +151,11 @@ async fn stalled_download_is_aborted() {
 async fn missing_body_aborts_the_download() {
     let app = TestApp::new();
     app.version("edge", "a: 1\n").await;
-    let taken = take(&app).await;
+    let snapshot = take(&app).await;
     app.clear_stored_rows();
     let path = format!(
         "/api/v1/cluster/snapshots/{}",
-        taken["id"].as_str().unwrap()
+        snapshot["id"].as_str().unwrap()
     );
     let broken = app
         .request(Method::GET, &path)

@@ -110,7 +110,7 @@ async fn empty_files_require_allow_empty() {
 async fn files_are_checked_by_their_content_type_which_follows_from_the_name() {
     let app = TestApp::new();
     let give = |files: Value| post(&app, "sdk").json(&json!({ "files": files })).send();
-    let made = give(json!([
+    let response = give(json!([
         {"name": "a.json", "body": "{\"a\": [1]}"},
         {"name": "b.yml", "body": "b: 1"},
         {"name": "c.conf", "body": "[c"},
@@ -119,7 +119,7 @@ async fn files_are_checked_by_their_content_type_which_follows_from_the_name() {
     ]))
     .await
     .ok(201);
-    let types = made["files"].as_array().unwrap().iter();
+    let types = response["files"].as_array().unwrap().iter();
     let types: Vec<&str> = types
         .map(|file| file["content_type"].as_str().unwrap())
         .collect();
@@ -159,26 +159,26 @@ async fn files_are_checked_by_their_content_type_which_follows_from_the_name() {
 async fn findings_do_not_prevent_an_upload() {
     let app = TestApp::new();
     let text = "receivers: {otlp: }\nexporters: {debug: }\nservice:\n  pipelines:\n    logs: {receivers: [otlp], exporters: [dbug]}\n";
-    let made = post(&app, "edge")
+    let response = post(&app, "edge")
         .raw("text/yaml", text)
         .send()
         .await
         .ok(201);
-    let warning = &made["findings"][0];
+    let warning = &response["findings"][0];
     assert_eq!(
         (&warning["rule"], &warning["line"]),
         (&json!("undefined_component"), &json!(5))
     );
     let text = text.replace("dbug", "debug");
-    let made = post(&app, "edge")
+    let response = post(&app, "edge")
         .raw("text/yaml", text.clone())
         .send()
         .await
         .ok(201);
-    assert_eq!(made["findings"], json!([]));
-    let made = post(&app, "edge")
+    assert_eq!(response["findings"], json!([]));
+    let response = post(&app, "edge")
         .raw("text/yaml", format!("{text}---\na: 1\n"))
         .send()
         .await;
-    assert_eq!(made.ok(201)["findings"][0]["rule"], "ignored_document");
+    assert_eq!(response.ok(201)["findings"][0]["rule"], "ignored_document");
 }

@@ -19,8 +19,9 @@ async fn list_includes_the_latest_comment_and_assigned_groups() {
     }
     for (name, comment) in [("edge", "first"), ("edge", "more"), ("gateway", "")] {
         let body = format!("a: {comment}1\n");
-        let made = post(&app, name).json(&json!({"comment": comment, "files": [{"body": body}]}));
-        made.send().await.ok(201);
+        let request =
+            post(&app, name).json(&json!({"comment": comment, "files": [{"body": body}]}));
+        request.send().await.ok(201);
     }
     let configuration = json!({"name": "edge", "version": 1});
     let prod = json!({"selector": "env=prod", "configuration": configuration});

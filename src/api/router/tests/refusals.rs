@@ -13,8 +13,8 @@ async fn dns_rebinding_is_rejected() {
     let app = TestApp::new();
     for path in ["/api/v1/cluster", "/health/live", "/metrics", "/api/docs"] {
         let ask = |host: &str| {
-            let asked = app.request(Method::GET, path).role("viewer");
-            asked.header("host", host).send()
+            let request = app.request(Method::GET, path).role("viewer");
+            request.header("host", host).send()
         };
         ask("evil.example:4321")
             .await

@@ -84,8 +84,8 @@ fn summarize(item: &Value) -> String {
         Some("health") => {
             let is_healthy = item.pointer("/body/healthy") == Some(&Value::Bool(true));
             let word = if is_healthy { "healthy" } else { "unhealthy" };
-            let why = body("last_error").or_else(|| body("status"));
-            Some(why.map_or_else(|| word.to_owned(), |why| format!("{word}: {why}")))
+            let reason = body("last_error").or_else(|| body("status"));
+            Some(reason.map_or_else(|| word.to_owned(), |reason| format!("{word}: {reason}")))
         }
         Some("config_status") => {
             let status = body("status").unwrap_or_default();

@@ -139,13 +139,16 @@ mod tests {
 
     #[test]
     fn reason_is_omitted_if_it_repeats_the_status() {
-        let of = |status, why| config(&json!({"config": {"status": status, "why": why}}));
-        assert_eq!(of("unset", "no_capability"), "unset (no capability)");
-        assert_eq!(of("applied", "current"), "applied");
+        let config_text = |status, why| config(&json!({"config": {"status": status, "why": why}}));
+        assert_eq!(
+            config_text("unset", "no_capability"),
+            "unset (no capability)"
+        );
+        assert_eq!(config_text("applied", "current"), "applied");
         let runs = json!({"name": "edge", "version": 6});
         let held = json!({"config": {"status": "applied", "why": "quarantined", "desired": runs}});
         assert_eq!(config(&held), "applied (edge@6, next one quarantined)");
-        assert_eq!(of("applying", "applying"), "applying");
+        assert_eq!(config_text("applying", "applying"), "applying");
         assert_eq!(config(&json!({})), "-");
     }
 }

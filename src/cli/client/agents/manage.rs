@@ -117,8 +117,8 @@ pub(super) fn server_label(agent: &Value, key: &str, value: &Value) -> String {
 }
 
 fn labelled_text(agent: &Value) -> String {
-    let given = agent.get("server_labels").and_then(Value::as_object);
-    let labels = given.into_iter().flatten();
+    let server_labels = agent.get("server_labels").and_then(Value::as_object);
+    let labels = server_labels.into_iter().flatten();
     let labels = labels.map(|(key, value)| server_label(agent, key, value));
     let labels: Vec<String> = labels.collect();
     let labels = match labels.as_slice() {

@@ -67,8 +67,8 @@ fn is_retryable(error: &ClientError) -> bool {
 /// Creates a snapshot and downloads it to a temporary file.
 async fn fetch(session: &Session, path: &Path) -> Result<PartialFile, ClientError> {
     let call = Call::new(Method::POST, &["cluster", "snapshots"]);
-    let taken = session.client.call(call).await?.body;
-    let id = cell(&taken, "/id");
+    let snapshot = session.client.call(call).await?.body;
+    let id = cell(&snapshot, "/id");
     let mut partial = PartialFile::create(path)?;
     let bar = bar(session);
     let call = Call::get(&["cluster", "snapshots", &id]);

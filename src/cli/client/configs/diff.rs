@@ -68,11 +68,11 @@ fn file_text(file: &Value) -> String {
         format!("{name} {}", cell(file, "/change"))
     };
     if let Some(omitted) = found(file, "/omitted") {
-        let why = match omitted.as_str() {
+        let reason = match omitted.as_str() {
             "not_text" => "it is not text",
             _ => "the difference is too large to be shown",
         };
-        return format!("# {}: {why}\n", title());
+        return format!("# {}: {reason}\n", title());
     }
     match file.get("diff").and_then(Value::as_str) {
         // Only the content type differs, or an empty file was added or removed.

@@ -18,7 +18,7 @@ const FILE_BYTES_MAX: u64 = 4 * 1024 * 1024;
 /// Builds the request body that creates a version from `files`.
 pub(super) fn body(files: &[PathBuf], file_name: Option<&str>) -> Result<Body, ClientError> {
     let usage = |text: &str| Err(ClientError::Usage(text.to_owned()));
-    let named = match (files, file_name) {
+    let entries = match (files, file_name) {
         ([file], None) => {
             let bytes = read(file)?;
             if content_type("", file, &bytes) == "text/yaml" {
@@ -29,18 +29,18 @@ pub(super) fn body(files: &[PathBuf], file_name: Option<&str>) -> Result<Body, C
         ([file], Some(name)) => vec![file_json(name, file, &read(file)?)],
         (_, Some(_)) => return usage("--as names one file; several keep their own names"),
         (files, None) => {
-            let mut named = Vec::new();
+            let mut entries = Vec::new();
             for file in files {
                 let name = file.file_name().and_then(|name| name.to_str());
                 let Some(name) = name.filter(|name| *name != "-") else {
                     return usage("several files need names: put standard input alone, with --as");
                 };
-                named.push(file_json(name, file, &read(file)?));
+                entries.push(file_json(name, file, &read(file)?));
             }
-            named
+            entries
         }
     };
-    Ok(Body::Json(json!({ "files": named })))
+    Ok(Body::Json(json!({ "files": entries })))
 }
 
 fn file_json(name: &str, path: &Path, bytes: &[u8]) -> Value {
@@ -77,10 +77,10 @@ pub(in crate::cli::client) fn read(path: &Path) -> Result<Vec<u8>, ClientError> 
     let mut reader = reader.take(FILE_BYTES_MAX + 1);
     reader.read_to_end(&mut bytes).map_err(read_error)?;
     if bytes.len() as u64 > FILE_BYTES_MAX {
-        let why = format!("it has more than {FILE_BYTES_MAX} bytes");
+        let message = format!("it has more than {FILE_BYTES_MAX} bytes");
         return Err(read_error(std::io::Error::new(
             std::io::ErrorKind::FileTooLarge,
-            why,
+            message,
         )));
     }
     Ok(bytes)

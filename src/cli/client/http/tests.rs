@@ -58,11 +58,11 @@ impl ScriptedServer {
     /// The value of a header in each request.
     fn headers(&self, name: &str) -> Vec<Option<String>> {
         let prefix = format!("{name}: ");
-        let of = |request: &String| {
+        let header_value = |request: &String| {
             let line = request.lines().find(|line| line.starts_with(&prefix))?;
             Some(line[prefix.len()..].to_owned())
         };
-        self.requests.lock().iter().map(of).collect()
+        self.requests.lock().iter().map(header_value).collect()
     }
 
     fn first_lines(&self) -> Vec<String> {

@@ -178,7 +178,7 @@ async fn an_invalid_response_fails_only_its_call() {
 async fn a_certificate_without_its_private_key_is_rejected() {
     let (one, two) = pair().await;
     let thief = node(3).await;
-    let shown = CertifiedKey::new(
+    let forged = CertifiedKey::new(
         two.key.certified().cert.clone(),
         thief.key.certified().key.clone(),
     );
@@ -187,7 +187,7 @@ async fn a_certificate_without_its_private_key_is_rejected() {
         .with_protocol_versions(&[&rustls::version::TLS13])
         .expect("a version")
         .with_client_cert_verifier(WebPkiClientVerifier::no_client_auth())
-        .with_cert_resolver(Arc::new(SingleCertAndKey::from(shown)));
+        .with_cert_resolver(Arc::new(SingleCertAndKey::from(forged)));
     settings.alpn_protocols = vec![b"ampora-peer/1".to_vec()];
     let impostor = Impostor::with(settings).await;
     one.book.set(known([(two.id, two.known(impostor.address))]));

@@ -138,14 +138,16 @@ impl RetentionPlanner {
         let Retention::RetireDispatches { dispatches } = removal else {
             return 0;
         };
-        let gone = dispatches.iter().filter(|id| {
+        let removable = dispatches.iter().filter(|id| {
             let is_waited_for = !self.exported.has_dispatch(**id);
             is_waited_for && after.dispatch(**id).is_none()
         });
-        let finished = gone.filter_map(|id| before.dispatch(*id)).map(|dispatch| {
-            let counts = &dispatch.counts;
-            u64::from(counts.succeeded + counts.failed + counts.expired + counts.cancelled)
-        });
+        let finished = removable
+            .filter_map(|id| before.dispatch(*id))
+            .map(|dispatch| {
+                let counts = &dispatch.counts;
+                u64::from(counts.succeeded + counts.failed + counts.expired + counts.cancelled)
+            });
         finished.sum()
     }
 
@@ -182,18 +184,18 @@ impl RetentionPlanner {
     /// Returns the next expired dispatches. Unexported ones are included only above the limit,
     /// oldest first.
     fn due_dispatches(&self, fleet: &Fleet, now_ms: u64) -> Vec<DispatchId> {
-        let mut kept: usize = 0;
+        let mut retained: usize = 0;
         let (mut due, mut waiting) = (Vec::new(), Vec::new());
         for dispatch in fleet.dispatches(None) {
             if !is_past_retention(dispatch, now_ms) {
-                kept += 1;
+                retained += 1;
             } else if self.exported.has_dispatch(dispatch.id) {
                 due.push(dispatch.id);
             } else {
                 waiting.push(dispatch.id);
             }
         }
-        let excess = (kept + waiting.len()).saturating_sub(DISPATCHES_WAITING_MAX);
+        let excess = (retained + waiting.len()).saturating_sub(DISPATCHES_WAITING_MAX);
         // `waiting` is ordered newest first.
         due.extend(waiting.into_iter().rev().take(excess));
         due.truncate(DISPATCHES_STEP);
@@ -235,7 +237,7 @@ impl RetentionPlanner {
     fn is_due(&mut self, fleet: &Fleet, record: &AgentRecord, kept_ms: u64, now_ms: u64) -> bool {
         match (record.session, record.released) {
             (Some(_), _) if fleet.session_valid(record) => false,
-            (Some(session), _) => self.over_for_ms(session, now_ms) >= self.rules.returns_ms(),
+            (Some(session), _) => self.ended_ago_ms(session, now_ms) >= self.rules.returns_ms(),
             (None, Some(released)) => released.at_ms.saturating_add(kept_ms) <= now_ms,
             (None, None) => true,
         }
@@ -243,7 +245,7 @@ impl RetentionPlanner {
 
     /// Returns for how long the epoch of a session has been known to be over. The fleet does not
     /// record that time for a restarted node.
-    fn over_for_ms(&mut self, session: Session, now_ms: u64) -> u64 {
+    fn ended_ago_ms(&mut self, session: Session, now_ms: u64) -> u64 {
         let incarnation = (session.node, session.epoch);
         let before = self.over_before.get(&incarnation).copied();
         let first_ms = self

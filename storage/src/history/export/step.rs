@@ -51,7 +51,7 @@ pub struct ExportStep {
     pub more: bool,
 }
 
-/// What the exporter knows about one stream.
+/// The export state of one stream.
 #[derive(Clone, Copy, Debug)]
 struct StreamState {
     cursors: Cursors,
@@ -152,8 +152,8 @@ impl Exporter {
         }
         let cursors = sink.cursors(stream).await?;
         if let Some((_, numbers)) = self.in_doubt.take_if(|(id, _)| *id == stream.id) {
-            let there = numbers.iter().filter(|seq| **seq <= cursors.events);
-            self.unreported += there.count() as u64;
+            let stored = numbers.iter().filter(|seq| **seq <= cursors.events);
+            self.unreported += stored.count() as u64;
         }
         self.record_cursor(spool, stream, cursors.events)?;
         spool.sent(stream.id, cursors.events)?;
@@ -294,7 +294,7 @@ impl Exporter {
                 }
                 at = one.seq;
                 looked += 1;
-                bytes += keep_later(&mut latest, one);
+                bytes += keep_newer(&mut latest, one);
             }
             if at == before {
                 // the remaining events up to there were removed by a rule
@@ -309,14 +309,14 @@ impl Exporter {
 }
 
 /// Keeps the newer event of an agent and kind. Returns by how many bytes the map grew.
-fn keep_later(latest: &mut BTreeMap<(InstanceUid, EventKind), Spooled>, one: Spooled) -> usize {
+fn keep_newer(latest: &mut BTreeMap<(InstanceUid, EventKind), Spooled>, one: Spooled) -> usize {
     let rank = |one: &Spooled| (one.event.fence, one.event.at_ms, one.seq);
     let key = (one.event.agent, one.event.kind);
-    let held = latest.get(&key);
-    if held.is_some_and(|held| rank(held) > rank(&one)) {
+    let current = latest.get(&key);
+    if current.is_some_and(|current| rank(current) > rank(&one)) {
         return 0;
     }
-    let before = held.map_or(0, |held| held.event.body.len());
+    let before = current.map_or(0, |current| current.event.body.len());
     let bytes = one.event.body.len();
     latest.insert(key, one);
     bytes.saturating_sub(before)

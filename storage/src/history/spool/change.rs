@@ -98,8 +98,8 @@ impl<'a> SpoolBatch<'a> {
 
     /// Returns the size of a document if one event is its only reference.
     pub(super) fn freed_bytes(&mut self, hash: BodyHash) -> io::Result<Option<usize>> {
-        let named = self.refs(hash)?;
-        let bytes = named.bytes.filter(|_| named.events == 1);
+        let ref_count = self.refs(hash)?;
+        let bytes = ref_count.bytes.filter(|_| ref_count.events == 1);
         Ok(bytes.and_then(|bytes| usize::try_from(bytes).ok()))
     }
 
@@ -121,16 +121,16 @@ impl<'a> SpoolBatch<'a> {
         let Some(hash) = event.document else {
             return Ok(());
         };
-        let mut named = self.refs(hash)?;
-        named.events += 1;
-        if let (None, Some(document)) = (named.bytes, document) {
+        let mut ref_count = self.refs(hash)?;
+        ref_count.events += 1;
+        if let (None, Some(document)) = (ref_count.bytes, document) {
             let text = document.body.as_bytes();
             let bytes = u32::try_from(text.len()).map_err(io::Error::other)?;
             parts::put_new(&mut self.ops, &keys::document(hash), text)?;
-            named.bytes = Some(bytes);
+            ref_count.bytes = Some(bytes);
             self.totals.bytes += DOCUMENT_BYTES + u64::from(bytes);
         }
-        self.set_refs(hash, named);
+        self.set_refs(hash, ref_count);
         Ok(())
     }
 
@@ -149,13 +149,13 @@ impl<'a> SpoolBatch<'a> {
         let Some(hash) = event.document else {
             return Ok(());
         };
-        let mut named = self.refs(hash)?;
-        named.events = named.events.saturating_sub(1);
-        if let (0, Some(bytes)) = (named.events, named.bytes) {
+        let mut ref_count = self.refs(hash)?;
+        ref_count.events = ref_count.events.saturating_sub(1);
+        if let (0, Some(bytes)) = (ref_count.events, ref_count.bytes) {
             parts::remove(&*self.spool.kv, &mut self.ops, &keys::document(hash))?;
             self.forget_bytes(DOCUMENT_BYTES + u64::from(bytes));
         }
-        self.set_refs(hash, named);
+        self.set_refs(hash, ref_count);
         Ok(())
     }
 

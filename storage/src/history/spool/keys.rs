@@ -34,7 +34,7 @@ const SENT: u8 = b'x';
 pub(super) const TOTALS: &[u8] = b"n";
 
 /// Length of the position in the key of an agent's index entry.
-const PLACE_BYTES: usize = 32;
+const INDEX_POSITION_BYTES: usize = 32;
 
 /// The location of an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -187,13 +187,13 @@ pub(super) fn agent_from(agent: InstanceUid, kind: EventKind, at_ms: u64) -> Vec
 /// Returns a key after all events of an agent and kind with a time of `at_ms` or later.
 pub(super) fn agent_to(agent: InstanceUid, kind: EventKind, at_ms: u64) -> Vec<u8> {
     let mut out = agent_from(agent, kind, at_ms);
-    out.extend_from_slice(&[0xff; PLACE_BYTES]);
+    out.extend_from_slice(&[0xff; INDEX_POSITION_BYTES]);
     out
 }
 
 /// Returns the agent and kind of an index key, as the bytes that all their keys start with.
 pub(super) fn agent_group(key: &[u8]) -> io::Result<&[u8]> {
-    let group = key.len().checked_sub(PLACE_BYTES);
+    let group = key.len().checked_sub(INDEX_POSITION_BYTES);
     group.and_then(|end| key.get(..end)).ok_or_else(damaged)
 }
 

@@ -14,10 +14,10 @@ use crate::history::event::EventKind;
 use crate::history::query::{Item, PAGE_BYTES_MAX, PAGE_MAX, PartialPage, Position, Query};
 
 /// Most index entries that are examined for one page: its items, and entries that are not flushed or were removed.
-const LOOKS_MAX: usize = 8 * PAGE_MAX;
+const SCANNED_ENTRIES_MAX: usize = 8 * PAGE_MAX;
 
 /// Index entries of a kind that are read at a time.
-const PLACES: usize = 64;
+const INDEX_READ_ENTRIES: usize = 64;
 
 /// Iterates over the index entries of one kind, newest first.
 struct IndexCursor {
@@ -52,9 +52,9 @@ impl IndexCursor {
     /// Returns the next entry without consuming it.
     fn peek(&mut self, spool: &Spool) -> io::Result<Option<Position>> {
         if self.read.is_empty() && self.from < self.to {
-            let page = spool.kv.range(&self.from, &self.to, PLACES)?;
+            let page = spool.kv.range(&self.from, &self.to, INDEX_READ_ENTRIES)?;
             match page.last() {
-                Some((last, _)) if page.len() == PLACES => {
+                Some((last, _)) if page.len() == INDEX_READ_ENTRIES => {
                     self.from = [&last[..], &[0]].concat();
                 }
                 Some(_) | None => self.from.clone_from(&self.to),
@@ -79,12 +79,12 @@ fn next_location(
             newest = newest.max(Some((position, at)));
         }
     }
-    let taken = newest.and_then(|(_, at)| {
+    let next = newest.and_then(|(_, at)| {
         let locations = &mut kinds[at];
         let (position, ordinal) = locations.read.pop_front()?;
         Some((locations.kind, position, ordinal))
     });
-    Ok(taken)
+    Ok(next)
 }
 
 impl Spool {
@@ -103,7 +103,7 @@ impl Spool {
         let mut nodes = BTreeMap::new();
         let mut found = PartialPage::default();
         let mut bytes = 0;
-        for _ in 0..LOOKS_MAX {
+        for _ in 0..SCANNED_ENTRIES_MAX {
             let Some((kind, position, ordinal)) = next_location(self, &mut kinds)? else {
                 found.next = None;
                 return Ok(found);

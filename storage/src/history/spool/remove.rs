@@ -34,7 +34,7 @@ pub(super) struct RemovalCandidate {
     pub(super) bytes: usize,
 }
 
-/// What to do with an examined event.
+/// The action to take for an examined event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum RemovalChoice {
     Take,

@@ -12,7 +12,7 @@ use super::remove::{RemovalCandidate, RemovalChoice};
 use crate::history::event::StreamId;
 use crate::kv::Op;
 
-/// What to keep in a spool that is too large.
+/// Selects the events to keep in a spool that is too large.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ShrinkPolicy {
     /// The last event of each agent and kind, by fence, then time, as long as that is enough. Suits a queue to a
@@ -219,10 +219,10 @@ impl Spool {
                 candidate.extend(self.candidate(loser)?);
             }
         }
-        let gone = RemovedCounts::count(writer, &candidate);
+        let removed = RemovedCounts::count(writer, &candidate);
         self.remove(writer, &candidate)?;
         writer.shrinking = ShrinkState::Collapsing { from: next, best };
-        Ok(gone)
+        Ok(removed)
     }
 
     /// Removes one chunk of the oldest events.
@@ -252,10 +252,10 @@ impl Spool {
         if candidate.is_empty() {
             return Ok(RemovedCounts::default());
         }
-        let gone = RemovedCounts::count(writer, &candidate);
+        let removed = RemovedCounts::count(writer, &candidate);
         self.remove(writer, &candidate)?;
         writer.shrinking = ShrinkState::Dropping { from: seen };
-        Ok(gone)
+        Ok(removed)
     }
 }
 

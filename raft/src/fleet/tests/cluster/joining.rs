@@ -33,8 +33,8 @@ impl Log {
             assert_eq!(log.outcome(proposal), Outcome::Done);
         }
         let token = token("a", uses, expires_ms);
-        let made = log.outcome(Proposal::CreateJoinToken { token });
-        assert_eq!(made, Outcome::JoinToken("a".into()));
+        let outcome = log.outcome(Proposal::CreateJoinToken { token });
+        assert_eq!(outcome, Outcome::JoinToken("a".into()));
         log
     }
 
@@ -96,12 +96,12 @@ fn an_unknown_or_expired_token_changes_nothing() {
     };
     assert_eq!(log.outcome(redeem("a", old)), refused(low));
     for id in [1, 9] {
-        let taken = refused(Rejection::PeerKeyTaken(NODE));
-        let expected = if id == 1 { joined(1) } else { taken };
+        let conflict = refused(Rejection::PeerKeyTaken(NODE));
+        let expected = if id == 1 { joined(1) } else { conflict };
         assert_eq!(log.outcome(redeem("a", peer(id, 1))), expected);
     }
-    let taken = refused(Rejection::NodeIdTaken(NODE));
-    assert_eq!(log.outcome(redeem("a", peer(1, 2))), taken);
+    let conflict = refused(Rejection::NodeIdTaken(NODE));
+    assert_eq!(log.outcome(redeem("a", peer(1, 2))), conflict);
     let beyond = log.outcome(redeem("a", peer(NODE_ID_MAX + 1, 2)));
     assert!(matches!(beyond, Outcome::Rejected(Rejection::TooLarge(_))));
     assert_eq!(log.fleet, before);
@@ -203,8 +203,8 @@ fn removed_ids_stay_reserved() {
     let head = log.fleet.cluster_head().clone();
     assert_eq!((head.removed.len(), head.removed_below), (REMOVED_MAX, 11));
     for node in [2, 11, 12, 1 + many] {
-        let taken = refused(Rejection::NodeIdTaken(NodeId(node)));
-        assert_eq!(log.outcome(redeem("a", peer(node, 2))), taken);
+        let conflict = refused(Rejection::NodeIdTaken(NodeId(node)));
+        assert_eq!(log.outcome(redeem("a", peer(node, 2))), conflict);
     }
     assert!(
         !log.fleet.is_removed(NODE),
@@ -245,8 +245,8 @@ fn the_oldest_expired_join_token_is_replaced_at_the_limit() {
         Proposal::CreateJoinToken { token }
     };
     for n in 1..JOIN_TOKENS_MAX {
-        let made = log.outcome(create(&format!("t{n}"), JOIN_USES_MAX));
-        assert!(matches!(made, Outcome::JoinToken(_)), "{made:?}");
+        let outcome = log.outcome(create(&format!("t{n}"), JOIN_USES_MAX));
+        assert!(matches!(outcome, Outcome::JoinToken(_)), "{outcome:?}");
     }
     let full = log.outcome(create("more", 1));
     assert!(matches!(
@@ -280,12 +280,15 @@ fn joins_and_removals_leave_records() {
         [(RowKey::Audit(_), Some(Row::Audit(record)))] => Arc::clone(record),
         other => panic!("{other:?}"),
     };
-    let asked = |proposal: Proposal| proposal.asked("192.0.2.7".into());
+    let by_operator = |proposal: Proposal| proposal.asked("192.0.2.7".into());
     let token = token("b", 1, 1_000);
-    let made = record(log.apply(asked(Proposal::CreateJoinToken { token })));
-    assert_eq!((&*made.action, &*made.target), ("join_token.create", "b"));
+    let created = record(log.apply(by_operator(Proposal::CreateJoinToken { token })));
     assert_eq!(
-        &*made.after, "{\"expires_at_ms\":1000,\"uses\":1}",
+        (&*created.action, &*created.target),
+        ("join_token.create", "b")
+    );
+    assert_eq!(
+        &*created.after, "{\"expires_at_ms\":1000,\"uses\":1}",
         "the record contains no hash"
     );
     let came = record(log.apply(redeem("a", peer(0, 2))));
@@ -297,7 +300,7 @@ fn joins_and_removals_leave_records() {
         "a repeated join leaves no record"
     );
     log.register(SECOND);
-    let gone = record(log.apply(asked(Proposal::RemoveNode { node: SECOND })));
+    let gone = record(log.apply(by_operator(Proposal::RemoveNode { node: SECOND })));
     assert_eq!((&*gone.action, &*gone.actor), ("node.remove", "somebody"));
     assert_eq!(
         &*gone.before,

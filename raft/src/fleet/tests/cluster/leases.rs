@@ -130,8 +130,8 @@ fn operator_and_wrapped_proposals_are_rejected_under_a_lease() {
         let outcome = log.outcome(inner.under_lease("rollout".into(), fence));
         assert_eq!(outcome, refused(Rejection::NotUnderLease));
     }
-    let asked = note.under_lease("rollout".into(), fence).asked("".into());
-    assert_eq!(log.outcome(asked), refused(Rejection::NotForOperators));
+    let audited = note.under_lease("rollout".into(), fence).asked("".into());
+    assert_eq!(log.outcome(audited), refused(Rejection::NotForOperators));
 }
 
 #[test]

@@ -25,7 +25,7 @@ fn recorded(applied: &Applied) -> Option<&AuditRecord> {
 
 impl Log {
     /// A cluster of two nodes at the highest level.
-    fn of_two() -> Self {
+    fn with_two_nodes() -> Self {
         let mut log = Self::with_token(9, 1_000);
         assert_eq!(log.outcome(redeem("a", peer(0, 2))), joined(2));
         log.register(SECOND);
@@ -42,7 +42,7 @@ impl Log {
 #[test]
 fn a_demoted_node_stays_demoted_until_an_operator_promotes_it() {
     use MemberRole::{Learner, Voter};
-    let mut log = Log::of_two();
+    let mut log = Log::with_two_nodes();
     let applied = log.apply(role(SECOND, Voter, Learner));
     assert_eq!(applied.outcome, Outcome::Done);
     assert!(applied.dirty.contains(&RowKey::MemberNote(SECOND)));
@@ -70,7 +70,7 @@ fn a_demoted_node_stays_demoted_until_an_operator_promotes_it() {
 
 #[test]
 fn unknown_nodes_get_neither_a_role_nor_leadership() {
-    let mut log = Log::of_two();
+    let mut log = Log::with_two_nodes();
     let before = log.fleet.clone();
     let unknown = refused(Rejection::UnknownNode(NodeId(9)));
     for wanted in ALL {
@@ -87,7 +87,7 @@ fn unknown_nodes_get_neither_a_role_nor_leadership() {
 
 #[test]
 fn a_transfer_leaves_a_record_and_returns_its_term() {
-    let mut log = Log::of_two();
+    let mut log = Log::with_two_nodes();
     let lead = |to| {
         let (before, term) = (Some(NODE), 7);
         Proposal::TransferLeader { before, to, term }.asked("192.0.2.7".into())
@@ -115,7 +115,7 @@ fn a_transfer_leaves_a_record_and_returns_its_term() {
 
 #[test]
 fn a_removed_node_is_recognized_by_its_key_until_it_joins_again() {
-    let mut log = Log::of_two();
+    let mut log = Log::with_two_nodes();
     log.outcome(role(SECOND, ALL[1], MemberRole::Learner));
     assert_eq!(log.remove(2), Outcome::Done);
     assert!(!log.fleet.is_demoted(SECOND));
@@ -184,7 +184,7 @@ fn older_versions_get_no_rows_that_they_cannot_read() {
 
 #[test]
 fn removing_a_node_removes_its_token() {
-    let mut log = Log::of_two();
+    let mut log = Log::with_two_nodes();
     let token = |node: NodeId| Proposal::PutToken {
         token: Token {
             id: Token::id_of_node(node),

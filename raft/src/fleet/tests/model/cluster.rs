@@ -22,8 +22,8 @@ pub(super) fn check(before: &Fleet, after: &Fleet, applied: &Applied) {
     }
     for (id, key) in after.removed_peers() {
         assert!(after.is_removed(id), "node {id} still exists");
-        let told = after.removed_peer(&key);
-        assert_eq!(told.is_none(), after.peer_with_key(&key).is_some());
+        let notice = after.removed_peer(&key);
+        assert_eq!(notice.is_none(), after.peer_with_key(&key).is_some());
     }
     assert!(after.demoted_nodes().all(|id| !after.is_removed(id)));
     assert!(after.removed_peers().count() <= after.cluster_head().removed.len());
@@ -40,9 +40,9 @@ fn check_nodes(before: &Fleet, after: &Fleet, applied: &Applied) {
         }
         let old = before.node(node.id);
         if old.map(|old| (old.live, old.epoch)) != Some((node.live, node.epoch)) {
-            let told = Effect::NodeChanged { node: node.id };
+            let effect = Effect::NodeChanged { node: node.id };
             assert!(
-                applied.effects.contains(&told),
+                applied.effects.contains(&effect),
                 "no effect reports {node:?}"
             );
             assert!(old.is_none_or(|old| old.epoch <= node.epoch));

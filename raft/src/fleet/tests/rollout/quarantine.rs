@@ -70,7 +70,7 @@ fn proposed_unhealthy_agents_count_as_failures() {
     moved(&mut log, all());
     for n in 1..=4 {
         says(&mut log, n, 2, ConfigStatus::Applied);
-        feels(&mut log, n, false);
+        send_health(&mut log, n, false);
     }
     assert_eq!(held(&log), [0_u32; 0]);
     moved(&mut log, count(&[1, 2, 1], 4));
@@ -155,7 +155,7 @@ fn an_unhealthy_agent_does_not_run_what_failed_on_it() {
     let mut log = settled();
     put(&mut log, 2, Pace::SlowStart);
     moved(&mut log, all());
-    feels(&mut log, 1, false);
+    send_health(&mut log, 1, false);
     says(&mut log, 1, 2, ConfigStatus::Failed);
     for _ in 0..2 {
         says(&mut log, 1, 2, ConfigStatus::Applied);
@@ -169,9 +169,9 @@ fn an_unhealthy_agent_does_not_run_what_failed_on_it() {
     }
     says(&mut log, 1, 2, ConfigStatus::Applied);
     assert_eq!(failed(&log), Some(hash(2)));
-    feels(&mut log, 1, true);
+    send_health(&mut log, 1, true);
     assert_eq!(failed(&log), None, "the agent is healthy with it");
-    feels(&mut log, 1, false);
+    send_health(&mut log, 1, false);
     assert_eq!(failed(&log), None, "bad health alone is not a failure");
 }
 
@@ -223,8 +223,8 @@ fn after_a_quarantine_the_rollout_starts_with_the_first_batch() {
         hash: hash(2),
         agents: vec![uid(1), uid(4), uid(77)],
     }));
-    let told: Vec<_> = forgotten.effects.iter().collect();
-    assert_eq!(told.len(), 2, "{told:?}");
+    let effects: Vec<_> = forgotten.effects.iter().collect();
+    assert_eq!(effects.len(), 2, "{effects:?}");
     assert_eq!(
         log.fleet
             .agent_record(uid(1))

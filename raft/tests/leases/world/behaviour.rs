@@ -143,7 +143,7 @@ impl World {
             Thing::Lease(name) => {
                 let name = name.into();
                 let release = Proposal::ReleaseLease { name, fence };
-                self.send(of, Message::Propose(release, Waits::Nobody));
+                self.send(of, Message::Propose(release, Waits::NoCaller));
             }
         }
     }

@@ -13,7 +13,7 @@ use super::wait::{POLLED, SOON, until};
 
 /// A server, and space for the data of clients.
 #[derive(Debug)]
-pub(crate) struct Stage {
+pub(crate) struct Testbed {
     pub(crate) server: Server,
     pub(crate) dir: Place,
 }
@@ -31,7 +31,7 @@ impl Drop for Place {
     }
 }
 
-impl Stage {
+impl Testbed {
     pub(crate) async fn new(settings: &[&str]) -> Self {
         let dir = TempDir::with_prefix_in("interop-", env!("CARGO_TARGET_TMPDIR")).unwrap();
         let dir = Place(dir);

@@ -4,7 +4,7 @@ use ampora_proto::wire::{AgentToServer, ComponentHealth};
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use super::stage::{Shown, setting};
+use super::setup::{Shown, setting};
 use super::tables::Tables;
 use crate::support::agent::Agent;
 use crate::support::cluster::{Cluster, SOON};
@@ -157,8 +157,8 @@ fn refused(all: &Cluster, uid: &str) {
         let (status, answer) = all.try_ask(1, Method::GET, &path, None);
         assert_eq!(status, 400, "{query}: {answer}");
     }
-    let nobody = "/agents/01890000-0000-7000-8000-000000000000/history";
-    let (status, answer) = all.try_ask(1, Method::GET, nobody, None);
+    let unknown = "/agents/01890000-0000-7000-8000-000000000000/history";
+    let (status, answer) = all.try_ask(1, Method::GET, unknown, None);
     assert_eq!((status, &answer["code"]), (404, &json!("agent_not_found")));
 }
 

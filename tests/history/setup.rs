@@ -22,7 +22,7 @@ pub(crate) fn setting(url: &str) -> String {
     format!("postgres.url={url}")
 }
 
-/// What readers of history receive during a problem with Postgres.
+/// The responses to history queries during a problem with Postgres.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Answers {
     All,

@@ -5,7 +5,7 @@
 //! stored exactly once afterwards.
 
 use super::fleet::Fleet;
-use super::stage::{Answers, setting};
+use super::setup::{Answers, setting};
 use super::tables::{Tables, dropped};
 use super::wire::Wire;
 use crate::support::cluster::{Cluster, SOON};

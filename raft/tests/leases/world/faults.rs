@@ -58,7 +58,7 @@ impl World {
             Proposal::DrainNode { node, epoch },
             Proposal::LeaveNode { node, epoch },
         ] {
-            self.post(at_once, Message::Propose(proposal, Waits::Nobody));
+            self.post(at_once, Message::Propose(proposal, Waits::NoCaller));
         }
     }
 
@@ -95,7 +95,7 @@ impl World {
         let known = self.chance.pick(kept.len() + 1);
         for mut pending in kept.drain(..known) {
             if !matches!(pending.waits, Waits::Write(..)) {
-                pending.waits = Waits::Nobody;
+                pending.waits = Waits::NoCaller;
             }
             self.apply(pending);
         }
@@ -104,6 +104,6 @@ impl World {
         self.leader = Some(Leader::new(next, fleet_ms, clock_ms, self.left));
         self.unheard_since = None;
         let start = Proposal::LeaderStart { grace_ms: GRACE_MS };
-        self.propose(start, Waits::Nobody);
+        self.propose(start, Waits::NoCaller);
     }
 }
