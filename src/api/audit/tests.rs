@@ -135,7 +135,7 @@ async fn verification_locates_tampering() {
         assert_eq!(verified["ok"], false, "{verified}");
         (
             verified["broken_at"].clone(),
-            verified["a reason"].as_str().expect("why").to_owned(),
+            verified["why"].as_str().expect("a reason").to_owned(),
         )
     };
     // A modified record.
