@@ -40,7 +40,9 @@ impl Fleet {
         let of_guests = of_guests.max(self.rollout_rules().quarantine_failures as usize);
         noted < FAILURES_MAX
             && !candidate.failed.contains(&uid)
-            && (noted < of_guests || self.token_of_guest(group, uid).is_none())
+            && (noted < of_guests
+                || self.token_of_guest(group, uid).is_none()
+                || !self.has_own_token(group))
     }
 
     /// Returns the enrollment token of a guest: an agent that is in the group only because of what it reports.

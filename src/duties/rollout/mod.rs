@@ -54,6 +54,21 @@ struct GroupWatch {
     /// The rollout's revision, and the time at which its batch became complete.
     complete: Option<(u64, u64)>,
     health: HealthWatch,
+    /// The candidate version, and the most members that were connected during its rollout.
+    peak: Option<(ConfigHash, u32)>,
+}
+
+impl GroupWatch {
+    /// Returns the group size from which the failure limit of a settled version is computed.
+    ///
+    /// It never shrinks during a rollout. Otherwise the restart of a node or proxy would turn a few
+    /// tolerated failures into a quarantine.
+    fn size(&mut self, hash: ConfigHash, connected: u32) -> u32 {
+        let peak = self.peak.filter(|(of, _)| *of == hash);
+        let size = peak.map_or(connected, |(_, peak)| peak.max(connected));
+        self.peak = Some((hash, size));
+        size
+    }
 }
 
 /// Performs the duty while the lease is held.
@@ -137,7 +152,8 @@ async fn advance_group(
     }
     let limit_ms = UNHEALTHY_MS.min(timeout_ms);
     let (lasting, next_ms) = watch.health.observe(&census.unhealthy, limit_ms, now_ms);
-    if let Some(to) = failures_to_count(fleet, group, candidate, census, lasting) {
+    let members = watch.size(candidate.hash, census.connected);
+    if let Some(to) = failures_to_count(fleet, group, candidate, members, lasting) {
         let step = Proposal::MoveRollout(MoveRollout {
             group: Arc::clone(name),
             seen: rollout.revision,
@@ -179,12 +195,11 @@ fn failures_to_count(
     fleet: &Fleet,
     group: &Group,
     candidate: &Candidate,
-    census: &Census,
+    members: u32,
     mut unhealthy: Vec<InstanceUid>,
 ) -> Option<RolloutMove> {
     unhealthy.retain(|uid| fleet.counts_failure(group, candidate, *uid));
     unhealthy.truncate(FORGET_MAX);
-    let members = census.connected;
     let is_over = candidate.settled_at_ms.is_some() && fleet.has_failed(group, candidate, members);
     let is_due = is_over || !unhealthy.is_empty();
     let is_known = fleet.meta().feature_level >= SAFETY_LEVEL;
@@ -243,5 +258,18 @@ async fn propose(lease: &LeaseGuard, name: &str, proposal: Proposal) -> bool {
             tracing::debug!(group = name, %error, "cannot commit a rollout step");
             false
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn disconnects_do_not_lower_the_failure_limit_of_a_version() {
+        let mut watch = GroupWatch::default();
+        let sizes = [(1, 80), (1, 100), (1, 20), (2, 20)]
+            .map(|(version, connected)| watch.size(ConfigHash([version; 32]), connected));
+        assert_eq!(sizes, [80, 100, 100, 20]);
     }
 }

@@ -73,6 +73,26 @@ fn fail(log: &mut Log, n: u64) {
     assert_eq!(log.batch(vec![report(n, update)]), [OpOutcome::Done]);
 }
 
+/// Enrolls agents with the token `other` and counts them as unhealthy.
+fn report_unhealthy(log: &mut Log, count: u64, members: u32) {
+    let guests = 10..10 + count;
+    for n in guests.clone() {
+        come(log, n, "other");
+    }
+    let guests: Vec<_> = guests.map(uid).collect();
+    for some in guests.chunks(200) {
+        let step = Proposal::MoveRollout(MoveRollout {
+            group: "g".into(),
+            seen: log.fleet.rollout("g").expect("there").revision,
+            to: RolloutMove::Count {
+                unhealthy: some.to_vec(),
+                members,
+            },
+        });
+        assert_eq!(log.outcome(step), Outcome::Done);
+    }
+}
+
 fn is_quarantined(log: &Log) -> bool {
     let rollout = log.fleet.rollout("g").expect("there");
     !rollout.quarantined.is_empty()
@@ -115,22 +135,7 @@ fn all_failures_count_if_no_token_puts_agents_into_the_group() {
 #[test]
 fn failures_of_guests_leave_space_for_members() {
     let mut log = fleet(true, "env=prod");
-    let guests = 10..10 + FAILURES_MAX as u64;
-    for n in guests.clone() {
-        come(&mut log, n, "other");
-    }
-    let guests: Vec<_> = guests.map(uid).collect();
-    for some in guests.chunks(200) {
-        let step = Proposal::MoveRollout(MoveRollout {
-            group: "g".into(),
-            seen: log.fleet.rollout("g").expect("there").revision,
-            to: RolloutMove::Count {
-                unhealthy: some.to_vec(),
-                members: 1_004,
-            },
-        });
-        assert_eq!(log.outcome(step), Outcome::Done);
-    }
+    report_unhealthy(&mut log, FAILURES_MAX as u64, 1_004);
     let noted = |log: &Log| {
         let rollout = log.fleet.rollout("g").expect("there");
         rollout
@@ -156,4 +161,17 @@ fn the_settings_determine_the_number_of_votes() {
     come(&mut log, 10, "other");
     fail(&mut log, 10);
     assert!(is_quarantined(&log), "one vote is enough");
+}
+
+#[test]
+fn a_large_group_without_its_own_token_can_quarantine_a_settled_version() {
+    let mut log = fleet(false, "env=prod");
+    let settle = Proposal::MoveRollout(MoveRollout {
+        group: "g".into(),
+        seen: log.fleet.rollout("g").expect("there").revision,
+        to: RolloutMove::Settle,
+    });
+    assert_eq!(log.outcome(settle), Outcome::Done);
+    report_unhealthy(&mut log, 600, 12_000);
+    assert!(is_quarantined(&log));
 }
