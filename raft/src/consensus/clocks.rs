@@ -26,7 +26,7 @@ pub struct ClockComparison {
     /// Nodes whose clocks differ from the majority by more than a minute, and by how many milliseconds they are
     /// ahead.
     ///
-    /// If no majority agrees, this contains all nodes that responded.
+    /// If no majority agrees, this contains all nodes that responded, unless they all agree.
     pub wrong: Vec<(NodeId, i64)>,
 }
 
@@ -79,9 +79,11 @@ fn compare_clocks(own_ms: u64, clocks: &[(NodeId, u64)], voters: usize) -> Clock
         i64::try_from(difference).unwrap_or(i64::MAX)
     };
     let right_ms = agreed_ms.unwrap_or(own_ms);
+    // Without a quorum, clocks that agree with each other are not suspect.
+    let is_disputed = agree(own_ms) < clocks.len();
     let wrong = clocks
         .iter()
-        .filter(|(_, clock)| agreed_ms.is_none_or(|right| !is_near(*clock, right)));
+        .filter(|(_, clock)| agreed_ms.map_or(is_disputed, |right| !is_near(*clock, right)));
     ClockComparison {
         correction_ms: agreed_ms.map(|agreed_ms| ahead(agreed_ms, own_ms)),
         wrong: wrong
@@ -127,7 +129,7 @@ mod tests {
             "one voter is down"
         );
         assert_eq!(judged(NOW, &[NOW], 3), (Some(0), vec![]));
-        assert_eq!(judged(NOW, &[], 3), (None, vec![1]));
-        assert_eq!(judged(NOW, &[NOW], 5), (None, vec![1, 2]));
+        assert_eq!(judged(NOW, &[], 3), (None, vec![]));
+        assert_eq!(judged(NOW, &[NOW], 5), (None, vec![]));
     }
 }
