@@ -223,7 +223,7 @@ pub enum Rejection {
     #[error("token {0} already exists")]
     TokenExists(Arc<str>),
     /// Without this token, no administrator could create another one.
-    #[error("the last token of an administrator cannot be revoked: make another one first")]
+    #[error("the longest-lived admin token cannot be revoked: first create one that lasts as long")]
     LastAdminToken,
     /// The lease is held, or its lock delay has not passed.
     #[error("the lease is held by node {node}")]

@@ -44,6 +44,12 @@ fn agents_can_be_listed_and_filtered() {
         &slip,
         &["no agents\nhint: `prod` selects agents that have a label named prod"],
     );
+    for (selector, hint) in [("env=prod*", "use `=~`"), ("server.address=db", "quote a")] {
+        has(
+            &line(&node, &format!("agents list --selector {selector}")).ok(),
+            &[hint],
+        );
+    }
     let one = line(&node, "agents list --limit 1");
     assert_eq!(one.out.lines().count(), 2, "{one:?}");
     has(&one.err, &["there are more"]);

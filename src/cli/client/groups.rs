@@ -16,8 +16,10 @@ use super::watch;
 use crate::cli::CliError;
 
 use actions::{ActionArgs, PreviewArgs};
+use dry_run::{dry_run_text, would_change};
 
 mod actions;
+mod dry_run;
 mod empty;
 
 /// The subcommands of `ampora groups`.
@@ -68,8 +70,19 @@ impl GroupsCommand {
 #[derive(Debug, clap::Args)]
 pub(super) struct FileArgs {
     /// Configuration file from which the node's address is taken
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", value_parser = node_config_file)]
     config: Option<PathBuf>,
+}
+
+/// Rejects `NAME@VERSION`, which the same option takes in `groups put`.
+fn node_config_file(text: &str) -> Result<PathBuf, String> {
+    if version_name(text).is_ok_and(|named| named.version.is_some()) {
+        return Err(format!(
+            "expected the node's configuration file; to assign a version, use \
+             `ampora groups put GROUP --config {text}`"
+        ));
+    }
+    Ok(text.into())
 }
 
 /// Arguments of `groups put`.
@@ -204,7 +217,13 @@ async fn put(session: &Session, args: PutArgs) -> Result<(), CliError> {
     let call = Call::new(Method::PUT, &["groups", &args.name])
         .with("dry_run", args.dry_run.then_some(true))
         .body(Body::Json(body));
-    let answer = session.client.call(call).await?;
+    let mut answer = session.client.call(call).await?;
+    if args.dry_run
+        && session.output.is_human_readable()
+        && let Some(before) = &before
+    {
+        answer.body["from"] = before["settled"].clone();
+    }
     let view = match answer.status {
         _ if args.dry_run => DRY_RUN,
         StatusCode::CREATED => CREATED,
@@ -449,42 +468,6 @@ fn put_text(group: &Value, what: &str) -> String {
 /// The line that explains a group without agents.
 fn hint(answer: &Value) -> String {
     empty::reason(answer).map_or_else(String::new, |reason| format!("hint: {reason}\n"))
-}
-
-fn would_change(answer: &Value) -> Vec<String> {
-    let agents = answer.pointer("/would_change/agents");
-    let agents = agents.and_then(Value::as_array);
-    agents
-        .into_iter()
-        .flatten()
-        .filter_map(|uid| found(uid, ""))
-        .collect()
-}
-
-fn dry_run_text(answer: &Value) -> String {
-    let count = number(answer, "/would_change/count");
-    let agents = would_change(answer);
-    let mut text = format!(
-        "nothing was changed\n\
-         {} would match {}, {} would change\n",
-        cell(answer, "/name"),
-        counted(number(answer, "/matched"), "agent", "agents"),
-        counted(count, "agent", "agents"),
-    );
-    if let disconnected @ 1.. = number(answer, "/would_change/disconnected") {
-        text.push_str(&format!(
-            "{disconnected} more are offline and would change when they return\n"
-        ));
-    }
-    for uid in &agents {
-        text.push_str(&format!("  {uid}\n"));
-    }
-    if let rest @ 1.. = count.saturating_sub(agents.len() as u64) {
-        text.push_str(&format!("  and {rest} more\n"));
-    }
-    text.push_str(&hint(answer));
-    text.push_str(&warnings_text(answer));
-    text
 }
 
 #[cfg(test)]

@@ -77,10 +77,11 @@ const CREATED: View = View {
 
 const REVOKED: View = View {
     text: |answer, _| {
+        let name = found(answer, "/name").map(|name| format!(" ({name})"));
         format!(
-            "{} ({}) revoked\n",
+            "{}{} revoked\n",
             cell(answer, "/id"),
-            cell(answer, "/name")
+            name.unwrap_or_default()
         )
     },
     names: |answer| vec![cell(answer, "/id")],

@@ -251,6 +251,15 @@ async fn empty_list_hint(session: &Session, selector: Option<&str>, is_filtered:
              `env={word}` to match a value"
         );
     }
+    if selector.is_some_and(|text| text.contains('=') && text.contains('*') && !text.contains("=~"))
+    {
+        return "`=` compares exactly; use `=~` for a pattern, as in `env=~prod*`".to_owned();
+    }
+    if selector.is_some_and(|text| text.starts_with("server.")) {
+        return "`server.KEY` selects labels from operators and tokens; quote a reported label \
+                with this prefix, as in `\"server.address\"=db`"
+            .to_owned();
+    }
     if is_filtered {
         return "`ampora agents list` without filters shows all agents".to_owned();
     }

@@ -11,6 +11,13 @@ const HASH_CHARS: usize = 12;
 
 /// The difference between the states before and after a change.
 pub(super) fn summarize(record: &Value) -> String {
+    // A quarantine records its reason next to the group.
+    if let Some(version) = record.pointer("/after/group/assignment")
+        && let Some((_, version)) = format_field("assignment", version)
+        && let Some(reason) = found(record, "/after/reason")
+    {
+        return format!("{version}: {reason}");
+    }
     let state = |field| record.get(field).and_then(Value::as_object);
     let fields = |field| -> BTreeMap<String, String> {
         let fields = state(field).into_iter().flatten();
@@ -121,5 +128,12 @@ mod tests {
     fn control_characters_are_escaped() {
         let text = summarize(&json!({"before": null, "after": {"labels": {"a": "\u{9b}x"}}}));
         assert!(!text.contains('\u{9b}'), "{text:?}");
+    }
+
+    #[test]
+    fn quarantine_shows_the_version_and_the_reason() {
+        let after = json!({"group": group(7, 0), "reason": "3 agents failed"});
+        let record = json!({"before": group(7, 0), "after": after});
+        assert_eq!(summarize(&record), "edge@7: 3 agents failed");
     }
 }

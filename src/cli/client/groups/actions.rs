@@ -1,8 +1,11 @@
 //! `ampora groups preview`, `lift`, `revert` and `delete`.
 
+use std::collections::BTreeSet;
+
 use http::Method;
 use serde_json::{Value, json};
 
+use super::dry_run::diff_hint;
 use super::{CHANGED, DRY_RUN, FileArgs, hint, warnings_text};
 use crate::cli::client::Session;
 use crate::cli::client::args::{LimitArgs, VersionName, name, version_name};
@@ -131,9 +134,13 @@ fn preview_text(answer: &Value) -> String {
             version(item, "/to"),
         ]
     });
+    let agents = items(answer, "items").iter();
+    let diffs: BTreeSet<_> = agents
+        .filter_map(|item| diff_hint(&item["from"], &item["to"]))
+        .collect();
     let head = ["UID", "NAME", "GROUP", "MATCHES", "CHANGES", "FROM", "TO"];
     format!(
-        "{}{} would match {}, {} would change\n{}{}",
+        "{}{} would match {}, {} would change\n{}{}{}",
         table(
             &head,
             rows.collect(),
@@ -142,6 +149,7 @@ fn preview_text(answer: &Value) -> String {
         cell(answer, "/name"),
         counted(number(answer, "/matched"), "agent", "agents"),
         counted(number(answer, "/would_change"), "agent", "agents"),
+        String::from_iter(diffs),
         hint(answer),
         warnings_text(answer),
     )

@@ -145,3 +145,25 @@ fn dry_run_lists_affected_agents_and_counts_the_rest() {
     );
     assert_eq!(would_change(&answer), ["u1", "u2"]);
 }
+
+#[test]
+fn dry_run_names_the_command_that_compares_the_versions() {
+    let text = |name| {
+        dry_run_text(&json!({
+            "from": {"name": name, "version": 6},
+            "configuration": {"name": "edge", "version": 7},
+        }))
+    };
+    assert!(text("edge").contains("ampora configs diff edge 6 7\n"));
+    assert!(!text("other").contains("configs diff"));
+}
+
+#[test]
+fn a_version_is_not_taken_for_the_configuration_file_of_the_node() {
+    assert!(
+        node_config_file("edge@6")
+            .unwrap_err()
+            .contains("groups put")
+    );
+    assert!(node_config_file("ampora.yaml").is_ok());
+}

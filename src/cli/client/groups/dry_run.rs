@@ -1,0 +1,57 @@
+//! Formats the result of `--dry-run`.
+
+use serde_json::Value;
+
+use super::{hint, warnings_text};
+use crate::cli::client::text::{cell, counted, found, number};
+
+/// Returns the UIDs of the agents that would change.
+pub(super) fn would_change(answer: &Value) -> Vec<String> {
+    let agents = answer.pointer("/would_change/agents");
+    let agents = agents.and_then(Value::as_array);
+    agents
+        .into_iter()
+        .flatten()
+        .filter_map(|uid| found(uid, ""))
+        .collect()
+}
+
+/// Returns the command that compares two versions, if they are different versions of one
+/// configuration.
+pub(super) fn diff_hint(from: &Value, to: &Value) -> Option<String> {
+    let name = found(from, "/name")?;
+    let (old, new) = (number(from, "/version"), number(to, "/version"));
+    (from["name"] == to["name"] && old != new)
+        .then(|| format!("compare the versions with: ampora configs diff {name} {old} {new}\n"))
+}
+
+/// Maximum number of UIDs in the text of a dry run.
+const DRY_RUN_AGENTS_MAX: usize = 10;
+
+pub(super) fn dry_run_text(answer: &Value) -> String {
+    let count = number(answer, "/would_change/count");
+    let mut agents = would_change(answer);
+    agents.truncate(DRY_RUN_AGENTS_MAX);
+    let mut text = format!(
+        "nothing was changed\n\
+         {} would match {}, {} would change\n",
+        cell(answer, "/name"),
+        counted(number(answer, "/matched"), "agent", "agents"),
+        counted(count, "agent", "agents"),
+    );
+    if let disconnected @ 1.. = number(answer, "/would_change/disconnected") {
+        text.push_str(&format!(
+            "{disconnected} more are offline and would change when they return\n"
+        ));
+    }
+    for uid in &agents {
+        text.push_str(&format!("  {uid}\n"));
+    }
+    if let rest @ 1.. = count.saturating_sub(agents.len() as u64) {
+        text.push_str(&format!("  and {rest} more\n"));
+    }
+    text.extend(diff_hint(&answer["from"], &answer["configuration"]));
+    text.push_str(&hint(answer));
+    text.push_str(&warnings_text(answer));
+    text
+}
