@@ -41,6 +41,7 @@ pub mod paging;
 mod paging_tests;
 mod precondition;
 mod probes;
+mod probing;
 pub mod problem;
 mod refusals;
 mod reject;

@@ -94,7 +94,7 @@ fn report(app: &TestApp, uid: InstanceUid, leaky: &str, document: &str) {
                 since_ms: 0,
                 body: Some(app.store_json(tree)),
             }),
-            effective: Some(app.store_files(&[("", document)])),
+            effective: Some(app.store_files(&[(&format!("http://u:{SECRET}@h/c.yaml"), document)])),
             components_hash: Some(vec![1]),
             components: Some(app.store_json(json!({"receivers": {"note": leaky}}))),
             custom_capabilities: Some(vec![Arc::from(leaky)]),
@@ -209,4 +209,40 @@ async fn raw_version_reads_require_an_operator_and_are_audited() {
     let form = json!({"files": [{"name": "a", "content_type": "text/yaml", "body": shown["files"][0]["body"]}]});
     let refused = post.json(&form).send().await;
     refused.problem(422, "validation_failed");
+}
+
+#[tokio::test]
+async fn viewers_cannot_probe_redacted_values_with_previews_or_checks() {
+    let (app, _) = app().await;
+    for (selector, status) in [
+        ("source%3D~*u:S*", 403),
+        ("env%3Dprod,!(server.team%3D~*X)", 403),
+        ("%22db.pa%5Cssword%22%3Dx", 403),
+        ("env%3D~p*", 200),
+    ] {
+        let preview = app
+            .get(&format!("/groups/edge/preview?selector={selector}"))
+            .await;
+        assert_eq!(preview.status, status, "{selector}");
+        for (role, status) in [("viewer", status), ("operator", 200)] {
+            let path = format!("/api/v1/configurations/check?selector={selector}");
+            let check = app.request(Method::POST, &path).role(role);
+            let check = check.raw("text/yaml", "a: 1").send().await;
+            assert_eq!(check.status, status, "{role}: {selector}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_placeholder_is_rejected_where_the_newest_version_has_a_secret() {
+    let (app, _) = app().await;
+    for (name, value, status) in [
+        ("a", SECRET, 201),
+        ("a", "[REDACTED]", 422),
+        ("b", "[REDACTED]", 201),
+    ] {
+        let post = app.write(Method::POST, &format!("/configurations/{name}/versions"));
+        let body = format!("actions: [{{key: token, action: upsert, value: \"{value}\"}}]");
+        assert_eq!(post.raw("text/yaml", body).send().await.status, status);
+    }
 }

@@ -217,7 +217,7 @@ fn effective(hash: BodyHash, body: &Bytes) -> Value {
         .into_iter()
         .map(|(name, file)| {
             json!({
-                "name": name,
+                "name": redact::text(&name),
                 "content_type": file.content_type,
                 "bytes": file.body.len(),
             })
@@ -237,7 +237,7 @@ fn document(hash: BodyHash, body: &Bytes) -> Option<Document> {
         .into_iter()
         .map(|(name, file)| {
             json!({
-                "name": name,
+                "name": redact::text(&name),
                 "content_type": file.content_type,
                 "body": redact::body(&file.body),
             })

@@ -41,6 +41,7 @@ impl EffectiveConfig {
     /// Applies the current redaction rules to a copy that an older release may have stored.
     pub(super) fn redacted_again(mut self) -> Self {
         for file in &mut self.files {
+            file.name = redact::shared(&file.name);
             if let Some(body) = &mut file.body {
                 *body = redact::body(body.as_bytes());
             }
@@ -150,7 +151,11 @@ impl RawAccess {
             body,
             body_base64,
             content_type: file.content_type.clone(),
-            name: file.name.clone(),
+            name: if self.0 {
+                file.name.clone()
+            } else {
+                redact::shared(&file.name)
+            },
         }
     }
 

@@ -9,11 +9,11 @@ use utoipa::ToSchema;
 use super::check;
 use super::missing::{self, MissingComponent};
 use super::upload::{CheckScope, Draft};
-use crate::api::Api;
 use crate::api::agents::parse_selector;
-use crate::api::extract::{QueryParams, WriteRequest};
+use crate::api::extract::{QueryParams, ReadRequest, WriteRequest};
 use crate::api::findings::Finding;
 use crate::api::problem::{Code, Problem};
+use crate::api::{Api, probing};
 use crate::collector::check::{CheckReport, Pipeline};
 
 /// The structure of a configuration and the issues found in it.
@@ -72,6 +72,7 @@ impl PipelineBody {
 pub(crate) async fn check_draft(
     State(api): State<Api>,
     QueryParams(query): QueryParams<CheckScope>,
+    reader: ReadRequest,
     write: WriteRequest,
 ) -> Result<Json<CheckedConfiguration>, Problem> {
     let Draft { files, agents } = Draft::parse(&write, query)?;
@@ -87,6 +88,7 @@ pub(crate) async fn check_draft(
             missing::of_group(&api, &view.fleet, &group, &report.needs).await
         }
         (None, Some(text)) => {
+            probing::authorize(&view.fleet, Some(&text), reader.caller.role, "/selector").await?;
             let selector = parse_selector(&text, "/selector")?;
             missing::of_selected(&api, &view.fleet, &selector, &report.needs).await
         }

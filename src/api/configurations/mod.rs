@@ -9,7 +9,8 @@ mod delete;
 mod diff;
 mod draft;
 mod missing;
-pub(super) mod response;
+pub(super) mod placeholders;
+mod response;
 mod spec;
 #[cfg(test)]
 mod tests;
@@ -47,11 +48,10 @@ use super::extract::{PathParams, QueryParams, ReadRequest, WriteRequest};
 use super::groups::name_contains;
 use super::paging::{List, Page, take};
 use super::precondition;
-use super::problem::{Code, Problem, ProblemDetail};
+use super::problem::{Code, Problem};
 use super::reject::{outcome_error, read_error, validate_name};
 use crate::live::index::AgentIndex;
 use crate::tasks::heavy;
-use crate::view::redact;
 
 /// Size of a staged part: the 256 KiB entry limit minus a margin for metadata.
 const PART_BYTES: usize = 240 * 1024;
@@ -305,7 +305,7 @@ pub(crate) async fn create(
         allow_empty,
     } = Upload::parse(&write, query.comment, query.allow_empty)?;
     let findings = check::files(&files, allow_empty).await?;
-    reject_placeholders(&files)?;
+    placeholders::reject(&api, &name, &files).await?;
     let current = find(&api, &name).ok().map(|(known, _)| known.newest.into());
     let newest = precondition::revision(&write.headers, current)?;
     let hash = ampora_raft::ids::ConfigHash(config::hash(&files));
@@ -340,29 +340,6 @@ pub(crate) async fn create(
     let (configuration, _) = find(&api, &name)?;
     let answer = CreatedVersion::of(&configuration, &version, findings);
     Ok(tagged(status, answer, configuration.newest))
-}
-
-/// Rejects files copied from redacted output, which would send placeholders to agents.
-fn reject_placeholders(files: &Files) -> Result<(), Problem> {
-    for (at, file) in files.iter().enumerate() {
-        let text = std::str::from_utf8(&file.body).unwrap_or_default();
-        if let Some(line) = redact::placeholder(text) {
-            let detail = format!(
-                "line {line} has {} in place of a secret: read the version with ?raw=true, or `ampora configs show \
-                 NAME --raw`, and change that text",
-                redact::REPLACEMENT
-            );
-            return Err(
-                Problem::new(Code::ValidationFailed, &detail).with(ProblemDetail {
-                    pointer: Some(format!("/files/{at}/body")),
-                    line: Some(line as u64),
-                    column: None,
-                    detail,
-                }),
-            );
-        }
-    }
-    Ok(())
 }
 
 /// Stages the canonical bytes in the log, one part per entry.

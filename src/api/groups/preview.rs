@@ -17,11 +17,11 @@ use super::counts::{AgentScan, TakenBy, changes, is_outdated};
 use super::response::{GroupAgents, GroupVersion};
 use super::{dry_run, warnings};
 use crate::api::Api;
-use crate::api::agents::authorize_selector;
 use crate::api::agents::filter::parse_group_selector;
 use crate::api::backend::View;
 use crate::api::extract::{PathParams, QueryParams, ReadRequest};
 use crate::api::paging::{List, Page};
+use crate::api::probing;
 use crate::api::problem::{Code, Problem};
 use crate::api::reject::{outcome_error, validate_name};
 use crate::view::redact;
@@ -178,7 +178,6 @@ pub(crate) async fn preview(
     QueryParams(query): QueryParams<PreviewQuery>,
     reader: ReadRequest,
 ) -> Result<Json<Preview>, Problem> {
-    authorize_selector(query.selector.as_deref(), reader.caller.role)?;
     let name = validate_name(&name)?;
     let priority = query.priority.map(|priority| priority.to_string());
     let page = Page::new(
@@ -196,6 +195,8 @@ pub(crate) async fn preview(
         .map(|key| InstanceUid::from_slice(&key).map_err(|_| page.invalid_token()))
         .transpose()?;
     let view = api.backend.view();
+    let (selector, role) = (query.selector.as_deref(), reader.caller.role);
+    probing::authorize(&view.fleet, selector, role, "/query/selector").await?;
     let both = compare(&api, &view, &query, &name).await?;
     let (mut matched, mut count, mut disconnected) = (0, 0, 0);
     let mut items = Vec::new();

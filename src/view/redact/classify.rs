@@ -1,7 +1,7 @@
 //! Classifies setting names as sensitive, and values as harmless.
 
 /// Substrings of a normalized name that make all nested values secret.
-const DEEP: [&str; 21] = [
+const DEEP: [&str; 22] = [
     "accesskey",
     "apikey",
     "authorization",
@@ -10,6 +10,7 @@ const DEEP: [&str; 21] = [
     "connectionstring",
     "connstr",
     "credential",
+    "honeycombteam",
     "htpasswd",
     "keymaterial",
     "keypem",
@@ -26,7 +27,7 @@ const DEEP: [&str; 21] = [
 ];
 
 /// Final words of a name that make a string or a list of strings secret.
-const SHALLOW: [&str; 23] = [
+const SHALLOW: [&str; 21] = [
     "auth",
     "authkey",
     "communities",
@@ -41,19 +42,32 @@ const SHALLOW: [&str; 23] = [
     "licence",
     "license",
     "otp",
-    "pass",
     "pat",
     "pin",
     "psk",
-    "pw",
     "salt",
     "sas",
     "sig",
     "signature",
 ];
 
+/// Ordinary words that end in `pass`.
+const HARMLESS_PASS: [&str; 6] = [
+    "bypass",
+    "compass",
+    "fieldpass",
+    "namepass",
+    "proxypass",
+    "tagpass",
+];
+
+/// Words that only name the representation of a value, as in `key_data` or `key: {inline: …}`.
+const REPRESENTATIONS: [&str; 9] = [
+    "b64", "base64", "content", "data", "header", "hex", "inline", "string", "value",
+];
+
 /// Suffixes that end in `key` but do not indicate a secret.
-const HARMLESS_KEYS: [&str; 14] = [
+const HARMLESS_KEYS: [&str; 13] = [
     "attributekey",
     "cachekey",
     "contextkey",
@@ -64,7 +78,6 @@ const HARMLESS_KEYS: [&str; 14] = [
     "messagekey",
     "metadatakey",
     "partitionkey",
-    "primarykey",
     "publickey",
     "routingkey",
     "sortkey",
@@ -131,16 +144,36 @@ pub(super) fn sensitivity(name: &str) -> Sensitivity {
     }
     // The URL of a webhook is itself a credential.
     let is_webhook = whole.contains("webhook");
-    if is_webhook || !is_place && (ends_with_key(&whole) || SHALLOW.contains(&&*last_word(name))) {
+    if is_webhook || !is_place && has_sensitive_ending(name) {
         return Sensitivity::Shallow;
     }
     Sensitivity::None
 }
 
 /// Returns whether the name in `name=value` or `name: value` is sensitive in free text.
-pub(super) fn is_sensitive_in_text(name: &str, is_colon: bool) -> bool {
+pub(super) fn is_sensitive_in_text(name: &str, may_be_prose: bool) -> bool {
     let is_everyday = || COMMON_WORDS.contains(&&*normalize(name));
-    sensitivity(name) != Sensitivity::None && !(is_colon && is_everyday())
+    sensitivity(name) != Sensitivity::None && !(may_be_prose && is_everyday())
+}
+
+/// Returns whether a name ends in a sensitive word, ignoring a final number or representation.
+fn has_sensitive_ending(name: &str) -> bool {
+    let stem = REPRESENTATIONS.iter().find_map(|word| {
+        let (stem, end) = name.split_at_checked(name.len().checked_sub(word.len())?)?;
+        end.eq_ignore_ascii_case(word).then_some(stem)
+    });
+    let stem = stem
+        .unwrap_or(name)
+        .trim_end_matches(|letter: char| letter.is_ascii_digit());
+    let whole = normalize(stem);
+    let is_password = whole.ends_with("pw")
+        || whole.ends_with("pass") && !HARMLESS_PASS.iter().any(|word| whole.ends_with(word));
+    is_password || ends_with_key(&whole) || SHALLOW.contains(&&*last_word(stem))
+}
+
+/// Returns whether a key holds the value of its parent, as `inline` does in `key: {inline: …}`.
+pub(super) fn is_representation(name: &str) -> bool {
+    REPRESENTATIONS.contains(&name)
 }
 
 fn ends_with_key(plain: &str) -> bool {
@@ -173,16 +206,23 @@ pub(super) fn is_headers(name: &str) -> bool {
     normalize(name).ends_with("headers")
 }
 
+/// Returns whether the string value of a label or variable with this name is secret.
+pub(super) fn holds_secret(name: &str) -> bool {
+    sensitivity(name) != Sensitivity::None || is_headers(name)
+}
+
 /// Returns whether an argument is a flag, such as `--password`, that is followed by a secret.
 pub(super) fn is_flag(argument: &str) -> bool {
-    argument.starts_with('-')
-        && !argument.contains(['=', ':', ' '])
-        && sensitivity(argument) != Sensitivity::None
+    // These take `user:password` in curl.
+    matches!(argument, "-u" | "--user")
+        || argument.starts_with('-')
+            && !argument.contains(['=', ':', ' '])
+            && sensitivity(argument) != Sensitivity::None
 }
 
 /// Returns whether this sibling implies that `key` names an attribute, label or header.
 pub(super) fn names_attribute(sibling: &str) -> bool {
-    const SIBLINGS: [&str; 15] = [
+    const SIBLINGS: [&str; 14] = [
         "action",
         "effect",
         "from",
@@ -195,7 +235,6 @@ pub(super) fn names_attribute(sibling: &str) -> bool {
         "operator",
         "tagname",
         "toattribute",
-        "type",
         "value",
         "values",
     ];
@@ -203,7 +242,7 @@ pub(super) fn names_attribute(sibling: &str) -> bool {
 }
 
 /// The placeholder without its closing bracket, which some patterns strip.
-const PLACEHOLDER_PREFIX: &str = "[REDACTED";
+pub(super) const PLACEHOLDER_PREFIX: &str = "[REDACTED";
 
 /// Returns whether a value is empty, a boolean, only references, or already redacted.
 pub(super) fn is_harmless(value: &str) -> bool {
@@ -240,11 +279,12 @@ fn is_reference(value: &str) -> bool {
 pub(super) fn reference(text: &str) -> Option<&str> {
     let rest = text.strip_prefix('$')?;
     if let Some(braced) = rest.strip_prefix('{') {
-        let (inner, after) = braced.split_once('}')?;
+        let (inner, after) = braced.split_at(braced.find(['}', '$'])?);
+        let after = after.strip_prefix('}')?;
         let name = inner.strip_prefix("env:").unwrap_or(inner);
         let is_file = inner
             .strip_prefix("file:")
-            .is_some_and(|path| !path.is_empty() && !path.contains(['$', '{', '\n']));
+            .is_some_and(|path| !path.is_empty() && !path.contains(['{', '\n']));
         return (is_variable(name) || is_file).then_some(after);
     }
     let end = rest

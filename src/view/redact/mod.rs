@@ -12,11 +12,13 @@ mod classify;
 mod edit;
 mod formats;
 mod patterns;
+mod syntaxes;
 #[cfg(test)]
 mod tests;
 mod yaml;
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -66,9 +68,12 @@ fn edits(text: &str) -> Vec<Edit> {
 
 /// Returns whether a span is the entire value after a key or a list dash.
 fn is_value(text: &str, span: &Span) -> bool {
-    let line = text[..span.start].rsplit('\n').next().unwrap_or_default();
-    let before = line.trim_end();
-    let opens = before.ends_with(':') && before.len() < line.len() || before.trim() == "-";
+    let before = text[..span.start].trim_end_matches([' ', '\t']);
+    let is_item = before.strip_suffix('-').is_some_and(|indent| {
+        let above = indent.trim_end_matches([' ', '\t']);
+        above.is_empty() || above.ends_with('\n')
+    });
+    let opens = is_item || before.ends_with(':') && before.len() < span.start;
     let after = text[span.end..].trim_start_matches([' ', '\t', '\r']);
     opens && (after.is_empty() || after.starts_with(['\n', '#']))
 }
@@ -82,6 +87,24 @@ pub fn placeholder(text: &str) -> Option<usize> {
     }
     let at = yaml::read(text)?.placeholder?;
     Some(text[..at].matches('\n').count() + 1)
+}
+
+/// Returns the first 1-based line of `text` that was copied from the redacted form of `original`
+/// and has lost its secret. Comment lines are ignored.
+#[must_use]
+pub fn copied_placeholder(text: &str, original: &[u8]) -> Option<usize> {
+    let redacted = body(original);
+    let lines = redacted.lines().map(str::trim);
+    let mut changed: BTreeSet<_> = lines
+        .filter(|line| line.contains(REPLACEMENT) && !line.starts_with('#'))
+        .collect();
+    for line in String::from_utf8_lossy(original).lines() {
+        changed.remove(line.trim());
+    }
+    let at = text
+        .lines()
+        .position(|line| changed.contains(line.trim()))?;
+    Some(at + 1)
 }
 
 /// Redacts a short text, such as an error message.
@@ -114,7 +137,7 @@ pub fn shared(given: &Arc<str>) -> Arc<str> {
 /// Redacts the value of a label or another named setting.
 #[must_use]
 pub fn labelled(name: &str, value: &Arc<str>) -> Arc<str> {
-    if classify::sensitivity(name) != Sensitivity::None && !classify::is_harmless(value) {
+    if classify::holds_secret(name) && !classify::is_harmless(value) {
         return Arc::from(REPLACEMENT);
     }
     shared(value)
@@ -133,7 +156,8 @@ pub fn is_secret(name: &str, value: &str) -> bool {
 #[must_use]
 pub fn is_sensitive_selector(selector: &str) -> bool {
     let is_inside = |letter: char| letter.is_alphanumeric() || "._-/:".contains(letter);
-    let mut words = selector.split(|letter| !is_inside(letter));
+    let unescaped = selector.replace('\\', "");
+    let mut words = unescaped.split(|letter| !is_inside(letter));
     words.any(|word| classify::sensitivity(word) != Sensitivity::None)
 }
 
@@ -146,38 +170,66 @@ pub fn selector(given: &Arc<str>) -> Arc<str> {
     shared(given)
 }
 
-/// Redacts the strings in a JSON value.
+/// Redacts the keys and strings in a JSON value.
 ///
-/// A sensitive key affects its own strings, but not nested objects. In health trees and component
-/// lists, keys are component names such as `bearertokenauth`.
+/// A sensitive key affects nested objects only within `attributes` and `metadata`. Elsewhere in
+/// health trees and component lists, keys are component names such as `googlesecretmanager`.
 pub fn json(value: &mut Value) {
+    json_value(value, false);
+}
+
+fn json_value(value: &mut Value, is_attribute: bool) {
     match value {
         Value::String(string) => {
             if let Cow::Owned(redacted) = text(string) {
                 *string = redacted;
             }
         }
-        Value::Array(items) => items.iter_mut().for_each(json),
-        Value::Object(fields) => object(fields),
+        Value::Array(items) => {
+            let mut follows_flag = false;
+            for item in items {
+                let is_flag = item.as_str().is_some_and(classify::is_flag);
+                if std::mem::replace(&mut follows_flag, is_flag) {
+                    *item = REPLACEMENT.into();
+                } else {
+                    json_value(item, is_attribute);
+                }
+            }
+        }
+        Value::Object(fields) => json_object(fields, is_attribute),
         Value::Null | Value::Bool(_) | Value::Number(_) => {}
     }
 }
 
-fn object(fields: &mut Map<String, Value>) {
+fn json_object(fields: &mut Map<String, Value>, is_attribute: bool) {
+    let mut renamed = Vec::new();
     for (name, value) in fields.iter_mut() {
-        let is_secret = classify::sensitivity(name) != Sensitivity::None;
-        if let Value::String(string) = value
-            && is_secret
-            && !classify::is_harmless(string)
-        {
-            REPLACEMENT.clone_into(string);
-        } else if let Value::Array(items) = value
+        if let Cow::Owned(redacted) = text(name) {
+            renamed.push((name.clone(), redacted));
+        }
+        let is_secret = classify::holds_secret(name);
+        let is_replaceable = match value {
+            Value::String(string) => !classify::is_harmless(string),
+            Value::Array(_) | Value::Object(_) | Value::Number(_) => is_attribute,
+            Value::Null | Value::Bool(_) => false,
+        };
+        if let Value::Array(items) = value
             && is_secret
             && items.iter().all(Value::is_string)
         {
             items.fill(REPLACEMENT.into());
+        } else if is_secret && is_replaceable {
+            *value = REPLACEMENT.into();
         } else {
-            json(value);
+            json_value(
+                value,
+                is_attribute || matches!(name.as_str(), "attributes" | "metadata"),
+            );
+        }
+    }
+    for (name, redacted) in renamed {
+        if let Some(value) = fields.remove(&name) {
+            fields.insert(redacted, value);
         }
     }
 }

@@ -2,7 +2,7 @@
 //! `key=value` pairs, and lines of unparsable documents.
 
 use super::classify::Sensitivity;
-use super::{Span, classify, formats};
+use super::{Span, classify, formats, syntaxes};
 
 /// Words that follow `Bearer` and `Basic` in prose.
 const PROSE: [&str; 8] = [
@@ -22,6 +22,7 @@ pub(super) fn anywhere(text: &str, region: Span, out: &mut Vec<Span>) {
     addresses(text, &region, out);
     private_keys(text, &region, out);
     formats::anywhere(text, &region, out);
+    syntaxes::find(text, &region, out);
 }
 
 /// Finds the credentials after `Bearer` and `Basic`.
@@ -100,6 +101,8 @@ fn user_info_and_host(text: &str) -> usize {
     if is_host {
         return end;
     }
+    // Stopping at the next URL keeps the search linear.
+    let text = text.split("://").next().unwrap_or_default();
     let word = run(text, |letter| {
         !letter.is_whitespace() && !matches!(letter, '"' | '\'' | '`' | '?')
     });
@@ -151,8 +154,11 @@ fn private_keys(text: &str, region: &Span, out: &mut Vec<Span>) {
     let mut from = region.start;
     while let Some(found) = text[from..region.end].find(BEGIN) {
         let start = from + found;
-        let head_end = start + run(&text[start..region.end], |letter| letter != '\n');
         from = start + BEGIN.len();
+        let head_end = from
+            + run(&text[from..region.end], |letter| {
+                !matches!(letter, '\n' | '-')
+            });
         if !text[start..head_end].contains("PRIVATE KEY") {
             continue;
         }
@@ -172,6 +178,8 @@ pub(super) fn pairs(text: &str, region: Span, out: &mut Vec<Span>) {
     formats::flags(text, &region, out);
     let bytes = text.as_bytes();
     let mut at = region.start;
+    // The end of the current line, with and without trailing whitespace.
+    let (mut line_end, mut content_end) = (at, at);
     while at < region.end {
         let sign = bytes[at];
         at += 1;
@@ -185,19 +193,29 @@ pub(super) fn pairs(text: &str, region: Span, out: &mut Vec<Span>) {
         {
             continue;
         }
-        let key = key_before(text, region.start, at - 1);
-        if !classify::is_sensitive_in_text(key, sign == b':') {
+        let (before, key) = key_before(text, region.start, at - 1);
+        let is_in_map = before
+            .trim_end_matches([' ', '"', '\'', '\\'])
+            .ends_with(['{', '[', ',']);
+        if !classify::is_sensitive_in_text(key, sign == b':' && !is_in_map) {
             continue;
         }
-        if let Some(value) = value_after(text, at, region.end, sign == b':') {
+        if at > line_end {
+            line_end = at
+                + run(&text[at..region.end], |letter| {
+                    !matches!(letter, '\n' | '\r')
+                });
+            content_end = at + text[at..line_end].trim_end().len();
+        }
+        if let Some(value) = value_after(text, at, content_end, sign == b':') {
             at = value.end.max(at);
             out.push(value);
         }
     }
 }
 
-/// Returns the optionally quoted key before a separator.
-fn key_before(text: &str, from: usize, sign: usize) -> &str {
+/// Splits the text before a separator at the start of its optionally quoted key.
+fn key_before(text: &str, from: usize, sign: usize) -> (&str, &str) {
     let before = text[from..sign].trim_end_matches([' ', '\t']);
     let before = before.trim_end_matches(['"', '\'', '\\']);
     let start = before
@@ -205,14 +223,16 @@ fn key_before(text: &str, from: usize, sign: usize) -> &str {
         .map_or(0, |at| {
             at + before[at..].chars().next().map_or(1, char::len_utf8)
         });
-    &before[start..]
+    before.split_at(start)
 }
 
 /// Returns the span of the value after a separator, unless it is empty or harmless.
-fn value_after(text: &str, from: usize, to: usize, is_colon: bool) -> Option<Span> {
-    let line_end = from + run(&text[from..to], |letter| letter != '\n' && letter != '\r');
+fn value_after(text: &str, from: usize, line_end: usize, is_colon: bool) -> Option<Span> {
     let rest = &text[from..line_end];
     let start = from + rest.len() - rest.trim_start_matches([' ', '\t', '\\']).len();
+    if text[start..line_end].starts_with(classify::PLACEHOLDER_PREFIX) {
+        return None;
+    }
     let quote = text[start..line_end].chars().next()?;
     let span = if matches!(quote, '"' | '\'' | '`') {
         let inner = start + 1;
@@ -225,8 +245,7 @@ fn value_after(text: &str, from: usize, to: usize, is_colon: bool) -> Option<Spa
         let end = end.map_or(line_end, |end| inner + end);
         inner..end
     } else if is_colon {
-        let end = start + text[start..line_end].trim_end().len();
-        start..end
+        start..line_end
     } else {
         let end = start
             + run(&text[start..line_end], |letter| {

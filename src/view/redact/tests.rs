@@ -1,5 +1,7 @@
 //! Tests that secrets are always redacted and other text is unchanged.
 
+mod formats;
+
 use proptest::prelude::*;
 use serde_json::json;
 

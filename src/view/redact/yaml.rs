@@ -1,6 +1,7 @@
 //! Finds secrets in YAML by its structure, keeping a stack of open collections over parser events.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use serde_saphyr::granit_parser::{Event, Parser, ScalarStyle, StructureStyle};
 
@@ -32,6 +33,8 @@ struct ScalarSpan {
     span: Span,
     style: ScalarStyle,
     in_flow: bool,
+    /// The position of a tag such as `!!int`.
+    tag: Option<Span>,
 }
 
 impl ScalarSpan {
@@ -73,8 +76,10 @@ struct OpenCollection {
     expects_value: bool,
     /// Whether a sibling such as `name: API_TOKEN` marks `value` as secret.
     names_secret: bool,
-    /// The scalars of `value` entries.
-    values: Vec<ScalarSpan>,
+    /// The leaves of `value` entries.
+    values: Vec<Range<usize>>,
+    /// Whether this is the value of a sensitive key, as in `key: {inline: …}`.
+    wraps_secret: bool,
     /// Whether a sibling such as `action: insert` marks `key` as an attribute name.
     names_attribute: bool,
     /// The scalars of `key` entries.
@@ -93,7 +98,9 @@ struct SecretScanner {
     /// All scalars that are values, in order.
     leaves: Vec<ScalarSpan>,
     /// The leaves of each anchor.
-    anchors: BTreeMap<usize, std::ops::Range<usize>>,
+    anchors: BTreeMap<usize, Range<usize>>,
+    /// Leaves that turned out to be secret after they were read. The ranges may overlap.
+    deferred: Vec<Range<usize>>,
     found: Vec<Edit>,
     placeholder: Option<usize>,
     /// The end of the previous scalar. Comments lie in the gaps between scalars.
@@ -108,11 +115,13 @@ pub(super) fn read(text: &str) -> Option<YamlSecrets> {
         let (event, span) = event.ok()?;
         let span = span.start.byte_offset()?..span.end.byte_offset()?;
         match event {
-            Event::Scalar(value, style, anchor, _) => {
+            Event::Scalar(value, style, anchor, tag) => {
+                let tag = tag.and_then(|_| tag_before(text, walk.gap_from..span.start));
                 walk.gap(text, span.start);
                 walk.gap_from = span.end.max(walk.gap_from);
                 let leaf = ScalarSpan {
                     span: trimmed(text, span),
+                    tag,
                     style,
                     in_flow: walk.frames.last().is_some_and(|frame| frame.in_flow),
                 };
@@ -126,8 +135,8 @@ pub(super) fn read(text: &str) -> Option<YamlSecrets> {
                 is_structured = true;
                 walk.open(false, style == StructureStyle::Flow, anchor);
             }
-            Event::MappingEnd | Event::SequenceEnd => walk.close(text),
-            Event::Alias(anchor) => walk.alias(text, anchor),
+            Event::MappingEnd | Event::SequenceEnd => walk.close(),
+            Event::Alias(anchor) => walk.alias(anchor),
             Event::StreamStart
             | Event::StreamEnd
             | Event::DocumentStart(..)
@@ -136,6 +145,7 @@ pub(super) fn read(text: &str) -> Option<YamlSecrets> {
         }
     }
     walk.gap(text, text.len());
+    walk.hide_deferred();
     // Almost any text parses as a single scalar, and is better redacted line by line.
     is_structured.then_some(YamlSecrets {
         edits: walk.found,
@@ -160,7 +170,9 @@ impl SecretScanner {
             match classify::sensitivity(key) {
                 Sensitivity::Deep => scope.deep = true,
                 Sensitivity::Shallow => scope.shallow = true,
-                Sensitivity::None => {}
+                Sensitivity::None => {
+                    scope.shallow |= frame.wraps_secret && classify::is_representation(key);
+                }
             }
             scope.headers |= classify::is_headers(key);
         }
@@ -175,7 +187,7 @@ impl SecretScanner {
             frame.names_attribute |= classify::names_attribute(value);
             frame.key = Some(value.to_owned());
             frame.expects_value = true;
-            self.embedded(text, &leaf);
+            self.embedded(text, value, &leaf);
             return;
         }
         let scope = self.scope();
@@ -191,17 +203,17 @@ impl SecretScanner {
             self.placeholder.get_or_insert(leaf.span.start);
         }
         if !is_hidden || classify::is_harmless(value) {
-            self.named(value, &leaf);
-            self.embedded(text, &leaf);
+            self.named(value, at);
+            self.embedded(text, value, &leaf);
         } else if let Some(frame) = self.frames.last_mut()
             && !is_sure
             && frame.key.as_deref() == Some("key")
         {
             frame.keys.push(leaf.clone());
-            self.named(value, &leaf);
-            self.embedded(text, &leaf);
+            self.named(value, at);
+            self.embedded(text, value, &leaf);
         } else {
-            self.hide(text, &leaf);
+            self.hide(&leaf);
         }
         self.value_done();
     }
@@ -222,20 +234,20 @@ impl SecretScanner {
     }
 
     /// Tracks pairs such as `{name: API_TOKEN, value: …}`.
-    fn named(&mut self, value: &str, leaf: &ScalarSpan) {
+    fn named(&mut self, value: &str, leaf: usize) {
         let Some(frame) = self.frames.last_mut().filter(|frame| frame.is_map) else {
             return;
         };
         match frame.key.as_deref() {
-            Some("name" | "key") => {
-                frame.names_secret |= classify::sensitivity(value) != Sensitivity::None;
+            Some("name" | "key" | "field") => {
+                frame.names_secret |= classify::holds_secret(value);
             }
-            Some("value") if !classify::is_harmless(value) => frame.values.push(leaf.clone()),
+            Some("value") if !classify::is_harmless(value) => frame.values.push(leaf..leaf + 1),
             Some(_) | None => {}
         }
     }
 
-    fn hide(&mut self, text: &str, leaf: &ScalarSpan) {
+    fn hide(&mut self, leaf: &ScalarSpan) {
         let is_block = matches!(leaf.style, ScalarStyle::Literal | ScalarStyle::Folded);
         self.found.push(Edit {
             span: leaf.span.clone(),
@@ -246,32 +258,33 @@ impl SecretScanner {
             },
         });
         // A tag such as `!!int` would be invalid for the placeholder.
-        if let Some(span) = tag_before(text, leaf.span.start) {
+        if let Some(span) = leaf.tag.clone() {
             let form = EditKind::Remove;
             self.found.push(Edit { span, form });
         }
     }
 
     /// Redacts secrets inside a scalar, which may be an embedded document.
-    fn embedded(&mut self, text: &str, leaf: &ScalarSpan) {
+    fn embedded(&mut self, text: &str, value: &str, leaf: &ScalarSpan) {
         let inside = leaf.inside();
-        let mut parts = Vec::new();
-        if text[inside.clone()].contains('\n') {
-            patterns::lines(&text[inside.clone()], &mut parts);
-            for part in &mut parts {
-                *part = part.start + inside.start..part.end + inside.start;
-            }
-        } else {
-            patterns::pairs(text, inside.clone(), &mut parts);
+        let source = &text[inside.clone()];
+        // Escapes hide line breaks and quotes from the patterns.
+        let is_escaped = leaf.style == ScalarStyle::DoubleQuoted && source.contains('\\');
+        if is_escaped && !secrets_in(value).is_empty() {
+            self.hide(leaf);
+            return;
         }
-        patterns::anywhere(text, inside, &mut parts);
-        parts.retain(|part| !part.is_empty());
-        if parts.iter().all(|part| leaf.can_replace(text, part)) {
+        let mut parts = secrets_in(source);
+        for part in &mut parts {
+            *part = part.start + inside.start..part.end + inside.start;
+        }
+        let first = parts.iter().min_by_key(|part| part.start);
+        if first.is_none_or(|part| leaf.can_replace(text, part)) {
             let form = EditKind::Part;
             self.found
                 .extend(parts.into_iter().map(|span| Edit { span, form }));
         } else {
-            self.hide(text, leaf);
+            self.hide(leaf);
         }
     }
 
@@ -293,6 +306,7 @@ impl SecretScanner {
 
     fn open(&mut self, is_map: bool, in_flow: bool, anchor: usize) {
         let mut scope = self.scope();
+        let wraps_secret = scope.shallow;
         scope.shallow &= !is_map;
         let above = self.frames.last();
         self.frames.push(OpenCollection {
@@ -304,6 +318,7 @@ impl SecretScanner {
             expects_value: false,
             names_secret: false,
             values: Vec::new(),
+            wraps_secret,
             names_attribute: false,
             keys: Vec::new(),
             after_flag: false,
@@ -312,7 +327,7 @@ impl SecretScanner {
         });
     }
 
-    fn close(&mut self, text: &str) {
+    fn close(&mut self) {
         let Some(frame) = self.frames.pop() else {
             return;
         };
@@ -320,26 +335,44 @@ impl SecretScanner {
             self.anchors
                 .insert(frame.anchor, frame.leaves_before..self.leaves.len());
         }
-        let values = frame.values.iter().filter(|_| frame.names_secret);
-        let keys = frame.keys.iter().filter(|_| !frame.names_attribute);
-        for leaf in values.chain(keys) {
-            self.hide(text, leaf);
+        if frame.names_secret {
+            self.deferred.extend(frame.values);
+        }
+        for leaf in frame.keys.iter().filter(|_| !frame.names_attribute) {
+            self.hide(leaf);
         }
         self.value_done();
     }
 
     /// Redacts the anchored value of an alias that is used as a secret.
-    fn alias(&mut self, text: &str, anchor: usize) {
+    fn alias(&mut self, anchor: usize) {
         let scope = self.scope();
-        let frame = self.frames.last();
-        let is_value = frame.is_none_or(|frame| !frame.is_map || frame.expects_value);
-        if is_value && (scope.deep || scope.shallow || scope.headers) {
-            let leaves = self.anchors.get(&anchor).cloned().unwrap_or_default();
-            for leaf in self.leaves.get(leaves).unwrap_or_default().to_vec() {
-                self.hide(text, &leaf);
-            }
+        let leaves = self.anchors.get(&anchor).cloned().unwrap_or_default();
+        if self.follows_flag("") || scope != SecretScope::default() {
+            self.deferred.push(leaves);
+        } else if let Some(frame) = self.frames.last_mut()
+            && frame.key.as_deref() == Some("value")
+        {
+            frame.values.push(leaves);
         }
         self.value_done();
+    }
+
+    /// Redacts each deferred leaf once, regardless of how many aliases refer to it.
+    fn hide_deferred(&mut self) {
+        let mut ranges = std::mem::take(&mut self.deferred);
+        ranges.sort_unstable_by_key(|range| range.start);
+        let leaves = std::mem::take(&mut self.leaves);
+        let mut done = 0;
+        for range in ranges {
+            for leaf in leaves
+                .get(range.start.max(done)..range.end)
+                .unwrap_or_default()
+            {
+                self.hide(leaf);
+            }
+            done = done.max(range.end);
+        }
     }
 
     /// Completes a node. In a map, this alternates between keys and values.
@@ -353,31 +386,39 @@ impl SecretScanner {
     }
 }
 
-/// Returns whether a value has the placeholder as its URL password or HTTP credentials.
+/// Finds secrets in the text of one scalar.
+fn secrets_in(text: &str) -> Vec<Span> {
+    let mut spans = Vec::new();
+    if text.contains('\n') {
+        patterns::lines(text, &mut spans);
+    } else {
+        patterns::pairs(text, 0..text.len(), &mut spans);
+    }
+    patterns::anywhere(text, 0..text.len(), &mut spans);
+    spans.retain(|span| !span.is_empty());
+    spans
+}
+
+/// Returns whether a value has the placeholder in a URL, a flag or HTTP credentials.
 fn has_placeholder(value: &str) -> bool {
     let credentials = ["Bearer ", "Basic "];
     let mut bare = credentials
         .iter()
         .filter_map(|scheme| value.strip_prefix(scheme));
-    value.contains("[REDACTED]@") || bare.any(|bare| bare == REPLACEMENT)
+    let is_url_or_flag = ["http://", "https://", "--"]
+        .iter()
+        .any(|start| value.starts_with(start));
+    is_url_or_flag && value.contains(REPLACEMENT)
+        || value.contains("[REDACTED]@")
+        || bare.any(|bare| bare == REPLACEMENT)
 }
 
-/// Returns the tag of the scalar at `start`, skipping an anchor and a block indicator.
-fn tag_before(text: &str, start: usize) -> Option<Span> {
-    let mut end = start;
-    for _ in 0..3 {
-        let before = text[..end].trim_end();
-        let from = before.rfind(char::is_whitespace).map_or(0, |at| at + 1);
-        let word = &before[from..];
-        if let Some(tag) = word.find('!') {
-            return Some(from + tag..before.len());
-        }
-        if !word.starts_with(['&', '|', '>']) {
-            return None;
-        }
-        end = from;
-    }
-    None
+/// Finds a scalar's tag in the gap before it.
+fn tag_before(text: &str, gap: Span) -> Option<Span> {
+    let before = text.get(gap.clone())?;
+    let start = before[..before.rfind('!')?].trim_end_matches('!').len();
+    let len = before[start..].find(char::is_whitespace)?;
+    Some(gap.start + start..gap.start + start + len)
 }
 
 /// Replaces everything but comment text with spaces, preserving byte offsets.

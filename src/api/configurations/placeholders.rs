@@ -1,0 +1,57 @@
+//! Rejects files copied from redacted output, which would send placeholders to agents.
+
+use ampora_proto::config::{File, Files};
+
+use super::{find, find_version, read_files};
+use crate::api::Api;
+use crate::api::problem::{Code, Problem, ProblemDetail};
+use crate::api::reject::read_error;
+use crate::tasks::heavy;
+use crate::view::redact::{self, REPLACEMENT};
+
+/// Checks the files of a new version of the configuration `name`.
+///
+/// Processors use the placeholder as a value too, so it is only an error where a secret clearly
+/// belongs, or where the newest version has one.
+///
+/// # Errors
+///
+/// Returns 422 with the first such line.
+pub(super) async fn reject(api: &Api, name: &str, files: &Files) -> Result<(), Problem> {
+    if !files.iter().any(|file| text(file).contains(REPLACEMENT)) {
+        return Ok(());
+    }
+    let newest = match find(api, name) {
+        Ok((known, _)) => Some(read_files(api, find_version(&known, "newest", "")?).await?),
+        Err(_) => None,
+    };
+    let files = files.clone();
+    let found = heavy(move || {
+        files.iter().enumerate().find_map(|(at, file)| {
+            let line = redact::placeholder(text(file)).or_else(|| {
+                let original = newest.as_ref()?.iter().find(|old| old.name == file.name)?;
+                redact::copied_placeholder(text(file), &original.body)
+            });
+            Some((at, line?))
+        })
+    });
+    let Some((at, line)) = found.await.map_err(|error| read_error(&error))? else {
+        return Ok(());
+    };
+    let detail = format!(
+        "line {line} has {REPLACEMENT} in place of a secret: read the version with ?raw=true, or \
+         `ampora configs show NAME --raw`, and change that text"
+    );
+    Err(
+        Problem::new(Code::ValidationFailed, &detail).with(ProblemDetail {
+            pointer: Some(format!("/files/{at}/body")),
+            line: Some(line as u64),
+            column: None,
+            detail,
+        }),
+    )
+}
+
+fn text(file: &File) -> &str {
+    std::str::from_utf8(&file.body).unwrap_or_default()
+}
