@@ -103,6 +103,9 @@ pub(crate) struct ClusterNode {
 
 impl AgentCounts {
     fn add(&mut self, record: &AgentRecord, state: AgentState) {
+        if !record.is_described() {
+            return;
+        }
         let is_healthy = record.health.as_ref().map(|health| health.healthy);
         let count = match (state, is_healthy) {
             (AgentState::Connected, Some(true)) => &mut self.healthy,

@@ -334,7 +334,7 @@ impl TestApp {
         outcome
     }
 
-    fn batch(&self, op: SessionOp) -> OpOutcome {
+    pub(crate) fn batch(&self, op: SessionOp) -> OpOutcome {
         let number = {
             let mut state = self.memory.state.lock();
             state.batch += 1;

@@ -1,7 +1,8 @@
 //! Tests of the cluster endpoints.
 
-use ampora_raft::ids::{Epoch, NodeId};
-use ampora_raft::proposal::Proposal;
+use ampora_raft::ids::{Epoch, InstanceUid, NodeId};
+use ampora_raft::proposal::{Proposal, SessionOp};
+use ampora_raft::records::Transport;
 use http::Method;
 use serde_json::{Value, json};
 
@@ -334,4 +335,18 @@ async fn feature_level_rises_only_to_what_all_nodes_support() {
     app.post_cluster("/feature-level", json!({"level": 1}))
         .await
         .problem(409, "level_refused");
+}
+
+#[tokio::test]
+async fn agents_without_a_description_are_not_counted() {
+    let app = TestApp::new();
+    app.agent(1, &[]);
+    let before = app.get("/cluster").await.ok(200);
+    app.batch(SessionOp::Claim {
+        uid: InstanceUid::from_u128(2),
+        expect: None,
+        transport: Transport::WebSocket,
+    });
+    let after = app.get("/cluster").await.ok(200);
+    assert_eq!(after["agents_by_state"], before["agents_by_state"]);
 }
