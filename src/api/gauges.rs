@@ -199,3 +199,25 @@ fn severity(part: &SubsystemHealth) -> f64 {
 fn to_gauge(number: u64) -> f64 {
     number as f64
 }
+
+#[cfg(test)]
+mod tests {
+    use super::STRIDE;
+    use crate::api::testing::TestApp;
+
+    #[tokio::test]
+    async fn a_scrape_yields_after_each_stride() {
+        let app = TestApp::new();
+        for number in 1..=4 * STRIDE as u128 {
+            app.agent(number, &[]);
+        }
+        let mut scrape = Box::pin(app.request(http::Method::GET, "/metrics").send());
+        let mut polls = 0;
+        let counted = std::future::poll_fn(|context| {
+            polls += 1;
+            scrape.as_mut().poll(context)
+        });
+        assert_eq!(counted.await.status, 200);
+        assert!(polls > 4, "{polls}");
+    }
+}
