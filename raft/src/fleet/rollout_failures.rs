@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use super::audit::{AuditedChange, Json};
 use super::context::Context;
-use super::limits::{AUDIT_ROWS, DETAIL_BYTES_MAX, FORGET_MAX, QUARANTINED_MAX};
+use super::limits::{AUDIT_ROWS, DETAIL_BYTES_MAX, FAILURES_MAX, FORGET_MAX, QUARANTINED_MAX};
 use super::rollout_records::Counted;
 use super::{Fleet, SAFETY_LEVEL};
 use crate::ids::{ConfigHash, InstanceUid};
@@ -79,6 +79,48 @@ impl Fleet {
             self.quarantine(cx, &group, &mut rollout, &failure.text);
         }
         self.put_rollout(cx, rollout);
+    }
+
+    /// Stops counting the failure of an agent that now runs the version and is healthy, such as a collector that took
+    /// longer to start than its supervisor waits. The rollout keeps the error message.
+    pub(super) fn withdraw_failure(
+        &mut self,
+        cx: &mut Context<'_>,
+        uid: InstanceUid,
+        hash: ConfigHash,
+    ) {
+        if self.meta.feature_level < SAFETY_LEVEL || cx.rows_left() < ROWS {
+            return;
+        }
+        let Some(group) = self
+            .agents
+            .get(&uid)
+            .and_then(|agent| self.desired(agent).group)
+        else {
+            return;
+        };
+        let Some(mut record) = self.open_rollout(&group.name).map(|open| (**open).clone()) else {
+            return;
+        };
+        // Each withdrawal wakes all nodes, so an agent must not alternate forever.
+        let reported: u64 = record
+            .failures
+            .iter()
+            .map(|failure| u64::from(failure.agents))
+            .sum();
+        if record.to.hash != hash || reported > FAILURES_MAX as u64 {
+            return;
+        }
+        let mut rollout = self.rollout_of(&group.name);
+        match &mut rollout.candidate {
+            Some(candidate) if candidate.hash == hash && candidate.failed.contains(&uid) => {
+                candidate.failed.retain(|failed| *failed != uid);
+            }
+            Some(_) | None => return,
+        }
+        self.put_rollout(cx, rollout);
+        record.counts.failed = record.counts.failed.saturating_sub(1);
+        self.put_rollout_record(cx, record);
     }
 
     /// Counts agents that stay unhealthy. The limit depends on the number of connected members.

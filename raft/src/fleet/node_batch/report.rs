@@ -39,10 +39,17 @@ impl Fleet {
         let placement = agent.description != known.description;
         agent.last_change_ms = cx.wall_ms;
         let failure = ReportedFailure::of(known, &agent);
+        let recovered = known
+            .config
+            .failed_hash
+            .filter(|_| agent.config.failed_hash.is_none());
         self.put_agent(cx, agent);
         cx.effect(Effect::AgentChanged { uid, placement });
         if let Some(failure) = failure {
             self.record_failure(cx, uid, &failure);
+        }
+        if let Some(hash) = recovered {
+            self.withdraw_failure(cx, uid, hash);
         }
         OpOutcome::Done
     }

@@ -62,10 +62,14 @@ fn come(log: &mut Log, n: u64, token: &str) {
 }
 
 fn fail(log: &mut Log, n: u64) {
+    report_status(log, n, ConfigStatus::Failed);
+}
+
+fn report_status(log: &mut Log, n: u64, status: ConfigStatus) {
     let update = AgentUpdate {
         config: Some(ConfigReport {
             hash: hash(2).0.to_vec(),
-            status: ConfigStatus::Failed,
+            status,
             error: "broken pipe".into(),
         }),
         ..AgentUpdate::default()
@@ -174,4 +178,29 @@ fn a_large_group_without_its_own_token_can_quarantine_a_settled_version() {
     assert_eq!(log.outcome(settle), Outcome::Done);
     report_unhealthy(&mut log, 600, 12_000);
     assert!(is_quarantined(&log));
+}
+
+#[test]
+fn agents_that_recover_no_longer_count_as_failed() {
+    let mut log = fleet(true, "env=prod");
+    fail(&mut log, 1);
+    for n in 2..=4 {
+        fail(&mut log, n);
+        report_status(&mut log, n, ConfigStatus::Applied);
+    }
+    assert!(!is_quarantined(&log));
+    assert_eq!(log.fleet.open_rollout("g").expect("open").counts.failed, 1);
+    fail(&mut log, 2);
+    fail(&mut log, 3);
+    assert!(is_quarantined(&log), "a new failure counts again");
+}
+
+#[test]
+fn an_agent_that_keeps_failing_and_recovering_ends_up_failed() {
+    let mut log = fleet(true, "env=prod");
+    for _ in 0..=FAILURES_MAX {
+        fail(&mut log, 1);
+        report_status(&mut log, 1, ConfigStatus::Applied);
+    }
+    assert_eq!(log.fleet.open_rollout("g").expect("open").counts.failed, 1);
 }
