@@ -102,7 +102,7 @@ pub(crate) struct ClusterNode {
 }
 
 impl AgentCounts {
-    fn add(&mut self, record: &AgentRecord, state: AgentState) {
+    fn add(&mut self, view: &View, record: &AgentRecord, state: AgentState) {
         if !record.is_described() {
             return;
         }
@@ -115,7 +115,14 @@ impl AgentCounts {
             (AgentState::Disconnected, _) => &mut self.disconnected,
         };
         *count += 1;
-        self.config_failed += usize::from(record.config.status == ConfigStatus::Failed);
+        // A supervisor reports APPLIED after a rollback, and while its collector crashes.
+        let is_desired = |hash| {
+            let desired = view.fleet.desired(record).version;
+            desired.is_some_and(|version| version.hash == hash)
+        };
+        let has_failed = record.config.status == ConfigStatus::Failed
+            || record.config.failed_hash.is_some_and(is_desired);
+        self.config_failed += usize::from(has_failed);
     }
 }
 
@@ -239,7 +246,7 @@ async fn count_agents(
         for record in view.fleet.agent_records(after).take(STRIDE) {
             seen += 1;
             after = Some(record.uid);
-            agents.add(record, presenter.state(record));
+            agents.add(view, record, presenter.state(record));
             if let Some(session) = record.session
                 && view.fleet.session_valid(record)
             {

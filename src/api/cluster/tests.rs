@@ -2,7 +2,7 @@
 
 use ampora_raft::ids::{Epoch, InstanceUid, NodeId};
 use ampora_raft::proposal::{Proposal, SessionOp};
-use ampora_raft::records::Transport;
+use ampora_raft::records::{ConfigStatus, Transport};
 use http::Method;
 use serde_json::{Value, json};
 
@@ -349,4 +349,23 @@ async fn agents_without_a_description_are_not_counted() {
     });
     let after = app.get("/cluster").await.ok(200);
     assert_eq!(after["agents_by_state"], before["agents_by_state"]);
+}
+
+#[tokio::test]
+async fn an_agent_that_rolled_back_counts_as_failed() {
+    let app = TestApp::new();
+    let uid = app.agent(1, &[]);
+    let old = app.version("edge", "a: 1").await;
+    let new = app.version("edge", "a: 2").await;
+    let group = json!({"selector": "*", "configuration": {"name": "edge"}, "pace": "all-at-once"});
+    app.write(Method::PUT, "/groups/all")
+        .json(&group)
+        .send()
+        .await
+        .ok(201);
+    for (version, status) in [(new, ConfigStatus::Failed), (old, ConfigStatus::Applied)] {
+        app.report_config(uid, version["hash"].as_str().unwrap(), status, "");
+    }
+    let cluster = app.get("/cluster").await.ok(200);
+    assert_eq!(cluster["agents_by_state"]["config_failed"], 1);
 }
