@@ -8,6 +8,7 @@
 //!
 //! The crate does not depend on OpAMP, HTTP or sled.
 
+pub mod bulk;
 pub mod consensus;
 pub mod effect;
 pub mod fleet;

@@ -1,6 +1,7 @@
 //! Proposals: the commands that change the fleet, and the log entries made from them. Variants are only appended.
 
 mod batch;
+mod dispatch;
 mod notes;
 mod proposer;
 mod rollout;
@@ -12,12 +13,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::{ConfigHash, DispatchId, Epoch, Fence, InstanceUid, NodeId, RolloutId};
 use crate::records::{
-    Action, BrowserChange, DeliveryError, EnrollmentToken, FileMeta, JoinToken, MemberRole, Pace,
-    Peer, RolloutRules, Target, Token,
+    BrowserChange, EnrollmentToken, FileMeta, JoinToken, MemberRole, Pace, Peer, RolloutRules,
+    Token,
 };
 use crate::selector::Selector;
 
 pub use batch::{NodeBatch, SessionOp};
+pub use dispatch::{CreateDispatch, DispatchMove, Mark, MarkDeliveries, MarkTo};
 pub use notes::{
     NoteClock, NoteProgress, NoteRead, NoteSnapshot, NoteVersionRead, RawBody, SilenceNote,
     SnapshotStep,
@@ -331,6 +333,13 @@ pub enum Proposal {
     ChangeBrowserSessions(Arc<str>, BrowserChange),
     /// Records that agents fell silent, or no longer are. At most [`crate::fleet::limits::OPS_MAX`].
     NoteSilence(Vec<(InstanceUid, SilenceNote)>),
+    /// Advances a bulk action.
+    MoveDispatch {
+        /// The dispatch.
+        dispatch: DispatchId,
+        /// The step.
+        to: DispatchMove,
+    },
 }
 
 /// See [`Proposal::RegisterNode`].
@@ -407,19 +416,6 @@ pub enum Assign {
     },
 }
 
-/// See [`Proposal::CreateDispatch`].
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CreateDispatch {
-    /// The action to perform.
-    pub action: Action,
-    /// The agents to address.
-    pub target: Target,
-    /// The capability bits that an agent needs.
-    pub requires: u64,
-    /// The time until it expires, 1 to 604800 s. Values outside are clamped.
-    pub expires_in_ms: u64,
-}
-
 /// See [`Proposal::SetLabels`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SetLabels {
@@ -460,42 +456,4 @@ pub enum Retention {
         /// Removes only bodies whose first part has this log index or a lower one.
         until_index: u64,
     },
-}
-
-/// See [`Proposal::MarkDeliveries`].
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MarkDeliveries {
-    /// The node that sends the marks.
-    pub node: NodeId,
-    /// The epoch. A node with another epoch is fenced.
-    pub epoch: Epoch,
-    /// The marks, at most 256.
-    pub marks: Vec<Mark>,
-}
-
-/// The new state of one delivery.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Mark {
-    /// The dispatch.
-    pub dispatch: DispatchId,
-    /// The agent.
-    pub agent: InstanceUid,
-    /// The new state.
-    pub to: MarkTo,
-}
-
-/// The states that a node can set.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum MarkTo {
-    /// Queued deliveries become sent. Rejected unless `fence` belongs to the agent's current session.
-    Sent {
-        /// The fence of the session.
-        fence: Fence,
-        /// The pushed configuration, if any.
-        hash: Option<ConfigHash>,
-    },
-    /// Sent deliveries succeed.
-    Succeeded,
-    /// Queued or sent deliveries fail.
-    Failed(DeliveryError),
 }

@@ -26,7 +26,7 @@ pub(super) struct Check {
 
 fn is_end(state: &DeliveryState) -> bool {
     match state {
-        DeliveryState::Queued | DeliveryState::Sent => false,
+        DeliveryState::Held | DeliveryState::Queued | DeliveryState::Sent => false,
         DeliveryState::Succeeded
         | DeliveryState::Failed(_)
         | DeliveryState::Expired
@@ -45,7 +45,7 @@ impl Check {
         };
         let came_back = before.is_some_and(|before| {
             is_end(before) && *before != after.state
-                || *before == DeliveryState::Sent && after.state == DeliveryState::Queued
+                || *before == DeliveryState::Sent && after.state.is_pending()
         });
         if came_back {
             changed.book.violation(

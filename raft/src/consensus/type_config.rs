@@ -26,6 +26,7 @@ impl fmt::Display for Entry {
             Proposal::DeleteGroup { .. } => "DeleteGroup",
             Proposal::CreateDispatch(_) => "CreateDispatch",
             Proposal::ExpandDispatch { .. } => "ExpandDispatch",
+            Proposal::MoveDispatch { .. } => "MoveDispatch",
             Proposal::MarkDeliveries(_) => "MarkDeliveries",
             Proposal::CancelDispatch { .. } => "CancelDispatch",
             Proposal::ExpireDeliveries { .. } => "ExpireDeliveries",

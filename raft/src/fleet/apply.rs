@@ -67,6 +67,7 @@ impl Fleet {
             Proposal::DeleteGroup { name, revision } => self.delete_group(cx, name, *revision),
             Proposal::CreateDispatch(dispatch) => self.create_dispatch(cx, dispatch),
             Proposal::ExpandDispatch { dispatch, cursor } => self.expand(cx, *dispatch, *cursor),
+            Proposal::MoveDispatch { dispatch, to } => self.move_dispatch(cx, *dispatch, to),
             Proposal::MarkDeliveries(marks) => self.mark_deliveries(cx, marks),
             Proposal::CancelDispatch { dispatch } => self.cancel_dispatch(cx, *dispatch),
             Proposal::ExpireDeliveries { limit } => Ok(self.expire_deliveries(cx, *limit)),

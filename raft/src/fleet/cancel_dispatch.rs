@@ -8,7 +8,7 @@ use super::limits::DELIVERIES_STEP;
 use super::mark_deliveries::finished;
 use crate::ids::DispatchId;
 use crate::outcome::{Outcome, Rejection};
-use crate::records::{DeliveryState, DispatchState};
+use crate::records::{DeliveryState, DispatchState, StopReason};
 
 impl Fleet {
     pub(super) fn cancel_dispatch(
@@ -30,6 +30,9 @@ impl Fleet {
                 ("queued", Json::from(dispatch.counts.queued)),
             ]);
             cx.audit("dispatch.cancel", &id, before, Json::Null);
+            self.change_progress(cx, id, |progress| {
+                progress.stopped.get_or_insert(StopReason::Cancelled);
+            });
         }
         for uid in &queued {
             if let Some(delivery) = self.delivery(id, *uid) {

@@ -1,7 +1,7 @@
-//! `CreateDispatch`: creates an instruction for one agent or for a selector.
+//! `CreateDispatch`: creates an instruction for one agent or for many.
 //!
 //! For one agent, the delivery is queued at once. For a selector, deliveries are created in steps by
-//! `ExpandDispatch`.
+//! `ExpandDispatch`, and for a fixed set of agents by `MoveDispatch`.
 
 use std::sync::Arc;
 
@@ -9,14 +9,15 @@ use super::audit::Json;
 use super::context::{Context, check_length, check_selector_size};
 use super::limits::{
     DELIVERIES_MAX, DISPATCHES_MAX, DISPATCHES_SLACK, EXPIRY_MAX_MS, EXPIRY_MIN_MS, KEY_BYTES_MAX,
-    MESSAGE_BYTES_MAX,
+    MESSAGE_BYTES_MAX, SELECTOR_BYTES_MAX,
 };
 use super::{Fleet, limit_reached};
 use crate::ids::{DispatchId, InstanceUid};
 use crate::outcome::{Outcome, Rejection};
 use crate::proposal::CreateDispatch;
 use crate::records::{
-    Action, AgentRecord, Counts, Delivery, DeliveryState, Dispatch, DispatchState, Target,
+    Action, AgentRecord, Bulk, BulkProgress, Counts, Delivery, DeliveryState, Dispatch,
+    DispatchState, Selection, Target,
 };
 
 impl Fleet {
@@ -35,7 +36,11 @@ impl Fleet {
         let lasts_ms = given.expires_in_ms.clamp(EXPIRY_MIN_MS, EXPIRY_MAX_MS);
         let state = match &given.target {
             Target::Agent(_) => DispatchState::Active,
-            Target::Selector(_) => DispatchState::Expanding { cursor: None },
+            Target::Bulk(bulk) if bulk.eligible == 0 => DispatchState::Done {
+                finished_ms: cx.wall_ms,
+                finished_at_ms: cx.time_ms,
+            },
+            Target::Selector(_) | Target::Bulk(_) => DispatchState::Expanding { cursor: None },
         };
         let dispatch = Dispatch {
             id,
@@ -63,6 +68,7 @@ impl Fleet {
         let uid = match &given.target {
             Target::Agent(uid) => uid,
             Target::Selector(selector) => return check_selector_size(selector),
+            Target::Bulk(bulk) => return check_bulk(bulk),
         };
         let agent = self.agent(*uid).ok_or(Rejection::UnknownAgent(*uid))?;
         if can_take(agent, &given.action, given.requires) {
@@ -97,6 +103,17 @@ pub fn can_take(agent: &AgentRecord, action: &Action, requires: u64) -> bool {
     understands && agent.capabilities & requires == requires
 }
 
+fn check_bulk(bulk: &Bulk) -> Result<(), Rejection> {
+    if bulk.progress != BulkProgress::default() {
+        return Err(Rejection::CursorMoved);
+    }
+    match &bulk.selection {
+        Selection::Selector(selector) => small(selector),
+        Selection::Agents => Ok(()),
+        Selection::Filter { text, .. } => short(text, SELECTOR_BYTES_MAX, "filter"),
+    }
+}
+
 fn check_action(action: &Action) -> Result<(), Rejection> {
     match action {
         Action::Restart | Action::PushConfig => Ok(()),
@@ -115,14 +132,14 @@ fn check_action(action: &Action) -> Result<(), Rejection> {
     }
 }
 
-/// Creates a delivery that is queued, or has already failed.
+/// Creates a delivery that is pending, or has already failed.
 pub(super) fn new_delivery(
     cx: &Context<'_>,
     dispatch: DispatchId,
     agent: InstanceUid,
     state: DeliveryState,
 ) -> Delivery {
-    let finished = state != DeliveryState::Queued;
+    let finished = !state.is_pending();
     Delivery {
         dispatch,
         agent,

@@ -6,7 +6,7 @@ use super::limits::{DELIVERIES_MAX, DELIVERIES_STEP, EXPAND_LOOKED_AT_MAX};
 use super::{Fleet, limit_reached};
 use crate::ids::{DispatchId, InstanceUid};
 use crate::outcome::{Outcome, Rejection};
-use crate::records::{DeliveryError, DeliveryState, Dispatch, DispatchState, Target};
+use crate::records::{DeliveryError, DeliveryState, Dispatch, DispatchState};
 
 /// The result of one step.
 struct ExpansionStep {
@@ -28,20 +28,21 @@ impl Fleet {
             .dispatches
             .get(&id)
             .ok_or(Rejection::UnknownDispatch(id))?;
-        if dispatch.state != (DispatchState::Expanding { cursor: seen }) {
+        if dispatch.state != (DispatchState::Expanding { cursor: seen })
+            || dispatch.target.selector().is_none()
+        {
             return Err(Rejection::CursorMoved);
         }
         let dispatch = dispatch.clone();
-        if self.deliveries.len() >= DELIVERIES_MAX && self.derived.finished.len() == 0 {
-            return Err(limit_reached("deliveries", DELIVERIES_MAX));
-        }
-        self.retire(cx);
-        let found = self.scan(&dispatch, seen);
+        let capacity = self.make_room_for_deliveries(cx)?;
+        let found = self.scan(&dispatch, seen, capacity);
         for (uid, capable) in &found.matching {
-            let state = if *capable {
-                DeliveryState::Queued
-            } else {
+            let state = if !capable {
                 DeliveryState::Failed(DeliveryError::LacksCapability)
+            } else if dispatch.target.bulk().is_some() {
+                DeliveryState::Held
+            } else {
+                DeliveryState::Queued
             };
             let delivery = new_delivery(cx, id, *uid, state);
             self.put_delivery(cx, delivery);
@@ -58,10 +59,26 @@ impl Fleet {
         Ok(touched(found.matching.len(), found.more))
     }
 
-    fn scan(&self, dispatch: &Dispatch, after: Option<InstanceUid>) -> ExpansionStep {
-        let capacity = DELIVERIES_MAX
-            .saturating_sub(self.deliveries.len())
-            .min(DELIVERIES_STEP);
+    /// Removes finished dispatches if necessary, and returns how many deliveries this entry may create.
+    pub(super) fn make_room_for_deliveries(
+        &mut self,
+        cx: &mut Context<'_>,
+    ) -> Result<usize, Rejection> {
+        if self.deliveries.len() >= DELIVERIES_MAX && self.derived.finished.len() == 0 {
+            return Err(limit_reached("deliveries", DELIVERIES_MAX));
+        }
+        self.retire(cx);
+        let free = DELIVERIES_MAX.saturating_sub(self.deliveries.len());
+        Ok(free.min(DELIVERIES_STEP))
+    }
+
+    fn scan(
+        &self,
+        dispatch: &Dispatch,
+        after: Option<InstanceUid>,
+        capacity: usize,
+    ) -> ExpansionStep {
+        let selector = dispatch.target.selector();
         let mut found = ExpansionStep {
             matching: Vec::new(),
             cursor: after,
@@ -73,10 +90,7 @@ impl Fleet {
                 break;
             }
             found.cursor = Some(agent.uid);
-            let chosen = match &dispatch.target {
-                Target::Agent(uid) => agent.uid == *uid,
-                Target::Selector(selector) => selector.matches(agent),
-            };
+            let chosen = selector.is_some_and(|selector| selector.matches(agent));
             // An agent that changed its uid may already have a delivery after the cursor.
             if chosen && self.delivery(dispatch.id, agent.uid).is_none() {
                 let capable = can_take(agent, &dispatch.action, dispatch.requires);

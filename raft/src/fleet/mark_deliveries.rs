@@ -64,7 +64,8 @@ impl Fleet {
             (DeliveryState::Queued, MarkTo::Succeeded)
             | (DeliveryState::Sent, MarkTo::Sent { .. })
             | (
-                DeliveryState::Succeeded
+                DeliveryState::Held
+                | DeliveryState::Succeeded
                 | DeliveryState::Failed(_)
                 | DeliveryState::Expired
                 | DeliveryState::Cancelled,
@@ -133,6 +134,7 @@ fn failed(error: &DeliveryError) -> DeliveryState {
         | DeliveryError::Unconfirmed
         | DeliveryError::NothingAssigned
         | DeliveryError::MailboxFull
+        | DeliveryError::Offline
         | DeliveryError::AgentForgotten => error.clone(),
     })
 }

@@ -43,6 +43,7 @@ pub mod limits;
 mod load;
 mod mark_deliveries;
 mod member_notes;
+mod move_dispatch;
 mod move_rollout;
 mod named_lease;
 mod node_batch;
@@ -162,6 +163,8 @@ struct Derived {
     expiry: Index<(u64, DispatchId)>,
     /// Dispatches that are being expanded.
     expanding: Index<DispatchId>,
+    /// Bulk actions that are not finished.
+    open_bulk: Index<DispatchId>,
     /// Finished dispatches that can be removed, oldest first.
     finished: Index<DispatchId>,
     /// API tokens by the hash of their secret.

@@ -208,7 +208,7 @@ impl Fleet {
             .map(|(_, value)| value)
     }
 
-    /// Iterates over the dispatches with a queued delivery for this agent, oldest first.
+    /// Iterates over the dispatches with a held or queued delivery for this agent, oldest first.
     pub fn queued_for(&self, agent: InstanceUid) -> impl Iterator<Item = DispatchId> {
         let range = (agent, DispatchId(0))..=(agent, DispatchId(u64::MAX));
         self.derived
@@ -217,7 +217,7 @@ impl Fleet {
             .map(|(_, id)| *id)
     }
 
-    /// Iterates over the agents with a queued delivery of this dispatch, sorted by uid.
+    /// Iterates over the agents with a held or queued delivery of this dispatch, sorted by uid.
     pub fn queued_of(&self, id: DispatchId) -> impl Iterator<Item = InstanceUid> {
         let range = (id, FIRST)..=(id, LAST);
         let queued = &self.derived.queued_by_dispatch;

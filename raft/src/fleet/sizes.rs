@@ -5,12 +5,12 @@
 //! option or tag counts 1, a hash 33 and a uid 17 bytes.
 
 use crate::proposal::{
-    Assign, CreateVersion, Entry, Mark, MarkTo, Origin, Proposal, PutGroup, RegisterNode,
-    Retention, RolloutMove, SessionOp,
+    Assign, CreateVersion, DispatchMove, Entry, Mark, MarkTo, Origin, Proposal, PutGroup,
+    RegisterNode, Retention, RolloutMove, SessionOp,
 };
 use crate::records::{
     Action, AgentRecord, AgentUpdate, DeliveryError, Description, EnrollmentToken, Health,
-    JoinToken, PackageAggregate, Peer, Target, Token,
+    JoinToken, PackageAggregate, Peer, Selection, Target, Token,
 };
 
 const NUMBER: usize = 9;
@@ -117,13 +117,10 @@ fn proposal_bytes(proposal: &Proposal) -> usize {
         Proposal::PutGroup(group) => group_bytes(group),
         Proposal::DeleteGroup { name, .. } => text(name) + 1 + NUMBER,
         Proposal::CreateDispatch(dispatch) => {
-            let target = match &dispatch.target {
-                Target::Agent(_) => UID,
-                Target::Selector(selector) => selector.bytes(),
-            };
-            2 + action_bytes(&dispatch.action) + target + 2 * NUMBER
+            2 + action_bytes(&dispatch.action) + target_bytes(&dispatch.target) + 2 * NUMBER
         }
         Proposal::ExpandDispatch { .. } => NUMBER + 1 + UID,
+        Proposal::MoveDispatch { to, .. } => dispatch_move_bytes(to),
         Proposal::MarkDeliveries(given) => {
             3 * NUMBER + given.marks.iter().map(mark_bytes).sum::<usize>()
         }
@@ -242,6 +239,26 @@ fn retention_bytes(given: &Retention) -> usize {
         Retention::ExpireKeys => 0,
         Retention::DropStaged { .. } => NUMBER,
     }
+}
+
+fn target_bytes(target: &Target) -> usize {
+    match target {
+        Target::Agent(_) => UID,
+        Target::Selector(selector) => selector.bytes(),
+        Target::Bulk(bulk) => {
+            let selection = match &bulk.selection {
+                Selection::Selector(selector) => selector.bytes(),
+                Selection::Agents => 0,
+                Selection::Filter { text: filter, .. } => text(filter) + NUMBER,
+            };
+            4 + selection + 6 * NUMBER + bulk.progress.unhealthy.len() * UID
+        }
+    }
+}
+
+fn dispatch_move_bytes(to: &DispatchMove) -> usize {
+    let (agents, unhealthy) = to.lists();
+    1 + 4 * NUMBER + (agents.len() + unhealthy.len()) * UID
 }
 
 fn action_bytes(action: &Action) -> usize {

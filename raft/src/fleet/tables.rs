@@ -323,12 +323,15 @@ impl Derived {
         let expanding = matches!(dispatch.state, DispatchState::Expanding { .. });
         let done = matches!(dispatch.state, DispatchState::Done { .. });
         set(&mut self.expiry, deadline, dispatch.counts.queued > 0);
-        set(&mut self.expanding, dispatch.id, expanding);
+        let has_selector = dispatch.target.selector().is_some();
+        let is_bulk = dispatch.target.bulk().is_some();
+        set(&mut self.expanding, dispatch.id, expanding && has_selector);
+        set(&mut self.open_bulk, dispatch.id, is_bulk && !done);
         set(&mut self.finished, dispatch.id, done);
     }
 
     pub(super) fn index_delivery(&mut self, key: (DispatchId, InstanceUid), state: &DeliveryState) {
-        let queued = *state == DeliveryState::Queued;
+        let queued = state.is_pending();
         set(&mut self.queued, (key.1, key.0), queued);
         set(&mut self.queued_by_dispatch, key, queued);
         set(&mut self.sent, key, *state == DeliveryState::Sent);
@@ -356,7 +359,7 @@ impl Counts {
     /// The counter for a state.
     pub(super) fn of(&mut self, state: &DeliveryState) -> &mut u32 {
         match state {
-            DeliveryState::Queued => &mut self.queued,
+            DeliveryState::Held | DeliveryState::Queued => &mut self.queued,
             DeliveryState::Sent => &mut self.sent,
             DeliveryState::Succeeded => &mut self.succeeded,
             DeliveryState::Failed(_) => &mut self.failed,

@@ -50,6 +50,7 @@ impl Proposal {
             | Self::RegisterNode(_)
             | Self::NodeBatch(_)
             | Self::ExpandDispatch { .. }
+            | Self::MoveDispatch { .. }
             | Self::MarkDeliveries(_)
             | Self::ExpireDeliveries { .. }
             | Self::Asked { .. }
@@ -83,6 +84,7 @@ impl Proposal {
             Self::Asked { proposal, .. } => proposal.level(),
             Self::UnderLease { proposal, .. } => proposal.level().max(2),
             Self::NodeBatch(batch) => batch.level(),
+            Self::CreateDispatch(given) if given.target.bulk().is_some() => SAFETY_LEVEL,
             Self::CreateVersion(_)
             | Self::PutGroup(_)
             | Self::DeleteGroup { .. }
@@ -129,6 +131,7 @@ impl Proposal {
             | Self::RedeemJoinToken { .. } => 2,
             Self::SetMemberRole { .. } | Self::TransferLeader { .. } => 3,
             Self::NoteProgress(_)
+            | Self::MoveDispatch { .. }
             | Self::NoteClock(_)
             | Self::NoteSilence(_)
             | Self::NoteVersionRead(_)

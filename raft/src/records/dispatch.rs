@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::{Bulk, Selection};
 use crate::ids::{ConfigHash, DispatchId, Epoch, Fence, InstanceUid, NodeId};
 use crate::selector::Selector;
 
@@ -57,6 +58,30 @@ pub enum Target {
     Agent(InstanceUid),
     /// All agents that match when the expansion reaches them. It proceeds in the order of uids.
     Selector(Selector),
+    /// Agents whose deliveries are held until they are released. Requires [`crate::fleet::SAFETY_LEVEL`].
+    Bulk(Box<Bulk>),
+}
+
+impl Target {
+    /// The selector that is expanded to deliveries; `None` if the agents are named by uid.
+    pub fn selector(&self) -> Option<&Selector> {
+        match self {
+            Self::Agent(_) => None,
+            Self::Selector(selector) => Some(selector),
+            Self::Bulk(bulk) => match &bulk.selection {
+                Selection::Selector(selector) => Some(selector),
+                Selection::Agents | Selection::Filter { .. } => None,
+            },
+        }
+    }
+
+    /// The bulk action, if this is one.
+    pub fn bulk(&self) -> Option<&Bulk> {
+        match self {
+            Self::Bulk(bulk) => Some(bulk),
+            Self::Agent(_) | Self::Selector(_) => None,
+        }
+    }
 }
 
 /// The state of a dispatch.
@@ -81,7 +106,7 @@ pub enum DispatchState {
 /// The number of deliveries of a dispatch in each state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Counts {
-    /// Waiting to be sent.
+    /// Waiting to be sent, including those that are held.
     pub queued: u32,
     /// Sent to the agent.
     pub sent: u32,
@@ -93,6 +118,13 @@ pub struct Counts {
     pub expired: u32,
     /// Cancelled before they were sent.
     pub cancelled: u32,
+}
+
+impl Counts {
+    /// The number of deliveries in any state.
+    pub fn total(&self) -> u32 {
+        self.queued + self.sent + self.succeeded + self.failed + self.expired + self.cancelled
+    }
 }
 
 /// A dispatch for one agent.
@@ -118,7 +150,7 @@ pub struct Delivery {
     pub sent_hash: Option<ConfigHash>,
 }
 
-/// The state of a delivery: `Queued → Sent → Succeeded | Failed | Expired | Cancelled`.
+/// The state of a delivery: `[Held →] Queued → Sent → Succeeded | Failed | Expired | Cancelled`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DeliveryState {
     /// Waiting for the agent.
@@ -133,6 +165,15 @@ pub enum DeliveryState {
     Expired,
     /// Cancelled before it was sent.
     Cancelled,
+    /// Waiting for its batch. It is counted and shown as queued, but cannot be sent.
+    Held,
+}
+
+impl DeliveryState {
+    /// Returns `true` if the delivery is held or queued.
+    pub fn is_pending(&self) -> bool {
+        matches!(self, Self::Held | Self::Queued)
+    }
 }
 
 /// Why a delivery failed. Each error has a stable text in the REST API.
@@ -152,4 +193,6 @@ pub enum DeliveryError {
     MailboxFull,
     /// The agent was removed from the fleet.
     AgentForgotten,
+    /// The agent disconnected before its turn in an action for connected agents.
+    Offline,
 }

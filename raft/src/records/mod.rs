@@ -5,6 +5,7 @@
 mod agent;
 mod audit;
 mod browser_session;
+mod bulk;
 mod cluster_head;
 mod configuration;
 mod dispatch;
@@ -30,6 +31,7 @@ pub use agent::{
 };
 pub use audit::{AuditHead, AuditRecord};
 pub use browser_session::{BrowserChange, BrowserSession, BrowserSessions, LoginLink};
+pub use bulk::{Bulk, BulkProgress, Selection, StopReason};
 pub use cluster_head::ClusterHead;
 pub use configuration::{BodyMeta, Configuration, FileMeta, Version, VersionRef};
 pub use dispatch::{

@@ -1,6 +1,7 @@
 //! Log entries with every kind of proposal, and with every variant of the types in them.
 
 mod access;
+mod bulk;
 mod changes;
 pub(crate) mod cluster;
 
@@ -28,6 +29,7 @@ const KINDS: &[&str] = &[
     "delete_group",
     "create_dispatch",
     "expand_dispatch",
+    "move_dispatch",
     "mark_deliveries",
     "cancel_dispatch",
     "expire_deliveries",
@@ -87,6 +89,7 @@ fn kind(proposal: &Proposal) -> &'static str {
         Proposal::DeleteGroup { .. } => "delete_group",
         Proposal::CreateDispatch(_) => "create_dispatch",
         Proposal::ExpandDispatch { .. } => "expand_dispatch",
+        Proposal::MoveDispatch { .. } => "move_dispatch",
         Proposal::MarkDeliveries(_) => "mark_deliveries",
         Proposal::CancelDispatch { .. } => "cancel_dispatch",
         Proposal::ExpireDeliveries { .. } => "expire_deliveries",
@@ -408,6 +411,7 @@ fn proposals() -> Vec<Proposal> {
     ];
     all.extend(groups());
     all.extend(dispatches());
+    all.extend(bulk::proposals());
     all.extend(
         [Role::Viewer, Role::Operator, Role::Admin]
             .map(|role| Proposal::PutToken { token: token(role) }),

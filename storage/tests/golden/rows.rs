@@ -261,7 +261,16 @@ fn deliveries() -> Vec<Delivery> {
         sent_by: Some((NodeId(1), Epoch(2), Fence(3))),
         sent_hash: Some(hash(4)),
     };
-    states.into_iter().chain(failed).map(delivery).collect()
+    let bulk = [
+        DeliveryState::Held,
+        DeliveryState::Failed(DeliveryError::Offline),
+    ];
+    states
+        .into_iter()
+        .chain(failed)
+        .chain(bulk)
+        .map(delivery)
+        .collect()
 }
 
 fn op_outcomes() -> Vec<OpOutcome> {

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use super::Json;
 use crate::records::{
-    Action, Assignment, Dispatch, EnrollmentToken, Group, JoinToken, Pace, Role, Target, Token,
-    Version, VersionRef,
+    Action, Assignment, Dispatch, EnrollmentToken, Group, JoinToken, Pace, Role, Selection, Target,
+    Token, Version, VersionRef,
 };
 
 impl From<&Group> for Json {
@@ -78,11 +78,24 @@ impl From<&Dispatch> for Json {
         let target = match &dispatch.target {
             Target::Agent(uid) => ("agent", Self::text(uid)),
             Target::Selector(selector) => ("selector", Self::from(&selector.source)),
+            Target::Bulk(bulk) => match &bulk.selection {
+                Selection::Selector(selector) => ("selector", Self::from(&selector.source)),
+                Selection::Agents => ("agents", Self::from(bulk.eligible)),
+                Selection::Filter { text, .. } => ("filter", Self::from(text)),
+            },
+        };
+        let target = match dispatch.target.bulk() {
+            None => Self::object([target]),
+            Some(bulk) => Self::object([
+                target,
+                ("eligible", Self::from(bulk.eligible)),
+                ("in_batches", Self::from(bulk.in_batches)),
+            ]),
         };
         Self::object([
             ("action", Self::from(&dispatch.action)),
             ("expires_at_ms", Self::from(dispatch.expires_wall_ms)),
-            ("target", Self::object([target])),
+            ("target", target),
         ])
     }
 }

@@ -292,7 +292,9 @@ fn dispatches() -> impl Strategy<Value = Proposal> {
     ];
     let target = prop_oneof![
         agent().prop_map(Target::Agent),
-        chosen().prop_map(Target::Selector)
+        chosen().prop_map(Target::Selector),
+        (option::of(chosen()), 0..3_u32)
+            .prop_map(|(chosen, count)| super::bulk::target(chosen, count)),
     ];
     let id = || number().prop_map(DispatchId);
     prop_oneof![
@@ -304,6 +306,7 @@ fn dispatches() -> impl Strategy<Value = Proposal> {
         4 => (1..3_u64, 1..4_u64, vec(mark(), 0..6)).prop_map(|(node, epoch, marks)| {
             Proposal::MarkDeliveries(MarkDeliveries { node: NodeId(node), epoch: Epoch(epoch), marks })
         }),
+        3 => (id(), super::bulk::any_move(agent())).prop_map(|(dispatch, to)| Proposal::MoveDispatch { dispatch, to }),
         3 => id().prop_map(|dispatch| Proposal::CancelDispatch { dispatch }),
         3 => any::<u16>().prop_map(|limit| Proposal::ExpireDeliveries { limit }),
     ]

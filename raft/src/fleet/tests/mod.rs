@@ -5,6 +5,7 @@
 )]
 
 mod audit;
+mod bulk;
 mod cluster;
 mod deliveries;
 mod desired;

@@ -212,7 +212,7 @@ fn check_agents(before: &Fleet, after: &Fleet, applied: &Applied, entry: &Entry)
 }
 
 fn is_finished(delivery: &Delivery) -> bool {
-    !matches!(delivery.state, DeliveryState::Queued | DeliveryState::Sent)
+    !delivery.state.is_pending() && delivery.state != DeliveryState::Sent
 }
 
 fn check_deliveries(before: &Fleet, after: &Fleet, applied: &Applied) {
@@ -431,6 +431,7 @@ pub(super) fn aim(entry: &mut Entry, fleet: &Fleet) {
         Proposal::MarkDeliveries(marks) => aim_marks(marks, fleet),
         Proposal::TrimAudit { first, .. } => *first = fleet.audit().first,
         Proposal::ExpandDispatch { dispatch, cursor } => aim_expansion(dispatch, cursor, fleet),
+        Proposal::MoveDispatch { dispatch, .. } => super::bulk::aim(dispatch, fleet),
         Proposal::MoveRollout(_)
         | Proposal::LiftQuarantine { .. }
         | Proposal::RevertGroup { .. }

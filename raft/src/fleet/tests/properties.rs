@@ -26,6 +26,7 @@ fn kind(proposal: &Proposal) -> &'static str {
         Proposal::DeleteGroup { .. } => "delete group",
         Proposal::CreateDispatch(_) => "dispatch",
         Proposal::ExpandDispatch { .. } => "expand",
+        Proposal::MoveDispatch { .. } => "move dispatch",
         Proposal::MarkDeliveries(_) => "mark",
         Proposal::CancelDispatch { .. } => "cancel",
         Proposal::ExpireDeliveries { .. } => "expire",

@@ -1,0 +1,171 @@
+//! Plans the next step of a bulk action, as a pure function of the fleet and the time.
+//!
+//! A restart begins with [`FIRST_BATCH`] agents. Each batch is twice as large as the one before, up to a quarter of
+//! all agents, and opens when the agents of the previous one are healthy again or have run out of time. Disconnected
+//! agents take no place in a batch.
+
+use crate::fleet::Fleet;
+use crate::fleet::limits::{DELIVERIES_STEP, FAILURES_MAX};
+use crate::ids::InstanceUid;
+use crate::proposal::DispatchMove;
+use crate::records::{
+    Bulk, Delivery, DeliveryError, DeliveryState, Dispatch, DispatchState, ReleaseReason,
+    StopReason,
+};
+
+/// The size of the first batch. A restart of more agents runs in batches.
+pub const FIRST_BATCH: u32 = 10;
+
+/// How long the result of a batch must stay the same. A restart is confirmed before the health of the new process is
+/// in the log.
+pub const SETTLE_MS: u64 = 2_000;
+
+/// How long an action for connected agents waits for the last ones to reconnect, as they do after a node failed.
+pub const RECONNECT_MS: u64 = 30_000;
+
+/// How long the node that received the request may fail to add further agents.
+pub const INCOMPLETE_MS: u64 = 60_000;
+
+/// The next step of a bulk action.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Plan {
+    /// How long the planner must have come to the same kind of step before it is taken.
+    pub after_ms: u64,
+    /// The entries to propose, in order. There is at least one.
+    pub moves: Vec<DispatchMove>,
+}
+
+/// Returns the next step at fleet time `now_ms`; `None` while the action waits for agents.
+pub fn plan(fleet: &Fleet, dispatch: &Dispatch, now_ms: u64) -> Option<Plan> {
+    let bulk = dispatch.target.bulk()?;
+    let has_selector = dispatch.target.selector().is_some();
+    let stop = |after_ms, reason, unhealthy| {
+        let entries = (dispatch.counts.queued as usize).div_ceil(DELIVERIES_STEP);
+        let moves = vec![DispatchMove::Stop { reason, unhealthy }; entries.max(1)];
+        Some(Plan { after_ms, moves })
+    };
+    match dispatch.state {
+        DispatchState::Expanding { .. } if !has_selector => {
+            return stop(INCOMPLETE_MS, StopReason::Incomplete, Vec::new());
+        }
+        DispatchState::Active if dispatch.counts.queued > 0 => {}
+        DispatchState::Expanding { .. } | DispatchState::Active | DispatchState::Done { .. } => {
+            return None;
+        }
+    }
+    if let Some(reason) = bulk.progress.stopped {
+        return stop(0, reason, Vec::new());
+    }
+    let mut unhealthy = Vec::new();
+    if bulk.in_batches {
+        unhealthy = batch_result(fleet, dispatch, bulk, now_ms)?;
+        let limit = fleet.rollout_rules().quarantine_failures as usize;
+        if unhealthy.len() >= limit.clamp(1, FAILURES_MAX) {
+            return stop(SETTLE_MS, StopReason::Unhealthy, unhealthy);
+        }
+    }
+    if let Some(release) = next_batch(fleet, dispatch, bulk, &unhealthy) {
+        return Some(release);
+    }
+    if has_selector {
+        return None;
+    }
+    let pending = fleet.queued_of(dispatch.id);
+    let offline: Vec<_> = pending.filter(|uid| !is_connected(fleet, *uid)).collect();
+    in_steps(RECONNECT_MS, &offline, DispatchMove::Skip)
+}
+
+fn next_batch(
+    fleet: &Fleet,
+    dispatch: &Dispatch,
+    bulk: &Bulk,
+    unhealthy: &[InstanceUid],
+) -> Option<Plan> {
+    let finished = bulk.progress.batch;
+    let (size, after_ms) = match (bulk.in_batches, finished) {
+        (false, _) => (u32::MAX, 0),
+        (true, 0) => (FIRST_BATCH, 0),
+        (true, _) => {
+            let doubled = FIRST_BATCH.saturating_mul(2_u32.saturating_pow(finished));
+            (doubled.min(bulk.eligible / 4).max(FIRST_BATCH), SETTLE_MS)
+        }
+    };
+    let agents: Vec<_> = fleet
+        .deliveries(dispatch.id, None)
+        .filter(|delivery| delivery.state == DeliveryState::Held)
+        .map(|delivery| delivery.agent)
+        .filter(|uid| is_connected(fleet, *uid))
+        .take(size as usize)
+        .collect();
+    in_steps(after_ms, &agents, |agents| DispatchMove::Release {
+        batch: finished.saturating_add(1),
+        agents,
+        unhealthy: unhealthy.to_vec(),
+    })
+}
+
+/// Splits a step into entries; `None` if there are no agents.
+fn in_steps(
+    after_ms: u64,
+    agents: &[InstanceUid],
+    step: impl Fn(Vec<InstanceUid>) -> DispatchMove,
+) -> Option<Plan> {
+    let moves = agents
+        .chunks(DELIVERIES_STEP)
+        .map(Vec::from)
+        .map(step)
+        .collect();
+    (!agents.is_empty()).then_some(Plan { after_ms, moves })
+}
+
+/// Returns the unhealthy agents of this batch and of earlier ones; `None` while an agent of this batch has time left.
+fn batch_result(
+    fleet: &Fleet,
+    dispatch: &Dispatch,
+    bulk: &Bulk,
+    now_ms: u64,
+) -> Option<Vec<InstanceUid>> {
+    let timeout_ms = fleet.rollout_rules().confirm_timeout_ms;
+    let mut unhealthy = bulk.progress.unhealthy.clone();
+    for delivery in fleet.deliveries(dispatch.id, None) {
+        if delivery.state == DeliveryState::Queued && is_connected(fleet, delivery.agent) {
+            return None;
+        }
+        if let Some(sent_at_ms) = delivery.sent_at_ms
+            && sent_at_ms >= bulk.progress.opened_at_ms
+            && !has_recovered(fleet, delivery)
+        {
+            if now_ms < sent_at_ms.saturating_add(timeout_ms) {
+                return None;
+            }
+            unhealthy.push(delivery.agent);
+        }
+    }
+    unhealthy.truncate(FAILURES_MAX);
+    Some(unhealthy)
+}
+
+/// Returns `true` if an agent that was sent a restart is connected and does not report bad health.
+fn has_recovered(fleet: &Fleet, delivery: &Delivery) -> bool {
+    let is_confirmed = delivery.state == DeliveryState::Succeeded;
+    // These errors are caused by a node or a connection, so only the state of the agent counts.
+    let is_unobserved = matches!(
+        delivery.state,
+        DeliveryState::Failed(DeliveryError::OutcomeUnknown | DeliveryError::Unconfirmed)
+    );
+    let Some(agent) = fleet.agent(delivery.agent) else {
+        return is_confirmed;
+    };
+    if !fleet.session_valid(agent) {
+        // An agent that came back and was then shut down, like a pod that is scaled away, has not failed.
+        let reason = agent.released.map(|released| released.reason);
+        return is_confirmed && reason == Some(ReleaseReason::Goodbye);
+    }
+    (is_confirmed || is_unobserved) && agent.health.as_ref().is_none_or(|health| health.healthy)
+}
+
+fn is_connected(fleet: &Fleet, uid: InstanceUid) -> bool {
+    fleet
+        .agent(uid)
+        .is_some_and(|agent| fleet.session_valid(agent))
+}

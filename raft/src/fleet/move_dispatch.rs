@@ -1,0 +1,175 @@
+//! `MoveDispatch`: adds agents to a bulk action, releases their deliveries, or stops it.
+//!
+//! No delivery is released before all of them exist, so that a request that fails halfway reaches no agent.
+
+use std::sync::Arc;
+
+use super::Fleet;
+use super::context::Context;
+use super::create_dispatch::new_delivery;
+use super::expand_dispatch::touched;
+use super::limits::{DELIVERIES_STEP, FAILURES_MAX};
+use super::mark_deliveries::finished;
+use crate::ids::{DispatchId, InstanceUid};
+use crate::outcome::{Outcome, Rejection};
+use crate::proposal::DispatchMove;
+use crate::records::{
+    BulkProgress, Delivery, DeliveryError, DeliveryState, Dispatch, DispatchState, Target,
+};
+
+impl Fleet {
+    /// All bulk actions that are not finished, oldest first.
+    pub fn open_bulk_actions(&self) -> impl Iterator<Item = &Arc<Dispatch>> {
+        let ids = (&self.derived.open_bulk).into_iter();
+        ids.filter_map(|id| self.dispatch(*id))
+    }
+
+    /// Iterates over the dispatches that can be sent to this agent now, oldest first.
+    pub fn sendable_to(&self, agent: InstanceUid) -> impl Iterator<Item = DispatchId> {
+        self.queued_for(agent).filter(move |id| {
+            let delivery = self.delivery(*id, agent);
+            delivery.is_some_and(|delivery| delivery.state == DeliveryState::Queued)
+        })
+    }
+
+    pub(super) fn move_dispatch(
+        &mut self,
+        cx: &mut Context<'_>,
+        id: DispatchId,
+        to: &DispatchMove,
+    ) -> Result<Outcome, Rejection> {
+        let (agents, unhealthy) = to.lists();
+        if agents.len() > DELIVERIES_STEP || unhealthy.len() > FAILURES_MAX {
+            return Err(Rejection::TooLarge("agents".into()));
+        }
+        let dispatch = self.dispatch(id).cloned();
+        let dispatch = dispatch.ok_or(Rejection::UnknownDispatch(id))?;
+        let bulk = dispatch.target.bulk().ok_or(Rejection::CursorMoved)?;
+        match (to, dispatch.state) {
+            (DispatchMove::Add(_), DispatchState::Expanding { .. })
+                if dispatch.target.selector().is_none() =>
+            {
+                let missing = bulk.eligible.saturating_sub(dispatch.counts.total());
+                self.add_deliveries(cx, id, agents, missing as usize)
+            }
+            (DispatchMove::Release { batch, .. }, DispatchState::Active) => {
+                let ahead = batch.checked_sub(bulk.progress.batch);
+                if bulk.progress.stopped.is_some() || !matches!(ahead, Some(0 | 1)) {
+                    return Err(Rejection::CursorMoved);
+                }
+                if ahead == Some(1) {
+                    let opened = BulkProgress {
+                        batch: *batch,
+                        opened_at_ms: cx.time_ms,
+                        unhealthy: unhealthy.to_vec(),
+                        stopped: None,
+                    };
+                    self.change_progress(cx, id, |progress| *progress = opened);
+                }
+                Ok(self.release_deliveries(cx, id, agents))
+            }
+            (DispatchMove::Skip(_), DispatchState::Active) => Ok(self.skip_offline(cx, id, agents)),
+            (
+                DispatchMove::Stop { reason, .. },
+                DispatchState::Expanding { .. } | DispatchState::Active,
+            ) => {
+                if bulk.progress.stopped.is_none() {
+                    self.change_progress(cx, id, |progress| {
+                        progress.stopped = Some(*reason);
+                        progress.unhealthy = unhealthy.to_vec();
+                    });
+                }
+                self.cancel_dispatch(cx, id)
+            }
+            _ => Err(Rejection::CursorMoved),
+        }
+    }
+
+    /// Changes the progress of a bulk action. Other dispatches have none.
+    pub(super) fn change_progress(
+        &mut self,
+        cx: &mut Context<'_>,
+        id: DispatchId,
+        change: impl FnOnce(&mut BulkProgress),
+    ) {
+        self.change_dispatch(cx, id, |dispatch| {
+            if let Target::Bulk(bulk) = &mut dispatch.target {
+                change(&mut bulk.progress);
+            }
+        });
+    }
+
+    /// Creates at most `missing` held deliveries. The outcome has `more` if the step must be repeated for lack of room.
+    fn add_deliveries(
+        &mut self,
+        cx: &mut Context<'_>,
+        id: DispatchId,
+        agents: &[InstanceUid],
+        missing: usize,
+    ) -> Result<Outcome, Rejection> {
+        let room = self.make_room_for_deliveries(cx)?;
+        let mut added = 0;
+        for uid in agents {
+            if added == missing || self.delivery(id, *uid).is_some() {
+                continue;
+            }
+            if added == room {
+                return Ok(touched(added, true));
+            }
+            let state = match self.agent(*uid) {
+                Some(_) => DeliveryState::Held,
+                None => DeliveryState::Failed(DeliveryError::AgentForgotten),
+            };
+            self.put_delivery(cx, new_delivery(cx, id, *uid, state));
+            added += 1;
+        }
+        if added == missing {
+            self.change_dispatch(cx, id, |dispatch| dispatch.state = DispatchState::Active);
+        }
+        Ok(touched(added, false))
+    }
+
+    fn release_deliveries(
+        &mut self,
+        cx: &mut Context<'_>,
+        id: DispatchId,
+        agents: &[InstanceUid],
+    ) -> Outcome {
+        let mut released = 0;
+        for uid in agents {
+            if let Some(held) = self.delivery(id, *uid)
+                && held.state == DeliveryState::Held
+            {
+                let queued = Delivery {
+                    state: DeliveryState::Queued,
+                    ..Delivery::clone(held)
+                };
+                self.put_delivery(cx, queued);
+                released += 1;
+            }
+        }
+        touched(released, false)
+    }
+
+    fn skip_offline(
+        &mut self,
+        cx: &mut Context<'_>,
+        id: DispatchId,
+        agents: &[InstanceUid],
+    ) -> Outcome {
+        let mut skipped = 0;
+        for uid in agents {
+            if let Some(delivery) = self.delivery(id, *uid)
+                && delivery.state.is_pending()
+                && !self
+                    .agent(*uid)
+                    .is_some_and(|agent| self.session_valid(agent))
+            {
+                let failed = finished(delivery, cx, DeliveryState::Failed(DeliveryError::Offline));
+                self.put_delivery(cx, failed);
+                skipped += 1;
+            }
+        }
+        touched(skipped, false)
+    }
+}

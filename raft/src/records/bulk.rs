@@ -1,0 +1,68 @@
+//! Bulk actions: dispatches for a fixed set of agents, and restarts in batches.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::ids::InstanceUid;
+use crate::selector::Selector;
+
+/// The target and progress of a dispatch whose deliveries are held until they are released.
+///
+/// The agents are not listed here, because the row of a dispatch is written whenever one of its deliveries changes.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Bulk {
+    /// How the operator chose the agents.
+    pub selection: Selection,
+    /// The number of agents that the action could reach when it was requested.
+    pub eligible: u32,
+    /// Chosen agents that were skipped because they were not connected.
+    pub offline: u32,
+    /// Chosen agents that were skipped because they lack the capability.
+    pub incapable: u32,
+    /// Whether deliveries are released in batches instead of all at once.
+    pub in_batches: bool,
+    /// The progress. It must be the default in a proposal.
+    pub progress: BulkProgress,
+}
+
+/// How an operator chose the agents of a bulk action.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Selection {
+    /// All agents that match when the expansion reaches them, connected or not.
+    Selector(Selector),
+    /// The connected agents of a list.
+    Agents,
+    /// The connected agents that matched a filter when the request arrived.
+    Filter {
+        /// The filter, for display.
+        text: Arc<str>,
+        /// The number of uids that the request excluded.
+        excepted: u32,
+    },
+}
+
+/// How far a bulk action has come.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BulkProgress {
+    /// The number of the current batch, or 0 before the first release.
+    pub batch: u32,
+    /// Fleet time at which the current batch was opened.
+    pub opened_at_ms: u64,
+    /// Agents of finished batches that were not healthy after their restart, at most
+    /// [`crate::fleet::limits::FAILURES_MAX`].
+    pub unhealthy: Vec<InstanceUid>,
+    /// Why no further deliveries are released.
+    pub stopped: Option<StopReason>,
+}
+
+/// Why a bulk action was stopped. Variants are only appended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum StopReason {
+    /// An operator cancelled it.
+    Cancelled,
+    /// Too many agents were not healthy after their restart.
+    Unhealthy,
+    /// The node that received the request did not propose all agents. Nothing was sent.
+    Incomplete,
+}
