@@ -36,16 +36,15 @@ impl Fleet {
     /// precede `*`, then the smallest name is used. If that group has no assignment, the agent gets nothing from
     /// other groups.
     pub fn desired(&self, agent: &AgentRecord) -> Desired {
-        let group = self
-            .ranked_groups()
-            .find(|group| group.selector.matches(agent));
+        let group = self.derived.groups.find(agent);
         self.desired_in(group.cloned(), agent)
     }
 
     /// All groups, in the order in which they are matched.
     pub fn ranked_groups(&self) -> impl Iterator<Item = &Arc<Group>> {
-        let ranks = (&self.derived.group_order).into_iter();
-        ranks.filter_map(|(_, _, name)| self.groups.get(name))
+        let mut groups: Vec<_> = self.groups(None).collect();
+        groups.sort_by_cached_key(|group| super::group_index::rank(group));
+        groups.into_iter()
     }
 
     /// Like [`Fleet::desired`], for a caller that already knows the agent's group.

@@ -83,7 +83,7 @@ pub const STAGED_MAX: usize = 1_024;
 /// to 2 048 values needs 3 more bytes.
 pub const SELECTOR_BYTES_MAX: usize = 15 * 1024;
 
-/// Groups. Finding the group of an agent may evaluate all their selectors.
+/// Groups. Finding the group of an agent evaluates all selectors without an equality.
 pub const GROUPS_MAX: usize = 1_000;
 
 /// Failed agents that are stored for one rollout. It is also the highest value for `rollout.quarantine_failures`.

@@ -91,7 +91,7 @@ impl Fleet {
                 known.last != 0
             }
             (RowKey::Group(name), Row::Group(group)) if *name == group.name => {
-                self.derived.index_group(&group);
+                self.derived.groups.insert(&group);
                 self.groups.insert_cow(Arc::clone(name), group).is_some()
             }
             (RowKey::Dispatch(id), Row::Dispatch(dispatch)) if *id == dispatch.id => {

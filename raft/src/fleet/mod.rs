@@ -35,6 +35,7 @@ mod failure_threshold;
 mod forget_agent;
 mod forget_failures;
 mod found;
+mod group_index;
 mod join_cluster;
 mod leader_start;
 mod leave_node;
@@ -75,7 +76,6 @@ mod tick;
 mod transfer_leader;
 mod trim_audit;
 
-use std::cmp::Reverse;
 use std::sync::Arc;
 
 use immutable_chunkmap::map::Map;
@@ -142,15 +142,11 @@ pub struct Fleet {
     derived: Derived,
 }
 
-/// The order in which groups are matched: highest priority first, then groups with conditions, then the smallest
-/// name.
-type GroupRank = (Reverse<i32>, bool, Arc<str>);
-
 /// Indices over the tables. They are not stored; `load` rebuilds them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Derived {
-    /// Groups in the order in which they are matched.
-    group_order: Index<GroupRank>,
+    /// Groups by the label values that their selectors require.
+    groups: group_index::GroupIndex,
     /// Agents without a description.
     undescribed: Index<InstanceUid>,
     /// Queued deliveries by agent, oldest dispatch first.

@@ -246,7 +246,7 @@ fn field_posting(field: Field, value: &str) -> Posting {
     posting(tag, "", value)
 }
 
-fn label_posting(key: &str, value: &str) -> Posting {
+pub(super) fn label_posting(key: &str, value: &str) -> Posting {
     posting(0, key, value)
 }
 

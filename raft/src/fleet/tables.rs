@@ -1,10 +1,9 @@
 //! Write access to the tables. Each function also updates the indices, and reports the changed row.
 
-use std::cmp::Reverse;
 use std::sync::Arc;
 
 use super::context::Context;
-use super::{Derived, Fleet, GroupRank, first};
+use super::{Derived, Fleet, first};
 use crate::effect::Effect;
 use crate::ids::{ConfigHash, DispatchId, InstanceUid};
 use crate::records::{
@@ -79,9 +78,9 @@ impl Fleet {
     pub(super) fn put_group_record(&mut self, cx: &mut Context<'_>, group: Arc<Group>) {
         let name = Arc::clone(&group.name);
         if let Some(old) = self.groups.get(&name) {
-            self.derived.group_order.remove_cow(&rank(old));
+            self.derived.groups.remove(old);
         }
-        self.derived.index_group(&group);
+        self.derived.groups.insert(&group);
         cx.dirty(RowKey::Group(Arc::clone(&name)));
         cx.effect(Effect::GroupChanged {
             name: Arc::clone(&name),
@@ -93,7 +92,7 @@ impl Fleet {
         let Some(old) = self.groups.remove_cow(name) else {
             return;
         };
-        self.derived.group_order.remove_cow(&rank(&old));
+        self.derived.groups.remove(&old);
         cx.dirty(RowKey::Group(Arc::clone(name)));
         cx.effect(Effect::GroupChanged {
             name: Arc::clone(name),
@@ -265,20 +264,7 @@ impl Fleet {
     }
 }
 
-fn rank(group: &Group) -> GroupRank {
-    let is_everyone = group.selector.is_everyone();
-    (
-        Reverse(group.priority),
-        is_everyone,
-        Arc::clone(&group.name),
-    )
-}
-
 impl Derived {
-    pub(super) fn index_group(&mut self, group: &Group) {
-        self.group_order.insert_cow(rank(group));
-    }
-
     pub(super) fn index_candidate(&mut self, rollout: &Rollout) {
         if let Some(candidate) = &rollout.candidate {
             self.candidates

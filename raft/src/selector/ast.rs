@@ -46,7 +46,7 @@ pub struct Term {
 }
 
 /// The key of a comparison.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Key {
     /// A field of the description.
     Field(Field),
@@ -59,7 +59,7 @@ pub enum Key {
 }
 
 /// Fields of the description that can be used as keys.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Field {
     /// `name`.
     Name,

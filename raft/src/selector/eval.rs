@@ -97,7 +97,7 @@ fn holds(test: &Test, value: Option<&str>) -> bool {
 }
 
 /// The agent's value for a key: `Some(None)` if it is absent, `None` if it is unknown.
-fn value<'a>(key: &Key, agent: &'a AgentRecord) -> Option<Option<&'a str>> {
+pub(crate) fn value<'a>(key: &Key, agent: &'a AgentRecord) -> Option<Option<&'a str>> {
     match key {
         Key::Field(field) => {
             let text = match field {

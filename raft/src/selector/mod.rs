@@ -15,6 +15,7 @@ pub use ast::{
     DEPTH_MAX, EncodedNode, Expr, Field, InvalidTree, Key, PATTERN_BYTES_MAX, TERMS_MAX, Term,
     Test, VALUES_MAX,
 };
+pub(crate) use eval::value;
 pub use parse::{SOURCE_BYTES_MAX, SelectorError};
 
 use crate::records::AgentRecord;

@@ -145,7 +145,7 @@ fn the_threshold_decides_between_settled_and_next() {
     let reached = |log: &mut Log, assignment: &Assignment| {
         let mut group = (**log.fleet.group("g").expect("made")).clone();
         group.assignment = Some(assignment.clone());
-        log.fleet.groups.insert_cow("g".into(), Arc::new(group));
+        log.fleet.derived.groups.insert(&Arc::new(group));
         (0..agents)
             .filter(|n| wanted(log, *n).1 == Some(("c".into(), 2)))
             .collect::<Vec<_>>()

@@ -13,6 +13,7 @@ mod digest;
 mod downtime;
 mod enrollment;
 mod generate;
+mod group_index;
 mod labels;
 mod limits;
 mod model;

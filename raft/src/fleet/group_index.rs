@@ -1,0 +1,141 @@
+//! Finds the group of an agent without evaluating every selector.
+//!
+//! A group is filed under the values that its selector requires: `env=prod, service in (a, b)` under `(prod, a)` and
+//! `(prod, b)` of the keys `(env, service)`. An agent is looked up once for each combination of keys, of which fleets
+//! have few. The index only yields candidates, and their selectors decide. Selectors without an equality are filed
+//! under no keys, so they are candidates for every agent.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use immutable_chunkmap::map::Map;
+
+use super::CHUNK;
+use super::search::label_posting;
+use crate::records::{AgentRecord, Group};
+use crate::selector::{self, Expr, Key, Test};
+
+/// Places under which one group is filed. Conditions that would lead to more are not indexed.
+const PLACES_MAX: usize = 64;
+
+/// The order of precedence: highest priority first, then groups with conditions, then the smallest name.
+type Rank = (Reverse<i32>, bool, Arc<str>);
+
+/// The groups of one place, in the order of precedence.
+type Candidates = Arc<BTreeMap<Rank, Arc<Group>>>;
+
+/// Values that an agent must all have.
+type Required<'a> = BTreeMap<&'a Key, &'a str>;
+
+/// Groups by the keys that they compare, and by the hash of the required values.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct GroupIndex(Map<Vec<Key>, Map<u32, Candidates, CHUNK>, CHUNK>);
+
+impl GroupIndex {
+    pub(super) fn insert(&mut self, group: &Arc<Group>) {
+        self.change(group, |candidates, rank| {
+            candidates.insert(rank, Arc::clone(group))
+        });
+    }
+
+    pub(super) fn remove(&mut self, group: &Group) {
+        self.change(group, |candidates, rank| candidates.remove(&rank));
+    }
+
+    /// Returns the matching group that takes precedence.
+    pub(super) fn find(&self, agent: &AgentRecord) -> Option<&Arc<Group>> {
+        let matching = self.candidates(agent).filter_map(|candidates| {
+            candidates
+                .iter()
+                .find(|(_, group)| group.selector.matches(agent))
+        });
+        matching
+            .min_by_key(|(rank, _)| *rank)
+            .map(|(_, group)| group)
+    }
+
+    /// The groups whose selectors may match the agent.
+    pub(super) fn candidates<'a>(
+        &'a self,
+        agent: &AgentRecord,
+    ) -> impl Iterator<Item = &'a Candidates> {
+        (&self.0).into_iter().filter_map(|(keys, by_values)| {
+            let mut values = keys.iter().map(|key| selector::value(key, agent).flatten());
+            by_values.get(&values.try_fold(0, |sum, value| Some(hash(sum, value?)))?)
+        })
+    }
+
+    /// Changes each place of a group. Empty places are removed, so that equal groups give equal indices.
+    fn change(
+        &mut self,
+        group: &Group,
+        change: impl Fn(&mut BTreeMap<Rank, Arc<Group>>, Rank) -> Option<Arc<Group>>,
+    ) {
+        let rank = rank(group);
+        for required in alternatives(group.selector.expr()) {
+            let keys: Vec<Key> = required.keys().copied().cloned().collect();
+            let values = required.into_values().fold(0, hash);
+            let mut by_values = self.0.remove_cow(&keys).unwrap_or_default();
+            let mut candidates = by_values.remove_cow(&values).unwrap_or_default();
+            change(Arc::make_mut(&mut candidates), rank.clone());
+            if !candidates.is_empty() {
+                by_values.insert_cow(values, candidates);
+            }
+            if by_values.len() > 0 {
+                self.0.insert_cow(keys, by_values);
+            }
+        }
+    }
+}
+
+pub(super) fn rank(group: &Group) -> Rank {
+    (
+        Reverse(group.priority),
+        group.selector.is_everyone(),
+        Arc::clone(&group.name),
+    )
+}
+
+fn hash(sum: u32, value: &str) -> u32 {
+    sum.rotate_left(5) ^ label_posting("", value)
+}
+
+/// Returns at most [`PLACES_MAX`] sets of values. An agent that matches has all values of at least one set.
+fn alternatives(expr: &Expr) -> Vec<Required<'_>> {
+    let any = || vec![Required::new()];
+    let found = match expr {
+        Expr::Everyone | Expr::Not(_) => any(),
+        Expr::Term(term) => {
+            let values = match &term.test {
+                Test::Is(value) => std::slice::from_ref(value),
+                Test::In(values) => values,
+                Test::Exists | Test::IsNot(_) | Test::NotIn(_) | Test::Like(_) => return any(),
+            };
+            values
+                .iter()
+                .map(|value| Required::from([(&term.key, &**value)]))
+                .collect()
+        }
+        Expr::Or(children) => children.iter().flat_map(alternatives).collect(),
+        Expr::And(children) => children.iter().map(alternatives).fold(any(), combine),
+    };
+    if found.len() > PLACES_MAX {
+        any()
+    } else {
+        found
+    }
+}
+
+/// Combines each set on the left with each on the right, unless there would be too many.
+fn combine<'a>(left: Vec<Required<'a>>, right: Vec<Required<'a>>) -> Vec<Required<'a>> {
+    if left.len() * right.len() > PLACES_MAX {
+        return left;
+    }
+    let pairs = left
+        .iter()
+        .flat_map(|one| right.iter().map(move |other| one.iter().chain(other)));
+    pairs
+        .map(|both| both.map(|(key, value)| (*key, *value)).collect())
+        .collect()
+}
