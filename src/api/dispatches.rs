@@ -3,6 +3,7 @@
 mod recipients;
 pub(super) mod response;
 mod spec;
+mod target;
 
 use std::sync::Arc;
 
@@ -23,9 +24,11 @@ use utoipa::{IntoParams, ToSchema};
 
 pub(crate) use self::spec::operations;
 
+use self::recipients::Recipients;
 use self::response::{DispatchBody, DispatchList, DispatchSummary, with_deliveries};
+use self::target::NewTarget;
 use super::Api;
-use super::agents::{STRIDE, parse_selector};
+use super::agents::STRIDE;
 use super::extract::{PathParams, QueryParams, WriteRequest};
 use super::groups::dry_run::ChangeQuery;
 use super::paging::{List, Page, take};
@@ -54,6 +57,8 @@ struct NewDispatch {
     expires_in_seconds: Option<u64>,
     /// Fails the request with 409 `too_many_affected` if more agents would receive the instruction.
     max_affected: Option<usize>,
+    /// A restart of more than ten agents runs in batches unless this is `all-at-once`. Other actions have no batches.
+    pace: Option<RestartPace>,
 }
 
 /// The action to perform. Exactly one field must be set.
@@ -86,16 +91,14 @@ struct NewMessage {
 #[serde(deny_unknown_fields)]
 struct NoOptions {}
 
-/// The recipients. Exactly one field must be set.
-#[derive(Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-struct NewTarget {
-    /// An instance uid.
-    #[schema(format = "uuid")]
-    agent: Option<String>,
-    /// A selector, evaluated when the dispatch is created.
-    #[schema(format = "ampora-selector")]
-    selector: Option<String>,
+/// How fast agents are restarted.
+#[derive(Clone, Copy, PartialEq, Eq, Deserialize, ToSchema)]
+#[serde(rename_all = "kebab-case")]
+enum RestartPace {
+    /// In batches, each after the agents of the previous one are healthy again.
+    SlowStart,
+    /// All agents now.
+    AllAtOnce,
 }
 
 impl NewAction {
@@ -141,52 +144,20 @@ impl NewMessage {
     }
 }
 
-impl NewTarget {
-    fn read(self) -> Result<Target, Problem> {
-        match (self.agent, self.selector) {
-            (Some(uid), None) => InstanceUid::parse_str(&uid)
-                .map(Target::Agent)
-                .map_err(|_| {
-                    Problem::at(
-                        Code::ValidationFailed,
-                        "/target/agent",
-                        "the agent UID must be a UUID",
-                    )
-                }),
-            (None, Some(text)) => parse_selector(&text, "/target/selector").map(Target::Selector),
-            (None, None) | (Some(_), Some(_)) => Err(Problem::at(
-                Code::ValidationFailed,
-                "/target",
-                "target must have either agent or selector",
-            )),
-        }
+/// Converts `expires_in_seconds` to milliseconds.
+fn expiry_ms(seconds: Option<u64>) -> Result<u64, Problem> {
+    let expiry_ms = seconds.unwrap_or(EXPIRES_DEFAULT_S).saturating_mul(1000);
+    if !(EXPIRY_MIN_MS..=EXPIRY_MAX_MS).contains(&expiry_ms) {
+        return Err(Problem::at(
+            Code::ValidationFailed,
+            "/expires_in_seconds",
+            format_args!(
+                "expires_in_seconds must be from 1 to {}",
+                EXPIRY_MAX_MS / 1000
+            ),
+        ));
     }
-}
-
-impl NewDispatch {
-    /// Validates the request and converts it to a proposal.
-    fn read(self) -> Result<CreateDispatch, Problem> {
-        let (action, requires) = self.action.read()?;
-        let target = self.target.read()?;
-        let seconds = self.expires_in_seconds.unwrap_or(EXPIRES_DEFAULT_S);
-        let expires_in_ms = seconds.saturating_mul(1000);
-        if !(EXPIRY_MIN_MS..=EXPIRY_MAX_MS).contains(&expires_in_ms) {
-            return Err(Problem::at(
-                Code::ValidationFailed,
-                "/expires_in_seconds",
-                format_args!(
-                    "expires_in_seconds must be from 1 to {}",
-                    EXPIRY_MAX_MS / 1000
-                ),
-            ));
-        }
-        Ok(CreateDispatch {
-            action,
-            target,
-            requires,
-            expires_in_ms,
-        })
-    }
+    Ok(expiry_ms)
 }
 
 /// `POST /dispatches`.
@@ -197,16 +168,26 @@ pub(crate) async fn create(
 ) -> Result<Response, Problem> {
     let form: NewDispatch = write.json()?;
     let query = query.or_max(form.max_affected);
-    let dispatch = form.read()?;
-    let reach = recipients::count_if_requested(&api, query, &dispatch).await?;
-    if let Some(reach) = reach.filter(|_| query.is_dry_run()) {
-        return Ok(Json(reach).into_response());
+    let (action, requires) = form.action.read()?;
+    let expires_in_ms = expiry_ms(form.expires_in_seconds)?;
+    let (choice, chosen) = form.target.resolve(&api).await?;
+    let recipients = Recipients::of(&api, &chosen, choice.waits(), &action, requires).await;
+    recipients.check(query.max())?;
+    if query.is_dry_run() {
+        return Ok(Json(recipients.dry_run()).into_response());
     }
-    let proposal = Proposal::CreateDispatch(dispatch);
+    let is_paced = action == Action::Restart && form.pace != Some(RestartPace::AllAtOnce);
+    let proposal = Proposal::CreateDispatch(CreateDispatch {
+        action,
+        target: choice.into_target(&recipients, is_paced),
+        requires,
+        expires_in_ms,
+    });
     let committed = write.propose(&api, proposal).await?;
     let Outcome::Dispatch(dispatch) = committed.outcome else {
         return Err(outcome_error(committed.outcome));
     };
+    let dispatch = target::add_agents(&api, &write, dispatch, &recipients.agents).await?;
     if let Target::Agent(uid) = &dispatch.target {
         let view = api.backend.view();
         let session = view
@@ -371,5 +352,7 @@ pub(crate) async fn cancel(
 /// Maximum number of log entries per cancellation: a million deliveries in steps of 256.
 const CANCEL_STEPS_MAX: usize = 4_096;
 
+#[cfg(test)]
+mod bulk_tests;
 #[cfg(test)]
 mod tests;

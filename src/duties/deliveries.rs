@@ -3,6 +3,8 @@
 //! It expands selector dispatches, expires overdue deliveries, and finishes deliveries whose
 //! sending node has failed.
 
+mod bulk;
+
 use std::time::Duration;
 
 use ampora_raft::fleet::Fleet;
@@ -28,11 +30,13 @@ pub async fn perform(lease: LeaseGuard) {
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     // The previous lease holder may have left work unfinished.
     let mut due = true;
+    let mut bulk_actions = bulk::BulkActions::default();
     loop {
         if due {
             due = !(expand(&lease).await && finish_orphaned(&lease).await);
         }
         expire(&lease).await;
+        bulk_actions.advance(&lease).await;
         tokio::select! {
             () = server.changes.next_deliveries_duty() => due = true,
             _ = tick.tick() => {}

@@ -25,7 +25,7 @@ pub(crate) fn status_name(status: ConfigStatus) -> &'static str {
 /// Returns the name of a delivery state.
 pub(crate) fn delivery_state(state: &DeliveryState) -> &'static str {
     match state {
-        DeliveryState::Queued => "queued",
+        DeliveryState::Held | DeliveryState::Queued => "queued",
         DeliveryState::Sent => "sent",
         DeliveryState::Succeeded => "succeeded",
         DeliveryState::Failed(_) => "failed",
@@ -45,6 +45,7 @@ pub(crate) fn delivery_error(state: &DeliveryState) -> Option<String> {
         DeliveryError::Unconfirmed => "unconfirmed".to_owned(),
         DeliveryError::AgentFailed(text) => format!("agent_failed: {}", redact::text(text)),
         DeliveryError::NothingAssigned => "nothing_assigned".to_owned(),
+        DeliveryError::Offline => "offline".to_owned(),
         DeliveryError::MailboxFull => "mailbox_full".to_owned(),
         DeliveryError::AgentForgotten => "agent_forgotten".to_owned(),
     })

@@ -248,7 +248,9 @@ fn a_command_fails_if_an_instruction_does_not_succeed_everywhere() {
     let mute = arrived(&node, 1, MUTE);
     let refused = line(&node, &format!("agents restart {}", mute.uid())).failed(1);
     has(&refused, &["code: lacks_capability"]);
-    let selected = line(&node, "agents restart --selector env=prod");
+    let skipped = line(&node, "agents restart --selector env=prod").failed(1);
+    has(&skipped, &["reached no agent: 1 without the capability"]);
+    let selected = line(&node, "agents restart -l env=prod --include-offline");
     has(&selected.out, &["lacks_capability"]);
     has(&selected.failed(1), &["1 of 1 delivery did not succeed"]);
 }

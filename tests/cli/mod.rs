@@ -6,6 +6,7 @@ mod answers;
 mod audit;
 mod backup;
 mod bounds;
+mod bulk;
 mod fleet;
 mod reach;
 

@@ -36,15 +36,12 @@ impl Fleet {
     /// precede `*`, then the smallest name is used. If that group has no assignment, the agent gets nothing from
     /// other groups.
     pub fn desired(&self, agent: &AgentRecord) -> Desired {
-        let group = self.derived.groups.find(agent);
-        self.desired_in(group.cloned(), agent)
+        self.desired_in(self.group_of(agent).cloned(), agent)
     }
 
-    /// All groups, in the order in which they are matched.
-    pub fn ranked_groups(&self) -> impl Iterator<Item = &Arc<Group>> {
-        let mut groups: Vec<_> = self.groups(None).collect();
-        groups.sort_by_cached_key(|group| super::group_index::rank(group));
-        groups.into_iter()
+    /// Returns the group that an agent belongs to; see [`Fleet::desired`].
+    pub fn group_of(&self, agent: &AgentRecord) -> Option<&Arc<Group>> {
+        self.derived.groups.find(agent)
     }
 
     /// Like [`Fleet::desired`], for a caller that already knows the agent's group.

@@ -89,7 +89,7 @@ impl GroupIndex {
     }
 }
 
-pub(super) fn rank(group: &Group) -> Rank {
+fn rank(group: &Group) -> Rank {
     (
         Reverse(group.priority),
         group.selector.is_everyone(),

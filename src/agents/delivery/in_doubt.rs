@@ -114,7 +114,8 @@ pub(super) fn check(
     match delivery.state {
         DeliveryState::Queued => return MarkStatus::Queued,
         DeliveryState::Sent => {}
-        DeliveryState::Succeeded
+        DeliveryState::Held
+        | DeliveryState::Succeeded
         | DeliveryState::Failed(_)
         | DeliveryState::Expired
         | DeliveryState::Cancelled => return MarkStatus::Finished,

@@ -233,7 +233,7 @@ pub fn is_waiting(server: &AgentServer, uid: InstanceUid) -> bool {
             .consensus
             .view()
             .fleet
-            .queued_for(uid)
+            .sendable_to(uid)
             .next()
             .is_some()
 }
@@ -247,7 +247,7 @@ pub async fn hand_over(server: &AgentServer, uid: InstanceUid) {
     };
     let view = server.consensus.view();
     let mut waiting: Vec<_> = server.pending_marks.in_doubt.of(uid);
-    waiting.extend(view.fleet.queued_for(uid));
+    waiting.extend(view.fleet.sendable_to(uid));
     // Deliver in creation order, without duplicates.
     waiting.sort_unstable();
     waiting.dedup();

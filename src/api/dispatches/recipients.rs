@@ -1,96 +1,120 @@
-//! Counts the recipients of a dispatch, for `dry_run` and `max_affected`.
+//! Determines which of the chosen agents an instruction reaches, for `dry_run`, `max_affected` and bulk actions.
 
 use ampora_raft::fleet::can_take;
-use ampora_raft::proposal::CreateDispatch;
-use ampora_raft::records::Target;
+use ampora_raft::ids::InstanceUid;
+use ampora_raft::records::Action;
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::api::Api;
 use crate::api::agents::STRIDE;
-use crate::api::groups::dry_run::ChangeQuery;
 use crate::api::problem::{Code, Problem};
 
-/// The result of a dry run of a dispatch.
+/// The chosen agents, divided by whether the instruction reaches them.
+#[derive(Debug, Default)]
+pub(super) struct Recipients {
+    /// The agents that get the instruction.
+    pub(super) agents: Vec<InstanceUid>,
+    /// How many of these are not connected, and get it when they connect.
+    disconnected: u32,
+    /// Agents that are skipped because they are unknown or not connected.
+    pub(super) offline: u32,
+    /// Agents that are skipped because they lack the capability.
+    pub(super) incapable: u32,
+}
+
+/// The result of a dry run.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct DispatchDryRun {
+    /// Eligible agents that are not connected. Only the targets `agent` and `selector` wait for such agents.
+    disconnected: u32,
     /// Always true.
     dry_run: bool,
-    /// The number of agents that would receive the instruction, now or when they connect.
+    /// Agents that would get the instruction.
     eligible: usize,
-    /// Matching agents that would not receive the instruction.
+    /// The other agents of the target.
     skipped: Vec<SkippedAgents>,
 }
 
-/// Agents that would not get the instruction.
+/// Agents of the target that do not get the instruction.
 #[derive(Debug, Serialize, ToSchema)]
-struct SkippedAgents {
-    count: usize,
-    /// `lacks_capability`.
-    reason: &'static str,
+pub(super) struct SkippedAgents {
+    count: u32,
+    reason: SkipReason,
 }
 
-/// Counts the recipients of a dispatch if `dry_run` or `max_affected` is set.
-///
-/// # Errors
-///
-/// Returns 409 `too_many_affected` if they exceed `max_affected`.
-pub(super) async fn count_if_requested(
-    api: &Api,
-    query: ChangeQuery,
-    dispatch: &CreateDispatch,
-) -> Result<Option<DispatchDryRun>, Problem> {
-    if !query.is_dry_run() && query.max().is_none() {
-        return Ok(None);
+/// Why agents do not get an instruction. An unknown uid counts as `offline`.
+#[derive(Debug, Serialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+enum SkipReason {
+    Offline,
+    LacksCapability,
+}
+
+/// Lists the reasons for which agents were skipped.
+pub(super) fn skipped(offline: u32, incapable: u32) -> Vec<SkippedAgents> {
+    [
+        (offline, SkipReason::Offline),
+        (incapable, SkipReason::LacksCapability),
+    ]
+    .into_iter()
+    .filter(|(count, _)| *count > 0)
+    .map(|(count, reason)| SkippedAgents { count, reason })
+    .collect()
+}
+
+impl Recipients {
+    /// Divides the chosen agents. If the dispatch `waits`, it also reaches agents that are not connected.
+    pub(super) async fn of(
+        api: &Api,
+        chosen: &[InstanceUid],
+        waits: bool,
+        action: &Action,
+        requires: u64,
+    ) -> Self {
+        let view = api.backend.view();
+        let mut recipients = Self::default();
+        for stride in chosen.chunks(STRIDE) {
+            for uid in stride {
+                let agent = view.fleet.agent(*uid);
+                let is_connected = agent.is_some_and(|agent| view.fleet.session_valid(agent));
+                match agent.filter(|_| is_connected || waits) {
+                    None => recipients.offline += 1,
+                    Some(agent) if can_take(agent, action, requires) => {
+                        recipients.agents.push(*uid);
+                        recipients.disconnected += u32::from(!is_connected);
+                    }
+                    Some(_) => recipients.incapable += 1,
+                }
+            }
+            tokio::task::yield_now().await;
+        }
+        recipients
     }
-    let (eligible, lacking) = count(api, dispatch).await;
-    match query.max() {
-        Some(max) if eligible > max => Err(Problem::at(
-            Code::TooManyAffected,
-            "/max_affected",
-            format_args!("{eligible} agents would get this, {max} are allowed"),
-        )),
-        Some(_) | None => Ok(Some(DispatchDryRun {
+
+    /// Compares the number of agents with `max_affected`.
+    ///
+    /// # Errors
+    ///
+    /// 409 `too_many_affected`.
+    pub(super) fn check(&self, max_affected: Option<usize>) -> Result<(), Problem> {
+        let eligible = self.agents.len();
+        match max_affected {
+            Some(max) if eligible > max => Err(Problem::at(
+                Code::TooManyAffected,
+                "/max_affected",
+                format_args!("{eligible} agents would get this, {max} are allowed"),
+            )),
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    pub(super) fn dry_run(&self) -> DispatchDryRun {
+        DispatchDryRun {
+            disconnected: self.disconnected,
             dry_run: true,
-            eligible,
-            skipped: (lacking > 0)
-                .then_some(SkippedAgents {
-                    count: lacking,
-                    reason: "lacks_capability",
-                })
-                .into_iter()
-                .collect(),
-        })),
-    }
-}
-
-/// Counts the matching agents with and without the required capability.
-async fn count(api: &Api, dispatch: &CreateDispatch) -> (usize, usize) {
-    let view = api.backend.view();
-    let is_capable = |agent| can_take(agent, &dispatch.action, dispatch.requires);
-    let selector = match &dispatch.target {
-        Target::Agent(uid) => {
-            let agent = view.fleet.agent(*uid);
-            let is_able = agent.is_some_and(|agent| is_capable(agent));
-            return (usize::from(is_able), usize::from(!is_able));
+            eligible: self.agents.len(),
+            skipped: skipped(self.offline, self.incapable),
         }
-        Target::Selector(selector) => selector,
-    };
-    let search = view.fleet.search(Some(selector));
-    let (mut eligible, mut lacking, mut after) = (0, 0, None);
-    loop {
-        let stride = search.stride(after, STRIDE);
-        let able = stride
-            .agents
-            .iter()
-            .filter(|agent| is_capable(agent))
-            .count();
-        eligible += able;
-        lacking += stride.agents.len() - able;
-        if stride.next.is_none() {
-            return (eligible, lacking);
-        }
-        after = stride.next;
-        tokio::task::yield_now().await;
     }
 }

@@ -3,10 +3,13 @@
 use std::sync::Arc;
 
 use ampora_raft::ids::InstanceUid;
-use ampora_raft::records::{Action, Delivery, Dispatch, DispatchState, Target};
+use ampora_raft::records::{
+    Action, Bulk, Delivery, Dispatch, DispatchState, Selection, StopReason, Target,
+};
 use serde::Serialize;
 use utoipa::ToSchema;
 
+use super::recipients::{SkippedAgents, skipped};
 use crate::api::backend::View;
 use crate::api::paging::{self, Page};
 use crate::view::names::{delivery_error, delivery_state};
@@ -38,6 +41,18 @@ pub(crate) struct DispatchSummary {
     /// `active` or `done`.
     state: &'static str,
     target: DispatchTarget,
+    /// The progress of a bulk action: a dispatch for `agents` or `filter`, or a restart in batches.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    progress: Option<DispatchProgress>,
+    /// The number of agents that a bulk action could reach when it was requested.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    eligible: Option<u32>,
+    /// The other agents of its target.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    skipped: Option<Vec<SkippedAgents>>,
 }
 
 /// A dispatch with a page of its deliveries, in uid order.
@@ -61,6 +76,18 @@ pub(crate) struct DispatchBody {
     /// `active` or `done`.
     state: &'static str,
     target: DispatchTarget,
+    /// The progress of a bulk action: a dispatch for `agents` or `filter`, or a restart in batches.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    progress: Option<DispatchProgress>,
+    /// The number of agents that a bulk action could reach when it was requested.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    eligible: Option<u32>,
+    /// The other agents of its target.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    skipped: Option<Vec<SkippedAgents>>,
 }
 
 /// The action of a dispatch. Exactly one field is set.
@@ -99,6 +126,52 @@ pub(crate) struct DispatchTarget {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     selector: Option<Arc<str>>,
+    /// The number of uids in the list `agents`. The deliveries name those that were not skipped.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    listed: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    filter: Option<Arc<str>>,
+    /// The number of uids that were excluded from `filter`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    excepted: Option<u32>,
+}
+
+/// The progress of a bulk action.
+#[derive(Debug, Serialize, ToSchema)]
+struct DispatchProgress {
+    /// The number of the current batch, or 0 before the first. Null if the action has no batches.
+    batch: Option<u32>,
+    stopped: Option<DispatchStop>,
+    /// Agents of finished batches that were not healthy after their restart, at most 1 000.
+    #[schema(value_type = Vec<String>)]
+    unhealthy: Vec<InstanceUid>,
+}
+
+/// Why the remaining deliveries were cancelled: by an operator, because too many agents were unhealthy after their
+/// restart, or because the request was interrupted before anything was sent.
+#[derive(Debug, Serialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+enum DispatchStop {
+    Cancelled,
+    Unhealthy,
+    Incomplete,
+}
+
+impl DispatchProgress {
+    fn of(bulk: &Bulk) -> Self {
+        Self {
+            batch: bulk.in_batches.then_some(bulk.progress.batch),
+            stopped: bulk.progress.stopped.map(|reason| match reason {
+                StopReason::Cancelled => DispatchStop::Cancelled,
+                StopReason::Unhealthy => DispatchStop::Unhealthy,
+                StopReason::Incomplete => DispatchStop::Incomplete,
+            }),
+            unhealthy: bulk.progress.unhealthy.clone(),
+        }
+    }
 }
 
 /// Deliveries by state.
@@ -133,6 +206,7 @@ pub(crate) struct DeliveryBody {
 impl DispatchSummary {
     pub(crate) fn of(dispatch: &Dispatch) -> DispatchSummary {
         let counts = dispatch.counts;
+        let bulk = dispatch.target.bulk();
         let (state, finished_at) = match dispatch.state {
             DispatchState::Expanding { .. } | DispatchState::Active => ("active", None),
             DispatchState::Done { finished_ms, .. } => ("done", Some(rfc3339(finished_ms))),
@@ -155,6 +229,9 @@ impl DispatchSummary {
             id: dispatch.id.to_string(),
             state,
             target: target(&dispatch.target),
+            progress: bulk.map(DispatchProgress::of),
+            eligible: bulk.map(|bulk| bulk.eligible),
+            skipped: bulk.map(|bulk| skipped(bulk.offline, bulk.incapable)),
         }
     }
 }
@@ -185,17 +262,25 @@ fn action(action: &Action) -> DispatchAction {
 }
 
 fn target(target: &Target) -> DispatchTarget {
-    let none = DispatchTarget::default();
+    let mut shown = DispatchTarget {
+        selector: target
+            .selector()
+            .map(|selector| redact::selector(&selector.source)),
+        ..DispatchTarget::default()
+    };
     match target {
-        Target::Agent(uid) => DispatchTarget {
-            agent: Some(*uid),
-            ..none
-        },
-        Target::Selector(selector) => DispatchTarget {
-            selector: Some(redact::selector(&selector.source)),
-            ..none
+        Target::Agent(uid) => shown.agent = Some(*uid),
+        Target::Selector(_) => {}
+        Target::Bulk(bulk) => match &bulk.selection {
+            Selection::Selector(_) => {}
+            Selection::Agents => shown.listed = Some(bulk.eligible + bulk.offline + bulk.incapable),
+            Selection::Filter { text, excepted } => {
+                shown.filter = Some(redact::selector(text));
+                shown.excepted = Some(*excepted);
+            }
         },
     }
+    shown
 }
 
 pub(super) fn with_deliveries(
@@ -224,6 +309,9 @@ pub(super) fn with_deliveries(
         id: summary.id,
         state: summary.state,
         target: summary.target,
+        progress: summary.progress,
+        eligible: summary.eligible,
+        skipped: summary.skipped,
     }
 }
 

@@ -30,7 +30,9 @@ pub(crate) fn operations() -> Vec<Operation> {
             "A restart or custom message is delivered at most once, a configuration push at \
              least once. A missing capability causes 409 if the target is one agent, and a \
              `failed` delivery if it is a selector. A dispatch that matches no agent is `done` \
-             immediately.",
+             immediately. `agents` and `filter` skip agents that are not connected or lack the \
+                 capability. A restart of more than ten agents runs in batches, and stops when \
+                 `rollout.quarantine_failures` agents are not healthy again in time.",
         )
         .json_body::<NewDispatch>(&json!({
             "action": {"restart": {}},

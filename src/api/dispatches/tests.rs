@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use crate::api::testing::{TestApp, TestResponse};
 
-async fn post(app: &TestApp, body: Value) -> TestResponse {
+pub(super) async fn post(app: &TestApp, body: Value) -> TestResponse {
     app.write(Method::POST, "/dispatches")
         .json(&body)
         .send()
@@ -150,7 +150,7 @@ async fn max_affected_and_dry_run_create_no_dispatch() {
         .ok(200);
     assert_eq!(
         trial,
-        json!({"dry_run": true, "eligible": 3, "skipped": [{"count": 1, "reason": "lacks_capability"}]})
+        json!({"dry_run": true, "eligible": 3, "disconnected": 0, "skipped": [{"count": 1, "reason": "lacks_capability"}]})
     );
     let list = app.get("/dispatches").await.ok(200);
     assert_eq!(list["items"], json!([]));

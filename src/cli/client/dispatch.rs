@@ -8,7 +8,7 @@ use super::Session;
 use super::args::{LimitArgs, WatchArgs};
 use super::http::Call;
 use super::output::View;
-use super::text::{RenderOptions, age, card, cell, found, items, number, table};
+use super::text::{RenderOptions, age, card, cell, counted, found, items, number, table};
 use super::watch;
 use crate::cli::CliError;
 
@@ -201,6 +201,9 @@ fn details_text(dispatch: &Value, options: &RenderOptions) -> String {
             ),
         ),
     ];
+    lines.extend(skipped(dispatch).map(|text| ("skipped", text)));
+    lines.extend(found(dispatch, "/progress/batch").map(|batch| ("batch", batch)));
+    lines.extend(stop_reason(dispatch).map(|text| ("stopped", text)));
     lines.push(match found(dispatch, "/finished_at") {
         Some(_) => ("finished", age(dispatch, "/finished_at", options.now_ms)),
         None => ("expires", cell(dispatch, "/expires_at")),
@@ -234,16 +237,56 @@ fn action(dispatch: &Value) -> String {
 }
 
 fn target(dispatch: &Value) -> String {
-    match found(dispatch, "/target/agent") {
-        Some(uid) => uid,
-        None => cell(dispatch, "/target/selector"),
+    let mut named = ["/target/agent", "/target/selector", "/target/filter"].into_iter();
+    let agents = |count| counted(count, "agent", "agents");
+    match (
+        named.find_map(|at| found(dispatch, at)),
+        number(dispatch, "/target/excepted"),
+    ) {
+        (None, _) => agents(number(dispatch, "/target/listed")),
+        (Some(text), 0) => text,
+        (Some(text), excepted) => format!("{text} except {}", agents(excepted)),
     }
+}
+
+/// Describes the agents that a dispatch or its dry run skips; `None` if there are none.
+pub(super) fn skipped(answer: &Value) -> Option<String> {
+    let parts = items(answer, "skipped").iter().map(|skipped| {
+        let count = number(skipped, "/count");
+        match cell(skipped, "/reason").as_str() {
+            "offline" => format!("{count} not connected"),
+            "lacks_capability" => format!("{count} without the capability"),
+            other => format!("{count} {other}"),
+        }
+    });
+    Some(parts.collect::<Vec<_>>().join(", ")).filter(|text| !text.is_empty())
+}
+
+/// Describes why a bulk action was stopped; `None` if it was not.
+pub(super) fn stop_reason(dispatch: &Value) -> Option<String> {
+    let reason = found(dispatch, "/progress/stopped")?;
+    Some(match reason.as_str() {
+        "unhealthy" => {
+            let all = items(&dispatch["progress"], "unhealthy");
+            let some: Vec<_> = all.iter().take(3).filter_map(Value::as_str).collect();
+            let agents = counted(all.len() as u64, "agent was", "agents were");
+            format!(
+                "{agents} not healthy after the restart, such as {}",
+                some.join(", ")
+            )
+        }
+        "incomplete" => "the request was interrupted, and nothing was sent".to_owned(),
+        _ => reason,
+    })
 }
 
 fn outcome(dispatch: &Value) -> String {
     let counts = Counts::of(dispatch);
     if dispatch.get("expanding").and_then(Value::as_bool) == Some(true) {
         return format!("{} so far", counts.all());
+    }
+    if counts.all() == 0 && skipped(dispatch).is_some() {
+        return "none".to_owned();
     }
     counts.summary()
 }

@@ -16,7 +16,7 @@ use super::error::ClientError;
 use super::http::{Body, Call};
 use super::naming::{AgentName, agent_name};
 use super::output::{Progress, View};
-use super::text::{cell, counted, items, number};
+use super::text::{cell, counted, number};
 use super::times::seconds;
 use crate::cli::CliError;
 use crate::clock::SystemClock;
@@ -39,6 +39,12 @@ const FAILURES_MAX: u32 = 30;
 pub struct InstructArgs {
     #[command(flatten)]
     target: TargetArgs,
+    /// Leave out this agent; may be repeated
+    #[arg(long, value_name = "AGENT", value_parser = agent_name, conflicts_with_all = ["agents", "include_offline"])]
+    except: Vec<AgentName>,
+    /// Also reach selected agents that are not connected, when they return; the selector may only use labels
+    #[arg(long, conflicts_with = "agents")]
+    include_offline: bool,
     #[command(flatten)]
     bulk: BulkArgs,
     /// Expire deliveries not sent within this time, such as 10m; at most 7d [default: 1h]
@@ -49,15 +55,25 @@ pub struct InstructArgs {
     no_wait: bool,
 }
 
-/// Either one agent or those that a selector matches.
+/// Arguments of `agents restart`.
+#[derive(Debug, Args)]
+pub struct RestartArgs {
+    #[command(flatten)]
+    pub(super) instruct: InstructArgs,
+    /// Restart more than ten agents in batches, or all at once [default: slow-start]
+    #[arg(long, value_parser = ["slow-start", "all-at-once"])]
+    pub(super) pace: Option<String>,
+}
+
+/// Either named agents or those that a selector matches.
 #[derive(Debug, Args)]
 #[group(required = true, multiple = false)]
 struct TargetArgs {
-    /// Agent name, uid or uid prefix
+    /// Agents by name, uid or the beginning of a uid; of several, only the connected ones
     #[arg(value_name = "AGENT", value_parser = agent_name)]
-    agent: Option<AgentName>,
-    /// All agents whose labels match, such as `env=prod`
-    #[arg(short = 'l', long, value_name = "SELECTOR")]
+    agents: Vec<AgentName>,
+    /// All connected agents that match, such as `env=prod` or `state=unhealthy`
+    #[arg(short = 'l', long, visible_alias = "filter", value_name = "SELECTOR")]
     selector: Option<String>,
 }
 
@@ -74,7 +90,7 @@ fn expiry(text: &str) -> Result<u64, String> {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Action {
     /// Restart.
-    Restart,
+    Restart { pace: Option<String> },
     /// Offer the desired configuration again.
     PushConfig,
     /// Send a custom message.
@@ -89,15 +105,15 @@ impl Action {
     /// Describes the effect on the agents, for prompts and dry runs.
     fn effect(&self) -> &'static str {
         match self {
-            Self::Restart => "would be restarted",
+            Self::Restart { .. } => "would be restarted",
             Self::PushConfig => "would be offered their configuration again",
             Self::Message { .. } => "would get the message",
         }
     }
 
-    fn form(self) -> Value {
+    fn form(&self) -> Value {
         match self {
-            Self::Restart => json!({"restart": {}}),
+            Self::Restart { .. } => json!({"restart": {}}),
             Self::PushConfig => json!({"push_config": {}}),
             Self::Message {
                 capability,
@@ -119,15 +135,18 @@ pub(super) async fn run(
     args: InstructArgs,
 ) -> Result<(), CliError> {
     let effect = action.effect();
-    let target = target(session, &args.target).await?;
+    let target = target(session, &args).await?;
     let mut form = json!({"action": action.form(), "target": target});
+    if let Action::Restart { pace: Some(pace) } = action {
+        form["pace"] = json!(pace);
+    }
     if let Some(seconds) = args.expires_in {
         form["expires_in_seconds"] = json!(seconds);
     }
     if let Some(max) = args.bulk.max_affected {
         form["max_affected"] = json!(max);
     }
-    let is_bulk = args.target.selector.is_some();
+    let is_bulk = args.target.agents.len() != 1;
     if args.bulk.dry_run || (is_bulk && args.bulk.needs_count()) {
         let call = Call::new(Method::POST, &["dispatches"])
             .with("dry_run", Some(true))
@@ -168,10 +187,17 @@ pub(super) async fn run(
     ensure_succeeded(&id, &done).map_err(CliError::from)
 }
 
-async fn target(session: &Session, args: &TargetArgs) -> Result<Value, ClientError> {
-    Ok(match (&args.agent, &args.selector) {
-        (Some(agent), _) => json!({"agent": agent.uid(session).await?}),
-        (None, selector) => json!({"selector": selector}),
+async fn target(session: &Session, args: &InstructArgs) -> Result<Value, ClientError> {
+    // The arguments never have both lists.
+    let mut uids = Vec::new();
+    for agent in args.target.agents.iter().chain(&args.except) {
+        uids.push(agent.uid(session).await?);
+    }
+    Ok(match (&args.target.selector, &uids[..]) {
+        (Some(selector), _) if args.include_offline => json!({"selector": selector}),
+        (Some(filter), except) => json!({"filter": filter, "except": except}),
+        (None, [agent]) => json!({"agent": agent}),
+        (None, agents) => json!({"agents": agents}),
     })
 }
 
@@ -186,10 +212,17 @@ fn dry_run_text(dry_run: &Value) -> String {
         "nothing was done: {eligible} {}\n",
         cell(dry_run, "/effect")
     );
-    for skipped in items(dry_run, "skipped") {
+    let disconnected = number(dry_run, "/disconnected");
+    if disconnected > 0 {
         text.push_str(&format!(
-            "{} cannot do it: the capability is missing\n",
-            counted(number(skipped, "/count"), "other agent", "other agents")
+            "{disconnected} of them only after connecting again
+"
+        ));
+    }
+    if let Some(skipped) = dispatch::skipped(trial) {
+        text.push_str(&format!(
+            "skipped: {skipped}
+"
         ));
     }
     text
@@ -239,6 +272,16 @@ fn progress_text(id: &str, dispatch: &Value) -> String {
 /// Fails unless every delivery succeeded. A dispatch without deliveries succeeds.
 fn ensure_succeeded(id: &str, dispatch: &Value) -> Result<(), ClientError> {
     let counts = Counts::of(dispatch);
+    if let Some(reason) = dispatch::stop_reason(dispatch) {
+        return Err(ClientError::Undelivered(format!(
+            "dispatch {id} was stopped: {reason}"
+        )));
+    }
+    if let Some(skipped) = dispatch::skipped(dispatch).filter(|_| counts.all() == 0) {
+        return Err(ClientError::Undelivered(format!(
+            "dispatch {id} reached no agent: {skipped}"
+        )));
+    }
     let missed = counts.all() - counts.succeeded;
     if missed == 0 {
         return Ok(());
@@ -270,15 +313,17 @@ mod tests {
     #[test]
     fn target_is_one_agent_or_a_selector() {
         let agent = parse(&[UID]).unwrap().target;
-        assert!(matches!(agent.agent, Some(AgentName::Uid(_))) && agent.selector.is_none());
+        assert!(matches!(agent.agents[..], [AgentName::Uid(_)]) && agent.selector.is_none());
         let named = parse(&["web-1"]).unwrap().target;
-        assert_eq!(named.agent, Some(AgentName::Text("web-1".to_owned())));
+        assert_eq!(named.agents, [AgentName::Text("web-1".to_owned())]);
         let selected = parse(&["--selector", "env=prod", "--expires-in", "7d"]).unwrap();
         assert_eq!(selected.expires_in, Some(EXPIRES_MAX_S));
-        assert!(selected.target.agent.is_none() && selected.bulk.needs_count());
+        assert!(selected.target.agents.is_empty() && selected.bulk.needs_count());
         for bad in [
             &[][..],
             &[UID, "--selector", "*"],
+            &[UID, "--except", "web-1"],
+            &["-l", "*", "--include-offline", "--except", "web-1"],
             &[""],
             &[UID, "--expires-in", "0"],
             &[UID, "--expires-in", "604801"],
@@ -291,11 +336,11 @@ mod tests {
     #[test]
     fn dry_run_counts_eligible_and_skipped_agents() {
         let dry_run = json!({"eligible": 12, "effect": "would be restarted",
-            "skipped": [{"count": 1, "reason": "lacks_capability"}]});
+            "skipped": [{"count": 30, "reason": "offline"}, {"count": 1, "reason": "lacks_capability"}]});
         assert_eq!(
             dry_run_text(&dry_run),
             "nothing was done: 12 agents would be restarted\n\
-             1 other agent cannot do it: the capability is missing\n"
+             skipped: 30 not connected, 1 without the capability\n"
         );
     }
 

@@ -7,7 +7,6 @@ mod entry;
 mod problems;
 mod redaction;
 
-use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
@@ -120,7 +119,6 @@ impl AgentIndex {
             uids.sort();
             uids.dedup();
         }
-        let ranked = LazyCell::new(|| fleet.ranked_groups().collect::<Vec<_>>());
         let mut redactor = Redactor::default();
         for uid in uids {
             let new = fleet.agent(uid).map(|record| {
@@ -129,10 +127,7 @@ impl AgentIndex {
                     .filter(|old| have_same_labels(&old.record, record));
                 let group = match known.filter(|old| !groups.may_move(old)) {
                     Some(old) => old.group.as_ref().and_then(|name| fleet.group(name)),
-                    None => ranked
-                        .iter()
-                        .copied()
-                        .find(|group| group.selector.matches(record)),
+                    None => fleet.group_of(record),
                 };
                 let redacted = redactor.record(record, known.map(Arc::as_ref));
                 IndexedAgent::new(&next, record, redacted, group, context)

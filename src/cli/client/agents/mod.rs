@@ -5,7 +5,7 @@ use clap::{Args, Subcommand, ValueEnum};
 use super::Session;
 use super::args::{LimitArgs, WatchArgs};
 use super::http::Call;
-use super::instruct::{self, Action, InstructArgs};
+use super::instruct::{self, Action, InstructArgs, RestartArgs};
 use super::naming::{AgentName, agent_name};
 use super::text::{found, items};
 use super::times::time;
@@ -50,8 +50,9 @@ Examples:
     #[command(after_help = "\
 Examples:
   ampora agents restart web-1
-  ampora agents restart --selector 'env=prod' --expires-in 10m")]
-    Restart(InstructArgs),
+  ampora agents restart --selector 'env=prod' --except web-1
+  ampora agents restart --selector 'state=unhealthy' --pace all-at-once")]
+    Restart(RestartArgs),
     /// Send agents their configuration again, even if it failed before, and wait for the result
     #[command(after_help = "\
 Examples:
@@ -187,7 +188,9 @@ pub(super) async fn run(session: &Session, command: AgentsCommand) -> Result<(),
         AgentsCommand::Watch(filter) => list(session, filter, WatchArgs { watch: true }).await,
         AgentsCommand::Show(args) => show(session, args).await,
         AgentsCommand::History(args) => history::run(session, args).await,
-        AgentsCommand::Restart(args) => instruct::run(session, Action::Restart, args).await,
+        AgentsCommand::Restart(args) => {
+            instruct::run(session, Action::Restart { pace: args.pace }, args.instruct).await
+        }
         AgentsCommand::Push(args) => instruct::run(session, Action::PushConfig, args).await,
         AgentsCommand::Message(args) => {
             let action = Action::Message {

@@ -1,0 +1,115 @@
+//! The targets `agents` and `filter`, and the pace of restarts.
+
+use ampora_raft::ids::InstanceUid;
+use ampora_raft::records::{AgentUpdate, ReleaseReason};
+use http::Method;
+use serde_json::{Value, json};
+
+use super::tests::post;
+use crate::api::testing::TestApp;
+
+fn restart(target: Value) -> Value {
+    json!({"action": {"restart": {}}, "target": target})
+}
+
+fn agents(app: &TestApp, count: u128) -> Vec<InstanceUid> {
+    (1..=count)
+        .map(|n| app.agent(n, &[("env", "prod")]))
+        .collect()
+}
+
+#[tokio::test]
+async fn only_connected_and_capable_agents_get_a_delivery() {
+    let app = TestApp::new();
+    let uids = agents(&app, 4);
+    app.agent(5, &[("env", "test")]);
+    app.release(uids[1], ReleaseReason::Lost);
+    app.report(
+        uids[2],
+        AgentUpdate {
+            capabilities: Some(0x1),
+            ..AgentUpdate::default()
+        },
+    );
+    let skipped =
+        json!([{"reason": "offline", "count": 1}, {"reason": "lacks_capability", "count": 1}]);
+    for target in [
+        json!({"agents": [uids[0], uids[1], uids[2], uids[0]]}),
+        json!({"filter": "env=prod", "except": [uids[3]]}),
+    ] {
+        let mut form = restart(target);
+        form["max_affected"] = json!(0);
+        post(&app, form.clone())
+            .await
+            .problem(409, "too_many_affected");
+        form["max_affected"] = json!(1);
+        let trial = app.write(Method::POST, "/dispatches?dry_run=true");
+        let trial = trial.json(&form).send().await.ok(200);
+        let made = post(&app, form).await.ok(202);
+        for answer in [&trial, &made] {
+            assert_eq!(answer["eligible"], 1);
+            assert_eq!(answer["skipped"], skipped);
+        }
+        assert_eq!(made["counts"]["queued"], 1);
+        assert_eq!(made["deliveries"][0]["agent"], json!(uids[0]));
+    }
+    let none = post(&app, restart(json!({"agents": [uids[1]]}))).await;
+    assert_eq!(none.ok(202)["state"], "done");
+}
+
+#[tokio::test]
+async fn a_large_set_is_one_dispatch_that_a_repeated_request_does_not_change() {
+    let app = TestApp::new();
+    agents(&app, 600);
+    let form = restart(json!({"filter": "env=prod"}));
+    for newcomer in [601, 602] {
+        let request = app.write(Method::POST, "/dispatches").json(&form);
+        let made = request.header("idempotency-key", "k").send().await.ok(202);
+        assert_eq!(made["counts"]["queued"], 600);
+        assert_eq!(made["expanding"], false);
+        app.agent(newcomer, &[("env", "prod")]);
+    }
+    let audit = app.request(Method::GET, "/api/v1/audit").role("admin");
+    let audit = audit.send().await.ok(200);
+    assert_eq!(audit["items"].as_array().unwrap().len(), 1, "{audit}");
+}
+
+#[tokio::test]
+async fn only_restarts_of_more_than_ten_agents_have_batches() {
+    let app = TestApp::new();
+    let uids = agents(&app, 11);
+    let all = json!({"filter": "*"});
+    for (form, has_batches) in [
+        (restart(all.clone()), true),
+        (restart(json!({"selector": "*"})), true),
+        (restart(json!({"agents": uids[..10]})), false),
+        (
+            json!({"action": {"restart": {}}, "target": all, "pace": "all-at-once"}),
+            false,
+        ),
+        (json!({"action": {"push_config": {}}, "target": all}), false),
+    ] {
+        let made = post(&app, form).await.ok(202);
+        assert_eq!(made["progress"]["batch"] == 0, has_batches, "{made}");
+    }
+}
+
+#[tokio::test]
+async fn invalid_targets_are_refused() {
+    let app = TestApp::new();
+    let uid = InstanceUid::from_u128(1);
+    for (target, pointer) in [
+        (json!({"agents": [uid, "x"]}), "/target/agents/1"),
+        (json!({"agents": vec![uid; 10_001]}), "/target/agents"),
+        (
+            json!({"filter": "*", "except": vec![uid; 1_001]}),
+            "/target/except",
+        ),
+        (json!({"selector": "*", "except": [uid]}), "/target"),
+        (json!({"filter": "*", "agents": [uid]}), "/target"),
+    ] {
+        let refused = post(&app, restart(target)).await;
+        let refused = refused.problem(422, "validation_failed");
+        assert_eq!(refused["errors"][0]["pointer"], pointer);
+    }
+}

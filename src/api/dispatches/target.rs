@@ -1,0 +1,235 @@
+//! The target of a new dispatch: reads it, finds its agents, and proposes those of a fixed set.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use ampora_raft::bulk::FIRST_BATCH;
+use ampora_raft::fleet::limits::DELIVERIES_STEP;
+use ampora_raft::ids::{DispatchId, InstanceUid};
+use ampora_raft::outcome::{Outcome, Rejection};
+use ampora_raft::proposal::{DispatchMove, Proposal};
+use ampora_raft::records::{Bulk, BulkProgress, Dispatch, DispatchState, Selection, Target};
+use ampora_raft::selector::Selector;
+use futures_util::future::try_join_all;
+use serde::Deserialize;
+use utoipa::ToSchema;
+
+use super::recipients::Recipients;
+use crate::api::Api;
+use crate::api::agents::{STRIDE, parse_selector};
+use crate::api::extract::WriteRequest;
+use crate::api::problem::{Code, Problem};
+use crate::api::reject::outcome_error;
+
+/// The limit for uids in `agents`.
+const AGENTS_MAX: usize = 10_000;
+
+/// The limit for uids in `except`.
+const EXCEPT_MAX: usize = 1_000;
+
+/// Entries that add agents at the same time, so that they share a write to the log.
+const ADDED_TOGETHER: usize = 16;
+
+/// How often one entry is proposed while old deliveries make room. Each attempt removes about 250.
+const ADD_ATTEMPTS: usize = 8;
+
+/// Exactly one of `agent`, `selector`, `agents` and `filter`.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct NewTarget {
+    /// An instance uid. The dispatch waits for the agent until it expires.
+    #[schema(format = "uuid")]
+    agent: Option<String>,
+    /// All agents that match. The dispatch waits for those that are not connected until it expires.
+    #[schema(format = "ampora-selector")]
+    selector: Option<String>,
+    /// Instance uids. Agents that are not connected are skipped.
+    #[schema(max_items = 10_000)]
+    agents: Option<Vec<UidText>>,
+    /// The connected agents that match this filter when the request arrives.
+    #[schema(format = "ampora-selector")]
+    filter: Option<String>,
+    /// Instance uids to exclude from `filter`.
+    #[schema(max_items = 1_000)]
+    except: Option<Vec<UidText>>,
+}
+
+/// An instance uid.
+#[derive(Deserialize, ToSchema)]
+#[schema(as = InstanceUid, format = "uuid")]
+struct UidText(String);
+
+/// How a request chooses its agents.
+pub(super) enum Choice {
+    One(InstanceUid),
+    Many(Selection),
+}
+
+impl NewTarget {
+    /// Returns the choice, and the agents that it names now, each once.
+    ///
+    /// # Errors
+    ///
+    /// 422 for an invalid uid, selector or filter, for too many uids, and for fields that do not belong together.
+    pub(super) async fn resolve(self, api: &Api) -> Result<(Choice, Vec<InstanceUid>), Problem> {
+        match (
+            self.agent,
+            self.selector,
+            self.agents,
+            self.filter,
+            self.except,
+        ) {
+            (Some(text), None, None, None, None) => {
+                let uid = parse_uid(&text, "/target/agent")?;
+                Ok((Choice::One(uid), vec![uid]))
+            }
+            (None, Some(text), None, None, None) => {
+                let selector = parse_selector(&text, "/target/selector")?;
+                let chosen = selected(api, &selector).await;
+                Ok((Choice::Many(Selection::Selector(selector)), chosen))
+            }
+            (None, None, Some(texts), None, None) => {
+                let chosen = parse_uids(&texts, AGENTS_MAX, "/target/agents")?;
+                Ok((Choice::Many(Selection::Agents), Vec::from_iter(chosen)))
+            }
+            (None, None, None, Some(text), except) => {
+                let except = parse_uids(&except.unwrap_or_default(), EXCEPT_MAX, "/target/except")?;
+                let mut chosen = selected(api, &parse_selector(&text, "/target/filter")?).await;
+                chosen.retain(|uid| !except.contains(uid));
+                let selection = Selection::Filter {
+                    text: text.into(),
+                    excepted: u32::try_from(except.len()).unwrap_or(u32::MAX),
+                };
+                Ok((Choice::Many(selection), chosen))
+            }
+            _ => Err(Problem::at(
+                Code::ValidationFailed,
+                "/target",
+                "target must have one of agent, selector, agents and filter; except belongs to filter",
+            )),
+        }
+    }
+}
+
+impl Choice {
+    /// Returns `true` if the dispatch waits for agents that are not connected.
+    pub(super) fn waits(&self) -> bool {
+        matches!(self, Self::One(_) | Self::Many(Selection::Selector(_)))
+    }
+
+    /// Builds the target of the proposal. An action that `is_paced` runs in batches if it needs more than one.
+    pub(super) fn into_target(self, recipients: &Recipients, is_paced: bool) -> Target {
+        let eligible = u32::try_from(recipients.agents.len()).unwrap_or(u32::MAX);
+        let in_batches = is_paced && eligible > FIRST_BATCH;
+        match self {
+            Self::One(uid) => Target::Agent(uid),
+            Self::Many(Selection::Selector(selector)) if !in_batches => Target::Selector(selector),
+            Self::Many(selection) => Target::Bulk(Box::new(Bulk {
+                selection,
+                eligible,
+                offline: recipients.offline,
+                incapable: recipients.incapable,
+                in_batches,
+                progress: BulkProgress::default(),
+            })),
+        }
+    }
+}
+
+fn parse_uid(text: &str, pointer: &str) -> Result<InstanceUid, Problem> {
+    InstanceUid::parse_str(text).map_err(|_| {
+        Problem::at(
+            Code::ValidationFailed,
+            pointer,
+            "the agent UID must be a UUID",
+        )
+    })
+}
+
+fn parse_uids(
+    texts: &[UidText],
+    max: usize,
+    pointer: &str,
+) -> Result<BTreeSet<InstanceUid>, Problem> {
+    if texts.len() > max {
+        let detail = format_args!("the list has more than {max} uids");
+        return Err(Problem::at(Code::ValidationFailed, pointer, detail));
+    }
+    let texts = texts.iter().enumerate();
+    texts
+        .map(|(place, text)| parse_uid(&text.0, &format!("{pointer}/{place}")))
+        .collect()
+}
+
+async fn selected(api: &Api, selector: &Selector) -> Vec<InstanceUid> {
+    let view = api.backend.view();
+    let search = view.fleet.search(Some(selector));
+    let (mut found, mut after) = (Vec::new(), None);
+    loop {
+        let stride = search.stride(after, STRIDE);
+        found.extend(stride.agents.iter().map(|agent| agent.uid));
+        after = stride.next;
+        if after.is_none() {
+            return found;
+        }
+        tokio::task::yield_now().await;
+    }
+}
+
+/// Proposes the agents of a dispatch for a fixed set, and returns the dispatch as it is afterwards.
+///
+/// A request that is repeated with its idempotency key continues an interrupted one. It cannot change a complete set.
+///
+/// # Errors
+///
+/// If an entry is not committed. The dispatch then reaches no agent, unless that entry took effect and was the last.
+pub(super) async fn add_agents(
+    api: &Api,
+    write: &WriteRequest,
+    made: Arc<Dispatch>,
+    agents: &[InstanceUid],
+) -> Result<Arc<Dispatch>, Problem> {
+    if made.target.bulk().is_none() || made.target.selector().is_some() {
+        return Ok(made);
+    }
+    let current = || Arc::clone(api.backend.view().fleet.dispatch(made.id).unwrap_or(&made));
+    for some in agents.chunks(DELIVERIES_STEP * ADDED_TOGETHER) {
+        if !matches!(current().state, DispatchState::Expanding { .. }) {
+            break;
+        }
+        let steps = some.chunks(DELIVERIES_STEP);
+        try_join_all(steps.map(|step| add(api, write, made.id, step))).await?;
+    }
+    Ok(current())
+}
+
+async fn add(
+    api: &Api,
+    write: &WriteRequest,
+    dispatch: DispatchId,
+    agents: &[InstanceUid],
+) -> Result<(), Problem> {
+    for _ in 0..ADD_ATTEMPTS {
+        let to = DispatchMove::Add(agents.to_vec());
+        let step = Proposal::MoveDispatch { dispatch, to };
+        let outcome = api
+            .backend
+            .propose(write.step_origin(), step)
+            .await?
+            .outcome;
+        // A dispatch that is complete or cancelled rejects further agents.
+        if matches!(
+            outcome,
+            Outcome::Deliveries { more: false, .. } | Outcome::Rejected(Rejection::CursorMoved)
+        ) {
+            return Ok(());
+        }
+        if matches!(outcome, Outcome::Rejected(_)) {
+            return Err(outcome_error(outcome));
+        }
+    }
+    Err(Problem::new(
+        Code::Overloaded,
+        "there is no room for more deliveries",
+    ))
+}

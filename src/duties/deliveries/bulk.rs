@@ -1,0 +1,113 @@
+//! Proposes the steps that [`ampora_raft::bulk`] plans for bulk actions.
+
+use std::collections::BTreeMap;
+use std::mem::{Discriminant, discriminant};
+
+use ampora_raft::bulk::{Plan, plan};
+use ampora_raft::ids::DispatchId;
+use ampora_raft::outcome::Outcome;
+use ampora_raft::proposal::{DispatchMove, Proposal};
+use ampora_raft::records::{Dispatch, DispatchState, StopReason};
+
+use crate::duties::leases::LeaseGuard;
+
+/// The least time between two plans for one dispatch. Planning reads all its deliveries, and the duty is woken by a
+/// change to any of them.
+const PLAN_INTERVAL_MS: u64 = 500;
+
+/// The open bulk actions. If another node takes the duty over, only the waits begin again.
+#[derive(Debug, Default)]
+pub(super) struct BulkActions(BTreeMap<DispatchId, Timing>);
+
+/// When to plan for one dispatch, and how long its next step has waited. All times are fleet time.
+#[derive(Debug, Default)]
+struct Timing {
+    next_plan_ms: u64,
+    /// The kind of the planned step, and the number of deliveries.
+    planned: Option<(Discriminant<DispatchMove>, u32)>,
+    since_ms: u64,
+}
+
+impl BulkActions {
+    /// Takes the steps that are due.
+    pub(super) async fn advance(&mut self, lease: &LeaseGuard) {
+        let consensus = &lease.server().consensus;
+        let (view, now_ms) = (consensus.view(), consensus.fleet_time_ms());
+        let mut before = std::mem::take(&mut self.0);
+        for dispatch in view.fleet.open_bulk_actions() {
+            let mut timing = before.remove(&dispatch.id).unwrap_or_default();
+            if now_ms >= timing.next_plan_ms {
+                if dispatch.state == DispatchState::Active {
+                    timing.next_plan_ms = now_ms.saturating_add(PLAN_INTERVAL_MS);
+                }
+                let plan = plan(&view.fleet, dispatch, now_ms);
+                if let Some(plan) = timing.due(plan, dispatch.counts.total(), now_ms) {
+                    propose(lease, dispatch, plan).await;
+                }
+            }
+            self.0.insert(dispatch.id, timing);
+        }
+    }
+}
+
+impl Timing {
+    /// Returns the plan once it has waited. The wait begins again if the kind of step changes or deliveries are added.
+    fn due(&mut self, plan: Option<Plan>, deliveries: u32, now_ms: u64) -> Option<Plan> {
+        let first = plan.as_ref().and_then(|plan| plan.moves.first());
+        let planned = first.map(|step| (discriminant(step), deliveries));
+        if planned != self.planned {
+            (self.planned, self.since_ms) = (planned, now_ms);
+        }
+        let plan = plan.filter(|plan| now_ms.saturating_sub(self.since_ms) >= plan.after_ms)?;
+        self.planned = None;
+        Some(plan)
+    }
+}
+
+/// Proposes the entries of a step. If one fails, the next plan starts from what was applied.
+async fn propose(lease: &LeaseGuard, record: &Dispatch, plan: Plan) {
+    let dispatch = record.id;
+    if let Some(DispatchMove::Stop { reason, unhealthy }) = plan.moves.first() {
+        let cancelled = record.counts.queued;
+        match reason {
+            StopReason::Unhealthy => {
+                let unhealthy = unhealthy.len();
+                tracing::warn!(%dispatch, unhealthy, cancelled, "stopping a restart: agents are not healthy again");
+            }
+            StopReason::Incomplete => {
+                tracing::warn!(%dispatch, cancelled, "stopping a dispatch: its request was interrupted");
+            }
+            StopReason::Cancelled => {}
+        }
+    }
+    for to in plan.moves {
+        let committed = lease.propose(Proposal::MoveDispatch { dispatch, to }).await;
+        let result = committed.map(|committed| committed.outcome);
+        if !matches!(result, Ok(Outcome::Deliveries { .. })) {
+            tracing::debug!(?result, %dispatch, "a step of a bulk action was not applied");
+            return;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_step_is_due_after_it_was_planned_without_interruption() {
+        let step = || {
+            Some(Plan {
+                after_ms: 10,
+                moves: vec![DispatchMove::Skip(Vec::new())],
+            })
+        };
+        let mut timing = Timing::default();
+        assert_eq!(timing.due(step(), 1, 100), None);
+        assert_eq!(timing.due(None, 1, 105), None);
+        assert_eq!(timing.due(step(), 1, 110), None);
+        assert_eq!(timing.due(step(), 2, 120), None, "a delivery was added");
+        assert_eq!(timing.due(step(), 2, 130), step());
+        assert_eq!(timing.due(step(), 2, 131), None);
+    }
+}
