@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use ampora_proto::identity::Holder;
+pub use ampora_proto::identity::{OTHER_NODE, POLLS};
 use ampora_proto::session::{
     ConnectionKey, InstructionError, InstructionId, Outgoing, Session, SessionEvent,
 };
@@ -62,6 +63,8 @@ pub struct ConnectionState {
     pub displaced: Option<ConnectionKey>,
     /// Boot time at which another live agent was found to use this uid.
     pub shared_ms: Option<u64>,
+    /// The uid that the agent shared with another one, until that is logged with its name. Boxed because it is rare.
+    pub former_uid: Option<Box<InstanceUid>>,
     /// Boot time of the last sign of life.
     pub last_seen_ms: u64,
     /// Boot time at which the connection was last seen to be alive, by a message or a pong.
@@ -91,12 +94,6 @@ pub struct AgentLink {
     pub wake: Option<Arc<SocketWakeup>>,
 }
 
-/// The connection key shared by all polls.
-pub const POLLS: ConnectionKey = ConnectionKey(0);
-
-/// The key of a connection to another node.
-pub const OTHER_NODE: ConnectionKey = ConnectionKey(u64::MAX);
-
 impl Agent {
     /// Creates a disconnected agent whose session is not owned yet.
     pub fn new(uid: InstanceUid, session: Session, transport: Transport) -> Self {
@@ -119,6 +116,7 @@ impl Agent {
                 connected: false,
                 displaced: None,
                 shared_ms: None,
+                former_uid: None,
                 last_seen_ms: 0,
                 alive_ms: 0,
                 seen_wall_ms: 0,

@@ -178,6 +178,7 @@ impl AgentServer {
                     if let Some(owner) = owner {
                         let now_ms = self.clock.boot_ms();
                         self.takeovers.record(uid, owner.node, now_ms);
+                        agent.with(|state| state.holder.taken_from_elsewhere(now_ms));
                     }
                     match self.on_granted(agent, fence, (created, claim.first.is_some())) {
                         GrantResult::Settled(entered) => return entered,
@@ -381,7 +382,8 @@ impl AgentServer {
     fn detach(&self, agent: &Agent, owner: Session) {
         let uid = agent.uid;
         let now_ms = self.clock.boot_ms();
-        let is_newcomer = self.takeovers.was_taken_from(uid, owner.node, now_ms);
+        let is_newcomer = self.takeovers.was_taken_from(uid, owner.node, now_ms)
+            && !agent.with(|state| state.holder.has_reclaimed());
         let (events, link) = agent.with(|state| {
             state.fence = None;
             state.connected = false;
@@ -395,14 +397,7 @@ impl AgentServer {
                 Some(connection) if connection != POLLS && !is_newcomer => {
                     state.displaced = Some(connection);
                     // Record that a connection to another node now uses the uid.
-                    state.holder.message(
-                        Sender {
-                            connection: OTHER_NODE,
-                            fingerprint: None,
-                            sequence_broken: true,
-                        },
-                        now_ms,
-                    );
+                    state.holder.message(Sender::on(OTHER_NODE), now_ms);
                 }
                 Some(connection) => state.holder.connection_gone(connection),
                 None => {}

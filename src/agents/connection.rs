@@ -9,7 +9,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use ampora_proto::frame::{self, Malformed, MalformedReason};
-use ampora_proto::session::ConnectionKey;
+use ampora_proto::session::{ConnectionKey, full_state_request};
 use ampora_proto::wire;
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::mutants::{self, Mutant};
@@ -108,6 +108,7 @@ impl AgentHandler for AgentEndpoint {
             wake,
             carried: BTreeMap::new(),
             unwritten: Vec::new(),
+            must_prompt: false,
         }
     }
 
@@ -189,6 +190,8 @@ pub struct AgentSocket {
     wake: Arc<SocketWakeup>,
     carried: BTreeMap<InstanceUid, Arc<Agent>>,
     unwritten: Vec<WriteReceipt>,
+    /// The only agent must get another uid, and may never send a message unless it is asked for one.
+    must_prompt: bool,
 }
 
 impl AgentSocket {
@@ -211,6 +214,13 @@ impl AgentSocket {
 
     async fn push_of(&mut self, uid: InstanceUid) -> Option<Push> {
         let agent = self.carried.get(&uid)?.clone();
+        if std::mem::take(&mut self.must_prompt) {
+            let request = full_state_request(Bytes::copy_from_slice(uid.as_bytes()));
+            return Some(Push::Message(frame::encode_websocket(
+                &request.message,
+                None,
+            )));
+        }
         let now_ms = self.server.clock.boot_ms();
         if !self.server.liveness.may_act(now_ms) && !mutants::is_active(Mutant::ActsPastLease) {
             // All sockets are woken when the lease is renewed.
@@ -290,8 +300,10 @@ impl AgentConnection for AgentSocket {
         }
         if self.carried.len() == 1
             && let Some(agent) = self.carried.values().next()
+            && identity::pong(&self.server, &self.source, agent)
         {
-            identity::pong(&self.server, &self.source, agent);
+            self.must_prompt = true;
+            self.wake.push(agent.uid);
         }
     }
 

@@ -14,9 +14,9 @@ use ampora_raft::records::Transport;
 
 use super::agent::{Agent, AgentLink, ConnectionState, POLLS};
 use super::claims::is_other_node;
-use super::enrollment;
 use super::exchange::MessageSource;
 use super::server::AgentServer;
+use super::{enrollment, shared_uid};
 
 /// `AgentToServer.flags`: the agent asks for a uid (C-065).
 const REQUEST_INSTANCE_UID: u64 = 0x1;
@@ -32,7 +32,7 @@ pub enum Route {
     Foreign,
 }
 
-/// Finds the agent for a message and links it to the caller's connection.
+/// Finds the agent for a message and links it to the source's connection.
 pub fn route(server: &AgentServer, source: &MessageSource, incoming: &Incoming) -> Route {
     let asks = incoming.message.flags & REQUEST_INSTANCE_UID != 0;
     if enrollment::is_foreign(server, source, incoming.uid) {
@@ -53,8 +53,7 @@ pub fn route(server: &AgentServer, source: &MessageSource, incoming: &Incoming) 
         {
             server.rename(incoming.uid, new);
         }
-        let (agent, _) = resolve_holder(server, source, incoming, new);
-        return Route::Serve(agent, Some(new));
+        return serve_as(server, source, incoming, new);
     }
     let (agent, verdict) = resolve_holder(server, source, incoming, incoming.uid);
     match verdict {
@@ -63,16 +62,34 @@ pub fn route(server: &AgentServer, source: &MessageSource, incoming: &Incoming) 
         }
         Verdict::Bystander => Route::Bystander,
         Verdict::NewUid { fingerprint } => {
-            let new = issue(server, incoming.uid, source.connection, Some(fingerprint));
-            let (agent, _) = resolve_holder(server, source, incoming, new);
-            Route::Serve(agent, Some(new))
+            let new = issue(server, incoming.uid, source.connection, fingerprint);
+            serve_as(server, source, incoming, new)
         }
     }
 }
 
-/// Handles a pong on a single-agent socket, which may prove that the uid's previous holder is
-/// alive.
-pub fn pong(server: &Arc<AgentServer>, source: &MessageSource, agent: &Arc<Agent>) {
+/// Serves a message under the uid that was issued for its sender.
+fn serve_as(
+    server: &AgentServer,
+    source: &MessageSource,
+    incoming: &Incoming,
+    new: InstanceUid,
+) -> Route {
+    let is_new = server.registry.get(new).is_none();
+    let (agent, _) = resolve_holder(server, source, incoming, new);
+    if is_new && incoming.message.flags & REQUEST_INSTANCE_UID == 0 {
+        agent.with(|state| state.former_uid = Some(Box::new(incoming.uid)));
+        if let Some(description) = &incoming.message.agent_description {
+            shared_uid::log_separated(server, &agent, source, description);
+        }
+    }
+    Route::Serve(agent, Some(new))
+}
+
+/// Handles a pong on a single-agent socket, which may prove that a previous holder of the uid is alive.
+///
+/// Returns `true` if the agent must use another uid, which it gets with the reply to its next message.
+pub fn pong(server: &Arc<AgentServer>, source: &MessageSource, agent: &Arc<Agent>) -> bool {
     let now_ms = server.clock.boot_ms();
     let verdict = agent.with(|state| {
         let verdict = state.holder.pong(source.connection, now_ms);
@@ -95,6 +112,8 @@ pub fn pong(server: &Arc<AgentServer>, source: &MessageSource, agent: &Arc<Agent
             issue(server, agent.uid, newcomer, fingerprint);
         }
     }
+    matches!(verdict, Some(Verdict::NewUid { .. }))
+        || alias(server, source, agent.uid, false).is_some()
 }
 
 /// Returns the replacement for `old`, issuing one if the agent asks for it.
@@ -135,7 +154,9 @@ pub(super) fn issue(
     if let Some(agent) = server.registry.get(old) {
         agent.with(|state| state.shared_ms = Some(now_ms));
     }
-    tracing::warn!(agent.id = %old, new.id = %new, "two live agents use one uid: the newcomer gets another");
+    if new == fresh {
+        tracing::warn!(agent.id = %old, new.id = %new, "two live agents use one uid: the newcomer gets another");
+    }
     new
 }
 
@@ -155,16 +176,23 @@ fn resolve_holder(
     let fingerprint =
         description.map(|reported| attributes::fingerprint(&attributes::merged(reported)));
     let sequence = incoming.message.sequence_num;
+    let mut is_suspect = false;
     let judged = |state: &mut ConnectionState| {
-        let last = state.session.last_sequence();
         let sender = Sender {
             connection: source.connection,
             fingerprint,
-            sequence_broken: last.is_some_and(|last| last.checked_add(1) != Some(sequence)),
+            sequence,
+            previous: state.session.last_sequence(),
         };
         let verdict = state.holder.message(sender, now_ms);
         match verdict {
-            Verdict::Serve | Verdict::TakeOver { .. } => link(state, source),
+            Verdict::Serve | Verdict::TakeOver { .. } => {
+                link(state, source);
+                if state.holder.is_ambiguous() {
+                    state.session.identify_sender();
+                }
+                is_suspect = state.holder.take_suspicion();
+            }
             Verdict::Keep { .. } => {
                 link(state, source);
                 reset_after_conflict(state);
@@ -174,6 +202,12 @@ fn resolve_holder(
         verdict
     };
     let (agent, verdict) = server.with_agent(uid, source.transport, judged);
+    if is_suspect {
+        shared_uid::log_equal_agents(server, uid);
+    }
+    if let Some(description) = description {
+        shared_uid::log_separated(server, &agent, source, description);
+    }
     if let Verdict::Keep {
         newcomer,
         fingerprint,

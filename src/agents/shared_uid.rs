@@ -1,13 +1,17 @@
-//! Explains configuration failures caused by a collector that shares its supervisor's uid.
+//! Tells operators about agents that share a uid: in the log, and in the error of a configuration that failed.
 //!
 //! A collector that connects directly to the server does not report to its supervisor, which then
 //! fails the configuration with a health timeout.
 
 use ampora_proto::session::Report;
 use ampora_proto::wire;
+use ampora_raft::ids::InstanceUid;
 
 use super::agent::Agent;
+use super::convert;
+use super::exchange::MessageSource;
 use super::server::AgentServer;
+use crate::view::redact;
 
 /// The time for which a uid conflict is a plausible cause.
 const RECENT_MS: u64 = 600_000;
@@ -29,4 +33,42 @@ pub fn explain(server: &AgentServer, agent: &Agent, report: &mut Report) {
     if agent.with(|state| state.shared_ms.is_some_and(is_recent)) {
         status.error_message.push_str(CAUSE);
     }
+}
+
+/// Logs the name and address of an agent that was given a uid of its own, with its first description.
+pub fn log_separated(
+    server: &AgentServer,
+    agent: &Agent,
+    source: &MessageSource,
+    description: &wire::AgentDescription,
+) {
+    let Some(shared) = agent.with(|state| state.former_uid.take()) else {
+        return;
+    };
+    tracing::warn!(
+        agent.id = %agent.uid,
+        agent.name = ?redact::shared(&convert::description(agent.uid, description).name),
+        client = source.client.map(tracing::field::display),
+        shared.id = %shared,
+        shared.name = ?name(server, *shared),
+        "an agent used the uid of another one and now has its own: remove the stored uid from their image"
+    );
+}
+
+/// Logs that polling agents share a uid and cannot be told apart.
+pub fn log_equal_agents(server: &AgentServer, uid: InstanceUid) {
+    tracing::warn!(
+        agent.id = %uid,
+        agent.name = ?name(server, uid),
+        "several processes with equal descriptions seem to poll with one uid, so changes may not reach all of them: \
+         give each its own instance uid or host.name"
+    );
+}
+
+fn name(server: &AgentServer, uid: InstanceUid) -> std::sync::Arc<str> {
+    let view = server.consensus.view();
+    let record = view.fleet.agent(uid);
+    record
+        .map(|record| redact::shared(&record.description.name))
+        .unwrap_or_default()
 }

@@ -19,7 +19,8 @@ fn continued(connection: ConnectionKey, fingerprint: Option<u64>) -> Sender {
     Sender {
         connection,
         fingerprint,
-        sequence_broken: false,
+        sequence: 1,
+        previous: Some(0),
     }
 }
 
@@ -28,7 +29,8 @@ fn broken(connection: ConnectionKey, fingerprint: Option<u64>) -> Sender {
     Sender {
         connection,
         fingerprint,
-        sequence_broken: true,
+        sequence: 0,
+        previous: Some(0),
     }
 }
 
@@ -113,7 +115,11 @@ fn a_reconnect_takes_over_while_the_old_socket_is_silent() {
             (9, continued(A, None), Verdict::Serve),
             (10, continued(B, None), Verdict::TakeOver { displaced: A }),
             (20, continued(C, RED), Verdict::TakeOver { displaced: B }),
-            (99_000, broken(A, None), Verdict::TakeOver { displaced: C }),
+            (
+                ALIAS_MS + 20,
+                broken(A, None),
+                Verdict::TakeOver { displaced: C },
+            ),
         ],
     );
 }
@@ -137,7 +143,7 @@ fn a_live_first_agent_with_another_description_keeps_the_uid() {
             (
                 500_000,
                 broken(C, BLUE),
-                Verdict::NewUid { fingerprint: 200 },
+                Verdict::NewUid { fingerprint: BLUE },
             ),
             (500_001, continued(A, RED), Verdict::Serve),
         ],
@@ -195,7 +201,7 @@ fn two_signs_of_life_more_than_a_minute_apart_decide_nothing() {
             (0, broken(A, RED), Verdict::Serve),
             (10_000, broken(B, RED), Verdict::TakeOver { displaced: A }),
             (60_000, broken(A, None), Verdict::Bystander),
-            (70_000, broken(A, None), Verdict::TakeOver { displaced: B }),
+            (120_000, broken(A, None), Verdict::Bystander),
         ],
     );
 }
@@ -262,12 +268,12 @@ fn over_http_a_returning_description_gives_the_second_agent_a_new_uid() {
             (
                 30_000,
                 broken(A, BLUE),
-                Verdict::NewUid { fingerprint: 200 },
+                Verdict::NewUid { fingerprint: BLUE },
             ),
             (
                 31_000,
                 broken(A, BLUE),
-                Verdict::NewUid { fingerprint: 200 },
+                Verdict::NewUid { fingerprint: BLUE },
             ),
             (40_000, continued(A, RED), Verdict::Serve),
         ],
@@ -313,7 +319,7 @@ proptest! {
             now_ms += pause_ms;
             key += u64::from(reconnects);
             let fingerprint = if described { RED } else { None };
-            let sender = Sender { connection: ConnectionKey(key), fingerprint, sequence_broken: pause_ms % 3 == 0 };
+            let sender = Sender { connection: ConnectionKey(key), fingerprint, sequence: pause_ms % 3, previous: Some(0) };
             let verdict = holder.message(sender, now_ms);
             prop_assert!(matches!(verdict, Verdict::Serve | Verdict::TakeOver { .. }), "{:?}", verdict);
         }

@@ -29,7 +29,7 @@ use crate::wire;
 pub use offers::{
     OFFER_RETRY_FIRST_MS, OFFER_RETRY_MAX_MS, OFFER_RETRY_POLL_MS, RECOVERED_AFTER_MS,
 };
-pub use outgoing::{MessageOutcome, Outgoing, SessionEvent};
+pub use outgoing::{MessageOutcome, Outgoing, SessionEvent, full_state_request};
 pub use queue::{
     InstructionError, InstructionId, OUTSTANDING_MAX, PUSH_CONFIRM_MS, RESTART_CONFIRM_MS,
     still_unhealthy,

@@ -77,7 +77,7 @@ pub(super) fn ack(uid: Bytes) -> wire::ServerToAgent {
 }
 
 /// A message that only requests the full state.
-pub(super) fn full_state_request(uid: Bytes) -> Outgoing {
+pub fn full_state_request(uid: Bytes) -> Outgoing {
     let mut message = ack(uid);
     message.flags |= REPORT_FULL_STATE;
     Outgoing {

@@ -32,6 +32,12 @@ impl Session {
         self.set_desired(None);
     }
 
+    /// Requests the full state with the next reply, even if it was just requested, possibly from another agent.
+    pub fn identify_sender(&mut self) {
+        self.stream.needed = true;
+        self.stream.wait_ms = 0;
+    }
+
     /// The last sequence number received, if no earlier data is missing.
     ///
     /// A session that continues from this number does not need to request the full state.

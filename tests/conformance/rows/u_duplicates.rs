@@ -80,6 +80,39 @@ fn c_273_duplicates_are_found() {
         let mut lines = log.lines();
         lines.any(|line| line.contains("two live agents") && line.contains(&uid))
     });
+    for via in BOTH {
+        five_clones_are_told_apart(&server, via);
+    }
+}
+
+fn five_clones_are_told_apart(server: &server::Server, via: Via) {
+    let first = Agent::new(server, via);
+    let (shared, label) = (first.uid, first.label.clone());
+    let others = (1..5).map(|_| Agent::known_as(server, via, shared, label.clone()));
+    let hosts = (0..).map(|number| format!("clone-{number}-{shared}"));
+    let mut clones: Vec<_> = [first].into_iter().chain(others).zip(hosts).collect();
+    for (clone, host) in &mut clones {
+        report(clone, host);
+        clone.settled();
+    }
+    until_true("each clone has a uid of its own", || {
+        for (clone, host) in &mut clones {
+            let reply = clone.beat();
+            clone.uid = given(&reply).unwrap_or(clone.uid);
+            if reply.flags != 0 {
+                clone.uid = given(&report(clone, host)).unwrap_or(clone.uid);
+            }
+        }
+        clones[1..].iter().all(|(clone, _)| clone.uid != shared)
+    });
+    assert_eq!(clones[0].0.uid, shared, "{via:?}");
+    for (clone, host) in &mut clones {
+        report(clone, host);
+        server.agent("the clone", clone.uid, |agent| agent["name"] == **host);
+        until_true("a warning that names the clone", || {
+            clone.uid == shared || server.log().contains(&**host)
+        });
+    }
 }
 
 fn c_274_newcomer_gets_a_uid() {

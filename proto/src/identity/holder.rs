@@ -1,0 +1,486 @@
+//! Decides which of the agents that use one instance UID keeps it.
+//!
+//! Decisions depend on connections, times, sequence numbers and fingerprints (`fp`) of descriptions, which are all
+//! arguments. The *holder* currently uses the uid. Those that used it before are *displaced*, and are remembered in
+//! the order of their arrival. When one of them proves to be alive, it gets the uid back, and all that arrived after
+//! it are *newcomers*, which get uids of their own. So the first live agent ends up with the uid.
+//!
+//! | message from | condition | verdict |
+//! |---|---|---|
+//! | a newcomer | by its socket or its `fp` | `NewUid` (C-276) |
+//! | the holder | `fp` is new and the sequence continues | `Serve`: the description changed |
+//! | the holder | `fp` is new and the sequence is broken | `Serve`, and the previous `fp` is displaced |
+//! | the holder | the same, with a displaced `fp`, within 60 s or with a higher number | `Serve`: it is alive |
+//! | a displaced connection | both `fp` are known and differ | `Keep` |
+//! | a displaced connection | within 1 s of the takeover | `Bystander`: the message may have been in transit |
+//! | a displaced connection | later, the first time in 60 s | `Bystander` |
+//! | a displaced connection | later, the second time in 60 s | `Keep`; `NewUid` if another node was first |
+//! | another connection | `fp` was displaced within 60 s, and is not the holder's | `Keep` |
+//! | another connection | the uid is contested, less than 5 s after a takeover | `Bystander` |
+//! | another connection | otherwise | `TakeOver`: the agent reconnected, or its old connection was half-open (C-272) |
+//!
+//! A pong on a displaced connection counts as a message without a description if that socket carries only this agent.
+//! An agent never loses its uid because its old socket is silent.
+
+use super::{ALIAS_MS, CONTEST_MS, GRACE_MS, TAKEOVER_MS};
+use crate::session::ConnectionKey;
+
+/// The connection key of all polls. Polling agents can only be told apart by their descriptions.
+pub const POLLS: ConnectionKey = ConnectionKey(0);
+/// The connection key that stands for any connection to another node.
+pub const OTHER_NODE: ConnectionKey = ConnectionKey(u64::MAX);
+
+/// The limit for displaced agents of one uid, and the same for newcomers. Further clones are found in later rounds.
+const REMEMBERED_MAX: usize = 128;
+/// How often an agent takes its uid back from other nodes before it yields. Two agents can both seem to be the first.
+const RECLAIMS_MAX: u8 = 3;
+/// After this many polls with a used sequence number, their senders are asked to describe themselves.
+const REUSED_ASKED: u8 = 4;
+/// After this many, the senders are taken to have equal descriptions.
+const REUSED_REPORTED: u8 = 12;
+
+/// The action to take for a message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    /// Pass the message to the session.
+    Serve,
+    /// Pass the message to the session and move the session to this connection. Detach the agent from `displaced`.
+    ///
+    /// Keep the displaced socket open until it has been silent for one ping interval. If it were closed, a live
+    /// duplicate would reconnect as a new agent.
+    TakeOver {
+        /// The connection that held the uid.
+        displaced: ConnectionKey,
+    },
+    /// Pass the message to the session, move the session back to this connection, and give `newcomer` a new uid.
+    Keep {
+        /// The connection that loses the uid.
+        newcomer: ConnectionKey,
+        /// The fingerprint of its description, if it differs from that of the other agent. It is used as a scope of
+        /// the alias.
+        fingerprint: Option<u64>,
+    },
+    /// Send a plain reply and ignore the content.
+    Bystander,
+    /// Give the sender a uid of its own, or the one that it was given before, and process the message under it.
+    NewUid {
+        /// The fingerprint of its description, if that identifies it. It is used as a scope of the alias.
+        fingerprint: Option<u64>,
+    },
+}
+
+/// The facts known about a message before the session processes it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Sender {
+    /// The connection that it arrived on.
+    pub connection: ConnectionKey,
+    /// The fingerprint of the description in the message, if there is one.
+    pub fingerprint: Option<u64>,
+    /// Its sequence number.
+    pub sequence: u64,
+    /// The sequence number of the previous message that was served under the uid.
+    pub previous: Option<u64>,
+}
+
+impl Sender {
+    /// A sender of which only the connection is known.
+    pub fn on(connection: ConnectionKey) -> Self {
+        Self {
+            connection,
+            fingerprint: None,
+            sequence: 0,
+            previous: Some(0),
+        }
+    }
+
+    fn breaks_sequence(&self) -> bool {
+        self.previous
+            .is_some_and(|previous| previous.checked_add(1) != Some(self.sequence))
+    }
+}
+
+/// How an agent ranks against agents with the same uid on other nodes.
+#[derive(Clone, Copy, Debug, Default)]
+struct Seniority {
+    /// It took the uid from another connection when it arrived.
+    is_late: bool,
+    /// How often it took the uid back from another node.
+    reclaims: u8,
+}
+
+/// An agent that held the uid before.
+#[derive(Clone, Copy, Debug)]
+struct Displaced {
+    connection: ConnectionKey,
+    fingerprint: Option<u64>,
+    /// The sequence number of its last description.
+    sequence: u64,
+    seniority: Seniority,
+    at_ms: u64,
+    /// The time of its last sign of life since then.
+    alive_ms: Option<u64>,
+}
+
+/// An agent that must use another uid, with the properties that identify it.
+#[derive(Clone, Copy, Debug)]
+struct Newcomer {
+    socket: Option<ConnectionKey>,
+    fingerprint: Option<u64>,
+}
+
+/// The other users of a uid. They are forgotten after [`ALIAS_MS`] without a sign of any of them.
+#[derive(Debug, Default)]
+struct Contest {
+    displaced: Vec<Displaced>,
+    newcomers: Vec<Newcomer>,
+    /// The seniority of the holder.
+    seniority: Seniority,
+    /// Polls with a sequence number that was already used.
+    reused: u8,
+    at_ms: u64,
+}
+
+impl Contest {
+    /// Makes a displaced agent a newcomer. Properties that it shares with `keeper` or with an agent that may still
+    /// get the uid back do not identify it.
+    fn expel(&mut self, agent: &Displaced, keeper: &Displaced) -> Option<u64> {
+        let is_unique = |fingerprint: &u64| {
+            let mut others = self.displaced.iter().chain([keeper]);
+            keeper.fingerprint.is_some()
+                && others.all(|other| other.fingerprint != Some(*fingerprint))
+        };
+        let shared = [POLLS, OTHER_NODE, keeper.connection];
+        let newcomer = Newcomer {
+            socket: Some(agent.connection).filter(|connection| !shared.contains(connection)),
+            fingerprint: agent.fingerprint.filter(is_unique),
+        };
+        if self.newcomers.len() >= REMEMBERED_MAX {
+            self.newcomers.remove(0);
+        }
+        self.newcomers.push(newcomer);
+        newcomer.fingerprint
+    }
+}
+
+/// Tracks which connection uses a uid on this node.
+#[derive(Debug, Default)]
+pub struct Holder {
+    connection: Option<ConnectionKey>,
+    fingerprint: Option<u64>,
+    /// The sequence number of the last description.
+    sequence: u64,
+    /// The last message broke the sequence and had no description, so it may have come from another agent.
+    is_interrupted: bool,
+    /// Boxed because it is rare.
+    contest: Option<Box<Contest>>,
+}
+
+impl Holder {
+    /// Decides what to do with a message, by the table in the module documentation.
+    pub fn message(&mut self, sender: Sender, now_ms: u64) -> Verdict {
+        self.forget(now_ms);
+        if let Some(Newcomer { fingerprint, .. }) = self.newcomer(sender) {
+            self.contest(now_ms);
+            return Verdict::NewUid { fingerprint };
+        }
+        match self.connection {
+            None => self.hold(sender),
+            Some(holder) if holder == sender.connection => self.continued(sender, now_ms),
+            Some(holder) => return self.challenged(holder, sender, now_ms),
+        }
+        Verdict::Serve
+    }
+
+    /// Notes a pong from a socket that carries only this agent. It matters only for displaced agents and newcomers.
+    pub fn pong(&mut self, connection: ConnectionKey, now_ms: u64) -> Option<Verdict> {
+        self.forget(now_ms);
+        let sender = Sender::on(connection);
+        if let Some(Newcomer { fingerprint, .. }) = self.newcomer(sender) {
+            return Some(Verdict::NewUid { fingerprint });
+        }
+        let holder = self.connection.filter(|holder| *holder != connection)?;
+        let place = self.find(|agent| agent.connection == connection)?;
+        Some(self.sign_of_life(holder, place, None, now_ms))
+            .filter(|verdict| *verdict != Verdict::Bystander)
+    }
+
+    /// Notes that a connection is closed. The next connection then does not take over from it.
+    pub fn connection_gone(&mut self, connection: ConnectionKey) {
+        if self.connection == Some(connection) {
+            self.connection = None;
+        }
+    }
+
+    /// The connection that holds the uid.
+    pub fn connection(&self) -> Option<ConnectionKey> {
+        self.connection
+    }
+
+    /// Notes that this node took the session from a live node. Unless that node had taken it from here, all agents
+    /// here came late.
+    pub fn taken_from_elsewhere(&mut self, now_ms: u64) {
+        if self.has_reclaimed() || self.find(|agent| agent.connection == OTHER_NODE).is_some() {
+            return;
+        }
+        let contest = self.contest(now_ms);
+        contest.seniority.is_late = true;
+        for agent in &mut contest.displaced {
+            agent.seniority.is_late |= agent.seniority.reclaims == 0;
+        }
+    }
+
+    /// Returns `true` if the holder took the uid back from another node lately.
+    pub fn has_reclaimed(&self) -> bool {
+        self.contest
+            .as_ref()
+            .is_some_and(|contest| contest.seniority.reclaims > 0)
+    }
+
+    /// Returns `true` if the last poll may have come from one of several agents, so that its sender should describe
+    /// itself.
+    pub fn is_ambiguous(&self) -> bool {
+        self.is_interrupted
+            && self.connection == Some(POLLS)
+            && self.contest.as_ref().is_some_and(|contest| {
+                !contest.newcomers.is_empty()
+                    || contest
+                        .displaced
+                        .iter()
+                        .any(|agent| agent.connection == POLLS)
+                    || (REUSED_ASKED..REUSED_REPORTED).contains(&contest.reused)
+            })
+    }
+
+    /// Returns `true`, once in [`ALIAS_MS`], if polling agents with equal descriptions seem to share the uid.
+    pub fn take_suspicion(&mut self) -> bool {
+        let Some(contest) = &mut self.contest else {
+            return false;
+        };
+        let is_due = contest.reused == REUSED_REPORTED;
+        contest.reused += u8::from(is_due);
+        is_due && contest.displaced.is_empty() && contest.newcomers.is_empty()
+    }
+
+    fn forget(&mut self, now_ms: u64) {
+        let is_over = |at_ms: u64| now_ms >= at_ms.saturating_add(ALIAS_MS);
+        self.contest.take_if(|contest| is_over(contest.at_ms));
+        if let Some(contest) = &mut self.contest {
+            contest.displaced.retain(|agent| !is_over(agent.at_ms));
+        }
+    }
+
+    /// Returns the contest, and prolongs it.
+    fn contest(&mut self, now_ms: u64) -> &mut Contest {
+        let contest = self.contest.get_or_insert_default();
+        contest.at_ms = now_ms;
+        contest
+    }
+
+    /// The place of the first displaced agent that satisfies a condition.
+    fn find(&self, is_wanted: impl Fn(&Displaced) -> bool) -> Option<usize> {
+        self.contest.as_ref()?.displaced.iter().position(is_wanted)
+    }
+
+    fn newcomer(&self, sender: Sender) -> Option<Newcomer> {
+        self.contest
+            .as_ref()?
+            .newcomers
+            .iter()
+            .copied()
+            .find(|newcomer| {
+                newcomer.socket == Some(sender.connection)
+                    || sender.fingerprint.is_some() && newcomer.fingerprint == sender.fingerprint
+            })
+    }
+
+    /// Makes the sender the holder. If the sequence continues, it is the same agent, with or without a description.
+    fn hold(&mut self, sender: Sender) {
+        let kept = self.fingerprint.filter(|_| !sender.breaks_sequence());
+        self.connection = Some(sender.connection);
+        self.fingerprint = sender.fingerprint.or(kept);
+        self.sequence = sender.sequence;
+        self.is_interrupted = false;
+    }
+
+    fn as_displaced(&self, connection: ConnectionKey, now_ms: u64) -> Displaced {
+        Displaced {
+            connection,
+            fingerprint: self.fingerprint,
+            sequence: self.sequence,
+            seniority: self
+                .contest
+                .as_ref()
+                .map(|contest| contest.seniority)
+                .unwrap_or_default(),
+            at_ms: now_ms,
+            alive_ms: None,
+        }
+    }
+
+    /// Remembers the holder before another agent takes its place.
+    fn displace(&mut self, holder: ConnectionKey, now_ms: u64) {
+        let agent = self.as_displaced(holder, now_ms);
+        let contest = self.contest(now_ms);
+        contest.displaced.truncate(REMEMBERED_MAX - 1);
+        contest.displaced.push(agent);
+        contest.seniority = Seniority {
+            is_late: true,
+            reclaims: 0,
+        };
+    }
+
+    /// Handles a message on the connection of the holder. Over HTTP, it may come from any agent.
+    fn continued(&mut self, sender: Sender, now_ms: u64) {
+        // A new process begins with 0 or 1.
+        if sender.connection == POLLS
+            && sender.sequence > 1
+            && Some(sender.sequence) <= sender.previous
+        {
+            let since_ms = self
+                .contest
+                .as_ref()
+                .map_or(now_ms, |contest| contest.at_ms);
+            let contest = self.contest(since_ms);
+            contest.reused = contest.reused.saturating_add(1);
+        }
+        if sender.fingerprint.is_none() {
+            self.is_interrupted = sender.breaks_sequence();
+            return;
+        }
+        let is_other = self.fingerprint.is_some() && self.fingerprint != sender.fingerprint;
+        if is_other && (self.is_interrupted || sender.breaks_sequence()) {
+            let alive = self.find(|agent| {
+                agent.fingerprint == sender.fingerprint
+                    && (is_recent(agent.at_ms, now_ms) || sender.sequence > agent.sequence)
+            });
+            if let Some(place) = alive {
+                self.give_back(sender.connection, place, sender.connection, now_ms);
+            } else {
+                self.displace(sender.connection, now_ms);
+            }
+        }
+        if let Some(contest) = &mut self.contest {
+            let own = (sender.connection, sender.fingerprint);
+            contest
+                .displaced
+                .retain(|agent| (agent.connection, agent.fingerprint) != own);
+        }
+        self.hold(sender);
+    }
+
+    /// Handles a message from a connection that is not the holder.
+    fn challenged(&mut self, holder: ConnectionKey, sender: Sender, now_ms: u64) -> Verdict {
+        // The log has already given the session to the other node.
+        if sender.connection != OTHER_NODE {
+            if differ(sender.fingerprint, self.fingerprint)
+                && let Some(place) = self.find(|agent| {
+                    agent.fingerprint == sender.fingerprint && is_recent(agent.at_ms, now_ms)
+                })
+            {
+                return self.give_back(holder, place, sender.connection, now_ms);
+            }
+            if let Some(place) = self.find(|agent| {
+                agent.connection == sender.connection
+                    && (agent.connection != POLLS || is_recent(agent.at_ms, now_ms))
+            }) {
+                return self.sign_of_life(holder, place, sender.fingerprint, now_ms);
+            }
+            let is_contested =
+                self.find(|agent| agent.alive_ms.is_some_and(|at_ms| is_recent(at_ms, now_ms)));
+            let has_just_moved =
+                self.find(|agent| now_ms < agent.at_ms.saturating_add(TAKEOVER_MS));
+            if is_contested.and(has_just_moved).is_some() {
+                return Verdict::Bystander;
+            }
+        }
+        self.displace(holder, now_ms);
+        self.hold(sender);
+        Verdict::TakeOver { displaced: holder }
+    }
+
+    /// Handles a sign of life from the displaced agent at `place`.
+    fn sign_of_life(
+        &mut self,
+        holder: ConnectionKey,
+        place: usize,
+        fingerprint: Option<u64>,
+        now_ms: u64,
+    ) -> Verdict {
+        let held = self.as_displaced(holder, now_ms);
+        let contest = self.contest(now_ms);
+        let Some(agent) = contest.displaced.get_mut(place) else {
+            return Verdict::Bystander;
+        };
+        agent.fingerprint = fingerprint.or(agent.fingerprint);
+        if !differ(agent.fingerprint, held.fingerprint) {
+            if now_ms < agent.at_ms.saturating_add(GRACE_MS) {
+                return Verdict::Bystander;
+            }
+            let before_ms = agent.alive_ms.replace(now_ms);
+            if !before_ms.is_some_and(|at_ms| is_recent(at_ms, now_ms)) {
+                return Verdict::Bystander;
+            }
+        }
+        let Displaced {
+            connection,
+            seniority,
+            ..
+        } = *agent;
+        if holder == OTHER_NODE
+            && connection != POLLS
+            && (seniority.is_late || seniority.reclaims >= RECLAIMS_MAX)
+        {
+            let agent = contest.displaced.remove(place);
+            return Verdict::NewUid {
+                fingerprint: contest.expel(&agent, &held),
+            };
+        }
+        self.give_back(holder, place, connection, now_ms)
+    }
+
+    /// Gives the uid back to the displaced agent at `place`, which now uses `connection`.
+    fn give_back(
+        &mut self,
+        holder: ConnectionKey,
+        place: usize,
+        connection: ConnectionKey,
+        now_ms: u64,
+    ) -> Verdict {
+        let held = self.as_displaced(holder, now_ms);
+        let contest = self.contest(now_ms);
+        let mut later = contest.displaced.split_off(place).into_iter();
+        let Some(keeper) = later.next().map(|agent| Displaced {
+            connection,
+            ..agent
+        }) else {
+            return Verdict::Bystander;
+        };
+        for agent in later {
+            contest.expel(&agent, &keeper);
+        }
+        let fingerprint = contest.expel(&held, &keeper);
+        contest.seniority = Seniority {
+            reclaims: keeper
+                .seniority
+                .reclaims
+                .saturating_add(u8::from(holder == OTHER_NODE)),
+            ..keeper.seniority
+        };
+        self.connection = Some(connection);
+        self.fingerprint = keeper.fingerprint;
+        self.sequence = keeper.sequence;
+        Verdict::Keep {
+            newcomer: holder,
+            fingerprint,
+        }
+    }
+}
+
+fn is_recent(at_ms: u64, now_ms: u64) -> bool {
+    now_ms < at_ms.saturating_add(CONTEST_MS)
+}
+
+/// Returns `true` if both fingerprints are known and differ.
+fn differ(one: Option<u64>, other: Option<u64>) -> bool {
+    one.is_some() && other.is_some() && one != other
+}
