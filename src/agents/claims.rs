@@ -20,7 +20,7 @@ use futures_util::future::join_all;
 use super::agent::{Agent, ConnectionState, OTHER_NODE, POLLS};
 use super::exchange::MessageSource;
 use super::server::AgentServer;
-use super::{desired, identity};
+use super::{capacity, desired, identity};
 use crate::history::event::DisconnectReason;
 use crate::telemetry::names;
 
@@ -159,6 +159,9 @@ impl AgentServer {
         let uid = agent.uid;
         let mut seen = self.expected_session(uid);
         for _ in 0..CLAIM_TRIES {
+            if seen.is_none() && Box::pin(capacity::make_room(self, None)).await {
+                seen = Some(None);
+            }
             let Some(held) = seen else {
                 // Refused agents retry, so refuse them without writing to the log.
                 count_claim("agent_limit");
@@ -175,6 +178,7 @@ impl AgentServer {
             match claimed.await {
                 Ok(OpOutcome::Granted { fence, created, .. }) => {
                     count_claim("granted");
+                    capacity::warn(self, uid);
                     if let Some(owner) = owner {
                         let now_ms = self.clock.boot_ms();
                         self.takeovers.record(uid, owner.node, now_ms);

@@ -17,6 +17,7 @@ use http::{HeaderMap, header};
 use tokio_util::sync::CancellationToken;
 
 use super::agent::POLLS;
+use super::capacity;
 use super::claims::CLAIM_WAIT;
 use super::exchange::{self, MessageSource};
 use super::server::AgentServer;
@@ -25,6 +26,9 @@ use crate::telemetry::frames::{RejectReason, rejected};
 
 /// `ServerToAgent.flags`: report everything.
 const REPORT_FULL_STATE: u64 = 0x1;
+
+/// Attempts of one enrollment. Another new agent may take the room that was made for this one.
+const ENROLL_ATTEMPTS: usize = 3;
 
 /// The maximum length of a token. Generated tokens have 47 characters.
 const TOKEN_BYTES_MAX: usize = 256;
@@ -118,31 +122,64 @@ pub async fn enroll(
     let Some(token) = &source.token else {
         return Ok(());
     };
-    match standing(server, source, uid, deadline_ms(server)) {
-        None | Some(EnrollmentCheck::Enrolled) => return Ok(()),
-        Some(EnrollmentCheck::Refused(why)) => return Err(EnrollError::Refused(why)),
-        Some(EnrollmentCheck::Eligible) => {}
-    }
-    let per_token_max = server.settings.agents_per_token_max;
-    let enrolling = server.batches.enroll(uid, token.clone(), per_token_max);
-    match tokio::time::timeout(CLAIM_WAIT, enrolling).await {
-        Ok(Ok(OpOutcome::Done)) => {
-            tracing::debug!(agent.id = %uid, token.id = %token, "an agent enrolled");
-            Ok(())
+    let enrolling = Box::pin(async {
+        let mut refusal = match standing(server, source, uid, deadline_ms(server)) {
+            None | Some(EnrollmentCheck::Enrolled) => return Ok(()),
+            Some(EnrollmentCheck::Refused(why)) => Some(why),
+            Some(EnrollmentCheck::Eligible) => None,
+        };
+        for _ in 0..ENROLL_ATTEMPTS {
+            if let Some(why) = refusal {
+                make_room(server, uid, token, why).await?;
+            }
+            let per_token_max = server.settings.agents_per_token_max;
+            let outcome = server
+                .batches
+                .enroll(uid, token.clone(), per_token_max)
+                .await;
+            if matches!(outcome, Ok(OpOutcome::Done)) {
+                tracing::debug!(agent.id = %uid, token.id = %token, "an agent enrolled");
+                return Ok(());
+            }
+            let Ok(OpOutcome::NotEnrolled(why)) = outcome else {
+                break;
+            };
+            refusal = Some(why);
         }
-        Ok(Ok(OpOutcome::NotEnrolled(why))) => Err(EnrollError::Refused(why)),
-        Ok(
-            Ok(
-                OpOutcome::Granted { .. }
-                | OpOutcome::Conflict(_)
-                | OpOutcome::NotOwner
-                | OpOutcome::AgentLimit
-                | OpOutcome::TooLarge,
-            )
-            | Err(_),
-        )
-        | Err(_) => Err(EnrollError::Pending),
-    }
+        Err(EnrollError::Pending)
+    });
+    tokio::time::timeout(CLAIM_WAIT, enrolling)
+        .await
+        .unwrap_or(Err(EnrollError::Pending))
+}
+
+/// Removes a disconnected agent if only `agents.max` or `agents.max_per_token` prevents an enrollment.
+async fn make_room(
+    server: &AgentServer,
+    uid: InstanceUid,
+    token: &Arc<str>,
+    why: EnrollmentRefusal,
+) -> Result<(), EnrollError> {
+    let view = server.consensus.view();
+    let standing = |per_token| {
+        let limits = EnrollmentLimits {
+            agents: u32::MAX,
+            per_token,
+        };
+        view.fleet
+            .check_enrollment(uid, token, deadline_ms(server), limits)
+    };
+    let is_limit = matches!(
+        why,
+        EnrollmentRefusal::AgentLimit | EnrollmentRefusal::TokenLimit
+    );
+    // A token at its own limit must not push out the agents of other tokens.
+    let is_token_full = why == EnrollmentRefusal::TokenLimit
+        || standing(server.settings.agents_per_token_max) != EnrollmentCheck::Eligible;
+    let has_room = is_limit
+        && standing(None) == EnrollmentCheck::Eligible
+        && capacity::make_room(server, is_token_full.then_some(token)).await;
+    has_room.then_some(()).ok_or(EnrollError::Refused(why))
 }
 
 /// Builds the reply to an agent that is not enrolled. Its socket stays open.

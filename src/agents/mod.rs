@@ -10,6 +10,7 @@ pub mod agent_types;
 pub mod batches;
 pub mod bodies;
 pub mod budget;
+pub mod capacity;
 pub mod changes;
 pub mod claims;
 pub mod connection;

@@ -19,6 +19,7 @@ use super::agent::{Agent, ConnectionState};
 use super::agent_types::AgentTypes;
 use super::batches::{Batcher, Proposer};
 use super::bodies::{ReportedBodies, Reporter};
+use super::capacity::Capacity;
 use super::changes::Changes;
 use super::delivery::PendingMarks;
 use super::delivery::accepted::AcceptedDispatches;
@@ -89,6 +90,8 @@ pub struct AgentServer {
     pub remote_nodes: OnceLock<Arc<dyn RemoteNodes>>,
     /// Sessions recently taken from other nodes.
     pub takeovers: Takeovers,
+    /// Disconnected agents that can make room for new ones.
+    pub capacity: Capacity,
     /// Replacement uids issued to agents.
     pub aliases: Mutex<Aliases>,
     /// Agent types that have a metric label.

@@ -237,6 +237,7 @@ impl TestNodes {
             timers: Default::default(),
             remote_nodes: Default::default(),
             takeovers: Default::default(),
+            capacity: Default::default(),
             aliases: Default::default(),
             agent_types: Default::default(),
             sockets: Default::default(),

@@ -13,15 +13,19 @@ use rustls::ServerConfig;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::pem::{TlsError, TlsFiles};
-use super::validity::Validity;
+use super::validity::{DateProblem, Validity};
 use crate::clock::SystemClock;
 use crate::config::Tls;
 use crate::tasks::Tasks;
 use crate::telemetry::names;
+use crate::view::timestamp::rfc3339;
 
 /// The interval between checks of the files. Each check reads them completely, because Kubernetes
 /// swaps a symlink, which need not change their modification time or size.
 const RELOAD_PERIOD: Duration = Duration::from_secs(2);
+
+/// The time between two equal warnings about the dates of a certificate: a day.
+const WARNING_INTERVAL_MS: u64 = 86_400_000;
 
 /// The TLS certificates of a listener.
 #[derive(Debug)]
@@ -30,6 +34,8 @@ pub struct Certificates {
     files: TlsFiles,
     current: ArcSwap<ServerConfig>,
     state: Mutex<ReloadState>,
+    /// Apart from `state`, which is locked while files are read, so that health checks never wait for a disk.
+    dates: Mutex<Dates>,
 }
 
 /// The results of previous checks of the files.
@@ -44,8 +50,14 @@ struct ReloadState {
     refused: Option<[u8; 32]>,
     /// The number of consecutive checks that could not read the files.
     unreadable: u32,
-    /// The validity period of the certificates in use.
+}
+
+/// The dates of the certificates in use.
+#[derive(Debug)]
+struct Dates {
     validity: Validity,
+    /// The last warning about them, and its wall time.
+    warned: Option<(DateProblem, u64)>,
 }
 
 /// The result of checking the files.
@@ -82,10 +94,13 @@ impl Certificates {
                 last: used,
                 refused: None,
                 unreadable: 0,
+            }),
+            dates: Mutex::new(Dates {
                 validity,
+                warned: None,
             }),
         };
-        this.warn_if_invalid(validity);
+        this.warn(SystemClock.wall_ms());
         Ok(Some(Arc::new(this)))
     }
 
@@ -96,7 +111,7 @@ impl Certificates {
 
     /// Checks the files periodically and on SIGHUP, until `tasks` is stopped.
     pub fn watch(self: &Arc<Self>, tasks: &Tasks) {
-        let validity = self.state.lock().validity;
+        let validity = self.dates.lock().validity;
         self.record_expiry(validity);
         for result in ["taken_up", "refused"] {
             metrics::counter!(names::TLS_RELOADS, "listener" => self.listener, "result" => result)
@@ -118,7 +133,10 @@ impl Certificates {
                     () = stopping.cancelled() => return,
                 };
                 let this = this.clone();
-                let reload = spawner.spawn_blocking(move || this.reload(at_once));
+                let reload = spawner.spawn_blocking(move || {
+                    this.reload(at_once);
+                    this.warn(SystemClock.wall_ms());
+                });
                 // A panic has been logged already, and the next check may succeed.
                 drop(reload.await);
             }
@@ -162,11 +180,14 @@ impl Certificates {
         match self.files.settings(&contents) {
             Ok((settings, validity)) => {
                 self.current.store(Arc::new(settings));
-                (state.used, state.refused, state.validity) = (found, None, validity);
+                (state.used, state.refused) = (found, None);
+                *self.dates.lock() = Dates {
+                    validity,
+                    warned: None,
+                };
                 self.count("taken_up");
                 tracing::info!(listener = self.listener, "new certificates are in use");
                 self.record_expiry(validity);
-                self.warn_if_invalid(validity);
                 ReloadResult::Loaded
             }
             Err(error) => {
@@ -205,14 +226,42 @@ impl Certificates {
         metrics::gauge!(names::TLS_EXPIRY, "listener" => self.listener).set(until_s);
     }
 
-    fn warn_if_invalid(&self, validity: Validity) {
-        let now_s = i64::try_from(SystemClock.wall_ms() / 1000).unwrap_or(i64::MAX);
-        if let Some(why) = validity.problem_at(now_s) {
-            tracing::warn!(
-                listener = self.listener,
-                "clients will refuse the certificate of this listener: {why}"
-            );
+    /// Returns the problem with the dates of the certificates at this wall time, and its description.
+    pub fn date_problem(&self, wall_ms: u64) -> Option<(DateProblem, String)> {
+        let validity = self.dates.lock().validity;
+        let problem = validity.problem(i64::try_from(wall_ms / 1000).unwrap_or(i64::MAX))?;
+        let (state, date_s) = match problem {
+            DateProblem::ExpiresSoon => (
+                "expires soon: clients will refuse it after",
+                validity.until_s,
+            ),
+            DateProblem::Expired => ("has expired: it was valid until", validity.until_s),
+            DateProblem::NotValidYet => {
+                ("is not valid yet: clients refuse it until", validity.from_s)
+            }
+        };
+        let date = rfc3339(u64::try_from(date_s).unwrap_or(0).saturating_mul(1000));
+        Some((
+            problem,
+            format!(
+                "the certificate in {}.tls.cert_file {state} {date}",
+                self.listener
+            ),
+        ))
+    }
+
+    /// Logs a problem with the dates when it begins, and then daily. Returns the problem if it was logged.
+    fn warn(&self, wall_ms: u64) -> Option<DateProblem> {
+        let (problem, text) = self.date_problem(wall_ms)?;
+        let warned = &mut self.dates.lock().warned;
+        if warned.is_some_and(|(before, at_ms)| {
+            before == problem && wall_ms.abs_diff(at_ms) < WARNING_INTERVAL_MS
+        }) {
+            return None;
         }
+        *warned = Some((problem, wall_ms));
+        tracing::warn!("{text}");
+        Some(problem)
     }
 }
 

@@ -24,3 +24,4 @@ pub use certificates::Certificates;
 pub use pem::TlsError;
 pub use serve::{HttpLimits, HttpVersion, UpgradableStream, serve_http};
 pub use stream::{MaybeTlsStream, PeekableTcp};
+pub use validity::DateProblem;

@@ -13,6 +13,20 @@ pub(super) struct Validity {
     pub(super) until_s: i64,
 }
 
+/// How long before its end a certificate causes warnings: 14 days.
+const NOTICE_S: i64 = 14 * 86_400;
+
+/// Why the dates of a certificate need attention.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DateProblem {
+    /// It is valid for at most 14 more days.
+    ExpiresSoon,
+    /// Its end has passed.
+    Expired,
+    /// Its beginning is in the future.
+    NotValidYet,
+}
+
 impl Validity {
     /// Returns the period, or `None` if the chain is empty or contains an invalid certificate.
     pub(super) fn of(chain: &[CertificateDer<'_>]) -> Option<Self> {
@@ -29,14 +43,14 @@ impl Validity {
         all
     }
 
-    /// Returns the reason why the chain is not valid at `now_s`, if any.
-    pub(super) fn problem_at(&self, now_s: i64) -> Option<&'static str> {
+    /// Returns what an operator should know about the dates at this time, if anything.
+    pub(super) fn problem(&self, now_s: i64) -> Option<DateProblem> {
         if now_s >= self.until_s {
-            Some("it has expired")
+            Some(DateProblem::Expired)
         } else if now_s < self.from_s {
-            Some("it is not valid yet")
+            Some(DateProblem::NotValidYet)
         } else {
-            None
+            (self.until_s - now_s <= NOTICE_S).then_some(DateProblem::ExpiresSoon)
         }
     }
 }
@@ -59,9 +73,9 @@ mod tests {
         let valid = Validity::of(&chain).unwrap();
         assert_eq!(valid.from_s, 1_577_836_800);
         assert_eq!(valid.until_s, 1_893_456_000);
-        assert_eq!(valid.problem_at(1_577_836_799), Some("it is not valid yet"));
-        assert_eq!(valid.problem_at(1_600_000_000), None);
-        assert_eq!(valid.problem_at(1_893_456_000), Some("it has expired"));
+        assert_eq!(valid.problem(1_577_836_799), Some(DateProblem::NotValidYet));
+        assert_eq!(valid.problem(1_600_000_000), None);
+        assert_eq!(valid.problem(1_893_456_000), Some(DateProblem::Expired));
     }
 
     #[test]

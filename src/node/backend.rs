@@ -24,6 +24,7 @@ use serde_json::Value;
 use tokio_util::sync::CancellationToken;
 
 use super::catch_up::LagStatus;
+use super::listeners::ListenerCertificates;
 use super::peer_service::PeerService;
 use super::{health, startup};
 use crate::agents::server::AgentServer;
@@ -72,6 +73,8 @@ pub(super) struct NodeParts {
     pub(super) config: Config,
     /// Whether this node lags behind the cluster.
     pub(super) lag: LagStatus,
+    /// The certificates of the listeners.
+    pub(super) certificates: ListenerCertificates,
 }
 
 /// The backend of the admin listener.
@@ -430,11 +433,16 @@ impl Backend for NodeBackend {
     }
 
     fn health(&self) -> Health {
+        let certificates = self
+            .parts
+            .certificates
+            .date_problems(self.parts.clock.wall_ms());
         health::of(
             (&self.consensus().status(), &self.unreachable()),
             &self.parts.store.disk(),
             self.past.get().and_then(|past| past.last_error()),
             self.parts.lag.reason(),
+            health::listeners(certificates, self.server.get().map(Arc::as_ref)),
             self.started.load(Ordering::Acquire),
             self.draining.load(Ordering::Acquire),
         )

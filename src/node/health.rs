@@ -7,8 +7,11 @@ use ampora_raft::consensus::RaftStatus;
 use ampora_raft::ids::NodeId;
 use ampora_storage::disk::DiskState;
 
+use crate::agents::capacity;
+use crate::agents::server::AgentServer;
 use crate::api::backend::{Health, SubsystemHealth, SubsystemState};
 use crate::cluster::no_leader;
+use crate::net::DateProblem;
 
 /// Computes the node's health from the state of its parts.
 pub(super) fn of(
@@ -16,6 +19,7 @@ pub(super) fn of(
     disk: &io::Result<DiskState>,
     history: Option<String>,
     lag: Option<String>,
+    listeners: SubsystemHealth,
     started: bool,
     draining: bool,
 ) -> Health {
@@ -32,7 +36,7 @@ pub(super) fn of(
         // Never a failure: history is read from the nodes until Postgres is back.
         history: history.map_or_else(SubsystemHealth::ok, |reason| degraded(&reason)),
         opamp: match (started, draining) {
-            (true, false) => SubsystemHealth::ok(),
+            (true, false) => listeners,
             (false, _) if is_member(status) => failed("the node is starting"),
             (false, _) => failed("the node is joining a cluster and catching up"),
             (true, true) => failed("the node is stopping"),
@@ -55,6 +59,31 @@ fn raft(status: &RaftStatus, unreachable: &BTreeSet<NodeId>) -> SubsystemHealth 
         "changes are refused and reads may be stale: {}",
         no_leader(status, unreachable)
     ))
+}
+
+/// The health of open listeners. Never a failure: all nodes would have it, and connected agents are still served.
+pub(super) fn listeners(
+    certificates: Vec<(DateProblem, String)>,
+    server: Option<&AgentServer>,
+) -> SubsystemHealth {
+    let (problems, mut reasons): (Vec<_>, Vec<_>) = certificates.into_iter().unzip();
+    let is_invalid = problems
+        .iter()
+        .any(|problem| *problem != DateProblem::ExpiresSoon);
+    let is_full = server.is_some_and(capacity::is_full);
+    if is_full {
+        reasons.push("new agents are refused: raise agents.max or agents.max_per_token".to_owned());
+    } else {
+        reasons.extend(server.and_then(capacity::nearly_full));
+    }
+    SubsystemHealth {
+        state: if is_invalid || is_full {
+            SubsystemState::Degraded
+        } else {
+            SubsystemState::Ok
+        },
+        reason: reasons.join("; "),
+    }
 }
 
 fn degraded(reason: &str) -> SubsystemHealth {

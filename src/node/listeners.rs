@@ -10,7 +10,7 @@ use tokio::net::{TcpListener, TcpSocket};
 
 use super::run::RunError;
 use crate::config::{Config, Tls};
-use crate::net::{Certificates, ConnectionAcceptor, TlsError};
+use crate::net::{Certificates, ConnectionAcceptor, DateProblem, TlsError};
 use crate::tasks::Tasks;
 
 /// The kernel's default limit for the accept queue (`somaxconn`). A SYN above it is retried after a
@@ -18,7 +18,7 @@ use crate::tasks::Tasks;
 const BACKLOG: u32 = 4096;
 
 /// The certificates of the listeners that use TLS.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct ListenerCertificates {
     opamp: Option<Arc<Certificates>>,
     admin: Option<Arc<Certificates>>,
@@ -41,6 +41,13 @@ impl ListenerCertificates {
         for certificates in self.opamp.iter().chain(&self.admin) {
             certificates.watch(tasks);
         }
+    }
+
+    /// The problems with the dates of the certificates at this wall time, with their descriptions.
+    pub(super) fn date_problems(&self, wall_ms: u64) -> Vec<(DateProblem, String)> {
+        let all = self.opamp.iter().chain(&self.admin);
+        all.filter_map(|certificates| certificates.date_problem(wall_ms))
+            .collect()
     }
 
     /// Returns the acceptor of the OpAMP listener.

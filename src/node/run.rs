@@ -179,6 +179,7 @@ pub async fn run(
         peer_service: peer_service.clone(),
         config: config.clone(),
         lag: lag.clone(),
+        certificates: protection.clone(),
     };
     let backend = NodeBackend::new(parts);
     let (listeners, admin) = listeners.split_admin();
@@ -341,6 +342,7 @@ fn server(
         timers: Default::default(),
         remote_nodes: Default::default(),
         takeovers: Default::default(),
+        capacity: Default::default(),
         aliases: Default::default(),
         agent_types: Default::default(),
         sockets: Default::default(),

@@ -3,7 +3,7 @@
 
 use serde_json::{Value, json};
 
-use super::agent::CAPABLE;
+use super::agent::{Agent, CAPABLE};
 use super::fleet::{SOON, arrived};
 use super::{has, json, line, run, run_with};
 use crate::support::{Node, eventually, start, start_in};
@@ -143,4 +143,33 @@ fn a_repeated_key_returns_the_same_response_after_restarts() {
             "{dispatches}"
         );
     }
+}
+
+#[test]
+fn the_agent_that_left_first_makes_room_unless_it_has_labels() {
+    let node = start(&["--set", "agents.max=3"]);
+    let mut gone = [3, 2, 1].map(|number| arrived(&node, number, CAPABLE));
+    line(&node, &format!("agents label {} rack=7", gone[0].uid())).ok();
+    for agent in &mut gone {
+        agent.leave();
+        eventually("the disconnect", SOON, || {
+            let shown = json(&node, &format!("agents show {}", agent.uid()));
+            (shown["state"] == "disconnected").then_some(())
+        });
+    }
+    has(&line(&node, "status").ok(), &["opamp ok: 3 of 3 agents"]);
+    let known = || {
+        let list = line(&node, "agents list -o name").ok();
+        gone.each_ref().map(|agent| list.contains(&agent.uid()))
+    };
+    arrived(&node, 4, CAPABLE);
+    assert_eq!(known(), [true, false, true]);
+    arrived(&node, 5, CAPABLE);
+    assert_eq!(known(), [true, false, false]);
+    let mut refused = Agent::connect(node.opamp_addr, 6, CAPABLE);
+    eventually("a refusal", SOON, || refused.poll().error_response);
+    has(
+        &line(&node, "status").ok(),
+        &["degraded: new agents are refused"],
+    );
 }

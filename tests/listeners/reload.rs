@@ -104,12 +104,24 @@ async fn an_invalid_certificate_is_rejected_and_the_old_one_stays_in_use() {
 async fn an_expired_certificate_is_served_with_a_warning() {
     let home = Home::new();
     home.put(&home.authority.sign(2001));
-    let node = home.start(&["admin"], &[]);
-    until_logged(
-        &node,
-        "clients will refuse the certificate of this listener: it has expired",
-    );
+    let node = home.start(&["opamp"], &[]);
+    let problem = "the certificate in opamp.tls.cert_file has expired";
+    until_logged(&node, problem);
     let client = http(&home.authority.pem, |client| client);
-    let refused = client.get(format!("{}/health/live", node.admin_url)).send();
-    assert!(refused.await.is_err());
+    let refused = client.get(format!("https://{}/v1/opamp", node.opamp_addr));
+    assert!(refused.send().await.is_err());
+    let ready = async || {
+        let answer = client
+            .get(format!("{}/health/ready", node.admin_url))
+            .send();
+        answer.await.unwrap().text().await.unwrap()
+    };
+    let health = ready().await;
+    assert!(
+        health.contains("degraded") && health.contains(problem),
+        "{health}"
+    );
+    home.put(&home.authority.sign(2100));
+    until_logged(&node, "new certificates are in use");
+    assert!(!ready().await.contains(problem));
 }

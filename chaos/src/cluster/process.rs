@@ -260,6 +260,7 @@ fn server(
         bodies: ReportedBodies::start(files)?,
         timers: Default::default(),
         takeovers: Default::default(),
+        capacity: Default::default(),
         remote_nodes: Default::default(),
         aliases: Default::default(),
         agent_types: Default::default(),

@@ -75,7 +75,7 @@ impl Fleet {
         if token.uses.is_some_and(|uses| enrolled >= uses) {
             return refused(EnrollmentRefusal::Spent);
         }
-        let present = enrolled.saturating_sub(self.vacant_len(&token.id));
+        let present = self.present_len(&token.id);
         if limits.per_token.is_some_and(|max| present >= max) {
             return refused(EnrollmentRefusal::TokenLimit);
         }
@@ -83,6 +83,12 @@ impl Fleet {
             return refused(EnrollmentRefusal::AgentLimit);
         }
         EnrollmentCheck::Eligible
+    }
+
+    /// The number of agent records that are enrolled with a token. `agents.max_per_token` limits it.
+    pub fn present_len(&self, token: &str) -> u32 {
+        self.enrolled_len(token)
+            .saturating_sub(self.vacant_len(token))
     }
 
     /// Returns the enrollment token whose secret has this SHA-256.

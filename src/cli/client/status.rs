@@ -159,7 +159,7 @@ fn health(answer: &Value) -> String {
     let parts = answer.pointer("/ready/parts").and_then(Value::as_object);
     for (name, part) in parts.into_iter().flatten() {
         let status = cell(part, "/status");
-        if status != "ok" {
+        if status != "ok" || part["reason"].as_str().is_some_and(|text| !text.is_empty()) {
             let reason =
                 found(part, "/reason").map_or(String::new(), |reason| format!(": {reason}"));
             text.push_str(&format!("\n{name} {status}{reason}"));

@@ -116,7 +116,7 @@ pub(super) const KEYS: &[Key] = &[
         name: "agents.max",
         takes: "number, 1 to 10000000",
         default: "250000",
-        meaning: "Maximum number of agents in the cluster. Further agents receive UNAVAILABLE and are \
+        meaning: "Maximum number of agents in the cluster. Further agents replace disconnected ones, or receive UNAVAILABLE and are \
              counted.",
         effect: Effect::Now,
         set: |config, given| {
@@ -131,7 +131,7 @@ pub(super) const KEYS: &[Key] = &[
         takes: "number, 1 to 10000000",
         default: "200000",
         meaning: "Maximum number of agents per enrollment token, so that one token cannot exhaust \
-             `agents.max`. Further agents receive UNAVAILABLE and are counted.",
+             `agents.max`. Further agents replace disconnected ones, or receive UNAVAILABLE and are counted.",
         effect: Effect::Now,
         set: |config, given| {
             given

@@ -128,3 +128,23 @@ fn client_cas_are_reloaded() {
     tls_dir.write("ca.pem", TestCa::new().pem);
     assert_eq!(certificates.reload(true), ReloadResult::Loaded);
 }
+
+#[test]
+fn the_end_of_a_certificate_is_logged_daily_for_two_weeks_and_when_it_comes() {
+    let watched = Watched::start(Shelf::new(&Authority::new().sign("a.example")));
+    let end_s = watched.certificates.dates.lock().validity.until_s;
+    let (soon, expired) = (Some(DateProblem::ExpiresSoon), Some(DateProblem::Expired));
+    for (hours, logged) in [
+        (-337, None),
+        (-336, soon),
+        (-313, None),
+        (-312, soon),
+        (-1, soon),
+        (0, expired),
+        (23, None),
+        (24, expired),
+    ] {
+        let wall_ms = u64::try_from(end_s + hours * 3_600).unwrap() * 1000;
+        assert_eq!(watched.certificates.warn(wall_ms), logged, "{hours} h");
+    }
+}

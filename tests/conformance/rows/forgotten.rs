@@ -27,6 +27,10 @@ pub(crate) const FORGOTTEN: &[(&str, fn())] = &[
         "a_forgotten_agent_makes_room_for_another",
         a_forgotten_agent_makes_room_for_another,
     ),
+    (
+        "a_full_token_replaces_its_own_disconnected_agent",
+        a_full_token_replaces_its_own_disconnected_agent,
+    ),
 ];
 
 fn forget(server: &Server, agent: &Agent<'_>) -> StatusCode {
@@ -126,4 +130,29 @@ fn a_forgotten_agent_makes_room_for_another() {
     assert_eq!(forget(&server, &first), StatusCode::NOT_FOUND);
     assert_eq!(say::error(&second.hello()), None);
     second.settled();
+}
+
+fn a_full_token_replaces_its_own_disconnected_agent() {
+    let server = Server::start(&["opamp.auth=token", "agents.max=2", "agents.max_per_token=1"]);
+    let labels = serde_json::json!({"labels": {"team": "core"}});
+    let tokens = [(); 2].map(|()| server.enrollment_token(&labels).1);
+    let come_and_go = |token: &str| {
+        let mut agent = Agent::with_token(&server, Via::Http, say::uid(), token);
+        until_true("the enrollment", || {
+            let reply = agent.hello();
+            say::error(&reply).is_none() && reply.flags == 0
+        });
+        agent.settled();
+        agent.tell(say::goodbye);
+        server.agent("its goodbye", agent.uid, |agent| {
+            agent["state"] == "disconnected"
+        });
+        agent
+    };
+    let [other, replaced, _] = [0, 1, 1].map(|token| come_and_go(&tokens[token]));
+    assert_eq!(forget(&server, &replaced), StatusCode::NOT_FOUND);
+    assert_eq!(forget(&server, &other), StatusCode::NO_CONTENT);
+    for warning in ["1 of 1 agents are known", "2 of 2 agents are known"] {
+        until_true(warning, || server.log().contains(warning));
+    }
 }

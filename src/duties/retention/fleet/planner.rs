@@ -204,9 +204,8 @@ impl RetentionPlanner {
 
     fn agents(&mut self, fleet: &Fleet, after: Option<InstanceUid>, now_ms: u64) -> RetentionStep {
         self.stage = PassStage::Versions(None);
-        let Some((after_ms, bare_after_ms)) = self.rules.forget else {
-            return RetentionStep::Continue;
-        };
+        // Even if agents are never forgotten, those of a failed node are marked as disconnected.
+        let (after_ms, bare_after_ms) = self.rules.forget.unwrap_or((u64::MAX, u64::MAX));
         let mut agents = Vec::new();
         let mut scanned = 0;
         for record in fleet.agent_records(after) {

@@ -1,0 +1,183 @@
+//! Makes room for new agents at `agents.max` and `agents.max_per_token`, and warns before these limits are reached.
+//!
+//! Each new agent beyond a limit replaces the agent that has been disconnected longest, unless an operator gave that
+//! one labels. Otherwise records of pods and jobs that are gone would keep live agents out until retention removes
+//! them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use ampora_raft::fleet::Fleet;
+use ampora_raft::ids::InstanceUid;
+use ampora_raft::outcome::Outcome;
+use ampora_raft::proposal::{Proposal, Retention};
+
+use super::server::AgentServer;
+use crate::cluster::origin;
+
+/// Candidates that one pass over the fleet keeps for later.
+const CANDIDATES_MAX: usize = 4_096;
+
+/// Records that are examined before other tasks get their turn.
+const STRIDE: usize = 1_024;
+
+/// After a pass, the next one waits this many times as long as it took, so that refused agents cause little work.
+const PAUSE_FACTOR: u64 = 9;
+
+/// Candidates that are tried for one new agent. Other nodes choose the same ones.
+const ATTEMPTS: usize = 8;
+
+/// The time between two warnings about one limit.
+const WARNING_INTERVAL_MS: u64 = 3_600_000;
+
+/// How long a refusal counts for the health of the node. A refused agent tries again within a minute.
+const REFUSAL_COUNTS_MS: u64 = 120_000;
+
+/// Candidates for removal, and the times of warnings. All times are boot time.
+#[derive(Debug, Default)]
+pub struct Capacity {
+    /// By enrollment token; `None` stands for the whole fleet.
+    candidates: tokio::sync::Mutex<BTreeMap<Option<Arc<str>>, Candidates>>,
+    next_warning_ms: AtomicU64,
+    next_token_warning_ms: AtomicU64,
+    full_until_ms: AtomicU64,
+}
+
+#[derive(Debug, Default)]
+struct Candidates {
+    /// Agents by the fleet time of their disconnect.
+    oldest: BTreeSet<(u64, InstanceUid)>,
+    next_pass_ms: u64,
+}
+
+/// Removes one disconnected agent, of this enrollment token if one is given. Returns `false` if none can be removed.
+pub(super) async fn make_room(server: &AgentServer, token: Option<&Arc<str>>) -> bool {
+    for _ in 0..ATTEMPTS {
+        let Some(uid) = next_candidate(server, token).await else {
+            let until_ms = server.clock.boot_ms().saturating_add(REFUSAL_COUNTS_MS);
+            server
+                .capacity
+                .full_until_ms
+                .store(until_ms, Ordering::Relaxed);
+            return false;
+        };
+        let forget = Proposal::Retention(Retention::ForgetAgents {
+            agents: vec![uid],
+            after_ms: 0,
+            bare_after_ms: 0,
+        });
+        let origin = origin::of_node(server.proposer.node);
+        let Ok(committed) = server.consensus.propose(origin, forget).await else {
+            return false;
+        };
+        if matches!(committed.outcome, Outcome::Removed { count: 1, .. }) {
+            tracing::debug!(agent.id = %uid, "a disconnected agent was forgotten to make room");
+            return true;
+        }
+    }
+    false
+}
+
+async fn next_candidate(server: &AgentServer, token: Option<&Arc<str>>) -> Option<InstanceUid> {
+    let mut all = server.capacity.candidates.lock().await;
+    let view = server.consensus.view();
+    let fleet = &view.fleet;
+    all.retain(|token, _| {
+        token
+            .as_ref()
+            .is_none_or(|id| fleet.enrollment_token(id).is_some())
+    });
+    let candidates = all.entry(token.cloned()).or_default();
+    while let Some((since_ms, uid)) = candidates.oldest.pop_first() {
+        if removable_since_ms(fleet, uid, token) == Some(since_ms) {
+            return Some(uid);
+        }
+    }
+    let began_ms = server.clock.boot_ms();
+    if began_ms < candidates.next_pass_ms {
+        return None;
+    }
+    for (examined, record) in fleet.agent_records(None).enumerate() {
+        if record.session.is_none()
+            && let Some(since_ms) = removable_since_ms(fleet, record.uid, token)
+        {
+            candidates.oldest.insert((since_ms, record.uid));
+        }
+        if candidates.oldest.len() > CANDIDATES_MAX {
+            candidates.oldest.pop_last();
+        }
+        if examined % STRIDE == STRIDE - 1 {
+            tokio::task::yield_now().await;
+            let now_ms = server.clock.boot_ms();
+            candidates.next_pass_ms = now_ms + now_ms.saturating_sub(began_ms) * PAUSE_FACTOR;
+        }
+    }
+    if candidates.oldest.len() == CANDIDATES_MAX {
+        candidates.next_pass_ms = 0;
+    }
+    candidates.oldest.pop_first().map(|(_, uid)| uid)
+}
+
+/// The fleet time at which an agent disconnected; `None` if it must stay or has another token.
+///
+/// The agents of a failed node stay until retention marks them as disconnected, because they are about to return.
+fn removable_since_ms(fleet: &Fleet, uid: InstanceUid, token: Option<&Arc<str>>) -> Option<u64> {
+    let record = fleet.agent_record(uid)?;
+    let released = record.released?;
+    let enrolled_with = fleet.enrollment(uid).map(|enrollment| &enrollment.token);
+    let of_token = fleet.token_labels(uid);
+    let is_unlabeled = record
+        .server_labels
+        .iter()
+        .all(|label| of_token.contains(label));
+    (is_unlabeled && (token.is_none() || token == enrolled_with)).then_some(released.at_ms)
+}
+
+/// Returns `true` if this node lately refused a new agent because no other could be removed.
+pub fn is_full(server: &AgentServer) -> bool {
+    server.clock.boot_ms() < server.capacity.full_until_ms.load(Ordering::Relaxed)
+}
+
+/// Describes the use of `agents.max` if it is 90 % or more.
+pub fn nearly_full(server: &AgentServer) -> Option<String> {
+    let known = server.consensus.view().fleet.agent_records_len();
+    usage(known as u64, server.proposer.agents_max, "agents.max")
+}
+
+/// Logs once an hour that the fleet, or the enrollment token of this agent, has 90 % of its agents.
+pub(super) fn warn(server: &AgentServer, uid: InstanceUid) {
+    let now_ms = server.clock.boot_ms();
+    let is_due = |next_ms: &AtomicU64| {
+        let postpone = |next_ms| (now_ms >= next_ms).then_some(now_ms + WARNING_INTERVAL_MS);
+        next_ms
+            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, postpone)
+            .is_ok()
+    };
+    if let Some(text) = nearly_full(server)
+        && is_due(&server.capacity.next_warning_ms)
+    {
+        tracing::warn!("{text}");
+    }
+    let view = server.consensus.view();
+    if let Some(max) = server.settings.agents_per_token_max
+        && let Some(token) = view
+            .fleet
+            .enrollment(uid)
+            .map(|enrollment| &enrollment.token)
+        && let Some(text) = usage(
+            view.fleet.present_len(token).into(),
+            max,
+            "agents.max_per_token",
+        )
+        && is_due(&server.capacity.next_token_warning_ms)
+    {
+        tracing::warn!(token.id = %token, "{text}");
+    }
+}
+
+fn usage(known: u64, max: u32, key: &str) -> Option<String> {
+    (known * 10 >= u64::from(max) * 9).then(|| {
+        format!("{known} of {max} agents are known ({key}); at the limit, new agents replace disconnected ones")
+    })
+}
