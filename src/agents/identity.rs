@@ -80,7 +80,7 @@ fn serve_as(
     if is_new && incoming.message.flags & REQUEST_INSTANCE_UID == 0 {
         agent.with(|state| state.former_uid = Some(Box::new(incoming.uid)));
         if let Some(description) = &incoming.message.agent_description {
-            shared_uid::log_separated(server, &agent, source, description);
+            shared_uid::log_separated(&agent, source, description);
         }
     }
     Route::Serve(agent, Some(new))
@@ -206,7 +206,7 @@ fn resolve_holder(
         shared_uid::log_equal_agents(server, uid);
     }
     if let Some(description) = description {
-        shared_uid::log_separated(server, &agent, source, description);
+        shared_uid::log_separated(&agent, source, description);
     }
     if let Verdict::Keep {
         newcomer,

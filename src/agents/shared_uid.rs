@@ -36,21 +36,15 @@ pub fn explain(server: &AgentServer, agent: &Agent, report: &mut Report) {
 }
 
 /// Logs the name and address of an agent that was given a uid of its own, with its first description.
-pub fn log_separated(
-    server: &AgentServer,
-    agent: &Agent,
-    source: &MessageSource,
-    description: &wire::AgentDescription,
-) {
+pub fn log_separated(agent: &Agent, source: &MessageSource, description: &wire::AgentDescription) {
     let Some(shared) = agent.with(|state| state.former_uid.take()) else {
         return;
     };
     tracing::warn!(
         agent.id = %agent.uid,
-        agent.name = ?redact::shared(&convert::description(agent.uid, description).name),
+        agent.name = &*redact::shared(&convert::description(agent.uid, description).name),
         client = source.client.map(tracing::field::display),
         shared.id = %shared,
-        shared.name = ?name(server, *shared),
         "an agent used the uid of another one and now has its own: remove the stored uid from their image"
     );
 }
@@ -59,7 +53,7 @@ pub fn log_separated(
 pub fn log_equal_agents(server: &AgentServer, uid: InstanceUid) {
     tracing::warn!(
         agent.id = %uid,
-        agent.name = ?name(server, uid),
+        agent.name = &*name(server, uid),
         "several processes with equal descriptions seem to poll with one uid, so changes may not reach all of them: \
          give each its own instance uid or host.name"
     );

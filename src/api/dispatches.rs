@@ -171,7 +171,8 @@ pub(crate) async fn create(
     let (action, requires) = form.action.read()?;
     let expires_in_ms = expiry_ms(form.expires_in_seconds)?;
     let (choice, chosen) = form.target.resolve(&api).await?;
-    let recipients = Recipients::of(&api, &chosen, choice.waits(), &action, requires).await;
+    let index = api.index().await?;
+    let recipients = Recipients::of(&index, &chosen, choice.waits(), &action, requires).await;
     recipients.check(query.max())?;
     if query.is_dry_run() {
         return Ok(Json(recipients.dry_run()).into_response());

@@ -179,7 +179,7 @@ pub async fn run(
         peer_service: peer_service.clone(),
         config: config.clone(),
         lag: lag.clone(),
-        certificates: protection.clone(),
+        certificates: certificates.clone(),
     };
     let backend = NodeBackend::new(parts);
     let (listeners, admin) = listeners.split_admin();

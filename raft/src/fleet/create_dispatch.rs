@@ -108,9 +108,9 @@ fn check_bulk(bulk: &Bulk) -> Result<(), Rejection> {
         return Err(Rejection::CursorMoved);
     }
     match &bulk.selection {
-        Selection::Selector(selector) => small(selector),
+        Selection::Selector(selector) => check_selector_size(selector),
         Selection::Agents => Ok(()),
-        Selection::Filter { text, .. } => short(text, SELECTOR_BYTES_MAX, "filter"),
+        Selection::Filter { text, .. } => check_length(text, SELECTOR_BYTES_MAX, "filter"),
     }
 }
 

@@ -35,7 +35,7 @@ async fn only_connected_and_capable_agents_get_a_delivery() {
         json!([{"reason": "offline", "count": 1}, {"reason": "lacks_capability", "count": 1}]);
     for target in [
         json!({"agents": [uids[0], uids[1], uids[2], uids[0]]}),
-        json!({"filter": "env=prod", "except": [uids[3]]}),
+        json!({"filter": "env=prod, config=unmanaged", "except": [uids[3]]}),
     ] {
         let mut form = restart(target);
         form["max_affected"] = json!(0);

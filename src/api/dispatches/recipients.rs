@@ -6,9 +6,10 @@ use ampora_raft::records::Action;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::api::Api;
 use crate::api::agents::STRIDE;
 use crate::api::problem::{Code, Problem};
+use crate::live::index::AgentIndex;
+use crate::live::state::AgentState;
 
 /// The chosen agents, divided by whether the instruction reaches them.
 #[derive(Debug, Default)]
@@ -43,7 +44,7 @@ pub(super) struct SkippedAgents {
     reason: SkipReason,
 }
 
-/// Why agents do not get an instruction. An unknown uid counts as `offline`.
+/// Why agents do not get an instruction. Stale agents and unknown uids count as `offline`.
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 enum SkipReason {
@@ -66,21 +67,20 @@ pub(super) fn skipped(offline: u32, incapable: u32) -> Vec<SkippedAgents> {
 impl Recipients {
     /// Divides the chosen agents. If the dispatch `waits`, it also reaches agents that are not connected.
     pub(super) async fn of(
-        api: &Api,
+        index: &AgentIndex,
         chosen: &[InstanceUid],
         waits: bool,
         action: &Action,
         requires: u64,
     ) -> Self {
-        let view = api.backend.view();
         let mut recipients = Self::default();
         for stride in chosen.chunks(STRIDE) {
             for uid in stride {
-                let agent = view.fleet.agent(*uid);
-                let is_connected = agent.is_some_and(|agent| view.fleet.session_valid(agent));
+                let agent = index.agent(*uid);
+                let is_connected = agent.is_some_and(|agent| agent.state == AgentState::Connected);
                 match agent.filter(|_| is_connected || waits) {
                     None => recipients.offline += 1,
-                    Some(agent) if can_take(agent, action, requires) => {
+                    Some(agent) if can_take(&agent.record, action, requires) => {
                         recipients.agents.push(*uid);
                         recipients.disconnected += u32::from(!is_connected);
                     }

@@ -8,7 +8,7 @@ use ampora_raft::fleet::limits::DELIVERIES_STEP;
 use ampora_raft::ids::{DispatchId, InstanceUid};
 use ampora_raft::outcome::{Outcome, Rejection};
 use ampora_raft::proposal::{DispatchMove, Proposal};
-use ampora_raft::records::{Bulk, BulkProgress, Dispatch, DispatchState, Selection, Target};
+use ampora_raft::records::{Bulk, BulkProgress, Dispatch, DispatchState, Role, Selection, Target};
 use ampora_raft::selector::Selector;
 use futures_util::future::try_join_all;
 use serde::Deserialize;
@@ -16,6 +16,7 @@ use utoipa::ToSchema;
 
 use super::recipients::Recipients;
 use crate::api::Api;
+use crate::api::agents::filter::parse_filter;
 use crate::api::agents::{STRIDE, parse_selector};
 use crate::api::extract::WriteRequest;
 use crate::api::problem::{Code, Problem};
@@ -94,7 +95,13 @@ impl NewTarget {
             }
             (None, None, None, Some(text), except) => {
                 let except = parse_uids(&except.unwrap_or_default(), EXCEPT_MAX, "/target/except")?;
-                let mut chosen = selected(api, &parse_selector(&text, "/target/filter")?).await;
+                // Only operators and administrators get here, and filters treat both alike.
+                let filter = parse_filter(Some(&text), "/target/filter", Role::Operator)?;
+                let matching = api.scan(move |index| {
+                    let agents = index.agents(None).filter(|agent| filter.matches(agent));
+                    agents.map(|agent| agent.uid).collect::<Vec<_>>()
+                });
+                let mut chosen = matching.await?;
                 chosen.retain(|uid| !except.contains(uid));
                 let selection = Selection::Filter {
                     text: text.into(),

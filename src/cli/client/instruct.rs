@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use ampora_raft::selector::Selector;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use clap::Args;
@@ -20,6 +21,7 @@ use super::text::{cell, counted, number};
 use super::times::seconds;
 use crate::cli::CliError;
 use crate::clock::SystemClock;
+use crate::live::query::reserved_key;
 
 /// The REST API's default for `expires_in_seconds`.
 const EXPIRES_DEFAULT_S: u64 = 3600;
@@ -42,8 +44,8 @@ pub struct InstructArgs {
     /// Leave out this agent; may be repeated
     #[arg(long, value_name = "AGENT", value_parser = agent_name, conflicts_with_all = ["agents", "include_offline"])]
     except: Vec<AgentName>,
-    /// Also reach selected agents that are not connected, when they return; the selector may only use labels
-    #[arg(long, conflicts_with = "agents")]
+    /// Also reach selected agents that are not connected, when they return
+    #[arg(long, conflicts_with_all = ["agents", "filter"])]
     include_offline: bool,
     #[command(flatten)]
     bulk: BulkArgs,
@@ -72,9 +74,22 @@ struct TargetArgs {
     /// Agents by name, uid or the beginning of a uid; of several, only the connected ones
     #[arg(value_name = "AGENT", value_parser = agent_name)]
     agents: Vec<AgentName>,
-    /// All connected agents that match, such as `env=prod` or `state=unhealthy`
-    #[arg(short = 'l', long, visible_alias = "filter", value_name = "SELECTOR")]
+    /// All connected agents whose labels match, such as `env=prod`
+    #[arg(short = 'l', long, value_name = "SELECTOR", value_parser = label_selector)]
     selector: Option<String>,
+    /// All connected agents that match a filter, such as `group=edge, state=unhealthy`
+    #[arg(long, value_name = "FILTER")]
+    filter: Option<String>,
+}
+
+/// Refuses a selector that would choose other agents when it is sent as a filter. The node reports errors of syntax.
+fn label_selector(text: &str) -> Result<String, String> {
+    match Selector::parse(text).ok().as_ref().and_then(reserved_key) {
+        Some(key) => Err(format!(
+            "use --filter for `{key}`, or write `reported.{key}` or `server.{key}` for a label"
+        )),
+        None => Ok(text.to_owned()),
+    }
 }
 
 /// Parses `--expires-in`, with the same limit as the REST API.
@@ -193,7 +208,12 @@ async fn target(session: &Session, args: &InstructArgs) -> Result<Value, ClientE
     for agent in args.target.agents.iter().chain(&args.except) {
         uids.push(agent.uid(session).await?);
     }
-    Ok(match (&args.target.selector, &uids[..]) {
+    let condition = args
+        .target
+        .selector
+        .as_ref()
+        .or(args.target.filter.as_ref());
+    Ok(match (condition, &uids[..]) {
         (Some(selector), _) if args.include_offline => json!({"selector": selector}),
         (Some(filter), except) => json!({"filter": filter, "except": except}),
         (None, [agent]) => json!({"agent": agent}),
@@ -219,7 +239,7 @@ fn dry_run_text(dry_run: &Value) -> String {
 "
         ));
     }
-    if let Some(skipped) = dispatch::skipped(trial) {
+    if let Some(skipped) = dispatch::skipped(dry_run) {
         text.push_str(&format!(
             "skipped: {skipped}
 "
@@ -324,6 +344,7 @@ mod tests {
             &[UID, "--selector", "*"],
             &[UID, "--except", "web-1"],
             &["-l", "*", "--include-offline", "--except", "web-1"],
+            &["-l", "group!=db"],
             &[""],
             &[UID, "--expires-in", "0"],
             &[UID, "--expires-in", "604801"],

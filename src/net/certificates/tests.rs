@@ -131,7 +131,7 @@ fn client_cas_are_reloaded() {
 
 #[test]
 fn the_end_of_a_certificate_is_logged_daily_for_two_weeks_and_when_it_comes() {
-    let watched = Watched::start(Shelf::new(&Authority::new().sign("a.example")));
+    let watched = WatchedFiles::start(TlsDir::new(&TestCa::new().sign("a.example")));
     let end_s = watched.certificates.dates.lock().validity.until_s;
     let (soon, expired) = (Some(DateProblem::ExpiresSoon), Some(DateProblem::Expired));
     for (hours, logged) in [

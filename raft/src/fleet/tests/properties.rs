@@ -231,7 +231,7 @@ fn any_log_preserves_the_invariants() {
         panic!("{error}");
     }
     let seen = seen.into_inner().expect("whole");
-    assert_eq!(seen.len(), 53, "kinds that took effect: {seen:?}");
+    assert_eq!(seen.len(), 54, "kinds that took effect: {seen:?}");
     assert!(seen.values().all(|count| *count >= 5), "{seen:?}");
     let recorded = recorded.into_inner().expect("whole");
     let kinds: BTreeSet<_> = recorded.keys().copied().collect();

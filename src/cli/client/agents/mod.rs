@@ -51,7 +51,7 @@ Examples:
 Examples:
   ampora agents restart web-1
   ampora agents restart --selector 'env=prod' --except web-1
-  ampora agents restart --selector 'state=unhealthy' --pace all-at-once")]
+  ampora agents restart --filter 'state=unhealthy' --pace all-at-once")]
     Restart(RestartArgs),
     /// Send agents their configuration again, even if it failed before, and wait for the result
     #[command(after_help = "\
