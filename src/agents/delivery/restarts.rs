@@ -33,6 +33,13 @@ pub(super) fn error(fleet: &Fleet, uid: InstanceUid, wall_ms: u64) -> DeliveryEr
         let error = errors.map(|text| &**text).find(|text| !text.is_empty());
         let error = error.unwrap_or("it gives no reason");
         format!("the agent was not healthy again within {seconds} s: {error}")
+    } else if let Some(new) = successor(fleet, agent, wall_ms) {
+        // A polling process that ends without a disconnect message counts as connected for minutes.
+        format!(
+            "no restart was seen within {seconds} s, but agent {} appeared with the same name: the process \
+             probably chooses a new instance uid with each start",
+            new.uid
+        )
     } else {
         format!("no restart was seen within {seconds} s: the agent stayed connected")
     };
@@ -49,4 +56,30 @@ fn successor<'a>(fleet: &'a Fleet, agent: &AgentRecord, wall_ms: u64) -> Option<
             && other.description.agent_type == agent.description.agent_type
     });
     recent.next().map(|other| &**other)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::agents::testing::{TestAgent, TestNodes, run};
+
+    #[test]
+    fn a_successor_is_named_while_the_old_process_still_counts_as_connected() {
+        run(async {
+            let nodes = TestNodes::start(1).await;
+            let server = nodes.node(1);
+            let (mut old, mut new) = (TestAgent::new(server, 1, 1), TestAgent::new(server, 2, 2));
+            old.connect().await;
+            new.connect().await;
+            let error = error(
+                &server.consensus.view().fleet,
+                old.uid,
+                server.clock.wall_ms(),
+            );
+            assert!(
+                format!("{error:?}").contains(&new.uid.to_string()),
+                "{error:?}"
+            );
+        });
+    }
 }

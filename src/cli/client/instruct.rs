@@ -235,15 +235,11 @@ fn dry_run_text(dry_run: &Value) -> String {
     let disconnected = number(dry_run, "/disconnected");
     if disconnected > 0 {
         text.push_str(&format!(
-            "{disconnected} of them only after connecting again
-"
+            "{disconnected} of them only after connecting again\n"
         ));
     }
     if let Some(skipped) = dispatch::skipped(dry_run) {
-        text.push_str(&format!(
-            "skipped: {skipped}
-"
-        ));
+        text.push_str(&format!("skipped: {skipped}\n"));
     }
     text
 }
