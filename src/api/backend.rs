@@ -292,16 +292,10 @@ pub struct ReportedFile {
 /// The connection state of an agent, known only to its owner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Presence {
-    /// Whether the socket is open or, for polling, the session has not timed out.
-    pub connected: bool,
     /// The transport that the agent uses.
     pub transport: Transport,
     /// Wall time of the last message, for display.
     pub last_seen_ms: u64,
-    /// Boot time elapsed since the last message. It determines staleness because it never jumps.
-    pub silent_ms: u64,
-    /// Whether the agent sends heartbeats or polls, so that silence indicates a failure.
-    pub heartbeats: bool,
 }
 
 /// The time of an agent's last message, as reported by its owner.
@@ -309,8 +303,6 @@ pub struct Presence {
 pub struct LastSeen {
     /// Wall time of the last message, for display.
     pub last_seen_ms: u64,
-    /// Time elapsed since the last message.
-    pub silent_ms: u64,
 }
 
 /// The clocks at one moment.

@@ -386,11 +386,8 @@ impl TestApp {
         self.set_presence(
             uid,
             Presence {
-                connected: true,
                 transport: Transport::WebSocket,
                 last_seen_ms: WALL_MS + 5,
-                silent_ms: 10,
-                heartbeats: true,
             },
         );
         uid

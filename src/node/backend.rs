@@ -325,7 +325,6 @@ impl Backend for NodeBackend {
                     seen.map(|seen| {
                         let heard = LastSeen {
                             last_seen_ms: seen.seen_wall_ms,
-                            silent_ms: seen.silent_ms,
                         };
                         (uid, heard)
                     })
@@ -412,11 +411,8 @@ impl Backend for NodeBackend {
         let server = self.server.get()?;
         let presence = server.presence(uid)?;
         Some(Presence {
-            connected: presence.connected,
             transport: presence.transport,
             last_seen_ms: presence.seen_wall_ms,
-            silent_ms: presence.silent_ms,
-            heartbeats: presence.heartbeats,
         })
     }
 

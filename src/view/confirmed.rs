@@ -6,7 +6,7 @@ use ampora_raft::records::{AgentRecord, ConfigStatus};
 
 /// Returns the hash that the agent reports as applied, or the last hash sent if it cannot report
 /// one.
-pub fn running(record: &AgentRecord) -> Option<ConfigHash> {
+pub(crate) fn running(record: &AgentRecord) -> Option<ConfigHash> {
     let config = &record.config;
     if record.capabilities & agent::REPORTS_REMOTE_CONFIG == 0 {
         return config.sent_hash;
@@ -19,11 +19,11 @@ pub fn running(record: &AgentRecord) -> Option<ConfigHash> {
 }
 
 /// Whether the agent runs this hash.
-pub fn is_confirmed(record: &AgentRecord, hash: ConfigHash) -> bool {
+pub(crate) fn is_confirmed(record: &AgentRecord, hash: ConfigHash) -> bool {
     running(record) == Some(hash)
 }
 
 /// Whether the agent accepts remote configuration.
-pub fn accepts(record: &AgentRecord) -> bool {
+pub(crate) fn accepts(record: &AgentRecord) -> bool {
     record.capabilities & agent::ACCEPTS_REMOTE_CONFIG != 0
 }

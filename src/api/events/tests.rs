@@ -30,10 +30,12 @@ impl Client {
     }
 
     async fn with_token(app: &TestApp, query: &str, token: &str) -> Self {
+        Self::with_header(app, query, "authorization", &format!("Bearer amp_{token}")).await
+    }
+
+    async fn with_header(app: &TestApp, query: &str, name: &str, value: &str) -> Self {
         let request = Request::get(format!("/api/v1/events?{query}"));
-        let request = request
-            .header("authorization", format!("Bearer amp_{token}"))
-            .extension(ClientAddr::LOCAL);
+        let request = request.header(name, value).extension(ClientAddr::LOCAL);
         let response = app
             .router
             .clone()
@@ -309,6 +311,31 @@ async fn a_stream_is_kept_alive_and_ends_with_its_token() {
     assert_eq!(client.chunk().await.unwrap(), ": keep-alive\n\n");
     delete(&app, "/tokens/guest").await;
     app.agent(1, &[]);
+    publish(&app).await;
+    assert_eq!(client.chunk().await, None);
+}
+
+#[tokio::test]
+async fn a_stream_ends_when_its_user_signs_out() {
+    let app = TestApp::upgraded(Settings::default());
+    let session = |method| {
+        app.request(method, "/api/v1/session")
+            .header("sec-fetch-site", "same-origin")
+    };
+    let signed_in = session(Method::POST)
+        .json(&json!({"token": "amp_viewer"}))
+        .send()
+        .await;
+    let (cookie, _) = signed_in.header("set-cookie").split_once(';').unwrap();
+    let mut client = Client::with_header(&app, "kinds=agent.*", "cookie", cookie).await;
+    app.agent(1, &[]);
+    publish(&app).await;
+    assert_eq!(client.lines().await, ["agent.connected host-1"]);
+    session(Method::DELETE)
+        .header("cookie", cookie)
+        .send()
+        .await;
+    app.agent(2, &[]);
     publish(&app).await;
     assert_eq!(client.chunk().await, None);
 }
