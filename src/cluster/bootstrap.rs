@@ -12,6 +12,7 @@ use ampora_raft::ids::NodeId;
 
 use super::join::{FILE_BYTES_MAX, JoinError, JoiningNode, request_join};
 use super::peering::{Peering, PeeringError};
+use super::rebuild;
 use super::token::JoinToken;
 use crate::cluster::identity::{IdentityError, NodeIdentity};
 use crate::cluster::peer::PeerHandler;
@@ -45,8 +46,9 @@ pub struct Bootstrap {
 }
 
 impl Bootstrap {
-    fn of(identity: NodeIdentity) -> Self {
+    fn of(identity: NodeIdentity, config: &Config) -> Self {
         let begin = match identity.cluster {
+            Some(_) if rebuild::is_unfinished(&config.node.data_dir) => BootstrapMode::Rebuild,
             Some(_) => BootstrapMode::Join,
             None => BootstrapMode::Found,
         };
@@ -73,12 +75,12 @@ pub async fn resolve_identity(
                 .open(Some(identity.node), near, peer_service)
                 .await?;
         }
-        return Ok(Bootstrap::of(identity));
+        return Ok(Bootstrap::of(identity, config));
     }
     let Some(join_by) = &config.cluster.join else {
         let identity = NodeIdentity::founder(config.node.id);
         identity.write(&config.node.data_dir)?;
-        return Ok(Bootstrap::of(identity));
+        return Ok(Bootstrap::of(identity, config));
     };
     let (token, first) = read_token(join_by, config.cluster.join_token_file.as_deref())?;
     let near = first.or_else(|| token.addresses.first().map(|address| &**address));
@@ -91,7 +93,7 @@ pub async fn resolve_identity(
         cluster = %format_args!("{:032x}", joined.cluster_id),
         "joined the cluster"
     );
-    Ok(Bootstrap::of(identity))
+    Ok(Bootstrap::of(identity, config))
 }
 
 /// Describes this node for a join request.

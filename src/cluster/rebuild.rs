@@ -20,6 +20,9 @@ use crate::cluster::identity::replace;
 /// Marks the store as unusable until the leader has removed this node from the membership.
 const FILE: &str = "begin-again.json";
 
+/// Replaces [`FILE`] until the node has received the log again.
+const CATCHING_UP: &str = "catching-up.json";
+
 /// The directory with the log and the rows.
 const STORE: &str = "store";
 
@@ -92,11 +95,11 @@ fn remove_older(data_dir: &Path, kept: &str) -> io::Result<()> {
     Ok(())
 }
 
-/// Asks the members until the leader has removed this node from the membership, then deletes the
+/// Asks the members until the leader has removed this node from the membership, then renames the
 /// marker file. `report` receives the reason for each failed round.
 ///
 /// # Errors
-/// Fails if the marker file cannot be removed.
+/// Fails if the marker file cannot be renamed.
 pub async fn leave_membership(
     peering: &Arc<Peering>,
     node: NodeId,
@@ -123,8 +126,24 @@ pub async fn leave_membership(
         rounds += 1;
         tokio::time::sleep(ASK_PAUSE).await;
     }
-    std::fs::remove_file(peering.data_dir().join(FILE))?;
-    std::fs::File::open(peering.data_dir())?.sync_all()
+    let data_dir = peering.data_dir();
+    std::fs::rename(data_dir.join(FILE), data_dir.join(CATCHING_UP))?;
+    std::fs::File::open(data_dir)?.sync_all()
+}
+
+/// Returns `true` from [`schedule`] until [`finish`], across restarts, and if that cannot be determined.
+pub fn is_unfinished(data_dir: &Path) -> bool {
+    let exists = |name| data_dir.join(name).try_exists().unwrap_or(true);
+    exists(FILE) || exists(CATCHING_UP)
+}
+
+/// Ends the rebuild of a node that has caught up.
+///
+/// # Errors
+/// Fails if the marker file cannot be removed.
+pub fn finish(data_dir: &Path) -> io::Result<()> {
+    std::fs::remove_file(data_dir.join(CATCHING_UP))?;
+    std::fs::File::open(data_dir)?.sync_all()
 }
 
 async fn ask_all(peering: &Peering, node: NodeId) -> Result<(), String> {

@@ -128,3 +128,18 @@ pub(super) async fn open_log(
     peering.spawn(finding);
     Ok(())
 }
+
+/// Ends the rebuild of a node that has caught up, if there is one, so that it may become the leader again.
+///
+/// # Errors
+/// Fails if the directory cannot be changed.
+pub(super) fn finish_rebuild(consensus: &Consensus, data_dir: &Path) -> Result<(), RunError> {
+    if !rebuild::is_unfinished(data_dir) {
+        return Ok(());
+    }
+    consensus.allow_elections();
+    rebuild::finish(data_dir).map_err(|source| RunError::File {
+        what: "catching-up.json",
+        source,
+    })
+}

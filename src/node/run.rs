@@ -248,6 +248,7 @@ async fn register_node(
     if bootstrap.identity.cluster.is_some() {
         // Catch up first, because the following steps read the local copy of the fleet.
         catch_up::wait_until_caught_up(consensus, lag).await?;
+        resume::finish_rebuild(consensus, &config.node.data_dir)?;
     }
     let epoch = startup::register(config, consensus, node, listeners).await?;
     startup::store_lineage(consensus, bootstrap, &config.node.data_dir)?;

@@ -7,6 +7,7 @@ mod cluster {
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use ampora_raft::consensus::{BootstrapMode, Consensus, MemberStep, MembershipBasis, ProposeError};
 use ampora_raft::fleet::FEATURE_LEVEL;
@@ -14,6 +15,7 @@ use ampora_raft::ids::{Epoch, NodeId};
 use ampora_raft::outcome::{Outcome, Rejection};
 use ampora_raft::proposal::{Assign, Proposal, PutGroup, RegisterNode};
 use ampora_raft::selector::Selector;
+use ampora_storage::kv::CrashKv;
 
 use cluster::network::{Cluster, DEADLINE, Member, eventually};
 
@@ -407,4 +409,25 @@ async fn a_leader_with_a_wrong_clock_follows_the_other_nodes() {
         "{:?}",
         fleet.downtime()
     );
+}
+
+/// A founder that rebuilds has such a log while it has received only the first entries.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rebuilding_node_does_not_elect_itself_as_the_only_voter_of_its_log() {
+    let (cluster, disk) = (Cluster::new(), Arc::new(CrashKv::default()));
+    let founder = cluster
+        .start_on(disk.clone(), NodeId(1), BootstrapMode::Found)
+        .await;
+    put(&founder, "a").await;
+    let term = founder.consensus().status().term;
+    founder.consensus().shutdown().await;
+    drop(founder);
+    let node = cluster
+        .start_on(disk, NodeId(1), BootstrapMode::Rebuild)
+        .await;
+    // The only voter would start an election within 150 ms.
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    assert_eq!(node.consensus().status().term, term);
+    node.consensus().allow_elections();
+    eventually("an election", || node.consensus().status().term > term).await;
 }

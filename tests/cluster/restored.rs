@@ -68,6 +68,23 @@ fn a_node_with_an_old_disk_starts_over_and_becomes_a_voter_again() {
     has_all(&all, leader, &expected);
 }
 
+/// The log begins with a membership in which the founder is the only voter.
+#[test]
+fn the_founder_with_an_old_disk_rejoins_its_cluster() {
+    let mut all = Cluster::of_three();
+    let copy = all.snapshot(1);
+    all.put(1, "after");
+    noted(&all, all.leader(1));
+    all.kill(1);
+    all.put_back(1, &copy);
+    all.start_again(1);
+    assert_eq!(groups(&all, 1), ["after"]);
+    assert!(all.node(1).log().contains("rebuilding from an empty log"));
+    assert!(!all.node(1).data_dir().join("catching-up.json").exists());
+    all.three_voters(1);
+    all.put(1, "rejoined");
+}
+
 /// The leader that knew the progress of the node is gone. The next leader knows it from the log.
 #[test]
 fn the_next_leader_detects_an_old_disk() {

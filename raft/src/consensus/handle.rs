@@ -79,6 +79,11 @@ pub enum BootstrapMode {
     Found,
     /// Waits for the leader of the cluster that it joined.
     Join,
+    /// Waits for the leader, and starts no election before [`Consensus::allow_elections`].
+    ///
+    /// This applies until a member that discarded its log has received it again. Early entries may name it as the
+    /// only voter, so it would elect itself and continue from there as a second cluster.
+    Rebuild,
 }
 
 /// Why consensus could not start.
@@ -157,7 +162,8 @@ impl Consensus {
             StateMachine::load(store.clone(), sink, last).map_err(StartError::Load)?;
         let kept = machine.keep(config.log);
         let (view, agreement) = (machine.view(), machine.agreement());
-        let settings = Arc::new(settings()?);
+        let may_elect = config.begin != BootstrapMode::Rebuild;
+        let settings = Arc::new(settings(may_elect)?);
         let node = config.node.0;
         let network = Network(config.network.clone());
         let raft = Runtime::scope(config.seed, async move {
@@ -170,12 +176,13 @@ impl Consensus {
             raft.initialize(members)
                 .await
                 .map_err(|error| StartError::Raft(error.to_string()))?;
-        } else if raft
-            .metrics()
-            .borrow_watched()
-            .membership_config
-            .voter_ids()
-            .eq([node])
+        } else if may_elect
+            && raft
+                .metrics()
+                .borrow_watched()
+                .membership_config
+                .voter_ids()
+                .eq([node])
         {
             // The only voter does not need to wait for an election.
             raft.trigger()
@@ -197,6 +204,11 @@ impl Consensus {
             kept,
             stamper: Arc::default(),
         })
+    }
+
+    /// Lets a node that started with [`BootstrapMode::Rebuild`] start elections. Call this once it has caught up.
+    pub fn allow_elections(&self) {
+        self.raft.runtime_config().elect(true);
     }
 
     /// Returns the latest state that this node has applied.

@@ -5,12 +5,13 @@ use openraft::{Config, SnapshotPolicy};
 use super::handle::StartError;
 
 /// Returns the configuration. All times are in milliseconds.
-pub(super) fn settings() -> Result<Config, StartError> {
+pub(super) fn settings(enable_elect: bool) -> Result<Config, StartError> {
     Config {
         cluster_name: "ampora".to_owned(),
         heartbeat_interval: 100,
         election_timeout_min: 300,
         election_timeout_max: 500,
+        enable_elect,
         enable_pre_vote: Some(true),
         // A restarted leader must win a new election, because the length of the downtime is unknown.
         enable_leader_restore: Some(false),

@@ -140,7 +140,16 @@ impl Cluster {
     }
 
     pub(crate) async fn start(self: &Arc<Self>, id: NodeId, begin: BootstrapMode) -> Member {
-        let kv: Arc<dyn Kv> = Arc::new(CrashKv::default());
+        self.start_on(Arc::new(CrashKv::default()), id, begin).await
+    }
+
+    /// Starts a node whose disk may already have a log.
+    pub(crate) async fn start_on(
+        self: &Arc<Self>,
+        kv: Arc<dyn Kv>,
+        id: NodeId,
+        begin: BootstrapMode,
+    ) -> Member {
         let flusher = Flusher::start(kv.clone(), untimed()).expect("starts");
         let rows =
             Rows::start(kv.clone(), flusher.clone(), None, Arc::new(|_| {})).expect("starts");
