@@ -150,12 +150,12 @@ fn a_watched_list_is_printed_again_when_it_changes() {
     eventually("the empty list", SOON, || {
         read().starts_with("no agents\n").then_some(())
     });
-    let agent = Agent::connect(node.opamp_addr, 1, MUTE);
+    let mut agent = Agent::connect(node.opamp_addr, 1, MUTE);
     eventually("the list with the agent", SOON, || {
         let text = read();
         (text.contains("LAST SEEN") && text.contains(&agent.uid())).then_some(())
     });
-    drop(agent);
+    agent.leave();
     eventually("the list without the agent", SOON, || {
         (read().matches("no agents\n").count() > 1).then_some(())
     });
