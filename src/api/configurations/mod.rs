@@ -10,7 +10,7 @@ mod diff;
 mod draft;
 mod missing;
 pub(super) mod placeholders;
-mod response;
+pub(super) mod response;
 mod spec;
 #[cfg(test)]
 mod tests;
