@@ -11,9 +11,9 @@ use std::time::Duration;
 
 use ampora_raft::consensus::{BootstrapMode, Consensus, MemberStep, MembershipBasis, ProposeError};
 use ampora_raft::fleet::FEATURE_LEVEL;
-use ampora_raft::ids::{Epoch, NodeId};
+use ampora_raft::ids::{ConfigHash, Epoch, NodeId};
 use ampora_raft::outcome::{Outcome, Rejection};
-use ampora_raft::proposal::{Assign, Proposal, PutGroup, RegisterNode};
+use ampora_raft::proposal::{Assign, Proposal, PutGroup, RegisterNode, StageBody};
 use ampora_raft::selector::Selector;
 use ampora_storage::kv::CrashKv;
 
@@ -430,4 +430,19 @@ async fn a_rebuilding_node_does_not_elect_itself_as_the_only_voter_of_its_log() 
     assert_eq!(node.consensus().status().term, term);
     node.consensus().allow_elections();
     eventually("an election", || node.consensus().status().term > term).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_entry_is_committed_although_sending_it_takes_longer_than_a_heartbeat() {
+    let (cluster, members) = three().await;
+    for member in &members {
+        cluster.slow(member.id);
+    }
+    let large = Proposal::StageBody(StageBody {
+        hash: ConfigHash([1; 32]),
+        part: 0,
+        parts: 1,
+        bytes: vec![7; 250_000].into(),
+    });
+    members[0].propose(large).await.expect("committed");
 }

@@ -1,6 +1,6 @@
 //! The network interface of openraft, implemented with the [`PeerNetwork`] of this node.
 //!
-//! Requests observe the time limits of openraft. Snapshots are sent in parts.
+//! Requests observe the time limits of openraft, extended by the size of their entries. Snapshots are sent in parts.
 
 use std::future::Future;
 use std::io;
@@ -16,13 +16,14 @@ use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
-use openraft::{BasicNode, OptionalSend, RaftNetworkV2};
+use openraft::{BasicNode, EntryPayload, OptionalSend, RaftNetworkV2};
 
 use super::offload::offload;
 use super::ports::PeerNetwork;
 use super::snapshot::SnapshotData;
 use super::type_config::TypeConfig;
 use super::wire::{PART_BYTES, RaftRequest, Request, Response, SnapshotPart, row_bytes};
+use crate::fleet::sizes::entry_bytes;
 use crate::ids::NodeId;
 use crate::rows::{Row, RowKey};
 
@@ -35,6 +36,9 @@ const PART_DEADLINE: Duration = Duration::from_secs(10);
 /// sender waits this long too.
 const INSTALL_PER_ROW: Duration = Duration::from_millis(1);
 const INSTALL_DEADLINE: Duration = Duration::from_secs(300);
+
+/// The time that a request gets for each KiB of its entries: a rate of 2 Mbit/s.
+const APPEND_PER_KIB: Duration = Duration::from_millis(4);
 
 /// Creates connections to other nodes.
 #[derive(Clone, Debug)]
@@ -64,7 +68,7 @@ impl Connection {
         request: Request,
         within: Duration,
     ) -> Result<Response, RPCError<TypeConfig>> {
-        // openraft cancels a request at its hard limit, even if the network still waits.
+        // The limit applies even if the network waits longer.
         let called = self.network.call(self.target, RaftRequest(request), within);
         match tokio::time::timeout(within, called).await {
             Ok(Ok(response)) => Ok(response.0),
@@ -125,6 +129,19 @@ impl Connection {
     }
 }
 
+/// The additional time for sending and storing the entries of a request, at most [`PART_DEADLINE`].
+///
+/// openraft allows less than one heartbeat interval for any size. A request that needs longer would be repeated
+/// forever, with more entries each time, and nothing would be committed.
+fn transfer_time(request: &AppendEntriesRequest<TypeConfig>) -> Duration {
+    let kib = request.entries.iter().map(|entry| match &entry.payload {
+        EntryPayload::Normal(entry) => entry_bytes(entry).div_ceil(1024),
+        EntryPayload::Blank | EntryPayload::Membership(_) => 1,
+    });
+    let kib = u32::try_from(kib.sum::<usize>()).unwrap_or(u32::MAX);
+    APPEND_PER_KIB.saturating_mul(kib).min(PART_DEADLINE)
+}
+
 /// The time limit for installing a snapshot with this number of rows.
 fn install_deadline(rows: usize) -> Duration {
     let rows = u32::try_from(rows).unwrap_or(u32::MAX);
@@ -157,7 +174,8 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let answer = self.call(Request::Append(rpc), option.soft_ttl()).await?;
+        let within = option.soft_ttl() + transfer_time(&rpc);
+        let answer = self.call(Request::Append(rpc), within).await?;
         if let Response::Append(response) = answer {
             return Ok(response);
         }

@@ -96,7 +96,8 @@ impl PeerNetwork for From {
         Box::pin(async move {
             let reached = cluster.reached(from, target)?;
             if cluster.slow.lock().contains(&target) {
-                tokio::time::sleep(SLOW).await;
+                let bytes = encode_message(Kind::PeerCall, &request)?.len();
+                tokio::time::sleep(SLOW + Duration::from_micros(bytes as u64)).await;
             }
             let request = carried(&request)?;
             let answer = reached.handle(from, request).await;
@@ -130,7 +131,7 @@ impl Cluster {
         self.cut.lock().insert(node);
     }
 
-    /// Delays messages to a node from now on.
+    /// Delays messages to a node from now on, and limits them to 1 MB/s.
     pub(crate) fn slow(&self, node: NodeId) {
         self.slow.lock().insert(node);
     }
