@@ -84,7 +84,7 @@ pub(crate) fn parse_uids(text: &str) -> Result<BTreeSet<InstanceUid>, Problem> {
 pub(crate) fn invalid(name: &str, rule: &str) -> Problem {
     Problem::at(
         Code::InvalidParameter,
-        &format!("/query/{name}"),
+        format!("/query/{name}"),
         format_args!("{name} {rule}"),
     )
 }
