@@ -1,7 +1,6 @@
 import { infiniteQueryOptions, queryOptions } from '@tanstack/react-query'
 import { isOpen } from '~/domain/rollout'
 import { answer, api, done } from './client'
-import type { NewRollout } from './contract'
 import { BY_EVENTS } from './refresh'
 
 /** Rollouts, newest first. */
@@ -33,9 +32,7 @@ export const openRolloutQuery = (group: string) =>
     enabled: group !== '',
   })
 
-export const startRollout = (body: NewRollout) => done(api.POST('/api/v1/rollouts', { body }))
-
-export type RolloutChange = 'pause' | 'resume' | 'advance' | 'rollback' | 'cancel'
+export type RolloutChange = 'pause' | 'resume' | 'rollback'
 
 export const changeRollout = (id: string, change: RolloutChange) =>
   done(api.POST(`/api/v1/rollouts/{id}/${change}`, { params: { path: { id } } }))

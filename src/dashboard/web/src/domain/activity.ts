@@ -43,12 +43,9 @@ const CHANGES: Record<string, (entry: Activity) => string> = {
   'configuration.delete': ({ target }) => `deleted configuration ${target}`,
   'dispatch.create': ({ after }) => dispatched(after),
   'dispatch.cancel': ({ target }) => `cancelled dispatch ${target}`,
-  'rollout.create': ({ target }) => `started the rollout of ${target}`,
   'rollout.pause': ({ target }) => `paused the rollout of ${target}`,
   'rollout.resume': ({ target }) => `resumed the rollout of ${target}`,
-  'rollout.advance': ({ target }) => `opened the next stage of ${target}`,
   'rollout.rollback': ({ target }) => `rolled back ${target}`,
-  'rollout.cancel': ({ target }) => `cancelled the rollout of ${target}`,
   'agent.label': ({ target }) => `changed the labels of ${target}`,
   'agent.forget': ({ target }) => `removed agent ${target}`,
   'node.join': ({ target, after }) => `let node ${nameIn(after) ?? target} join`,
@@ -76,18 +73,16 @@ const CHANGES: Record<string, (entry: Activity) => string> = {
 /** Events of the fleet, which have no actor. */
 const EVENTS: Record<string, { text: (target: string) => string; tone: Tone }> = {
   'group.quarantined': { text: (target) => `${target} was quarantined`, tone: 'warn' },
-  'rollout.stage_opened': { text: (target) => `The next stage of ${target} opened`, tone: 'busy' },
   'rollout.succeeded': { text: (target) => `${target} was rolled out`, tone: 'ok' },
   'rollout.rolled_back': { text: (target) => `${target} was rolled back`, tone: 'warn' },
-  'rollout.paused': { text: (target) => `The rollout of ${target} was paused`, tone: 'warn' },
   'node.down': { text: (target) => `Node ${target} stopped answering`, tone: 'bad' },
   'node.up': { text: (target) => `Node ${target} is back`, tone: 'ok' },
   'agents.lost': { text: (target) => `${target} lost their connection at once`, tone: 'bad' },
 }
 
 function dispatched(after: unknown): string {
-  const { action, agents, eligible } = (after ?? {}) as { action?: string; agents?: number; eligible?: number }
-  const whom = eligible ?? agents
+  const { action, target } = (after ?? {}) as { action?: string; target?: { agent?: string; eligible?: number } }
+  const whom = target?.agent ? 1 : target?.eligible
   const what =
     action === 'push_config' ? 'pushed the configuration' : action === 'restart' ? 'sent a restart' : 'sent a command'
   return `${what} to ${whom ? `${whom} ${whom === 1 ? 'agent' : 'agents'}` : 'agents'}`

@@ -4,7 +4,6 @@ import { useEffect } from 'react'
 import { changeRollout, rolloutQuery, type RolloutChange } from '~/api/rollouts'
 import type { Rollout } from '~/api/types'
 import { agents, versionName } from '~/domain/format'
-import { phaseOf, stageName } from '~/domain/rollout'
 import dialog from '~/ui/Dialog.module.css'
 import { Failure } from '~/ui/Failure'
 
@@ -14,12 +13,7 @@ interface Words {
   effect: (rollout: Rollout) => string
 }
 
-const sent = ({ counts }: Rollout) => counts.confirmed + counts.failed + counts.silent
-
-function nextStage({ stages }: Rollout): string {
-  const next = stages.find((stage) => phaseOf(stage) === 'next')
-  return next ? `${stageName(next)} opens now: ${agents(next.agents)} get the new version.` : ''
-}
+const sent = ({ counts }: Rollout) => counts.confirmed + counts.failed + counts.unhealthy + counts.silent
 
 const WORDS: Record<RolloutChange, Words> = {
   pause: {
@@ -30,9 +24,8 @@ const WORDS: Record<RolloutChange, Words> = {
   resume: {
     title: 'Resume the rollout',
     verb: 'Resume',
-    effect: () => 'It goes on where it stopped. Failures so far no longer count towards the gates.',
+    effect: () => 'The remaining agents get the new version, batch by batch.',
   },
-  advance: { title: 'Open the next stage', verb: 'Open stage', effect: nextStage },
   rollback: {
     title: 'Roll back',
     verb: 'Roll back',
@@ -40,11 +33,6 @@ const WORDS: Record<RolloutChange, Words> = {
       rollout.from
         ? `About ${agents(sent(rollout))} go back to ${versionName(rollout.from)}: those that are connected now, the others when they connect.`
         : 'There is no earlier version: no further agent gets this one, and those that have it keep it.',
-  },
-  cancel: {
-    title: 'Cancel the rollout',
-    verb: 'Cancel rollout',
-    effect: () => 'It has not started. No agent changes.',
   },
 }
 
