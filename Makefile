@@ -1,8 +1,9 @@
 # `verify` checks the sources and `fix` edits them. `test` installs what the tests need and runs them. See docs/testing.md.
 .DEFAULT_GOAL := verify
-.PHONY: verify fmt clippy doc tidy policy advisories lock fix clean test-build test interop fuzz chaos chaos-ci nightly simulator field trouble hotpath hotpath-accept run demo
+.PHONY: verify fmt clippy doc tidy policy advisories lock fix clean test-build test interop fuzz chaos chaos-ci nightly simulator field trouble hotpath hotpath-accept run demo dist web-tools test-dashboard screenshots
 
 TARGET := $(or $(CARGO_TARGET_DIR),target)
+NPM := npm --prefix src/dashboard/web
 DENY_VERSION := 0.20.2
 DENY := $(TARGET)/tools/cargo-deny-$(DENY_VERSION)/bin/cargo-deny
 FUZZ_VERSION := 0.13.2
@@ -45,11 +46,13 @@ lock:
 	cargo metadata --locked --format-version 1 > /dev/null
 	cargo metadata --locked --format-version 1 --manifest-path tests/fuzz/Cargo.toml > /dev/null
 
-fix:
+fix: web-tools
 	cargo fmt --all
 	cargo fmt --manifest-path tests/fuzz/Cargo.toml
 	AMPORA_REWRITE=1 cargo test --test tidy generated
 	AMPORA_REWRITE=1 cargo test --test conformance
+	$(NPM) run format
+	$(NPM) run types
 
 # Removes the build output of this repository's crates, and keeps that of dependencies.
 clean:
@@ -58,7 +61,7 @@ clean:
 	CARGO_TARGET_DIR=$(TARGET)/sim cargo clean --workspace --profile sim
 	rm -rf $(TARGET)/tmp
 
-test-build:
+test-build: web-tools
 	tests/interop/build.sh
 	tests/listeners/proxies.sh
 	tests/postgres/servers.sh
@@ -66,6 +69,22 @@ test-build:
 
 test: test-build
 	cargo test --workspace --locked --no-fail-fast -- $(addprefix --skip ,$(NIGHTLY_TESTS))
+	$(NPM) run check
+	$(NPM) test
+
+web-tools:
+	src/dashboard/web/scripts/install.sh
+
+test-dashboard: web-tools
+	tests/interop/build.sh supervisor collector
+	cargo build --locked
+	$(NPM) run check
+	$(NPM) test
+
+# The pictures of README.md, taken from `ampora demo`.
+screenshots: web-tools
+	cargo build --locked
+	$(NPM) run screenshots -- $(CURDIR)/docs/images overview agent-dark
 
 interop: tests/interop/build.sh
 	tests/interop/build.sh
@@ -128,6 +147,9 @@ hotpath:
 
 hotpath-accept:
 	benches/hotpath/count.sh accept
+
+dist:
+	AMPORA_DASHBOARD=require cargo build --locked --profile dist
 
 run:
 	cargo run --locked -- serve

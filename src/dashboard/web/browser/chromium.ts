@@ -45,8 +45,12 @@ export const button = (page: Page, name: string | RegExp) => page.getByRole('but
 export const sees = (page: Page, text: string | RegExp) =>
   page
     .getByText(text)
+    .filter({ visible: true })
     .first()
     .waitFor()
     .catch(async (cause) => {
-      throw new Error(`${text} is not on the page:\n${(await page.innerText('body')).slice(0, 3_000)}`, { cause })
+      throw new Error(
+        `${text} is not on the page:\n${(await page.innerText('body')).replaceAll(/\s+/g, ' ').slice(0, 3_000)}`,
+        { cause },
+      )
     })

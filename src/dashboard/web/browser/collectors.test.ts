@@ -45,7 +45,18 @@ async function addSupervisor(page: Page) {
     .click()
 }
 
-it('an operator adds an agent, rolls out a version, lifts its quarantine and sees it applied', async () => {
+async function rollOut(page: Page, version: number, port: number) {
+  await open(page, '/configurations/edge/edit')
+  await page.locator('.cm-content').fill(JSON.stringify(listeningOn(port)))
+  await button(page, `Save version ${version}`).click()
+  await button(page, `Roll out version ${version}`).click()
+  await page.getByRole('radio', { name: 'everyone' }).check()
+  await page.getByRole('radio', { name: 'All at once' }).check()
+  await button(page, 'Roll out to 1 agent').click()
+  await sees(page, `edge@${version} to everyone`)
+}
+
+it('an operator adds an agent, sees a version applied, and lifts the quarantine of the next', async () => {
   const { token } = await node.call('POST', '/tokens', { name: 'ada', role: 'operator' })
   const agent = await newTab({ url: node.url, token })
   await open(agent, '/')
@@ -60,25 +71,24 @@ it('an operator adds an agent, rolls out a version, lifts its quarantine and see
   await button(page, 'Create group').click()
   await sees(agent, 'Group everyone assigns no configuration')
 
+  await rollOut(page, 1, 0)
+  await sees(agent, 'Up to date')
+  await sees(agent, /^debug$/)
+
   // The collector fails while its port is taken.
   const occupant = createServer().listen(0, '127.0.0.1').unref()
   await once(occupant, 'listening')
   const { port } = occupant.address() as AddressInfo
-  await open(page, '/configurations/edge/edit')
-  await page.locator('.cm-content').fill(JSON.stringify(listeningOn(port)))
-  await button(page, 'Save version 1').click()
-  await button(page, /^Roll out version/).click()
-  await page.getByRole('radio', { name: 'everyone' }).check()
-  await button(page, 'Roll out to 1 agent').click()
-  await sees(page, 'edge@1 to everyone')
+  await rollOut(page, 2, port)
   await open(page, '/groups')
-  await sees(page, 'edge@1 is quarantined')
+  await sees(page, 'edge@2 is quarantined')
+  await sees(agent, 'The next version is quarantined')
+  await sees(page, '1 of 1 agent')
 
   occupant.close()
   await button(page, 'Lift…').click()
   await button(page, 'Lift quarantine').click()
   await sees(agent, 'Up to date')
-  await sees(agent, /^debug$/)
   expect((await fetch(`http://127.0.0.1:${port}/v1/traces`)).status).toBe(405)
 })
 

@@ -1,6 +1,6 @@
 /** The browser of a test file. */
 import type { Browser } from 'playwright-core'
-import { afterAll, afterEach, beforeAll } from 'vitest'
+import { afterAll, beforeAll, onTestFinished } from 'vitest'
 import { launch, newPage } from './chromium'
 import { cleanUp } from './node'
 
@@ -9,8 +9,14 @@ let browser: Browser
 beforeAll(async () => {
   browser = await launch()
 })
-afterEach(() => Promise.all(browser.contexts().map((context) => context.close())))
 afterAll(() => Promise.all([browser?.close(), cleanUp()]))
 
+/** Opens a tab for all tests of a file. They share its caches, which saves time. */
+export const sharedTab = (node: { url: string; token?: string }) => newPage(browser, node)
+
 /** Opens a tab that is closed after the test. */
-export const newTab = (node: Parameters<typeof newPage>[1]) => newPage(browser, node)
+export const newTab: typeof sharedTab = async (node) => {
+  const page = await sharedTab(node)
+  onTestFinished(() => page.context().close())
+  return page
+}

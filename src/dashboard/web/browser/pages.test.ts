@@ -2,15 +2,19 @@
 import { existsSync } from 'node:fs'
 import type { Page } from 'playwright-core'
 import { beforeAll, expect, it } from 'vitest'
-import { open } from './chromium'
-import { newTab } from './fixture'
+import { button, open, sees } from './chromium'
+import { newTab, sharedTab } from './fixture'
 import { inspect, watchErrors } from './inspect'
 import { AmporaNode } from './node'
 import { setScheme, show, VIEWS } from './pages'
 
 let node: AmporaNode
+let tab: Page
+let errors: string[]
 beforeAll(async () => {
   node = await AmporaNode.demo()
+  tab = await sharedTab(node)
+  errors = watchErrors(tab, node.url)
 })
 
 async function defects(page: Page) {
@@ -22,10 +26,8 @@ async function defects(page: Page) {
 }
 
 it.each(Object.entries(VIEWS))('%s is accessible, fits, and makes only valid requests to its node', async (_, view) => {
-  const page = await newTab(node)
-  const errors = watchErrors(page, node.url)
-  await show(page, node, view)
-  expect([...(await defects(page)), ...errors]).toEqual([])
+  await show(tab, node, view)
+  expect([...(await defects(tab)), ...errors.splice(0)]).toEqual([])
 })
 
 it('the sign-in form is accessible', async () => {
@@ -43,6 +45,51 @@ it('the overview needs less than 250 kB of scripts', async () => {
   await open(page, '/')
   expect(bytes).toBeGreaterThan(0)
   expect(bytes).toBeLessThan(250_000)
+})
+
+async function press(page: Page, ...names: (string | RegExp)[]) {
+  for (const name of names) await button(page, name).click()
+}
+
+it('a rollout is paused, resumed and rolled back, and a quarantined version is reverted', async () => {
+  const page = await newTab(node)
+  await show(page, node, VIEWS.rollout!)
+  await press(page, 'Pause', 'Resume…', /^Resume$/, 'Roll back…', /^Roll back$/)
+  await node.hasAgents(0, 'configuration=node-agent@2')
+  await open(page, '/groups')
+  await press(page, 'Revert to gateway@1…', /^Revert to gateway@1$/)
+  await node.hasAgents(24, 'role=gateway, config=current')
+})
+
+it('labels, groups, configurations and tokens are changed and deleted', async () => {
+  const page = await newTab(node)
+  await show(page, node, VIEWS.agent!)
+  await press(page, 'Edit labels')
+  await page.getByLabel('Labels set here').fill('team=core')
+  await press(page, 'Save labels')
+  await node.hasAgents(1, 'server.team=core')
+
+  await open(page, '/groups')
+  await press(page, /^Edit.* prod-gateways/)
+  await page.getByLabel('Priority').fill('5')
+  await press(page, 'Save', /^Edit.* prod-gateways/, 'Delete…', 'Delete group')
+  await node.hasAgents(0, 'group=prod-gateways')
+  await open(page, '/configurations/gateway')
+  await press(page, 'Delete…', 'Delete configuration')
+  await page.waitForURL('/configurations')
+
+  await open(page, '/settings')
+  await press(page, 'New token')
+  await page.getByLabel('Name').fill('deploy')
+  await press(page, 'Create token')
+  await sees(page, /^amp_/)
+  await press(page, 'Close', 'Revoke deploy', 'Revoke token')
+  await page.getByRole('link', { name: 'Cluster', exact: true }).click()
+  await press(page, 'Add a node', 'Create join token')
+  await sees(page, 'ampora serve')
+  await open(page, '/activity')
+  await sees(page, 'changed the priority of prod-gateways')
+  await sees(page, 'revoked API token deploy')
 })
 
 it('Ctrl-C stops the demo and removes its data', async () => {

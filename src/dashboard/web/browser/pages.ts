@@ -33,7 +33,7 @@ export const VIEWS: Record<string, View> = {
   },
   agent: { path: agent(CRASHING), text: 'memory_limiter' },
   'agent-configuration': { path: agent('role=gateway', '?tab=configuration'), text: 'It runs gateway@1 as assigned' },
-  'agent-timeline': { path: agent(CRASHING, '?tab=timeline'), text: 'Applied node-agent@1' },
+  'agent-timeline': { path: agent('role=gateway', '?tab=timeline'), text: 'Applied gateway@1' },
   'agent-missing': { path: `/agents/${UNKNOWN_UID}`, text: 'Agent not found' },
   configurations: { path: '/configurations', text: 'Lower the memory limit' },
   configuration: { path: '/configurations/gateway', text: 'limit_mib' },
@@ -74,7 +74,4 @@ export async function show(page: Page, node: AmporaNode, { path, act, text }: Vi
 export async function setScheme(page: Page, colorScheme: 'light' | 'dark') {
   await page.emulateMedia({ colorScheme })
   await page.locator(`:root[data-mantine-color-scheme=${colorScheme}]`).waitFor({ state: 'attached' })
-  await page.evaluate(() => {
-    for (const animation of document.getAnimations()) if (animation instanceof CSSTransition) animation.finish()
-  })
 }

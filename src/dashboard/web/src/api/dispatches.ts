@@ -1,7 +1,7 @@
 /** Actions on many agents: the node fixes the set when it receives the request. */
 import { queryOptions } from '@tanstack/react-query'
 import { answer, api, done } from './client'
-import type { DispatchReach, NewDispatch } from './contract'
+import type { Dispatch, DispatchReach, NewDispatch } from './types'
 
 export type Action = 'restart' | 'push_config'
 
@@ -17,8 +17,10 @@ const bodyOf = (action: Action, target: Choice): NewDispatch => ({
 export const reachQuery = (action: Action, choice: Choice) =>
   queryOptions({
     queryKey: ['reach', action, choice],
-    queryFn: (): Promise<DispatchReach> =>
-      done(api.POST('/api/v1/dispatches', { params: { query: { dry_run: true } }, body: bodyOf(action, choice) })),
+    queryFn: () =>
+      done(
+        api.POST('/api/v1/dispatches', { params: { query: { dry_run: true } }, body: bodyOf(action, choice) }),
+      ) as Promise<DispatchReach>,
     staleTime: 0,
     gcTime: 0,
   })
@@ -26,7 +28,9 @@ export const reachQuery = (action: Action, choice: Choice) =>
 /** Refused if it would reach more agents than `atMost`, the number that was confirmed. */
 export const dispatch = (action: Action, choice: Choice, atMost: number, atOnce: boolean) => {
   const pace = atOnce ? { pace: 'all-at-once' as const } : {}
-  return done(api.POST('/api/v1/dispatches', { body: { ...bodyOf(action, choice), ...pace, max_affected: atMost } }))
+  return done(
+    api.POST('/api/v1/dispatches', { body: { ...bodyOf(action, choice), ...pace, max_affected: atMost } }),
+  ) as Promise<Dispatch>
 }
 
 const FOLLOW_MS = 2_000

@@ -1,7 +1,8 @@
 import { keepPreviousData, queryOptions } from '@tanstack/react-query'
 import { is, printFilter } from '~/filter/terms'
+import { listRows } from './agents'
 import { answer, api } from './client'
-import type { AgentRow } from './contract'
+import type { AgentRow } from './types'
 
 export interface Findings {
   agents: AgentRow[]
@@ -18,7 +19,7 @@ export const searchQuery = (text: string) =>
       const named = { params: { query: { text, limit: SHOWN } }, signal }
       const filter = printFilter([is('text', text)])
       const [agents, configurations, groups] = await Promise.all([
-        answer(api.GET('/api/v1/agents', { params: { query: { filter, fields: 'row', limit: SHOWN } }, signal })),
+        listRows({ filter, limit: SHOWN }, signal),
         answer(api.GET('/api/v1/configurations', named)),
         answer(api.GET('/api/v1/groups', named)),
       ])

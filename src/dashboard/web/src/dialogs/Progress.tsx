@@ -4,6 +4,7 @@ import { dispatchQuery, type Action } from '~/api/dispatches'
 import { agents, count } from '~/domain/format'
 import dialog from '~/ui/Dialog.module.css'
 import { FleetBar } from '~/ui/FleetBar'
+import { Note } from '~/ui/Note'
 import { ACTION_WORDS } from './action-words'
 
 interface Props {
@@ -15,7 +16,7 @@ interface Props {
 
 /** The progress of a dispatch. It counts only agents that have confirmed. */
 export function Progress({ action, id, size, onClose }: Props) {
-  const { data } = useQuery(dispatchQuery(id))
+  const { data, error } = useQuery(dispatchQuery(id))
   const { succeeded = 0, failed = 0, expired = 0, cancelled = 0 } = data?.counts ?? {}
   const lost = failed + expired + cancelled
   const isOver = data?.state === 'done'
@@ -33,7 +34,17 @@ export function Progress({ action, id, size, onClose }: Props) {
         {count(succeeded)} of {agents(size)} {ACTION_WORDS[action].done}
         {lost > 0 && `, ${count(lost)} did not`}.
       </p>
-      {!isOver && <p className="quiet">It goes on if you close this.</p>}
+      {data?.progress?.stopped === 'unhealthy' && (
+        <Note tone="bad" title="The restart was stopped">
+          Too many agents did not become healthy again.
+        </Note>
+      )}
+      {error && (
+        <Note tone="warn" title="The progress may be out of date">
+          {error.message}
+        </Note>
+      )}
+      {!isOver && <p className="quiet">The action continues if you close this dialog.</p>}
       <div className={dialog.buttons}>
         <Button onClick={onClose}>Close</Button>
       </div>

@@ -5,6 +5,7 @@ import { activityView, rowsOf } from './activity'
 const entry = (part: Partial<Activity>): Activity => ({
   id: '1',
   at: '',
+  message: null,
   actor: 'ada',
   action: 'group.put',
   target: 'prod',

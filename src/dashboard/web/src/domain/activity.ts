@@ -72,7 +72,7 @@ const CHANGES: Record<string, (entry: Activity) => string> = {
 
 /** Events of the fleet, which have no actor. */
 const EVENTS: Record<string, { text: (target: string) => string; tone: Tone }> = {
-  'group.quarantined': { text: (target) => `${target} was quarantined`, tone: 'warn' },
+  'group.quarantined': { text: (target) => `A version was quarantined in ${target}`, tone: 'warn' },
   'rollout.succeeded': { text: (target) => `${target} was rolled out`, tone: 'ok' },
   'rollout.rolled_back': { text: (target) => `${target} was rolled back`, tone: 'warn' },
   'node.down': { text: (target) => `Node ${target} stopped answering`, tone: 'bad' },

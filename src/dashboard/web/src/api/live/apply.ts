@@ -1,6 +1,6 @@
 /** Applies events to queries: agent rows are updated in place, and other data is refetched. */
 import type { QueryClient, QueryKey } from '@tanstack/react-query'
-import type { AgentRow } from '../contract'
+import type { AgentRow } from '../types'
 import type { LiveEvent } from './protocol'
 
 /** The queries that an event invalidates, by the prefix of its kind. */

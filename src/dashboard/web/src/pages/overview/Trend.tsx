@@ -1,6 +1,6 @@
 import { useState, type MouseEvent } from 'react'
 import type { TrendPoint } from '~/api/types'
-import { count, percent } from '~/domain/format'
+import { count, percent, duration } from '~/domain/format'
 import { Section } from '~/ui/Section'
 import { HEIGHT, trendOf, WIDTH } from './trend'
 import classes from './Trend.module.css'
@@ -21,7 +21,10 @@ export function Trend({ points }: { points: TrendPoint[] }) {
   const total = worst.healthy + worst.unhealthy + worst.disconnected
   const worstText = most ? `At most ${count(most)} agents (${percent(most, total)}) at ${hour(worst.at)}` : 'None'
   return (
-    <Section title="Unhealthy or disconnected" aside="Last 24 h">
+    <Section
+      title="Unhealthy or disconnected"
+      aside={`Last ${duration((Date.parse(points.at(-1)!.at) - Date.parse(points[0]!.at)) / 1_000)}`}
+    >
       <figure className={classes.trend}>
         <svg
           viewBox={`0 0 ${WIDTH} ${HEIGHT}`}

@@ -43,7 +43,7 @@ export function ApiTokens() {
           run={() => revokeToken(revoking.id)}
           onClose={() => setRevoking(undefined)}
         >
-          Whatever uses it is refused from now on.{' '}
+          Requests with it are refused from now on.{' '}
           {revoking.browser_sessions ? `${plural(revoking.browser_sessions, 'browser')} signed in with it too. ` : ''}
           This cannot be undone.
         </ConfirmDialog>

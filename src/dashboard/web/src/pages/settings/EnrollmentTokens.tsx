@@ -18,7 +18,7 @@ const isUsable = ({ state }: EnrollmentToken) => state !== 'revoked'
 
 /** Tokens with which new agents come. */
 export function EnrollmentTokens() {
-  const mayRead = useIsAtLeast('operator')
+  const mayRead = useIsAtLeast('admin')
   const tokens = useQuery({ ...enrollmentTokensQuery, enabled: mayRead })
   const { addAgents } = useShellActions()
   const [revoking, setRevoking] = useState<EnrollmentToken>()
@@ -31,14 +31,14 @@ export function EnrollmentTokens() {
         </RoleButton>
       }
     >
-      {!mayRead && <p className={classes.none}>Only operators and administrators see them.</p>}
+      {!mayRead && <p className={classes.none}>Only administrators see them.</p>}
       {mayRead && (
         <Loaded query={tokens}>
           {(items) =>
             items.length ? (
               <List tokens={items} onRevoke={setRevoking} />
             ) : (
-              <p className={classes.none}>None yet. “Add agents” creates one.</p>
+              <p className={classes.none}>None yet. “Add agents” creates one if agents need it.</p>
             )
           }
         </Loaded>
@@ -51,7 +51,7 @@ export function EnrollmentTokens() {
           run={() => revokeEnrollmentToken(revoking.id)}
           onClose={() => setRevoking(undefined)}
         >
-          {agents(revoking.used)} came with it: they are disconnected at once and cannot come back. This cannot be
+          {agents(revoking.used)} enrolled with it: they are disconnected at once and cannot come back. This cannot be
           undone.
         </ConfirmDialog>
       )}

@@ -47,7 +47,7 @@ export function NewTokenDialog({ onClose }: { onClose: () => void }) {
         <TextInput
           data-autofocus
           label="Name"
-          description="Who or what uses it. It stands beside each change in Activity."
+          description="The person or program that uses it. Activity shows this name."
           value={name}
           onChange={(event) => setName(event.currentTarget.value)}
         />
@@ -58,7 +58,7 @@ export function NewTokenDialog({ onClose }: { onClose: () => void }) {
             ))}
           </div>
         </Radio.Group>
-        <SegmentedControl aria-label="Lasts" data={LIVES} value={life} onChange={setLife} />
+        <SegmentedControl aria-label="Lifetime" data={LIVES} value={life} onChange={setLife} />
         {create.error && <Failure title="No token was created" error={create.error} />}
         <div className={dialog.buttons}>
           <Button onClick={onClose}>Cancel</Button>
