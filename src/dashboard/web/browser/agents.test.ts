@@ -112,7 +112,7 @@ it('markup from an agent is shown as text, and a configuration of 5 MB in parts'
   const markup = '<img src=x onerror=alert(1)>'
   const uid = '01900000-0000-7000-8000-000000000001'
   const attribute = (key: string) => field(1, field(1, key), field(2, field(1, markup)))
-  const configuration = `# ${markup} ${'and so on '.repeat(100)}\n`.repeat(5_000)
+  const configuration = `# ${markup} ${'-'.repeat(1_000)}\n`.repeat(5_000)
   // The UID, description, capabilities, health and effective configuration of an `AgentToServer`.
   const body = Buffer.concat([
     field(1, Buffer.from(uid.replaceAll('-', ''), 'hex')),
@@ -129,15 +129,12 @@ it('markup from an agent is shown as text, and a configuration of 5 MB in parts'
   await node.hasAgents(1, 'state=unhealthy')
   const page = await newTab(node)
   const errors = watchErrors(page, node.url)
-  for (const path of [
-    '/',
-    '/agents?labels=env',
-    ...['pipelines', 'timeline', 'configuration'].map((tab) => `/agents/${uid}?tab=${tab}`),
-  ]) {
+  for (const path of ['/', '/agents?labels=env', `/agents/${uid}?tab=timeline`, `/agents/${uid}`]) {
     await open(page, path)
     await sees(page, '<img src=x')
     expect(await page.locator('img, [onerror]').count()).toBe(0)
   }
+  await page.getByRole('link', { name: 'Configuration', exact: true }).click()
   await sees(page, /^Show more \(\d{4} kB left/)
   expect(errors).toEqual([])
 })

@@ -38,5 +38,5 @@ it('asks once for many events, and not again while the answer is on its way', as
   fetching.mockReturnValue(0)
   await vi.advanceTimersByTimeAsync(20_000)
   const asked = invalidate.mock.calls.map(([filters]) => filters?.queryKey?.join(' '))
-  expect(asked.toSorted()).toEqual(['activity', 'agents counts', 'agents page', 'groups'])
+  expect(asked.toSorted()).toEqual(['activity', 'agents', 'configurations list', 'groups'])
 })
