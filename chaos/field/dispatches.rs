@@ -15,7 +15,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use crate::operator::{Answer, Operator};
-use crate::wait::Since;
+use crate::wait::Stopwatch;
 
 /// Number of dispatches that are queried in parallel.
 const LOOKS_AT_ONCE: usize = 8;
@@ -48,7 +48,7 @@ impl Targets {
 
 /// The responses to the requests.
 #[derive(Debug, Default)]
-pub(crate) struct Asked {
+pub(crate) struct Responses {
     /// IDs of accepted dispatches.
     pub(crate) accepted: Vec<String>,
     /// Rejected requests that had no effect, by error code.
@@ -57,7 +57,7 @@ pub(crate) struct Asked {
     pub(crate) unknown: usize,
 }
 
-impl Asked {
+impl Responses {
     fn take(&mut self, answer: &Answer) {
         let text = |name: &str| answer.body[name].as_str().unwrap_or_default().to_owned();
         if answer.is_success() {
@@ -86,12 +86,12 @@ pub(crate) async fn restart(operator: &Operator, slot: u64, uid: &str) -> Answer
 }
 
 /// Requests that are sent at a steady rate until they are stopped.
-pub(crate) struct Pace {
+pub(crate) struct PacedRequests {
     stop: watch::Sender<bool>,
-    tasks: JoinSet<Asked>,
+    tasks: JoinSet<Responses>,
 }
 
-impl Pace {
+impl PacedRequests {
     /// Starts to send requests through these nodes in turn.
     pub(crate) fn begin(
         operator: &Operator,
@@ -113,7 +113,7 @@ impl Pace {
     }
 
     /// Stops sending requests and waits for the responses.
-    pub(crate) async fn stop(mut self) -> anyhow::Result<Asked> {
+    pub(crate) async fn stop(mut self) -> anyhow::Result<Responses> {
         self.stop.send_replace(true);
         let asked = self.tasks.join_next().await.context("a task")?;
         Ok(asked?)
@@ -126,10 +126,10 @@ async fn ask(
     slots: Vec<u64>,
     period: Duration,
     mut stopped: watch::Receiver<bool>,
-) -> Asked {
+) -> Responses {
     let mut tick = tokio::time::interval(period);
     let mut calls = JoinSet::new();
-    let mut asked = Asked::default();
+    let mut asked = Responses::default();
     for slot in slots.into_iter().cycle() {
         tokio::select! {
             _ = tick.tick() => {}
@@ -149,7 +149,7 @@ async fn ask(
 
 /// The results of dispatches to one agent each.
 #[derive(Debug, Default)]
-pub(crate) struct Ends {
+pub(crate) struct DispatchResults {
     pub(crate) succeeded: usize,
     /// Failed dispatches by error.
     pub(crate) failed: BTreeMap<String, usize>,
@@ -161,7 +161,7 @@ pub(crate) struct Ends {
     pub(crate) ended_ms: Vec<i128>,
 }
 
-impl Ends {
+impl DispatchResults {
     fn take(&mut self, dispatch: &Value) {
         let delivery = &dispatch["deliveries"][0];
         match delivery["state"].as_str().unwrap_or_default() {
@@ -217,15 +217,15 @@ pub(crate) fn percentile(sorted: &[i128], of_hundred: usize) -> i128 {
 }
 
 /// Waits until all these dispatches are finished and returns the results.
-pub(crate) async fn ends(operator: &Operator, slot: u64, ids: &[String]) -> Ends {
-    let began = Since::now();
+pub(crate) async fn ends(operator: &Operator, slot: u64, ids: &[String]) -> DispatchResults {
+    let began = Stopwatch::now();
     loop {
         let look = |id: &String| {
             let path = format!("/dispatches/{id}");
             async move { operator.get(slot, &path).await.body }
         };
         let looks: Vec<_> = ids.iter().map(look).collect();
-        let mut ends = Ends::default();
+        let mut ends = DispatchResults::default();
         let mut found = stream::iter(looks).buffer_unordered(LOOKS_AT_ONCE);
         while let Some(dispatch) = found.next().await {
             ends.take(&dispatch);
@@ -269,7 +269,7 @@ impl Totals {
 
     /// Waits until all deliveries are finished and counts them.
     pub(crate) async fn of_fleet(operator: &Operator, slot: u64) -> anyhow::Result<Self> {
-        let began = Since::now();
+        let began = Stopwatch::now();
         loop {
             let totals = Self::read(operator, slot).await.context("dispatches")?;
             if totals.open == 0 || began.elapsed() > ENDS_WITHIN {

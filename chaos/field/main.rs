@@ -7,12 +7,12 @@
 mod age;
 mod crowds;
 mod dispatches;
-mod ground;
 mod lab;
 mod node;
 mod operator;
 mod report;
 mod steps;
+mod testbed;
 mod wait;
 mod watch;
 
@@ -26,7 +26,7 @@ use anyhow::{Context, bail, ensure};
 use clap::{Parser, ValueEnum};
 use tokio::signal::unix::{SignalKind, signal};
 
-use ground::Ground;
+use testbed::Testbed;
 
 /// Number of nodes in the test network.
 const NODES: u64 = 4;
@@ -121,11 +121,11 @@ async fn run(arguments: Arguments) -> anyhow::Result<()> {
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
     let all = async {
-        let mut ground = Ground::founded(arguments, home.clone()).await?;
-        let done = steps::all(&mut ground).await;
-        ground.report.print()?;
+        let mut testbed = Testbed::founded(arguments, home.clone()).await?;
+        let done = steps::all(&mut testbed).await;
+        testbed.report.print()?;
         done?;
-        Ok(ground.report.broken())
+        Ok(testbed.report.broken())
     };
     let broken: anyhow::Result<usize> = tokio::select! {
         broken = all => broken,

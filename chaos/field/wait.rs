@@ -10,9 +10,9 @@ pub(crate) const LOOK: Duration = Duration::from_millis(25);
 
 /// A point in time.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Since(u64);
+pub(crate) struct Stopwatch(u64);
 
-impl Since {
+impl Stopwatch {
     /// Returns the current time.
     pub(crate) fn now() -> Self {
         Self(SystemClock.micros())
@@ -35,7 +35,7 @@ pub(crate) async fn until<T>(
     within: Duration,
     mut look: impl AsyncFnMut() -> Option<T>,
 ) -> anyhow::Result<T> {
-    let began = Since::now();
+    let began = Stopwatch::now();
     loop {
         if let Some(found) = look().await {
             return Ok(found);

@@ -17,7 +17,7 @@ const PERIOD: Duration = Duration::from_millis(500);
 
 /// The highest numbers of agents that a node has shown in each state.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Seen {
+pub(crate) struct PeakCounts {
     pub(crate) looks: usize,
     pub(crate) stale: u64,
     pub(crate) disconnected: u64,
@@ -25,7 +25,7 @@ pub(crate) struct Seen {
 
 /// Monitors nodes until it is dropped.
 pub(crate) struct Watch {
-    seen: Arc<Mutex<BTreeMap<u64, Seen>>>,
+    seen: Arc<Mutex<BTreeMap<u64, PeakCounts>>>,
     // dropping the set ends its tasks
     _tasks: JoinSet<()>,
 }
@@ -45,18 +45,18 @@ impl Watch {
     }
 
     /// Returns the highest numbers of all nodes so far.
-    pub(crate) fn most(&self) -> Seen {
+    pub(crate) fn most(&self) -> PeakCounts {
         let seen = self.seen.lock();
-        let most = |all: Seen, one: &Seen| Seen {
+        let most = |all: PeakCounts, one: &PeakCounts| PeakCounts {
             looks: all.looks + one.looks,
             stale: all.stale.max(one.stale),
             disconnected: all.disconnected.max(one.disconnected),
         };
-        seen.values().fold(Seen::default(), most)
+        seen.values().fold(PeakCounts::default(), most)
     }
 }
 
-async fn look(operator: Operator, slot: u64, seen: Arc<Mutex<BTreeMap<u64, Seen>>>) {
+async fn look(operator: Operator, slot: u64, seen: Arc<Mutex<BTreeMap<u64, PeakCounts>>>) {
     let mut tick = tokio::time::interval(PERIOD);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {

@@ -4,21 +4,21 @@
 //! agents and operators, in one process and from one seed.
 //!
 //! [`world`] is one run. [`nemesis`] injects faults into [`machine`], [`clocks`] and [`network`]. [`cluster`] starts
-//! the production code, [`people`] simulates its clients, and [`invariants`] checks the result. [`sweep`] runs many
+//! the production code, [`clients`] simulates its clients, and [`invariants`] checks the result. [`sweep`] runs many
 //! seeds, and [`same`] checks that a seed is reproducible.
 
-pub mod book;
+pub mod clients;
 pub mod clocks;
 pub mod cluster;
-pub mod dice;
+mod evaluate;
+pub mod handle;
 pub mod invariants;
-mod judge;
 pub mod machine;
 pub mod mutants;
 pub mod nemesis;
 pub mod network;
-pub mod people;
+pub mod rng;
 pub mod same;
-pub mod seat;
 pub mod sweep;
+pub mod trace;
 pub mod world;

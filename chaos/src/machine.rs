@@ -46,12 +46,12 @@ pub struct Machine {
     pub rate: u64,
     /// The offset of its wall clock.
     pub wall_off_ms: i64,
-    runtime: Option<Awake>,
+    runtime: Option<Executor>,
 }
 
 /// A runtime and the time that has passed on its clock.
 #[derive(Debug)]
-struct Awake {
+struct Executor {
     runtime: Runtime,
     began: Instant,
     passed_us: u64,
@@ -88,7 +88,7 @@ impl Machine {
         // the timer can only be read inside of the runtime
         let began = runtime.block_on(async { now() });
         runtime.spawn(task);
-        self.runtime = Some(Awake {
+        self.runtime = Some(Executor {
             runtime,
             began,
             passed_us: 0,

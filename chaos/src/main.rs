@@ -3,10 +3,10 @@
 use std::io::Write;
 use std::path::PathBuf;
 
-use ampora_chaos::book::Book;
 use ampora_chaos::machine::REPEATS;
 use ampora_chaos::same;
 use ampora_chaos::sweep::{self, Sweep};
+use ampora_chaos::trace::Trace;
 use ampora_chaos::world::World;
 use anyhow::Context;
 use clap::{Parser, Subcommand};
@@ -15,11 +15,11 @@ use clap::{Parser, Subcommand};
 #[command(about = "Simulates clusters of Ampora")]
 struct Args {
     #[command(subcommand)]
-    what: What,
+    what: Action,
 }
 
 #[derive(Subcommand)]
-enum What {
+enum Action {
     /// Run one seed and write the trace to standard output
     Run {
         /// The seed
@@ -46,7 +46,7 @@ enum What {
 fn main() -> anyhow::Result<()> {
     let args = Args::parse();
     match args.what {
-        What::Run {
+        Action::Run {
             seed,
             quiet,
             log,
@@ -58,14 +58,14 @@ fn main() -> anyhow::Result<()> {
             let violations = run(seed, quiet, log)?;
             std::process::exit(i32::from(violations > 0));
         }
-        What::Same { seeds } => {
+        Action::Same { seeds } => {
             let mut all = true;
             for seed in seeds {
                 all &= same::compare(seed, &program()?, &mut std::io::stdout().lock())?;
             }
             std::process::exit(i32::from(!all));
         }
-        What::Sweep(plan) => {
+        Action::Sweep(plan) => {
             let clean = sweep::run(&plan, &program()?, &mut std::io::stdout().lock())?;
             std::process::exit(i32::from(!clean));
         }
@@ -94,10 +94,10 @@ fn run(seed: u64, quiet: bool, log: Option<String>) -> anyhow::Result<usize> {
     } else {
         Some(Box::new(std::io::BufWriter::new(std::io::stdout())))
     };
-    let book = Book::new(trace);
-    World::new(seed, book.clone(), bodies.path().to_owned()).run(seed)?;
-    book.summary();
-    let violations = book.violations();
+    let trace = Trace::new(trace);
+    World::new(seed, trace.clone(), bodies.path().to_owned()).run(seed)?;
+    trace.summary();
+    let violations = trace.violations();
     let mut out = std::io::stderr().lock();
     for violation in &violations {
         writeln!(out, "seed {seed}: {violation}")?;

@@ -5,7 +5,7 @@
 use ampora_raft::mutants::Mutant;
 
 /// Returns the invariants of which one must detect the bug. There are two if either of them may detect it first.
-pub fn meant(mutant: Mutant) -> &'static [&'static str] {
+pub fn expected(mutant: Mutant) -> &'static [&'static str] {
     match mutant {
         Mutant::WallClock | Mutant::FullTtl | Mutant::MonotonicTime => &["no_early_expiry"],
         Mutant::AckBeforeFlush | Mutant::PurgeBeyondRows => &["acked_survives"],
@@ -26,7 +26,9 @@ pub fn meant(mutant: Mutant) -> &'static [&'static str] {
 pub fn is_found(mutant: Mutant, violations: &str) -> bool {
     let lines = violations.lines();
     let names = lines.filter_map(|line| line.split(": ").nth(1));
-    names.into_iter().any(|name| meant(mutant).contains(&name))
+    names
+        .into_iter()
+        .any(|name| expected(mutant).contains(&name))
 }
 
 #[cfg(test)]
@@ -49,8 +51,8 @@ mod tests {
             "reports_in_order",
             "bad_change_contained",
         ] {
-            let mut bugs = Mutant::ALL.iter();
-            assert!(bugs.any(|(mutant, _)| meant(*mutant) == [name]), "{name}");
+            let mut all = Mutant::ALL.iter();
+            assert!(all.any(|(mutant, _)| expected(*mutant) == [name]), "{name}");
         }
     }
 

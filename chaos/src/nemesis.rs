@@ -1,7 +1,7 @@
 //! Injects faults into machines, clocks and the network.
 //!
 //! One or several faults are active at a time, each for a limited period. They are chosen by random numbers that are
-//! used for nothing else. Faults that reveal known kinds of bugs are in a deck, so that most runs contain all of
+//! used for nothing else. Faults that reveal known kinds of bugs are required, so that most runs contain all of
 //! them.
 
 use std::sync::atomic::Ordering;
@@ -9,9 +9,9 @@ use std::sync::atomic::Ordering;
 use ampora_raft::ids::NodeId;
 
 use crate::clocks::DRIFT_BOUND_PPM;
-use crate::dice::Dice;
 use crate::machine::Power;
-use crate::network::Weather;
+use crate::network::LinkQuality;
+use crate::rng::Rng;
 use crate::world::World;
 
 /// The fastest and slowest clocks within the drift bound.
@@ -23,7 +23,7 @@ const LEASE_US: u64 = 5_600_000;
 
 /// The kinds of faults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Blow {
+enum Fault {
     Crash,
     KillUnflushed,
     Pause,
@@ -36,10 +36,10 @@ enum Blow {
     Isolate,
     Outage,
     Drift,
-    Weather,
+    LinkQuality,
 }
 
-impl Blow {
+impl Fault {
     const ALL: &[Self] = &[
         Self::Crash,
         Self::Crash,
@@ -54,12 +54,12 @@ impl Blow {
         Self::Isolate,
         Self::Outage,
         Self::Drift,
-        Self::Weather,
-        Self::Weather,
+        Self::LinkQuality,
+        Self::LinkQuality,
     ];
 
     /// Faults that reveal known kinds of bugs. Many runs would not contain them by chance.
-    const DECK: &[Self] = &[
+    const REQUIRED: &[Self] = &[
         Self::KillUnflushed,
         Self::LongSuspend,
         Self::WallAhead,
@@ -73,7 +73,7 @@ impl Blow {
 
 /// An active fault of a machine and its end.
 #[derive(Clone, Copy, Debug)]
-struct Spell {
+struct ActiveFault {
     at: usize,
     until_us: u64,
 }
@@ -81,11 +81,11 @@ struct Spell {
 /// Injects the faults of a run.
 #[derive(Debug)]
 pub struct Nemesis {
-    dice: Dice,
+    rng: Rng,
     /// Faults that this run should still contain. The last one is next.
-    deck: Vec<Blow>,
+    required: Vec<Fault>,
     next_us: u64,
-    spells: Vec<Spell>,
+    active: Vec<ActiveFault>,
     network_until_us: Option<u64>,
     /// The time of the next power outage of all machines. Their disks stall until then.
     outage_us: Option<u64>,
@@ -93,18 +93,18 @@ pub struct Nemesis {
 }
 
 impl Nemesis {
-    /// Creates a nemesis that draws from `dice`.
-    pub fn new(mut dice: Dice) -> Self {
-        let mut deck = Blow::DECK.to_vec();
-        for at in (1..deck.len()).rev() {
-            let with = dice.below(u64::try_from(at + 1).unwrap_or(1));
-            deck.swap(at, usize::try_from(with).unwrap_or(0));
+    /// Creates a nemesis that draws from `rng`.
+    pub fn new(mut rng: Rng) -> Self {
+        let mut required = Fault::REQUIRED.to_vec();
+        for at in (1..required.len()).rev() {
+            let with = rng.below(u64::try_from(at + 1).unwrap_or(1));
+            required.swap(at, usize::try_from(with).unwrap_or(0));
         }
         Self {
-            dice,
-            deck,
+            rng,
+            required,
             next_us: 0,
-            spells: Vec::new(),
+            active: Vec::new(),
             network_until_us: None,
             outage_us: None,
             over: false,
@@ -121,20 +121,20 @@ impl Nemesis {
     /// # Errors
     /// Fails if a machine cannot be restarted.
     pub fn act(&mut self, world: &mut World) -> anyhow::Result<()> {
-        let now_us = world.book.now_us();
+        let now_us = world.trace.now_us();
         let (due, lasting) = self
-            .spells
+            .active
             .drain(..)
-            .partition::<Vec<_>, _>(|spell| spell.until_us <= now_us);
-        self.spells = lasting;
-        for spell in due {
-            self.recover(world, spell.at)?;
+            .partition::<Vec<_>, _>(|fault| fault.until_us <= now_us);
+        self.active = lasting;
+        for fault in due {
+            self.recover(world, fault.at)?;
         }
         if self.network_until_us.is_some_and(|until| until <= now_us) {
             self.network_until_us = None;
             world.network.heal();
             world
-                .book
+                .trace
                 .note("nemesis", format_args!("the network has recovered"));
         }
         if self.outage_us.is_some_and(|at| at <= now_us) {
@@ -142,8 +142,8 @@ impl Nemesis {
             self.outage(world);
         }
         if self.next_us <= now_us {
-            self.next_us = now_us + self.dice.between(200_000, 3_000_000);
-            self.strike(world);
+            self.next_us = now_us + self.rng.between(200_000, 3_000_000);
+            self.inject_random(world);
         }
         Ok(())
     }
@@ -154,7 +154,7 @@ impl Nemesis {
     /// Fails if a machine cannot be restarted.
     pub fn end(&mut self, world: &mut World) -> anyhow::Result<()> {
         self.over = true;
-        self.spells.clear();
+        self.active.clear();
         stall(world, false);
         world.network.heal();
         for at in 0..world.machines.len() {
@@ -168,7 +168,7 @@ impl Nemesis {
             Power::On => return Ok(()),
             Power::Off => {
                 let machine = world.machines.get_mut(at);
-                if let Some(machine) = machine.filter(|_| self.dice.happens(500)) {
+                if let Some(machine) = machine.filter(|_| self.rng.happens(500)) {
                     machine.clocks.reboot();
                 }
                 world.start(at)?;
@@ -180,86 +180,86 @@ impl Nemesis {
             }
         }
         world
-            .book
+            .trace
             .note("nemesis", format_args!("n{} is back", at + 1));
         Ok(())
     }
 
     /// Returns a running machine at random, with a preference for the leader.
     fn victim(&mut self, world: &World) -> Option<usize> {
-        let leader = world.leader().filter(|_| self.dice.happens(400));
-        let any = usize::try_from(self.dice.below(u64::try_from(world.machines.len()).ok()?)).ok();
+        let leader = world.leader().filter(|_| self.rng.happens(400));
+        let any = usize::try_from(self.rng.below(u64::try_from(world.machines.len()).ok()?)).ok();
         let at = leader.or(any)?;
         (world.power(at) == Power::On).then_some(at)
     }
 
-    fn strike(&mut self, world: &mut World) {
+    fn inject_random(&mut self, world: &mut World) {
         let Some(at) = self.victim(world) else {
             return;
         };
-        let wanted = self.deck.last().filter(|_| self.dice.happens(500));
-        let blow = wanted.or_else(|| self.dice.pick(Blow::ALL));
-        let Some(blow) = blow.copied() else {
+        let wanted = self.required.last().filter(|_| self.rng.happens(500));
+        let fault = wanted.or_else(|| self.rng.pick(Fault::ALL));
+        let Some(fault) = fault.copied() else {
             return;
         };
-        if self.deal(world, at, blow) {
-            // a fault from the deck is needed only once per run
-            if let Some(place) = self.deck.iter().position(|card| *card == blow) {
-                self.deck.remove(place);
+        if self.inject(world, at, fault) {
+            // a required fault is needed only once per run
+            if let Some(index) = self.required.iter().position(|other| *other == fault) {
+                self.required.remove(index);
             }
         }
     }
 
     /// Injects a fault. Returns false if it is not possible at the moment.
-    fn deal(&mut self, world: &mut World, at: usize, blow: Blow) -> bool {
-        match blow {
-            Blow::Crash => {
-                let survivors = usize::try_from(self.dice.below(6)).unwrap_or(0);
+    fn inject(&mut self, world: &mut World, at: usize, fault: Fault) -> bool {
+        match fault {
+            Fault::Crash => {
+                let survivors = usize::try_from(self.rng.below(6)).unwrap_or(0);
                 self.crash(world, at, survivors);
             }
-            Blow::KillUnflushed => return self.kill_unflushed(world),
-            Blow::Pause => self.stop(world, at, Power::Paused, 100_000),
-            Blow::Suspend => self.stop(world, at, Power::Suspended, 100_000),
-            Blow::LongSuspend => self.stop(world, at, Power::Suspended, LEASE_US),
-            Blow::WallAhead => {
+            Fault::KillUnflushed => return self.kill_unflushed(world),
+            Fault::Pause => self.stop(world, at, Power::Paused, 100_000),
+            Fault::Suspend => self.stop(world, at, Power::Suspended, 100_000),
+            Fault::LongSuspend => self.stop(world, at, Power::Suspended, LEASE_US),
+            Fault::WallAhead => {
                 // only the clock of the leader could influence decisions
                 let at = world.leader().unwrap_or(at);
                 self.jump(world, at, 1);
             }
-            Blow::WallBack => self.jump(world, at, -1),
-            Blow::Cut => {
-                let some = self.dice.happens(500);
-                let for_us = self.dice.between(300_000, 9_000_000);
+            Fault::WallBack => self.jump(world, at, -1),
+            Fault::Cut => {
+                let some = self.rng.happens(500);
+                let for_us = self.rng.between(300_000, 9_000_000);
                 self.cut(world, at, (true, true), some, for_us);
             }
-            Blow::OneWay => {
-                let to = self.dice.happens(500);
-                let for_us = self.dice.between(300_000, 9_000_000);
+            Fault::OneWay => {
+                let to = self.rng.happens(500);
+                let for_us = self.rng.between(300_000, 9_000_000);
                 self.cut(world, at, (to, !to), false, for_us);
             }
-            Blow::Isolate => {
-                let for_us = self.dice.between(LEASE_US, 9_000_000);
+            Fault::Isolate => {
+                let for_us = self.rng.between(LEASE_US, 9_000_000);
                 self.cut(world, at, (true, true), false, for_us);
             }
-            Blow::Outage if self.outage_us.is_some() => return false,
-            Blow::Outage => {
+            Fault::Outage if self.outage_us.is_some() => return false,
+            Fault::Outage => {
                 // until the outage, nothing is flushed, so only data that was acknowledged too early can be lost
                 stall(world, true);
-                let now_us = world.book.now_us();
-                self.outage_us = Some(now_us + self.dice.between(200_000, 3_000_000));
-                world.book.note("nemesis", format_args!("all disks stall"));
+                let now_us = world.trace.now_us();
+                self.outage_us = Some(now_us + self.rng.between(200_000, 3_000_000));
+                world.trace.note("nemesis", format_args!("all disks stall"));
             }
-            Blow::Drift => return self.drift(world),
-            Blow::Weather => self.weather(world),
+            Fault::Drift => return self.drift(world),
+            Fault::LinkQuality => self.quality(world),
         }
         true
     }
 
     fn crash(&mut self, world: &mut World, at: usize, survivors: usize) {
         world.crash(at, survivors);
-        let until_us = world.book.now_us() + self.dice.between(100_000, 7_000_000);
-        self.spells.push(Spell { at, until_us });
-        world.book.note(
+        let until_us = world.trace.now_us() + self.rng.between(100_000, 7_000_000);
+        self.active.push(ActiveFault { at, until_us });
+        world.trace.note(
             "nemesis",
             format_args!("n{} crashes, {survivors} batches survive", at + 1),
         );
@@ -275,26 +275,26 @@ impl Nemesis {
         };
         let machine = world.machines.get(at);
         if machine.is_none_or(|machine| machine.disk.unflushed() == 0) {
-            // keep the fault in the deck and retry at once, because there are almost always unflushed entries
-            self.next_us = world.book.now_us();
+            // keep the fault and retry at once, because there are almost always unflushed entries
+            self.next_us = world.trace.now_us();
             return false;
         }
         world
-            .book
+            .trace
             .note("nemesis", format_args!("the leader has unflushed entries"));
         self.crash(world, at, 0);
         true
     }
 
     fn stop(&mut self, world: &mut World, at: usize, power: Power, shortest_us: u64) {
-        let now_us = world.book.now_us();
-        let until_us = now_us + self.dice.between(shortest_us, 12_000_000);
-        self.spells.push(Spell { at, until_us });
+        let now_us = world.trace.now_us();
+        let until_us = now_us + self.rng.between(shortest_us, 12_000_000);
+        self.active.push(ActiveFault { at, until_us });
         if let Some(machine) = world.machines.get_mut(at) {
             machine.power = power;
         }
         let ms = (until_us - now_us) / 1000;
-        world.book.note(
+        world.trace.note(
             "nemesis",
             format_args!("n{} is {power:?} for {ms} ms", at + 1),
         );
@@ -302,11 +302,11 @@ impl Nemesis {
 
     /// Sets the wall clock of a machine forward or back.
     fn jump(&mut self, world: &mut World, at: usize, sign: i64) {
-        let by_ms = i64::try_from(self.dice.between(20_000, 600_000)).unwrap_or(0) * sign;
+        let by_ms = i64::try_from(self.rng.between(20_000, 600_000)).unwrap_or(0) * sign;
         if let Some(machine) = world.machines.get_mut(at) {
             machine.wall_off_ms += by_ms;
         }
-        world.book.note(
+        world.trace.note(
             "nemesis",
             format_args!("the wall clock of n{} jumps by {by_ms} ms", at + 1),
         );
@@ -319,7 +319,7 @@ impl Nemesis {
             return;
         };
         for other in nodes {
-            if other == victim || some && self.dice.happens(500) {
+            if other == victim || some && self.rng.happens(500) {
                 continue;
             }
             if to {
@@ -329,8 +329,8 @@ impl Nemesis {
                 world.network.cut(other, victim, true);
             }
         }
-        self.until_network(world.book.now_us() + for_us);
-        world.book.note(
+        self.until_network(world.trace.now_us() + for_us);
+        world.trace.note(
             "nemesis",
             format_args!(
                 "n{victim} is cut off for {} ms, to others {to}, from others {from}",
@@ -344,32 +344,32 @@ impl Nemesis {
         self.network_until_us = self.network_until_us.max(Some(until_us));
     }
 
-    fn weather(&mut self, world: &World) {
-        let weather = Weather {
-            lost: self.dice.below(300),
-            doubled: self.dice.below(200),
-            late: self.dice.below(100),
-            delay_us: self.dice.between(1_000, 120_000),
+    fn quality(&mut self, world: &World) {
+        let quality = LinkQuality {
+            lost: self.rng.below(300),
+            doubled: self.rng.below(200),
+            late: self.rng.below(100),
+            delay_us: self.rng.between(1_000, 120_000),
         };
-        world.network.set_weather(weather);
-        let for_us = self.dice.between(500_000, 6_000_000);
-        self.until_network(world.book.now_us() + for_us);
-        world.book.note("nemesis", format_args!("{weather:?}"));
+        world.network.set_quality(quality);
+        let for_us = self.rng.between(500_000, 6_000_000);
+        self.until_network(world.trace.now_us() + for_us);
+        world.trace.note("nemesis", format_args!("{quality:?}"));
     }
 
     /// Crashes all machines at once. Each is switched on again at a time of its own.
     fn outage(&mut self, world: &mut World) {
-        let now_us = world.book.now_us();
+        let now_us = world.trace.now_us();
         stall(world, false);
         for at in 0..world.machines.len() {
-            self.spells.retain(|spell| spell.at != at);
-            let survivors = usize::try_from(self.dice.below(3)).unwrap_or(0);
+            self.active.retain(|fault| fault.at != at);
+            let survivors = usize::try_from(self.rng.below(3)).unwrap_or(0);
             world.crash(at, survivors);
-            let until_us = now_us + self.dice.between(100_000, 4_000_000);
-            self.spells.push(Spell { at, until_us });
+            let until_us = now_us + self.rng.between(100_000, 4_000_000);
+            self.active.push(ActiveFault { at, until_us });
         }
         world
-            .book
+            .trace
             .note("nemesis", format_args!("power outage of all machines"));
     }
 
@@ -383,7 +383,7 @@ impl Nemesis {
         let others: Vec<_> = others
             .filter(|at| *at != leader && world.power(*at) == Power::On)
             .collect();
-        let Some(at) = self.dice.pick(&others).copied() else {
+        let Some(at) = self.rng.pick(&others).copied() else {
             return false;
         };
         for (at, rate) in [(leader, FASTEST), (at, SLOWEST)] {
@@ -399,12 +399,12 @@ impl Nemesis {
             world.network.cut(alone, other, true);
             world.network.cut(other, alone, true);
         }
-        let now_us = world.book.now_us();
-        let for_us = self.dice.between(6_000_000, 8_000_000);
+        let now_us = world.trace.now_us();
+        let for_us = self.rng.between(6_000_000, 8_000_000);
         self.until_network(now_us + for_us);
         // no other faults for as long as the lease may last
         self.next_us = now_us + 6_000_000;
-        world.book.note(
+        world.trace.note(
             "nemesis",
             format_args!("n{alone} is slow and cut off, the leader is fast"),
         );

@@ -20,8 +20,8 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use crate::book::Book;
-use crate::dice::Dice;
+use crate::rng::Rng;
+use crate::trace::Trace;
 
 /// Most messages in transit. Further messages are lost, as in a router with full buffers.
 const IN_FLIGHT_MAX: usize = 20_000;
@@ -31,7 +31,7 @@ pub const ENVELOPE: Kind = Kind::LogEntry;
 
 /// How unreliable the network is.
 #[derive(Clone, Copy, Debug)]
-pub struct Weather {
+pub struct LinkQuality {
     /// Lost messages, per thousand.
     pub lost: u64,
     /// Duplicated messages, per thousand.
@@ -42,9 +42,9 @@ pub struct Weather {
     pub delay_us: u64,
 }
 
-impl Weather {
+impl LinkQuality {
     /// A network without faults.
-    pub const FAIR: Self = Self {
+    pub const HEALTHY: Self = Self {
         lost: 0,
         doubled: 0,
         late: 0,
@@ -54,7 +54,7 @@ impl Weather {
 
 /// A message.
 #[derive(Clone, Debug)]
-pub struct Parcel {
+pub struct Packet {
     /// The sender.
     pub from: NodeId,
     /// The receiver.
@@ -62,32 +62,32 @@ pub struct Parcel {
     /// The call to which it belongs.
     pub call: u64,
     /// A request or a response.
-    pub load: Load,
+    pub load: Payload,
 }
 
 /// The content of a message.
 #[derive(Clone, Debug)]
-pub enum Load {
+pub enum Payload {
     /// A request of consensus.
-    Ask(Bytes),
+    Request(Bytes),
     /// A response of consensus.
-    Answer(Bytes),
+    Response(Bytes),
 }
 
 /// The network. Clones share it.
 #[derive(Clone)]
 pub struct Network {
-    book: Book,
+    trace: Trace,
     state: Arc<Mutex<State>>,
 }
 
 struct State {
-    dice: Dice,
-    weather: Weather,
+    rng: Rng,
+    quality: LinkQuality,
     calls: u64,
     sent: u64,
     /// Messages in transit, by the time of arrival.
-    flying: BTreeMap<(u64, u64), Parcel>,
+    in_flight: BTreeMap<(u64, u64), Packet>,
     /// Directions that are cut.
     cut: BTreeSet<(NodeId, NodeId)>,
     waiting: BTreeMap<u64, oneshot::Sender<Bytes>>,
@@ -101,25 +101,25 @@ impl fmt::Debug for Network {
 
 impl Network {
     /// Creates a network without faults.
-    pub fn new(book: Book, dice: Dice) -> Self {
+    pub fn new(trace: Trace, rng: Rng) -> Self {
         let state = State {
-            dice,
-            weather: Weather::FAIR,
+            rng,
+            quality: LinkQuality::HEALTHY,
             calls: 0,
             sent: 0,
-            flying: BTreeMap::new(),
+            in_flight: BTreeMap::new(),
             cut: BTreeSet::new(),
             waiting: BTreeMap::new(),
         };
         Self {
-            book,
+            trace,
             state: Arc::new(Mutex::new(state)),
         }
     }
 
     /// Changes how unreliable the network is.
-    pub fn set_weather(&self, weather: Weather) {
-        self.state.lock().weather = weather;
+    pub fn set_quality(&self, quality: LinkQuality) {
+        self.state.lock().quality = quality;
     }
 
     /// Cuts or restores the direction from `from` to `to`.
@@ -136,42 +136,42 @@ impl Network {
     pub fn heal(&self) {
         let mut state = self.state.lock();
         state.cut.clear();
-        state.weather = Weather::FAIR;
+        state.quality = LinkQuality::HEALTHY;
     }
 
     /// Sends a message.
-    pub fn send(&self, parcel: Parcel) {
-        let now_us = self.book.now_us();
+    pub fn send(&self, packet: Packet) {
+        let now_us = self.trace.now_us();
         let mut state = self.state.lock();
-        let weather = state.weather;
-        let copies = 1 + usize::from(state.dice.happens(weather.doubled));
+        let quality = state.quality;
+        let copies = 1 + usize::from(state.rng.happens(quality.doubled));
         for _ in 0..copies {
-            let is_lost = state.dice.happens(weather.lost)
-                || state.cut.contains(&(parcel.from, parcel.to))
-                || state.flying.len() >= IN_FLIGHT_MAX;
-            let delay_us = if state.dice.happens(weather.late) {
-                state.dice.between(weather.delay_us, 1_000_000)
+            let is_lost = state.rng.happens(quality.lost)
+                || state.cut.contains(&(packet.from, packet.to))
+                || state.in_flight.len() >= IN_FLIGHT_MAX;
+            let delay_us = if state.rng.happens(quality.late) {
+                state.rng.between(quality.delay_us, 1_000_000)
             } else {
-                state.dice.between(200, weather.delay_us)
+                state.rng.between(200, quality.delay_us)
             };
             if !is_lost {
                 state.sent += 1;
                 let key = (now_us + delay_us, state.sent);
-                state.flying.insert(key, parcel.clone());
+                state.in_flight.insert(key, packet.clone());
             }
         }
     }
 
     /// Removes and returns the messages that have arrived, in the order of arrival. Messages whose direction was cut
     /// in the meantime are lost.
-    pub fn arrived(&self) -> Vec<Parcel> {
-        let now_us = self.book.now_us();
+    pub fn arrived(&self) -> Vec<Packet> {
+        let now_us = self.trace.now_us();
         let mut state = self.state.lock();
-        let later = state.flying.split_off(&(now_us + 1, 0));
-        let due = std::mem::replace(&mut state.flying, later);
+        let later = state.in_flight.split_off(&(now_us + 1, 0));
+        let due = std::mem::replace(&mut state.in_flight, later);
         let cut = &state.cut;
         due.into_values()
-            .filter(|parcel| !cut.contains(&(parcel.from, parcel.to)))
+            .filter(|packet| !cut.contains(&(packet.from, packet.to)))
             .collect()
     }
 
@@ -189,8 +189,8 @@ impl Network {
     }
 
     /// Returns the network as one node sees it.
-    pub fn of(&self, node: NodeId) -> Arc<Wire> {
-        Arc::new(Wire {
+    pub fn of(&self, node: NodeId) -> Arc<Endpoint> {
+        Arc::new(Endpoint {
             node,
             network: self.clone(),
         })
@@ -199,7 +199,7 @@ impl Network {
 
 /// The network as one node sees it.
 #[derive(Debug)]
-pub struct Wire {
+pub struct Endpoint {
     node: NodeId,
     network: Network,
 }
@@ -216,7 +216,7 @@ impl Drop for Call {
     }
 }
 
-impl PeerNetwork for Wire {
+impl PeerNetwork for Endpoint {
     fn call(
         &self,
         target: NodeId,
@@ -238,11 +238,11 @@ impl PeerNetwork for Wire {
                 number,
                 network: network.clone(),
             };
-            network.send(Parcel {
+            network.send(Packet {
                 from: node,
                 to: target,
                 call: number,
-                load: Load::Ask(bytes.into()),
+                load: Payload::Request(bytes.into()),
             });
             let late = |_| io::Error::from(io::ErrorKind::TimedOut);
             let bytes = tokio::time::timeout(within, answered).await.map_err(late)?;

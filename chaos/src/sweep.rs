@@ -13,7 +13,7 @@ use clap::Args;
 use crate::mutants;
 
 /// Number of seeds within which each mutant must be found.
-const SEEDS_PER_BUG: u64 = 40;
+const SEEDS_PER_MUTANT: u64 = 40;
 
 /// Options of a sweep.
 #[derive(Args, Clone, Copy, Debug)]
@@ -61,14 +61,14 @@ pub fn run(plan: &Sweep, program: &Path, out: &mut impl Write) -> anyhow::Result
         Ok(true)
     })?;
     let mut found: usize = 0;
-    let bugs = if plan.mutants { Mutant::ALL } else { &[] };
-    for (mutant, name) in bugs {
-        let seeds: Vec<u64> = (1..=SEEDS_PER_BUG).collect();
+    let all = if plan.mutants { Mutant::ALL } else { &[] };
+    for (mutant, name) in all {
+        let seeds: Vec<u64> = (1..=SEEDS_PER_MUTANT).collect();
         let mut by = None;
         on_all_cores(program, &seeds, Some(name), |seed, text| {
             // a bug may also violate other invariants, which says nothing about the check that should find it
-            let meant = text.filter(|text| mutants::is_found(*mutant, text));
-            if let (None, Some(text)) = (&by, meant) {
+            let expected = text.filter(|text| mutants::is_found(*mutant, text));
+            if let (None, Some(text)) = (&by, expected) {
                 by = Some((seed, text));
             }
             Ok(by.is_none())
@@ -77,13 +77,13 @@ pub fn run(plan: &Sweep, program: &Path, out: &mut impl Write) -> anyhow::Result
             Some((seed, text)) => {
                 found += 1;
                 let first = text.lines().next().unwrap_or_default();
-                writeln!(out, "mutants {name}: found by seed {seed}: {first}")?;
+                writeln!(out, "mutant {name}: found by seed {seed}: {first}")?;
             }
             None => {
-                let meant = mutants::meant(*mutant).join(" or ");
+                let expected = mutants::expected(*mutant).join(" or ");
                 writeln!(
                     out,
-                    "mutants {name}: not found by {meant} in {SEEDS_PER_BUG} seeds"
+                    "mutant {name}: not found by {expected} in {SEEDS_PER_MUTANT} seeds"
                 )?;
             }
         }
@@ -92,9 +92,9 @@ pub fn run(plan: &Sweep, program: &Path, out: &mut impl Write) -> anyhow::Result
         out,
         "seeds={} violations={violations} mutants={found}/{}",
         plan.seeds,
-        bugs.len()
+        all.len()
     )?;
-    Ok(violations == 0 && found == bugs.len())
+    Ok(violations == 0 && found == all.len())
 }
 
 /// Calls `each` with the result of every run, in the order of the seeds, until it returns false.

@@ -17,27 +17,27 @@ use ampora_raft::proposal::Proposal;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use crate::book::Book;
+use crate::clients::{AGENTS, AgentState, Clients};
 use crate::clocks::DRIFT_BOUND_PPM;
-use crate::cluster::{Place, live};
-use crate::dice::Dice;
+use crate::cluster::{Environment, live};
+use crate::handle::{NodeHandle, OperatorRequest};
 use crate::invariants::Oracle;
 use crate::machine::{Machine, Power};
 use crate::nemesis::Nemesis;
-use crate::network::{Load, Network};
-use crate::people::{AGENTS, AgentState, People};
-use crate::seat::{Ask, Seat};
+use crate::network::{Network, Payload};
+use crate::rng::Rng;
+use crate::trace::Trace;
 
 /// Length of a step in true time.
 const STEP_US: u64 = 2_000;
 
 /// Start and end of the period with faults, and the time by which everything must have recovered.
-const BAD_FROM_US: u64 = 6_000_000;
-const BAD_UNTIL_US: u64 = 45_000_000;
-const WELL_BY_US: u64 = 200_000_000;
+const FAULTS_FROM_US: u64 = 6_000_000;
+const FAULTS_UNTIL_US: u64 = 45_000_000;
+const RECOVERED_BY_US: u64 = 200_000_000;
 
 /// Interval between checks of the invariant `bounded`.
-const LOOK_EVERY_STEPS: u64 = 250;
+const STEPS_PER_CHECK: u64 = 250;
 
 /// The wall time at the start of every run.
 const WALL_MS: u64 = 1_795_000_000_000;
@@ -46,61 +46,61 @@ const WALL_MS: u64 = 1_795_000_000_000;
 #[derive(Debug)]
 pub struct World {
     /// The trace and the violations.
-    pub book: Book,
+    pub trace: Trace,
     /// The machines of the nodes.
     pub machines: Vec<Machine>,
     /// The network between the nodes.
     pub network: Network,
-    pub(crate) seats: Arc<Vec<Seat>>,
+    pub(crate) handles: Arc<Vec<NodeHandle>>,
     pub(crate) oracle: Oracle,
-    pub(crate) people: People,
-    crowd: Machine,
-    dice: Dice,
+    pub(crate) clients: Clients,
+    client_machine: Machine,
+    rng: Rng,
     starts: u64,
     bodies: PathBuf,
 }
 
 impl World {
     /// Creates the simulation for a seed. Files that are not simulated are stored in `bodies`.
-    pub fn new(seed: u64, book: Book, bodies: PathBuf) -> Self {
-        let mut dice = Dice::new(seed, 0);
-        let nodes = if dice.happens(500) { 3 } else { 5 };
+    pub fn new(seed: u64, trace: Trace, bodies: PathBuf) -> Self {
+        let mut rng = Rng::new(seed, 0);
+        let nodes = if rng.happens(500) { 3 } else { 5 };
         // in one of eight runs, the clocks drift more than leases allow for
-        let beyond = dice.happens(125);
+        let beyond = rng.happens(125);
         let machines: Vec<_> = (1..=nodes)
             .map(|node| {
-                let off = match dice.below(3) {
+                let off = match rng.below(3) {
                     0 => 0,
                     1 => 2 * DRIFT_BOUND_PPM,
-                    _ => dice.below(2 * DRIFT_BOUND_PPM),
+                    _ => rng.below(2 * DRIFT_BOUND_PPM),
                 };
                 let off = if beyond { off * 4 } else { off };
                 let bound = if beyond { 4 } else { 1 } * DRIFT_BOUND_PPM;
                 Machine::new(NodeId(node), 1_000_000 - bound + off, WALL_MS)
             })
             .collect();
-        let seats = machines
+        let handles = machines
             .iter()
-            .map(|m| Seat::new(m.node, m.clocks.clone(), m.disk.clone(), !beyond));
-        let seats: Arc<Vec<Seat>> = Arc::new(seats.collect());
-        let oracle = Oracle::new(book.clone(), seats.clone());
-        let people = People {
-            seats: seats.clone(),
-            book: book.clone(),
+            .map(|m| NodeHandle::new(m.node, m.clocks.clone(), m.disk.clone(), !beyond));
+        let handles: Arc<Vec<NodeHandle>> = Arc::new(handles.collect());
+        let oracle = Oracle::new(trace.clone(), handles.clone());
+        let clients = Clients {
+            handles: handles.clone(),
+            trace: trace.clone(),
             oracle: oracle.clone(),
             agents: Arc::new(Mutex::new(vec![AgentState::default(); AGENTS])),
             tasks: Tasks::new(),
-            calm: Arc::new(AtomicBool::new(false)),
+            faults_ended: Arc::new(AtomicBool::new(false)),
         };
         Self {
-            network: Network::new(book.clone(), Dice::new(seed, 1)),
-            book,
+            network: Network::new(trace.clone(), Rng::new(seed, 1)),
+            trace,
             machines,
-            seats,
+            handles,
             oracle,
-            people,
-            crowd: Machine::new(NodeId(0), 1_000_000, WALL_MS),
-            dice,
+            clients,
+            client_machine: Machine::new(NodeId(0), 1_000_000, WALL_MS),
+            rng,
             starts: 0,
             bodies,
         }
@@ -112,70 +112,70 @@ impl World {
     /// Fails if the simulation itself cannot continue.
     pub fn run(&mut self, seed: u64) -> anyhow::Result<()> {
         let nodes = self.machines.len();
-        self.book
+        self.trace
             .note("world", format_args!("seed {seed}, {nodes} nodes"));
         for at in 0..nodes {
             self.start(at)?;
         }
-        let people = self.people.clone();
-        let seats = self.seats.clone();
-        self.crowd.start(seed, async move {
-            assemble(&seats).await;
-            people.start(seed);
+        let clients = self.clients.clone();
+        let handles = self.handles.clone();
+        self.client_machine.start(seed, async move {
+            assemble(&handles).await;
+            clients.start(seed);
             std::future::pending::<()>().await;
         })?;
-        let mut nemesis = Nemesis::new(Dice::new(seed, 2));
+        let mut nemesis = Nemesis::new(Rng::new(seed, 2));
         let mut steps: u64 = 0;
-        while self.book.now_us() < WELL_BY_US {
-            let now_us = self.book.now_us();
-            if (BAD_FROM_US..BAD_UNTIL_US).contains(&now_us) {
+        while self.trace.now_us() < RECOVERED_BY_US {
+            let now_us = self.trace.now_us();
+            if (FAULTS_FROM_US..FAULTS_UNTIL_US).contains(&now_us) {
                 nemesis.act(self)?;
-            } else if now_us >= BAD_UNTIL_US && !nemesis.is_over() {
+            } else if now_us >= FAULTS_UNTIL_US && !nemesis.is_over() {
                 nemesis.end(self)?;
-                self.people.calm.store(true, Ordering::Relaxed);
-                self.book.note("world", format_args!("no more faults"));
+                self.clients.faults_ended.store(true, Ordering::Relaxed);
+                self.trace.note("world", format_args!("no more faults"));
             }
             self.step();
             steps += 1;
-            if steps.is_multiple_of(LOOK_EVERY_STEPS) {
-                self.look();
+            if steps.is_multiple_of(STEPS_PER_CHECK) {
+                self.inspect();
                 // later violations are mostly consequences of the first one
-                if !self.book.violations().is_empty() || self.is_well() {
+                if !self.trace.violations().is_empty() || self.has_recovered() {
                     break;
                 }
             }
         }
-        if self.book.violations().is_empty() {
-            self.judge();
+        if self.trace.violations().is_empty() {
+            self.evaluate();
         }
         for machine in &mut self.machines {
             machine.crash(0);
         }
-        self.seats.iter().for_each(Seat::clear);
-        self.crowd.crash(0);
+        self.handles.iter().for_each(NodeHandle::clear);
+        self.client_machine.crash(0);
         Ok(())
     }
 
     fn step(&mut self) {
-        self.book.pass(STEP_US);
-        let wall_ms = WALL_MS + self.book.now_us() / 1000;
-        for parcel in self.network.arrived() {
-            let seat = self.seats.iter().find(|seat| seat.node == parcel.to);
-            let inbox = seat.and_then(|seat| seat.with(|doors| doors.inbox.clone()));
+        self.trace.pass(STEP_US);
+        let wall_ms = WALL_MS + self.trace.now_us() / 1000;
+        for packet in self.network.arrived() {
+            let handle = self.handles.iter().find(|handle| handle.node == packet.to);
+            let inbox = handle.and_then(|handle| handle.with(|process| process.inbox.clone()));
             if let Some(inbox) = inbox {
                 // a full buffer loses messages
-                drop(inbox.try_send(parcel));
-            } else if let Load::Ask(_) = parcel.load {
+                drop(inbox.try_send(packet));
+            } else if let Payload::Request(_) = packet.load {
                 // the node is not running, so the call times out
             }
         }
         for machine in &mut self.machines {
             machine.step(STEP_US, wall_ms);
         }
-        self.crowd.step(STEP_US, wall_ms);
-        let on = self.machines.iter().zip(self.seats.iter());
+        self.client_machine.step(STEP_US, wall_ms);
+        let on = self.machines.iter().zip(self.handles.iter());
         let on = on.filter(|(machine, _)| machine.power == Power::On);
-        self.oracle.instant(on.map(|(_, seat)| seat));
+        self.oracle.instant(on.map(|(_, handle)| handle));
     }
 
     /// Switches a machine on.
@@ -183,7 +183,8 @@ impl World {
     /// # Errors
     /// Fails if its runtime cannot be created.
     pub fn start(&mut self, at: usize) -> anyhow::Result<()> {
-        let (Some(machine), Some(seat)) = (self.machines.get_mut(at), self.seats.get(at)) else {
+        let (Some(machine), Some(handle)) = (self.machines.get_mut(at), self.handles.get(at))
+        else {
             return Ok(());
         };
         self.starts += 1;
@@ -192,39 +193,39 @@ impl World {
         } else {
             BootstrapMode::Join
         };
-        let place = Place {
-            seat: seat.clone(),
+        let environment = Environment {
+            handle: handle.clone(),
             clocks: machine.clocks.clone(),
             disk: machine.disk.clone(),
             stalls: machine.stalls.clone(),
             network: self.network.clone(),
-            book: self.book.clone(),
+            trace: self.trace.clone(),
             oracle: self.oracle.clone(),
-            dice: Dice::new(self.dice.number(), self.starts),
+            rng: Rng::new(self.rng.number(), self.starts),
             begin,
             bodies: self.bodies.clone(),
         };
-        machine.start(self.dice.number(), live(place))?;
+        machine.start(self.rng.number(), live(environment))?;
         Ok(())
     }
 
     /// Crashes a machine.
     pub fn crash(&mut self, at: usize, survivors: usize) {
-        if let Some(seat) = self.seats.get(at) {
-            seat.clear();
+        if let Some(handle) = self.handles.get(at) {
+            handle.clear();
         }
         if let Some(machine) = self.machines.get_mut(at) {
             machine.crash(survivors);
         }
-        if let Some(seat) = self.seats.get(at) {
-            seat.clear();
+        if let Some(handle) = self.handles.get(at) {
+            handle.clear();
         }
     }
 
     /// Returns the index of a node that considers itself the leader, if there is one.
     pub fn leader(&self) -> Option<usize> {
-        self.seats.iter().position(|seat| {
-            seat.consensus().is_some_and(|consensus| {
+        self.handles.iter().position(|handle| {
+            handle.consensus().is_some_and(|consensus| {
                 let status = consensus.status();
                 status.leader == Some(status.node)
             })
@@ -240,15 +241,15 @@ impl World {
 }
 
 /// Forms one cluster of all nodes, as operators and joining nodes would.
-async fn assemble(seats: &[Seat]) {
-    let Some((first, others)) = seats.split_first() else {
+async fn assemble(handles: &[NodeHandle]) {
+    let Some((first, others)) = handles.split_first() else {
         return;
     };
     // the fleet must support leases before it has a second node
     let level = Proposal::SetFeatureLevel {
         level: FEATURE_LEVEL,
     };
-    until_done(first, |answer| Ask::Propose {
+    until_done(first, |answer| OperatorRequest::Propose {
         origin: origin::of_node(first.node),
         proposal: Box::new(level.clone().asked("10.0.0.1".into())),
         answer,
@@ -256,16 +257,16 @@ async fn assemble(seats: &[Seat]) {
     .await;
     let mut steps: Vec<_> = others
         .iter()
-        .map(|seat| MemberStep::AddLearner {
-            node: seat.node,
-            address: seat.name(),
+        .map(|handle| MemberStep::AddLearner {
+            node: handle.node,
+            address: handle.name(),
         })
         .collect();
     steps.push(MemberStep::Vote(
-        seats.iter().map(|seat| seat.node).collect(),
+        handles.iter().map(|handle| handle.node).collect(),
     ));
     for step in steps {
-        until_done(first, |answer| Ask::Step {
+        until_done(first, |answer| OperatorRequest::Step {
             step: step.clone(),
             answer,
         })
@@ -274,12 +275,15 @@ async fn assemble(seats: &[Seat]) {
 }
 
 /// Repeats a request until it succeeds.
-async fn until_done<T, E>(seat: &Seat, ask: impl Fn(oneshot::Sender<Result<T, E>>) -> Ask) {
+async fn until_done<T, E>(
+    handle: &NodeHandle,
+    ask: impl Fn(oneshot::Sender<Result<T, E>>) -> OperatorRequest,
+) {
     loop {
         tokio::time::sleep(Duration::from_millis(50)).await;
         let (answer, answered) = oneshot::channel();
-        let door = seat.with(|doors| doors.asks.clone());
-        if door.is_some_and(|door| door.try_send(ask(answer)).is_ok())
+        let sender = handle.with(|process| process.requests.clone());
+        if sender.is_some_and(|sender| sender.try_send(ask(answer)).is_ok())
             && let Ok(Ok(_)) = answered.await
         {
             return;

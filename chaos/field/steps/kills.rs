@@ -5,9 +5,9 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 
 use crate::dispatches;
-use crate::ground::{Ground, SOON};
 use crate::report::note;
-use crate::wait::{Since, seconds, until};
+use crate::testbed::{SOON, Testbed};
+use crate::wait::{Stopwatch, seconds, until};
 
 /// Number of agents of the killed node that must restart.
 const ASKED: usize = 20;
@@ -19,19 +19,19 @@ const LEADERS: usize = 3;
 const RECONNECT: Duration = Duration::from_millis(1500);
 
 /// Kills a node that owns a third of the agents and is not the leader.
-pub(crate) async fn owner(ground: &mut Ground) -> anyhow::Result<()> {
-    let leader = ground.leader().await?;
-    let victim = *ground.others(leader).last().context("a follower")?;
-    let other = *ground.others(victim).first().context("another node")?;
+pub(crate) async fn owner(testbed: &mut Testbed) -> anyhow::Result<()> {
+    let leader = testbed.leader().await?;
+    let victim = *testbed.others(leader).last().context("a follower")?;
+    let other = *testbed.others(victim).first().context("another node")?;
     note(&format!("kill -9 of node {victim}; node {leader} leads"));
-    let all = ground.agents();
-    let owned = owned_by(ground, other, victim).await?;
-    let moved = some_of(ground, other, victim).await?;
-    let restarts = ground.total(|crowd| crowd.restarts);
-    ground.shown();
-    ground.kill(victim)?;
-    let began = Since::now();
-    ground
+    let all = testbed.agents();
+    let owned = owned_by(testbed, other, victim).await?;
+    let moved = some_of(testbed, other, victim).await?;
+    let restarts = testbed.total(|crowd| crowd.restarts);
+    testbed.shown();
+    testbed.kill(victim)?;
+    let began = Stopwatch::now();
+    testbed
         .until_seen(other, "the others own every agent", |seen| {
             seen.owned_without(victim) == all
         })
@@ -39,46 +39,46 @@ pub(crate) async fn owner(ground: &mut Ground) -> anyhow::Result<()> {
     let took = began.elapsed();
     let mut ids = Vec::new();
     for uid in &moved {
-        let answer = dispatches::restart(&ground.operator, other, uid).await;
+        let answer = dispatches::restart(&testbed.operator, other, uid).await;
         ensure!(answer.is_success(), "{answer:?}");
         let id = answer.body["id"].as_str().context("an id")?;
         ids.push(id.to_owned());
     }
     until("finished restarts", SOON, async || {
-        let ends = dispatches::ends(&ground.operator, other, &ids).await;
+        let ends = dispatches::ends(&testbed.operator, other, &ids).await;
         (ends.succeeded == ids.len()).then_some(())
     })
     .await?;
-    let again = ground.total(|crowd| crowd.restarts) - restarts;
-    ground.report.aimed(
+    let again = testbed.total(|crowd| crowd.restarts) - restarts;
+    testbed.report.aimed(
         &format!("kill -9 of a follower that owns {owned} agents: time until the other nodes own all of them; time until {ASKED} of them have carried out a restart"),
         &format!("{}; {} ({again})", seconds(took), seconds(began.elapsed())),
         "reconnect time + 1 s",
         took <= RECONNECT + Duration::from_secs(1),
     );
-    let shown = ground.shown();
-    ground.start_again(victim).await?;
-    not_disconnected(ground, "this kill", shown.disconnected, shown.stale);
+    let shown = testbed.shown();
+    testbed.start_again(victim).await?;
+    not_disconnected(testbed, "this kill", shown.disconnected, shown.stale);
     Ok(())
 }
 
-async fn owned_by(ground: &Ground, ask: u64, owner: u64) -> anyhow::Result<usize> {
-    let seen = ground.operator.cluster(ask).await.context("an answer")?;
+async fn owned_by(testbed: &Testbed, ask: u64, owner: u64) -> anyhow::Result<usize> {
+    let seen = testbed.operator.cluster(ask).await.context("an answer")?;
     let node = seen.nodes.iter().find(|node| node.id == owner);
     Ok(node.context("a node")?.sessions)
 }
 
 /// Returns some agents of a node.
-async fn some_of(ground: &Ground, ask: u64, owner: u64) -> anyhow::Result<Vec<String>> {
-    let page = ground.operator.get(ask, "/agents?limit=1000").await.body;
+async fn some_of(testbed: &Testbed, ask: u64, owner: u64) -> anyhow::Result<Vec<String>> {
+    let page = testbed.operator.get(ask, "/agents?limit=1000").await.body;
     let items = page["items"].as_array().context("a page of agents")?;
     let theirs = items.iter().filter(|item| item["owner_node"] == owner);
     let uids = theirs.filter_map(|item| item["instance_uid"].as_str().map(str::to_owned));
     Ok(uids.take(ASKED).collect())
 }
 
-fn not_disconnected(ground: &mut Ground, when: &str, disconnected: u64, stale: u64) {
-    ground.report.must(
+fn not_disconnected(testbed: &mut Testbed, when: &str, disconnected: u64, stale: u64) {
+    testbed.report.must(
         &format!("most agents shown as disconnected and as stale during {when}"),
         &format!("{disconnected}, {stale}"),
         "0 disconnected",
@@ -87,44 +87,44 @@ fn not_disconnected(ground: &mut Ground, when: &str, disconnected: u64, stale: u
 }
 
 /// Kills the leader several times.
-pub(crate) async fn leaders(ground: &mut Ground) -> anyhow::Result<()> {
+pub(crate) async fn leaders(testbed: &mut Testbed) -> anyhow::Result<()> {
     let (mut writes, mut owned) = (Vec::new(), Vec::new());
-    ground.shown();
+    testbed.shown();
     for turn in 0..LEADERS {
-        let leader = ground.leader().await?;
-        let others = ground.others(leader);
+        let leader = testbed.leader().await?;
+        let others = testbed.others(leader);
         let other = others[turn % others.len()];
         note(&format!("kill -9 of node {leader}, the leader"));
-        let all = ground.agents();
-        ground.kill(leader)?;
-        let began = Since::now();
+        let all = testbed.agents();
+        testbed.kill(leader)?;
+        let began = Stopwatch::now();
         let group = format!("killed-{turn}");
         until("a write", SOON, async || {
-            let answer = ground.operator.write(other, &group).await;
+            let answer = testbed.operator.write(other, &group).await;
             answer.is_success().then_some(())
         })
         .await?;
         writes.push(began.elapsed());
-        ground
+        testbed
             .until_seen(other, "the others own every agent", |seen| {
                 seen.owned_without(leader) == all
             })
             .await?;
         owned.push(began.elapsed());
-        ground.start_again(leader).await?;
+        testbed.start_again(leader).await?;
     }
     let words = |times: &[Duration]| {
         let times: Vec<String> = times.iter().map(|time| seconds(*time)).collect();
         times.join(", ")
     };
     let reached = writes.iter().all(|took| *took <= Duration::from_secs(2));
-    ground.report.aimed(
+    testbed.report.aimed(
         "kill -9 of the leader: time until another node accepts a write; time until the other nodes own its agents",
         &format!("{}; {}", words(&writes), words(&owned)),
         "write ≤ 2 s",
         reached,
     );
-    let shown = ground.shown();
-    not_disconnected(ground, "these kills", shown.disconnected, shown.stale);
+    let shown = testbed.shown();
+    not_disconnected(testbed, "these kills", shown.disconnected, shown.stale);
     Ok(())
 }

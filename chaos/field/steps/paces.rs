@@ -6,10 +6,10 @@ use std::time::Duration;
 use anyhow::Context;
 
 use crate::age::Ages;
-use crate::dispatches::{self, Asked, Ends, Pace, Totals, percentile};
-use crate::ground::{Ground, SOON};
+use crate::dispatches::{self, DispatchResults, PacedRequests, Responses, Totals, percentile};
 use crate::report::note;
-use crate::wait::{Since, seconds};
+use crate::testbed::{SOON, Testbed};
+use crate::wait::{Stopwatch, seconds};
 
 const PER_SECOND: u32 = 100;
 
@@ -23,59 +23,59 @@ const AROUND: Duration = Duration::from_secs(5);
 const AIM_MS: f64 = 50.0;
 
 /// Requests a hundred restarts per second, through all nodes in turn.
-pub(crate) async fn hundred_a_second(ground: &mut Ground) -> anyhow::Result<()> {
+pub(crate) async fn hundred_a_second(testbed: &mut Testbed) -> anyhow::Result<()> {
     note("100 restarts per second");
-    let slots = ground.slots();
-    let before = Ages::until_now(&ground.operator, &slots).await;
-    let pace = Pace::begin(&ground.operator, &ground.targets, &slots, PER_SECOND);
+    let slots = testbed.slots();
+    let before = Ages::until_now(&testbed.operator, &slots).await;
+    let pace = PacedRequests::begin(&testbed.operator, &testbed.targets, &slots, PER_SECOND);
     tokio::time::sleep(LENGTH).await;
     let asked = pace.stop().await?;
-    let ends = dispatches::ends(&ground.operator, 1, &asked.accepted).await;
-    let ages = Ages::until_now(&ground.operator, &slots).await;
-    said(ground, "100 restarts per second", &ages.since(&before));
-    counted(ground, "100 restarts per second", &asked, &ends).await
+    let ends = dispatches::ends(&testbed.operator, 1, &asked.accepted).await;
+    let ages = Ages::until_now(&testbed.operator, &slots).await;
+    said(testbed, "100 restarts per second", &ages.since(&before));
+    counted(testbed, "100 restarts per second", &asked, &ends).await
 }
 
 /// Adds a fourth node while restarts are requested.
-pub(crate) async fn learner(ground: &mut Ground) -> anyhow::Result<()> {
+pub(crate) async fn learner(testbed: &mut Testbed) -> anyhow::Result<()> {
     note("a fourth node joins during 100 restarts per second");
-    let slots = ground.slots();
-    let first = Ages::until_now(&ground.operator, &slots).await;
-    let pace = Pace::begin(&ground.operator, &ground.targets, &slots, PER_SECOND);
+    let slots = testbed.slots();
+    let first = Ages::until_now(&testbed.operator, &slots).await;
+    let pace = PacedRequests::begin(&testbed.operator, &testbed.targets, &slots, PER_SECOND);
     tokio::time::sleep(AROUND).await;
-    let before = Ages::until_now(&ground.operator, &slots).await;
-    let began = Since::now();
-    ground.start(4).await?;
+    let before = Ages::until_now(&testbed.operator, &slots).await;
+    let began = Stopwatch::now();
+    testbed.start(4).await?;
     let serves = began.elapsed();
-    let leader = ground.leader().await?;
+    let leader = testbed.leader().await?;
     let learns = |node: &crate::operator::Member| {
         node.id == 4 && node.live && node.role == "learner" && node.lag == Some(0)
     };
-    ground
+    testbed
         .until_seen(leader, "an up-to-date learner", |seen| {
             seen.nodes.iter().any(learns)
         })
         .await?;
     let took = began.elapsed();
-    let joined = Ages::until_now(&ground.operator, &slots).await;
+    let joined = Ages::until_now(&testbed.operator, &slots).await;
     tokio::time::sleep(AROUND).await;
     let asked = pace.stop().await?;
-    let last = Ages::until_now(&ground.operator, &slots).await;
-    ground.report.figure(
+    let last = Ages::until_now(&testbed.operator, &slots).await;
+    testbed.report.figure(
         "a fourth node joins during 100 restarts per second: time until it is ready; time until it is an up-to-date learner",
         &format!("{}; {}", seconds(serves), seconds(took)),
     );
-    said(ground, "before it joins", &before.since(&first));
-    said(ground, "while it joins", &joined.since(&before));
-    said(ground, "after it has joined", &last.since(&joined));
-    let ends = dispatches::ends(&ground.operator, 4, &asked.accepted).await;
-    counted(ground, "while a fourth node joins", &asked, &ends).await?;
-    ground.one_cluster(SOON).await.map(drop)
+    said(testbed, "before it joins", &before.since(&first));
+    said(testbed, "while it joins", &joined.since(&before));
+    said(testbed, "after it has joined", &last.since(&joined));
+    let ends = dispatches::ends(&testbed.operator, 4, &asked.accepted).await;
+    counted(testbed, "while a fourth node joins", &asked, &ends).await?;
+    testbed.one_cluster(SOON).await.map(drop)
 }
 
-fn said(ground: &mut Ground, when: &str, ages: &Ages) {
+fn said(testbed: &mut Testbed, when: &str, ages: &Ages) {
     let (half, most) = (ages.quantile_ms(0.5), ages.quantile_ms(0.99));
-    ground.report.aimed(
+    testbed.report.aimed(
         &format!("{when}: time from accepted to the socket, p50 and p99"),
         &format!("{half:.0} ms and {most:.0} ms of {:.0}", ages.count()),
         "p99 ≤ 50 ms",
@@ -86,13 +86,13 @@ fn said(ground: &mut Ground, when: &str, ages: &Ages) {
 /// Checks that every dispatch is finished, including those whose request had no response, and that the agents carried
 /// out what the results report.
 pub(crate) async fn counted(
-    ground: &mut Ground,
+    testbed: &mut Testbed,
     when: &str,
-    asked: &Asked,
-    ends: &Ends,
+    asked: &Responses,
+    ends: &DispatchResults,
 ) -> anyhow::Result<()> {
     let took = |of_hundred| percentile(&ends.ended_ms, of_hundred);
-    ground.report.must(
+    testbed.report.must(
         &format!("{when}: requested restarts; results with the time from accepted to confirmed"),
         &format!(
             "{}; {}, p50 {} ms, p99 {} ms",
@@ -104,15 +104,15 @@ pub(crate) async fn counted(
         "all finished",
         ends.open == 0,
     );
-    let slot = *ground.slots().last().context("a node")?;
-    let totals = Totals::of_fleet(&ground.operator, slot).await?;
+    let slot = *testbed.slots().last().context("a node")?;
+    let totals = Totals::of_fleet(&testbed.operator, slot).await?;
     let Totals {
         succeeded,
         failed,
         open,
     } = totals;
-    let restarts = ground.restarts();
-    ground.report.must(
+    let restarts = testbed.restarts();
+    testbed.report.must(
         "all deliveries so far: succeeded, failed, unfinished; restarts that agents carried out",
         &format!("{succeeded}, {failed}, {open}; {restarts}"),
         "no duplicate restart",

@@ -9,13 +9,13 @@ use serde_json::json;
 use tokio::task::JoinSet;
 
 use crate::crowds::{self, WITNESS, WITNESSES};
-use crate::dispatches::{self, Pace, percentile};
-use crate::ground::{Ground, SOON};
+use crate::dispatches::{self, PacedRequests, percentile};
 use crate::lab::{self, Way};
 use crate::operator::Answer;
 use crate::report::note;
 use crate::steps::paces;
-use crate::wait::{Since, seconds, until};
+use crate::testbed::{SOON, Testbed};
+use crate::wait::{Stopwatch, seconds, until};
 
 /// Restarts per second during the test.
 const PER_SECOND: u32 = 20;
@@ -79,26 +79,26 @@ struct Counts {
 }
 
 /// Runs the test with each cut.
-pub(crate) async fn all(ground: &mut Ground) -> anyhow::Result<()> {
-    for slot in ground.slots() {
+pub(crate) async fn all(testbed: &mut Testbed) -> anyhow::Result<()> {
+    for slot in testbed.slots() {
         let crowd = crowds::witnesses(slot, WITNESSES, slot).await?;
-        ground.witnesses.push((slot, crowd));
+        testbed.witnesses.push((slot, crowd));
     }
-    ground.one_cluster(SOON).await?;
-    assign(ground, 1, "first: 1\n").await?;
+    testbed.one_cluster(SOON).await?;
+    assign(testbed, 1, "first: 1\n").await?;
     for (turn, cut) in CUTS.into_iter().enumerate() {
-        partition(ground, turn, cut).await?;
+        partition(testbed, turn, cut).await?;
     }
     Ok(())
 }
 
 /// Assigns a configuration to the agents that know only one node.
-async fn assign(ground: &Ground, slot: u64, text: &str) -> anyhow::Result<()> {
+async fn assign(testbed: &Testbed, slot: u64, text: &str) -> anyhow::Result<()> {
     let files = json!([{"name": "", "content_type": "text/yaml", "body": text}]);
     let form = json!({"files": files});
     let path = "/configurations/witness/versions";
     let ask = |method, path, form| async move {
-        let answer = ground.operator.ask(slot, method, path, Some(form)).await;
+        let answer = testbed.operator.ask(slot, method, path, Some(form)).await;
         anyhow::ensure!(answer.is_success(), "{answer:?}");
         Ok(answer.body)
     };
@@ -112,8 +112,8 @@ async fn assign(ground: &Ground, slot: u64, text: &str) -> anyhow::Result<()> {
 }
 
 /// Returns the counters of the first small crowd of a node.
-fn witnessed(ground: &Ground, slot: u64) -> Counts {
-    let mut theirs = ground.witnesses.iter().filter(|(of, _)| *of == slot);
+fn witnessed(testbed: &Testbed, slot: u64) -> Counts {
+    let mut theirs = testbed.witnesses.iter().filter(|(of, _)| *of == slot);
     let summary = theirs.next().map(|(_, crowd)| crowd.summary());
     summary.map_or(
         Counts {
@@ -129,51 +129,51 @@ fn witnessed(ground: &Ground, slot: u64) -> Counts {
     )
 }
 
-async fn partition(ground: &mut Ground, turn: usize, cut: Cut) -> anyhow::Result<()> {
-    let leader = ground.leader().await?;
-    let others = ground.others(leader);
+async fn partition(testbed: &mut Testbed, turn: usize, cut: Cut) -> anyhow::Result<()> {
+    let leader = testbed.leader().await?;
+    let others = testbed.others(leader);
     let majority = *others.first().context("another node")?;
     note(&format!("{}; the leader is node {leader}", cut.name));
-    ground.shown();
-    let lost = ground.total(|crowd| crowd.connections_lost);
-    let renamed = ground.total(|crowd| crowd.renamed);
-    let lapses = lapses(ground, leader)?;
-    let slots = ground.slots();
-    let pace = Pace::begin(&ground.operator, &ground.targets, &slots, PER_SECOND);
+    testbed.shown();
+    let lost = testbed.total(|crowd| crowd.connections_lost);
+    let renamed = testbed.total(|crowd| crowd.renamed);
+    let lapses = lapses(testbed, leader)?;
+    let slots = testbed.slots();
+    let pace = PacedRequests::begin(&testbed.operator, &testbed.targets, &slots, PER_SECOND);
     tokio::time::sleep(BEFORE).await;
 
     lab::cut(&cut.ways(leader, &others))?;
-    let began = Since::now();
-    written(ground, cut, majority, turn, began).await?;
+    let began = Stopwatch::now();
+    written(testbed, cut, majority, turn, began).await?;
     let knows = until("the lease of the old leader ends", SOON, async || {
-        let now = self::lapses(ground, leader).ok()?;
+        let now = self::lapses(testbed, leader).ok()?;
         (now > lapses).then(|| began.elapsed())
     })
     .await?;
-    ground.report.figure(
+    testbed.report.figure(
         &format!("{}: time until its lease has ended", cut.name),
         &seconds(knows),
     );
-    let late = meanwhile(ground, turn, cut, leader, majority).await?;
+    let late = meanwhile(testbed, turn, cut, leader, majority).await?;
 
     lab::heal()?;
-    let healing = Since::now();
-    let whole = ground.one_cluster(SOON).await?;
+    let healing = Stopwatch::now();
+    let whole = testbed.one_cluster(SOON).await?;
     until("offers to the waiting agents", SOON, async || {
-        let newcomers = ground.witnesses.last()?.1.summary();
-        let theirs = witnessed(ground, leader).offers;
+        let newcomers = testbed.witnesses.last()?.1.summary();
+        let theirs = witnessed(testbed, leader).offers;
         let all = newcomers.offers_applied >= LATE as u64 && theirs > late.offers;
         all.then_some(())
     })
     .await?;
-    ground.report.figure(
+    testbed.report.figure(
         &format!("{}, after healing: time until the cluster is complete and every agent owned; time until pending offers are delivered", cut.name),
         &format!("{}; {}", seconds(whole), seconds(healing.elapsed())),
     );
     let asked = pace.stop().await?;
-    let ends = dispatches::ends(&ground.operator, majority, &asked.accepted).await;
+    let ends = dispatches::ends(&testbed.operator, majority, &asked.accepted).await;
     let sent = ends.sent_without(leader);
-    ground.report.figure(
+    testbed.report.figure(
         &format!("{}: restarts on the other nodes before, during and after the cut: time from accepted to marked as sent, p50, p99, maximum", cut.name),
         &format!(
             "{} ms, {} ms, {} ms of {}",
@@ -183,14 +183,14 @@ async fn partition(ground: &mut Ground, turn: usize, cut: Cut) -> anyhow::Result
             sent.len()
         ),
     );
-    paces::counted(ground, cut.name, &asked, &ends).await?;
-    let shown = ground.shown();
+    paces::counted(testbed, cut.name, &asked, &ends).await?;
+    let shown = testbed.shown();
     let (lost, renamed) = (
-        ground.total(|crowd| crowd.connections_lost) - lost,
-        ground.total(|crowd| crowd.renamed) - renamed,
+        testbed.total(|crowd| crowd.connections_lost) - lost,
+        testbed.total(|crowd| crowd.renamed) - renamed,
     );
-    let agents = ground.agents();
-    ground.report.must(
+    let agents = testbed.agents();
+    testbed.report.must(
         &format!("{}, whole test: agents; lost connections; changed instance UIDs; most agents shown as disconnected, as stale", cut.name),
         &format!("{agents}; {lost}; {renamed}; {}, {}", shown.disconnected, shown.stale),
         "0, 0, 0 disconnected",
@@ -199,18 +199,18 @@ async fn partition(ground: &mut Ground, turn: usize, cut: Cut) -> anyhow::Result
     Ok(())
 }
 
-fn lapses(ground: &Ground, slot: u64) -> anyhow::Result<usize> {
-    Ok(ground.node(slot)?.log().matches(LAPSED).count())
+fn lapses(testbed: &Testbed, slot: u64) -> anyhow::Result<usize> {
+    Ok(testbed.node(slot)?.log().matches(LAPSED).count())
 }
 
 /// Measures how long it takes until the majority accepts one of the repeated writes, and reports the response to the
 /// first write, which is in progress when the leader is isolated.
 async fn written(
-    ground: &mut Ground,
+    testbed: &mut Testbed,
     cut: Cut,
     majority: u64,
     turn: usize,
-    began: Since,
+    began: Stopwatch,
 ) -> anyhow::Result<()> {
     let mut calls = JoinSet::new();
     let mut tick = tokio::time::interval(BETWEEN_WRITES);
@@ -219,7 +219,7 @@ async fn written(
     while accepted.is_none() || first.is_none() {
         tokio::select! {
             _ = tick.tick(), if accepted.is_none() => {
-                let (operator, group) = (ground.operator.clone(), format!("cut-{turn}-{tries}"));
+                let (operator, group) = (testbed.operator.clone(), format!("cut-{turn}-{tries}"));
                 let number = tries;
                 tries += 1;
                 calls.spawn(async move { (number, operator.write(majority, &group).await) });
@@ -236,14 +236,14 @@ async fn written(
         anyhow::ensure!(began.elapsed() < SOON, "no write is accepted");
     }
     let took = accepted.context("a write")?;
-    ground.report.aimed(
+    testbed.report.aimed(
         &format!("{}: time until the majority accepts a write", cut.name),
         &seconds(took),
         "≤ 2 s",
         took <= Duration::from_secs(2),
     );
     let (first, after) = first.context("an answer")?;
-    ground.report.figure(
+    testbed.report.figure(
         &format!(
             "{}: response to a change that was requested at the moment of the cut",
             cut.name
@@ -255,33 +255,33 @@ async fn written(
 
 /// Checks how the old leader behaves after its lease has ended.
 async fn meanwhile(
-    ground: &mut Ground,
+    testbed: &mut Testbed,
     turn: usize,
     cut: Cut,
     leader: u64,
     majority: u64,
 ) -> anyhow::Result<Counts> {
-    let other = ground.others(leader);
-    let before = witnessed(ground, leader);
+    let other = testbed.others(leader);
+    let before = witnessed(testbed, leader);
     let theirs: u64 = other
         .iter()
-        .map(|slot| witnessed(ground, *slot).offers)
+        .map(|slot| witnessed(testbed, *slot).offers)
         .sum();
     let late = crowds::witnesses(leader, LATE, 100 + turn as u64).await?;
-    ground.witnesses.push((leader, late));
-    assign(ground, majority, &format!("turn: {turn}\n")).await?;
-    let refused = ground.operator.write(leader, "never").await;
-    let read = ground.operator.get(leader, "/groups").await;
+    testbed.witnesses.push((leader, late));
+    assign(testbed, majority, &format!("turn: {turn}\n")).await?;
+    let refused = testbed.operator.write(leader, "never").await;
+    let read = testbed.operator.get(leader, "/groups").await;
     tokio::time::sleep(LAPSED_FOR).await;
-    let after = witnessed(ground, leader);
+    let after = witnessed(testbed, leader);
     let now: u64 = other
         .iter()
-        .map(|slot| witnessed(ground, *slot).offers)
+        .map(|slot| witnessed(testbed, *slot).offers)
         .sum();
-    let newcomers = ground.witnesses.last().map(|(_, crowd)| crowd.summary());
+    let newcomers = testbed.witnesses.last().map(|(_, crowd)| crowd.summary());
     let newcomers = newcomers.context("the late agents")?;
     let is_stale = read.headers.contains_key("ampora-stale");
-    ground.report.must(
+    testbed.report.must(
         &format!(
             "{}: the old leader rejects a change; marks a read as stale",
             cut.name
@@ -292,14 +292,14 @@ async fn meanwhile(
     );
     let replies = after.replies - before.replies;
     let offers = after.offers - before.offers + newcomers.offers_applied;
-    ground.report.must(
+    testbed.report.must(
         &format!("{}: in the {} s after its lease ended, the old leader acknowledged this many messages of {WITNESSES} agents, and of {LATE} new ones; offers to them; lost connections", cut.name, LAPSED_FOR.as_secs()),
         &format!("{replies}, {}; {offers}; {}", newcomers.replies, after.lost - before.lost),
         "≥ 4 each, > 0; 0; 0",
         replies >= 4 * WITNESSES as u64 && newcomers.replies > 0 && offers == 0 && after.lost == before.lost,
     );
     let wanted = (WITNESSES * other.len()) as u64;
-    ground.report.must(
+    testbed.report.must(
         &format!(
             "{}: agents of the other nodes, of {wanted}, that were offered the newly assigned configuration",
             cut.name
@@ -317,44 +317,44 @@ fn words(answer: &Answer) -> String {
 }
 
 /// Drops packets between all nodes at random.
-pub(crate) async fn loss(ground: &mut Ground) -> anyhow::Result<()> {
+pub(crate) async fn loss(testbed: &mut Testbed) -> anyhow::Result<()> {
     note("random packet loss");
     let length = Duration::from_secs(30);
-    let slots = ground.slots();
+    let slots = testbed.slots();
     let pairs = slots
         .iter()
         .flat_map(|from| slots.iter().map(move |to| (*from, *to)));
     let ways: Vec<Way> = pairs.filter(|(from, to)| from != to).collect();
-    ground.shown();
-    let term = ground.operator.cluster(1).await.context("an answer")?.term;
-    let lost = ground.total(|crowd| crowd.connections_lost);
-    let pace = Pace::begin(&ground.operator, &ground.targets, &slots, PER_SECOND);
+    testbed.shown();
+    let term = testbed.operator.cluster(1).await.context("an answer")?.term;
+    let lost = testbed.total(|crowd| crowd.connections_lost);
+    let pace = PacedRequests::begin(&testbed.operator, &testbed.targets, &slots, PER_SECOND);
     lab::lose_some(&ways)?;
-    let began = Since::now();
+    let began = Stopwatch::now();
     let (mut writes, mut tries) = (0, 0);
     while began.elapsed() < length {
         let group = format!("lossy-{tries}");
         tries += 1;
-        writes += usize::from(ground.operator.write(1, &group).await.is_success());
+        writes += usize::from(testbed.operator.write(1, &group).await.is_success());
         tokio::time::sleep(Duration::from_millis(500)).await;
     }
     lab::heal()?;
-    let whole = ground.one_cluster(SOON).await?;
+    let whole = testbed.one_cluster(SOON).await?;
     let asked = pace.stop().await?;
-    let ends = dispatches::ends(&ground.operator, 1, &asked.accepted).await;
-    let terms = ground.operator.cluster(1).await.context("an answer")?.term - term;
+    let ends = dispatches::ends(&testbed.operator, 1, &asked.accepted).await;
+    let terms = testbed.operator.cluster(1).await.context("an answer")?.term - term;
     let name = format!(
         "{} % of packets between nodes lost for half a minute",
         lab::LOST_PER_CENT
     );
-    ground.report.figure(
+    testbed.report.figure(
         &format!("{name}: accepted writes; new terms; time until the cluster has recovered"),
         &format!("{writes} of {tries}; {terms}; {}", seconds(whole)),
     );
-    paces::counted(ground, &name, &asked, &ends).await?;
-    let shown = ground.shown();
-    let lost = ground.total(|crowd| crowd.connections_lost) - lost;
-    ground.report.must(
+    paces::counted(testbed, &name, &asked, &ends).await?;
+    let shown = testbed.shown();
+    let lost = testbed.total(|crowd| crowd.connections_lost) - lost;
+    testbed.report.must(
         &format!("{name}: lost agent connections; most agents shown as disconnected, as stale"),
         &format!("{lost}; {}, {}", shown.disconnected, shown.stale),
         "0; 0 disconnected",

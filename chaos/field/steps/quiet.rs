@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use anyhow::Context;
 
-use crate::ground::{Ground, SOON};
 use crate::lab;
-use crate::wait::{Since, until};
+use crate::testbed::{SOON, Testbed};
+use crate::wait::{Stopwatch, until};
 
 /// Duration of a measurement.
 const WINDOW: Duration = Duration::from_secs(40);
@@ -21,11 +21,11 @@ struct Counters {
 }
 
 impl Counters {
-    async fn now(ground: &Ground) -> anyhow::Result<Self> {
-        let seen = ground.operator.cluster(1).await.context("an answer")?;
+    async fn now(testbed: &Testbed) -> anyhow::Result<Self> {
+        let seen = testbed.operator.cluster(1).await.context("an answer")?;
         let mut written = Vec::new();
-        for slot in ground.slots() {
-            written.push(ground.node(slot)?.bytes_written()?);
+        for slot in testbed.slots() {
+            written.push(testbed.node(slot)?.bytes_written()?);
         }
         Ok(Self {
             entries: seen.last_log_index,
@@ -42,10 +42,10 @@ const LOOKS: usize = 12;
 const BETWEEN_LOOKS: Duration = Duration::from_secs(5);
 
 /// Waits until everything that the connecting agents caused is written.
-pub(crate) async fn settled(ground: &Ground) -> anyhow::Result<()> {
+pub(crate) async fn settled(testbed: &Testbed) -> anyhow::Result<()> {
     let mut last = 0;
     until("a quiet log", SOON, async || {
-        let index = ground.operator.cluster(1).await?.last_log_index;
+        let index = testbed.operator.cluster(1).await?.last_log_index;
         tokio::time::sleep(Duration::from_secs(1)).await;
         let then = std::mem::replace(&mut last, index);
         (index - then <= QUIET).then_some(())
@@ -53,7 +53,7 @@ pub(crate) async fn settled(ground: &Ground) -> anyhow::Result<()> {
     .await?;
     let mut last = 0;
     for _ in 0..LOOKS {
-        let written: u64 = Counters::now(ground).await?.written.iter().sum();
+        let written: u64 = Counters::now(testbed).await?.written.iter().sum();
         if written - last <= QUIET_BYTES {
             break;
         }
@@ -64,15 +64,15 @@ pub(crate) async fn settled(ground: &Ground) -> anyhow::Result<()> {
 }
 
 /// Measures log entries and bytes per minute.
-pub(crate) async fn log(ground: &mut Ground, whose: &str) -> anyhow::Result<()> {
-    let (before, began) = (Counters::now(ground).await?, Since::now());
+pub(crate) async fn log(testbed: &mut Testbed, whose: &str) -> anyhow::Result<()> {
+    let (before, began) = (Counters::now(testbed).await?, Stopwatch::now());
     tokio::time::sleep(WINDOW).await;
-    let (after, took) = (Counters::now(ground).await?, began.elapsed());
+    let (after, took) = (Counters::now(testbed).await?, began.elapsed());
     let a_minute = |count: u64| count as f64 * 60.0 / took.as_secs_f64();
     let kilobytes = |count: u64| format!("{:.0} kB", a_minute(count) / 1000.0);
     let written = after.written.iter().zip(&before.written);
     let written: Vec<String> = written.map(|(now, then)| kilobytes(now - then)).collect();
-    ground.report.figure(
+    testbed.report.figure(
         &format!("per minute with {whose}: log entries; bytes between nodes, including packet headers; bytes written to each disk"),
         &format!(
             "{:.0}; {}; {}",

@@ -7,20 +7,20 @@ use std::time::Duration;
 use ampora_storage::flush::ManualFlusher;
 use ampora_storage::rows::Rows;
 
-use crate::dice::Dice;
+use crate::rng::Rng;
 
 /// Delay of row writes, as in production.
 const ROWS_PERIOD: Duration = Duration::from_millis(100);
 
 /// Runs flushes with simulated disk latency, which is high while the disk stalls. Never returns.
-pub(super) async fn flush(turns: ManualFlusher, mut dice: Dice, stalls: Arc<AtomicBool>) {
+pub(super) async fn flush(turns: ManualFlusher, mut rng: Rng, stalls: Arc<AtomicBool>) {
     loop {
         let takes = if stalls.load(Ordering::Relaxed) {
-            dice.millis(100, 900)
-        } else if dice.happens(5) {
-            dice.millis(20, 300)
+            rng.millis(100, 900)
+        } else if rng.happens(5) {
+            rng.millis(20, 300)
         } else {
-            dice.millis(1, 6)
+            rng.millis(1, 6)
         };
         tokio::time::sleep(takes).await;
         turns.take();

@@ -6,8 +6,8 @@ use std::time::Duration;
 use ampora::duties::leases::LeaseGuard;
 use ampora_raft::proposal::Proposal;
 
+use crate::handle::NodeHandle;
 use crate::invariants::Oracle;
-use crate::seat::Seat;
 
 /// The name of the lease.
 pub(super) const NAME: &str = "simulated";
@@ -16,15 +16,15 @@ pub(super) const NAME: &str = "simulated";
 const PAUSE: Duration = Duration::from_millis(150);
 
 /// Writes while the lease is held.
-pub(super) async fn perform(lease: LeaseGuard, seat: Seat, oracle: Oracle) {
-    seat.with(|doors| doors.lease = Some(lease.clone()));
+pub(super) async fn perform(lease: LeaseGuard, handle: NodeHandle, oracle: Oracle) {
+    handle.with(|process| process.lease = Some(lease.clone()));
     loop {
         // this proposal changes nothing if no delivery has expired
         let step = Proposal::ExpireDeliveries { limit: 1 };
         if lease.holds()
             && let Ok(committed) = lease.propose(step).await
         {
-            oracle.wrote_under_lease(seat.node, lease.fence(), committed.index);
+            oracle.wrote_under_lease(handle.node, lease.fence(), committed.index);
         }
         tokio::time::sleep(PAUSE).await;
     }

@@ -8,4 +8,4 @@ mod process;
 mod sockets;
 mod watched;
 
-pub use process::{Place, live};
+pub use process::{Environment, live};

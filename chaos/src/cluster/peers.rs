@@ -5,31 +5,31 @@ use ampora_raft::consensus::{Consensus, RaftRequest};
 use ampora_storage::codec;
 use tokio::sync::mpsc;
 
-use crate::network::{ENVELOPE, Load, Network, Parcel};
+use crate::network::{ENVELOPE, Network, Packet, Payload};
 
 /// Runs until the process ends.
 pub(super) async fn drive(
-    mut inbox: mpsc::Receiver<Parcel>,
+    mut inbox: mpsc::Receiver<Packet>,
     consensus: Consensus,
     network: Network,
     tasks: Tasks,
 ) {
-    while let Some(parcel) = inbox.recv().await {
-        match parcel.load {
-            Load::Answer(bytes) => network.answered(parcel.call, bytes),
-            Load::Ask(bytes) => {
+    while let Some(packet) = inbox.recv().await {
+        match packet.load {
+            Payload::Response(bytes) => network.answered(packet.call, bytes),
+            Payload::Request(bytes) => {
                 let Ok(request) = codec::decode::<RaftRequest>(ENVELOPE, &bytes) else {
                     continue;
                 };
                 let (consensus, network) = (consensus.clone(), network.clone());
                 tasks.spawn(async move {
-                    let answer = consensus.handle(parcel.from, request).await;
+                    let answer = consensus.handle(packet.from, request).await;
                     if let Ok(bytes) = codec::encode(ENVELOPE, &answer) {
-                        network.send(Parcel {
-                            from: parcel.to,
-                            to: parcel.from,
-                            call: parcel.call,
-                            load: Load::Answer(bytes.into()),
+                        network.send(Packet {
+                            from: packet.to,
+                            to: packet.from,
+                            call: packet.call,
+                            load: Payload::Response(bytes.into()),
                         });
                     }
                 });

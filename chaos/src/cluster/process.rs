@@ -30,14 +30,14 @@ use ampora_storage::rows::Rows;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
-use super::watched::Watched;
+use super::watched::ObservedRows;
 use super::{disk, duty, peers, sockets};
-use crate::book::Book;
 use crate::clocks::Clocks;
-use crate::dice::Dice;
+use crate::handle::{CALLS_MAX, INBOX_MAX, NewConnection, NodeHandle, OperatorRequest};
 use crate::invariants::Oracle;
 use crate::network::Network;
-use crate::seat::{Ask, CALLS_MAX, INBOX_MAX, Knock, Seat};
+use crate::rng::Rng;
+use crate::trace::Trace;
 
 /// The lifetime of liveness leases.
 ///
@@ -57,9 +57,9 @@ const LOG: LogLimits = LogLimits {
 
 /// The environment of the process.
 #[derive(Debug)]
-pub struct Place {
+pub struct Environment {
     /// Access to the process from outside.
-    pub seat: Seat,
+    pub handle: NodeHandle,
     /// Its clocks.
     pub clocks: Arc<Clocks>,
     /// Its disk.
@@ -69,11 +69,11 @@ pub struct Place {
     /// Its network.
     pub network: Network,
     /// The trace.
-    pub book: Book,
+    pub trace: Trace,
     /// Checks the invariants.
     pub oracle: Oracle,
     /// Its random numbers.
-    pub dice: Dice,
+    pub rng: Rng,
     /// Whether it founds the cluster or joins it when its disk is empty.
     pub begin: BootstrapMode,
     /// The directory for reported configuration bodies.
@@ -87,38 +87,38 @@ impl Timings for IgnoreTimings {
 }
 
 /// Runs the node until the task is dropped.
-pub async fn live(place: Place) {
-    let name = place.seat.name();
-    let book = place.book.clone();
-    if let Err(error) = Box::pin(run(place)).await {
-        book.violation("starts", format_args!("{name} does not start: {error:#}"));
+pub async fn live(environment: Environment) {
+    let name = environment.handle.name();
+    let trace = environment.trace.clone();
+    if let Err(error) = Box::pin(run(environment)).await {
+        trace.violation("starts", format_args!("{name} does not start: {error:#}"));
     }
 }
 
-async fn run(mut place: Place) -> anyhow::Result<()> {
-    let node = place.seat.node;
+async fn run(mut environment: Environment) -> anyhow::Result<()> {
+    let node = environment.handle.node;
     let tasks = Tasks::new();
     let changes = Changes::new(node);
-    let consensus = log(&mut place, &changes, &tasks).await?;
+    let consensus = log(&mut environment, &changes, &tasks).await?;
     let epoch = register(&consensus, node).await;
-    place
-        .book
-        .note(&place.seat.name(), format_args!("is epoch {epoch}"));
-    let server = server(&place, &consensus, changes, epoch)?;
-    duties(&server, &place, &tasks);
-    let (knocks, mut knocked) = mpsc::channel::<Knock>(CALLS_MAX);
-    place.seat.with(|doors| {
-        doors.server = Some(server.clone());
-        doors.knocks = Some(knocks);
+    environment
+        .trace
+        .note(&environment.handle.name(), format_args!("is epoch {epoch}"));
+    let server = server(&environment, &consensus, changes, epoch)?;
+    duties(&server, &environment, &tasks);
+    let (connections, mut accepted) = mpsc::channel::<NewConnection>(CALLS_MAX);
+    environment.handle.with(|process| {
+        process.server = Some(server.clone());
+        process.connections = Some(connections);
     });
     let mut sockets = 0;
-    while let Some(knock) = knocked.recv().await {
+    while let Some(incoming) = accepted.recv().await {
         sockets += 1;
         tasks.spawn(sockets::serve(
             server.clone(),
-            place.oracle.clone(),
+            environment.oracle.clone(),
             sockets,
-            knock,
+            incoming,
         ));
     }
     Ok(())
@@ -126,79 +126,83 @@ async fn run(mut place: Place) -> anyhow::Result<()> {
 
 /// Starts consensus on its store, with all tasks that it needs.
 async fn log(
-    place: &mut Place,
+    environment: &mut Environment,
     changes: &Arc<Changes>,
     tasks: &Tasks,
 ) -> anyhow::Result<Consensus> {
-    let node = place.seat.node;
-    let (inbox, parcels) = mpsc::channel(INBOX_MAX);
-    place.seat.with(|doors| doors.inbox = Some(inbox));
-    let (log, rows) = store(place, tasks)?;
+    let node = environment.handle.node;
+    let (inbox, packets) = mpsc::channel(INBOX_MAX);
+    environment
+        .handle
+        .with(|process| process.inbox = Some(inbox));
+    let (log, rows) = store(environment, tasks)?;
     let config = ConsensusConfig {
         node,
-        address: place.seat.name(),
-        seed: place.dice.number(),
+        address: environment.handle.name(),
+        seed: environment.rng.number(),
         log: LOG,
-        begin: place.begin,
+        begin: environment.begin,
         liveness_ttl: TTL,
-        network: place.network.of(node),
+        network: environment.network.of(node),
     };
-    let clock = place.clocks.clone();
+    let clock = environment.clocks.clone();
     let sink = changes.clone();
     let consensus =
         Consensus::start(config, log, rows, clock, sink, Arc::new(IgnoreTimings)).await?;
-    place.book.note(
-        &place.seat.name(),
+    environment.trace.note(
+        &environment.handle.name(),
         format_args!("starts at {}", consensus.view().applied_index),
     );
     tasks.spawn(consensus.clone().drive_time());
     tasks.spawn(consensus.clone().drive_leases());
-    let network = place.network.clone();
+    let network = environment.network.clone();
     tasks.spawn(peers::drive(
-        parcels,
+        packets,
         consensus.clone(),
         network,
         tasks.clone(),
     ));
-    let (asks, asked) = mpsc::channel(CALLS_MAX);
+    let (requests, asked) = mpsc::channel(CALLS_MAX);
     tasks.spawn(answer(asked, consensus.clone(), tasks.clone()));
-    place.seat.with(|doors| {
-        doors.consensus = Some(consensus.clone());
-        doors.asks = Some(asks);
+    environment.handle.with(|process| {
+        process.consensus = Some(consensus.clone());
+        process.requests = Some(requests);
     });
     let failed = consensus.clone();
-    let (book, name) = (place.book.clone(), place.seat.name());
+    let (trace, name) = (environment.trace.clone(), environment.handle.name());
     tasks.spawn(async move {
         if let Some(why) = failed.failed().await {
-            book.violation("log", format_args!("{name}: the log failed: {why}"));
+            trace.violation("log", format_args!("{name}: the log failed: {why}"));
         }
     });
     Ok(consensus)
 }
 
 /// Opens the store on the simulated disk.
-fn store(place: &mut Place, tasks: &Tasks) -> anyhow::Result<(Log, Arc<Watched>)> {
-    let kv: Arc<dyn Kv> = Arc::new(place.disk.clone());
+fn store(environment: &mut Environment, tasks: &Tasks) -> anyhow::Result<(Log, Arc<ObservedRows>)> {
+    let kv: Arc<dyn Kv> = Arc::new(environment.disk.clone());
     let (flusher, turns) = Flusher::manual(kv.clone());
-    let (book, name) = (place.book.clone(), place.seat.name());
+    let (trace, name) = (environment.trace.clone(), environment.handle.name());
     let fatal = move |error: &std::io::Error| {
-        book.violation("disk", format_args!("{name}: {error}"));
+        trace.violation("disk", format_args!("{name}: {error}"));
     };
     let rows = Rows::manual(kv.clone(), flusher.clone(), None, Arc::new(fatal))?;
-    let dice = Dice::new(place.dice.number(), 1);
-    tasks.spawn(disk::flush(turns, dice, place.stalls.clone()));
+    let rng = Rng::new(environment.rng.number(), 1);
+    tasks.spawn(disk::flush(turns, rng, environment.stalls.clone()));
     tasks.spawn(disk::write_rows(rows.clone()));
-    place.seat.with(|doors| doors.rows = Some(rows.clone()));
-    let watched = Watched {
-        node: place.seat.node,
+    environment
+        .handle
+        .with(|process| process.rows = Some(rows.clone()));
+    let watched = ObservedRows {
+        node: environment.handle.node,
         rows,
-        oracle: place.oracle.clone(),
+        oracle: environment.oracle.clone(),
     };
     Ok((Log::new(kv, flusher), Arc::new(watched)))
 }
 
 /// Starts the background tasks and duties that `ampora::node` starts in production.
-fn duties(server: &Arc<AgentServer>, place: &Place, tasks: &Tasks) {
+fn duties(server: &Arc<AgentServer>, environment: &Environment, tasks: &Tasks) {
     let stop = tasks.stopping();
     tasks.spawn(reconcile::drive(server.clone(), stop.clone()));
     tasks.spawn(timers::drive(server.clone(), stop.clone()));
@@ -220,24 +224,24 @@ fn duties(server: &Arc<AgentServer>, place: &Place, tasks: &Tasks) {
         ampora::duties::deliveries::perform,
     ));
     let (of, name, delay, until) = hold(duty::NAME);
-    let (seat, oracle) = (place.seat.clone(), place.oracle.clone());
+    let (handle, oracle) = (environment.handle.clone(), environment.oracle.clone());
     tasks.spawn(leases::hold(of, name, delay, until, move |lease| {
-        duty::perform(lease, seat.clone(), oracle.clone())
+        duty::perform(lease, handle.clone(), oracle.clone())
     }));
 }
 
 fn server(
-    place: &Place,
+    environment: &Environment,
     consensus: &Consensus,
     changes: Arc<Changes>,
     epoch: Epoch,
 ) -> anyhow::Result<Arc<AgentServer>> {
-    let node = place.seat.node;
-    let files = Bodies::open(&place.bodies.join(place.seat.name()))?;
+    let node = environment.handle.node;
+    let files = Bodies::open(&environment.bodies.join(environment.handle.name()))?;
     Ok(Arc::new(AgentServer {
         consensus: consensus.clone(),
-        clock: place.clocks.clone(),
-        entropy: entropy(Dice::new(place.dice.clone().number(), 2)),
+        clock: environment.clocks.clone(),
+        entropy: entropy(Rng::new(environment.rng.clone().number(), 2)),
         tasks: Tasks::new(),
         proposer: Proposer {
             node,
@@ -266,15 +270,15 @@ fn server(
         agent_types: Default::default(),
         sockets: Default::default(),
         attempts: Default::default(),
-        full_states: FullStateLimiter::new(200, 8 * 1024 * 1024, place.clocks.boot_ms()),
+        full_states: FullStateLimiter::new(200, 8 * 1024 * 1024, environment.clocks.boot_ms()),
         deferred_full_states: Default::default(),
         history: Default::default(),
     }))
 }
 
-fn entropy(dice: Dice) -> Entropy {
-    let dice = Mutex::new(dice);
-    Entropy::from_fn(move || dice.lock().number())
+fn entropy(rng: Rng) -> Entropy {
+    let rng = Mutex::new(rng);
+    Entropy::from_fn(move || rng.lock().number())
 }
 
 /// Registers the node until the fleet contains this incarnation. The first node also founds the fleet.
@@ -302,21 +306,23 @@ async fn register(consensus: &Consensus, node: NodeId) -> Epoch {
 }
 
 /// Handles requests of operators, each in a task of its own. Runs until the process ends.
-async fn answer(mut asked: mpsc::Receiver<Ask>, consensus: Consensus, tasks: Tasks) {
+async fn answer(mut asked: mpsc::Receiver<OperatorRequest>, consensus: Consensus, tasks: Tasks) {
     while let Some(ask) = asked.recv().await {
         let consensus = consensus.clone();
         tasks.spawn(async move {
             match ask {
-                Ask::Propose {
+                OperatorRequest::Propose {
                     origin,
                     proposal,
                     answer,
                 } => drop(answer.send(consensus.propose(origin, *proposal).await)),
-                Ask::Read { answer } => {
+                OperatorRequest::Read { answer } => {
                     let read = consensus.read_barrier().await;
                     drop(answer.send(read.map(|_| consensus.view())));
                 }
-                Ask::Step { step, answer } => drop(answer.send(consensus.step(step).await)),
+                OperatorRequest::Step { step, answer } => {
+                    drop(answer.send(consensus.step(step).await))
+                }
             }
         });
     }

@@ -9,11 +9,16 @@ use ampora::agents::connection::AgentEndpoint;
 use ampora::agents::server::AgentServer;
 use ampora::opamp::{AgentConnection, AgentHandler, ClientInfo, CloseReason, Push, Transport};
 
+use crate::handle::NewConnection;
 use crate::invariants::Oracle;
-use crate::seat::Knock;
 
 /// Serves a connection until either side closes it.
-pub(super) async fn serve(server: Arc<AgentServer>, oracle: Oracle, number: u64, mut knock: Knock) {
+pub(super) async fn serve(
+    server: Arc<AgentServer>,
+    oracle: Oracle,
+    number: u64,
+    mut incoming: NewConnection,
+) {
     let mut socket = AgentEndpoint::new(server.clone()).connect(ClientInfo {
         client: IpAddr::V4(Ipv4Addr::LOCALHOST),
         transport: Transport::WebSocket,
@@ -22,15 +27,15 @@ pub(super) async fn serve(server: Arc<AgentServer>, oracle: Oracle, number: u64,
     });
     let stopping = server.tasks.stopping();
     let how = loop {
-        let heard = tokio::select! {
+        let received = tokio::select! {
             biased;
             () = stopping.cancelled() => break CloseReason::Draining,
-            heard = knock.from_agent.recv() => heard,
+            received = incoming.from_agent.recv() => received,
             () = std::future::poll_fn(|cx| socket.poll_push(cx)) => {
                 match socket.next_push().await {
                     Some(Push::Message(bytes)) => {
-                        oracle.written(&server, knock.uid, &bytes);
-                        if knock.to_agent.send(bytes).await.is_err() {
+                        oracle.written(&server, incoming.uid, &bytes);
+                        if incoming.to_agent.send(bytes).await.is_err() {
                             break CloseReason::Lost;
                         }
                         socket.written();
@@ -43,12 +48,12 @@ pub(super) async fn serve(server: Arc<AgentServer>, oracle: Oracle, number: u64,
                 continue;
             }
         };
-        let Some(payload) = heard else {
+        let Some(payload) = received else {
             break CloseReason::Lost;
         };
         let answer = socket.message(payload).await;
-        oracle.written(&server, knock.uid, &answer.bytes);
-        if knock.to_agent.send(answer.bytes).await.is_err() {
+        oracle.written(&server, incoming.uid, &answer.bytes);
+        if incoming.to_agent.send(answer.bytes).await.is_err() {
             break CloseReason::Lost;
         }
         socket.written();

@@ -13,13 +13,13 @@ use crate::invariants::Oracle;
 
 /// The rows, and the invariant checks that observe them.
 #[derive(Debug)]
-pub(super) struct Watched {
+pub(super) struct ObservedRows {
     pub(super) node: NodeId,
     pub(super) rows: Arc<Rows>,
     pub(super) oracle: Oracle,
 }
 
-impl RowStore for Watched {
+impl RowStore for ObservedRows {
     fn load(&self) -> io::Result<LoadedState> {
         self.rows.load()
     }

@@ -21,8 +21,8 @@ use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::{ConfigHash, DispatchId, NodeId};
 use ampora_storage::log::durable_index;
 
-use crate::book::Book;
-use crate::seat::Seat;
+use crate::handle::NodeHandle;
+use crate::trace::Trace;
 
 /// Data whose creation was acknowledged to an operator.
 #[derive(Clone, Debug)]
@@ -53,9 +53,9 @@ impl Acked {
 }
 
 /// Checks that the rows on disk cover all purged log entries.
-pub(super) fn purged(book: &Book, node: NodeId, purged: u64, durable: u64) {
+pub(super) fn purged(trace: &Trace, node: NodeId, purged: u64, durable: u64) {
     if purged > durable {
-        book.violation(
+        trace.violation(
             "acked_survives",
             format_args!(
                 "n{node} purged its log up to {purged}, its rows are durable up to {durable}"
@@ -74,32 +74,35 @@ pub(super) struct Check {
 
 impl Check {
     /// Checks an entry that is being acknowledged to an operator.
-    pub(super) fn told(&mut self, book: &Book, seats: &[Seat], index: u64) {
-        let holders = seats.iter().filter(|seat| self.holds(seat, index)).count();
-        if holders * 2 <= seats.len() {
-            book.violation(
+    pub(super) fn acknowledged(&mut self, trace: &Trace, handles: &[NodeHandle], index: u64) {
+        let holders = handles
+            .iter()
+            .filter(|handle| self.holds(handle, index))
+            .count();
+        if holders * 2 <= handles.len() {
+            trace.violation(
                 "acked_survives",
                 format_args!(
                     "entry {index} is acknowledged but only on {holders} disks of {}",
-                    seats.len()
+                    handles.len()
                 ),
             );
         }
     }
 
-    fn holds(&mut self, seat: &Seat, index: u64) -> bool {
-        let rows = seat.with(|doors| doors.rows.clone());
+    fn holds(&mut self, handle: &NodeHandle, index: u64) -> bool {
+        let rows = handle.with(|process| process.rows.clone());
         let rows = rows.map_or(0, |rows| rows.durable_index());
-        let seen = self.rows.entry(seat.node).or_default();
+        let seen = self.rows.entry(handle.node).or_default();
         *seen = rows.max(*seen);
-        *seen >= index || durable_index(seat.disk()).is_none_or(|last| last >= index)
+        *seen >= index || durable_index(handle.disk()).is_none_or(|last| last >= index)
     }
 
     pub(super) fn acked(&mut self, what: Acked) {
         self.acked.push(what);
     }
 
-    pub(super) fn at_end(&self, book: &Book, views: &[(NodeId, Arc<View>)]) {
+    pub(super) fn at_end(&self, trace: &Trace, views: &[(NodeId, Arc<View>)]) {
         // nodes that are behind lack later data, which `liveness` reports
         let newest = views.iter().map(|(_, view)| view.applied_index).max();
         let level = views
@@ -108,7 +111,7 @@ impl Check {
         for (node, view) in level {
             for acked in &self.acked {
                 if !acked.is_in(&view.fleet) {
-                    book.violation("acked_survives", format_args!("n{node} has no {acked:?}"));
+                    trace.violation("acked_survives", format_args!("n{node} has no {acked:?}"));
                 }
             }
         }

@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 
 use ampora_raft::ids::InstanceUid;
 
-use super::Act;
-use crate::book::Book;
+use super::Instruction;
+use crate::trace::Trace;
 
 /// Size of the first batch of slow start.
 const WINDOW: usize = 10;
@@ -30,8 +30,8 @@ impl Check {
         &self.bad
     }
 
-    pub(super) fn heard(&mut self, book: &Book, uid: InstanceUid, act: &Act) {
-        let Act::Offer(hash) = act else {
+    pub(super) fn received(&mut self, trace: &Trace, uid: InstanceUid, act: &Instruction) {
+        let Instruction::Offer(hash) = act else {
             return;
         };
         if !self.bad.contains(hash) || !self.reached.insert((hash.clone(), uid)) {
@@ -39,7 +39,7 @@ impl Check {
         }
         let reached = self.reached.iter().filter(|(bad, _)| bad == hash).count();
         if reached > WINDOW {
-            book.violation(
+            trace.violation(
                 "bad_change_contained",
                 format_args!("{reached} agents received a version that fails everywhere"),
             );

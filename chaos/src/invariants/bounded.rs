@@ -6,7 +6,7 @@
 
 use ampora_raft::ids::NodeId;
 
-use crate::book::Book;
+use crate::trace::Trace;
 
 /// Calls between nodes that wait for a response. Each node waits for a few responses from every other node.
 const CALLS_MAX: usize = 2_000;
@@ -18,7 +18,7 @@ const AGENTS_MAX: usize = 64;
 const TIMERS_MAX: usize = 1_000;
 
 /// Agents that must still be asked for their full state, each once.
-const UNASKED_MAX: usize = AGENTS_MAX;
+const DEFERRED_MAX: usize = AGENTS_MAX;
 
 /// Delivery marks that wait for the log: one or two dispatches to all agents.
 const MARKS_MAX: usize = 500;
@@ -51,7 +51,7 @@ pub struct Sizes {
     /// Timers of sessions.
     pub timers: usize,
     /// Agents that must be asked for their full state.
-    pub unasked: usize,
+    pub deferred: usize,
     /// Delivery marks that wait for the log.
     pub marks: usize,
     /// Session changes that wait for the log.
@@ -66,12 +66,12 @@ pub struct Sizes {
     pub entries: usize,
 }
 
-pub(super) fn check(book: &Book, sizes: &Sizes) {
+pub(super) fn check(trace: &Trace, sizes: &Sizes) {
     let found = [
         ("calls", sizes.calls, CALLS_MAX),
         ("agents", sizes.agents, AGENTS_MAX),
         ("timers", sizes.timers, TIMERS_MAX),
-        ("agents to ask", sizes.unasked, UNASKED_MAX),
+        ("agents to ask", sizes.deferred, DEFERRED_MAX),
         ("marks", sizes.marks, MARKS_MAX),
         ("session changes", sizes.changes, CHANGES_MAX),
         ("messages", sizes.inbox, INBOX_MAX),
@@ -81,7 +81,7 @@ pub(super) fn check(book: &Book, sizes: &Sizes) {
     ];
     for (what, count, limit) in found {
         if count > limit {
-            book.violation(
+            trace.violation(
                 "bounded",
                 format_args!("{count} {what} exceed the limit of {limit}: {sizes:?}"),
             );

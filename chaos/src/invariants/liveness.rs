@@ -18,11 +18,11 @@ use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::NodeId;
 use ampora_raft::records::{AgentRecord, DispatchState};
 
-use crate::people::AgentState;
+use crate::clients::AgentState;
 
 /// The state that is checked.
 #[derive(Debug)]
-pub struct Rest<'a> {
+pub struct ClusterState<'a> {
     /// Number of nodes.
     pub nodes: usize,
     /// The fleets of running nodes.
@@ -36,26 +36,26 @@ pub struct Rest<'a> {
 }
 
 /// Returns a description of the first problem, or `None` if everything has recovered.
-pub fn complaint(rest: &Rest<'_>) -> Option<String> {
-    if rest.views.len() < rest.nodes {
+pub fn first_problem(state: &ClusterState<'_>) -> Option<String> {
+    if state.views.len() < state.nodes {
         return Some("a node has not started".to_owned());
     }
-    if rest.leaders.len() != 1 || rest.leaders.contains(&None) {
-        return Some(format!("leaders {:?}", rest.leaders));
+    if state.leaders.len() != 1 || state.leaders.contains(&None) {
+        return Some(format!("leaders {:?}", state.leaders));
     }
-    let views = rest.views.iter().map(|(_, view)| view);
+    let views = state.views.iter().map(|(_, view)| view);
     let fleet = &views.max_by_key(|view| view.applied_index)?.fleet;
-    let mut agents = rest.agents.iter();
+    let mut agents = state.agents.iter();
     agents
-        .find_map(|agent| of_agent(fleet, agent, rest.bad))
+        .find_map(|agent| of_agent(fleet, agent, state.bad))
         .or_else(|| of_dispatches(fleet))
         .or_else(|| of_changes(fleet))
-        .or_else(|| of_indices(rest))
+        .or_else(|| of_indices(state))
 }
 
 /// Checked last, because nodes always apply an entry at slightly different times.
-fn of_indices(rest: &Rest<'_>) -> Option<String> {
-    let indices: BTreeSet<_> = rest.views.iter().map(|(_, v)| v.applied_index).collect();
+fn of_indices(state: &ClusterState<'_>) -> Option<String> {
+    let indices: BTreeSet<_> = state.views.iter().map(|(_, v)| v.applied_index).collect();
     (indices.len() > 1).then(|| format!("applied {indices:?}"))
 }
 

@@ -29,12 +29,12 @@ pub use acked_survives::Acked;
 pub use bounded::Sizes;
 pub use reads_linearizable::{Call, Op};
 
-use crate::book::Book;
-use crate::seat::Seat;
+use crate::handle::NodeHandle;
+use crate::trace::Trace;
 
 /// A request of the server to an agent, in addition to a plain response.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Act {
+pub enum Instruction {
     /// A configuration with this hash.
     Offer(Vec<u8>),
     /// A restart.
@@ -46,8 +46,8 @@ pub enum Act {
 /// Observes the cluster and checks the invariants. Clones share their state.
 #[derive(Clone, Debug)]
 pub struct Oracle {
-    book: Book,
-    seats: Arc<Vec<Seat>>,
+    trace: Trace,
+    handles: Arc<Vec<NodeHandle>>,
     state: Arc<Mutex<State>>,
 }
 
@@ -67,8 +67,8 @@ struct State {
 
 /// A row before and after an entry, with the fleet before it.
 struct Changed<'a> {
-    book: &'a Book,
-    seats: &'a [Seat],
+    trace: &'a Trace,
+    handles: &'a [NodeHandle],
     before: Option<Row>,
     after: Option<Row>,
     fleet_before: &'a Fleet,
@@ -76,10 +76,10 @@ struct Changed<'a> {
 
 impl Oracle {
     /// Creates an observer of these nodes.
-    pub fn new(book: Book, seats: Arc<Vec<Seat>>) -> Self {
+    pub fn new(trace: Trace, handles: Arc<Vec<NodeHandle>>) -> Self {
         Self {
-            book,
-            seats,
+            trace,
+            handles,
             state: Arc::default(),
         }
     }
@@ -89,11 +89,11 @@ impl Oracle {
         let mut guard = self.state.lock();
         let state = &mut *guard;
         let index = change.state.index();
-        let digest = state.replicas_agree.applied(&self.book, node, change);
+        let digest = state.replicas_agree.applied(&self.trace, node, change);
         if index != state.index + 1 {
             return;
         }
-        self.book.note(
+        self.trace.note(
             &format!("n{node}"),
             format_args!("applies {index} {digest:016x}"),
         );
@@ -101,8 +101,8 @@ impl Oracle {
         state.index = index;
         for key in &change.dirty {
             let changed = Changed {
-                book: &self.book,
-                seats: &self.seats,
+                trace: &self.trace,
+                handles: &self.handles,
                 before: before.row(key),
                 after: change.fleet.row(key),
                 fleet_before: &before,
@@ -125,21 +125,21 @@ impl Oracle {
         let uid = addressee(bytes).unwrap_or(uid);
         let node = server.proposer.node;
         for act in acts {
-            self.book
+            self.trace
                 .note(&format!("n{node}"), format_args!("tells {uid} {act:?}"));
         }
-        let seat = self.seats.iter().find(|seat| seat.node == node);
-        let within_bound = seat.is_some_and(Seat::is_within_bound);
+        let handle = self.handles.iter().find(|handle| handle.node == node);
+        let within_bound = handle.is_some_and(NodeHandle::is_within_bound);
         let state = self.state.lock();
-        one_owner::acted(&self.book, server, uid, &state.fleet, within_bound);
+        one_owner::acted(&self.trace, server, uid, &state.fleet, within_bound);
     }
 
     /// Called when an agent has received a request.
-    pub fn heard(&self, uid: InstanceUid, act: &Act) {
+    pub fn received(&self, uid: InstanceUid, act: &Instruction) {
         let mut guard = self.state.lock();
         let state = &mut *guard;
-        state.terminal_once.heard(&self.book, uid, act);
-        state.bad_change_contained.heard(&self.book, uid, act);
+        state.terminal_once.received(&self.trace, uid, act);
+        state.bad_change_contained.received(&self.trace, uid, act);
     }
 
     /// Returns the configurations that fail on every agent.
@@ -153,9 +153,11 @@ impl Oracle {
     }
 
     /// Called when the entry at this index is acknowledged to an operator.
-    pub fn told(&self, index: u64) {
+    pub fn acknowledged(&self, index: u64) {
         let mut state = self.state.lock();
-        state.acked_survives.told(&self.book, &self.seats, index);
+        state
+            .acked_survives
+            .acknowledged(&self.trace, &self.handles, index);
     }
 
     /// Called when the creation of data is acknowledged to an operator.
@@ -173,23 +175,26 @@ impl Oracle {
     pub fn wrote_under_lease(&self, node: NodeId, fence: Option<Fence>, index: u64) {
         if let Some(fence) = fence {
             let mut state = self.state.lock();
-            state.one_holder.wrote(&self.book, node, fence, index);
+            state.one_holder.wrote(&self.trace, node, fence, index);
         }
     }
 
     /// Called in every step with the running nodes.
-    pub fn instant<'a>(&self, running: impl Iterator<Item = &'a Seat>) {
-        one_holder::look(&self.book, running.filter(|seat| seat.is_within_bound()));
+    pub fn instant<'a>(&self, running: impl Iterator<Item = &'a NodeHandle>) {
+        one_holder::inspect(
+            &self.trace,
+            running.filter(|handle| handle.is_within_bound()),
+        );
     }
 
     /// Checks the sizes of a node's collections.
     pub fn sizes(&self, sizes: &Sizes) {
-        bounded::check(&self.book, sizes);
+        bounded::check(&self.trace, sizes);
     }
 
     /// Checks that the rows on disk of a node cover its purged log entries.
     pub fn purged(&self, node: NodeId, purged: u64, durable: u64) {
-        acked_survives::purged(&self.book, node, purged, durable);
+        acked_survives::purged(&self.trace, node, purged, durable);
     }
 
     /// Returns the newest fleet of any node.
@@ -200,15 +205,15 @@ impl Oracle {
     /// Checks the fleets of all nodes after recovery.
     pub fn at_end(&self, views: &[(NodeId, Arc<View>)]) {
         let state = self.state.lock();
-        replicas_agree::at_end(&self.book, views);
-        state.acked_survives.at_end(&self.book, views);
-        state.reads_linearizable.at_end(&self.book);
+        replicas_agree::at_end(&self.trace, views);
+        state.acked_survives.at_end(&self.trace, views);
+        state.reads_linearizable.at_end(&self.trace);
     }
 }
 
 /// Records changes of sessions, health and deliveries in the trace, because they often explain a violation.
 fn note(changed: &Changed<'_>) {
-    let book = changed.book;
+    let trace = changed.trace;
     match (&changed.before, &changed.after) {
         (before, Some(Row::Delivery(after))) => {
             let was = match before {
@@ -216,7 +221,7 @@ fn note(changed: &Changed<'_>) {
                 Some(_) | None => None,
             };
             let by = after.sent_by.map(|(node, epoch, _)| (node.0, epoch.0));
-            book.note(
+            trace.note(
                 "fleet",
                 format_args!(
                     "delivery {} of {}: {was:?} -> {:?} by {by:?}",
@@ -231,7 +236,7 @@ fn note(changed: &Changed<'_>) {
             };
             if was != after.session {
                 let is = after.session.map(|s| (s.node.0, s.epoch.0, s.fence.0));
-                book.note("fleet", format_args!("{} is owned by {is:?}", after.uid));
+                trace.note("fleet", format_args!("{} is owned by {is:?}", after.uid));
             }
             let health = after.health.as_ref().map(|h| (h.healthy, &*h.status));
             let had = match before {
@@ -239,7 +244,7 @@ fn note(changed: &Changed<'_>) {
                 Some(_) | None => None,
             };
             if health != had.map(|h| (h.healthy, &*h.status)) {
-                book.note("fleet", format_args!("{} is {health:?}", after.uid));
+                trace.note("fleet", format_args!("{} is {health:?}", after.uid));
             }
         }
         (_, Some(_) | None) => {}
@@ -255,7 +260,7 @@ fn addressee(bytes: &[u8]) -> Option<InstanceUid> {
 }
 
 /// Returns the requests in a server message.
-pub fn acts(bytes: &[u8]) -> Vec<Act> {
+pub fn acts(bytes: &[u8]) -> Vec<Instruction> {
     use ampora_proto::wire::ServerToAgent;
     use prost::Message;
     let Some(message) = bytes
@@ -266,11 +271,11 @@ pub fn acts(bytes: &[u8]) -> Vec<Act> {
     };
     let offer = message.remote_config;
     let mut acts: Vec<_> = offer
-        .map(|offer| Act::Offer(offer.config_hash.to_vec()))
+        .map(|offer| Instruction::Offer(offer.config_hash.to_vec()))
         .into_iter()
         .collect();
-    acts.extend(message.command.map(|_| Act::Restart));
+    acts.extend(message.command.map(|_| Instruction::Restart));
     let custom = message.custom_message;
-    acts.extend(custom.map(|custom| Act::Message(custom.data.to_vec())));
+    acts.extend(custom.map(|custom| Instruction::Message(custom.data.to_vec())));
     acts
 }

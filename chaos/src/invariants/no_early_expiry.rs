@@ -18,20 +18,23 @@ pub(super) fn changed(changed: &Changed<'_>) {
     if !before.live || after.live || before.epoch != after.epoch {
         return;
     }
-    changed.book.note(
+    changed.trace.note(
         "fleet",
         format_args!("n{} in epoch {} has expired", after.id, after.epoch),
     );
-    let seat = changed.seats.iter().find(|seat| seat.node == after.id);
-    let Some(seat) = seat.filter(|seat| seat.is_within_bound()) else {
+    let handle = changed
+        .handles
+        .iter()
+        .find(|handle| handle.node == after.id);
+    let Some(handle) = handle.filter(|handle| handle.is_within_bound()) else {
         return;
     };
-    let believes = seat.with(|doors| {
-        let server = doors.server.as_ref()?;
+    let believes = handle.with(|process| {
+        let server = process.server.as_ref()?;
         Some(server.liveness.epoch() == after.epoch && server.may_act())
     });
     if believes == Some(true) {
-        changed.book.violation(
+        changed.trace.violation(
             "no_early_expiry",
             format_args!("n{} acts in epoch {}", after.id, after.epoch),
         );

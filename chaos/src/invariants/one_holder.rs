@@ -8,8 +8,8 @@
 
 use ampora_raft::ids::{Fence, NodeId};
 
-use crate::book::Book;
-use crate::seat::Seat;
+use crate::handle::NodeHandle;
+use crate::trace::Trace;
 
 /// All entries that were written under the lease, by index.
 #[derive(Debug, Default)]
@@ -18,13 +18,13 @@ pub(super) struct Check {
 }
 
 impl Check {
-    pub(super) fn wrote(&mut self, book: &Book, node: NodeId, fence: Fence, index: u64) {
+    pub(super) fn wrote(&mut self, trace: &Trace, node: NodeId, fence: Fence, index: u64) {
         let before = self.writes.range(..index).next_back();
         let after = self.writes.range(index..).next();
         let newer = before.filter(|(_, (held, _))| *held > fence);
         let older = after.filter(|(_, (held, _))| *held < fence);
         if let Some((other, (held, by))) = newer.or(older) {
-            book.violation(
+            trace.violation(
                 "one_holder",
                 format_args!(
                     "n{node} wrote {index} under {fence}, n{by} wrote {other} under {held}"
@@ -36,15 +36,15 @@ impl Check {
 }
 
 /// Checks all running nodes at one moment.
-pub(super) fn look<'a>(book: &Book, running: impl Iterator<Item = &'a Seat>) {
+pub(super) fn inspect<'a>(trace: &Trace, running: impl Iterator<Item = &'a NodeHandle>) {
     let holders: Vec<_> = running
-        .filter_map(|seat| {
-            let lease = seat.with(|doors| doors.lease.clone())?;
-            lease.holds().then(|| (seat.node, lease.fence()))
+        .filter_map(|handle| {
+            let lease = handle.with(|process| process.lease.clone())?;
+            lease.holds().then(|| (handle.node, lease.fence()))
         })
         .collect();
     if holders.len() > 1 {
-        book.violation(
+        trace.violation(
             "one_holder",
             format_args!("all of these may act: {holders:?}"),
         );

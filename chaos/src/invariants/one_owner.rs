@@ -16,7 +16,7 @@ use ampora_raft::ids::{Fence, InstanceUid};
 use ampora_raft::rows::Row;
 
 use super::Changed;
-use crate::book::Book;
+use crate::trace::Trace;
 
 /// The newest fence of each agent.
 #[derive(Debug, Default)]
@@ -31,7 +31,7 @@ impl Check {
         {
             let newest = self.newest.entry(agent.uid).or_insert(session.fence);
             if session.fence < *newest {
-                changed.book.violation(
+                changed.trace.violation(
                     "one_owner",
                     format_args!("{} goes back from {newest} to {}", agent.uid, session.fence),
                 );
@@ -43,7 +43,7 @@ impl Check {
             && before.epoch == after.epoch
             && !before.live
         {
-            changed.book.violation(
+            changed.trace.violation(
                 "one_owner",
                 format_args!(
                     "a batch of n{} in epoch {} that is over took effect",
@@ -56,7 +56,7 @@ impl Check {
 
 /// Checks a request that a node sends to an agent. `newest` is the fleet of the node that has applied most entries.
 pub(super) fn acted(
-    book: &Book,
+    trace: &Trace,
     server: &AgentServer,
     uid: InstanceUid,
     newest: &Fleet,
@@ -66,11 +66,11 @@ pub(super) fn acted(
     let agent = server.registry.get(uid);
     let Some(fence) = agent.and_then(|agent| agent.with(|state| state.fence)) else {
         let why = format_args!("n{node} acts for {uid} without a session");
-        return book.violation("one_owner", why);
+        return trace.violation("one_owner", why);
     };
     if !server.may_act() {
         let why = format_args!("n{node} acts for {uid} past its lease");
-        return book.violation("one_owner", why);
+        return trace.violation("one_owner", why);
     }
     let known = server.consensus.view();
     let session = known
@@ -81,7 +81,7 @@ pub(super) fn acted(
         (session.node, session.epoch, session.fence) == (node, epoch, fence)
     });
     if !is_known {
-        book.violation(
+        trace.violation(
             "one_owner",
             format_args!(
                 "n{node} acts for {uid} under {fence}, although it knows that the session has ended: {session:?}"
@@ -92,7 +92,7 @@ pub(super) fn acted(
         .node(node)
         .is_some_and(|known| known.live && known.epoch == epoch);
     if within_bound && !live {
-        book.violation(
+        trace.violation(
             "one_owner",
             format_args!("n{node} acts for {uid} in epoch {epoch}, whose end is committed"),
         );

@@ -12,7 +12,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::book::Book;
+use crate::trace::Trace;
 
 /// An operation on a register.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,50 +56,50 @@ impl Check {
         self.calls.push(call);
     }
 
-    pub(super) fn at_end(&self, book: &Book) {
+    pub(super) fn at_end(&self, trace: &Trace) {
         let mut registers: BTreeMap<u64, Vec<Call>> = BTreeMap::new();
         for call in &self.calls {
             registers.entry(call.register).or_default().push(*call);
         }
         for calls in registers.values_mut() {
-            values(book, calls);
-            predecessors(book, calls);
-            in_time(book, calls);
+            values(trace, calls);
+            predecessors(trace, calls);
+            in_time(trace, calls);
         }
     }
 }
 
-fn broken(book: &Book, why: &str, call: &Call, other: &Call) {
-    book.violation(
+fn broken(trace: &Trace, why: &str, call: &Call, other: &Call) {
+    trace.violation(
         "reads_linearizable",
         format_args!("{why}: {call:?} and {other:?}"),
     );
 }
 
-fn values(book: &Book, calls: &[Call]) {
+fn values(trace: &Trace, calls: &[Call]) {
     let mut values: BTreeMap<u64, &Call> = BTreeMap::new();
     for call in calls.iter().filter(|call| call.value.is_some()) {
         let known = *values.entry(call.revision).or_insert(call);
         if known.value != call.value {
-            broken(book, "a revision with two values", known, call);
+            broken(trace, "a revision with two values", known, call);
         }
     }
 }
 
 /// Checks that no revision exists between the one that a write expected and the one that it created.
-fn predecessors(book: &Book, calls: &[Call]) {
+fn predecessors(trace: &Trace, calls: &[Call]) {
     let by_revision: BTreeMap<u64, &Call> = calls.iter().map(|c| (c.revision, c)).collect();
     for call in calls {
         let Op::Write { expected } = call.op else {
             continue;
         };
         if let Some((_, other)) = by_revision.range(expected + 1..call.revision).next_back() {
-            broken(book, "a lost write", call, other);
+            broken(trace, "a lost write", call, other);
         }
     }
 }
 
-fn in_time(book: &Book, calls: &mut [Call]) {
+fn in_time(trace: &Trace, calls: &mut [Call]) {
     calls.sort_by_key(|call| call.began_us);
     let mut ended: Vec<&Call> = calls.iter().collect();
     ended.sort_by_key(|call| call.ended_us);
@@ -116,7 +116,7 @@ fn in_time(book: &Book, calls: &mut [Call]) {
         };
         let is_write = matches!(call.op, Op::Write { .. });
         if call.revision < before.revision || is_write && call.revision == before.revision {
-            broken(book, "an outdated result", call, before);
+            broken(trace, "an outdated result", call, before);
         }
     }
 }
@@ -137,11 +137,11 @@ mod tests {
     }
 
     fn violations(calls: &[Call]) -> usize {
-        let book = Book::new(None);
+        let trace = Trace::new(None);
         let mut check = Check::default();
         calls.iter().for_each(|call| check.called(*call));
-        check.at_end(&book);
-        book.violations().len()
+        check.at_end(&trace);
+        trace.violations().len()
     }
 
     #[test]

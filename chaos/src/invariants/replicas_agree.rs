@@ -13,7 +13,7 @@ use ampora_raft::consensus::{EntryChanges, View};
 use ampora_raft::ids::NodeId;
 use ampora_storage::codec::{self, Kind};
 
-use crate::book::Book;
+use crate::trace::Trace;
 
 /// The digest of the changes at each index, and the first node that applied it.
 #[derive(Debug, Default)]
@@ -22,12 +22,12 @@ pub(super) struct Check {
 }
 
 impl Check {
-    pub(super) fn applied(&mut self, book: &Book, node: NodeId, change: &EntryChanges) -> u64 {
+    pub(super) fn applied(&mut self, trace: &Trace, node: NodeId, change: &EntryChanges) -> u64 {
         let digest = digest(change);
         let index = change.state.index();
         let (first, known) = *self.digests.entry(index).or_insert((node, digest));
         if known != digest {
-            book.violation(
+            trace.violation(
                 "replicas_agree",
                 format_args!(
                     "entry {index} is {known:016x} on n{first} and {digest:016x} on n{node}"
@@ -38,13 +38,13 @@ impl Check {
     }
 }
 
-pub(super) fn at_end(book: &Book, views: &[(NodeId, Arc<View>)]) {
+pub(super) fn at_end(trace: &Trace, views: &[(NodeId, Arc<View>)]) {
     for pair in views.windows(2) {
         let [(a, left), (b, right)] = pair else {
             continue;
         };
         if left.applied_index == right.applied_index && left.fleet != right.fleet {
-            book.violation(
+            trace.violation(
                 "replicas_agree",
                 format_args!(
                     "the fleets of n{a} and n{b} at {} differ",

@@ -24,7 +24,7 @@ pub(super) fn changed(changed: &Changed<'_>) {
     if let (Some(was), Some(is)) = (round(before), round(after))
         && is < was
     {
-        changed.book.violation(
+        changed.trace.violation(
             "reports_in_order",
             format_args!("{} goes back from round {was} to {is}", after.uid),
         );

@@ -12,8 +12,8 @@ use ampora_raft::ids::InstanceUid;
 use ampora_raft::records::{Action, DeliveryState};
 use ampora_raft::rows::Row;
 
-use super::{Act, Changed};
-use crate::book::Book;
+use super::{Changed, Instruction};
+use crate::trace::Trace;
 
 /// Deliveries that were marked as sent, and requests that agents received.
 #[derive(Debug, Default)]
@@ -48,7 +48,7 @@ impl Check {
                 || *before == DeliveryState::Sent && after.state.is_pending()
         });
         if came_back {
-            changed.book.violation(
+            changed.trace.violation(
                 "terminal_once",
                 format_args!(
                     "delivery {} of {} went from {before:?} to {:?}",
@@ -70,31 +70,31 @@ impl Check {
         }
     }
 
-    pub(super) fn heard(&mut self, book: &Book, uid: InstanceUid, act: &Act) {
+    pub(super) fn received(&mut self, trace: &Trace, uid: InstanceUid, act: &Instruction) {
         match act {
-            Act::Offer(_) => {}
-            Act::Restart => {
-                let heard = self.restarts_heard.entry(uid).or_default();
-                *heard += 1;
+            Instruction::Offer(_) => {}
+            Instruction::Restart => {
+                let received = self.restarts_heard.entry(uid).or_default();
+                *received += 1;
                 let marked = self.restarts_marked.get(&uid).copied().unwrap_or(0);
-                if *heard > marked {
-                    book.violation(
+                if *received > marked {
+                    trace.violation(
                         "terminal_once",
-                        format_args!("{uid} was restarted {heard} times, {marked} were marked"),
+                        format_args!("{uid} was restarted {received} times, {marked} were marked"),
                     );
                 }
             }
-            Act::Message(data) => {
+            Instruction::Message(data) => {
                 let key = (uid, data.clone());
                 let text = String::from_utf8_lossy(data);
                 if !self.messages_marked.contains(&key) {
-                    book.violation(
+                    trace.violation(
                         "terminal_once",
                         format_args!("{uid} received {text} before it was marked as sent"),
                     );
                 }
                 if !self.messages_heard.insert(key) {
-                    book.violation("terminal_once", format_args!("{uid} received {text} twice"));
+                    trace.violation("terminal_once", format_args!("{uid} received {text} twice"));
                 }
             }
         }

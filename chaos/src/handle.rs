@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::clocks::Clocks;
-use crate::network::Parcel;
+use crate::network::Packet;
 
 /// Most messages that wait in a node. Further messages are lost, as in a full buffer of the kernel.
 pub const INBOX_MAX: usize = 4_096;
@@ -24,7 +24,7 @@ pub const CALLS_MAX: usize = 64;
 
 /// A request of an operator to a node.
 #[derive(Debug)]
-pub enum Ask {
+pub enum OperatorRequest {
     /// A write.
     Propose {
         /// The origin of the request.
@@ -50,7 +50,7 @@ pub enum Ask {
 
 /// A new connection of an agent.
 #[derive(Debug)]
-pub struct Knock {
+pub struct NewConnection {
     /// The agent, for the trace.
     pub uid: InstanceUid,
     /// Messages from the agent.
@@ -61,13 +61,13 @@ pub struct Knock {
 
 /// The channels and state of a running process.
 #[derive(Clone, Debug, Default)]
-pub struct Doors {
+pub struct ProcessState {
     /// Receives messages of other nodes.
-    pub inbox: Option<mpsc::Sender<Parcel>>,
+    pub inbox: Option<mpsc::Sender<Packet>>,
     /// Receives requests of operators.
-    pub asks: Option<mpsc::Sender<Ask>>,
+    pub requests: Option<mpsc::Sender<OperatorRequest>>,
     /// Receives new connections of agents.
-    pub knocks: Option<mpsc::Sender<Knock>>,
+    pub connections: Option<mpsc::Sender<NewConnection>>,
     /// Consensus.
     pub consensus: Option<Consensus>,
     /// The stored rows.
@@ -80,16 +80,16 @@ pub struct Doors {
 
 /// Access to one node. Clones share it.
 #[derive(Clone, Debug)]
-pub struct Seat {
+pub struct NodeHandle {
     /// The node.
     pub node: NodeId,
     clocks: Arc<Clocks>,
     disk: CrashKv,
     within_bound: bool,
-    doors: Arc<Mutex<Doors>>,
+    process: Arc<Mutex<ProcessState>>,
 }
 
-impl Seat {
+impl NodeHandle {
     /// Creates the access to a node that is not running.
     pub fn new(node: NodeId, clocks: Arc<Clocks>, disk: CrashKv, within_bound: bool) -> Self {
         Self {
@@ -97,20 +97,20 @@ impl Seat {
             clocks,
             disk,
             within_bound,
-            doors: Arc::default(),
+            process: Arc::default(),
         }
     }
 
     /// Reads or changes the channels and state of the process.
-    pub fn with<T>(&self, f: impl FnOnce(&mut Doors) -> T) -> T {
-        f(&mut self.doors.lock())
+    pub fn with<T>(&self, f: impl FnOnce(&mut ProcessState) -> T) -> T {
+        f(&mut self.process.lock())
     }
 
     /// Removes the channels and state, because the process has ended.
     pub fn clear(&self) {
-        let doors = std::mem::take(&mut *self.doors.lock());
+        let process = std::mem::take(&mut *self.process.lock());
         // release the lock first, because dropping the channels may wake tasks that use it
-        drop(doors);
+        drop(process);
     }
 
     /// Returns the clocks of its machine.
@@ -130,7 +130,7 @@ impl Seat {
 
     /// Returns consensus of the node, if it is running.
     pub fn consensus(&self) -> Option<Consensus> {
-        self.with(|doors| doors.consensus.clone())
+        self.with(|process| process.consensus.clone())
     }
 
     /// Returns a name for the trace.

@@ -18,14 +18,14 @@ use ampora_raft::selector::Selector;
 use tokio::sync::oneshot;
 
 use super::agent::BAD;
-use super::speech::CAPABILITY;
-use super::{AGENTS, People};
-use crate::dice::Dice;
+use super::reporter::CAPABILITY;
+use super::{AGENTS, Clients};
+use crate::handle::OperatorRequest;
 use crate::invariants::{Acked, Call, Op};
-use crate::seat::Ask;
+use crate::rng::Rng;
 
 /// Time limit for a call.
-const PATIENCE: Duration = Duration::from_secs(12);
+const TIMEOUT: Duration = Duration::from_secs(12);
 
 /// Number of attempts for a call.
 const TRIES: u32 = 4;
@@ -45,26 +45,26 @@ pub(super) enum Role {
 }
 
 struct Operator {
-    people: People,
-    dice: Dice,
+    clients: Clients,
+    rng: Rng,
     name: String,
     calls: u64,
 }
 
 /// Runs until the operator must stop.
-pub(super) async fn live(people: People, number: u64, role: Role, dice: Dice) {
+pub(super) async fn live(clients: Clients, number: u64, role: Role, rng: Rng) {
     let mut operator = Operator {
-        people,
-        dice,
+        clients,
+        rng,
         name: format!("{role:?}-{number}").to_lowercase(),
         calls: 0,
     };
     let mut round = 0;
-    while !operator.people.is_calm() {
+    while !operator.clients.have_faults_ended() {
         let pause = match role {
-            Role::Configurations => operator.dice.millis(2_000, 9_000),
-            Role::Dispatches => operator.dice.millis(300, 2_500),
-            Role::Registers => operator.dice.millis(20, 600),
+            Role::Configurations => operator.rng.millis(2_000, 9_000),
+            Role::Dispatches => operator.rng.millis(300, 2_500),
+            Role::Registers => operator.rng.millis(20, 600),
         };
         tokio::time::sleep(pause).await;
         round += 1;
@@ -78,7 +78,7 @@ pub(super) async fn live(people: People, number: u64, role: Role, dice: Dice) {
 
 impl Operator {
     fn note(&self, what: std::fmt::Arguments<'_>) {
-        self.people.book.note(&self.name, what);
+        self.clients.trace.note(&self.name, what);
     }
 
     fn origin(&mut self) -> Origin {
@@ -105,26 +105,26 @@ impl Operator {
         proposal: &Proposal,
     ) -> Result<Committed, ProposeError> {
         let (answer, answered) = oneshot::channel();
-        let ask = Ask::Propose {
+        let ask = OperatorRequest::Propose {
             origin: origin.clone(),
             proposal: Box::new(proposal.clone().asked("10.0.0.1".into())),
             answer,
         };
-        self.knock(ask)?;
-        match tokio::time::timeout(PATIENCE, answered).await {
+        self.incoming(ask)?;
+        match tokio::time::timeout(TIMEOUT, answered).await {
             Ok(Ok(answer)) => answer,
             Ok(Err(_)) | Err(_) => Err(ProposeError::OutcomeUnknown),
         }
     }
 
-    fn knock(&mut self, ask: Ask) -> Result<(), ProposeError> {
+    fn incoming(&mut self, ask: OperatorRequest) -> Result<(), ProposeError> {
         let nobody = ProposeError::NotLeader { hint: None };
-        let seats = self.people.seats.clone();
-        let seat = self.dice.pick(&seats).ok_or(nobody.clone())?;
-        let door = seat
-            .with(|doors| doors.asks.clone())
+        let handles = self.clients.handles.clone();
+        let handle = self.rng.pick(&handles).ok_or(nobody.clone())?;
+        let sender = handle
+            .with(|process| process.requests.clone())
             .ok_or(nobody.clone())?;
-        door.try_send(ask).map_err(|_| nobody)
+        sender.try_send(ask).map_err(|_| nobody)
     }
 
     /// Repeats a request with the same idempotency key until there is a response, for a limited number of attempts.
@@ -133,7 +133,7 @@ impl Operator {
         for _ in 0..TRIES {
             match self.once(&origin, &proposal).await {
                 Ok(committed) => {
-                    self.people.oracle.told(committed.index);
+                    self.clients.oracle.acknowledged(committed.index);
                     self.note(format_args!(
                         "{} is done at {}",
                         origin.request_id, committed.index
@@ -142,7 +142,7 @@ impl Operator {
                 }
                 Err(error) => self.note(format_args!("{}: {error}", origin.request_id)),
             }
-            let pause = self.dice.millis(100, 800);
+            let pause = self.rng.millis(100, 800);
             tokio::time::sleep(pause).await;
         }
         None
@@ -150,7 +150,7 @@ impl Operator {
 
     /// Creates a version that either works or fails everywhere, and assigns it to all agents.
     async fn change(&mut self, round: u64) {
-        let bad = self.dice.happens(300);
+        let bad = self.rng.happens(300);
         let text = format!(
             "round: {round}\nwhat: {}\n",
             if bad { BAD } else { "works" }
@@ -166,7 +166,7 @@ impl Operator {
         };
         let digest = hash(&files);
         if bad {
-            self.people.oracle.is_bad(digest);
+            self.clients.oracle.is_bad(digest);
         }
         let stage = Proposal::StageBody(StageBody {
             hash: ConfigHash(digest),
@@ -191,7 +191,7 @@ impl Operator {
         let Some(Outcome::Version { version, .. }) = self.ask(version).await else {
             return;
         };
-        self.people.oracle.acked(Acked::Version(
+        self.clients.oracle.acked(Acked::Version(
             configuration.clone(),
             version.number,
             version.hash,
@@ -208,7 +208,7 @@ impl Operator {
             pace: Some(Pace::SlowStart),
         });
         if let Some(Outcome::Group { group, .. }) = self.ask(group).await {
-            self.people
+            self.clients
                 .oracle
                 .acked(Acked::Group(group.name.clone(), group.revision));
         }
@@ -224,14 +224,14 @@ impl Operator {
             if let Ok(committed) = self.once(&origin, &proposal).await {
                 return Some(committed.outcome);
             }
-            let pause = self.dice.millis(100, 800);
+            let pause = self.rng.millis(100, 800);
             tokio::time::sleep(pause).await;
         }
         None
     }
 
     async fn instruct(&mut self, round: u64) {
-        let action = match self.dice.below(3) {
+        let action = match self.rng.below(3) {
             0 => Action::Restart,
             1 => Action::PushConfig,
             _ => Action::CustomMessage {
@@ -240,7 +240,7 @@ impl Operator {
                 data: format!("message {round}").into_bytes(),
             },
         };
-        let target = if self.dice.happens(200) {
+        let target = if self.rng.happens(200) {
             Target::Selector(Selector::everyone())
         } else {
             Target::Agent(self.any_agent())
@@ -249,45 +249,45 @@ impl Operator {
             action,
             target,
             requires: 0,
-            expires_in_ms: self.dice.between(2_000, 20_000),
+            expires_in_ms: self.rng.between(2_000, 20_000),
         });
         if let Some(Outcome::Dispatch(dispatch)) = self.ask(dispatch).await {
-            self.people.oracle.acked(Acked::Dispatch(dispatch.id));
+            self.clients.oracle.acked(Acked::Dispatch(dispatch.id));
         }
     }
 
     fn any_agent(&mut self) -> InstanceUid {
         let end = u64::try_from(AGENTS).unwrap_or(1);
-        let at = usize::try_from(self.dice.below(end)).unwrap_or(0);
-        let agents = self.people.agents.lock();
+        let at = usize::try_from(self.rng.below(end)).unwrap_or(0);
+        let agents = self.clients.agents.lock();
         agents.get(at).map(|agent| agent.uid).unwrap_or_default()
     }
 
     /// Reads a register, and sets it if its revision has not changed.
     async fn compete(&mut self) {
-        let register = self.dice.below(REGISTERS);
+        let register = self.rng.below(REGISTERS);
         let Some((revision, _)) = self.read(register).await else {
             return;
         };
-        if self.dice.happens(500) {
+        if self.rng.happens(500) {
             self.write(register, revision).await;
         }
     }
 
     async fn read(&mut self, register: u64) -> Option<(u64, i32)> {
-        let began_us = self.people.book.now_us();
+        let began_us = self.clients.trace.now_us();
         let (answer, answered) = oneshot::channel();
-        self.knock(Ask::Read { answer }).ok()?;
-        let read = tokio::time::timeout(PATIENCE, answered).await;
+        self.incoming(OperatorRequest::Read { answer }).ok()?;
+        let read = tokio::time::timeout(TIMEOUT, answered).await;
         let view: Arc<View> = read.ok()?.ok()?.ok()?;
         let group = view.fleet.group(&register_name(register));
         let (revision, value) = group.map_or((0, 0), |group| (group.revision, group.priority));
         self.note(format_args!("reads {register}: {value} at {revision}"));
-        self.people.oracle.called(Call {
+        self.clients.oracle.called(Call {
             register,
             op: Op::Read,
             began_us,
-            ended_us: self.people.book.now_us(),
+            ended_us: self.clients.trace.now_us(),
             revision,
             value: Some(value),
         });
@@ -295,8 +295,8 @@ impl Operator {
     }
 
     async fn write(&mut self, register: u64, expected: u64) {
-        let value = i32::try_from(self.dice.below(1 << 30)).unwrap_or(0);
-        let began_us = self.people.book.now_us();
+        let value = i32::try_from(self.rng.below(1 << 30)).unwrap_or(0);
+        let began_us = self.clients.trace.now_us();
         let put = Proposal::PutGroup(PutGroup {
             name: register_name(register).into(),
             revision: Some(expected),
@@ -306,11 +306,11 @@ impl Operator {
             pace: None,
         });
         let outcome = self.ask(put).await;
-        let ended_us = self.people.book.now_us();
+        let ended_us = self.clients.trace.now_us();
         let (op, revision, value) = match outcome {
             Some(Outcome::Group { group, .. }) => {
                 let acked = Acked::Group(group.name.clone(), group.revision);
-                self.people.oracle.acked(acked);
+                self.clients.oracle.acked(acked);
                 (Op::Write { expected }, group.revision, Some(group.priority))
             }
             Some(Outcome::Rejected(Rejection::RevisionMismatch { current, .. })) => {
@@ -320,7 +320,7 @@ impl Operator {
             Some(_) | None => return,
         };
         self.note(format_args!("writes {register}: {op:?} at {revision}"));
-        self.people.oracle.called(Call {
+        self.clients.oracle.called(Call {
             register,
             op,
             began_us,

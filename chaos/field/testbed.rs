@@ -13,8 +13,8 @@ use crate::dispatches::Targets;
 use crate::node::Node;
 use crate::operator::{Cluster, Operator};
 use crate::report::Report;
-use crate::wait::{Since, until};
-use crate::watch::{Seen, Watch};
+use crate::wait::{Stopwatch, until};
+use crate::watch::{PeakCounts, Watch};
 use crate::{Arguments, crowds};
 
 /// Time limit for conditions that are reached without further action.
@@ -24,7 +24,7 @@ pub(crate) const SOON: Duration = Duration::from_secs(60);
 const PAGE: usize = 1000;
 
 /// The test environment.
-pub(crate) struct Ground {
+pub(crate) struct Testbed {
     pub(crate) arguments: Arguments,
     pub(crate) operator: Operator,
     pub(crate) report: Report,
@@ -38,15 +38,15 @@ pub(crate) struct Ground {
     /// Restarts that agents carried out before they were stopped.
     restarts: u64,
     watch: Option<Watch>,
-    seen: Seen,
+    seen: PeakCounts,
 }
 
-impl Ground {
+impl Testbed {
     /// Starts three nodes that are voters.
     pub(crate) async fn founded(arguments: Arguments, home: PathBuf) -> anyhow::Result<Self> {
         let first = Node::start(&home, 1, None).await?;
         let operator = Operator::new(first.token()?)?;
-        let mut ground = Self {
+        let mut testbed = Self {
             arguments,
             operator,
             report: Report::default(),
@@ -58,22 +58,22 @@ impl Ground {
             targets: Targets::new(Vec::new()),
             restarts: 0,
             watch: None,
-            seen: Seen::default(),
+            seen: PeakCounts::default(),
         };
         let form = json!({"uses": 3, "ttl_seconds": 7200});
         let path = "/cluster/join-tokens";
-        let made = ground.operator.ask(1, Method::POST, path, Some(&form));
+        let made = testbed.operator.ask(1, Method::POST, path, Some(&form));
         let token = made.await.body["token"].as_str().map(str::to_owned);
-        ground.join = Some(token.context("a join token")?);
-        ground.start(2).await?;
-        ground.start(3).await?;
-        ground
+        testbed.join = Some(token.context("a join token")?);
+        testbed.start(2).await?;
+        testbed.start(3).await?;
+        testbed
             .until_seen(1, "three voters", |cluster| {
                 let voters = cluster.nodes.iter().filter(|node| node.role == "voter");
                 voters.count() == 3 && cluster.nodes.iter().all(|node| node.live)
             })
             .await?;
-        Ok(ground)
+        Ok(testbed)
     }
 
     /// Starts a node, or starts it again with the same flags.
@@ -145,7 +145,7 @@ impl Ground {
     /// Waits until all running nodes agree on a leader, all nodes are live and every agent is owned. Returns how long
     /// it took.
     pub(crate) async fn one_cluster(&self, within: Duration) -> anyhow::Result<Duration> {
-        let (began, agents) = (Since::now(), self.agents());
+        let (began, agents) = (Stopwatch::now(), self.agents());
         let mut last = Vec::new();
         let agreed = until("one cluster", within, async || {
             last.clear();
@@ -187,7 +187,7 @@ impl Ground {
     /// Starts the large crowd, spread over the first three nodes. Returns how long it took until every agent was
     /// owned.
     pub(crate) async fn crowd_comes(&mut self) -> anyhow::Result<Duration> {
-        let began = Since::now();
+        let began = Stopwatch::now();
         let Arguments { agents, rate, .. } = self.arguments;
         self.crowd = Some(crowds::crowd(&[1, 2, 3], agents, rate).await?);
         let all = self.agents();
@@ -243,7 +243,7 @@ impl Ground {
     }
 
     /// Returns the monitored states of agents since the last call.
-    pub(crate) fn shown(&mut self) -> Seen {
+    pub(crate) fn shown(&mut self) -> PeakCounts {
         self.end_watch();
         self.watch = Some(Watch::begin(&self.operator, &self.slots()));
         std::mem::take(&mut self.seen)

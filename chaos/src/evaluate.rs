@@ -8,35 +8,36 @@ use ampora_raft::consensus::{RowStore, View};
 use ampora_raft::ids::NodeId;
 use ampora_raft::time::Clock;
 
+use crate::handle::NodeHandle;
 use crate::invariants::Sizes;
-use crate::invariants::liveness::{self, Rest};
+use crate::invariants::liveness::{self, ClusterState};
 use crate::machine::Machine;
-use crate::seat::Seat;
 use crate::world::World;
 
 impl World {
     /// Records the state of each node and checks the sizes of its collections.
-    pub(crate) fn look(&self) {
-        for (seat, machine) in self.seats.iter().zip(&self.machines) {
-            self.look_at(seat, machine);
+    pub(crate) fn inspect(&self) {
+        for (handle, machine) in self.handles.iter().zip(&self.machines) {
+            self.inspect_node(handle, machine);
         }
     }
 
-    fn look_at(&self, seat: &Seat, machine: &Machine) {
-        let Some(consensus) = seat.consensus() else {
+    fn inspect_node(&self, handle: &NodeHandle, machine: &Machine) {
+        let Some(consensus) = handle.consensus() else {
             return;
         };
         let status = consensus.status();
-        let (rows, server) = seat.with(|doors| (doors.rows.clone(), doors.server.clone()));
+        let (rows, server) = handle.with(|process| (process.rows.clone(), process.server.clone()));
         if let Some(rows) = rows {
             let durable = rows.durable_index();
-            self.oracle.purged(seat.node, status.purged_index, durable);
+            self.oracle
+                .purged(handle.node, status.purged_index, durable);
         }
         let Some(server) = server else {
             return;
         };
-        self.book.note(
-            &seat.name(),
+        self.trace.note(
+            &handle.name(),
             format_args!(
                 "term {} leader {:?} log {} committed {} applied {} boot {}",
                 status.term,
@@ -44,17 +45,17 @@ impl World {
                 status.last_log_index,
                 status.committed_index,
                 status.applied_index,
-                seat.clocks().boot_ms(),
+                handle.clocks().boot_ms(),
             ),
         );
-        let inbox = seat.with(|doors| doors.inbox.clone());
+        let inbox = handle.with(|process| process.inbox.clone());
         let entries = status.last_log_index.saturating_sub(status.purged_index);
         let sizes = Sizes {
-            node: seat.node,
+            node: handle.node,
             calls: self.network.calls(),
             agents: server.registry.uids().len(),
             timers: server.timers.lock().len(),
-            unasked: server.deferred_full_states.lock().len(),
+            deferred: server.deferred_full_states.lock().len(),
             marks: server.pending_marks.waiting(),
             changes: server.batches.waiting(),
             inbox: inbox.map_or(0, |inbox| inbox.max_capacity() - inbox.capacity()),
@@ -66,48 +67,49 @@ impl World {
     }
 
     fn views(&self) -> Vec<(NodeId, Arc<View>)> {
-        let views = self.seats.iter().map(|seat| {
-            let consensus = seat.consensus()?;
-            Some((seat.node, consensus.view()))
+        let views = self.handles.iter().map(|handle| {
+            let consensus = handle.consensus()?;
+            Some((handle.node, consensus.view()))
         });
         views.flatten().collect()
     }
 
-    fn complaint(&self) -> Option<String> {
-        if !self.people.is_calm() {
+    fn first_problem(&self) -> Option<String> {
+        if !self.clients.have_faults_ended() {
             return Some("faults are still being injected".to_owned());
         }
         let leaders: BTreeSet<_> = self
-            .seats
+            .handles
             .iter()
-            .filter_map(|seat| Some(seat.consensus()?.status().leader))
+            .filter_map(|handle| Some(handle.consensus()?.status().leader))
             .collect();
-        liveness::complaint(&Rest {
+        liveness::first_problem(&ClusterState {
             nodes: self.machines.len(),
             views: &self.views(),
             leaders: &leaders,
-            agents: &self.people.agents.lock(),
+            agents: &self.clients.agents.lock(),
             bad: &self.oracle.bad(),
         })
     }
 
     /// Returns whether everything has recovered.
-    pub(crate) fn is_well(&self) -> bool {
-        self.complaint().is_none()
+    pub(crate) fn has_recovered(&self) -> bool {
+        self.first_problem().is_none()
     }
 
     /// Checks the result of a finished run.
-    pub(crate) fn judge(&self) {
-        if let Some(complaint) = self.complaint() {
-            self.book.violation("liveness", format_args!("{complaint}"));
+    pub(crate) fn evaluate(&self) {
+        if let Some(first_problem) = self.first_problem() {
+            self.trace
+                .violation("liveness", format_args!("{first_problem}"));
         }
         self.oracle.at_end(&self.views());
-        let (lines, hash) = self.book.summary();
+        let (lines, hash) = self.trace.summary();
         let index = self
             .views()
             .first()
             .map_or(0, |(_, view)| view.applied_index);
-        self.book.note(
+        self.trace.note(
             "world",
             format_args!("ends at {index} after {lines} lines, {hash:016x}"),
         );

@@ -20,7 +20,7 @@ const CAPABILITIES: u64 = bits::REPORTS_STATUS
 
 /// The state that an agent reports.
 #[derive(Debug)]
-pub(super) struct Speaker {
+pub(super) struct Reporter {
     pub(super) uid: Uuid,
     sequence: u64,
     round: u64,
@@ -45,7 +45,7 @@ fn framed(message: &wire::AgentToServer) -> Bytes {
     out.into()
 }
 
-impl Speaker {
+impl Reporter {
     pub(super) fn new(uid: Uuid) -> Self {
         Self {
             uid,

@@ -14,7 +14,7 @@ const VIOLATIONS_MAX: usize = 5;
 
 /// The trace of a run. Clones share it.
 #[derive(Clone)]
-pub struct Book {
+pub struct Trace {
     inner: Arc<Inner>,
 }
 
@@ -30,7 +30,7 @@ struct Out {
     violations: Vec<String>,
 }
 
-impl fmt::Debug for Book {
+impl fmt::Debug for Trace {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Book")
             .field("now_us", &self.now_us())
@@ -38,7 +38,7 @@ impl fmt::Debug for Book {
     }
 }
 
-impl Book {
+impl Trace {
     /// Creates an empty trace. Lines are also written to `trace`, if it is given.
     pub fn new(trace: Option<Box<dyn Write + Send>>) -> Self {
         let out = Out {

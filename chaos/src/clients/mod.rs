@@ -4,17 +4,17 @@
 
 mod agent;
 mod operator;
-mod speech;
+mod reporter;
 
 use std::sync::Arc;
 
 use ampora::tasks::Tasks;
 use parking_lot::Mutex;
 
-use crate::book::Book;
-use crate::dice::Dice;
+use crate::handle::NodeHandle;
 use crate::invariants::Oracle;
-use crate::seat::Seat;
+use crate::rng::Rng;
+use crate::trace::Trace;
 
 pub use agent::AgentState;
 
@@ -23,11 +23,11 @@ pub const AGENTS: usize = 24;
 
 /// State that all clients share.
 #[derive(Clone, Debug)]
-pub struct People {
+pub struct Clients {
     /// The nodes.
-    pub seats: Arc<Vec<Seat>>,
+    pub handles: Arc<Vec<NodeHandle>>,
     /// The trace.
-    pub book: Book,
+    pub trace: Trace,
     /// Checks the invariants.
     pub oracle: Oracle,
     /// The state of the agents.
@@ -35,16 +35,16 @@ pub struct People {
     /// Their tasks.
     pub tasks: Tasks,
     /// Set when operators must stop.
-    pub calm: Arc<std::sync::atomic::AtomicBool>,
+    pub faults_ended: Arc<std::sync::atomic::AtomicBool>,
 }
 
-impl People {
+impl Clients {
     /// Starts all agents and operators.
     pub fn start(&self, seed: u64) {
         for number in 0..AGENTS {
             let purpose = 1_000 + u64::try_from(number).unwrap_or(0);
             self.tasks
-                .spawn(agent::live(self.clone(), number, Dice::new(seed, purpose)));
+                .spawn(agent::live(self.clone(), number, Rng::new(seed, purpose)));
         }
         let operators = [
             operator::Role::Configurations,
@@ -58,13 +58,13 @@ impl People {
                 self.clone(),
                 number,
                 role,
-                Dice::new(seed, number),
+                Rng::new(seed, number),
             ));
         }
     }
 
     /// Returns whether operators must stop.
-    pub fn is_calm(&self) -> bool {
-        self.calm.load(std::sync::atomic::Ordering::Relaxed)
+    pub fn have_faults_ended(&self) -> bool {
+        self.faults_ended.load(std::sync::atomic::Ordering::Relaxed)
     }
 }

@@ -15,9 +15,9 @@ pub(crate) fn mixed(state: u64) -> u64 {
 
 /// A random number generator for one purpose. Using one generator does not influence the others.
 #[derive(Clone, Debug)]
-pub struct Dice(u64);
+pub struct Rng(u64);
 
-impl Dice {
+impl Rng {
     /// Creates the generator of a seed for a purpose.
     pub fn new(seed: u64, purpose: u64) -> Self {
         Self(mixed(mixed(seed) ^ purpose.wrapping_mul(STEP)))

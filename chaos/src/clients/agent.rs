@@ -12,17 +12,17 @@ use prost::Message;
 use tokio::sync::mpsc;
 use uuid::Uuid;
 
-use super::People;
-use super::speech::Speaker;
-use crate::dice::Dice;
+use super::Clients;
+use super::reporter::Reporter;
+use crate::handle::NewConnection;
 use crate::invariants::acts;
-use crate::seat::Knock;
+use crate::rng::Rng;
 
 /// Messages on a connection that were not read yet.
 const SOCKET_MAX: usize = 16;
 
 /// How long the agent waits for a response before it closes the connection.
-const PATIENCE: Duration = Duration::from_secs(6);
+const TIMEOUT: Duration = Duration::from_secs(6);
 
 /// A text in configurations that makes every agent fail.
 pub(super) const BAD: &str = "breaks";
@@ -40,109 +40,112 @@ pub struct AgentState {
     pub healthy: bool,
 }
 
-struct Life {
-    people: People,
+struct SimulatedAgent {
+    clients: Clients,
     number: usize,
-    dice: Dice,
-    speaker: Speaker,
+    rng: Rng,
+    reporter: Reporter,
 }
 
 /// Runs the agent. Never returns.
-pub(super) async fn live(people: People, number: usize, mut dice: Dice) {
-    let bits = u128::from(dice.number()) << 64 | u128::from(dice.number());
+pub(super) async fn live(clients: Clients, number: usize, mut rng: Rng) {
+    let bits = u128::from(rng.number()) << 64 | u128::from(rng.number());
     let uid = uuid::Builder::from_u128(bits)
         .with_version(uuid::Version::SortRand)
         .with_variant(uuid::Variant::RFC4122)
         .into_uuid();
-    let mut life = Life {
-        people,
+    let mut life = SimulatedAgent {
+        clients,
         number,
-        dice,
-        speaker: Speaker::new(uid),
+        rng,
+        reporter: Reporter::new(uid),
     };
     loop {
         life.tell(None);
-        let pause = life.dice.millis(50, 1_500);
+        let pause = life.rng.millis(50, 1_500);
         tokio::time::sleep(pause).await;
         life.connect().await;
     }
 }
 
-impl Life {
+impl SimulatedAgent {
     fn note(&self, what: std::fmt::Arguments<'_>) {
         let name = format!("a{}", self.number);
-        self.people.book.note(&name, what);
+        self.clients.trace.note(&name, what);
     }
 
     fn tell(&self, node: Option<NodeId>) {
         let state = AgentState {
-            uid: self.speaker.uid,
+            uid: self.reporter.uid,
             node,
-            applied: self.speaker.applied().to_vec(),
-            healthy: self.speaker.is_healthy(),
+            applied: self.reporter.applied().to_vec(),
+            healthy: self.reporter.is_healthy(),
         };
-        if let Some(known) = self.people.agents.lock().get_mut(self.number) {
+        if let Some(known) = self.clients.agents.lock().get_mut(self.number) {
             *known = state;
         }
     }
 
     /// Opens a connection and serves it until it is closed.
     async fn connect(&mut self) {
-        let seats = self.people.seats.clone();
-        let Some(seat) = self.dice.pick(&seats) else {
+        let handles = self.clients.handles.clone();
+        let Some(handle) = self.rng.pick(&handles) else {
             return;
         };
-        let Some(door) = seat.with(|doors| doors.knocks.clone()) else {
+        let Some(sender) = handle.with(|process| process.connections.clone()) else {
             return;
         };
         let (say, from_agent) = mpsc::channel(SOCKET_MAX);
-        let (to_agent, mut hear) = mpsc::channel(SOCKET_MAX);
-        let knock = Knock {
-            uid: self.speaker.uid,
+        let (to_agent, mut receive) = mpsc::channel(SOCKET_MAX);
+        let incoming = NewConnection {
+            uid: self.reporter.uid,
             from_agent,
             to_agent,
         };
-        if door.try_send(knock).is_err() {
+        if sender.try_send(incoming).is_err() {
             return;
         }
-        let hello = if self.dice.happens(500) {
-            self.speaker.everything()
+        let hello = if self.rng.happens(500) {
+            self.reporter.everything()
         } else {
-            self.speaker.heartbeat()
+            self.reporter.heartbeat()
         };
         if say.send(hello).await.is_err() {
             return;
         }
-        self.note(format_args!("{} comes to n{}", self.speaker.uid, seat.node));
-        self.tell(Some(seat.node));
+        self.note(format_args!(
+            "{} comes to n{}",
+            self.reporter.uid, handle.node
+        ));
+        self.tell(Some(handle.node));
         let mut silent = Duration::ZERO;
         loop {
-            let pause = self.dice.millis(300, 2_500);
-            match tokio::time::timeout(pause, hear.recv()).await {
+            let pause = self.rng.millis(300, 2_500);
+            match tokio::time::timeout(pause, receive.recv()).await {
                 Ok(None) => return,
                 Ok(Some(bytes)) => {
                     silent = Duration::ZERO;
-                    for answer in self.hear(&bytes) {
+                    for answer in self.receive(&bytes) {
                         // an agent takes a moment to react
-                        let pause = self.dice.millis(1, 60);
+                        let pause = self.rng.millis(1, 60);
                         tokio::time::sleep(pause).await;
                         if say.send(answer).await.is_err() {
                             return;
                         }
                     }
-                    self.tell(Some(seat.node));
+                    self.tell(Some(handle.node));
                 }
                 Err(_elapsed) => {
                     silent += pause;
-                    if silent > PATIENCE || self.dice.happens(4) {
+                    if silent > TIMEOUT || self.rng.happens(4) {
                         return;
                     }
-                    let said = if !self.people.is_calm() && self.dice.happens(150) {
-                        let said = self.speaker.turns();
-                        self.note(format_args!("turns: {:?}", self.speaker));
+                    let said = if !self.clients.have_faults_ended() && self.rng.happens(150) {
+                        let said = self.reporter.turns();
+                        self.note(format_args!("turns: {:?}", self.reporter));
                         said
                     } else {
-                        self.speaker.heartbeat()
+                        self.reporter.heartbeat()
                     };
                     // the socket is only full if the node does not read it
                     if say.try_send(said).is_err() && say.is_closed() {
@@ -154,19 +157,19 @@ impl Life {
     }
 
     /// Handles a server message. Returns the responses.
-    fn hear(&mut self, bytes: &[u8]) -> Vec<Bytes> {
+    fn receive(&mut self, bytes: &[u8]) -> Vec<Bytes> {
         let Some(Ok(message)) = bytes.get(1..).map(wire::ServerToAgent::decode) else {
             return Vec::new();
         };
         for act in acts(bytes) {
-            self.people.oracle.heard(self.speaker.uid, &act);
+            self.clients.oracle.received(self.reporter.uid, &act);
         }
         let mut said = Vec::new();
         if let Some(new) = &message.agent_identification
             && let Ok(uid) = Uuid::from_slice(&new.new_instance_uid)
         {
-            self.note(format_args!("{} becomes {uid}", self.speaker.uid));
-            self.speaker.uid = uid;
+            self.note(format_args!("{} becomes {uid}", self.reporter.uid));
+            self.reporter.uid = uid;
         }
         if let Some(offer) = message.remote_config {
             let files = offer.config.unwrap_or_default().config_map;
@@ -175,13 +178,13 @@ impl Life {
                 body.windows(BAD.len())
                     .any(|window| window == BAD.as_bytes())
             });
-            said.extend(self.speaker.offered(offer.config_hash, fails));
+            said.extend(self.reporter.offered(offer.config_hash, fails));
         }
         if message.command.is_some() {
-            said.extend(self.speaker.restarts());
+            said.extend(self.reporter.restarts());
         }
         if message.flags & 1 != 0 {
-            said.push(self.speaker.everything());
+            said.push(self.reporter.everything());
         }
         said
     }
