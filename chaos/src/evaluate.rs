@@ -78,6 +78,15 @@ impl World {
         if !self.clients.have_faults_ended() {
             return Some("faults are still being injected".to_owned());
         }
+        for consensus in self.handles.iter().filter_map(NodeHandle::consensus) {
+            let status = consensus.status();
+            if status.voters.len() < self.machines.len() {
+                return Some(format!(
+                    "n{} has the voters {:?}",
+                    status.node, status.voters
+                ));
+            }
+        }
         let leaders: BTreeSet<_> = self
             .handles
             .iter()

@@ -7,9 +7,11 @@
 //! the production code, [`clients`] simulates its clients, and [`invariants`] checks the result. [`sweep`] runs many
 //! seeds, and [`same`] checks that a seed is reproducible.
 
+pub mod addresses;
 pub mod clients;
 pub mod clocks;
 pub mod cluster;
+mod drills;
 mod evaluate;
 pub mod handle;
 pub mod invariants;

@@ -98,6 +98,13 @@ impl Machine {
         Ok(())
     }
 
+    /// Runs one more task, if the machine is switched on.
+    pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        if let Some(executor) = &self.runtime {
+            executor.runtime.spawn(task);
+        }
+    }
+
     /// Crashes the machine: all tasks end, and unflushed data is lost except for the first `survivors` batches.
     pub fn crash(&mut self, survivors: usize) {
         if let Some(awake) = self.runtime.take() {

@@ -19,6 +19,10 @@ pub fn expected(mutant: Mutant) -> &'static [&'static str] {
         Mutant::HolderSure => &["one_holder"],
         Mutant::DeadUnfinished | Mutant::AgentForgotten => &["liveness"],
         Mutant::LogKept => &["bounded"],
+        Mutant::OldDiskAccepted => &["confirmed_kept"],
+        Mutant::CopyAccepted => &["one_process"],
+        Mutant::JoinAddressIgnored => &["members_reconnect"],
+        Mutant::LeaderClockTrusted => &["no_invented_downtime"],
     }
 }
 
@@ -50,6 +54,10 @@ mod tests {
             "liveness",
             "reports_in_order",
             "bad_change_contained",
+            "confirmed_kept",
+            "one_process",
+            "members_reconnect",
+            "no_invented_downtime",
         ] {
             let mut all = Mutant::ALL.iter();
             assert!(all.any(|(mutant, _)| expected(*mutant) == [name]), "{name}");

@@ -6,8 +6,6 @@
 
 use std::sync::atomic::Ordering;
 
-use ampora_raft::ids::NodeId;
-
 use crate::clocks::DRIFT_BOUND_PPM;
 use crate::machine::Power;
 use crate::network::LinkQuality;
@@ -89,7 +87,6 @@ pub struct Nemesis {
     network_until_us: Option<u64>,
     /// The time of the next power outage of all machines. Their disks stall until then.
     outage_us: Option<u64>,
-    over: bool,
 }
 
 impl Nemesis {
@@ -107,13 +104,7 @@ impl Nemesis {
             active: Vec::new(),
             network_until_us: None,
             outage_us: None,
-            over: false,
         }
-    }
-
-    /// Returns whether all faults have ended.
-    pub fn is_over(&self) -> bool {
-        self.over
     }
 
     /// Starts and ends the faults that are due.
@@ -153,7 +144,6 @@ impl Nemesis {
     /// # Errors
     /// Fails if a machine cannot be restarted.
     pub fn end(&mut self, world: &mut World) -> anyhow::Result<()> {
-        self.over = true;
         self.active.clear();
         stall(world, false);
         world.network.heal();
@@ -314,7 +304,7 @@ impl Nemesis {
 
     /// Cuts the connections of a node to all or some other nodes, in one or both directions.
     fn cut(&mut self, world: &World, at: usize, (to, from): (bool, bool), some: bool, for_us: u64) {
-        let nodes: Vec<NodeId> = world.machines.iter().map(|machine| machine.node).collect();
+        let nodes = world.members();
         let Some(victim) = nodes.get(at).copied() else {
             return;
         };
@@ -391,7 +381,7 @@ impl Nemesis {
                 machine.rate = rate;
             }
         }
-        let nodes: Vec<NodeId> = world.machines.iter().map(|machine| machine.node).collect();
+        let nodes = world.members();
         let Some(alone) = nodes.get(at).copied() else {
             return false;
         };

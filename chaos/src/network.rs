@@ -20,6 +20,7 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
+use crate::addresses::Addresses;
 use crate::rng::Rng;
 use crate::trace::Trace;
 
@@ -77,6 +78,8 @@ pub enum Payload {
 /// The network. Clones share it.
 #[derive(Clone)]
 pub struct Network {
+    /// The addresses of the nodes.
+    pub addresses: Addresses,
     trace: Trace,
     state: Arc<Mutex<State>>,
 }
@@ -112,6 +115,7 @@ impl Network {
             waiting: BTreeMap::new(),
         };
         Self {
+            addresses: Addresses::default(),
             trace,
             state: Arc::new(Mutex::new(state)),
         }
@@ -141,6 +145,12 @@ impl Network {
 
     /// Sends a message.
     pub fn send(&self, packet: Packet) {
+        // a response uses the connection of its request, so it needs no address
+        if matches!(packet.load, Payload::Request(_))
+            && !self.addresses.reaches(packet.from, packet.to)
+        {
+            return;
+        }
         let now_us = self.trace.now_us();
         let mut state = self.state.lock();
         let quality = state.quality;

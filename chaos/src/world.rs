@@ -31,10 +31,12 @@ use crate::trace::Trace;
 /// Length of a step in true time.
 const STEP_US: u64 = 2_000;
 
-/// Start and end of the period with faults, and the time by which everything must have recovered.
+/// Start and end of the period with faults.
 const FAULTS_FROM_US: u64 = 6_000_000;
 const FAULTS_UNTIL_US: u64 = 45_000_000;
-const RECOVERED_BY_US: u64 = 200_000_000;
+
+/// The time within which everything must recover from the faults, and from the drill.
+const RECOVERY_US: u64 = 155_000_000;
 
 /// Interval between checks of the invariant `bounded`.
 const STEPS_PER_CHECK: u64 = 250;
@@ -54,8 +56,8 @@ pub struct World {
     pub(crate) handles: Arc<Vec<NodeHandle>>,
     pub(crate) oracle: Oracle,
     pub(crate) clients: Clients,
-    client_machine: Machine,
-    rng: Rng,
+    pub(crate) client_machine: Machine,
+    pub(crate) rng: Rng,
     starts: u64,
     bodies: PathBuf,
 }
@@ -124,29 +126,24 @@ impl World {
             clients.start(seed);
             std::future::pending::<()>().await;
         })?;
+        self.run_for(FAULTS_FROM_US);
+        let backups: Vec<_> = self
+            .machines
+            .iter()
+            .map(|machine| machine.disk.after_crash(0))
+            .collect();
         let mut nemesis = Nemesis::new(Rng::new(seed, 2));
-        let mut steps: u64 = 0;
-        while self.trace.now_us() < RECOVERED_BY_US {
-            let now_us = self.trace.now_us();
-            if (FAULTS_FROM_US..FAULTS_UNTIL_US).contains(&now_us) {
-                nemesis.act(self)?;
-            } else if now_us >= FAULTS_UNTIL_US && !nemesis.is_over() {
-                nemesis.end(self)?;
-                self.clients.faults_ended.store(true, Ordering::Relaxed);
-                self.trace.note("world", format_args!("no more faults"));
-            }
+        while self.trace.now_us() < FAULTS_UNTIL_US && self.is_clean() {
+            nemesis.act(self)?;
             self.step();
-            steps += 1;
-            if steps.is_multiple_of(STEPS_PER_CHECK) {
-                self.inspect();
-                // later violations are mostly consequences of the first one
-                if !self.trace.violations().is_empty() || self.has_recovered() {
-                    break;
-                }
-            }
         }
-        if self.trace.violations().is_empty() {
-            self.evaluate();
+        nemesis.end(self)?;
+        self.clients.faults_ended.store(true, Ordering::Relaxed);
+        self.trace.note("world", format_args!("no more faults"));
+        self.recover();
+        if self.is_clean() {
+            self.drill(seed, &backups)?;
+            self.recover();
         }
         for machine in &mut self.machines {
             machine.crash(0);
@@ -154,6 +151,32 @@ impl World {
         self.handles.iter().for_each(NodeHandle::clear);
         self.client_machine.crash(0);
         Ok(())
+    }
+
+    /// Returns whether there was no violation. A run ends at the first one, because later ones mostly follow from it.
+    fn is_clean(&self) -> bool {
+        self.trace.violations().is_empty()
+    }
+
+    /// Runs until everything has recovered or the time for that is over, and checks the result.
+    fn recover(&mut self) {
+        let until_us = self.trace.now_us() + RECOVERY_US;
+        while self.trace.now_us() < until_us && self.is_clean() {
+            self.run_for(STEPS_PER_CHECK * STEP_US);
+            if self.has_recovered() {
+                break;
+            }
+        }
+        if self.is_clean() {
+            self.evaluate();
+        }
+    }
+
+    /// Advances true time without injecting faults.
+    pub(crate) fn run_for(&mut self, us: u64) {
+        for _ in 0..us / STEP_US {
+            self.step();
+        }
     }
 
     fn step(&mut self) {
@@ -165,8 +188,9 @@ impl World {
             if let Some(inbox) = inbox {
                 // a full buffer loses messages
                 drop(inbox.try_send(packet));
-            } else if let Payload::Request(_) = packet.load {
-                // the node is not running, so the call times out
+            } else if let Payload::Response(bytes) = packet.load {
+                // the restart checks run before a node has an inbox
+                self.network.answered(packet.call, bytes);
             }
         }
         for machine in &mut self.machines {
@@ -176,6 +200,13 @@ impl World {
         let on = self.machines.iter().zip(self.handles.iter());
         let on = on.filter(|(machine, _)| machine.power == Power::On);
         self.oracle.instant(on.map(|(_, handle)| handle));
+        if self
+            .trace
+            .now_us()
+            .is_multiple_of(STEPS_PER_CHECK * STEP_US)
+        {
+            self.inspect();
+        }
     }
 
     /// Switches a machine on.
@@ -183,17 +214,27 @@ impl World {
     /// # Errors
     /// Fails if its runtime cannot be created.
     pub fn start(&mut self, at: usize) -> anyhow::Result<()> {
-        let (Some(machine), Some(handle)) = (self.machines.get_mut(at), self.handles.get(at))
-        else {
-            return Ok(());
-        };
+        let environment = self.environment(at);
+        self.machines[at].start(self.rng.number(), live(environment))?;
+        Ok(())
+    }
+
+    /// Returns the IDs of all nodes.
+    pub(crate) fn members(&self) -> Vec<NodeId> {
+        self.machines.iter().map(|machine| machine.node).collect()
+    }
+
+    /// Returns the environment for a new process on a machine.
+    pub(crate) fn environment(&mut self, at: usize) -> Environment {
+        let (machine, handle) = (&self.machines[at], &self.handles[at]);
         self.starts += 1;
         let begin = if at == 0 {
             BootstrapMode::Found
         } else {
             BootstrapMode::Join
         };
-        let environment = Environment {
+        Environment {
+            members: self.members(),
             handle: handle.clone(),
             clocks: machine.clocks.clone(),
             disk: machine.disk.clone(),
@@ -204,9 +245,7 @@ impl World {
             rng: Rng::new(self.rng.number(), self.starts),
             begin,
             bodies: self.bodies.clone(),
-        };
-        machine.start(self.rng.number(), live(environment))?;
-        Ok(())
+        }
     }
 
     /// Crashes a machine.
@@ -275,7 +314,7 @@ async fn assemble(handles: &[NodeHandle]) {
 }
 
 /// Repeats a request until it succeeds.
-async fn until_done<T, E>(
+pub(crate) async fn until_done<T, E>(
     handle: &NodeHandle,
     ask: impl Fn(oneshot::Sender<Result<T, E>>) -> OperatorRequest,
 ) {

@@ -41,6 +41,14 @@ pub enum Mutant {
     AgentForgotten,
     /// The log is never purged.
     LogKept,
+    /// A member continues with a log that lacks entries which it has confirmed.
+    OldDiskAccepted,
+    /// A starting node does not look for another process with its identity.
+    CopyAccepted,
+    /// Members look for each other only at their last known addresses.
+    JoinAddressIgnored,
+    /// A new leader measures the downtime with its own wall clock.
+    LeaderClockTrusted,
 }
 
 impl Mutant {
@@ -63,6 +71,10 @@ impl Mutant {
         (Self::DeadUnfinished, "dead-unfinished"),
         (Self::AgentForgotten, "agent-forgotten"),
         (Self::LogKept, "log-kept"),
+        (Self::OldDiskAccepted, "old-disk-accepted"),
+        (Self::CopyAccepted, "copy-accepted"),
+        (Self::JoinAddressIgnored, "join-address-ignored"),
+        (Self::LeaderClockTrusted, "leader-clock-trusted"),
     ];
 }
 

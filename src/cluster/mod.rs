@@ -25,5 +25,5 @@ pub use peering::{Peering, PeeringError};
 pub use pending_move::{MoveError, PendingMove};
 pub use quorum::no_leader;
 pub use removal::wait_for_removal;
-pub use restart_check::{RestartCheck, check_restart};
+pub use restart_check::{RestartCheck, check_restart, run_restart_checks};
 pub use watch::watch_quorum;

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ampora_raft::consensus::{ProposeError, RaftRequest};
+use ampora_raft::consensus::{PeerNetwork, ProposeError, RaftRequest};
 use ampora_raft::ids::NodeId;
 use ampora_storage::store::{OpenError, check_empty};
 use serde::{Deserialize, Serialize};
@@ -107,11 +107,13 @@ pub async fn leave_membership(
 ) -> io::Result<()> {
     let mut rounds = 0_u32;
     loop {
-        let asking = peering.clone();
+        let peers = peering.peers.clone();
+        let members = peering.addresses().into_keys();
+        let others: Vec<NodeId> = members.filter(|other| *other != node).collect();
         // Use the Raft runtime, because Raft reuses these connections.
         let asked = peering
             .runtime()
-            .spawn(async move { ask_all(&asking, node).await });
+            .spawn(async move { request_removal(&peers, &others).await });
         let Err(why) = asked.await.map_err(io::Error::other)? else {
             break;
         };
@@ -146,13 +148,14 @@ pub fn finish(data_dir: &Path) -> io::Result<()> {
     std::fs::File::open(data_dir)?.sync_all()
 }
 
-async fn ask_all(peering: &Peering, node: NodeId) -> Result<(), String> {
+/// Asks each of the other members once to remove this node from the membership.
+///
+/// # Errors
+/// Returns the reason if none of them did.
+pub async fn request_removal(network: &dyn PeerNetwork, others: &[NodeId]) -> Result<(), String> {
     let mut why = "no other member is known".to_owned();
-    let others = peering.addresses().into_keys();
-    for other in others.filter(|other| *other != node) {
-        let asked = peering
-            .peers
-            .raft(other, RaftRequest::request_rebuild(), ASK_WITHIN);
+    for other in others {
+        let asked = network.call(*other, RaftRequest::request_rebuild(), ASK_WITHIN);
         match asked.await.map(|answer| answer.into_rebuild_result()) {
             Ok(Ok(())) => return Ok(()),
             Ok(Err(ProposeError::NotLeader { hint: Some(_) })) => {}

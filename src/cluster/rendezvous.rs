@@ -3,12 +3,15 @@
 //! A node without a quorum announces its own address to each member, at the last known address and at `cluster.join`.
 //! Members are identified by their keys, not by addresses.
 
+use std::collections::BTreeMap;
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use ampora_raft::consensus::Consensus;
 use ampora_raft::ids::NodeId;
-use futures_util::future::{join, join_all};
+use ampora_raft::mutants::{self, Mutant};
+use futures_util::future::join_all;
 
 use super::peering::Peering;
 use super::token::JoinToken;
@@ -35,9 +38,71 @@ pub fn configured_addresses(config: &Config) -> Vec<Arc<str>> {
     }
 }
 
+/// A node's address book and the calls that update it. The simulator has its own implementation.
+pub trait Directory {
+    /// Returns the last known address of each member.
+    fn known(&self) -> BTreeMap<NodeId, Arc<str>>;
+
+    /// Returns the address of this node, or `None` while its peer listener is closed.
+    fn own_address(&self, node: NodeId) -> impl Future<Output = Option<Arc<str>>> + Send;
+
+    /// Announces the address `own` of `node` to a contact, and returns the new addresses that the contact knows.
+    fn announce(
+        &self,
+        node: NodeId,
+        own: Arc<str>,
+        to: Contact,
+    ) -> impl Future<Output = io::Result<Vec<MemberAddress>>> + Send;
+
+    /// Records the address of a member.
+    fn record(&self, member: MemberAddress) -> impl Future<Output = ()> + Send;
+}
+
+/// The receiver of an announcement.
+#[derive(Clone, Debug)]
+pub enum Contact {
+    /// A member at its last known address.
+    Member(NodeId),
+    /// Any other member that listens at this address.
+    Address(Arc<str>),
+}
+
+impl Directory for Arc<Peering> {
+    fn known(&self) -> BTreeMap<NodeId, Arc<str>> {
+        self.addresses()
+    }
+
+    async fn own_address(&self, node: NodeId) -> Option<Arc<str>> {
+        self.own(node).await.map(|own| own.address)
+    }
+
+    async fn announce(
+        &self,
+        node: NodeId,
+        own: Arc<str>,
+        to: Contact,
+    ) -> io::Result<Vec<MemberAddress>> {
+        match to {
+            Contact::Member(other) => self.peers.announce_address(other, own, PERIOD).await,
+            Contact::Address(address) => {
+                let mut keys = self.keys();
+                keys.remove(&node);
+                let keys: Vec<KeyHash> = keys.into_values().collect();
+                announce_address(&address, &keys, &self.key, own, PERIOD).await
+            }
+        }
+    }
+
+    async fn record(&self, member: MemberAddress) {
+        self.clone()
+            .update_address(member.node, member.key, member.address)
+            .await;
+    }
+}
+
 /// Announces this node's address while it has no quorum. Runs until it is dropped.
 pub async fn discover_peers(
-    peering: Arc<Peering>,
+    directory: impl Directory,
     consensus: Consensus,
     node: NodeId,
     named: Vec<Arc<str>>,
@@ -52,24 +117,21 @@ pub async fn discover_peers(
             continue;
         }
         // There is no address to announce while the peer listener is closed.
-        let Some(own) = peering.own(node).await else {
+        let Some(own) = directory.own_address(node).await else {
             continue;
         };
-        for member in announce(&peering, node, &own.address, &named).await {
+        for member in announce(&directory, node, &own, &named).await {
             if member.node != node {
-                peering
-                    .clone()
-                    .update_address(member.node, member.key, member.address)
-                    .await;
+                directory.record(member).await;
             }
         }
         rounds += 1;
         if rounds.is_multiple_of(ROUNDS_PER_WARNING) {
-            let others = peering.addresses();
+            let others = directory.known();
             let others = others.iter().filter(|(other, _)| **other != node);
             let others: Vec<_> = others.map(|(_, address)| &**address).collect();
             tracing::warn!(
-                own = %own.address,
+                %own,
                 others = others.join(", "),
                 "no majority of the voters is in reach: if nodes have new addresses, start them with `cluster.join` set to the address of one of them"
             );
@@ -79,21 +141,20 @@ pub async fn discover_peers(
 
 /// Announces this node's address and returns the addresses that peers report.
 async fn announce(
-    peering: &Peering,
+    directory: &impl Directory,
     node: NodeId,
     own: &Arc<str>,
     named: &[Arc<str>],
 ) -> Vec<MemberAddress> {
-    let others = peering.keys();
-    let others: Vec<(NodeId, KeyHash)> = others.into_iter().filter(|(id, _)| *id != node).collect();
-    let keys: Vec<KeyHash> = others.iter().map(|(_, key)| *key).collect();
-    let known = others
-        .iter()
-        .map(|(other, _)| peering.peers.announce_address(*other, own.clone(), PERIOD));
-    let named = named.iter().filter(|address| *address != own);
-    let named =
-        named.map(|address| announce_address(address, &keys, &peering.key, own.clone(), PERIOD));
-    let (known, named) = join(join_all(known), join_all(named)).await;
-    let heard = known.into_iter().chain(named);
-    heard.filter_map(Result::ok).flatten().collect()
+    let members = directory.known().into_keys().filter(|other| *other != node);
+    let mut contacts: Vec<Contact> = members.map(Contact::Member).collect();
+    if !mutants::is_active(Mutant::JoinAddressIgnored) {
+        let named = named.iter().filter(|address| *address != own);
+        contacts.extend(named.cloned().map(Contact::Address));
+    }
+    let calls = contacts
+        .into_iter()
+        .map(|contact| directory.announce(node, own.clone(), contact));
+    let responses = join_all(calls).await.into_iter();
+    responses.filter_map(Result::ok).flatten().collect()
 }

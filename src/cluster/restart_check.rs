@@ -5,8 +5,10 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ampora_raft::consensus::{MemberState, RaftRequest};
+use ampora_raft::consensus::{MemberState, PeerNetwork, RaftRequest};
 use ampora_raft::ids::NodeId;
+use ampora_raft::mutants::{self, Mutant};
+use ampora_raft::time::Clock;
 use futures_util::future::join_all;
 
 use super::join::hello_request;
@@ -68,34 +70,49 @@ pub async fn check_restart(
 ) -> RestartCheck {
     // Use the Raft runtime, because Raft reuses these connections.
     let runtime = peering.runtime().clone();
-    let checking = runtime.spawn(async move { run_checks(&peering, identity, last_index).await });
+    let checking = runtime.spawn(async move {
+        let members = peering.addresses().into_keys();
+        let others: Vec<NodeId> = members.filter(|other| *other != identity.node).collect();
+        let key = &peering.key;
+        let probe = |address: Arc<str>| async move {
+            let hello = hello_request(identity.cluster.unwrap_or_default());
+            hello_at(&address, &[key.key_hash()], key, hello, PROBE_TIMEOUT)
+                .await
+                .map(drop)
+        };
+        run_restart_checks(&peering.peers, &SystemClock, &others, probe, last_index).await
+    });
     checking.await.unwrap_or_else(|error| {
         tracing::error!(%error, "the other members could not be asked about this node");
         RestartCheck::Resume
     })
 }
 
-async fn run_checks(peering: &Peering, identity: NodeIdentity, last_index: u64) -> RestartCheck {
-    let node = identity.node;
-    let others: Vec<NodeId> = peering
-        .addresses()
-        .into_keys()
-        .filter(|other| *other != node)
-        .collect();
+/// Performs [`check_restart`] over any network.
+///
+/// `probe` connects to an address and succeeds if a process with this node's key responds there.
+pub async fn run_restart_checks<F: Future<Output = io::Result<()>>>(
+    network: &dyn PeerNetwork,
+    clock: &impl Clock,
+    others: &[NodeId],
+    probe: impl Fn(Arc<str>) -> F,
+    last_index: u64,
+) -> RestartCheck {
     if others.is_empty() {
         return RestartCheck::Resume;
     }
-    let began = SystemClock.micros();
-    let mut is_alone = false;
+    let began_ms = clock.boot_ms();
+    let mut is_alone = mutants::is_active(Mutant::CopyAccepted);
     loop {
-        let states = ask_all(peering, &others).await;
+        let states = ask_all(network, others).await;
         if !is_alone && let Some(state) = states.iter().find(|state| state.is_live) {
-            if let Some(address) = find_duplicate(peering, identity, &others, state).await {
+            if let Some(address) = find_duplicate(network, others, &probe, state).await {
                 return RestartCheck::Copied { address };
             }
             is_alone = true;
         }
-        if let Some(finding) = decide(last_index, &states, SystemClock.elapsed(began)) {
+        let waited = Duration::from_millis(clock.boot_ms().saturating_sub(began_ms));
+        if let Some(finding) = decide(last_index, &states, waited) {
             let lost = states
                 .iter()
                 .any(|state| state.confirmed_index > last_index);
@@ -118,7 +135,7 @@ fn decide(last_index: u64, states: &[MemberState], waited: Duration) -> Option<R
     }
     let confirmed = states.iter().map(|state| state.confirmed_index);
     let confirmed_index = confirmed.max().unwrap_or_default();
-    if confirmed_index <= last_index {
+    if confirmed_index <= last_index || mutants::is_active(Mutant::OldDiskAccepted) {
         return Some(RestartCheck::Resume);
     }
     if states.iter().any(|state| state.has_leader) {
@@ -130,12 +147,8 @@ fn decide(last_index: u64, states: &[MemberState], waited: Duration) -> Option<R
     (waited >= LEADER_WITHIN).then_some(RestartCheck::Resume)
 }
 
-async fn ask_all(peering: &Peering, others: &[NodeId]) -> Vec<MemberState> {
-    let ask = |node| {
-        peering
-            .peers
-            .raft(node, RaftRequest::member_state(), ASK_WITHIN)
-    };
+async fn ask_all(network: &dyn PeerNetwork, others: &[NodeId]) -> Vec<MemberState> {
+    let ask = |node| network.call(node, RaftRequest::member_state(), ASK_WITHIN);
     let answers = join_all(others.iter().copied().map(ask)).await;
     let answers = answers.into_iter().filter_map(Result::ok);
     answers
@@ -145,20 +158,17 @@ async fn ask_all(peering: &Peering, others: &[NodeId]) -> Vec<MemberState> {
 
 /// Returns the address of another process with this node's identity, if any. The peer listener must
 /// still be closed, so that the node does not find itself.
-async fn find_duplicate(
-    peering: &Peering,
-    identity: NodeIdentity,
+async fn find_duplicate<F: Future<Output = io::Result<()>>>(
+    network: &dyn PeerNetwork,
     others: &[NodeId],
+    probe: impl Fn(Arc<str>) -> F,
     state: &MemberState,
 ) -> Option<Arc<str>> {
     let address = state.address.clone()?;
-    let (key, own) = (&peering.key, peering.key.key_hash());
-    let hello = hello_request(identity.cluster.unwrap_or_default());
-    let greeted = hello_at(&address, &[own], key, hello, PROBE_TIMEOUT).await;
-    let is_there = match greeted {
-        Ok(_) => true,
+    let is_there = match probe(address.clone()).await {
+        Ok(()) => true,
         // The machine may be down or behind a firewall.
-        Err(error) if is_unclear(&error) => is_renewed(peering, others).await,
+        Err(error) if is_unclear(&error) => is_renewed(network, others).await,
         Err(_) => false,
     };
     is_there.then_some(address)
@@ -174,10 +184,10 @@ fn is_unclear(error: &io::Error) -> bool {
 }
 
 /// Whether another process renews the lease of this node.
-async fn is_renewed(peering: &Peering, others: &[NodeId]) -> bool {
+async fn is_renewed(network: &dyn PeerNetwork, others: &[NodeId]) -> bool {
     let (mut ends_ms, mut renewals) = (None, 0);
     for _ in 0..LEASE_CHECKS {
-        let states = ask_all(peering, others).await;
+        let states = ask_all(network, others).await;
         let led = states.iter().filter(|state| state.has_leader);
         let Some(state) = led.max_by_key(|state| state.lease_ends_ms) else {
             return false;

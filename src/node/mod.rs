@@ -14,7 +14,7 @@ mod restore;
 mod resume;
 mod run;
 mod startup;
-mod wall_time;
+pub mod wall_time;
 
 pub use backend::NodeBackend;
 pub use restore::{RestoreError, RestoreReport, restore};

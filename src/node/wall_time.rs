@@ -25,7 +25,7 @@ const DRIFT_MAX_MS: u64 = 1_000;
 const ASK_PERIOD_MS: u64 = 30_000;
 
 /// Runs until `stop`.
-pub(super) async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
+pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
     let mut tick = tokio::time::interval(PERIOD);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let status = server.consensus.status();

@@ -3,9 +3,11 @@
 
 mod disk;
 mod duty;
+mod membership;
 mod peers;
 mod process;
 mod sockets;
 mod watched;
 
+pub use membership::start_copy;
 pub use process::{Environment, live};

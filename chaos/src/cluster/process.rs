@@ -16,6 +16,7 @@ use ampora::cluster::origin;
 use ampora::duties::leases;
 use ampora::duties::rollout;
 use ampora::entropy::Entropy;
+use ampora::node::wall_time;
 use ampora::tasks::Tasks;
 use ampora_raft::consensus::{BootstrapMode, Consensus, ConsensusConfig, LogLimits, Timings};
 use ampora_raft::ids::{Epoch, NodeId};
@@ -31,7 +32,7 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use super::watched::ObservedRows;
-use super::{disk, duty, peers, sockets};
+use super::{disk, duty, membership, peers, sockets};
 use crate::clocks::Clocks;
 use crate::handle::{CALLS_MAX, INBOX_MAX, NewConnection, NodeHandle, OperatorRequest};
 use crate::invariants::Oracle;
@@ -60,6 +61,8 @@ const LOG: LogLimits = LogLimits {
 pub struct Environment {
     /// Access to the process from outside.
     pub handle: NodeHandle,
+    /// All nodes of the cluster.
+    pub members: Vec<NodeId>,
     /// Its clocks.
     pub clocks: Arc<Clocks>,
     /// Its disk.
@@ -99,7 +102,9 @@ async fn run(mut environment: Environment) -> anyhow::Result<()> {
     let node = environment.handle.node;
     let tasks = Tasks::new();
     let changes = Changes::new(node);
+    membership::prepare_disk(&mut environment).await?;
     let consensus = log(&mut environment, &changes, &tasks).await?;
+    membership::spawn(&environment, &consensus, &tasks);
     let epoch = register(&consensus, node).await;
     environment
         .trace
@@ -205,6 +210,7 @@ fn store(environment: &mut Environment, tasks: &Tasks) -> anyhow::Result<(Log, A
 fn duties(server: &Arc<AgentServer>, environment: &Environment, tasks: &Tasks) {
     let stop = tasks.stopping();
     tasks.spawn(reconcile::drive(server.clone(), stop.clone()));
+    tasks.spawn(wall_time::drive(server.clone(), stop.clone()));
     tasks.spawn(timers::drive(server.clone(), stop.clone()));
     tasks.spawn(silence::drive(server.clone(), stop.clone()));
     tasks.spawn(delivery::drive_deliveries(server.clone(), stop.clone()));

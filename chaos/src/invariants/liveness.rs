@@ -1,7 +1,7 @@
 //! The invariant `liveness`: after faults have ended, the cluster recovers without help.
 //!
 //! Recovery means:
-//! - All nodes follow one leader.
+//! - All nodes are voters and follow one leader.
 //! - Every agent is owned by the node to which it is connected, and its record matches its state.
 //! - Every agent runs the configuration that the fleet wants it to run.
 //! - No dispatch and no rollout is unfinished.

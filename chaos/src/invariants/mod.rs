@@ -11,6 +11,7 @@ mod no_early_expiry;
 mod one_holder;
 mod one_owner;
 mod reads_linearizable;
+pub(crate) mod recovery;
 mod replicas_agree;
 mod reports_in_order;
 mod terminal_once;

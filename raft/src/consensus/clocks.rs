@@ -10,6 +10,7 @@ use super::handle::Consensus;
 use super::wire::RaftRequest;
 use crate::fleet::SAFETY_LEVEL;
 use crate::ids::NodeId;
+use crate::mutants::{self, Mutant};
 use crate::proposal::{NoteClock, Proposal};
 
 /// How long to wait for the clock of one member.
@@ -35,7 +36,8 @@ impl Consensus {
     pub async fn clocks(&self) -> ClockComparison {
         let (status, view) = (self.status(), self.view());
         let own_ms = self.clock.wall_ms();
-        let is_alone = status.voters == [status.node];
+        let is_alone =
+            status.voters == [status.node] || mutants::is_active(Mutant::LeaderClockTrusted);
         if is_alone || view.fleet.meta().feature_level < SAFETY_LEVEL {
             return compare_clocks(own_ms, &[(status.node, own_ms)], 1);
         }

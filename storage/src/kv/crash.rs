@@ -71,6 +71,16 @@ impl CrashKv {
         copy
     }
 
+    /// Replaces the content with the flushed content of `backup`, as when a disk is restored.
+    pub fn restore(&self, backup: &Self) {
+        let durable = backup.inner.lock().durable.clone();
+        *self.inner.lock() = Inner {
+            visible: durable.clone(),
+            durable,
+            ..Inner::default()
+        };
+    }
+
     /// Makes every later write and flush fail.
     pub fn fail(&self) {
         self.inner.lock().failing = true;

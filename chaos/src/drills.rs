@@ -1,0 +1,93 @@
+//! Operational accidents: a restored disk, a copied disk, new addresses, and a leader whose clock is weeks ahead.
+//!
+//! A cluster tolerates one of these at a time, but not all combinations with other faults: an old disk while another
+//! node is down can lose entries. Each run therefore has one drill, after it has recovered from the random faults.
+
+use ampora_raft::consensus::MemberStep;
+use ampora_storage::kv::CrashKv;
+
+use crate::cluster::start_copy;
+use crate::handle::OperatorRequest;
+use crate::invariants::recovery;
+use crate::world::{World, until_done};
+
+const SECOND_US: u64 = 1_000_000;
+
+/// The error of the wrong clock: 40 days.
+const CLOCK_AHEAD_MS: i64 = 40 * 24 * 3_600_000;
+
+impl World {
+    /// Performs the drill that the seed selects. `backups` has an old copy of each node's disk.
+    pub(crate) fn drill(&mut self, seed: u64, backups: &[CrashKv]) -> anyhow::Result<()> {
+        let at = usize::try_from(self.rng.below(u64::try_from(backups.len())?))?;
+        match seed % 4 {
+            0 => self.restore_disk(at, &backups[at])?,
+            1 => self.copy_disk(at),
+            2 => self.change_addresses()?,
+            _ => self.elect_wrong_clock(at)?,
+        }
+        Ok(())
+    }
+
+    fn restore_disk(&mut self, at: usize, backup: &CrashKv) -> anyhow::Result<()> {
+        self.trace
+            .note("drill", format_args!("n{} gets an old disk", at + 1));
+        self.crash(at, 0);
+        self.machines[at].disk.restore(backup);
+        let off_us = self.rng.between(SECOND_US / 10, 7 * SECOND_US);
+        self.run_for(off_us);
+        self.start(at)
+    }
+
+    fn copy_disk(&mut self, at: usize) {
+        self.trace
+            .note("drill", format_args!("a copy of n{} starts", at + 1));
+        let mut environment = self.environment(at);
+        environment.disk = environment.disk.after_crash(0);
+        self.client_machine.spawn(start_copy(environment));
+        self.run_for(10 * SECOND_US);
+    }
+
+    /// Restarts the cluster with new addresses for all nodes, or for all but the last one.
+    fn change_addresses(&mut self) -> anyhow::Result<()> {
+        let members = self.members();
+        let moving = members.len() - usize::from(self.rng.happens(300));
+        self.trace
+            .note("drill", format_args!("{moving} nodes get new addresses"));
+        for node in &members[..moving] {
+            self.network.addresses.relocate(*node);
+        }
+        for at in 0..members.len() {
+            self.crash(at, 0);
+            self.start(at)?;
+        }
+        self.run_for(20 * SECOND_US);
+        recovery::members_reconnect(&self.trace, &self.network.addresses, &members);
+        Ok(())
+    }
+
+    fn elect_wrong_clock(&mut self, at: usize) -> anyhow::Result<()> {
+        // downtime is measured when a term begins, so the node must not be the leader yet
+        let at = (at + usize::from(self.leader() == Some(at))) % self.machines.len();
+        self.trace.note(
+            "drill",
+            format_args!("n{} leads with a wrong clock", at + 1),
+        );
+        for (index, machine) in self.machines.iter_mut().enumerate() {
+            machine.wall_off_ms = if index == at { CLOCK_AHEAD_MS } else { 0 };
+        }
+        let handle = self.handles[at].clone();
+        self.client_machine.spawn(async move {
+            let step = || MemberStep::Lead(Some(handle.node));
+            until_done(&handle, |answer| OperatorRequest::Step {
+                step: step(),
+                answer,
+            })
+            .await;
+        });
+        self.run_for(10 * SECOND_US);
+        anyhow::ensure!(self.leader() == Some(at), "leadership was not transferred");
+        recovery::no_invented_downtime(&self.trace, &self.oracle.fleet());
+        Ok(())
+    }
+}
