@@ -105,10 +105,10 @@ fn custom_capabilities(reported: &wire::CustomCapabilities) -> Vec<Arc<str>> {
     let names = reported.capabilities.iter();
     let names = names.filter(|name| (1..=KEY_BYTES_MAX).contains(&name.len()));
     let (mut kept, mut has_more) = (Vec::new(), false);
-    let mut server = CUSTOM_CAPABILITIES_BYTES_MAX - 1;
+    let mut space = CUSTOM_CAPABILITIES_BYTES_MAX - 1;
     for name in names {
-        if name.len() < server {
-            server -= name.len() + 1;
+        if name.len() < space {
+            space -= name.len() + 1;
             kept.push(Arc::from(name.as_str()));
         } else {
             has_more = true;
