@@ -104,7 +104,7 @@ SIMULATOR := $(TARGET)/sim/sim/ampora-chaos
 
 # Tokio accepts a seed only with `tokio_unstable`, which needs a separate build.
 simulator:
-	CARGO_TARGET_DIR=$(TARGET)/sim RUSTFLAGS="--cfg tokio_unstable" \
+	AMPORA_DASHBOARD=skip CARGO_TARGET_DIR=$(TARGET)/sim RUSTFLAGS="--cfg tokio_unstable" \
 		cargo build --locked --profile sim -p ampora-chaos --bin ampora-chaos --features mutants
 
 chaos: simulator
