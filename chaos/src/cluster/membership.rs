@@ -37,7 +37,7 @@ pub(super) async fn prepare_disk(environment: &mut Environment) -> io::Result<()
     recovery::one_process(&environment.trace, node, &result, false);
     if matches!(result, RestartCheck::Lost { .. }) {
         environment.disk.restore(&CrashKv::default());
-        environment.begin = BootstrapMode::Join;
+        environment.begin = BootstrapMode::Rebuild;
         let (network, others) = (environment.network.of(node), others(environment));
         while rebuild::request_removal(&*network, &others).await.is_err() {
             tokio::time::sleep(PERIOD).await;

@@ -106,6 +106,12 @@ async fn run(mut environment: Environment) -> anyhow::Result<()> {
     let consensus = log(&mut environment, &changes, &tasks).await?;
     membership::spawn(&environment, &consensus, &tasks);
     let epoch = register(&consensus, node).await;
+    if environment.begin == BootstrapMode::Rebuild {
+        while consensus.read_barrier().await.is_err() {
+            tokio::time::sleep(Duration::from_millis(200)).await;
+        }
+        consensus.allow_elections();
+    }
     environment
         .trace
         .note(&environment.handle.name(), format_args!("is epoch {epoch}"));
