@@ -264,7 +264,7 @@ async fn current(api: &Api, query: &AgentListQuery, role: Role) -> Result<AgentL
     let after = after
         .map(|key| SortKey::from_bytes(&key).ok_or_else(|| page.invalid_token()))
         .transpose()?;
-    let is_unfiltered = criteria.is_empty();
+    let is_unfiltered = criteria.is_empty() && query.selector.is_none();
     let scan = api.scan(move |index| {
         let found = criteria.find(&index, &order, after.as_ref(), page.limit + 1);
         (
