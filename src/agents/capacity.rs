@@ -12,6 +12,7 @@ use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::outcome::Outcome;
 use ampora_raft::proposal::{Proposal, Retention};
+use ampora_raft::records::ReleaseReason;
 
 use super::server::AgentServer;
 use crate::cluster::origin;
@@ -27,6 +28,9 @@ const PAUSE_FACTOR: u64 = 9;
 
 /// Candidates that are tried for one new agent. Other nodes choose the same ones.
 const ATTEMPTS: usize = 8;
+
+/// How long the agents of a node that shut down keep their records, while they reconnect to another node.
+const DRAINED_KEPT_MS: u64 = 120_000;
 
 /// The time between two warnings about one limit.
 const WARNING_INTERVAL_MS: u64 = 3_600_000;
@@ -125,6 +129,10 @@ async fn next_candidate(server: &AgentServer, token: Option<&Arc<str>>) -> Optio
 fn removable_since_ms(fleet: &Fleet, uid: InstanceUid, token: Option<&Arc<str>>) -> Option<u64> {
     let record = fleet.agent_record(uid)?;
     let released = record.released?;
+    let away_ms = fleet.meta().time_ms.saturating_sub(released.at_ms);
+    if released.reason == ReleaseReason::Drained && away_ms < DRAINED_KEPT_MS {
+        return None;
+    }
     let enrolled_with = fleet.enrollment(uid).map(|enrollment| &enrollment.token);
     let of_token = fleet.token_labels(uid);
     let is_unlabeled = record

@@ -65,6 +65,11 @@ impl Fleet {
         if !known && self.agent_records_len() >= limits.agents as usize {
             return refused(EnrollmentRefusal::AgentLimit);
         }
+        let present = self.present_len(&token.id);
+        let is_full = limits.per_token.is_some_and(|max| present >= max);
+        if returns && is_full {
+            return refused(EnrollmentRefusal::TokenLimit);
+        }
         if returns {
             return EnrollmentCheck::Eligible;
         }
@@ -75,8 +80,7 @@ impl Fleet {
         if token.uses.is_some_and(|uses| enrolled >= uses) {
             return refused(EnrollmentRefusal::Spent);
         }
-        let present = self.present_len(&token.id);
-        if limits.per_token.is_some_and(|max| present >= max) {
+        if is_full {
             return refused(EnrollmentRefusal::TokenLimit);
         }
         if before.is_none() && self.enrollments.len() >= ENROLLMENTS_MAX {
