@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ampora_raft::proposal::{Origin, Proposal};
-use ampora_raft::records::{BrowserChange, BrowserSessions, Token};
+use ampora_raft::records::{BrowserChange, BrowserSessions, Role, Token};
 use parking_lot::Mutex;
 
 use crate::api::Api;
@@ -81,7 +81,12 @@ impl Scope {
             idempotency: None,
         };
         let proposal = Proposal::ChangeBrowserSessions(token.id.clone(), change);
-        let audited = proposal.asked(author.client.0.to_string().into());
-        Ok(api.backend.propose(origin, audited).await?.index)
+        // The audit log has a size limit, so a viewer who could write to it could push out the records of others.
+        let proposal = if token.role > Role::Viewer {
+            proposal.asked(author.client.0.to_string().into())
+        } else {
+            proposal
+        };
+        Ok(api.backend.propose(origin, proposal).await?.index)
     }
 }

@@ -278,3 +278,21 @@ async fn guessing_is_limited_and_does_not_reach_the_log() {
     assert_eq!(index().await, before);
     sign_in(&app, "admin").await;
 }
+
+#[tokio::test]
+async fn a_viewer_cannot_fill_the_audit_log_by_signing_in() {
+    let app = TestApp::new();
+    let viewer = sign_in(&app, "viewer").await;
+    link(&app, &viewer).await;
+    sign_in(&app, "operator").await;
+    let audit = app.request(Method::GET, "/api/v1/audit").role("admin");
+    let audit = audit.send().await.ok(200);
+    let records = audit["items"].as_array().unwrap();
+    let count = |actor: &str| {
+        records
+            .iter()
+            .filter(|record| record["actor"] == actor)
+            .count()
+    };
+    assert_eq!((count("viewer"), count("operator")), (0, 1), "{audit}");
+}
