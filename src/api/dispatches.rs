@@ -13,6 +13,7 @@ use ampora_raft::ids::{DispatchId, InstanceUid};
 use ampora_raft::outcome::Outcome;
 use ampora_raft::proposal::{CreateDispatch, Proposal};
 use ampora_raft::records::{Action, Dispatch, DispatchState, Target};
+use ampora_raft::rows::RowKey;
 use axum::Json;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
@@ -173,7 +174,16 @@ pub(crate) async fn create(
     let (choice, chosen) = form.target.resolve(&api).await?;
     let index = api.index().await?;
     let recipients = Recipients::of(&index, &chosen, choice.waits(), &action, requires).await;
-    recipients.check(query.max())?;
+    // A repeated request gets its first result, even if more agents match by now.
+    let key = write
+        .origin
+        .idempotency
+        .as_ref()
+        .map(|sent| RowKey::Idempotency(sent.key.clone()));
+    let is_repeated = key.is_some_and(|key| api.backend.view().fleet.row(&key).is_some());
+    if query.is_dry_run() || !is_repeated {
+        recipients.check(query.max())?;
+    }
     if query.is_dry_run() {
         return Ok(Json(recipients.dry_run()).into_response());
     }

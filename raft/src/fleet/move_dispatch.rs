@@ -161,9 +161,7 @@ impl Fleet {
         for uid in agents {
             if let Some(delivery) = self.delivery(id, *uid)
                 && delivery.state.is_pending()
-                && !self
-                    .agent(*uid)
-                    .is_some_and(|agent| self.session_valid(agent))
+                && !crate::bulk::is_connected(self, *uid)
             {
                 let failed = finished(delivery, cx, DeliveryState::Failed(DeliveryError::Offline));
                 self.put_delivery(cx, failed);

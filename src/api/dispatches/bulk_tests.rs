@@ -61,7 +61,8 @@ async fn only_connected_and_capable_agents_get_a_delivery() {
 async fn a_large_set_is_one_dispatch_that_a_repeated_request_does_not_change() {
     let app = TestApp::new();
     agents(&app, 600);
-    let form = restart(json!({"filter": "env=prod"}));
+    let mut form = restart(json!({"filter": "env=prod"}));
+    form["max_affected"] = json!(600);
     for newcomer in [601, 602] {
         let request = app.write(Method::POST, "/dispatches").json(&form);
         let made = request.header("idempotency-key", "k").send().await.ok(202);
