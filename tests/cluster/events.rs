@@ -49,7 +49,9 @@ impl Events {
                 Some(("data", data)) => events.push(serde_json::from_str(data).unwrap()),
                 Some(("id", id)) => {
                     id.clone_into(&mut self.last_id);
-                    return Some(events);
+                    if !events.is_empty() {
+                        return Some(events);
+                    }
                 }
                 Some(("", _)) => comments += 1,
                 _ => {}

@@ -127,6 +127,11 @@ pub(crate) async fn subscribe(
         .into_iter()
         .chain(query.after)
         .find(|id| !id.is_empty());
+    // The first chunk makes proxies pass the headers on. Its id lets a client resume before it has received an event.
+    let opening = match bus.head().filter(|_| after.is_none()) {
+        Some(id) => format!(": open\nid: {id}\n\n"),
+        None => ": open\n\n".to_owned(),
+    };
     let subscription = Subscription::new(bus.ring.subscribe(), interest);
     let written_ms = api.backend.now().boot_ms;
     let open = OpenStream {
@@ -142,8 +147,7 @@ pub(crate) async fn subscribe(
         open,
         |mut open| async move { Some((open.next().await?, open)) },
     );
-    // The first comment makes proxies pass the headers on at once.
-    let chunks = stream::iter([": open\n\n".to_owned()]).chain(chunks);
+    let chunks = stream::iter([opening]).chain(chunks);
     let headers = [("content-type", MEDIA_TYPE), ("x-accel-buffering", "no")];
     Ok((headers, Body::from_stream(chunks.map(Ok::<_, Infallible>))).into_response())
 }

@@ -390,3 +390,14 @@ async fn viewers_neither_read_nor_guess_secrets() {
         );
     }
 }
+
+#[tokio::test]
+async fn a_stream_that_breaks_before_its_first_event_misses_nothing() {
+    let (a, b) = two_nodes().await;
+    let mut first = Client::open(&a, "kinds=agent.*").await;
+    assert!(first.events().await.is_empty());
+    a.agent(1, &[]);
+    publish(&b).await;
+    let mut resumed = Client::open(&b, &format!("kinds=agent.*&after={}", first.id)).await;
+    assert_eq!(resumed.events().await.len(), 1);
+}
