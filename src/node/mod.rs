@@ -1,6 +1,7 @@
 //! The life cycle of a node: opens the store, starts the log, registers in the fleet, serves agents
 //! and operators, and drains. All other modules are wired together here.
 
+mod api_settings;
 mod backend;
 pub mod banner;
 mod catch_up;

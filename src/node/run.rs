@@ -5,7 +5,6 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
 use ampora_raft::consensus::{Consensus, ProposeError, StartError};
 use ampora_raft::ids::{Epoch, NodeId};
@@ -15,6 +14,7 @@ use ampora_storage::bodies::Bodies;
 use ampora_storage::store::{OpenError, Store, StoreOptions};
 use tokio::net::TcpListener;
 
+use super::api_settings::api_settings;
 use super::backend::{NodeBackend, NodeParts};
 use super::catch_up::{self, LagStatus};
 use super::drain::StopReason;
@@ -30,8 +30,7 @@ use crate::agents::connection::AgentEndpoint;
 use crate::agents::full_states::FullStateLimiter;
 use crate::agents::liveness::Liveness;
 use crate::agents::server::{AgentServer, AgentSettings};
-use crate::api::hosts::Hosts;
-use crate::api::{self, Api, Dashboard};
+use crate::api::{Api, Dashboard};
 use crate::clock::SystemClock;
 use crate::cluster::identity::{IdentityError, NodeIdentity, RunningNode};
 use crate::cluster::{self, Bootstrap, BootstrapError, MoveError, Peering, PeeringError};
@@ -201,10 +200,7 @@ pub async fn run(
     };
 
     let (server, history) = server(&config, &log, clock, changes, (node, epoch))?;
-    drop(server.remote_nodes.set(Arc::new(peering.peers.clone())));
-    let past = Arc::new(history.past(&server, peering.peers.clone()));
-    peer_service.set_server(server.clone(), past.clone());
-    backend.set_server(server.clone(), past);
+    attach(&server, &history, &peering, &peer_service, &backend);
     let of = (&server, &history);
     let parts = serve(&config, listeners, admin, &certificates, of, metrics);
     start_cluster_tasks(&config, &server, &peering, lag, &parts.background);
@@ -220,6 +216,20 @@ pub async fn run(
     peering.stop();
     RunningNode::remove(&data_dir).map_err(setup_error("node.json"))?;
     ended(why, node, &data_dir)
+}
+
+/// Makes the agents and their history available to peers and to the REST API.
+fn attach(
+    server: &Arc<AgentServer>,
+    history: &HistoryParts,
+    peering: &Peering,
+    peer_service: &PeerService,
+    backend: &NodeBackend,
+) {
+    drop(server.remote_nodes.set(Arc::new(peering.peers.clone())));
+    let reader = Arc::new(history.past(server, peering.peers.clone()));
+    peer_service.set_server(server.clone(), reader.clone());
+    backend.set_server(server.clone(), reader);
 }
 
 fn ended(why: StopReason, node: NodeId, data_dir: &Path) -> Result<RunOutcome, RunError> {
@@ -439,52 +449,6 @@ fn serve_operators(
     let acceptor = certificates.admin_acceptor(config);
     crate::api::serve(admin, acceptor, crate::api::admin(api), &tasks);
     tasks
-}
-
-fn api_settings(config: &Config, dashboard: Dashboard) -> api::settings::Settings {
-    let ms = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
-    api::settings::Settings {
-        coalesce: config.live.coalesce,
-        agents_enroll: config.opamp.auth == Some(Auth::Token),
-        ownership_ttl_ms: ms(config.dispatch.ownership_ttl),
-        voters_max: config.cluster.voters,
-        max_connections: config.opamp.max_connections,
-        metrics_need_token: config.metrics.auth == Auth::Token,
-        hosts: hosts(config),
-        public_url: config.admin.public_url.clone(),
-        proxy_auth: config.admin.proxy_auth,
-        opamp_path: config.opamp.path.clone(),
-        opamp_tls: config.opamp.tls.is_configured(),
-        dashboard,
-        limits: api::settings::Limits::default(),
-    }
-}
-
-/// Returns the allowed host names: `admin.hosts`, the node's name and its advertised addresses.
-fn hosts(config: &Config) -> Hosts {
-    if config.admin.tls.is_configured() {
-        return Hosts::Any;
-    }
-    let own = [
-        &config.node.name,
-        &config.opamp.advertise,
-        &config.peer.advertise,
-    ];
-    let own = own.into_iter().flatten();
-    let public = config
-        .admin
-        .public_url
-        .as_ref()
-        .and_then(|url| url.rsplit('/').next());
-    Hosts::named(
-        config
-            .admin
-            .hosts
-            .iter()
-            .chain(own)
-            .map(String::as_str)
-            .chain(public),
-    )
 }
 
 async fn upkeep(metrics: Metrics, stop: tokio_util::sync::CancellationToken) {

@@ -1,0 +1,53 @@
+//! Derives the settings of the REST API from the node's configuration.
+
+use std::time::Duration;
+
+use crate::api::hosts::Hosts;
+use crate::api::{self, Dashboard};
+use crate::config::{Auth, Config};
+
+pub(super) fn api_settings(config: &Config, dashboard: Dashboard) -> api::settings::Settings {
+    let ms = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
+    api::settings::Settings {
+        coalesce: config.live.coalesce,
+        agents_enroll: config.opamp.auth == Some(Auth::Token),
+        ownership_ttl_ms: ms(config.dispatch.ownership_ttl),
+        voters_max: config.cluster.voters,
+        max_connections: config.opamp.max_connections,
+        metrics_need_token: config.metrics.auth == Auth::Token,
+        hosts: hosts(config),
+        public_url: config.admin.public_url.clone(),
+        proxy_auth: config.admin.proxy_auth,
+        opamp_path: config.opamp.path.clone(),
+        opamp_tls: config.opamp.tls.is_configured(),
+        dashboard,
+        limits: api::settings::Limits::default(),
+    }
+}
+
+/// Returns the allowed host names: `admin.hosts`, the node's name and its advertised addresses.
+fn hosts(config: &Config) -> Hosts {
+    if config.admin.tls.is_configured() {
+        return Hosts::Any;
+    }
+    let own = [
+        &config.node.name,
+        &config.opamp.advertise,
+        &config.peer.advertise,
+    ];
+    let own = own.into_iter().flatten();
+    let public = config
+        .admin
+        .public_url
+        .as_ref()
+        .and_then(|url| url.rsplit('/').next());
+    Hosts::named(
+        config
+            .admin
+            .hosts
+            .iter()
+            .chain(own)
+            .map(String::as_str)
+            .chain(public),
+    )
+}
