@@ -135,7 +135,11 @@ async fn changes_are_merged_and_only_the_last_event_of_a_batch_has_an_id() {
             .map(|event| number_of(&event["object"]))
             .eq(1..=600)
     );
-    assert_eq!(client.text.matches("\nid: ").count(), 1);
+    assert_eq!(
+        client.text.matches("\nid: ").count(),
+        2,
+        "the start and one batch"
+    );
     assert!(client.text.ends_with(&format!("}}\nid: {}\n\n", client.id)));
     let mut row = app.get("/agents?fields=row").await.ok(200)["items"][0].take();
     row.as_object_mut().unwrap().remove("last_seen");

@@ -163,11 +163,15 @@ fn a_removed_agent_keeps_its_enrollment_and_its_uid() {
         token: "b".into(),
         per_token_max: Some(1),
     };
-    let outcomes = log.batch(vec![one_each(4), one_each(5)]);
+    let outcomes = log.batch(vec![one_each(4), one_each(5), one_each(2)]);
     let full = refused(EnrollmentRefusal::TokenLimit);
     assert_eq!(
         outcomes,
-        [OpOutcome::Done, full],
+        [
+            OpOutcome::Done,
+            full,
+            refused(EnrollmentRefusal::TokenLimit)
+        ],
         "removed agents do not count"
     );
     assert_eq!(log.enrolled(3, "a"), refused(EnrollmentRefusal::Spent));
