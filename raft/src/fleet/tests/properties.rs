@@ -215,7 +215,8 @@ fn any_log_preserves_the_invariants() {
         let mut checked = Checked::default();
         if entries.len() % 4 != 0 {
             for entry in changing(entries.len() % 4 == 1) {
-                checked.apply(&entry);
+                let applied = checked.apply(&entry);
+                note(&Seen::default(), &recorded, &entry, &applied);
             }
         }
         for (mut entry, aimed) in entries {
