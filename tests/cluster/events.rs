@@ -1,4 +1,5 @@
 //! Lists and events of real nodes: every node shows the same, and a stream continues on another node.
+#![expect(clippy::unwrap_used, reason = "a panic shows where a test failed")]
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
