@@ -52,8 +52,9 @@ impl Reporter {
             sequence: 0,
             round: 1,
             healthy: true,
-            applied: Bytes::new(),
-            status: wire::RemoteConfigStatuses::Unset,
+            // an agent without any configuration would get the first version without slow start
+            applied: Bytes::from_static(b"earlier"),
+            status: wire::RemoteConfigStatuses::Applied,
             started_ns: 1,
         }
     }
