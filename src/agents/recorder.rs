@@ -110,7 +110,7 @@ impl LastReported {
         let before = pending.len();
         pending.retain(|pending| pending.digest.kind != digest.digest.kind);
         if pending.len() < before {
-            DropReason::Collapsed.count(1);
+            DropReason::Superseded.count(1);
         }
         pending.push(digest);
     }

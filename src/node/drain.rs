@@ -109,6 +109,7 @@ async fn drain(within: Duration, server: &AgentServer, parts: NodeTasks, why: St
         tracing::warn!("leadership and leases could not be handed over in time");
     }
     parts.opamp.stop();
+    let began_ms = server.clock.boot_ms();
     let sockets = within.mul_f64(SOCKETS_SHARE);
     if !parts.opamp.finished(sockets).await {
         tracing::warn!(
@@ -133,7 +134,10 @@ async fn drain(within: Duration, server: &AgentServer, parts: NodeTasks, why: St
     }
     // No more agent events can occur.
     server.history.close();
-    let written = tokio::time::timeout(rest / 2, server.history.written());
+    // History may use half of the time that the sockets did not need.
+    let used = Duration::from_millis(server.clock.boot_ms().saturating_sub(began_ms));
+    let unused = sockets.saturating_sub(used);
+    let written = tokio::time::timeout((rest + unused) / 2, server.history.written());
     let left = async { is_alone || tokio::time::timeout(rest / 2, leave(server)).await.is_ok() };
     let (written, has_left) = tokio::join!(written, left);
     if written.is_err() {

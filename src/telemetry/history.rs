@@ -9,7 +9,9 @@ use super::names;
 pub enum DropReason {
     /// The queue in memory was full.
     QueueFull,
-    /// A later event of the same agent and kind replaced it.
+    /// A later report replaced it while the claim of its session was pending.
+    Superseded,
+    /// The spool was full, and a later event of the same agent and kind replaced it.
     Collapsed,
     /// The spool was full, and the event was among the oldest.
     SpoolFull,
@@ -26,7 +28,8 @@ pub enum DropReason {
 }
 
 impl DropReason {
-    const ALL: [Self; 8] = [
+    const ALL: [Self; 9] = [
+        Self::Superseded,
         Self::QueueFull,
         Self::Collapsed,
         Self::SpoolFull,
@@ -40,6 +43,7 @@ impl DropReason {
     fn label(self) -> &'static str {
         match self {
             Self::QueueFull => "queue_full",
+            Self::Superseded => "superseded",
             Self::Collapsed => "collapsed",
             Self::SpoolFull => "spool_full",
             Self::SpoolFailed => "spool_failed",
