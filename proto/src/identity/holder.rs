@@ -38,6 +38,8 @@ const RECLAIMS_MAX: u8 = 3;
 const REUSED_ASKED: u8 = 4;
 /// After this many, the senders are taken to have equal descriptions.
 const REUSED_REPORTED: u8 = 12;
+/// Repeated polls within this time count once, because one agent may be retrying.
+const RETRIES_MS: u64 = 5_000;
 
 /// The action to take for a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -137,6 +139,8 @@ struct Contest {
     seniority: Seniority,
     /// Polls with a sequence number that was already used.
     reused: u8,
+    /// Until this time, repetitions of the last number do not count as reused.
+    retries_until_ms: u64,
     at_ms: u64,
 }
 
@@ -331,16 +335,18 @@ impl Holder {
 
     /// Handles a message on the connection of the holder. Over HTTP, it may come from any agent.
     fn continued(&mut self, sender: Sender, now_ms: u64) {
+        let contest = self.contest.as_ref();
+        let is_retry = Some(sender.sequence) == sender.previous
+            && contest.is_some_and(|contest| now_ms < contest.retries_until_ms);
         // A new process begins with 0 or 1.
         if sender.connection == POLLS
             && sender.sequence > 1
             && Some(sender.sequence) <= sender.previous
+            && !is_retry
         {
-            let since_ms = self
-                .contest
-                .as_ref()
-                .map_or(now_ms, |contest| contest.at_ms);
+            let since_ms = contest.map_or(now_ms, |contest| contest.at_ms);
             let contest = self.contest(since_ms);
+            contest.retries_until_ms = now_ms.saturating_add(RETRIES_MS);
             contest.reused = contest.reused.saturating_add(1);
         }
         if sender.fingerprint.is_none() {
@@ -348,7 +354,11 @@ impl Holder {
             return;
         }
         let is_other = self.fingerprint.is_some() && self.fingerprint != sender.fingerprint;
-        if is_other && (self.is_interrupted || sender.breaks_sequence()) {
+        // Clones that started together use the same numbers, so one seems to continue the sequence of the other.
+        let in_step = self.find(|agent| {
+            agent.fingerprint == sender.fingerprint && agent.sequence == self.sequence
+        });
+        if is_other && (self.is_interrupted || sender.breaks_sequence() || in_step.is_some()) {
             let alive = self.find(|agent| {
                 agent.fingerprint == sender.fingerprint
                     && (is_recent(agent.at_ms, now_ms) || sender.sequence > agent.sequence)
