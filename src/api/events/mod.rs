@@ -118,7 +118,9 @@ pub(crate) async fn subscribe(
             format_args!("this node already serves {max} event streams"),
         )
     })?;
-    if bus.head().is_none() {
+    // A new node publishes its first state before its cluster has a lineage.
+    let lineage = api.backend.view().fleet.meta().lineage;
+    if bus.head().is_none_or(|head| head.lineage != lineage) {
         api.publish().await?;
     }
     let header = request.headers().get("last-event-id");
