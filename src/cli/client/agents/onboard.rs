@@ -61,7 +61,7 @@ pub(super) async fn run(session: &Session, args: OnboardArgs) -> Result<(), CliE
     if args.no_wait {
         return Ok(());
     }
-    note("\nWaiting for the agent; Ctrl-C stops waiting.");
+    note("\nWaiting for the agent; Ctrl-C or --no-wait skips this.");
     let call = Call::get(&["agents"]).with("sort", Some("-last_change"));
     loop {
         let recent = session.client.get(call.clone()).await?;
