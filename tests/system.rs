@@ -1,6 +1,6 @@
 //! System tests: black-box tests that start the real program.
 //!
-//! The suites are modules of one binary, because they mostly wait and can do so at the same time. Run one suite with
+//! The suites are modules of one binary, so that their fixtures are compiled and linked once. Run one suite with
 //! `cargo test --test system cluster::`.
 #![expect(
     clippy::disallowed_methods,

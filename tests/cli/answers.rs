@@ -92,7 +92,7 @@ fn groups_can_be_created_listed_shown_and_deleted() {
     has(&changed, &["prod changed: env=prod", "nothing is assigned"]);
 
     let list = line(&node, "groups list").ok();
-    has(&list, &["\nprod  10        env=prod  -"]);
+    has(&list, &["\nprod  10        env=prod  nothing is assigned"]);
     let group = json(&node, "groups show prod");
     assert_eq!(group["priority"], 10);
     assert!(group["configuration"].is_null(), "{group}");

@@ -194,5 +194,5 @@ fn a_removed_record_is_reported_as_missing() {
         kv.batch(ops).expect("written");
         kv.flush().expect("flushed");
     });
-    has(&verified, &["broken at record 1: it is missing"]);
+    has(&verified, &["broken at record 1: the record is missing"]);
 }

@@ -137,7 +137,9 @@ fn every_request_about_members_is_recorded_once_and_all_nodes_report_the_lag() {
     let (status, back) = all.post(other, "/cluster/leader", &json!({"node_id": leader}));
     assert_eq!(status, 200, "{back}");
     all.led_by(leader, leader);
-    let (_, late) = all.keyed(leader, Method::POST, "/cluster/leader", Some(&form), "lead");
+    all.led_by(other, leader);
+    // a key belongs to the token that sent it
+    let (_, late) = all.keyed(other, Method::POST, "/cluster/leader", Some(&form), "lead");
     assert_eq!(
         late["leader_id"], leader,
         "a late repetition changes nothing"

@@ -79,7 +79,7 @@ fn a_joining_node_waits_for_the_member_in_its_token() {
             SOON,
             || {
                 let log = std::fs::read_to_string(home.join("serve.log")).unwrap_or_default();
-                (log.matches("not let in yet").count() >= 2).then_some(())
+                (log.matches("could not join the cluster yet").count() >= 2).then_some(())
             },
         );
         all.start_again(1);

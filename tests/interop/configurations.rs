@@ -138,7 +138,8 @@ async fn taken_back(version: &serde_json::Value, transport: Transport) {
     rest.post("/configurations/edge/versions", version)
         .await
         .ok(201);
-    let slowly = json!({"configuration": {"name": "edge"}, "pace": "slow-start"});
+    let slowly =
+        json!({"configuration": {"name": "edge"}, "pace": "slow-start", "allow_missing": true});
     rest.put("/groups/everyone", &slowly).await.ok(200);
     let agent = testbed
         .agent(

@@ -234,23 +234,20 @@ async fn the_disconnect_message_of_java_is_processed_over_http() {
 
 /// The Java client loses its first message over WebSocket, and the next one has no description.
 ///
-/// The agent is connected nevertheless, receives configurations for all agents, and reports its description with the
-/// following message.
+/// The agent is neither listed nor configured until it reports its description with the following message.
 #[tokio::test]
-async fn a_java_agent_is_served_before_it_has_reported_its_description() {
+async fn a_java_agent_is_served_once_it_has_reported_its_description() {
     let testbed = Testbed::new(&[]).await;
+    assign(&testbed, &pipeline("first")).await;
     let (agent, uid) = start(&testbed, Library::Java, Transport::WebSocket).await;
-    let record = until("the agent is connected", SOON, async || {
-        let agents = testbed.rest().agents().await;
-        let agent = agents
-            .into_iter()
-            .find(|agent| agent["state"] == "connected");
-        agent.ok_or_else(String::new)
+    until("the agent is counted as undescribed", SOON, async || {
+        let counts = testbed.rest().metric("ampora_agents_undescribed").await;
+        let is_counted = counts.iter().any(|(_, count)| *count > 0.0);
+        is_counted.then_some(()).ok_or_else(String::new)
     })
     .await;
-    assert_eq!(record["instance_uid"], uid, "{record:#}");
-    assert_eq!(record["agent_type"], "", "{record:#}");
-    assign(&testbed, &pipeline("first")).await;
+    assert!(testbed.rest().agents().await.is_empty());
+    agent.known(&testbed).await;
     let record = agent.applied(&testbed, &uid, "first").await;
     assert_described(&record, &uid, Library::Java, Transport::WebSocket);
 }

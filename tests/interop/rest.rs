@@ -97,8 +97,7 @@ impl Rest {
 
     /// Assigns the newest version of a configuration to all agents.
     pub(crate) async fn assign(&self, name: &str) -> Value {
-        let group =
-            json!({"selector": "*", "configuration": {"name": name}, "pace": "all-at-once"});
+        let group = json!({"selector": "*", "configuration": {"name": name}, "pace": "all-at-once", "allow_missing": true});
         let answer = self.put("/groups/everyone", &group).await;
         assert!(matches!(answer.status, 200 | 201), "{:#}", answer.body);
         answer.body

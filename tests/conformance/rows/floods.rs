@@ -66,10 +66,10 @@ fn silent_connections_make_room() {
 }
 
 fn silent_operators_make_room() {
-    const SEATS: usize = 1024;
+    const SLOTS: usize = 2048;
     let server = Server::start(&[]);
     let memory = server.peak_memory();
-    let silent: Vec<_> = (0..SEATS + 100)
+    let silent: Vec<_> = (0..SLOTS + 100)
         .map(|_| TcpStream::connect(server.admin).expect("a connection"))
         .collect();
     let mut held = Held::default();
@@ -81,7 +81,7 @@ fn silent_operators_make_room() {
     }
     assert!(cut(&server, "admin", "crowded") >= 100.0);
     let grown = server.peak_memory().saturating_sub(memory);
-    assert!(grown < 32 * 1024 * 1024, "{grown} bytes");
+    assert!(grown < SLOTS as u64 * 32 * 1024, "{grown} bytes");
     drop(silent);
 }
 

@@ -89,9 +89,7 @@ fn c_083_every_message_is_answered() {
 
 fn c_084_failure_is_said() {
     let server = Server::start(&["agents.max=2"]);
-    for via in BOTH {
-        Agent::introduced(&server, via);
-    }
+    let _connected = BOTH.map(|via| Agent::introduced(&server, via));
     for via in BOTH {
         let before = server.rejected("overload");
         let mut agent = Agent::new(&server, via);

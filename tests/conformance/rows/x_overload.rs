@@ -135,7 +135,7 @@ fn c_300_unavailable() {
 
 fn c_301_retry_in_nanoseconds() {
     let server = Server::start(&["agents.max=1"]);
-    Agent::introduced(&server, Via::WebSocket);
+    let _connected = Agent::introduced(&server, Via::WebSocket);
     for via in BOTH {
         let mut agent = Agent::new(&server, via);
         let error = agent.hello().error_response.expect("an error");

@@ -74,6 +74,7 @@ fn c_324_inbound_data_is_escaped_and_capped() {
     let server = Server::start(&["opamp.auth=token", "agents.max_per_token=2"]);
     let (_, token) = server.enrollment_token(&json!({}));
     let script = "<script>alert(1)</script>";
+    let mut connected = Vec::new();
     for via in BOTH {
         let mut agent = Agent::with_token(&server, via, say::uid(), &token);
         let long = "x".repeat(100_000);
@@ -92,6 +93,7 @@ fn c_324_inbound_data_is_escaped_and_capped() {
         let answer = http::once(server.admin, "GET", &path, &headers, b"");
         assert_eq!(answer.header("content-type"), Some("application/json"));
         assert_eq!(answer.header("x-content-type-options"), Some("nosniff"));
+        connected.push(agent);
     }
     let before = server.rejected("overload");
     for via in BOTH {
