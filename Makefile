@@ -9,8 +9,8 @@ DENY := $(TARGET)/tools/cargo-deny-$(DENY_VERSION)/bin/cargo-deny
 FUZZ_VERSION := 0.13.2
 FUZZER := $(TARGET)/tools/cargo-fuzz-$(FUZZ_VERSION)/bin/cargo-fuzz
 FUZZ_SECONDS ?= 30
-# More than there are cores: most tests wait for other processes.
-export RUST_TEST_THREADS ?= 6
+# Tests with real clients mostly wait, so more of them run at once than there are cores. The others keep a core busy.
+INTEROP := interop:: --test-threads 4
 # System tests that `nightly` runs and `test` leaves out.
 NIGHTLY_TESTS := crash::power_cuts:: interop::schemathesis::
 
@@ -68,7 +68,8 @@ test-build: web-tools
 	cargo test --workspace --locked --no-run
 
 test: test-build
-	cargo test --workspace --locked --no-fail-fast -- $(addprefix --skip ,$(NIGHTLY_TESTS))
+	cargo test --workspace --locked --no-fail-fast -- $(addprefix --skip ,interop:: $(NIGHTLY_TESTS))
+	cargo test --workspace --locked --test system -- $(INTEROP) $(addprefix --skip ,$(NIGHTLY_TESTS))
 	$(NPM) run check
 	$(NPM) test
 
@@ -88,7 +89,7 @@ screenshots: web-tools
 
 interop: tests/interop/build.sh
 	tests/interop/build.sh
-	cargo test --locked --test system -- interop::
+	cargo test --locked --test system -- $(INTEROP)
 
 # Fuzzes each target for FUZZ_SECONDS, starting from the stored corpus.
 fuzz: $(FUZZER)
