@@ -78,7 +78,7 @@ enum GrantResult {
 }
 
 impl AgentServer {
-    /// Claims the session unless this node owns it, and waits up to [`CLAIM_WAIT`].
+    /// Claims the session unless this node owns it, and waits up to `CLAIM_WAIT`.
     ///
     /// A slower claim continues in the background, and any offer follows when it is granted. The
     /// `first` report of a new agent is committed with the claim.
