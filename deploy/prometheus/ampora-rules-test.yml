@@ -60,3 +60,19 @@ tests:
             exp_annotations:
               summary: 2 agents do not run the configuration of their group.
               action: ampora groups list names the groups; ampora agents show AGENT shows the reason
+
+  - name: a certificate is reported 14 days before its end, which is a Unix time
+    interval: 5m
+    input_series:
+      - {series: 'ampora_tls_certificate_expiry_seconds{instance="a"}', values: '1213200x30'} # 14 days and an hour
+    alert_rule_test:
+      - eval_time: 30m
+        alertname: AmporaCertificateExpires
+        exp_alerts: []
+      - eval_time: 2h
+        alertname: AmporaCertificateExpires
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a}
+            exp_annotations:
+              summary: A certificate of a expires within 14 days.
+              action: replace the files; the node reads them while it runs

@@ -82,7 +82,7 @@ groups:
           action: raise opamp.max_connections, or add a node
 
       - alert: AmporaHistoryLost
-        expr: sum by (instance, reason) (rate(ampora_history_dropped_total[15m])) > 0
+        expr: sum by (instance, reason) (rate(ampora_history_dropped_total{reason!="superseded"}[15m])) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -90,7 +90,7 @@ groups:
           action: docs/operations.md explains each reason
 
       - alert: AmporaCertificateExpires
-        expr: ampora_tls_certificate_expiry_seconds < 14 * 86400
+        expr: ampora_tls_certificate_expiry_seconds - time() < 14 * 86400
         labels: {severity: warning}
         annotations:
           summary: "A certificate of {{ $labels.instance }} expires within 14 days."
