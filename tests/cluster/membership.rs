@@ -175,7 +175,7 @@ fn every_request_about_members_is_recorded_once_and_all_nodes_report_the_lag() {
     // the level was raised when the cluster was founded, so nothing changes
     assert_eq!(all.records(leader, "feature_level.set").len(), 0);
     let verified = all.run(leader, &["audit", "verify"]);
-    assert!(verified.contains("chain    whole"), "{verified}");
+    assert!(verified.contains("chain    intact"), "{verified}");
 }
 
 #[test]
