@@ -31,7 +31,7 @@ tidy:
 
 # Advisories are a separate target, because they need network access to a database.
 policy: $(DENY)
-	$(DENY) check bans licenses sources
+	$(DENY) check --hide-inclusion-graph bans licenses sources
 
 # Known vulnerabilities of dependencies. The last line says whether they were checked.
 advisories: $(DENY)
