@@ -105,7 +105,7 @@ fn changing(failed: bool) -> Vec<Entry> {
         opamp_address: text.clone(),
         admin_address: text.clone(),
     });
-    let claims = (0..3).map(|n| claim(n, None)).collect();
+    let claims = (0..3).map(|n| arrive(n, described("a"))).collect();
     let rules = RolloutRules {
         quarantine_failures: 1,
         confirm_timeout_ms: u64::MAX,
