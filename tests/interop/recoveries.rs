@@ -16,8 +16,8 @@ async fn running(testbed: &Testbed, settings: &Settings) -> (Supervisor, String)
     (supervisor, uid)
 }
 
-/// After a failure, the supervisor reports the previous version as applied. The server must not offer the failed
-/// version again.
+/// After a failure, the supervisor reports the previous version as applied. The server must show the agent as failed,
+/// and must not offer the version again.
 #[tokio::test]
 async fn a_supervisor_that_reverts_a_version_itself_is_not_offered_it_again() {
     let testbed = Testbed::new(&[]).await;
@@ -28,7 +28,7 @@ async fn a_supervisor_that_reverts_a_version_itself_is_not_offered_it_again() {
     testbed.rest().assign("edge").await;
     let is_back = |agent: &serde_json::Value| {
         let config = &agent["config"];
-        config["status"] == "applied"
+        config["status"] == "failed"
             && config["why"] == "failed"
             && config["reported_hash"] != config["desired_hash"]
             && agent["health"]["healthy"] == true
