@@ -23,6 +23,8 @@ async fn a_supervisor_that_reverts_a_version_itself_is_not_offered_it_again() {
     let testbed = Testbed::new(&[]).await;
     let mut settings = Settings::new(&testbed.server.opamp, Transport::WebSocket);
     settings.agent = &["automatic_config_rollback: true"];
+    // The rollback is reported after this time. From 6 s on, the server takes the agent for a slow one and retries once.
+    settings.apply = "4s";
     let (supervisor, uid) = running(&testbed, &settings).await;
     testbed.rest().version("edge", REFUSED).await;
     testbed.rest().assign("edge").await;
