@@ -105,7 +105,7 @@ SIMULATOR := $(TARGET)/sim/sim/ampora-chaos
 
 # Tokio accepts a seed only with `tokio_unstable`, which needs a separate build.
 simulator:
-	AMPORA_DASHBOARD=skip CARGO_TARGET_DIR=$(TARGET)/sim RUSTFLAGS="--cfg tokio_unstable" \
+	CARGO_TARGET_DIR=$(TARGET)/sim RUSTFLAGS="--cfg tokio_unstable" \
 		cargo build --locked --profile sim -p ampora-chaos --bin ampora-chaos --features mutants
 
 chaos: simulator
@@ -140,7 +140,7 @@ field:
 TROUBLE_AGENTS ?= 10000
 trouble: tests/postgres/servers.sh
 	tests/postgres/servers.sh
-	TROUBLE_AGENTS=$(TROUBLE_AGENTS) cargo test --locked --release --test system history::trouble -- --test-threads 1
+	TROUBLE_AGENTS=$(TROUBLE_AGENTS) cargo test --locked --release --test system history::outages:: -- --test-threads 1
 
 # Compares the instruction count of the hot path with the stored baseline.
 hotpath:
