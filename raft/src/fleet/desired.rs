@@ -20,6 +20,9 @@ const EMPTY: [BodyHash; 2] = [
     ]),
 ];
 
+/// The threshold that covers only the first batch of a rollout.
+pub const FIRST_BATCH_THRESHOLD: u64 = 1;
+
 /// The group of an agent, and the version that it should run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Desired {
@@ -54,6 +57,16 @@ impl Fleet {
         Desired { group, version }
     }
 
+    /// The position of an agent in a group's rollout of a version: 0 in the first batch, or else its [`placement`].
+    pub fn placement_in(&self, group: &str, uid: InstanceUid, hash: ConfigHash) -> u64 {
+        let open = self.open_rollout(group).filter(|open| open.to.hash == hash);
+        if open.is_some_and(|open| open.first_batch.binary_search(&uid).is_ok()) {
+            0
+        } else {
+            placement(uid, hash).max(FIRST_BATCH_THRESHOLD)
+        }
+    }
+
     /// The first version of a group, for an agent without any configuration. It does not wait for the rollout,
     /// because it has no working configuration to lose.
     fn first_version<'a>(&self, group: &'a Group, agent: &AgentRecord) -> Option<&'a VersionRef> {
@@ -77,7 +90,9 @@ impl Fleet {
     ) -> Option<&'a VersionRef> {
         let next = assignment.next.as_ref();
         let reached = next
-            .filter(|next| placement(agent.uid, next.hash) < assignment.threshold)
+            .filter(|next| {
+                self.placement_in(&group.name, agent.uid, next.hash) < assignment.threshold
+            })
             .filter(|next| has(agent, next) || !self.is_paused(&group.name));
         reached.or(assignment.settled.as_ref())
     }

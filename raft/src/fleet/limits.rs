@@ -101,6 +101,9 @@ pub const ROLLOUT_RECORDS_MAX: usize = 10_000;
 /// How long a rollout is kept after its end, in deadline time: 90 days.
 pub const ROLLOUT_KEPT_MS: u64 = 7_776_000_000;
 
+/// Agents in the first batch of a rollout. It has more than ten only while none of them has polled.
+pub const FIRST_BATCH_MAX: usize = 80;
+
 /// Different error messages that one rollout stores. Others are counted with the last one.
 pub const FAILURE_MESSAGES_MAX: usize = 8;
 

@@ -82,7 +82,7 @@ use immutable_chunkmap::map::Map;
 use immutable_chunkmap::set::Set;
 
 pub use create_dispatch::can_take;
-pub use desired::{Desired, placement};
+pub use desired::{Desired, FIRST_BATCH_THRESHOLD, placement};
 pub use diff::changed_keys;
 pub use enrollment::{EnrollmentCheck, EnrollmentLimits};
 pub use found::{FEATURE_LEVEL, MEMBERS_LEVEL, SAFETY_LEVEL};

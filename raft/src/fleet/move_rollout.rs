@@ -2,11 +2,13 @@
 
 use std::sync::Arc;
 
-use super::Fleet;
 use super::context::Context;
+use super::limits::FIRST_BATCH_MAX;
+use super::{FIRST_BATCH_THRESHOLD, Fleet};
+use crate::ids::InstanceUid;
 use crate::outcome::{Outcome, Rejection};
 use crate::proposal::{MoveRollout, RolloutMove};
-use crate::records::{Assignment, Group};
+use crate::records::{Assignment, Candidate, Group, RolloutRecord};
 
 impl Fleet {
     pub(super) fn move_rollout(
@@ -15,7 +17,7 @@ impl Fleet {
         given: &MoveRollout,
     ) -> Result<Outcome, Rejection> {
         let moved = || Rejection::RolloutMoved(Arc::clone(&given.group));
-        let group = self.groups.get(&given.group).ok_or_else(moved)?;
+        let group = self.groups.get(&given.group).cloned().ok_or_else(moved)?;
         let rollout = self.rollouts.get(&given.group).ok_or_else(moved)?;
         if rollout.revision != given.seen {
             return Err(moved());
@@ -26,7 +28,6 @@ impl Fleet {
         let candidate = rollout.candidate.as_mut().ok_or_else(moved)?;
         let is_under_way = candidate.settled_at_ms.is_none() && Some(candidate.hash) == next;
         if let RolloutMove::Count { unhealthy, members } = &given.to {
-            let group = Arc::clone(group);
             return self.count_failures(cx, &group, rollout, unhealthy, *members);
         }
         if !is_under_way || self.is_paused(&given.group) {
@@ -34,6 +35,16 @@ impl Fleet {
         }
         let assignment = match given.to {
             RolloutMove::Count { .. } => return Err(moved()),
+            RolloutMove::FirstBatch(ref agents) => {
+                if assignment.threshold > FIRST_BATCH_THRESHOLD {
+                    return Err(moved());
+                }
+                self.set_first_batch(cx, &group.name, candidate, agents)?;
+                Assignment {
+                    threshold: FIRST_BATCH_THRESHOLD,
+                    ..assignment.clone()
+                }
+            }
             RolloutMove::Window { threshold, size } => {
                 if threshold < assignment.threshold {
                     return Err(moved());
@@ -59,10 +70,41 @@ impl Fleet {
         };
         let group = Group {
             assignment: Some(assignment),
-            ..(**group).clone()
+            ..(*group).clone()
         };
         self.put_group_record(cx, Arc::new(group));
         self.put_rollout(cx, rollout);
         Ok(Outcome::Done)
+    }
+
+    /// Replaces the first batch. Its time to confirm starts again only if it gains an agent.
+    fn set_first_batch(
+        &mut self,
+        cx: &mut Context<'_>,
+        group: &Arc<str>,
+        candidate: &mut Candidate,
+        agents: &[InstanceUid],
+    ) -> Result<(), Rejection> {
+        if agents.len() > FIRST_BATCH_MAX {
+            return Err(Rejection::TooLarge("agents".into()));
+        }
+        let open = self
+            .open_rollout(group)
+            .filter(|open| open.to.hash == candidate.hash);
+        let open = open.ok_or_else(|| Rejection::RolloutMoved(Arc::clone(group)))?;
+        if candidate.size == 0 || agents.iter().any(|uid| !open.first_batch.contains(uid)) {
+            candidate.opened_at_ms = cx.time_ms;
+            candidate.opened_ms = cx.wall_ms;
+        }
+        let mut first_batch = agents.to_vec();
+        first_batch.sort_unstable();
+        first_batch.dedup();
+        candidate.size = u32::try_from(first_batch.len()).unwrap_or(u32::MAX);
+        let record = RolloutRecord {
+            first_batch,
+            ..(**open).clone()
+        };
+        self.put_rollout_record(cx, record);
+        Ok(())
     }
 }

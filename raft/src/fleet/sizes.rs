@@ -103,6 +103,7 @@ fn origin_bytes(origin: &Origin) -> usize {
 fn move_bytes(to: &RolloutMove) -> usize {
     match to {
         RolloutMove::Count { unhealthy, .. } => NUMBER + unhealthy.len() * UID,
+        RolloutMove::FirstBatch(agents) => NUMBER + agents.len() * UID,
         RolloutMove::Window { .. } | RolloutMove::Settle => 0,
     }
 }

@@ -117,7 +117,7 @@ impl Proposal {
             | Self::SweepTokens { .. } => 1,
             Self::MoveRollout(step) => match step.to {
                 RolloutMove::Window { .. } | RolloutMove::Settle => 1,
-                RolloutMove::Count { .. } => SAFETY_LEVEL,
+                RolloutMove::Count { .. } | RolloutMove::FirstBatch(_) => SAFETY_LEVEL,
             },
             Self::CreateJoinToken { .. }
             | Self::RemoveNode { .. }

@@ -38,6 +38,9 @@ pub enum RolloutMove {
         /// The number of connected group members.
         members: u32,
     },
+    /// Offers the next version to exactly these agents, at most [`crate::fleet::limits::FIRST_BATCH_MAX`]. It may be
+    /// repeated until the first [`Self::Window`]. Requires [`crate::fleet::SAFETY_LEVEL`].
+    FirstBatch(Vec<InstanceUid>),
 }
 
 /// See [`super::Proposal::ForgetFailures`].

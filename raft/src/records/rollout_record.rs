@@ -1,7 +1,7 @@
 //! The records of rollouts: each describes one change of what a group runs.
 //!
-//! They are for display. [`super::Rollout`] determines which agents get a version, except that a paused rollout makes
-//! no further offers. Records are kept when their agents and groups are removed.
+//! They are mostly for display. [`super::Rollout`] determines which agents get a version; a record only names the first
+//! batch and can pause offers. Records are kept when their agents and groups are removed.
 
 use std::sync::Arc;
 
@@ -41,6 +41,8 @@ pub struct RolloutRecord {
     /// The error messages of failed agents, in the order in which they first occurred. At most
     /// [`crate::fleet::limits::FAILURE_MESSAGES_MAX`].
     pub failures: Vec<RolloutFailure>,
+    /// The agents that get the version first, sorted. At most [`crate::fleet::limits::FIRST_BATCH_MAX`].
+    pub first_batch: Vec<InstanceUid>,
 }
 
 impl RolloutRecord {

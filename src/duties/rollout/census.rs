@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ampora_raft::fleet::{Fleet, placement};
+use ampora_raft::fleet::{FIRST_BATCH_THRESHOLD, Fleet};
 use ampora_raft::ids::{ConfigHash, InstanceUid};
 use ampora_raft::records::{
     AgentRecord, Candidate, ReleaseReason, RolloutRecord, Session, Transport,
@@ -27,7 +27,7 @@ pub struct Census {
     pub connected: u32,
     /// Connected members that are unhealthy since they were sent the version.
     pub unhealthy: Vec<(InstanceUid, UnhealthyPeriod)>,
-    /// Members that failed with this version in an earlier rollout, by placement.
+    /// Members that failed with this version in an earlier rollout, with their placements.
     pub stale: Vec<(u64, InstanceUid)>,
     /// The progress counts of the open rollout.
     pub tally: ProgressCounts,
@@ -56,8 +56,7 @@ pub async fn take(fleet: &Fleet, now_ms: u64) -> BTreeMap<Arc<str>, Census> {
     for census in groups.values_mut() {
         census
             .members
-            .sort_unstable_by_key(|member| member.placement);
-        census.stale.sort_unstable();
+            .sort_unstable_by_key(|member| (member.placement, member.uid));
     }
     groups
 }
@@ -86,20 +85,24 @@ fn add_member(
         return;
     };
     let session = fleet.valid_session(record);
-    let placement = placement(record.uid, candidate.hash);
+    let placement = fleet.placement_in(&group.name, record.uid, candidate.hash);
     if is_stale(record, candidate) {
         census.stale.push((placement, record.uid));
     }
     let period = session.and_then(|session| unhealthy_period(record, session, candidate));
     let status = match session {
         Some(session) => Some(status(record, session, candidate, period.is_some())),
-        None => status_of_absent(record, candidate),
+        None => status_of_absent(record, candidate, placement),
     };
     census.connected += u32::from(session.is_some());
     census
         .unhealthy
         .extend(period.map(|period| (record.uid, period)));
-    let member = status.map(|status| RolloutMember { placement, status });
+    let member = status.map(|status| RolloutMember {
+        uid: record.uid,
+        placement,
+        status,
+    });
     census.members.extend(member);
 }
 
@@ -120,8 +123,9 @@ fn member_progress(
         .is_some_and(|(session, candidate)| unhealthy_period(record, session, candidate).is_some());
     let has_failed = candidate.is_some_and(|candidate| candidate.failed.contains(&record.uid));
     let since_ms = candidate.map_or(open.changed_at_ms, |candidate| candidate.opened_at_ms);
-    let is_earlier =
-        candidate.is_some_and(|candidate| placement(record.uid, hash) < candidate.base);
+    let is_earlier = candidate.is_some_and(|candidate| {
+        fleet.placement_in(&open.group, record.uid, hash) < candidate.base
+    });
     let ends_ms = since_ms.saturating_add(fleet.rollout_rules().confirm_timeout_ms);
     MemberProgress {
         is_connected: session.is_some(),
@@ -154,13 +158,25 @@ fn status(
 ///
 /// It only counts if it received the version and left during the current batch, since the version
 /// may be the cause. A confirmed agent that disconnected cleanly stays confirmed.
-fn status_of_absent(record: &AgentRecord, candidate: &Candidate) -> Option<MemberStatus> {
+///
+/// While the first batch is open, its agents keep their places if they may have received the version.
+/// A node that dies cannot record the offers that it has just made.
+fn status_of_absent(
+    record: &AgentRecord,
+    candidate: &Candidate,
+    placement: u64,
+) -> Option<MemberStatus> {
     let left_ms = record.released.map(|released| released.at_ms);
     let is_gone = left_ms.is_some_and(|left_ms| left_ms < candidate.opened_at_ms);
-    if candidate.size == 0 || is_gone || !has_seen(record, candidate.hash) {
+    let reason = record.released.map(|released| released.reason);
+    let counts = if placement < FIRST_BATCH_THRESHOLD && candidate.base == 0 {
+        has_seen(record, candidate.hash) || matches!(reason, None | Some(ReleaseReason::OwnerDied))
+    } else {
+        has_seen(record, candidate.hash) && !is_gone
+    };
+    if candidate.size == 0 || !counts {
         return None;
     }
-    let reason = record.released.map(|released| released.reason);
     let is_done = is_confirmed(record, candidate.hash) && reason == Some(ReleaseReason::Goodbye);
     Some(match candidate.failed.contains(&record.uid) {
         true => MemberStatus::Failed,

@@ -173,6 +173,7 @@ async fn advance_group(
     let decision = plan(&PlannerInput {
         members: &census.members,
         threshold,
+        has_record: open.is_some_and(|open| open.to.hash == candidate.hash),
         candidate,
         timeout_ms,
         since_ms: candidate.opened_at_ms.max(watched_since_ms),
@@ -219,16 +220,17 @@ async fn carry_out(
         Decision::Wait { until_ms, .. } => return until_ms,
         Decision::Move(to) => to,
     };
-    if let RolloutMove::Window { threshold, .. } = to {
-        let reached = census
-            .stale
-            .partition_point(|(place, _)| *place < threshold);
-        for some in census.stale[..reached].chunks(FORGET_MAX) {
-            let agents = some.iter().map(|(_, uid)| *uid).collect();
-            let forget = Proposal::ForgetFailures(ForgetFailures { hash, agents });
-            if !propose(lease, name, forget).await {
-                return Some(now_ms + RETRY_MS);
-            }
+    let reached = census.stale.iter().filter(|(placement, uid)| match &to {
+        RolloutMove::Window { threshold, .. } => placement < threshold,
+        RolloutMove::FirstBatch(agents) => agents.contains(uid),
+        RolloutMove::Settle | RolloutMove::Count { .. } => false,
+    });
+    let reached: Vec<_> = reached.map(|(_, uid)| *uid).collect();
+    for chunk in reached.chunks(FORGET_MAX) {
+        let agents = chunk.to_vec();
+        let forget = Proposal::ForgetFailures(ForgetFailures { hash, agents });
+        if !propose(lease, name, forget).await {
+            return Some(now_ms + RETRY_MS);
         }
     }
     let step = Proposal::MoveRollout(MoveRollout {

@@ -5,9 +5,15 @@
 //! confirmed: it doubles if all did, and stays the same if none did. A batch that has shrunk below
 //! ten agents is evaluated together with the preceding agents.
 //!
+//! Until an agent has confirmed the version, the batch is a list of agents. A threshold would also
+//! cover any number of agents that connect later.
+//!
 //! A polling agent can be dead for minutes without being noticed, so it only counts from its first
 //! request after the batch was opened.
 
+use ampora_raft::fleet::FIRST_BATCH_THRESHOLD;
+use ampora_raft::fleet::limits::FIRST_BATCH_MAX;
+use ampora_raft::ids::InstanceUid;
 use ampora_raft::proposal::RolloutMove;
 use ampora_raft::records::Candidate;
 
@@ -41,6 +47,8 @@ pub enum MemberStatus {
 /// A member that accepts remote configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RolloutMember {
+    /// The agent.
+    pub uid: InstanceUid,
     /// Its position in the rollout order.
     pub placement: u64,
     /// Its status.
@@ -54,6 +62,8 @@ pub struct PlannerInput<'a> {
     pub members: &'a [RolloutMember],
     /// Agents placed below this value are offered the next version.
     pub threshold: u64,
+    /// Whether the rollout has a record to hold its first batch. Older feature levels have none.
+    pub has_record: bool,
     /// The candidate version and its current batch.
     pub candidate: &'a Candidate,
     /// The time that a batch has to confirm.
@@ -96,6 +106,43 @@ struct BatchCounts {
 
 /// Decides the next step of a rollout.
 pub fn plan(input: &PlannerInput<'_>) -> Decision {
+    let decision = plan_by_threshold(input);
+    let covered = input
+        .members
+        .partition_point(|member| member.placement < input.threshold);
+    let batch = &input.members[..covered];
+    let is_proven = input.threshold > FIRST_BATCH_THRESHOLD
+        || batch
+            .iter()
+            .any(|member| member.status == MemberStatus::Confirmed);
+    if is_proven || !input.has_record {
+        return decision;
+    }
+    let step = |members: &[RolloutMember]| {
+        let agents = members.iter().map(|member| member.uid).collect();
+        Decision::Move(RolloutMove::FirstBatch(agents))
+    };
+    // A batch that has grown in search of a live agent shrinks again when it has found one.
+    let (reached, unreached): (Vec<RolloutMember>, Vec<_>) = batch
+        .iter()
+        .partition(|member| member.status != MemberStatus::NotPolled);
+    let needed = reached.len().max(FIRST_BATCH);
+    if !reached.is_empty() && covered > needed {
+        return step(&[reached, unreached].concat()[..needed]);
+    }
+    match decision {
+        Decision::Move(RolloutMove::Window { .. }) if covered >= FIRST_BATCH_MAX => {
+            wait(None, true)
+        }
+        Decision::Move(RolloutMove::Window { size, .. }) => {
+            step(&input.members[..FIRST_BATCH_MAX.min(size as usize)])
+        }
+        Decision::Move(_) | Decision::Wait { .. } => decision,
+    }
+}
+
+/// Decides when the rollout grows, and to how many agents.
+fn plan_by_threshold(input: &PlannerInput<'_>) -> Decision {
     let total = input.members.len();
     let batch = count(input);
     let ends_ms = input.since_ms.saturating_add(input.timeout_ms);

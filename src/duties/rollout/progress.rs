@@ -211,6 +211,7 @@ mod tests {
                 ..RolloutCounts::default()
             },
             failures: Vec::new(),
+            first_batch: Vec::new(),
         }
     }
 

@@ -2,7 +2,7 @@
 //!
 //! A group has at most one open rollout. It starts when an operator changes the version that the group should run. It
 //! ends when a later one replaces it, when it has been rolled back, or when the task `rollout` reports that it has
-//! finished. The steps themselves are in `arrange`, `move_rollout` and `inject_failure`.
+//! finished. The steps themselves are in `assignment`, `move_rollout` and `rollout_failures`.
 
 mod failures;
 mod note;
@@ -152,6 +152,7 @@ impl Fleet {
             changed_at_ms: cx.time_ms,
             counts: RolloutCounts::default(),
             failures: Vec::new(),
+            first_batch: Vec::new(),
         };
         self.put_rollout_record(cx, record);
         self.drop_old_rollouts(cx);

@@ -226,6 +226,7 @@ fn rollouts() -> BoxedStrategy<Proposal> {
         3 => (any::<u64>(), any::<u32>())
             .prop_map(|(threshold, size)| RolloutMove::Window { threshold, size }),
         1 => Just(RolloutMove::Settle),
+        1 => vec(agent(), 0..4).prop_map(RolloutMove::FirstBatch),
         1 => (vec(agent(), 0..4), any::<u32>())
             .prop_map(|(unhealthy, members)| RolloutMove::Count { unhealthy, members }),
     ];

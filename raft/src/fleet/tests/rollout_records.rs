@@ -1,6 +1,6 @@
 //! The records of rollouts: start, counters and end.
 
-use super::rollout::{all, moved, put, revert, says, settled, wanted};
+use super::rollout::{all, moved, put, revert, says, settled, step, wanted};
 use super::*;
 use crate::fleet::FEATURE_LEVEL;
 use crate::fleet::limits::{ROLLOUT_KEPT_MS, ROLLOUT_RECORDS_MAX};
@@ -254,4 +254,35 @@ fn a_configuration_can_be_removed_unless_a_group_uses_it() {
     assert!(log.fleet.configuration("edge").is_none() && log.fleet.body(&hash(1)).is_none());
     assert!(matches!(log.outcome(revert()), Outcome::Rejected(_)));
     assert_eq!(log.version("edge", 1), 1);
+}
+
+#[test]
+fn only_the_named_agents_are_in_the_first_batch() {
+    let mut log = settled_with_records();
+    put(&mut log, 2, Pace::SlowStart);
+    let first_batch =
+        |numbers: &[u64]| RolloutMove::FirstBatch(numbers.iter().copied().map(uid).collect());
+    moved(&mut log, first_batch(&[3, 1]));
+    assert_eq!(wanted(&log), [2, 1, 2, 1].map(Some));
+    moved(&mut log, first_batch(&[1, 2]));
+    assert_eq!(wanted(&log), [2, 2, 1, 1].map(Some));
+    let too_many = log.outcome(step(&log, first_batch(&[1; 81])));
+    assert!(matches!(
+        too_many,
+        Outcome::Rejected(Rejection::TooLarge(_))
+    ));
+
+    moved(
+        &mut log,
+        RolloutMove::Window {
+            threshold: 2,
+            size: 2,
+        },
+    );
+    let late = log.outcome(step(&log, first_batch(&[3])));
+    assert!(matches!(
+        late,
+        Outcome::Rejected(Rejection::RolloutMoved(_))
+    ));
+    assert_eq!(wanted(&log), [2, 2, 1, 1].map(Some));
 }

@@ -17,10 +17,11 @@ fn candidate(base: u64, size: u32) -> Candidate {
 
 /// Members at the placements 10, 20, 30 and so on.
 fn members(statuses: &[MemberStatus]) -> Vec<RolloutMember> {
-    let places = (1..).map(|place| place * 10);
+    let places = (1_u64..).map(|place| place * 10);
     places
         .zip(statuses)
         .map(|(placement, status)| RolloutMember {
+            uid: InstanceUid::from_u128(u128::from(placement)),
             placement,
             status: *status,
         })
@@ -34,6 +35,7 @@ fn decide(statuses: &[MemberStatus], done: u64, covered: u64, now_ms: u64) -> De
     plan(&PlannerInput {
         members: &members,
         threshold: covered * 10 + u64::from(covered > 0),
+        has_record: false,
         candidate: &candidate(
             done * 10 + u64::from(done > 0),
             u32::try_from(covered).expect("small"),
@@ -171,6 +173,48 @@ fn version_that_no_agent_runs_does_not_settle() {
     assert_eq!(mixed, Decision::Move(RolloutMove::Settle));
 }
 
+/// Runs the planner while the first `covered` members are the first batch.
+fn decide_first(statuses: &[MemberStatus], covered: u32, now_ms: u64) -> Decision {
+    let mut members = members(statuses);
+    for member in &mut members[..covered as usize] {
+        member.placement = 0;
+    }
+    plan(&PlannerInput {
+        members: &members,
+        threshold: u64::from(covered > 0),
+        has_record: true,
+        candidate: &candidate(0, covered),
+        timeout_ms: TIMEOUT_MS,
+        since_ms: 0,
+        complete_since_ms: Some(0),
+        now_ms,
+    })
+}
+
+fn named(numbers: impl Iterator<Item = u128>) -> Decision {
+    let agents = numbers.map(|number| InstanceUid::from_u128(number * 10));
+    Decision::Move(RolloutMove::FirstBatch(agents.collect()))
+}
+
+#[test]
+fn agents_are_named_until_one_confirms() {
+    assert_eq!(decide_first(&[WAITS; 400], 0, 0), named(1..=10));
+    assert_eq!(decide_first(&[WAITS; 5], 1, TIMEOUT_MS), named(1..=2));
+    let confirmed = then(&[(DONE, 10), (WAITS, 390)]);
+    assert_eq!(decide_first(&confirmed, 10, SOON), batch(20));
+}
+
+#[test]
+fn the_first_batch_exceeds_ten_agents_only_until_one_polls() {
+    assert_eq!(decide_first(&[QUIET; 400], 10, QUIET_MS), named(1..=20));
+    assert_eq!(decide_first(&[QUIET; 400], 80, QUIET_MS), wait(None, true));
+    let one = then(&[(QUIET, 14), (WAITS, 1), (QUIET, 385)]);
+    assert_eq!(
+        decide_first(&one, 20, 0),
+        named([15].into_iter().chain(1..=9))
+    );
+}
+
 fn status() -> impl Strategy<Value = MemberStatus> {
     prop_oneof![
         Just(MemberStatus::Confirmed),
@@ -215,7 +259,7 @@ proptest! {
                 prop_assert!(statuses.contains(&MemberStatus::Confirmed));
                 prop_assert!(now_ms >= TIMEOUT_MS || !has(MemberStatus::Waiting));
             }
-            Decision::Move(RolloutMove::Count { .. }) => prop_assert!(false, "the planner does not count failures"),
+            Decision::Move(step @ (RolloutMove::Count { .. } | RolloutMove::FirstBatch(_))) => prop_assert!(false, "{:?}", step),
             Decision::Wait { until_ms, .. } => prop_assert!(until_ms.is_none_or(|until| until > now_ms)),
         }
     }

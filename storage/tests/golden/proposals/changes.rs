@@ -56,7 +56,8 @@ pub(super) fn rollouts() -> Vec<Proposal> {
         unhealthy: vec![uid(1), uid(2)],
         members: 300,
     };
-    let mut all: Vec<_> = [window, RolloutMove::Settle, count]
+    let first_batch = RolloutMove::FirstBatch(vec![uid(1), uid(2)]);
+    let mut all: Vec<_> = [window, RolloutMove::Settle, count, first_batch]
         .map(|to| {
             Proposal::MoveRollout(MoveRollout {
                 group: "edge".into(),

@@ -100,6 +100,7 @@ pub(super) fn records() -> Vec<Row> {
                 agents: 3,
                 examples: vec![uid(1), uid(2)],
             }],
+            first_batch: vec![uid(1)],
         })
     });
     let outcomes = [
