@@ -43,7 +43,7 @@ impl Events {
     }
 
     /// Returns the next batch, or `None` at the end of the stream.
-    fn batch(&mut self) -> Option<Vec<Value>> {
+    fn batch(&mut self, awaited: &str) -> Option<Vec<Value>> {
         let (mut events, mut comments) = (Vec::new(), 0);
         for line in (&mut self.reader).lines() {
             match line.unwrap().split_once(": ") {
@@ -57,7 +57,7 @@ impl Events {
                 Some(("", _)) => comments += 1,
                 _ => {}
             }
-            assert!(comments < COMMENTS_MAX, "the expected event did not come");
+            assert!(comments < COMMENTS_MAX, "still waiting for {awaited}");
         }
         None
     }
@@ -66,7 +66,10 @@ impl Events {
     fn expect(&mut self, expected: &[(&str, Value)]) {
         let mut missing = expected.to_vec();
         while !missing.is_empty() {
-            for event in self.batch().expect("the stream is open") {
+            for event in self
+                .batch(&format!("{missing:?}"))
+                .expect("the stream is open")
+            {
                 assert_ne!(event["kind"], "resync", "{event}");
                 missing.retain(|(kind, fields)| {
                     let mut fields = fields.as_object().unwrap().iter();
@@ -78,7 +81,7 @@ impl Events {
     }
 
     fn expect_end(mut self) {
-        while self.batch().is_some() {}
+        while self.batch("the end").is_some() {}
     }
 }
 
@@ -104,7 +107,8 @@ fn viewer(all: &Cluster, slots: &[u64]) -> (String, String) {
 
 #[test]
 fn a_stream_continues_on_another_node_after_the_leader_is_killed() {
-    let mut all = Cluster::three_with(&["opamp.auth=open"]);
+    // With short batches, a node often publishes the new leader before it applies an entry of the new term.
+    let mut all = Cluster::three_with(&["opamp.auth=open", "live.coalesce_ms=20"]);
     let (token, token_path) = viewer(&all, &[1, 2, 3]);
     let leader = all.leader(1);
     let other = all.other(leader);
@@ -190,7 +194,7 @@ fn a_single_node_counts_its_streams_and_ends_them_when_it_stops() {
     events.expect_end();
     all.start_again(1);
     let batch = Events::open(all.node(1), &token, "group.*", &last_id)
-        .batch()
+        .batch("any event")
         .unwrap();
     // The node has the change as an event only if it was still replaying its log when it began to publish.
     assert!(

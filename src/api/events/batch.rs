@@ -33,6 +33,10 @@ impl Observation {
         }
     }
 
+    pub(super) fn id(&self) -> EventId {
+        EventId::of(&self.index, self.leadership().map_or(0, |(_, term)| term))
+    }
+
     /// Returns `true` if there can be no event between the two.
     pub(super) fn is_same_as(&self, other: &Self) -> bool {
         let [a, b] =
@@ -69,8 +73,8 @@ pub(super) fn between(
     new: &Observation,
     agents: Vec<AgentChange>,
 ) -> EventBatch {
-    let (from_index, id) = (old.index.applied_index, EventId::of(&new.index));
-    let touched = api.journal.take(from_index, id.index);
+    let (from, id) = (old.id(), new.id());
+    let touched = api.journal.take(from.index, id.index);
     let is_journal_complete = touched.is_some();
     let mut builder = BatchBuilder {
         old,
@@ -78,7 +82,7 @@ pub(super) fn between(
         events: Vec::new(),
         unreported: touched.unwrap_or_default(),
     };
-    let mut has_unlogged = from_index == id.index;
+    let mut has_unlogged = from.index == id.index;
     builder.add_cluster();
     has_unlogged |= !builder.events.is_empty();
     builder.add_configurations();
@@ -103,7 +107,7 @@ pub(super) fn between(
             .is_some_and(|record| !record.is_described())
     };
     EventBatch {
-        from_index,
+        from,
         id,
         wall_ms: new.now.wall_ms,
         has_unlogged: has_unlogged && !builder.events.is_empty(),

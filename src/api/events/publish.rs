@@ -59,7 +59,7 @@ impl Api {
         let bus = &self.live.bus;
         let mut published = bus.published.lock().await;
         let new = Arc::new(Observation::new(self, self.index().await?));
-        let (id, wall_ms) = (EventId::of(&new.index), new.now.wall_ms);
+        let (id, wall_ms) = (new.id(), new.now.wall_ms);
         let sample = HealthSample {
             healthy: new.index.count(Condition::Healthy),
             unhealthy: new.index.count(Condition::Unhealthy),
@@ -67,9 +67,7 @@ impl Api {
         };
         self.live.trend.lock().record(wall_ms, sample);
         let batch = match &*published {
-            Some(old) if EventId::of(&old.index).lineage == id.lineage => {
-                self.compare(old, &new).await?
-            }
+            Some(old) if old.id().lineage == id.lineage => self.compare(old, &new).await?,
             Some(_) | None => {
                 bus.ring.send_modify(|ring| ring.reset(id));
                 None

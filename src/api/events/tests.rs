@@ -10,6 +10,7 @@ use http::{Method, Request};
 use serde_json::{Value, json};
 use tower::ServiceExt;
 
+use crate::api::backend::MemberStep;
 use crate::api::extract::ClientAddr;
 use crate::api::settings::Settings;
 use crate::api::testing::TestApp;
@@ -274,6 +275,23 @@ async fn a_change_without_a_log_entry_is_not_missed() {
 }
 
 #[tokio::test]
+async fn a_new_leader_is_not_missed_by_a_client_whose_id_has_a_later_time() {
+    let (a, b) = two_nodes().await;
+    a.agent(1, &[]);
+    publish(&b).await;
+    a.advance_fleet_time(200);
+    publish(&a).await;
+    let mut client = Client::open(&a, "").await;
+    client.events().await;
+    b.memory.apply_step(MemberStep::Lead(None));
+    publish(&b).await;
+    for expected in [&["leader.changed"][..], &[]] {
+        client = Client::open(&b, &format!("kinds=leader.*&after={}", client.id)).await;
+        assert_eq!(client.lines().await, expected);
+    }
+}
+
+#[tokio::test]
 async fn slow_clients_and_unusable_ids_get_a_resync() {
     let mut settings = Settings::default();
     settings.limits.event_bytes = 4_000;
@@ -289,7 +307,7 @@ async fn slow_clients_and_unusable_ids_get_a_resync() {
     for (id, expected) in [
         (&*client.id, "resync expired"),
         ("17", "resync expired"),
-        ("b2-9-0", "resync restored"),
+        ("b2-9-0-1", "resync restored"),
     ] {
         assert_eq!(
             Client::open(&app, &format!("after={id}"))

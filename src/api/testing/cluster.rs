@@ -52,7 +52,7 @@ impl MemoryBackend {
         Ok(())
     }
 
-    pub(super) fn apply_step(&self, step: MemberStep) {
+    pub(crate) fn apply_step(&self, step: MemberStep) {
         let mut state = self.state.lock();
         if let MemberStep::Vote(after) = &step {
             let (voters, learners) = state.cluster.members.clone().unwrap_or_default();

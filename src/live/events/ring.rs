@@ -12,8 +12,8 @@ const KEPT_MS: u64 = 10 * 60 * 1000;
 /// The changes between two states of this node, merged per object.
 #[derive(Debug)]
 pub(crate) struct EventBatch {
-    /// The log index of the earlier state.
-    pub(crate) from_index: u64,
+    /// The earlier state.
+    pub(crate) from: EventId,
     /// The later state.
     pub(crate) id: EventId,
     pub(crate) wall_ms: u64,
@@ -127,12 +127,19 @@ impl Ring {
         }
         let mut batches = self.batches.iter().map(|(batch, _)| batch);
         let is_hidden = batches.clone().any(|batch| {
-            batch.hides_changes && batch.from_index < id.index && id.index < batch.id.index
+            batch.hides_changes && batch.from.index < id.index && id.index < batch.id.index
         });
         if is_hidden || id.index > head.index || precedes(id, self.floor) {
             return Err(ResyncReason::Expired);
         }
-        let needed = batches.position(|batch| precedes(id, batch.known_from()));
-        Ok(needed.map_or(self.end(), |at| self.first + at as u64))
+        let mut skipped = batches
+            .clone()
+            .take_while(|batch| !precedes(id, batch.known_from()))
+            .count();
+        if id.term != head.term {
+            let leader_change = batches.rposition(|batch| batch.from.term != batch.id.term);
+            skipped = skipped.min(leader_change.ok_or(ResyncReason::Expired)?);
+        }
+        Ok(self.first + skipped as u64)
     }
 }
