@@ -48,6 +48,11 @@ pub(super) fn of_path(path: &str, name: &str) -> Option<Value> {
             json!({"type": "string", "pattern": "^[0-9]{1,19}$"}),
             "1042",
         ),
+        "id" if path.contains("members/") => (
+            "The ID of a node.",
+            json!({"type": "string", "pattern": "^[0-9]{1,19}$"}),
+            "1",
+        ),
         "id" => (
             "The number of a dispatch.",
             json!({"type": "string", "pattern": "^[0-9]{1,19}$"}),
