@@ -123,6 +123,23 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn two_heavy_jobs_take_all_permits_even_if_their_callers_leave() {
+        let mut releases = Vec::new();
+        for _ in 0..2 {
+            let (started, has_started) = tokio::sync::oneshot::channel();
+            let (release, released) = tokio::sync::oneshot::channel::<()>();
+            releases.push(release);
+            tokio::select! {
+                _ = heavy(move || (started.send(()), released.blocking_recv())) => panic!("the job ended early"),
+                _ = has_started => {}
+            }
+        }
+        assert_eq!(HEAVY.available_permits(), 0);
+        drop(releases);
+        heavy(|| ()).await.unwrap();
+    }
+
+    #[tokio::test]
     async fn a_task_that_does_not_end_is_reported() {
         let node = Tasks::new();
         node.spawn(std::future::pending::<()>());

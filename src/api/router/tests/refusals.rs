@@ -54,3 +54,28 @@ async fn stalled_bodies_do_not_block_other_requests() {
     assert!(futures_util::poll!(&mut stuck).is_pending());
     assert_eq!(app.get("/cluster").await.status, 200);
 }
+
+#[tokio::test]
+async fn refusals_are_counted_by_reason_and_logged_at_a_limited_rate() {
+    let recorder = metrics_exporter_prometheus::PrometheusBuilder::new().build_recorder();
+    let _recording = metrics::set_default_local_recorder(&recorder);
+    let app = TestApp::new();
+    let request = || app.request(Method::GET, "/api/v1/tokens");
+    request().send().await;
+    request().role("viewer").send().await;
+    request().header("host", "evil.example").send().await;
+    request().role("admin").send().await.ok(200);
+    let metrics = recorder.handle().render();
+    for reason in ["token", "role", "host"] {
+        let line = format!("ampora_admin_refused_total{{reason=\"{reason}\"}} 1\n");
+        assert!(metrics.contains(&line), "{metrics}");
+    }
+    for _ in 0..19 {
+        request().role("viewer").send().await;
+    }
+    let suppressed = app
+        .api
+        .refusals
+        .next(app.api.backend.now().boot_ms + 3_600_000);
+    assert_eq!(suppressed, Some(2), "20 of 22 refusals are logged");
+}
