@@ -101,7 +101,10 @@ pub fn no_leader(status: &RaftStatus, unreachable: &BTreeSet<NodeId>) -> String 
             is_or_are(reached)
         );
     }
-    match status.leader.filter(|leader| *leader != status.node) {
+    match status.leader {
+        Some(leader) if leader == status.node => {
+            "this node leads, but too few voters answer its heartbeats within 100 ms".to_owned()
+        }
         Some(leader) => format!("the leader, node {leader}, does not answer"),
         None => "the voters are electing a leader".to_owned(),
     }

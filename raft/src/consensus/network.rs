@@ -37,6 +37,9 @@ const PART_DEADLINE: Duration = Duration::from_secs(10);
 const INSTALL_PER_ROW: Duration = Duration::from_millis(1);
 const INSTALL_DEADLINE: Duration = Duration::from_secs(300);
 
+/// The least time that a follower gets to write entries to its disk. openraft suggests 75 ms, which a busy disk exceeds.
+const APPEND_MIN: Duration = Duration::from_millis(500);
+
 /// The time that a request gets for each KiB of its entries: a rate of 2 Mbit/s.
 const APPEND_PER_KIB: Duration = Duration::from_millis(4);
 
@@ -174,7 +177,7 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let within = option.soft_ttl() + transfer_time(&rpc);
+        let within = option.soft_ttl().max(APPEND_MIN) + transfer_time(&rpc);
         let answer = self.call(Request::Append(rpc), within).await?;
         if let Response::Append(response) = answer {
             return Ok(response);
