@@ -52,7 +52,8 @@ impl Fleet {
         Ok(record)
     }
 
-    /// Resumes a rollout. The current batch restarts, so that earlier failures do not count.
+    /// Resumes a rollout. The current batch restarts, so that earlier failures do not count. Disconnected agents give
+    /// up their places in a first batch that is still open.
     fn resume_rollout(
         &mut self,
         cx: &mut Context<'_>,
@@ -60,7 +61,15 @@ impl Fleet {
     ) -> Arc<RolloutRecord> {
         audit(cx, "rollout.resume", known);
         let mut rollout = self.rollout_of(&known.group);
+        let mut first_batch = known.first_batch.clone();
         if let Some(candidate) = &mut rollout.candidate {
+            if candidate.base == 0 {
+                first_batch.retain(|uid| {
+                    self.agents
+                        .get(uid)
+                        .is_some_and(|agent| self.valid_session(agent).is_some())
+                });
+            }
             candidate.failed.clear();
             if candidate.size > 0 {
                 (candidate.opened_at_ms, candidate.opened_ms) = (cx.time_ms, cx.wall_ms);
@@ -74,6 +83,7 @@ impl Fleet {
                 ..known.counts
             },
             failures: Vec::new(),
+            first_batch,
             ..known.clone()
         };
         self.set_rollout_state(cx, &again, RolloutState::Running, "")

@@ -286,3 +286,13 @@ fn only_the_named_agents_are_in_the_first_batch() {
     ));
     assert_eq!(wanted(&log), [2, 2, 1, 1].map(Some));
 }
+
+#[test]
+fn resuming_frees_the_places_of_absent_agents_in_the_first_batch() {
+    let mut log = settled_with_records();
+    put(&mut log, 2, Pace::SlowStart);
+    moved(&mut log, RolloutMove::FirstBatch(vec![uid(1), uid(9)]));
+    steer(&mut log, RolloutCommand::Pause);
+    steer(&mut log, RolloutCommand::Resume);
+    assert_eq!(newest(&log).first_batch, [uid(1)]);
+}
