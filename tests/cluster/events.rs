@@ -118,16 +118,27 @@ fn a_stream_continues_on_another_node_after_the_leader_is_killed() {
     let row = json!({"instance_uid": agent.uid});
     events.expect(&[("agent.connected", row.clone())]);
 
+    // On a busy machine, another node may have become the leader meanwhile.
+    let known_term = events
+        .last_id
+        .rsplit('-')
+        .next()
+        .unwrap()
+        .parse::<u64>()
+        .unwrap();
     all.kill(leader);
     all.write_until(other, "missed", 3 * SOON);
     drop(agent);
     let mut events = Events::open(all.node(other), &token, "", &events.last_id);
-    events.expect(&[
-        ("leader.changed", json!({})),
+    let mut expected = vec![
         ("group.changed", json!({"name": "missed"})),
         ("agent.disconnected", row),
         ("node.changed", json!({"id": leader, "live": false})),
-    ]);
+    ];
+    if all.get(other, "/cluster")["term"] != known_term {
+        expected.push(("leader.changed", json!({})));
+    }
+    events.expect(&expected);
     let summary = all.get(other, "/summary");
     assert!(
         summary["attention"].to_string().contains("node_down"),

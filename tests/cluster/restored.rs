@@ -36,6 +36,7 @@ fn a_node_with_an_old_disk_starts_over_and_becomes_a_voter_again() {
     for group in ["b-after", "c-after"] {
         all.put(old, group);
     }
+    noted(&all, leader);
     all.stop(old);
     all.put(leader, "d-while-off");
     let expected = groups(&all, leader);

@@ -26,6 +26,8 @@ async fn a_supervisor_that_reverts_a_version_itself_is_not_offered_it_again() {
     // The rollback is reported after this time. From 6 s on, the server takes the agent for a slow one and retries once.
     settings.apply = "4s";
     let (supervisor, uid) = running(&testbed, &settings).await;
+    // If the collector starts slowly, the first version is offered twice.
+    let offers = supervisor.offers();
     testbed.rest().version("edge", REFUSED).await;
     testbed.rest().assign("edge").await;
     let is_back = |agent: &serde_json::Value| {
@@ -41,7 +43,7 @@ async fn a_supervisor_that_reverts_a_version_itself_is_not_offered_it_again() {
     let error = agent["config"]["error"].as_str().unwrap();
     assert!(error.contains("exited unexpectedly"), "{agent:#}");
     testbed.effective(&uid, "interop.marker: first").await;
-    assert_eq!(supervisor.offers(), 2);
+    assert_eq!(supervisor.offers(), offers + 1);
     let group = testbed.rest().get("/groups/everyone").await.ok(200);
     assert_eq!(
         (&group["confirmed"], &group["failed"]),

@@ -65,6 +65,10 @@ it('a session starts and ends on every node, and can only read without a quorum'
   const { token } = await node.call('POST', '/cluster/join-tokens', { uses: 2 })
   const second = await AmporaNode.serve([`cluster.join=${token}`])
   const third = await AmporaNode.serve([`cluster.join=${token}`])
+  await until('three voters', async () => {
+    const { nodes, quorum } = await node.get('/cluster')
+    return quorum && nodes.filter(({ role }: { role: string }) => role === 'voter').length === 3
+  })
   const page = await newTab(node)
   const [cookie] = await page.context().cookies()
   const headers = { Cookie: `${cookie!.name}=${cookie!.value}` }
