@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
 # Over WebSocket, OpenTelemetry's Java OpAMP client loses its first message, the only one that describes the agent.
 #
-# io.opentelemetry.contrib:opentelemetry-opamp-client 1.53.0-alpha hands its first message to OkHttp before the socket is
-# open, where it is dropped. The server's first message therefore has sequence_num 2 or more and no agent_description,
-# although the specification wants the first message of a connection to carry the full state. A server has to ask
-# for it (ReportFullState), or the agent stays nameless.
+# io.opentelemetry.contrib:opentelemetry-opamp-client 1.53.0-alpha passes its first message to OkHttp before the socket
+# is open, and the message is dropped. The first message that the server receives therefore has sequence_num 2 or more
+# and no agent_description, although the specification requires the full state in the first message of a connection. The
+# agent has no description until the server requests it (ReportFullState).
 #
-# Needs a JDK 17 and Maven. Exits 0 while the client behaves so, 1 when it does not any more.
+# Needs JDK 17 and Maven. Exits with 0 if the bug reproduces, and with 1 otherwise.
 set -euo pipefail
 
 dir="$(mktemp -d)"

@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
 # Elastic's OpAMP client for Node.js drops the query string of its endpoint.
 #
-# @elastic/opamp-client-node 0.5.0, given http://host/v1/opamp?tenant=blue, posts to /v1/opamp. A gateway that tells tenants
-# or regions apart by the query string sees none, and nothing is logged. A path or a header works.
+# @elastic/opamp-client-node 0.5.0, given http://host/v1/opamp?tenant=blue, posts to /v1/opamp and logs no warning. A
+# gateway therefore cannot identify tenants or regions by the query string. A path or a header works.
 #
-# Needs Node.js 20 with npm. Exits 0 while the client behaves so, 1 when it does not any more.
+# Needs Node.js 20 with npm. Exits with 0 if the bug reproduces, and with 1 otherwise.
 #
 # Seen with Node.js 20 on Linux:
 #   endpoint /v1/opamp?tenant=blue, requested /v1/opamp

@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# OpenTelemetry's Python OpAMP client ignores Retry-After: a server that sheds load is asked again after about a second.
+# OpenTelemetry's Python OpAMP client ignores Retry-After: it retries an overloaded server after about a second.
 #
-# opentelemetry-opamp-client 0.5b0 answers 503 with its own backoff, which begins at one second, whatever the server asks
-# for. The specification wants clients to honour Retry-After on 503 and 429. A server that spreads thousands of
-# returning agents over a minute by this header does not reach those on this client.
+# After a 503, opentelemetry-opamp-client 0.5b0 uses its own backoff, which starts at one second, regardless of the
+# header. The specification expects clients to honour Retry-After on 503 and 429. A server therefore cannot use the
+# header to spread the reconnects of these agents over time.
 #
-# Needs Python 3.10 or newer. Exits 0 while the client behaves so, 1 when it does not any more.
+# Needs Python 3.10 or newer. Exits with 0 if the bug reproduces, and with 1 otherwise.
 #
 # Seen with Python 3.11 on Linux:
 #   asked to wait 15 s, came back after 1.0 s

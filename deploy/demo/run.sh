@@ -34,7 +34,7 @@ show() {
 
 # --- processes ---
 
-# launch NAME COMMAND…: in a session of its own, with SIGINT as in a terminal; leaves the process id in $launched
+# launch NAME COMMAND…: starts a command in a new session with SIGINT enabled, and sets $launched to its PID
 launch() {
 	local name="$1"
 	shift
@@ -45,7 +45,7 @@ launch() {
 
 is_running() { [ -n "$1" ] && kill -0 "$1" 2>/dev/null; }
 
-# end PROCESS SIGNAL: asks it to stop, and kills its whole session when it does not
+# end PROCESS SIGNAL: signals the process, and kills its session if it does not exit
 end() {
 	is_running "$1" || return 0
 	kill -s "$2" "$1" 2>/dev/null || true

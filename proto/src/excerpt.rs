@@ -16,7 +16,7 @@ const ESCAPE_BYTES_MAX: usize = 24;
 
 /// Shortens a text to at most `bytes_max` bytes.
 ///
-/// Keeps the first line and as many of the last lines as fit. Of a line that is too long, both ends are kept.
+/// Keeps the first line and as many of the last lines as fit. A line that is too long keeps its start and end.
 /// Characters and escape sequences are never split.
 #[must_use]
 pub fn excerpt(text: &str, bytes_max: usize) -> Cow<'_, str> {

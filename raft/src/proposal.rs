@@ -34,7 +34,7 @@ pub struct Entry {
     pub time_ms: u64,
     /// The leader's wall clock, for display only.
     pub wall_ms: u64,
-    /// Who made the proposal, and how to recognize a retry.
+    /// The author of the proposal, and the key that identifies a retry.
     pub origin: Origin,
     /// The proposal.
     pub proposal: Proposal,

@@ -27,7 +27,7 @@ use crate::telemetry::frames::{RejectReason, rejected};
 /// `ServerToAgent.flags`: report everything.
 const REPORT_FULL_STATE: u64 = 0x1;
 
-/// Attempts of one enrollment. Another new agent may take the room that was made for this one.
+/// Attempts of one enrollment. Another new agent may take the capacity that was freed for this one.
 const ENROLL_ATTEMPTS: usize = 3;
 
 /// The maximum length of a token. Generated tokens have 47 characters.

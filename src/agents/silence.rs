@@ -1,4 +1,4 @@
-//! Reports to the log when agents of this node fall silent and when they are heard again.
+//! Reports to the log when agents of this node fall silent and when they resume sending.
 //!
 //! Heartbeats never reach the log. Without these reports only the owner would know that an agent is stale.
 

@@ -47,7 +47,7 @@ impl FromRequestParts<Api> for RequestedUrl {
     }
 }
 
-/// Returns whether a request comes from a page of this node, or `None` if it has no header that tells.
+/// Returns whether a request comes from a page of this node, or `None` if no header identifies its origin.
 pub(super) fn is_same_origin(uri: &Uri, headers: &HeaderMap) -> Option<bool> {
     if let Some(site) = headers.get("sec-fetch-site") {
         return Some(site == "same-origin");

@@ -5,7 +5,7 @@ use std::{fmt, path::PathBuf};
 /// Maximum number of problems printed; the rest are only counted.
 const PROBLEMS_SHOWN_MAX: usize = 40;
 
-/// Where a setting was made.
+/// The source of a setting.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Origin {
     /// In a file; lines and columns count from 1.

@@ -116,7 +116,7 @@ impl LeaseGuard {
         Ok(committed)
     }
 
-    /// Waits until the lease is lost for good.
+    /// Waits until the lease is permanently lost.
     async fn lost(&self) {
         loop {
             tokio::select! {

@@ -43,7 +43,7 @@ impl Validity {
         all
     }
 
-    /// Returns what an operator should know about the dates at this time, if anything.
+    /// Returns a warning about the validity period at this time, if there is one.
     pub(super) fn problem(&self, now_s: i64) -> Option<DateProblem> {
         if now_s >= self.until_s {
             Some(DateProblem::Expired)

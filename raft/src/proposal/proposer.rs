@@ -3,7 +3,7 @@
 use super::{Proposal, RolloutMove};
 use crate::fleet::SAFETY_LEVEL;
 
-/// Who may make a proposal.
+/// The kind of caller that may make a proposal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ProposerKind {
     /// Operators. Changes leave an audit record.

@@ -43,7 +43,7 @@ fn step(exporter: &mut Exporter, spool: &Spool, sink: &ModelSink) -> Result<Expo
     step.expect("the model never blocks")
 }
 
-/// Exports everything. Returns how many events the sink had and lost for good.
+/// Exports everything. Returns how many events the sink received and then lost permanently.
 fn drained(exporter: &mut Exporter, spool: &Spool, sink: &ModelSink) -> u64 {
     let mut gone = 0;
     loop {

@@ -1,4 +1,4 @@
-//! Which entries leave audit records, and what the records contain.
+//! Tests the creation and content of audit records.
 
 use super::labels::labels;
 use super::*;

@@ -13,7 +13,7 @@ interface Violation {
   nodes: { html: string; any: { message: string }[] }[]
 }
 
-/** Collects from now on; call it before the page loads. */
+/** Starts collecting defects. Call it before the page loads. */
 export function watchErrors(page: Page, url: string): string[] {
   const errors: string[] = []
   page.on('pageerror', (error) => errors.push(`script: ${error.message}`))

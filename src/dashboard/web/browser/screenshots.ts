@@ -8,7 +8,7 @@ export async function main([folder = 'dist/screenshots', ...wanted]: string[]) {
   const browser = await launch()
   try {
     const node = await AmporaNode.demo()
-    // The open rollout comes to rest at its silent agents.
+    // The open rollout stalls at its silent agents.
     await setTimeout(15_000)
     const page = await newPage(browser, node, { viewport: { width: 1280, height: 800 } })
     for (const [name, view] of Object.entries(VIEWS)) {

@@ -4,7 +4,7 @@ import { answer, api, ApiError, done, withSecret } from './client'
 const problem = (status: number, body = {}) =>
   new Response(JSON.stringify({ code: 'busy', detail: 'Too much to do.', ...body }), { status })
 
-/** Records requests and returns these answers in order. The last one repeats. */
+/** Records requests and returns these responses in order. The last one repeats. */
 let keys: (string | null)[]
 const respond = (...answers: (Response | Error)[]) =>
   vi.stubGlobal('fetch', (request: Request) => {

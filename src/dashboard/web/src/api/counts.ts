@@ -18,7 +18,7 @@ export const agentCountsQuery = (filter = '') =>
     ...BY_EVENTS,
   })
 
-/** A whole term to add, or with `term` missing a key to go on from. */
+/** A complete term to add or, if `term` is missing, a key that still needs a value. */
 export interface Suggestion {
   key: string
   term?: Term

@@ -5,7 +5,7 @@ import type { Dispatch, DispatchReach, NewDispatch } from './types'
 
 export type Action = 'restart' | 'push_config'
 
-/** Rows picked by hand, or everything that matches a filter except some. */
+/** Individually selected rows, or all matches of a filter with exceptions. */
 export type Choice = { agents: string[] } | { filter: string; except: string[] }
 
 const bodyOf = (action: Action, target: Choice): NewDispatch => ({
@@ -13,7 +13,7 @@ const bodyOf = (action: Action, target: Choice): NewDispatch => ({
   target: 'filter' in target ? { ...target, filter: target.filter || '*' } : target,
 })
 
-/** How many agents an action would reach, and how many it leaves out. */
+/** Counts the agents that an action would affect and skip. */
 export const reachQuery = (action: Action, choice: Choice) =>
   queryOptions({
     queryKey: ['reach', action, choice],

@@ -21,7 +21,7 @@ export const rolloutQuery = (id: string) =>
     ...BY_EVENTS,
   })
 
-/** The rollout of a group that another one would end. */
+/** The open rollout of a group, which a new rollout would supersede. */
 export const openRolloutQuery = (group: string) =>
   queryOptions({
     queryKey: ['rollouts', 'open', group],

@@ -8,11 +8,11 @@ export const sessionQuery = queryOptions({
   staleTime: 60_000,
 })
 
-/** With an API token, or with the code of a link that works once. */
+/** Signs in with an API token or the code of a login link. */
 export const signIn = (proof: { token: string } | { code: string }) =>
   done(api.POST('/api/v1/session', { body: proof }))
 
 export const signOut = () => done(api.DELETE('/api/v1/session'))
 
-/** A link that signs another browser in, once, within a minute. */
+/** Creates a single-use login link that is valid for a minute. */
 export const createLink = async () => withSecret(await done(api.POST('/api/v1/session/links')), 'url')

@@ -16,7 +16,7 @@ interface Props {
   onClose: () => void
 }
 
-/** One action, its effect in words, and the reason if it was refused. */
+/** Confirms an action. Shows its effect, and the error if it fails. */
 export function ConfirmDialog({ title, verb, isDangerous, children, run, onDone, onClose }: Props) {
   const client = useQueryClient()
   const order = useMutation({

@@ -12,7 +12,7 @@ interface GroupState {
   priority?: number
 }
 
-/** The version that a group runs, out of its state in an audit record. */
+/** Reads the version of a group from its state in an audit record. */
 const runs = (state: unknown) => {
   const assignment = (state as GroupState | null | undefined)?.assignment
   const version = assignment?.next ?? assignment?.settled
@@ -97,10 +97,10 @@ export function activityView(entry: Activity): { actor: string; text: string; to
   return { actor: entry.actor ?? '', text: (CHANGES[entry.action] ?? plain)(entry), tone: 'off' }
 }
 
-/** Commands that one person gives to many agents in a row. */
+/** Commands that a user often repeats for many agents. */
 const REPEATED = ['dispatch.create', 'agent.label', 'agent.forget']
 
-/** The entries, with such a row as one. */
+/** Collapses each run of repeated commands into one entry. */
 export function rowsOf(entries: Activity[]): [Activity, ...Activity[]][] {
   const rows: [Activity, ...Activity[]][] = []
   for (const entry of entries) {

@@ -8,7 +8,7 @@ interface ConcernLink {
   hash?: string
 }
 
-/** Where a problem is solved: its agents, its group, or the cluster. */
+/** Links to the page where a problem can be fixed: its agents, its group, or the cluster. */
 export function linkTo({ filter, groups, agents }: Concern): ConcernLink {
   if (filter) return { word: 'Show agents', to: '/agents', filter }
   if (groups.length) return { word: 'Review', to: '/groups', hash: groups[0] }

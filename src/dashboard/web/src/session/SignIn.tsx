@@ -9,12 +9,12 @@ import classes from './SignIn.module.css'
 
 interface Props {
   problem?: string
-  /** Whether a session has ended, with the page still behind this one. */
+  /** Whether a session has ended and its page is still mounted behind the form. */
   isOver: boolean
   onEnter: (session: Session) => void
 }
 
-/** With an API token. The address stays, so that a shared link still leads where it should afterwards. */
+/** The sign-in form for API tokens. It keeps the URL, so that a shared link works after signing in. */
 export default function SignIn({ problem, isOver, onEnter }: Props) {
   const [token, setToken] = useState('')
   const enter = useMutation({

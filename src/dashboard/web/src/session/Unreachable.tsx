@@ -2,7 +2,7 @@ import { Button } from '@mantine/core'
 import { Empty } from '~/ui/Empty'
 import { Page } from '~/ui/Page'
 
-/** Shown where nothing is known yet and the node gives no answer. */
+/** Shown if the node does not respond before any data has loaded. */
 export const Unreachable = ({ problem, onRetry }: { problem: string; onRetry: () => void }) => (
   <main>
     <Page title="No connection">

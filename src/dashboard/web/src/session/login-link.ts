@@ -1,7 +1,7 @@
 /** The one-time code of a login link. As a fragment, it appears in no access log. */
 const CODE = /^#([\w-]{12,})$/
 
-/** Reads the code and takes it out of the address, so that it stays in no history. */
+/** Reads the code and removes it from the URL and the browser history. */
 export function takeCode(): string | undefined {
   const isLogin = location.pathname === '/' || location.pathname === '/sign-in'
   const code = isLogin ? CODE.exec(location.hash)?.[1] : undefined

@@ -20,7 +20,7 @@ export const useIsAtLeast = (role: Role) => {
   return Boolean(data && ROLES[data.role].rank >= ROLES[role].rank)
 }
 
-/** Why an action that needs a role cannot be done now; nothing if it can. */
+/** Returns the reason why an action that needs this role is unavailable, if it is. */
 export function useObstacle(role: Role): string | undefined {
   const session = useQuery(sessionQuery).data
   const quorum = useQuery({ ...summaryQuery, enabled: Boolean(session) }).data?.cluster.quorum

@@ -6,7 +6,7 @@ import { CodeBlock } from '~/ui/Copy'
 import dialog from '~/ui/Dialog.module.css'
 import { Loaded } from '~/ui/Loaded'
 
-/** A link that signs another browser in, once. */
+/** Shows a single-use login link for another browser. */
 export function LinkDialog({ onClose }: { onClose: () => void }) {
   const { mutate, ...link } = useMutation({ mutationFn: createLink })
   useEffect(() => mutate(), [mutate])

@@ -63,7 +63,7 @@ export function Live({ isOn, children }: { isOn: boolean; children: ReactNode })
 
 export const useStreamState = () => use(LiveContext).state
 
-/** Events of these agents while the component is shown. */
+/** Subscribes to events of these agents while the component is mounted. */
 export function useWatchedAgents(uids: string[]) {
   const { watch } = use(LiveContext)
   const wanted = uids.join()

@@ -7,11 +7,11 @@ export interface LiveEvent {
   object: Record<string, unknown>
 }
 
-/** `lost`: no stream right now, another attempt follows. */
+/** `lost` means that the stream is disconnected and will be retried. */
 export type StreamState = 'connecting' | 'open' | 'lost'
 
 export type ToStream =
-  /** The agents whose events this tab wants: the rows that it shows. */
+  /** The agents that this tab displays and needs events for. */
   | { type: 'watch'; uids: string[] }
   /** A heartbeat, by which the worker detects closed tabs. */
   | { type: 'alive' }

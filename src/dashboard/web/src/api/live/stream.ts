@@ -1,12 +1,12 @@
-/** One connection to `GET /api/v1/events`: kept open, resumed where it broke, merged to four updates a second. */
+/** A connection to `GET /api/v1/events`. It resumes after failures and batches events into four updates a second. */
 import { AGENT_KINDS, COMMON_KINDS, type LiveEvent, type StreamState } from './protocol'
 
 /** How many agents one stream can watch. */
 const UIDS_MAX = 200
 const FLUSH_MS = 250
-/** The shortest time between two reopenings for other agents. */
+/** The minimum interval between reconnects that change the watched agents. */
 const REOPEN_MS = 1_000
-/** Objects that wait for the next update; with more, everything is read again. */
+/** The maximum number of objects with pending events. Above it, all queries are refetched. */
 const WAITING_MAX = 1_000
 const RETRY_MS = 1_000
 const RETRY_MAX_MS = 15_000
@@ -35,10 +35,10 @@ export class EventStream {
     private readonly connect = (url: string) => new EventSource(url),
   ) {}
 
-  /** Events of these agents only, from now on. */
+  /** Replaces the set of watched agents. */
   watch(uids: string[]) {
     this.uids = [...new Set(uids)].sort().slice(0, UIDS_MAX)
-    // While an attempt waits after a failure, it will take the new agents along.
+    // A pending retry will use the new set of agents.
     if (this.failures > 0) return
     if (this.source && this.uids.join() === this.openedFor) clearTimeout(this.reopening)
     else this.reopenIn(Math.max(0, this.openedAt + REOPEN_MS - Date.now()))
@@ -84,7 +84,7 @@ export class EventStream {
       this.sink.state('open')
     }
     source.onerror = () => {
-      // The browser would try again by itself, but neither slower each time nor after an error of the node.
+      // The browser's own retry has no backoff and stops after an error response.
       source.close()
       this.source = undefined
       this.sink.state('lost')

@@ -7,7 +7,7 @@ import classes from './Trend.module.css'
 
 const hour = (at: string) => new Date(at).toLocaleTimeString('en-GB', { hour: '2-digit', minute: '2-digit' })
 
-/** Whether the fleet gets better or worse. */
+/** Charts the health of the fleet over time. */
 export function Trend({ points }: { points: TrendPoint[] }) {
   const [pointed, setPointed] = useState<number>()
   if (points.length < 2) return null

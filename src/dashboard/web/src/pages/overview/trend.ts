@@ -3,12 +3,12 @@ import type { TrendPoint } from '~/api/types'
 export const WIDTH = 320
 export const HEIGHT = 56
 
-/** Small fleets would fill the picture with one agent. */
+/** The minimum scale, so that one agent of a small fleet does not fill the chart. */
 const SCALE_MIN = 5
 
 const troubled = ({ unhealthy, disconnected }: TrendPoint) => unhealthy + disconnected
 
-/** Two areas on top of each other: unhealthy agents, then those without a connection. */
+/** Two stacked areas: unhealthy agents and disconnected agents. */
 export function trendOf(points: TrendPoint[]) {
   const worst = points.reduce((most, point) => (troubled(point) > troubled(most) ? point : most), points[0]!)
   const scale = Math.max(SCALE_MIN, troubled(worst)) * 1.1

@@ -14,7 +14,7 @@ import { Expiry } from './Expiry'
 import { NewTokenDialog } from './NewTokenDialog'
 import classes from './SettingsPage.module.css'
 
-/** Tokens of people and scripts. Only administrators see them. */
+/** Lists API tokens. Only administrators see them. */
 export function ApiTokens() {
   const isAdmin = useIsAtLeast('admin')
   const tokens = useQuery({ ...tokensQuery, enabled: isAdmin })

@@ -16,7 +16,7 @@ import classes from './SettingsPage.module.css'
 
 const isUsable = ({ state }: EnrollmentToken) => state !== 'revoked'
 
-/** Tokens with which new agents come. */
+/** Lists the tokens with which agents enroll. */
 export function EnrollmentTokens() {
   const mayRead = useIsAtLeast('admin')
   const tokens = useQuery({ ...enrollmentTokensQuery, enabled: mayRead })

@@ -1,6 +1,6 @@
 import { duration, exactTime } from '~/domain/format'
 
-/** When a token ends, from now on. */
+/** Shows the time until a token expires. */
 export function Expiry({ at }: { at: string | null }) {
   if (!at) return 'Never'
   const left = (Date.parse(at) - Date.now()) / 1_000
