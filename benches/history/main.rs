@@ -76,9 +76,9 @@ async fn main() -> anyhow::Result<()> {
     let written = writes::compare(&mut connection, &raw, &arguments).await?;
     let filled = writes::fill(&raw, &arguments).await?;
     let sizes = writes::sizes(&raw).await?;
-    let asked = pages::ask(&mut connection, &arguments).await?;
-    let answer = json!({"written": written, "filled": filled, "sizes": sizes, "asked": asked});
-    let text = serde_json::to_string_pretty(&answer)?;
+    let asked = pages::query_pages(&mut connection, &arguments).await?;
+    let response = json!({"written": written, "filled": filled, "sizes": sizes, "asked": asked});
+    let text = serde_json::to_string_pretty(&response)?;
     writeln!(std::io::stdout(), "{text}")?;
     Ok(())
 }

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use crate::{Arguments, crowd, now_ms, start};
 
 /// Number of queries of each kind.
-const ASKED: u64 = 500;
+const QUERIES: u64 = 500;
 
 /// Number of items or agents on a page.
 const LIMIT: u16 = 100;
@@ -45,35 +45,35 @@ async fn page(
         below: None,
         limit: LIMIT,
     };
-    let begun = start();
+    let started = start();
     let items = history(connection, &query).await?;
     anyhow::ensure!(
         until_ms.is_some() || !items.is_empty(),
         "the agent has no history"
     );
-    Ok(begun.elapsed())
+    Ok(started.elapsed())
 }
 
 /// Queries pages of agents (newest, of one kind, and before a past time) and pages of the fleet at past times.
-pub(crate) async fn ask(
+pub(crate) async fn query_pages(
     connection: &mut Connection,
     arguments: &Arguments,
 ) -> anyhow::Result<Value> {
     let now_ms = now_ms()?;
     let past = |at: u64| now_ms - walk(at + 7) % (arguments.days * DAY_MS - 3_600_000);
     let mut times = [const { Vec::new() }; 4];
-    for at in 0..ASKED {
+    for at in 0..QUERIES {
         times[0].push(page(connection, arguments, at, &[], None).await?);
         let kind = [EventKind::Description];
-        times[1].push(page(connection, arguments, at + ASKED, &kind, None).await?);
+        times[1].push(page(connection, arguments, at + QUERIES, &kind, None).await?);
         let until = Some(past(at));
-        times[2].push(page(connection, arguments, at + 2 * ASKED, &[], until).await?);
+        times[2].push(page(connection, arguments, at + 2 * QUERIES, &[], until).await?);
         let after = crowd::agent(walk(at) % arguments.agents);
-        let begun = start();
+        let started = start();
         fleet_at(connection, past(at), Some(after), LIMIT).await?;
-        times[3].push(begun.elapsed());
+        times[3].push(started.elapsed());
     }
-    let begun = start();
+    let started = start();
     let (mut after, mut agents) = (None::<InstanceUid>, 0);
     loop {
         let (page, next) = fleet_at(connection, past(1), after, 1000).await?;
@@ -83,7 +83,7 @@ pub(crate) async fn ask(
             break;
         }
     }
-    let whole = begun.elapsed().as_secs_f64();
+    let whole = started.elapsed().as_secs_f64();
     let [newest, kind, past, fleet] = times.map(spread);
     Ok(json!({
         "newest_page": newest, "page_of_a_kind": kind, "past_page": past, "fleet_page": fleet,

@@ -49,7 +49,7 @@ fn stream(number: u128) -> Stream {
 }
 
 /// Returns the events of one round with current times.
-fn turn(agents: u64, first: u64) -> anyhow::Result<Vec<Spooled>> {
+fn round_events(agents: u64, first: u64) -> anyhow::Result<Vec<Spooled>> {
     let now_ms = now_ms()?;
     let event = |n| crowd::event(first + n, agents, now_ms - BATCH * BATCHES + n);
     Ok((1..=BATCH * BATCHES).map(event).collect())
@@ -72,7 +72,7 @@ async fn export(
     events: &[Spooled],
     from: u64,
 ) -> anyhow::Result<(Duration, Duration)> {
-    let begun = start();
+    let started = start();
     let mut at = from;
     for part in events.chunks(usize::try_from(BATCH)?) {
         let batch = Batch {
@@ -84,7 +84,7 @@ async fn export(
         };
         at = write_events(connection, &batch, KEPT_DAYS, LINEAGE).await?;
     }
-    let events_took = begun.elapsed();
+    let events_took = started.elapsed();
     let batch = Batch {
         stream,
         from,
@@ -93,7 +93,7 @@ async fn export(
         documents: &[],
     };
     write_latest(connection, &batch, LINEAGE).await?;
-    Ok((events_took, begun.elapsed()))
+    Ok((events_took, started.elapsed()))
 }
 
 const TYPES: [Type; 8] = [
@@ -120,7 +120,7 @@ async fn copy(client: &Client, stream: Stream, events: &[Spooled]) -> anyhow::Re
             .iter()
             .map(|one| serde_json::from_str(&one.event.body).map(Json));
         let bodies: Vec<Json<Value>> = bodies.collect::<Result<_, _>>()?;
-        let begun = start();
+        let started = start();
         let sink = client.copy_in(&sql).await?;
         let mut writer = pin!(BinaryCopyInWriter::new(sink, &TYPES));
         for (one, body) in part.iter().zip(&bodies) {
@@ -139,7 +139,7 @@ async fn copy(client: &Client, stream: Stream, events: &[Spooled]) -> anyhow::Re
             writer.as_mut().write(&row).await?;
         }
         writer.finish().await?;
-        took += begun.elapsed();
+        took += started.elapsed();
     }
     Ok(took)
 }
@@ -151,7 +151,7 @@ async fn single(client: &Client, stream: Stream, events: &[Spooled]) -> anyhow::
         "INSERT INTO agent_status_history ({COLUMNS}) VALUES ($1, $2, $3, $4, $5, $6, $7, $8)"
     );
     let statement = client.prepare(&sql).await?;
-    let begun = start();
+    let started = start();
     for one in events {
         let at = std::time::UNIX_EPOCH + Duration::from_millis(one.event.at_ms);
         let (seq, kind) = (one.seq.cast_signed(), one.event.kind.as_str());
@@ -168,7 +168,7 @@ async fn single(client: &Client, stream: Stream, events: &[Spooled]) -> anyhow::
         ];
         client.execute(&statement, &row).await?;
     }
-    Ok(begun.elapsed())
+    Ok(started.elapsed())
 }
 
 fn per_second(events: u64, took: Duration) -> f64 {
@@ -189,7 +189,7 @@ pub(crate) async fn compare(
     let mut rates = [const { Vec::new() }; 4];
     for round in 0..=arguments.rounds {
         let from = round * BATCH * BATCHES;
-        let events = turn(arguments.agents, from)?;
+        let events = round_events(arguments.agents, from)?;
         let count = events.len() as u64;
         let (events_took, took) = export(connection, stream(1), &events, from).await?;
         let copied = copy(raw, stream(2), &events).await?;
@@ -218,7 +218,7 @@ pub(crate) async fn fill(client: &Client, arguments: &Arguments) -> anyhow::Resu
     let (count, agents) = (arguments.events, arguments.agents);
     let now_ms = now_ms()?;
     let span_ms = arguments.days * DAY_MS;
-    let begun = start();
+    let started = start();
     let mut day = u64::MAX;
     let batches = count.div_ceil(BATCH);
     for batch in 0..batches {
@@ -235,7 +235,7 @@ pub(crate) async fn fill(client: &Client, arguments: &Arguments) -> anyhow::Resu
     }
     client.batch_execute(LATEST).await?;
     client.batch_execute("VACUUM (ANALYZE)").await?;
-    Ok(json!({"seconds": begun.elapsed().as_secs()}))
+    Ok(json!({"seconds": started.elapsed().as_secs()}))
 }
 
 /// Writes the latest states for events that were not written by the export.

@@ -38,7 +38,7 @@ impl Reports {
             index: 0,
             entries: Vec::new(),
         };
-        reports.apply(&entry(Proposal::Found { lineage: 1 }));
+        reports.apply(&entry(Proposal::Initialize { lineage: 1 }));
         let registered = reports.apply(&entry(Proposal::RegisterNode(RegisterNode {
             node: NodeId(1),
             name: "node".into(),

@@ -34,7 +34,7 @@ impl Heartbeats {
             let mut session = Session::new(uid(n), &StoredState::default());
             session.set_owned(true);
             heartbeats.sessions.push(session);
-            let reply = heartbeats.answer(n, &frame(n, 0, true));
+            let reply = heartbeats.respond(n, &frame(n, 0, true));
             let reply = wire::ServerToAgent::decode(reply.slice(1..));
             assert_eq!(reply.map(|reply| reply.flags), Ok(0), "agent {n} is known");
         }
@@ -49,13 +49,13 @@ impl Heartbeats {
         let frames = std::mem::take(&mut self.frames);
         let mut bytes = 0;
         for (n, frame) in (0..count).zip(&frames) {
-            bytes += self.answer(n % AGENTS, frame).len();
+            bytes += self.respond(n % AGENTS, frame).len();
         }
         self.frames = frames;
         bytes
     }
 
-    fn answer(&mut self, agent: u64, frame: &Bytes) -> Bytes {
+    fn respond(&mut self, agent: u64, frame: &Bytes) -> Bytes {
         let incoming = decode_websocket(frame.clone()).expect("a frame of ours");
         self.now_ms += 1;
         let mut context = MessageContext {

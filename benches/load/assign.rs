@@ -30,7 +30,7 @@ pub(crate) struct Assign {
 const DEADLINE: Duration = Duration::from_secs(120);
 
 impl Assign {
-    pub(crate) async fn answer(&self) -> anyhow::Result<Value> {
+    pub(crate) async fn run(&self) -> anyhow::Result<Value> {
         let server = Server::ampora(None, &[]).await?;
         let mut crowd = SimulatedFleet::start(Plan {
             urls: vec![server.agents.clone()],
@@ -53,13 +53,13 @@ impl Assign {
         body.push_str(&"# filler\n".repeat(self.bytes / 9));
         let path = "/configurations/load/versions";
         server
-            .ask(Method::POST, path, Some(("text/yaml", body)))
+            .request(Method::POST, path, Some(("text/yaml", body)))
             .await?;
         let group =
             json!({"selector": "*", "pace": "all-at-once", "configuration": {"name": "load"}});
         let body = Some(("application/json", group.to_string()));
         let (began_us, spent) = (SystemClock.micros(), server.processor()?);
-        server.ask(Method::PUT, "/groups/all", body).await?;
+        server.request(Method::PUT, "/groups/all", body).await?;
         let answered = SystemClock.elapsed(began_us);
         let all = u64::try_from(self.agents)?;
         let everyone = async {
@@ -91,7 +91,7 @@ impl Assign {
     async fn settled(&self, server: &Server, began_us: u64) -> anyhow::Result<Duration> {
         let settled = async {
             loop {
-                let group = server.ask(Method::GET, "/groups/all", None).await?;
+                let group = server.request(Method::GET, "/groups/all", None).await?;
                 if group["confirmed"].as_u64() == u64::try_from(self.agents).ok() {
                     return anyhow::Ok(SystemClock.elapsed(began_us));
                 }

@@ -40,11 +40,11 @@ pub(crate) struct EventLoad {
 }
 
 impl EventLoad {
-    pub(crate) async fn answer(&self) -> anyhow::Result<Value> {
+    pub(crate) async fn run(&self) -> anyhow::Result<Value> {
         let first = Server::ampora(None, &["peer.listen=127.0.0.1:0"]).await?;
         let body = Some(("application/json", json!({"uses": 2}).to_string()));
         let token = first
-            .ask(Method::POST, "/cluster/join-tokens", body)
+            .request(Method::POST, "/cluster/join-tokens", body)
             .await?;
         let join = format!(
             "cluster.join={}",
@@ -53,7 +53,7 @@ impl EventLoad {
         let settings = ["peer.listen=127.0.0.1:0", &join];
         let _second = Server::ampora(None, &settings).await?;
         let third = Server::ampora(None, &settings).await?;
-        let _agents = Command::new(super::beside("ampora")?)
+        let _agents = Command::new(super::sibling_program("ampora")?)
             .args(["simulate", "agents", "--opamp-url", first.agents.as_str()])
             .args(["--count", &self.agents.to_string()])
             .stdout(Stdio::null())
@@ -109,7 +109,8 @@ impl EventLoad {
 
     /// Waits until all agents are connected and their first reports are published, and returns their UIDs.
     async fn uids(&self, server: &Server) -> anyhow::Result<Vec<String>> {
-        while server.ask(Method::GET, "/summary", None).await?["agents"]["total"] != self.agents {
+        while server.request(Method::GET, "/summary", None).await?["agents"]["total"] != self.agents
+        {
             sleep(Duration::from_millis(200)).await;
         }
         let mut stream = server.subscribe("agent.*").await?;
@@ -119,7 +120,7 @@ impl EventLoad {
         let (mut uids, mut next) = (Vec::new(), String::new());
         loop {
             let page = server
-                .ask(
+                .request(
                     Method::GET,
                     &format!("/agents?fields=row&limit=1000{next}"),
                     None,
@@ -152,7 +153,7 @@ impl EventLoad {
             .await;
             let (sent, body) = (SystemClock.micros(), json!({"changed": "yes"}).to_string());
             server
-                .ask(
+                .request(
                     Method::PUT,
                     &format!("/agents/{uid}/labels"),
                     Some(("application/json", body)),

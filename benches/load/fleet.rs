@@ -35,7 +35,7 @@ pub(crate) struct FleetSizes {
 }
 
 /// The results for one fleet.
-struct Cost {
+struct FleetCost {
     memory: u64,
     /// Memory of the fleet alone.
     fleet_bytes: u64,
@@ -44,7 +44,7 @@ struct Cost {
 }
 
 impl FleetSizes {
-    pub(crate) async fn answer(&self) -> anyhow::Result<Value> {
+    pub(crate) async fn run(&self) -> anyhow::Result<Value> {
         let mut costs = Vec::new();
         for agents in &self.agents {
             costs.push((*agents, self.cost(*agents).await?));
@@ -73,14 +73,14 @@ impl FleetSizes {
         Ok(json!({"fleets": fleets.collect::<Vec<_>>()}))
     }
 
-    async fn cost(&self, agents: usize) -> anyhow::Result<Cost> {
+    async fn cost(&self, agents: usize) -> anyhow::Result<FleetCost> {
         let server = Server::ampora(None, &[]).await?;
         prepare(&server).await?;
         let data = server.stop().await?;
         let fleet_bytes = fill_apart(data.path(), agents).await?;
         let server = Server::on(data, None, &[]).await?;
         // The first list waits for the index of agents.
-        let first_page = server.ask(Method::GET, SORTED, None).await?;
+        let first_page = server.request(Method::GET, SORTED, None).await?;
         let memory = server.memory()?;
         let mut questions = questions();
         questions.extend(DASHBOARD.map(|(name, path)| (name, Method::GET, path, None)));
@@ -96,7 +96,7 @@ impl FleetSizes {
                 self.time(&server, &Method::GET, &path, None).await?,
             ));
         }
-        Ok(Cost {
+        Ok(FleetCost {
             memory,
             fleet_bytes,
             times,
@@ -120,7 +120,7 @@ impl FleetSizes {
             });
             let began = SystemClock.micros();
             server
-                .ask(
+                .request(
                     method.clone(),
                     &path,
                     body.map(|body| ("application/json", body)),
@@ -140,7 +140,7 @@ impl FleetSizes {
 async fn prepare(server: &Server) -> anyhow::Result<()> {
     let yaml = Some(("text/yaml", "receivers: {}\n".to_owned()));
     server
-        .ask(Method::POST, "/configurations/edge/versions", yaml)
+        .request(Method::POST, "/configurations/edge/versions", yaml)
         .await?;
     for team in 0..10 {
         let body = json!({
@@ -150,7 +150,7 @@ async fn prepare(server: &Server) -> anyhow::Result<()> {
         });
         let body = Some(("application/json", body.to_string()));
         server
-            .ask(Method::PUT, &format!("/groups/g{team}"), body)
+            .request(Method::PUT, &format!("/groups/g{team}"), body)
             .await?;
     }
     Ok(())
@@ -180,10 +180,10 @@ const DASHBOARD: [(&str, &str); 9] = [
     ("groups", "/groups"),
 ];
 
-type Question = (&'static str, Method, &'static str, Option<Value>);
+type TimedRequest = (&'static str, Method, &'static str, Option<Value>);
 
 /// Returns the requests to measure. The selectors match one of two hundred agents.
-fn questions() -> Vec<Question> {
+fn questions() -> Vec<TimedRequest> {
     vec![
         (
             "page_by_indexed_selector",
@@ -239,7 +239,7 @@ pub(crate) struct Fill {
 }
 
 impl Fill {
-    pub(crate) fn answer(&self) -> anyhow::Result<Value> {
+    pub(crate) fn run(&self) -> anyhow::Result<Value> {
         let fleet_bytes = in_memory(self.agents)?;
         fill(&self.path, self.agents)?;
         Ok(json!({"fleet_bytes": fleet_bytes}))
@@ -273,8 +273,8 @@ async fn fill_apart(path: &Path, agents: usize) -> anyhow::Result<u64> {
         "{}",
         String::from_utf8_lossy(&output.stderr)
     );
-    let answer: Value = serde_json::from_slice(&output.stdout)?;
-    answer["fleet_bytes"]
+    let response: Value = serde_json::from_slice(&output.stdout)?;
+    response["fleet_bytes"]
         .as_u64()
         .context("the result has no size")
 }

@@ -19,7 +19,7 @@ const DRIP: Duration = Duration::from_secs(1);
 
 /// The behaviour of a client.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Kind {
+pub(crate) enum FloodKind {
     /// It sends nothing.
     Silent,
     /// It sends one byte of a header per second.
@@ -40,7 +40,7 @@ pub(crate) enum Kind {
     Connects,
 }
 
-impl Kind {
+impl FloodKind {
     /// All kinds with their names and the number of connections.
     pub(crate) const ALL: [(Self, &'static str, usize); 9] = [
         (Self::Silent, "silent", 6_000),
@@ -63,7 +63,7 @@ pub(crate) struct Flood {
 
 impl Flood {
     /// Starts clients of one kind.
-    pub(crate) fn start(kind: Kind, sockets: usize, server: SocketAddr) -> Self {
+    pub(crate) fn start(kind: FloodKind, sockets: usize, server: SocketAddr) -> Self {
         let opened = Arc::new(AtomicU64::new(0));
         let mut peers = JoinSet::new();
         for number in 0..sockets {
@@ -108,43 +108,43 @@ const UPGRADE: &str = "GET /v1/opamp HTTP/1.1\r\nHost: a\r\nConnection: Upgrade\
 /// The start of a gzip file.
 const GZIP: [u8; 10] = [0x1F, 0x8B, 8, 0, 0, 0, 0, 0, 0, 255];
 
-async fn misbehave(kind: Kind, mut stream: TcpStream) -> std::io::Result<()> {
+async fn misbehave(kind: FloodKind, mut stream: TcpStream) -> std::io::Result<()> {
     match kind {
-        Kind::Silent => {
+        FloodKind::Silent => {
             stream.read_u8().await?;
             Ok(())
         }
-        Kind::DrippingHeader => {
+        FloodKind::DrippingHeader => {
             let head = "GET /v1/opamp HTTP/1.1\r\nX-Long: ";
             drip(stream, head.as_bytes(), b"x").await
         }
-        Kind::DrippingBody => {
+        FloodKind::DrippingBody => {
             let head = format!("{POST}\r\n");
             drip(stream, head.as_bytes(), b"1\r\nx\r\n").await
         }
-        Kind::DrippingBomb => {
+        FloodKind::DrippingBomb => {
             let mut head = format!("{POST}Content-Encoding: gzip\r\n\r\na\r\n").into_bytes();
             head.extend(GZIP);
             // an unfinished stored block is sufficient, because the server does not process the body before it is
             // complete
             drip(stream, &head, b"\r\n4\r\n\x63\x60\x18\x05").await
         }
-        Kind::Fragments => {
+        FloodKind::Fragments => {
             stream.write_all(UPGRADE.as_bytes()).await?;
             let first = frame(0x02, &[0; 1_000]);
             let more = frame(0x00, &[0; 1_000]).repeat(64);
             endless(stream, &first, &more).await
         }
-        Kind::EmptyFragments => {
+        FloodKind::EmptyFragments => {
             stream.write_all(UPGRADE.as_bytes()).await?;
             let more = frame(0x00, &[]).repeat(1_000);
             endless(stream, &frame(0x02, &[]), &more).await
         }
-        Kind::Unread => {
-            let ask = "GET /nothing HTTP/1.1\r\nHost: a\r\n\r\n".repeat(100);
-            endless(stream, b"", ask.as_bytes()).await
+        FloodKind::Unread => {
+            let request = "GET /nothing HTTP/1.1\r\nHost: a\r\n\r\n".repeat(100);
+            endless(stream, b"", request.as_bytes()).await
         }
-        Kind::Malformed => {
+        FloodKind::Malformed => {
             stream.write_all(UPGRADE.as_bytes()).await?;
             let message = frame(0x82, &[0xFF; 100]);
             loop {
@@ -154,7 +154,7 @@ async fn misbehave(kind: Kind, mut stream: TcpStream) -> std::io::Result<()> {
                 }
             }
         }
-        Kind::Connects => {
+        FloodKind::Connects => {
             stream.write_all(UPGRADE.as_bytes()).await?;
             stream.read_u8().await?;
             Ok(())

@@ -30,14 +30,14 @@ pub(crate) struct Idle {
 }
 
 /// The results for one crowd.
-struct Cost {
+struct IdleCost {
     bytes: u64,
     processor_share: f64,
     summary: Summary,
 }
 
 impl Idle {
-    pub(crate) async fn answer(&self) -> anyhow::Result<Value> {
+    pub(crate) async fn run(&self) -> anyhow::Result<Value> {
         let few = self.cost(self.few).await?;
         let many = self.cost(self.many).await?;
         let agents = self.many.saturating_sub(self.few).max(1) as f64;
@@ -56,7 +56,7 @@ impl Idle {
         }))
     }
 
-    async fn cost(&self, agents: usize) -> anyhow::Result<Cost> {
+    async fn cost(&self, agents: usize) -> anyhow::Result<IdleCost> {
         let server = Server::ampora(None, &[]).await?;
         let mut crowd = SimulatedFleet::start(Plan {
             urls: vec![server.agents.clone()],
@@ -82,7 +82,7 @@ impl Idle {
         let processor_share = (server.processor()? - before) / rest.as_secs_f64();
         let bytes = server.memory()?;
         let summary = crowd.stop().await;
-        Ok(Cost {
+        Ok(IdleCost {
             bytes,
             processor_share,
             summary,

@@ -21,11 +21,11 @@ use clap::{Parser, Subcommand};
 #[derive(Debug, Parser)]
 struct Arguments {
     #[command(subcommand)]
-    question: Question,
+    benchmark: Benchmark,
 }
 
 #[derive(Debug, Subcommand)]
-enum Question {
+enum Benchmark {
     /// Measures the memory, processor time and time to connect of idle agents.
     Idle(idle::Idle),
     /// How many messages are answered per second of processor time, compared with a plain echo server and a server
@@ -48,23 +48,23 @@ enum Question {
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
-    let answer = match Arguments::parse().question {
-        Question::Idle(idle) => idle.answer().await?,
-        Question::Throughput(throughput) => throughput.answer().await?,
-        Question::Assign(assign) => assign.answer().await?,
-        Question::Returning(returning) => returning.answer().await?,
-        Question::Storm(storm) => storm.answer().await?,
-        Question::Fleet(fleet) => fleet.answer().await?,
-        Question::Events(events) => events.answer().await?,
-        Question::Fill(fill) => fill.answer()?,
+    let results = match Arguments::parse().benchmark {
+        Benchmark::Idle(idle) => idle.run().await?,
+        Benchmark::Throughput(throughput) => throughput.run().await?,
+        Benchmark::Assign(assign) => assign.run().await?,
+        Benchmark::Returning(returning) => returning.run().await?,
+        Benchmark::Storm(storm) => storm.run().await?,
+        Benchmark::Fleet(fleet) => fleet.run().await?,
+        Benchmark::Events(events) => events.run().await?,
+        Benchmark::Fill(fill) => fill.run()?,
     };
-    let text = serde_json::to_string_pretty(&answer)?;
+    let text = serde_json::to_string_pretty(&results)?;
     writeln!(std::io::stdout(), "{text}")?;
     Ok(())
 }
 
 /// Returns the path of a program in the same directory, where cargo puts all of them.
-fn beside(name: &str) -> anyhow::Result<PathBuf> {
+fn sibling_program(name: &str) -> anyhow::Result<PathBuf> {
     let own = std::env::current_exe()?;
     Ok(own.with_file_name(name))
 }

@@ -41,7 +41,7 @@ impl Server {
         let file = data.path().join("node.json");
         // a killed process leaves this file behind
         drop(std::fs::remove_file(&file));
-        let mut command = command(&super::beside("ampora")?, core);
+        let mut command = command(&super::sibling_program("ampora")?, core);
         command.arg("serve").arg("--data-dir").arg(data.path());
         for key in ["admin.listen=127.0.0.1:0", "log.level=warn"]
             .iter()
@@ -174,7 +174,7 @@ impl Server {
     }
 
     /// Sends a request to the REST API and returns the response.
-    pub(crate) async fn ask(
+    pub(crate) async fn request(
         &self,
         method: reqwest::Method,
         path: &str,
@@ -188,8 +188,8 @@ impl Server {
         if let Some((content_type, body)) = body {
             request = request.header("content-type", content_type).body(body);
         }
-        let answer = request.send().await?.error_for_status()?;
-        Ok(answer.json().await?)
+        let response = request.send().await?.error_for_status()?;
+        Ok(response.json().await?)
     }
 
     /// Opens an event stream.

@@ -32,11 +32,11 @@ pub(crate) struct Returning {
 /// Time limit until all agents were asked for their full state.
 const DEADLINE: Duration = Duration::from_secs(900);
 
-const ASKED: &str = "ampora_opamp_full_states_asked_total";
+const REQUESTED: &str = "ampora_opamp_full_states_asked_total";
 const BYTES: &str = "ampora_opamp_full_state_bytes_total";
 
 impl Returning {
-    pub(crate) async fn answer(&self) -> anyhow::Result<Value> {
+    pub(crate) async fn run(&self) -> anyhow::Result<Value> {
         let mut server = Server::ampora(None, &[]).await?;
         let mut crowd = SimulatedFleet::start(Plan {
             urls: vec![server.agents.clone()],
@@ -67,7 +67,7 @@ impl Returning {
         let mut tick = tokio::time::interval(Duration::from_secs(1));
         while healed.is_none() && SystemClock.elapsed(began_us) < DEADLINE {
             tick.tick().await;
-            let now = (server.metric(ASKED).await?, server.metric(BYTES).await?);
+            let now = (server.metric(REQUESTED).await?, server.metric(BYTES).await?);
             asked_most = asked_most.max(now.0 - asked);
             bytes_most = bytes_most.max(now.1 - bytes);
             (asked, bytes) = now;

@@ -8,7 +8,7 @@ use anyhow::Context;
 use clap::Args;
 use serde_json::{Value, json};
 
-use super::flood::{Flood, Kind};
+use super::flood::{Flood, FloodKind};
 use super::process::Server;
 
 /// Options of the measurement.
@@ -59,18 +59,18 @@ const COUNTERS: [(&str, &str); 8] = [
 ];
 
 impl Storm {
-    pub(crate) async fn answer(&self) -> anyhow::Result<Value> {
-        let mut answer = serde_json::Map::new();
-        for (kind, name, sockets) in Kind::ALL {
+    pub(crate) async fn run(&self) -> anyhow::Result<Value> {
+        let mut results = serde_json::Map::new();
+        for (kind, name, sockets) in FloodKind::ALL {
             if name.contains(&self.only) {
                 let cost = self.cost(kind, sockets).await;
-                answer.insert(name.to_owned(), cost.with_context(|| name)?);
+                results.insert(name.to_owned(), cost.with_context(|| name)?);
             }
         }
-        Ok(Value::Object(answer))
+        Ok(Value::Object(results))
     }
 
-    async fn cost(&self, kind: Kind, sockets: usize) -> anyhow::Result<Value> {
+    async fn cost(&self, kind: FloodKind, sockets: usize) -> anyhow::Result<Value> {
         let server = Server::ampora(None, &[]).await?;
         let mut crowd = SimulatedFleet::start(Plan {
             urls: vec![server.agents.clone()],

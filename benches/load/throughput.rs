@@ -33,8 +33,8 @@ pub(crate) struct Throughput {
 const CORE: u32 = 0;
 
 impl Throughput {
-    pub(crate) async fn answer(&self) -> anyhow::Result<Value> {
-        let mut answer = serde_json::Map::new();
+    pub(crate) async fn run(&self) -> anyhow::Result<Value> {
+        let mut results = serde_json::Map::new();
         for in_flight in [1, 16] {
             let (mut ours, mut echo, mut go) = (Vec::new(), Vec::new(), Vec::new());
             for _ in 0..self.rounds.max(1) {
@@ -43,7 +43,7 @@ impl Throughput {
                     self.measure(Server::ampora(Some(CORE), &rate).await?, in_flight)
                         .await?,
                 );
-                let program = super::beside("echo")?;
+                let program = super::sibling_program("echo")?;
                 echo.push(
                     self.measure(Server::peer(&program, Some(CORE)).await?, in_flight)
                         .await?,
@@ -57,7 +57,7 @@ impl Throughput {
             }
             let (ours, echo) = (median(ours), median(echo));
             let go = (!go.is_empty()).then(|| median(go));
-            answer.insert(
+            results.insert(
                 format!("in_flight_{in_flight}"),
                 json!({
                     "replies_per_processor_second": ours,
@@ -68,7 +68,7 @@ impl Throughput {
                 }),
             );
         }
-        Ok(Value::Object(answer))
+        Ok(Value::Object(results))
     }
 
     async fn measure(&self, server: Server, in_flight: usize) -> anyhow::Result<f64> {

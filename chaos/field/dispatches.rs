@@ -14,11 +14,11 @@ use time::format_description::well_known::Rfc3339;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use crate::operator::{Answer, Operator};
+use crate::operator::{ApiResponse, Operator};
 use crate::wait::Stopwatch;
 
 /// Number of dispatches that are queried in parallel.
-const LOOKS_AT_ONCE: usize = 8;
+const PARALLEL_QUERIES: usize = 8;
 
 /// Time limit for the final state of a restart. The agent must confirm it within 120 s, and the queried node may be
 /// slightly behind.
@@ -58,11 +58,11 @@ pub(crate) struct Responses {
 }
 
 impl Responses {
-    fn take(&mut self, answer: &Answer) {
-        let text = |name: &str| answer.body[name].as_str().unwrap_or_default().to_owned();
-        if answer.is_success() {
+    fn take(&mut self, response: &ApiResponse) {
+        let text = |name: &str| response.body[name].as_str().unwrap_or_default().to_owned();
+        if response.is_success() {
             self.accepted.push(text("id"));
-        } else if answer.status != 0 && text("may_have_taken_effect") == "no" {
+        } else if response.status != 0 && text("may_have_taken_effect") == "no" {
             *self.refused.entry(text("code")).or_default() += 1;
         } else {
             self.unknown += 1;
@@ -70,7 +70,7 @@ impl Responses {
     }
 
     /// Returns a summary for the report.
-    pub(crate) fn words(&self) -> String {
+    pub(crate) fn describe(&self) -> String {
         let refused: usize = self.refused.values().sum();
         let (accepted, unknown) = (self.accepted.len(), self.unknown);
         format!("{accepted} accepted, {refused} refused, {unknown} unknown")
@@ -78,10 +78,10 @@ impl Responses {
 }
 
 /// Requests a restart of an agent from a node.
-pub(crate) async fn restart(operator: &Operator, slot: u64, uid: &str) -> Answer {
+pub(crate) async fn restart(operator: &Operator, slot: u64, uid: &str) -> ApiResponse {
     let form = json!({"action": {"restart": {}}, "target": {"agent": uid}});
     operator
-        .ask(slot, Method::POST, "/dispatches", Some(&form))
+        .request(slot, Method::POST, "/dispatches", Some(&form))
         .await
 }
 
@@ -101,14 +101,14 @@ impl PacedRequests {
     ) -> Self {
         let (stop, stopped) = watch::channel(false);
         let mut tasks = JoinSet::new();
-        let ask = ask(
+        let request = request(
             operator.clone(),
             targets.clone(),
             slots.to_vec(),
             Duration::from_secs(1) / per_second,
             stopped,
         );
-        tasks.spawn(ask);
+        tasks.spawn(request);
         Self { stop, tasks }
     }
 
@@ -120,7 +120,7 @@ impl PacedRequests {
     }
 }
 
-async fn ask(
+async fn request(
     operator: Operator,
     targets: Targets,
     slots: Vec<u64>,
@@ -137,12 +137,12 @@ async fn ask(
         }
         let (operator, uid) = (operator.clone(), targets.next());
         calls.spawn(async move { restart(&operator, slot, &uid).await });
-        while let Some(Ok(answer)) = calls.try_join_next() {
-            asked.take(&answer);
+        while let Some(Ok(response)) = calls.try_join_next() {
+            asked.take(&response);
         }
     }
-    while let Some(Ok(answer)) = calls.join_next().await {
-        asked.take(&answer);
+    while let Some(Ok(response)) = calls.join_next().await {
+        asked.take(&response);
     }
     asked
 }
@@ -190,7 +190,7 @@ impl DispatchResults {
     }
 
     /// Returns a summary for the report.
-    pub(crate) fn words(&self) -> String {
+    pub(crate) fn describe(&self) -> String {
         let failed: Vec<String> = self
             .failed
             .iter()
@@ -220,13 +220,13 @@ pub(crate) fn percentile(sorted: &[i128], of_hundred: usize) -> i128 {
 pub(crate) async fn ends(operator: &Operator, slot: u64, ids: &[String]) -> DispatchResults {
     let began = Stopwatch::now();
     loop {
-        let look = |id: &String| {
+        let fetch = |id: &String| {
             let path = format!("/dispatches/{id}");
             async move { operator.get(slot, &path).await.body }
         };
-        let looks: Vec<_> = ids.iter().map(look).collect();
+        let fetches: Vec<_> = ids.iter().map(fetch).collect();
         let mut ends = DispatchResults::default();
-        let mut found = stream::iter(looks).buffer_unordered(LOOKS_AT_ONCE);
+        let mut found = stream::iter(fetches).buffer_unordered(PARALLEL_QUERIES);
         while let Some(dispatch) = found.next().await {
             ends.take(&dispatch);
         }

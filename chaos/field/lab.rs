@@ -15,7 +15,7 @@ pub(crate) const AGENTS: &str = "agents";
 const BASE: &str = "base";
 
 /// A direction between two nodes: sender and receiver.
-pub(crate) type Way = (u64, u64);
+pub(crate) type Direction = (u64, u64);
 
 /// Packets are dropped on the bridge, so senders get no error. Only IP packets are dropped. Without ARP, a node could
 /// not send either, and a cut in one direction would soon become one in both.
@@ -57,8 +57,8 @@ pub(crate) fn run(program: &str, args: &[&str]) -> anyhow::Result<String> {
         .output()
         .with_context(|| format!("cannot start `{program}`"))?;
     if !output.status.success() {
-        let said = String::from_utf8_lossy(&output.stderr);
-        bail!("{program} {}: {}", args.join(" "), said.trim());
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        bail!("{program} {}: {}", args.join(" "), stderr.trim());
     }
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
@@ -71,7 +71,7 @@ fn line(words: &str) -> anyhow::Result<()> {
 }
 
 /// Creates the network with this number of nodes. The process must run in new namespaces of its own.
-pub(crate) fn lay(nodes: u64) -> anyhow::Result<()> {
+pub(crate) fn create(nodes: u64) -> anyhow::Result<()> {
     line("mount -t tmpfs field /run")?;
     std::fs::create_dir_all("/run/netns")?;
     line(&format!("ip netns attach {BASE} {}", std::process::id()))?;
@@ -104,21 +104,21 @@ fn in_base(args: &[&str]) -> anyhow::Result<String> {
     run("ip", &all)
 }
 
-fn add(set: &str, ways: &[Way]) -> anyhow::Result<()> {
-    let pair = |(from, to): &Way| format!("\"{}\" . \"{}\"", port(*from), port(*to));
-    let pairs: Vec<String> = ways.iter().map(pair).collect();
+fn add(set: &str, directions: &[Direction]) -> anyhow::Result<()> {
+    let pair = |(from, to): &Direction| format!("\"{}\" . \"{}\"", port(*from), port(*to));
+    let pairs: Vec<String> = directions.iter().map(pair).collect();
     let element = format!("add element bridge field {set} {{ {} }}", pairs.join(", "));
     in_base(&[&element]).map(drop)
 }
 
 /// Drops all packets in these directions.
-pub(crate) fn cut(ways: &[Way]) -> anyhow::Result<()> {
-    add("cut", ways)
+pub(crate) fn cut(directions: &[Direction]) -> anyhow::Result<()> {
+    add("cut", directions)
 }
 
 /// Drops some packets in these directions.
-pub(crate) fn lose_some(ways: &[Way]) -> anyhow::Result<()> {
-    add("lossy", ways)
+pub(crate) fn lose_some(directions: &[Direction]) -> anyhow::Result<()> {
+    add("lossy", directions)
 }
 
 /// Restores all connections.

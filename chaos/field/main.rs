@@ -63,7 +63,7 @@ fn main() -> anyhow::Result<()> {
             again("unshare", words, &arguments, "lay")
         }
         Stage::Lay => {
-            lab::lay(NODES)?;
+            lab::create(NODES)?;
             let words = format!("netns exec {}", lab::AGENTS);
             again("ip", &words, &arguments, "run")
         }

@@ -107,7 +107,7 @@ impl Node {
     }
 
     /// Requests a shutdown.
-    pub(crate) fn ask_to_end(&self) -> anyhow::Result<()> {
+    pub(crate) fn request_shutdown(&self) -> anyhow::Result<()> {
         lab::run("kill", &["-TERM", &self.child.id().to_string()]).map(drop)
     }
 

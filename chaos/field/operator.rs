@@ -17,13 +17,13 @@ pub(crate) const CHANGE_WITHIN: Duration = Duration::from_secs(15);
 
 /// A response. The status is 0 if there was none.
 #[derive(Debug)]
-pub(crate) struct Answer {
+pub(crate) struct ApiResponse {
     pub(crate) status: u16,
     pub(crate) headers: HeaderMap,
     pub(crate) body: Value,
 }
 
-impl Answer {
+impl ApiResponse {
     fn none() -> Self {
         Self {
             status: 0,
@@ -86,13 +86,13 @@ impl Operator {
     }
 
     /// Sends a request to a path below `/api/v1`.
-    pub(crate) async fn ask(
+    pub(crate) async fn request(
         &self,
         slot: u64,
         method: Method,
         path: &str,
         form: Option<&Value>,
-    ) -> Answer {
+    ) -> ApiResponse {
         let within = match method {
             Method::GET => READ_WITHIN,
             _ => CHANGE_WITHIN,
@@ -103,19 +103,19 @@ impl Operator {
         if let Some(form) = form {
             request = request.json(form);
         }
-        let Ok(answer) = request.send().await else {
-            return Answer::none();
+        let Ok(response) = request.send().await else {
+            return ApiResponse::none();
         };
-        Answer {
-            status: answer.status().as_u16(),
-            headers: answer.headers().clone(),
-            body: answer.json().await.unwrap_or_default(),
+        ApiResponse {
+            status: response.status().as_u16(),
+            headers: response.headers().clone(),
+            body: response.json().await.unwrap_or_default(),
         }
     }
 
     /// Reads a path.
-    pub(crate) async fn get(&self, slot: u64, path: &str) -> Answer {
-        self.ask(slot, Method::GET, path, None).await
+    pub(crate) async fn get(&self, slot: u64, path: &str) -> ApiResponse {
+        self.request(slot, Method::GET, path, None).await
     }
 
     /// Returns the cluster as reported by a node.
@@ -124,17 +124,17 @@ impl Operator {
     }
 
     /// Makes a minimal change: creates a group without members.
-    pub(crate) async fn write(&self, slot: u64, group: &str) -> Answer {
+    pub(crate) async fn write(&self, slot: u64, group: &str) -> ApiResponse {
         let form = json!({"selector": "missing=here"});
         let path = format!("/groups/{group}");
-        self.ask(slot, Method::PUT, &path, Some(&form)).await
+        self.request(slot, Method::PUT, &path, Some(&form)).await
     }
 
     /// Returns the metrics of a node, or an empty text if it does not respond.
     pub(crate) async fn metrics(&self, slot: u64) -> String {
         let url = format!("http://{}:4321/metrics", lab::address(slot));
         match self.client.get(url).timeout(READ_WITHIN).send().await {
-            Ok(answer) => answer.text().await.unwrap_or_default(),
+            Ok(response) => response.text().await.unwrap_or_default(),
             Err(_) => String::new(),
         }
     }

@@ -5,7 +5,7 @@ use std::io::{self, Write};
 /// A result with its target and whether that was reached.
 struct Row {
     question: String,
-    answer: String,
+    response: String,
     aim: String,
     verdict: &'static str,
 }
@@ -23,36 +23,42 @@ impl Report {
             "" => String::new(),
             verdict => format!(" [{}: {verdict}]", row.aim),
         };
-        note(&format!("{}: {}{mark}", row.question, row.answer));
+        note(&format!("{}: {}{mark}", row.question, row.response));
         self.rows.push(row);
     }
 
     /// Adds a measurement.
-    pub(crate) fn figure(&mut self, question: &str, answer: &str) {
+    pub(crate) fn figure(&mut self, question: &str, response: &str) {
         self.add(Row {
             question: question.to_owned(),
-            answer: answer.to_owned(),
+            response: response.to_owned(),
             aim: String::new(),
             verdict: "",
         });
     }
 
     /// Adds a measurement with a target. A busy machine may miss it.
-    pub(crate) fn aimed(&mut self, question: &str, answer: &str, aim: &str, reached: bool) {
+    pub(crate) fn add_with_target(
+        &mut self,
+        question: &str,
+        response: &str,
+        aim: &str,
+        reached: bool,
+    ) {
         self.add(Row {
             question: question.to_owned(),
-            answer: answer.to_owned(),
+            response: response.to_owned(),
             aim: aim.to_owned(),
             verdict: if reached { "reached" } else { "MISSED" },
         });
     }
 
     /// Adds a requirement that must hold on any machine.
-    pub(crate) fn must(&mut self, question: &str, answer: &str, aim: &str, holds: bool) {
+    pub(crate) fn must(&mut self, question: &str, response: &str, aim: &str, holds: bool) {
         self.broken += usize::from(!holds);
         self.add(Row {
             question: question.to_owned(),
-            answer: answer.to_owned(),
+            response: response.to_owned(),
             aim: aim.to_owned(),
             verdict: if holds { "holds" } else { "BROKEN" },
         });
@@ -70,11 +76,11 @@ impl Report {
         for row in &self.rows {
             let Row {
                 question,
-                answer,
+                response,
                 aim,
                 verdict,
             } = row;
-            writeln!(out, "| {question} | {answer} | {aim} | {verdict} |")?;
+            writeln!(out, "| {question} | {response} | {aim} | {verdict} |")?;
         }
         Ok(())
     }

@@ -62,7 +62,7 @@ impl Testbed {
         };
         let form = json!({"uses": 3, "ttl_seconds": 7200});
         let path = "/cluster/join-tokens";
-        let made = testbed.operator.ask(1, Method::POST, path, Some(&form));
+        let made = testbed.operator.request(1, Method::POST, path, Some(&form));
         let token = made.await.body["token"].as_str().map(str::to_owned);
         testbed.join = Some(token.context("a join token")?);
         testbed.start(2).await?;
@@ -186,7 +186,7 @@ impl Testbed {
 
     /// Starts the large crowd, spread over the first three nodes. Returns how long it took until every agent was
     /// owned.
-    pub(crate) async fn crowd_comes(&mut self) -> anyhow::Result<Duration> {
+    pub(crate) async fn connect_crowd(&mut self) -> anyhow::Result<Duration> {
         let began = Stopwatch::now();
         let Arguments { agents, rate, .. } = self.arguments;
         self.crowd = Some(crowds::crowd(&[1, 2, 3], agents, rate).await?);
@@ -210,7 +210,7 @@ impl Testbed {
         }
         self.until_seen(1, "no agent is owned", |seen| seen.owned() == 0)
             .await?;
-        self.crowd_comes().await.map(drop)
+        self.connect_crowd().await.map(drop)
     }
 
     /// Returns the instance UIDs of all agents that match a selector.
@@ -257,7 +257,7 @@ impl Testbed {
             crowd.stop().await;
         }
         for node in self.nodes.values() {
-            node.ask_to_end()?;
+            node.request_shutdown()?;
         }
         let mut codes = Vec::new();
         for node in self.nodes.values_mut() {

@@ -6,7 +6,7 @@ use ampora::clock::SystemClock;
 use anyhow::bail;
 
 /// Interval between checks of a condition. It limits the precision of measured times.
-pub(crate) const LOOK: Duration = Duration::from_millis(25);
+pub(crate) const CHECK_INTERVAL: Duration = Duration::from_millis(25);
 
 /// A point in time.
 #[derive(Clone, Copy, Debug)]
@@ -43,6 +43,6 @@ pub(crate) async fn until<T>(
         if began.elapsed() > within {
             bail!("{what}: not reached within {} s", within.as_secs());
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(CHECK_INTERVAL).await;
     }
 }

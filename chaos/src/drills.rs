@@ -51,7 +51,7 @@ impl World {
     /// Restarts the cluster with new addresses for all nodes, or for all but the last one.
     fn change_addresses(&mut self) -> anyhow::Result<()> {
         let members = self.members();
-        let moving = members.len() - usize::from(self.rng.happens(300));
+        let moving = members.len() - usize::from(self.rng.chance(300));
         self.trace
             .note("drill", format_args!("{moving} nodes get new addresses"));
         for node in &members[..moving] {

@@ -18,7 +18,7 @@ use crate::clocks::{Clocks, at_rate};
 
 /// The power state of a machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Power {
+pub enum PowerState {
     /// Running.
     On,
     /// All processes are stopped (SIGSTOP, or a stalled hypervisor). All clocks advance.
@@ -41,7 +41,7 @@ pub struct Machine {
     /// Whether flushes of the disk take long.
     pub stalls: Arc<AtomicBool>,
     /// Its power state.
-    pub power: Power,
+    pub power: PowerState,
     /// The rate of its clocks, in millionths.
     pub rate: u64,
     /// The offset of its wall clock.
@@ -67,7 +67,7 @@ impl Machine {
             clocks: Arc::new(Clocks::new(wall_ms)),
             disk: CrashKv::default(),
             stalls: Arc::default(),
-            power: Power::Off,
+            power: PowerState::Off,
             rate,
             wall_off_ms: 0,
             runtime: None,
@@ -94,7 +94,7 @@ impl Machine {
             passed_us: 0,
             owed_us: 0,
         });
-        self.power = Power::On;
+        self.power = PowerState::On;
         Ok(())
     }
 
@@ -111,7 +111,7 @@ impl Machine {
             awake.runtime.shutdown_background();
         }
         self.disk.crash(survivors);
-        self.power = Power::Off;
+        self.power = PowerState::Off;
     }
 
     /// Returns the number of running tasks.
@@ -123,16 +123,17 @@ impl Machine {
     /// Advances the clocks by `true_us` of true time and runs everything that is due.
     pub fn step(&mut self, true_us: u64, wall_ms: u64) {
         let own_us = at_rate(true_us, self.rate);
-        self.clocks.pass(own_us, self.power != Power::Suspended);
+        self.clocks
+            .pass(own_us, self.power != PowerState::Suspended);
         self.clocks
             .set_wall(wall_ms.saturating_add_signed(self.wall_off_ms));
         let Some(awake) = &mut self.runtime else {
             return;
         };
         match self.power {
-            Power::Off | Power::Suspended => {}
-            Power::Paused => awake.owed_us += own_us,
-            Power::On => {
+            PowerState::Off | PowerState::Suspended => {}
+            PowerState::Paused => awake.owed_us += own_us,
+            PowerState::On => {
                 let owed = Duration::from_micros(std::mem::take(&mut awake.owed_us));
                 awake.passed_us += own_us;
                 if !owed.is_zero() {

@@ -27,7 +27,7 @@ pub fn expected(mutant: Mutant) -> &'static [&'static str] {
 }
 
 /// Returns whether a run detected the bug as expected. `violations` contains one violation per line.
-pub fn is_found(mutant: Mutant, violations: &str) -> bool {
+pub fn is_detected(mutant: Mutant, violations: &str) -> bool {
     let lines = violations.lines();
     let names = lines.filter_map(|line| line.split(": ").nth(1));
     names
@@ -67,11 +67,11 @@ mod tests {
     #[test]
     fn an_unexpected_violation_does_not_count() {
         let mutant = Mutant::AckBeforeFlush;
-        assert!(is_found(mutant, "seed 3: acked_survives: entry 7\n"));
-        assert!(is_found(
+        assert!(is_detected(mutant, "seed 3: acked_survives: entry 7\n"));
+        assert!(is_detected(
             mutant,
             "seed 3: starts: x\nseed 3: acked_survives: y\n"
         ));
-        assert!(!is_found(mutant, "seed 3: log: acked_survives: no\n"));
+        assert!(!is_detected(mutant, "seed 3: log: acked_survives: no\n"));
     }
 }

@@ -7,7 +7,7 @@
 use std::sync::atomic::Ordering;
 
 use crate::clocks::DRIFT_BOUND_PPM;
-use crate::machine::Power;
+use crate::machine::PowerState;
 use crate::network::LinkQuality;
 use crate::rng::Rng;
 use crate::world::World;
@@ -155,17 +155,17 @@ impl Nemesis {
 
     fn recover(&mut self, world: &mut World, at: usize) -> anyhow::Result<()> {
         match world.power(at) {
-            Power::On => return Ok(()),
-            Power::Off => {
+            PowerState::On => return Ok(()),
+            PowerState::Off => {
                 let machine = world.machines.get_mut(at);
-                if let Some(machine) = machine.filter(|_| self.rng.happens(500)) {
+                if let Some(machine) = machine.filter(|_| self.rng.chance(500)) {
                     machine.clocks.reboot();
                 }
                 world.start(at)?;
             }
-            Power::Paused | Power::Suspended => {
+            PowerState::Paused | PowerState::Suspended => {
                 if let Some(machine) = world.machines.get_mut(at) {
-                    machine.power = Power::On;
+                    machine.power = PowerState::On;
                 }
             }
         }
@@ -177,17 +177,17 @@ impl Nemesis {
 
     /// Returns a running machine at random, with a preference for the leader.
     fn victim(&mut self, world: &World) -> Option<usize> {
-        let leader = world.leader().filter(|_| self.rng.happens(400));
+        let leader = world.leader().filter(|_| self.rng.chance(400));
         let any = usize::try_from(self.rng.below(u64::try_from(world.machines.len()).ok()?)).ok();
         let at = leader.or(any)?;
-        (world.power(at) == Power::On).then_some(at)
+        (world.power(at) == PowerState::On).then_some(at)
     }
 
     fn inject_random(&mut self, world: &mut World) {
         let Some(at) = self.victim(world) else {
             return;
         };
-        let wanted = self.required.last().filter(|_| self.rng.happens(500));
+        let wanted = self.required.last().filter(|_| self.rng.chance(500));
         let fault = wanted.or_else(|| self.rng.pick(Fault::ALL));
         let Some(fault) = fault.copied() else {
             return;
@@ -208,9 +208,9 @@ impl Nemesis {
                 self.crash(world, at, survivors);
             }
             Fault::KillUnflushed => return self.kill_unflushed(world),
-            Fault::Pause => self.stop(world, at, Power::Paused, 100_000),
-            Fault::Suspend => self.stop(world, at, Power::Suspended, 100_000),
-            Fault::LongSuspend => self.stop(world, at, Power::Suspended, LEASE_US),
+            Fault::Pause => self.stop(world, at, PowerState::Paused, 100_000),
+            Fault::Suspend => self.stop(world, at, PowerState::Suspended, 100_000),
+            Fault::LongSuspend => self.stop(world, at, PowerState::Suspended, LEASE_US),
             Fault::WallAhead => {
                 // only the clock of the leader could influence decisions
                 let at = world.leader().unwrap_or(at);
@@ -218,12 +218,12 @@ impl Nemesis {
             }
             Fault::WallBack => self.jump(world, at, -1),
             Fault::Cut => {
-                let some = self.rng.happens(500);
+                let some = self.rng.chance(500);
                 let for_us = self.rng.between(300_000, 9_000_000);
                 self.cut(world, at, (true, true), some, for_us);
             }
             Fault::OneWay => {
-                let to = self.rng.happens(500);
+                let to = self.rng.chance(500);
                 let for_us = self.rng.between(300_000, 9_000_000);
                 self.cut(world, at, (to, !to), false, for_us);
             }
@@ -259,7 +259,7 @@ impl Nemesis {
     fn kill_unflushed(&mut self, world: &mut World) -> bool {
         let leader = world
             .leader()
-            .filter(|leader| world.power(*leader) == Power::On);
+            .filter(|leader| world.power(*leader) == PowerState::On);
         let Some(at) = leader else {
             return false;
         };
@@ -276,7 +276,7 @@ impl Nemesis {
         true
     }
 
-    fn stop(&mut self, world: &mut World, at: usize, power: Power, shortest_us: u64) {
+    fn stop(&mut self, world: &mut World, at: usize, power: PowerState, shortest_us: u64) {
         let now_us = world.trace.now_us();
         let until_us = now_us + self.rng.between(shortest_us, 12_000_000);
         self.active.push(ActiveFault { at, until_us });
@@ -309,7 +309,7 @@ impl Nemesis {
             return;
         };
         for other in nodes {
-            if other == victim || some && self.rng.happens(500) {
+            if other == victim || some && self.rng.chance(500) {
                 continue;
             }
             if to {
@@ -371,7 +371,7 @@ impl Nemesis {
         };
         let others = 0..world.machines.len();
         let others: Vec<_> = others
-            .filter(|at| *at != leader && world.power(*at) == Power::On)
+            .filter(|at| *at != leader && world.power(*at) == PowerState::On)
             .collect();
         let Some(at) = self.rng.pick(&others).copied() else {
             return false;

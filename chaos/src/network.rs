@@ -154,12 +154,12 @@ impl Network {
         let now_us = self.trace.now_us();
         let mut state = self.state.lock();
         let quality = state.quality;
-        let copies = 1 + usize::from(state.rng.happens(quality.doubled));
+        let copies = 1 + usize::from(state.rng.chance(quality.doubled));
         for _ in 0..copies {
-            let is_lost = state.rng.happens(quality.lost)
+            let is_lost = state.rng.chance(quality.lost)
                 || state.cut.contains(&(packet.from, packet.to))
                 || state.in_flight.len() >= IN_FLIGHT_MAX;
-            let delay_us = if state.rng.happens(quality.late) {
+            let delay_us = if state.rng.chance(quality.late) {
                 state.rng.between(quality.delay_us, 1_000_000)
             } else {
                 state.rng.between(200, quality.delay_us)
@@ -215,12 +215,12 @@ pub struct Endpoint {
 }
 
 /// Removes a call from the waiting calls when it is dropped.
-struct Call {
+struct CallGuard {
     number: u64,
     network: Network,
 }
 
-impl Drop for Call {
+impl Drop for CallGuard {
     fn drop(&mut self) {
         self.network.state.lock().waiting.remove(&self.number);
     }
@@ -244,7 +244,7 @@ impl PeerNetwork for Endpoint {
                 state.waiting.insert(number, answer);
                 number
             };
-            let _call = Call {
+            let _call = CallGuard {
                 number,
                 network: network.clone(),
             };

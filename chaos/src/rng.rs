@@ -40,7 +40,7 @@ impl Rng {
     }
 
     /// Returns true with a probability of `in_thousand` per thousand.
-    pub fn happens(&mut self, in_thousand: u64) -> bool {
+    pub fn chance(&mut self, in_thousand: u64) -> bool {
         self.below(1000) < in_thousand
     }
 

@@ -67,7 +67,7 @@ pub fn run(plan: &Sweep, program: &Path, out: &mut impl Write) -> anyhow::Result
         let mut by = None;
         on_all_cores(program, &seeds, Some(name), |seed, text| {
             // a bug may also violate other invariants, which says nothing about the check that should find it
-            let expected = text.filter(|text| mutants::is_found(*mutant, text));
+            let expected = text.filter(|text| mutants::is_detected(*mutant, text));
             if let (None, Some(text)) = (&by, expected) {
                 by = Some((seed, text));
             }

@@ -20,10 +20,10 @@ pub struct Trace {
 
 struct Inner {
     now_us: AtomicU64,
-    out: Mutex<Out>,
+    out: Mutex<TraceOutput>,
 }
 
-struct Out {
+struct TraceOutput {
     lines: u64,
     hash: u64,
     trace: Option<Box<dyn Write + Send>>,
@@ -41,7 +41,7 @@ impl fmt::Debug for Trace {
 impl Trace {
     /// Creates an empty trace. Lines are also written to `trace`, if it is given.
     pub fn new(trace: Option<Box<dyn Write + Send>>) -> Self {
-        let out = Out {
+        let out = TraceOutput {
             lines: 0,
             hash: 0xcbf2_9ce4_8422_2325,
             trace,

@@ -22,7 +22,7 @@ use crate::clocks::DRIFT_BOUND_PPM;
 use crate::cluster::{Environment, live};
 use crate::handle::{NodeHandle, OperatorRequest};
 use crate::invariants::Oracle;
-use crate::machine::{Machine, Power};
+use crate::machine::{Machine, PowerState};
 use crate::nemesis::Nemesis;
 use crate::network::{Network, Payload};
 use crate::rng::Rng;
@@ -66,9 +66,9 @@ impl World {
     /// Creates the simulation for a seed. Files that are not simulated are stored in `bodies`.
     pub fn new(seed: u64, trace: Trace, bodies: PathBuf) -> Self {
         let mut rng = Rng::new(seed, 0);
-        let nodes = if rng.happens(500) { 3 } else { 5 };
+        let nodes = if rng.chance(500) { 3 } else { 5 };
         // in one of eight runs, the clocks drift more than leases allow for
-        let beyond = rng.happens(125);
+        let beyond = rng.chance(125);
         let machines: Vec<_> = (1..=nodes)
             .map(|node| {
                 let off = match rng.below(3) {
@@ -198,7 +198,7 @@ impl World {
         }
         self.client_machine.step(STEP_US, wall_ms);
         let on = self.machines.iter().zip(self.handles.iter());
-        let on = on.filter(|(machine, _)| machine.power == Power::On);
+        let on = on.filter(|(machine, _)| machine.power == PowerState::On);
         self.oracle.instant(on.map(|(_, handle)| handle));
         if self
             .trace
@@ -229,7 +229,7 @@ impl World {
         let (machine, handle) = (&self.machines[at], &self.handles[at]);
         self.starts += 1;
         let begin = if at == 0 {
-            BootstrapMode::Found
+            BootstrapMode::Create
         } else {
             BootstrapMode::Join
         };
@@ -272,10 +272,10 @@ impl World {
     }
 
     /// Returns the power state of a machine.
-    pub fn power(&self, at: usize) -> Power {
+    pub fn power(&self, at: usize) -> PowerState {
         self.machines
             .get(at)
-            .map_or(Power::Off, |machine| machine.power)
+            .map_or(PowerState::Off, |machine| machine.power)
     }
 }
 
@@ -290,7 +290,7 @@ async fn assemble(handles: &[NodeHandle]) {
     };
     until_done(first, |answer| OperatorRequest::Propose {
         origin: origin::of_node(first.node),
-        proposal: Box::new(level.clone().asked("10.0.0.1".into())),
+        proposal: Box::new(level.clone().by_operator("10.0.0.1".into())),
         answer,
     })
     .await;
@@ -316,13 +316,13 @@ async fn assemble(handles: &[NodeHandle]) {
 /// Repeats a request until it succeeds.
 pub(crate) async fn until_done<T, E>(
     handle: &NodeHandle,
-    ask: impl Fn(oneshot::Sender<Result<T, E>>) -> OperatorRequest,
+    make_request: impl Fn(oneshot::Sender<Result<T, E>>) -> OperatorRequest,
 ) {
     loop {
         tokio::time::sleep(Duration::from_millis(50)).await;
         let (answer, answered) = oneshot::channel();
         let sender = handle.with(|process| process.requests.clone());
-        if sender.is_some_and(|sender| sender.try_send(ask(answer)).is_ok())
+        if sender.is_some_and(|sender| sender.try_send(make_request(answer)).is_ok())
             && let Ok(Ok(_)) = answered.await
         {
             return;

@@ -31,8 +31,8 @@ pub fn excerpt(text: &str, bytes_max: usize) -> Cow<'_, str> {
         return Cow::Owned(line(text, bytes_max));
     };
     let mut short = line(first.trim_end(), bytes_max / 4);
-    let room = bytes_max.saturating_sub(short.len() + CUT.len() + 2);
-    let (last, is_whole) = last_lines(rest, room);
+    let available = bytes_max.saturating_sub(short.len() + CUT.len() + 2);
+    let (last, is_whole) = last_lines(rest, available);
     if !is_whole {
         short.push('\n');
         short.push_str(CUT);
@@ -46,16 +46,16 @@ pub fn excerpt(text: &str, bytes_max: usize) -> Cow<'_, str> {
 }
 
 /// Returns as many of the last lines as fit, last line first, and whether they are the whole text.
-fn last_lines(text: &str, mut room: usize) -> (Vec<Cow<'_, str>>, bool) {
+fn last_lines(text: &str, mut available: usize) -> (Vec<Cow<'_, str>>, bool) {
     let mut lines = Vec::new();
     for whole in text.rsplit('\n').map(str::trim_end) {
-        if whole.len() < room {
-            room -= whole.len() + 1;
+        if whole.len() < available {
+            available -= whole.len() + 1;
             lines.push(Cow::Borrowed(whole));
             continue;
         }
-        if room > LINE_BYTES_MIN {
-            lines.push(Cow::Owned(line(whole, room - 1)));
+        if available > LINE_BYTES_MIN {
+            lines.push(Cow::Owned(line(whole, available - 1)));
         }
         return (lines, false);
     }
@@ -67,9 +67,9 @@ fn line(text: &str, bytes_max: usize) -> String {
     if text.len() <= bytes_max {
         return text.to_owned();
     }
-    let room = bytes_max.saturating_sub(CUT.len() + 2);
-    let head = &text[..end_before(text, room / 2)];
-    let tail = &text[start_after(text, text.len() - (room - room / 2))..];
+    let available = bytes_max.saturating_sub(CUT.len() + 2);
+    let head = &text[..end_before(text, available / 2)];
+    let tail = &text[start_after(text, text.len() - (available - available / 2))..];
     let mut short = format!("{} {CUT} {}", head.trim_end(), tail.trim_start());
     short.truncate(short.floor_char_boundary(bytes_max));
     short

@@ -209,7 +209,7 @@ pub enum Rejection {
     AgentConnected(InstanceUid),
     /// The rollout changed since the proposer read it.
     #[error("the rollout of group {0} has changed")]
-    RolloutMoved(Arc<str>),
+    StaleRollout(Arc<str>),
     /// The group has no quarantined version.
     #[error("nothing is quarantined in group {0}")]
     NothingQuarantined(Arc<str>),

@@ -64,7 +64,7 @@ pub struct Idempotency {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Proposal {
     /// Gives the fleet its lineage. Rejected if it already has one.
-    Found {
+    Initialize {
         /// Chosen at random by the first node.
         lineage: u128,
     },
@@ -112,7 +112,7 @@ pub enum Proposal {
         token: Token,
     },
     /// A proposal by an operator. Changes leave an audit record in the same entry.
-    Asked {
+    ByOperator {
         /// The client's address; empty if unknown.
         from: Arc<str>,
         /// The operator's proposal; see [`Proposal::proposer`] for the allowed ones.

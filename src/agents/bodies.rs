@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 use tokio::runtime::{Handle, RuntimeFlavor};
 
 use self::tracker::BodyTracker;
-pub use self::tracker::{BodyKind, Reporter};
+pub use self::tracker::{BodyKind, BodyReporter};
 use crate::telemetry::names;
 
 /// The capacity of the job queue. A first report has three bodies, and thousands of agents may
@@ -84,7 +84,7 @@ impl ReportedBodies {
     }
 
     /// Stores a body and returns its hash, or `None` if the agent exceeds its rate limit.
-    pub fn put(&self, reporter: &Reporter, kind: BodyKind, body: Bytes) -> Option<BodyHash> {
+    pub fn put(&self, reporter: &BodyReporter, kind: BodyKind, body: Bytes) -> Option<BodyHash> {
         let hash = Bodies::hash(&body);
         let mut tracker = self.inner.tracker.lock();
         let replaced = tracker.add(reporter, (kind, hash), body.len());
@@ -247,7 +247,7 @@ mod tests {
     #[tokio::test]
     async fn changing_reports_of_one_agent_keep_few_files_and_bytes() {
         let (dir, bodies) = start(Some(1));
-        let agent = Reporter::new(InstanceUid::from_u128(1), None, 0);
+        let agent = BodyReporter::new(InstanceUid::from_u128(1), None, 0);
         let report = |n: u32| {
             let mut body = vec![0; 1024 * 1024];
             body[..4].copy_from_slice(&n.to_be_bytes());
@@ -258,7 +258,7 @@ mod tests {
         let newest = accepted.last().expect("some");
         assert_eq!(settled(&dir, &bodies, 2).await, [1024 * 1024; 2]);
         assert!(bodies.get(*newest).expect("readable").is_some());
-        let other = Reporter::new(InstanceUid::from_u128(2), None, 0);
+        let other = BodyReporter::new(InstanceUid::from_u128(2), None, 0);
         let other = bodies.put(&other, BodyKind::Health, Bytes::from_static(b"well"));
         assert!(other.is_some(), "other agents are not held up");
     }
@@ -268,7 +268,7 @@ mod tests {
         let free = Disk::new(&std::env::temp_dir(), None).state();
         let free = free.expect("answers").free_bytes;
         let (dir, bodies) = start(Some(free / 2));
-        let agent = Reporter::new(InstanceUid::from_u128(1), None, 0);
+        let agent = BodyReporter::new(InstanceUid::from_u128(1), None, 0);
         let hash = bodies.put(&agent, BodyKind::Health, Bytes::from_static(b"well"));
         assert_eq!(settled(&dir, &bodies, 0).await, [0_u64; 0]);
         let hash = hash.expect("within the rate");

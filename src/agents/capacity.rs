@@ -42,14 +42,14 @@ const REFUSAL_COUNTS_MS: u64 = 120_000;
 #[derive(Debug, Default)]
 pub struct Capacity {
     /// By enrollment token; `None` stands for the whole fleet.
-    candidates: tokio::sync::Mutex<BTreeMap<Option<Arc<str>>, Candidates>>,
+    candidates: tokio::sync::Mutex<BTreeMap<Option<Arc<str>>, EvictionCandidates>>,
     next_warning_ms: AtomicU64,
     next_token_warning_ms: AtomicU64,
     full_until_ms: AtomicU64,
 }
 
 #[derive(Debug, Default)]
-struct Candidates {
+struct EvictionCandidates {
     /// Agents by the fleet time of their disconnect.
     oldest: BTreeSet<(u64, InstanceUid)>,
     next_pass_ms: u64,

@@ -162,7 +162,7 @@ impl AgentServer {
             if seen.is_none() && Box::pin(capacity::make_room(self, None)).await {
                 seen = Some(None);
             }
-            let Some(held) = seen else {
+            let Some(recorded) = seen else {
                 // Refused agents retry, so refuse them without writing to the log.
                 count_claim("agent_limit");
                 agent.with(|state| self.finish_claim(uid, state));
@@ -172,7 +172,7 @@ impl AgentServer {
             if owner.is_some() && !(claim.takes_over && self.wait_for_takeover(agent).await) {
                 break;
             }
-            let expect = held.map(|session| session.fence);
+            let expect = recorded.map(|session| session.fence);
             let first = claim.first.clone();
             let claimed = self.batches.claim(uid, expect, (claim.transport, first));
             match claimed.await {
@@ -189,12 +189,12 @@ impl AgentServer {
                         GrantResult::Stale => seen = self.expected_session(uid),
                     }
                 }
-                Ok(OpOutcome::Conflict(held)) => {
+                Ok(OpOutcome::Conflict(recorded)) => {
                     count_claim("conflict");
                     if !self.answers_ping(agent).await {
                         break;
                     }
-                    seen = Some(Some(held));
+                    seen = Some(Some(recorded));
                 }
                 Ok(OpOutcome::AgentLimit) => seen = None,
                 Ok(
@@ -263,10 +263,11 @@ impl AgentServer {
         let owned = agent.with(|state| {
             let view = self.consensus.view();
             let record = view.fleet.agent_record(agent.uid);
-            let held = record.and_then(|record| record.session);
-            let is_held =
-                held.is_some_and(|held| held.fence == fence && held.epoch == self.liveness.epoch());
-            if !is_held {
+            let recorded = record.and_then(|record| record.session);
+            let is_owned = recorded.is_some_and(|recorded| {
+                recorded.fence == fence && recorded.epoch == self.liveness.epoch()
+            });
+            if !is_owned {
                 return None;
             }
             if !state.connected {

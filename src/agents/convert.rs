@@ -17,7 +17,7 @@ use ampora_storage::bodies::Bodies;
 use bytes::Bytes;
 use prost::Message;
 
-use super::bodies::{BodyKind, ReportedBodies, Reporter};
+use super::bodies::{BodyKind, BodyReporter, ReportedBodies};
 use super::labels;
 use crate::view::redact;
 
@@ -48,7 +48,7 @@ pub struct EncodedBodies {
 /// Converts a report into an update and stores its bodies. `wall_ms` is recorded if the health has
 /// changed.
 pub fn update(
-    reporter: &Reporter,
+    reporter: &BodyReporter,
     report: &Report,
     bodies: &ReportedBodies,
     wall_ms: u64,
@@ -277,7 +277,7 @@ mod tests {
         let files = ampora_storage::bodies::Bodies::open(dir.path()).expect("opens");
         let bodies = ReportedBodies::start(files).expect("starts");
         let uid = InstanceUid::from_u128(1);
-        let reporter = Reporter::new(uid, None, 0);
+        let reporter = BodyReporter::new(uid, None, 0);
         let (update, _) = update(&reporter, &verbose(), &bodies, u64::MAX);
         let label = |n: usize| (format!("{n:02}").into(), "v".repeat(14).into());
         let server_labels: Vec<_> = (0..SERVER_LABELS_MAX).map(label).collect();

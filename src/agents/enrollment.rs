@@ -34,7 +34,7 @@ const ENROLL_ATTEMPTS: usize = 3;
 const TOKEN_BYTES_MAX: usize = 256;
 
 /// The number of agents processed before yielding to other tasks.
-const AGENTS_PER_TURN: usize = 256;
+const AGENTS_PER_YIELD: usize = 256;
 
 /// The interval between two checks for connections whose token no longer exists.
 const TOKEN_CHECK_PERIOD: Duration = Duration::from_secs(60);
@@ -75,16 +75,16 @@ fn bearer(headers: &HeaderMap) -> Option<&str> {
 /// Whether the uid is bound to a different token.
 pub fn is_foreign(server: &AgentServer, source: &MessageSource, uid: InstanceUid) -> bool {
     let foreign = EnrollmentCheck::Refused(EnrollmentRefusal::Foreign);
-    standing(server, source, uid, NO_TIME) == Some(foreign)
+    enrollment_status(server, source, uid, NO_TIME) == Some(foreign)
 }
 
 /// Whether the agent is already enrolled or needs no token.
 pub fn is_enrolled(server: &AgentServer, source: &MessageSource, uid: InstanceUid) -> bool {
-    standing(server, source, uid, NO_TIME)
-        .is_none_or(|standing| standing == EnrollmentCheck::Enrolled)
+    enrollment_status(server, source, uid, NO_TIME)
+        .is_none_or(|status| status == EnrollmentCheck::Enrolled)
 }
 
-fn standing(
+fn enrollment_status(
     server: &AgentServer,
     source: &MessageSource,
     uid: InstanceUid,
@@ -123,7 +123,7 @@ pub async fn enroll(
         return Ok(());
     };
     let enrolling = Box::pin(async {
-        let mut refusal = match standing(server, source, uid, deadline_ms(server)) {
+        let mut refusal = match enrollment_status(server, source, uid, deadline_ms(server)) {
             None | Some(EnrollmentCheck::Enrolled) => return Ok(()),
             Some(EnrollmentCheck::Refused(why)) => Some(why),
             Some(EnrollmentCheck::Eligible) => None,
@@ -161,7 +161,7 @@ async fn make_room(
     why: EnrollmentRefusal,
 ) -> Result<(), EnrollError> {
     let view = server.consensus.view();
-    let standing = |per_token| {
+    let enrollment_status = |per_token| {
         let limits = EnrollmentLimits {
             agents: u32::MAX,
             per_token,
@@ -175,9 +175,9 @@ async fn make_room(
     );
     // A token at its own limit must not push out the agents of other tokens.
     let is_token_full = why == EnrollmentRefusal::TokenLimit
-        || standing(server.settings.agents_per_token_max) != EnrollmentCheck::Eligible;
+        || enrollment_status(server.settings.agents_per_token_max) != EnrollmentCheck::Eligible;
     let has_room = is_limit
-        && standing(None) == EnrollmentCheck::Eligible
+        && enrollment_status(None) == EnrollmentCheck::Eligible
         && capacity::make_room(server, is_token_full.then_some(token)).await;
     has_room.then_some(()).ok_or(EnrollError::Refused(why))
 }
@@ -260,7 +260,7 @@ async fn disconnect_revoked(server: &AgentServer) {
     }
     let fleet = server.consensus.view().fleet.clone();
     server.sockets.close_revoked(&fleet);
-    for some in server.registry.uids().chunks(AGENTS_PER_TURN) {
+    for some in server.registry.uids().chunks(AGENTS_PER_YIELD) {
         for agent in some.iter().filter_map(|uid| server.registry.get(*uid)) {
             let polls = agent.with(|state| {
                 let gone = |token: &Arc<str>| fleet.enrollment_token(token).is_none();

@@ -22,7 +22,7 @@ use prost::Message as _;
 use super::agent::Agent;
 use super::claims::ClaimStatus;
 use super::enrollment::{self, EnrollError};
-use super::identity::{self, Route};
+use super::identity::{self, MessageRoute};
 use super::server::AgentServer;
 use super::wake::SocketWakeup;
 use super::{convert, delivery, desired, last_seen, recorder, shared_uid};
@@ -136,14 +136,14 @@ pub fn begin(
     let kind = kind(&incoming.message);
     frames::received(kind);
     let (agent, new_uid) = match identity::route(server, source, &incoming) {
-        Route::Serve(agent, new_uid) => (agent, new_uid),
-        Route::Bystander => {
+        MessageRoute::Serve(agent, new_uid) => (agent, new_uid),
+        MessageRoute::Bystander => {
             return Reply::ready(
                 encode(source.transport, &acknowledgement(incoming.uid)),
                 None,
             );
         }
-        Route::Foreign => {
+        MessageRoute::Foreign => {
             let refusal = EnrollError::Refused(EnrollmentRefusal::Foreign);
             let reply = enrollment::answer(server, source, incoming.uid, refusal);
             return Reply::ready(encode(source.transport, &reply), None);

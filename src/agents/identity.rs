@@ -23,7 +23,7 @@ const REQUEST_INSTANCE_UID: u64 = 0x1;
 
 /// How a message is to be treated.
 #[derive(Debug)]
-pub enum Route {
+pub enum MessageRoute {
     /// Serve it as this agent, and assign the new uid in the reply if there is one.
     Serve(Arc<Agent>, Option<InstanceUid>),
     /// Only acknowledge it, because another connection holds the uid.
@@ -33,15 +33,15 @@ pub enum Route {
 }
 
 /// Finds the agent for a message and links it to the source's connection.
-pub fn route(server: &AgentServer, source: &MessageSource, incoming: &Incoming) -> Route {
+pub fn route(server: &AgentServer, source: &MessageSource, incoming: &Incoming) -> MessageRoute {
     let asks = incoming.message.flags & REQUEST_INSTANCE_UID != 0;
     if enrollment::is_foreign(server, source, incoming.uid) {
-        return Route::Foreign;
+        return MessageRoute::Foreign;
     }
     if let Some(new) = alias(server, source, incoming.uid, asks) {
         // The replacement uid is bound to a token too.
         if enrollment::is_foreign(server, source, new) {
-            return Route::Foreign;
+            return MessageRoute::Foreign;
         }
         if asks
             && server
@@ -58,9 +58,9 @@ pub fn route(server: &AgentServer, source: &MessageSource, incoming: &Incoming) 
     let (agent, verdict) = resolve_holder(server, source, incoming, incoming.uid);
     match verdict {
         Verdict::Serve | Verdict::TakeOver { .. } | Verdict::Keep { .. } => {
-            Route::Serve(agent, None)
+            MessageRoute::Serve(agent, None)
         }
-        Verdict::Bystander => Route::Bystander,
+        Verdict::Bystander => MessageRoute::Bystander,
         Verdict::NewUid { fingerprint } => {
             let new = issue(server, incoming.uid, source.connection, fingerprint);
             serve_as(server, source, incoming, new)
@@ -74,7 +74,7 @@ fn serve_as(
     source: &MessageSource,
     incoming: &Incoming,
     new: InstanceUid,
-) -> Route {
+) -> MessageRoute {
     let is_new = server.registry.get(new).is_none();
     let (agent, _) = resolve_holder(server, source, incoming, new);
     if is_new && incoming.message.flags & REQUEST_INSTANCE_UID == 0 {
@@ -83,7 +83,7 @@ fn serve_as(
             shared_uid::log_separated(&agent, source, description);
         }
     }
-    Route::Serve(agent, Some(new))
+    MessageRoute::Serve(agent, Some(new))
 }
 
 /// Handles a pong on a single-agent socket, which may prove that a previous holder of the uid is alive.

@@ -30,7 +30,7 @@ const NEVER_EXPIRES: u64 = u64::MAX;
 const RENEWALS_PER_TTL: u32 = 4;
 
 /// A renewal waits for the leader's next entry, which comes twice a second.
-const ANSWER_WAIT_MIN: Duration = Duration::from_secs(1);
+const RENEWAL_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 
 /// The delay after a failed renewal or registration.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
@@ -231,7 +231,7 @@ async fn check_lease(server: &AgentServer) -> LeaseCheck {
     let epoch = liveness.epoch();
     let sent = liveness.lease.lock().sent(server.clock.boot_ms());
     let renewal = server.renewals.renew(epoch);
-    let within = (liveness.ttl / RENEWALS_PER_TTL).max(ANSWER_WAIT_MIN);
+    let within = (liveness.ttl / RENEWALS_PER_TTL).max(RENEWAL_TIMEOUT_MIN);
     match tokio::time::timeout(within, renewal).await {
         Ok(Ok(true)) => {
             // A leader with a different configuration may grant a shorter TTL.

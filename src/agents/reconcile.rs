@@ -11,7 +11,7 @@ use super::desired;
 use super::server::AgentServer;
 
 /// The number of agents processed before yielding, which takes a few hundred microseconds.
-const AGENTS_PER_TURN: usize = 256;
+const AGENTS_PER_YIELD: usize = 256;
 
 /// Runs until `stop`.
 pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
@@ -32,7 +32,7 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
             AgentSet::Named(uids) => uids.into_iter().collect(),
             AgentSet::All => server.registry.uids(),
         };
-        for some in uids.chunks(AGENTS_PER_TURN) {
+        for some in uids.chunks(AGENTS_PER_YIELD) {
             let view = server.consensus.view();
             for uid in some {
                 let Some(agent) = server.registry.get(*uid) else {
@@ -40,9 +40,9 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
                 };
                 // Installing a snapshot produces no effects for lost sessions.
                 if let Some(fence) = agent.with(|state| state.fence)
-                    && !is_held(&view.fleet, *uid, fence)
+                    && !has_session(&view.fleet, *uid, fence)
                     // The grant may be newer than `view`.
-                    && !is_held(&server.consensus.view().fleet, *uid, fence)
+                    && !has_session(&server.consensus.view().fleet, *uid, fence)
                 {
                     server.session_moved(*uid, fence);
                 }
@@ -65,7 +65,7 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
 }
 
 /// Whether the fleet has the session of an agent under this fence.
-fn is_held(fleet: &Fleet, uid: InstanceUid, fence: Fence) -> bool {
+fn has_session(fleet: &Fleet, uid: InstanceUid, fence: Fence) -> bool {
     let session = fleet.agent_record(uid).and_then(|record| record.session);
     session.is_some_and(|session| session.fence == fence)
 }

@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use super::agent::{Agent, ConnectionState};
 use super::agent_types::AgentTypes;
 use super::batches::{Batcher, Proposer};
-use super::bodies::{ReportedBodies, Reporter};
+use super::bodies::{BodyReporter, ReportedBodies};
 use super::capacity::Capacity;
 use super::changes::Changes;
 use super::delivery::PendingMarks;
@@ -125,10 +125,10 @@ impl AgentServer {
     }
 
     /// Returns the context for storing the agent's bodies.
-    pub fn reporter(&self, uid: InstanceUid) -> Reporter {
+    pub fn reporter(&self, uid: InstanceUid) -> BodyReporter {
         let view = self.consensus.view();
         let record = view.fleet.agent_record(uid);
-        Reporter::new(uid, record.map(|record| &**record), self.clock.boot_ms())
+        BodyReporter::new(uid, record.map(|record| &**record), self.clock.boot_ms())
     }
 
     /// Runs `f` on the agent's state, first restoring its session from the fleet if necessary. The
@@ -240,7 +240,7 @@ impl AgentServer {
             .fleet
             .agent_record(uid)
             .and_then(|record| record.session);
-        let held = session.is_some_and(|session| {
+        let is_owner = session.is_some_and(|session| {
             session.node == self.proposer.node && session.epoch == self.liveness.epoch()
         });
         let mut waits = false;
@@ -251,8 +251,8 @@ impl AgentServer {
                     || state.fence.is_some()
                     || state.displaced.is_some();
                 let idle = !served && state.session.can_drop();
-                waits = idle && held;
-                idle && !held
+                waits = idle && is_owner;
+                idle && !is_owner
             })
         });
         if waits {

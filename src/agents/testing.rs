@@ -164,7 +164,7 @@ impl TestNodes {
             alive: Mutex::default(),
             _dir: dir,
         };
-        nodes.propose(Proposal::Found { lineage: 1 }).await;
+        nodes.propose(Proposal::Initialize { lineage: 1 }).await;
         let level = FEATURE_LEVEL;
         nodes.propose(Proposal::SetFeatureLevel { level }).await;
         for changes in changes {

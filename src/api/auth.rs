@@ -10,7 +10,7 @@ use super::backend::View;
 use super::browser;
 use super::extract::ClientAddr;
 use super::problem::{Code, Problem};
-use super::session::{self, Scope, Ticket};
+use super::session::{self, SessionScope, Ticket};
 use crate::access::secrets;
 
 /// Maximum length of a token. A generated one has 47 characters: `amp_` and 256 bits in base64.
@@ -48,7 +48,7 @@ pub(crate) enum Credential {
     /// The cookie of a browser session.
     Session {
         /// Where the session is stored.
-        scope: Scope,
+        scope: SessionScope,
         /// The hash of its secret.
         hash: [u8; 32],
         /// The time until it expires.
@@ -75,7 +75,7 @@ impl Caller {
         matches!(
             self.credential,
             Credential::Session {
-                scope: Scope::Node,
+                scope: SessionScope::Node,
                 ..
             }
         )
@@ -106,7 +106,7 @@ pub(crate) fn identify<B>(api: &Api, request: &http::Request<B>) -> Result<Calle
             INVALID_TOKEN,
             "Bearer realm=\"ampora\", error=\"invalid_token\"",
         )
-    } else if session::names_user(request) {
+    } else if session::has_user_header(request) {
         unauthenticated("X-Forwarded-User is ignored unless `admin.proxy_auth` is true")
     } else {
         unauthenticated("send the header \"Authorization: Bearer amp_…\"")

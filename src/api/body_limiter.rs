@@ -61,18 +61,18 @@ mod tests {
     fn one_token_cannot_use_all_slots() {
         let body_limiter = Arc::new(BodyLimiter::default());
         let token = |n: usize| Arc::from(n.to_string());
-        let mut held: Vec<BodySlot> = Vec::new();
+        let mut acquired: Vec<BodySlot> = Vec::new();
         for _ in 0..BODIES_PER_TOKEN_MAX {
-            held.extend(body_limiter.begin(&token(0)));
+            acquired.extend(body_limiter.begin(&token(0)));
         }
         assert!(body_limiter.begin(&token(0)).is_none());
         assert!(body_limiter.begin(&token(1)).is_some());
         for n in 0..BODIES_MAX {
-            held.extend(body_limiter.begin(&token(1 + n / BODIES_PER_TOKEN_MAX)));
+            acquired.extend(body_limiter.begin(&token(1 + n / BODIES_PER_TOKEN_MAX)));
         }
-        assert_eq!(held.len(), BODIES_MAX);
+        assert_eq!(acquired.len(), BODIES_MAX);
         assert!(body_limiter.begin(&token(99)).is_none());
-        held.clear();
+        acquired.clear();
         assert!(body_limiter.0.lock().is_empty());
     }
 }

@@ -84,7 +84,7 @@ impl WriteRequest {
         api: &Api,
         proposal: Proposal,
     ) -> Result<Committed, Problem> {
-        let audited = proposal.asked(self.client.0.to_string().into());
+        let audited = proposal.by_operator(self.client.0.to_string().into());
         let committed = api.backend.propose(self.origin.clone(), audited).await?;
         Ok(committed)
     }
@@ -209,7 +209,7 @@ impl ReadRequest {
             request_id: recorded_id(&self.request_id, &self.caller),
             idempotency: None,
         };
-        let audited = proposal.asked(self.client.0.to_string().into());
+        let audited = proposal.by_operator(self.client.0.to_string().into());
         Ok(api.backend.propose(origin, audited).await?)
     }
 }

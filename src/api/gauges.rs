@@ -93,9 +93,11 @@ async fn count(api: &Api) -> GaugeCounts {
     let presenter = AgentPresenter::new(api, &view);
     let fleet = &view.fleet;
     // A quarantined version that was reverted or replaced no longer needs attention.
-    let held = fleet.groups(None).filter(|group| fleet.is_held(group));
+    let blocked_groups = fleet
+        .groups(None)
+        .filter(|group| fleet.is_next_quarantined(group));
     let mut counts = GaugeCounts {
-        quarantined: u32::try_from(held.count()).unwrap_or(u32::MAX),
+        quarantined: u32::try_from(blocked_groups.count()).unwrap_or(u32::MAX),
         ..GaugeCounts::default()
     };
     let mut after = None;
@@ -119,8 +121,10 @@ fn count_agent(
     presenter: &AgentPresenter<'_>,
     (fleet, own): (&Fleet, NodeId),
 ) {
-    let session = fleet.valid_session(record).filter(|held| held.node == own);
-    match session.map(|held| held.transport) {
+    let session = fleet
+        .valid_session(record)
+        .filter(|session| session.node == own);
+    match session.map(|session| session.transport) {
         Some(Transport::WebSocket) => counts.websocket += 1,
         Some(Transport::Http) => counts.http += 1,
         None => {}

@@ -17,7 +17,7 @@ impl From<Rejection> for Problem {
             | Rejection::Gap { .. }
             | Rejection::CursorMoved
             | Rejection::NotForOperators
-            | Rejection::RolloutMoved(_)
+            | Rejection::StaleRollout(_)
             | Rejection::LeaseBusy { .. }
             | Rejection::StaleLease(_)
             | Rejection::NotUnderLease

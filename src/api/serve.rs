@@ -108,7 +108,7 @@ async fn connection(
         let answering = router.clone().oneshot(request);
         let (slot, anonymous) = (slot.clone(), anonymous.clone());
         async move {
-            let busy = Busy::new(slot);
+            let busy = BusyGuard::new(slot);
             match answering.await {
                 Ok(response) => busy.extend_for_stream(limit_anonymous(response, &anonymous)),
                 Err(never) => match never {},
@@ -143,9 +143,9 @@ fn limit_anonymous(mut response: Response, anonymous: &AtomicU32) -> Response {
 }
 
 /// Protects a connection from eviction while it serves a request.
-struct Busy(Arc<ConnectionSlot>);
+struct BusyGuard(Arc<ConnectionSlot>);
 
-impl Busy {
+impl BusyGuard {
     fn new(slot: Arc<ConnectionSlot>) -> Self {
         slot.begin_request();
         Self(slot)
@@ -168,7 +168,7 @@ impl Busy {
     }
 }
 
-impl Drop for Busy {
+impl Drop for BusyGuard {
     fn drop(&mut self) {
         self.0.end_request();
     }

@@ -112,7 +112,7 @@ impl Backend for MemoryBackend {
         origin: Origin,
         proposal: Proposal,
     ) -> BoxFuture<'_, Result<Committed, ProposeError>> {
-        let asked = matches!(proposal, Proposal::Asked { .. });
+        let asked = matches!(proposal, Proposal::ByOperator { .. });
         assert!(
             asked || proposal.proposer() != ProposerKind::Operator || origin.idempotency.is_none(),
             "operator proposal without an audit record: {proposal:?}"
@@ -290,7 +290,7 @@ impl TestApp {
             fleet_ms: 5_000,
         };
         let app = TestApp::over(&memory, settings);
-        app.apply(Proposal::Found { lineage: 0xa1 });
+        app.apply(Proposal::Initialize { lineage: 0xa1 });
         app.apply(Proposal::RegisterNode(RegisterNode {
             node: NodeId(1),
             name: Arc::from("node-one"),

@@ -50,7 +50,7 @@ impl Bootstrap {
         let begin = match identity.cluster {
             Some(_) if rebuild::is_unfinished(&config.node.data_dir) => BootstrapMode::Rebuild,
             Some(_) => BootstrapMode::Join,
-            None => BootstrapMode::Found,
+            None => BootstrapMode::Create,
         };
         Self { identity, begin }
     }

@@ -31,10 +31,10 @@ const STORE: &str = "store";
 const ASIDE: &str = "set-aside-store-";
 
 /// The time limit for the leader to commit two membership changes and an entry.
-const ASK_WITHIN: Duration = Duration::from_secs(20);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The pause between rounds of requests to all members.
-const ASK_PAUSE: Duration = Duration::from_millis(250);
+const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
 /// The number of rounds between warnings.
 const ROUNDS_PER_WARNING: u32 = 40;
@@ -126,7 +126,7 @@ pub async fn leave_membership(
         }
         report(text);
         rounds += 1;
-        tokio::time::sleep(ASK_PAUSE).await;
+        tokio::time::sleep(RETRY_PAUSE).await;
     }
     let data_dir = peering.data_dir();
     std::fs::rename(data_dir.join(FILE), data_dir.join(CATCHING_UP))?;
@@ -155,7 +155,7 @@ pub fn finish(data_dir: &Path) -> io::Result<()> {
 pub async fn request_removal(network: &dyn PeerNetwork, others: &[NodeId]) -> Result<(), String> {
     let mut why = "no other member is known".to_owned();
     for other in others {
-        let asked = network.call(*other, RaftRequest::request_rebuild(), ASK_WITHIN);
+        let asked = network.call(*other, RaftRequest::request_rebuild(), REQUEST_TIMEOUT);
         match asked.await.map(|answer| answer.into_rebuild_result()) {
             Ok(Ok(())) => return Ok(()),
             Ok(Err(ProposeError::NotLeader { hint: Some(_) })) => {}

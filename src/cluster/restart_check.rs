@@ -18,13 +18,13 @@ use crate::cluster::identity::NodeIdentity;
 use crate::cluster::peer::hello_at;
 
 /// How long one member may take to answer.
-const ASK_WITHIN: Duration = Duration::from_secs(1);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The pause between rounds of requests to all members.
-const ASK_PAUSE: Duration = Duration::from_millis(250);
+const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
 /// If no member responds within this time, the whole cluster is assumed to be starting.
-const ANSWER_WITHIN: Duration = Duration::from_secs(2);
+const FIRST_RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The time for which a node that has lost entries waits for a leader. Without one, the cluster may
 /// need its vote, because all nodes were restored or too many have failed.
@@ -104,7 +104,7 @@ pub async fn run_restart_checks<F: Future<Output = io::Result<()>>>(
     let began_ms = clock.boot_ms();
     let mut is_alone = mutants::is_active(Mutant::CopyAccepted);
     loop {
-        let states = ask_all(network, others).await;
+        let states = query_members(network, others).await;
         if !is_alone && let Some(state) = states.iter().find(|state| state.is_live) {
             if let Some(address) = find_duplicate(network, others, &probe, state).await {
                 return RestartCheck::Copied { address };
@@ -124,14 +124,14 @@ pub async fn run_restart_checks<F: Future<Output = io::Result<()>>>(
             }
             return finding;
         }
-        tokio::time::sleep(ASK_PAUSE).await;
+        tokio::time::sleep(RETRY_PAUSE).await;
     }
 }
 
 /// Decides from the members' responses, or returns `None` to ask again.
 fn decide(last_index: u64, states: &[MemberState], waited: Duration) -> Option<RestartCheck> {
     if states.is_empty() {
-        return (waited >= ANSWER_WITHIN).then_some(RestartCheck::Resume);
+        return (waited >= FIRST_RESPONSE_TIMEOUT).then_some(RestartCheck::Resume);
     }
     let confirmed = states.iter().map(|state| state.confirmed_index);
     let confirmed_index = confirmed.max().unwrap_or_default();
@@ -147,9 +147,9 @@ fn decide(last_index: u64, states: &[MemberState], waited: Duration) -> Option<R
     (waited >= LEADER_WITHIN).then_some(RestartCheck::Resume)
 }
 
-async fn ask_all(network: &dyn PeerNetwork, others: &[NodeId]) -> Vec<MemberState> {
-    let ask = |node| network.call(node, RaftRequest::member_state(), ASK_WITHIN);
-    let answers = join_all(others.iter().copied().map(ask)).await;
+async fn query_members(network: &dyn PeerNetwork, others: &[NodeId]) -> Vec<MemberState> {
+    let query = |node| network.call(node, RaftRequest::member_state(), REQUEST_TIMEOUT);
+    let answers = join_all(others.iter().copied().map(query)).await;
     let answers = answers.into_iter().filter_map(Result::ok);
     answers
         .filter_map(|answer| answer.into_member_state())
@@ -187,7 +187,7 @@ fn is_unclear(error: &io::Error) -> bool {
 async fn is_renewed(network: &dyn PeerNetwork, others: &[NodeId]) -> bool {
     let (mut ends_ms, mut renewals) = (None, 0);
     for _ in 0..LEASE_CHECKS {
-        let states = ask_all(network, others).await;
+        let states = query_members(network, others).await;
         let led = states.iter().filter(|state| state.has_leader);
         let Some(state) = led.max_by_key(|state| state.lease_ends_ms) else {
             return false;
@@ -243,7 +243,7 @@ mod tests {
             decide(6, &[state(3, true), state(7, false)], NOW),
             Some(lost)
         );
-        assert_eq!(decide(6, &[state(7, false)], ANSWER_WITHIN), None);
+        assert_eq!(decide(6, &[state(7, false)], FIRST_RESPONSE_TIMEOUT), None);
         let resumes = Some(RestartCheck::Resume);
         assert_eq!(decide(6, &[state(7, false)], LEADER_WITHIN), resumes);
     }
@@ -251,6 +251,9 @@ mod tests {
     #[test]
     fn a_member_resumes_soon_if_no_peer_responds() {
         assert_eq!(decide(6, &[], NOW), None);
-        assert_eq!(decide(6, &[], ANSWER_WITHIN), Some(RestartCheck::Resume));
+        assert_eq!(
+            decide(6, &[], FIRST_RESPONSE_TIMEOUT),
+            Some(RestartCheck::Resume)
+        );
     }
 }

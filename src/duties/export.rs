@@ -152,7 +152,7 @@ async fn lineage_of(
 async fn audit_step(
     lease: &LeaseGuard,
     external: &PostgresHandle,
-    held: LeaseFence,
+    lease_fence: LeaseFence,
     position: &mut ExportPosition,
 ) -> Result<bool, Error> {
     let consensus = &lease.server().consensus;
@@ -161,7 +161,7 @@ async fn audit_step(
         Some(done) => done,
         None => {
             let mut connection = external.servers.primary().await?;
-            let key = cursor::audit_key(held.lineage);
+            let key = cursor::audit_key(lease_fence.lineage);
             cursor::read_committed(&mut connection, &key).await?
         }
     };
@@ -194,7 +194,7 @@ async fn audit_step(
         from: done,
         upto: last,
     };
-    position.audit = Some(audit::write_audit(&mut connection, held, step, &records).await?);
+    position.audit = Some(audit::write_audit(&mut connection, lease_fence, step, &records).await?);
     DropReason::Damaged.count(damaged);
     Ok(true)
 }
@@ -203,14 +203,14 @@ async fn audit_step(
 async fn deliveries_step(
     lease: &LeaseGuard,
     external: &PostgresHandle,
-    held: LeaseFence,
+    lease_fence: LeaseFence,
     position: &mut ExportPosition,
 ) -> Result<bool, Error> {
     let known = match position.deliveries.take() {
         Some(known) => known,
         None => {
             let mut connection = external.servers.primary().await?;
-            let key = cursor::dispatch_key(held.lineage);
+            let key = cursor::dispatch_key(lease_fence.lineage);
             ExportedDeliveries::after(DispatchId(
                 cursor::read_committed(&mut connection, &key).await?,
             ))
@@ -227,7 +227,7 @@ async fn deliveries_step(
         upto: batch.upto.0,
     };
     let mut connection = external.servers.primary().await?;
-    write_envelopes(&mut connection, held, step, &batch.envelopes).await?;
+    write_envelopes(&mut connection, lease_fence, step, &batch.envelopes).await?;
     known.written(batch);
     Ok(true)
 }

@@ -168,7 +168,7 @@ impl ConfigCondition {
         let next = group.assignment.as_ref()?.next.as_ref()?;
         if desired.version.as_ref().map(|version| version.hash) == Some(next.hash) {
             None
-        } else if fleet.is_held(group) {
+        } else if fleet.is_next_quarantined(group) {
             Some(Self::Quarantined)
         } else {
             Some(Self::Waiting)

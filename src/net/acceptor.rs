@@ -217,11 +217,11 @@ async fn read_proxy_header(socket: &mut PeekableTcp) -> Result<Option<IpAddr>, A
 /// Sends a plaintext 400 response and closes the connection.
 async fn refuse(socket: &mut PeekableTcp, why: &str) {
     let length = why.len();
-    let answer = format!(
+    let response = format!(
         "HTTP/1.1 400 Bad Request\r\nConnection: close\r\nContent-Type: text/plain; charset=utf-8\r\n\
          Content-Length: {length}\r\n\r\n{why}"
     );
     // Best effort: the client may be gone.
-    drop(socket.write_all(answer.as_bytes()).await);
+    drop(socket.write_all(response.as_bytes()).await);
     drop(socket.shutdown().await);
 }

@@ -323,10 +323,10 @@ impl Backend for NodeBackend {
                 let seen = seen.ok().and_then(Result::ok).unwrap_or_default();
                 uids.into_iter().zip(seen).filter_map(|(uid, seen)| {
                     seen.map(|seen| {
-                        let heard = LastSeen {
+                        let last_seen = LastSeen {
                             last_seen_ms: seen.seen_wall_ms,
                         };
-                        (uid, heard)
+                        (uid, last_seen)
                     })
                 })
             });

@@ -26,7 +26,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The reason why a node stops.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum StopReason {
+pub(super) enum ShutdownReason {
     /// A signal.
     Signal,
     /// The node has joined another cluster.
@@ -45,14 +45,14 @@ pub(super) async fn until_stopped(
     parts: NodeTasks,
     removal_notice: impl Future<Output = ()>,
     mut signals: Signals,
-) -> StopReason {
+) -> ShutdownReason {
     notify(&[sd_notify::NotifyState::Ready]);
     let (why, name) = tokio::select! {
-        name = signals.stop() => (StopReason::Signal, name),
-        () = backend.moves() => (StopReason::Moved, "none: the node joins another cluster"),
-        () = removal_notice => (StopReason::Removed, "none: the node was removed from its cluster"),
-        () = wait_for_divergence(&server.consensus) => (StopReason::Diverged, "none: the node rebuilds its state from the leader"),
-        () = removed(server) => (StopReason::Removed, "none: the node was removed from its cluster"),
+        name = signals.stop() => (ShutdownReason::Signal, name),
+        () = backend.moves() => (ShutdownReason::Moved, "none: the node joins another cluster"),
+        () = removal_notice => (ShutdownReason::Removed, "none: the node was removed from its cluster"),
+        () = wait_for_divergence(&server.consensus) => (ShutdownReason::Diverged, "none: the node rebuilds its state from the leader"),
+        () = removed(server) => (ShutdownReason::Removed, "none: the node was removed from its cluster"),
     };
     notify(&[sd_notify::NotifyState::Stopping]);
     tracing::info!(
@@ -97,9 +97,9 @@ pub(super) async fn wait_for_divergence(consensus: &Consensus) {
     );
 }
 
-async fn drain(within: Duration, server: &AgentServer, parts: NodeTasks, why: StopReason) {
+async fn drain(within: Duration, server: &AgentServer, parts: NodeTasks, why: ShutdownReason) {
     // A removed node cannot propose anything.
-    let is_alone = server.liveness.is_alone() || why == StopReason::Removed;
+    let is_alone = server.liveness.is_alone() || why == ShutdownReason::Removed;
     parts.duties.stop();
     if !is_alone
         && tokio::time::timeout(within / 4, hand_over(server))

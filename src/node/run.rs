@@ -17,7 +17,7 @@ use tokio::net::TcpListener;
 use super::api_settings::api_settings;
 use super::backend::{NodeBackend, NodeParts};
 use super::catch_up::{self, LagStatus};
-use super::drain::StopReason;
+use super::drain::ShutdownReason;
 use super::history::{self, HistoryParts};
 use super::listeners::{BoundListeners, ListenerCertificates, OpampSocket, certificate_file};
 use super::peer_service::PeerService;
@@ -195,7 +195,7 @@ pub async fn run(
         epoch = registering => epoch?,
         () = removal => return Err(RunError::Removed(node)),
         () = drain::wait_for_divergence(&log.consensus) => {
-            return ended(StopReason::Diverged, node, &data_dir);
+            return ended(ShutdownReason::Diverged, node, &data_dir);
         }
     };
 
@@ -232,15 +232,15 @@ fn attach(
     backend.set_server(server.clone(), reader);
 }
 
-fn ended(why: StopReason, node: NodeId, data_dir: &Path) -> Result<RunOutcome, RunError> {
+fn ended(why: ShutdownReason, node: NodeId, data_dir: &Path) -> Result<RunOutcome, RunError> {
     match why {
-        StopReason::Signal => Ok(RunOutcome::Stopped),
-        StopReason::Moved => Ok(RunOutcome::Restart),
-        StopReason::Diverged => {
+        ShutdownReason::Signal => Ok(RunOutcome::Stopped),
+        ShutdownReason::Moved => Ok(RunOutcome::Restart),
+        ShutdownReason::Diverged => {
             resume::schedule_rebuild(data_dir)?;
             Ok(RunOutcome::Restart)
         }
-        StopReason::Removed => Err(RunError::Removed(node)),
+        ShutdownReason::Removed => Err(RunError::Removed(node)),
     }
 }
 

@@ -221,7 +221,7 @@ pub(super) async fn register(
     }
     if consensus.view().fleet.meta().lineage == 0 {
         let lineage = u128::from_be_bytes(entropy::bytes());
-        let outcome = propose_at_startup(consensus, node, Proposal::Found { lineage }).await?;
+        let outcome = propose_at_startup(consensus, node, Proposal::Initialize { lineage }).await?;
         let founded = Outcome::Rejected(Rejection::AlreadyFounded);
         if outcome != Outcome::Done && outcome != founded {
             return Err(RunError::Refused(Box::new(outcome)));

@@ -22,7 +22,7 @@ const PERIOD: Duration = Duration::from_secs(1);
 const DRIFT_MAX_MS: u64 = 1_000;
 
 /// The time for which the leader reuses the clock readings of other voters.
-const ASK_PERIOD_MS: u64 = 30_000;
+const CLOCK_QUERY_PERIOD_MS: u64 = 30_000;
 
 /// Runs until `stop`.
 pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
@@ -45,7 +45,7 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
         let begins = begun != Some(status.term);
         let now_ms = server.clock.boot_ms();
         let is_known =
-            |(asked_ms, _): &(u64, i64)| now_ms.saturating_sub(*asked_ms) < ASK_PERIOD_MS;
+            |(asked_ms, _): &(u64, i64)| now_ms.saturating_sub(*asked_ms) < CLOCK_QUERY_PERIOD_MS;
         let known = corrected.filter(is_known).filter(|_| !begins);
         if known.is_none() {
             let clocks = server.consensus.clocks().await;

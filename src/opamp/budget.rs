@@ -49,7 +49,7 @@ impl MemoryBudget {
             overdraft: PollSemaphore::new(self.overdraft.clone()),
             overdraft_permit: None,
             total: self.total,
-            held: None,
+            acquired: None,
         }
     }
 }
@@ -61,7 +61,7 @@ pub(super) struct Reservation {
     overdraft: PollSemaphore,
     overdraft_permit: Option<OwnedSemaphorePermit>,
     total: u32,
-    held: Option<OwnedSemaphorePermit>,
+    acquired: Option<OwnedSemaphorePermit>,
 }
 
 impl Reservation {
@@ -73,7 +73,7 @@ impl Reservation {
         let wanted = u32::try_from(bytes.div_ceil(UNIT_BYTES))
             .unwrap_or(u32::MAX)
             .min(self.total);
-        let reserved = self.held.as_ref().map_or(0, |permit| {
+        let reserved = self.acquired.as_ref().map_or(0, |permit| {
             u32::try_from(permit.num_permits()).unwrap_or(u32::MAX)
         });
         if wanted <= reserved || self.overdraft_permit.is_some() {
@@ -81,12 +81,12 @@ impl Reservation {
         }
         // The semaphores are never closed.
         match self.budget.poll_acquire_many(cx, wanted - reserved) {
-            Poll::Ready(Some(more)) => match &mut self.held {
+            Poll::Ready(Some(more)) => match &mut self.acquired {
                 Some(permit) => permit.merge(more),
-                None => self.held = Some(more),
+                None => self.acquired = Some(more),
             },
             Poll::Ready(None) => {}
-            Poll::Pending if self.held.is_none() => return Poll::Pending,
+            Poll::Pending if self.acquired.is_none() => return Poll::Pending,
             Poll::Pending => self.overdraft_permit = ready!(self.overdraft.poll_acquire(cx)),
         }
         Poll::Ready(())
@@ -138,9 +138,12 @@ mod tests {
         drop(all);
         large.reserve(LARGE_BYTES + 1).await;
         large.reserve(10 * 1024 * 1024).await;
-        let held = large.held.as_ref().map(OwnedSemaphorePermit::num_permits);
+        let acquired = large
+            .acquired
+            .as_ref()
+            .map(OwnedSemaphorePermit::num_permits);
         assert_eq!(
-            held,
+            acquired,
             Some(10 * 1024),
             "a growing message holds its size once"
         );

@@ -397,11 +397,11 @@ async fn serve_http<A: AgentHandler>(
     entered: net::AcceptedConnection,
     no_request: impl Future<Output = CutReason>,
 ) {
-    let answer = {
+    let response = {
         let connection = connection.clone();
         move |request| {
             let connection = connection.clone();
-            async move { route::answer(&connection, request).await }
+            async move { route::respond(&connection, request).await }
         }
     };
     let limits = HttpLimits {
@@ -412,7 +412,7 @@ async fn serve_http<A: AgentHandler>(
         listener: LISTENER,
     };
     let tasks = &connection.shared.tasks;
-    let serving = net::serve_http(entered.stream, entered.protocol, answer, limits, tasks);
+    let serving = net::serve_http(entered.stream, entered.protocol, response, limits, tasks);
     let no_request = async {
         let why = no_request.await;
         if connection.has_sent_request() {

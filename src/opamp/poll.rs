@@ -18,7 +18,7 @@ use crate::telemetry::frames::{RejectReason, rejected};
 const DECOMPRESS_INLINE_BYTES: usize = 2 * 1024;
 
 /// Answers one poll. Also returns whether it was malformed.
-pub(super) async fn answer<A: AgentHandler>(
+pub(super) async fn respond<A: AgentHandler>(
     shared: &OpampListener<A>,
     peer: ClientInfo,
     request: Request<Incoming>,

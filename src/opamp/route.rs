@@ -28,7 +28,7 @@ const INSTANCE_UID: &str = "opamp-instance-uid";
 const PATH_BYTES_MAX: usize = 128;
 
 /// Answers one request. The content type decides which transport is meant (C-004, C-006).
-pub(super) async fn answer<A: AgentHandler>(
+pub(super) async fn respond<A: AgentHandler>(
     connection: &Arc<HttpConnection<A>>,
     request: Request<Incoming>,
 ) -> Response<Full<Bytes>> {
@@ -126,7 +126,7 @@ async fn exchange<A: AgentHandler>(
 ) -> Response<Full<Bytes>> {
     let client = connection.client(request.headers());
     let peer = peer(connection, client, Transport::Http, token);
-    let (response, malformed) = poll::answer(&connection.shared, peer, request).await;
+    let (response, malformed) = poll::respond(&connection.shared, peer, request).await;
     if malformed {
         tracing::debug!(
             connection = connection.number,

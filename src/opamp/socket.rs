@@ -226,13 +226,13 @@ where
     async fn message(&mut self, payload: Bytes) -> Result<(), CloseReason> {
         self.unfinished = 0;
         self.grown = payload.len() > REWRAP_BYTES;
-        let answer = self.agents.message(payload).await;
+        let response = self.agents.message(payload).await;
         self.stream.get_mut().message_done();
-        if answer.malformed {
+        if response.malformed {
             let delay_ms = self.limiter.delay_ms(SystemClock.boot_ms());
             tokio::time::sleep(Duration::from_millis(delay_ms)).await;
         }
-        self.write(answer.bytes).await
+        self.write(response.bytes).await
     }
 
     async fn push(&mut self, push: Push) -> Result<(), CloseReason> {

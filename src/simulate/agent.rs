@@ -385,9 +385,9 @@ mod tests {
             ..Default::default()
         };
         let reaction = agent.receive(&plan, asks);
-        let answer = decode(&reaction.answers[0]);
-        assert!(reaction.full_state_requested && answer.agent_description.is_some());
-        assert_eq!(answer.sequence_num, 2);
+        let response = decode(&reaction.answers[0]);
+        assert!(reaction.full_state_requested && response.agent_description.is_some());
+        assert_eq!(response.sequence_num, 2);
     }
 
     #[test]

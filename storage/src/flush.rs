@@ -11,7 +11,7 @@ use crate::kv::Kv;
 /// Callbacks that may wait for one flush. [`Flusher::then`] blocks while the queue is full.
 const WAITING_MAX: usize = 4096;
 
-type Done = Box<dyn FnOnce(io::Result<()>) + Send>;
+type FlushCallback = Box<dyn FnOnce(io::Result<()>) + Send>;
 
 /// Runs a flush, so that its duration can be measured.
 pub type FlushTimer = Arc<dyn Fn(&dyn Fn() -> io::Result<()>) -> io::Result<()> + Send + Sync>;
@@ -19,7 +19,7 @@ pub type FlushTimer = Arc<dyn Fn(&dyn Fn() -> io::Result<()>) -> io::Result<()> 
 /// Requests flushes of a store. Clones share one queue.
 #[derive(Clone)]
 pub struct Flusher {
-    jobs: SyncSender<Done>,
+    jobs: SyncSender<FlushCallback>,
     /// Set if there is no flush thread. [`Flusher::wait`] then runs the flush itself.
     turns: Option<ManualFlusher>,
 }
@@ -32,7 +32,7 @@ pub struct ManualFlusher {
 
 struct ManualFlushState {
     kv: Arc<dyn Kv>,
-    jobs: Receiver<Done>,
+    jobs: Receiver<FlushCallback>,
     state: Result<(), String>,
 }
 
@@ -48,7 +48,7 @@ impl ManualFlusher {
         // a callback may request another flush, which belongs to the next turn
         let (waiting, state) = {
             let mut turns = self.inner.lock();
-            let waiting: Vec<Done> = turns.jobs.try_iter().collect();
+            let waiting: Vec<FlushCallback> = turns.jobs.try_iter().collect();
             if waiting.is_empty() {
                 return;
             }
@@ -143,7 +143,7 @@ pub fn untimed() -> FlushTimer {
 ///
 /// After a failed flush, every later request fails as well. The disk may have dropped the failed writes, and a later
 /// successful flush would not reveal that.
-fn drive(kv: &dyn Kv, jobs: &Receiver<Done>, timer: &FlushTimer) {
+fn drive(kv: &dyn Kv, jobs: &Receiver<FlushCallback>, timer: &FlushTimer) {
     let mut waiting = Vec::new();
     let mut state = Ok(());
     while let Ok(job) = jobs.recv() {

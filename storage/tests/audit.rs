@@ -71,7 +71,7 @@ async fn change(consensus: &Consensus, priority: i32) {
         request_id: "r".into(),
         idempotency: None,
     };
-    let committed = consensus.propose(origin, put.asked("192.0.2.7".into()));
+    let committed = consensus.propose(origin, put.by_operator("192.0.2.7".into()));
     let outcome = committed.await.expect("committed").outcome;
     assert!(matches!(outcome, Outcome::Group { .. }), "{outcome:?}");
 }

@@ -64,8 +64,8 @@ async fn put(member: &Member, name: &str) {
 /// Starts a founder and two nodes that joined it. All three are voters.
 async fn three() -> (Arc<Cluster>, [Member; 3]) {
     let cluster = Cluster::new();
-    let one = cluster.start(NodeId(1), BootstrapMode::Found).await;
-    one.propose(Proposal::Found { lineage: 7 })
+    let one = cluster.start(NodeId(1), BootstrapMode::Create).await;
+    one.propose(Proposal::Initialize { lineage: 7 })
         .await
         .expect("founded");
     let level = Proposal::SetFeatureLevel {
@@ -305,7 +305,7 @@ async fn nodes_that_do_not_renew_their_liveness_expire() {
 }
 
 /// Transfers leadership until `member` reports the expected leader.
-async fn handed_over(member: &Consensus, to: Option<NodeId>) {
+async fn transfer_leadership(member: &Consensus, to: Option<NodeId>) {
     let handed = async {
         while member.status().leader != to {
             // the request fails during an election
@@ -319,24 +319,24 @@ async fn handed_over(member: &Consensus, to: Option<NodeId>) {
 
 /// Transfers leadership to `id` and returns the state on which its decisions are based.
 async fn leads(member: &Consensus, id: Option<NodeId>) -> MembershipBasis {
-    handed_over(member, id).await;
-    let mut standing = None;
+    transfer_leadership(member, id).await;
+    let mut leader_status = None;
     eventually("it leads", || {
-        standing = member.observe().1;
-        standing.is_some()
+        leader_status = member.observe().1;
+        leader_status.is_some()
     })
     .await;
-    standing.expect("found")
+    leader_status.expect("found")
 }
 
 /// Takes a step, again if an election interferes. Returns the state on which the step was based.
 async fn taken(member: &Consensus, id: Option<NodeId>, step: MemberStep) -> MembershipBasis {
     let taken = async {
         loop {
-            let standing = leads(member, id).await;
-            let taken = member.step_if(step.clone(), standing.clone()).await;
+            let leader_status = leads(member, id).await;
+            let taken = member.step_if(step.clone(), leader_status.clone()).await;
             if taken.is_ok() {
-                return standing;
+                return leader_status;
             }
         }
     };
@@ -361,19 +361,19 @@ async fn a_step_is_rejected_if_the_state_it_was_based_on_is_outdated() {
     );
     let all = || MemberStep::Vote(members.iter().map(|member| member.id).collect());
     let two = MemberStep::Vote(first.into_iter().chain([next.id]).collect());
-    let standing = taken(leader, first, two).await;
+    let leader_status = taken(leader, first, two).await;
     // the decision was made while there were three voters
-    let stale = leader.step_if(all(), standing).await;
+    let stale = leader.step_if(all(), leader_status).await;
     assert!(
         matches!(stale, Err(ProposeError::Unavailable(_))),
         "{stale:?}"
     );
 
-    let standing = leads(leader, first).await;
+    let leader_status = leads(leader, first).await;
     for to in [Some(next.id), first] {
-        handed_over(leader, to).await;
+        transfer_leadership(leader, to).await;
         // the membership is current but the leadership has ended, even if the node leads again
-        let stale = leader.step_if(all(), standing.clone()).await;
+        let stale = leader.step_if(all(), leader_status.clone()).await;
         assert!(stale.is_err(), "{stale:?}");
     }
     leader.read_barrier().await.expect("a leader answers");
@@ -416,7 +416,7 @@ async fn a_leader_with_a_wrong_clock_follows_the_other_nodes() {
 async fn a_rebuilding_node_does_not_elect_itself_as_the_only_voter_of_its_log() {
     let (cluster, disk) = (Cluster::new(), Arc::new(CrashKv::default()));
     let founder = cluster
-        .start_on(disk.clone(), NodeId(1), BootstrapMode::Found)
+        .start_on(disk.clone(), NodeId(1), BootstrapMode::Create)
         .await;
     put(&founder, "a").await;
     let term = founder.consensus().status().term;

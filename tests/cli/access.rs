@@ -15,7 +15,7 @@ fn text<'a>(value: &'a Value, field: &str) -> &'a str {
 }
 
 /// Runs a command with this token and returns its exit code.
-fn asked_with(node: &Node, token: &str) -> Option<i32> {
+fn exit_code_with(node: &Node, token: &str) -> Option<i32> {
     run(node, &["agents", "list", "--token", token]).code
 }
 
@@ -24,7 +24,7 @@ fn a_token_can_be_created_used_and_revoked() {
     let node = start(&[]);
     let made = json(&node, "tokens create ci --role viewer");
     let token = text(&made, "token");
-    assert_eq!(asked_with(&node, token), Some(0));
+    assert_eq!(exit_code_with(&node, token), Some(0));
     let denied = run(&node, &["groups", "delete", "g", "--token", token]).failed(1);
     has(
         &denied,
@@ -38,7 +38,7 @@ fn a_token_can_be_created_used_and_revoked() {
     let id = text(&made, "id");
     let revoked = line(&node, "tokens revoke ci").ok();
     assert_eq!(revoked, format!("{id} (ci) revoked\n"));
-    assert_eq!(asked_with(&node, token), Some(1));
+    assert_eq!(exit_code_with(&node, token), Some(1));
     let again = line(&node, &format!("tokens revoke {id}")).failed(1);
     has(&again, &["code: token_not_found"]);
     let bad = line(&node, "tokens create ci --role root").failed(2);
@@ -51,7 +51,7 @@ fn an_expired_token_is_rejected_and_removed() {
     let made = json(&node, "tokens create short --role operator --ttl 1");
     let token = text(&made, "token");
     eventually("the token is rejected", SOON, || {
-        (asked_with(&node, token) == Some(1)).then_some(())
+        (exit_code_with(&node, token) == Some(1)).then_some(())
     });
     // any change of tokens starts the removal of expired ones
     eventually("the token is removed", SOON, || {
@@ -103,8 +103,8 @@ fn the_admin_token_in_the_file_is_replaced_and_never_restored() {
     let node = start_in(home.path(), &[]);
     let second = node.token.clone();
     assert_ne!(first, second);
-    assert_eq!(asked_with(&node, &first), Some(1));
-    assert_eq!(asked_with(&node, &second), Some(0));
+    assert_eq!(exit_code_with(&node, &first), Some(1));
+    assert_eq!(exit_code_with(&node, &second), Some(0));
     // if the token was revoked, a start writes a new one to the file, and the old one stays invalid
     let other = json(&node, "tokens create boss --role admin");
     let boss = text(&other, "token").to_owned();
@@ -114,11 +114,11 @@ fn the_admin_token_in_the_file_is_replaced_and_never_restored() {
         &revoked.err,
         &["tokens that admin created still work", "(boss)"],
     );
-    assert_eq!(asked_with(&node, &second), Some(1));
+    assert_eq!(exit_code_with(&node, &second), Some(1));
     assert!(node.stop().success());
     let node = start_in(home.path(), &[]);
     assert_ne!(node.token, second);
     for (token, code) in [(&second, 1), (&node.token, 0), (&boss, 0)] {
-        assert_eq!(asked_with(&node, token), Some(code));
+        assert_eq!(exit_code_with(&node, token), Some(code));
     }
 }

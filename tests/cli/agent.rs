@@ -31,7 +31,7 @@ impl Agent {
             sequence: 0,
             capabilities,
         };
-        agent.say(wire::AgentToServer {
+        agent.exchange(wire::AgentToServer {
             agent_description: Some(wire::AgentDescription {
                 identifying_attributes: vec![label("service.name", "collector")],
                 non_identifying_attributes: vec![
@@ -57,7 +57,7 @@ impl Agent {
 
     /// Sends a disconnect message.
     pub(crate) fn leaves(&mut self) {
-        self.say(wire::AgentToServer {
+        self.exchange(wire::AgentToServer {
             agent_disconnect: Some(wire::AgentDisconnect::default()),
             ..Default::default()
         });
@@ -65,12 +65,12 @@ impl Agent {
 
     /// Polls without reporting any change.
     pub(crate) fn poll(&mut self) -> wire::ServerToAgent {
-        self.say(wire::AgentToServer::default())
+        self.exchange(wire::AgentToServer::default())
     }
 
     /// Reports its health.
     pub(crate) fn is_healthy(&mut self, is_healthy: bool) {
-        self.say(wire::AgentToServer {
+        self.exchange(wire::AgentToServer {
             health: Some(health(is_healthy)),
             ..Default::default()
         });
@@ -78,7 +78,7 @@ impl Agent {
 
     /// Reports that it has applied the offered configuration.
     pub(crate) fn applied(&mut self, hash: &[u8]) {
-        self.say(wire::AgentToServer {
+        self.exchange(wire::AgentToServer {
             remote_config_status: Some(wire::RemoteConfigStatus {
                 last_remote_config_hash: hash.to_vec().into(),
                 status: wire::RemoteConfigStatuses::Applied.into(),
@@ -90,26 +90,26 @@ impl Agent {
 
     /// Sends a disconnect message.
     pub(crate) fn leave(&mut self) {
-        self.say(wire::AgentToServer {
+        self.exchange(wire::AgentToServer {
             agent_disconnect: Some(wire::AgentDisconnect {}),
             ..Default::default()
         });
     }
 
-    fn say(&mut self, mut message: wire::AgentToServer) -> wire::ServerToAgent {
+    fn exchange(&mut self, mut message: wire::AgentToServer) -> wire::ServerToAgent {
         message.instance_uid = self.uid.to_vec().into();
         message.sequence_num = self.sequence;
         message.capabilities = self.capabilities;
         self.sequence += 1;
-        let answer = post(self.endpoint, &message.encode_to_vec());
-        wire::ServerToAgent::decode(answer.as_slice()).expect("a message of the server")
+        let response = post(self.endpoint, &message.encode_to_vec());
+        wire::ServerToAgent::decode(response.as_slice()).expect("a message of the server")
     }
 }
 
 fn post(endpoint: SocketAddr, body: &[u8]) -> Vec<u8> {
     let mut socket = TcpStream::connect(endpoint).expect("an open listener");
-    let patience = Some(Duration::from_secs(20));
-    socket.set_read_timeout(patience).expect("a socket");
+    let timeout = Some(Duration::from_secs(20));
+    socket.set_read_timeout(timeout).expect("a socket");
     let head = format!(
         "POST /v1/opamp HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\
          content-type: application/x-protobuf\r\ncontent-length: {}\r\n\r\n",
@@ -117,14 +117,14 @@ fn post(endpoint: SocketAddr, body: &[u8]) -> Vec<u8> {
     );
     socket.write_all(head.as_bytes()).expect("a request");
     socket.write_all(body).expect("a request");
-    let mut answer = Vec::new();
-    socket.read_to_end(&mut answer).expect("an answer");
-    let end = answer.windows(4).position(|four| four == b"\r\n\r\n");
+    let mut response = Vec::new();
+    socket.read_to_end(&mut response).expect("an answer");
+    let end = response.windows(4).position(|four| four == b"\r\n\r\n");
     let at = end.expect("a head") + 4;
-    let head = String::from_utf8_lossy(&answer[..at]).to_lowercase();
+    let head = String::from_utf8_lossy(&response[..at]).to_lowercase();
     assert!(head.starts_with("http/1.1 200 "), "{head}");
     assert!(!head.contains("transfer-encoding"), "{head}");
-    answer.split_off(at)
+    response.split_off(at)
 }
 
 fn label(key: &str, value: &str) -> wire::KeyValue {

@@ -202,8 +202,8 @@ fn a_restored_cluster_has_everything_acknowledged_before_and_newer_fences() {
 
     for agent in &mut agents {
         agent.moves_to(node.opamp_addr);
-        let answer = agent.poll();
-        assert_eq!(answer.flags & REPORT_FULL_STATE, REPORT_FULL_STATE);
+        let response = agent.poll();
+        assert_eq!(response.flags & REPORT_FULL_STATE, REPORT_FULL_STATE);
         // the agent gets a response before its session is in the log
         eventually("the session of the agent", SOON, || {
             (fence(&node, agent) > last_fence.unwrap_or_default() + JUMP).then_some(())
@@ -312,8 +312,8 @@ fn a_seemingly_continuous_sequence_is_not_trusted() {
     restore(home.path(), &file);
     let node = start_in(home.path(), &[]);
     agent.moves_to(node.opamp_addr);
-    let answer = agent.poll();
-    assert_eq!(answer.flags & REPORT_FULL_STATE, REPORT_FULL_STATE);
+    let response = agent.poll();
+    assert_eq!(response.flags & REPORT_FULL_STATE, REPORT_FULL_STATE);
 }
 
 #[test]

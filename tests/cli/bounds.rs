@@ -14,8 +14,8 @@ fn labels_can_be_added_tried_and_removed() {
     let uid = arrived(&node, 1, CAPABLE).uid();
     run_with(&node, &["configs", "put", "edge", "-"], "a: 1\n").ok();
     line(&node, "groups put edge --selector env=edge --config edge").ok();
-    let said = line(&node, &format!("agents label {uid} team=core zone=a")).ok();
-    has(&said, &["team=core, zone=a"]);
+    let printed = line(&node, &format!("agents label {uid} team=core zone=a")).ok();
+    has(&printed, &["team=core, zone=a"]);
     let trial = line(&node, &format!("agents label {uid} env=edge --dry-run")).ok();
     has(&trial, &["would be offered another", "nothing was changed"]);
     let refused = line(
@@ -23,8 +23,8 @@ fn labels_can_be_added_tried_and_removed() {
         &format!("agents label {uid} env=edge --max-affected 0"),
     );
     has(&refused.failed(1), &["code: too_many_affected"]);
-    let said = line(&node, &format!("agents label {uid} env=edge zone-")).ok();
-    has(&said, &["env=edge, team=core, group edge"]);
+    let printed = line(&node, &format!("agents label {uid} env=edge zone-")).ok();
+    has(&printed, &["env=edge, team=core, group edge"]);
     let agent = json(&node, &format!("agents show {uid}"));
     assert_eq!(
         agent["server_labels"],

@@ -223,8 +223,8 @@ fn the_restart_command_waits_until_the_agent_has_restarted() {
     assert_eq!(restart.ended(), None, "the command waits for the result");
     agent.is_healthy(false);
     agent.is_healthy(true);
-    let said = restart.did().ok();
-    has(&said, &["deliveries  1 succeeded\n", &agent.uid()]);
+    let printed = restart.did().ok();
+    has(&printed, &["deliveries  1 succeeded\n", &agent.uid()]);
 }
 
 #[test]
@@ -238,8 +238,8 @@ fn an_interrupted_command_reports_that_the_dispatch_continues() {
         node.log().contains("/api/v1/dispatches/1").then_some(())
     });
     restart.interrupt();
-    let said = restart.did().failed(1);
-    has(&said, &["`ampora dispatch show 1`"]);
+    let printed = restart.did().failed(1);
+    has(&printed, &["`ampora dispatch show 1`"]);
 }
 
 #[test]

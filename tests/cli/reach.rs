@@ -58,9 +58,12 @@ fn an_unreachable_node_is_reported_with_a_hint() {
     for words in words {
         let mut command = ampora(home.path());
         command.args(*words);
-        let said = CommandResult::run(command).failed(1);
-        assert!(said.contains("cannot reach http://127.0.0.1:"), "{said}");
-        assert!(said.contains("`ampora serve`"), "{said}");
+        let printed = CommandResult::run(command).failed(1);
+        assert!(
+            printed.contains("cannot reach http://127.0.0.1:"),
+            "{printed}"
+        );
+        assert!(printed.contains("`ampora serve`"), "{printed}");
     }
 }
 
@@ -75,9 +78,9 @@ fn a_stopped_node_is_not_confused_with_another_one() {
     let listen = format!("admin.listen=127.0.0.1:{port}");
     let mut command = ampora(home.path());
     command.args(["status", "--data-dir", &data, "--set", &listen]);
-    let said = CommandResult::run(command).failed(1);
+    let printed = CommandResult::run(command).failed(1);
     has(
-        &said,
+        &printed,
         &[&format!("no node runs on {data}\n"), "ampora serve"],
     );
 }

@@ -40,7 +40,7 @@ fn a_restart_survives_the_leader_that_accepted_it() {
         "the dispatch is finished",
         |shown| (shown["counts"]["succeeded"] == 1 && shown["state"] == "done").then_some(()),
     );
-    agent.beat();
+    agent.send_heartbeat();
     agent.listen();
     assert_eq!(agent.restarts, 1);
 }

@@ -20,7 +20,7 @@ fn two_agents_with_one_uid_receive_different_uids() {
     first.hello();
     let owned = |slot: u64, agent: &Agent| {
         let path = format!("/agents/{}", agent.uid);
-        let (_, shown) = all.try_ask(slot, reqwest::Method::GET, &path, None);
+        let (_, shown) = all.try_request(slot, reqwest::Method::GET, &path, None);
         shown["owner_node"].as_u64()
     };
     eventually("the first agent is served", SOON, || {
@@ -33,7 +33,7 @@ fn two_agents_with_one_uid_receive_different_uids() {
     // two changes of the connection within a minute distinguish two agents from one that reconnects
     eventually("the agents are distinguished", SOON, || {
         for agent in [&mut first, &mut second] {
-            agent.beat();
+            agent.send_heartbeat();
             agent.listen();
         }
         (first.renamed + second.renamed > 0).then_some(())
@@ -57,7 +57,7 @@ fn two_agents_with_one_uid_receive_different_uids() {
     });
     for _ in 0..LATER {
         for agent in [&mut first, &mut second] {
-            agent.beat();
+            agent.send_heartbeat();
             agent.listen();
         }
     }

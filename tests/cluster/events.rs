@@ -147,7 +147,7 @@ fn a_stream_continues_on_another_node_after_the_leader_is_killed() {
 
     eventually("the token is revoked", SOON, || {
         matches!(
-            all.try_ask(other, Method::DELETE, &token_path, None).0,
+            all.try_request(other, Method::DELETE, &token_path, None).0,
             204 | 404
         )
         .then_some(())
@@ -161,7 +161,7 @@ fn every_node_shows_that_an_agent_fell_silent_and_was_heard_again() {
     let mut agent = Agent::connected("quiet", all.node(2).opamp_addr);
     agent.hello();
     for _ in 0..3 {
-        agent.beat();
+        agent.send_heartbeat();
     }
     for (state, beats) in [("disconnected", false), ("connected", true)] {
         for slot in [1, 2, 3] {
@@ -171,7 +171,7 @@ fn every_node_shows_that_an_agent_fell_silent_and_was_heard_again() {
                 state,
                 |list| {
                     if beats {
-                        agent.beat()
+                        agent.send_heartbeat()
                     } else {
                         agent.listen()
                     }

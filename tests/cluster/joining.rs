@@ -40,15 +40,15 @@ impl Writes {
         let runtime = { runtime }.enable_all().build().expect("a runtime");
         let client = reqwest::Client::builder().no_proxy().build();
         let client = client.expect("a client");
-        let ask = |request: reqwest::RequestBuilder| {
+        let send_request = |request: reqwest::RequestBuilder| {
             let request = request.bearer_auth(token);
             runtime.block_on(async {
-                let answer = request.send().await.expect("an answer");
-                (answer.status(), answer.text().await.expect("a body"))
+                let response = request.send().await.expect("an answer");
+                (response.status(), response.text().await.expect("a body"))
             })
         };
         let term = || {
-            let (status, text) = ask(client.get(format!("{url}/api/v1/cluster")));
+            let (status, text) = send_request(client.get(format!("{url}/api/v1/cluster")));
             assert!(status.is_success(), "{status} {text}");
             let shown: Value = serde_json::from_str(&text).expect("JSON");
             shown["term"].as_u64().expect("a number")
@@ -58,7 +58,7 @@ impl Writes {
             let group = number % GROUPS;
             let form = json!({"selector": format!("load={number}")});
             let request = client.put(format!("{url}/api/v1/groups/load-{writer}-{group}"));
-            let (status, text) = ask(request.json(&form));
+            let (status, text) = send_request(request.json(&form));
             if matches!(status.as_u16(), 503 | 504) {
                 refused = Some(text);
                 continue;
@@ -137,7 +137,7 @@ fn nodes_join_by_a_snapshot_while_clients_are_active() {
                 scope.spawn(move || writes.write(url, token, writer))
             })
             .collect();
-        let over = Over(&writes);
+        let over = StopOnDrop(&writes);
         more(&writes, WRITES);
         all.join_two();
         more(&writes, WRITES / 10);
@@ -168,9 +168,9 @@ fn nodes_join_by_a_snapshot_while_clients_are_active() {
 }
 
 /// Stops the clients when it is dropped. Otherwise a failed test would wait for them forever.
-struct Over<'a>(&'a Writes);
+struct StopOnDrop<'a>(&'a Writes);
 
-impl Drop for Over<'_> {
+impl Drop for StopOnDrop<'_> {
     fn drop(&mut self) {
         self.0.over.store(true, Ordering::Relaxed);
     }

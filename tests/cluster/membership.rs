@@ -10,7 +10,7 @@ use crate::support::cluster::{Cluster, roles};
 
 impl Cluster {
     /// Waits until a node reports this leader.
-    fn led_by(&self, slot: u64, leader: u64) {
+    fn wait_for_leader(&self, slot: u64, leader: u64) {
         self.until(slot, "/cluster", "the node is the leader", |shown| {
             (shown["leader_id"] == leader).then_some(())
         });
@@ -132,12 +132,12 @@ fn every_request_about_members_is_recorded_once_and_all_nodes_report_the_lag() {
         let (status, leads) =
             all.keyed(other, Method::POST, "/cluster/leader", Some(&form), "lead");
         assert_eq!(status, 200, "{leads}");
-        all.led_by(other, other);
+        all.wait_for_leader(other, other);
     }
     let (status, back) = all.post(other, "/cluster/leader", &json!({"node_id": leader}));
     assert_eq!(status, 200, "{back}");
-    all.led_by(leader, leader);
-    all.led_by(other, leader);
+    all.wait_for_leader(leader, leader);
+    all.wait_for_leader(other, leader);
     // a key belongs to the token that sent it
     let (_, late) = all.keyed(other, Method::POST, "/cluster/leader", Some(&form), "lead");
     assert_eq!(
@@ -182,8 +182,8 @@ fn every_request_about_members_is_recorded_once_and_all_nodes_report_the_lag() {
 fn requests_that_would_lose_the_quorum_are_rejected_with_an_explanation() {
     let mut all = Cluster::of_one();
     let refused = |all: &Cluster, args: &[&str], why: &str| {
-        let said = all.fails(1, &[&["cluster"], args].concat());
-        assert!(said.contains(why), "{args:?}: {said}");
+        let printed = all.fails(1, &[&["cluster"], args].concat());
+        assert!(printed.contains(why), "{args:?}: {printed}");
     };
     let only = "node 1 is the only voter: a cluster needs at least one";
     refused(&all, &["demote", "1"], only);
@@ -218,16 +218,16 @@ fn requests_that_would_lose_the_quorum_are_rejected_with_an_explanation() {
     let short =
         "3 voters, 2 live; demoting node 2 leaves 2 voters of which 1 is live: quorum needs 2";
     refused(&all, &["demote", "2"], short);
-    let (status, said) = all.post(
+    let (status, printed) = all.post(
         1,
         "/cluster/members",
         &json!({"node_id": 2, "role": "learner"}),
     );
     assert_eq!(
-        (status, &said["code"]),
+        (status, &printed["code"]),
         (409, &json!("quorum_would_be_lost"))
     );
-    assert_eq!(said["detail"], short);
+    assert_eq!(printed["detail"], short);
     refused(
         &all,
         &["remove", "2"],
@@ -249,6 +249,6 @@ fn requests_that_would_lose_the_quorum_are_rejected_with_an_explanation() {
     }
     // the dead node can be removed
     all.run(1, &["cluster", "remove", "3"]);
-    let (status, said) = all.try_ask(2, Method::DELETE, "/cluster/members/3", None);
-    assert_eq!((status, &said["code"]), (404, &json!("node_not_found")));
+    let (status, printed) = all.try_request(2, Method::DELETE, "/cluster/members/3", None);
+    assert_eq!((status, &printed["code"]), (404, &json!("node_not_found")));
 }

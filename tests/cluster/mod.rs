@@ -77,15 +77,15 @@ fn stopped_leader_is_followed(all: &mut Cluster) {
 fn voters_can_be_demoted_and_promoted(all: &Cluster) {
     let leader = all.leader(1);
     let other = all.other(leader);
-    let said = all.run(leader, &["cluster", "demote", &other.to_string()]);
-    assert!(said.contains(&format!("learners  {other}")), "{said}");
+    let printed = all.run(leader, &["cluster", "demote", &other.to_string()]);
+    assert!(printed.contains(&format!("learners  {other}")), "{printed}");
     all.until(leader, "/cluster", "the node is a learner", |shown| {
         (roles(shown).get(&other)?.0 == "learner").then_some(())
     });
-    let said = all.run(leader, &["cluster", "promote", &other.to_string()]);
-    assert!(said.contains("voters    1, 2, 3"), "{said}");
-    let said = all.run(leader, &["cluster", "transfer-leader", &other.to_string()]);
-    assert_eq!(said, format!("node {other} leads\n"));
+    let printed = all.run(leader, &["cluster", "promote", &other.to_string()]);
+    assert!(printed.contains("voters    1, 2, 3"), "{printed}");
+    let printed = all.run(leader, &["cluster", "transfer-leader", &other.to_string()]);
+    assert_eq!(printed, format!("node {other} leads\n"));
     all.until(leader, "/cluster", "the other node leads", |shown| {
         (shown["leader_id"] == other).then_some(())
     });
@@ -94,18 +94,22 @@ fn voters_can_be_demoted_and_promoted(all: &Cluster) {
 fn a_removed_node_reports_its_removal(all: &mut Cluster) {
     let leader = all.leader(1);
     let gone = all.other(leader);
-    let said = all.run(leader, &["cluster", "remove", &gone.to_string()]);
-    assert!(said.contains("learners  -"), "{said}");
+    let printed = all.run(leader, &["cluster", "remove", &gone.to_string()]);
+    assert!(printed.contains("learners  -"), "{printed}");
     let (status, log) = all.ended(gone);
     assert_eq!(status.code(), Some(1), "{log}");
     assert!(log.contains("was removed from its cluster"), "{log}");
-    let (status, said) = all.refused(gone, &[]);
-    assert_eq!(status.code(), Some(1), "{said}");
-    assert!(said.contains("was removed from its cluster"), "{said}");
+    let (status, printed) = all.refused(gone, &[]);
+    assert_eq!(status.code(), Some(1), "{printed}");
+    assert!(
+        printed.contains("was removed from its cluster"),
+        "{printed}"
+    );
     all.until(leader, "/cluster", "two nodes are left", |shown| {
         (roles(shown).len() == 2).then_some(())
     });
-    let (status, answer) = all.try_ask(leader, reqwest::Method::DELETE, "/cluster/members/9", None);
+    let (status, answer) =
+        all.try_request(leader, reqwest::Method::DELETE, "/cluster/members/9", None);
     assert_eq!((status, &answer["code"]), (404, &json!("node_not_found")));
 }
 
@@ -131,12 +135,12 @@ fn without_a_quorum_a_node_serves_stale_reads_and_rejects_changes() {
     assert!(shown.contains("quorum   no"), "{shown}");
     assert_eq!(all.get(1, "/groups/before")["name"], "before");
     let form = json!({"selector": "a=b"});
-    let (status, answer) = all.try_ask(1, reqwest::Method::PUT, "/groups/never", Some(&form));
+    let (status, answer) = all.try_request(1, reqwest::Method::PUT, "/groups/never", Some(&form));
     assert!(matches!(status, 503 | 504), "{answer}");
     let counted = "1 of 3 voters is in reach, 2 are needed";
     crate::support::eventually("an error with the number of voters", DEAD_WITHIN, || {
         let put = reqwest::Method::PUT;
-        let (_, answer) = all.try_ask(1, put, "/groups/never", Some(&form));
+        let (_, answer) = all.try_request(1, put, "/groups/never", Some(&form));
         (answer["detail"] == counted).then_some(())
     });
     let shown = all.run(1, &["status"]);

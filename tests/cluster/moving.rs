@@ -41,7 +41,7 @@ fn a_running_node_joins_and_keeps_its_process_and_its_token() {
         |group| group["name"].as_str().map(drop),
     );
     assert_eq!(all.node(2).pid(), pid, "the same process");
-    let (status, _) = all.try_ask(2, reqwest::Method::GET, "/groups/own", None);
+    let (status, _) = all.try_request(2, reqwest::Method::GET, "/groups/own", None);
     assert_eq!(status, 404);
     let aside = std::fs::read_dir(all.node(2).data_dir()).expect("a directory");
     let is_aside = |name: &str| name.starts_with("set-aside-");

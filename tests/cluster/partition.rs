@@ -13,14 +13,14 @@ use crate::support::eventually;
 const SETTINGS: [&str; 1] = ["dispatch.ownership_ttl_seconds=4"];
 
 /// The log message of a node whose lease has ended.
-const LAPSED: &str = "cannot renew the liveness lease without a quorum";
+const LEASE_LOST: &str = "cannot renew the liveness lease without a quorum";
 
 /// Number of messages that a node without a quorum must answer.
-const BEATS: usize = 5;
+const HEARTBEATS: usize = 5;
 
 /// Returns how often the lease of a node has ended.
-fn lapses(all: &Cluster, slot: u64) -> usize {
-    all.node(slot).log().matches(LAPSED).count()
+fn lease_losses(all: &Cluster, slot: u64) -> usize {
+    all.node(slot).log().matches(LEASE_LOST).count()
 }
 
 /// Waits until a node shows an agent in the expected state.
@@ -74,15 +74,16 @@ fn refuses_changes(all: &Cluster, slot: u64) {
     eventually("the node knows that it has no quorum", SOON, || {
         (all.get(slot, "/cluster")["quorum"] == false).then_some(())
     });
-    let (status, answer) = all.try_ask(slot, Method::PUT, "/groups/never", Some(&form));
+    let (status, answer) = all.try_request(slot, Method::PUT, "/groups/never", Some(&form));
     assert_eq!(status, 503, "{answer}");
     assert_eq!(answer["code"], "not_leader", "{answer}");
     assert_eq!(answer["retryable"], true, "{answer}");
     assert_eq!(answer["may_have_taken_effect"], "no", "{answer}");
     let consistent = "/groups?consistent=true";
-    let (status, answer) = all.try_ask(slot, Method::GET, consistent, None);
+    let (status, answer) = all.try_request(slot, Method::GET, consistent, None);
     assert_eq!(status, 503, "{answer}");
-    let (status, headers, answer) = all.try_ask_whole(slot, Method::GET, "/groups", None);
+    let (status, headers, answer) =
+        all.try_request_with_headers(slot, Method::GET, "/groups", None);
     assert_eq!(status, 200, "{answer}");
     assert_eq!(headers["ampora-stale"], "true", "{headers:?}");
     assert!(headers.contains_key("ampora-leader-contact-ms"));
@@ -101,33 +102,34 @@ fn an_isolated_leader_serves_agents_without_acting_and_recovers() {
     moves.hello();
     moves.offered(1);
     moves.apply();
-    let before_cut = lapses(&all, minority);
+    let before_cut = lease_losses(&all, minority);
 
     all.net().isolate(minority);
     let majority = follows(&all, minority);
     eventually("the lease of the old leader has ended", SOON, || {
-        (lapses(&all, minority) > before_cut).then_some(())
+        (lease_losses(&all, minority) > before_cut).then_some(())
     });
     refuses_changes(&all, minority);
-    let (status, _, answer) = all.try_ask_whole(majority, Method::GET, "/groups/never", None);
+    let (status, _, answer) =
+        all.try_request_with_headers(majority, Method::GET, "/groups/never", None);
     assert_eq!(status, 404, "{answer}");
 
     // on the majority side: a change, and an agent that reconnected there
     let after = all.assign(majority, "stays", "second: 2\n");
     let moved = all.assign(majority, "moves", "second: 2\n");
     moves.connect(all.node(majority).opamp_addr);
-    moves.beat();
+    moves.send_heartbeat();
     moves.offered(2);
     moves.apply();
     runs(&all, majority, &moves, majority, &moved);
 
     // on the minority side: agents get responses, but no offers even if they are due
-    for _ in 0..BEATS {
-        stays.beat();
+    for _ in 0..HEARTBEATS {
+        stays.send_heartbeat();
     }
     changes.is_now("other");
     for agent in [&mut stays, &mut changes] {
-        agent.beat();
+        agent.send_heartbeat();
         agent.listen();
         assert_eq!(agent.offers.len(), 1, "no offer after the end of the lease");
         assert_eq!(agent.renamed, 0);
@@ -144,7 +146,7 @@ fn an_isolated_leader_serves_agents_without_acting_and_recovers() {
             runs(&all, slot, agent, minority, hash);
         }
         let offers = agent.offers.len();
-        agent.beat();
+        agent.send_heartbeat();
         agent.listen();
         assert_eq!(
             agent.offers.len(),
@@ -159,11 +161,11 @@ fn an_isolated_leader_serves_agents_without_acting_and_recovers() {
         assert_eq!(listed["items"].as_array().map(Vec::len), Some(3));
         let form = json!({"selector": "a=b"});
         let path = format!("/groups/healed-{slot}");
-        let (status, answer) = all.try_ask(slot, Method::PUT, &path, Some(&form));
+        let (status, answer) = all.try_request(slot, Method::PUT, &path, Some(&form));
         assert_eq!(status, 201, "{answer}");
     }
     all.three_voters(minority);
-    let (status, answer) = all.try_ask(minority, Method::GET, "/groups/never", None);
+    let (status, answer) = all.try_request(minority, Method::GET, "/groups/never", None);
     assert_eq!(status, 404, "the rejected change did not happen: {answer}");
 }
 
@@ -174,11 +176,11 @@ fn a_follower_that_cannot_send_requests_makes_no_offers() {
     let mute = all.other(leader);
     let before = all.assign(leader, "stays", "first: 1\n");
     let mut agent = settled(&all, mute, "stays", &before);
-    let before_cut = lapses(&all, mute);
+    let before_cut = lease_losses(&all, mute);
 
     all.net().wall_in(mute);
     eventually("the lease of the follower has ended", SOON, || {
-        (lapses(&all, mute) > before_cut).then_some(())
+        (lease_losses(&all, mute) > before_cut).then_some(())
     });
     let after = all.assign(leader, "stays", "second: 2\n");
     // the follower still receives the log, which determines the desired configuration
@@ -189,8 +191,8 @@ fn a_follower_that_cannot_send_requests_makes_no_offers() {
         "the follower knows the new configuration",
         |shown| shown["config"]["desired_hash"] == after.as_str(),
     );
-    for _ in 0..BEATS {
-        agent.beat();
+    for _ in 0..HEARTBEATS {
+        agent.send_heartbeat();
         agent.listen();
         assert_eq!(agent.offers.len(), 1, "no offer after the end of the lease");
     }
@@ -201,8 +203,8 @@ fn a_follower_that_cannot_send_requests_makes_no_offers() {
     all.until(mute, &dispatch, "the follower knows the restart", |shown| {
         shown["id"].as_str().map(drop)
     });
-    for _ in 0..BEATS {
-        agent.beat();
+    for _ in 0..HEARTBEATS {
+        agent.send_heartbeat();
         agent.listen();
         assert_eq!(agent.restarts, 0, "no command after the end of the lease");
     }
@@ -217,7 +219,7 @@ fn a_follower_that_cannot_send_requests_makes_no_offers() {
         agent.listen();
         (agent.restarts > 0).then_some(())
     });
-    agent.beat();
+    agent.send_heartbeat();
     agent.listen();
     assert_eq!(
         (agent.offers.len(), agent.restarts),

@@ -65,10 +65,10 @@ fn newcomers(all: &Cluster, proxy_address: SocketAddr, hash: &str) {
         agent.hello();
         agent.offered(1);
         agent.apply();
-        agent.beat();
+        agent.send_heartbeat();
         settled(all, &agent, hash);
         owner(all, &agent);
-        agent.beat();
+        agent.send_heartbeat();
         assert_eq!(agent.offers.len(), 1, "the configuration is offered once");
         assert_eq!(agent.renamed, 0, "{}", agent.uid);
     }
@@ -81,14 +81,14 @@ fn taken_over(all: &Cluster) -> f64 {
 }
 
 /// Returns how often nodes lost their lease because the machine was busy.
-fn lapses(all: &Cluster) -> usize {
+fn lease_losses(all: &Cluster) -> usize {
     let words = [
         "cannot renew the liveness lease without a quorum",
         "registering a new epoch",
     ];
     let logs = [1, 2, 3].map(|slot| all.node(slot).log());
-    let lapses = logs.iter().flat_map(|log| log.lines());
-    lapses
+    let lease_losses = logs.iter().flat_map(|log| log.lines());
+    lease_losses
         .filter(|line| words.iter().any(|words| line.contains(words)))
         .count()
 }
@@ -98,7 +98,7 @@ fn polls_and_a_change(all: &Cluster, agents: &mut [Agent; 2], text: &str) -> Str
     let offers = agents.each_ref().map(|agent| agent.offers.len());
     for _ in 0..POLLS {
         for agent in agents.iter_mut() {
-            agent.beat();
+            agent.send_heartbeat();
         }
     }
     let hash = all.assign(2, "through", text);
@@ -107,7 +107,7 @@ fn polls_and_a_change(all: &Cluster, agents: &mut [Agent; 2], text: &str) -> Str
         agent.apply();
         settled(all, agent, &hash);
         for _ in 0..POLLS {
-            agent.beat();
+            agent.send_heartbeat();
         }
         agent.listen();
         assert_eq!(
@@ -127,7 +127,7 @@ fn owner_dies(all: &mut Cluster, agents: [Agent; 2], proxy_address: SocketAddr, 
     // the socket must be at another node, because tests/interop already covers a socket whose node is killed
     while owner(all, &socket).0 == dead {
         socket.connect(proxy_address);
-        socket.beat();
+        socket.send_heartbeat();
     }
     all.kill(dead);
     let other = all.other(dead);
@@ -149,7 +149,7 @@ fn owner_dies(all: &mut Cluster, agents: [Agent; 2], proxy_address: SocketAddr, 
                 (runs && shown["owner_node"] != dead && config["drifted"] == false).then_some(())
             },
         );
-        agent.beat();
+        agent.send_heartbeat();
         assert_eq!((agent.offers.len(), agent.renamed), (before + 1, 0));
     }
 }
@@ -175,9 +175,9 @@ fn one_session_through(start: impl FnOnce(&Cluster, &Path) -> (Proxy, SocketAddr
     let undisturbed = (0..TRIES).find_map(|number| {
         let owners = agents.each_ref().map(|agent| owner(&all, agent));
         let asked = agents.each_ref().map(|agent| agent.full_states);
-        let before = (taken_over(&all), lapses(&all));
+        let before = (taken_over(&all), lease_losses(&all));
         let hash = polls_and_a_change(&all, &mut agents, &format!("next: {number}\n"));
-        if (taken_over(&all), lapses(&all)) != before {
+        if (taken_over(&all), lease_losses(&all)) != before {
             return None;
         }
         let after = agents.each_ref().map(|agent| owner(&all, agent));
@@ -189,8 +189,11 @@ fn one_session_through(start: impl FnOnce(&Cluster, &Path) -> (Proxy, SocketAddr
     let (owners, hash) = undisturbed.expect("the machine is fast enough");
     let forwarded = "ampora_opamp_polls_forwarded_total{outcome=\"answered\"}";
     for slot in [1, 2, 3].into_iter().filter(|slot| *slot != owners[0].0) {
-        let heard = all.metric(slot, forwarded);
-        assert!(heard > 5.0, "node {slot} received {heard} of its polls");
+        let received = all.metric(slot, forwarded);
+        assert!(
+            received > 5.0,
+            "node {slot} received {received} of its polls"
+        );
     }
     newcomers(&all, proxy_address, &hash);
     owner_dies(&mut all, agents, proxy_address, owners[0].0);

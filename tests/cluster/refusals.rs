@@ -13,9 +13,9 @@ use crate::support::eventually;
 fn join(all: &mut Cluster, slot: u64, token: &str, more: &[&str]) -> String {
     let join = format!("cluster.join={token}");
     let flags = [&["--set", &join], more].concat();
-    let (status, said) = all.refused(slot, &flags);
-    assert_eq!(status.code(), Some(1), "{said}");
-    said
+    let (status, printed) = all.refused(slot, &flags);
+    assert_eq!(status.code(), Some(1), "{printed}");
+    printed
 }
 
 /// Waits for a text in the log of the first node, which a separate thread writes.
@@ -38,49 +38,49 @@ fn unauthorized_nodes_cannot_join_and_both_sides_report_the_reason() {
     let good = all.token(1, &json!({"uses": 1}));
     let brief = all.token(1, &json!({"uses": 1, "ttl_seconds": 1}));
     let issued = Instant::now();
-    let mut says = |token: &str, slot, more: &[&str], reason: &str| {
-        let said = join(&mut all, slot, token, more);
-        assert!(said.contains(reason), "{reason}: {said}");
+    let mut assert_refused = |token: &str, slot, more: &[&str], reason: &str| {
+        let printed = join(&mut all, slot, token, more);
+        assert!(printed.contains(reason), "{reason}: {printed}");
         let place = all.home_of(slot).join("data/identity.json");
         assert!(!place.exists(), "the new node is unchanged");
     };
-    says(
+    assert_refused(
         &good[..good.len() - 3],
         11,
         &[],
         "the join token is damaged",
     );
-    says("ampj_AAAA", 12, &[], "the join token is damaged");
+    assert_refused("ampj_AAAA", 12, &[], "the join token is damaged");
     let guessed = forged(&good, |token| token.secret = Secret::new([1; 32]));
     // the TLS handshake already fails
-    says(
+    assert_refused(
         &guessed,
         13,
         &[],
         "the cluster does not know this join token",
     );
     let foreign = forged(&good, |token| token.cluster ^= 1);
-    says(&foreign, 14, &[], "make a new token");
+    assert_refused(&foreign, 14, &[], "make a new token");
     let unknown = forged(&good, |token| token.keys = vec![[1; 32]]);
-    says(
+    assert_refused(
         &unknown,
         15,
         &[],
         "no member of the cluster could be reached",
     );
-    says(&good, 16, &["--set", "node.id=1"], "node id 1 is taken");
+    assert_refused(&good, 16, &["--set", "node.id=1"], "node id 1 is taken");
     eventually("the token has expired", SOON, || {
         (issued.elapsed() > Duration::from_millis(1_500)).then_some(())
     });
-    says(&brief, 17, &[], "the join token has expired");
+    assert_refused(&brief, 17, &[], "the join token has expired");
     // the token comes from a file, and no node responds at the address
     let file = all.node(1).data_dir().join("token");
     std::fs::write(&file, "ampj_AAAA\n").expect("written");
     let file = format!("cluster.join_token_file={}", file.display());
     let flags = ["--set", "cluster.join=127.0.0.1:1", "--set", &file];
-    let (status, said) = all.refused(18, &flags);
-    assert_eq!(status.code(), Some(1), "{said}");
-    assert!(said.contains("the join token is damaged"), "{said}");
+    let (status, printed) = all.refused(18, &flags);
+    assert_eq!(status.code(), Some(1), "{printed}");
+    assert!(printed.contains("the join token is damaged"), "{printed}");
 
     for reason in [
         "its key belongs to neither a member nor a join token",
@@ -98,8 +98,8 @@ fn unauthorized_nodes_cannot_join_and_both_sides_report_the_reason() {
     );
     // the original token can still be used, but only once
     all.start(2, &["--set", &format!("cluster.join={good}")]);
-    let said = join(&mut all, 19, &good, &[]);
-    assert!(said.contains("the join token is used up"), "{said}");
+    let printed = join(&mut all, 19, &good, &[]);
+    assert!(printed.contains("the join token is used up"), "{printed}");
     logged(&all, "join_token_spent");
     assert_eq!(roles(&all.get(1, "/cluster")).len(), 2);
 }

@@ -29,17 +29,20 @@ fn an_unreachable_node_learns_of_its_removal_later() {
     assert_eq!(status.code(), Some(1), "{log}");
     assert!(log.contains("this node was removed from cluster"), "{log}");
     // the same for a node that is started later
-    let (status, said) = all.refused(gone, &[]);
-    assert_eq!(status.code(), Some(1), "{said}");
+    let (status, printed) = all.refused(gone, &[]);
+    assert_eq!(status.code(), Some(1), "{printed}");
     assert!(
-        said.contains("this node was removed from cluster"),
-        "{said}"
+        printed.contains("this node was removed from cluster"),
+        "{printed}"
     );
-    assert!(said.contains("was removed from its cluster"), "{said}");
+    assert!(
+        printed.contains("was removed from its cluster"),
+        "{printed}"
+    );
     let other = all.other(leader);
     let words = "notifying a node that it was removed from this cluster";
     eventually("the contacted node logs it", SOON, || {
-        let mut told = [leader, other].map(|slot| all.node(slot).log()).into_iter();
-        told.any(|log| log.contains(words)).then_some(())
+        let mut member_logs = [leader, other].map(|slot| all.node(slot).log()).into_iter();
+        member_logs.any(|log| log.contains(words)).then_some(())
     });
 }

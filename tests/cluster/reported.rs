@@ -22,7 +22,7 @@ fn any_node_returns_what_an_agent_reported_to_another() {
     }
     all.kill(owner);
     let left = all.other(owner);
-    let (status, gone) = all.try_ask(left, reqwest::Method::GET, &path, None);
+    let (status, gone) = all.try_request(left, reqwest::Method::GET, &path, None);
     assert_eq!(
         (status, gone["code"].as_str()),
         (503, Some("body_unavailable")),

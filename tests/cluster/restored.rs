@@ -134,10 +134,10 @@ fn a_copy_of_a_running_node_ends_and_the_original_continues() {
     // as on another machine, with a directory of its own
     let home = all.home_of(4);
     std::fs::rename(copy, home.join("data")).expect("put in place");
-    let (status, said) = all.refused(4, &[]);
-    assert_eq!(status.code(), Some(1), "{said}");
+    let (status, printed) = all.refused(4, &[]);
+    assert_eq!(status.code(), Some(1), "{printed}");
     let node = format!("node {original} already runs at 127.0.0.{original}:");
-    assert!(said.contains(&node), "{said}");
+    assert!(printed.contains(&node), "{printed}");
     let words = "a copy of the data directory of this node";
     eventually("the original logs it", SOON, || {
         all.node(original).log().contains(words).then_some(())

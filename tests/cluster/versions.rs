@@ -51,12 +51,12 @@ fn a_node_with_a_lower_feature_level_cannot_join() {
         level,
         wanted: None,
     };
-    let ask = async |level| {
+    let request = async |level| {
         ampora::cluster::peer::join(address, keys, &bearer, &own, old(level), SOON).await
     };
-    let heard = runtime().block_on(ask(1)).expect("answered");
-    let JoinResponse::Refused { code, text } = heard else {
-        panic!("the node was accepted: {heard:?}");
+    let received = runtime().block_on(request(1)).expect("answered");
+    let JoinResponse::Refused { code, text } = received else {
+        panic!("the node was accepted: {received:?}");
     };
     assert_eq!(&*code, "incompatible_version");
     assert!(text.contains("use a newer version"), "{text}");
@@ -72,12 +72,12 @@ fn a_node_with_a_lower_feature_level_cannot_join() {
 }
 
 /// A member of another version that gives every node the same response.
-struct Member {
+struct FakeMember {
     cluster: u128,
     joined: JoinResponse,
 }
 
-impl PeerHandler for Member {
+impl PeerHandler for FakeMember {
     fn raft(&self, _from: NodeId, _request: RaftRequest) -> BoxFuture<'_, RaftResponse> {
         unreachable!("no node can join")
     }
@@ -129,7 +129,7 @@ fn a_rejected_node_ends_with_the_reason() {
         secret: Secret::new([5; 32]),
     };
     trust.set_join_tokens(&[token.key().expect("a key").key_hash()].into());
-    let member = Member {
+    let member = FakeMember {
         cluster: 7,
         joined: JoinResponse::Refused {
             code: "incompatible_version".into(),
@@ -146,10 +146,13 @@ fn a_rejected_node_ends_with_the_reason() {
     ));
     token.addresses = vec![opened.expect("a port").to_string().into()];
     let flag = format!("cluster.join={}", token.encode());
-    let (status, said) = all.refused(11, &["--set", &flag]);
+    let (status, printed) = all.refused(11, &["--set", &flag]);
     tasks.stop();
     runtime.shutdown_timeout(Duration::from_secs(1));
-    assert_eq!(status.code(), Some(1), "{said}");
-    assert!(said.contains("the cluster uses feature level 99"), "{said}");
+    assert_eq!(status.code(), Some(1), "{printed}");
+    assert!(
+        printed.contains("the cluster uses feature level 99"),
+        "{printed}"
+    );
     assert!(!all.home_of(11).join("data/identity.json").exists());
 }

@@ -34,13 +34,13 @@ fn a_joining_node_is_not_ready_until_it_has_caught_up() {
     args.extend(["--set".to_owned(), format!("admin.listen={admin}")]);
     let args: Vec<&str> = args.iter().map(String::as_str).collect();
     let ready = format!("http://{admin}/health/ready");
-    let begun = std::thread::scope(|scope| {
-        let begun = scope.spawn(|| support::start_in(&home, &args));
+    let started = std::thread::scope(|scope| {
+        let started = scope.spawn(|| support::start_in(&home, &args));
         let why = eventually("the reason why the node is not ready", SOON, || {
-            let (status, said) = all.fetch(&ready);
-            let reason = said["parts"]["opamp"]["reason"].as_str()?.to_owned();
-            assert_eq!(status, 503, "{said}");
-            assert_eq!(said["parts"]["opamp"]["status"], "failed", "{said}");
+            let (status, printed) = all.fetch(&ready);
+            let reason = printed["parts"]["opamp"]["reason"].as_str()?.to_owned();
+            assert_eq!(status, 503, "{printed}");
+            assert_eq!(printed["parts"]["opamp"]["status"], "failed", "{printed}");
             Some(reason)
         });
         assert_eq!(why, "the node is joining a cluster and catching up");
@@ -53,9 +53,9 @@ fn a_joining_node_is_not_ready_until_it_has_caught_up() {
         assert_eq!(all.fetch(&format!("http://{admin}/health/live")).0, 200);
         assert_eq!(all.fetch(&ready).0, 503, "no other node is running");
         all.start_again(1);
-        begun.join().expect("the node becomes ready")
+        started.join().expect("the node becomes ready")
     });
-    all.take(2, begun);
+    all.take(2, started);
     eventually("the node is ready", CAUGHT_UP_WITHIN, || {
         (all.fetch(&ready).0 == 200).then_some(())
     });
@@ -71,8 +71,8 @@ fn a_joining_node_waits_for_the_member_in_its_token() {
     let args = all.args_with(2, &["--set", &join]);
     let args: Vec<&str> = args.iter().map(String::as_str).collect();
     let home = all.home_of(2);
-    let begun = std::thread::scope(|scope| {
-        let begun = scope.spawn(|| support::start_in(&home, &args));
+    let started = std::thread::scope(|scope| {
+        let started = scope.spawn(|| support::start_in(&home, &args));
         // attempts are more frequent than requests to a member that responds
         eventually(
             "repeated log messages about the unreachable member",
@@ -83,9 +83,9 @@ fn a_joining_node_waits_for_the_member_in_its_token() {
             },
         );
         all.start_again(1);
-        begun.join().expect("the node becomes ready")
+        started.join().expect("the node becomes ready")
     });
-    all.take(2, begun);
+    all.take(2, started);
     all.until(1, "/cluster", "node 2 is a member", |shown| {
         roles(shown).get(&2)?.1.then_some(())
     });

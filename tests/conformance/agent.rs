@@ -11,7 +11,7 @@ use uuid::Uuid;
 
 use crate::deadline::until;
 use crate::http::Http;
-use crate::say;
+use crate::messages;
 use crate::server::Server;
 use crate::watch;
 use crate::ws::{End, Ws};
@@ -56,7 +56,7 @@ pub(crate) struct Agent<'a> {
 impl<'a> Agent<'a> {
     /// Connects an unknown agent, which has sent nothing yet.
     pub(crate) fn new(server: &'a Server, via: Via) -> Agent<'a> {
-        Agent::known_as(server, via, say::uid(), say::name())
+        Agent::known_as(server, via, messages::uid(), messages::name())
     }
 
     /// Connects an agent with this UID.
@@ -66,7 +66,7 @@ impl<'a> Agent<'a> {
             via,
             uid,
             sequence: 0,
-            capabilities: say::CAPABILITIES,
+            capabilities: messages::CAPABILITIES,
             label,
             link: connect(server, via, None),
             offers: VecDeque::new(),
@@ -82,8 +82,8 @@ impl<'a> Agent<'a> {
             via,
             uid,
             sequence: 0,
-            capabilities: say::CAPABILITIES,
-            label: say::name(),
+            capabilities: messages::CAPABILITIES,
+            label: messages::name(),
             link: connect(server, via, Some(token)),
             offers: VecDeque::new(),
             offers_seen: 0,
@@ -95,7 +95,7 @@ impl<'a> Agent<'a> {
     pub(crate) fn introduced(server: &'a Server, via: Via) -> Agent<'a> {
         let mut agent = Agent::new(server, via);
         let reply = agent.hello();
-        assert_eq!(say::error(&reply), None, "{reply:?}");
+        assert_eq!(messages::error(&reply), None, "{reply:?}");
         agent.settled();
         agent
     }
@@ -109,7 +109,7 @@ impl<'a> Agent<'a> {
 
     /// Returns the next message with only the fields that every message has.
     pub(crate) fn message(&mut self) -> AgentToServer {
-        let mut message = say::bare(self.uid, self.sequence);
+        let mut message = messages::bare(self.uid, self.sequence);
         message.capabilities = self.capabilities;
         self.sequence = self.sequence.wrapping_add(1);
         message
@@ -117,12 +117,12 @@ impl<'a> Agent<'a> {
 
     /// Returns a message with the full state.
     pub(crate) fn full(&mut self) -> AgentToServer {
-        let description = say::description(&[("conf", &self.label)]);
+        let description = messages::description(&[("conf", &self.label)]);
         AgentToServer {
             agent_description: Some(description),
-            health: Some(say::health(true, "StatusOK")),
-            effective_config: Some(say::effective(&[("", b"receivers: {}\n")])),
-            remote_config_status: Some(say::status(b"", RemoteConfigStatuses::Unset, "")),
+            health: Some(messages::health(true, "StatusOK")),
+            effective_config: Some(messages::effective(&[("", b"receivers: {}\n")])),
+            remote_config_status: Some(messages::status(b"", RemoteConfigStatuses::Unset, "")),
             ..self.message()
         }
     }
@@ -138,23 +138,23 @@ impl<'a> Agent<'a> {
         until("a response to the full state", || {
             let mut message = self.full();
             more(&mut message);
-            let reply = self.ask(&message);
-            let again = self.token.is_some() && say::asks_full_state(&reply);
+            let reply = self.request(&message);
+            let again = self.token.is_some() && messages::requests_full_state(&reply);
             (!again).then_some(reply)
         })
     }
 
     /// Sends a heartbeat.
-    pub(crate) fn beat(&mut self) -> ServerToAgent {
+    pub(crate) fn send_heartbeat(&mut self) -> ServerToAgent {
         let message = self.message();
-        self.ask(&message)
+        self.request(&message)
     }
 
     /// Sends a message with one part.
-    pub(crate) fn tell(&mut self, part: impl FnOnce(&mut AgentToServer)) -> ServerToAgent {
+    pub(crate) fn send_part(&mut self, part: impl FnOnce(&mut AgentToServer)) -> ServerToAgent {
         let mut message = self.message();
         part(&mut message);
-        self.ask(&message)
+        self.request(&message)
     }
 
     /// Reports the status of a configuration.
@@ -164,21 +164,21 @@ impl<'a> Agent<'a> {
         } else {
             ""
         };
-        self.tell(|message| {
-            message.remote_config_status = Some(say::status(hash, status, error));
+        self.send_part(|message| {
+            message.remote_config_status = Some(messages::status(hash, status, error));
         })
     }
 
     /// Sends a message and returns the next message of the server.
-    pub(crate) fn ask(&mut self, message: &AgentToServer) -> ServerToAgent {
-        self.ask_bytes(&message.encode_to_vec())
+    pub(crate) fn request(&mut self, message: &AgentToServer) -> ServerToAgent {
+        self.request_bytes(&message.encode_to_vec())
     }
 
     /// Sends a body and returns the next message of the server.
-    pub(crate) fn ask_bytes(&mut self, body: &[u8]) -> ServerToAgent {
+    pub(crate) fn request_bytes(&mut self, body: &[u8]) -> ServerToAgent {
         let reply = match &mut self.link {
             Link::WebSocket(ws) => {
-                ws.say(body);
+                ws.send_body(body);
                 ws.message()
             }
             Link::Http(http) => exchange_with(http, body, self.token.as_deref()),
@@ -195,10 +195,10 @@ impl<'a> Agent<'a> {
     }
 
     /// Sends this number of heartbeats. Returns all messages of the server.
-    pub(crate) fn beats(&mut self, count: usize) -> Vec<ServerToAgent> {
+    pub(crate) fn send_heartbeats(&mut self, count: usize) -> Vec<ServerToAgent> {
         let mut messages = Vec::new();
         for _ in 0..count {
-            messages.push(self.beat());
+            messages.push(self.send_heartbeat());
             messages.extend(self.drain());
         }
         messages
@@ -223,7 +223,7 @@ impl<'a> Agent<'a> {
                 let message = ws.message();
                 self.seen(message)
             }
-            Link::Http(_) => self.beat(),
+            Link::Http(_) => self.send_heartbeat(),
         }
     }
 

@@ -6,7 +6,7 @@ use ampora::clock::SystemClock;
 
 /// Time limit for conditions. It is longer than any delay of the server (5 s before the second report of an agent),
 /// and allows for a busy machine.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
+pub(crate) const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Number of responses that arrive even while a client is delayed: one before, one after and one during the delay.
 const FEW: u32 = 3;
@@ -15,12 +15,12 @@ const FEW: u32 = 3;
 const PAUSE: Duration = Duration::from_millis(20);
 
 /// A point in time.
-pub(crate) struct Since(u64);
+pub(crate) struct Stopwatch(u64);
 
-impl Since {
+impl Stopwatch {
     /// Returns the current time.
-    pub(crate) fn now() -> Since {
-        Since(SystemClock.micros())
+    pub(crate) fn now() -> Stopwatch {
+        Stopwatch(SystemClock.micros())
     }
 
     /// Returns the time since this point.
@@ -32,15 +32,15 @@ impl Since {
 /// Calls `look` until it returns a value.
 ///
 /// # Panics
-/// Panics if there is no value within [`PATIENCE`].
+/// Panics if there is no value within [`WAIT_TIMEOUT`].
 pub(crate) fn until<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
-    let since = Since::now();
+    let since = Stopwatch::now();
     loop {
         if let Some(found) = look() {
             return found;
         }
         let waited = since.elapsed();
-        assert!(waited < PATIENCE, "{what} did not happen in {waited:?}");
+        assert!(waited < WAIT_TIMEOUT, "{what} did not happen in {waited:?}");
         pause();
     }
 }
@@ -52,15 +52,15 @@ pub(crate) fn until_true(what: &str, mut look: impl FnMut() -> bool) {
 
 /// The durations of many responses. One of them may be late, because a busy machine may pause.
 #[derive(Default)]
-pub(crate) struct Held {
+pub(crate) struct Latencies {
     answers: u32,
     slowest: Duration,
     second: Duration,
 }
 
-impl Held {
+impl Latencies {
     /// Adds the duration of a response.
-    pub(crate) fn took(&mut self, took: Duration) {
+    pub(crate) fn record(&mut self, took: Duration) {
         self.answers += 1;
         self.second = self.second.max(took.min(self.slowest));
         self.slowest = self.slowest.max(took);
@@ -80,7 +80,7 @@ impl Held {
     ///
     /// # Panics
     /// Panics if there were not.
-    pub(crate) fn went_on(&self) {
+    pub(crate) fn assert_progress(&self) {
         assert!(self.answers > FEW, "{} answers meanwhile", self.answers);
     }
 }

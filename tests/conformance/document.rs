@@ -46,7 +46,7 @@ fn line(text: &mut String, line: std::fmt::Arguments<'_>) {
 }
 
 /// Returns the generated part of the document.
-fn made(rows: &[Row], results: &Results) -> String {
+fn generated(rows: &[Row], results: &Results) -> String {
     let count = |word: &str| {
         rows.iter()
             .filter(|row| result(row, results) == word)
@@ -92,7 +92,7 @@ fn made(rows: &[Row], results: &Results) -> String {
 pub(crate) fn keep(rows: &[Row], results: &Results) -> Result<(), String> {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/conformance.md");
     let document = fs::read_to_string(&path).map_err(|error| error.to_string())?;
-    let current = rewritten(&document, &made(rows, results))
+    let current = rewritten(&document, &generated(rows, results))
         .ok_or("docs/conformance.md has lost its marks")?;
     if document == current {
         Ok(())

@@ -3,7 +3,7 @@
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
 
-use crate::deadline::PATIENCE;
+use crate::deadline::WAIT_TIMEOUT;
 
 /// A response.
 #[derive(Debug)]
@@ -35,8 +35,12 @@ impl Http {
     /// Opens a connection.
     pub(crate) fn connect(address: SocketAddr) -> Http {
         let stream = TcpStream::connect(address).expect("a connection");
-        stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
-        stream.set_write_timeout(Some(PATIENCE)).expect("a timeout");
+        stream
+            .set_read_timeout(Some(WAIT_TIMEOUT))
+            .expect("a timeout");
+        stream
+            .set_write_timeout(Some(WAIT_TIMEOUT))
+            .expect("a timeout");
         stream.set_nodelay(true).expect("no delay");
         Http {
             stream,
@@ -162,7 +166,7 @@ impl Http {
                 Err(error)
                     if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) =>
                 {
-                    panic!("nothing came within {PATIENCE:?}")
+                    panic!("nothing came within {WAIT_TIMEOUT:?}")
                 }
                 Err(_) => return false,
             }

@@ -9,9 +9,9 @@ mod bomb;
 mod deadline;
 mod document;
 mod http;
+mod messages;
 mod row;
 mod rows;
-mod say;
 mod secure;
 mod server;
 #[path = "../support/node.rs"]

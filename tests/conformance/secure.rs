@@ -13,9 +13,9 @@ use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 use tempfile::TempDir;
 
 use crate::agent::{PROTOBUF, read_body};
-use crate::deadline::PATIENCE;
+use crate::deadline::WAIT_TIMEOUT;
 use crate::http::head;
-use crate::say;
+use crate::messages;
 use crate::server::Server;
 use crate::ws::UPGRADE;
 
@@ -45,9 +45,9 @@ fn frame(message: &[u8]) -> Vec<u8> {
     [&[0x82, 0x80 | length, 0, 0, 0, 0, 0][..], message].concat()
 }
 
-fn after_head(answer: &[u8]) -> &[u8] {
-    let end = answer.windows(4).position(|end| end == b"\r\n\r\n");
-    &answer[end.expect("a head") + 4..]
+fn after_head(response: &[u8]) -> &[u8] {
+    let end = response.windows(4).position(|end| end == b"\r\n\r\n");
+    &response[end.expect("a head") + 4..]
 }
 
 /// A server with TLS for agents, and its certificate.
@@ -81,20 +81,20 @@ impl Secure {
 
     /// Opens a WebSocket and sends a message. Returns the negotiated protocol.
     pub(crate) fn open(&self, protocols: &[&str]) -> Option<String> {
-        let message = say::bare(say::uid(), 0).encode_to_vec();
+        let message = messages::bare(messages::uid(), 0).encode_to_vec();
         let frame = frame(&message);
         let words = [upgrade(), frame].concat();
-        let (agreed, answer) = self.say(protocols, &words, |answer| {
-            let head = answer.windows(4).position(|end| end == b"\r\n\r\n");
+        let (agreed, response) = self.send_body(protocols, &words, |response| {
+            let head = response.windows(4).position(|end| end == b"\r\n\r\n");
             head.is_some_and(|end| {
-                let frame = &answer[end + 4..];
+                let frame = &response[end + 4..];
                 frame.len() > 2 && frame.len() >= 2 + usize::from(frame[1])
             })
         });
-        assert!(answer.starts_with(b"HTTP/1.1 101 "), "{answer:?}");
-        let frame = after_head(&answer);
+        assert!(response.starts_with(b"HTTP/1.1 101 "), "{response:?}");
+        let frame = after_head(&response);
         assert_eq!(frame[0], 0x82, "one binary frame");
-        assert!(say::error(&read_body(&frame[3..])).is_none());
+        assert!(messages::error(&read_body(&frame[3..])).is_none());
         agreed
     }
 
@@ -105,15 +105,15 @@ impl Secure {
         let polling = async {
             let client = reqwest::Client::builder()
                 .no_proxy()
-                .timeout(PATIENCE)
+                .timeout(WAIT_TIMEOUT)
                 .tls_certs_only([shown])
                 .build()
                 .expect("a client");
             let request = client.post(url).header(PROTOBUF.0, PROTOBUF.1);
-            let answer = request.body(body.to_vec()).send().await.expect("an answer");
-            assert_eq!(answer.version(), reqwest::Version::HTTP_2);
-            assert_eq!(answer.status(), 200);
-            answer.bytes().await.expect("a body")
+            let response = request.body(body.to_vec()).send().await.expect("an answer");
+            assert_eq!(response.version(), reqwest::Version::HTTP_2);
+            assert_eq!(response.status(), 200);
+            response.bytes().await.expect("a body")
         };
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
@@ -123,7 +123,7 @@ impl Secure {
 
     /// Sends bytes over TLS and reads until `is_enough` returns true. Returns the response with the negotiated
     /// protocol.
-    pub(crate) fn say(
+    pub(crate) fn send_body(
         &self,
         protocols: &[&str],
         bytes: &[u8],
@@ -131,19 +131,19 @@ impl Secure {
     ) -> (Option<String>, Vec<u8>) {
         let mut stream = self.connect(self.server.opamp, protocols);
         stream.write_all(bytes).expect("bytes written");
-        let mut answer = Vec::new();
-        while !is_enough(&answer) {
+        let mut response = Vec::new();
+        while !is_enough(&response) {
             let mut part = [0; 4096];
             match stream.read(&mut part) {
                 Ok(0) => break,
-                Ok(read) => answer.extend_from_slice(&part[..read]),
+                Ok(read) => response.extend_from_slice(&part[..read]),
                 Err(error) if error.kind() == ErrorKind::UnexpectedEof => break,
-                Err(error) => panic!("{error}: {}", String::from_utf8_lossy(&answer)),
+                Err(error) => panic!("{error}: {}", String::from_utf8_lossy(&response)),
             }
         }
         let agreed = stream.conn.alpn_protocol();
         let agreed = agreed.map(|name| String::from_utf8_lossy(name).into_owned());
-        (agreed, answer)
+        (agreed, response)
     }
 
     fn connect(
@@ -166,7 +166,7 @@ impl Secure {
         let name = ServerName::try_from("localhost").expect("a name");
         let session = ClientConnection::new(Arc::new(settings), name).expect("a session");
         let tcp = TcpStream::connect(endpoint).expect("a connection");
-        tcp.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+        tcp.set_read_timeout(Some(WAIT_TIMEOUT)).expect("a timeout");
         StreamOwned::new(session, tcp)
     }
 }

@@ -44,7 +44,7 @@ pub(crate) fn small() -> Arc<Server> {
 }
 
 /// Returns a shared server that detects silent agents quickly.
-pub(crate) fn brisk() -> Arc<Server> {
+pub(crate) fn with_short_timeouts() -> Arc<Server> {
     let settings = [
         "opamp.heartbeat_window_seconds=2",
         "opamp.ping_interval_seconds=1",
@@ -87,7 +87,7 @@ impl Server {
     pub(crate) fn two() -> [Server; 2] {
         let peer_listen = "peer.listen=127.0.0.1:0";
         let first = Server::start(&[peer_listen]);
-        let (status, made) = first.ask("POST", "/cluster/join-tokens", &json!({"uses": 1}));
+        let (status, made) = first.request("POST", "/cluster/join-tokens", &json!({"uses": 1}));
         assert_eq!(status, 201, "{made}");
         let token = made["token"].as_str().expect("a text");
         let second = Server::start(&[peer_listen, &format!("cluster.join={token}")]);
@@ -156,12 +156,12 @@ impl Server {
     }
 
     /// Sends a request to the REST API without a token.
-    pub(crate) fn ask_as_nobody(&self, method: &str, path: &str) -> Response {
+    pub(crate) fn request_anonymously(&self, method: &str, path: &str) -> Response {
         http::once(self.admin, method, path, &[("Connection", "close")], b"")
     }
 
     /// Sends a JSON request to the REST API.
-    pub(crate) fn ask(&self, method: &str, path: &str, body: &Value) -> (u16, Value) {
+    pub(crate) fn request(&self, method: &str, path: &str, body: &Value) -> (u16, Value) {
         let body = if body.is_null() {
             Vec::new()
         } else {
@@ -181,7 +181,7 @@ impl Server {
 
     /// Reads a resource that must exist.
     pub(crate) fn get(&self, path: &str) -> Value {
-        let (status, answer) = self.ask("GET", path, &Value::Null);
+        let (status, answer) = self.request("GET", path, &Value::Null);
         assert_eq!(status, 200, "{path}: {answer}");
         answer
     }
@@ -203,7 +203,7 @@ impl Server {
         let mut seen = Value::Null;
         let wait = std::panic::AssertUnwindSafe(|| {
             until(what, || {
-                let (status, answer) = self.ask("GET", &path, &Value::Null);
+                let (status, answer) = self.request("GET", &path, &Value::Null);
                 seen = answer;
                 (status == 200 && so(&seen)).then(|| seen.clone())
             })
@@ -213,8 +213,10 @@ impl Server {
     }
 
     /// Returns whether the agent has a record.
-    pub(crate) fn knows(&self, uid: Uuid) -> bool {
-        self.ask("GET", &format!("/agents/{uid}"), &Value::Null).0 == 200
+    pub(crate) fn has_agent(&self, uid: Uuid) -> bool {
+        self.request("GET", &format!("/agents/{uid}"), &Value::Null)
+            .0
+            == 200
     }
 
     /// Creates a version. Returns its number and its hash.
@@ -229,7 +231,8 @@ impl Server {
             })
             .collect();
         let form = json!({"files": files, "allow_empty": true});
-        let (status, made) = self.ask("POST", &format!("/configurations/{name}/versions"), &form);
+        let (status, made) =
+            self.request("POST", &format!("/configurations/{name}/versions"), &form);
         assert!(matches!(status, 200 | 201), "{status}: {made}");
         let hash = hex::decode(made["hash"].as_str().expect("a hash")).expect("hex");
         (made["version"].as_u64().expect("a number"), hash)
@@ -258,7 +261,7 @@ impl Server {
         if form.get("pace").is_none() {
             form["pace"] = json!("all-at-once");
         }
-        let (status, answer) = self.ask("PUT", &format!("/groups/{name}"), &form);
+        let (status, answer) = self.request("PUT", &format!("/groups/{name}"), &form);
         assert!(matches!(status, 200 | 201), "{status}: {answer}");
     }
 
@@ -266,7 +269,7 @@ impl Server {
     pub(crate) fn enrollment_token(&self, form: &Value) -> (String, String) {
         let mut form = form.clone();
         form["name"] = json!("conformance");
-        let (status, made) = self.ask("POST", "/enrollment-tokens", &form);
+        let (status, made) = self.request("POST", "/enrollment-tokens", &form);
         assert_eq!(status, 201, "{made}");
         let text = |field: &str| made[field].as_str().expect("a text").to_owned();
         (text("id"), text("token"))
@@ -275,7 +278,7 @@ impl Server {
     /// Revokes an enrollment token.
     pub(crate) fn revoke_enrollment(&self, id: &str) {
         let path = format!("/enrollment-tokens/{id}");
-        let (status, answer) = self.ask("DELETE", &path, &Value::Null);
+        let (status, answer) = self.request("DELETE", &path, &Value::Null);
         assert_eq!(status, 204, "{answer}");
     }
 
@@ -287,7 +290,7 @@ impl Server {
     /// Sends an instruction to an agent. Returns the status and the dispatch.
     pub(crate) fn dispatch(&self, action: &str, uid: Uuid) -> (u16, Value) {
         let form = json!({"action": {action: {}}, "target": {"agent": uid.to_string()}});
-        self.ask("POST", "/dispatches", &form)
+        self.request("POST", "/dispatches", &form)
     }
 
     /// Returns the value of a metric, or 0 if it is missing. `name` includes the labels.

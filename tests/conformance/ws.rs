@@ -87,7 +87,7 @@ impl Ws {
     }
 
     /// Sends a message in one binary frame: the header byte and the body.
-    pub(crate) fn say(&mut self, body: &[u8]) {
+    pub(crate) fn send_body(&mut self, body: &[u8]) {
         self.send(BINARY, &framed(body));
     }
 

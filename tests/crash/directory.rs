@@ -12,13 +12,13 @@ async fn a_directory_in_use_is_refused() {
     let data = home.path().join("data");
     let mut first = Process::spawn(home.path(), &data);
     let api = first.ready().await;
-    let (status, said) = ends(program(), &serve_args(&data));
-    assert_eq!(status.code(), Some(1), "{said}");
-    assert!(said.contains("in use by another process"), "{said}");
-    assert!(said.contains(&first.id().to_string()), "{said}");
+    let (status, printed) = ends(program(), &serve_args(&data));
+    assert_eq!(status.code(), Some(1), "{printed}");
+    assert!(printed.contains("in use by another process"), "{printed}");
+    assert!(printed.contains(&first.id().to_string()), "{printed}");
     assert!(
-        said.contains("stop it, or use another node.data_dir"),
-        "{said}"
+        printed.contains("stop it, or use another node.data_dir"),
+        "{printed}"
     );
     let (status, _) = api.get("/health/ready").await;
     assert!(status.is_success(), "the first process continues");
@@ -30,18 +30,18 @@ fn a_foreign_or_newer_directory_is_refused() {
     let data = home.path().join("data");
     fs::create_dir(&data).expect("made");
     fs::write(data.join("thesis.txt"), "years of work").expect("written");
-    let (status, said) = ends(program(), &serve_args(&data));
-    assert_eq!(status.code(), Some(1), "{said}");
+    let (status, printed) = ends(program(), &serve_args(&data));
+    assert_eq!(status.code(), Some(1), "{printed}");
     assert!(
-        said.contains("use an empty directory as node.data_dir"),
-        "{said}"
+        printed.contains("use an empty directory as node.data_dir"),
+        "{printed}"
     );
     fs::write(data.join("format"), "ampora data 99\n").expect("written");
-    let (status, said) = ends(program(), &serve_args(&data));
-    assert_eq!(status.code(), Some(1), "{said}");
+    let (status, printed) = ends(program(), &serve_args(&data));
+    assert_eq!(status.code(), Some(1), "{printed}");
     assert!(
-        said.contains("format 99") && said.contains("use a newer ampora"),
-        "{said}"
+        printed.contains("format 99") && printed.contains("use a newer ampora"),
+        "{printed}"
     );
     let left = fs::read_dir(&data).expect("read").count();
     assert_eq!(left, 2, "the directory is unchanged");

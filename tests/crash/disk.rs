@@ -15,7 +15,7 @@ use std::time::Duration;
 use reqwest::{Method, StatusCode};
 use serde_json::Value;
 
-use super::process::{Api, Process, answer, ends, eventually, program, serve_args};
+use super::process::{Api, Process, ends, eventually, program, serve_args, status_and_json};
 
 /// Size of the file system. The watermark is a tenth of it.
 const DISK_BYTES: u64 = 96 * 1024 * 1024;
@@ -43,11 +43,11 @@ impl Disk {
             .stdout(Stdio::piped())
             .spawn()
             .expect("unshare runs");
-        let mut said = [0; 8];
+        let mut printed = [0; 8];
         let out = holder.stdout.as_mut().expect("piped");
-        let mounted = std::io::Read::read_exact(out, &mut said);
+        let mounted = std::io::Read::read_exact(out, &mut printed);
         assert!(
-            mounted.is_ok() && said == *b"mounted\n",
+            mounted.is_ok() && printed == *b"mounted\n",
             "no tmpfs could be mounted: this test requires root"
         );
         Self { holder, home }
@@ -162,7 +162,7 @@ async fn changes_are_rejected_at_the_watermark_and_accepted_when_there_is_space(
         .send()
         .await
         .expect("the node responds");
-    let (status, problem) = answer(refused).await;
+    let (status, problem) = status_and_json(refused).await;
     assert_eq!(status, StatusCode::SERVICE_UNAVAILABLE, "{problem}");
     assert_eq!(problem["code"], "unavailable");
     assert_eq!(problem["retryable"], true);
@@ -181,9 +181,12 @@ async fn changes_are_rejected_at_the_watermark_and_accepted_when_there_is_space(
     assert!(process.ended().is_none());
     process.kill();
     disk.fill(DISK_BYTES / 20);
-    let (status, said) = ends("nsenter", &disk.enter());
-    assert_eq!(status.code(), Some(1), "{said}");
-    assert!(said.contains("free disk space before the start"), "{said}");
+    let (status, printed) = ends("nsenter", &disk.enter());
+    assert_eq!(status.code(), Some(1), "{printed}");
+    assert!(
+        printed.contains("free disk space before the start"),
+        "{printed}"
+    );
     disk.free_space();
     let (_process, api) = disk.ready().await;
     assert!(has(&api, 1, 100_000).await && has(&api, 2, 100).await);
@@ -230,7 +233,7 @@ async fn is_ended_by_a_full_disk(disk: Disk) -> bool {
     let clients = (0..4).map(|first| tokio::spawn(load(api.clone(), first, stop.clone())));
     let clients: Vec<_> = clients.collect();
     eventually("some load", SOON, async || {
-        let asked = api.ask(Method::GET, "/api/v1/configurations?limit=1000");
+        let asked = api.request(Method::GET, "/api/v1/configurations?limit=1000");
         let found: Value = asked.send().await.ok()?.json().await.ok()?;
         (found["items"].as_array()?.len() > 8).then_some(())
     })

@@ -73,10 +73,10 @@ async fn a_hundred_kills_lose_nothing() {
         starts.push(began.elapsed());
         for client in &mut clients {
             client.retry(&api).await;
-            let newest = client.told.versions.keys();
+            let newest = client.results.versions.keys();
             let rounds: BTreeSet<_> = newest.map(|(name, _)| round_of(name)).collect();
             if let Some(last) = rounds.last() {
-                verify(&api, &client.told, *last).await;
+                verify(&api, &client.results, *last).await;
             }
         }
         load_and_kill(&mut process, &api, &mut clients, round, &mut dice).await;
@@ -84,28 +84,28 @@ async fn a_hundred_kills_lose_nothing() {
     }
     let mut process = Process::spawn(home.path(), &data);
     let api = process.ready().await;
-    let mut told = (0, 0);
+    let mut results = (0, 0);
     for client in &mut clients {
         client.retry(&api).await;
-        verify(&api, &client.told, 0).await;
-        told.0 += client.told.versions.len();
-        told.1 += client.told.dispatches.len();
+        verify(&api, &client.results, 0).await;
+        results.0 += client.results.versions.len();
+        results.1 += client.results.dispatches.len();
     }
     assert_eq!(
         count_dispatches(&api).await,
-        told.1,
+        results.1,
         "one dispatch for each key"
     );
     starts.sort();
     let share = |n: usize| starts[(starts.len() - 1) * n / 100];
     println!(
         "{kills} kills, {} versions and {} dispatches acknowledged; a start took {:?}, at most {:?}",
-        told.0,
-        told.1,
+        results.0,
+        results.1,
         share(50),
         share(100)
     );
-    assert!(told.0 > kills, "the load was too low");
+    assert!(results.0 > kills, "the load was too low");
     assert!(
         share(50) < Duration::from_secs(5),
         "starts are slow: {:?}",

@@ -9,7 +9,7 @@ use rand::{Rng, SeedableRng};
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 
-use super::process::{Api, answer};
+use super::process::{Api, status_and_json};
 
 /// A configuration body that is generated from a seed.
 #[derive(Clone, Copy, Debug)]
@@ -47,7 +47,7 @@ impl Body {
 
 /// The acknowledged changes of a client, and the changes without a response.
 #[derive(Default)]
-pub(crate) struct Told {
+pub(crate) struct WriteResults {
     /// Acknowledged versions by configuration and number.
     pub(crate) versions: BTreeMap<(String, u64), (Body, String)>,
     /// Groups by name, with the last acknowledged and the last requested priority.
@@ -67,7 +67,7 @@ const VERSIONS_EACH: u64 = 40;
 /// A client. It uses names that no other client uses.
 pub(crate) struct Client {
     pub(crate) name: usize,
-    pub(crate) told: Told,
+    pub(crate) results: WriteResults,
     dice: StdRng,
 }
 
@@ -75,7 +75,7 @@ impl Client {
     pub(crate) fn new(name: usize, seed: u64) -> Self {
         Self {
             name,
-            told: Told::default(),
+            results: WriteResults::default(),
             dice: StdRng::seed_from_u64(seed),
         }
     }
@@ -99,27 +99,27 @@ impl Client {
         let name = format!(
             "c{}-{}-{round}",
             self.name,
-            self.told.uploads / VERSIONS_EACH
+            self.results.uploads / VERSIONS_EACH
         );
-        self.told.uploads += 1;
+        self.results.uploads += 1;
         let response = api.version(&name, body.text()).send().await.ok()?;
         let (status, made) = whole(response).await?;
         assert_eq!(status, StatusCode::CREATED, "{made}");
         let number = made["version"].as_u64().expect("a number");
         let hash = made["hash"].as_str().expect("a hash").to_owned();
-        let before = self.told.versions.insert((name, number), (body, hash));
+        let before = self.results.versions.insert((name, number), (body, hash));
         assert!(before.is_none(), "a version number was used twice");
         Some(())
     }
 
     async fn group(&mut self, api: &Api) -> Option<()> {
         let name = format!("g{}-{}", self.name, self.dice.random_range(0..5));
-        self.told.priority += 1;
-        let priority = self.told.priority;
-        let known = self.told.groups.entry(name.clone()).or_insert((0, 0));
+        self.results.priority += 1;
+        let priority = self.results.priority;
+        let known = self.results.groups.entry(name.clone()).or_insert((0, 0));
         known.1 = priority;
         let response = api
-            .ask(Method::PUT, &format!("/api/v1/groups/{name}"))
+            .request(Method::PUT, &format!("/api/v1/groups/{name}"))
             .json(&json!({"selector": "env=prod", "priority": priority}))
             .send()
             .await
@@ -131,20 +131,20 @@ impl Client {
     }
 
     async fn dispatch(&mut self, api: &Api) -> Option<()> {
-        self.told.next += 1;
-        let key = format!("d{}-{}", self.name, self.told.next);
-        self.told.open = Some(key.clone());
+        self.results.next += 1;
+        let key = format!("d{}-{}", self.name, self.results.next);
+        self.results.open = Some(key.clone());
         let id = dispatched(api, &key).await?;
-        self.told.dispatches.insert(key, id);
-        self.told.open = None;
+        self.results.dispatches.insert(key, id);
+        self.results.open = None;
         Some(())
     }
 
     /// Repeats the request without a response. The same key must not create a second dispatch.
     pub(crate) async fn retry(&mut self, api: &Api) {
-        if let Some(key) = self.told.open.take() {
+        if let Some(key) = self.results.open.take() {
             let id = dispatched(api, &key).await.expect("the node responds");
-            self.told.dispatches.insert(key, id);
+            self.results.dispatches.insert(key, id);
         }
     }
 }
@@ -152,7 +152,7 @@ impl Client {
 /// Creates a dispatch for a selector without agents. It is finished immediately and remains visible.
 async fn dispatched(api: &Api, key: &str) -> Option<String> {
     let response = api
-        .ask(Method::POST, "/api/v1/dispatches")
+        .request(Method::POST, "/api/v1/dispatches")
         .header("idempotency-key", key)
         .json(&json!({"action": {"restart": {}}, "target": {"selector": "env=none"}}))
         .send()
@@ -171,9 +171,9 @@ async fn whole(response: reqwest::Response) -> Option<(StatusCode, Value)> {
 }
 
 /// Checks everything that was acknowledged to a client since `round`.
-pub(crate) async fn verify(api: &Api, told: &Told, round: usize) {
+pub(crate) async fn verify(api: &Api, results: &WriteResults, round: usize) {
     let since = format!("-{round}");
-    for ((name, number), (body, hash)) in &told.versions {
+    for ((name, number), (body, hash)) in &results.versions {
         if round == 0 || name.ends_with(&since) {
             let path = format!("/api/v1/configurations/{name}/versions/{number}");
             let (status, found) = api.get(&path).await;
@@ -186,7 +186,7 @@ pub(crate) async fn verify(api: &Api, told: &Told, round: usize) {
             );
         }
     }
-    for (name, (acknowledged, asked)) in &told.groups {
+    for (name, (acknowledged, asked)) in &results.groups {
         let (status, found) = api.get(&format!("/api/v1/groups/{name}")).await;
         if *acknowledged > 0 || status != StatusCode::NOT_FOUND {
             assert_eq!(status, StatusCode::OK, "lost {name}");
@@ -197,7 +197,7 @@ pub(crate) async fn verify(api: &Api, told: &Told, round: usize) {
             );
         }
     }
-    for (key, id) in &told.dispatches {
+    for (key, id) in &results.dispatches {
         let (status, _) = api.get(&format!("/api/v1/dispatches/{id}")).await;
         assert_eq!(status, StatusCode::OK, "lost dispatch {id} of {key}");
     }
@@ -207,11 +207,12 @@ pub(crate) async fn verify(api: &Api, told: &Told, round: usize) {
 pub(crate) async fn count_dispatches(api: &Api) -> usize {
     let (mut count, mut next) = (0, None::<String>);
     loop {
-        let mut request = api.ask(Method::GET, "/api/v1/dispatches?limit=1000");
+        let mut request = api.request(Method::GET, "/api/v1/dispatches?limit=1000");
         if let Some(next) = &next {
             request = request.query(&[("continue", next)]);
         }
-        let (status, page) = answer(request.send().await.expect("the node responds")).await;
+        let (status, page) =
+            status_and_json(request.send().await.expect("the node responds")).await;
         assert_eq!(status, StatusCode::OK, "{page}");
         count += page["items"].as_array().map_or(0, Vec::len);
         match page["continue"].as_str() {

@@ -15,7 +15,7 @@ use serde_json::Value;
 const START_WITHIN: Duration = Duration::from_secs(60);
 
 /// Interval between checks of a condition.
-const LOOK: Duration = Duration::from_millis(5);
+const CHECK_INTERVAL: Duration = Duration::from_millis(5);
 
 /// A running process.
 pub(crate) struct Process {
@@ -120,7 +120,7 @@ impl Process {
                 "the process is not ready:\n{}",
                 self.log()
             );
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(CHECK_INTERVAL).await;
         }
     }
 
@@ -160,7 +160,7 @@ pub(crate) async fn eventually<T>(
             began.elapsed() < within,
             "{what}: not reached within {within:?}"
         );
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(CHECK_INTERVAL).await;
     }
 }
 
@@ -170,8 +170,8 @@ pub(crate) fn ends(program: impl AsRef<OsStr>, args: &[String]) -> (ExitStatus, 
         .args(args)
         .output()
         .expect("the program can be started");
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    (output.status, said)
+    let printed = String::from_utf8_lossy(&output.stderr).into_owned();
+    (output.status, printed)
 }
 
 impl Api {
@@ -190,14 +190,14 @@ impl Api {
         })
     }
 
-    pub(crate) fn ask(&self, method: Method, path: &str) -> RequestBuilder {
+    pub(crate) fn request(&self, method: Method, path: &str) -> RequestBuilder {
         let request = self.client.request(method, format!("{}{path}", self.url));
         request.bearer_auth(&self.token)
     }
 
     pub(crate) async fn get(&self, path: &str) -> (StatusCode, Value) {
-        answer(
-            self.ask(Method::GET, path)
+        status_and_json(
+            self.request(Method::GET, path)
                 .send()
                 .await
                 .expect("the node responds"),
@@ -208,14 +208,14 @@ impl Api {
     /// Returns a request that creates a version of a configuration.
     pub(crate) fn version(&self, name: &str, body: Vec<u8>) -> RequestBuilder {
         let path = format!("/api/v1/configurations/{name}/versions");
-        self.ask(Method::POST, &path)
+        self.request(Method::POST, &path)
             .header("content-type", "text/yaml")
             .body(body)
     }
 }
 
 /// Returns the status and the JSON of a response.
-pub(crate) async fn answer(response: Response) -> (StatusCode, Value) {
+pub(crate) async fn status_and_json(response: Response) -> (StatusCode, Value) {
     let status = response.status();
     let bytes = response.bytes().await.expect("a whole answer");
     (

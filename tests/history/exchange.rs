@@ -70,7 +70,7 @@ fn each_record_is_written_once_while_the_lease_changes() {
     let uids = all.agents(1, AGENTS);
     let fence =
         format!("SELECT coalesce(max(fence), 0) FROM history_lease WHERE name = '{EXPORT}'");
-    all.goes(1);
+    all.wait_for_export(1);
     for (round, uid) in uids.iter().take(2).enumerate() {
         all.write_until(1, &format!("before-{round}"), SOON);
         let form = json!({"action": {"restart": {}}, "target": {"agent": uid}});
@@ -78,7 +78,7 @@ fn each_record_is_written_once_while_the_lease_changes() {
         assert_eq!(status, 202, "{accepted}");
         let so_far = records(&all, 1);
         eventually("the first holder exports everything", 2 * SOON, || {
-            (tables.are_there() && tables.chain() >= so_far).then_some(())
+            (tables.exist() && tables.chain() >= so_far).then_some(())
         });
         let (holder, before, other) = freeze_holder(&all);
         for change in 0..CHANGES {

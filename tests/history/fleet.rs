@@ -27,7 +27,11 @@ impl Fleet {
     }
 
     /// Like [`Self::chatty`], with large effective configurations.
-    pub(crate) fn wordy(agents: usize, endpoints: &[SocketAddr], bytes: usize) -> Self {
+    pub(crate) fn with_large_configs(
+        agents: usize,
+        endpoints: &[SocketAddr],
+        bytes: usize,
+    ) -> Self {
         Self::start(agents, endpoints, Profile::Chatty, bytes)
     }
 

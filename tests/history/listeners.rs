@@ -6,7 +6,7 @@ use std::thread;
 use rcgen::{CertificateParams, KeyPair};
 
 use super::fleet::Fleet;
-use super::setup::{Answers, setting};
+use super::setup::{ExpectedResponses, setting};
 use super::tables::Tables;
 use crate::support::cluster::{Cluster, SOON};
 use crate::support::postgres::{Database, Listen, PASSWORD, Server, Version};
@@ -27,11 +27,11 @@ fn migrate(url: &str) -> String {
 
 /// Checks that connects and disconnects of agents are written exactly once.
 fn works(all: &Cluster, tables: &Tables<'_>) {
-    all.goes(1);
+    all.wait_for_export(1);
     let before = tables.events("disconnected");
     let fleet = Fleet::quiet(AGENTS, &[all.node(1).opamp_addr]);
     let uid = all.agents(1, AGENTS).swap_remove(0);
-    all.goes_on(1, &uid);
+    all.assert_operational(1, &uid);
     fleet.stop();
     tables.until("disconnected", before + AGENTS as u64);
     tables.whole();
@@ -47,7 +47,7 @@ fn two_nodes_that_start_at_once_create_the_tables_once() {
         let url = url.clone();
         thread::spawn(move || {
             let all = Cluster::one_with(&[&url]);
-            all.goes(1);
+            all.wait_for_export(1);
             all
         })
     });
@@ -83,13 +83,14 @@ fn a_new_cluster_continues_in_the_tables_of_its_predecessor() {
         });
         // the agents have the same instance UIDs; their latest state must come from the newer cluster, although its
         // fences are smaller
-        let told = "FROM agent_latest WHERE kind = 'disconnected' AND \
+        let disconnected_sql = "FROM agent_latest WHERE kind = 'disconnected' AND \
                       (state #>> '{disconnected,order,0}')::bigint";
         eventually(
             "the latest states of its agents are written",
             2 * SOON,
             || {
-                let known = tables.number(&format!("SELECT count(*) {told} > {newest}"));
+                let known =
+                    tables.number(&format!("SELECT count(*) {disconnected_sql} > {newest}"));
                 (known == AGENTS as u64).then_some(())
             },
         );
@@ -119,7 +120,7 @@ fn a_newer_schema_is_not_changed_and_its_version_is_reported() {
     all.degraded(1, &["version 999"]);
     let fleet = Fleet::quiet(AGENTS, &[all.node(1).opamp_addr]);
     let uid = all.agents(1, AGENTS).swap_remove(0);
-    all.goes_on(1, &uid);
+    all.assert_operational(1, &uid);
     let path = format!("/agents/{uid}/history");
     all.until(1, &path, "the history is available", |page| {
         page["items"][0]["at"].as_str().map(drop)
@@ -136,7 +137,7 @@ fn a_newer_schema_is_not_changed_and_its_version_is_reported() {
         assert_eq!(rows, 0, "{table}");
     }
     tables.sql("DELETE FROM ampora_schema_history WHERE version = 999");
-    all.goes(1);
+    all.wait_for_export(1);
     fleet.stop();
     tables.until("disconnected", AGENTS as u64);
     tables.whole();
@@ -205,10 +206,10 @@ fn a_node_starts_despite_a_wrong_password_host_or_certificate() {
         all.degraded(1, &[reason]);
         let fleet = Fleet::quiet(AGENTS, &[all.node(1).opamp_addr]);
         let uid = all.agents(1, AGENTS).swap_remove(0);
-        all.goes_on(1, &uid);
-        all.tells_the_last(1, &uid, Answers::Nothing);
+        all.assert_operational(1, &uid);
+        all.assert_recent_events(1, &uid, ExpectedResponses::Nothing);
         fleet.stop();
-        all.tells_no_password(1);
+        all.assert_no_password_logged(1);
     }
     let all = Cluster::one_with(&[&setting(&format!("{right}?sslmode=require"))]);
     let tables = Tables {

@@ -41,18 +41,19 @@ fn all_nodes_return_the_same_history_and_report_missing_parts() {
         agent.connect(all.node(slot).opamp_addr);
         agent.hello();
         served(&all, &agent, slot);
-        agent.ails(&format!("seen by {slot}"));
+        agent.report_unhealthy(&format!("seen by {slot}"));
     }
     let uid = agent.uid.to_string();
     let pages = eventually("all nodes return the same complete history", SOON, || {
         let first = walked(&all, 1, &uid)?;
         let (second, third) = (walked(&all, 2, &uid)?, walked(&all, 3, &uid)?);
         let of = |kind| first.iter().filter(move |item| item["kind"] == kind);
-        let came = of("connected").map(|item| item["node"].as_u64());
-        let came = came.eq([Some(3), Some(2), Some(1)]);
+        let connected_in_order = of("connected").map(|item| item["node"].as_u64());
+        let connected_in_order = connected_in_order.eq([Some(3), Some(2), Some(1)]);
         let left = of("disconnected").count() == 2;
-        let said = of("health").next()?["body"]["last_error"] == "seen by 3";
-        (came && left && said && first == second && first == third).then_some(first)
+        let has_last_error = of("health").next()?["body"]["last_error"] == "seen by 3";
+        (connected_in_order && left && has_last_error && first == second && first == third)
+            .then_some(first)
     });
     let path = format!("/agents/{uid}/history?limit=1000");
     let whole = json!(pages);

@@ -5,7 +5,7 @@
 //! stored exactly once afterwards.
 
 use super::fleet::Fleet;
-use super::setup::{Answers, setting};
+use super::setup::{ExpectedResponses, setting};
 use super::tables::{Tables, dropped};
 use super::wire::Wire;
 use crate::support::cluster::{Cluster, SOON};
@@ -19,34 +19,34 @@ fn agents() -> usize {
 }
 
 /// A problem with Postgres.
-struct Trouble<'a, B, E> {
+struct Outage<'a, B, E> {
     tables: Tables<'a>,
     settings: &'a [&'a str],
     begin: B,
     /// Texts of which the readiness report must contain one.
     reasons: &'a [&'a str],
-    answers: Answers,
+    answers: ExpectedResponses,
     end: E,
 }
 
-impl<T, B: FnOnce() -> T, E: FnOnce(T)> Trouble<'_, B, E> {
+impl<T, B: FnOnce() -> T, E: FnOnce(T)> Outage<'_, B, E> {
     /// Causes the problem while agents send reports, then ends it.
     fn run(self) {
         let (tables, agents) = (self.tables, agents());
         let all = Cluster::one_with(self.settings);
         let fleet = Fleet::chatty(agents, &[all.node(1).opamp_addr]);
         tables.until("connected", agents as u64);
-        all.goes(1);
+        all.wait_for_export(1);
         let uids = all.agents(1, agents);
 
         let trouble = (self.begin)();
         all.degraded(1, self.reasons);
-        all.goes_on(1, &uids[0]);
-        all.tells_the_last(1, &uids[1], self.answers);
+        all.assert_operational(1, &uids[0]);
+        all.assert_recent_events(1, &uids[1], self.answers);
         all.degraded(1, self.reasons);
         (self.end)(trouble);
 
-        all.goes(1);
+        all.wait_for_export(1);
         assert_eq!(fleet.summary().restarts, 1);
         fleet.stop();
         tables.until("disconnected", agents as u64);
@@ -54,7 +54,7 @@ impl<T, B: FnOnce() -> T, E: FnOnce(T)> Trouble<'_, B, E> {
         tables.whole();
         let page = all.page(1, &uids[0], "kind=connected,disconnected");
         assert_eq!(page["complete"], true, "{page}");
-        all.tells_no_password(1);
+        all.assert_no_password_logged(1);
     }
 }
 
@@ -68,17 +68,17 @@ fn tables<'a>(server: &'a Server, database: &'a Database) -> Tables<'a> {
     Tables { server, database }
 }
 
-const AWAY: [&str; 1] = ["is unavailable"];
+const UNAVAILABLE: [&str; 1] = ["is unavailable"];
 
 #[test]
 fn stopped_and_started_again() {
     let (server, database) = over_tcp(&[]);
-    let trouble = Trouble {
+    let trouble = Outage {
         tables: tables(&server, &database),
         settings: &[&setting(&server.tcp_url(&database.name))],
         begin: || server.stop(),
-        reasons: &AWAY,
-        answers: Answers::Nothing,
+        reasons: &UNAVAILABLE,
+        answers: ExpectedResponses::Nothing,
         end: |()| server.start_again(),
     };
     trouble.run();
@@ -88,22 +88,22 @@ fn stopped_and_started_again() {
 fn stopped_while_no_agent_reports() {
     let (server, database) = over_tcp(&[]);
     let all = Cluster::one_with(&[&setting(&server.tcp_url(&database.name))]);
-    all.goes(1);
+    all.wait_for_export(1);
     server.stop();
-    all.degraded(1, &AWAY);
+    all.degraded(1, &UNAVAILABLE);
     server.start_again();
-    all.goes(1);
+    all.wait_for_export(1);
 }
 
 #[test]
 fn killed_and_started_again() {
     let (server, database) = over_tcp(&[]);
-    let trouble = Trouble {
+    let trouble = Outage {
         tables: tables(&server, &database),
         settings: &[&setting(&server.tcp_url(&database.name))],
         begin: || server.kill(),
-        reasons: &AWAY,
-        answers: Answers::Nothing,
+        reasons: &UNAVAILABLE,
+        answers: ExpectedResponses::Nothing,
         end: |()| server.start_again(),
     };
     trouble.run();
@@ -112,12 +112,12 @@ fn killed_and_started_again() {
 #[test]
 fn frozen() {
     let (server, database) = over_tcp(&[]);
-    let trouble = Trouble {
+    let trouble = Outage {
         tables: tables(&server, &database),
         settings: &[&setting(&server.tcp_url(&database.name))],
         begin: || server.freeze(),
         reasons: &["did not respond", "is unavailable", "are in use"],
-        answers: Answers::Nothing,
+        answers: ExpectedResponses::Nothing,
         end: |()| server.thaw(),
     };
     trouble.run();
@@ -129,13 +129,13 @@ fn disconnected() {
     let wire = Wire::to(server.port());
     let (port, name) = (wire.port(), &database.name);
     let url = format!("postgres://postgres:{PASSWORD}@127.0.0.1:{port}/{name}");
-    let trouble = Trouble {
+    let trouble = Outage {
         tables: tables(&server, &database),
         settings: &[&setting(&url)],
         begin: || wire.cut(),
-        reasons: &AWAY,
-        answers: Answers::Nothing,
-        end: |()| wire.mend(),
+        reasons: &UNAVAILABLE,
+        answers: ExpectedResponses::Nothing,
+        end: |()| wire.reconnect(),
     };
     trouble.run();
 }
@@ -144,7 +144,7 @@ fn disconnected() {
 fn locked_by_another_client_with_one_connection_in_the_pool() {
     let (server, database) = over_tcp(&[]);
     let lock = "LOCK TABLE history_cursor IN ACCESS EXCLUSIVE MODE";
-    let trouble = Trouble {
+    let trouble = Outage {
         tables: tables(&server, &database),
         settings: &[
             &setting(&server.tcp_url(&database.name)),
@@ -152,7 +152,7 @@ fn locked_by_another_client_with_one_connection_in_the_pool() {
         ],
         begin: || server.hold(&database.name, lock),
         reasons: &["lock", "are in use"],
-        answers: Answers::Perhaps,
+        answers: ExpectedResponses::Perhaps,
         end: drop,
     };
     trouble.run();
@@ -167,12 +167,12 @@ fn disk_is_full() {
     let bytes = SPACE_BYTES + agents() as u64 * AGENT_BYTES;
     let server = Server::with_space(Version::Newest, Listen::Loopback, bytes);
     let database = server.database_in_space();
-    let trouble = Trouble {
+    let trouble = Outage {
         tables: tables(&server, &database),
         settings: &[&setting(&server.tcp_url(&database.name))],
         begin: || server.fill(),
         reasons: &["No space left"],
-        answers: Answers::All,
+        answers: ExpectedResponses::All,
         end: |()| server.empty(),
     };
     trouble.run();
@@ -195,10 +195,10 @@ fn unavailable_for_longer_than_the_spool_can_store() {
     let cap = SPOOL_BYTES.max(agents as u64 * SPOOL_BYTES_PER_AGENT);
     let small = format!("history.spool_max_bytes={cap}");
     let all = Cluster::one_with(&[&setting(&server.tcp_url(&database.name)), &small]);
-    let fleet = Fleet::wordy(agents, &[all.node(1).opamp_addr], EFFECTIVE_BYTES);
-    all.goes(1);
+    let fleet = Fleet::with_large_configs(agents, &[all.node(1).opamp_addr], EFFECTIVE_BYTES);
+    all.wait_for_export(1);
     server.stop();
-    all.degraded(1, &AWAY);
+    all.degraded(1, &UNAVAILABLE);
     eventually("the spool is full", 2 * SOON, || {
         (dropped(&all, 1, "collapsed") > 0.0).then_some(())
     });
@@ -207,10 +207,10 @@ fn unavailable_for_longer_than_the_spool_can_store() {
     for _ in 0..20 {
         let bytes = all.metric(1, "ampora_history_spool_bytes");
         assert!(bytes < most, "{bytes}");
-        all.degraded(1, &AWAY);
+        all.degraded(1, &UNAVAILABLE);
     }
     server.start_again();
-    all.goes(1);
+    all.wait_for_export(1);
     fleet.stop();
     tables.until("disconnected", agents as u64);
     tables.counted(&all, 1);

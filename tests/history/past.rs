@@ -45,7 +45,7 @@ fn is_returned_after_everything_has_changed() {
     first.hello();
     tables.until("health", 1);
     let well = tables.sql(NOW);
-    first.ails("ill");
+    first.report_unhealthy("ill");
     first.is_now("two");
     let mut second = Agent::connected("one", all.node(1).opamp_addr);
     second.hello();
@@ -63,7 +63,7 @@ fn is_returned_after_everything_has_changed() {
         (tables.number(left) == 1).then_some(())
     });
     let gone = tables.sql(NOW);
-    let (status, _) = all.try_ask(1, Method::DELETE, &format!("/agents/{one}"), None);
+    let (status, _) = all.try_request(1, Method::DELETE, &format!("/agents/{one}"), None);
     assert!(matches!(status, 200 | 204), "{status}");
 
     assert_eq!(at(&all, &before), BTreeMap::new());
@@ -105,18 +105,18 @@ fn is_returned_after_everything_has_changed() {
 fn is_not_available_without_postgres() {
     let all = Cluster::of_one();
     let path = "/agents?at=2026-01-01T00:00:00Z";
-    let (status, answer) = all.try_ask(1, Method::GET, path, None);
+    let (status, answer) = all.try_request(1, Method::GET, path, None);
     assert_eq!(
         (status, &answer["code"]),
         (409, &json!("history_unsupported"))
     );
-    let said = all.fails(1, &["agents", "list", "--at", "2026-01-01T00:00:00Z"]);
-    assert!(said.contains("postgres.url"), "{said}");
+    let printed = all.fails(1, &["agents", "list", "--at", "2026-01-01T00:00:00Z"]);
+    assert!(printed.contains("postgres.url"), "{printed}");
     for (path, refused) in [
         ("/agents?at=yesterday", 400),
         ("/agents?at=2026-01-01T00:00:00Z&q=x", 409),
     ] {
-        let (status, answer) = all.try_ask(1, Method::GET, path, None);
+        let (status, answer) = all.try_request(1, Method::GET, path, None);
         assert_eq!(status, refused, "{answer}");
     }
 }

@@ -4,7 +4,7 @@ use ampora_proto::wire::{AgentToServer, ComponentHealth};
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use super::setup::{Shown, setting};
+use super::setup::{LastObserved, setting};
 use super::tables::Tables;
 use crate::support::agent::Agent;
 use crate::support::cluster::{Cluster, SOON};
@@ -13,9 +13,9 @@ use crate::support::postgres::{Server, Version};
 
 impl Agent {
     /// Reports a health problem.
-    pub(crate) fn ails(&mut self, error: &str) {
+    pub(crate) fn report_unhealthy(&mut self, error: &str) {
         let message = self.message();
-        self.ask(&AgentToServer {
+        self.request(&AgentToServer {
             health: Some(ComponentHealth {
                 healthy: false,
                 last_error: error.to_owned(),
@@ -34,7 +34,7 @@ fn life(all: &Cluster) -> String {
     agent.hello();
     agent.offered(1);
     agent.apply();
-    agent.ails("no space, token=abcdefgh12345678");
+    agent.report_unhealthy("no space, token=abcdefgh12345678");
     agent.is_now("else");
     let uid = agent.uid.to_string();
     all.until(
@@ -49,10 +49,11 @@ fn life(all: &Cluster) -> String {
     );
     drop(agent);
     eventually("the disconnect is in the history", SOON, || {
-        let (status, page) = all.try_ask(1, Method::GET, &format!("/agents/{uid}/history"), None);
+        let (status, page) =
+            all.try_request(1, Method::GET, &format!("/agents/{uid}/history"), None);
         (status == 200 && page["items"][0]["kind"] == "disconnected").then_some(())
     });
-    told(all, &uid, &hash);
+    assert_all_events(all, &uid, &hash);
     uid
 }
 
@@ -67,7 +68,7 @@ fn of<'a>(all: &'a [Value], kind: &str) -> Vec<&'a Value> {
 }
 
 /// Checks that all events are returned, newest first, in the format of the REST API.
-fn told(all: &Cluster, uid: &str, hash: &str) {
+fn assert_all_events(all: &Cluster, uid: &str, hash: &str) {
     let items = items(&all.page(1, uid, "limit=1000"));
     assert_eq!(items.last().expect("some")["kind"], "connected");
     assert_eq!(items[0]["body"]["reason"], "lost");
@@ -91,8 +92,8 @@ fn told(all: &Cluster, uid: &str, hash: &str) {
     assert_eq!(descriptions.len(), 2, "{descriptions:?}");
     assert_eq!(descriptions[0]["body"]["labels"]["conf"], "else");
     let applied = &of(&items, "config_status")[0]["body"];
-    let said = (&applied["status"], &applied["hash"]);
-    assert_eq!(said, (&json!("applied"), &json!(hash)), "{applied}");
+    let reported = (&applied["status"], &applied["hash"]);
+    assert_eq!(reported, (&json!("applied"), &json!(hash)), "{applied}");
     let effective = of(&items, "effective_config");
     assert_eq!(effective.len(), 2, "{effective:?}");
     assert!(effective[0]["body"]["hash"].is_string(), "{effective:?}");
@@ -120,21 +121,21 @@ fn parts(all: &Cluster, uid: &str) {
         "packages",
         "config_status,health",
     ] {
-        let asked: Vec<_> = kinds.split(',').collect();
+        let query_events: Vec<_> = kinds.split(',').collect();
         let some = whole
             .iter()
-            .filter(|item| asked.contains(&item["kind"].as_str().expect("a word")));
+            .filter(|item| query_events.contains(&item["kind"].as_str().expect("a word")));
         let some: Vec<_> = some.cloned().collect();
         assert_eq!(items(&all.page(1, uid, &format!("kind={kinds}"))), some);
     }
     let middle = whole[whole.len() / 2]["at"].as_str().expect("a time");
     let is_since = |item: &&Value| item["at"].as_str().expect("a time") >= middle;
     let (since, until): (Vec<_>, Vec<_>) = whole.iter().partition(is_since);
-    let asked = |query: &str| items(&all.page(1, uid, query));
-    assert!(asked(&format!("since={middle}")).iter().eq(since));
-    assert!(asked(&format!("until={middle}")).iter().eq(until));
+    let query_events = |query: &str| items(&all.page(1, uid, query));
+    assert!(query_events(&format!("since={middle}")).iter().eq(since));
+    assert!(query_events(&format!("until={middle}")).iter().eq(until));
     let both = format!("since={middle}&until=9999-01-01T00:00:00Z&kind=disconnected");
-    assert_eq!(asked(&both), whole[..1]);
+    assert_eq!(query_events(&both), whole[..1]);
 }
 
 /// Checks that invalid queries are rejected.
@@ -154,21 +155,21 @@ fn refused(all: &Cluster, uid: &str) {
         &other,
     ] {
         let path = format!("/agents/{uid}/history?{query}");
-        let (status, answer) = all.try_ask(1, Method::GET, &path, None);
+        let (status, answer) = all.try_request(1, Method::GET, &path, None);
         assert_eq!(status, 400, "{query}: {answer}");
     }
     let unknown = "/agents/01890000-0000-7000-8000-000000000000/history";
-    let (status, answer) = all.try_ask(1, Method::GET, unknown, None);
+    let (status, answer) = all.try_request(1, Method::GET, unknown, None);
     assert_eq!((status, &answer["code"]), (404, &json!("agent_not_found")));
 }
 
 /// Checks the output of the command, and that the agent can be removed.
 fn forgotten(all: &Cluster, uid: &str) {
-    let (status, answer) = all.try_ask(1, Method::DELETE, &format!("/agents/{uid}"), None);
+    let (status, answer) = all.try_request(1, Method::DELETE, &format!("/agents/{uid}"), None);
     assert!(matches!(status, 200 | 204), "{answer}");
-    let (status, _) = all.try_ask(1, Method::GET, &format!("/agents/{uid}"), None);
+    let (status, _) = all.try_request(1, Method::GET, &format!("/agents/{uid}"), None);
     assert_eq!(status, 404);
-    let told = all.run(1, &["agents", "history", uid]);
+    let printed = all.run(1, &["agents", "history", uid]);
     for word in [
         "disconnected",
         "health",
@@ -176,7 +177,7 @@ fn forgotten(all: &Cluster, uid: &str) {
         "config_status",
         "connected",
     ] {
-        assert!(told.contains(word), "{word}: {told}");
+        assert!(printed.contains(word), "{word}: {printed}");
     }
     let one = all.run(
         1,
@@ -203,7 +204,7 @@ fn by_postgres(version: Version) {
     let server = Server::shared(version);
     let database = server.database();
     let all = Cluster::one_with(&[&setting(&database.url)]);
-    all.goes(1);
+    all.wait_for_export(1);
     let tables = Tables {
         server,
         database: &database,
@@ -211,12 +212,12 @@ fn by_postgres(version: Version) {
     suite(&all, |uid| {
         tables.until("disconnected", 1);
         let kept = items(&all.page(1, uid, "limit=1000")).len();
-        let there = tables.whole();
-        assert_eq!(there.len(), 1, "{there:?}");
+        let stored = tables.whole();
+        assert_eq!(stored.len(), 1, "{stored:?}");
         let rows = tables.number("SELECT count(*) FROM agent_status_history");
         assert_eq!(rows, kept as u64);
         // the node removes exported events from its spool
-        let mut seen = Shown((String::new(), 0.0));
+        let mut seen = LastObserved((String::new(), 0.0));
         eventually("the spool is empty", 2 * SOON, || {
             seen.0 = (
                 tables.sql("SELECT name FROM agent_latest"),

@@ -38,7 +38,7 @@ fn flushed_events_survive_a_kill_and_are_exported_after_the_next_start() {
     server.start_again();
 
     all.start_again(1);
-    all.goes(1);
+    all.wait_for_export(1);
     let newest = spooled[0]["seq"].as_u64().expect("a number");
     let place = format!("stream = '{before}' AND seq = {newest}");
     let sql = format!("SELECT count(*) FROM agent_status_history WHERE {place}");
@@ -98,7 +98,7 @@ fn a_postgres_server_that_is_added_later_receives_the_existing_history() {
     all.stop(1);
 
     all.start(1, &["--set", &setting(&database.url)]);
-    all.goes(1);
+    all.wait_for_export(1);
     tables.until("disconnected", AGENTS as u64);
     let table = in_table(server, &database, &uid);
     assert_eq!(
@@ -141,7 +141,7 @@ fn the_disconnects_of_a_shutdown_are_in_history_after_the_next_start() {
             });
         }
         if !settings.is_empty() {
-            all.goes(1);
+            all.wait_for_export(1);
             tables.until("disconnected", AGENTS as u64);
             let drained =
                 "SELECT count(*) FROM agent_status_history WHERE body ->> 'reason' = 'drained'";

@@ -29,18 +29,18 @@ fn each_record_and_delivery_is_written_once_despite_a_restore() {
     let mut all = Cluster::one_with(&[&setting(&database.url)]);
     let fleet = Fleet::quiet(AGENTS, &[all.node(1).opamp_addr]);
     let uids = all.agents(1, AGENTS);
-    all.goes_on(1, &uids[0]);
-    all.goes_on(1, &uids[1]);
+    all.assert_operational(1, &uids[0]);
+    all.assert_operational(1, &uids[1]);
     let file = all.home_of(1).join("fleet.backup");
     let file = file.to_str().expect("a text").to_owned();
     let saved = newest(&all, 1);
     all.run(1, &["backup", "save", &file]);
-    all.goes_on(1, &uids[2]);
-    all.goes_on(1, &uids[3]);
+    all.assert_operational(1, &uids[2]);
+    all.assert_operational(1, &uids[3]);
     let audit = newest(&all, 1);
     let envelopes = "SELECT count(*) FROM dispatch_envelopes WHERE state = 'succeeded'";
     eventually("everything from the first cluster", SOON, || {
-        let is_there = tables.are_there() && tables.chain() == audit;
+        let is_there = tables.exist() && tables.chain() == audit;
         (is_there && tables.number(envelopes) == 4).then_some(())
     });
     fleet.stop();
@@ -62,10 +62,10 @@ fn each_record_and_delivery_is_written_once_despite_a_restore() {
     let restored: Value = serde_json::from_slice(&output.stdout).expect("JSON");
     let lineage = restored["lineage"].as_str().expect("a text").to_owned();
     all.start(2, &[]);
-    all.goes(2);
+    all.wait_for_export(2);
     let fleet = Fleet::quiet(AGENTS, &[all.node(2).opamp_addr]);
-    all.goes_on(2, &uids[4]);
-    all.goes_on(2, &uids[5]);
+    all.assert_operational(2, &uids[4]);
+    all.assert_operational(2, &uids[5]);
     let last = newest(&all, 2);
     let of_it =
         format!("SELECT coalesce(max(seq), 0) FROM audit_events WHERE lineage = '{lineage}'");
@@ -96,13 +96,13 @@ fn an_older_copy_of_the_database_receives_the_missing_records_again() {
     let all = Cluster::one_with(&[&setting(&database.url)]);
     let fleet = Fleet::quiet(AGENTS, &[all.node(1).opamp_addr]);
     let uids = all.agents(1, AGENTS);
-    all.goes_on(1, &uids[0]);
-    all.goes_on(1, &uids[1]);
+    all.assert_operational(1, &uids[0]);
+    all.assert_operational(1, &uids[1]);
     let all_is_there = || {
         let audit = newest(&all, 1);
         let envelopes = "SELECT count(*) FROM dispatch_envelopes WHERE state = 'succeeded'";
         eventually("all deliveries", 2 * SOON, || {
-            let is_there = tables.are_there() && tables.chain() == audit;
+            let is_there = tables.exist() && tables.chain() == audit;
             (is_there && tables.number(envelopes) == 2).then_some(())
         });
     };
@@ -136,7 +136,7 @@ fn a_node_with_an_older_disk_exports_all_its_new_records() {
     }
     let audit = newest(&all, 1);
     eventually("everything from the node", SOON, || {
-        (tables.are_there() && tables.chain() == audit).then_some(())
+        (tables.exist() && tables.chain() == audit).then_some(())
     });
     all.kill(1);
     all.put_back(1, &copy);

@@ -24,7 +24,7 @@ pub(crate) fn setting(url: &str) -> String {
 
 /// The responses to history queries during a problem with Postgres.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Answers {
+pub(crate) enum ExpectedResponses {
     All,
     Nothing,
     /// Readers may receive a complete response at the right moment.
@@ -33,7 +33,7 @@ pub(crate) enum Answers {
 
 impl Cluster {
     /// Returns the status and the reason of history in the readiness report. A started node is always ready.
-    pub(crate) fn standing(&self, slot: u64) -> (String, String) {
+    pub(crate) fn history_status(&self, slot: u64) -> (String, String) {
         let url = format!("{}/health/ready", self.node(slot).admin_url);
         let (status, report) = eventually("the node has started", SOON, || {
             let (status, report) = self.fetch(&url);
@@ -47,12 +47,12 @@ impl Cluster {
 
     /// Waits until history is degraded for a reason that contains one of these texts.
     pub(crate) fn degraded(&self, slot: u64, reasons: &[&str]) -> String {
-        let mut last = Shown(Default::default());
+        let mut last = LastObserved(Default::default());
         let reason = eventually(
             "history is degraded for the expected reason",
             2 * SOON,
             || {
-                last.0 = self.standing(slot);
+                last.0 = self.history_status(slot);
                 let (word, reason) = &last.0;
                 let is_it = word == "degraded" && reasons.iter().any(|text| reason.contains(text));
                 is_it.then(|| reason.clone())
@@ -70,16 +70,16 @@ impl Cluster {
     }
 
     /// Waits until history is exported as configured.
-    pub(crate) fn goes(&self, slot: u64) {
-        let mut last = Shown(Default::default());
+    pub(crate) fn wait_for_export(&self, slot: u64) {
+        let mut last = LastObserved(Default::default());
         eventually("history is exported", 2 * SOON, || {
-            last.0 = self.standing(slot);
+            last.0 = self.history_status(slot);
             (last.0.0 == "ok").then_some(())
         });
     }
 
     /// Checks that the log of a node contains no password.
-    pub(crate) fn tells_no_password(&self, slot: u64) {
+    pub(crate) fn assert_no_password_logged(&self, slot: u64) {
         let log = self.node(slot).log();
         let line = log.lines().find(|line| line.contains(PASSWORD));
         assert_eq!(line, None);
@@ -120,7 +120,7 @@ impl Cluster {
     ///
     /// If the machine was too slow, it measures configuration changes instead, because the agent must be restarted
     /// only once.
-    pub(crate) fn goes_on(&self, slot: u64, uid: &str) {
+    pub(crate) fn assert_operational(&self, slot: u64, uid: &str) {
         let mut took = vec![timed(|| self.restarts(slot, uid))];
         while took.last() >= Some(&ORDINARY) {
             assert!(took.len() < TRIES, "the changes took {took:?}");
@@ -158,16 +158,16 @@ impl Cluster {
 
     /// Checks that the last events of an agent can be read regardless of the state of Postgres, and that the page is
     /// marked as complete only if Postgres responds.
-    pub(crate) fn tells_the_last(&self, slot: u64, uid: &str, answers: Answers) {
+    pub(crate) fn assert_recent_events(&self, slot: u64, uid: &str, answers: ExpectedResponses) {
         let path = format!("/agents/{uid}/history?limit=5");
         // earlier events may only be in Postgres, but the agent reports a new one every second
         eventually("the last event is available", SOON, || {
-            let (status, page) = self.try_ask(slot, Method::GET, &path, None);
+            let (status, page) = self.try_request(slot, Method::GET, &path, None);
             assert_eq!(status, 200, "{page}");
             match answers {
-                Answers::All => assert_eq!(page["complete"], true, "{page}"),
-                Answers::Nothing => assert_eq!(page["complete"], false, "{page}"),
-                Answers::Perhaps => {}
+                ExpectedResponses::All => assert_eq!(page["complete"], true, "{page}"),
+                ExpectedResponses::Nothing => assert_eq!(page["complete"], false, "{page}"),
+                ExpectedResponses::Perhaps => {}
             }
             page["items"][0]["at"].as_str().map(drop)
         });
@@ -181,9 +181,9 @@ fn timed(work: impl FnOnce()) -> Duration {
 }
 
 /// The last observed value. It is printed if the test fails.
-pub(crate) struct Shown<T: Debug>(pub(crate) T);
+pub(crate) struct LastObserved<T: Debug>(pub(crate) T);
 
-impl<T: Debug> Drop for Shown<T> {
+impl<T: Debug> Drop for LastObserved<T> {
     fn drop(&mut self) {
         if std::thread::panicking() {
             let text = format!("last value: {:?}\n", self.0);

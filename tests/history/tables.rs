@@ -30,12 +30,14 @@ impl Tables<'_> {
     }
 
     pub(crate) fn number(&self, sql: &str) -> u64 {
-        let said = self.sql(sql);
-        said.parse().unwrap_or_else(|_| panic!("{sql}: {said}"))
+        let printed = self.sql(sql);
+        printed
+            .parse()
+            .unwrap_or_else(|_| panic!("{sql}: {printed}"))
     }
 
     /// Returns whether the tables exist.
-    pub(crate) fn are_there(&self) -> bool {
+    pub(crate) fn exist(&self) -> bool {
         self.number("SELECT count(*) FROM pg_class WHERE relname = 'history_lease'") == 1
     }
 
@@ -49,7 +51,7 @@ impl Tables<'_> {
     /// Waits until the table has this number of events of a kind.
     pub(crate) fn until(&self, kind: &str, events: u64) {
         eventually("the events are in the table", 2 * SOON, || {
-            (self.are_there() && self.events(kind) >= events).then_some(())
+            (self.exist() && self.events(kind) >= events).then_some(())
         });
         assert_eq!(self.events(kind), events, "{kind}");
     }

@@ -52,7 +52,7 @@ impl Wire {
         }
     }
 
-    pub(crate) fn mend(&self) {
+    pub(crate) fn reconnect(&self) {
         self.state.lock().expect("a state").is_cut = false;
     }
 }

@@ -19,7 +19,7 @@ const BACK: Duration = Duration::from_secs(150);
 const REFUSING: &str = "opamp.max_connections=1";
 
 /// Agents that do not report a rejection: the one that was accepted, and Java over HTTP, which waits silently.
-const UNTOLD: usize = 2;
+const WITHOUT_REJECTION: usize = 2;
 
 const LIBRARIES: [(Library, Transport); 8] = [
     (Library::Go025, Transport::WebSocket),
@@ -54,7 +54,7 @@ impl Clients {
         let mut agents = Vec::new();
         for (library, transport) in LIBRARIES {
             let dir = testbed.client(&format!("{}-{}", library.name(), transport.name()));
-            let agent = Agent::restless(&dir, opamp, library, transport);
+            let agent = Agent::start_with_short_interval(&dir, opamp, library, transport);
             let uid = agent.uid().await;
             agents.push((agent, uid));
         }
@@ -128,7 +128,7 @@ async fn assert_nothing_malformed(testbed: &Testbed) {
 }
 
 /// Causes a fault, and starts the server again while the agents still try to reconnect.
-async fn happens(fault: Fault, testbed: Testbed, clients: &Clients) -> Testbed {
+async fn inject_fault(fault: Fault, testbed: Testbed, clients: &Clients) -> Testbed {
     let Testbed { server, dir } = testbed;
     let before = clients.failures();
     let stopped = match fault {
@@ -141,7 +141,9 @@ async fn happens(fault: Fault, testbed: Testbed, clients: &Clients) -> Testbed {
         Fault::Refusing => {
             let before = clients.failures();
             let refusing = Server::again(stopped.with(&[REFUSING])).await;
-            clients.miss(&before, LIBRARIES.len() - UNTOLD).await;
+            clients
+                .miss(&before, LIBRARIES.len() - WITHOUT_REJECTION)
+                .await;
             let (others, refused) = refusing.rest.rejected().await;
             assert_eq!(others, 0.0);
             assert!(refused > 0.0, "no agent was rejected");
@@ -166,7 +168,7 @@ async fn clients_survive_all_faults() {
             break;
         }
         assert_nothing_malformed(&testbed).await;
-        testbed = happens(fault, testbed, &clients).await;
+        testbed = inject_fault(fault, testbed, &clients).await;
         let marker = format!("round-{round}");
         testbed.rest().version("edge", &pipeline(&marker)).await;
         testbed.rest().assign("edge").await;

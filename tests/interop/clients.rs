@@ -34,8 +34,8 @@ pub(crate) fn built(part: &str) -> PathBuf {
         .env("CARGO_TARGET_DIR", target)
         .output()
         .unwrap();
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{said}");
+    let printed = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{printed}");
     PathBuf::from(String::from_utf8(output.stdout).unwrap().trim())
 }
 
@@ -47,14 +47,14 @@ const APPLIES_WITHIN: &str = "8s";
 
 /// A version of the official supervisor and collector.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Stock {
+pub(crate) enum StockVersion {
     /// The newest version, which most tests use.
     Newest,
     /// Version 0.149, which is still in use.
     V0149,
 }
 
-impl Stock {
+impl StockVersion {
     /// Builds the supervisor or the collector if it is outdated. Returns the directory of the programs.
     fn built(self, part: &str) -> PathBuf {
         match self {
@@ -91,7 +91,7 @@ pub(crate) struct Supervisor {
 /// The settings in which supervisors of different tests differ.
 #[derive(Clone, Debug)]
 pub(crate) struct Settings {
-    pub(crate) stock: Stock,
+    pub(crate) stock: StockVersion,
     /// The indented content of the section `server`.
     pub(crate) server: String,
     /// Time within which a collector must be healthy after a change.
@@ -107,7 +107,7 @@ impl Settings {
             Transport::Http => "http",
         };
         Self {
-            stock: Stock::Newest,
+            stock: StockVersion::Newest,
             server: format!("endpoint: {scheme}://{opamp}/v1/opamp"),
             apply: APPLIES_WITHIN,
             agent: &[],
@@ -172,12 +172,12 @@ telemetry: {{logs: {{level: debug, output_paths: [stdout]}}}}
     }
 
     /// Starts a supervisor with a complete settings file.
-    pub(crate) fn run(dir: &Path, stock: Stock, settings: &str) -> Self {
+    pub(crate) fn run(dir: &Path, stock: StockVersion, settings: &str) -> Self {
         fs::write(dir.join("supervisor.yaml"), settings).unwrap();
         Self::launch(dir, stock)
     }
 
-    fn launch(dir: &Path, stock: Stock) -> Self {
+    fn launch(dir: &Path, stock: StockVersion) -> Self {
         let program = stock.built("supervisor").join("opampsupervisor");
         let arguments = ["--config", "supervisor.yaml"];
         Self {
@@ -195,7 +195,7 @@ telemetry: {{logs: {{level: debug, output_paths: [stdout]}}}}
 
     /// Starts a stopped supervisor again with its stored data.
     pub(crate) fn again(dir: &Path) -> Self {
-        Self::launch(dir, Stock::Newest)
+        Self::launch(dir, StockVersion::Newest)
     }
 
     /// Returns the process of the collector, if it is running.
@@ -205,21 +205,21 @@ telemetry: {{logs: {{level: debug, output_paths: [stdout]}}}}
 
     /// Returns how often the supervisor was offered a configuration, over all its runs.
     pub(crate) fn offers(&self) -> usize {
-        self.said("Received remote config from server")
+        self.count_in_output("Received remote config from server")
     }
 
     /// Returns how often the supervisor was told to restart its collector.
     pub(crate) fn restarts(&self) -> usize {
-        self.said("Received restart command")
+        self.count_in_output("Received restart command")
     }
 
     /// Returns how often the collector ended immediately after its start.
     pub(crate) fn failed_starts(&self) -> usize {
-        self.said("Agent process exited unexpectedly")
+        self.count_in_output("Agent process exited unexpectedly")
     }
 
-    fn said(&self, words: &str) -> usize {
-        self.process.said().matches(words).count()
+    fn count_in_output(&self, words: &str) -> usize {
+        self.process.output().matches(words).count()
     }
 }
 

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use serde_json::Value;
 
-use super::clients::{Stock, Supervisor, Transport};
+use super::clients::{StockVersion, Supervisor, Transport};
 use super::testbed::{PIPELINE_SECRET, Testbed, pipeline};
 use super::wait::{POLLED, SOON, until};
 
@@ -13,7 +13,7 @@ use super::wait::{POLLED, SOON, until};
 const RACES_MAX: usize = 4;
 
 /// Checks the description that every agent reports in its first messages.
-pub(crate) fn assert_described(agent: &Value, transport: Transport, stock: Stock) {
+pub(crate) fn assert_described(agent: &Value, transport: Transport, stock: StockVersion) {
     assert_eq!(agent["transport"], transport.name(), "{agent:#}");
     assert_eq!(agent["agent_type"], "otelcol", "{agent:#}");
     assert_eq!(agent["agent_version"], stock.version(), "{agent:#}");
@@ -26,23 +26,23 @@ pub(crate) fn assert_described(agent: &Value, transport: Transport, stock: Stock
 /// Checks that the components of the collector are available by kind.
 pub(crate) async fn assert_components(testbed: &Testbed, uid: &str) {
     let path = format!("/agents/{uid}/components");
-    let answer = until("components are known", SOON, async || {
-        let answer = testbed.rest().get(&path).await.has(200)?;
+    let response = until("components are known", SOON, async || {
+        let response = testbed.rest().get(&path).await.has(200)?;
         // an agent first reports only their hash
-        let text = answer.to_string();
-        (!answer["components"].is_null())
-            .then_some(answer)
+        let text = response.to_string();
+        (!response["components"].is_null())
+            .then_some(response)
             .ok_or(text)
     })
     .await;
-    assert!(answer["hash"].is_string(), "{answer:#}");
-    let components = answer["components"].to_string();
+    assert!(response["hash"].is_string(), "{response:#}");
+    let components = response["components"].to_string();
     for name in ["otlp", "nop", "batch", "debug", "opamp"] {
-        assert!(components.contains(name), "no {name} in {answer:#}");
+        assert!(components.contains(name), "no {name} in {response:#}");
     }
     for kind in ["receivers", "processors", "exporters", "extensions"] {
-        let parts = &answer["components"][kind];
-        assert!(parts.is_object(), "no {kind} in {answer:#}");
+        let parts = &response["components"][kind];
+        assert!(parts.is_object(), "no {kind} in {response:#}");
     }
 }
 
@@ -66,7 +66,7 @@ async fn first_contact(transport: Transport) {
     let supervisor = Supervisor::start(&testbed.client("agent"), &testbed.server.opamp, transport);
     let agent = testbed.connected(SOON).await;
     let uid = agent["instance_uid"].as_str().unwrap();
-    assert_described(&agent, transport, Stock::Newest);
+    assert_described(&agent, transport, StockVersion::Newest);
     let labels = &agent["labels"];
     assert_eq!(labels["service.instance.id"], agent["instance_uid"]);
     assert_eq!(

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::clients::{Collector, Stock, Supervisor, Transport, built};
+use super::clients::{Collector, StockVersion, Supervisor, Transport, built};
 use super::testbed::{Testbed, pipeline};
 use super::wait::SOON;
 
@@ -54,7 +54,7 @@ async fn a_supervisor_starts_with_the_documented_file() {
             ),
         ],
     );
-    let _supervisor = Supervisor::run(&dir, Stock::Newest, &settings);
+    let _supervisor = Supervisor::run(&dir, StockVersion::Newest, &settings);
     let agent = testbed.connected(SOON).await;
     assert_eq!(agent["labels"]["env"], "prod", "{agent:#}");
     let capabilities = agent["capabilities"].as_array().unwrap();

@@ -4,7 +4,7 @@
 
 use serde_json::{Value, json};
 
-use super::clients::{Collector, EXTENSION_SECRET, Stock, Transport};
+use super::clients::{Collector, EXTENSION_SECRET, StockVersion, Transport};
 use super::contact::{assert_components, assert_described, assert_health_tree};
 use super::server::{Server, Stopped};
 use super::testbed::{Testbed, pipeline};
@@ -24,7 +24,7 @@ async fn seen(transport: Transport) {
     let testbed = Testbed::new(&[]).await;
     let (_collector, uid) = start(&testbed, transport).await;
     let agent = testbed.rest().agent(&uid).await;
-    assert_described(&agent, transport, Stock::Newest);
+    assert_described(&agent, transport, StockVersion::Newest);
     assert_eq!(agent["labels"]["env"], "alone", "{agent:#}");
     assert_components(&testbed, &uid).await;
     assert_health_tree(&testbed, &uid).await;
@@ -57,7 +57,7 @@ async fn a_collector_with_the_extension_is_visible_but_accepts_no_instructions_o
     seen(Transport::Http).await;
 }
 
-async fn server_comes_back(transport: Transport, leave: impl AsyncFn(Server) -> Stopped) {
+async fn check_server_restart(transport: Transport, leave: impl AsyncFn(Server) -> Stopped) {
     let mut testbed = Testbed::new(&[]).await;
     let (_collector, uid) = start(&testbed, transport).await;
     assert_health_tree(&testbed, &uid).await;
@@ -75,22 +75,22 @@ async fn server_comes_back(transport: Transport, leave: impl AsyncFn(Server) -> 
 
 #[tokio::test]
 async fn the_extension_reconnects_after_a_shutdown_of_the_server() {
-    server_comes_back(Transport::WebSocket, Server::stop).await;
+    check_server_restart(Transport::WebSocket, Server::stop).await;
 }
 
 #[tokio::test]
 async fn the_extension_reconnects_after_the_server_was_killed() {
-    server_comes_back(Transport::WebSocket, Server::kill).await;
+    check_server_restart(Transport::WebSocket, Server::kill).await;
 }
 
 #[tokio::test]
 async fn the_extension_reconnects_after_a_shutdown_of_the_server_over_http() {
-    server_comes_back(Transport::Http, Server::stop).await;
+    check_server_restart(Transport::Http, Server::stop).await;
 }
 
 #[tokio::test]
 async fn the_extension_reconnects_after_the_server_was_killed_over_http() {
-    server_comes_back(Transport::Http, Server::kill).await;
+    check_server_restart(Transport::Http, Server::kill).await;
 }
 
 async fn state_becomes(testbed: &Testbed, uid: &str, state: &str) -> Value {

@@ -17,7 +17,7 @@ const ULID: &str = "01J9ZC3V5M8Q2R4T6W8Y0A2C4E";
 const REFUSALS: f64 = 2.0;
 
 /// Longest response that is read, in bytes.
-const ANSWER_BYTES_MAX: usize = 16 * 1024;
+const RESPONSE_BYTES_MAX: usize = 16 * 1024;
 
 /// Returns a protobuf field with less than 128 bytes.
 fn field(number: u8, content: &[u8]) -> Vec<u8> {
@@ -55,21 +55,21 @@ async fn exchange(testbed: &Testbed, request: &[u8], enough: impl Fn(&[u8]) -> b
 }
 
 async fn read(stream: &mut TcpStream, enough: impl Fn(&[u8]) -> bool) -> Vec<u8> {
-    let mut answer = Vec::new();
+    let mut response = Vec::new();
     let reading = async {
-        while !enough(&answer) && answer.len() < ANSWER_BYTES_MAX {
-            if stream.read_buf(&mut answer).await.unwrap() == 0 {
+        while !enough(&response) && response.len() < RESPONSE_BYTES_MAX {
+            if stream.read_buf(&mut response).await.unwrap() == 0 {
                 break;
             }
         }
     };
     let reading = tokio::time::timeout(SOON, reading).await;
-    assert!(reading.is_ok(), "{}", String::from_utf8_lossy(&answer));
-    answer
+    assert!(reading.is_ok(), "{}", String::from_utf8_lossy(&response));
+    response
 }
 
-fn ends_its_head(answer: &[u8]) -> bool {
-    answer.windows(4).any(|four| four == b"\r\n\r\n")
+fn ends_its_head(response: &[u8]) -> bool {
+    response.windows(4).any(|four| four == b"\r\n\r\n")
 }
 
 /// Checks that the response is a `ServerErrorResponse` (field 2) with the type "bad request" (field 1 is 1) and a
@@ -82,7 +82,7 @@ fn assert_refused(message: &[u8]) {
     assert!(message.len() < 512, "{} bytes", message.len());
 }
 
-async fn served_beside(testbed: &Testbed) -> (Agent, String) {
+async fn start_healthy_agent(testbed: &Testbed) -> (Agent, String) {
     testbed.rest().version("edge", &pipeline("first")).await;
     testbed.rest().assign("edge").await;
     let dir = testbed.client("agent");
@@ -94,7 +94,7 @@ async fn served_beside(testbed: &Testbed) -> (Agent, String) {
     (agent, uid)
 }
 
-async fn harmed_nobody(testbed: &Testbed, refusals: f64, mut agent: Agent, uid: &str) {
+async fn assert_agent_unaffected(testbed: &Testbed, refusals: f64, mut agent: Agent, uid: &str) {
     until("the rejections are counted", SOON, async || {
         let rejected = testbed.rest().metric("ampora_opamp_frames_rejected_total");
         let rejected = rejected.await;
@@ -115,13 +115,13 @@ async fn harmed_nobody(testbed: &Testbed, refusals: f64, mut agent: Agent, uid: 
 #[tokio::test]
 async fn a_legacy_client_is_rejected_over_http() {
     let testbed = Testbed::new(&[]).await;
-    let (agent, uid) = served_beside(&testbed).await;
+    let (agent, uid) = start_healthy_agent(&testbed).await;
     // the client continues after any status except 404
     let head = b"HEAD /v1/opamp HTTP/1.1\r\nhost: ampora\r\n\r\n";
-    let answer = exchange(&testbed, head, ends_its_head).await;
-    let answer = String::from_utf8(answer).unwrap();
-    assert!(answer.starts_with("HTTP/1.1 "), "{answer}");
-    assert!(!answer.starts_with("HTTP/1.1 404"), "{answer}");
+    let response = exchange(&testbed, head, ends_its_head).await;
+    let response = String::from_utf8(response).unwrap();
+    assert!(response.starts_with("HTTP/1.1 "), "{response}");
+    assert!(!response.starts_with("HTTP/1.1 404"), "{response}");
 
     for body in [hello(), healthy()] {
         let post = format!(
@@ -130,22 +130,22 @@ async fn a_legacy_client_is_rejected_over_http() {
             body.len()
         );
         let request = [post.as_bytes(), &body].concat();
-        let answer = exchange(&testbed, &request, |_| false).await;
-        let head = answer.windows(4).position(|four| four == b"\r\n\r\n");
-        let (head, message) = answer.split_at(head.unwrap() + 4);
+        let response = exchange(&testbed, &request, |_| false).await;
+        let head = response.windows(4).position(|four| four == b"\r\n\r\n");
+        let (head, message) = response.split_at(head.unwrap() + 4);
         let head = String::from_utf8(head.to_vec()).unwrap().to_lowercase();
         assert!(head.starts_with("http/1.1 200"), "{head}");
         let content_type = "content-type: application/x-protobuf\r\n";
         assert!(head.contains(content_type), "{head}");
         assert_refused(message);
     }
-    harmed_nobody(&testbed, REFUSALS, agent, &uid).await;
+    assert_agent_unaffected(&testbed, REFUSALS, agent, &uid).await;
 }
 
 #[tokio::test]
 async fn a_legacy_client_is_rejected_over_websocket() {
     let testbed = Testbed::new(&[]).await;
-    let (agent, uid) = served_beside(&testbed).await;
+    let (agent, uid) = start_healthy_agent(&testbed).await;
     let mut stream = TcpStream::connect(&testbed.server.opamp).await.unwrap();
     let opening =
         b"GET /v1/opamp HTTP/1.1\r\nhost: ampora\r\nconnection: upgrade\r\nupgrade: websocket\r\n\
@@ -160,11 +160,12 @@ async fn a_legacy_client_is_rejected_over_websocket() {
         assert!(length < 126);
         let frame = [&[0x82, 0x80 | length, 0, 0, 0, 0], body.as_slice()].concat();
         stream.write_all(&frame).await.unwrap();
-        let whole = |answer: &[u8]| answer.len() > 2 && answer.len() >= 2 + usize::from(answer[1]);
-        let answer = read(&mut stream, whole).await;
-        assert_eq!(answer[0], 0x82, "{answer:?}");
-        assert_eq!(answer[2], 0, "no header: {answer:?}");
-        assert_refused(&answer[3..]);
+        let whole =
+            |response: &[u8]| response.len() > 2 && response.len() >= 2 + usize::from(response[1]);
+        let response = read(&mut stream, whole).await;
+        assert_eq!(response[0], 0x82, "{response:?}");
+        assert_eq!(response[2], 0, "no header: {response:?}");
+        assert_refused(&response[3..]);
     }
-    harmed_nobody(&testbed, REFUSALS, agent, &uid).await;
+    assert_agent_unaffected(&testbed, REFUSALS, agent, &uid).await;
 }

@@ -17,10 +17,10 @@ use super::wait::{POLLED, SOON, until};
 const POLLS: f64 = 3.0;
 
 /// Number of checks without a message after which a client is idle.
-const QUIET_LOOKS: u32 = 100;
+const IDLE_CHECKS: u32 = 100;
 
 /// Time limit for agents that were told to wait for up to a minute.
-const COMES_IN: Duration = Duration::from_secs(150);
+const ADMISSION_TIMEOUT: Duration = Duration::from_secs(150);
 
 /// Time limit for a shutdown of the server. It is shorter than the time after which pings of the Java client end the
 /// connection.
@@ -74,9 +74,9 @@ async fn is_configured(library: Library, transport: Transport) {
     assign(&testbed, "refuse-me: true").await;
     failed(&testbed, &uid, "this agent refuses it").await;
     if transport == Transport::Http {
-        let heard = frames(&testbed).await;
+        let received = frames(&testbed).await;
         until("the agent polls", SOON, async || {
-            let more = frames(&testbed).await - heard;
+            let more = frames(&testbed).await - received;
             (more >= POLLS).then_some(()).ok_or(more.to_string())
         })
         .await;
@@ -141,13 +141,13 @@ async fn outlives(library: Library, transport: Transport, leave: impl AsyncFn(Se
 /// Waits until no agent has sent anything for a while. Otherwise, the next server would first receive the messages
 /// that could not be sent before.
 async fn is_quiet(testbed: &Testbed) {
-    let heard = Cell::new((frames(testbed).await, 0));
+    let received = Cell::new((frames(testbed).await, 0));
     until("all agents are idle", SOON, async || {
-        let (count, looks) = heard.get();
+        let (count, checks) = received.get();
         let now = frames(testbed).await;
-        let looks = if now == count { looks + 1 } else { 0 };
-        heard.set((now, looks));
-        (looks >= QUIET_LOOKS).then_some(()).ok_or(now.to_string())
+        let checks = if now == count { checks + 1 } else { 0 };
+        received.set((now, checks));
+        (checks >= IDLE_CHECKS).then_some(()).ok_or(now.to_string())
     })
     .await;
 }
@@ -202,7 +202,7 @@ clients! {
 
 /// Checks that the disconnect message is processed. Python sends it twice, Go once over WebSocket, and Java once over
 /// both transports.
-async fn says_goodbye(library: Library, transport: Transport) {
+async fn check_disconnect(library: Library, transport: Transport) {
     let testbed = Testbed::new(&[]).await;
     let (agent, uid) = start(&testbed, library, transport).await;
     agent.known(&testbed).await;
@@ -214,22 +214,22 @@ async fn says_goodbye(library: Library, transport: Transport) {
 
 #[tokio::test]
 async fn the_disconnect_message_of_go_is_processed() {
-    says_goodbye(Library::Go023, Transport::WebSocket).await;
+    check_disconnect(Library::Go023, Transport::WebSocket).await;
 }
 
 #[tokio::test]
 async fn both_disconnect_messages_of_python_are_processed() {
-    says_goodbye(Library::Python, Transport::Http).await;
+    check_disconnect(Library::Python, Transport::Http).await;
 }
 
 #[tokio::test]
 async fn the_disconnect_message_of_java_is_processed() {
-    says_goodbye(Library::Java, Transport::WebSocket).await;
+    check_disconnect(Library::Java, Transport::WebSocket).await;
 }
 
 #[tokio::test]
 async fn the_disconnect_message_of_java_is_processed_over_http() {
-    says_goodbye(Library::Java, Transport::Http).await;
+    check_disconnect(Library::Java, Transport::Http).await;
 }
 
 /// The Java client loses its first message over WebSocket, and the next one has no description.
@@ -284,7 +284,8 @@ async fn agents_above_the_limit_are_accepted_when_another_agent_has_left() {
         (Library::Java, Transport::Http),
     ] {
         let dir = testbed.client(&format!("{}-{}", library.name(), transport.name()));
-        let agent = Agent::restless(&dir, &testbed.server.opamp, library, transport);
+        let agent =
+            Agent::start_with_short_interval(&dir, &testbed.server.opamp, library, transport);
         until("the agent is rejected", SOON, async || {
             let refusals = agent.refusals();
             (refusals > 0).then_some(()).ok_or_else(String::new)
@@ -301,7 +302,7 @@ async fn agents_above_the_limit_are_accepted_when_another_agent_has_left() {
 
     testbed.server = Server::again(testbed.server.stop().await.with(&[])).await;
     for (agent, uid) in &waiting {
-        until("the agent is known", COMES_IN, async || {
+        until("the agent is known", ADMISSION_TIMEOUT, async || {
             let agents = testbed.rest().agents().await;
             let known = agents
                 .iter()

@@ -84,7 +84,7 @@ impl Agent {
     }
 
     /// Starts an agent that sends a message every few seconds, regardless of its library.
-    pub(crate) fn restless(
+    pub(crate) fn start_with_short_interval(
         dir: &Path,
         opamp: &str,
         library: Library,
@@ -148,9 +148,9 @@ impl Agent {
     /// Returns the instance UID that the agent has chosen, in the format of the REST API.
     pub(crate) async fn uid(&self) -> String {
         let uid = until("the agent has printed its UID", SOON, async || {
-            let said = self.process.said();
-            let uid = said.lines().find_map(|line| line.strip_prefix("uid "));
-            uid.map(|uid| uid.replace('-', "")).ok_or(said)
+            let printed = self.process.output();
+            let uid = printed.lines().find_map(|line| line.strip_prefix("uid "));
+            uid.map(|uid| uid.replace('-', "")).ok_or(printed)
         });
         let uid = uid.await;
         let cuts = [0..8, 8..12, 12..16, 16..20, 20..32];
@@ -179,8 +179,8 @@ impl Agent {
 
     /// Returns how often the server has reported that it is unavailable.
     pub(crate) fn refusals(&self) -> usize {
-        let said = self.process.said();
-        let lines = said.lines().filter(|line| {
+        let printed = self.process.output();
+        let lines = printed.lines().filter(|line| {
             let line = line.to_lowercase();
             line.contains("unavailable") || line.starts_with("error ")
         });
@@ -193,17 +193,20 @@ impl Agent {
     }
 
     fn times(&self, what: &str) -> usize {
-        let said = self.process.said();
-        said.lines().filter(|line| line.starts_with(what)).count()
+        let printed = self.process.output();
+        printed
+            .lines()
+            .filter(|line| line.starts_with(what))
+            .count()
     }
 
     /// Checks that the agent is running, has kept its instance UID and has received no error.
     pub(crate) fn assert_well(&mut self) {
         self.process.check_alive();
-        let said = self.process.said();
+        let printed = self.process.output();
         for word in ["rekeyed ", "error ", "cannot start "] {
-            let heard = said.lines().any(|line| line.starts_with(word));
-            assert!(!heard, "{:?}: {word}\n{said}", self.library);
+            let received = printed.lines().any(|line| line.starts_with(word));
+            assert!(!received, "{:?}: {word}\n{printed}", self.library);
         }
     }
 
@@ -212,7 +215,9 @@ impl Agent {
         if self.is_silent() {
             until("the agent is connected", SOON, async || {
                 let seen = self.connects();
-                (seen > 0).then_some(()).ok_or_else(|| self.process.said())
+                (seen > 0)
+                    .then_some(())
+                    .ok_or_else(|| self.process.output())
             })
             .await;
             self.touch();

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::clients::{Settings, Stock, Supervisor, Transport};
+use super::clients::{Settings, StockVersion, Supervisor, Transport};
 use super::configurations::failed;
 use super::contact::{assert_components, assert_described, assert_health_tree};
 use super::dispatches::{assert_succeeded, dispatch};
@@ -13,7 +13,7 @@ use super::wait::{POLLED, SOON};
 async fn an_older_supervisor_can_be_configured_reverted_and_restarted() {
     let testbed = Testbed::new(&[]).await;
     let mut settings = Settings::new(&testbed.server.opamp, Transport::WebSocket);
-    settings.stock = Stock::V0149;
+    settings.stock = StockVersion::V0149;
     let supervisor = Supervisor::with(&testbed.client("agent"), &settings);
     let agent = testbed.connected(SOON).await;
     assert_described(&agent, Transport::WebSocket, settings.stock);

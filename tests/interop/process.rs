@@ -76,12 +76,12 @@ impl Process {
     /// Panics if the process has ended.
     pub(crate) fn check_alive(&mut self) {
         if let Some(status) = self.child.try_wait().unwrap() {
-            panic!("{} has ended with {status}\n{}", self.name, self.said());
+            panic!("{} has ended with {status}\n{}", self.name, self.output());
         }
     }
 
     /// Returns the output of the process.
-    pub(crate) fn said(&self) -> String {
+    pub(crate) fn output(&self) -> String {
         fs::read_to_string(&self.log).unwrap_or_default()
     }
 

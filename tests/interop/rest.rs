@@ -14,12 +14,12 @@ pub(crate) struct Rest {
 
 /// A status and a body.
 #[derive(Debug)]
-pub(crate) struct Answer {
+pub(crate) struct ApiResponse {
     status: u16,
     body: Value,
 }
 
-impl Answer {
+impl ApiResponse {
     /// Returns the body. The response must have this status.
     pub(crate) fn ok(self, status: u16) -> Value {
         assert_eq!(self.status, status, "{:#}", self.body);
@@ -57,15 +57,15 @@ impl Rest {
     }
 
     /// Returns the URL and the token, for programs that send their own requests.
-    pub(crate) fn place(&self) -> (String, String) {
+    pub(crate) fn url_and_token(&self) -> (String, String) {
         (format!("http://{}", self.admin), self.token.clone())
     }
 
-    pub(crate) async fn get(&self, path: &str) -> Answer {
+    pub(crate) async fn get(&self, path: &str) -> ApiResponse {
         self.send(Method::GET, path, None).await
     }
 
-    pub(crate) async fn put(&self, path: &str, body: &Value) -> Answer {
+    pub(crate) async fn put(&self, path: &str, body: &Value) -> ApiResponse {
         self.send(
             Method::PUT,
             path,
@@ -74,7 +74,7 @@ impl Rest {
         .await
     }
 
-    pub(crate) async fn post(&self, path: &str, body: &Value) -> Answer {
+    pub(crate) async fn post(&self, path: &str, body: &Value) -> ApiResponse {
         self.send(
             Method::POST,
             path,
@@ -83,7 +83,7 @@ impl Rest {
         .await
     }
 
-    pub(crate) async fn delete(&self, path: &str) -> Answer {
+    pub(crate) async fn delete(&self, path: &str) -> ApiResponse {
         self.send(Method::DELETE, path, None).await
     }
 
@@ -138,7 +138,7 @@ impl Rest {
         (sum(false), sum(true))
     }
 
-    async fn send(&self, method: Method, path: &str, body: Option<(&str, String)>) -> Answer {
+    async fn send(&self, method: Method, path: &str, body: Option<(&str, String)>) -> ApiResponse {
         let mut request = self
             .http
             .request(method, format!("{}{path}", self.base))
@@ -150,6 +150,6 @@ impl Rest {
         let status = response.status().as_u16();
         let text = response.text().await.unwrap();
         let body = serde_json::from_str(&text).unwrap_or(Value::String(text));
-        Answer { status, body }
+        ApiResponse { status, body }
     }
 }

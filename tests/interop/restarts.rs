@@ -28,7 +28,7 @@ fn kept_by_agent(agent: &Value) -> Value {
 }
 
 /// Stops the server with `leave` and starts it again on the same port.
-async fn server_comes_back(transport: Transport, leave: impl AsyncFn(Server) -> Stopped) {
+async fn check_server_restart(transport: Transport, leave: impl AsyncFn(Server) -> Stopped) {
     let mut testbed = Testbed::new(&[]).await;
     let (supervisor, uid) = running(&testbed, transport).await;
     let before = testbed.rest().agent(&uid).await;
@@ -59,22 +59,22 @@ async fn server_comes_back(transport: Transport, leave: impl AsyncFn(Server) -> 
 
 #[tokio::test]
 async fn the_server_can_be_stopped_and_started() {
-    server_comes_back(Transport::WebSocket, Server::stop).await;
+    check_server_restart(Transport::WebSocket, Server::stop).await;
 }
 
 #[tokio::test]
 async fn the_server_can_be_stopped_and_started_over_http() {
-    server_comes_back(Transport::Http, Server::stop).await;
+    check_server_restart(Transport::Http, Server::stop).await;
 }
 
 #[tokio::test]
 async fn the_server_can_be_killed_and_started() {
-    server_comes_back(Transport::WebSocket, Server::kill).await;
+    check_server_restart(Transport::WebSocket, Server::kill).await;
 }
 
 #[tokio::test]
 async fn the_server_can_be_killed_and_started_over_http() {
-    server_comes_back(Transport::Http, Server::kill).await;
+    check_server_restart(Transport::Http, Server::kill).await;
 }
 
 /// Changes that were made while an agent was disconnected take effect when it reconnects.

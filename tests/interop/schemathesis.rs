@@ -19,7 +19,7 @@ const WITHIN: Duration = Duration::from_secs(600);
 const AGENTS: &str = "5";
 
 /// Creates objects of every kind, so that requests refer to existing objects.
-async fn furnished(testbed: &Testbed) -> Process {
+async fn create_fixtures(testbed: &Testbed) -> Process {
     for marker in ["first", "second"] {
         testbed.rest().version("edge", &pipeline(marker)).await;
     }
@@ -42,17 +42,20 @@ async fn furnished(testbed: &Testbed) -> Process {
 async fn every_response_conforms_to_the_document() {
     let program = built("schemathesis").join("schemathesis");
     let testbed = Testbed::new(&["admin.trusted_proxies=127.0.0.0/8"]).await;
-    let _agents = furnished(&testbed).await;
-    let (url, token) = testbed.rest().place();
+    let _agents = create_fixtures(&testbed).await;
+    let (url, token) = testbed.rest().url_and_token();
     let dir = testbed.client("schemathesis");
     let run = Process::start("schemathesis", &program, &[&url, &token], &dir);
     let log = dir.join("schemathesis.log");
     let ended = run.ended_within(WITHIN).await;
-    let said = std::fs::read_to_string(log).unwrap();
-    assert!(ended.success(), "{said}");
+    let printed = std::fs::read_to_string(log).unwrap();
+    assert!(ended.success(), "{printed}");
     // all phases were run, and the token is still valid
     for phase in ["Examples", "Coverage", "Fuzzing", "Stateful"] {
-        assert!(said.contains(&format!("✅ {phase}")), "{phase}: {said}");
+        assert!(
+            printed.contains(&format!("✅ {phase}")),
+            "{phase}: {printed}"
+        );
     }
     testbed.rest().get("/cluster").await.ok(200);
 }

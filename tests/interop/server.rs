@@ -67,7 +67,7 @@ impl Server {
 
     /// Returns the log messages about rejected agents.
     pub(crate) fn refusals(&self) -> Vec<String> {
-        let log = self.process.said();
+        let log = self.process.output();
         let lines = log
             .lines()
             .filter(|line| line.contains("an agent was refused"));

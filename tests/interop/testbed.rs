@@ -15,14 +15,14 @@ use super::wait::{POLLED, SOON, until};
 #[derive(Debug)]
 pub(crate) struct Testbed {
     pub(crate) server: Server,
-    pub(crate) dir: Place,
+    pub(crate) dir: TestDir,
 }
 
 /// A directory that is kept if the test fails. It contains the logs of all processes.
 #[derive(Debug)]
-pub(crate) struct Place(TempDir);
+pub(crate) struct TestDir(TempDir);
 
-impl Drop for Place {
+impl Drop for TestDir {
     fn drop(&mut self) {
         if std::thread::panicking() {
             self.0.disable_cleanup(true);
@@ -34,7 +34,7 @@ impl Drop for Place {
 impl Testbed {
     pub(crate) async fn new(settings: &[&str]) -> Self {
         let dir = TempDir::with_prefix_in("interop-", env!("CARGO_TARGET_TMPDIR")).unwrap();
-        let dir = Place(dir);
+        let dir = TestDir(dir);
         let server = Server::start(dir.0.path(), settings).await;
         Self { server, dir }
     }
@@ -118,10 +118,10 @@ impl Testbed {
     pub(crate) async fn effective(&self, uid: &str, text: &str) -> String {
         let path = format!("/agents/{uid}/effective-config");
         let body = until("the effective configuration has it", POLLED, async || {
-            let answer = self.rest().get(&path).await;
-            let answer = answer.has(200)?;
-            assert_eq!(answer["redacted"], true);
-            let files = answer["files"].as_array().unwrap();
+            let response = self.rest().get(&path).await;
+            let response = response.has(200)?;
+            assert_eq!(response["redacted"], true);
+            let files = response["files"].as_array().unwrap();
             let bodies = files.iter().map(|file| file["body"].as_str().unwrap());
             let body = pairs(&bodies.collect::<Vec<_>>().join("\n"));
             body.contains(text).then_some(body.clone()).ok_or(body)

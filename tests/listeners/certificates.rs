@@ -15,7 +15,7 @@ pub(crate) struct Authority {
 
 /// A certificate and its key in PEM format.
 #[derive(Clone)]
-pub(crate) struct Pair {
+pub(crate) struct CertifiedPem {
     pub(crate) certificate: String,
     pub(crate) key: String,
 }
@@ -31,22 +31,22 @@ impl Authority {
     }
 
     /// Issues a certificate for this machine that expires on the first day of a year.
-    pub(crate) fn sign(&self, until: i32) -> Pair {
+    pub(crate) fn sign(&self, until: i32) -> CertifiedPem {
         self.signed(&["localhost", "127.0.0.1"], until)
     }
 
     /// Issues a certificate for other names.
-    pub(crate) fn sign_for(&self, names: &[&str]) -> Pair {
+    pub(crate) fn sign_for(&self, names: &[&str]) -> CertifiedPem {
         self.signed(names, 2040)
     }
 
-    fn signed(&self, names: &[&str], until: i32) -> Pair {
+    fn signed(&self, names: &[&str], until: i32) -> CertifiedPem {
         let names: Vec<String> = names.iter().map(ToString::to_string).collect();
         let mut params = CertificateParams::new(names).unwrap();
         params.not_after = date_time_ymd(until, 1, 1);
         let key = KeyPair::generate().unwrap();
         let certificate = params.signed_by(&key, &self.issuer).unwrap();
-        Pair {
+        CertifiedPem {
             certificate: certificate.pem(),
             key: key.serialize_pem(),
         }
@@ -94,7 +94,7 @@ impl Home {
         fs::write(self.path(name), content).unwrap();
     }
 
-    pub(crate) fn put(&self, pair: &Pair) {
+    pub(crate) fn put(&self, pair: &CertifiedPem) {
         self.write("cert.pem", &pair.certificate);
         self.write("key.pem", &pair.key);
     }

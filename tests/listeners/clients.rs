@@ -132,7 +132,7 @@ impl Socket {
     }
 
     /// Sends an agent's first message and returns the response.
-    pub(crate) async fn ask(&mut self, number: u8) -> wire::ServerToAgent {
+    pub(crate) async fn request(&mut self, number: u8) -> wire::ServerToAgent {
         let frame = [vec![0], hello(number)].concat();
         self.0.send(Message::binary(frame)).await.unwrap();
         loop {
@@ -148,11 +148,11 @@ impl Socket {
 pub(crate) async fn raw(endpoint: SocketAddr, bytes: &[u8]) -> String {
     let mut tcp = TcpStream::connect(endpoint).await.unwrap();
     tcp.write_all(bytes).await.unwrap();
-    let mut answer = Vec::new();
+    let mut response = Vec::new();
     // a connection reset counts as the end, too
-    let end = timeout(SOON, tcp.read_to_end(&mut answer)).await;
+    let end = timeout(SOON, tcp.read_to_end(&mut response)).await;
     drop(end.expect("an end"));
-    String::from_utf8_lossy(&answer).into_owned()
+    String::from_utf8_lossy(&response).into_owned()
 }
 
 /// Returns the value of a sample in `/metrics`.

@@ -8,17 +8,17 @@ use crate::support::{Node, ampora};
 /// Returns the exit code and the output of a command.
 fn output(dir: &Path, words: &[&str]) -> (Option<i32>, String) {
     let output = ampora(dir).args(words).output().unwrap();
-    let said = [output.stdout, output.stderr].concat();
-    (output.status.code(), String::from_utf8(said).unwrap())
+    let printed = [output.stdout, output.stderr].concat();
+    (output.status.code(), String::from_utf8(printed).unwrap())
 }
 
 /// Returns the output of a command as `Ok` if it succeeded, otherwise as `Err`.
 fn run(dir: &Path, words: &[&str]) -> Result<String, String> {
     match output(dir, words) {
-        (Some(0), said) => Ok(said),
-        (code, said) => {
-            assert_eq!(code, Some(1), "{said}");
-            Err(said)
+        (Some(0), printed) => Ok(printed),
+        (code, printed) => {
+            assert_eq!(code, Some(1), "{printed}");
+            Err(printed)
         }
     }
 }
@@ -64,10 +64,10 @@ fn the_local_node_is_found_automatically_and_others_by_their_authority() {
             .contains("not trusted")
     );
     let missing = elsewhere(&node, &["--ca-file", "none.pem"]);
-    let said = run(away.path(), &missing).unwrap_err();
+    let printed = run(away.path(), &missing).unwrap_err();
     assert!(
-        said.contains("cannot read none.pem: No such file"),
-        "{said}"
+        printed.contains("cannot read none.pem: No such file"),
+        "{printed}"
     );
 
     // another process uses the port, or the file has changed since the certificate was loaded

@@ -82,8 +82,8 @@ async fn the_log_contains_operators_behind_a_trusted_proxy() {
         // the client of the trusted proxy is not trusted itself
         ("id-both", VERSION_1.to_vec(), forwarded, "192.0.2.7"),
     ] {
-        let answer = raw(endpoint, &[before, call(id, more)].concat()).await;
-        assert!(answer.starts_with("HTTP/1.1 401 "), "{answer}");
+        let response = raw(endpoint, &[before, call(id, more)].concat()).await;
+        assert!(response.starts_with("HTTP/1.1 401 "), "{response}");
         assert_eq!(client_of(&node, id), client, "{id}");
     }
 }
@@ -92,17 +92,17 @@ async fn the_log_contains_operators_behind_a_trusted_proxy() {
 async fn an_untrusted_client_cannot_set_another_address() {
     let node = start(&["--set", "admin.hosts=x"]);
     let endpoint = admin_addr(&node);
-    let answer = raw(
+    let response = raw(
         endpoint,
         &call("id-header", "x-forwarded-for: 192.0.2.8\r\n"),
     )
     .await;
-    assert!(answer.starts_with("HTTP/1.1 401 "), "{answer}");
+    assert!(response.starts_with("HTTP/1.1 401 "), "{response}");
     assert_eq!(client_of(&node, "id-header"), "127.0.0.1");
     for endpoint in [endpoint, node.opamp_addr] {
         for header in [VERSION_1.to_vec(), version_2()] {
-            let answer = raw(endpoint, &[header, call("id-none", "")].concat()).await;
-            assert!(answer.starts_with("HTTP/1.1 400 "), "{answer}");
+            let response = raw(endpoint, &[header, call("id-none", "")].concat()).await;
+            assert!(response.starts_with("HTTP/1.1 400 "), "{response}");
         }
     }
 }
@@ -119,10 +119,10 @@ async fn an_invalid_header_of_a_trusted_proxy_is_a_bad_request() {
               hundred and seven bytes",
             b"\r\n\r\n\0\r\nQUIT\n\x31\x11\0\x0c\0\0\0\0\0\0\0\0\0\0\0\0",
         ] {
-            let answer = raw(endpoint, header).await;
+            let response = raw(endpoint, header).await;
             assert!(
-                answer.starts_with("HTTP/1.1 400 ") && answer.contains("PROXY header"),
-                "{answer}"
+                response.starts_with("HTTP/1.1 400 ") && response.contains("PROXY header"),
+                "{response}"
             );
         }
     }
@@ -137,8 +137,8 @@ async fn the_log_contains_agents_behind_a_trusted_proxy_with_and_without_tls() {
     let url = format!("https://{}", node.opamp_addr);
     let malformed = vec![0xff; 3];
     let forwarded = [("x-forwarded-for", "192.0.2.9, 198.51.100.4")];
-    let answer = poll(&client, &url, malformed.clone(), &forwarded).await;
-    assert_eq!(answer.unwrap().status(), 200);
+    let response = poll(&client, &url, malformed.clone(), &forwarded).await;
+    assert_eq!(response.unwrap().status(), 200);
     until_seen(&node, "192.0.2.9", "a poll is malformed");
     assert_eq!(
         poll(&client, &url, hello(1), &[]).await.unwrap().status(),
@@ -155,9 +155,9 @@ async fn the_log_contains_agents_behind_a_trusted_proxy_with_and_without_tls() {
     let request = b"GET /v1/opamp HTTP/1.1\r\nhost: x\r\nconnection: upgrade\r\nupgrade: websocket\r\n\
                     sec-websocket-version: 13\r\nsec-websocket-key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n";
     tls.write_all(request).await.unwrap();
-    let mut answer = [0; 12];
-    tls.read_exact(&mut answer).await.unwrap();
-    assert_eq!(&answer, b"HTTP/1.1 101");
+    let mut response = [0; 12];
+    tls.read_exact(&mut response).await.unwrap();
+    assert_eq!(&response, b"HTTP/1.1 101");
     until_seen(&node, "2001:db8::7", "a socket opened");
     assert!(
         secure(node.opamp_addr, settings()).await.is_ok(),

@@ -49,35 +49,35 @@ fn from_client(home: &Home, name: &str, port: u16) -> Client {
 }
 
 /// Checks a WebSocket connection and polls of a client that pretends to have another address.
-async fn agents_come_through(home: &Home, node: &Node, name: &str, port: u16) {
+async fn check_agents_proxied(home: &Home, node: &Node, name: &str, port: u16) {
     let endpoint = SocketAddr::from(([127, 0, 0, 1], port));
     let settings = trusting(&home.authority.pem, &[&TLS13]);
     let mut socket = Socket::open_from(CLIENT.into(), endpoint, name, settings)
         .await
         .unwrap();
-    assert_eq!(socket.ask(1).await.instance_uid, vec![1; 16]);
+    assert_eq!(socket.request(1).await.instance_uid, vec![1; 16]);
     until_seen(node, "127.0.0.9", "a socket opened");
 
     let client = from_client(home, name, port);
     let url = format!("https://{name}:{port}");
     for number in 2..6 {
-        let answer = poll(&client, &url, hello(number), &[]).await.unwrap();
+        let response = poll(&client, &url, hello(number), &[]).await.unwrap();
         assert_eq!(
-            (answer.status().as_u16(), answer.version()),
+            (response.status().as_u16(), response.version()),
             (200, Version::HTTP_2)
         );
     }
     let large = vec![0; 10_485_761];
     let refused = poll(&client, &url, large, &[]).await.unwrap();
     assert_eq!(refused.status(), 413, "the response comes from the node");
-    let answer = poll(&client, &url, vec![0xff; 3], &[]).await.unwrap();
-    assert_eq!(answer.status(), 200);
+    let response = poll(&client, &url, vec![0xff; 3], &[]).await.unwrap();
+    assert_eq!(response.status(), 200);
     until_seen(node, "127.0.0.9", "a poll is malformed");
-    socket.ask(1).await;
+    socket.request(1).await;
 }
 
 /// Checks a request of a client that pretends to have another address.
-async fn operators_come_through(home: &Home, node: &Node, name: &str, port: u16) {
+async fn check_operators_proxied(home: &Home, node: &Node, name: &str, port: u16) {
     let client = from_client(home, name, port);
     let url = format!("https://{name}:{port}/api/v1/groups/none");
     let call = client
@@ -85,9 +85,9 @@ async fn operators_come_through(home: &Home, node: &Node, name: &str, port: u16)
         .bearer_auth(&node.token)
         .header("x-request-id", "id-through")
         .header("x-forwarded-for", "203.0.113.1");
-    let answer = call.send().await.unwrap();
+    let response = call.send().await.unwrap();
     assert_eq!(
-        (answer.status().as_u16(), answer.version()),
+        (response.status().as_u16(), response.version()),
         (404, Version::HTTP_2)
     );
     assert_eq!(client_of(node, "id-through"), "127.0.0.9");
@@ -100,7 +100,7 @@ async fn operators_come_through(home: &Home, node: &Node, name: &str, port: u16)
 }
 
 /// Checks that the proxy passes on a single event without waiting for more.
-async fn events_come_through(home: &Home, node: &Node, name: &str, port: u16) {
+async fn check_events_proxied(home: &Home, node: &Node, name: &str, port: u16) {
     let client = from_client(home, name, port);
     let api = format!("https://{name}:{port}/api/v1");
     let events = client
@@ -157,9 +157,9 @@ async fn nginx_forwards_agents_and_operators() {
     );
     let args = ["-p", ".", "-c", &path("nginx.conf"), "-g", "daemon off;"];
     let _proxy = run(&home, "nginx", &args, &[port]);
-    agents_come_through(&home, &node, "agents.example.com", port).await;
-    operators_come_through(&home, &node, "ampora.example.com", port).await;
-    events_come_through(&home, &node, "ampora.example.com", port).await;
+    check_agents_proxied(&home, &node, "agents.example.com", port).await;
+    check_operators_proxied(&home, &node, "ampora.example.com", port).await;
+    check_events_proxied(&home, &node, "ampora.example.com", port).await;
 
     // an agent whose message did not reach a node must send it again
     drop(node);
@@ -201,7 +201,7 @@ async fn haproxy_forwards_agents_and_operators() {
     );
     let args = ["-db", "-f", &path("haproxy.cfg")];
     let _proxy = run(&home, "haproxy", &args, &[agents, operators]);
-    agents_come_through(&home, &node, "agents.example.com", agents).await;
-    operators_come_through(&home, &node, "ampora.example.com", operators).await;
-    events_come_through(&home, &node, "ampora.example.com", operators).await;
+    check_agents_proxied(&home, &node, "agents.example.com", agents).await;
+    check_operators_proxied(&home, &node, "ampora.example.com", operators).await;
+    check_events_proxied(&home, &node, "ampora.example.com", operators).await;
 }

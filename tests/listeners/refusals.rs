@@ -43,15 +43,15 @@ fn invalid_certificates_are_reported_and_the_node_does_not_start() {
     ] {
         home.put(&good);
         home.write(name, content);
-        let said = refused(&home, &[]);
-        assert!(said.contains("cannot serve TLS: "), "{said}");
-        assert!(said.contains(words), "{said}");
-        assert!(!said.contains("panicked"), "{said}");
+        let printed = refused(&home, &[]);
+        assert!(printed.contains("cannot serve TLS: "), "{printed}");
+        assert!(printed.contains(words), "{printed}");
+        assert!(!printed.contains("panicked"), "{printed}");
     }
     home.put(&good);
-    let said = refused(&home, &["--set", "opamp.tls.client_ca_file=none.pem"]);
+    let printed = refused(&home, &["--set", "opamp.tls.client_ca_file=none.pem"]);
     assert!(
-        said.contains("`opamp.tls.client_ca_file` (none.pem) cannot be read: No such file"),
-        "{said}"
+        printed.contains("`opamp.tls.client_ca_file` (none.pem) cannot be read: No such file"),
+        "{printed}"
     );
 }

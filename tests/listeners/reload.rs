@@ -5,16 +5,16 @@
 use nix::sys::signal::Signal;
 use rustls::pki_types::{CertificateDer, pem::PemObject};
 
-use super::certificates::{Home, Pair};
+use super::certificates::{CertifiedPem, Home};
 use super::clients::{SOON, Socket, http, metric, shown, trusting};
 use crate::support::{Node, eventually};
 
-fn der(pair: &Pair) -> Vec<u8> {
+fn der(pair: &CertifiedPem) -> Vec<u8> {
     let der = CertificateDer::from_pem_slice(pair.certificate.as_bytes());
     der.unwrap().to_vec()
 }
 
-async fn until_shown(home: &Home, node: &Node, pair: &Pair) {
+async fn until_shown(home: &Home, node: &Node, pair: &CertifiedPem) {
     let wanted = der(pair);
     let looking = async {
         while shown(node.opamp_addr, &home.authority.pem).await.as_ref() != Some(&wanted) {
@@ -35,7 +35,7 @@ async fn a_changed_certificate_is_loaded_without_closing_connections() {
     let node = home.start(&["opamp"], &[]);
     let settings = trusting(&home.authority.pem, rustls::ALL_VERSIONS);
     let mut socket = Socket::open(node.opamp_addr, settings).await.unwrap();
-    socket.ask(1).await;
+    socket.request(1).await;
 
     let second = home.authority.sign(2041);
     home.put(&second);
@@ -45,7 +45,7 @@ async fn a_changed_certificate_is_loaded_without_closing_connections() {
     home.put(&third);
     until_shown(&home, &node, &third).await;
 
-    socket.ask(1).await;
+    socket.request(1).await;
     let client = http(&home.authority.pem, |client| client);
     let expiry = "ampora_tls_certificate_expiry_seconds{listener=\"opamp\"}";
     let taken_up = "ampora_tls_reloads_total{listener=\"opamp\",result=\"taken_up\"}";
@@ -111,10 +111,10 @@ async fn an_expired_certificate_is_served_with_a_warning() {
     let refused = client.get(format!("https://{}/v1/opamp", node.opamp_addr));
     assert!(refused.send().await.is_err());
     let ready = async || {
-        let answer = client
+        let response = client
             .get(format!("{}/health/ready", node.admin_url))
             .send();
-        answer.await.unwrap().text().await.unwrap()
+        response.await.unwrap().text().await.unwrap()
     };
     let health = ready().await;
     assert!(

@@ -18,19 +18,19 @@ async fn agents_can_use_websocket_and_polls_with_both_http_versions() {
         let mut socket = Socket::open(node.opamp_addr, trusting(authority, &[version]))
             .await
             .expect("a client without ALPN opens a socket");
-        assert_eq!(socket.ask(1).await.instance_uid, vec![1; 16]);
+        assert_eq!(socket.request(1).await.instance_uid, vec![1; 16]);
     }
     let url = format!("https://{}", node.opamp_addr);
     let two = http(authority, |client| client);
-    let answer = poll(&two, &url, hello(2), &[]).await.unwrap();
+    let response = poll(&two, &url, hello(2), &[]).await.unwrap();
     assert_eq!(
-        (answer.status().as_u16(), answer.version()),
+        (response.status().as_u16(), response.version()),
         (200, Version::HTTP_2)
     );
     let one = http(authority, reqwest::ClientBuilder::http1_only);
-    let answer = poll(&one, &url, hello(3), &[]).await.unwrap();
+    let response = poll(&one, &url, hello(3), &[]).await.unwrap();
     assert_eq!(
-        (answer.status().as_u16(), answer.version()),
+        (response.status().as_u16(), response.version()),
         (200, Version::HTTP_11)
     );
     let mut other = trusting(authority, &[&TLS13]);
@@ -53,9 +53,12 @@ async fn operators_can_use_both_http_versions() {
         ),
     ] {
         let url = format!("{}/api/v1/agents", node.admin_url);
-        let answer = client.get(url).bearer_auth(&node.token).send().await;
-        let answer = answer.unwrap();
-        assert_eq!((answer.status().as_u16(), answer.version()), (200, version));
+        let response = client.get(url).bearer_auth(&node.token).send().await;
+        let response = response.unwrap();
+        assert_eq!(
+            (response.status().as_u16(), response.version()),
+            (200, version)
+        );
     }
     assert!(
         node.stop().success(),
@@ -72,10 +75,10 @@ async fn a_client_without_tls_receives_an_error() {
         b"PROXY TCP4 192.0.2.7 10.0.0.1 1 2\r\n",
         b"\r\n\r\n\0\r\nQUIT\n",
     ] {
-        let answer = raw(node.opamp_addr, words).await;
+        let response = raw(node.opamp_addr, words).await;
         assert!(
-            answer.starts_with("HTTP/1.1 400 ") && answer.contains("speaks TLS"),
-            "{answer}"
+            response.starts_with("HTTP/1.1 400 ") && response.contains("speaks TLS"),
+            "{response}"
         );
     }
 }
@@ -86,14 +89,14 @@ async fn client_certificates_are_required_if_an_authority_is_configured() {
     let node = home.start(&["opamp"], &["--set", "opamp.tls.client_ca_file=ca.pem"]);
     let authority = &home.authority.pem;
     let url = format!("https://{}", node.opamp_addr);
-    let shows = |pair: super::certificates::Pair| {
+    let shows = |pair: super::certificates::CertifiedPem| {
         let pem = format!("{}{}", pair.key, pair.certificate);
         let identity = Identity::from_pem(pem.as_bytes()).unwrap();
         http(authority, |client| client.identity(identity))
     };
     let known = shows(home.authority.sign(2040));
-    let answer = poll(&known, &url, hello(1), &[]).await.unwrap();
-    assert_eq!(answer.status(), 200);
+    let response = poll(&known, &url, hello(1), &[]).await.unwrap();
+    assert_eq!(response.status(), 200);
     let expired = shows(home.authority.sign(2001));
     let stranger = shows(Authority::new().sign(2040));
     for (client, who) in [
@@ -141,11 +144,11 @@ async fn a_full_listener_responds_within_tls() {
     let node = home.start(&["opamp"], &["--set", "opamp.max_connections=1"]);
     let settings = || trusting(&home.authority.pem, &[&TLS13]);
     let mut first = Socket::open(node.opamp_addr, settings()).await.unwrap();
-    first.ask(1).await;
+    first.request(1).await;
     match Socket::open(node.opamp_addr, settings()).await {
-        Err(Error::Http(answer)) => {
-            assert_eq!(answer.status(), 503);
-            let wait = answer.headers()["retry-after"].to_str().unwrap();
+        Err(Error::Http(response)) => {
+            assert_eq!(response.status(), 503);
+            let wait = response.headers()["retry-after"].to_str().unwrap();
             assert!(wait.parse::<u64>().unwrap() >= 1);
         }
         Err(other) => panic!("{other}"),
@@ -184,8 +187,8 @@ async fn clients_without_a_token_do_not_use_up_the_accept_rate_of_agents() {
         let settings = trusting(authority, &[&TLS13]);
         let from = [127, 0, 0, 2].into();
         match Socket::open_from(from, node.opamp_addr, "localhost", settings).await {
-            Err(Error::Http(answer)) => {
-                assert_eq!(answer.status(), 401);
+            Err(Error::Http(response)) => {
+                assert_eq!(response.status(), 401);
                 told += 1;
             }
             Err(Error::Io(_)) => cut += 1,
@@ -195,8 +198,8 @@ async fn clients_without_a_token_do_not_use_up_the_accept_rate_of_agents() {
     }
     assert!(told >= 10 && cut > 0, "{told} {cut}");
     let url = format!("https://{}", node.opamp_addr);
-    let answer = poll(&client, &url, hello(1), &[("authorization", &token)]).await;
-    assert_eq!(answer.unwrap().status(), 200);
+    let response = poll(&client, &url, hello(1), &[("authorization", &token)]).await;
+    assert_eq!(response.unwrap().status(), 200);
 }
 
 #[tokio::test]
@@ -208,8 +211,8 @@ async fn a_connection_storm_is_rejected_before_the_handshakes() {
     for number in 0..20 {
         match Socket::open(node.opamp_addr, trusting(authority, &[&TLS13])).await {
             Ok(socket) => open.push(socket),
-            Err(Error::Http(answer)) => {
-                assert_eq!(answer.status(), 503, "{number}");
+            Err(Error::Http(response)) => {
+                assert_eq!(response.status(), 503, "{number}");
                 told += 1;
             }
             Err(Error::Io(_)) => cut += 1,

@@ -145,7 +145,7 @@ impl Client {
     }
 
     /// Returns the number and the content of the next response.
-    pub(crate) async fn answer(&mut self) -> io::Result<(u64, Vec<u8>)> {
+    pub(crate) async fn read_response(&mut self) -> io::Result<(u64, Vec<u8>)> {
         let reading = async {
             let length = self.stream.read_u32().await?;
             let number = self.stream.read_u64().await?;
@@ -167,7 +167,7 @@ impl Client {
 
     /// Returns the error with which the node closed the connection.
     pub(crate) async fn end(&mut self) -> io::Error {
-        self.answer()
+        self.read_response()
             .await
             .expect_err("no response but the end of the connection")
     }

@@ -63,7 +63,7 @@ fn encoded(call: &PeerCall) -> Vec<u8> {
 }
 
 async fn answered(client: &mut Client, number: u64) -> PeerAnswer {
-    let (answered, body) = client.answer().await.expect("an answer");
+    let (answered, body) = client.read_response().await.expect("an answer");
     assert_eq!(answered, number);
     decode_message(Kind::PeerAnswer, &body).expect("an answer")
 }
@@ -96,7 +96,7 @@ async fn bad_input_is_refused_and_counted_and_the_node_goes_on() {
     bearers(&node).await;
     newcomers(&node, &member).await;
     removed(&node).await;
-    crowds(&node, &member).await;
+    check_connection_limits(&node, &member).await;
     serves(&node, &member).await;
 }
 
@@ -117,9 +117,9 @@ async fn handshakes(node: &Node, member: &Key) {
     );
     assert!(old.await.is_err(), "only TLS 1.3 is accepted");
     let other = Client::open(node.address, settings(Some(member), &TLS13, Some("h2"))).await;
-    let told = other.err().expect("refused");
+    let close_reason = other.err().expect("refused");
     assert_eq!(
-        alert(&told),
+        alert(&close_reason),
         Some(&rustls::Error::AlertReceived(NoApplicationProtocol))
     );
     node.has_refused(&before, &[("handshake", 2)]).await;
@@ -142,8 +142,11 @@ async fn keys(node: &Node, member: &Key) {
             .await
             .expect("the client side of the handshake succeeds");
         client.send(&frame(1, 1, &hello())).await;
-        let told = client.end().await;
-        assert_eq!(alert(&told), Some(&rustls::Error::AlertReceived(why)));
+        let close_reason = client.end().await;
+        assert_eq!(
+            alert(&close_reason),
+            Some(&rustls::Error::AlertReceived(why))
+        );
         node.has_refused(&before, &[("key", 1)]).await;
     }
     serves(node, member).await;
@@ -154,9 +157,9 @@ async fn keys(node: &Node, member: &Key) {
     let mut client = Client::open(node.address, settings)
         .await
         .expect("the client side of the handshake succeeds");
-    let told = client.end().await;
+    let close_reason = client.end().await;
     assert_eq!(
-        alert(&told),
+        alert(&close_reason),
         Some(&rustls::Error::AlertReceived(DecryptError))
     );
     node.has_refused(&before, &[("key", 1)]).await;
@@ -173,9 +176,9 @@ async fn keys(node: &Node, member: &Key) {
     let mut again = Client::open(node.address, settings)
         .await
         .expect("the client side of the handshake succeeds");
-    let told = again.end().await;
+    let close_reason = again.end().await;
     assert_eq!(
-        alert(&told),
+        alert(&close_reason),
         Some(&rustls::Error::AlertReceived(AccessDenied))
     );
     // the existing connection can no longer be used either
@@ -271,9 +274,9 @@ async fn bearers(node: &Node) {
             .await
             .expect("the client side of the handshake succeeds");
         client.send(&frame(1, 1, &hello())).await;
-        let told = client.end().await;
+        let close_reason = client.end().await;
         assert_eq!(
-            alert(&told),
+            alert(&close_reason),
             Some(&rustls::Error::AlertReceived(AccessDenied))
         );
     }
@@ -318,9 +321,9 @@ async fn bearers(node: &Node) {
     let mut client = Client::open(node.address, as_node(&bearer))
         .await
         .expect("the client side of the handshake succeeds");
-    let told = client.end().await;
+    let close_reason = client.end().await;
     assert_eq!(
-        alert(&told),
+        alert(&close_reason),
         Some(&rustls::Error::AlertReceived(AccessDenied))
     );
 }
@@ -359,10 +362,10 @@ async fn newcomers(node: &Node, member: &Key) {
             &try_to_join(public.clone(), signature.clone()),
         ))
         .await;
-    let heard = answered(&mut client, 4).await;
+    let received = answered(&mut client, 4).await;
     assert!(
-        matches!(&heard, PeerAnswer::Redeemed(JoinResponse::Refused { code, .. }) if **code == *"join_token_spent"),
-        "{heard:?}"
+        matches!(&received, PeerAnswer::Redeemed(JoinResponse::Refused { code, .. }) if **code == *"join_token_spent"),
+        "{received:?}"
     );
     // a proof is not valid in another session
     let mut again = Client::open(node.address, as_node(&bearer))
@@ -392,11 +395,11 @@ async fn newcomers(node: &Node, member: &Key) {
 /// A removed node is informed of its removal, regardless of its request. This is not counted as a rejection.
 async fn removed(node: &Node) {
     let gone = Key::new();
-    let said = RemovalNotice {
+    let notice = RemovalNotice {
         cluster_id: 7,
         node: NodeId(5),
     };
-    node.trust.set_removed(&[(gone.hash(), said)].into());
+    node.trust.set_removed(&[(gone.hash(), notice)].into());
     let before = node.refused();
     let mut client = Client::open(node.address, as_node(&gone))
         .await
@@ -404,10 +407,10 @@ async fn removed(node: &Node) {
     let seen = encoded(&PeerCall::LastSeen(vec![]));
     for (number, call) in [(1, hello()), (2, seen)] {
         client.send(&frame(number, 1, &call)).await;
-        let heard = answered(&mut client, number).await;
+        let received = answered(&mut client, number).await;
         assert!(
-            matches!(heard, PeerAnswer::Removed(heard) if heard == said),
-            "{heard:?}"
+            matches!(received, PeerAnswer::Removed(received) if received == notice),
+            "{received:?}"
         );
     }
     assert_eq!(node.refused(), before);
@@ -415,7 +418,7 @@ async fn removed(node: &Node) {
 }
 
 /// Connections without a member's key are limited, and do not affect members.
-async fn crowds(node: &Node, member: &Key) {
+async fn check_connection_limits(node: &Node, member: &Key) {
     let (key, mut held) = (Key::from_join_secret([3; 32]), Vec::new());
     node.trust.set_join_tokens(&[key.hash()].into());
     while held.len() < STRANGERS_MAX {
@@ -424,7 +427,7 @@ async fn crowds(node: &Node, member: &Key) {
             .expect("the token is accepted");
         client.send(&frame(1, 1, &hello())).await;
         // the slots of earlier connections may become free a moment later
-        if client.answer().await.is_ok() {
+        if client.read_response().await.is_ok() {
             held.push(client);
         }
     }
@@ -455,7 +458,7 @@ async fn crowds(node: &Node, member: &Key) {
                 continue;
             };
             client.send(&frame(1, 1, &hello())).await;
-            if client.answer().await.is_ok() {
+            if client.read_response().await.is_ok() {
                 return;
             }
         }

@@ -22,9 +22,9 @@ use super::client::SOON;
 const REFUSED: &str = "ampora_peer_refused_total";
 
 /// Responds to the requests of these tests.
-struct Answers;
+struct TestHandler;
 
-impl PeerHandler for Answers {
+impl PeerHandler for TestHandler {
     fn raft(&self, _from: NodeId, _request: RaftRequest) -> BoxFuture<'_, RaftResponse> {
         unreachable!("these tests send no consensus requests")
     }
@@ -81,7 +81,8 @@ impl Node {
         let (trust, tasks) = (TrustedKeys::new(), Tasks::new());
         let key = NodeKey::load_or_generate(dir.path()).expect("a key");
         let any = "127.0.0.1:0".parse().expect("an address");
-        let opened = PeerListener::open(any, &key, trust.clone(), Arc::new(Answers), &tasks).await;
+        let opened =
+            PeerListener::open(any, &key, trust.clone(), Arc::new(TestHandler), &tasks).await;
         Self {
             address: opened.expect("a port"),
             trust,

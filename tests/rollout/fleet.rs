@@ -16,7 +16,7 @@ pub(crate) const BAD: &str = "bad: simulate-bad\n";
 /// Time limit for a rollout in a debug build on a busy machine.
 const WITHIN: Duration = Duration::from_secs(180);
 /// Interval between checks of a condition.
-const LOOK: Duration = Duration::from_millis(50);
+const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A node and its agents.
 pub(crate) struct Fleet {
@@ -41,7 +41,7 @@ impl Fleet {
         let deadline = Instant::now() + WITHIN;
         while fleet.agents().await < agents {
             assert!(Instant::now() < deadline, "not all agents are connected");
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(CHECK_INTERVAL).await;
         }
         fleet
     }
@@ -71,7 +71,7 @@ impl Fleet {
         let deadline = Instant::now() + WITHIN;
         while self.metric("ampora_agents{state=\"connected\"}").await < 400.0 {
             assert!(Instant::now() < deadline, "the agents do not return");
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(CHECK_INTERVAL).await;
         }
     }
 
@@ -79,7 +79,7 @@ impl Fleet {
         self.node.as_ref().expect("a node")
     }
 
-    async fn ask(&self, method: Method, path: &str, body: Option<&Value>) -> Value {
+    async fn request(&self, method: Method, path: &str, body: Option<&Value>) -> Value {
         let node = self.node();
         let url = format!("{}/api/v1{path}", node.admin_url);
         let mut request = self.client.request(method, url).bearer_auth(&node.token);
@@ -90,7 +90,7 @@ impl Fleet {
     }
 
     async fn agents(&self) -> usize {
-        let list = self.ask(Method::GET, "/agents?limit=1000", None).await;
+        let list = self.request(Method::GET, "/agents?limit=1000", None).await;
         let items = list["items"].as_array().expect("a list").iter();
         items.filter(|agent| agent["health"].is_object()).count()
     }
@@ -109,12 +109,12 @@ impl Fleet {
 
     /// Changes the group.
     pub(crate) async fn put(&self, body: &Value) -> Value {
-        self.ask(Method::PUT, "/groups/all", Some(body)).await
+        self.request(Method::PUT, "/groups/all", Some(body)).await
     }
 
     /// Returns the result of a dry run of a change.
     pub(crate) async fn try_put(&self, body: &Value) -> Value {
-        self.ask(Method::PUT, "/groups/all?dry_run=true", Some(body))
+        self.request(Method::PUT, "/groups/all?dry_run=true", Some(body))
             .await
     }
 
@@ -139,19 +139,19 @@ impl Fleet {
     }
 
     /// Lifts a quarantine or reverts a change.
-    pub(crate) async fn way(&self, way: &str) -> Value {
-        self.ask(Method::POST, &format!("/groups/all/{way}"), None)
+    pub(crate) async fn group_action(&self, action: &str) -> Value {
+        self.request(Method::POST, &format!("/groups/all/{action}"), None)
             .await
     }
 
     /// Returns the group.
     pub(crate) async fn group(&self) -> Value {
-        self.ask(Method::GET, "/groups/all", None).await
+        self.request(Method::GET, "/groups/all", None).await
     }
 
     /// Returns the first agent.
     pub(crate) async fn agent(&self) -> Value {
-        let list = self.ask(Method::GET, "/agents?limit=1", None).await;
+        let list = self.request(Method::GET, "/agents?limit=1", None).await;
         list["items"][0].clone()
     }
 
@@ -168,7 +168,7 @@ impl Fleet {
                 "{what}: {group:#} {:?}",
                 self.seen()
             );
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(CHECK_INTERVAL).await;
         }
     }
 

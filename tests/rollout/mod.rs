@@ -16,7 +16,7 @@ const WINDOW: u64 = 10;
 /// Time in which a rollout would continue if it did not stop.
 const LATER: Duration = Duration::from_secs(5);
 /// How long a batch waits for an agent that does not respond. A faster rollout has not waited for any.
-const PATIENCE: Duration = Duration::from_secs(60);
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_good_version_spreads_in_growing_batches_and_a_rejected_one_is_reverted() {
@@ -74,7 +74,7 @@ async fn a_good_version_spreads_in_growing_batches_and_a_rejected_one_is_reverte
     assert_eq!(fleet.metric("ampora_config_quarantined").await, 1.0);
 
     let before = fleet.bad_offers();
-    fleet.way("quarantine/lift").await;
+    fleet.group_action("quarantine/lift").await;
     fleet
         .until("the version failed again", |group| {
             assert!(fleet.bad_offers() <= before + WINDOW, "{group}");
@@ -82,7 +82,7 @@ async fn a_good_version_spreads_in_growing_batches_and_a_rejected_one_is_reverte
         })
         .await;
     assert!(fleet.bad_offers() >= before + 3, "offered again");
-    let group = fleet.way("revert").await;
+    let group = fleet.group_action("revert").await;
     assert_eq!((&group["next"], &group["settled"]), (&json!(null), &good));
     assert_eq!(fleet.metric("ampora_config_quarantined").await, 0.0);
     fleet.stop().await;
@@ -130,7 +130,7 @@ async fn a_rollout_waits_for_silent_agents_and_can_be_reverted() {
     assert_eq!(group["window"]["agents"], WINDOW, "{group}");
     assert_eq!(fleet.bad_offers(), WINDOW);
     let offers = fleet.offers();
-    fleet.way("revert").await;
+    fleet.group_action("revert").await;
     fleet
         .until("the first batch is offered the previous version", |group| {
             fleet.offers() == offers + WINDOW && group["confirmed"] == AGENTS
@@ -231,6 +231,6 @@ async fn a_rollout_does_not_wait_for_disconnected_agents() {
             group["settled"] == good && group["confirmed"] == 20 && group["disconnected"] == 180
         })
         .await;
-    assert!(began.elapsed() < PATIENCE, "{:?}", began.elapsed());
+    assert!(began.elapsed() < CONFIRM_TIMEOUT, "{:?}", began.elapsed());
     fleet.stop().await;
 }

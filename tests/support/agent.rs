@@ -28,7 +28,7 @@ use crate::support::eventually;
 const CAPABILITIES: u64 = 0x1C07;
 
 /// How long the agent waits for a message when it checks its socket.
-const GLANCE: Duration = Duration::from_millis(20);
+const SHORT_READ_TIMEOUT: Duration = Duration::from_millis(20);
 
 /// The connection to a node.
 enum Link {
@@ -142,7 +142,7 @@ impl Agent {
     pub(crate) fn hello(&mut self) {
         let message = self.message();
         let full = self.full(message);
-        self.ask(&full);
+        self.request(&full);
     }
 
     fn full(&self, message: AgentToServer) -> AgentToServer {
@@ -179,9 +179,9 @@ impl Agent {
     }
 
     /// Sends a heartbeat.
-    pub(crate) fn beat(&mut self) {
+    pub(crate) fn send_heartbeat(&mut self) {
         let message = self.message();
-        self.ask(&message);
+        self.request(&message);
     }
 
     /// Reports another value of the label `conf`.
@@ -189,7 +189,7 @@ impl Agent {
         label.clone_into(&mut self.label);
         let message = self.message();
         let description = Some(self.description());
-        self.ask(&AgentToServer {
+        self.request(&AgentToServer {
             agent_description: description,
             ..message
         });
@@ -206,14 +206,14 @@ impl Agent {
             effective_config: Some(effective(&self.running)),
             ..message
         };
-        self.ask(&full);
+        self.request(&full);
     }
 
     /// Waits until the agent has received exactly this number of offers.
     pub(crate) fn offered(&mut self, times: usize) {
         eventually("an offer", SOON, || {
             if matches!(self.link, Link::Polls(_)) {
-                self.beat();
+                self.send_heartbeat();
             } else {
                 self.listen();
             }
@@ -236,14 +236,14 @@ impl Agent {
     }
 
     /// Sends a message and waits for the response.
-    pub(crate) fn ask(&mut self, message: &AgentToServer) {
+    pub(crate) fn request(&mut self, message: &AgentToServer) {
         let answers = match &mut self.link {
             Link::None => panic!("the agent is not connected"),
             Link::Polls(polls) => {
                 let body = message.encode_to_vec();
-                let (answer, repeated) = polls.ask(&body);
+                let (response, repeated) = polls.request(&body);
                 self.repeated += repeated;
-                vec![answer]
+                vec![response]
             }
             Link::Socket(socket) => {
                 let framed = [vec![0], message.encode_to_vec()].concat();
@@ -251,8 +251,8 @@ impl Agent {
                 vec![read(socket).expect("an answer")]
             }
         };
-        for answer in answers {
-            self.take(answer);
+        for response in answers {
+            self.take(response);
         }
     }
 
@@ -265,13 +265,13 @@ impl Agent {
             let set = socket.get_ref().set_read_timeout(Some(time));
             set.expect("a timeout");
         };
-        wait(socket, GLANCE);
-        let mut came = Vec::new();
+        wait(socket, SHORT_READ_TIMEOUT);
+        let mut arrived = Vec::new();
         while let Some(message) = read(socket) {
-            came.push(message);
+            arrived.push(message);
         }
         wait(socket, SOON);
-        for message in came {
+        for message in arrived {
             self.take(message);
         }
     }
@@ -306,28 +306,28 @@ impl Agent {
 
 impl Polls {
     /// Polls until there is a response. Like real agents, it repeats a rejected message unchanged.
-    fn ask(&self, body: &[u8]) -> (ServerToAgent, usize) {
+    fn request(&self, body: &[u8]) -> (ServerToAgent, usize) {
         let mut tries = 0;
-        let answer = eventually("an answer to a poll", SOON, || {
+        let response = eventually("an answer to a poll", SOON, || {
             tries += 1;
             let request = self.client.post(&self.url);
             let request = request.header("content-type", "application/x-protobuf");
             let request = request.body(body.to_vec());
             self.runtime.block_on(async {
-                let answer = request.send().await.ok()?;
-                if answer.status() != 200 {
+                let response = request.send().await.ok()?;
+                if response.status() != 200 {
                     assert_eq!(
-                        answer.status(),
+                        response.status(),
                         503,
                         "clients only repeat a message after this status"
                     );
                     return None;
                 }
-                answer.bytes().await.ok()
+                response.bytes().await.ok()
             })
         });
-        let answer = ServerToAgent::decode(answer).expect("a message of the server");
-        (answer, tries - 1)
+        let response = ServerToAgent::decode(response).expect("a message of the server");
+        (response, tries - 1)
     }
 }
 

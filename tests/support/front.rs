@@ -12,19 +12,19 @@ fn port_of(address: &str) -> &str {
 }
 
 /// Returns the addresses in the shipped configurations with the addresses that replace them.
-fn places(all: &Cluster) -> Vec<(String, String)> {
-    let mut places = Vec::new();
+fn replacements(all: &Cluster) -> Vec<(String, String)> {
+    let mut replacements = Vec::new();
     for slot in [1, 2, 3] {
         let admin = all.node(slot).admin_url.trim_start_matches("http://");
         let opamp = all.node(slot).opamp_addr.to_string();
-        places.push((format!("10.0.0.{slot}:4320"), opamp));
-        places.push((format!("10.0.0.{slot}:4321"), admin.to_owned()));
+        replacements.push((format!("10.0.0.{slot}:4320"), opamp));
+        replacements.push((format!("10.0.0.{slot}:4321"), admin.to_owned()));
     }
-    places
+    replacements
 }
 
-fn borrowed(places: &[(String, String)]) -> Vec<(&str, &str)> {
-    let pairs = places.iter();
+fn borrowed(replacements: &[(String, String)]) -> Vec<(&str, &str)> {
+    let pairs = replacements.iter();
     pairs
         .map(|(shipped, here)| (shipped.as_str(), here.as_str()))
         .collect()
@@ -38,7 +38,7 @@ pub(crate) fn nginx(all: &Cluster, dir: &Path) -> (Proxy, SocketAddr) {
     let listen = format!("listen 127.0.0.1:{port}");
     let certificate = "ssl_certificate     /etc/ampora/proxy/cert.pem;";
     let key = "ssl_certificate_key /etc/ampora/proxy/key.pem;";
-    let mut places = places(all);
+    let mut replacements = replacements(all);
     for (shipped, here) in [
         ("/run/nginx.pid", pid.as_str()),
         ("/var/log/nginx/error.log", "stderr"),
@@ -51,10 +51,10 @@ pub(crate) fn nginx(all: &Cluster, dir: &Path) -> (Proxy, SocketAddr) {
         // requests to an IP address come from agents
         ("agents.example.com", "agents.example.com _"),
     ] {
-        places.push((shipped.to_owned(), here.to_owned()));
+        replacements.push((shipped.to_owned(), here.to_owned()));
     }
     let name = "nginx-cluster.conf";
-    proxy::write(dir, name, &borrowed(&places));
+    proxy::write(dir, name, &borrowed(&replacements));
     let file = dir.join(name).display().to_string();
     let args = ["-p", ".", "-c", &file, "-g", "daemon off;"];
     let running = proxy::run(dir, "nginx", &args, &[port]);
@@ -66,7 +66,7 @@ pub(crate) fn haproxy(all: &Cluster, dir: &Path) -> (Proxy, SocketAddr) {
     proxy::install();
     let (agents, operators) = (free_port(), free_port());
     let tls = " ssl crt /etc/ampora/proxy/both.pem alpn h2,http/1.1 ssl-min-ver TLSv1.2";
-    let mut places = vec![
+    let mut replacements = vec![
         (tls.to_owned(), String::new()),
         ("maxconn 30000".to_owned(), "maxconn 256".to_owned()),
         ("bind :443".to_owned(), format!("bind 127.0.0.1:{agents}")),
@@ -79,12 +79,12 @@ pub(crate) fn haproxy(all: &Cluster, dir: &Path) -> (Proxy, SocketAddr) {
         let shipped = format!("10.0.0.{slot}:4320 check port 4321");
         let opamp = all.node(slot).opamp_addr;
         let admin = port_of(&all.node(slot).admin_url);
-        places.push((shipped, format!("{opamp} check port {admin}")));
+        replacements.push((shipped, format!("{opamp} check port {admin}")));
     }
     let opamp = |(shipped, _): &(String, String)| shipped.ends_with(":4321");
-    places.extend(self::places(all).into_iter().filter(opamp));
+    replacements.extend(self::replacements(all).into_iter().filter(opamp));
     let name = "haproxy-cluster.cfg";
-    proxy::write(dir, name, &borrowed(&places));
+    proxy::write(dir, name, &borrowed(&replacements));
     let file = dir.join(name).display().to_string();
     let args = ["-db", "-f", &file];
     let running = proxy::run(dir, "haproxy", &args, &[agents, operators]);

@@ -20,19 +20,19 @@ use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::watch;
 
 /// A direction between two nodes: sender and receiver.
-type Way = (u64, u64);
+type Direction = (u64, u64);
 
 /// The current interruptions.
 #[derive(Default)]
 struct Cuts {
     /// Directions in which no data is delivered.
-    ways: BTreeSet<Way>,
+    ways: BTreeSet<Direction>,
     /// Connections on which no data is delivered in either direction, by the node that opened them and its peer.
-    connections: BTreeSet<Way>,
+    connections: BTreeSet<Direction>,
 }
 
 impl Cuts {
-    fn hold(&self, way: Way, made: Way) -> bool {
+    fn hold(&self, way: Direction, made: Direction) -> bool {
         self.ways.contains(&way) || self.connections.contains(&made)
     }
 }
@@ -41,11 +41,11 @@ impl Cuts {
 const PIECE: usize = 16 * 1024;
 
 /// Attempts to find the process that opened a connection.
-const LOOKS_FOR_OWNER: usize = 20;
+const OWNER_LOOKUP_ATTEMPTS: usize = 20;
 
 /// Relays in front of the peer listeners of some nodes.
 pub(crate) struct Net {
-    routes: Arc<BTreeMap<u64, Route>>,
+    routes: Arc<BTreeMap<u64, RelayRoute>>,
     cuts: watch::Sender<Cuts>,
     // must be dropped last, because it runs the relays
     _runtime: Runtime,
@@ -53,7 +53,7 @@ pub(crate) struct Net {
 
 /// The actual address of a node's peer listener, and the address of the relay that it advertises.
 #[derive(Clone, Copy, Debug)]
-struct Route {
+struct RelayRoute {
     real: SocketAddr,
     told: SocketAddr,
 }
@@ -72,7 +72,7 @@ impl Net {
             let relay = TcpListener::bind("127.0.0.1:0").expect("an address");
             // bind briefly to find a free port at the address of this node
             let held = TcpListener::bind(format!("127.0.0.{node}:0")).expect("an address");
-            let route = Route {
+            let route = RelayRoute {
                 real: held.local_addr().expect("an address"),
                 told: relay.local_addr().expect("an address"),
             };
@@ -126,7 +126,7 @@ impl Net {
 async fn relay(
     node: u64,
     listener: TcpListener,
-    routes: Arc<BTreeMap<u64, Route>>,
+    routes: Arc<BTreeMap<u64, RelayRoute>>,
     cuts: watch::Receiver<Cuts>,
 ) -> io::Result<()> {
     listener.set_nonblocking(true)?;
@@ -136,7 +136,7 @@ async fn relay(
         let (routes, cuts) = (routes.clone(), cuts.clone());
         Handle::current().spawn(async move {
             let asking = routes.clone();
-            let found = tokio::task::spawn_blocking(move || found(dialer, &asking));
+            let found = tokio::task::spawn_blocking(move || find_owner(dialer, &asking));
             // connections that no node has opened are never interrupted
             let from = found.await.ok().flatten().unwrap_or(0);
             let Ok(far) = TcpStream::connect(routes[&node].real).await else {
@@ -154,8 +154,8 @@ async fn relay(
 
 /// Forwards data, and the end of the stream, while the direction is not interrupted.
 async fn pass(
-    way: Way,
-    made: Way,
+    way: Direction,
+    made: Direction,
     mut cuts: watch::Receiver<Cuts>,
     mut from: OwnedReadHalf,
     mut to: OwnedWriteHalf,
@@ -175,8 +175,8 @@ async fn pass(
 
 /// Calls [`owner`] repeatedly, because the kernel's list of sockets may be incomplete while sockets are opened and
 /// closed.
-fn found(dialer: SocketAddr, routes: &BTreeMap<u64, Route>) -> Option<u64> {
-    for _ in 0..LOOKS_FOR_OWNER {
+fn find_owner(dialer: SocketAddr, routes: &BTreeMap<u64, RelayRoute>) -> Option<u64> {
+    for _ in 0..OWNER_LOOKUP_ATTEMPTS {
         if let Some(node) = owner(dialer, routes) {
             return Some(node);
         }
@@ -186,7 +186,7 @@ fn found(dialer: SocketAddr, routes: &BTreeMap<u64, Route>) -> Option<u64> {
 }
 
 /// Returns the node whose process has opened a connection from this address.
-fn owner(dialer: SocketAddr, routes: &BTreeMap<u64, Route>) -> Option<u64> {
+fn owner(dialer: SocketAddr, routes: &BTreeMap<u64, RelayRoute>) -> Option<u64> {
     let inode = inode(dialer)?;
     let socket = format!("socket:[{inode}]");
     let processes = fs::read_dir("/proc").ok()?.flatten();
@@ -194,7 +194,7 @@ fn owner(dialer: SocketAddr, routes: &BTreeMap<u64, Route>) -> Option<u64> {
         let Ok(words) = fs::read_to_string(process.join("cmdline")) else {
             continue;
         };
-        let is = |route: &Route| words.contains(&format!("peer.listen={}\0", route.real));
+        let is = |route: &RelayRoute| words.contains(&format!("peer.listen={}\0", route.real));
         let Some((node, _)) = routes.iter().find(|(_, route)| is(route)) else {
             continue;
         };

@@ -24,7 +24,7 @@ const START_WITHIN: Duration = Duration::from_secs(60);
 /// Time limit for a shutdown: the default of `node.drain_seconds` and a margin.
 const STOP_WITHIN: Duration = Duration::from_secs(45);
 /// Interval between checks of a condition.
-const LOOK: Duration = Duration::from_millis(20);
+const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A running node. Dropping it kills the process.
 pub(crate) struct Node {
@@ -70,12 +70,12 @@ pub(crate) fn eventually<T>(
     within: Duration,
     mut look: impl FnMut() -> Option<T>,
 ) -> T {
-    let looks = within.as_millis() / LOOK.as_millis();
-    for _ in 0..looks {
+    let checks = within.as_millis() / CHECK_INTERVAL.as_millis();
+    for _ in 0..checks {
         if let Some(found) = look() {
             return found;
         }
-        thread::park_timeout(LOOK);
+        thread::park_timeout(CHECK_INTERVAL);
     }
     panic!("{what}: not reached within {} s", within.as_secs());
 }

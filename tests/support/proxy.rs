@@ -71,8 +71,8 @@ pub(crate) fn run(dir: &Path, program: &str, args: &[&str], ports: &[u16]) -> Pr
     for port in ports {
         eventually("the proxy accepts connections", START_WITHIN, || {
             if let Some(status) = proxy.0.try_wait().expect("a child") {
-                let said = fs::read_to_string(dir.join("proxy.log")).unwrap_or_default();
-                panic!("{program} ended with {status}: {said}");
+                let printed = fs::read_to_string(dir.join("proxy.log")).unwrap_or_default();
+                panic!("{program} ended with {status}: {printed}");
             }
             TcpStream::connect(("127.0.0.1", *port)).ok()
         });

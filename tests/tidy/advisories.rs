@@ -11,17 +11,17 @@ fn check(fetch: u8, check: u8) -> (bool, String) {
         .env("BASH_FUNC_deny%%", deny)
         .output()
         .expect("runs");
-    let said = [ran.stdout, ran.stderr].concat();
-    let said = String::from_utf8_lossy(&said).into_owned();
-    (ran.status.success(), said)
+    let printed = [ran.stdout, ran.stderr].concat();
+    let printed = String::from_utf8_lossy(&printed).into_owned();
+    (ran.status.success(), printed)
 }
 
 #[test]
 fn a_check_without_its_database_reports_that_it_did_not_run() {
-    let (passed, said) = check(1, 1);
-    assert!(passed && said.contains("were NOT checked"), "{said}");
-    let (passed, said) = check(0, 0);
-    assert!(passed && said.contains("were checked"), "{said}");
-    let (passed, said) = check(0, 1);
-    assert!(!passed && !said.contains("checked"), "{said}");
+    let (passed, printed) = check(1, 1);
+    assert!(passed && printed.contains("were NOT checked"), "{printed}");
+    let (passed, printed) = check(0, 0);
+    assert!(passed && printed.contains("were checked"), "{printed}");
+    let (passed, printed) = check(0, 1);
+    assert!(!passed && !printed.contains("checked"), "{printed}");
 }

@@ -10,7 +10,7 @@ const RULES: &str = "deploy/prometheus/";
 
 /// Returns words in the rules that look like a metric of Ampora but are unknown. Recorded series are no problem,
 /// because their names contain colons.
-pub(crate) fn of_no_metric(tree: &Tree) -> Vec<String> {
+pub(crate) fn on_unknown_metrics(tree: &Tree) -> Vec<String> {
     let named = |path: &str| tree.files.iter().find(|file| file.path == path);
     let names = named(NAMES).and_then(|file| file.text.as_deref());
     let Some(names) = names else {
@@ -41,7 +41,7 @@ fn an_alert_on_an_unknown_metric_is_found() {
         ),
     ]);
     assert_eq!(
-        of_no_metric(&tree),
+        on_unknown_metrics(&tree),
         ["deploy/prometheus/a.yml: ampora_agent"]
     );
 }

@@ -38,7 +38,7 @@ pub(crate) fn product_of(code: &str) -> &str {
 /// Returns the lines, starting at 1, that contain a path such as `tokio::spawn` as a complete name.
 pub(crate) fn lines_with(code: &str, path: &str) -> Vec<usize> {
     let is_name = |c: Option<char>| c.is_some_and(|c| c.is_alphanumeric() || c == '_');
-    let stands = |line: &str| {
+    let contains_word = |line: &str| {
         line.match_indices(path).any(|(at, found)| {
             let before = line[..at].chars().next_back();
             let after = line[at + found.len()..].chars().next();
@@ -48,7 +48,7 @@ pub(crate) fn lines_with(code: &str, path: &str) -> Vec<usize> {
     };
     let numbered = code.lines().enumerate();
     numbered
-        .filter(|(_, line)| stands(line))
+        .filter(|(_, line)| contains_word(line))
         .map(|(index, _)| index + 1)
         .collect()
 }

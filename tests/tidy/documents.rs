@@ -19,7 +19,7 @@ const CHANGELOG_PARTS: [&str; 3] = [
 /// Most lines of a decision.
 const DECISION_LINES_MAX: usize = 80;
 
-pub(crate) fn misshapen_decisions(tree: &Tree) -> Vec<String> {
+pub(crate) fn malformed_decisions(tree: &Tree) -> Vec<String> {
     let mut found = Vec::new();
     for (path, text) in tree.texts(|path| path.starts_with("docs/adr/")) {
         let name = path.trim_start_matches("docs/adr/");
@@ -59,7 +59,7 @@ fn is_dated(name: &str) -> bool {
         && slug.chars().all(is_slug)
 }
 
-pub(crate) fn misshapen_changelog(tree: &Tree) -> Vec<String> {
+pub(crate) fn malformed_changelog(tree: &Tree) -> Vec<String> {
     let Some((path, text)) = tree.texts(|path| path == "CHANGELOG.md").next() else {
         return vec!["CHANGELOG.md is missing".to_owned()];
     };
@@ -130,7 +130,7 @@ fn malformed_decisions_are_found() {
     let good = DECISION_PARTS.join("\n\n");
     let swapped = "## Decision\n## Context\n## Consequences\n## Alternatives\n## Log\n";
     let long = format!("{good}{}", "\n".repeat(DECISION_LINES_MAX));
-    let tree = |path: &str, text: &str| misshapen_decisions(&Tree::of(&[(path, text)])).len();
+    let tree = |path: &str, text: &str| malformed_decisions(&Tree::of(&[(path, text)])).len();
     assert_eq!(tree("docs/adr/2026-11-24-a-choice.md", &good), 0);
     assert_eq!(tree("docs/adr/2026-11-24-a-choice.md", swapped), 1);
     assert_eq!(tree("docs/adr/2026-11-24-a-choice.md", &long), 1);
@@ -146,7 +146,7 @@ fn malformed_decisions_are_found() {
 
 #[test]
 fn a_malformed_changelog_is_found() {
-    let lines = |text: &str| misshapen_changelog(&Tree::of(&[("CHANGELOG.md", text)])).len();
+    let lines = |text: &str| malformed_changelog(&Tree::of(&[("CHANGELOG.md", text)])).len();
     assert_eq!(
         lines(
             "## 1\n### Safety and performance\n- a\n### Internals\n- b\n## 0\n### Features\n- c\n"
@@ -157,7 +157,7 @@ fn a_malformed_changelog_is_found() {
     assert_eq!(lines("## 1\n### Fixes\n"), 1);
     assert_eq!(lines("## 1\n- stray\n"), 1);
     assert_eq!(
-        misshapen_changelog(&Tree::default()),
+        malformed_changelog(&Tree::default()),
         ["CHANGELOG.md is missing"]
     );
 }

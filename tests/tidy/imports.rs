@@ -126,7 +126,7 @@ const RULES: &[Rule] = &[
     },
 ];
 
-pub(crate) fn out_of_place(tree: &Tree) -> Vec<String> {
+pub(crate) fn misplaced(tree: &Tree) -> Vec<String> {
     let mut found = Vec::new();
     for (path, text) in tree.rust() {
         let code = code_of(text);
@@ -210,12 +210,12 @@ fn each_rule_detects_violations_and_accepts_allowed_files() {
     assert_eq!(violations.len(), RULES.len(), "one violation for each rule");
     for (path, code, allowed) in violations {
         assert_eq!(
-            out_of_place(&Tree::of(&[(path, code)])).len(),
+            misplaced(&Tree::of(&[(path, code)])).len(),
             1,
             "{path}: {code}"
         );
         assert_eq!(
-            out_of_place(&Tree::of(&[(allowed, code)])),
+            misplaced(&Tree::of(&[(allowed, code)])),
             [""; 0],
             "{allowed}: {code}"
         );
@@ -225,9 +225,9 @@ fn each_rule_detects_violations_and_accepts_allowed_files() {
 #[test]
 fn unit_tests_may_read_clocks() {
     let text = "fn a() {}\n#[cfg(test)]\nmod tests {\n    Instant::now();\n}\n";
-    assert!(out_of_place(&Tree::of(&[("src/a.rs", text)])).is_empty());
+    assert!(misplaced(&Tree::of(&[("src/a.rs", text)])).is_empty());
     assert_eq!(
-        out_of_place(&Tree::of(&[("src/a.rs", "Instant::now();")])).len(),
+        misplaced(&Tree::of(&[("src/a.rs", "Instant::now();")])).len(),
         1
     );
 }

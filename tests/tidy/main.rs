@@ -29,11 +29,11 @@ const CHECKS: &[(&str, Check)] = &[
     ("source files stay short", files::too_long),
     ("files stay small", files::too_large),
     ("modules have descriptive names", files::with_empty_names),
-    ("modules use only allowed imports", imports::out_of_place),
+    ("modules use only allowed imports", imports::misplaced),
     ("modules import in one direction", layers::violations),
     (
         "crates have only allowed dependencies",
-        manifests::out_of_rule,
+        manifests::rule_violations,
     ),
     (
         "pinned dependencies have exact versions",
@@ -47,14 +47,14 @@ const CHECKS: &[(&str, Check)] = &[
     ),
     (
         "decisions have the required format",
-        documents::misshapen_decisions,
+        documents::malformed_decisions,
     ),
     (
         "the changelog has the required format",
-        documents::misshapen_changelog,
+        documents::malformed_changelog,
     ),
     ("links between documents work", documents::dead_links),
-    ("alerts use existing metrics", alerts::of_no_metric),
+    ("alerts use existing metrics", alerts::on_unknown_metrics),
 ];
 
 #[test]

@@ -70,14 +70,14 @@ fn dependencies(manifest: &str) -> Vec<Dependency<'_>> {
     found
 }
 
-pub(crate) fn out_of_rule(tree: &Tree) -> Vec<String> {
+pub(crate) fn rule_violations(tree: &Tree) -> Vec<String> {
     let mut found = Vec::new();
     for (path, text) in tree.texts(|path| path.ends_with("Cargo.toml")) {
-        let room = path.trim_end_matches("Cargo.toml").trim_end_matches('/');
+        let crate_dir = path.trim_end_matches("Cargo.toml").trim_end_matches('/');
         for dependency in dependencies(text) {
             let name = dependency.name;
             for (of, names, why) in FORBIDDEN {
-                if *of == room && names.contains(&name) {
+                if *of == crate_dir && names.contains(&name) {
                     found.push(format!("{path} depends on {name}: {why}"));
                 }
             }
@@ -133,7 +133,7 @@ pub(crate) fn floating(tree: &Tree) -> Vec<String> {
 fn forbidden_dependencies_and_separate_versions_are_found() {
     let bad = "[package]\nname = \"x\"\n[dependencies]\nampora-proto.workspace = true\nserde = \"1\"\n\
                hex = { workspace = true }\n[dev-dependencies]\nprost = { workspace = true }\n";
-    let found = out_of_rule(&Tree::of(&[("raft/Cargo.toml", bad)]));
+    let found = rule_violations(&Tree::of(&[("raft/Cargo.toml", bad)]));
     assert_eq!(
         found,
         [
@@ -158,7 +158,7 @@ fn enabled_mutants_are_found() {
 #[test]
 fn separate_workspaces_may_have_their_own_versions() {
     let own = "[workspace]\n[dependencies]\nserde = \"1\"\n";
-    let found = |path: &str| out_of_rule(&Tree::of(&[(path, own)])).len();
+    let found = |path: &str| rule_violations(&Tree::of(&[(path, own)])).len();
     assert_eq!(found("tests/x/Cargo.toml"), 0);
     assert_eq!(found("Cargo.toml"), 1);
 }

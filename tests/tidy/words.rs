@@ -30,7 +30,7 @@ const FOREIGN: [&str; 12] = [
 ];
 
 /// This suite, and generated test inputs.
-const SPARED: [&str; 2] = ["tests/tidy/", "tests/fuzz/corpus/"];
+const EXEMPT: [&str; 2] = ["tests/tidy/", "tests/fuzz/corpus/"];
 
 pub(crate) fn unfinished(tree: &Tree) -> Vec<String> {
     lines_with_any(tree, &UNFINISHED, str::to_owned)
@@ -42,11 +42,14 @@ pub(crate) fn foreign(tree: &Tree) -> Vec<String> {
 
 fn lines_with_any(tree: &Tree, words: &[&str], fold: fn(&str) -> String) -> Vec<String> {
     let mut found = Vec::new();
-    let is_spared = |path: &str| SPARED.iter().any(|spared| path.starts_with(spared));
-    for (path, text) in tree.texts(|path| !is_spared(path) && !path.ends_with(".sum")) {
+    let is_exempt = |path: &str| EXEMPT.iter().any(|spared| path.starts_with(spared));
+    for (path, text) in tree.texts(|path| !is_exempt(path) && !path.ends_with(".sum")) {
         for (index, line) in text.lines().enumerate() {
             let folded = fold(line);
-            for word in words.iter().filter(|word| stands(&folded, &fold(word))) {
+            for word in words
+                .iter()
+                .filter(|word| contains_word(&folded, &fold(word)))
+            {
                 found.push(format!("{path}:{}: `{word}`", index + 1));
             }
         }
@@ -55,7 +58,7 @@ fn lines_with_any(tree: &Tree, words: &[&str], fold: fn(&str) -> String) -> Vec<
 }
 
 /// Returns whether a line contains a word that is not part of a longer one.
-fn stands(line: &str, word: &str) -> bool {
+fn contains_word(line: &str, word: &str) -> bool {
     let is_name = |c: Option<char>| c.is_some_and(char::is_alphanumeric);
     line.match_indices(word).any(|(at, found)| {
         let before = line[..at].chars().next_back();

@@ -10,7 +10,7 @@ use crate::testbed::{SOON, Testbed};
 use crate::wait::{Stopwatch, seconds, until};
 
 /// Number of agents of the killed node that must restart.
-const ASKED: usize = 20;
+const RESTARTED_AGENTS: usize = 20;
 
 /// How often the leader is killed.
 const LEADERS: usize = 3;
@@ -39,9 +39,9 @@ pub(crate) async fn owner(testbed: &mut Testbed) -> anyhow::Result<()> {
     let took = began.elapsed();
     let mut ids = Vec::new();
     for uid in &moved {
-        let answer = dispatches::restart(&testbed.operator, other, uid).await;
-        ensure!(answer.is_success(), "{answer:?}");
-        let id = answer.body["id"].as_str().context("an id")?;
+        let response = dispatches::restart(&testbed.operator, other, uid).await;
+        ensure!(response.is_success(), "{response:?}");
+        let id = response.body["id"].as_str().context("an id")?;
         ids.push(id.to_owned());
     }
     until("finished restarts", SOON, async || {
@@ -50,8 +50,8 @@ pub(crate) async fn owner(testbed: &mut Testbed) -> anyhow::Result<()> {
     })
     .await?;
     let again = testbed.total(|crowd| crowd.restarts) - restarts;
-    testbed.report.aimed(
-        &format!("kill -9 of a follower that owns {owned} agents: time until the other nodes own all of them; time until {ASKED} of them have carried out a restart"),
+    testbed.report.add_with_target(
+        &format!("kill -9 of a follower that owns {owned} agents: time until the other nodes own all of them; time until {RESTARTED_AGENTS} of them have carried out a restart"),
         &format!("{}; {} ({again})", seconds(took), seconds(began.elapsed())),
         "reconnect time + 1 s",
         took <= RECONNECT + Duration::from_secs(1),
@@ -74,7 +74,7 @@ async fn some_of(testbed: &Testbed, ask: u64, owner: u64) -> anyhow::Result<Vec<
     let items = page["items"].as_array().context("a page of agents")?;
     let theirs = items.iter().filter(|item| item["owner_node"] == owner);
     let uids = theirs.filter_map(|item| item["instance_uid"].as_str().map(str::to_owned));
-    Ok(uids.take(ASKED).collect())
+    Ok(uids.take(RESTARTED_AGENTS).collect())
 }
 
 fn not_disconnected(testbed: &mut Testbed, when: &str, disconnected: u64, stale: u64) {
@@ -100,8 +100,8 @@ pub(crate) async fn leaders(testbed: &mut Testbed) -> anyhow::Result<()> {
         let began = Stopwatch::now();
         let group = format!("killed-{turn}");
         until("a write", SOON, async || {
-            let answer = testbed.operator.write(other, &group).await;
-            answer.is_success().then_some(())
+            let response = testbed.operator.write(other, &group).await;
+            response.is_success().then_some(())
         })
         .await?;
         writes.push(began.elapsed());
@@ -118,7 +118,7 @@ pub(crate) async fn leaders(testbed: &mut Testbed) -> anyhow::Result<()> {
         times.join(", ")
     };
     let reached = writes.iter().all(|took| *took <= Duration::from_secs(2));
-    testbed.report.aimed(
+    testbed.report.add_with_target(
         "kill -9 of the leader: time until another node accepts a write; time until the other nodes own its agents",
         &format!("{}; {}", words(&writes), words(&owned)),
         "write ≤ 2 s",

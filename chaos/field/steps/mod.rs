@@ -19,7 +19,7 @@ pub(crate) async fn all(testbed: &mut Testbed) -> anyhow::Result<()> {
     );
     note("the fleet without agents");
     quiet::log(testbed, "no agents").await?;
-    let took = testbed.crowd_comes().await?;
+    let took = testbed.connect_crowd().await?;
     let (agents, rate) = (testbed.agents(), testbed.arguments.rate);
     testbed.report.figure(
         &format!(

@@ -20,7 +20,7 @@ const LENGTH: Duration = Duration::from_secs(20);
 const AROUND: Duration = Duration::from_secs(5);
 
 /// Target for the 99th percentile.
-const AIM_MS: f64 = 50.0;
+const TARGET_MS: f64 = 50.0;
 
 /// Requests a hundred restarts per second, through all nodes in turn.
 pub(crate) async fn hundred_a_second(testbed: &mut Testbed) -> anyhow::Result<()> {
@@ -32,7 +32,7 @@ pub(crate) async fn hundred_a_second(testbed: &mut Testbed) -> anyhow::Result<()
     let asked = pace.stop().await?;
     let ends = dispatches::ends(&testbed.operator, 1, &asked.accepted).await;
     let ages = Ages::until_now(&testbed.operator, &slots).await;
-    said(testbed, "100 restarts per second", &ages.since(&before));
+    report_latency(testbed, "100 restarts per second", &ages.since(&before));
     counted(testbed, "100 restarts per second", &asked, &ends).await
 }
 
@@ -65,21 +65,21 @@ pub(crate) async fn learner(testbed: &mut Testbed) -> anyhow::Result<()> {
         "a fourth node joins during 100 restarts per second: time until it is ready; time until it is an up-to-date learner",
         &format!("{}; {}", seconds(serves), seconds(took)),
     );
-    said(testbed, "before it joins", &before.since(&first));
-    said(testbed, "while it joins", &joined.since(&before));
-    said(testbed, "after it has joined", &last.since(&joined));
+    report_latency(testbed, "before it joins", &before.since(&first));
+    report_latency(testbed, "while it joins", &joined.since(&before));
+    report_latency(testbed, "after it has joined", &last.since(&joined));
     let ends = dispatches::ends(&testbed.operator, 4, &asked.accepted).await;
     counted(testbed, "while a fourth node joins", &asked, &ends).await?;
     testbed.one_cluster(SOON).await.map(drop)
 }
 
-fn said(testbed: &mut Testbed, when: &str, ages: &Ages) {
+fn report_latency(testbed: &mut Testbed, when: &str, ages: &Ages) {
     let (half, most) = (ages.quantile_ms(0.5), ages.quantile_ms(0.99));
-    testbed.report.aimed(
+    testbed.report.add_with_target(
         &format!("{when}: time from accepted to the socket, p50 and p99"),
         &format!("{half:.0} ms and {most:.0} ms of {:.0}", ages.count()),
         "p99 ≤ 50 ms",
-        most <= AIM_MS,
+        most <= TARGET_MS,
     );
 }
 
@@ -96,8 +96,8 @@ pub(crate) async fn counted(
         &format!("{when}: requested restarts; results with the time from accepted to confirmed"),
         &format!(
             "{}; {}, p50 {} ms, p99 {} ms",
-            asked.words(),
-            ends.words(),
+            asked.describe(),
+            ends.describe(),
             took(50),
             took(99)
         ),

@@ -10,8 +10,8 @@ use tokio::task::JoinSet;
 
 use crate::crowds::{self, WITNESS, WITNESSES};
 use crate::dispatches::{self, PacedRequests, percentile};
-use crate::lab::{self, Way};
-use crate::operator::Answer;
+use crate::lab::{self, Direction};
+use crate::operator::ApiResponse;
 use crate::report::note;
 use crate::steps::paces;
 use crate::testbed::{SOON, Testbed};
@@ -27,13 +27,13 @@ const BEFORE: Duration = Duration::from_secs(2);
 const LATE: usize = 5;
 
 /// The log message of a node whose lease has ended.
-const LAPSED: &str = "cannot renew the liveness lease without a quorum";
+const LEASE_LOST: &str = "cannot renew the liveness lease without a quorum";
 
 /// Interval between attempted writes.
 const BETWEEN_WRITES: Duration = Duration::from_millis(100);
 
 /// How long the old leader is observed after its lease has ended.
-const LAPSED_FOR: Duration = Duration::from_secs(5);
+const OBSERVE_AFTER_LEASE_LOSS: Duration = Duration::from_secs(5);
 
 /// The directions that are cut.
 #[derive(Clone, Copy)]
@@ -62,7 +62,7 @@ const CUTS: [Cut; 3] = [
 ];
 
 impl Cut {
-    fn ways(self, leader: u64, others: &[u64]) -> Vec<Way> {
+    fn directions(self, leader: u64, others: &[u64]) -> Vec<Direction> {
         let out = others.iter().map(|other| (leader, *other));
         let back = others.iter().map(|other| (*other, leader));
         let out = out.filter(|_| !self.sends);
@@ -97,22 +97,27 @@ async fn assign(testbed: &Testbed, slot: u64, text: &str) -> anyhow::Result<()> 
     let files = json!([{"name": "", "content_type": "text/yaml", "body": text}]);
     let form = json!({"files": files});
     let path = "/configurations/witness/versions";
-    let ask = |method, path, form| async move {
-        let answer = testbed.operator.ask(slot, method, path, Some(form)).await;
-        anyhow::ensure!(answer.is_success(), "{answer:?}");
-        Ok(answer.body)
+    let call_api = |method, path, form| async move {
+        let response = testbed
+            .operator
+            .request(slot, method, path, Some(form))
+            .await;
+        anyhow::ensure!(response.is_success(), "{response:?}");
+        Ok(response.body)
     };
-    let made = ask(Method::POST, path, &form).await?;
+    let made = call_api(Method::POST, path, &form).await?;
     let form = json!({
         "selector": WITNESS,
         "configuration": {"name": "witness", "version": made["version"]},
         "pace": "all-at-once",
     });
-    ask(Method::PUT, "/groups/witness", &form).await.map(drop)
+    call_api(Method::PUT, "/groups/witness", &form)
+        .await
+        .map(drop)
 }
 
 /// Returns the counters of the first small crowd of a node.
-fn witnessed(testbed: &Testbed, slot: u64) -> Counts {
+fn witness_counts(testbed: &Testbed, slot: u64) -> Counts {
     let mut theirs = testbed.witnesses.iter().filter(|(of, _)| *of == slot);
     let summary = theirs.next().map(|(_, crowd)| crowd.summary());
     summary.map_or(
@@ -137,31 +142,31 @@ async fn partition(testbed: &mut Testbed, turn: usize, cut: Cut) -> anyhow::Resu
     testbed.shown();
     let lost = testbed.total(|crowd| crowd.connections_lost);
     let renamed = testbed.total(|crowd| crowd.renamed);
-    let lapses = lapses(testbed, leader)?;
+    let lease_losses = lease_losses(testbed, leader)?;
     let slots = testbed.slots();
     let pace = PacedRequests::begin(&testbed.operator, &testbed.targets, &slots, PER_SECOND);
     tokio::time::sleep(BEFORE).await;
 
-    lab::cut(&cut.ways(leader, &others))?;
+    lab::cut(&cut.directions(leader, &others))?;
     let began = Stopwatch::now();
     written(testbed, cut, majority, turn, began).await?;
     let knows = until("the lease of the old leader ends", SOON, async || {
-        let now = self::lapses(testbed, leader).ok()?;
-        (now > lapses).then(|| began.elapsed())
+        let now = self::lease_losses(testbed, leader).ok()?;
+        (now > lease_losses).then(|| began.elapsed())
     })
     .await?;
     testbed.report.figure(
         &format!("{}: time until its lease has ended", cut.name),
         &seconds(knows),
     );
-    let late = meanwhile(testbed, turn, cut, leader, majority).await?;
+    let late = check_old_leader(testbed, turn, cut, leader, majority).await?;
 
     lab::heal()?;
     let healing = Stopwatch::now();
     let whole = testbed.one_cluster(SOON).await?;
     until("offers to the waiting agents", SOON, async || {
         let newcomers = testbed.witnesses.last()?.1.summary();
-        let theirs = witnessed(testbed, leader).offers;
+        let theirs = witness_counts(testbed, leader).offers;
         let all = newcomers.offers_applied >= LATE as u64 && theirs > late.offers;
         all.then_some(())
     })
@@ -199,8 +204,8 @@ async fn partition(testbed: &mut Testbed, turn: usize, cut: Cut) -> anyhow::Resu
     Ok(())
 }
 
-fn lapses(testbed: &Testbed, slot: u64) -> anyhow::Result<usize> {
-    Ok(testbed.node(slot)?.log().matches(LAPSED).count())
+fn lease_losses(testbed: &Testbed, slot: u64) -> anyhow::Result<usize> {
+    Ok(testbed.node(slot)?.log().matches(LEASE_LOST).count())
 }
 
 /// Measures how long it takes until the majority accepts one of the repeated writes, and reports the response to the
@@ -224,19 +229,19 @@ async fn written(
                 tries += 1;
                 calls.spawn(async move { (number, operator.write(majority, &group).await) });
             }
-            Some(Ok((number, answer))) = calls.join_next() => {
-                if answer.is_success() {
+            Some(Ok((number, response))) = calls.join_next() => {
+                if response.is_success() {
                     accepted.get_or_insert(began.elapsed());
                 }
                 if number == 0 {
-                    first = Some((answer, began.elapsed()));
+                    first = Some((response, began.elapsed()));
                 }
             }
         }
         anyhow::ensure!(began.elapsed() < SOON, "no write is accepted");
     }
     let took = accepted.context("a write")?;
-    testbed.report.aimed(
+    testbed.report.add_with_target(
         &format!("{}: time until the majority accepts a write", cut.name),
         &seconds(took),
         "≤ 2 s",
@@ -248,13 +253,13 @@ async fn written(
             "{}: response to a change that was requested at the moment of the cut",
             cut.name
         ),
-        &format!("{}, after {}", words(&first), seconds(after)),
+        &format!("{}, after {}", describe(&first), seconds(after)),
     );
     Ok(())
 }
 
 /// Checks how the old leader behaves after its lease has ended.
-async fn meanwhile(
+async fn check_old_leader(
     testbed: &mut Testbed,
     turn: usize,
     cut: Cut,
@@ -262,21 +267,21 @@ async fn meanwhile(
     majority: u64,
 ) -> anyhow::Result<Counts> {
     let other = testbed.others(leader);
-    let before = witnessed(testbed, leader);
+    let before = witness_counts(testbed, leader);
     let theirs: u64 = other
         .iter()
-        .map(|slot| witnessed(testbed, *slot).offers)
+        .map(|slot| witness_counts(testbed, *slot).offers)
         .sum();
     let late = crowds::witnesses(leader, LATE, 100 + turn as u64).await?;
     testbed.witnesses.push((leader, late));
     assign(testbed, majority, &format!("turn: {turn}\n")).await?;
     let refused = testbed.operator.write(leader, "never").await;
     let read = testbed.operator.get(leader, "/groups").await;
-    tokio::time::sleep(LAPSED_FOR).await;
-    let after = witnessed(testbed, leader);
+    tokio::time::sleep(OBSERVE_AFTER_LEASE_LOSS).await;
+    let after = witness_counts(testbed, leader);
     let now: u64 = other
         .iter()
-        .map(|slot| witnessed(testbed, *slot).offers)
+        .map(|slot| witness_counts(testbed, *slot).offers)
         .sum();
     let newcomers = testbed.witnesses.last().map(|(_, crowd)| crowd.summary());
     let newcomers = newcomers.context("the late agents")?;
@@ -286,14 +291,14 @@ async fn meanwhile(
             "{}: the old leader rejects a change; marks a read as stale",
             cut.name
         ),
-        &format!("{}; {is_stale}", words(&refused)),
+        &format!("{}; {is_stale}", describe(&refused)),
         "503, retryable, without effect; true",
         refused.status == 503 && refused.body["may_have_taken_effect"] == "no" && is_stale,
     );
     let replies = after.replies - before.replies;
     let offers = after.offers - before.offers + newcomers.offers_applied;
     testbed.report.must(
-        &format!("{}: in the {} s after its lease ended, the old leader acknowledged this many messages of {WITNESSES} agents, and of {LATE} new ones; offers to them; lost connections", cut.name, LAPSED_FOR.as_secs()),
+        &format!("{}: in the {} s after its lease ended, the old leader acknowledged this many messages of {WITNESSES} agents, and of {LATE} new ones; offers to them; lost connections", cut.name, OBSERVE_AFTER_LEASE_LOSS.as_secs()),
         &format!("{replies}, {}; {offers}; {}", newcomers.replies, after.lost - before.lost),
         "≥ 4 each, > 0; 0; 0",
         replies >= 4 * WITNESSES as u64 && newcomers.replies > 0 && offers == 0 && after.lost == before.lost,
@@ -311,9 +316,9 @@ async fn meanwhile(
     Ok(after)
 }
 
-fn words(answer: &Answer) -> String {
-    let text = |name: &str| answer.body[name].as_str().unwrap_or("nothing").to_owned();
-    format!("{} {} ({})", answer.status, text("code"), text("detail"))
+fn describe(response: &ApiResponse) -> String {
+    let text = |name: &str| response.body[name].as_str().unwrap_or("nothing").to_owned();
+    format!("{} {} ({})", response.status, text("code"), text("detail"))
 }
 
 /// Drops packets between all nodes at random.
@@ -324,12 +329,12 @@ pub(crate) async fn loss(testbed: &mut Testbed) -> anyhow::Result<()> {
     let pairs = slots
         .iter()
         .flat_map(|from| slots.iter().map(move |to| (*from, *to)));
-    let ways: Vec<Way> = pairs.filter(|(from, to)| from != to).collect();
+    let directions: Vec<Direction> = pairs.filter(|(from, to)| from != to).collect();
     testbed.shown();
     let term = testbed.operator.cluster(1).await.context("an answer")?.term;
     let lost = testbed.total(|crowd| crowd.connections_lost);
     let pace = PacedRequests::begin(&testbed.operator, &testbed.targets, &slots, PER_SECOND);
-    lab::lose_some(&ways)?;
+    lab::lose_some(&directions)?;
     let began = Stopwatch::now();
     let (mut writes, mut tries) = (0, 0);
     while began.elapsed() < length {

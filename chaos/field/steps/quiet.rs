@@ -38,8 +38,8 @@ impl Counters {
 /// Rows are written after the log, and the store reorganizes its files later. This is finished when all nodes
 /// together write fewer bytes between two checks. The number of checks is limited.
 const QUIET_BYTES: u64 = 4_000_000;
-const LOOKS: usize = 12;
-const BETWEEN_LOOKS: Duration = Duration::from_secs(5);
+const SAMPLES: usize = 12;
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Waits until everything that the connecting agents caused is written.
 pub(crate) async fn settled(testbed: &Testbed) -> anyhow::Result<()> {
@@ -52,13 +52,13 @@ pub(crate) async fn settled(testbed: &Testbed) -> anyhow::Result<()> {
     })
     .await?;
     let mut last = 0;
-    for _ in 0..LOOKS {
+    for _ in 0..SAMPLES {
         let written: u64 = Counters::now(testbed).await?.written.iter().sum();
         if written - last <= QUIET_BYTES {
             break;
         }
         last = written;
-        tokio::time::sleep(BETWEEN_LOOKS).await;
+        tokio::time::sleep(SAMPLE_INTERVAL).await;
     }
     Ok(())
 }

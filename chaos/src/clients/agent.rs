@@ -61,7 +61,7 @@ pub(super) async fn live(clients: Clients, number: usize, mut rng: Rng) {
         reporter: Reporter::new(uid),
     };
     loop {
-        life.tell(None);
+        life.publish_state(None);
         let pause = life.rng.millis(50, 1_500);
         tokio::time::sleep(pause).await;
         life.connect().await;
@@ -74,7 +74,7 @@ impl SimulatedAgent {
         self.clients.trace.note(&name, what);
     }
 
-    fn tell(&self, node: Option<NodeId>) {
+    fn publish_state(&self, node: Option<NodeId>) {
         let state = AgentState {
             uid: self.reporter.uid,
             node,
@@ -105,7 +105,7 @@ impl SimulatedAgent {
         if sender.try_send(incoming).is_err() {
             return;
         }
-        let hello = if self.rng.happens(500) {
+        let hello = if self.rng.chance(500) {
             self.reporter.everything()
         } else {
             self.reporter.heartbeat()
@@ -117,7 +117,7 @@ impl SimulatedAgent {
             "{} comes to n{}",
             self.reporter.uid, handle.node
         ));
-        self.tell(Some(handle.node));
+        self.publish_state(Some(handle.node));
         let mut silent = Duration::ZERO;
         loop {
             let pause = self.rng.millis(300, 2_500);
@@ -133,22 +133,22 @@ impl SimulatedAgent {
                             return;
                         }
                     }
-                    self.tell(Some(handle.node));
+                    self.publish_state(Some(handle.node));
                 }
                 Err(_elapsed) => {
                     silent += pause;
-                    if silent > TIMEOUT || self.rng.happens(4) {
+                    if silent > TIMEOUT || self.rng.chance(4) {
                         return;
                     }
-                    let said = if !self.clients.have_faults_ended() && self.rng.happens(150) {
-                        let said = self.reporter.turns();
+                    let outgoing = if !self.clients.have_faults_ended() && self.rng.chance(150) {
+                        let outgoing = self.reporter.toggle_health();
                         self.note(format_args!("turns: {:?}", self.reporter));
-                        said
+                        outgoing
                     } else {
                         self.reporter.heartbeat()
                     };
                     // the socket is only full if the node does not read it
-                    if say.try_send(said).is_err() && say.is_closed() {
+                    if say.try_send(outgoing).is_err() && say.is_closed() {
                         return;
                     }
                 }
@@ -164,7 +164,7 @@ impl SimulatedAgent {
         for act in acts(bytes) {
             self.clients.oracle.received(self.reporter.uid, &act);
         }
-        let mut said = Vec::new();
+        let mut outgoing = Vec::new();
         if let Some(new) = &message.agent_identification
             && let Ok(uid) = Uuid::from_slice(&new.new_instance_uid)
         {
@@ -178,14 +178,14 @@ impl SimulatedAgent {
                 body.windows(BAD.len())
                     .any(|window| window == BAD.as_bytes())
             });
-            said.extend(self.reporter.offered(offer.config_hash, fails));
+            outgoing.extend(self.reporter.offered(offer.config_hash, fails));
         }
         if message.command.is_some() {
-            said.extend(self.reporter.restarts());
+            outgoing.extend(self.reporter.restarts());
         }
         if message.flags & 1 != 0 {
-            said.push(self.reporter.everything());
+            outgoing.push(self.reporter.everything());
         }
-        said
+        outgoing
     }
 }

@@ -105,30 +105,30 @@ impl Operator {
         proposal: &Proposal,
     ) -> Result<Committed, ProposeError> {
         let (answer, answered) = oneshot::channel();
-        let ask = OperatorRequest::Propose {
+        let request = OperatorRequest::Propose {
             origin: origin.clone(),
-            proposal: Box::new(proposal.clone().asked("10.0.0.1".into())),
+            proposal: Box::new(proposal.clone().by_operator("10.0.0.1".into())),
             answer,
         };
-        self.incoming(ask)?;
+        self.incoming(request)?;
         match tokio::time::timeout(TIMEOUT, answered).await {
             Ok(Ok(answer)) => answer,
             Ok(Err(_)) | Err(_) => Err(ProposeError::OutcomeUnknown),
         }
     }
 
-    fn incoming(&mut self, ask: OperatorRequest) -> Result<(), ProposeError> {
-        let nobody = ProposeError::NotLeader { hint: None };
+    fn incoming(&mut self, request: OperatorRequest) -> Result<(), ProposeError> {
+        let no_leader = ProposeError::NotLeader { hint: None };
         let handles = self.clients.handles.clone();
-        let handle = self.rng.pick(&handles).ok_or(nobody.clone())?;
+        let handle = self.rng.pick(&handles).ok_or(no_leader.clone())?;
         let sender = handle
             .with(|process| process.requests.clone())
-            .ok_or(nobody.clone())?;
-        sender.try_send(ask).map_err(|_| nobody)
+            .ok_or(no_leader.clone())?;
+        sender.try_send(request).map_err(|_| no_leader)
     }
 
     /// Repeats a request with the same idempotency key until there is a response, for a limited number of attempts.
-    async fn ask(&mut self, proposal: Proposal) -> Option<Outcome> {
+    async fn request(&mut self, proposal: Proposal) -> Option<Outcome> {
         let origin = self.origin();
         for _ in 0..TRIES {
             match self.once(&origin, &proposal).await {
@@ -150,7 +150,7 @@ impl Operator {
 
     /// Creates a version that either works or fails everywhere, and assigns it to all agents.
     async fn change(&mut self, round: u64) {
-        let bad = self.rng.happens(300);
+        let bad = self.rng.chance(300);
         let text = format!(
             "round: {round}\nwhat: {}\n",
             if bad { BAD } else { "works" }
@@ -188,7 +188,7 @@ impl Operator {
             }],
             comment: "".into(),
         });
-        let Some(Outcome::Version { version, .. }) = self.ask(version).await else {
+        let Some(Outcome::Version { version, .. }) = self.request(version).await else {
             return;
         };
         self.clients.oracle.acked(Acked::Version(
@@ -207,7 +207,7 @@ impl Operator {
             },
             pace: Some(Pace::SlowStart),
         });
-        if let Some(Outcome::Group { group, .. }) = self.ask(group).await {
+        if let Some(Outcome::Group { group, .. }) = self.request(group).await {
             self.clients
                 .oracle
                 .acked(Acked::Group(group.name.clone(), group.revision));
@@ -240,7 +240,7 @@ impl Operator {
                 data: format!("message {round}").into_bytes(),
             },
         };
-        let target = if self.rng.happens(200) {
+        let target = if self.rng.chance(200) {
             Target::Selector(Selector::everyone())
         } else {
             Target::Agent(self.any_agent())
@@ -251,7 +251,7 @@ impl Operator {
             requires: 0,
             expires_in_ms: self.rng.between(2_000, 20_000),
         });
-        if let Some(Outcome::Dispatch(dispatch)) = self.ask(dispatch).await {
+        if let Some(Outcome::Dispatch(dispatch)) = self.request(dispatch).await {
             self.clients.oracle.acked(Acked::Dispatch(dispatch.id));
         }
     }
@@ -269,7 +269,7 @@ impl Operator {
         let Some((revision, _)) = self.read(register).await else {
             return;
         };
-        if self.rng.happens(500) {
+        if self.rng.chance(500) {
             self.write(register, revision).await;
         }
     }
@@ -305,7 +305,7 @@ impl Operator {
             assign: Assign::Keep,
             pace: None,
         });
-        let outcome = self.ask(put).await;
+        let outcome = self.request(put).await;
         let ended_us = self.clients.trace.now_us();
         let (op, revision, value) = match outcome {
             Some(Outcome::Group { group, .. }) => {

@@ -123,7 +123,7 @@ impl Reporter {
     }
 
     /// Changes the health and reports it.
-    pub(super) fn turns(&mut self) -> Bytes {
+    pub(super) fn toggle_health(&mut self) -> Bytes {
         self.round += 1;
         self.healthy = !self.healthy;
         let message = wire::AgentToServer {
@@ -137,13 +137,13 @@ impl Reporter {
     pub(super) fn restarts(&mut self) -> Vec<Bytes> {
         self.started_ns += 1;
         self.healthy = true;
-        vec![self.turns(), self.turns()]
+        vec![self.toggle_health(), self.toggle_health()]
     }
 
     /// Reports the result of an offered configuration.
     pub(super) fn offered(&mut self, hash: Bytes, fails: bool) -> Vec<Bytes> {
         self.applied = hash;
-        let mut said = Vec::new();
+        let mut outgoing = Vec::new();
         let end = if fails {
             wire::RemoteConfigStatuses::Failed
         } else {
@@ -155,8 +155,8 @@ impl Reporter {
                 remote_config_status: Some(self.config_status()),
                 ..self.message()
             };
-            said.push(framed(&message));
+            outgoing.push(framed(&message));
         }
-        said
+        outgoing
     }
 }

@@ -13,17 +13,17 @@ use crate::rng::Rng;
 const ROWS_PERIOD: Duration = Duration::from_millis(100);
 
 /// Runs flushes with simulated disk latency, which is high while the disk stalls. Never returns.
-pub(super) async fn flush(turns: ManualFlusher, mut rng: Rng, stalls: Arc<AtomicBool>) {
+pub(super) async fn flush(toggle_health: ManualFlusher, mut rng: Rng, stalls: Arc<AtomicBool>) {
     loop {
         let takes = if stalls.load(Ordering::Relaxed) {
             rng.millis(100, 900)
-        } else if rng.happens(5) {
+        } else if rng.chance(5) {
             rng.millis(20, 300)
         } else {
             rng.millis(1, 6)
         };
         tokio::time::sleep(takes).await;
-        turns.take();
+        toggle_health.take();
     }
 }
 

@@ -55,7 +55,7 @@ pub(super) async fn prepare_disk(environment: &mut Environment) -> io::Result<()
 
 /// Starts a second process from a copy of a running node's disk. In half of the runs, a firewall hides the original.
 pub async fn start_copy(mut environment: Environment) {
-    let is_hidden = environment.rng.happens(500);
+    let is_hidden = environment.rng.chance(500);
     let probe = if is_hidden {
         Err(ErrorKind::TimedOut)
     } else {

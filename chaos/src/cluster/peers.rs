@@ -23,8 +23,8 @@ pub(super) async fn drive(
                 };
                 let (consensus, network) = (consensus.clone(), network.clone());
                 tasks.spawn(async move {
-                    let answer = consensus.handle(packet.from, request).await;
-                    if let Ok(bytes) = codec::encode(ENVELOPE, &answer) {
+                    let response = consensus.handle(packet.from, request).await;
+                    if let Ok(bytes) = codec::encode(ENVELOPE, &response) {
                         network.send(Packet {
                             from: packet.to,
                             to: packet.from,

@@ -174,7 +174,7 @@ async fn log(
         tasks.clone(),
     ));
     let (requests, asked) = mpsc::channel(CALLS_MAX);
-    tasks.spawn(answer(asked, consensus.clone(), tasks.clone()));
+    tasks.spawn(serve_operators(asked, consensus.clone(), tasks.clone()));
     environment.handle.with(|process| {
         process.consensus = Some(consensus.clone());
         process.requests = Some(requests);
@@ -192,14 +192,14 @@ async fn log(
 /// Opens the store on the simulated disk.
 fn store(environment: &mut Environment, tasks: &Tasks) -> anyhow::Result<(Log, Arc<ObservedRows>)> {
     let kv: Arc<dyn Kv> = Arc::new(environment.disk.clone());
-    let (flusher, turns) = Flusher::manual(kv.clone());
+    let (flusher, toggle_health) = Flusher::manual(kv.clone());
     let (trace, name) = (environment.trace.clone(), environment.handle.name());
     let fatal = move |error: &std::io::Error| {
         trace.violation("disk", format_args!("{name}: {error}"));
     };
     let rows = Rows::manual(kv.clone(), flusher.clone(), None, Arc::new(fatal))?;
     let rng = Rng::new(environment.rng.number(), 1);
-    tasks.spawn(disk::flush(turns, rng, environment.stalls.clone()));
+    tasks.spawn(disk::flush(toggle_health, rng, environment.stalls.clone()));
     tasks.spawn(disk::write_rows(rows.clone()));
     environment
         .handle
@@ -297,7 +297,7 @@ fn entropy(rng: Rng) -> Entropy {
 async fn register(consensus: &Consensus, node: NodeId) -> Epoch {
     loop {
         if node == NodeId(1) && consensus.view().fleet.meta().lineage == 0 {
-            let found = Proposal::Found { lineage: 1 };
+            let found = Proposal::Initialize { lineage: 1 };
             drop(consensus.propose(origin::of_node(node), found).await);
         }
         let proposal = Proposal::RegisterNode(RegisterNode {
@@ -318,7 +318,11 @@ async fn register(consensus: &Consensus, node: NodeId) -> Epoch {
 }
 
 /// Handles requests of operators, each in a task of its own. Runs until the process ends.
-async fn answer(mut asked: mpsc::Receiver<OperatorRequest>, consensus: Consensus, tasks: Tasks) {
+async fn serve_operators(
+    mut asked: mpsc::Receiver<OperatorRequest>,
+    consensus: Consensus,
+    tasks: Tasks,
+) {
     while let Some(ask) = asked.recv().await {
         let consensus = consensus.clone();
         tasks.spawn(async move {

@@ -51,9 +51,9 @@ pub(super) async fn serve(
         let Some(payload) = received else {
             break CloseReason::Lost;
         };
-        let answer = socket.message(payload).await;
-        oracle.written(&server, incoming.uid, &answer.bytes);
-        if incoming.to_agent.send(answer.bytes).await.is_err() {
+        let response = socket.message(payload).await;
+        oracle.written(&server, incoming.uid, &response.bytes);
+        if incoming.to_agent.send(response.bytes).await.is_err() {
             break CloseReason::Lost;
         }
         socket.written();

@@ -67,7 +67,7 @@ struct State {
 }
 
 /// A row before and after an entry, with the fleet before it.
-struct Changed<'a> {
+struct RowChange<'a> {
     trace: &'a Trace,
     handles: &'a [NodeHandle],
     before: Option<Row>,
@@ -101,7 +101,7 @@ impl Oracle {
         let before = std::mem::replace(&mut state.fleet, change.fleet.clone());
         state.index = index;
         for key in &change.dirty {
-            let changed = Changed {
+            let changed = RowChange {
                 trace: &self.trace,
                 handles: &self.handles,
                 before: before.row(key),
@@ -213,7 +213,7 @@ impl Oracle {
 }
 
 /// Records changes of sessions, health and deliveries in the trace, because they often explain a violation.
-fn note(changed: &Changed<'_>) {
+fn note(changed: &RowChange<'_>) {
     let trace = changed.trace;
     match (&changed.before, &changed.after) {
         (before, Some(Row::Delivery(after))) => {

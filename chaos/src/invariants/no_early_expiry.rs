@@ -8,9 +8,9 @@
 
 use ampora_raft::rows::Row;
 
-use super::Changed;
+use super::RowChange;
 
-pub(super) fn changed(changed: &Changed<'_>) {
+pub(super) fn changed(changed: &RowChange<'_>) {
     let (Some(Row::Node(before)), Some(Row::Node(after))) = (&changed.before, &changed.after)
     else {
         return;

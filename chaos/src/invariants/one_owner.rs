@@ -15,7 +15,7 @@ use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::{Fence, InstanceUid};
 use ampora_raft::rows::Row;
 
-use super::Changed;
+use super::RowChange;
 use crate::trace::Trace;
 
 /// The newest fence of each agent.
@@ -25,7 +25,7 @@ pub(super) struct Check {
 }
 
 impl Check {
-    pub(super) fn changed(&mut self, changed: &Changed<'_>) {
+    pub(super) fn changed(&mut self, changed: &RowChange<'_>) {
         if let Some(Row::Agent(agent)) = &changed.after
             && let Some(session) = agent.session
         {

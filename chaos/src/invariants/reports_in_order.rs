@@ -9,14 +9,14 @@
 use ampora_raft::records::AgentRecord;
 use ampora_raft::rows::Row;
 
-use super::Changed;
+use super::RowChange;
 
 fn round(agent: &AgentRecord) -> Option<u64> {
     let status = &agent.health.as_ref()?.status;
     status.strip_prefix("round ")?.parse().ok()
 }
 
-pub(super) fn changed(changed: &Changed<'_>) {
+pub(super) fn changed(changed: &RowChange<'_>) {
     let (Some(Row::Agent(before)), Some(Row::Agent(after))) = (&changed.before, &changed.after)
     else {
         return;

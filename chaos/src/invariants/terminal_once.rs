@@ -12,7 +12,7 @@ use ampora_raft::ids::InstanceUid;
 use ampora_raft::records::{Action, DeliveryState};
 use ampora_raft::rows::Row;
 
-use super::{Changed, Instruction};
+use super::{Instruction, RowChange};
 use crate::trace::Trace;
 
 /// Deliveries that were marked as sent, and requests that agents received.
@@ -35,7 +35,7 @@ fn is_end(state: &DeliveryState) -> bool {
 }
 
 impl Check {
-    pub(super) fn changed(&mut self, changed: &Changed<'_>) {
+    pub(super) fn changed(&mut self, changed: &RowChange<'_>) {
         let Some(Row::Delivery(after)) = &changed.after else {
             return;
         };

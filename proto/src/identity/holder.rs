@@ -35,7 +35,7 @@ const REMEMBERED_MAX: usize = 128;
 /// How often an agent takes its uid back from other nodes before it yields. Two agents can both seem to be the first.
 const RECLAIMS_MAX: u8 = 3;
 /// After this many polls with a used sequence number, their senders are asked to describe themselves.
-const REUSED_ASKED: u8 = 4;
+const REUSED_POLLS_THRESHOLD: u8 = 4;
 /// After this many, the senders are taken to have equal descriptions.
 const REUSED_REPORTED: u8 = 12;
 /// Repeated polls within this time count once, because one agent may be retrying.
@@ -147,7 +147,7 @@ struct Contest {
 impl Contest {
     /// Makes a displaced agent a newcomer. Properties that it shares with `keeper` or with an agent that may still
     /// get the uid back do not identify it.
-    fn expel(&mut self, agent: &Displaced, keeper: &Displaced) -> Option<u64> {
+    fn require_new_uid(&mut self, agent: &Displaced, keeper: &Displaced) -> Option<u64> {
         let is_unique = |fingerprint: &u64| {
             let mut others = self.displaced.iter().chain([keeper]);
             keeper.fingerprint.is_some()
@@ -203,8 +203,8 @@ impl Holder {
             return Some(Verdict::NewUid { fingerprint });
         }
         let holder = self.connection.filter(|holder| *holder != connection)?;
-        let place = self.find(|agent| agent.connection == connection)?;
-        Some(self.sign_of_life(holder, place, None, now_ms))
+        let position = self.find(|agent| agent.connection == connection)?;
+        Some(self.sign_of_life(holder, position, None, now_ms))
             .filter(|verdict| *verdict != Verdict::Bystander)
     }
 
@@ -251,7 +251,7 @@ impl Holder {
                         .displaced
                         .iter()
                         .any(|agent| agent.connection == POLLS)
-                    || (REUSED_ASKED..REUSED_REPORTED).contains(&contest.reused)
+                    || (REUSED_POLLS_THRESHOLD..REUSED_REPORTED).contains(&contest.reused)
             })
     }
 
@@ -363,8 +363,8 @@ impl Holder {
                 agent.fingerprint == sender.fingerprint
                     && (is_recent(agent.at_ms, now_ms) || sender.sequence > agent.sequence)
             });
-            if let Some(place) = alive {
-                self.give_back(sender.connection, place, sender.connection, now_ms);
+            if let Some(position) = alive {
+                self.restore_holder(sender.connection, position, sender.connection, now_ms);
             } else {
                 self.displace(sender.connection, now_ms);
             }
@@ -383,17 +383,17 @@ impl Holder {
         // The log has already given the session to the other node.
         if sender.connection != OTHER_NODE {
             if differ(sender.fingerprint, self.fingerprint)
-                && let Some(place) = self.find(|agent| {
+                && let Some(position) = self.find(|agent| {
                     agent.fingerprint == sender.fingerprint && is_recent(agent.at_ms, now_ms)
                 })
             {
-                return self.give_back(holder, place, sender.connection, now_ms);
+                return self.restore_holder(holder, position, sender.connection, now_ms);
             }
-            if let Some(place) = self.find(|agent| {
+            if let Some(position) = self.find(|agent| {
                 agent.connection == sender.connection
                     && (agent.connection != POLLS || is_recent(agent.at_ms, now_ms))
             }) {
-                return self.sign_of_life(holder, place, sender.fingerprint, now_ms);
+                return self.sign_of_life(holder, position, sender.fingerprint, now_ms);
             }
             let is_contested =
                 self.find(|agent| agent.alive_ms.is_some_and(|at_ms| is_recent(at_ms, now_ms)));
@@ -408,21 +408,21 @@ impl Holder {
         Verdict::TakeOver { displaced: holder }
     }
 
-    /// Handles a sign of life from the displaced agent at `place`.
+    /// Handles a sign of life from the displaced agent at `position`.
     fn sign_of_life(
         &mut self,
         holder: ConnectionKey,
-        place: usize,
+        position: usize,
         fingerprint: Option<u64>,
         now_ms: u64,
     ) -> Verdict {
-        let held = self.as_displaced(holder, now_ms);
+        let previous_holder = self.as_displaced(holder, now_ms);
         let contest = self.contest(now_ms);
-        let Some(agent) = contest.displaced.get_mut(place) else {
+        let Some(agent) = contest.displaced.get_mut(position) else {
             return Verdict::Bystander;
         };
         agent.fingerprint = fingerprint.or(agent.fingerprint);
-        if !differ(agent.fingerprint, held.fingerprint) {
+        if !differ(agent.fingerprint, previous_holder.fingerprint) {
             if now_ms < agent.at_ms.saturating_add(GRACE_MS) {
                 return Verdict::Bystander;
             }
@@ -440,25 +440,25 @@ impl Holder {
             && connection != POLLS
             && (seniority.is_late || seniority.reclaims >= RECLAIMS_MAX)
         {
-            let agent = contest.displaced.remove(place);
+            let agent = contest.displaced.remove(position);
             return Verdict::NewUid {
-                fingerprint: contest.expel(&agent, &held),
+                fingerprint: contest.require_new_uid(&agent, &previous_holder),
             };
         }
-        self.give_back(holder, place, connection, now_ms)
+        self.restore_holder(holder, position, connection, now_ms)
     }
 
-    /// Gives the uid back to the displaced agent at `place`, which now uses `connection`.
-    fn give_back(
+    /// Gives the uid back to the displaced agent at `position`, which now uses `connection`.
+    fn restore_holder(
         &mut self,
         holder: ConnectionKey,
-        place: usize,
+        position: usize,
         connection: ConnectionKey,
         now_ms: u64,
     ) -> Verdict {
-        let held = self.as_displaced(holder, now_ms);
+        let previous_holder = self.as_displaced(holder, now_ms);
         let contest = self.contest(now_ms);
-        let mut later = contest.displaced.split_off(place).into_iter();
+        let mut later = contest.displaced.split_off(position).into_iter();
         let Some(keeper) = later.next().map(|agent| Displaced {
             connection,
             ..agent
@@ -466,9 +466,9 @@ impl Holder {
             return Verdict::Bystander;
         };
         for agent in later {
-            contest.expel(&agent, &keeper);
+            contest.require_new_uid(&agent, &keeper);
         }
-        let fingerprint = contest.expel(&held, &keeper);
+        let fingerprint = contest.require_new_uid(&previous_holder, &keeper);
         contest.seniority = Seniority {
             reclaims: keeper
                 .seniority

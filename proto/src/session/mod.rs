@@ -234,7 +234,7 @@ impl Session {
     /// Requests a needed full state through [`Self::next_push`]. Returns `false` if it was already requested or is
     /// not allowed.
     pub fn push_full_state(&mut self, now_ms: u64, allowed: &mut dyn FnMut() -> bool) -> bool {
-        let asks = self.can_push() && self.stream.ask_full_state(now_ms, allowed);
+        let asks = self.can_push() && self.stream.request_full_state(now_ms, allowed);
         self.full_state_due |= asks;
         asks
     }
@@ -378,7 +378,7 @@ impl Session {
         if self.attached
             && self
                 .stream
-                .ask_full_state(now_ms, context.full_state_allowed)
+                .request_full_state(now_ms, context.full_state_allowed)
         {
             message.flags |= outgoing::REPORT_FULL_STATE;
             events.push(SessionEvent::FullStateRequested);

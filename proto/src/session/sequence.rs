@@ -125,7 +125,7 @@ impl SequenceTracker {
 
     /// Returns `true` if the reply must request the full state: it is needed, the delay has passed, and the budget
     /// allows it.
-    pub(super) fn ask_full_state(
+    pub(super) fn request_full_state(
         &mut self,
         now_ms: u64,
         allowed: &mut dyn FnMut() -> bool,

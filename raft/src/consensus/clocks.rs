@@ -14,7 +14,7 @@ use crate::mutants::{self, Mutant};
 use crate::proposal::{NoteClock, Proposal};
 
 /// How long to wait for the clock of one member.
-const ASK_WITHIN: Duration = Duration::from_secs(1);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Clocks that differ from the majority by more than this are reported in the log.
 const DIFFERENCE_MAX_MS: u64 = 60_000;
@@ -44,9 +44,12 @@ impl Consensus {
         let others = status.voters.iter().filter(|voter| **voter != status.node);
         let asked = others.map(|voter| async move {
             let request = RaftRequest::member_state();
-            let asked = self.network.call(*voter, request, ASK_WITHIN);
-            let answer = tokio::time::timeout(ASK_WITHIN, asked).await.ok()?.ok()?;
-            Some((*voter, answer.into_member_state()?.wall_ms))
+            let asked = self.network.call(*voter, request, REQUEST_TIMEOUT);
+            let response = tokio::time::timeout(REQUEST_TIMEOUT, asked)
+                .await
+                .ok()?
+                .ok()?;
+            Some((*voter, response.into_member_state()?.wall_ms))
         });
         let answers = join_all(asked).await;
         let mut clocks: Vec<_> = answers.into_iter().flatten().collect();
@@ -102,36 +105,36 @@ mod tests {
     const NOW: u64 = 20_000 * DAY;
 
     /// Returns the correction for node 1, and the nodes whose clocks are wrong.
-    fn judged(own: u64, others: &[u64], voters: usize) -> (Option<i64>, Vec<u64>) {
+    fn comparison(own: u64, others: &[u64], voters: usize) -> (Option<i64>, Vec<u64>) {
         let clocks = (2..)
             .zip(others)
             .map(|(node, clock)| (NodeId(node), *clock));
         let clocks: Vec<_> = [(NodeId(1), own)].into_iter().chain(clocks).collect();
-        let judged = compare_clocks(own, &clocks, voters);
-        let wrong = judged.wrong.iter().map(|(node, _)| node.0).collect();
-        (judged.correction_ms, wrong)
+        let comparison = compare_clocks(own, &clocks, voters);
+        let wrong = comparison.wrong.iter().map(|(node, _)| node.0).collect();
+        (comparison.correction_ms, wrong)
     }
 
     #[test]
     fn a_leader_whose_clock_is_wrong_follows_the_majority() {
         let forty = 40 * 86_400_000;
         let (ahead, behind) = (NOW + 40 * DAY, NOW - 40 * DAY);
-        assert_eq!(judged(ahead, &[NOW, NOW], 3), (Some(-forty), vec![1]));
-        assert_eq!(judged(behind, &[NOW, NOW], 3), (Some(forty), vec![1]));
-        assert_eq!(judged(NOW + 5, &[NOW, ahead], 3), (Some(-5), vec![3]));
-        assert_eq!(judged(NOW, &[], 1), (Some(0), vec![]));
+        assert_eq!(comparison(ahead, &[NOW, NOW], 3), (Some(-forty), vec![1]));
+        assert_eq!(comparison(behind, &[NOW, NOW], 3), (Some(forty), vec![1]));
+        assert_eq!(comparison(NOW + 5, &[NOW, ahead], 3), (Some(-5), vec![3]));
+        assert_eq!(comparison(NOW, &[], 1), (Some(0), vec![]));
     }
 
     #[test]
     fn no_clock_is_corrected_without_a_majority() {
         let ahead = NOW + 40 * DAY;
         assert_eq!(
-            judged(ahead, &[NOW], 3),
+            comparison(ahead, &[NOW], 3),
             (None, vec![1, 2]),
             "one voter is down"
         );
-        assert_eq!(judged(NOW, &[NOW], 3), (Some(0), vec![]));
-        assert_eq!(judged(NOW, &[], 3), (None, vec![]));
-        assert_eq!(judged(NOW, &[NOW], 5), (None, vec![]));
+        assert_eq!(comparison(NOW, &[NOW], 3), (Some(0), vec![]));
+        assert_eq!(comparison(NOW, &[], 3), (None, vec![]));
+        assert_eq!(comparison(NOW, &[NOW], 5), (None, vec![]));
     }
 }

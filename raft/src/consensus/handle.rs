@@ -65,7 +65,7 @@ impl ConsensusConfig {
             address,
             seed,
             log,
-            begin: BootstrapMode::Found,
+            begin: BootstrapMode::Create,
             liveness_ttl: Duration::from_secs(10),
             network: Arc::new(NoPeers),
         }
@@ -76,7 +76,7 @@ impl ConsensusConfig {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BootstrapMode {
     /// Creates a cluster of one.
-    Found,
+    Create,
     /// Waits for the leader of the cluster that it joined.
     Join,
     /// Waits for the leader, and starts no election before [`Consensus::allow_elections`].
@@ -171,7 +171,7 @@ impl Consensus {
         })
         .await
         .map_err(|error| StartError::Raft(error.to_string()))?;
-        if fresh && config.begin == BootstrapMode::Found {
+        if fresh && config.begin == BootstrapMode::Create {
             let members = BTreeMap::from([(node, BasicNode::new(config.address))]);
             raft.initialize(members)
                 .await

@@ -104,13 +104,13 @@ impl Consensus {
             None => Err(ProposeError::NotLeader { hint: None }),
             Some(leader) if leader == status.node => self.step_here(step).await,
             Some(leader) => {
-                let answer = self
+                let response = self
                     .call(leader, RaftRequest(Request::Member(step)))
                     .await?;
-                if let Response::Member(done) = answer {
+                if let Response::Member(done) = response {
                     return done;
                 }
-                Err(unexpected_response(&answer))
+                Err(unexpected_response(&response))
             }
         }
     }

@@ -121,8 +121,8 @@ impl Connection {
                 is_last: rows.peek().is_none(),
             };
             let answer = self.part(part, install).await?;
-            if let Response::Snapshot(judged) = answer {
-                return Ok(judged);
+            if let Response::Snapshot(result) = answer {
+                return Ok(result);
             }
             if !matches!(answer, Response::SnapshotPart) {
                 return Err(unexpected(&answer).into());

@@ -15,7 +15,7 @@ use crate::outcome::Outcome;
 use crate::proposal::{NoteProgress, Proposal};
 
 /// How often to check whether there is something to record.
-const LOOK: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How often to record progress. If a member loses less than this while the leader changes too, it is not detected.
 const NOTE_PERIOD_MS: u64 = 10_000;
@@ -97,7 +97,7 @@ impl Consensus {
     /// Records the progress of members while this node leads a cluster of several nodes. Never returns; drop the
     /// future to stop it.
     pub async fn drive_progress(self) {
-        let mut period = tokio::time::interval(LOOK);
+        let mut period = tokio::time::interval(CHECK_INTERVAL);
         period.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut memory = RecordedProgress::default();
         loop {

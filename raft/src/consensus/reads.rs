@@ -48,8 +48,8 @@ impl Consensus {
             None => self.read_index().await,
             Some(leader) => {
                 let request = RaftRequest(Request::ReadIndex);
-                let answer = self.call(leader, request).await;
-                let answer = answer.map_err(|error| match error {
+                let response = self.call(leader, request).await;
+                let response = response.map_err(|error| match error {
                     // A read has no side effects, so its outcome is never unknown.
                     ProposeError::OutcomeUnknown => timeout_error(),
                     other @ (ProposeError::NotLeader { .. }
@@ -57,10 +57,10 @@ impl Consensus {
                     | ProposeError::Overloaded
                     | ProposeError::Stopped) => other,
                 })?;
-                if let Response::ReadIndex(index) = answer {
+                if let Response::ReadIndex(index) = response {
                     return index;
                 }
-                Err(unexpected_response(&answer))
+                Err(unexpected_response(&response))
             }
         }
     }

@@ -74,22 +74,22 @@ impl IncomingSnapshot {
 impl Consensus {
     /// Handles a request from another member. The caller must have authenticated `from`.
     pub async fn handle(&self, from: NodeId, request: RaftRequest) -> RaftResponse {
-        RaftResponse(self.answer(from, request.0).await)
+        RaftResponse(self.handle_request(from, request.0).await)
     }
 
-    async fn answer(&self, from: NodeId, request: Request) -> Response {
+    async fn handle_request(&self, from: NodeId, request: Request) -> Response {
         match request {
             Request::Append(append) => {
                 if let Some(index) = self.contradicted(&append) {
                     self.agreement.contradicted(index);
                     return Response::Refused("this node has committed other entries".into());
                 }
-                let answer = self.raft.append_entries(append).await;
-                if answer.is_ok() {
+                let response = self.raft.append_entries(append).await;
+                if response.is_ok() {
                     self.contact_ms
                         .store(self.clock.boot_ms(), Ordering::Relaxed);
                 }
-                or_refused(answer.map(Response::Append))
+                or_refused(response.map(Response::Append))
             }
             Request::Vote(vote) => or_refused(self.raft.vote(vote).await.map(Response::Vote)),
             Request::PreVote(vote) => {
@@ -98,7 +98,7 @@ impl Consensus {
             Request::Snapshot(part) => self.snapshot_part(from, part).await,
             Request::TransferLeader(request) => {
                 match self.raft.handle_transfer_leader(request).await {
-                    Ok(answer) => Response::TransferLeader(answer),
+                    Ok(response) => Response::TransferLeader(response),
                     Err(fatal) => Response::Refused(fatal.to_string().into()),
                 }
             }
@@ -139,6 +139,6 @@ impl Consensus {
     }
 }
 
-fn or_refused(answer: Result<Response, RaftError<TypeConfig>>) -> Response {
-    answer.unwrap_or_else(|error| Response::Refused(error.to_string().into()))
+fn or_refused(response: Result<Response, RaftError<TypeConfig>>) -> Response {
+    response.unwrap_or_else(|error| Response::Refused(error.to_string().into()))
 }

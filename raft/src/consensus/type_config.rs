@@ -17,7 +17,7 @@ pub type Runtime =
 impl fmt::Display for Entry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let name = match self.proposal.inner() {
-            Proposal::Found { .. } => "Found",
+            Proposal::Initialize { .. } => "Found",
             Proposal::RegisterNode(_) => "RegisterNode",
             Proposal::NodeBatch(_) => "NodeBatch",
             Proposal::StageBody(_) => "StageBody",
@@ -31,7 +31,7 @@ impl fmt::Display for Entry {
             Proposal::CancelDispatch { .. } => "CancelDispatch",
             Proposal::ExpireDeliveries { .. } => "ExpireDeliveries",
             Proposal::PutToken { .. } => "PutToken",
-            Proposal::Asked { .. } => "Asked",
+            Proposal::ByOperator { .. } => "Asked",
             Proposal::NoteWallTime { .. } => "NoteWallTime",
             Proposal::TrimAudit { .. } => "TrimAudit",
             Proposal::NoteRead(_) => "NoteRead",

@@ -21,7 +21,7 @@ impl Fleet {
             self.meta_mut().time_ms = entry.time_ms;
         }
         let mut cx = Context::new(index, self.meta.time_ms, self.downtime.total_ms, entry);
-        let outcome = match self.answer(&mut cx, entry) {
+        let outcome = match self.perform_once(&mut cx, entry) {
             Ok(outcome) => outcome,
             Err(rejection) => Outcome::Rejected(rejection),
         };
@@ -34,7 +34,11 @@ impl Fleet {
     }
 
     /// Returns the stored outcome of a repeated idempotency key, or performs the proposal.
-    fn answer<'a>(&mut self, cx: &mut Context<'a>, entry: &'a Entry) -> Result<Outcome, Rejection> {
+    fn perform_once<'a>(
+        &mut self,
+        cx: &mut Context<'a>,
+        entry: &'a Entry,
+    ) -> Result<Outcome, Rejection> {
         check_origin(&entry.origin)?;
         let Some(idempotency) = &entry.origin.idempotency else {
             return self.perform(cx, &entry.proposal);
@@ -58,7 +62,7 @@ impl Fleet {
         proposal: &'a Proposal,
     ) -> Result<Outcome, Rejection> {
         match proposal {
-            Proposal::Found { lineage } => self.found(cx, *lineage),
+            Proposal::Initialize { lineage } => self.initialize(cx, *lineage),
             Proposal::RegisterNode(node) => self.register_node(cx, node),
             Proposal::NodeBatch(batch) => self.node_batch(cx, batch),
             Proposal::StageBody(part) => self.stage_body(cx, part),
@@ -72,7 +76,7 @@ impl Fleet {
             Proposal::CancelDispatch { dispatch } => self.cancel_dispatch(cx, *dispatch),
             Proposal::ExpireDeliveries { limit } => Ok(self.expire_deliveries(cx, *limit)),
             Proposal::PutToken { token } => self.put_token(cx, token),
-            Proposal::Asked { from, proposal } => self.asked(cx, from, proposal),
+            Proposal::ByOperator { from, proposal } => self.by_operator(cx, from, proposal),
             Proposal::NoteWallTime { begins } => Ok(self.note_wall_time(cx, *begins)),
             Proposal::TrimAudit { first, count } => Ok(self.trim_audit(cx, *first, *count)),
             Proposal::NoteRead(read) => self.note_read(cx, read),
@@ -140,7 +144,7 @@ impl Fleet {
     }
 
     /// Performs an operator's proposal and appends the audit record of its changes.
-    fn asked<'a>(
+    fn by_operator<'a>(
         &mut self,
         cx: &mut Context<'a>,
         from: &'a Arc<str>,
@@ -148,7 +152,7 @@ impl Fleet {
     ) -> Result<Outcome, Rejection> {
         check_length(from, TEXT_BYTES_MAX, "address")?;
         match proposal.proposer() {
-            ProposerKind::Operator | ProposerKind::Preparation => cx.asked(from),
+            ProposerKind::Operator | ProposerKind::Preparation => cx.by_operator(from),
             ProposerKind::System => return Err(Rejection::NotForOperators),
         }
         let outcome = self.perform(cx, proposal)?;

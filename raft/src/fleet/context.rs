@@ -69,7 +69,7 @@ impl<'a> Context<'a> {
     }
 
     /// Marks the entry as made by an operator from this address.
-    pub(super) fn asked(&mut self, from: &'a Arc<str>) {
+    pub(super) fn by_operator(&mut self, from: &'a Arc<str>) {
         self.asked = Some(from);
     }
 

@@ -75,7 +75,7 @@ impl Fleet {
         let runs_nothing = agent.effective.is_none_or(|body| EMPTY.contains(&body));
         let is_bare = agent.config.reported_hash.is_none() && runs_nothing;
         let is_offered = has(agent, next) || is_bare && !self.is_paused(&group.name);
-        (is_offered && !self.is_held(group)).then_some(next)
+        (is_offered && !self.is_next_quarantined(group)).then_some(next)
     }
 
     /// Returns the next version for agents below the threshold, and the settled one for others.

@@ -130,9 +130,10 @@ impl Fleet {
     /// Returns the labels that an agent has from its enrollment token. Operators cannot change them while that token
     /// exists.
     pub fn token_labels(&self, agent: InstanceUid) -> &[(Arc<str>, Arc<str>)] {
-        let place = self.enrollments.get(&agent);
-        let place = place.filter(|place| self.enrollment_tokens.get(&place.token).is_some());
-        place.map_or(&[][..], |place| &place.labels)
+        let binding = self.enrollments.get(&agent);
+        let binding =
+            binding.filter(|binding| self.enrollment_tokens.get(&binding.token).is_some());
+        binding.map_or(&[][..], |binding| &binding.labels)
     }
 
     /// The number of enrollments of a token. Includes agents that were removed.
@@ -194,27 +195,28 @@ impl Fleet {
             {
                 return;
             }
-            let place = self.take_enrollment(cx, agent);
+            let binding = self.take_enrollment(cx, agent);
             let is_left =
                 self.meta.feature_level >= SAFETY_LEVEL && self.agent_record(agent).is_some();
-            if let Some(place) = place.filter(|place| is_left && !place.labels.is_empty()) {
-                let place = Enrollment {
+            if let Some(binding) = binding.filter(|binding| is_left && !binding.labels.is_empty()) {
+                let binding = Enrollment {
                     token: NO_TOKEN.into(),
-                    ..Arc::unwrap_or_clone(place)
+                    ..Arc::unwrap_or_clone(binding)
                 };
-                self.put_enrollment(cx, place);
+                self.put_enrollment(cx, binding);
             }
         }
     }
 
     /// Returns `true` if the agent has nothing but the labels of its enrollment token.
     fn has_only_token_labels(&self, agent: InstanceUid) -> bool {
-        let (Some(record), Some(place)) = (self.agent_record(agent), self.enrollments.get(&agent))
+        let (Some(record), Some(binding)) =
+            (self.agent_record(agent), self.enrollments.get(&agent))
         else {
             return false;
         };
         let mut labels = record.server_labels.iter();
-        labels.all(|label| place.labels.contains(label)) && never_configured(record)
+        labels.all(|label| binding.labels.contains(label)) && never_configured(record)
     }
 
     /// Removes an agent, whether it is connected or not. Returns `false` if the entry has too few rows left.
@@ -304,11 +306,11 @@ impl Fleet {
         let mut tokens = self.derived.vacant_len.into_iter();
         let (token, _) = tokens.find(|(token, _)| uncounted(token))?;
         let from = Included((Arc::clone(token), InstanceUid::nil()));
-        let mut places = self
+        let mut bindings = self
             .derived
             .vacant
             .range::<(Arc<str>, InstanceUid), _>((from, Unbounded));
-        places.next().map(|(_, agent)| *agent)
+        bindings.next().map(|(_, agent)| *agent)
     }
 
     fn vacate(&mut self, enrollment: &Enrollment) {
@@ -340,11 +342,11 @@ impl Fleet {
 
     /// Rebuilds the index of enrollments whose agents were removed.
     pub(super) fn index_vacant(&mut self) {
-        let places = (&self.enrollments).into_iter();
-        let vacant = places.filter(|(agent, _)| self.agents.get(agent).is_none());
-        let vacant: Vec<_> = vacant.map(|(_, place)| Arc::clone(place)).collect();
-        for place in vacant {
-            self.vacate(&place);
+        let bindings = (&self.enrollments).into_iter();
+        let vacant = bindings.filter(|(agent, _)| self.agents.get(agent).is_none());
+        let vacant: Vec<_> = vacant.map(|(_, binding)| Arc::clone(binding)).collect();
+        for binding in vacant {
+            self.vacate(&binding);
         }
     }
 

@@ -50,10 +50,10 @@ impl Fleet {
         if self.meta.feature_level < SAFETY_LEVEL {
             return None;
         }
-        let place = self.enrollments.get(&uid)?;
+        let binding = self.enrollments.get(&uid)?;
         let agent = self.agents.get(&uid)?;
         let is_guest = group.selector.depends_on_reports(&agent.server_labels);
-        is_guest.then_some(&place.token)
+        is_guest.then_some(&binding.token)
     }
 
     /// Returns `true` if an enrollment token has labels that put its agents into the group, whatever they report. If

@@ -6,7 +6,7 @@
 //! no effect. Records are only changed through the functions in `tables`, which also update the indices and report
 //! the changed rows.
 //!
-//! Proposals of operators are wrapped in `Proposal::Asked`, and each change leaves an [`audit`] record. To add a
+//! Proposals of operators are wrapped in `Proposal::ByOperator`, and each change leaves an [`audit`] record. To add a
 //! proposal, classify it in `Proposal::proposer`. If operators can make it, call
 //! `cx.audit(action, &target, before, after)` once after all checks, unless nothing changes. The values are
 //! [`audit::Json`]: use `Json::of(option)`, `Json::object([..])`, or add a `From` implementation to
@@ -34,8 +34,8 @@ mod expire_deliveries;
 mod failure_threshold;
 mod forget_agent;
 mod forget_failures;
-mod found;
 mod group_index;
+mod initialize;
 mod join_cluster;
 mod leader_start;
 mod leave_node;
@@ -85,7 +85,7 @@ pub use create_dispatch::can_take;
 pub use desired::{Desired, FIRST_BATCH_THRESHOLD, placement};
 pub use diff::changed_keys;
 pub use enrollment::{EnrollmentCheck, EnrollmentLimits};
-pub use found::{FEATURE_LEVEL, MEMBERS_LEVEL, SAFETY_LEVEL};
+pub use initialize::{FEATURE_LEVEL, MEMBERS_LEVEL, SAFETY_LEVEL};
 pub use load::LoadError;
 pub use restore::{JUMP, Restore};
 pub use retention::{is_bare, is_past_retention};

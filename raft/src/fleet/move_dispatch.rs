@@ -107,13 +107,13 @@ impl Fleet {
         agents: &[InstanceUid],
         missing: usize,
     ) -> Result<Outcome, Rejection> {
-        let room = self.make_room_for_deliveries(cx)?;
+        let available = self.make_room_for_deliveries(cx)?;
         let mut added = 0;
         for uid in agents {
             if added == missing || self.delivery(id, *uid).is_some() {
                 continue;
             }
-            if added == room {
+            if added == available {
                 return Ok(touched(added, true));
             }
             let state = match self.agent(*uid) {

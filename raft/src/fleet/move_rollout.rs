@@ -16,7 +16,7 @@ impl Fleet {
         cx: &mut Context<'_>,
         given: &MoveRollout,
     ) -> Result<Outcome, Rejection> {
-        let moved = || Rejection::RolloutMoved(Arc::clone(&given.group));
+        let moved = || Rejection::StaleRollout(Arc::clone(&given.group));
         let group = self.groups.get(&given.group).cloned().ok_or_else(moved)?;
         let rollout = self.rollouts.get(&given.group).ok_or_else(moved)?;
         if rollout.revision != given.seen {
@@ -91,7 +91,7 @@ impl Fleet {
         let open = self
             .open_rollout(group)
             .filter(|open| open.to.hash == candidate.hash);
-        let open = open.ok_or_else(|| Rejection::RolloutMoved(Arc::clone(group)))?;
+        let open = open.ok_or_else(|| Rejection::StaleRollout(Arc::clone(group)))?;
         if candidate.size == 0 || agents.iter().any(|uid| !open.first_batch.contains(uid)) {
             candidate.opened_at_ms = cx.time_ms;
             candidate.opened_ms = cx.wall_ms;

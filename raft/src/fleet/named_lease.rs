@@ -82,7 +82,7 @@ impl Fleet {
     ) -> Result<Outcome, Rejection> {
         let wrapped = matches!(
             proposal,
-            Proposal::Asked { .. } | Proposal::UnderLease { .. }
+            Proposal::ByOperator { .. } | Proposal::UnderLease { .. }
         );
         match proposal.proposer() {
             ProposerKind::System if !wrapped => {}

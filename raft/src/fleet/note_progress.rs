@@ -18,10 +18,10 @@ impl Fleet {
     /// The highest log index that a member has confirmed; 0 if unknown.
     pub fn confirmed(&self, node: NodeId) -> u64 {
         let all = &self.log_progress.confirmed;
-        let place = all.binary_search_by_key(&node, |(node, _)| *node);
-        place
+        let position = all.binary_search_by_key(&node, |(node, _)| *node);
+        position
             .ok()
-            .and_then(|place| all.get(place))
+            .and_then(|position| all.get(position))
             .map_or(0, |(_, index)| *index)
     }
 

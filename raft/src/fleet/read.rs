@@ -151,7 +151,7 @@ impl Fleet {
     }
 
     /// Returns `true` if the next version of the group is in quarantine.
-    pub fn is_held(&self, group: &Group) -> bool {
+    pub fn is_next_quarantined(&self, group: &Group) -> bool {
         let assignment = group.assignment.as_ref();
         let next = assignment.and_then(|assignment| assignment.next.as_ref());
         next.is_some_and(|next| {
@@ -165,7 +165,7 @@ impl Fleet {
     pub fn eventual<'a>(&self, group: &'a Group) -> Option<&'a VersionRef> {
         let assignment = group.assignment.as_ref()?;
         let next = assignment.next.as_ref();
-        next.filter(|_| !self.is_held(group))
+        next.filter(|_| !self.is_next_quarantined(group))
             .or(assignment.settled.as_ref())
     }
 

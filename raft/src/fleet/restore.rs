@@ -53,14 +53,14 @@ impl Fleet {
                 request_id: "".into(),
                 idempotency: None,
             },
-            proposal: Proposal::Found {
+            proposal: Proposal::Initialize {
                 lineage: restore.lineage,
             },
         };
         let no_address: Arc<str> = "".into();
         let (time_ms, downtime_ms) = (self.meta.time_ms, self.downtime.total_ms);
         let mut cx = Context::new(restore.index, time_ms, downtime_ms, &entry);
-        cx.asked(&no_address);
+        cx.by_operator(&no_address);
         let lineage = |lineage: u128| Json::text(format_args!("{lineage:032x}"));
         let before = Json::object([("lineage", lineage(self.meta.lineage))]);
         let after = Json::object([("lineage", lineage(restore.lineage))]);

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use super::audit::{AuditedChange, Json};
 use super::context::Context;
 use super::limits::{AUDIT_ROWS, DETAIL_BYTES_MAX, FAILURES_MAX, FORGET_MAX, QUARANTINED_MAX};
-use super::rollout_records::Counted;
+use super::rollout_records::CountedFailure;
 use super::{Fleet, SAFETY_LEVEL};
 use crate::ids::{ConfigHash, InstanceUid};
 use crate::outcome::{Outcome, Rejection};
@@ -68,7 +68,7 @@ impl Fleet {
         }
         candidate.failed.push(uid);
         let is_bad = candidate.settled_at_ms.is_none() && self.has_failed(&group, candidate, 0);
-        let counted = Counted {
+        let counted = CountedFailure {
             hash,
             agent: uid,
             text: &failure.text,
@@ -136,7 +136,7 @@ impl Fleet {
             return Err(Rejection::TooLarge("agents".into()));
         }
         let Some(candidate) = rollout.candidate.as_mut() else {
-            return Err(Rejection::RolloutMoved(Arc::clone(&rollout.group)));
+            return Err(Rejection::StaleRollout(Arc::clone(&rollout.group)));
         };
         let mut counted = Vec::new();
         for uid in unhealthy {
@@ -150,7 +150,7 @@ impl Fleet {
         let last = candidate.failed.last().copied();
         for uid in counted {
             let text = &self.error_text(Some(uid), hash);
-            let counted = Counted {
+            let counted = CountedFailure {
                 hash,
                 agent: uid,
                 text,

@@ -22,14 +22,14 @@ impl Fleet {
         if self.nodes.get(&node).is_none() && self.peers.get(&node).is_none() {
             return Err(Rejection::UnknownNode(node));
         }
-        let (was_held, held) = (self.is_demoted(node), role == MemberRole::Learner);
-        let to_json = |held: bool, role: MemberRole| {
+        let (was_held, is_demoted) = (self.is_demoted(node), role == MemberRole::Learner);
+        let to_json = |is_demoted: bool, role: MemberRole| {
             Json::object([
-                ("held", Json::from(held)),
+                ("held", Json::from(is_demoted)),
                 ("role", Json::from(role.as_str())),
             ])
         };
-        if before != role || was_held != held {
+        if before != role || was_held != is_demoted {
             let action = match role {
                 MemberRole::Voter => "node.promote",
                 MemberRole::Learner => "node.demote",
@@ -38,10 +38,10 @@ impl Fleet {
                 action,
                 &node,
                 to_json(was_held, before),
-                to_json(held, role),
+                to_json(is_demoted, role),
             );
         }
-        if !held {
+        if !is_demoted {
             self.drop_member_note(cx, node);
         } else if !was_held {
             self.put_member_note(cx, node, MemberNote::Held);

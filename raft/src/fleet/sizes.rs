@@ -110,7 +110,7 @@ fn move_bytes(to: &RolloutMove) -> usize {
 
 fn proposal_bytes(proposal: &Proposal) -> usize {
     match proposal {
-        Proposal::Found { .. } => 17,
+        Proposal::Initialize { .. } => 17,
         Proposal::RegisterNode(node) => node_bytes(node),
         Proposal::NodeBatch(batch) => 5 * NUMBER + batch.ops.iter().map(op_bytes).sum::<usize>(),
         Proposal::StageBody(part) => HASH + 2 * NUMBER + bytes(&part.bytes),
@@ -130,7 +130,7 @@ fn proposal_bytes(proposal: &Proposal) -> usize {
         Proposal::CreateToken { token, .. } => token_bytes(token) + 1 + NUMBER,
         Proposal::DeleteToken { id } | Proposal::DeleteEnrollmentToken { id } => text(id),
         Proposal::CreateEnrollmentToken { token } => enrollment_token_bytes(token),
-        Proposal::Asked { from, proposal } => text(from) + 1 + proposal_bytes(proposal),
+        Proposal::ByOperator { from, proposal } => text(from) + 1 + proposal_bytes(proposal),
         Proposal::NoteWallTime { .. } => 1,
         Proposal::TrimAudit { .. } => 2 * NUMBER,
         Proposal::NoteRead(_) => UID + 1 + 1 + HASH,

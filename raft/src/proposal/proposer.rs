@@ -46,14 +46,14 @@ impl Proposal {
             | Self::SteerRollout { .. }
             | Self::DeleteConfiguration { .. } => ProposerKind::Operator,
             Self::StageBody(_) => ProposerKind::Preparation,
-            Self::Found { .. }
+            Self::Initialize { .. }
             | Self::RegisterNode(_)
             | Self::NodeBatch(_)
             | Self::ExpandDispatch { .. }
             | Self::MoveDispatch { .. }
             | Self::MarkDeliveries(_)
             | Self::ExpireDeliveries { .. }
-            | Self::Asked { .. }
+            | Self::ByOperator { .. }
             | Self::NoteWallTime { .. }
             | Self::TrimAudit { .. }
             | Self::Retention(_)
@@ -81,7 +81,7 @@ impl Proposal {
     /// level.
     pub fn level(&self) -> u16 {
         match self {
-            Self::Asked { proposal, .. } => proposal.level(),
+            Self::ByOperator { proposal, .. } => proposal.level(),
             Self::UnderLease { proposal, .. } => proposal.level().max(2),
             Self::NodeBatch(batch) => batch.level(),
             Self::CreateDispatch(given) if given.target.bulk().is_some() => SAFETY_LEVEL,
@@ -104,7 +104,7 @@ impl Proposal {
             | Self::NoteSnapshot(_)
             | Self::SetFeatureLevel { .. }
             | Self::StageBody(_)
-            | Self::Found { .. }
+            | Self::Initialize { .. }
             | Self::RegisterNode(_)
             | Self::ExpandDispatch { .. }
             | Self::MarkDeliveries(_)

@@ -12,7 +12,7 @@ use crate::ids::Fence;
 impl Proposal {
     /// The proposal without its wrapper.
     pub fn inner(&self) -> &Self {
-        if let Self::Asked { proposal, .. } | Self::UnderLease { proposal, .. } = self {
+        if let Self::ByOperator { proposal, .. } | Self::UnderLease { proposal, .. } = self {
             proposal
         } else {
             self
@@ -21,8 +21,8 @@ impl Proposal {
 
     /// Wraps the proposal as an operator's, made from this address.
     #[must_use]
-    pub fn asked(self, from: Arc<str>) -> Self {
-        Self::Asked {
+    pub fn by_operator(self, from: Arc<str>) -> Self {
+        Self::ByOperator {
             from,
             proposal: Box::new(self),
         }

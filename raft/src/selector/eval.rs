@@ -13,7 +13,7 @@ use crate::records::AgentRecord;
 impl Expr {
     /// Returns `true` if the expression holds, given the result of each comparison. `None` means unknown.
     pub fn holds(&self, term: &impl Fn(&Term) -> Option<bool>) -> bool {
-        truth(self, term) == Some(true)
+        evaluate(self, term) == Some(true)
     }
 }
 
@@ -32,12 +32,12 @@ impl Key {
 }
 
 pub(super) fn matches(expr: &Expr, agent: &AgentRecord) -> bool {
-    truth(expr, &|term| term_truth(term, agent)) == Some(true)
+    evaluate(expr, &|term| evaluate_term(term, agent)) == Some(true)
 }
 
 /// Returns `true` if the expression holds for every agent, regardless of its comparisons.
 pub(super) fn is_everyone(expr: &Expr) -> bool {
-    truth(expr, &|_| None) == Some(true)
+    evaluate(expr, &|_| None) == Some(true)
 }
 
 /// Returns whether the expression matches an agent with these server labels, or `None` if that depends on what it
@@ -47,7 +47,7 @@ pub(super) fn by_server_labels(expr: &Expr, given: &[(Arc<str>, Arc<str>)]) -> O
         let found = given.iter().find(|(name, _)| **name == *key);
         found.map(|(_, value)| &**value)
     };
-    truth(expr, &|term| match &term.key {
+    evaluate(expr, &|term| match &term.key {
         Key::Server(key) => Some(holds(&term.test, value(key))),
         Key::Label(key) => value(key).map(|value| holds(&term.test, Some(value))),
         Key::Field(_) | Key::Reported(_) => None,
@@ -55,14 +55,14 @@ pub(super) fn by_server_labels(expr: &Expr, given: &[(Arc<str>, Arc<str>)]) -> O
 }
 
 /// Evaluates an expression. `None` means unknown.
-fn truth(expr: &Expr, term: &impl Fn(&Term) -> Option<bool>) -> Option<bool> {
+fn evaluate(expr: &Expr, term: &impl Fn(&Term) -> Option<bool>) -> Option<bool> {
     match expr {
         Expr::Everyone => Some(true),
         Expr::Term(one) => term(one),
-        Expr::Not(child) => truth(child, term).map(|is| !is),
-        Expr::And(children) => all(children.iter().map(|child| truth(child, term))),
+        Expr::Not(child) => evaluate(child, term).map(|is| !is),
+        Expr::And(children) => all(children.iter().map(|child| evaluate(child, term))),
         Expr::Or(children) => {
-            let not = all(children.iter().map(|child| Some(!truth(child, term)?)));
+            let not = all(children.iter().map(|child| Some(!evaluate(child, term)?)));
             not.map(|is| !is)
         }
     }
@@ -71,9 +71,9 @@ fn truth(expr: &Expr, term: &impl Fn(&Term) -> Option<bool>) -> Option<bool> {
 /// The conjunction of three-valued results: false if any is false, otherwise unknown if any is unknown.
 fn all(truths: impl Iterator<Item = Option<bool>>) -> Option<bool> {
     let mut all = Some(true);
-    for truth in truths {
-        match truth {
-            Some(false) => return truth,
+    for operand in truths {
+        match operand {
+            Some(false) => return operand,
             Some(true) => {}
             None => all = None,
         }
@@ -81,7 +81,7 @@ fn all(truths: impl Iterator<Item = Option<bool>>) -> Option<bool> {
     all
 }
 
-fn term_truth(term: &Term, agent: &AgentRecord) -> Option<bool> {
+fn evaluate_term(term: &Term, agent: &AgentRecord) -> Option<bool> {
     value(&term.key, agent).map(|value| holds(&term.test, value))
 }
 

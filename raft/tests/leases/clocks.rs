@@ -2,9 +2,9 @@
 
 /// Deterministic pseudorandom numbers (splitmix64).
 #[derive(Debug)]
-pub(crate) struct Chance(u64);
+pub(crate) struct Rng(u64);
 
-impl Chance {
+impl Rng {
     pub(crate) fn new(seed: u64) -> Self {
         Self(seed.wrapping_mul(0x2545_f491_4f6c_dd1d).wrapping_add(1))
     }
@@ -28,7 +28,7 @@ impl Chance {
     }
 
     /// Returns `true` with a probability of `ppm` in a million.
-    pub(crate) fn happens(&mut self, ppm: u64) -> bool {
+    pub(crate) fn chance(&mut self, ppm: u64) -> bool {
         self.within(0, 1_000_000) < ppm
     }
 }
@@ -44,16 +44,16 @@ pub(crate) struct Clocks {
 }
 
 impl Clocks {
-    pub(crate) fn new(chance: &mut Chance, drift_ppm: u64) -> Self {
+    pub(crate) fn new(rng: &mut Rng, drift_ppm: u64) -> Self {
         // Violations are most likely at the limits of the range.
-        let rate_ppm = match chance.within(0, 4) {
+        let rate_ppm = match rng.within(0, 4) {
             0 | 1 => 1_000_000 - drift_ppm,
             2 => 1_000_000 + drift_ppm,
             _ => 1_000_000,
         };
         Self {
             rate_ppm,
-            boot_us: chance.within(1, 1_000_000_000),
+            boot_us: rng.within(1, 1_000_000_000),
             suspended_us: 0,
             wall_off_ms: 1_700_000_000_000,
         }

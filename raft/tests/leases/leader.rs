@@ -7,11 +7,11 @@ use ampora_raft::ids::{Epoch, NodeId};
 use ampora_raft::proposal::{Entry, Idempotency, Origin, Proposal};
 use ampora_raft::time::{RenewalStart, STEP_MAX_MS, Stamper};
 
-use crate::world::Left;
+use crate::world::DisabledRule;
 
 /// The node that waits for the outcome of an entry.
 #[derive(Clone, Debug)]
-pub(crate) enum Waits {
+pub(crate) enum Waiter {
     NoCaller,
     Renewals(Vec<(usize, Epoch, RenewalStart)>),
     Registration(usize),
@@ -26,7 +26,7 @@ pub(crate) struct Pending {
     /// True time at which the entry was stamped.
     pub(crate) stamped_at: u64,
     pub(crate) entry: Entry,
-    pub(crate) waits: Waits,
+    pub(crate) waiter: Waiter,
 }
 
 /// How fleet time is computed: as in production, or with a disabled rule.
@@ -58,21 +58,23 @@ pub(crate) struct Leader {
 
 impl Leader {
     /// Starts a leadership. `clock_ms` was read after all earlier entries were applied.
-    pub(crate) fn new(node: usize, fleet_ms: u64, clock_ms: u64, left: Left) -> Self {
+    pub(crate) fn new(node: usize, fleet_ms: u64, clock_ms: u64, left: DisabledRule) -> Self {
         let stamps = match left {
-            Left::Rebase => Stamps::Clamped {
+            DisabledRule::Rebase => Stamps::Clamped {
                 base_ms: fleet_ms,
                 base_boot_ms: clock_ms,
                 last_ms: fleet_ms,
             },
-            Left::BootStamps => Stamps::Wall {
+            DisabledRule::BootStamps => Stamps::Wall {
                 base_ms: fleet_ms,
                 base_wall_ms: clock_ms,
                 last_ms: fleet_ms,
             },
-            Left::Nothing | Left::Margin | Left::SentTime | Left::BootTime | Left::Fences => {
-                Stamps::Ours(Stamper::new(fleet_ms, clock_ms))
-            }
+            DisabledRule::Nothing
+            | DisabledRule::Margin
+            | DisabledRule::SentTime
+            | DisabledRule::BootTime
+            | DisabledRule::Fences => Stamps::Ours(Stamper::new(fleet_ms, clock_ms)),
         };
         Self {
             node,
@@ -114,7 +116,7 @@ impl Leader {
         clock_ms: u64,
         takes_ms: u64,
         proposal: Proposal,
-        waits: Waits,
+        waiter: Waiter,
     ) {
         // A repeated registration must not end the epoch that it created: the first message may be delayed.
         let mut idempotency = None;
@@ -139,12 +141,12 @@ impl Leader {
             commit_at: last.max(now + takes_ms),
             stamped_at: now,
             entry,
-            waits,
+            waiter,
         });
     }
 
     /// Returns the next tick, with all renewals since the last one.
-    pub(crate) fn tick(&mut self, ttl_ms: u64) -> (Proposal, Waits) {
+    pub(crate) fn tick(&mut self, ttl_ms: u64) -> (Proposal, Waiter) {
         let waiting = std::mem::take(&mut self.renewals);
         let renewals = waiting.iter();
         let renewals = renewals.map(|(node, epoch, _)| (id(*node), *epoch));
@@ -152,7 +154,7 @@ impl Leader {
             ttl_ms,
             renewals: renewals.collect(),
         };
-        (tick, Waits::Renewals(waiting))
+        (tick, Waiter::Renewals(waiting))
     }
 }
 

@@ -1,6 +1,6 @@
 //! Simulates leases on five nodes with drifting and jumping clocks, suspends, network failures and changes of leader.
 //!
-//! The simulation uses the production `Fleet`, `Stamper` and `LeaseClock`, and is determined by a seed. `Broken`
+//! The simulation uses the production `Fleet`, `Stamper` and `LeaseClock`, and is determined by a seed. `Violation`
 //! lists the invariants. To prove that the simulation detects violations, each safety rule is disabled once, and must
 //! then cause a violation within a given number of seeds.
 
@@ -11,12 +11,16 @@ mod world;
 
 use std::collections::BTreeMap;
 
-use world::{Broken, Left, World};
+use world::{DisabledRule, Violation, World};
 
 /// The maximum rate error of clocks, in ppm. The margin of a lease allows for it.
 const DRIFT_PPM: u64 = 50_000;
 
-fn run(seeds: std::ops::Range<u64>, drift_ppm: u64, left: Left) -> BTreeMap<Broken, usize> {
+fn run(
+    seeds: std::ops::Range<u64>,
+    drift_ppm: u64,
+    left: DisabledRule,
+) -> BTreeMap<Violation, usize> {
     let mut all = BTreeMap::new();
     for seed in seeds {
         for (broken, count) in World::new(seed, drift_ppm, left).run() {
@@ -27,7 +31,7 @@ fn run(seeds: std::ops::Range<u64>, drift_ppm: u64, left: Left) -> BTreeMap<Brok
 }
 
 /// Checks that disabling a rule causes this violation within the given number of seeds.
-fn finds(broken: Broken, within: u64, left: Left) {
+fn finds(broken: Violation, within: u64, left: DisabledRule) {
     for seed in 0..within {
         if World::new(seed, DRIFT_PPM, left)
             .run()
@@ -41,51 +45,51 @@ fn finds(broken: Broken, within: u64, left: Left) {
 
 #[test]
 fn there_are_no_violations_while_clock_rates_are_within_the_bound() {
-    let broken = run(0..200, DRIFT_PPM, Left::Nothing);
+    let broken = run(0..200, DRIFT_PPM, DisabledRule::Nothing);
     assert_eq!(broken, BTreeMap::new());
 }
 
 #[test]
 fn writes_are_fenced_regardless_of_clocks() {
-    let mut broken = run(1_000..1_040, 500_000, Left::BootTime);
-    let unsafe_clocks = broken.remove(&Broken::TwoAct).unwrap_or_default();
+    let mut broken = run(1_000..1_040, 500_000, DisabledRule::BootTime);
+    let unsafe_clocks = broken.remove(&Violation::TwoAct).unwrap_or_default();
     assert!(
         unsafe_clocks > 0,
         "clocks outside the bound cause two owners"
     );
-    for kind in [Broken::StaleWrite, Broken::ReplicasDiffer] {
+    for kind in [Violation::StaleWrite, Violation::ReplicasDiffer] {
         assert_eq!(broken.get(&kind), None, "{kind:?}");
     }
 }
 
 #[test]
 fn fleet_time_from_the_wall_clock_is_detected() {
-    finds(Broken::DeadWhileValid, 20, Left::BootStamps);
-    finds(Broken::TimeRuns, 20, Left::BootStamps);
+    finds(Violation::DeadWhileValid, 20, DisabledRule::BootStamps);
+    finds(Violation::TimeRuns, 20, DisabledRule::BootStamps);
 }
 
 #[test]
 fn a_missing_rebase_after_a_stall_is_detected() {
-    finds(Broken::DeadWhileValid, 40, Left::Rebase);
-    finds(Broken::TimeRuns, 40, Left::Rebase);
+    finds(Violation::DeadWhileValid, 40, DisabledRule::Rebase);
+    finds(Violation::TimeRuns, 40, DisabledRule::Rebase);
 }
 
 #[test]
 fn a_lease_used_for_its_full_ttl_is_detected() {
-    finds(Broken::DeadWhileValid, 120, Left::Margin);
+    finds(Violation::DeadWhileValid, 120, DisabledRule::Margin);
 }
 
 #[test]
 fn a_lease_counted_from_the_response_is_detected() {
-    finds(Broken::DeadWhileValid, 80, Left::SentTime);
+    finds(Violation::DeadWhileValid, 80, DisabledRule::SentTime);
 }
 
 #[test]
 fn a_clock_that_stops_during_suspend_is_detected() {
-    finds(Broken::TwoAct, 20, Left::BootTime);
+    finds(Violation::TwoAct, 20, DisabledRule::BootTime);
 }
 
 #[test]
 fn a_missing_check_of_fences_is_detected() {
-    finds(Broken::StaleWrite, 20, Left::Fences);
+    finds(Violation::StaleWrite, 20, DisabledRule::Fences);
 }

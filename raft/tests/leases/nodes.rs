@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use ampora_raft::ids::{Epoch, Fence};
 use ampora_raft::time::{LeaseClock, RenewalStart};
 
-use crate::clocks::{Chance, Clocks};
-use crate::world::{Left, TTL_MS};
+use crate::clocks::{Clocks, Rng};
+use crate::world::{DisabledRule, TTL_MS};
 
 /// Something that a node can own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Thing {
+pub(crate) enum Resource {
     Agent(u64),
     Lease(&'static str),
 }
@@ -28,15 +28,15 @@ pub(crate) struct Node {
     lease: LeaseClock,
     /// Used instead of `lease` if a rule is disabled.
     careless_until_ms: u64,
-    pub(crate) owns: BTreeMap<Thing, Fence>,
+    pub(crate) owns: BTreeMap<Resource, Fence>,
     pub(crate) next_renewal_ms: u64,
     pub(crate) next_try_ms: u64,
 }
 
 impl Node {
-    pub(crate) fn new(chance: &mut Chance, drift_ppm: u64) -> Self {
+    pub(crate) fn new(rng: &mut Rng, drift_ppm: u64) -> Self {
         Self {
-            clocks: Clocks::new(chance, drift_ppm),
+            clocks: Clocks::new(rng, drift_ppm),
             suspended_until: 0,
             cut_until: 0,
             epoch: None,
@@ -55,43 +55,47 @@ impl Node {
     }
 
     /// Returns `true` if the node can reach the others.
-    pub(crate) fn is_heard(&self, now: u64) -> bool {
+    pub(crate) fn is_reachable(&self, now: u64) -> bool {
         self.is_awake(now) && now >= self.cut_until
     }
 
     /// The clock that the node uses for its lease.
-    fn own_ms(&self, left: Left) -> u64 {
-        if left == Left::BootTime {
+    fn own_ms(&self, left: DisabledRule) -> u64 {
+        if left == DisabledRule::BootTime {
             self.clocks.monotonic_ms()
         } else {
             self.clocks.boot_ms()
         }
     }
 
-    pub(crate) fn sent(&self, left: Left) -> RenewalStart {
+    pub(crate) fn sent(&self, left: DisabledRule) -> RenewalStart {
         self.lease.sent(self.own_ms(left))
     }
 
-    pub(crate) fn answered(&mut self, sent: RenewalStart, left: Left) {
+    pub(crate) fn answered(&mut self, sent: RenewalStart, left: DisabledRule) {
         match left {
-            Left::Margin => {
+            DisabledRule::Margin => {
                 // The smallest TTL that yields the full duration after the margin is subtracted.
                 self.lease.answered(sent, (TTL_MS * 10).div_ceil(9));
             }
-            Left::SentTime => {
+            DisabledRule::SentTime => {
                 let now_ms = self.own_ms(left);
                 let mut late = LeaseClock::default();
                 late.answered(late.sent(now_ms), TTL_MS);
                 self.careless_until_ms = self.careless_until_ms.max(late.valid_until_ms());
             }
-            Left::Nothing | Left::BootStamps | Left::Rebase | Left::BootTime | Left::Fences => {
+            DisabledRule::Nothing
+            | DisabledRule::BootStamps
+            | DisabledRule::Rebase
+            | DisabledRule::BootTime
+            | DisabledRule::Fences => {
                 self.lease.answered(sent, TTL_MS);
             }
         }
     }
 
     /// Returns `true` if the node may act according to its own clock.
-    pub(crate) fn may_act(&self, left: Left) -> bool {
+    pub(crate) fn may_act(&self, left: DisabledRule) -> bool {
         let until = self.lease.valid_until_ms().max(self.careless_until_ms);
         self.epoch.is_some() && self.own_ms(left) < until
     }

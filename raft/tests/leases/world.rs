@@ -12,9 +12,9 @@ use ampora_raft::outcome::{OpOutcome, Outcome, Rejection};
 use ampora_raft::proposal::{Entry, NodeBatch, Proposal, SessionOp};
 use ampora_raft::time::RenewalStart;
 
-use crate::clocks::Chance;
-use crate::leader::{Leader, Pending, Waits, id};
-use crate::nodes::{Node, Thing};
+use crate::clocks::Rng;
+use crate::leader::{Leader, Pending, Waiter, id};
+use crate::nodes::{Node, Resource};
 
 pub(crate) const TTL_MS: u64 = 9_000;
 const TICK_MS: u64 = 500;
@@ -32,7 +32,7 @@ const END_MS: u64 = 90_000;
 
 /// The safety rule that is disabled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Left {
+pub(crate) enum DisabledRule {
     Nothing,
     /// Fleet time follows boot time.
     BootStamps,
@@ -50,7 +50,7 @@ pub(crate) enum Left {
 
 /// A violated invariant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Broken {
+pub(crate) enum Violation {
     /// I1: two nodes act as the owner of the same object.
     TwoAct,
     /// I2: a write was accepted with an older fence than a previous one.
@@ -68,11 +68,11 @@ pub(crate) enum Broken {
 #[derive(Debug)]
 enum Message {
     Renew(usize, Epoch, RenewalStart),
-    Propose(Proposal, Waits),
+    Propose(Proposal, Waiter),
     Claim(usize, Epoch, Vec<SessionOp>),
     Registered(usize, Epoch),
     Renewed(usize, Epoch, RenewalStart, bool),
-    Granted(usize, Epoch, Vec<(Thing, Fence)>),
+    Granted(usize, Epoch, Vec<(Resource, Fence)>),
 }
 
 impl Message {
@@ -86,11 +86,11 @@ impl Message {
 }
 
 pub(crate) struct World {
-    chance: Chance,
+    rng: Rng,
     drift_ppm: u64,
-    left: Left,
+    left: DisabledRule,
     /// The frequency of failures, in tenths. With few of them, leases can expire undisturbed.
-    harm: u64,
+    fault_rate: u64,
     now: u64,
     nodes: Vec<Node>,
     leader: Option<Leader>,
@@ -104,22 +104,20 @@ pub(crate) struct World {
     /// The smallest distance of fleet time behind the fastest clock.
     slack_us: i64,
     written: BTreeMap<&'static str, u64>,
-    given_up: BTreeSet<(Thing, Fence)>,
-    broken: BTreeMap<Broken, usize>,
+    given_up: BTreeSet<(Resource, Fence)>,
+    broken: BTreeMap<Violation, usize>,
 }
 
 impl World {
-    pub(crate) fn new(seed: u64, drift_ppm: u64, left: Left) -> Self {
-        let mut chance = Chance::new(seed);
-        let nodes = (0..NODES)
-            .map(|_| Node::new(&mut chance, drift_ppm))
-            .collect();
-        let harm = chance.within(2, 11);
+    pub(crate) fn new(seed: u64, drift_ppm: u64, left: DisabledRule) -> Self {
+        let mut rng = Rng::new(seed);
+        let nodes = (0..NODES).map(|_| Node::new(&mut rng, drift_ppm)).collect();
+        let fault_rate = rng.within(2, 11);
         Self {
-            chance,
+            rng,
             drift_ppm,
             left,
-            harm,
+            fault_rate,
             now: 0,
             nodes,
             leader: None,
@@ -138,7 +136,7 @@ impl World {
     }
 
     /// Runs the simulation. Returns how often each invariant was violated.
-    pub(crate) fn run(mut self) -> BTreeMap<Broken, usize> {
+    pub(crate) fn run(mut self) -> BTreeMap<Violation, usize> {
         while self.now < END_MS {
             self.now += STEP_MS;
             for node in &mut self.nodes {
@@ -146,7 +144,7 @@ impl World {
                 node.clocks.pass(STEP_MS, suspended);
             }
             if self.now < HEALED_MS {
-                self.harm();
+                self.inject_faults();
             }
             self.elect();
             self.deliver();
@@ -156,7 +154,7 @@ impl World {
                 self.live(node);
             }
             self.check_owners();
-            if self.chance.happens(2_000) {
+            if self.rng.chance(2_000) {
                 self.compare_replicas();
             }
         }
@@ -165,37 +163,37 @@ impl World {
         self.broken
     }
 
-    fn breach(&mut self, broken: Broken) {
+    fn record_violation(&mut self, broken: Violation) {
         *self.broken.entry(broken).or_default() += 1;
     }
 
     fn clock_of_stamps(&self, node: usize) -> u64 {
         let clocks = &self.nodes[node].clocks;
-        if self.left == Left::BootStamps {
+        if self.left == DisabledRule::BootStamps {
             clocks.wall_ms()
         } else {
             clocks.boot_ms()
         }
     }
 
-    fn heard(&self) -> Vec<usize> {
-        let heard = (0..NODES).filter(|node| self.nodes[*node].is_heard(self.now));
-        heard.collect()
+    fn reachable(&self) -> Vec<usize> {
+        let reachable = (0..NODES).filter(|node| self.nodes[*node].is_reachable(self.now));
+        reachable.collect()
     }
 
     /// Lets the leader assign the time of a proposal.
-    fn propose(&mut self, proposal: Proposal, waits: Waits) {
-        let takes_ms = if self.chance.happens(20_000) {
-            self.chance.within(500, 4_000)
+    fn propose(&mut self, proposal: Proposal, waiter: Waiter) {
+        let takes_ms = if self.rng.chance(20_000) {
+            self.rng.within(500, 4_000)
         } else {
-            self.chance.within(5, 150)
+            self.rng.within(5, 150)
         };
         let Some(node) = self.leader.as_ref().map(|leader| leader.node) else {
             return;
         };
         let clock_ms = self.clock_of_stamps(node);
         if let Some(leader) = &mut self.leader {
-            leader.propose(self.now, clock_ms, takes_ms, proposal, waits);
+            leader.propose(self.now, clock_ms, takes_ms, proposal, waiter);
         }
     }
 
@@ -207,9 +205,9 @@ impl World {
 
     /// Sends a message from a node. It is lost if the node is isolated.
     fn send(&mut self, from: usize, message: Message) {
-        let lost = self.now < HEALED_MS && self.chance.happens(20_000);
-        if self.nodes[from].is_heard(self.now) && !lost {
-            let delay_ms = self.chance.within(1, 300);
+        let lost = self.now < HEALED_MS && self.rng.chance(20_000);
+        if self.nodes[from].is_reachable(self.now) && !lost {
+            let delay_ms = self.rng.within(1, 300);
             self.post(delay_ms, message);
         }
     }
@@ -228,7 +226,7 @@ impl World {
             if !node.is_awake(self.now) {
                 let until = node.suspended_until - self.now + 1;
                 self.post(until, message);
-            } else if node.is_heard(self.now) {
+            } else if node.is_reachable(self.now) {
                 self.arrive(message);
             }
         }
@@ -242,7 +240,7 @@ impl World {
                     leader.renewals.push((from, epoch, sent));
                 }
             }
-            Message::Propose(proposal, waits) => self.propose(proposal, waits),
+            Message::Propose(proposal, waiter) => self.propose(proposal, waiter),
             Message::Claim(from, epoch, ops) => self.propose_batch(from, epoch, ops),
             Message::Registered(to, epoch) => self.nodes[to].begin(Some(epoch)),
             Message::Renewed(to, epoch, sent, live) => {
@@ -256,7 +254,7 @@ impl World {
             Message::Granted(to, epoch, granted) => {
                 let node = &mut self.nodes[to];
                 if node.epoch == Some(epoch) {
-                    let kept = |given: &(Thing, Fence)| !self.given_up.contains(given);
+                    let kept = |given: &(Resource, Fence)| !self.given_up.contains(given);
                     node.owns.extend(granted.into_iter().filter(kept));
                 }
             }
@@ -273,7 +271,7 @@ impl World {
             | SessionOp::Rename { .. }
             | SessionOp::Enroll { .. } => None,
         });
-        let waits = Waits::Claims(from, epoch, uids.collect());
+        let waiter = Waiter::Claims(from, epoch, uids.collect());
         let last = self.fleet.node(id(from)).map_or(0, |node| node.batch);
         let batch = NodeBatch {
             node: id(from),
@@ -282,7 +280,7 @@ impl World {
             agents_max: u32::MAX,
             ops,
         };
-        self.propose(Proposal::NodeBatch(batch), waits);
+        self.propose(Proposal::NodeBatch(batch), waiter);
     }
 
     fn lead(&mut self) {
@@ -290,17 +288,17 @@ impl World {
             return;
         };
         let node = &self.nodes[leader.node];
-        if node.is_heard(self.now) && node.clocks.boot_ms() >= leader.next_tick_ms {
+        if node.is_reachable(self.now) && node.clocks.boot_ms() >= leader.next_tick_ms {
             leader.next_tick_ms = node.clocks.boot_ms() + TICK_MS;
-            let (tick, waits) = leader.tick(TTL_MS);
-            self.propose(tick, waits);
+            let (tick, waiter) = leader.tick(TTL_MS);
+            self.propose(tick, waiter);
         }
     }
 
     fn commit(&mut self) {
         loop {
-            let heard = self.heard();
-            let majority = heard.len() * 2 > NODES;
+            let reachable = self.reachable();
+            let majority = reachable.len() * 2 > NODES;
             let Some(leader) = self.leader.as_mut().filter(|_| majority) else {
                 return;
             };
@@ -308,7 +306,7 @@ impl World {
                 .pending
                 .front()
                 .is_some_and(|next| next.commit_at <= self.now);
-            if !due || !heard.contains(&leader.node) {
+            if !due || !reachable.contains(&leader.node) {
                 return;
             }
             if let Some(next) = leader.pending.pop_front() {
@@ -321,7 +319,7 @@ impl World {
         let Pending {
             stamped_at,
             entry,
-            waits,
+            waiter,
             ..
         } = pending;
         let before = self.fleet.clone();
@@ -330,25 +328,25 @@ impl World {
         self.behind.push_back((self.index, entry));
         self.check_time(&before, stamped_at);
         self.check_deaths(&before);
-        self.answer(waits, outcome);
+        self.send_outcome(waiter, outcome);
     }
 
-    fn answer(&mut self, waits: Waits, outcome: Outcome) {
-        let delay_ms = self.chance.within(1, 300);
-        match (waits, outcome) {
-            (Waits::Renewals(renewals), Outcome::Ticked { fenced }) => {
+    fn send_outcome(&mut self, waiter: Waiter, outcome: Outcome) {
+        let delay_ms = self.rng.within(1, 300);
+        match (waiter, outcome) {
+            (Waiter::Renewals(renewals), Outcome::Ticked { fenced }) => {
                 for (node, epoch, sent) in renewals {
                     let live = !fenced.contains(&id(node));
                     self.post(delay_ms, Message::Renewed(node, epoch, sent, live));
                 }
             }
-            (Waits::Registration(node), Outcome::Registered { epoch }) => {
+            (Waiter::Registration(node), Outcome::Registered { epoch }) => {
                 self.post(delay_ms, Message::Registered(node, epoch));
             }
-            (Waits::Claims(node, epoch, uids), Outcome::Batch(answers)) => {
+            (Waiter::Claims(node, epoch, uids), Outcome::Batch(answers)) => {
                 let granted = uids.into_iter().zip(answers);
                 let granted = granted.filter_map(|(uid, answer)| match answer {
-                    OpOutcome::Granted { fence, .. } => Some((Thing::Agent(uid), fence)),
+                    OpOutcome::Granted { fence, .. } => Some((Resource::Agent(uid), fence)),
                     OpOutcome::Conflict(_)
                     | OpOutcome::Done
                     | OpOutcome::NotOwner
@@ -359,15 +357,15 @@ impl World {
                 let granted = granted.collect();
                 self.post(delay_ms, Message::Granted(node, epoch, granted));
             }
-            (Waits::Lease(node, epoch, name), Outcome::Lease { fence }) => {
-                let granted = vec![(Thing::Lease(name), fence)];
+            (Waiter::Lease(node, epoch, name), Outcome::Lease { fence }) => {
+                let granted = vec![(Resource::Lease(name), fence)];
                 self.post(delay_ms, Message::Granted(node, epoch, granted));
             }
-            (Waits::Write(..), Outcome::Rejected(Rejection::StaleLease(_))) => {}
-            (Waits::Write(name, fence), _) => {
+            (Waiter::Write(..), Outcome::Rejected(Rejection::StaleLease(_))) => {}
+            (Waiter::Write(name, fence), _) => {
                 let last = self.written.insert(name, fence).unwrap_or_default();
                 if fence < last {
-                    self.breach(Broken::StaleWrite);
+                    self.record_violation(Violation::StaleWrite);
                 }
             }
             (_, _) => {}

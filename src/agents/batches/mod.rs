@@ -296,8 +296,8 @@ impl Batcher {
 
     /// Pauses or resumes proposing, to simulate a slow log.
     #[cfg(test)]
-    pub(super) fn set_paused(&self, held: bool) {
-        self.queue.lock().suspended = held;
+    pub(super) fn set_paused(&self, is_paused: bool) {
+        self.queue.lock().suspended = is_paused;
         self.wake.notify_one();
     }
 

@@ -33,7 +33,7 @@ pub enum BodyKind {
 
 /// The agent that reports a body, and the bodies that its record refers to.
 #[derive(Clone, Copy, Debug)]
-pub struct Reporter {
+pub struct BodyReporter {
     /// Its uid.
     pub uid: InstanceUid,
     /// Boot time.
@@ -43,7 +43,7 @@ pub struct Reporter {
     components: Option<BodyHash>,
 }
 
-impl Reporter {
+impl BodyReporter {
     /// Creates a reporter from the agent's record, if it has one.
     pub fn new(uid: InstanceUid, record: Option<&AgentRecord>, now_ms: u64) -> Self {
         Self {
@@ -88,7 +88,7 @@ impl BodyTracker {
     /// exceeds its rate limit.
     pub(super) fn add(
         &mut self,
-        reporter: &Reporter,
+        reporter: &BodyReporter,
         body: (BodyKind, BodyHash),
         bytes: usize,
     ) -> Option<Vec<BodyHash>> {
@@ -188,15 +188,15 @@ mod tests {
         BodyHash([n; 32])
     }
 
-    fn agent(n: u128, named: Option<u8>) -> Reporter {
-        Reporter {
+    fn agent(n: u128, named: Option<u8>) -> BodyReporter {
+        BodyReporter {
             effective: named.map(hash),
-            ..Reporter::new(InstanceUid::from_u128(n), None, 0)
+            ..BodyReporter::new(InstanceUid::from_u128(n), None, 0)
         }
     }
 
     /// Reports a new body and returns the files that may be deleted.
-    fn add(tracker: &mut BodyTracker, reporter: &Reporter, n: u8) -> Vec<BodyHash> {
+    fn add(tracker: &mut BodyTracker, reporter: &BodyReporter, n: u8) -> Vec<BodyHash> {
         let replaced = tracker.add(reporter, (BodyKind::Effective, hash(n)), 1_000);
         tracker.mark_created(hash(n));
         let mut replaced = replaced.expect("within the rate");

@@ -236,7 +236,7 @@ fn without_renewals_nothing_is_offered_and_everything_is_acknowledged() {
             requires: 0,
             expires_in_ms: 600_000,
         });
-        let outcome = nodes.propose(restart.asked("".into())).await;
+        let outcome = nodes.propose(restart.by_operator("".into())).await;
         let Outcome::Dispatch(dispatch) = outcome else {
             panic!("{outcome:?}");
         };
@@ -273,7 +273,7 @@ fn forgotten_agent_is_detached() {
             agent: client.uid,
             fence,
         };
-        nodes.propose(forget.asked("".into())).await;
+        nodes.propose(forget.by_operator("".into())).await;
         until(|| client.was_woken(Wakeup::Detached(client.uid))).await;
     });
 }

@@ -11,7 +11,7 @@ use crate::agents::convert::clip;
 const EARLY_MS: u64 = 2_000;
 
 /// The maximum number of agents with the same name to examine.
-const NAMESAKES_MAX: usize = 64;
+const SAME_NAME_MAX: usize = 64;
 
 /// The error of a restart that was not confirmed within [`RESTART_CONFIRM_MS`].
 pub(super) fn error(fleet: &Fleet, uid: InstanceUid, wall_ms: u64) -> DeliveryError {
@@ -50,7 +50,7 @@ pub(super) fn error(fleet: &Fleet, uid: InstanceUid, wall_ms: u64) -> DeliveryEr
 fn successor<'a>(fleet: &'a Fleet, agent: &AgentRecord, wall_ms: u64) -> Option<&'a AgentRecord> {
     let since_ms = wall_ms.saturating_sub(RESTART_CONFIRM_MS + EARLY_MS);
     let namesakes = fleet.agents_named(&agent.description.name);
-    let mut recent = namesakes.take(NAMESAKES_MAX).filter(|other| {
+    let mut recent = namesakes.take(SAME_NAME_MAX).filter(|other| {
         other.uid != agent.uid
             && other.first_seen_ms >= since_ms
             && other.description.agent_type == agent.description.agent_type

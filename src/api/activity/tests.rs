@@ -8,13 +8,13 @@ use serde_json::{Value, json};
 
 use crate::api::testing::{TestApp, TestResponse};
 
-async fn ask(app: &TestApp, role: &str, query: &str) -> TestResponse {
+async fn send_request(app: &TestApp, role: &str, query: &str) -> TestResponse {
     let path = format!("/api/v1/activity{query}");
     app.request(Method::GET, &path).role(role).send().await
 }
 
 async fn items(app: &TestApp, role: &str, query: &str) -> Vec<Value> {
-    let list = ask(app, role, query).await.ok(200);
+    let list = send_request(app, role, query).await.ok(200);
     list["items"].as_array().expect("a list").clone()
 }
 
@@ -76,13 +76,13 @@ async fn changes_and_events_are_listed_in_one_order() {
             .await
             .is_empty()
     );
-    let first = ask(&app, "viewer", "?limit=3").await.ok(200);
+    let first = send_request(&app, "viewer", "?limit=3").await.ok(200);
     let next = first["continue"].as_str().expect("a next page");
     let rest = actions(&app, &format!("?limit=3&continue={next}")).await;
     assert_eq!(rest, &all[3..]);
-    let foreign = ask(&app, "viewer", &format!("?kind=group&continue={next}")).await;
+    let foreign = send_request(&app, "viewer", &format!("?kind=group&continue={next}")).await;
     foreign.problem(400, "continue_invalid");
-    let bad = ask(&app, "viewer", "?since=yesterday").await;
+    let bad = send_request(&app, "viewer", "?since=yesterday").await;
     bad.problem(400, "invalid_parameter");
 }
 

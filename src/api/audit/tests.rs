@@ -8,14 +8,14 @@ use serde_json::{Value, json};
 use crate::api::backend::ProposeError;
 use crate::api::testing::{TestApp, TestResponse, WALL_MS};
 
-async fn ask(app: &TestApp, path: &str) -> TestResponse {
+async fn send_request(app: &TestApp, path: &str) -> TestResponse {
     let path = format!("/api/v1{path}");
     app.request(Method::GET, &path).role("admin").send().await
 }
 
 async fn items(app: &TestApp, path: &str) -> Vec<Value> {
-    let answer = ask(app, path).await.ok(200);
-    answer["items"].as_array().expect("a list").clone()
+    let response = send_request(app, path).await.ok(200);
+    response["items"].as_array().expect("a list").clone()
 }
 
 async fn put(app: &TestApp, name: &str, priority: i32) {
@@ -25,8 +25,8 @@ async fn put(app: &TestApp, name: &str, priority: i32) {
     let put = put
         .header("x-request-id", "r-1")
         .header("idempotency-key", &key);
-    let answer = put.json(&body).send().await;
-    assert!(answer.status.is_success(), "{answer:?}");
+    let response = put.json(&body).send().await;
+    assert!(response.status.is_success(), "{response:?}");
 }
 
 #[tokio::test]
@@ -78,32 +78,32 @@ async fn filters_and_pagination_work_during_writes() {
     assert_eq!(found("/audit?since=2023-11-14T22:13:20Z").await.len(), 5);
     assert!(found("/audit?until=2023-11-14T22:13:20Z").await.is_empty());
     assert!(found("/audit?since=2023-11-14T22:13:21Z").await.is_empty());
-    let first = ask(&app, "/audit?target=a&limit=2").await.ok(200);
+    let first = send_request(&app, "/audit?target=a&limit=2").await.ok(200);
     put(&app, "a", 77).await;
     let token = first["continue"].as_str().expect("a next page");
-    let rest = ask(&app, &format!("/audit?target=a&limit=2&continue={token}")).await;
+    let rest = send_request(&app, &format!("/audit?target=a&limit=2&continue={token}")).await;
     let rest = rest.ok(200);
     assert_eq!(
         (&rest["items"][0]["seq"], &rest["continue"]),
         (&json!(1), &Value::Null)
     );
-    let foreign = ask(&app, &format!("/audit?target=b&continue={token}")).await;
+    let foreign = send_request(&app, &format!("/audit?target=b&continue={token}")).await;
     foreign.problem(400, "continue_invalid");
     for bad in ["since=yesterday", "until=2023-11-14", "limit=0", "who=me"] {
-        let answer = ask(&app, &format!("/audit?{bad}")).await;
-        answer.problem(400, "invalid_parameter");
+        let response = send_request(&app, &format!("/audit?{bad}")).await;
+        response.problem(400, "invalid_parameter");
     }
 }
 
 #[tokio::test]
 async fn chain_verifies_before_and_after_trimming() {
     let app = TestApp::new();
-    let none = ask(&app, "/audit/verify").await.ok(200);
+    let none = send_request(&app, "/audit/verify").await.ok(200);
     assert_eq!((&none["ok"], &none["records"]), (&json!(true), &json!(0)));
     for priority in 0..600 {
         put(&app, "edge", priority).await;
     }
-    let whole = ask(&app, "/audit/verify").await.ok(200);
+    let whole = send_request(&app, "/audit/verify").await.ok(200);
     assert_eq!(whole["ok"], true, "{whole}");
     assert_eq!(
         (&whole["first"], &whole["last"], &whole["records"]),
@@ -113,7 +113,7 @@ async fn chain_verifies_before_and_after_trimming() {
         first: 1,
         count: 100,
     });
-    let rest = ask(&app, "/audit/verify").await.ok(200);
+    let rest = send_request(&app, "/audit/verify").await.ok(200);
     assert_eq!(rest["ok"], true, "{rest}");
     assert_eq!(
         (&rest["first"], &rest["records"]),
@@ -131,7 +131,7 @@ async fn verification_locates_tampering() {
             put(&app, "edge", priority).await;
         }
         change(&app);
-        let verified = ask(&app, "/audit/verify").await.ok(200);
+        let verified = send_request(&app, "/audit/verify").await.ok(200);
         assert_eq!(verified["ok"], false, "{verified}");
         (
             verified["broken_at"].clone(),
@@ -234,18 +234,20 @@ async fn raw_reads_require_an_admin_and_are_audited_first() {
         let request = app.request(Method::GET, &format!("/api/v1{path}?raw=true"));
         request.role(role).send().await.problem(403, "forbidden");
     }
-    assert!(ask(&app, &path).await.ok(200)["redacted"] == true);
+    assert!(send_request(&app, &path).await.ok(200)["redacted"] == true);
     app.fail(Some(ProposeError::Unavailable("no quorum".to_owned())));
-    let refused = ask(&app, &format!("{path}?raw=true")).await;
+    let refused = send_request(&app, &format!("{path}?raw=true")).await;
     refused.problem(503, "unavailable");
     app.fail(None);
     assert!(items(&app, "/audit").await.is_empty());
-    let raw = ask(&app, &format!("{path}?raw=true")).await.ok(200);
+    let raw = send_request(&app, &format!("{path}?raw=true"))
+        .await
+        .ok(200);
     assert_eq!(
         (&raw["files"][0]["body"], &raw["redacted"]),
         (&json!(secret), &json!(false))
     );
-    let raw = ask(&app, &format!("/agents/{uid}/health?raw=true"))
+    let raw = send_request(&app, &format!("/agents/{uid}/health?raw=true"))
         .await
         .ok(200);
     assert_eq!(raw, tree);

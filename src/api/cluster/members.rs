@@ -208,7 +208,7 @@ async fn stop_voting(api: &Api, write: &WriteRequest, node: NodeId) -> Result<()
     }
     let before = role_of(&status, node);
     let proposal = Proposal::SetMemberRole { node, before, role };
-    let audited = proposal.asked(write.client.0.to_string().into());
+    let audited = proposal.by_operator(write.client.0.to_string().into());
     let committed = api.backend.propose(write.step_origin(), audited).await?;
     if committed.outcome != Outcome::Done {
         return Err(outcome_error(committed.outcome));

@@ -16,8 +16,8 @@ impl TestApp {
 
     async fn records(&self, action: &str) -> Vec<Value> {
         let path = format!("/api/v1/audit?action={action}");
-        let answer = self.request(Method::GET, &path).role("admin").send().await;
-        let records = answer.ok(200)["items"].clone();
+        let response = self.request(Method::GET, &path).role("admin").send().await;
+        let records = response.ok(200)["items"].clone();
         records.as_array().expect("a list").clone()
     }
 
@@ -41,7 +41,7 @@ impl TestApp {
         self.keyed(Method::POST, "/members", Some(form), key).await
     }
 
-    fn is_held(&self, node: u64) -> bool {
+    fn is_demoted(&self, node: u64) -> bool {
         self.memory.view().fleet.is_demoted(NodeId(node))
     }
 }
@@ -71,13 +71,13 @@ async fn replayed_role_change_is_audited_once() {
         records[0]["after"],
         json!({"held": true, "role": "learner"})
     );
-    assert!(app.is_held(3));
+    assert!(app.is_demoted(3));
     let reused = app.role(2, "learner", "k1").await;
     reused.problem(409, "idempotency_key_reused");
     let back = app.role(3, "voter", "k2").await.ok(200);
     assert_eq!(back["voters"], json!([1, 2, 3]));
     assert_eq!(
-        (app.audit_count("node.promote").await, app.is_held(3)),
+        (app.audit_count("node.promote").await, app.is_demoted(3)),
         (1, false)
     );
     // A late replay does not undo the newer change.
@@ -159,7 +159,7 @@ async fn held_learner_can_be_released_before_it_can_vote() {
     for (node, key) in [(2, "h2"), (3, "h3")] {
         let held = app.role(node, "learner", key).await.ok(200);
         assert_eq!(held["voters"], json!([1]));
-        assert!(app.is_held(node));
+        assert!(app.is_demoted(node));
     }
     let body = app.get("/cluster").await.ok(200);
     let held = |node: usize| body["nodes"][node]["held"].clone();
@@ -168,7 +168,7 @@ async fn held_learner_can_be_released_before_it_can_vote() {
         [json!(false), json!(true), json!(true)]
     );
     let soon = app.role(2, "voter", "p2").await.ok(202);
-    assert_eq!((&soon["voters"], app.is_held(2)), (&json!([1]), false));
+    assert_eq!((&soon["voters"], app.is_demoted(2)), (&json!([1]), false));
     let even = app.role(2, "voter", "again").await;
     even.problem(409, "voters_limit");
 }

@@ -48,7 +48,7 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The snapshots that this node retains.
 pub(crate) struct Snapshots {
-    held: Mutex<VecDeque<Arc<RetainedSnapshot>>>,
+    retained: Mutex<VecDeque<Arc<RetainedSnapshot>>>,
     readers: Arc<Semaphore>,
 }
 
@@ -64,24 +64,26 @@ impl Snapshots {
     /// Creates an empty store.
     pub(crate) fn new(limits: &Limits) -> Self {
         Self {
-            held: Mutex::default(),
+            retained: Mutex::default(),
             readers: Arc::new(Semaphore::new(limits.snapshot_readers)),
         }
     }
 
     /// Adds a snapshot, evicting the oldest if there are more than `max`.
-    fn keep(&self, held: Arc<RetainedSnapshot>, max: usize) {
-        let mut all = self.held.lock();
-        all.push_back(held);
+    fn keep(&self, retained: Arc<RetainedSnapshot>, max: usize) {
+        let mut all = self.retained.lock();
+        all.push_back(retained);
         while all.len() > max {
             all.pop_front();
         }
     }
 
     fn get(&self, id: &str, boot_ms: u64) -> Option<Arc<RetainedSnapshot>> {
-        let mut all = self.held.lock();
-        all.retain(|held| held.until_boot_ms > boot_ms);
-        all.iter().find(|held| held.header.id == id).cloned()
+        let mut all = self.retained.lock();
+        all.retain(|retained| retained.until_boot_ms > boot_ms);
+        all.iter()
+            .find(|retained| retained.header.id == id)
+            .cloned()
     }
 }
 
@@ -170,17 +172,17 @@ pub(crate) async fn take(
     if committed.outcome != Outcome::Done {
         return Err(outcome_error(committed.outcome));
     }
-    let held = match api.snapshots.get(&id, api.backend.now().boot_ms) {
-        Some(held) => held,
+    let retained = match api.snapshots.get(&id, api.backend.now().boot_ms) {
+        Some(retained) => retained,
         None => {
-            let held = Arc::new(copy(&api, id));
+            let retained = Arc::new(copy(&api, id));
             let max = api.settings.limits.snapshots;
-            api.snapshots.keep(Arc::clone(&held), max);
-            held
+            api.snapshots.keep(Arc::clone(&retained), max);
+            retained
         }
     };
-    let location = format!("/api/v1/cluster/snapshots/{}", held.header.id);
-    let mut response = (StatusCode::CREATED, Json(to_body(&held))).into_response();
+    let location = format!("/api/v1/cluster/snapshots/{}", retained.header.id);
+    let mut response = (StatusCode::CREATED, Json(to_body(&retained))).into_response();
     if let Ok(location) = HeaderValue::from_str(&location) {
         response.headers_mut().insert(header::LOCATION, location);
     }
@@ -221,13 +223,13 @@ fn copy(api: &Api, id: String) -> RetainedSnapshot {
     }
 }
 
-fn to_body(held: &RetainedSnapshot) -> Snapshot {
-    let header = &held.header;
+fn to_body(retained: &RetainedSnapshot) -> Snapshot {
+    let header = &retained.header;
     Snapshot {
-        agents: held.agents,
+        agents: retained.agents,
         applied_index: header.applied_index,
         created_at: rfc3339(header.created_ms),
-        expires_at: rfc3339(held.until_wall_ms),
+        expires_at: rfc3339(retained.until_wall_ms),
         id: header.id.clone(),
         lineage: format!("{:032x}", header.lineage),
         node_id: header.node.0,
@@ -290,7 +292,7 @@ enum BackupChunk {
 /// that it cannot pin the snapshot forever.
 fn chunks(
     backend: Arc<dyn Backend>,
-    held: Arc<RetainedSnapshot>,
+    retained: Arc<RetainedSnapshot>,
     permit: OwnedSemaphorePermit,
     stall: Duration,
 ) -> impl Stream<Item = io::Result<Bytes>> {
@@ -298,13 +300,13 @@ fn chunks(
     drop(tokio::task::spawn_blocking(move || {
         let read = |key: &_| backend.row(key);
         let out = |chunk| send_chunk(&pieces, BackupChunk::Bytes(Bytes::from(chunk)), stall);
-        let ended = match backup::export(&held.fleet, &held.header, read, out) {
+        let ended = match backup::export(&retained.fleet, &retained.header, read, out) {
             Ok(()) => BackupChunk::End,
             Err(error) => {
                 let moved = error
                     .get_ref()
                     .is_some_and(|inner| inner.is::<BodyRemoved>());
-                tracing::warn!(%error, snapshot.id = held.header.id, moved, "snapshot download failed");
+                tracing::warn!(%error, snapshot.id = retained.header.id, moved, "snapshot download failed");
                 BackupChunk::Failed(error)
             }
         };

@@ -81,12 +81,12 @@ async fn join_token_includes_addresses_keys_and_a_command() {
 #[tokio::test]
 async fn replay_creates_one_token_and_omits_the_secret() {
     let app = TestApp::new();
-    let ask = || {
+    let call_api = || {
         let asked = app.admin(Method::POST, "/join-tokens").json(&json!({}));
         asked.header("idempotency-key", "k")
     };
-    let first = ask().send().await.ok(201);
-    let again = ask().send().await.ok(201);
+    let first = call_api().send().await.ok(201);
+    let again = call_api().send().await.ok(201);
     assert_eq!(first["id"], again["id"]);
     assert!(
         first["token"].is_string() && again.get("token").is_none(),
@@ -149,8 +149,8 @@ async fn cluster_changes_require_the_admin_role() {
         (Method::POST, "/leader"),
         (Method::POST, "/feature-level"),
     ] {
-        let answer = app.write(method, &format!("/cluster{path}")).send().await;
-        answer.problem(403, "forbidden");
+        let response = app.write(method, &format!("/cluster{path}")).send().await;
+        response.problem(403, "forbidden");
     }
 }
 
@@ -305,8 +305,8 @@ async fn only_an_empty_standalone_node_joins_without_discard() {
     );
     assert_eq!(app.moved(), None);
     let discard = json!({"peer_address": "h:1", "token": token, "discard": true});
-    let answer = app.post_cluster("/join", discard.clone()).await.ok(202);
-    assert_eq!(answer["state"], "joining");
+    let response = app.post_cluster("/join", discard.clone()).await.ok(202);
+    assert_eq!(response["state"], "joining");
     assert_eq!(app.moved().expect("a join request").0, "h:1");
     app.fail_peers(ClusterError::Refused(
         "the join token is used up".to_owned(),

@@ -61,7 +61,7 @@ pub(super) struct NewTarget {
 struct UidText(String);
 
 /// How a request chooses its agents.
-pub(super) enum Choice {
+pub(super) enum TargetChoice {
     One(InstanceUid),
     Many(Selection),
 }
@@ -72,7 +72,10 @@ impl NewTarget {
     /// # Errors
     ///
     /// 422 for an invalid uid, selector or filter, for too many uids, and for fields that do not belong together.
-    pub(super) async fn resolve(self, api: &Api) -> Result<(Choice, Vec<InstanceUid>), Problem> {
+    pub(super) async fn resolve(
+        self,
+        api: &Api,
+    ) -> Result<(TargetChoice, Vec<InstanceUid>), Problem> {
         match (
             self.agent,
             self.selector,
@@ -82,16 +85,19 @@ impl NewTarget {
         ) {
             (Some(text), None, None, None, None) => {
                 let uid = parse_uid(&text, "/target/agent")?;
-                Ok((Choice::One(uid), vec![uid]))
+                Ok((TargetChoice::One(uid), vec![uid]))
             }
             (None, Some(text), None, None, None) => {
                 let selector = parse_selector(&text, "/target/selector")?;
                 let chosen = selected(api, &selector).await;
-                Ok((Choice::Many(Selection::Selector(selector)), chosen))
+                Ok((TargetChoice::Many(Selection::Selector(selector)), chosen))
             }
             (None, None, Some(texts), None, None) => {
                 let chosen = parse_uids(&texts, AGENTS_MAX, "/target/agents")?;
-                Ok((Choice::Many(Selection::Agents), Vec::from_iter(chosen)))
+                Ok((
+                    TargetChoice::Many(Selection::Agents),
+                    Vec::from_iter(chosen),
+                ))
             }
             (None, None, None, Some(text), except) => {
                 let except = parse_uids(&except.unwrap_or_default(), EXCEPT_MAX, "/target/except")?;
@@ -107,7 +113,7 @@ impl NewTarget {
                     text: text.into(),
                     excepted: u32::try_from(except.len()).unwrap_or(u32::MAX),
                 };
-                Ok((Choice::Many(selection), chosen))
+                Ok((TargetChoice::Many(selection), chosen))
             }
             _ => Err(Problem::at(
                 Code::ValidationFailed,
@@ -118,7 +124,7 @@ impl NewTarget {
     }
 }
 
-impl Choice {
+impl TargetChoice {
     /// Returns `true` if the dispatch waits for agents that are not connected.
     pub(super) fn waits(&self) -> bool {
         matches!(self, Self::One(_) | Self::Many(Selection::Selector(_)))

@@ -19,15 +19,15 @@ pub(super) async fn post(app: &TestApp, body: Value) -> TestResponse {
 async fn restart_of_one_agent_is_accepted_with_a_location() {
     let app = TestApp::new();
     let uid = app.agent(1, &[]);
-    let answer = post(
+    let response = post(
         &app,
         json!({"action": {"restart": {}}, "target": {"agent": uid}}),
     )
     .await;
-    let body = answer.ok(202);
+    let body = response.ok(202);
     let id = body["id"].as_str().unwrap();
     assert_eq!(
-        answer.header("location"),
+        response.header("location"),
         format!("/api/v1/dispatches/{id}")
     );
     let expected = json!({

@@ -155,11 +155,11 @@ fn references(value: &Value, into: &mut BTreeSet<String>) {
 #[tokio::test]
 async fn document_and_page_are_public_and_self_contained() {
     let app = TestApp::new();
-    let answer = app
+    let response = app
         .request(Method::GET, "/api/v1/openapi.json")
         .send()
         .await;
-    assert_eq!(answer.ok(200), document());
+    assert_eq!(response.ok(200), document());
     let page = app.request(Method::GET, "/api/docs").send().await;
     assert_eq!(page.status, 200);
     assert_eq!(page.header("content-type"), "text/html; charset=utf-8");

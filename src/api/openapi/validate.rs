@@ -31,16 +31,16 @@ pub(crate) fn check_response(
     headers: &HeaderMap,
     body: &[u8],
 ) -> Result<(), String> {
-    let answer = &operation["responses"][status.to_string()];
-    if answer.is_null() {
+    let response = &operation["responses"][status.to_string()];
+    if response.is_null() {
         return Err(format!("{status} is not in the document"));
     }
-    for (name, header) in answer["headers"].as_object().into_iter().flatten() {
+    for (name, header) in response["headers"].as_object().into_iter().flatten() {
         if header["required"] == true && !headers.contains_key(name.as_str()) {
             return Err(format!("the header {name} is missing"));
         }
     }
-    let Some(contents) = answer["content"].as_object() else {
+    let Some(contents) = response["content"].as_object() else {
         return if body.is_empty() {
             Ok(())
         } else {
@@ -60,7 +60,7 @@ pub(crate) fn check_response(
         return Ok(());
     }
     let body: Value = serde_json::from_slice(body).map_err(|error| error.to_string())?;
-    let codes = answer["x-codes"].as_array();
+    let codes = response["x-codes"].as_array();
     if codes.is_some_and(|codes| !codes.contains(&body["code"])) {
         return Err(format!("{} is not in the document", body["code"]));
     }
@@ -72,26 +72,26 @@ fn check(document: &Value, schema: &Value, value: &Value) -> Result<(), String> 
     at(document, schema, value, "$")
 }
 
-fn at(document: &Value, schema: &Value, value: &Value, place: &str) -> Result<(), String> {
+fn at(document: &Value, schema: &Value, value: &Value, location: &str) -> Result<(), String> {
     if let Some(reference) = schema["$ref"].as_str() {
         let pointer = reference.trim_start_matches('#');
         let found = document.pointer(pointer);
-        let found = found.ok_or_else(|| format!("{place}: {reference} is undefined"))?;
-        return at(document, found, value, place);
+        let found = found.ok_or_else(|| format!("{location}: {reference} is undefined"))?;
+        return at(document, found, value, location);
     }
     if let Some(either) = schema["oneOf"].as_array() {
         let tried: Vec<_> = either
             .iter()
-            .map(|one| at(document, one, value, place))
+            .map(|one| at(document, one, value, location))
             .collect();
         if tried.iter().filter(|one| one.is_ok()).count() == 1 {
             return Ok(());
         }
-        return Err(format!("{place}: {value} is not one of {tried:?}"));
+        return Err(format!("{location}: {value} is not one of {tried:?}"));
     }
     if !has_type(&schema["type"], value) {
         return Err(format!(
-            "{place}: {value} is not of type {}",
+            "{location}: {value} is not of type {}",
             schema["type"]
         ));
     }
@@ -99,7 +99,7 @@ fn at(document: &Value, schema: &Value, value: &Value, place: &str) -> Result<()
         .as_array()
         .is_some_and(|all| !all.contains(value))
     {
-        return Err(format!("{place}: {value} is none of {}", schema["enum"]));
+        return Err(format!("{location}: {value} is none of {}", schema["enum"]));
     }
     if let Some(items) = value.as_array() {
         for (number, item) in items.iter().enumerate() {
@@ -107,29 +107,29 @@ fn at(document: &Value, schema: &Value, value: &Value, place: &str) -> Result<()
                 document,
                 &schema["items"],
                 item,
-                &format!("{place}[{number}]"),
+                &format!("{location}[{number}]"),
             )?;
         }
     }
-    object(document, schema, value, place)
+    object(document, schema, value, location)
 }
 
-fn object(document: &Value, schema: &Value, value: &Value, place: &str) -> Result<(), String> {
+fn object(document: &Value, schema: &Value, value: &Value, location: &str) -> Result<(), String> {
     let (Some(fields), false) = (value.as_object(), schema["type"].is_null()) else {
         return Ok(());
     };
     for name in schema["required"].as_array().into_iter().flatten() {
         if !fields.contains_key(name.as_str().unwrap_or_default()) {
-            return Err(format!("{place}: {name} is missing"));
+            return Err(format!("{location}: {name} is missing"));
         }
     }
     for (name, field) in fields {
         let own = schema["properties"].get(name);
         let known = own.unwrap_or(&schema["additionalProperties"]);
         if known.is_null() || known == false {
-            return Err(format!("{place}: {name} is not in the document"));
+            return Err(format!("{location}: {name} is not in the document"));
         }
-        at(document, known, field, &format!("{place}.{name}"))?;
+        at(document, known, field, &format!("{location}.{name}"))?;
     }
     Ok(())
 }

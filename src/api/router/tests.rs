@@ -179,17 +179,17 @@ async fn unknown_paths_and_methods_are_revealed_only_after_authentication() {
 #[tokio::test]
 async fn valid_request_id_is_echoed_and_invalid_one_is_replaced() {
     let app = TestApp::new();
-    let ask = |id: String| {
+    let get = |id: String| {
         app.request(Method::GET, "/health/live")
             .header("x-request-id", &id)
             .send()
     };
     assert_eq!(
-        ask("abc-1.2:3".to_owned()).await.header("x-request-id"),
+        get("abc-1.2:3".to_owned()).await.header("x-request-id"),
         "abc-1.2:3"
     );
     for odd in ["a b".to_owned(), "x".repeat(65), "\"".to_owned()] {
-        let answer = ask(odd.clone()).await;
+        let answer = get(odd.clone()).await;
         let made = answer.header("x-request-id");
         assert_ne!(made, odd);
         assert_eq!(made.len(), 32);
@@ -404,8 +404,8 @@ async fn invalid_keys_bodies_and_parameters_report_their_location() {
 #[tokio::test]
 async fn health_names_each_part_and_fails_only_when_one_failed() {
     let app = TestApp::new();
-    let ask = |path: &'static str| app.request(Method::GET, path).send();
-    assert_eq!(ask("/health/live").await.ok(200)["status"], "ok");
+    let get = |path: &'static str| app.request(Method::GET, path).send();
+    assert_eq!(get("/health/live").await.ok(200)["status"], "ok");
     let mut health = Health {
         started: true,
         raft: SubsystemHealth::ok(),
@@ -417,7 +417,7 @@ async fn health_names_each_part_and_fails_only_when_one_failed() {
         opamp: SubsystemHealth::ok(),
     };
     app.health(health.clone());
-    let ready = ask("/health/ready").await.ok(200);
+    let ready = get("/health/ready").await.ok(200);
     assert_eq!(ready["status"], "degraded");
     assert_eq!(ready["parts"]["history"]["reason"], "postgres is down");
     for part in ["raft", "storage", "opamp"] {
@@ -426,7 +426,7 @@ async fn health_names_each_part_and_fails_only_when_one_failed() {
     let away = "Postgres at db.internal:5432/ampora rejected the login: no user \"ann\"";
     health.history.reason = away.to_owned();
     app.health(health.clone());
-    let ready = ask("/health/ready").await.ok(200);
+    let ready = get("/health/ready").await.ok(200);
     let told = "Postgres rejected the login: no user \"…\"";
     assert_eq!(ready["parts"]["history"]["reason"], told);
     let known = app
@@ -440,14 +440,14 @@ async fn health_names_each_part_and_fails_only_when_one_failed() {
         reason: "the log is broken".to_owned(),
     };
     app.health(health.clone());
-    let answer = ask("/health/ready").await;
+    let answer = get("/health/ready").await;
     assert_eq!(answer.ok(503)["parts"]["raft"]["status"], "failed");
     assert_eq!(answer.header("content-type"), "application/json");
-    ask("/health/startup").await.ok(200);
+    get("/health/startup").await.ok(200);
     health.started = false;
     app.health(health);
-    assert_eq!(ask("/health/startup").await.ok(503)["status"], "starting");
-    let metrics = ask("/metrics").await;
+    assert_eq!(get("/health/startup").await.ok(503)["status"], "starting");
+    let metrics = get("/metrics").await;
     assert_eq!(metrics.header("content-type"), "text/plain; version=0.0.4");
     assert!(metrics.body.starts_with(b"# HELP"));
 }

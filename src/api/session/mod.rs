@@ -19,10 +19,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use utoipa::ToSchema;
 
-pub(super) use self::proxy::{names_user, proxy_user};
+pub(super) use self::proxy::{has_user_header, proxy_user};
 use self::store::Author;
 pub(super) use self::store::LocalSessions;
-pub(super) use self::store::Scope;
+pub(super) use self::store::SessionScope;
 pub(super) use self::ticket::Ticket;
 use super::auth::{self, Caller, Credential, role_name, unauthenticated};
 use super::backend::ProposeError;
@@ -163,7 +163,7 @@ async fn with_token(
             expires_at_ms: now_ms + lifetime_ms,
         })
     };
-    issue(api, &author(token), Scope::Cluster, change)
+    issue(api, &author(token), SessionScope::Cluster, change)
         .await
         .map(Some)
 }
@@ -231,7 +231,7 @@ pub(crate) async fn create_link(
     url: RequestedUrl,
 ) -> Result<(StatusCode, Json<Link>), Problem> {
     let (scope, left_ms) = match caller.credential {
-        Credential::Token => (Scope::Cluster, SESSION_MS),
+        Credential::Token => (SessionScope::Cluster, SESSION_MS),
         Credential::Session { scope, left_ms, .. } => (scope, left_ms),
         Credential::Proxy => {
             return Err(Problem::new(
@@ -267,7 +267,7 @@ pub(crate) async fn create_link(
         .settings
         .public_url
         .as_ref()
-        .filter(|_| code.scope() == Scope::Cluster);
+        .filter(|_| code.scope() == SessionScope::Cluster);
     let url = match public {
         Some(base) => format!("{base}/#{code}"),
         None if url.is_https => format!("https://{}/#{code}", url.authority),
@@ -280,10 +280,10 @@ pub(crate) async fn create_link(
 async fn issue(
     api: &Api,
     author: &Author,
-    scope: Scope,
+    scope: SessionScope,
     change: impl Fn([u8; 32], u64) -> BrowserChange,
 ) -> Result<Ticket, Problem> {
-    let store = |scope: Scope| {
+    let store = |scope: SessionScope| {
         let mut ticket = Ticket::new(api, &author.token);
         let change = change(ticket.hash(), scope.now_ms(api));
         async move {
@@ -296,7 +296,7 @@ async fn issue(
             ProposeError::NotLeader { .. }
             | ProposeError::Unavailable(_)
             | ProposeError::OutcomeUnknown,
-        ) => store(Scope::Node).await,
+        ) => store(SessionScope::Node).await,
         stored => stored,
     };
     Ok(stored?)
@@ -305,7 +305,7 @@ async fn issue(
 /// Returns how long a new session of a token lasts.
 fn lifetime_ms(api: &Api, token: &Token) -> u64 {
     let expires_at_ms = token.expires_at_ms.unwrap_or(u64::MAX);
-    SESSION_MS.min(expires_at_ms.saturating_sub(Scope::Cluster.now_ms(api)))
+    SESSION_MS.min(expires_at_ms.saturating_sub(SessionScope::Cluster.now_ms(api)))
 }
 
 /// Limits the requests that wait before their client is authenticated, in total and for each address.

@@ -19,7 +19,7 @@ pub(crate) fn proxy_user<B>(
     api: &Api,
     request: &http::Request<B>,
 ) -> Result<Option<Caller>, Problem> {
-    if !api.settings.proxy_auth || !names_user(request) {
+    if !api.settings.proxy_auth || !has_user_header(request) {
         return Ok(None);
     }
     let headers = request.headers();
@@ -50,6 +50,6 @@ pub(crate) fn proxy_user<B>(
 }
 
 /// Returns whether a request comes from a trusted proxy and names a user.
-pub(crate) fn names_user<B>(request: &http::Request<B>) -> bool {
+pub(crate) fn has_user_header<B>(request: &http::Request<B>) -> bool {
     Ingress::of(request.extensions()).is_trusted_proxy && request.headers().contains_key(USER)
 }

@@ -13,14 +13,14 @@ use crate::api::extract::{ClientAddr, RequestId, TOKEN_SEPARATOR};
 
 /// Where a session or login link is stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Scope {
+pub(crate) enum SessionScope {
     /// In the fleet, so that it works on every node.
     Cluster,
     /// In the memory of this node. Such a session can only read.
     Node,
 }
 
-/// The sessions of [`Scope::Node`], by the hash of their token. There is at most one entry for each token.
+/// The sessions of [`SessionScope::Node`], by the hash of their token. There is at most one entry for each token.
 pub(crate) type LocalSessions = Mutex<BTreeMap<[u8; 32], Arc<BrowserSessions>>>;
 
 /// The token whose sessions change, and the request for the audit record.
@@ -30,29 +30,29 @@ pub(super) struct Author {
     pub(super) client: ClientAddr,
 }
 
-impl Scope {
+impl SessionScope {
     /// The clock by which sessions expire. Deadline time stands still without a leader, so a node uses boot time.
     pub(super) fn now_ms(self, api: &Api) -> u64 {
         let now = api.backend.now();
         match self {
-            Scope::Cluster => api.backend.view().fleet.deadline_ms(now.fleet_ms),
-            Scope::Node => now.boot_ms,
+            SessionScope::Cluster => api.backend.view().fleet.deadline_ms(now.fleet_ms),
+            SessionScope::Node => now.boot_ms,
         }
     }
 
     pub(super) fn sessions(self, api: &Api, token: &Token) -> Option<Arc<BrowserSessions>> {
         match self {
-            Scope::Cluster => api
+            SessionScope::Cluster => api
                 .backend
                 .view()
                 .fleet
                 .browser_sessions(&token.id)
                 .cloned(),
-            Scope::Node => api.local_sessions.lock().get(&token.hash).cloned(),
+            SessionScope::Node => api.local_sessions.lock().get(&token.hash).cloned(),
         }
     }
 
-    /// Makes a change and returns its log index, which is 0 for [`Scope::Node`].
+    /// Makes a change and returns its log index, which is 0 for [`SessionScope::Node`].
     pub(super) async fn change(
         self,
         api: &Api,
@@ -60,7 +60,7 @@ impl Scope {
         change: BrowserChange,
     ) -> Result<u64, ProposeError> {
         let token = &author.token;
-        if self == Scope::Node {
+        if self == SessionScope::Node {
             let (fleet, now_ms) = (api.backend.view().fleet, self.now_ms(api));
             let mut all = api.local_sessions.lock();
             all.retain(|hash, _| fleet.token(hash).is_some());
@@ -83,7 +83,7 @@ impl Scope {
         let proposal = Proposal::ChangeBrowserSessions(token.id.clone(), change);
         // The audit log has a size limit, so a viewer who could write to it could push out the records of others.
         let proposal = if token.role > Role::Viewer {
-            proposal.asked(author.client.0.to_string().into())
+            proposal.by_operator(author.client.0.to_string().into())
         } else {
             proposal
         };

@@ -18,9 +18,9 @@ const PROXY: Ingress = Ingress {
     is_trusted_proxy: true,
 };
 
-fn cookie(answer: &TestResponse) -> String {
-    answer.ok(200);
-    answer
+fn cookie(response: &TestResponse) -> String {
+    response.ok(200);
+    response
         .header("set-cookie")
         .split(';')
         .next()
@@ -149,15 +149,15 @@ async fn a_change_with_a_cookie_must_come_from_the_same_origin() {
         ("origin", "http://localhost:4321", 201),
         ("sec-fetch-site", "same-origin", 201),
     ] {
-        let ask = app
+        let send_request = app
             .request(Method::POST, LINKS)
             .header("host", "localhost:4321");
-        let answer = ask
+        let response = send_request
             .header("cookie", &cookie)
             .header(name, value)
             .send()
             .await;
-        assert_eq!(answer.status, status, "{name}: {value}");
+        assert_eq!(response.status, status, "{name}: {value}");
     }
     let foreign = app
         .request(Method::POST, SESSION)
@@ -196,8 +196,8 @@ async fn a_node_that_is_behind_waits_for_the_session() {
     let (ahead, behind) = (TestApp::new(), TestApp::new());
     let cookie = sign_in(&ahead, "admin").await;
     let early = from_page(&behind, &cookie, Method::GET, SESSION).header("x-request-id", "a");
-    let (answer, _) = tokio::join!(biased; early.send(), sign_in(&behind, "admin"));
-    answer.ok(200);
+    let (response, _) = tokio::join!(biased; early.send(), sign_in(&behind, "admin"));
+    response.ok(200);
 }
 
 #[tokio::test]
@@ -212,12 +212,15 @@ async fn the_cookie_is_secure_if_the_browser_uses_https() {
         (PROXY, "; Secure"),
         (tls, "; Secure"),
     ] {
-        let ask = app
+        let send_request = app
             .request(Method::POST, SESSION)
             .ingress(ingress)
             .header("x-forwarded-proto", "https");
-        let answer = ask.json(&json!({"token": "amp_admin"})).send().await;
-        let cookie = answer.header("set-cookie");
+        let response = send_request
+            .json(&json!({"token": "amp_admin"}))
+            .send()
+            .await;
+        let cookie = response.header("set-cookie");
         assert!(
             cookie.ends_with(&format!("; HttpOnly; SameSite=Strict{end}")),
             "{cookie}"
@@ -227,7 +230,7 @@ async fn the_cookie_is_secure_if_the_browser_uses_https() {
 
 #[tokio::test]
 async fn only_a_trusted_proxy_names_users_and_only_if_that_is_enabled() {
-    fn ask(app: &TestApp, method: Method, ingress: Ingress) -> TestRequest<'_> {
+    fn send_request(app: &TestApp, method: Method, ingress: Ingress) -> TestRequest<'_> {
         app.request(method, SESSION)
             .ingress(ingress)
             .header("x-forwarded-user", "ada@example.com")
@@ -236,7 +239,7 @@ async fn only_a_trusted_proxy_names_users_and_only_if_that_is_enabled() {
         proxy_auth: true,
         ..Settings::default()
     });
-    let get = || ask(&app, Method::GET, PROXY);
+    let get = || send_request(&app, Method::GET, PROXY);
     assert_eq!(get().send().await.ok(200)["role"], "viewer");
     assert_eq!(
         get()
@@ -248,14 +251,14 @@ async fn only_a_trusted_proxy_names_users_and_only_if_that_is_enabled() {
     );
     let disabled = TestApp::new();
     for refused in [
-        ask(&disabled, Method::GET, PROXY),
-        ask(&app, Method::GET, Ingress::default()),
+        send_request(&disabled, Method::GET, PROXY),
+        send_request(&app, Method::GET, Ingress::default()),
         get().header("x-forwarded-role", "root"),
         get().header("x-forwarded-user", "eve"),
     ] {
         refused.send().await.problem(401, "unauthenticated");
     }
-    ask(&app, Method::DELETE, PROXY)
+    send_request(&app, Method::DELETE, PROXY)
         .send()
         .await
         .problem(403, "forbidden");

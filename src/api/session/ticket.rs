@@ -7,7 +7,7 @@ use std::time::Duration;
 use ampora_raft::records::{Role, Token};
 use http::{HeaderMap, HeaderValue, header};
 
-use super::store::Scope;
+use super::store::SessionScope;
 use crate::access::secrets;
 use crate::api::Api;
 use crate::api::auth::{self, Caller, Credential};
@@ -21,7 +21,7 @@ const CATCH_UP_STEP: Duration = Duration::from_millis(20);
 
 /// Refers to a session or login link. Its text is `INDEX_TOKEN_SECRET`.
 pub(crate) struct Ticket {
-    /// The log index at which it was stored, or 0 for [`Scope::Node`].
+    /// The log index at which it was stored, or 0 for [`SessionScope::Node`].
     pub(super) index: u64,
     token: Arc<str>,
     secret: String,
@@ -62,11 +62,11 @@ impl Ticket {
         secrets::hash(&self.secret)
     }
 
-    pub(super) fn scope(&self) -> Scope {
+    pub(super) fn scope(&self) -> SessionScope {
         if self.index == 0 {
-            Scope::Node
+            SessionScope::Node
         } else {
-            Scope::Cluster
+            SessionScope::Cluster
         }
     }
 
@@ -86,8 +86,8 @@ impl Ticket {
             - now_ms;
         Some(Caller {
             role: match scope {
-                Scope::Cluster => token.role,
-                Scope::Node => Role::Viewer,
+                SessionScope::Cluster => token.role,
+                SessionScope::Node => Role::Viewer,
             },
             credential: Credential::Session {
                 scope,

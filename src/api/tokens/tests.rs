@@ -62,11 +62,11 @@ async fn replay_omits_the_secret() {
             json!({"name": "a", "uses": 2, "labels": {"env": "x"}}),
         ),
     ] {
-        let ask = || {
+        let call_api = || {
             let request = app.as_admin(Method::POST, path).json(&form);
             request.header("idempotency-key", path).send()
         };
-        let (mut first, second) = (ask().await.ok(201), ask().await.ok(201));
+        let (mut first, second) = (call_api().await.ok(201), call_api().await.ok(201));
         let secret = first.as_object_mut().expect("an object").remove("token");
         assert!(secret.is_some_and(|text| text.is_string()));
         assert_eq!(first, second);

@@ -142,7 +142,7 @@ impl Link {
             context,
             late,
             failures: 0,
-            held: None,
+            deferred: None,
             watch,
         };
         (link, runner.run(waiting))
@@ -191,7 +191,7 @@ struct LinkDriver {
     /// The number of consecutive connection attempts without any response.
     failures: u32,
     /// A call that was taken and not sent yet.
-    held: Option<QueuedCall>,
+    deferred: Option<QueuedCall>,
     /// Tracks outages of the peer.
     watch: Option<OutageWatch>,
 }
@@ -199,10 +199,10 @@ struct LinkDriver {
 impl LinkDriver {
     async fn run(mut self, mut calls: mpsc::Receiver<QueuedCall>) {
         loop {
-            if self.held.is_none() {
-                self.held = calls.recv().await;
+            if self.deferred.is_none() {
+                self.deferred = calls.recv().await;
             }
-            if self.held.is_none() {
+            if self.deferred.is_none() {
                 return;
             }
             let failed = match self.connect(&mut calls).await {
@@ -226,8 +226,8 @@ impl LinkDriver {
             if let Some(watch) = &self.watch {
                 watch.failed(&self.context.book, &why);
             }
-            if let Some(held) = self.held.take() {
-                held.fail(&why);
+            if let Some(deferred) = self.deferred.take() {
+                deferred.fail(&why);
             }
             self.failures = self.failures.saturating_add(1);
             let pause = backoff(self.failures, self.context.entropy.number());
@@ -266,14 +266,14 @@ impl LinkDriver {
         let (mut incoming, mut outgoing) = split(stream);
         let (book, node, kind) = (self.context.book.clone(), self.node, self.lane.kind());
         let is_current = || book.all().get(&node) == Some(&connection.known);
-        let held = &mut self.held;
+        let deferred = &mut self.deferred;
         let writing = async {
             let mut number = 0;
             loop {
                 let slot = connection.slots.clone().acquire_owned().await;
                 let slot = slot.map_err(io::Error::other)?;
-                if held.is_none() {
-                    *held = match timeout(IDLE, calls.recv()).await {
+                if deferred.is_none() {
+                    *deferred = match timeout(IDLE, calls.recv()).await {
                         Ok(Some(call)) => Some(call),
                         Ok(None) => return Ok(()),
                         Err(_) if connection.waiting.lock().is_empty() => return Ok(()),
@@ -284,7 +284,7 @@ impl LinkDriver {
                 if !is_current() {
                     return Ok(());
                 }
-                let Some(call) = held.take().filter(|call| !call.answer.is_closed()) else {
+                let Some(call) = deferred.take().filter(|call| !call.answer.is_closed()) else {
                     continue;
                 };
                 number += 1;
@@ -363,8 +363,8 @@ impl LinkConnection {
                 }
             };
             received();
-            let is_asked = self.waiting.lock().contains_key(&head.number);
-            if head.kind != FrameKind::Answer || !is_asked {
+            let is_expected = self.waiting.lock().contains_key(&head.number);
+            if head.kind != FrameKind::Answer || !is_expected {
                 PeerRejection::Unsolicited.count();
                 let why = "the peer sent a frame that matches no pending call";
                 return Err(io::Error::new(io::ErrorKind::InvalidData, why));

@@ -28,10 +28,10 @@ pub(super) const IN_FLIGHT_MAX: usize = 64;
 pub(super) const SMALL_BYTES: usize = 64 * 1024;
 
 /// The listener's memory budget for large frames and requested bodies.
-const HELD_BYTES_MAX: usize = 64 * 1024 * 1024;
+const BUFFERED_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// The separate memory budget for large Raft frames.
-const HELD_URGENT_BYTES_MAX: usize = 32 * 1024 * 1024;
+const BUFFERED_URGENT_BYTES_MAX: usize = 32 * 1024 * 1024;
 
 /// The number of bytes that one semaphore permit represents.
 pub(super) const BUDGET_UNIT_BYTES: usize = 1024;
@@ -71,8 +71,8 @@ impl CallMemory {
     pub(super) fn new() -> Self {
         let budget = |bytes| Arc::new(Semaphore::new(bytes / BUDGET_UNIT_BYTES));
         Self {
-            calls: budget(HELD_BYTES_MAX),
-            urgent: budget(HELD_URGENT_BYTES_MAX),
+            calls: budget(BUFFERED_BYTES_MAX),
+            urgent: budget(BUFFERED_URGENT_BYTES_MAX),
         }
     }
 
@@ -259,7 +259,7 @@ async fn run_calls(
     let mut running = FuturesUnordered::new();
     loop {
         tokio::select! {
-            Some(job) = jobs.recv() => running.push(answer(context, job)),
+            Some(job) = jobs.recv() => running.push(handle_request(context, job)),
             Some(answered) = running.next() => {
                 // This never waits, because each call holds a slot until its response is written.
                 if done.send(answered).await.is_err() {
@@ -271,7 +271,7 @@ async fn run_calls(
     }
 }
 
-async fn answer(context: &ServeContext, job: IncomingCall) -> CompletedCall {
+async fn handle_request(context: &ServeContext, job: IncomingCall) -> CompletedCall {
     let answer = match job.asked {
         Err(refusal) => PeerAnswer::Refused(refusal),
         Ok((caller, call)) => {

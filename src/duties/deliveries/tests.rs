@@ -25,7 +25,7 @@ async fn restart(nodes: &TestNodes, target: Target) -> DispatchId {
         requires: 0,
         expires_in_ms: 600_000,
     });
-    let outcome = nodes.propose(create.asked("".into())).await;
+    let outcome = nodes.propose(create.by_operator("".into())).await;
     let Outcome::Dispatch(dispatch) = outcome else {
         panic!("{outcome:?}");
     };

@@ -30,19 +30,19 @@ impl Holders {
     }
 }
 
-fn spawn_holder(server: &Arc<AgentServer>, held: &Arc<Holders>, tasks: &Tasks) {
+fn spawn_holder(server: &Arc<AgentServer>, holders: &Arc<Holders>, tasks: &Tasks) {
     let node = server.proposer.node.0;
-    let held = held.clone();
+    let holders = holders.clone();
     tasks.spawn(hold(
         server.clone(),
         "test",
         DELAY,
         tasks.stopping(),
         move |lease| {
-            held.by.lock().push((node, lease));
-            let held = held.clone();
+            holders.by.lock().push((node, lease));
+            let holders = holders.clone();
             async move {
-                let _ended = CountOnDrop(&held.ended);
+                let _ended = CountOnDrop(&holders.ended);
                 std::future::pending::<()>().await;
             }
         },
@@ -70,19 +70,19 @@ fn nothing(node: u64, epoch: Epoch) -> Proposal {
 fn the_next_holder_waits_for_the_lock_delay_and_the_previous_one_is_fenced() {
     run(async {
         let nodes = TestNodes::start(2).await;
-        let held = Arc::new(Holders::default());
+        let holders = Arc::new(Holders::default());
         let tasks = Tasks::new();
-        spawn_holder(nodes.node(2), &held, &tasks);
-        until(|| held.nodes() == [2]).await;
-        spawn_holder(nodes.node(1), &held, &tasks);
-        let before = held.last();
+        spawn_holder(nodes.node(2), &holders, &tasks);
+        until(|| holders.nodes() == [2]).await;
+        spawn_holder(nodes.node(1), &holders, &tasks);
+        let before = holders.last();
         let epoch = nodes.node(2).liveness.epoch();
         assert!(before.propose(nothing(2, epoch)).await.is_ok());
         nodes.expire_lease(2).await;
         assert!(!before.holds(), "the lease expired on its own clock");
         let died_ms = nodes.consensus.fleet_time_ms();
         let delay_ms = u64::try_from(DELAY.as_millis()).expect("fits");
-        while held.nodes() == [2] {
+        while holders.nodes() == [2] {
             // Slow down near the end of the delay, because the takeover runs in real time.
             let is_due = nodes.consensus.fleet_time_ms() - died_ms + 200 > delay_ms;
             nodes.advance(if is_due { 20 } else { 200 });
@@ -93,7 +93,7 @@ fn the_next_holder_waits_for_the_lock_delay_and_the_previous_one_is_fenced() {
             (delay_ms..delay_ms + 5_000).contains(&waited_ms),
             "{waited_ms}"
         );
-        assert_eq!(held.nodes(), [2, 1]);
+        assert_eq!(holders.nodes(), [2, 1]);
         // The previous holder is fenced regardless of its clock.
         let fence = before.fence.expect("a fence");
         let late = nothing(1, nodes.node(1).liveness.epoch()).under_lease("test".into(), fence);
@@ -103,7 +103,7 @@ fn the_next_holder_waits_for_the_lock_delay_and_the_previous_one_is_fenced() {
             Outcome::Rejected(Rejection::StaleLease("test".into()))
         );
         nodes.reconnect(2);
-        until(|| held.ended.load(Ordering::Relaxed) == 1).await;
+        until(|| holders.ended.load(Ordering::Relaxed) == 1).await;
         let epoch = nodes.node(2).liveness.epoch();
         assert!(before.propose(nothing(2, epoch)).await.is_err());
         tasks.stop();
@@ -115,16 +115,16 @@ fn the_next_holder_waits_for_the_lock_delay_and_the_previous_one_is_fenced() {
 fn a_restarted_node_reacquires_its_lease_immediately() {
     run(async {
         let nodes = TestNodes::start(2).await;
-        let held = Arc::new(Holders::default());
+        let holders = Arc::new(Holders::default());
         let tasks = Tasks::new();
-        spawn_holder(nodes.node(2), &held, &tasks);
-        until(|| held.nodes() == [2]).await;
-        let before = held.last();
+        spawn_holder(nodes.node(2), &holders, &tasks);
+        until(|| holders.nodes() == [2]).await;
+        let before = holders.last();
         nodes.expire_lease(2).await;
         nodes.reconnect(2);
-        until(|| held.nodes() == [2, 2]).await;
-        assert!(held.last().fence > before.fence);
-        assert!(!before.holds() && held.last().holds());
+        until(|| holders.nodes() == [2, 2]).await;
+        assert!(holders.last().fence > before.fence);
+        assert!(!before.holds() && holders.last().holds());
         tasks.stop();
         assert!(tasks.finished(TTL).await);
     });
@@ -134,17 +134,17 @@ fn a_restarted_node_reacquires_its_lease_immediately() {
 fn a_draining_node_releases_its_lease() {
     run(async {
         let nodes = TestNodes::start(2).await;
-        let held = Arc::new(Holders::default());
+        let holders = Arc::new(Holders::default());
         let tasks = Tasks::new();
-        spawn_holder(nodes.node(2), &held, &tasks);
-        until(|| held.nodes() == [2]).await;
-        spawn_holder(nodes.node(1), &held, &tasks);
+        spawn_holder(nodes.node(2), &holders, &tasks);
+        until(|| holders.nodes() == [2]).await;
+        spawn_holder(nodes.node(1), &holders, &tasks);
         let drain = Proposal::DrainNode {
             node: NodeId(2),
             epoch: nodes.node(2).liveness.epoch(),
         };
         nodes.propose(drain).await;
-        until(|| held.nodes() == [2, 1]).await;
+        until(|| holders.nodes() == [2, 1]).await;
         tasks.stop();
         assert!(tasks.finished(TTL).await);
     });

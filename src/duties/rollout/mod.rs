@@ -250,7 +250,7 @@ async fn propose(lease: &LeaseGuard, name: &str, proposal: Proposal) -> bool {
     match lease.propose(proposal).await {
         Ok(committed) => {
             let outcome = committed.outcome;
-            let moved = matches!(outcome, Outcome::Rejected(Rejection::RolloutMoved(_)));
+            let moved = matches!(outcome, Outcome::Rejected(Rejection::StaleRollout(_)));
             if outcome != Outcome::Done && !moved {
                 tracing::error!(group = name, ?outcome, "a rollout step was rejected");
             }

@@ -18,10 +18,10 @@ const NOTES_MAX: usize = 65_536;
 
 /// The objects that recent log entries have changed.
 #[derive(Debug, Default)]
-pub struct Journal(Mutex<Notes>);
+pub struct Journal(Mutex<JournalEntries>);
 
 #[derive(Debug, Default)]
-struct Notes {
+struct JournalEntries {
     /// Subjects with their log index, oldest first.
     touched: Vec<(u64, Subject)>,
     /// All entries from this index on were noted. `None` until the first entry after a start.

@@ -11,12 +11,12 @@ use crate::view::redact;
 /// The number of cached results. Texts that many agents share occur early.
 const CACHE_MAX: usize = 4096;
 
-type Pair = (Arc<str>, Arc<str>);
+type LabelPair = (Arc<str>, Arc<str>);
 
 /// Redacts the records of one update, and caches the results for repeated texts.
 #[derive(Default)]
 pub(super) struct Redactor {
-    labels: HashMap<Pair, Pair>,
+    labels: HashMap<LabelPair, LabelPair>,
     texts: HashMap<Arc<str>, Arc<str>>,
 }
 
@@ -72,7 +72,7 @@ impl Redactor {
         }
     }
 
-    fn label(&mut self, key: &Arc<str>, value: &Arc<str>) -> Pair {
+    fn label(&mut self, key: &Arc<str>, value: &Arc<str>) -> LabelPair {
         let label = (Arc::clone(key), Arc::clone(value));
         cached(&mut self.labels, &label, |_| {
             (redact::shared(key), redact::labelled(key, value))

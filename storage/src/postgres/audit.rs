@@ -24,11 +24,11 @@ use crate::history::query::PAGE_MAX;
 /// then, but the cursor has not moved.
 pub async fn write_audit(
     connection: &mut Connection,
-    held: LeaseFence,
+    lease_fence: LeaseFence,
     way: CursorMove,
     records: &[Arc<AuditRecord>],
 ) -> Result<u64, Error> {
-    let lineage = held.lineage;
+    let lineage = lease_fence.lineage;
     let key = cursor::audit_key(lineage);
     let tx = connection.begin(Purpose::Read).await?;
     let done = cursor::read(&tx, &key).await?;
@@ -41,7 +41,7 @@ pub async fn write_audit(
     if done >= way.upto {
         return Ok(done);
     }
-    put::<Audit>(connection, held, (&key, way), &rows).await?;
+    put::<Audit>(connection, lease_fence, (&key, way), &rows).await?;
     Ok(way.upto)
 }
 

@@ -48,14 +48,14 @@ pub struct Envelope {
 /// but the cursor has not moved.
 pub async fn write_envelopes(
     connection: &mut Connection,
-    held: LeaseFence,
+    lease_fence: LeaseFence,
     way: CursorMove,
     envelopes: &[Envelope],
 ) -> Result<(), Error> {
-    let lineage = held.lineage;
+    let lineage = lease_fence.lineage;
     let rows: Vec<_> = envelopes.iter().map(|it| (lineage, it.clone())).collect();
     let key = cursor::dispatch_key(lineage);
-    put::<Envelopes>(connection, held, (&key, way), &rows).await
+    put::<Envelopes>(connection, lease_fence, (&key, way), &rows).await
 }
 
 /// The columns of the rows to write.

@@ -31,12 +31,12 @@ pub enum Error {
         source: tokio_postgres::Error,
     },
     /// The server refuses the connection because of the user, the password, the database, or its own rules.
-    #[error("Postgres at {server} refuses the connection: {says}")]
+    #[error("Postgres at {server} refuses the connection: {server_error}")]
     Refused {
         /// The server.
         server: String,
         /// The message of the server.
-        says: String,
+        server_error: String,
     },
     /// The client or the server rejected the TLS connection.
     #[error("TLS to Postgres at {server} failed")]
@@ -65,12 +65,12 @@ pub enum Error {
         size: usize,
     },
     /// The server rejected a query.
-    #[error("the query {name} was rejected: {says}")]
+    #[error("the query {name} was rejected: {server_error}")]
     Query {
         /// The name of the query.
         name: &'static str,
         /// The message of the server.
-        says: String,
+        server_error: String,
         /// The SQLSTATE code.
         code: SqlState,
     },
@@ -193,15 +193,18 @@ impl Error {
     /// Converts an error of a connection attempt.
     pub(super) fn connecting(server: &str, error: tokio_postgres::Error) -> Self {
         let server = server.to_owned();
-        if let Some(says) = error.as_db_error() {
-            if is_transient_state(says.code()) {
+        if let Some(server_error) = error.as_db_error() {
+            if is_transient_state(server_error.code()) {
                 return Self::Away {
                     server,
                     source: error,
                 };
             }
-            let says = format_server_error(says);
-            return Self::Refused { server, says };
+            let server_error = format_server_error(server_error);
+            return Self::Refused {
+                server,
+                server_error,
+            };
         }
         // the library distinguishes these errors only by their text
         match error.to_string().as_str() {
@@ -212,7 +215,7 @@ impl Error {
             // the second one occurs if the URL lacks a required password
             "authentication error" | "invalid configuration" => Self::Refused {
                 server,
-                says: chain(&error),
+                server_error: chain(&error),
             },
             _ => Self::Away {
                 server,
@@ -223,10 +226,14 @@ impl Error {
 
     /// Converts an error of a query.
     pub(super) fn querying(name: &'static str, server: &str, error: tokio_postgres::Error) -> Self {
-        if let Some(says) = error.as_db_error() {
-            let code = says.code().clone();
-            let says = format_server_error(says);
-            return Self::Query { name, says, code };
+        if let Some(server_error) = error.as_db_error() {
+            let code = server_error.code().clone();
+            let server_error = format_server_error(server_error);
+            return Self::Query {
+                name,
+                server_error,
+                code,
+            };
         }
         let text = error.to_string();
         if text.starts_with("error communicating") || error.is_closed() {

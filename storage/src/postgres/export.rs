@@ -42,7 +42,7 @@ const TYPES: [Type; 9] = [
 ];
 
 /// The result of one attempt.
-enum Attempt {
+enum ExportAttempt {
     Written(u64),
     /// Nothing was written, because these days need a partition first.
     Lacks(BTreeSet<Day>),
@@ -67,8 +67,8 @@ pub async fn write_events(
     let mut may_make = Some(kept_days);
     loop {
         match attempt(connection, batch, &bodies, may_make, lineage).await {
-            Ok(Attempt::Written(seq)) => return Ok(seq),
-            Ok(Attempt::Lacks(days)) => {
+            Ok(ExportAttempt::Written(seq)) => return Ok(seq),
+            Ok(ExportAttempt::Lacks(days)) => {
                 may_make = None;
                 if let Err(error) = partitions::ensure(connection, days).await {
                     if error.is_transient() {
@@ -91,26 +91,26 @@ async fn attempt(
     bodies: &BatchBodies<'_>,
     may_make: Option<u64>,
     lineage: u64,
-) -> Result<Attempt, Error> {
+) -> Result<ExportAttempt, Error> {
     let key = cursor::events_key(batch.stream.id);
     let tx = connection.begin(Purpose::Write).await?;
     tx.batch("lock", &format!("{PLAIN}; {LOCKED}")).await?;
     let done = cursor::lock(&tx, &key).await?;
     if cursor::is_batch_obsolete(done, batch) {
-        return Ok(Attempt::Written(done));
+        return Ok(ExportAttempt::Written(done));
     }
     let first = batch.events.partition_point(|spooled| spooled.seq <= done);
     let spans = Spans::read(&tx).await?;
     if let Some(kept_days) = may_make {
         let lacking = missing_days(&spans, &batch.events[first..], kept_days);
         if !lacking.is_empty() {
-            return Ok(Attempt::Lacks(lacking));
+            return Ok(ExportAttempt::Lacks(lacking));
         }
     }
     copy(&tx, batch, first, &spans, bodies).await?;
     cursor::advance(&tx, &key, batch.upto, Some(lineage)).await?;
     tx.commit().await?;
-    Ok(Attempt::Written(batch.upto))
+    Ok(ExportAttempt::Written(batch.upto))
 }
 
 /// Returns the days of `events` that need a partition, within the retention and the days ahead, by the time of the
@@ -189,7 +189,9 @@ async fn copy(
 ) -> Result<(), Error> {
     let mut rows = Vec::with_capacity(batch.events.len() - first);
     for (at, spooled) in batch.events.iter().enumerate().skip(first) {
-        let placed_ms = spans.place(spooled.event.at_ms).ok_or(Error::NoPartition)?;
+        let placed_ms = spans
+            .clamp_time(spooled.event.at_ms)
+            .ok_or(Error::NoPartition)?;
         let body = bodies.body(at, placed_ms);
         rows.push(Row::of(batch.stream, spooled, placed_ms, body)?);
     }

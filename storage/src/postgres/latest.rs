@@ -37,9 +37,9 @@ ON CONFLICT (instance_uid) DO UPDATE SET (at, node_id, kind, state, document) = 
          ) AS compared)";
 
 /// The rank of an event among those of one agent in a batch, see the module documentation.
-type Order = (Fence, u64, u64);
+type EventRank = (Fence, u64, u64);
 
-fn order(spooled: &Spooled) -> Order {
+fn order(spooled: &Spooled) -> EventRank {
     (spooled.event.fence, spooled.event.at_ms, spooled.seq)
 }
 

@@ -99,11 +99,11 @@ impl Spans {
 
     /// Returns whether a partition accepts rows with this time.
     pub(super) fn has(&self, at_ms: u64) -> bool {
-        self.has_default || self.place(at_ms) == Some(at_ms)
+        self.has_default || self.clamp_time(at_ms) == Some(at_ms)
     }
 
     /// Returns the nearest time that a partition accepts.
-    pub(super) fn place(&self, at_ms: u64) -> Option<u64> {
+    pub(super) fn clamp_time(&self, at_ms: u64) -> Option<u64> {
         if self.has_default {
             return Some(at_ms);
         }
@@ -235,16 +235,16 @@ mod tests {
             (500, 499),
             (u64::MAX, 499),
         ] {
-            assert_eq!(gap.place(at), Some(place), "{at}");
+            assert_eq!(gap.clamp_time(at), Some(place), "{at}");
             assert_eq!(gap.has(at), at == place, "{at}");
         }
-        assert_eq!(spans(&[]).place(7), None);
-        assert_eq!(spans(&[(0, u64::MAX)]).place(7), Some(7));
+        assert_eq!(spans(&[]).clamp_time(7), None);
+        assert_eq!(spans(&[(0, u64::MAX)]).clamp_time(7), Some(7));
         let default = Spans {
             has_default: true,
             ..spans(&[])
         };
-        assert_eq!(default.place(7), Some(7));
+        assert_eq!(default.clamp_time(7), Some(7));
         assert!(default.has(7));
     }
 

@@ -27,7 +27,7 @@ const POSITION_TIMEOUT: Duration = Duration::from_secs(2);
 const REPLICA_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Number of recorded positions of the primary, more than there are checks in [`BEHIND_MAX`].
-const PLACES_MAX: usize = 8;
+const POSITIONS_MAX: usize = 8;
 
 /// Selects the position of a server in the write-ahead log, and whether it is a replica.
 const WAL_POSITION: &str = "SELECT (CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() \
@@ -57,7 +57,7 @@ pub(super) struct ReplicaMonitor(Mutex<ReplicaCheck>);
 struct ReplicaCheck {
     replica: ReplicaState,
     /// Positions of the primary and when they were observed, oldest first.
-    places: VecDeque<(Duration, i64)>,
+    positions: VecDeque<(Duration, i64)>,
 }
 
 /// The position of a server, and whether it is a replica.
@@ -86,18 +86,22 @@ impl ReplicaCheck {
             return ReplicaState::Alone;
         };
         if self
-            .places
+            .positions
             .back()
             .is_some_and(|(_, last)| *last > primary.at)
         {
             // another server has become the primary, so earlier positions are meaningless
-            self.places.clear();
+            self.positions.clear();
         }
-        while self.places.len() >= PLACES_MAX {
-            self.places.pop_front();
+        while self.positions.len() >= POSITIONS_MAX {
+            self.positions.pop_front();
         }
-        self.places.push_back((now, primary.at));
-        let mut replayed = self.places.iter().rev().filter(|(_, at)| *at <= replica.at);
+        self.positions.push_back((now, primary.at));
+        let mut replayed = self
+            .positions
+            .iter()
+            .rev()
+            .filter(|(_, at)| *at <= replica.at);
         match replayed.next() {
             Some((when, _)) if now.saturating_sub(*when) <= BEHIND_MAX => ReplicaState::Fresh,
             Some(_) | None => ReplicaState::Behind,

@@ -14,7 +14,7 @@ use super::{Connection, Error, Purpose};
 use crate::history::event::Spooled;
 
 /// Most bodies of a batch that are located one by one. After that, all bodies are escaped.
-const FOUND_MAX: usize = 8;
+const LOCATED_BODIES_MAX: usize = 8;
 
 /// The events of a batch, and which of their bodies must be escaped.
 pub(super) struct BatchBodies<'a> {
@@ -60,7 +60,7 @@ impl<'a> BatchBodies<'a> {
         }
         self.found += 1;
         match self.refused(connection).await? {
-            Some(at) if self.found <= FOUND_MAX => self.forced[at] = true,
+            Some(at) if self.found <= LOCATED_BODIES_MAX => self.forced[at] = true,
             Some(_) | None => self.forced.fill(true),
         }
         Ok(())

@@ -89,17 +89,17 @@ DELETE FROM history_cursor WHERE stream IN (
 /// stay applied.
 pub async fn sweep(
     connection: &mut Connection,
-    held: LeaseFence,
+    lease_fence: LeaseFence,
     kept: RetentionPeriods,
 ) -> Result<DeletedCounts, Error> {
-    let tx = guarded(connection, held).await?;
+    let tx = guarded(connection, lease_fence).await?;
     let spans = Spans::read(&tx).await?;
     tx.commit().await?;
     // deleted data cannot be restored, so the earlier of the two clocks counts
     let now_ms = kept.now_ms.min(spans.now_ms);
     let mut swept = DeletedCounts::default();
     let oldest = Day::of(now_ms).before(kept.history_days);
-    drop_partitions(connection, held, (&spans, oldest), &mut swept).await?;
+    drop_partitions(connection, lease_fence, (&spans, oldest), &mut swept).await?;
     let cutoff_ms = |days: u64| now_ms.saturating_sub(days.saturating_mul(days::DAY_MS));
     let (history_ms, audit_ms) = (cutoff_ms(kept.history_days), cutoff_ms(kept.audit_days));
     let streams_ms = cutoff_ms(kept.history_days.saturating_add(STREAM_DAYS));
@@ -111,7 +111,7 @@ pub async fn sweep(
         (CURSORS, streams_ms, &mut swept.cursors),
     ];
     for (sql, before_ms, gone) in steps {
-        *gone = delete(connection, held, sql, before_ms).await?;
+        *gone = delete(connection, lease_fence, sql, before_ms).await?;
         swept.more |= *gone == ROWS_MAX;
     }
     Ok(swept)
@@ -119,29 +119,32 @@ pub async fn sweep(
 
 async fn delete(
     connection: &mut Connection,
-    held: LeaseFence,
+    lease_fence: LeaseFence,
     sql: &str,
     before_ms: u64,
 ) -> Result<u64, Error> {
     let (before, rows_max) = (days::instant(before_ms), ROWS_MAX.cast_signed());
-    let tx = guarded(connection, held).await?;
+    let tx = guarded(connection, lease_fence).await?;
     let parameters: [Parameter<'_>; 2] = [(&before, Type::TIMESTAMPTZ), (&rows_max, Type::INT8)];
     let deleted = tx.execute("retention", sql, &parameters).await?;
     tx.commit().await?;
     Ok(deleted)
 }
 
-async fn guarded(connection: &mut Connection, held: LeaseFence) -> Result<Transaction<'_>, Error> {
+async fn guarded(
+    connection: &mut Connection,
+    lease_fence: LeaseFence,
+) -> Result<Transaction<'_>, Error> {
     let tx = connection.begin(Purpose::Upkeep).await?;
     tx.batch("settings", PLAIN).await?;
-    lease::record_fence(&tx, held).await?;
+    lease::record_fence(&tx, lease_fence).await?;
     Ok(tx)
 }
 
 /// Drops the partitions of complete days before the oldest day that is kept.
 async fn drop_partitions(
     connection: &mut Connection,
-    held: LeaseFence,
+    lease_fence: LeaseFence,
     (spans, oldest): (&Spans, Day),
     swept: &mut DeletedCounts,
 ) -> Result<(), Error> {
@@ -150,7 +153,7 @@ async fn drop_partitions(
         .filter_map(|span| span.day())
         .filter(|day| *day < oldest);
     for day in old.by_ref().take(PARTITIONS_MAX) {
-        let tx = guarded(connection, held).await?;
+        let tx = guarded(connection, lease_fence).await?;
         match partitions::drop_day(&tx, day).await {
             Ok(()) => {
                 tx.commit().await?;

@@ -53,16 +53,16 @@ pub(super) enum TextEncoding {
 impl TextEncoding {
     /// Encodes a text for a `text` column, which stores everything except NUL.
     pub(super) fn text(self, text: &str) -> Cow<'_, str> {
-        let is_held = |c: char| match self {
+        let is_storable = |c: char| match self {
             Self::Plain => c != '\0',
             Self::Ascii => matches!(c, ' '..='~'),
         };
-        if text.chars().all(is_held) {
+        if text.chars().all(is_storable) {
             return Cow::Borrowed(text);
         }
         let mut escaped = String::with_capacity(text.len() + 16);
         for c in text.chars() {
-            if is_held(c) {
+            if is_storable(c) {
                 escaped.push(c);
             } else {
                 escaped.extend(c.escape_unicode());
@@ -92,7 +92,7 @@ pub struct CursorMove {
 /// Writes rows and moves the cursor. Rows that the server rejects are escaped one by one.
 pub(super) async fn put<C: Columns>(
     connection: &mut Connection,
-    held: LeaseFence,
+    lease_fence: LeaseFence,
     (key, way): (&str, CursorMove),
     rows: &[C::Row],
 ) -> Result<(), Error> {
@@ -100,31 +100,61 @@ pub(super) async fn put<C: Columns>(
         upto: way.from,
         ..way
     };
-    match insert::<C>(connection, held, (key, way), rows, TextEncoding::Plain).await {
+    match insert::<C>(
+        connection,
+        lease_fence,
+        (key, way),
+        rows,
+        TextEncoding::Plain,
+    )
+    .await
+    {
         Err(error) if error.is_about_data() => {}
         done => return done,
     }
     for row in rows.chunks(1) {
-        match insert::<C>(connection, held, (key, unmoved), row, TextEncoding::Plain).await {
+        match insert::<C>(
+            connection,
+            lease_fence,
+            (key, unmoved),
+            row,
+            TextEncoding::Plain,
+        )
+        .await
+        {
             Err(error) if error.is_about_data() => {
-                insert::<C>(connection, held, (key, unmoved), row, TextEncoding::Ascii).await?;
+                insert::<C>(
+                    connection,
+                    lease_fence,
+                    (key, unmoved),
+                    row,
+                    TextEncoding::Ascii,
+                )
+                .await?;
             }
             done => done?,
         }
     }
-    insert::<C>(connection, held, (key, way), &[], TextEncoding::Plain).await
+    insert::<C>(
+        connection,
+        lease_fence,
+        (key, way),
+        &[],
+        TextEncoding::Plain,
+    )
+    .await
 }
 
 async fn insert<C: Columns>(
     connection: &mut Connection,
-    held: LeaseFence,
+    lease_fence: LeaseFence,
     (key, way): (&str, CursorMove),
     rows: &[C::Row],
     form: TextEncoding,
 ) -> Result<(), Error> {
     let columns = C::of(rows, form)?;
     let tx = connection.begin(Purpose::Write).await?;
-    lease::record_fence(&tx, held).await?;
+    lease::record_fence(&tx, lease_fence).await?;
     let position = cursor::lock(&tx, key).await?;
     if position < way.from {
         return Err(Error::SetBack {

@@ -61,13 +61,13 @@ pub(crate) struct Cluster {
     nodes: Mutex<BTreeMap<NodeId, Consensus>>,
     cut: Mutex<BTreeSet<NodeId>>,
     slow: Mutex<BTreeSet<NodeId>>,
-    began: Began,
+    began: TestClock,
 }
 
 #[derive(Debug)]
-struct Began(tokio::time::Instant);
+struct TestClock(tokio::time::Instant);
 
-impl Default for Began {
+impl Default for TestClock {
     fn default() -> Self {
         #[expect(clippy::disallowed_methods, reason = "the clock of this test")]
         Self(tokio::time::Instant::now())

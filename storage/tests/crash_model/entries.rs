@@ -11,9 +11,9 @@ use ampora_raft::records::{Action, Target, Transport};
 use ampora_raft::selector::Selector;
 
 /// A random number generator with a seed.
-pub(crate) struct Dice(u64);
+pub(crate) struct Rng(u64);
 
-impl Dice {
+impl Rng {
     pub(crate) fn new(seed: u64) -> Self {
         Self(seed)
     }
@@ -66,8 +66,8 @@ fn uid(n: u64) -> InstanceUid {
     InstanceUid::from_u128(u128::from(n) + 1)
 }
 
-fn proposal(dice: &mut Dice, fleet: &Fleet) -> Proposal {
-    let n = dice.below(BODIES);
+fn proposal(rng: &mut Rng, fleet: &Fleet) -> Proposal {
+    let n = rng.below(BODIES);
     let node = NodeId(1);
     let Some(known) = fleet.node(node) else {
         let text = || "node".into();
@@ -79,10 +79,10 @@ fn proposal(dice: &mut Dice, fleet: &Fleet) -> Proposal {
             admin_address: text(),
         });
     };
-    match dice.below(8) {
+    match rng.below(8) {
         0..3 => {
             let (parts, _) = shape(n);
-            let given = u16::try_from(dice.below(u64::from(parts))).unwrap_or(0);
+            let given = u16::try_from(rng.below(u64::from(parts))).unwrap_or(0);
             Proposal::StageBody(StageBody {
                 hash: hash(n),
                 part: given,
@@ -111,7 +111,7 @@ fn proposal(dice: &mut Dice, fleet: &Fleet) -> Proposal {
             action: Action::CustomMessage {
                 capability: "c".into(),
                 message_type: "t".into(),
-                data: vec![1; usize::try_from(dice.below(16_000)).unwrap_or(0)],
+                data: vec![1; usize::try_from(rng.below(16_000)).unwrap_or(0)],
             },
             target: Target::Agent(uid(n)),
             requires: 0,
@@ -128,22 +128,22 @@ fn proposal(dice: &mut Dice, fleet: &Fleet) -> Proposal {
                 epoch: known.epoch,
                 number: known.batch + 1,
                 agents_max: 1_000,
-                ops: (n..n + 1 + dice.below(60)).map(claim).collect(),
+                ops: (n..n + 1 + rng.below(60)).map(claim).collect(),
             })
         }
     }
 }
 
 /// Returns a random log entry for the current state of `fleet`.
-pub(crate) fn entry(dice: &mut Dice, fleet: &Fleet) -> Entry {
+pub(crate) fn entry(rng: &mut Rng, fleet: &Fleet) -> Entry {
     Entry {
-        time_ms: fleet.meta().time_ms + dice.below(1_000),
+        time_ms: fleet.meta().time_ms + rng.below(1_000),
         wall_ms: 1_700_000_000_000,
         origin: Origin {
             actor: "a".into(),
             request_id: "r".into(),
             idempotency: None,
         },
-        proposal: proposal(dice, fleet),
+        proposal: proposal(rng, fleet),
     }
 }

@@ -21,7 +21,7 @@ use ampora_storage::flush::{Flusher, untimed};
 use ampora_storage::kv::{CrashKv, Kv};
 use ampora_storage::log::Log;
 use ampora_storage::rows::Rows;
-use entries::Dice;
+use entries::Rng;
 use openraft::alias::{EntryOf, LogIdOf, SnapshotMetaOf, StoredMembershipOf, VoteOf};
 use openraft::entry::RaftEntry;
 use openraft::storage::{
@@ -30,7 +30,7 @@ use openraft::storage::{
 use openraft::type_config::TypeConfigExt;
 use openraft::vote::RaftLeaderIdExt;
 use openraft::{EntryPayload, RaftTypeConfig};
-use tape::Tape;
+use tape::RecordingDisk;
 
 type Entry = EntryOf<TypeConfig>;
 
@@ -46,13 +46,13 @@ fn log_id(term: u64, index: u64) -> LogIdOf<TypeConfig> {
 }
 
 /// Something that was acknowledged and must survive crashes from one moment until another.
-struct Promise {
+struct Guarantee {
     from: usize,
     until: usize,
-    what: Promised,
+    what: GuaranteedData,
 }
 
-enum Promised {
+enum GuaranteedData {
     Entry(Box<Entry>),
     Installed(u64),
     Vote(u64),
@@ -61,7 +61,7 @@ enum Promised {
 /// The expected content of the disk.
 #[derive(Default)]
 struct World {
-    promises: Vec<Promise>,
+    guarantees: Vec<Guarantee>,
     /// Everything that was ever appended at each index.
     written: BTreeMap<u64, Vec<Entry>>,
     /// The fleet at each applied index.
@@ -71,7 +71,7 @@ struct World {
 
 /// A process that uses the disk.
 struct Node {
-    tape: Tape,
+    tape: RecordingDisk,
     log: Log,
     rows: Arc<Rows>,
     machine: StateMachine,
@@ -81,8 +81,8 @@ struct Node {
 }
 
 impl World {
-    fn promise(&mut self, node: &Node, what: Promised) {
-        self.promises.push(Promise {
+    fn guarantee(&mut self, node: &Node, what: GuaranteedData) {
+        self.guarantees.push(Guarantee {
             from: node.tape.moment(),
             until: usize::MAX,
             what,
@@ -90,18 +90,19 @@ impl World {
     }
 
     /// Returns what must survive a crash at `moment`.
-    fn binding(&self, moment: usize) -> impl Iterator<Item = &Promised> {
-        let counts = move |promise: &&Promise| promise.from <= moment && moment < promise.until;
-        self.promises
+    fn binding(&self, moment: usize) -> impl Iterator<Item = &GuaranteedData> {
+        let counts =
+            move |guarantee: &&Guarantee| guarantee.from <= moment && moment < guarantee.until;
+        self.guarantees
             .iter()
             .filter(counts)
-            .map(|promise| &promise.what)
+            .map(|guarantee| &guarantee.what)
     }
 }
 
 /// Starts a node on the disk after a crash, and checks its content.
 async fn start(world: &mut World, left: CrashKv, moment: usize) -> Node {
-    let tape = Tape::new(left);
+    let tape = RecordingDisk::new(left);
     let kv: Arc<dyn Kv> = Arc::new(tape.clone());
     let flusher = Flusher::start(kv.clone(), untimed()).expect("starts");
     let fatal = Arc::new(|error: &std::io::Error| panic!("{error}"));
@@ -143,7 +144,7 @@ async fn start(world: &mut World, left: CrashKv, moment: usize) -> Node {
         last: last.max(applied),
     };
     check_bodies(&node);
-    world.promises.clear();
+    world.guarantees.clear();
     world.written.clear();
     world.fleets = BTreeMap::from([(applied, node.fleet.clone())]);
     if last < applied {
@@ -154,7 +155,7 @@ async fn start(world: &mut World, left: CrashKv, moment: usize) -> Node {
     }
     for entry in found {
         world.written.insert(entry.index(), vec![entry.clone()]);
-        world.promise(&node, Promised::Entry(Box::new(entry.clone())));
+        world.guarantee(&node, GuaranteedData::Entry(Box::new(entry.clone())));
         if entry.index() > applied {
             apply(world, &mut node, vec![entry]).await;
         }
@@ -178,12 +179,12 @@ async fn check_promises(
         .map_or(0, |vote| vote.leader_id.term);
     for promised in world.binding(moment) {
         match promised {
-            Promised::Entry(entry) if entry.index() > purged => {
+            GuaranteedData::Entry(entry) if entry.index() > purged => {
                 assert!(found.contains(&**entry), "lost entry {}", entry.index());
             }
-            Promised::Entry(entry) => assert!(applied >= entry.index()),
-            Promised::Installed(index) => assert!(applied >= *index, "the snapshot is lost"),
-            Promised::Vote(term) => assert!(vote >= *term, "the vote is lost"),
+            GuaranteedData::Entry(entry) => assert!(applied >= entry.index()),
+            GuaranteedData::Installed(index) => assert!(applied >= *index, "the snapshot is lost"),
+            GuaranteedData::Vote(term) => assert!(vote >= *term, "the vote is lost"),
         }
     }
 }
@@ -219,15 +220,15 @@ async fn apply(world: &mut World, node: &mut Node, entries: Vec<Entry>) {
 }
 
 /// Returns new entries for the end of the log, each generated for the fleet after the previous one.
-fn next_entries(world: &mut World, node: &Node, dice: &mut Dice) -> Vec<Entry> {
+fn next_entries(world: &mut World, node: &Node, rng: &mut Rng) -> Vec<Entry> {
     let mut fleet = node.fleet.clone();
-    let count = 1 + dice.below(4);
+    let count = 1 + rng.below(4);
     (node.last + 1..=node.last + count)
         .map(|index| {
-            let payload = if dice.one_in(10) {
+            let payload = if rng.one_in(10) {
                 EntryPayload::Blank
             } else {
-                let entry = entries::entry(dice, &fleet);
+                let entry = entries::entry(rng, &fleet);
                 fleet.apply(index, &entry);
                 EntryPayload::Normal(entry)
             };
@@ -250,7 +251,7 @@ async fn append(world: &mut World, node: &mut Node, entries: &[Entry], wait: boo
     if wait {
         told.await.expect("answered").expect("flushed");
         for entry in entries {
-            world.promise(node, Promised::Entry(Box::new(entry.clone())));
+            world.guarantee(node, GuaranteedData::Entry(Box::new(entry.clone())));
         }
     }
 }
@@ -258,9 +259,9 @@ async fn append(world: &mut World, node: &mut Node, entries: &[Entry], wait: boo
 /// Removes entries that no quorum has stored.
 async fn truncate(world: &mut World, node: &mut Node) {
     let (now, applied) = (node.tape.moment(), node.applied);
-    for promise in &mut world.promises {
-        if matches!(&promise.what, Promised::Entry(entry) if entry.index() > applied) {
-            promise.until = promise.until.min(now);
+    for guarantee in &mut world.guarantees {
+        if matches!(&guarantee.what, GuaranteedData::Entry(entry) if entry.index() > applied) {
+            guarantee.until = guarantee.until.min(now);
         }
     }
     let kept = (applied > 0).then(|| log_id(0, applied));
@@ -268,13 +269,13 @@ async fn truncate(world: &mut World, node: &mut Node) {
     node.last = applied;
 }
 
-async fn snapshot(node: &mut Node, dice: &mut Dice) {
+async fn snapshot(node: &mut Node, rng: &mut Rng) {
     let mut builder = node.machine.get_snapshot_builder().await;
     let built = builder.build_snapshot().await.expect("built");
     let Some(last) = built.meta.last_log_id else {
         return;
     };
-    let upto = last.index - dice.below(3).min(last.index);
+    let upto = last.index - rng.below(3).min(last.index);
     let state = node.log.get_log_state().await.expect("read");
     if upto > state.last_purged_log_id.map_or(0, |id| id.index) {
         node.log.purge(log_id(0, upto)).await.expect("purged");
@@ -282,12 +283,12 @@ async fn snapshot(node: &mut Node, dice: &mut Dice) {
 }
 
 /// Installs a snapshot of a log that continued on another node.
-async fn install(world: &mut World, node: &mut Node, dice: &mut Dice) {
+async fn install(world: &mut World, node: &mut Node, rng: &mut Rng) {
     truncate(world, node).await;
     let mut fleet = node.fleet.clone();
-    let index = node.applied + 1 + dice.below(6);
+    let index = node.applied + 1 + rng.below(6);
     for at in node.applied + 1..=index {
-        fleet.apply(at, &entries::entry(dice, &fleet.clone()));
+        fleet.apply(at, &entries::entry(rng, &fleet.clone()));
     }
     let mut rows: Vec<_> = fleet
         .row_keys()
@@ -312,7 +313,7 @@ async fn install(world: &mut World, node: &mut Node, dice: &mut Dice) {
         .install_snapshot(&meta, data)
         .await
         .expect("installed");
-    world.promise(node, Promised::Installed(index));
+    world.guarantee(node, GuaranteedData::Installed(index));
     (node.fleet, node.applied, node.last) = (fleet, index, index);
     node.log
         .purge(log_id(world.term, index))
@@ -320,30 +321,30 @@ async fn install(world: &mut World, node: &mut Node, dice: &mut Dice) {
         .expect("purged");
 }
 
-async fn step(world: &mut World, node: &mut Node, dice: &mut Dice) {
-    match dice.below(12) {
+async fn step(world: &mut World, node: &mut Node, rng: &mut Rng) {
+    match rng.below(12) {
         0..6 => {
-            let entries = next_entries(world, node, dice);
+            let entries = next_entries(world, node, rng);
             append(world, node, &entries, true).await;
             apply(world, node, entries).await;
         }
         6 | 7 => {
-            let entries = next_entries(world, node, dice);
-            let wait = dice.one_in(2);
+            let entries = next_entries(world, node, rng);
+            let wait = rng.one_in(2);
             append(world, node, &entries, wait).await;
             truncate(world, node).await;
             world.term += 1;
         }
         8 => node.rows.wait_durable(node.applied).await.expect("flushed"),
-        9 => snapshot(node, dice).await,
-        10 => install(world, node, dice).await,
+        9 => snapshot(node, rng).await,
+        10 => install(world, node, rng).await,
         _ => {
             let vote = VoteOf::<TypeConfig>::new(world.term, 1);
             node.log.save_vote(&vote).await.expect("flushed");
-            world.promise(node, Promised::Vote(world.term));
+            world.guarantee(node, GuaranteedData::Vote(world.term));
         }
     }
-    if dice.one_in(4) {
+    if rng.one_in(4) {
         check_bodies(node);
     }
 }
@@ -351,21 +352,21 @@ async fn step(world: &mut World, node: &mut Node, dice: &mut Dice) {
 const PROCESSES: usize = 8;
 
 async fn run(seed: u64) {
-    let mut dice = Dice::new(seed);
+    let mut rng = Rng::new(seed);
     let mut world = World::default();
     let mut left = CrashKv::default();
     let mut moment = usize::MAX;
     for _ in 0..PROCESSES {
         let mut node = start(&mut world, left, moment).await;
         let mut before = node.tape.moment();
-        for _ in 0..1 + dice.below(12) {
+        for _ in 0..1 + rng.below(12) {
             before = node.tape.moment();
-            step(&mut world, &mut node, &mut dice).await;
+            step(&mut world, &mut node, &mut rng).await;
         }
         // crash somewhere in the last step, or at its end
         let during = (node.tape.moment() - before) as u64;
-        moment = before + usize::try_from(dice.below(during + 1)).expect("small");
-        let survives = u8::try_from(dice.below(256)).expect("small");
+        moment = before + usize::try_from(rng.below(during + 1)).expect("small");
+        let survives = u8::try_from(rng.below(256)).expect("small");
         left = node.tape.crash(moment, survives);
     }
     start(&mut world, left, moment).await;

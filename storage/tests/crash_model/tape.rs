@@ -14,13 +14,13 @@ enum Event {
 
 /// The disk. Clones share it.
 #[derive(Clone, Debug)]
-pub(crate) struct Tape {
+pub(crate) struct RecordingDisk {
     began: CrashKv,
     now: CrashKv,
     events: Arc<Mutex<Vec<Event>>>,
 }
 
-impl Tape {
+impl RecordingDisk {
     /// Creates a disk with the content of `began`.
     pub(crate) fn new(began: CrashKv) -> Self {
         Self {
@@ -54,7 +54,7 @@ impl Tape {
     }
 }
 
-impl Kv for Tape {
+impl Kv for RecordingDisk {
     fn get(&self, key: &[u8]) -> io::Result<Option<Vec<u8>>> {
         self.now.get(key)
     }

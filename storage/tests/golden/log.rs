@@ -57,7 +57,7 @@ fn log_id(index: u64) -> LogIdOf<TypeConfig> {
 fn entries() -> Vec<EntryOf<TypeConfig>> {
     let members = BTreeMap::from([(1, BasicNode::new("a:1")), (2, BasicNode::new("b:2"))]);
     let membership = Membership::new(vec![[1].into(), [1, 2].into()], members).expect("valid");
-    let normal = super::proposals::entry(Proposal::Found { lineage: 1 });
+    let normal = super::proposals::entry(Proposal::Initialize { lineage: 1 });
     let payloads = [
         EntryPayload::Membership(membership),
         EntryPayload::Blank,

@@ -80,7 +80,7 @@ const KINDS: &[&str] = &[
 
 fn kind(proposal: &Proposal) -> &'static str {
     match proposal {
-        Proposal::Found { .. } => "found",
+        Proposal::Initialize { .. } => "found",
         Proposal::RegisterNode(_) => "register_node",
         Proposal::NodeBatch(_) => "node_batch",
         Proposal::StageBody(_) => "stage_body",
@@ -94,7 +94,7 @@ fn kind(proposal: &Proposal) -> &'static str {
         Proposal::CancelDispatch { .. } => "cancel_dispatch",
         Proposal::ExpireDeliveries { .. } => "expire_deliveries",
         Proposal::PutToken { .. } => "put_token",
-        Proposal::Asked { .. } => "asked",
+        Proposal::ByOperator { .. } => "asked",
         Proposal::NoteWallTime { .. } => "note_wall_time",
         Proposal::TrimAudit { .. } => "trim_audit",
         Proposal::NoteRead(_) => "note_read",
@@ -381,7 +381,7 @@ fn proposals() -> Vec<Proposal> {
         size: 1_000,
     };
     let mut all = vec![
-        Proposal::Found { lineage: u128::MAX },
+        Proposal::Initialize { lineage: u128::MAX },
         Proposal::RegisterNode(RegisterNode {
             node: NodeId(1),
             name: "n".into(),
@@ -419,7 +419,7 @@ fn proposals() -> Vec<Proposal> {
     let cancel = Proposal::CancelDispatch {
         dispatch: DispatchId(7),
     };
-    all.push(cancel.asked("192.0.2.7".into()));
+    all.push(cancel.by_operator("192.0.2.7".into()));
     all.extend([true, false].map(|begins| Proposal::NoteWallTime { begins }));
     all.push(Proposal::TrimAudit {
         first: 300,

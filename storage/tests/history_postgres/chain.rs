@@ -12,7 +12,7 @@ use ampora_storage::postgres::lease::LeaseFence;
 use ampora_storage::postgres::retention::{RetentionPeriods, sweep};
 use ampora_storage::postgres::{CursorMove, Error};
 
-use crate::data::{HELD, Store, agent};
+use crate::data::{LEASE_FENCE, Store, agent};
 use crate::postgres::{Server, Version};
 
 const LINEAGE: u128 = 0xfeed;
@@ -184,7 +184,7 @@ async fn records_under_a_stale_fence_are_not_written() {
                   (SELECT string_agg(seq::text, ',') FROM history_cursor)";
     assert_eq!(store.sql(counts), "1|0|1");
     // each duty has a fence of its own
-    write_audit(&mut connection, HELD, all_of(&records), &records)
+    write_audit(&mut connection, LEASE_FENCE, all_of(&records), &records)
         .await
         .expect("written");
 }
@@ -266,11 +266,11 @@ async fn old_records_and_deliveries_have_a_retention_of_their_own() {
     };
     let days_ms = 10 * ampora_storage::postgres::days::DAY_MS;
     let now_ms = 1_764_000_000_002 + days_ms;
-    let swept = sweep(&mut connection, HELD, kept(now_ms))
+    let swept = sweep(&mut connection, LEASE_FENCE, kept(now_ms))
         .await
         .expect("swept");
     assert_eq!((swept.audit, swept.deliveries), (3, 0));
-    let swept = sweep(&mut connection, HELD, kept(now_ms + 1))
+    let swept = sweep(&mut connection, LEASE_FENCE, kept(now_ms + 1))
         .await
         .expect("swept");
     assert_eq!((swept.audit, swept.deliveries), (2, 1));

@@ -14,7 +14,7 @@ use ampora_storage::postgres::{Connection, Error, Observer, Options, Postgres, P
 
 use crate::postgres::{Database, Server, sql_at};
 
-pub(crate) const HELD: LeaseFence = LeaseFence {
+pub(crate) const LEASE_FENCE: LeaseFence = LeaseFence {
     lineage: 0xfeed,
     name: "history-retention",
     fence: 7,
@@ -24,9 +24,9 @@ pub(crate) const HELD: LeaseFence = LeaseFence {
 pub(crate) const LINEAGE: u64 = 1;
 
 /// An observer that ignores all queries.
-struct Silent;
+struct NoopObserver;
 
-impl Observer for Silent {
+impl Observer for NoopObserver {
     fn now(&self) -> Duration {
         Duration::ZERO
     }
@@ -92,7 +92,7 @@ pub(crate) fn pool(url: &str) -> Postgres {
         read_url: None,
         max_pool_size: 8,
         tls: None,
-        observer: Arc::new(Silent),
+        observer: Arc::new(NoopObserver),
     };
     Postgres::new(&options).expect("a URL")
 }

@@ -19,7 +19,7 @@ async fn repeated_batches_are_stored_once_on_every_version_and_through_a_pooler(
         let through = pool(&pooler.url(&store.database.name));
         for (stream, pool) in [(1, &store.pool), (2, &through)] {
             let mut connection = pool.primary().await.expect("a connection");
-            come_again(&mut connection, stream).await;
+            resend_events(&mut connection, stream).await;
             let key = events_key(source(stream).id);
             assert_eq!(store.cursor(&key).await, 160);
         }
@@ -27,7 +27,7 @@ async fn repeated_batches_are_stored_once_on_every_version_and_through_a_pooler(
     }
 }
 
-async fn come_again(connection: &mut Connection, stream: u128) {
+async fn resend_events(connection: &mut Connection, stream: u128) {
     let source = source(stream);
     for (range, cursor) in [
         (1..=100, 100),

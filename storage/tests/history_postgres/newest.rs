@@ -14,7 +14,7 @@ use crate::data::{LINEAGE, Store, agent, batch, event, hash, now_ms, source};
 use crate::postgres::{Server, Version};
 
 /// Returns a strategy for events with few different agents, kinds, fences and times, so that ties are common.
-fn said() -> impl Strategy<Value = (u128, usize, u64, u64)> {
+fn generated() -> impl Strategy<Value = (u128, usize, u64, u64)> {
     (0..3_u128, 0..7_usize, 1..4_u64, 0..4_u64)
 }
 
@@ -27,15 +27,15 @@ type Case = (
 );
 
 fn case() -> impl Strategy<Value = Case> {
-    let stream = || prop::collection::vec(said(), 1..30);
+    let stream = || prop::collection::vec(generated(), 1..30);
     let order = prop::collection::vec((any::<bool>(), 1..9_usize), 4..24);
     // two nodes of one cluster, or of two clusters that used the database one after the other
     let lineages = prop::sample::select(vec![[5, 5], [5, 6], [6, 5]]);
     ([stream(), stream()], lineages, order)
 }
 
-fn spooled(said: &[(u128, usize, u64, u64)], base_ms: u64) -> Vec<Spooled> {
-    let events = (1..).zip(said).map(|(seq, (index, kind, fence, at))| {
+fn spooled(generated: &[(u128, usize, u64, u64)], base_ms: u64) -> Vec<Spooled> {
+    let events = (1..).zip(generated).map(|(seq, (index, kind, fence, at))| {
         let mut one = event(seq, base_ms + at, &format!(r#"{{"n":{seq}}}"#));
         one.event.agent = agent(*index);
         one.event.kind = EventKind::ALL[*kind];
@@ -48,14 +48,14 @@ fn spooled(said: &[(u128, usize, u64, u64)], base_ms: u64) -> Vec<Spooled> {
     events.collect()
 }
 
-type Order = (u64, u64, u64, u64, u128);
+type EventRank = (u64, u64, u64, u64, u128);
 
 /// Returns the newest event of each agent and kind, and of each agent.
 fn fold(
     streams: &[Vec<Spooled>; 2],
     lineages: [u64; 2],
-) -> BTreeMap<InstanceUid, BTreeMap<&'static str, Order>> {
-    let mut all = BTreeMap::<InstanceUid, BTreeMap<_, Order>>::new();
+) -> BTreeMap<InstanceUid, BTreeMap<&'static str, EventRank>> {
+    let mut all = BTreeMap::<InstanceUid, BTreeMap<_, EventRank>>::new();
     for ((number, stream), lineage) in (1_u128..).zip(streams).zip(lineages) {
         for one in stream {
             let event = &one.event;
@@ -100,10 +100,10 @@ async fn write(connection: &mut Connection, number: usize, lineage: u64, events:
     }
 }
 
-async fn check(store: &Store, (said, lineages, order): Case) {
+async fn check(store: &Store, (generated, lineages, order): Case) {
     store.sql("TRUNCATE agent_latest, history_cursor");
     let base_ms = now_ms();
-    let streams = said.map(|said| spooled(&said, base_ms));
+    let streams = generated.map(|generated| spooled(&generated, base_ms));
     let mut connection = store.connection().await;
     let mut rest = [&streams[0][..], &streams[1][..]];
     let ends = [(true, 30), (false, 30)];

@@ -59,7 +59,7 @@ fn naive(streams: &[Vec<Spooled>], query: &Query) -> Vec<Item> {
     items
 }
 
-fn asked(base_ms: u64) -> impl Strategy<Value = Query> {
+fn any_query(base_ms: u64) -> impl Strategy<Value = Query> {
     let time = move || {
         prop::option::of((0..5_u64, 0..7_u64).prop_map(move |(d, ms)| base_ms - d * DAY_MS - ms))
     };
@@ -118,7 +118,7 @@ async fn pages_equal_a_scan_of_all_events() {
         let pooler = server.pooler("transaction", 1);
         let through = pool(&pooler.url(&store.database.name));
         let mut through = through.primary().await.expect("a connection");
-        for query in some(&asked(base_ms), 40) {
+        for query in some(&any_query(base_ms), 40) {
             let naive = naive(&streams, &query);
             assert_eq!(
                 all_pages(&mut connection, query.clone()).await,
@@ -191,15 +191,15 @@ async fn events_of_the_later_cluster_are_newer() {
     let store = Store::new(Server::shared(Version::Newest)).await;
     let mut connection = store.connection().await;
     let base_ms = now_ms();
-    let said = |kind, fence, at_ms| {
+    let make_event = |kind, fence, at_ms| {
         let mut one = event(1, at_ms, "{}");
         one.event.kind = kind;
         one.event.fence = Fence(fence);
         one.event.agent = agent(1);
         [one]
     };
-    let before = said(EventKind::Disconnected, 900, base_ms);
-    let after = said(EventKind::Connected, 2, base_ms - 5);
+    let before = make_event(EventKind::Disconnected, 900, base_ms);
+    let after = make_event(EventKind::Connected, 2, base_ms - 5);
     for (stream, events, lineage) in [(1, &before, 1), (2, &after, 2)] {
         let batch = batch(source(stream), events);
         let written = write_events(&mut connection, &batch, 30, lineage).await;

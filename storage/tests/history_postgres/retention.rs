@@ -11,7 +11,7 @@ use ampora_storage::postgres::partitions::ensure_ahead;
 use ampora_storage::postgres::retention::{DeletedCounts, RetentionPeriods, sweep};
 use ampora_storage::postgres::{Error, Purpose};
 
-use crate::data::{HELD, LINEAGE, Store, agent, batch, event, hash, now_ms, source, write};
+use crate::data::{LEASE_FENCE, LINEAGE, Store, agent, batch, event, hash, now_ms, source, write};
 use crate::postgres::{Server, Version};
 
 fn kept(history_days: u64) -> RetentionPeriods {
@@ -52,7 +52,9 @@ async fn partitions_of_expired_days_are_dropped_except_those_of_operators() {
         store.sql(&format!(
             "CREATE TABLE {name} PARTITION OF agent_status_history FOR VALUES FROM ('{from} 00:00+00') TO ('{to} 00:00+00')"
         ));
-        let swept = sweep(&mut connection, HELD, kept(5)).await.expect("swept");
+        let swept = sweep(&mut connection, LEASE_FENCE, kept(5))
+            .await
+            .expect("swept");
         assert_eq!(
             (swept.partitions, swept.busy, swept.more),
             (4, 0, false),
@@ -61,7 +63,9 @@ async fn partitions_of_expired_days_are_dropped_except_those_of_operators() {
         let left = "SELECT count(*), min(at) AT TIME ZONE 'UTC' FROM agent_status_history";
         assert_eq!(store.sql(left), format!("6|{} 00:00:00", today.before(5)));
         assert_eq!(store.sql(PARTITIONS), "8");
-        let again = sweep(&mut connection, HELD, kept(5)).await.expect("swept");
+        let again = sweep(&mut connection, LEASE_FENCE, kept(5))
+            .await
+            .expect("swept");
         assert_eq!(again, DeletedCounts::default());
     }
 }
@@ -75,12 +79,15 @@ async fn a_stale_fence_changes_nothing() {
     write(&mut connection, source(1), &old)
         .await
         .expect("written");
-    let newer = LeaseFence { fence: 8, ..HELD };
+    let newer = LeaseFence {
+        fence: 8,
+        ..LEASE_FENCE
+    };
     let none = sweep(&mut connection, newer, kept(30))
         .await
         .expect("swept");
     assert_eq!(none, DeletedCounts::default());
-    let stale = sweep(&mut connection, HELD, kept(5)).await;
+    let stale = sweep(&mut connection, LEASE_FENCE, kept(5)).await;
     assert!(
         matches!(stale, Err(Error::StaleFence { fence: 7, .. })),
         "{stale:?}"
@@ -107,7 +114,9 @@ async fn a_clock_that_is_ahead_deletes_nothing() {
         now_ms: now_ms() + 20 * 365 * 86_400_000,
         ..kept(30)
     };
-    let swept = sweep(&mut connection, HELD, ahead).await.expect("swept");
+    let swept = sweep(&mut connection, LEASE_FENCE, ahead)
+        .await
+        .expect("swept");
     assert_eq!(swept, DeletedCounts::default());
     assert_eq!(store.rows().0, 5);
     assert_eq!(store.cursor(&events_key(source(1).id)).await, 5);
@@ -124,17 +133,17 @@ async fn another_lineage_has_fences_of_its_own() {
     write(&mut connection, source(1), &old)
         .await
         .expect("written");
-    sweep(&mut connection, HELD, kept(300))
+    sweep(&mut connection, LEASE_FENCE, kept(300))
         .await
         .expect("swept");
     let other_lineage = LeaseFence {
         lineage: 0xbeef,
         fence: 1,
-        ..HELD
+        ..LEASE_FENCE
     };
     let mut other = store.connection().await;
     let (one, two) = tokio::join!(
-        sweep(&mut connection, HELD, kept(5)),
+        sweep(&mut connection, LEASE_FENCE, kept(5)),
         sweep(&mut other, other_lineage, kept(5))
     );
     let (one, two) = (one.expect("swept"), two.expect("swept"));
@@ -164,11 +173,15 @@ async fn a_partition_that_is_in_use_is_dropped_later() {
         .query("read", "SELECT seq FROM agent_status_history", &[])
         .await;
     assert_eq!(rows.expect("rows").len(), 1);
-    let swept = sweep(&mut connection, HELD, kept(5)).await.expect("swept");
+    let swept = sweep(&mut connection, LEASE_FENCE, kept(5))
+        .await
+        .expect("swept");
     assert_eq!((swept.partitions, swept.busy), (0, 1));
     drop(reading);
     drop(reader);
-    let swept = sweep(&mut connection, HELD, kept(5)).await.expect("swept");
+    let swept = sweep(&mut connection, LEASE_FENCE, kept(5))
+        .await
+        .expect("swept");
     assert_eq!((swept.partitions, swept.busy), (1, 0));
 }
 
@@ -214,7 +227,9 @@ async fn documents_are_deleted_when_neither_an_event_nor_an_agent_refers_to_them
     write_latest(&mut connection, &latest(0, &events[2..3]), LINEAGE)
         .await
         .expect("written");
-    let swept = sweep(&mut connection, HELD, kept(5)).await.expect("swept");
+    let swept = sweep(&mut connection, LEASE_FENCE, kept(5))
+        .await
+        .expect("swept");
     assert_eq!(swept.documents, 1);
     let left =
         "SELECT string_agg(left(encode(hash, 'hex'), 2), ',' ORDER BY hash) FROM history_documents";
@@ -225,7 +240,7 @@ async fn documents_are_deleted_when_neither_an_event_nor_an_agent_refers_to_them
         .await
         .expect("written");
     assert_eq!(
-        sweep(&mut connection, HELD, kept(5))
+        sweep(&mut connection, LEASE_FENCE, kept(5))
             .await
             .expect("swept")
             .documents,
@@ -239,16 +254,16 @@ async fn disconnected_agents_and_finished_streams_are_deleted() {
     let store = Store::new(Server::shared(Version::Distribution)).await;
     let mut connection = store.connection().await;
     let today = Day::of(now_ms());
-    let said = |seq: u64, back: u64, kind: EventKind| {
+    let make_event = |seq: u64, back: u64, kind: EventKind| {
         let mut one = event(seq, today.before(back).start_ms(), "{}");
         one.event.agent = agent(seq.into());
         one.event.kind = kind;
         one
     };
     let events = [
-        said(1, 20, EventKind::Disconnected),
-        said(2, 20, EventKind::Health),
-        said(3, 1, EventKind::Disconnected),
+        make_event(1, 20, EventKind::Disconnected),
+        make_event(2, 20, EventKind::Health),
+        make_event(3, 1, EventKind::Disconnected),
     ];
     write_latest(&mut connection, &batch(source(1), &events), LINEAGE)
         .await
@@ -258,7 +273,9 @@ async fn disconnected_agents_and_finished_streams_are_deleted() {
          ('events:old', 5, now() - interval '500 days'), ('audit:old', 5, now() - interval '500 days'), \
          ('events:less', 5, now() - interval '300 days')",
     );
-    let swept = sweep(&mut connection, HELD, kept(5)).await.expect("swept");
+    let swept = sweep(&mut connection, LEASE_FENCE, kept(5))
+        .await
+        .expect("swept");
     assert_eq!((swept.agents, swept.cursors), (1, 1));
     assert_eq!(store.sql("SELECT count(*) FROM agent_latest"), "2");
     assert_eq!(store.sql("SELECT count(*) FROM history_cursor"), "3");

@@ -250,21 +250,21 @@ async fn connection_errors_have_a_reason_but_no_password() {
             "nowhere.invalid",
         ),
     ];
-    for (url, is_away, says) in cases {
+    for (url, is_unavailable, expected_text) in cases {
         let mut asked = options(&url);
         asked.tls = Some(ampora_storage::postgres::Tls::Disable);
         let postgres = Postgres::new(&asked).unwrap();
         let error = number(&postgres, "SELECT 1::bigint").await.unwrap_err();
-        let told = format!("{} {error:?} {postgres:?} {asked:?}", error.reason());
-        assert!(told.contains(says), "{told}");
-        assert!(!told.contains("hunter2"), "{told}");
-        assert_eq!(error.is_transient(), is_away, "{told}");
+        let error_text = format!("{} {error:?} {postgres:?} {asked:?}", error.reason());
+        assert!(error_text.contains(expected_text), "{error_text}");
+        assert!(!error_text.contains("hunter2"), "{error_text}");
+        assert_eq!(error.is_transient(), is_unavailable, "{error_text}");
     }
 }
 
 #[test]
 fn invalid_settings_are_rejected_without_connecting() {
-    for (url, says) in [
+    for (url, expected_text) in [
         ("postgres://u:hunter2@h/d?gssencmode=x", "`gssencmode`"),
         (
             "postgres://u:hunter2@h/d?sslrootcert=/nowhere/ca.pem",
@@ -272,8 +272,11 @@ fn invalid_settings_are_rejected_without_connecting() {
         ),
     ] {
         let error = Postgres::new(&options(url)).unwrap_err();
-        let told = format!("{} {error:?}", error.reason());
-        assert!(told.contains(says) && !told.contains("hunter2"), "{told}");
+        let error_text = format!("{} {error:?}", error.reason());
+        assert!(
+            error_text.contains(expected_text) && !error_text.contains("hunter2"),
+            "{error_text}"
+        );
         assert!(!error.is_transient());
     }
     assert!(ampora_storage::postgres::connect::check_url("postgres:///d").is_err());

@@ -12,7 +12,7 @@ use crate::watcher::{Watcher, open, options};
 
 /// Checks repeatedly until the state is as expected, because replay may be slow on a busy machine. The clock of the
 /// node stands still.
-async fn look_until(postgres: &Postgres, expected: ReplicaState) {
+async fn check_until(postgres: &Postgres, expected: ReplicaState) {
     for _ in 0..500 {
         if postgres.check_replica().await == expected {
             return;
@@ -24,11 +24,11 @@ async fn look_until(postgres: &Postgres, expected: ReplicaState) {
 
 /// Checks servers that are running. Repeats the check if a server did not respond in time, because nothing was
 /// learned then.
-async fn look(postgres: &Postgres) -> ReplicaState {
-    look_past(postgres, &[ReplicaState::Unreachable, ReplicaState::Alone]).await
+async fn check_replica(postgres: &Postgres) -> ReplicaState {
+    check_ignoring(postgres, &[ReplicaState::Unreachable, ReplicaState::Alone]).await
 }
 
-async fn look_past(postgres: &Postgres, late: &[ReplicaState]) -> ReplicaState {
+async fn check_ignoring(postgres: &Postgres, late: &[ReplicaState]) -> ReplicaState {
     for _ in 0..20 {
         let seen = postgres.check_replica().await;
         if !late.contains(&seen) {
@@ -72,24 +72,24 @@ async fn readers_use_the_replica_while_it_is_up_to_date() {
             Target::Primary,
             "the servers were not checked yet"
         );
-        look_until(&postgres, ReplicaState::Fresh).await;
+        check_until(&postgres, ReplicaState::Fresh).await;
         assert_eq!(target(&postgres).await, Target::Replica);
         // an hour without writes
         watcher.pass(Duration::from_secs(3600));
-        look_until(&postgres, ReplicaState::Fresh).await;
+        check_until(&postgres, ReplicaState::Fresh).await;
 
         // the replica stops replaying while the primary continues
         replica.sql("postgres", "SELECT pg_wal_replay_pause()");
         primary.sql("postgres", "CREATE TABLE t (n int)");
         for _ in 0..BEHIND_MAX.as_secs() / REPLICA_CHECK_INTERVAL.as_secs() {
             watcher.pass(REPLICA_CHECK_INTERVAL);
-            assert_eq!(look(&postgres).await, ReplicaState::Fresh);
+            assert_eq!(check_replica(&postgres).await, ReplicaState::Fresh);
         }
         watcher.pass(REPLICA_CHECK_INTERVAL);
-        assert_eq!(look(&postgres).await, ReplicaState::Behind);
+        assert_eq!(check_replica(&postgres).await, ReplicaState::Behind);
         assert_eq!(target(&postgres).await, Target::Primary);
         replica.sql("postgres", "SELECT pg_wal_replay_resume()");
-        look_until(&postgres, ReplicaState::Fresh).await;
+        check_until(&postgres, ReplicaState::Fresh).await;
         assert_eq!(target(&postgres).await, Target::Replica);
 
         // the replica stops between two checks and is restarted
@@ -97,12 +97,12 @@ async fn readers_use_the_replica_while_it_is_up_to_date() {
         assert_eq!(target(&postgres).await, Target::Primary);
         assert_eq!(postgres.check_replica().await, ReplicaState::Unreachable);
         replica.start_again();
-        look_until(&postgres, ReplicaState::Fresh).await;
+        check_until(&postgres, ReplicaState::Fresh).await;
         assert_eq!(target(&postgres).await, Target::Replica);
 
         // the primary stops: only the data of the replica is left
         primary.stop();
-        let seen = look_past(&postgres, &[ReplicaState::Unreachable]).await;
+        let seen = check_ignoring(&postgres, &[ReplicaState::Unreachable]).await;
         assert_eq!(seen, ReplicaState::Alone);
         assert_eq!(target(&postgres).await, Target::Replica);
         let seen = watcher.seen();
@@ -122,7 +122,7 @@ async fn a_frozen_replica_is_detected_by_one_check() {
     let mut asked = options(&primary.url("postgres"));
     asked.read_url = Some(replica.url("postgres"));
     let postgres = Postgres::new(&asked).unwrap();
-    look_until(&postgres, ReplicaState::Fresh).await;
+    check_until(&postgres, ReplicaState::Fresh).await;
     // a reader before the next check must not wait long; one of three is enough, because the machine may pause
     let mut is_prompt = false;
     for _ in 0..3 {
@@ -134,13 +134,13 @@ async fn a_frozen_replica_is_detected_by_one_check() {
             break;
         }
         replica.thaw();
-        look_until(&postgres, ReplicaState::Fresh).await;
+        check_until(&postgres, ReplicaState::Fresh).await;
     }
     assert!(is_prompt, "three readers had to wait");
     assert_eq!(postgres.check_replica().await, ReplicaState::Unreachable);
     assert_eq!(target(&postgres).await, Target::Primary);
     replica.thaw();
-    look_until(&postgres, ReplicaState::Fresh).await;
+    check_until(&postgres, ReplicaState::Fresh).await;
 }
 
 #[tokio::test]
@@ -152,7 +152,7 @@ async fn a_replica_that_lost_its_primary_is_not_up_to_date() {
     asked.read_url = Some(replica.url("postgres"));
     asked.observer = Arc::<Watcher>::clone(&watcher);
     let postgres = Postgres::new(&asked).unwrap();
-    look_until(&postgres, ReplicaState::Fresh).await;
+    check_until(&postgres, ReplicaState::Fresh).await;
     // the replica has replayed everything that it received, but receives nothing new
     replica.sql(
         "postgres",
@@ -168,9 +168,9 @@ async fn a_replica_that_lost_its_primary_is_not_up_to_date() {
     }
     assert!(is_cut());
     primary.sql("postgres", "CREATE TABLE t (n int)");
-    look(&postgres).await;
+    check_replica(&postgres).await;
     watcher.pass(BEHIND_MAX + REPLICA_CHECK_INTERVAL);
-    assert_eq!(look(&postgres).await, ReplicaState::Behind);
+    assert_eq!(check_replica(&postgres).await, ReplicaState::Behind);
     assert_eq!(target(&postgres).await, Target::Primary);
 }
 
@@ -213,7 +213,7 @@ async fn readers_use_the_primary_if_there_is_no_replica() {
     let mut asked = options(&database.url);
     asked.read_url = Some(database.url.clone());
     let postgres = Postgres::new(&asked).unwrap();
-    assert_eq!(look(&postgres).await, ReplicaState::Fresh);
+    assert_eq!(check_replica(&postgres).await, ReplicaState::Fresh);
     assert_eq!(
         postgres.reader().await.unwrap().connection.target(),
         Target::Replica

@@ -89,11 +89,14 @@ async fn a_newer_schema_is_not_changed() {
         postgres.check().await.unwrap_err(),
         postgres.migrate().await.unwrap_err(),
     ] {
-        let told = error.to_string();
-        assert!(told.contains(&format!("version {newer}")), "{told}");
+        let error_text = error.to_string();
         assert!(
-            told.contains(&format!("up to {}", known_version())),
-            "{told}"
+            error_text.contains(&format!("version {newer}")),
+            "{error_text}"
+        );
+        assert!(
+            error_text.contains(&format!("up to {}", known_version())),
+            "{error_text}"
         );
         assert!(!error.is_transient());
     }

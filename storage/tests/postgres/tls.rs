@@ -64,10 +64,10 @@ async fn connect(url: &str, tls: Option<Tls>) -> Result<bool, Error> {
     let connection = Postgres::new(&asked)?.primary().await?;
     let sql = "SELECT ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()";
     let purpose = ampora_storage::postgres::Purpose::Read;
-    let said = connection.without_transaction("ssl", purpose, sql).await?;
+    let rows = connection.without_transaction("ssl", purpose, sql).await?;
     let is_on =
         |message| matches!(message, SimpleQueryMessage::Row(row) if row.get(0) == Some("t"));
-    Ok(said.into_iter().any(is_on))
+    Ok(rows.into_iter().any(is_on))
 }
 
 fn root(dir: &Path, name: &str, pem: &str) -> String {
@@ -112,7 +112,7 @@ async fn each_mode_verifies_what_it_promises() {
             let is_encrypted = connect(&url, tls).await;
             assert!(is_encrypted.unwrap_or_else(|error| panic!("{tls:?}: {}", error.reason())));
         }
-        for (url, tls, says) in [
+        for (url, tls, server_error) in [
             (misnamed(&ours_file), full, "not valid for name"),
             (named(&theirs_file), full, "UnknownIssuer"),
             (named(&theirs_file), ca, "UnknownIssuer"),
@@ -128,18 +128,18 @@ async fn each_mode_verifies_what_it_promises() {
             let error = connect(&url, tls)
                 .await
                 .expect_err("the connection must fail");
-            let told = format!("{} {error:?}", error.reason());
-            assert!(matches!(error, Error::Tls { .. }), "{told}");
+            let error_text = format!("{} {error:?}", error.reason());
+            assert!(matches!(error, Error::Tls { .. }), "{error_text}");
             assert!(
-                told.contains(says) && !told.contains("hunter2"),
-                "{tls:?}: {told}"
+                error_text.contains(server_error) && !error_text.contains("hunter2"),
+                "{tls:?}: {error_text}"
             );
             assert!(!error.is_transient());
         }
         // the server requires TLS, but the client does not use it
         let error = connect(&named(""), Some(Tls::Disable)).await.unwrap_err();
         assert!(
-            matches!(&error, Error::Refused { says, .. } if says.contains("no encryption")),
+            matches!(&error, Error::Refused { server_error, .. } if server_error.contains("no encryption")),
             "{error}"
         );
         // by default, TLS is not used for loopback addresses

@@ -21,7 +21,7 @@ use proptest::prelude::*;
 use proptest::sample::select;
 
 use super::events::event;
-use super::sink::Fault;
+use super::sink::FailurePoint;
 use super::world::World;
 
 #[derive(Clone, Debug)]
@@ -29,7 +29,7 @@ enum Step {
     Append(Vec<Event>),
     Flush,
     Export,
-    Fault(Option<(u8, Fault)>),
+    FailurePoint(Option<(u8, FailurePoint)>),
     Shrink(u64, ShrinkPolicy),
     Reopen,
     Crash(usize),
@@ -38,8 +38,11 @@ enum Step {
 }
 
 fn fault() -> impl Strategy<Value = Step> {
-    let fault = (0..3_u8, select(&[Fault::Before, Fault::After][..]));
-    proptest::option::of(fault).prop_map(Step::Fault)
+    let fault = (
+        0..3_u8,
+        select(&[FailurePoint::Before, FailurePoint::After][..]),
+    );
+    proptest::option::of(fault).prop_map(Step::FailurePoint)
 }
 
 fn step() -> impl Strategy<Value = Step> {
@@ -95,7 +98,7 @@ fn run(limits: SpoolLimits, export_limits: ExportLimits, steps: Vec<Step>) {
             Step::Append(events) => world.append(&events),
             Step::Flush => world.flush(),
             Step::Export => drop(world.export()),
-            Step::Fault(fault) => world.fail_sink(fault),
+            Step::FailurePoint(fault) => world.fail_sink(fault),
             Step::Shrink(share, keep) => world.shrink(share, keep),
             Step::Reopen => world.reopen(),
             Step::Crash(survivors) => world.crash(survivors),

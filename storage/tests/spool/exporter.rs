@@ -9,7 +9,7 @@ use ampora_storage::history::spool::{ShrinkPolicy, Spool, SpoolLimits};
 use ampora_storage::kv::CrashKv;
 use futures_util::FutureExt;
 
-use super::sink::{Fault, ModelSink};
+use super::sink::{FailurePoint, ModelSink};
 
 fn open(kv: &CrashKv, number: u128) -> Spool {
     let limits = SpoolLimits::default();
@@ -73,7 +73,7 @@ fn cursors_are_read_once_and_again_after_an_error() {
         );
     }
     assert_eq!(sink.tables.lock().asked, 1);
-    sink.tables.lock().fault = Some((0, Fault::After));
+    sink.tables.lock().fault = Some((0, FailurePoint::After));
     assert!(step(&mut exporter, &spool, &sink).is_err());
     sink.tables.lock().fault = None;
     // the response was lost, but the event was stored
@@ -94,7 +94,7 @@ fn exported_events_are_reported_once_despite_failures() {
     let (mut told, mut failed) = (0, 0);
     // each kind of request fails in turn: reading cursors, writing events, writing the latest state
     for round in 0..60_u8 {
-        let fault = [Fault::Before, Fault::After][usize::from(round % 2)];
+        let fault = [FailurePoint::Before, FailurePoint::After][usize::from(round % 2)];
         sink.tables.lock().fault = (round < 40).then_some((round % 4, fault));
         match step(&mut exporter, &spool, &sink) {
             Ok(progress) => told += progress.exported,
@@ -113,7 +113,7 @@ fn batches_shrink_after_a_failure_and_grow_again() {
     appended(&spool, 40);
     for _ in 0..2 {
         // the cursors are returned, but the batch is rejected
-        sink.tables.lock().fault = Some((1, Fault::Before));
+        sink.tables.lock().fault = Some((1, FailurePoint::Before));
         assert!(step(&mut exporter, &spool, &sink).is_err());
     }
     sink.tables.lock().fault = None;
@@ -244,7 +244,7 @@ fn events_that_may_be_in_the_sink_are_not_counted_by_the_next_process() {
     let mut exporter = Exporter::new(limits(2, 99));
     appended(&spool, 6);
     step(&mut exporter, &spool, &sink).expect("works");
-    sink.tables.lock().fault = Some((0, Fault::After));
+    sink.tables.lock().fault = Some((0, FailurePoint::After));
     assert!(step(&mut exporter, &spool, &sink).is_err());
     kv.crash(0);
     let spool = open(&kv, 2);

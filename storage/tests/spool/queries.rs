@@ -49,9 +49,13 @@ fn query() -> impl Strategy<Value = Query> {
 }
 
 /// All existing events by position.
-type Naive = BTreeMap<Position, (NodeId, Event)>;
+type ReferenceModel = BTreeMap<Position, (NodeId, Event)>;
 
-fn expected(naive: &Naive, readable: impl Fn(&Position) -> bool, query: &Query) -> Vec<Item> {
+fn expected(
+    naive: &ReferenceModel,
+    readable: impl Fn(&Position) -> bool,
+    query: &Query,
+) -> Vec<Item> {
     let wanted = |(position, (_, event)): &(&Position, &(NodeId, Event))| {
         readable(position)
             && event.agent == query.agent
@@ -97,7 +101,7 @@ fn run(kv: &Arc<dyn Kv>, steps: Vec<Step>, queries: &[Query]) {
     };
     let mut spool = open(kv, 0, limits).expect("opens");
     let mut count = 0;
-    let mut naive = Naive::new();
+    let mut naive = ReferenceModel::new();
     for step in steps {
         match step {
             Step::Append(events) => {

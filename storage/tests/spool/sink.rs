@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 
 /// The moment at which a request fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Fault {
+pub(crate) enum FailurePoint {
     /// Before it takes effect.
     Before,
     /// After it took effect.
@@ -19,9 +19,9 @@ pub(crate) enum Fault {
 }
 
 /// The stream and number of an event.
-pub(crate) type Place = (StreamId, u64);
+pub(crate) type EventKey = (StreamId, u64);
 
-pub(crate) type Latest = BTreeMap<(InstanceUid, EventKind), (Place, Event)>;
+pub(crate) type Latest = BTreeMap<(InstanceUid, EventKind), (EventKey, Event)>;
 
 #[derive(Debug, Default)]
 pub(crate) struct Tables {
@@ -33,7 +33,7 @@ pub(crate) struct Tables {
     /// Number of requests for cursors.
     pub(crate) asked: usize,
     /// Number of requests that still succeed before the failure.
-    pub(crate) fault: Option<(u8, Fault)>,
+    pub(crate) fault: Option<(u8, FailurePoint)>,
 }
 
 /// The sink.
@@ -43,7 +43,7 @@ pub(crate) struct ModelSink {
 }
 
 /// Keeps the later of two events, or the second one if they are equal.
-pub(crate) fn keep_newer(latest: &mut Latest, place: Place, event: &Event) {
+pub(crate) fn keep_newer(latest: &mut Latest, place: EventKey, event: &Event) {
     let key = (event.agent, event.kind);
     let held = latest.get(&key);
     if held.is_none_or(|(_, held)| (held.fence, held.at_ms) <= (event.fence, event.at_ms)) {
@@ -67,8 +67,8 @@ impl Tables {
         };
         match fault {
             None => Ok(work(self)),
-            Some(Fault::Before) => Err("the sink is unavailable".into()),
-            Some(Fault::After) => {
+            Some(FailurePoint::Before) => Err("the sink is unavailable".into()),
+            Some(FailurePoint::After) => {
                 work(self);
                 Err("the response was lost".into())
             }

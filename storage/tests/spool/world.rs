@@ -11,7 +11,7 @@ use ampora_storage::kv::CrashKv;
 use futures_util::FutureExt;
 
 use super::events::documents_of;
-use super::sink::{Fault, Latest, ModelSink, Place, keep_newer};
+use super::sink::{EventKey, FailurePoint, Latest, ModelSink, keep_newer};
 
 #[derive(Debug)]
 pub(crate) struct World {
@@ -25,15 +25,15 @@ pub(crate) struct World {
     export_limits: ExportLimits,
     streams: u128,
     /// All events that were appended and not lost in a crash.
-    appended: BTreeMap<Place, Event>,
+    appended: BTreeMap<EventKey, Event>,
     /// Number of events in the current stream.
     count: u64,
     /// The last durable number of each stream, as reported by the spool.
     flushed: BTreeMap<StreamId, u64>,
     /// Events that shrinking has reported as removed.
-    counted: BTreeSet<Place>,
+    counted: BTreeSet<EventKey>,
     /// Events that were missing on a restored copy of the disk.
-    gone: BTreeSet<Place>,
+    gone: BTreeSet<EventKey>,
     /// The expected latest state, based on the events that could be merged.
     latest: Latest,
     /// Whether an older copy of the disk was restored. It contains events again that were counted as removed, and
@@ -131,9 +131,9 @@ impl World {
         self.exporter = Exporter::new(self.export_limits);
         (self.doubt, self.whole) = (true, false);
         self.count = 0;
-        let there = self.there();
+        let stored_events = self.stored_events();
         let exported = self.exported();
-        for (stream, seq) in &there {
+        for (stream, seq) in &stored_events {
             let flushed = self.flushed.entry(*stream).or_default();
             *flushed = (*flushed).max(*seq);
         }
@@ -142,7 +142,7 @@ impl World {
             .retain(|(stream, seq), _| flushed.get(stream).is_some_and(|last| seq <= last));
         for place in self.appended.keys() {
             let has = self.sink.tables.lock().cursors(place.0).events;
-            if there.contains(place) && place.1 > has {
+            if stored_events.contains(place) && place.1 > has {
                 // the event exists again, and will be exported or counted again
                 self.counted.remove(place);
             } else if !exported.contains(place) && !self.counted.contains(place) {
@@ -153,9 +153,11 @@ impl World {
 
     /// Checks the stream that was interrupted by a crash: what remains is a prefix that includes everything flushed.
     fn settle(&mut self) {
-        let there = self.there();
+        let stored_events = self.stored_events();
         let of_before = StreamId(self.streams - 1);
-        let last = there.range((of_before, 0)..=(of_before, u64::MAX)).last();
+        let last = stored_events
+            .range((of_before, 0)..=(of_before, u64::MAX))
+            .last();
         let last = last.map_or(0, |(_, seq)| *seq);
         let durable = last.max(self.flushed(of_before));
         self.appended
@@ -164,7 +166,7 @@ impl World {
     }
 
     /// Returns all events that can be read from the spool.
-    fn there(&self) -> BTreeSet<Place> {
+    fn stored_events(&self) -> BTreeSet<EventKey> {
         let mut places = BTreeSet::new();
         for stream in self.spool.streams(usize::MAX).expect("read") {
             assert_eq!(stream.node, NodeId(1));
@@ -178,9 +180,9 @@ impl World {
         places
     }
 
-    fn exported(&self) -> BTreeSet<Place> {
+    fn exported(&self) -> BTreeSet<EventKey> {
         let tables = self.sink.tables.lock();
-        let places: BTreeSet<Place> = tables
+        let places: BTreeSet<EventKey> = tables
             .events
             .iter()
             .map(|(stream, seq, _)| (*stream, *seq))
@@ -193,12 +195,12 @@ impl World {
         places
     }
 
-    pub(crate) fn fail_sink(&mut self, fault: Option<(u8, Fault)>) {
+    pub(crate) fn fail_sink(&mut self, fault: Option<(u8, FailurePoint)>) {
         self.sink.tables.lock().fault = fault;
     }
 
     pub(crate) fn export(&mut self) -> Result<ExportStep, SinkError> {
-        let there = self.there();
+        let stored_events = self.stored_events();
         let before: BTreeMap<StreamId, u64> = {
             let tables = self.sink.tables.lock();
             let cursors = tables.cursors.iter();
@@ -212,7 +214,7 @@ impl World {
             Err(_) => self.doubt = true,
         }
         let tables = self.sink.tables.lock();
-        for (stream, seq) in there {
+        for (stream, seq) in stored_events {
             let old = before.get(&stream).copied().unwrap_or(0);
             if seq > old && seq <= tables.cursors(stream).latest {
                 let place = (stream, seq);
@@ -229,16 +231,16 @@ impl World {
             let from = world.spool.flushed() + 1;
             (from..=world.count).map(move |seq| (id, seq))
         };
-        let mut before = self.there();
+        let mut before = self.stored_events();
         before.extend(unflushed(self));
         let cap = self.spool.bytes() * share / 8;
         let shrunk = self.spool.shrink_to(cap, keep).expect("shrinks");
         self.record_flushed();
-        let mut after = self.there();
+        let mut after = self.stored_events();
         after.extend(unflushed(self));
-        let removed: BTreeSet<Place> = before.difference(&after).copied().collect();
+        let removed: BTreeSet<EventKey> = before.difference(&after).copied().collect();
         let exported = self.exported();
-        let lost: BTreeSet<Place> = removed.difference(&exported).copied().collect();
+        let lost: BTreeSet<EventKey> = removed.difference(&exported).copied().collect();
         let counted = shrunk.collapsed + shrunk.dropped;
         assert_eq!(counted + shrunk.exported, removed.len() as u64);
         if self.is_copy {
@@ -267,12 +269,16 @@ impl World {
 
     /// Returns the removed events that were the last of their agent and kind, compared with removed and remaining
     /// events and with the latest state in the sink.
-    fn last_ones(&self, removed: &BTreeSet<Place>, after: &BTreeSet<Place>) -> BTreeSet<Place> {
+    fn last_ones(
+        &self,
+        removed: &BTreeSet<EventKey>,
+        after: &BTreeSet<EventKey>,
+    ) -> BTreeSet<EventKey> {
         let latest = &self.sink.tables.lock().latest;
-        let is_last = |place: &&Place| {
+        let is_last = |place: &&EventKey| {
             let event = &self.appended[*place];
             let rank = (event.fence, event.at_ms, **place);
-            let is_newer = |place: &Place| {
+            let is_newer = |place: &EventKey| {
                 let other = &self.appended[place];
                 other.agent == event.agent
                     && other.kind == event.kind
@@ -288,10 +294,10 @@ impl World {
 
     /// Checks the conditions that always hold.
     pub(crate) fn check(&self) {
-        let there = self.there();
+        let stored_events = self.stored_events();
         let exported = self.exported();
         let unflushed = self.count - self.spool.flushed();
-        assert_eq!(self.spool.events(), there.len() as u64 + unflushed);
+        assert_eq!(self.spool.events(), stored_events.len() as u64 + unflushed);
         for (stream, seq) in &exported {
             assert!(*seq <= self.flushed(*stream), "{seq} was not flushed");
         }
@@ -300,7 +306,7 @@ impl World {
         }
         for place in self.appended.keys() {
             let is_flushed = place.1 <= self.flushed(place.0);
-            let homes = [&there, &exported, &self.counted, &self.gone];
+            let homes = [&stored_events, &exported, &self.counted, &self.gone];
             let is_somewhere = homes.iter().any(|home| home.contains(place));
             assert!(is_somewhere || !is_flushed, "{place:?} was lost");
             if exported.contains(place) {

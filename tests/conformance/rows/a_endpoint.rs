@@ -4,8 +4,8 @@ use prost::Message;
 
 use crate::agent::{Agent, BOTH, PROTOBUF, Via, read};
 use crate::http::{self, Http};
+use crate::messages;
 use crate::row::{Row, row};
-use crate::say;
 use crate::secure::{Secure, poll, upgrade};
 use crate::server::{self, Server};
 use crate::support;
@@ -74,7 +74,7 @@ fn c_001_both_transports() {
         let mut agent = Agent::new(&server, via);
         let reply = agent.hello();
         assert_eq!(reply.instance_uid, agent.uid.as_bytes()[..], "{via:?}");
-        assert_eq!(say::error(&reply), None);
+        assert_eq!(messages::error(&reply), None);
         agent.settled();
     }
 }
@@ -86,7 +86,7 @@ fn c_002_path() {
         Ws::try_open(server.opamp, Server::PATH, &[]).err(),
         Some(404)
     );
-    let body = say::bare(say::uid(), 0).encode_to_vec();
+    let body = messages::bare(messages::uid(), 0).encode_to_vec();
     let post = |path| http::once(server.opamp, "POST", path, &[PROTOBUF], &body).status;
     assert_eq!((post("/agents/here"), post(Server::PATH)), (200, 404));
     assert!(Ws::try_open(server::shared().opamp, Server::PATH, &[]).is_ok());
@@ -104,9 +104,9 @@ fn c_003_default_port() {
 
 fn c_004_content_type_decides() {
     let server = server::shared();
-    let body = say::bare(say::uid(), 0).encode_to_vec();
+    let body = messages::bare(messages::uid(), 0).encode_to_vec();
     let plain = http::once(server.opamp, "POST", Server::PATH, &[PROTOBUF], &body);
-    assert!(say::error(&read(&plain)).is_none());
+    assert!(messages::error(&read(&plain)).is_none());
     assert!(Ws::try_open(server.opamp, Server::PATH, &[]).is_ok());
     for headers in [&[][..], &[("Content-Type", "application/json")][..]] {
         let refused = http::once(server.opamp, "POST", Server::PATH, headers, &body);
@@ -121,7 +121,7 @@ fn c_005_content_type_variants() {
         "Application/X-Protobuf",
         "application/x-protobuf;proto=opamp.proto.v1.AgentToServer",
     ] {
-        let body = say::bare(say::uid(), 0).encode_to_vec();
+        let body = messages::bare(messages::uid(), 0).encode_to_vec();
         let headers = [("content-type", variant)];
         let reply = read(&http::once(
             server.opamp,
@@ -130,14 +130,14 @@ fn c_005_content_type_variants() {
             &headers,
             &body,
         ));
-        assert!(say::error(&reply).is_none(), "{variant}");
+        assert!(messages::error(&reply).is_none(), "{variant}");
     }
 }
 
 fn c_006_both_at_once() {
     let server = server::shared();
-    let uid = say::uid();
-    let body = say::bare(uid, 0).encode_to_vec();
+    let uid = messages::uid();
+    let body = messages::bare(uid, 0).encode_to_vec();
     let headers = [&UPGRADE[..], &[PROTOBUF]].concat();
     for _ in 0..3 {
         let reply = read(&http::once(
@@ -162,9 +162,9 @@ fn c_007_protocols_inside_tls() {
     ] {
         assert_eq!(secure.open(offered).as_deref(), agreed, "a socket opens");
     }
-    let answer = secure.poll_by_h2(&say::bare(say::uid(), 0).encode_to_vec());
-    assert!(say::error(&answer).is_none());
-    let (agreed, _) = secure.say(
+    let answer = secure.poll_by_h2(&messages::bare(messages::uid(), 0).encode_to_vec());
+    assert!(messages::error(&answer).is_none());
+    let (agreed, _) = secure.send_body(
         &["h2", "http/1.1"],
         b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n",
         |some| !some.is_empty(),
@@ -178,7 +178,7 @@ fn c_008_plain_and_tls() {
     for (request, begins) in [
         (upgrade(), "HTTP/1.1 101 "),
         (
-            poll(&say::bare(say::uid(), 0).encode_to_vec()),
+            poll(&messages::bare(messages::uid(), 0).encode_to_vec()),
             "HTTP/1.1 200 ",
         ),
     ] {
@@ -186,7 +186,7 @@ fn c_008_plain_and_tls() {
         http.send(&request);
         let (status, _) = http.try_head().expect("an answer");
         assert!(begins.contains(&format!(" {status} ")), "{status}");
-        let (_, answer) = secure.say(&[], &request, is_answered);
+        let (_, answer) = secure.send_body(&[], &request, is_answered);
         assert!(answer.starts_with(begins.as_bytes()), "{begins}");
     }
 }
@@ -215,5 +215,5 @@ fn c_009_unknown_paths_and_methods() {
         assert_eq!(status("GET", path), 404, "{path}");
     }
     let mut agent = Agent::new(&server, Via::Http);
-    assert!(say::error(&agent.hello()).is_none());
+    assert!(messages::error(&agent.hello()).is_none());
 }

@@ -4,8 +4,8 @@ use prost::Message;
 
 use crate::agent::{Agent, Via};
 use crate::deadline::{until, until_true};
+use crate::messages;
 use crate::row::{Row, row};
-use crate::say;
 use crate::server::{self, Server};
 use crate::ws::{BINARY, End, Ws};
 
@@ -70,7 +70,7 @@ fn c_023_messages_in_flight() {
     let hash = server.assign_yaml(&agent.label, "a: 1\n");
     for _ in 0..20 {
         let body = agent.message().encode_to_vec();
-        agent.ws().say(&body);
+        agent.ws().send_body(&body);
     }
     let mut messages = Vec::new();
     until("20 replies and the offer", || {
@@ -96,31 +96,34 @@ fn c_024_order() {
     let mut agent = Agent::introduced(&server, Via::WebSocket);
     for _ in 0..51 {
         let body = agent.message().encode_to_vec();
-        agent.ws().say(&body);
+        agent.ws().send_body(&body);
     }
     for _ in 0..51 {
         let reply = agent.next();
-        assert!(!say::asks_full_state(&reply), "no message was out of order");
+        assert!(
+            !messages::requests_full_state(&reply),
+            "no message was out of order"
+        );
     }
 }
 
 fn c_025_whole_messages() {
     let server = server::shared();
     let mut ws = Ws::open(server.opamp, Server::PATH);
-    let label = say::name();
-    let uids: Vec<_> = (0..20).map(|_| say::uid()).collect();
+    let label = messages::name();
+    let uids: Vec<_> = (0..20).map(|_| messages::uid()).collect();
     for uid in &uids {
-        let mut message = say::bare(*uid, 0);
+        let mut message = messages::bare(*uid, 0);
         message.capabilities = 0x3;
-        message.agent_description = Some(say::description(&[("conf", &label)]));
-        ws.say(&message.encode_to_vec());
+        message.agent_description = Some(messages::description(&[("conf", &label)]));
+        ws.send_body(&message.encode_to_vec());
         assert_eq!(ws.message().error_response, None);
     }
     let body = vec![b'#'; 200_000];
     server.assign(&label, &[("", "text/plain", &body)]);
     for number in 1..=10 {
         for uid in &uids {
-            ws.say(&say::bare(*uid, number).encode_to_vec());
+            ws.send_body(&messages::bare(*uid, number).encode_to_vec());
         }
     }
     // 20 offers of 200 kB between 200 replies: all messages can be decoded, and none is lost
@@ -176,12 +179,12 @@ fn c_028_peer_that_does_not_read() {
     let server = Server::start(&["opamp.write_timeout_seconds=1"]);
     let mut bystander = Agent::introduced(&server, Via::WebSocket);
     let mut ws = Ws::open(server.opamp, Server::PATH);
-    let label = say::name();
+    let label = messages::name();
     for _ in 0..AGENTS {
-        let mut message = say::bare(say::uid(), 0);
+        let mut message = messages::bare(messages::uid(), 0);
         message.capabilities = 0x3;
-        message.agent_description = Some(say::description(&[("conf", &label)]));
-        ws.say(&message.encode_to_vec());
+        message.agent_description = Some(messages::description(&[("conf", &label)]));
+        ws.send_body(&message.encode_to_vec());
         ws.message();
     }
     let sessions = "ampora_opamp_active_sessions{transport=\"websocket\"}";
@@ -191,7 +194,7 @@ fn c_028_peer_that_does_not_read() {
     server.assign(&label, &[("", "text/plain", &vec![b'#'; 60_000])]);
     until_true("the cut", || {
         assert_eq!(
-            bystander.beat().error_response,
+            bystander.send_heartbeat().error_response,
             None,
             "other agents are served"
         );

@@ -3,8 +3,8 @@
 use prost::Message;
 
 use crate::agent::{Agent, Via};
+use crate::messages;
 use crate::row::{Row, row};
-use crate::say;
 use crate::server::{self, Server};
 use crate::ws::{self, BINARY, CLOSE, CONTINUATION, End, PING, PONG, TEXT, Ws};
 
@@ -89,8 +89,8 @@ fn open() -> Ws {
 
 /// Checks that the connection still works.
 fn still_serves(ws: &mut Ws) {
-    let uid = say::uid();
-    ws.say(&say::bare(uid, 0).encode_to_vec());
+    let uid = messages::uid();
+    ws.send_body(&messages::bare(uid, 0).encode_to_vec());
     let reply = ws.message();
     assert_eq!(
         (reply.instance_uid, reply.error_response),
@@ -100,14 +100,14 @@ fn still_serves(ws: &mut Ws) {
 
 /// Returns the first message of an unknown agent, with a description.
 fn introduction(uid: uuid::Uuid) -> Vec<u8> {
-    let mut message = say::bare(uid, 0);
-    message.agent_description = Some(say::description(&[]));
+    let mut message = messages::bare(uid, 0);
+    message.agent_description = Some(messages::description(&[]));
     message.encode_to_vec()
 }
 
 fn c_010_header_is_one_zero_byte() {
     let mut ws = open();
-    ws.say(&introduction(say::uid()));
+    ws.send_body(&introduction(messages::uid()));
     let frame = ws.frame().expect("a reply");
     assert_eq!((frame.opcode, frame.last), (BINARY, true));
     assert_eq!(
@@ -120,7 +120,7 @@ fn c_010_header_is_one_zero_byte() {
 
 fn c_011_padded_header() {
     let mut ws = open();
-    let uid = say::uid();
+    let uid = messages::uid();
     for header in [
         &[0x00][..],
         &[0x80, 0x00],
@@ -137,19 +137,19 @@ fn c_012_unknown_header() {
     let server = server::shared();
     let before = server.rejected("malformed");
     let mut ws = open();
-    let uid = say::uid();
+    let uid = messages::uid();
     for header in [&[0x01][..], &[0xFF, 0x01], &[0x0B]] {
         ws.send(BINARY, &[header, &introduction(uid)].concat());
-        assert!(say::is_bad_request(&ws.message()), "{header:?}");
+        assert!(messages::is_bad_request(&ws.message()), "{header:?}");
     }
     still_serves(&mut ws);
-    assert!(!server.knows(uid), "the body is ignored");
+    assert!(!server.has_agent(uid), "the body is ignored");
     assert!(server.rejected("malformed") >= before + 3.0);
 }
 
 fn c_013_without_header() {
     let mut ws = open();
-    let uid = say::uid();
+    let uid = messages::uid();
     ws.send(BINARY, &introduction(uid));
     let reply = ws.message();
     assert_eq!(reply.instance_uid, uid.as_bytes()[..]);
@@ -160,14 +160,14 @@ fn c_013_without_header() {
 fn c_014_header_alone() {
     let mut ws = open();
     ws.send(BINARY, &[0]);
-    assert!(say::is_bad_request(&ws.message()));
+    assert!(messages::is_bad_request(&ws.message()));
     still_serves(&mut ws);
 }
 
 fn c_015_no_bytes() {
     let mut ws = open();
     ws.send(BINARY, &[]);
-    assert!(say::is_bad_request(&ws.message()));
+    assert!(messages::is_bad_request(&ws.message()));
     still_serves(&mut ws);
 }
 
@@ -175,7 +175,7 @@ fn c_016_endless_header() {
     let mut ws = open();
     for header in [&[0xFF; 10][..], &[0x80], &[0x80, 0x80, 0x80], &[0xFF; 200]] {
         ws.send(BINARY, header);
-        assert!(say::is_bad_request(&ws.message()), "{header:?}");
+        assert!(messages::is_bad_request(&ws.message()), "{header:?}");
     }
     still_serves(&mut ws);
 }
@@ -184,13 +184,13 @@ fn c_017_text_message() {
     let server = server::shared();
     let before = server.rejected("malformed");
     let mut ws = open();
-    let uid = say::uid();
+    let uid = messages::uid();
     ws.send(TEXT, &ws::framed(b"hello"));
     assert_eq!(ws.end(), End::Close(1003));
     let mut ws = open();
     ws.send(TEXT, &introduction(uid));
     assert_eq!(ws.end(), End::Close(1003));
-    assert!(!server.knows(uid));
+    assert!(!server.has_agent(uid));
     assert!(server.rejected("malformed") >= before + 2.0);
 }
 
@@ -216,7 +216,7 @@ fn c_018_binary_only() {
 
 fn c_019_fragments() {
     let mut ws = open();
-    let uid = say::uid();
+    let uid = messages::uid();
     let message = ws::framed(&introduction(uid));
     for (at, byte) in message.iter().enumerate() {
         let opcode = if at == 0 { BINARY } else { CONTINUATION };
@@ -254,9 +254,9 @@ fn c_020_ping_and_pong() {
 fn c_021_unmasked_frame() {
     let server = server::shared();
     let mut ws = open();
-    let uid = say::uid();
+    let uid = messages::uid();
     let body = ws::framed(&introduction(uid));
     ws.http.send(&ws::frame(0x80 | BINARY, &body, false));
     assert_eq!(ws.end(), End::Close(1002));
-    assert!(!server.knows(uid));
+    assert!(!server.has_agent(uid));
 }

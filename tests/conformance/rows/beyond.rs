@@ -4,9 +4,9 @@ use ampora_proto::wire::RemoteConfigStatuses::{Applied, Applying, Failed};
 use prost::Message;
 
 use crate::agent::{Agent, BOTH, PROTOBUF, Via};
-use crate::deadline::{PATIENCE, Since, pause};
+use crate::deadline::{Stopwatch, WAIT_TIMEOUT, pause};
 use crate::http::{self, Http};
-use crate::say;
+use crate::messages;
 use crate::server::Server;
 use crate::ws::{self, BINARY, UPGRADE, Ws};
 
@@ -67,15 +67,15 @@ fn log_index(server: &Server) -> f64 {
 
 /// Waits until the log has been idle for longer than reports are delayed. Returns its last index.
 fn quiet(server: &Server) -> f64 {
-    let began = Since::now();
-    let (mut last, mut since) = (log_index(server), Since::now());
+    let began = Stopwatch::now();
+    let (mut last, mut since) = (log_index(server), Stopwatch::now());
     while since.elapsed().as_secs() < 6 {
         // on a slow machine, reports may arrive after some of the pauses
-        assert!(began.elapsed() < 3 * PATIENCE, "the log is never idle");
+        assert!(began.elapsed() < 3 * WAIT_TIMEOUT, "the log is never idle");
         pause();
         let now = log_index(server);
         if now > last {
-            (last, since) = (now, Since::now());
+            (last, since) = (now, Stopwatch::now());
         }
     }
     last
@@ -88,7 +88,7 @@ fn heartbeats_write_nothing() {
     assert!(last > 0.0, "the metric exists");
     for _ in 0..1000 {
         for agent in &mut agents {
-            let reply = agent.beat();
+            let reply = agent.send_heartbeat();
             assert_eq!((reply.error_response, reply.flags), (None, 0));
         }
     }
@@ -108,14 +108,14 @@ fn quick_words_end_with_the_last() {
     for round in 0..5 {
         for word in [Applying, Applied] {
             let mut message = agent.message();
-            message.remote_config_status = Some(say::status(&hash, word, ""));
+            message.remote_config_status = Some(messages::status(&hash, word, ""));
             let body = message.encode_to_vec();
-            agent.ws().say(&body);
+            agent.ws().send_body(&body);
         }
         agent.next();
         agent.next();
         let healthy = round % 2 == 1;
-        agent.tell(|message| message.health = Some(say::health(healthy, "after it")));
+        agent.send_part(|message| message.health = Some(messages::health(healthy, "after it")));
         let shown = server.agent("what was said after it", agent.uid, |agent| {
             agent["health"]["healthy"] == healthy
         });
@@ -128,12 +128,12 @@ fn gateways_may_carry_many_agents_in_turn() {
     let server = Server::start(&[]);
     let mut ws = Ws::open(server.opamp, Server::PATH);
     for _ in 0..500 {
-        let uids: Vec<_> = (0..10).map(|_| say::uid()).collect();
+        let uids: Vec<_> = (0..10).map(|_| messages::uid()).collect();
         for uid in &uids {
-            ws.say(&say::bare(*uid, 0).encode_to_vec());
-            let mut message = say::bare(*uid, 1);
-            say::goodbye(&mut message);
-            ws.say(&message.encode_to_vec());
+            ws.send_body(&messages::bare(*uid, 0).encode_to_vec());
+            let mut message = messages::bare(*uid, 1);
+            messages::goodbye(&mut message);
+            ws.send_body(&message.encode_to_vec());
         }
         for _ in 0..20 {
             assert_eq!(ws.message().error_response, None);
@@ -148,18 +148,21 @@ fn agents_beyond_the_limit_write_nothing() {
     let last = quiet(&server);
     for _ in 0..100 {
         for agent in &mut others {
-            assert!(say::error(&agent.beat()).is_some(), "the limit is reached");
+            assert!(
+                messages::error(&agent.send_heartbeat()).is_some(),
+                "the limit is reached"
+            );
         }
     }
     let written = log_index(&server) - last;
     assert!(written < OWN_MAX, "200 refusals wrote {written} entries");
-    assert_eq!(first.beat().error_response, None);
+    assert_eq!(first.send_heartbeat().error_response, None);
 }
 
 /// A deterministic generator of pseudorandom numbers.
-struct Numbers(u64);
+struct Rng(u64);
 
-impl Numbers {
+impl Rng {
     fn next(&mut self) -> u64 {
         self.0 ^= self.0 << 13;
         self.0 ^= self.0 >> 7;
@@ -189,7 +192,7 @@ fn no_bytes_bring_the_server_down() {
     };
     let before = shown(&server, &bystander);
     let memory = server.peak_memory();
-    let mut numbers = Numbers(0x9E37_79B9_7F4A_7C15);
+    let mut numbers = Rng(0x9E37_79B9_7F4A_7C15);
     let valid = Agent::new(&server, Via::Http).full().encode_to_vec();
     for round in 0..300 {
         let length = numbers.below(400);
@@ -230,7 +233,7 @@ fn no_bytes_bring_the_server_down() {
         }
     }
     assert_eq!(
-        bystander.beat().error_response,
+        bystander.send_heartbeat().error_response,
         None,
         "other agents are served"
     );
@@ -277,9 +280,9 @@ fn a_restart_keeps_agents_and_assignments() {
         for (via, status, hash, uid, label, sequence) in &mut known {
             let mut agent = Agent::known_as(&server, *via, *uid, label.clone());
             agent.sequence = *sequence;
-            let replies = agent.beats(3);
+            let replies = agent.send_heartbeats(3);
             agent.settled();
-            let later = agent.beats(3);
+            let later = agent.send_heartbeats(3);
             let mut all = replies.iter().chain(&later);
             assert!(
                 all.all(|reply| reply.remote_config.is_none()),

@@ -5,8 +5,8 @@ use prost::Message;
 use crate::agent::{Agent, Via};
 use crate::bomb;
 use crate::deadline::until_true;
+use crate::messages;
 use crate::row::{Row, row};
-use crate::say;
 use crate::server::{self, Server};
 use crate::ws::{self, BINARY, CONTINUATION, End, Ws};
 
@@ -60,8 +60,9 @@ pub(super) const SMALL: usize = 65_536;
 
 /// Returns a message of this size, which is filled with an unknown field.
 pub(super) fn of_size(uid: uuid::Uuid, number: u64, size: usize) -> Vec<u8> {
-    let message = say::bare(uid, number).encode_to_vec();
-    let fill = |length: usize| [message.as_slice(), &say::field(200, &vec![7; length])].concat();
+    let message = messages::bare(uid, number).encode_to_vec();
+    let fill =
+        |length: usize| [message.as_slice(), &messages::field(200, &vec![7; length])].concat();
     let short = fill(size - message.len()).len() - size;
     let body = fill(size - message.len() - short);
     assert_eq!(body.len(), size);
@@ -69,10 +70,10 @@ pub(super) fn of_size(uid: uuid::Uuid, number: u64, size: usize) -> Vec<u8> {
 }
 
 fn fits_and_does_not(server: &Server, limit: usize) {
-    let uid = say::uid();
+    let uid = messages::uid();
     let mut ws = Ws::open(server.opamp, Server::PATH);
     // the limit includes the header byte
-    ws.say(&of_size(uid, 0, limit - 1));
+    ws.send_body(&of_size(uid, 0, limit - 1));
     assert_eq!(ws.message().error_response, None);
     ws.try_send(0x80 | BINARY, &ws::framed(&of_size(uid, 1, limit)));
     assert_eq!(ws.end(), End::Close(1009));
@@ -130,11 +131,11 @@ fn c_031_inbound_limit() {
 fn c_032_close_code() {
     let server = server::small();
     let before = server.rejected("oversize");
-    let uid = say::uid();
+    let uid = messages::uid();
     let mut ws = Ws::open(server.opamp, Server::PATH);
     ws.try_send(0x80 | BINARY, &ws::framed(&of_size(uid, 0, 2 * SMALL)));
     assert_eq!(ws.end(), End::Close(1009));
-    assert!(!server.knows(uid), "the message is ignored");
+    assert!(!server.has_agent(uid), "the message is ignored");
     until_true("a count", || server.rejected("oversize") > before);
 }
 
@@ -166,11 +167,16 @@ fn c_034_outbound_limit() {
     let mut agent = Agent::introduced(&server, Via::WebSocket);
     let hash = server.assign(&agent.label, &[("", "text/plain", &[b'#'; 2 * SMALL])]);
     agent.wanted(&hash);
-    for reply in agent.beats(5) {
+    for reply in agent.send_heartbeats(5) {
         assert_eq!((reply.error_response, reply.remote_config), (None, None));
     }
     // an offer that is too large does not prevent the reply that would contain it
-    let mut second = Agent::known_as(&server, Via::WebSocket, say::uid(), agent.label.clone());
+    let mut second = Agent::known_as(
+        &server,
+        Via::WebSocket,
+        messages::uid(),
+        agent.label.clone(),
+    );
     let reply = second.hello();
     assert_eq!((reply.error_response, reply.remote_config), (None, None));
     // a smaller configuration is offered as usual

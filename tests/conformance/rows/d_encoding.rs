@@ -9,8 +9,8 @@ use prost::Message;
 
 use crate::agent::{Agent, PROTOBUF, Via, read, read_body};
 use crate::http::{self, Response};
+use crate::messages;
 use crate::row::{Row, row};
-use crate::say;
 use crate::server::{self, Server};
 
 pub(crate) const ROWS: &[Row] = &[
@@ -83,13 +83,13 @@ fn c_039_request_encodings() {
 fn c_040_unsupported_encodings() {
     let server = server::shared();
     let before = server.rejected("malformed");
-    let uid = say::uid();
+    let uid = messages::uid();
     for encoding in ["br", "deflate", "zstd", "gzip, br", "nonsense"] {
-        let body = gzip(&say::bare(uid, 0).encode_to_vec());
+        let body = gzip(&messages::bare(uid, 0).encode_to_vec());
         let response = post(&server, &[("Content-Encoding", encoding)], &body);
         assert_eq!(response.status, 415, "{encoding}");
     }
-    assert!(!server.knows(uid));
+    assert!(!server.has_agent(uid));
     assert!(
         server.rejected("malformed") >= before + 5.0,
         "each request is counted"
@@ -99,9 +99,9 @@ fn c_040_unsupported_encodings() {
 fn c_041_broken_gzip() {
     let server = server::shared();
     let before = server.rejected("malformed");
-    let uid = say::uid();
-    let mut message = say::bare(uid, 0);
-    message.agent_description = Some(say::description(&[(
+    let uid = messages::uid();
+    let mut message = messages::bare(uid, 0);
+    message.agent_description = Some(messages::description(&[(
         "some",
         "text that is long enough to be cut",
     )]));
@@ -116,7 +116,7 @@ fn c_041_broken_gzip() {
         let response = post(&server, &[("Content-Encoding", "gzip")], body);
         assert_eq!(response.status, 400, "{body:?}");
     }
-    assert!(!server.knows(uid), "state is unchanged");
+    assert!(!server.has_agent(uid), "state is unchanged");
     assert!(
         server.rejected("malformed") >= before + 6.0,
         "each request is counted"
@@ -125,12 +125,12 @@ fn c_041_broken_gzip() {
 
 /// Returns whether the response to a poll is compressed. Its content must be the same as without compression.
 fn compressed(server: &Server, accept: &[&str]) -> bool {
-    let uid = say::uid();
+    let uid = messages::uid();
     let headers: Vec<_> = accept
         .iter()
         .map(|value| ("Accept-Encoding", *value))
         .collect();
-    let response = post(server, &headers, &say::bare(uid, 0).encode_to_vec());
+    let response = post(server, &headers, &messages::bare(uid, 0).encode_to_vec());
     assert_eq!(response.status, 200);
     let encoding = response.header("content-encoding").map(str::to_owned);
     let body = match encoding.as_deref() {

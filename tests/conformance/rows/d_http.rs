@@ -3,10 +3,10 @@
 use prost::Message;
 
 use crate::agent::{Agent, Link, PROTOBUF, Via, exchange, read};
-use crate::deadline::Since;
+use crate::deadline::Stopwatch;
 use crate::http::{self, Http};
+use crate::messages;
 use crate::row::{Row, row};
-use crate::say;
 use crate::server::{self, Server};
 
 pub(crate) const ROWS: &[Row] = &[
@@ -103,8 +103,8 @@ fn post(server: &Server, headers: &[(&str, &str)], body: &[u8]) -> http::Respons
 
 fn c_036_body_without_header() {
     let server = server::shared();
-    let uid = say::uid();
-    let response = post(&server, &[], &say::bare(uid, 0).encode_to_vec());
+    let uid = messages::uid();
+    let response = post(&server, &[], &messages::bare(uid, 0).encode_to_vec());
     assert_eq!(response.body[..2], [0x0A, 16], "field 1, 16 bytes");
     assert_eq!(read(&response).instance_uid, uid.as_bytes()[..]);
 }
@@ -125,7 +125,7 @@ fn c_037_always_200() {
 fn c_038_content_type() {
     let server = server::shared();
     for body in [
-        say::bare(say::uid(), 0).encode_to_vec(),
+        messages::bare(messages::uid(), 0).encode_to_vec(),
         b"nonsense".to_vec(),
     ] {
         let response = post(&server, &[], &body);
@@ -155,7 +155,7 @@ fn c_045_uid_header_that_lies() {
     let before = server.agent("b", b.uid, |_| true);
     for header in [b.uid.to_string(), "no uuid".to_owned(), String::new()] {
         let mut message = a.message();
-        message.health = Some(say::health(false, "from a"));
+        message.health = Some(messages::health(false, "from a"));
         let headers = [("OpAMP-Instance-UID", header.as_str())];
         let reply = read(&post(&server, &headers, &message.encode_to_vec()));
         assert_eq!(reply.instance_uid, a.uid.as_bytes()[..], "{header}");
@@ -168,7 +168,7 @@ fn c_045_uid_header_that_lies() {
     assert_eq!(before["health"], after["health"]);
     assert_eq!(before["last_seen"], after["last_seen"]);
     assert!(
-        !say::asks_full_state(&b.beat()),
+        !messages::requests_full_state(&b.send_heartbeat()),
         "the sequence numbers of agent b are unchanged"
     );
 }
@@ -197,14 +197,14 @@ fn c_047_newest_pending() {
     agent.wanted(&last);
     // the session is informed of the assignment a moment after the REST API shows it
     assert_eq!(agent.offer().config_hash, last);
-    let later = agent.beats(5);
+    let later = agent.send_heartbeats(5);
     assert!(later.iter().all(|reply| reply.remote_config.is_none()));
 }
 
 fn c_048_back_to_back() {
     let server = server::shared();
     let mut agent = Agent::introduced(&server, Via::Http);
-    for reply in agent.beats(100) {
+    for reply in agent.send_heartbeats(100) {
         assert_eq!((reply.error_response, reply.flags), (None, 0));
     }
     // several requests before the first response is read
@@ -227,8 +227,8 @@ fn c_049_overlapping_requests() {
     for _ in 0..10 {
         let body = agent.message().encode_to_vec();
         let replies: Vec<_> = std::thread::scope(|scope| {
-            let ask = || scope.spawn(|| read(&post(&server, &[], &body)));
-            let asked = [ask(), ask(), ask()];
+            let send_request = || scope.spawn(|| read(&post(&server, &[], &body)));
+            let asked = [send_request(), send_request(), send_request()];
             asked.map(|one| one.join().expect("a reply")).to_vec()
         });
         for reply in replies {
@@ -240,7 +240,7 @@ fn c_049_overlapping_requests() {
             );
         }
     }
-    assert_eq!(agent.beat().flags, 0);
+    assert_eq!(agent.send_heartbeat().flags, 0);
 }
 
 fn c_050_new_connection_each_time() {
@@ -249,7 +249,7 @@ fn c_050_new_connection_each_time() {
     let fence = server.agent("a fence", agent.uid, |_| true)["fence"].clone();
     for _ in 0..10 {
         agent.reconnect();
-        let reply = agent.beat();
+        let reply = agent.send_heartbeat();
         assert_eq!((reply.error_response, reply.flags), (None, 0));
     }
     let shown = server.agent("the agent", agent.uid, |_| true);
@@ -275,15 +275,15 @@ fn c_051_polls_to_any_node() {
     for turn in 0..20 {
         agent.server = &nodes[1 - turn % 2];
         agent.reconnect();
-        replies.push(agent.beat());
+        replies.push(agent.send_heartbeat());
         if replies.len() == 10 {
             agent.apply_offer();
         }
     }
     assert_eq!(agent.offers_seen, 1, "delivered once");
     let faults = replies.iter().filter(|reply| {
-        say::asks_full_state(reply)
-            || say::error(reply).is_some()
+        messages::requests_full_state(reply)
+            || messages::error(reply).is_some()
             || reply.agent_identification.is_some()
     });
     assert_eq!(faults.count(), 0, "{replies:?}");
@@ -297,8 +297,8 @@ fn c_052_prompt_answers() {
     let mut agent = Agent::introduced(&server, Via::Http);
     let mut took: Vec<_> = (0..100)
         .map(|_| {
-            let since = Since::now();
-            agent.beat();
+            let since = Stopwatch::now();
+            agent.send_heartbeat();
             since.elapsed()
         })
         .collect();
@@ -343,7 +343,7 @@ fn c_053_expectation_and_chunks() {
 
 fn c_054_no_redirects() {
     let server = server::shared();
-    let body = say::bare(say::uid(), 0).encode_to_vec();
+    let body = messages::bare(messages::uid(), 0).encode_to_vec();
     for path in [
         Server::PATH,
         "/v1/opamp/",

@@ -4,8 +4,8 @@ use crate::agent::{Agent, Link, PROTOBUF, Via, read};
 use crate::bomb;
 use crate::deadline::until_true;
 use crate::http::{self, Http};
+use crate::messages;
 use crate::row::{Row, row};
-use crate::say;
 use crate::server::{self, Server};
 
 use super::c_limits::{SMALL, of_size};
@@ -56,7 +56,7 @@ fn post(server: &Server, headers: &[(&str, &str)], body: &[u8]) -> http::Respons
 }
 
 fn fits_and_does_not(server: &Server, limit: usize) {
-    let uid = say::uid();
+    let uid = messages::uid();
     assert_eq!(
         read(&post(server, &[], &of_size(uid, 0, limit))).error_response,
         None
@@ -99,12 +99,12 @@ fn c_056_gzip_bomb() {
     assert!(grown < 96 * 1024 * 1024, "{grown} bytes");
     assert!(server.rejected("oversize") >= 3.0, "each is counted");
     assert_eq!(
-        bystander.beat().error_response,
+        bystander.send_heartbeat().error_response,
         None,
         "other agents are served"
     );
     // a body of exactly the limit after decompression is accepted
-    let uid = say::uid();
+    let uid = messages::uid();
     let body = gzip(&of_size(uid, 0, 10 * 1024 * 1024));
     let reply = read(&post(&server, &[("Content-Encoding", "gzip")], &body));
     assert_eq!(reply.instance_uid, uid.as_bytes()[..]);
@@ -113,15 +113,15 @@ fn c_056_gzip_bomb() {
 fn c_057_status_413() {
     let server = server::small();
     let before = server.rejected("oversize");
-    let uid = say::uid();
-    let mut body = say::field(1, uid.as_bytes());
-    body.extend(say::field(200, &vec![1; SMALL]));
+    let uid = messages::uid();
+    let mut body = messages::field(1, uid.as_bytes());
+    body.extend(messages::field(200, &vec![1; SMALL]));
     assert_eq!(post(&server, &[], &body).status, 413);
     assert_eq!(
         post(&server, &[("Content-Encoding", "gzip")], &gzip(&body)).status,
         413
     );
-    assert!(!server.knows(uid));
+    assert!(!server.has_agent(uid));
     until_true("a count", || server.rejected("oversize") >= before + 2.0);
 }
 
@@ -149,7 +149,7 @@ fn c_059_outbound_limit() {
     let mut agent = Agent::introduced(&server, Via::Http);
     let hash = server.assign(&agent.label, &[("", "text/plain", &[b'#'; 2 * SMALL])]);
     agent.wanted(&hash);
-    for reply in agent.beats(5) {
+    for reply in agent.send_heartbeats(5) {
         assert_eq!((reply.error_response, reply.remote_config), (None, None));
     }
     let hash = server.assign(&agent.label, &[("", "text/plain", b"# small")]);
@@ -168,7 +168,7 @@ fn c_060_discarded_offer_is_recorded() {
     let hash = server.assign(&agent.label, &[("", "text/plain", &[b'#'; 2 * SMALL])]);
     agent.wanted(&hash);
     until_true("a count", || {
-        agent.beat();
+        agent.send_heartbeat();
         server.metric(name) > before
     });
 }

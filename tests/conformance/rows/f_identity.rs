@@ -8,8 +8,8 @@ use prost::Message;
 use uuid::Uuid;
 
 use crate::agent::{Agent, BOTH, Via};
+use crate::messages;
 use crate::row::{Row, row};
-use crate::say;
 use crate::server;
 
 pub(crate) const ROWS: &[Row] = &[
@@ -80,7 +80,7 @@ pub(crate) const ROWS: &[Row] = &[
 fn under(uid: &[u8]) -> AgentToServer {
     AgentToServer {
         instance_uid: Bytes::copy_from_slice(uid),
-        agent_description: Some(say::description(&[])),
+        agent_description: Some(messages::description(&[])),
         ..AgentToServer::default()
     }
 }
@@ -90,9 +90,9 @@ fn refused(via: Via, uid: &[u8]) {
     let server = server::shared();
     let before = server.rejected("malformed");
     let mut agent = Agent::new(&server, via);
-    let reply = agent.ask(&under(uid));
+    let reply = agent.request(&under(uid));
     assert!(
-        say::is_bad_request(&reply),
+        messages::is_bad_request(&reply),
         "{via:?} {}: {reply:?}",
         uid.len()
     );
@@ -124,7 +124,7 @@ fn c_062_zero_uid() {
     for via in BOTH {
         refused(via, &[0; 16]);
     }
-    assert!(!server::shared().knows(Uuid::nil()));
+    assert!(!server::shared().has_agent(Uuid::nil()));
 }
 
 fn c_063_old_ulid() {
@@ -146,9 +146,9 @@ fn c_064_uid_of_the_agent() {
         seen.push(agent.next_that("the command", |message| message.command.is_some()));
         let mut broken = agent.message().encode_to_vec();
         broken.extend_from_slice(&[0x1A, 0x7F]);
-        seen.push(agent.ask_bytes(&broken));
-        assert!(seen.last().is_some_and(say::is_bad_request));
-        seen.push(agent.tell(|message| message.flags = 1));
+        seen.push(agent.request_bytes(&broken));
+        assert!(seen.last().is_some_and(messages::is_bad_request));
+        seen.push(agent.send_part(|message| message.flags = 1));
         assert!(
             seen.last()
                 .is_some_and(|reply| reply.agent_identification.is_some())
@@ -164,7 +164,7 @@ fn c_064_uid_of_the_agent() {
 fn new_uid(agent: &mut Agent<'_>) -> Uuid {
     let mut message = agent.full();
     message.flags = 1;
-    let reply = agent.ask(&message);
+    let reply = agent.request(&message);
     assert_eq!(
         reply.instance_uid,
         agent.uid.as_bytes()[..],
@@ -206,10 +206,10 @@ fn c_067_unique_uids() {
     let mut agent = Agent::new(&server, Via::WebSocket);
     let mut uids = BTreeSet::new();
     for _ in 0..200 {
-        agent.uid = say::uid();
-        let mut message = say::bare(agent.uid, 0);
+        agent.uid = messages::uid();
+        let mut message = messages::bare(agent.uid, 0);
         message.flags = 1;
-        let reply = agent.ask(&message);
+        let reply = agent.request(&message);
         uids.insert(reply.agent_identification.expect("a uid").new_instance_uid);
     }
     assert_eq!(uids.len(), 200);
@@ -222,7 +222,7 @@ fn c_068_record_moves() {
         let old = agent.uid;
         let new = new_uid(&mut agent);
         for _ in 0..2 {
-            let reply = agent.beat();
+            let reply = agent.send_heartbeat();
             assert_eq!(reply.instance_uid, old.as_bytes()[..]);
             assert_eq!(
                 reply.error_response, None,
@@ -230,9 +230,9 @@ fn c_068_record_moves() {
             );
         }
         agent.uid = new;
-        assert_eq!(agent.beat().error_response, None);
+        assert_eq!(agent.send_heartbeat().error_response, None);
         agent.settled();
-        assert!(!server.knows(old), "{via:?}: no ghost stays behind");
+        assert!(!server.has_agent(old), "{via:?}: no ghost stays behind");
         let hash = server.assign_yaml(&agent.label, "a: 1\n");
         assert_eq!(agent.offer().config_hash, hash);
         agent.report(&hash, ampora_proto::wire::RemoteConfigStatuses::Applied);
@@ -247,19 +247,19 @@ fn c_069_numbers_across_the_change() {
     for via in BOTH {
         for goes_on in [true, false] {
             let mut agent = Agent::introduced(&server, via);
-            agent.beats(3);
+            agent.send_heartbeats(3);
             agent.uid = new_uid(&mut agent);
             let first = if goes_on {
-                agent.beat()
+                agent.send_heartbeat()
             } else {
                 agent.sequence = 0;
                 agent.hello()
             };
             let mut replies = vec![first];
-            replies.extend(agent.beats(3));
+            replies.extend(agent.send_heartbeats(3));
             let asked = replies
                 .iter()
-                .filter(|reply| say::asks_full_state(reply))
+                .filter(|reply| messages::requests_full_state(reply))
                 .count();
             assert!(
                 asked <= 1,
@@ -296,16 +296,16 @@ fn c_071_usable_uids() {
 
 fn c_072_instance_id_is_no_key() {
     let server = server::shared();
-    let id = say::uid().to_string();
+    let id = messages::uid().to_string();
     let mut agents: Vec<_> = BOTH.map(|via| Agent::new(&server, via)).into();
     for (at, agent) in agents.iter_mut().enumerate() {
         let mut message = agent.full();
         let description = message.agent_description.get_or_insert_default();
         description
             .identifying_attributes
-            .push(say::text("service.instance.id", &id));
-        message.health = Some(say::health(at == 0, "its own"));
-        assert_eq!(agent.ask(&message).agent_identification, None);
+            .push(messages::text("service.instance.id", &id));
+        message.health = Some(messages::health(at == 0, "its own"));
+        assert_eq!(agent.request(&message).agent_identification, None);
     }
     for (at, agent) in agents.iter().enumerate() {
         server.agent("its own health", agent.uid, |shown| {

@@ -9,7 +9,7 @@ use prost::Message;
 
 use crate::agent::{Agent, PROTOBUF, Via};
 use crate::bomb;
-use crate::deadline::{Held, Since, pause, until_true};
+use crate::deadline::{Latencies, Stopwatch, pause, until_true};
 use crate::http::{self, Http};
 use crate::server::{self, Server};
 use crate::ws::{self, BINARY, CLOSE, CONTINUATION, UPGRADE, Ws};
@@ -46,7 +46,7 @@ fn silent_connections_make_room() {
         silent.push(TcpStream::connect(server.opamp).expect("a connection"));
         if number % 500 == 0 {
             assert_eq!(
-                bystander.beat().error_response,
+                bystander.send_heartbeat().error_response,
                 None,
                 "other agents are served"
             );
@@ -72,11 +72,14 @@ fn silent_operators_make_room() {
     let silent: Vec<_> = (0..SLOTS + 100)
         .map(|_| TcpStream::connect(server.admin).expect("a connection"))
         .collect();
-    let mut held = Held::default();
+    let mut held = Latencies::default();
     for _ in 0..10 {
-        let since = Since::now();
-        assert_eq!(server.ask_as_nobody("GET", "/health/ready").status, 200);
-        held.took(since.elapsed());
+        let since = Stopwatch::now();
+        assert_eq!(
+            server.request_anonymously("GET", "/health/ready").status,
+            200
+        );
+        held.record(since.elapsed());
         held.up_for_less_than(Duration::from_secs(5));
     }
     assert!(cut(&server, "admin", "crowded") >= 100.0);
@@ -95,11 +98,14 @@ fn dripping_headers_are_cut() {
         let mut sent = 0;
         until_true("all connections are closed", || {
             assert_eq!(
-                bystander.beat().error_response,
+                bystander.send_heartbeat().error_response,
                 None,
                 "other agents are served"
             );
-            assert_eq!(server.ask_as_nobody("GET", "/health/live").status, 200);
+            assert_eq!(
+                server.request_anonymously("GET", "/health/live").status,
+                200
+            );
             // a header that never ends after a valid request line
             let byte = head.get(sent).copied().unwrap_or(b'x');
             sent += 1;
@@ -129,11 +135,11 @@ fn dripping_bodies_are_cut() {
         })
         .collect();
     let mut answers = 0;
-    let since = Since::now();
+    let since = Stopwatch::now();
     let mut sent = 0;
     while since.elapsed().as_secs() < 3 && sent + 10 < bomb.len() {
         assert_eq!(
-            bystander.beat().error_response,
+            bystander.send_heartbeat().error_response,
             None,
             "other agents are served"
         );
@@ -158,7 +164,7 @@ fn dripping_bodies_are_cut() {
 }
 
 fn message_without_end_is_cut() {
-    let server = server::brisk();
+    let server = server::with_short_timeouts();
     let mut bystander = Agent::introduced(&server, Via::WebSocket);
     let before = server.rejected("malformed");
     let mut ws = Ws::open(server.opamp, Server::PATH);
@@ -172,19 +178,19 @@ fn message_without_end_is_cut() {
             }
             sent
         });
-        let mut held = Held::default();
+        let mut held = Latencies::default();
         until_true("the cut", || {
-            let since = Since::now();
+            let since = Stopwatch::now();
             assert_eq!(
-                bystander.beat().error_response,
+                bystander.send_heartbeat().error_response,
                 None,
                 "other agents are served"
             );
-            held.took(since.elapsed());
+            held.record(since.elapsed());
             held.up_for_less_than(Duration::from_secs(2));
             flood.is_finished()
         });
-        held.went_on();
+        held.assert_progress();
         assert!(flood.join().expect("a flood") > 1_000);
     });
     // the Close frame may be lost together with bytes in transit
@@ -218,7 +224,7 @@ fn unread_answers_are_given_up() {
     http.send(&poll.repeat(60));
     until_true("the cut", || {
         assert_eq!(
-            bystander.beat().error_response,
+            bystander.send_heartbeat().error_response,
             None,
             "other agents are served"
         );
@@ -231,7 +237,7 @@ fn unread_answers_are_given_up() {
 fn unread_answers_to_operators_are_given_up() {
     let server = Server::start(&[]);
     let memory = server.peak_memory();
-    let ask = [
+    let request = [
         http::head("GET", "/api/v1/openapi.json", &[]),
         b"\r\n".to_vec(),
     ]
@@ -240,7 +246,7 @@ fn unread_answers_to_operators_are_given_up() {
     for http in &mut greedy {
         http.stream.set_nonblocking(true).expect("nonblocking");
         // send as much as the server accepts
-        while http.try_send(&ask.repeat(100)) {}
+        while http.try_send(&request.repeat(100)) {}
     }
     until_true("the cuts", || cut(&server, "admin", "unread") >= 3.0);
     let grown = server.peak_memory().saturating_sub(memory);

@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use crate::agent::{Agent, Via};
 use crate::deadline::until_true;
-use crate::say;
+use crate::messages;
 use crate::server::Server;
 use crate::ws::End;
 
@@ -35,7 +35,7 @@ pub(crate) const FORGOTTEN: &[(&str, fn())] = &[
 
 fn forget(server: &Server, agent: &Agent<'_>) -> StatusCode {
     let path = format!("/agents/{}", agent.uid);
-    let (status, _) = server.ask("DELETE", &path, &Value::Null);
+    let (status, _) = server.request("DELETE", &path, &Value::Null);
     StatusCode::from_u16(status).expect("a status")
 }
 
@@ -52,7 +52,7 @@ fn restarts_with_a_new_uid_leave_one_agent() {
         "disconnected agents are kept for a while"
     );
     until_true("one agent", || {
-        assert_eq!(last.beat().error_response, None);
+        assert_eq!(last.send_heartbeat().error_response, None);
         total() == Some(1)
     });
     let left = server.get("/agents");
@@ -69,7 +69,7 @@ fn a_silent_agent_is_forgotten_over_its_socket() {
         "opamp.ping_interval_seconds=600",
     ]);
     let mut agent = Agent::introduced(&server, Via::WebSocket);
-    agent.beats(2);
+    agent.send_heartbeats(2);
     assert_eq!(forget(&server, &agent), StatusCode::CONFLICT);
     server.agent("its silence", agent.uid, |agent| {
         agent["state"] == "disconnected"
@@ -81,7 +81,7 @@ fn a_silent_agent_is_forgotten_over_its_socket() {
         "the agent must open another connection"
     );
     agent.reconnect();
-    says_everything_again(agent);
+    assert_resends_full_state(agent);
 }
 
 /// The session still exists, because it waits for the result of a restart. Its state must be discarded together with
@@ -95,17 +95,17 @@ fn a_forgotten_agent_says_everything_again() {
     let (uid, label, sequence) = (agent.uid, agent.label.clone(), agent.sequence);
     drop(agent);
     server.agent("its end", uid, |agent| agent["state"] == "disconnected");
-    let (status, _) = server.ask("DELETE", &format!("/agents/{uid}"), &Value::Null);
+    let (status, _) = server.request("DELETE", &format!("/agents/{uid}"), &Value::Null);
     assert_eq!(status, 204);
     let mut agent = Agent::known_as(&server, Via::WebSocket, uid, label);
     agent.sequence = sequence;
-    says_everything_again(agent);
+    assert_resends_full_state(agent);
 }
 
 /// The agent continues normally and is asked for its full state, because the server no longer knows it.
-fn says_everything_again(mut agent: Agent<'_>) {
+fn assert_resends_full_state(mut agent: Agent<'_>) {
     until_true("a request for the full state", || {
-        say::asks_full_state(&agent.beat())
+        messages::requests_full_state(&agent.send_heartbeat())
     });
     agent.hello();
     agent.settled();
@@ -117,18 +117,18 @@ fn a_forgotten_agent_makes_room_for_another() {
     let mut second = Agent::new(&server, Via::WebSocket);
     let before = server.rejected("overload");
     assert!(
-        say::error(&second.hello()).is_some(),
+        messages::error(&second.hello()).is_some(),
         "the limit is reached"
     );
     assert_eq!(server.rejected("overload"), before + 1.0);
     assert_eq!(forget(&server, &first), StatusCode::CONFLICT);
-    first.tell(say::goodbye);
+    first.send_part(messages::goodbye);
     server.agent("its goodbye", first.uid, |agent| {
         agent["state"] == "disconnected"
     });
     assert_eq!(forget(&server, &first), StatusCode::NO_CONTENT);
     assert_eq!(forget(&server, &first), StatusCode::NOT_FOUND);
-    assert_eq!(say::error(&second.hello()), None);
+    assert_eq!(messages::error(&second.hello()), None);
     second.settled();
 }
 
@@ -137,13 +137,13 @@ fn a_full_token_replaces_its_own_disconnected_agent() {
     let labels = serde_json::json!({"labels": {"team": "core"}});
     let tokens = [(); 2].map(|()| server.enrollment_token(&labels).1);
     let come_and_go = |token: &str| {
-        let mut agent = Agent::with_token(&server, Via::Http, say::uid(), token);
+        let mut agent = Agent::with_token(&server, Via::Http, messages::uid(), token);
         until_true("the enrollment", || {
             let reply = agent.hello();
-            say::error(&reply).is_none() && reply.flags == 0
+            messages::error(&reply).is_none() && reply.flags == 0
         });
         agent.settled();
-        agent.tell(say::goodbye);
+        agent.send_part(messages::goodbye);
         server.agent("its goodbye", agent.uid, |agent| {
             agent["state"] == "disconnected"
         });

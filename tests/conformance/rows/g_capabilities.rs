@@ -3,8 +3,8 @@
 use ampora_proto::wire::{PackageStatuses, RemoteConfigStatuses};
 
 use crate::agent::{Agent, BOTH};
+use crate::messages;
 use crate::row::{Row, row};
-use crate::say;
 use crate::server::{self, Server};
 
 pub(crate) const ROWS: &[Row] = &[
@@ -70,7 +70,7 @@ fn c_073_first_message() {
     for via in BOTH {
         let reply = Agent::new(&server, via).hello();
         assert_eq!(reply.capabilities & 0x1, 0x1, "{via:?}: {reply:?}");
-        let reply = Agent::new(&server, via).beat();
+        let reply = Agent::new(&server, via).send_heartbeat();
         assert_eq!(reply.capabilities & 0x1, 0x1, "{via:?} without a report");
     }
 }
@@ -82,7 +82,7 @@ fn c_074_first_of_each_connection() {
         let mut agent = Agent::introduced(&server, via);
         agent.reconnect();
         assert_eq!(
-            agent.beat().capabilities & 0x1,
+            agent.send_heartbeat().capabilities & 0x1,
             0x1,
             "{via:?}, another connection"
         );
@@ -93,7 +93,7 @@ fn c_074_first_of_each_connection() {
         let mut agent = Agent::known_as(&server, via, uid, label);
         agent.sequence = sequence;
         assert_eq!(
-            agent.beat().capabilities & 0x1,
+            agent.send_heartbeat().capabilities & 0x1,
             0x1,
             "{via:?}, another start"
         );
@@ -105,7 +105,7 @@ fn c_075_later_messages() {
     for via in BOTH {
         let mut agent = Agent::new(&server, via);
         let first = agent.hello().capabilities;
-        for reply in agent.beats(5) {
+        for reply in agent.send_heartbeats(5) {
             assert!(reply.capabilities == 0 || reply.capabilities == first);
         }
     }
@@ -151,10 +151,10 @@ fn c_079_nothing_unsupported() {
     let server = server::shared();
     for via in BOTH {
         let mut witness = Agent::introduced(&server, via);
-        let mut agent = Agent::known_as(&server, via, say::uid(), witness.label.clone());
+        let mut agent = Agent::known_as(&server, via, messages::uid(), witness.label.clone());
         agent.capabilities = 0x1;
-        agent.tell(|message| {
-            message.agent_description = Some(say::description(&[("conf", &witness.label)]));
+        agent.send_part(|message| {
+            message.agent_description = Some(messages::description(&[("conf", &witness.label)]));
             message.available_components = Some(ampora_proto::wire::AvailableComponents {
                 hash: vec![1; 32].into(),
                 ..Default::default()
@@ -168,7 +168,7 @@ fn c_079_nothing_unsupported() {
         assert_eq!(status, 409, "{answer}");
         let (status, answer) = server.dispatch("push_config", agent.uid);
         assert_eq!(status, 409, "{answer}");
-        for message in agent.beats(5) {
+        for message in agent.send_heartbeats(5) {
             assert_eq!((message.remote_config, message.command), (None, None));
             assert_eq!(
                 (message.connection_settings, message.packages_available),
@@ -193,17 +193,17 @@ fn c_080_changing_capabilities() {
         let mut agent = Agent::introduced(&server, via);
         let accepting = agent.capabilities;
         agent.capabilities &= !0x2;
-        agent.beat();
+        agent.send_heartbeat();
         let hash = server.assign_yaml(&agent.label, "a: 1\n");
         agent.wanted(&hash);
-        let messages = agent.beats(5);
+        let messages = agent.send_heartbeats(5);
         assert!(
             messages
                 .iter()
                 .all(|message| message.remote_config.is_none())
         );
         agent.capabilities = accepting;
-        agent.beat();
+        agent.send_heartbeat();
         assert_eq!(
             agent.offer().config_hash,
             hash,
@@ -231,8 +231,8 @@ fn c_082_parts_without_their_bit() {
         agent.capabilities = 0x1;
         let mut message = agent.full();
         message.package_statuses = Some(PackageStatuses::default());
-        message.remote_config_status = Some(say::status(b"", RemoteConfigStatuses::Unset, ""));
-        let reply = agent.ask(&message);
+        message.remote_config_status = Some(messages::status(b"", RemoteConfigStatuses::Unset, ""));
+        let reply = agent.request(&message);
         assert_eq!((reply.error_response, reply.remote_config), (None, None));
         agent.settled();
         let hash = server.assign_yaml(&agent.label, "a: 1\n");
@@ -241,7 +241,7 @@ fn c_082_parts_without_their_bit() {
         assert_eq!((reply.error_response, reply.remote_config), (None, None));
         assert!(
             agent
-                .beats(3)
+                .send_heartbeats(3)
                 .iter()
                 .all(|reply| reply.remote_config.is_none())
         );

@@ -4,8 +4,8 @@ use ampora_proto::wire::{CustomMessage, ServerErrorResponseType};
 use prost::Message;
 
 use crate::agent::{Agent, BOTH, Link, Via};
+use crate::messages;
 use crate::row::{Row, row};
-use crate::say;
 use crate::server::{self, Server};
 use crate::ws::{self, BINARY, CLOSE, End};
 
@@ -67,7 +67,7 @@ fn c_083_every_message_is_answered() {
         let heartbeat = agent.message();
         let health = {
             let mut message = agent.message();
-            message.health = Some(say::health(false, "x"));
+            message.health = Some(messages::health(false, "x"));
             message
         };
         let custom = {
@@ -79,7 +79,7 @@ fn c_083_every_message_is_answered() {
             message
         };
         for message in [&heartbeat, &health, &custom, &custom, &custom] {
-            let reply = agent.ask(message);
+            let reply = agent.request(message);
             assert_eq!(reply.instance_uid, agent.uid.as_bytes()[..]);
             assert_eq!(reply.error_response, None, "{via:?}");
         }
@@ -95,11 +95,11 @@ fn c_084_failure_is_said() {
         let mut agent = Agent::new(&server, via);
         let reply = agent.hello();
         assert_eq!(
-            say::error(&reply),
+            messages::error(&reply),
             Some(ServerErrorResponseType::Unavailable),
             "{reply:?}"
         );
-        assert!(!server.knows(agent.uid));
+        assert!(!server.has_agent(agent.uid));
         assert!(server.rejected("overload") > before);
     }
 }
@@ -110,9 +110,9 @@ fn c_085_success_has_no_error() {
         let mut agent = Agent::introduced(&server, via);
         for _ in 0..3 {
             let full = agent.full();
-            assert_eq!(agent.ask(&full).error_response, None);
+            assert_eq!(agent.request(&full).error_response, None);
         }
-        assert_eq!(agent.tell(say::goodbye).error_response, None);
+        assert_eq!(agent.send_part(messages::goodbye).error_response, None);
     }
 }
 
@@ -125,8 +125,8 @@ fn c_086_error_stands_alone() {
         agent.offer();
         let mut broken = agent.message().encode_to_vec();
         broken.extend_from_slice(&[0x2A, 0x05, 1]);
-        let mut reply = agent.ask_bytes(&broken);
-        assert!(say::is_bad_request(&reply));
+        let mut reply = agent.request_bytes(&broken);
+        assert!(messages::is_bad_request(&reply));
         reply.error_response = None;
         reply.instance_uid = Default::default();
         assert_eq!(reply, Default::default(), "nothing else");
@@ -137,7 +137,7 @@ fn c_087_no_empty_error() {
     let server = server::shared();
     let mut agent = Agent::new(&server, Via::WebSocket);
     let body = agent.full().encode_to_vec();
-    agent.ws().say(&body);
+    agent.ws().send_body(&body);
     let frame = agent.ws().frame().expect("a reply");
     // field 2 would have the key 0x12 right after the UID
     assert_eq!(frame.opcode, BINARY);
@@ -149,7 +149,7 @@ fn c_088_goodbye_with_close() {
     let server = server::shared();
     let mut agent = Agent::introduced(&server, Via::WebSocket);
     let mut message = agent.message();
-    say::goodbye(&mut message);
+    messages::goodbye(&mut message);
     let body = ws::framed(&message.encode_to_vec());
     let close = ws::frame(0x80 | CLOSE, &1000_u16.to_be_bytes(), true);
     let segment = [ws::frame(0x80 | BINARY, &body, true), close].concat();
@@ -171,7 +171,7 @@ fn c_089_no_ping_pong() {
         let mut agent = Agent::introduced(&server, via);
         server.assign_yaml(&agent.label, "a: 1\n");
         agent.apply_offer();
-        for reply in agent.beats(20) {
+        for reply in agent.send_heartbeats(20) {
             assert_eq!((reply.flags, reply.remote_config), (0, None));
             assert_eq!((reply.command, reply.error_response), (None, None));
         }
@@ -181,7 +181,7 @@ fn c_089_no_ping_pong() {
             full.remote_config_status = None;
             full
         };
-        let reply = agent.ask(&full);
+        let reply = agent.request(&full);
         assert_eq!((reply.flags, reply.remote_config), (0, None));
         assert!(
             agent.drain().is_empty(),
@@ -195,11 +195,14 @@ fn c_090_texts_without_secrets() {
     for via in BOTH {
         let mut agent = Agent::new(&server, via);
         let mut message = agent.message();
-        message.health = Some(say::health(false, "password=hunter2"));
+        message.health = Some(messages::health(false, "password=hunter2"));
         let mut broken = message.encode_to_vec();
         // a text with invalid UTF-8 after a valid one
-        broken.extend(say::field(5, &say::field(3, b"token=hunter2\xFF")));
-        let reply = agent.ask_bytes(&broken);
+        broken.extend(messages::field(
+            5,
+            &messages::field(3, b"token=hunter2\xFF"),
+        ));
+        let reply = agent.request_bytes(&broken);
         let error = reply.error_response.expect("an error");
         assert!(error.error_message.len() > 10, "{}", error.error_message);
         for secret in ["hunter2", ".rs:", "panicked", "/src/"] {

@@ -3,10 +3,10 @@
 use ampora_proto::wire::ServerToAgent;
 
 use crate::agent::{Agent, BOTH, PROTOBUF, Via};
-use crate::deadline::{Since, pause};
+use crate::deadline::{Stopwatch, pause};
 use crate::http;
+use crate::messages;
 use crate::row::{Row, row};
-use crate::say;
 use crate::server::{self, Server};
 
 pub(crate) const ROWS: &[Row] = &[
@@ -85,14 +85,14 @@ pub(crate) const ROWS: &[Row] = &[
 ];
 
 /// Sends heartbeats with these sequence numbers. Returns for each reply whether it requests the full state.
-fn asked(agent: &mut Agent<'_>, numbers: &[u64]) -> Vec<bool> {
+fn full_state_requests(agent: &mut Agent<'_>, numbers: &[u64]) -> Vec<bool> {
     let mut replies: Vec<ServerToAgent> = Vec::new();
     for number in numbers {
         agent.sequence = *number;
-        replies.push(agent.beat());
+        replies.push(agent.send_heartbeat());
     }
     assert!(replies.iter().all(|reply| reply.error_response.is_none()));
-    replies.iter().map(say::asks_full_state).collect()
+    replies.iter().map(messages::requests_full_state).collect()
 }
 
 fn c_094_gap_asks_for_full_state() {
@@ -105,7 +105,7 @@ fn c_094_gap_asks_for_full_state() {
         ] {
             let mut agent = Agent::introduced(&server, via);
             assert_eq!(
-                asked(&mut agent, numbers),
+                full_state_requests(&mut agent, numbers),
                 expected,
                 "{via:?}: 0, {numbers:?}"
             );
@@ -113,20 +113,28 @@ fn c_094_gap_asks_for_full_state() {
         // the same number with other content is not a repetition
         let mut agent = Agent::introduced(&server, via);
         agent.sequence = 1;
-        agent.beat();
+        agent.send_heartbeat();
         agent.sequence = 1;
-        let reply = agent.tell(|message| message.health = Some(say::health(false, "x")));
-        assert!(say::asks_full_state(&reply), "{via:?}: 0, 1, 1");
+        let reply = agent.send_part(|message| message.health = Some(messages::health(false, "x")));
+        assert!(messages::requests_full_state(&reply), "{via:?}: 0, 1, 1");
         // backwards
         let mut agent = Agent::new(&server, via);
         agent.sequence = 5;
         agent.hello();
-        assert_eq!(asked(&mut agent, &[2]), [true], "{via:?}: 5, 2");
+        assert_eq!(
+            full_state_requests(&mut agent, &[2]),
+            [true],
+            "{via:?}: 5, 2"
+        );
         // no number follows the last one
         let mut agent = Agent::new(&server, via);
         agent.sequence = u64::MAX;
         assert_eq!(agent.hello().error_response, None);
-        assert_eq!(asked(&mut agent, &[0]), [true], "{via:?}: wrap");
+        assert_eq!(
+            full_state_requests(&mut agent, &[0]),
+            [true],
+            "{via:?}: wrap"
+        );
     }
 }
 
@@ -134,10 +142,10 @@ fn c_095_unknown_agent_is_asked() {
     let server = Server::start(&[]);
     for via in BOTH {
         let mut agent = Agent::new(&server, via);
-        assert_eq!(asked(&mut agent, &[57]), [true], "{via:?}");
+        assert_eq!(full_state_requests(&mut agent, &[57]), [true], "{via:?}");
         let mut agent = Agent::new(&server, via);
         assert_eq!(
-            asked(&mut agent, &[0]),
+            full_state_requests(&mut agent, &[0]),
             [true],
             "{via:?}: a poll with a uid alone"
         );
@@ -145,7 +153,7 @@ fn c_095_unknown_agent_is_asked() {
     let known: Vec<_> = BOTH
         .map(|via| {
             let mut agent = Agent::introduced(&server, via);
-            agent.beats(3);
+            agent.send_heartbeats(3);
             (via, agent.uid, agent.sequence, agent.label.clone())
         })
         .into();
@@ -154,10 +162,10 @@ fn c_095_unknown_agent_is_asked() {
         let mut agent = Agent::known_as(&server, via, uid, label);
         agent.sequence = sequence;
         // a crash loses the sequence numbers but not the records, so there is at most one request
-        let replies = agent.beats(4);
+        let replies = agent.send_heartbeats(4);
         let requests = replies
             .iter()
-            .filter(|reply| say::asks_full_state(reply))
+            .filter(|reply| messages::requests_full_state(reply))
             .count();
         assert!(requests <= 1, "{via:?}: {requests}");
         agent.settled();
@@ -168,10 +176,10 @@ fn c_096_complete_message_is_enough() {
     let server = server::shared();
     for via in BOTH {
         let mut agent = Agent::new(&server, via);
-        assert!(!say::asks_full_state(&agent.hello()), "{via:?}");
+        assert!(!messages::requests_full_state(&agent.hello()), "{via:?}");
         agent.sequence = 9;
         assert!(
-            !say::asks_full_state(&agent.hello()),
+            !messages::requests_full_state(&agent.hello()),
             "{via:?}: a gap that tells everything"
         );
     }
@@ -181,15 +189,18 @@ fn c_097_agent_begins_anew() {
     let server = server::shared();
     for via in BOTH {
         let mut agent = Agent::introduced(&server, via);
-        agent.beats(3);
+        agent.send_heartbeats(3);
         agent.reconnect();
         agent.sequence = 0;
         let mut message = agent.full();
-        message.health = Some(say::health(false, "StatusStarting"));
-        let reply = agent.ask(&message);
+        message.health = Some(messages::health(false, "StatusStarting"));
+        let reply = agent.request(&message);
         assert_eq!((reply.error_response, reply.flags), (None, 0));
         assert!(
-            agent.beats(3).iter().all(|reply| reply.flags == 0),
+            agent
+                .send_heartbeats(3)
+                .iter()
+                .all(|reply| reply.flags == 0),
             "{via:?}: no loop"
         );
         server.agent("the new state", agent.uid, |agent| {
@@ -202,9 +213,9 @@ fn c_098_flag_is_cleared() {
     let server = server::shared();
     for via in BOTH {
         let mut agent = Agent::introduced(&server, via);
-        assert_eq!(asked(&mut agent, &[7]), [true]);
+        assert_eq!(full_state_requests(&mut agent, &[7]), [true]);
         let mut replies = vec![agent.hello()];
-        replies.extend(agent.beats(5));
+        replies.extend(agent.send_heartbeats(5));
         assert!(
             replies.iter().all(|reply| reply.flags == 0),
             "{via:?}: {replies:?}"
@@ -217,7 +228,7 @@ fn c_099_one_gap_one_request() {
     for via in BOTH {
         let mut agent = Agent::introduced(&server, via);
         assert_eq!(
-            asked(&mut agent, &[5, 6, 7]),
+            full_state_requests(&mut agent, &[5, 6, 7]),
             [true, false, false],
             "{via:?}"
         );
@@ -227,11 +238,11 @@ fn c_099_one_gap_one_request() {
 fn c_100_damped_repetition() {
     let server = server::shared();
     let mut agent = Agent::introduced(&server, Via::WebSocket);
-    assert_eq!(asked(&mut agent, &[9]), [true]);
-    let since = Since::now();
+    assert_eq!(full_state_requests(&mut agent, &[9]), [true]);
+    let since = Stopwatch::now();
     let mut requests = 0;
     while since.elapsed().as_millis() < 8000 {
-        requests += usize::from(say::asks_full_state(&agent.beat()));
+        requests += usize::from(messages::requests_full_state(&agent.send_heartbeat()));
         pause();
     }
     assert!((1..=3).contains(&requests), "{requests} requests in 8 s");
@@ -244,7 +255,7 @@ fn c_101_agents_that_move_to_another_node() {
         let [stays, leaves] = Server::two();
         let moving = BOTH.map(|via| {
             let mut agent = Agent::introduced(&leaves, via);
-            agent.beats(3);
+            agent.send_heartbeats(3);
             let before = stays.agent("its record", agent.uid, |shown| {
                 shown["labels"]["conf"] == agent.label.as_str()
             });
@@ -254,8 +265,10 @@ fn c_101_agents_that_move_to_another_node() {
         for (via, uid, sequence, label, before) in moving {
             let mut agent = Agent::known_as(&stays, via, uid, label);
             agent.sequence = sequence;
-            let replies = agent.beats(4);
-            let requests = replies.iter().filter(|reply| say::asks_full_state(reply));
+            let replies = agent.send_heartbeats(4);
+            let requests = replies
+                .iter()
+                .filter(|reply| messages::requests_full_state(reply));
             let requests = requests.count();
             assert!(requests <= requests_max, "{via:?}: asked {requests} times");
             agent.settled();
@@ -279,10 +292,10 @@ fn c_102_reconnect_without_report() {
     let server = server::shared();
     for via in BOTH {
         let mut agent = Agent::introduced(&server, via);
-        agent.beats(2);
+        agent.send_heartbeats(2);
         let before = server.agent("the agent", agent.uid, |_| true);
         agent.reconnect();
-        let reply = agent.beat();
+        let reply = agent.send_heartbeat();
         assert_eq!((reply.error_response, reply.flags), (None, 0), "{via:?}");
         let after = server.agent("the agent", agent.uid, |agent| {
             agent["state"] == "connected"
@@ -316,15 +329,15 @@ fn c_104_all_or_nothing() {
         let mut agent = Agent::introduced(&server, via);
         let before = server.agent("the agent", agent.uid, |_| true);
         let mut message = agent.message();
-        message.agent_description = Some(say::description(&[("conf", "changed")]));
-        message.health = Some(say::health(false, "changed"));
+        message.agent_description = Some(messages::description(&[("conf", "changed")]));
+        message.health = Some(messages::health(false, "changed"));
         let mut broken = prost::Message::encode_to_vec(&message);
         // the status of the configuration contains invalid UTF-8
-        broken.extend(say::field(7, &say::field(3, &[0xC3, 0x28])));
-        assert!(say::is_bad_request(&agent.ask_bytes(&broken)));
+        broken.extend(messages::field(7, &messages::field(3, &[0xC3, 0x28])));
+        assert!(messages::is_bad_request(&agent.request_bytes(&broken)));
         // the parts after it must be ignored as well
-        agent.tell(|message| {
-            message.remote_config_status = Some(say::status(
+        agent.send_part(|message| {
+            message.remote_config_status = Some(messages::status(
                 b"other",
                 ampora_proto::wire::RemoteConfigStatuses::Applied,
                 "",
@@ -342,11 +355,11 @@ fn c_105_dropped_message_is_a_gap() {
     let server = server::small();
     let mut agent = Agent::introduced(&server, Via::Http);
     let mut dropped = prost::Message::encode_to_vec(&agent.message());
-    dropped.extend(say::field(200, &[0; 70_000]));
+    dropped.extend(messages::field(200, &[0; 70_000]));
     let status = http::once(server.opamp, "POST", Server::PATH, &[PROTOBUF], &dropped).status;
     assert_eq!(status, 413);
     assert!(
-        say::asks_full_state(&agent.beat()),
+        messages::requests_full_state(&agent.send_heartbeat()),
         "the dropped message is detected"
     );
     let mut agent = Agent::introduced(&server, Via::WebSocket);
@@ -355,9 +368,9 @@ fn c_105_dropped_message_is_a_gap() {
         vec![0x1A, 9],
     ]
     .concat();
-    assert!(say::is_bad_request(&agent.ask_bytes(&malformed)));
+    assert!(messages::is_bad_request(&agent.request_bytes(&malformed)));
     assert!(
-        say::asks_full_state(&agent.beat()),
+        messages::requests_full_state(&agent.send_heartbeat()),
         "a malformed message is detected as well"
     );
 }

@@ -7,8 +7,8 @@ use ampora_proto::wire::{
 use serde_json::{Value, json};
 
 use crate::agent::{Agent, BOTH, Via};
+use crate::messages;
 use crate::row::{Row, row};
-use crate::say;
 use crate::server::{self, Server};
 
 pub(crate) const ROWS: &[Row] = &[
@@ -81,8 +81,12 @@ fn reported(server: &Server, via: Via) -> Agent<'_> {
     let mut full = agent.full();
     full.package_statuses = Some(packages(&["a", "b"]));
     full.available_components = Some(components(1, &["receivers", "exporters"]));
-    full.remote_config_status = Some(say::status(&[5; 32], RemoteConfigStatuses::Applied, ""));
-    assert_eq!(agent.ask(&full).error_response, None);
+    full.remote_config_status = Some(messages::status(
+        &[5; 32],
+        RemoteConfigStatuses::Applied,
+        "",
+    ));
+    assert_eq!(agent.request(&full).error_response, None);
     server.agent("all parts", agent.uid, |agent| {
         agent["packages"]["installed"] == 2 && agent["config"]["status"] == "applied"
     });
@@ -94,21 +98,24 @@ type Change = (fn(&mut AgentToServer), &'static [&'static str]);
 
 const CHANGES: [Change; 6] = [
     (
-        |message| message.health = Some(say::health(false, "changed")),
+        |message| message.health = Some(messages::health(false, "changed")),
         &["health"],
     ),
     (
-        |message| message.agent_description = Some(say::description(&[("only", "one")])),
+        |message| message.agent_description = Some(messages::description(&[("only", "one")])),
         &["labels"],
     ),
     (
-        |message| message.effective_config = Some(say::effective(&[("other", b"b: 2\n")])),
+        |message| message.effective_config = Some(messages::effective(&[("other", b"b: 2\n")])),
         &["effective"],
     ),
     (
         |message| {
-            message.remote_config_status =
-                Some(say::status(&[6; 32], RemoteConfigStatuses::Failed, "no"))
+            message.remote_config_status = Some(messages::status(
+                &[6; 32],
+                RemoteConfigStatuses::Failed,
+                "no",
+            ))
         },
         &["status", "reported"],
     ),
@@ -128,7 +135,7 @@ fn c_091_omitted_is_unchanged() {
         let mut agent = reported(&server, via);
         for (change, parts) in CHANGES {
             let before = shown(&server, &agent);
-            assert_eq!(agent.tell(change).error_response, None);
+            assert_eq!(agent.send_part(change).error_response, None);
             let differs = || {
                 let after = shown(&server, &agent);
                 let pairs = before
@@ -148,24 +155,24 @@ fn c_092_present_replaces() {
     for via in BOTH {
         let mut agent = Agent::new(&server, via);
         let mut full = agent.full();
-        full.agent_description = Some(say::description(&[("a", "1"), ("b", "2"), ("c", "3")]));
+        full.agent_description = Some(messages::description(&[("a", "1"), ("b", "2"), ("c", "3")]));
         let tree = full.health.get_or_insert_default();
         for name in ["pipeline:traces", "extensions"] {
             tree.component_health_map
-                .insert(name.to_owned(), say::health(true, "StatusOK"));
+                .insert(name.to_owned(), messages::health(true, "StatusOK"));
         }
-        full.effective_config = Some(say::effective(&[("a", b"a: 1\n"), ("b", b"b: 1\n")]));
-        agent.ask(&full);
+        full.effective_config = Some(messages::effective(&[("a", b"a: 1\n"), ("b", b"b: 1\n")]));
+        agent.request(&full);
         server.agent("the first report", agent.uid, |agent| {
             agent["labels"]["c"] == "3"
         });
-        agent.tell(|message| {
-            message.agent_description = Some(say::description(&[("a", "1")]));
-            let mut tree = say::health(true, "StatusOK");
+        agent.send_part(|message| {
+            message.agent_description = Some(messages::description(&[("a", "1")]));
+            let mut tree = messages::health(true, "StatusOK");
             tree.component_health_map
-                .insert("extensions".to_owned(), say::health(true, "StatusOK"));
+                .insert("extensions".to_owned(), messages::health(true, "StatusOK"));
             message.health = Some(tree);
-            message.effective_config = Some(say::effective(&[("b", b"b: 2\n")]));
+            message.effective_config = Some(messages::effective(&[("b", b"b: 2\n")]));
         });
         let labels = json!({"a": "1", "service.name": "conformance"});
         server.agent("labels", agent.uid, |agent| agent["labels"] == labels);
@@ -187,7 +194,7 @@ fn c_093_empty_replaces() {
     let server = server::shared();
     for via in BOTH {
         let mut agent = reported(&server, via);
-        agent.tell(|message| {
+        agent.send_part(|message| {
             message.effective_config = Some(EffectiveConfig::default());
             message.agent_description = Some(Default::default());
             message.package_statuses = Some(PackageStatuses::default());

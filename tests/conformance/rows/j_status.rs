@@ -11,9 +11,9 @@ use prost::Message;
 use serde_json::json;
 
 use crate::agent::{Agent, BOTH, Via};
-use crate::deadline::{Held, Since, until_true};
+use crate::deadline::{Latencies, Stopwatch, until_true};
+use crate::messages;
 use crate::row::{Row, row};
-use crate::say;
 use crate::server;
 
 pub(crate) const ROWS: &[Row] = &[
@@ -103,7 +103,7 @@ fn list(values: Vec<Any>) -> Any {
 fn map(pairs: Vec<(&str, Any)>) -> Any {
     let pairs = pairs
         .into_iter()
-        .map(|(key, value)| say::attribute(key, value));
+        .map(|(key, value)| messages::attribute(key, value));
     Any::KvlistValue(KeyValueList {
         values: pairs.collect(),
     })
@@ -120,22 +120,22 @@ fn c_106_attribute_kinds() {
                 Any::BoolValue(true),
             ]),
         )]);
-        let mut null = say::text("null", "");
+        let mut null = messages::text("null", "");
         null.value = None;
-        agent.tell(|message| {
+        agent.send_part(|message| {
             message.agent_description = Some(AgentDescription {
-                identifying_attributes: vec![say::text("service.name", "kinds")],
+                identifying_attributes: vec![messages::text("service.name", "kinds")],
                 non_identifying_attributes: vec![
-                    say::text("text", "grün"),
-                    say::attribute("bool", Any::BoolValue(true)),
-                    say::attribute("int", Any::IntValue(i64::MIN)),
-                    say::attribute("double", Any::DoubleValue(0.5)),
-                    say::attribute(
+                    messages::text("text", "grün"),
+                    messages::attribute("bool", Any::BoolValue(true)),
+                    messages::attribute("int", Any::IntValue(i64::MIN)),
+                    messages::attribute("double", Any::DoubleValue(0.5)),
+                    messages::attribute(
                         "list",
                         list(vec![Any::IntValue(1), Any::StringValue("x".to_owned())]),
                     ),
-                    say::attribute("nested", nested.clone()),
-                    say::attribute("bytes", Any::BytesValue(vec![0, 255].into())),
+                    messages::attribute("nested", nested.clone()),
+                    messages::attribute("bytes", Any::BytesValue(vec![0, 255].into())),
                     null,
                 ],
             });
@@ -162,13 +162,16 @@ fn c_106_attribute_kinds() {
 fn c_107_duplicate_keys() {
     let server = server::shared();
     let mut agent = Agent::new(&server, Via::WebSocket);
-    agent.tell(|message| {
+    agent.send_part(|message| {
         message.agent_description = Some(AgentDescription {
-            identifying_attributes: vec![say::text("host.name", "a"), say::text("host.name", "b")],
+            identifying_attributes: vec![
+                messages::text("host.name", "a"),
+                messages::text("host.name", "b"),
+            ],
             non_identifying_attributes: vec![
-                say::text("env", "first"),
-                say::text("env", "last"),
-                say::text("host.name", "c"),
+                messages::text("env", "first"),
+                messages::text("env", "last"),
+                messages::text("host.name", "c"),
             ],
         });
     });
@@ -184,18 +187,18 @@ fn c_108_health_tree() {
             status_time_unix_nano: u64::MAX,
             start_time_unix_nano: 1 << 63,
             last_error: "connection refused".to_owned(),
-            ..say::health(false, "any words it likes")
+            ..messages::health(false, "any words it likes")
         };
         let branch = ComponentHealth {
             component_health_map: [("receiver:otlp".to_owned(), leaf)].into(),
-            ..say::health(true, "StatusOK")
+            ..messages::health(true, "StatusOK")
         };
-        agent.tell(|message| {
+        agent.send_part(|message| {
             message.health = Some(ComponentHealth {
                 component_health_map: [("pipeline:traces".to_owned(), branch)].into(),
                 start_time_unix_nano: 0,
                 status_time_unix_nano: 1_700_000_000_123_000_000,
-                ..say::health(false, "StatusRecoverableError")
+                ..messages::health(false, "StatusRecoverableError")
             });
         });
         let tree = server.below_agent("the tree", agent.uid, "/health", |tree| {
@@ -213,11 +216,11 @@ fn c_108_health_tree() {
 fn c_109_health_attributes() {
     let server = server::shared();
     let mut agent = Agent::introduced(&server, Via::WebSocket);
-    agent.tell(|message| {
-        let mut health = say::health(false, "with attributes");
+    agent.send_part(|message| {
+        let mut health = messages::health(false, "with attributes");
         health.attributes = vec![
-            say::text("error.kind", "none"),
-            say::attribute("n", Any::IntValue(3)),
+            messages::text("error.kind", "none"),
+            messages::attribute("n", Any::IntValue(3)),
         ];
         message.health = Some(health);
     });
@@ -235,7 +238,7 @@ fn c_110_health_and_errors() {
             let mut message = agent.full();
             message.health.get_or_insert_default().healthy = healthy;
             message.health.get_or_insert_default().last_error = error.to_owned();
-            assert_eq!(agent.ask(&message).error_response, None);
+            assert_eq!(agent.request(&message).error_response, None);
             server.agent("health", agent.uid, |agent| {
                 agent["health"]["healthy"] == healthy && agent["health"]["last_error"] == error
             });
@@ -262,7 +265,8 @@ fn c_111_effective_config_bytes() {
                 .iter()
                 .map(|name| (name.as_str(), b"# one of many\n".as_slice())),
         );
-        let reply = agent.tell(|message| message.effective_config = Some(say::effective(&files)));
+        let reply =
+            agent.send_part(|message| message.effective_config = Some(messages::effective(&files)));
         assert_eq!(reply.error_response, None);
         let shown = server.below_agent("the files", agent.uid, "/effective-config", |config| {
             config["files"]
@@ -289,7 +293,7 @@ fn c_112_effective_config_secrets() {
     let server = server::shared();
     let mut agent = Agent::introduced(&server, Via::WebSocket);
     let yaml = b"exporters:\n  otlp:\n    endpoint: example.org:4317\n    headers:\n      authorization: Bearer hunter2\n    password: hunter2\n";
-    agent.tell(|message| message.effective_config = Some(say::effective(&[("", yaml)])));
+    agent.send_part(|message| message.effective_config = Some(messages::effective(&[("", yaml)])));
     let shown = server.below_agent("the file", agent.uid, "/effective-config", |config| {
         config["files"][0]["body"]
             .as_str()
@@ -298,7 +302,7 @@ fn c_112_effective_config_secrets() {
     assert_eq!(shown["redacted"], true);
     assert!(!shown.to_string().contains("hunter2"), "{shown}");
     let path = format!("/api/v1/agents/{}/effective-config", agent.uid);
-    let refused = server.ask_as_nobody("GET", &path);
+    let refused = server.request_anonymously("GET", &path);
     assert_eq!(refused.status, 401);
     assert!(!String::from_utf8_lossy(&refused.body).contains("example.org"));
     assert!(!server.log().contains("hunter2"));
@@ -318,8 +322,8 @@ fn c_113_effective_config_not_expected() {
         agent.capabilities &= !0x4;
         let mut message = agent.full();
         message.effective_config = None;
-        let mut replies = vec![agent.ask(&message)];
-        replies.extend(agent.beats(5));
+        let mut replies = vec![agent.request(&message)];
+        replies.extend(agent.send_heartbeats(5));
         assert!(
             replies.iter().all(|reply| reply.flags == 0),
             "{via:?}: {replies:?}"
@@ -331,7 +335,7 @@ fn c_114_disconnected_keeps_status() {
     let server = server::shared();
     for via in BOTH {
         let mut agent = Agent::introduced(&server, via);
-        agent.tell(say::goodbye);
+        agent.send_part(messages::goodbye);
         let shown = server.agent("goodbye", agent.uid, |agent| {
             agent["state"] == "disconnected"
         });
@@ -349,14 +353,14 @@ fn c_115_signs_of_life() {
         let mut agent = Agent::introduced(&server, via);
         let kinds: [fn(&mut ampora_proto::wire::AgentToServer); 5] = [
             |_| {},
-            |message| message.health = Some(say::health(true, "again")),
-            |message| message.effective_config = Some(say::effective(&[])),
+            |message| message.health = Some(messages::health(true, "again")),
+            |message| message.effective_config = Some(messages::effective(&[])),
             |message| message.custom_message = Some(CustomMessage::default()),
             |message| message.connection_settings_request = Some(Default::default()),
         ];
         for part in kinds {
             let before = server.agent("the agent", agent.uid, |_| true)["last_seen"].clone();
-            agent.tell(part);
+            agent.send_part(part);
             let shown = server.agent("a sign of life", agent.uid, |agent| {
                 agent["last_seen"].as_str() > before.as_str()
             });
@@ -369,7 +373,10 @@ fn c_116_huge_reports() {
     let server = server::shared();
     let mut bystander = Agent::introduced(&server, Via::WebSocket);
     let details = ComponentDetails {
-        metadata: vec![say::text("code.namespace", "go.opentelemetry.io/collector")],
+        metadata: vec![messages::text(
+            "code.namespace",
+            "go.opentelemetry.io/collector",
+        )],
         ..ComponentDetails::default()
     };
     let components: std::collections::BTreeMap<_, _> = (0..10_000)
@@ -383,8 +390,8 @@ fn c_116_huge_reports() {
                 agent.capabilities |= 0x4000;
                 for number in 0..3_u8 {
                     let body = vec![b'a' + number; 5_000_000];
-                    let reply = agent.tell(|message| {
-                        message.effective_config = Some(say::effective(&[("", &body)]));
+                    let reply = agent.send_part(|message| {
+                        message.effective_config = Some(messages::effective(&[("", &body)]));
                         message.available_components = Some(AvailableComponents {
                             hash: vec![number; 32].into(),
                             components: components.clone(),
@@ -394,15 +401,15 @@ fn c_116_huge_reports() {
                 }
             })
         });
-        let mut held = Held::default();
+        let mut held = Latencies::default();
         while !huge.iter().all(std::thread::ScopedJoinHandle::is_finished) {
-            let since = Since::now();
-            assert_eq!(bystander.beat().error_response, None);
-            held.took(since.elapsed());
+            let since = Stopwatch::now();
+            assert_eq!(bystander.send_heartbeat().error_response, None);
+            held.record(since.elapsed());
             // the limit allows for a debug build that runs next to the rest of the suite
             held.up_for_less_than(Duration::from_secs(5));
         }
-        held.went_on();
+        held.assert_progress();
     });
 }
 
@@ -410,10 +417,10 @@ fn c_116_huge_reports() {
 fn deep(levels: usize) -> Vec<u8> {
     let mut tree = vec![0x08, 1];
     for _ in 1..levels {
-        let entry = [say::field(1, b"c"), say::field(2, &tree)].concat();
-        tree = say::field(6, &entry);
+        let entry = [messages::field(1, b"c"), messages::field(2, &tree)].concat();
+        tree = messages::field(6, &entry);
     }
-    say::field(5, &tree)
+    messages::field(5, &tree)
 }
 
 fn c_117_malformed_text_and_depth() {
@@ -421,12 +428,12 @@ fn c_117_malformed_text_and_depth() {
     for via in BOTH {
         let before = server.rejected("malformed");
         let mut agent = Agent::introduced(&server, via);
-        let bad_text = say::field(5, &say::field(3, b"\xF0\x28\x8C\x28"));
-        let bad_key = say::field(5, &say::field(6, &say::field(1, b"\xFF")));
+        let bad_text = messages::field(5, &messages::field(3, b"\xF0\x28\x8C\x28"));
+        let bad_key = messages::field(5, &messages::field(6, &messages::field(1, b"\xFF")));
         for part in [bad_text, bad_key, deep(200), deep(20_000)] {
             let body = [agent.message().encode_to_vec(), part].concat();
-            let reply = agent.ask_bytes(&body);
-            assert!(say::is_bad_request(&reply), "{via:?}: {reply:?}");
+            let reply = agent.request_bytes(&body);
+            assert!(messages::is_bad_request(&reply), "{via:?}: {reply:?}");
             assert_eq!(reply.instance_uid, agent.uid.as_bytes()[..]);
         }
         assert!(
@@ -440,7 +447,7 @@ fn c_117_malformed_text_and_depth() {
         );
         let body = [agent.message().encode_to_vec(), deep(20)].concat();
         assert_eq!(
-            agent.ask_bytes(&body).error_response,
+            agent.request_bytes(&body).error_response,
             None,
             "a deep tree is accepted"
         );

@@ -49,7 +49,7 @@ fn c_132_file_names() {
     let twice = serde_json::json!({"files": [{"name": "a", "body": "x: 1"}, {"name": "a", "body": "y: 1"}]});
     assert_eq!(
         server
-            .ask("POST", "/configurations/twice/versions", &twice)
+            .request("POST", "/configurations/twice/versions", &twice)
             .0,
         422
     );

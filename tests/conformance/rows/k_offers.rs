@@ -5,8 +5,8 @@ use ampora_proto::wire::RemoteConfigStatuses::{Applied, Failed, Unset};
 use serde_json::json;
 
 use crate::agent::{Agent, BOTH};
+use crate::messages;
 use crate::row::{Row, row};
-use crate::say;
 use crate::server;
 
 pub(crate) const ROWS: &[Row] = &[
@@ -55,7 +55,7 @@ fn c_135_nothing_assigned() {
         agent.report(&[3; 32], Applied);
         assert!(
             agent
-                .beats(3)
+                .send_heartbeats(3)
                 .iter()
                 .all(|message| message.remote_config.is_none())
         );
@@ -66,9 +66,9 @@ fn c_135_nothing_assigned() {
             agent["config"]["desired_hash"].is_null()
         });
         let full = agent.full();
-        agent.ask(&full);
+        agent.request(&full);
         agent.report(b"", Unset);
-        agent.beats(5);
+        agent.send_heartbeats(5);
         assert_eq!(
             agent.offers_seen, 1,
             "{via:?}: nothing is sent when nothing is wanted"
@@ -85,10 +85,10 @@ fn c_138_description_changes_what_is_wanted() {
     let server = server::shared();
     for via in BOTH {
         let mut agent = Agent::introduced(&server, via);
-        let label = say::name();
+        let label = messages::name();
         let hash = server.assign_yaml(&label, "a: 1\n");
-        let reply = agent.tell(|message| {
-            message.agent_description = Some(say::description(&[("conf", &label)]));
+        let reply = agent.send_part(|message| {
+            message.agent_description = Some(messages::description(&[("conf", &label)]));
         });
         let offer = reply.remote_config.expect("the offer in the same reply");
         assert_eq!(offer.config_hash, hash, "{via:?}");
@@ -101,7 +101,7 @@ fn c_139_ignored_offer() {
         let mut agent = Agent::introduced(&server, via);
         server.assign_yaml(&agent.label, "a: 1\n");
         agent.offer();
-        agent.beats(30);
+        agent.send_heartbeats(30);
         for _ in 0..3 {
             agent.report(b"", Unset);
         }
@@ -130,22 +130,22 @@ fn c_140_foreign_hash() {
 fn c_141_offer_beside_the_flag() {
     let server = server::shared();
     for via in BOTH {
-        let label = say::name();
+        let label = messages::name();
         let hash = server.assign_yaml(&label, "a: 1\n");
-        let mut agent = Agent::known_as(&server, via, say::uid(), label.clone());
+        let mut agent = Agent::known_as(&server, via, messages::uid(), label.clone());
         agent.sequence = 17;
         // the report is incomplete: the agent announces health reports but has sent none
-        let reply = agent.tell(|message| {
-            message.agent_description = Some(say::description(&[("conf", &label)]));
+        let reply = agent.send_part(|message| {
+            message.agent_description = Some(messages::description(&[("conf", &label)]));
         });
-        assert!(say::asks_full_state(&reply), "{via:?}");
+        assert!(messages::requests_full_state(&reply), "{via:?}");
         assert_eq!(
             agent.offer().config_hash,
             hash,
             "the request for the full state does not delay the offer"
         );
         let full = agent.full();
-        let reply = agent.ask(&full);
+        let reply = agent.request(&full);
         assert_eq!((reply.flags, reply.error_response), (0, None));
     }
 }
@@ -159,26 +159,26 @@ fn c_142_who_may_assign() {
         ("GET", "/api/v1/configurations"),
     ] {
         assert_eq!(
-            server.ask_as_nobody(method, path).status,
+            server.request_anonymously(method, path).status,
             401,
             "{method} {path}"
         );
     }
     let broken =
         json!({"files": [{"name": "", "content_type": "text/yaml", "body": "a: [1\nb: 2\n"}]});
-    let (status, problem) = server.ask("POST", "/configurations/broken/versions", &broken);
+    let (status, problem) = server.request("POST", "/configurations/broken/versions", &broken);
     assert_eq!(status, 422, "{problem}");
     assert!(problem["errors"][0]["line"].is_u64(), "{problem}");
-    let (status, problem) = server.ask(
+    let (status, problem) = server.request(
         "POST",
         "/configurations/empty/versions",
         &json!({"files": []}),
     );
     assert_eq!(status, 422, "missing fields are an error: {problem}");
     let form = json!({"selector": "env in (", "configuration": null});
-    let (status, problem) = server.ask("PUT", "/groups/broken", &form);
+    let (status, problem) = server.request("PUT", "/groups/broken", &form);
     assert_eq!(status, 422, "{problem}");
     let form = json!({"selector": "*", "configuration": {"name": "nowhere"}});
-    let (status, problem) = server.ask("PUT", "/groups/broken", &form);
+    let (status, problem) = server.request("PUT", "/groups/broken", &form);
     assert!((400..500).contains(&status), "{problem}");
 }

@@ -4,8 +4,8 @@ use ampora_proto::wire::RemoteConfigStatuses::{Applied, Applying, Failed, Unset}
 use serde_json::json;
 
 use crate::agent::{Agent, BOTH, Via};
+use crate::messages;
 use crate::row::{Row, row};
-use crate::say;
 use crate::server::{self, Server};
 
 pub(crate) const ROWS: &[Row] = &[
@@ -100,19 +100,19 @@ fn offered(server: &Server, via: Via) -> (Agent<'_>, Vec<u8>) {
 
 /// Disconnects the agent, waits until its session has ended, and connects it again.
 fn left_and_back(server: &Server, agent: &mut Agent<'_>) {
-    agent.tell(say::goodbye);
+    agent.send_part(messages::goodbye);
     server.agent("no node owns the session", agent.uid, |agent| {
         agent["owner_node"].is_null()
     });
     agent.reconnect();
     let before = agent.offers_seen;
-    agent.beat();
+    agent.send_heartbeat();
     assert_eq!(agent.offers_seen, before, "{:?}: back", agent.via);
 }
 
 fn nothing_offered(agent: &mut Agent<'_>, beats: usize) {
     let before = agent.offers_seen;
-    agent.beats(beats);
+    agent.send_heartbeats(beats);
     assert_eq!(
         agent.offers_seen, before,
         "{:?}: nothing is offered",
@@ -218,10 +218,10 @@ fn c_122_equal_hash_whatever_the_status() {
         }
         // a collector that needs more time than the timeout of its supervisor
         let (mut agent, hash) = offered(&server, via);
-        agent.tell(|message| message.health = Some(say::health(false, "starting")));
+        agent.send_part(|message| message.health = Some(messages::health(false, "starting")));
         agent.report(&hash, Failed);
         nothing_offered(&mut agent, 3);
-        agent.tell(|message| message.health = Some(say::health(true, "StatusOK")));
+        agent.send_part(|message| message.health = Some(messages::health(true, "StatusOK")));
         assert_eq!(agent.offer().config_hash, hash, "{via:?}: it is healthy");
         agent.report(&hash, Applied);
         server.agent("it runs it", agent.uid, |agent| {
@@ -237,9 +237,9 @@ fn c_123_sent_once() {
         let mut agent = Agent::introduced(&server, via);
         server.assign_yaml(&agent.label, "a: 1\n");
         agent.apply_offer();
-        agent.beats(20);
+        agent.send_heartbeats(20);
         agent.reconnect();
-        agent.beats(3);
+        agent.send_heartbeats(3);
         assert_eq!(agent.offers_seen, 1, "{via:?}");
     }
 }
@@ -253,16 +253,16 @@ fn c_124_agent_that_never_reports() {
         agent.settled();
         server.assign_yaml(&agent.label, "a: 1\n");
         agent.offer();
-        agent.beats(10);
+        agent.send_heartbeats(10);
         // a supervisor that does not report the status sends UNSET in every full report
         let full = agent.full();
-        agent.ask(&full);
-        agent.beats(3);
+        agent.request(&full);
+        agent.send_heartbeats(3);
         server.agent("what was sent stands for it", agent.uid, |agent| {
             agent["config"]["drifted"] == false
         });
         agent.reconnect();
-        agent.beats(3);
+        agent.send_heartbeats(3);
         assert_eq!(agent.offers_seen, 1, "{via:?}");
         let hash = server.assign_yaml(&agent.label, "a: 2\n");
         agent.offers.clear();
@@ -273,14 +273,14 @@ fn c_124_agent_that_never_reports() {
 fn c_125_fresh_agent() {
     let server = server::shared();
     for via in BOTH {
-        let label = say::name();
+        let label = messages::name();
         let hash = server.assign_yaml(&label, "a: 1\n");
-        let mut agent = Agent::known_as(&server, via, say::uid(), label);
+        let mut agent = Agent::known_as(&server, via, messages::uid(), label);
         agent.hello();
         assert_eq!(agent.offer().config_hash, hash);
         agent.report(&hash, Applying);
         agent.report(&hash, Applied);
-        agent.beats(5);
+        agent.send_heartbeats(5);
         assert_eq!(agent.offers_seen, 1, "{via:?}");
     }
 }
@@ -308,7 +308,7 @@ fn c_127_at_once() {
         // one offer may be delayed because the machine pauses
         let is_prompt = (1..=3).any(|number| {
             let hash = server.assign_yaml(&agent.label, &format!("a: {number}\n"));
-            let since = crate::deadline::Since::now();
+            let since = crate::deadline::Stopwatch::now();
             assert_eq!(agent.offer().config_hash, hash);
             let took = since.elapsed();
             agent.report(&hash, Applied);
@@ -399,7 +399,7 @@ fn c_131_rollback() {
         let before = agent.offers_seen;
         for _ in 0..5 {
             agent.report(&first, Applied);
-            agent.beats(2);
+            agent.send_heartbeats(2);
         }
         assert_eq!(agent.offers_seen, before, "{via:?}: it failed here once");
         server.agent("why is not forgotten", agent.uid, |agent| {
@@ -408,15 +408,15 @@ fn c_131_rollback() {
         });
         // the server remembers the failure despite a new connection, a restart of the agent and a new session
         agent.reconnect();
-        agent.beats(3);
+        agent.send_heartbeats(3);
         agent.sequence = 0;
         let mut full = agent.full();
-        full.remote_config_status = Some(say::status(&first, Applied, ""));
-        agent.ask(&full);
-        agent.beats(3);
+        full.remote_config_status = Some(messages::status(&first, Applied, ""));
+        agent.request(&full);
+        agent.send_heartbeats(3);
         left_and_back(&server, &mut agent);
         agent.report(&first, Applied);
-        agent.beats(3);
+        agent.send_heartbeats(3);
         assert_eq!(agent.offers_seen, before, "{via:?}: after a while");
         let third = server.assign_yaml(&agent.label, "third: 3\n");
         agent.offers.clear();

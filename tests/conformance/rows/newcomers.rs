@@ -9,7 +9,7 @@ use serde_json::json;
 
 use crate::agent::{Agent, BOTH, Via};
 use crate::deadline::until_true;
-use crate::say;
+use crate::messages;
 use crate::server::Server;
 
 /// The tests by name.
@@ -63,11 +63,11 @@ fn new_agents_are_offered_what_their_own_group_runs() {
     let hash = everyone_and_prod(&server);
     let come = |via: Via| {
         for _ in 0..IN_TURN / BOTH.len() {
-            let mut agent = Agent::known_as(&server, via, say::uid(), "prod".to_owned());
+            let mut agent = Agent::known_as(&server, via, messages::uid(), "prod".to_owned());
             agent.hello();
             assert_eq!(agent.offer().config_hash, hash, "{via:?}: the first offer");
             agent.report(&hash, Applied);
-            agent.beats(2);
+            agent.send_heartbeats(2);
             assert_eq!(agent.offers_seen, 1, "{via:?}: there is no other");
         }
     };
@@ -87,21 +87,24 @@ fn an_agent_without_a_description_is_in_no_list() {
     let hash = everyone_and_prod(&server);
     for via in BOTH {
         let total = server.get("/agents")["total"].as_u64();
-        let mut agent = Agent::known_as(&server, via, say::uid(), "prod".to_owned());
+        let mut agent = Agent::known_as(&server, via, messages::uid(), "prod".to_owned());
         agent.sequence = 2;
-        assert!(say::asks_full_state(&agent.beat()), "{via:?}");
+        assert!(
+            messages::requests_full_state(&agent.send_heartbeat()),
+            "{via:?}"
+        );
         let gauge = "ampora_agents_undescribed";
         until_true("a line in the log", || {
-            agent.beat();
+            agent.send_heartbeat();
             server.metric(gauge) == 1.0 && server.log().contains(&agent.uid.to_string())
         });
         assert_eq!(agent.offers_seen, 0, "{via:?}: nothing is offered");
-        assert!(!server.knows(agent.uid), "{via:?}");
+        assert!(!server.has_agent(agent.uid), "{via:?}");
         assert_eq!(server.get("/agents")["total"].as_u64(), total, "{via:?}");
         assert_eq!(server.get("/groups/everyone")["matched"], 0, "{via:?}");
         assert_eq!(server.dispatch("restart", agent.uid).0, 404, "{via:?}");
         let form = json!({"action": {"restart": {}}, "target": {"selector": "*"}});
-        let (_, dispatch) = server.ask("POST", "/dispatches", &form);
+        let (_, dispatch) = server.request("POST", "/dispatches", &form);
         let restarted = dispatch["deliveries"].as_array().expect("a list").iter();
         let mut restarted = restarted.map(|delivery| &delivery["agent"]);
         assert!(restarted.all(|uid| *uid != agent.uid.to_string()));
@@ -109,7 +112,7 @@ fn an_agent_without_a_description_is_in_no_list() {
         assert_eq!(agent.offer().config_hash, hash, "{via:?}: its own group");
         agent.settled();
         until_true("no agent is left", || server.metric(gauge) == 0.0);
-        agent.tell(say::goodbye);
+        agent.send_part(messages::goodbye);
     }
 }
 
@@ -123,7 +126,7 @@ fn another_description_leads_to_the_other_group_alone() {
     agent.report(&other, Applied);
     agent.label = "prod".to_owned();
     agent.hello_with(|message| {
-        message.remote_config_status = Some(say::status(&other, Applied, ""));
+        message.remote_config_status = Some(messages::status(&other, Applied, ""));
     });
     assert_eq!(agent.offer().config_hash, prod);
     agent.report(&prod, Applied);
@@ -133,10 +136,10 @@ fn another_description_leads_to_the_other_group_alone() {
             "empty",
             &json!({"selector": "conf=none", "priority": priority}),
         );
-        agent.beat();
+        agent.send_heartbeat();
     }
     agent.settled();
-    agent.beats(2);
+    agent.send_heartbeats(2);
     assert_eq!(agent.offers_seen, 2, "nothing from the previous group");
 }
 
@@ -144,7 +147,7 @@ fn another_description_leads_to_the_other_group_alone() {
 fn the_first_of_two_that_start_alike_describes_itself_again() {
     let server = Server::start(&[]);
     let prod = everyone_and_prod(&server);
-    let mut first = Agent::known_as(&server, Via::WebSocket, say::uid(), "prod".to_owned());
+    let mut first = Agent::known_as(&server, Via::WebSocket, messages::uid(), "prod".to_owned());
     first.hello();
     assert_eq!(first.offer().config_hash, prod);
     first.settled();
@@ -155,8 +158,8 @@ fn the_first_of_two_that_start_alike_describes_itself_again() {
         first.sequence, clone.sequence,
         "both start with the same numbers"
     );
-    let reply = first.beat();
-    assert!(say::asks_full_state(&reply), "{reply:?}");
+    let reply = first.send_heartbeat();
+    assert!(messages::requests_full_state(&reply), "{reply:?}");
     assert_eq!(first.offers_seen, 1, "no configuration of its clone");
     first.hello();
     first.settled();

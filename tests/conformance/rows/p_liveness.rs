@@ -5,9 +5,9 @@ use std::time::Duration;
 use prost::Message;
 
 use crate::agent::{Agent, BOTH, Via};
-use crate::deadline::{Held, Since, until_true};
+use crate::deadline::{Latencies, Stopwatch, until_true};
+use crate::messages;
 use crate::row::{Row, open, row};
-use crate::say;
 use crate::server::{self, Server};
 use crate::support;
 use crate::ws::{PING, PONG};
@@ -74,7 +74,7 @@ pub(crate) const ROWS: &[Row] = &[
 ];
 
 fn c_205_silence_without_heartbeats() {
-    let server = server::brisk();
+    let server = server::with_short_timeouts();
     let mut agent = Agent::introduced(&server, Via::WebSocket);
     // six pings correspond to three silent windows, except for the pongs of the client library
     for _ in 0..6 {
@@ -101,7 +101,7 @@ fn c_211_heartbeat_is_answered() {
     let server = server::shared();
     for via in BOTH {
         let mut agent = Agent::introduced(&server, via);
-        for reply in agent.beats(10) {
+        for reply in agent.send_heartbeats(10) {
             assert_eq!(reply.instance_uid, agent.uid.as_bytes()[..]);
             assert_eq!((reply.error_response, reply.flags), (None, 0));
         }
@@ -113,12 +113,15 @@ fn c_212_gap_seen_on_a_heartbeat() {
     for via in BOTH {
         let mut agent = Agent::introduced(&server, via);
         agent.sequence += 1;
-        assert!(say::asks_full_state(&agent.beat()), "{via:?}");
+        assert!(
+            messages::requests_full_state(&agent.send_heartbeat()),
+            "{via:?}"
+        );
     }
 }
 
 fn c_213_half_open_connection() {
-    let server = server::brisk();
+    let server = server::with_short_timeouts();
     let mut agent = Agent::introduced(&server, Via::WebSocket);
     // the client reads but answers no pings: TCP works, but the agent does not
     until_true("the end", || agent.ws().frame().is_none());
@@ -128,11 +131,11 @@ fn c_213_half_open_connection() {
 }
 
 fn c_214_agent_that_stops_polling() {
-    let server = server::brisk();
+    let server = server::with_short_timeouts();
     let mut agent = Agent::introduced(&server, Via::Http);
     // if the machine pauses for a whole window, the check may be too late
     let is_seen = (0..3).any(|_| {
-        agent.beat();
+        agent.send_heartbeat();
         server.agent("heard", agent.uid, |agent| agent["state"] == "connected");
         let silent = server.agent("silence", agent.uid, |agent| agent["state"] != "connected");
         silent["state"] == "stale"
@@ -141,7 +144,7 @@ fn c_214_agent_that_stops_polling() {
     server.agent("disconnected", agent.uid, |agent| {
         agent["state"] == "disconnected"
     });
-    assert_eq!(agent.beat().error_response, None);
+    assert_eq!(agent.send_heartbeat().error_response, None);
     server.agent("back", agent.uid, |agent| agent["state"] == "connected");
 }
 
@@ -155,19 +158,19 @@ fn c_215_heartbeats_in_phase() {
             agent
         })
         .collect();
-    let mut held = Held::default();
+    let mut held = Latencies::default();
     for _ in 0..5 {
-        let since = Since::now();
+        let since = Stopwatch::now();
         for agent in &mut agents {
             let body = agent.message().encode_to_vec();
-            agent.ws().say(&body);
+            agent.ws().send_body(&body);
         }
         for agent in &mut agents {
             let reply = agent.ws().message();
             assert_eq!(reply.instance_uid, agent.uid.as_bytes()[..]);
             assert_eq!((reply.error_response, reply.flags), (None, 0));
         }
-        held.took(since.elapsed());
+        held.record(since.elapsed());
         held.up_for_less_than(Duration::from_secs(5));
     }
     let sessions = "ampora_opamp_active_sessions{transport=\"websocket\"}";

@@ -3,8 +3,8 @@
 use serde_json::Value;
 
 use crate::agent::{Agent, BOTH, Via};
+use crate::messages;
 use crate::row::{Row, row};
-use crate::say;
 use crate::server::{self, Server};
 
 pub(crate) const ROWS: &[Row] = &[
@@ -77,7 +77,7 @@ fn c_239_only_who_accepts() {
         assert_eq!(status, 409, "{problem}");
         assert!(
             agent
-                .beats(5)
+                .send_heartbeats(5)
                 .iter()
                 .all(|message| message.command.is_none())
         );
@@ -113,7 +113,7 @@ fn c_241_command_before_offer() {
     let hash = server.assign_yaml(&agent.label, "a: 1\n");
     agent.wanted(&hash);
     restart(&server, &agent);
-    let reply = agent.beat();
+    let reply = agent.send_heartbeat();
     assert!(
         reply.command.is_some() && reply.remote_config.is_none(),
         "{reply:?}"
@@ -128,13 +128,13 @@ fn c_242_at_most_once() {
         let mut agent = Agent::introduced(&server, via);
         restart(&server, &agent);
         command(&mut agent);
-        let mut later = agent.beats(3);
+        let mut later = agent.send_heartbeats(3);
         agent.reconnect();
-        later.extend(agent.beats(3));
+        later.extend(agent.send_heartbeats(3));
         agent.reconnect();
         agent.sequence = 0;
         later.push(agent.hello());
-        later.extend(agent.beats(3));
+        later.extend(agent.send_heartbeats(3));
         assert!(
             later.iter().all(|message| message.command.is_none()),
             "{via:?}"
@@ -148,9 +148,9 @@ fn c_242_at_most_once() {
     for (via, uid, sequence, label) in known {
         let mut agent = Agent::known_as(&server, via, uid, label);
         agent.sequence = sequence;
-        let mut later = agent.beats(2);
+        let mut later = agent.send_heartbeats(2);
         agent.settled();
-        later.extend(agent.beats(3));
+        later.extend(agent.send_heartbeats(3));
         assert!(
             later.iter().all(|message| message.command.is_none()),
             "{via:?}: after a crash"
@@ -165,9 +165,9 @@ fn c_243_result_is_observed() {
         let path = restart(&server, &agent);
         command(&mut agent);
         delivery(&server, &path, "sent");
-        agent.tell(|message| message.health = Some(say::health(false, "StatusStarting")));
+        agent.send_part(|message| message.health = Some(messages::health(false, "StatusStarting")));
         delivery(&server, &path, "sent");
-        agent.tell(|message| message.health = Some(say::health(true, "StatusOK")));
+        agent.send_part(|message| message.health = Some(messages::health(true, "StatusOK")));
         let ended = delivery(&server, &path, "succeeded");
         assert!(ended["finished_at"].is_string(), "{via:?}: {ended}");
 
@@ -185,7 +185,7 @@ fn c_244_capability_given_up() {
     let server = server::shared();
     for via in BOTH {
         let mut agent = Agent::introduced(&server, via);
-        agent.tell(say::goodbye);
+        agent.send_part(messages::goodbye);
         server.agent("goodbye", agent.uid, |agent| {
             agent["state"] == "disconnected"
         });
@@ -193,8 +193,8 @@ fn c_244_capability_given_up() {
         delivery(&server, &path, "queued");
         agent.reconnect();
         agent.capabilities &= !0x400;
-        let mut later = vec![agent.beat()];
-        later.extend(agent.beats(3));
+        let mut later = vec![agent.send_heartbeat()];
+        later.extend(agent.send_heartbeats(3));
         assert!(
             later.iter().all(|message| message.command.is_none()),
             "{via:?}"

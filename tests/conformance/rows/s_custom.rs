@@ -5,8 +5,8 @@ use base64::Engine;
 use serde_json::Value;
 
 use crate::agent::{Agent, BOTH, Via};
+use crate::messages;
 use crate::row::{Row, row};
-use crate::say;
 use crate::server::{self, Server};
 
 pub(crate) const ROWS: &[Row] = &[
@@ -76,7 +76,7 @@ const CAPABILITY: &str = "org.example.cap";
 
 /// Announces the custom capabilities of the agent.
 fn announce(agent: &mut Agent<'_>, names: &[&str]) {
-    agent.tell(|message| {
+    agent.send_part(|message| {
         message.custom_capabilities = Some(CustomCapabilities {
             capabilities: names.iter().map(|name| (*name).to_owned()).collect(),
         });
@@ -95,7 +95,7 @@ fn understanding(server: &Server, via: Via) -> Agent<'_> {
 
 /// Disconnects the agent and waits until the server reports it.
 fn leave(agent: &mut Agent<'_>) {
-    agent.tell(say::goodbye);
+    agent.send_part(messages::goodbye);
     agent.server.agent("goodbye", agent.uid, |agent| {
         agent["state"] == "disconnected"
     });
@@ -111,7 +111,7 @@ fn send(agent: &Agent<'_>, capability: &str, data: &[u8]) -> (u16, Value) {
         }},
         "target": {"agent": agent.uid.to_string()},
     });
-    agent.server.ask("POST", "/dispatches", &form)
+    agent.server.request("POST", "/dispatches", &form)
 }
 
 fn sent(agent: &Agent<'_>, data: &[u8]) -> String {
@@ -136,11 +136,11 @@ fn c_245_no_custom_capabilities() {
     let server = server::shared();
     for via in BOTH {
         let mut agent = Agent::new(&server, via);
-        let mut heard = vec![agent.hello()];
+        let mut received = vec![agent.hello()];
         announce(&mut agent, &[CAPABILITY]);
-        heard.extend(agent.beats(3));
-        let said = |message: &ServerToAgent| message.custom_capabilities.is_some();
-        assert!(!heard.iter().any(said), "{via:?}");
+        received.extend(agent.send_heartbeats(3));
+        let announces = |message: &ServerToAgent| message.custom_capabilities.is_some();
+        assert!(!received.iter().any(announces), "{via:?}");
     }
 }
 
@@ -153,8 +153,12 @@ fn c_246_silent_agents_have_none() {
             (status, &problem["code"]),
             (409, &"lacks_capability".into())
         );
-        let heard = agent.beats(3);
-        assert!(heard.iter().all(|message| message.custom_message.is_none()));
+        let received = agent.send_heartbeats(3);
+        assert!(
+            received
+                .iter()
+                .all(|message| message.custom_message.is_none())
+        );
     }
 }
 
@@ -193,11 +197,15 @@ fn c_249_only_what_is_understood() {
         leave(&mut agent);
         let path = sent(&agent, b"too late");
         agent.reconnect();
-        let mut heard = vec![agent.tell(|message| {
+        let mut received = vec![agent.send_part(|message| {
             message.custom_capabilities = Some(CustomCapabilities::default());
         })];
-        heard.extend(agent.beats(3));
-        assert!(heard.iter().all(|message| message.custom_message.is_none()));
+        received.extend(agent.send_heartbeats(3));
+        assert!(
+            received
+                .iter()
+                .all(|message| message.custom_message.is_none())
+        );
         delivery(&agent, &path, "failed");
         all_of_many_are_understood(&mut agent);
     }
@@ -206,7 +214,7 @@ fn c_249_only_what_is_understood() {
 /// The record contains only some of many capabilities, but the session knows all of them.
 fn all_of_many_are_understood(agent: &mut Agent<'_>) {
     let names: Vec<String> = (0..200).map(|n| format!("org.example.cap.{n}")).collect();
-    agent.tell(|message| {
+    agent.send_part(|message| {
         message.custom_capabilities = Some(CustomCapabilities {
             capabilities: names.clone(),
         });
@@ -221,7 +229,7 @@ fn all_of_many_are_understood(agent: &mut Agent<'_>) {
     let (status, dispatch) = send(agent, "org.example.cap.200", b"");
     assert_eq!(status, 202, "{dispatch}");
     let path = format!("/dispatches/{}", dispatch["id"].as_str().expect("an id"));
-    agent.beats(1);
+    agent.send_heartbeats(1);
     delivery(agent, &path, "failed");
 }
 
@@ -230,9 +238,9 @@ fn c_251_in_order_and_once() {
     for via in BOTH {
         let mut agent = understanding(&server, via);
         let paths: Vec<_> = (0..5_u8).map(|n| sent(&agent, &[n])).collect();
-        let heard: Vec<u8> = (0..5).map(|_| custom(&mut agent).data[0]).collect();
-        assert_eq!(heard, [0, 1, 2, 3, 4], "{via:?}");
-        let later = agent.beats(3);
+        let received: Vec<u8> = (0..5).map(|_| custom(&mut agent).data[0]).collect();
+        assert_eq!(received, [0, 1, 2, 3, 4], "{via:?}");
+        let later = agent.send_heartbeats(3);
         assert!(later.iter().all(|message| message.custom_message.is_none()));
         for path in paths {
             delivery(&agent, &path, "succeeded");
@@ -250,12 +258,12 @@ fn c_252_bounded_queue() {
         let paths: Vec<_> = (0..20_u8).map(|n| sent(&agent, &[n])).collect();
         agent.reconnect();
         // over HTTP, the first response contains the first message
-        let first = agent.beat().custom_message;
-        let mut heard: Vec<u8> = first.iter().map(|message| message.data[0]).collect();
-        while heard.len() < 20 {
-            heard.push(custom(&mut agent).data[0]);
+        let first = agent.send_heartbeat().custom_message;
+        let mut received: Vec<u8> = first.iter().map(|message| message.data[0]).collect();
+        while received.len() < 20 {
+            received.push(custom(&mut agent).data[0]);
         }
-        assert_eq!(heard, (0..20).collect::<Vec<u8>>(), "{via:?}");
+        assert_eq!(received, (0..20).collect::<Vec<u8>>(), "{via:?}");
         for path in paths {
             delivery(&agent, &path, "succeeded");
         }
@@ -284,18 +292,22 @@ fn c_254_lost_is_lost() {
     let server = server.killed_and_started();
     let mut agent = Agent::known_as(&server, Via::WebSocket, uid, label);
     agent.sequence = sequence;
-    let mut heard = agent.beats(2);
+    let mut received = agent.send_heartbeats(2);
     agent.settled();
-    heard.extend(agent.beats(3));
-    assert!(heard.iter().all(|message| message.custom_message.is_none()));
+    received.extend(agent.send_heartbeats(3));
+    assert!(
+        received
+            .iter()
+            .all(|message| message.custom_message.is_none())
+    );
 }
 
 fn c_250_unknown_custom_message() {
     let server = server::shared();
     for via in BOTH {
         let mut agent = Agent::introduced(&server, via);
-        let reply = agent.tell(|message| {
-            message.health = Some(say::health(false, "beside a custom message"));
+        let reply = agent.send_part(|message| {
+            message.health = Some(messages::health(false, "beside a custom message"));
             message.custom_capabilities = Some(CustomCapabilities {
                 capabilities: vec!["org.example.a".to_owned()],
             });

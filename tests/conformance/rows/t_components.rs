@@ -4,8 +4,8 @@ use ampora_proto::wire::{AgentToServer, AvailableComponents, ComponentDetails, S
 use prost::Message;
 
 use crate::agent::{Agent, BOTH};
+use crate::messages;
 use crate::row::{Row, row};
-use crate::say;
 use crate::server;
 
 pub(crate) const ROWS: &[Row] = &[
@@ -55,7 +55,7 @@ pub(crate) const ROWS: &[Row] = &[
 
 fn list(hash: &[u8], names: &[&str]) -> AvailableComponents {
     let leaf = ComponentDetails {
-        metadata: vec![say::text("code.namespace", "example.org/collector")],
+        metadata: vec![messages::text("code.namespace", "example.org/collector")],
         ..ComponentDetails::default()
     };
     AvailableComponents {
@@ -74,23 +74,28 @@ fn reporting(server: &server::Server, via: crate::agent::Via) -> Agent<'_> {
     agent
 }
 
-fn tell(agent: &mut Agent<'_>, components: AvailableComponents) -> ServerToAgent {
-    agent.tell(|message: &mut AgentToServer| message.available_components = Some(components))
+fn send_part(agent: &mut Agent<'_>, components: AvailableComponents) -> ServerToAgent {
+    agent.send_part(|message: &mut AgentToServer| message.available_components = Some(components))
 }
 
 fn c_255_unknown_hash_is_asked_for() {
     let server = server::shared();
     for via in BOTH {
         let mut agent = reporting(&server, via);
-        let reply = tell(&mut agent, list(&[1; 32], &[]));
-        assert!(say::asks_components(&reply), "{via:?}: {reply:?}");
-        let reply = tell(&mut agent, list(&[1; 32], &["receivers", "exporters"]));
-        assert!(!say::asks_components(&reply));
+        let reply = send_part(&mut agent, list(&[1; 32], &[]));
+        assert!(messages::requests_components(&reply), "{via:?}: {reply:?}");
+        let reply = send_part(&mut agent, list(&[1; 32], &["receivers", "exporters"]));
+        assert!(!messages::requests_components(&reply));
         let shown = server.below_agent("the list", agent.uid, "/components", |shown| {
             shown["components"]["receivers"].is_object()
         });
         assert_eq!(shown["hash"], hex::encode([1; 32]));
-        assert!(agent.beats(3).iter().all(|reply| reply.flags == 0));
+        assert!(
+            agent
+                .send_heartbeats(3)
+                .iter()
+                .all(|reply| reply.flags == 0)
+        );
     }
 }
 
@@ -98,13 +103,13 @@ fn c_256_only_who_reports() {
     let server = server::shared();
     for via in BOTH {
         let mut agent = Agent::introduced(&server, via);
-        let reply = tell(&mut agent, list(&[2; 32], &[]));
-        assert!(!say::asks_components(&reply), "{via:?}");
+        let reply = send_part(&mut agent, list(&[2; 32], &[]));
+        assert!(!messages::requests_components(&reply), "{via:?}");
         assert!(
             agent
-                .beats(3)
+                .send_heartbeats(3)
                 .iter()
-                .all(|reply| !say::asks_components(reply))
+                .all(|reply| !messages::requests_components(reply))
         );
     }
 }
@@ -113,21 +118,21 @@ fn c_257_known_hash() {
     let server = server::shared();
     for via in BOTH {
         let mut agent = reporting(&server, via);
-        tell(&mut agent, list(&[3; 32], &["receivers"]));
+        send_part(&mut agent, list(&[3; 32], &["receivers"]));
         server.below_agent("the list", agent.uid, "/components", |shown| {
             shown["components"]["receivers"].is_object()
         });
         assert!(
-            !say::asks_components(&tell(&mut agent, list(&[3; 32], &[]))),
+            !messages::requests_components(&send_part(&mut agent, list(&[3; 32], &[]))),
             "{via:?}"
         );
         agent.reconnect();
         assert!(
-            !say::asks_components(&tell(&mut agent, list(&[3; 32], &[]))),
+            !messages::requests_components(&send_part(&mut agent, list(&[3; 32], &[]))),
             "{via:?}: reconnected"
         );
         assert!(
-            say::asks_components(&tell(&mut agent, list(&[4; 32], &[]))),
+            messages::requests_components(&send_part(&mut agent, list(&[4; 32], &[]))),
             "{via:?}: news"
         );
     }
@@ -138,8 +143,11 @@ fn c_258_opaque_hash() {
     for via in BOTH {
         for hash in [&b"0123456789abcdef"[..], &[0xFF], &[7; 64]] {
             let mut agent = reporting(&server, via);
-            assert!(say::asks_components(&tell(&mut agent, list(hash, &[]))));
-            tell(&mut agent, list(hash, &["extensions"]));
+            assert!(messages::requests_components(&send_part(
+                &mut agent,
+                list(hash, &[])
+            )));
+            send_part(&mut agent, list(hash, &["extensions"]));
             server.below_agent("the hash", agent.uid, "/components", |shown| {
                 shown["hash"] == hex::encode(hash)
             });
@@ -151,15 +159,18 @@ fn c_259_hash_alone() {
     let server = server::shared();
     for via in BOTH {
         let mut agent = reporting(&server, via);
-        tell(&mut agent, list(&[5; 32], &["receivers"]));
-        tell(&mut agent, list(&[5; 32], &[]));
+        send_part(&mut agent, list(&[5; 32], &["receivers"]));
+        send_part(&mut agent, list(&[5; 32], &[]));
         let shown = server.below_agent("the list", agent.uid, "/components", |_| true);
         assert!(
             shown["components"]["receivers"].is_object(),
             "{via:?}: {shown}"
         );
-        assert!(say::asks_components(&tell(&mut agent, list(&[6; 32], &[]))));
-        tell(&mut agent, list(&[6; 32], &["connectors"]));
+        assert!(messages::requests_components(&send_part(
+            &mut agent,
+            list(&[6; 32], &[])
+        )));
+        send_part(&mut agent, list(&[6; 32], &["connectors"]));
         server.below_agent("the other list", agent.uid, "/components", |shown| {
             shown["components"]["connectors"].is_object()
                 && shown["components"]["receivers"].is_null()
@@ -184,14 +195,14 @@ fn c_261_nested_components() {
     };
     for via in BOTH {
         let mut agent = reporting(&server, via);
-        assert_eq!(tell(&mut agent, nested(30)).error_response, None);
+        assert_eq!(send_part(&mut agent, nested(30)).error_response, None);
         server.below_agent("the list", agent.uid, "/components", |shown| {
             shown["components"]["c"]["components"]["c"].is_object()
         });
         let mut message = agent.message();
         message.available_components = Some(nested(200));
-        assert!(say::is_bad_request(
-            &agent.ask_bytes(&message.encode_to_vec())
+        assert!(messages::is_bad_request(
+            &agent.request_bytes(&message.encode_to_vec())
         ));
     }
 }
@@ -204,15 +215,15 @@ fn c_260_full_state_with_the_list() {
     for via in BOTH {
         let mut agent = reporting(&server, via);
         agent.sequence += 1;
-        let reply = tell(&mut agent, list(&[6; 32], &[]));
+        let reply = send_part(&mut agent, list(&[6; 32], &[]));
         // the full state contains the list, so it is not requested separately
-        assert!(say::asks_full_state(&reply) && !say::asks_components(&reply));
+        assert!(messages::requests_full_state(&reply) && !messages::requests_components(&reply));
         let before = server.metric("ampora_opamp_full_state_bytes_total");
         let mut full = agent.full();
         full.available_components = Some(list(&[6; 32], &names));
         let size = full.encoded_len();
         assert!(size > 200_000, "{size} bytes");
-        let reply = agent.ask(&full);
+        let reply = agent.request(&full);
         assert_eq!((reply.error_response, reply.flags), (None, 0), "{via:?}");
         let measured = server.metric("ampora_opamp_full_state_bytes_total") - before;
         assert_eq!(measured, size as f64, "the size is counted");
@@ -220,6 +231,11 @@ fn c_260_full_state_with_the_list() {
             let shown = shown["components"].as_object();
             shown.is_some_and(|components| components.len() == COMPONENTS)
         });
-        assert!(agent.beats(3).iter().all(|reply| reply.flags == 0));
+        assert!(
+            agent
+                .send_heartbeats(3)
+                .iter()
+                .all(|reply| reply.flags == 0)
+        );
     }
 }

@@ -3,8 +3,8 @@
 use prost::Message;
 
 use crate::agent::{Agent, BOTH, Via};
+use crate::messages;
 use crate::row::{Row, row};
-use crate::say;
 use crate::server;
 use crate::ws::Ws;
 
@@ -83,11 +83,11 @@ fn state(server: &server::Server, uid: uuid::Uuid, state: &str) {
 
 /// Reports the full state of an agent over a connection that other agents may share. Its label is `conf`.
 fn introduce(ws: &mut Ws, uid: uuid::Uuid, label: &str) {
-    let mut message = say::bare(uid, 0);
+    let mut message = messages::bare(uid, 0);
     message.capabilities = 0x1003;
-    message.agent_description = Some(say::description(&[("conf", label)]));
+    message.agent_description = Some(messages::description(&[("conf", label)]));
     message.remote_config_status = Some(Default::default());
-    ws.say(&message.encode_to_vec());
+    ws.send_body(&message.encode_to_vec());
     let reply = ws.message();
     assert_eq!(reply.instance_uid, uid.as_bytes()[..]);
     assert_eq!(reply.error_response, None);
@@ -106,7 +106,7 @@ fn c_263_goodbye() {
     let server = server::shared();
     for via in BOTH {
         let mut agent = Agent::introduced(&server, via);
-        let reply = agent.tell(say::goodbye);
+        let reply = agent.send_part(messages::goodbye);
         assert_eq!(reply.error_response, None);
         // the connection is still open, so the disconnect message is decisive
         state(&server, agent.uid, "disconnected");
@@ -121,9 +121,9 @@ fn c_264_last_words() {
     let server = server::shared();
     for via in BOTH {
         let mut agent = Agent::introduced(&server, via);
-        agent.tell(|message| {
-            message.health = Some(say::health(false, "Supervisor is shutdown"));
-            say::goodbye(message);
+        agent.send_part(|message| {
+            message.health = Some(messages::health(false, "Supervisor is shutdown"));
+            messages::goodbye(message);
         });
         server.agent("the last words", agent.uid, |agent| {
             agent["state"] == "disconnected"
@@ -135,7 +135,7 @@ fn c_264_last_words() {
 fn c_265_lost_connection() {
     let server = server::shared();
     let mut ws = Ws::open(server.opamp, crate::server::Server::PATH);
-    let uids = [say::uid(), say::uid(), say::uid()];
+    let uids = [messages::uid(), messages::uid(), messages::uid()];
     for uid in uids {
         introduce(&mut ws, uid, "shared");
     }
@@ -153,7 +153,7 @@ fn c_266_late_end_of_old_connection() {
     let mut first = Agent::introduced(&server, Via::WebSocket);
     let mut second = Agent::known_as(&server, Via::WebSocket, first.uid, first.label.clone());
     second.sequence = first.sequence;
-    assert_eq!(second.beat().error_response, None);
+    assert_eq!(second.send_heartbeat().error_response, None);
     // the server may have closed the first connection already
     first.ws().try_send(0x88, &1000_u16.to_be_bytes());
     first.end();
@@ -165,16 +165,16 @@ fn c_266_late_end_of_old_connection() {
         "the second connection is served"
     );
     state(&server, second.uid, "connected");
-    assert_eq!(second.beat().flags, 0);
+    assert_eq!(second.send_heartbeat().flags, 0);
 }
 
 fn c_267_back_after_goodbye() {
     let server = server::shared();
     for via in BOTH {
         let mut agent = Agent::introduced(&server, via);
-        agent.tell(say::goodbye);
+        agent.send_part(messages::goodbye);
         state(&server, agent.uid, "disconnected");
-        let reply = agent.beat();
+        let reply = agent.send_heartbeat();
         assert_eq!((reply.error_response, reply.flags), (None, 0), "{via:?}");
         state(&server, agent.uid, "connected");
         let hash = server.assign_yaml(&agent.label, "a: 1\n");
@@ -197,7 +197,7 @@ fn c_272_half_open_reconnect() {
             second.sequence = 0;
             vec![second.hello()]
         } else {
-            vec![second.beat()]
+            vec![second.send_heartbeat()]
         };
         let hash = server.assign_yaml(&second.label, "a: 1\n");
         assert_eq!(
@@ -205,7 +205,7 @@ fn c_272_half_open_reconnect() {
             hash,
             "pushes use the new connection"
         );
-        replies.extend(second.beats(3));
+        replies.extend(second.send_heartbeats(3));
         for reply in replies {
             assert_eq!((reply.error_response, reply.flags), (None, 0));
             assert_eq!(reply.agent_identification, None, "the agent keeps its UID");
@@ -218,9 +218,9 @@ fn c_272_half_open_reconnect() {
 fn c_277_shared_socket() {
     let server = server::shared();
     let mut ws = Ws::open(server.opamp, crate::server::Server::PATH);
-    let label = say::name();
-    let own = say::name();
-    let uids: Vec<_> = (0..100).map(|_| say::uid()).collect();
+    let label = messages::name();
+    let own = messages::name();
+    let uids: Vec<_> = (0..100).map(|_| messages::uid()).collect();
     for (at, uid) in uids.iter().enumerate() {
         introduce(&mut ws, *uid, if at == 42 { &own } else { &label });
     }
@@ -249,24 +249,24 @@ fn c_277_shared_socket() {
 fn c_278_numbers_on_a_shared_socket() {
     let server = server::shared();
     let mut ws = Ws::open(server.opamp, crate::server::Server::PATH);
-    let uids = [say::uid(), say::uid(), say::uid()];
+    let uids = [messages::uid(), messages::uid(), messages::uid()];
     for uid in uids {
         introduce(&mut ws, uid, "shared");
     }
-    let mut ask = |uid: uuid::Uuid, number| {
-        ws.say(&say::bare(uid, number).encode_to_vec());
+    let mut request = |uid: uuid::Uuid, number| {
+        ws.send_body(&messages::bare(uid, number).encode_to_vec());
         let reply = ws.message();
         assert_eq!(reply.instance_uid, uid.as_bytes()[..]);
-        say::asks_full_state(&reply)
+        messages::requests_full_state(&reply)
     };
     for number in 1..=10 {
         for uid in uids {
-            assert!(!ask(uid, number));
+            assert!(!request(uid, number));
         }
     }
-    assert!(ask(uids[1], 20), "a gap in the numbers of one agent");
+    assert!(request(uids[1], 20), "a gap in the numbers of one agent");
     assert!(
-        !ask(uids[0], 11) && !ask(uids[2], 11),
+        !request(uids[0], 11) && !request(uids[2], 11),
         "is no gap in the numbers of the others"
     );
 }
@@ -274,17 +274,17 @@ fn c_278_numbers_on_a_shared_socket() {
 fn c_279_goodbye_on_a_shared_socket() {
     let server = server::shared();
     let mut ws = Ws::open(server.opamp, crate::server::Server::PATH);
-    let uids = [say::uid(), say::uid(), say::uid()];
+    let uids = [messages::uid(), messages::uid(), messages::uid()];
     for uid in uids {
         introduce(&mut ws, uid, "shared");
     }
-    let mut message = say::bare(uids[1], 1);
-    say::goodbye(&mut message);
-    ws.say(&message.encode_to_vec());
+    let mut message = messages::bare(uids[1], 1);
+    messages::goodbye(&mut message);
+    ws.send_body(&message.encode_to_vec());
     ws.message();
     state(&server, uids[1], "disconnected");
     for uid in [uids[0], uids[2]] {
-        ws.say(&say::bare(uid, 1).encode_to_vec());
+        ws.send_body(&messages::bare(uid, 1).encode_to_vec());
         assert_eq!(ws.message().instance_uid, uid.as_bytes()[..]);
         state(&server, uid, "connected");
     }
@@ -296,7 +296,7 @@ fn c_280_moving_between_transports() {
         let first = Agent::introduced(&server, from);
         let mut second = Agent::known_as(&server, to, first.uid, first.label.clone());
         second.sequence = first.sequence;
-        let reply = second.beat();
+        let reply = second.send_heartbeat();
         assert_eq!(
             (reply.error_response, reply.agent_identification),
             (None, None)

@@ -5,8 +5,8 @@ use uuid::Uuid;
 
 use crate::agent::{Agent, BOTH, Via};
 use crate::deadline::until_true;
+use crate::messages;
 use crate::row::{Row, open, row};
-use crate::say;
 use crate::server;
 
 pub(crate) const ROWS: &[Row] = &[
@@ -39,11 +39,11 @@ pub(crate) const ROWS: &[Row] = &[
 /// Reports the full state of an agent on this host.
 fn report(agent: &mut Agent<'_>, host: &str) -> ServerToAgent {
     let mut message = agent.full();
-    message.agent_description = Some(say::description(&[
+    message.agent_description = Some(messages::description(&[
         ("host.name", host),
         ("conf", &agent.label),
     ]));
-    let reply = agent.ask(&message);
+    let reply = agent.request(&message);
     assert_eq!(reply.error_response, None);
     reply
 }
@@ -97,7 +97,7 @@ fn five_clones_are_told_apart(server: &server::Server, via: Via) {
     }
     until_true("each clone has a uid of its own", || {
         for (clone, host) in &mut clones {
-            let reply = clone.beat();
+            let reply = clone.send_heartbeat();
             clone.uid = given(&reply).unwrap_or(clone.uid);
             if reply.flags != 0 {
                 clone.uid = given(&report(clone, host)).unwrap_or(clone.uid);
@@ -140,7 +140,12 @@ fn c_274_newcomer_gets_a_uid() {
             agent.reconnect();
             agent.sequence = 0;
             assert_eq!(given(&agent.hello()), None, "{via:?}: a reconnect");
-            assert!(agent.beats(2).iter().all(|reply| given(reply).is_none()));
+            assert!(
+                agent
+                    .send_heartbeats(2)
+                    .iter()
+                    .all(|reply| given(reply).is_none())
+            );
         }
     }
 }
@@ -164,8 +169,8 @@ fn c_276_duplicates_over_http() {
         report(&mut first, "first");
         // neither agent is asked for its full state at every poll
         for _ in 0..5 {
-            assert_eq!(first.beat().flags, 0, "{one:?}, {other:?}");
-            assert_eq!(second.beat().flags, 0, "{one:?}, {other:?}");
+            assert_eq!(first.send_heartbeat().flags, 0, "{one:?}, {other:?}");
+            assert_eq!(second.send_heartbeat().flags, 0, "{one:?}, {other:?}");
         }
     }
 }

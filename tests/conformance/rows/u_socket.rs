@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use crate::agent::{Agent, Via};
-use crate::deadline::Since;
+use crate::deadline::Stopwatch;
 use crate::http::Http;
+use crate::messages;
 use crate::row::{Row, row};
-use crate::say;
 use crate::server::{self, Server};
 use crate::ws::{CLOSE, End, UPGRADE, Ws};
 
@@ -78,7 +78,7 @@ fn c_269_close_is_answered() {
 /// Sends a Close frame, checks the response, and returns how long it took.
 fn closes_well(server: &Server, payload: &[u8]) -> Duration {
     let mut agent = Agent::introduced(server, Via::WebSocket);
-    let since = Since::now();
+    let since = Stopwatch::now();
     agent.ws().send(CLOSE, payload);
     let End::Close(code) = agent.end() else {
         panic!("a Close frame")
@@ -99,10 +99,13 @@ fn c_270_orderly_stop() {
         .map(|_| Ws::open(server.opamp, Server::PATH))
         .collect();
     for ws in &mut sockets {
-        ws.say(&prost::Message::encode_to_vec(&say::bare(say::uid(), 0)));
+        ws.send_body(&prost::Message::encode_to_vec(&messages::bare(
+            messages::uid(),
+            0,
+        )));
         ws.message();
     }
-    let since = Since::now();
+    let since = Stopwatch::now();
     server.terminate();
     for ws in &mut sockets {
         assert_eq!(ws.end(), End::Close(1001));
@@ -126,7 +129,7 @@ fn c_271_refused_before_the_upgrade() {
     }
     for agent in &mut held {
         assert_eq!(
-            agent.beat().error_response,
+            agent.send_heartbeat().error_response,
             None,
             "connected agents stay connected"
         );

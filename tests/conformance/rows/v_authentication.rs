@@ -9,8 +9,8 @@ use serde_json::{Value, json};
 use crate::agent::{Agent, BOTH, PROTOBUF, Via};
 use crate::deadline::until_true;
 use crate::http::{self, Http, Response};
+use crate::messages;
 use crate::row::{Row, row};
-use crate::say;
 use crate::server::{self, Server};
 use crate::ws::{End, UPGRADE, Ws};
 
@@ -69,7 +69,7 @@ fn upgrade(server: &Server, headers: &[(&str, &str)]) -> Response {
 
 /// Returns the response to a poll of a new agent.
 fn poll(server: &Server, headers: &[(&str, &str)]) -> Response {
-    let body = say::bare(say::uid(), 0).encode_to_vec();
+    let body = messages::bare(messages::uid(), 0).encode_to_vec();
     let headers = [&[PROTOBUF], headers].concat();
     http::once(server.opamp, "POST", Server::PATH, &headers, &body)
 }
@@ -82,8 +82,8 @@ fn c_282_before_the_upgrade() {
     assert_eq!(poll(&server, &[]).status, 401);
     assert!(server.rejected("auth") >= before + 2.0, "each is counted");
     for via in BOTH {
-        let mut agent = Agent::with_token(&server, via, say::uid(), &token);
-        assert_eq!(say::error(&agent.hello()), None);
+        let mut agent = Agent::with_token(&server, via, messages::uid(), &token);
+        assert_eq!(messages::error(&agent.hello()), None);
         agent.settled();
     }
     // without authentication, any header is accepted
@@ -124,7 +124,7 @@ fn c_284_challenge() {
 /// Adds a label of an operator, because an agent without one would be removed together with its token.
 fn keep(server: &Server, agent: &Agent<'_>) {
     let path = format!("/agents/{}/labels", agent.uid);
-    let (status, answer) = server.ask("PUT", &path, &json!({"team": "core"}));
+    let (status, answer) = server.request("PUT", &path, &json!({"team": "core"}));
     assert_eq!(status, 200, "{answer}");
 }
 
@@ -132,8 +132,8 @@ fn c_285_polls() {
     let server = server::guarded();
     let (id, token) = server.enrollment_token(&json!({}));
     let (_, next) = server.enrollment_token(&json!({}));
-    let mut agent = Agent::with_token(&server, Via::Http, say::uid(), &token);
-    assert_eq!(say::error(&agent.hello()), None);
+    let mut agent = Agent::with_token(&server, Via::Http, messages::uid(), &token);
+    assert_eq!(messages::error(&agent.hello()), None);
     agent.settled();
     keep(&server, &agent);
     let status = |agent: &mut Agent<'_>, token: Option<&str>| {
@@ -156,20 +156,20 @@ fn c_285_polls() {
     // the token changes between polls, so revoking the old one does not affect the agent
     agent.token = Some(next);
     agent.reconnect();
-    assert_eq!(say::error(&agent.hello()), None);
-    assert_eq!(say::error(&agent.beat()), None);
+    assert_eq!(messages::error(&agent.hello()), None);
+    assert_eq!(messages::error(&agent.send_heartbeat()), None);
 }
 
 fn c_286_live_socket() {
     let server = server::guarded();
     let (id, token) = server.enrollment_token(&json!({}));
     let (_, other) = server.enrollment_token(&json!({}));
-    let mut bystander = Agent::with_token(&server, Via::WebSocket, say::uid(), &other);
-    let mut agent = Agent::with_token(&server, Via::WebSocket, say::uid(), &token);
+    let mut bystander = Agent::with_token(&server, Via::WebSocket, messages::uid(), &other);
+    let mut agent = Agent::with_token(&server, Via::WebSocket, messages::uid(), &token);
     // an agent that has sent nothing yet is disconnected as well
-    let mut silent = Agent::with_token(&server, Via::WebSocket, say::uid(), &token);
+    let mut silent = Agent::with_token(&server, Via::WebSocket, messages::uid(), &token);
     for agent in [&mut bystander, &mut agent] {
-        assert_eq!(say::error(&agent.hello()), None);
+        assert_eq!(messages::error(&agent.hello()), None);
         agent.settled();
     }
     keep(&server, &agent);
@@ -182,7 +182,7 @@ fn c_286_live_socket() {
     let credentials = bearer(&token);
     let headers = [("Authorization", credentials.as_str())];
     assert_eq!(upgrade(&server, &headers).status, 401);
-    assert_eq!(say::error(&bystander.beat()), None);
+    assert_eq!(messages::error(&bystander.send_heartbeat()), None);
 }
 
 fn c_287_bound_to_the_agent() {
@@ -195,15 +195,17 @@ fn c_287_bound_to_the_agent() {
         (Via::Http, Via::WebSocket),
         (Via::Http, Via::Http),
     ] {
-        let mut agent = Agent::with_token(&server, mine, say::uid(), &token);
-        assert_eq!(say::error(&agent.hello()), None);
+        let mut agent = Agent::with_token(&server, mine, messages::uid(), &token);
+        assert_eq!(messages::error(&agent.hello()), None);
         agent.settled();
         let hash = server.assign_yaml(&agent.label, "secret: 1\n");
         let mut thief = Agent::with_token(&server, theirs, agent.uid, &foreign);
         let refused = thief.hello();
-        assert!(say::is_bad_request(&refused), "{refused:?}");
+        assert!(messages::is_bad_request(&refused), "{refused:?}");
         assert_eq!(refused.remote_config, None);
-        assert!(say::is_bad_request(&thief.tell(say::goodbye)));
+        assert!(messages::is_bad_request(
+            &thief.send_part(messages::goodbye)
+        ));
         // the message is ignored completely
         assert_eq!(agent.offer().config_hash, hash);
         let shown = server.get(&format!("/agents/{}", agent.uid));
@@ -229,7 +231,7 @@ fn c_288_no_secret_leaves() {
     let server = Server::start(&["opamp.auth=token", "log.level=trace"]);
     let mut secrets = vec![server.admin_token().to_owned()];
     let operator = json!({"name": "conformance", "role": "viewer"});
-    let (status, made) = server.ask("POST", "/tokens", &operator);
+    let (status, made) = server.request("POST", "/tokens", &operator);
     assert_eq!(status, 201, "{made}");
     secrets.push(made["token"].as_str().expect("a token").to_owned());
     let (id, token) = server.enrollment_token(&json!({"uses": 1}));
@@ -310,8 +312,8 @@ fn c_289_any_case() {
 fn c_290_slower() {
     let server = Server::start(&["opamp.auth=token"]);
     let (_, token) = server.enrollment_token(&json!({}));
-    let mut agent = Agent::with_token(&server, Via::WebSocket, say::uid(), &token);
-    assert_eq!(say::error(&agent.hello()), None);
+    let mut agent = Agent::with_token(&server, Via::WebSocket, messages::uid(), &token);
+    assert_eq!(messages::error(&agent.hello()), None);
     let wait = |answer: Response| match answer.status {
         401 => None,
         429 => answer
@@ -319,14 +321,14 @@ fn c_290_slower() {
             .map(|text| text.parse::<u64>().expect("seconds")),
         other => panic!("{other}"),
     };
-    for ask in [upgrade, poll] {
-        let waits = (0..200).find_map(|_| wait(ask(&server, &[])));
+    for request in [upgrade, poll] {
+        let waits = (0..200).find_map(|_| wait(request(&server, &[])));
         assert!(waits.expect("there is never a delay") >= 1);
     }
     // a client with a valid token is not delayed
-    assert_eq!(say::error(&agent.beat()), None);
+    assert_eq!(messages::error(&agent.send_heartbeat()), None);
     agent.reconnect();
-    assert_eq!(say::error(&agent.beat()), None);
-    let (status, _) = server.ask("GET", "/agents", &Value::Null);
+    assert_eq!(messages::error(&agent.send_heartbeat()), None);
+    let (status, _) = server.request("GET", "/agents", &Value::Null);
     assert_eq!(status, 200);
 }

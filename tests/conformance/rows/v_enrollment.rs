@@ -6,11 +6,11 @@ use uuid::Uuid;
 
 use crate::agent::{Agent, BOTH, Via};
 use crate::deadline::until_true;
-use crate::say;
+use crate::messages;
 use crate::server::{self, Server};
 
 fn served(reply: &ServerToAgent) -> bool {
-    say::error(reply).is_none()
+    messages::error(reply).is_none()
 }
 
 fn used(server: &Server, id: &str) -> Value {
@@ -23,7 +23,7 @@ fn used(server: &Server, id: &str) -> Value {
 pub(crate) fn uses_of_a_token_count_distinct_agents() {
     let server = server::guarded();
     let (id, token) = server.enrollment_token(&json!({"uses": 2}));
-    let uids = [say::uid(), say::uid()];
+    let uids = [messages::uid(), messages::uid()];
     for (uid, via) in uids.into_iter().zip(BOTH) {
         for _ in 0..2 {
             let mut agent = Agent::with_token(&server, via, uid, &token);
@@ -32,14 +32,14 @@ pub(crate) fn uses_of_a_token_count_distinct_agents() {
     }
     assert_eq!(used(&server, &id), 2);
     for via in BOTH {
-        let mut late = Agent::with_token(&server, via, say::uid(), &token);
+        let mut late = Agent::with_token(&server, via, messages::uid(), &token);
         for _ in 0..3 {
             assert!(
-                say::is_bad_request(&late.hello()),
+                messages::is_bad_request(&late.hello()),
                 "the connection stays open"
             );
         }
-        assert!(!server.knows(late.uid));
+        assert!(!server.has_agent(late.uid));
     }
     let mut known = Agent::with_token(&server, Via::WebSocket, uids[1], &token);
     assert!(served(&known.hello()));
@@ -49,7 +49,7 @@ pub(crate) fn uses_of_a_token_count_distinct_agents() {
 pub(crate) fn an_expired_token_stops_new_agents_alone() {
     let server = server::guarded();
     let (id, token) = server.enrollment_token(&json!({"ttl_seconds": 1}));
-    let mut agent = Agent::with_token(&server, Via::WebSocket, say::uid(), &token);
+    let mut agent = Agent::with_token(&server, Via::WebSocket, messages::uid(), &token);
     assert!(served(&agent.hello()));
     agent.settled();
     until_true("the token has expired", || {
@@ -58,23 +58,29 @@ pub(crate) fn an_expired_token_stops_new_agents_alone() {
         items.any(|item| item["id"] == id.as_str() && item["state"] == "expired")
     });
     for via in BOTH {
-        let mut late = Agent::with_token(&server, via, say::uid(), &token);
-        assert!(say::is_bad_request(&late.hello()));
-        assert!(say::is_bad_request(&late.beat()));
+        let mut late = Agent::with_token(&server, via, messages::uid(), &token);
+        assert!(messages::is_bad_request(&late.hello()));
+        assert!(messages::is_bad_request(&late.send_heartbeat()));
     }
-    assert!(served(&agent.beat()), "an enrolled agent stays connected");
+    assert!(
+        served(&agent.send_heartbeat()),
+        "an enrolled agent stays connected"
+    );
     agent.reconnect();
-    assert!(served(&agent.beat()), "an enrolled agent can reconnect");
+    assert!(
+        served(&agent.send_heartbeat()),
+        "an enrolled agent can reconnect"
+    );
 }
 
 pub(crate) fn labels_of_a_token_hide_what_agents_claim() {
     let server = server::guarded();
-    let site = say::name();
+    let site = messages::name();
     let labels = json!({"conf": site, "tier": "edge"});
     let (_, token) = server.enrollment_token(&json!({"labels": labels}));
     let hash = server.assign_yaml(&site, "a: 1\n");
     for via in BOTH {
-        let mut agent = Agent::with_token(&server, via, say::uid(), &token);
+        let mut agent = Agent::with_token(&server, via, messages::uid(), &token);
         agent.label = "claimed".to_owned();
         assert!(served(&agent.hello()));
         let shown = server.agent("the labels", agent.uid, |agent| {
@@ -91,12 +97,12 @@ pub(crate) fn labels_of_a_token_hide_what_agents_claim() {
             ),
             (json!({}), labels.clone()),
         ] {
-            let (status, shown) = server.ask("PUT", &path, &given);
+            let (status, shown) = server.request("PUT", &path, &given);
             assert_eq!((status, &shown["server_labels"]), (200, &kept), "{given}");
             assert_eq!(shown["token_labels"], labels);
             assert_eq!(shown["group"], site.as_str());
         }
-        let (status, _) = server.ask("PUT", &path, &json!({"conf": "other"}));
+        let (status, _) = server.request("PUT", &path, &json!({"conf": "other"}));
         assert_eq!(status, 422);
     }
 }
@@ -105,7 +111,7 @@ pub(crate) fn places_survive_a_kill() {
     let server = Server::start(&["opamp.auth=token"]);
     let (id, token) = server.enrollment_token(&json!({"uses": 1}));
     let (other_id, other) = server.enrollment_token(&json!({}));
-    let uid = say::uid();
+    let uid = messages::uid();
     let mut agent = Agent::with_token(&server, Via::WebSocket, uid, &token);
     assert!(served(&agent.hello()));
     agent.settled();
@@ -114,12 +120,12 @@ pub(crate) fn places_survive_a_kill() {
     let mut again = Agent::with_token(&server, Via::WebSocket, uid, &token);
     assert!(served(&again.hello()));
     let mut foreign = Agent::with_token(&server, Via::WebSocket, uid, &other);
-    assert!(say::is_bad_request(&foreign.hello()));
+    assert!(messages::is_bad_request(&foreign.hello()));
     server.revoke_enrollment(&other_id);
     let server = server.stopped_and_started();
-    let mut late = Agent::with_token(&server, Via::Http, say::uid(), &token);
-    assert!(say::is_bad_request(&late.hello()));
-    let (status, _) = server.ask(
+    let mut late = Agent::with_token(&server, Via::Http, messages::uid(), &token);
+    assert!(messages::is_bad_request(&late.hello()));
+    let (status, _) = server.request(
         "DELETE",
         &format!("/enrollment-tokens/{other_id}"),
         &Value::Null,
@@ -132,7 +138,7 @@ pub(crate) fn a_uid_that_was_asked_for_costs_one_use() {
     let server = server::guarded();
     for via in BOTH {
         let (id, token) = server.enrollment_token(&json!({"uses": 1}));
-        let mut agent = Agent::with_token(&server, via, say::uid(), &token);
+        let mut agent = Agent::with_token(&server, via, messages::uid(), &token);
         let reply = agent.hello_with(|message| message.flags = 0x1);
         let given = reply.agent_identification.expect("a uid");
         agent.uid = Uuid::from_slice(&given.new_instance_uid).expect("a uid");
@@ -148,7 +154,7 @@ pub(crate) fn a_uid_that_was_given_out_is_bound_too() {
     let (_, token) = server.enrollment_token(&json!({}));
     let (_, foreign) = server.enrollment_token(&json!({}));
     for via in BOTH {
-        let old = say::uid();
+        let old = messages::uid();
         let mut agent = Agent::with_token(&server, via, old, &token);
         let reply = agent.hello_with(|message| message.flags = 0x1);
         let given = reply.agent_identification.expect("a uid");
@@ -159,10 +165,10 @@ pub(crate) fn a_uid_that_was_given_out_is_bound_too() {
         let mut thief = Agent::with_token(&server, via, old, &foreign);
         let mut asks = thief.full();
         asks.flags = 0x1;
-        assert!(say::is_bad_request(&thief.ask(&asks)));
+        assert!(messages::is_bad_request(&thief.request(&asks)));
         let shown = server.get(&format!("/agents/{}", agent.uid));
         assert_eq!(shown["labels"]["conf"], agent.label.as_str());
-        assert!(served(&agent.beat()));
+        assert!(served(&agent.send_heartbeat()));
         agent.settled();
         let after = server.get(&format!("/agents/{}", agent.uid));
         assert_eq!(

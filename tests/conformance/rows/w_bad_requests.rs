@@ -5,10 +5,10 @@ use std::time::Duration;
 use prost::Message;
 
 use crate::agent::{Agent, BOTH, PROTOBUF, Via, read};
-use crate::deadline::{Held, Since, pause};
+use crate::deadline::{Latencies, Stopwatch, pause};
 use crate::http;
+use crate::messages;
 use crate::row::{Row, row};
-use crate::say;
 use crate::server::{self, Server};
 use crate::ws::{BINARY, Ws};
 
@@ -71,8 +71,8 @@ pub(crate) const ROWS: &[Row] = &[
 
 /// Returns bodies that are malformed in different ways.
 fn malformed() -> Vec<Vec<u8>> {
-    let uid = say::uid();
-    let start = say::field(1, uid.as_bytes());
+    let uid = messages::uid();
+    let start = messages::field(1, uid.as_bytes());
     let mut bodies = vec![
         vec![0xFF; 40],
         b"GET / HTTP/1.1\r\n\r\n".to_vec(),
@@ -99,12 +99,15 @@ fn c_291_malformed_message() {
         let mut agent = Agent::introduced(&server, via);
         let bodies = malformed();
         for body in &bodies {
-            let reply = agent.ask_bytes(body);
-            assert!(say::is_bad_request(&reply), "{via:?}: {body:?}: {reply:?}");
+            let reply = agent.request_bytes(body);
+            assert!(
+                messages::is_bad_request(&reply),
+                "{via:?}: {body:?}: {reply:?}"
+            );
         }
         assert!(server.rejected("malformed") >= before + bodies.len() as f64);
         assert_eq!(
-            agent.beat().error_response,
+            agent.send_heartbeat().error_response,
             None,
             "the connection can still be used"
         );
@@ -117,12 +120,12 @@ fn c_292_text_explains() {
         let mut agent = Agent::new(&server, via);
         let text = |body: &[u8], agent: &mut Agent<'_>| {
             agent
-                .ask_bytes(body)
+                .request_bytes(body)
                 .error_response
                 .expect("an error")
                 .error_message
         };
-        let wrong_uid = text(&say::field(1, b"short"), &mut agent);
+        let wrong_uid = text(&messages::field(1, b"short"), &mut agent);
         assert!(wrong_uid.contains("instance_uid"), "{wrong_uid}");
         let wrong_bytes = text(&[0xFF; 9], &mut agent);
         assert_ne!(wrong_uid, wrong_bytes);
@@ -134,7 +137,7 @@ fn c_293_error_in_a_200() {
     let server = server::shared();
     for body in malformed() {
         let response = http::once(server.opamp, "POST", Server::PATH, &[PROTOBUF], &body);
-        assert!(say::is_bad_request(&read(&response)));
+        assert!(messages::is_bad_request(&read(&response)));
         assert_eq!(
             response.header("content-type"),
             Some("application/x-protobuf")
@@ -146,13 +149,13 @@ fn c_294_uid_where_it_could_be_read() {
     let server = server::shared();
     for via in BOTH {
         let mut agent = Agent::new(&server, via);
-        let body = [say::field(1, agent.uid.as_bytes()), vec![0x1A, 0x7F]].concat();
+        let body = [messages::field(1, agent.uid.as_bytes()), vec![0x1A, 0x7F]].concat();
         assert_eq!(
-            agent.ask_bytes(&body).instance_uid,
+            agent.request_bytes(&body).instance_uid,
             agent.uid.as_bytes()[..]
         );
         assert!(
-            agent.ask_bytes(&[0xFF; 8]).instance_uid.is_empty(),
+            agent.request_bytes(&[0xFF; 8]).instance_uid.is_empty(),
             "{via:?}"
         );
     }
@@ -164,7 +167,7 @@ fn c_295_every_copy_is_answered() {
         let mut agent = Agent::introduced(&server, via);
         let message = agent.message();
         for _ in 0..3 {
-            let reply = agent.ask(&message);
+            let reply = agent.request(&message);
             assert_eq!(reply.instance_uid, agent.uid.as_bytes()[..]);
             assert_eq!(reply.error_response, None, "{via:?}");
         }
@@ -179,13 +182,13 @@ fn c_296_copies_have_no_effect() {
         let hash = server.assign_yaml(&agent.label, "a: 1\n");
         assert_eq!(agent.offer().config_hash, hash);
         let mut message = agent.message();
-        message.health = Some(say::health(false, "once"));
-        assert_eq!(agent.ask(&message).flags, 0);
+        message.health = Some(messages::health(false, "once"));
+        assert_eq!(agent.request(&message).flags, 0);
         let shown = server.agent("the report", agent.uid, |agent| {
             agent["health"]["status"] == "once"
         });
         for _ in 0..3 {
-            let reply = agent.ask(&message);
+            let reply = agent.request(&message);
             assert_eq!(
                 (reply.flags, reply.remote_config),
                 (0, None),
@@ -195,7 +198,11 @@ fn c_296_copies_have_no_effect() {
         let after = server.agent("the agent", agent.uid, |_| true);
         assert_eq!(shown["health"], after["health"]);
         assert_eq!(shown["last_change"], after["last_change"], "{via:?}");
-        assert_eq!(agent.beat().flags, 0, "the next message is accepted");
+        assert_eq!(
+            agent.send_heartbeat().flags,
+            0,
+            "the next message is accepted"
+        );
     }
 }
 
@@ -203,7 +210,7 @@ fn c_297_newest_is_enough() {
     let server = server::shared();
     for via in BOTH {
         let mut agent = Agent::introduced(&server, via);
-        agent.tell(say::goodbye);
+        agent.send_part(messages::goodbye);
         server.agent("goodbye", agent.uid, |agent| {
             agent["state"] == "disconnected"
         });
@@ -212,10 +219,10 @@ fn c_297_newest_is_enough() {
             last = server.assign_yaml(&agent.label, &format!("change: {change}\n"));
         }
         agent.reconnect();
-        let mut messages = vec![agent.beat()];
+        let mut messages = vec![agent.send_heartbeat()];
         messages.extend(agent.drain());
         agent.offers.clear();
-        messages.extend(agent.beats(5));
+        messages.extend(agent.send_heartbeats(5));
         assert_eq!(agent.offers_seen, 1, "{via:?}");
         let mut offers = messages
             .iter()
@@ -230,26 +237,26 @@ fn c_298_flood_of_malformed_input() {
     std::thread::scope(|scope| {
         let flood = scope.spawn(|| {
             let mut ws = Ws::open(server.opamp, Server::PATH);
-            let since = Since::now();
+            let since = Stopwatch::now();
             let mut sent = 0;
             while since.elapsed().as_secs() < 6 && ws.try_send(0x80 | BINARY, &[0xFF; 100]) {
                 assert!(
-                    say::is_bad_request(&ws.message()),
+                    messages::is_bad_request(&ws.message()),
                     "each message is answered"
                 );
                 sent += 1;
             }
             sent
         });
-        let mut held = Held::default();
+        let mut held = Latencies::default();
         while !flood.is_finished() {
-            let since = Since::now();
-            assert_eq!(bystander.beat().error_response, None);
-            held.took(since.elapsed());
+            let since = Stopwatch::now();
+            assert_eq!(bystander.send_heartbeat().error_response, None);
+            held.record(since.elapsed());
             held.up_for_less_than(Duration::from_secs(2));
             pause();
         }
-        held.went_on();
+        held.assert_progress();
         let sent = flood.join().expect("a flood");
         assert!((10..100).contains(&sent), "{sent} answers in 6 s");
     });
@@ -258,22 +265,22 @@ fn c_298_flood_of_malformed_input() {
 fn c_299_others_on_the_socket() {
     let server = server::shared();
     let mut ws = Ws::open(server.opamp, Server::PATH);
-    let (good, bad) = (say::uid(), say::uid());
+    let (good, bad) = (messages::uid(), messages::uid());
     for number in 0..5 {
-        ws.say(&[say::field(1, bad.as_bytes()), vec![0x1A, 0x7F]].concat());
+        ws.send_body(&[messages::field(1, bad.as_bytes()), vec![0x1A, 0x7F]].concat());
         let reply = ws.message();
-        assert!(say::is_bad_request(&reply));
+        assert!(messages::is_bad_request(&reply));
         assert_eq!(
             reply.instance_uid,
             bad.as_bytes()[..],
             "the offer reaches the right agent"
         );
-        let mut message = say::bare(good, number);
-        message.agent_description = (number == 0).then(|| say::description(&[]));
-        ws.say(&message.encode_to_vec());
+        let mut message = messages::bare(good, number);
+        message.agent_description = (number == 0).then(|| messages::description(&[]));
+        ws.send_body(&message.encode_to_vec());
         let reply = ws.message();
         assert_eq!(reply.instance_uid, good.as_bytes()[..]);
         assert_eq!((reply.error_response, reply.flags), (None, 0));
     }
-    assert!(!server.knows(bad));
+    assert!(!server.has_agent(bad));
 }

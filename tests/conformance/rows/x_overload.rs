@@ -9,8 +9,8 @@ use serde_json::json;
 use crate::agent::{Agent, BOTH, PROTOBUF, Via};
 use crate::deadline::until;
 use crate::http::{self, Response};
+use crate::messages;
 use crate::row::{Row, open, row};
-use crate::say;
 use crate::server::{self, Server};
 use crate::ws::UPGRADE;
 
@@ -74,12 +74,12 @@ pub(crate) const ROWS: &[Row] = &[
 /// The first batch has ten agents. It doubles once they have confirmed the configuration.
 fn c_311_slow_start() {
     let server = server::shared();
-    let label = say::name();
+    let label = messages::name();
     let mut agents: Vec<_> = (0..25)
-        .map(|_| Agent::known_as(&server, Via::WebSocket, say::uid(), label.clone()))
+        .map(|_| Agent::known_as(&server, Via::WebSocket, messages::uid(), label.clone()))
         .collect();
     for agent in &mut agents {
-        assert_eq!(say::error(&agent.hello()), None);
+        assert_eq!(messages::error(&agent.hello()), None);
         agent.settled();
         // an agent without a configuration receives the first version immediately
         agent.report(&[7; 32], RemoteConfigStatuses::Applied);
@@ -109,7 +109,7 @@ fn c_311_slow_start() {
             (offered.len() == window).then_some(())
         });
         for (number, agent) in agents.iter_mut().enumerate() {
-            let replies = agent.beats(2);
+            let replies = agent.send_heartbeats(2);
             let more = replies.iter().any(|reply| reply.remote_config.is_some());
             assert!(!more, "agent {number} beyond a batch of {window}");
         }
@@ -125,12 +125,12 @@ fn c_300_unavailable() {
     for via in BOTH {
         let reply = Agent::new(&server, via).hello();
         assert_eq!(
-            say::error(&reply),
+            messages::error(&reply),
             Some(ServerErrorResponseType::Unavailable),
             "{via:?}"
         );
     }
-    assert_eq!(first.beat().error_response, None);
+    assert_eq!(first.send_heartbeat().error_response, None);
 }
 
 fn c_301_retry_in_nanoseconds() {
@@ -144,7 +144,7 @@ fn c_301_retry_in_nanoseconds() {
         };
         assert!(retry.retry_after_nanoseconds >= 30_000_000_000, "{retry:?}");
         let error = agent
-            .ask_bytes(&[0xFF; 9])
+            .request_bytes(&[0xFF; 9])
             .error_response
             .expect("an error");
         assert_eq!(error.details, None);
@@ -158,7 +158,7 @@ fn full(settings: &[&str], look: impl Fn(Response)) {
     let mut holder = Agent::introduced(&server, Via::WebSocket);
     for _ in 0..30 {
         look(http::once(server.opamp, "GET", Server::PATH, &UPGRADE, b""));
-        let body = prost::Message::encode_to_vec(&say::bare(say::uid(), 0));
+        let body = prost::Message::encode_to_vec(&messages::bare(messages::uid(), 0));
         look(http::once(
             server.opamp,
             "POST",
@@ -167,7 +167,7 @@ fn full(settings: &[&str], look: impl Fn(Response)) {
             &body,
         ));
     }
-    assert_eq!(holder.beat().error_response, None);
+    assert_eq!(holder.send_heartbeat().error_response, None);
 }
 
 fn c_302_status_503() {
@@ -210,7 +210,7 @@ fn c_309_established_ones_stay() {
         let refused = http::once(server.opamp, "GET", Server::PATH, &UPGRADE, b"");
         assert_eq!(refused.status, 503);
         for agent in &mut held {
-            assert_eq!(agent.beat().error_response, None);
+            assert_eq!(agent.send_heartbeat().error_response, None);
         }
     }
     assert_eq!(server::shared().rejected("nothing of the kind"), 0.0);

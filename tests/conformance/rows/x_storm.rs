@@ -5,10 +5,10 @@ use std::time::Duration;
 use prost::Message;
 
 use crate::agent::{Agent, PROTOBUF, Via};
-use crate::deadline::{Held, Since, pause, until_true};
+use crate::deadline::{Latencies, Stopwatch, pause, until_true};
 use crate::http;
+use crate::messages;
 use crate::row::{Row, row};
-use crate::say;
 use crate::server::Server;
 use crate::ws::{UPGRADE, Ws};
 
@@ -62,7 +62,7 @@ fn c_306_throttled_agents_are_not_missed() {
     let headers = [PROTOBUF, ("OpAMP-Instance-UID", uid.as_str())];
     let (since, wait) = loop {
         // measure from before the response, because the server counts from a later moment
-        let since = Since::now();
+        let since = Stopwatch::now();
         let refused = http::once(server.opamp, "POST", Server::PATH, &headers, &body);
         assert_eq!(refused.status, 503);
         let wait = refused.header("retry-after").expect("when to come back");
@@ -86,7 +86,7 @@ fn c_306_throttled_agents_are_not_missed() {
 
 fn c_308_storm_of_connections() {
     const STORM: usize = 600;
-    const HELD_UP: Duration = Duration::from_secs(5);
+    const DELAY_MAX: Duration = Duration::from_secs(5);
     let server = Server::start(&["opamp.accept_rate_per_second=30"]);
     let mut accepted: Vec<_> = (0..10)
         .map(|_| Agent::introduced(&server, Via::WebSocket))
@@ -96,36 +96,36 @@ fn c_308_storm_of_connections() {
         let stormers: Vec<_> = (0..6)
             .map(|_| {
                 scope.spawn(|| {
-                    let (mut refused, mut held) = (0, Held::default());
+                    let (mut refused, mut held) = (0, Latencies::default());
                     for _ in 0..STORM / 6 {
-                        let since = Since::now();
-                        let answer = http::once(server.opamp, "GET", Server::PATH, &UPGRADE, b"");
-                        held.took(since.elapsed());
-                        if answer.status == 503 {
-                            let wait = answer.header("retry-after").expect("when to come back");
+                        let since = Stopwatch::now();
+                        let response = http::once(server.opamp, "GET", Server::PATH, &UPGRADE, b"");
+                        held.record(since.elapsed());
+                        if response.status == 503 {
+                            let wait = response.header("retry-after").expect("when to come back");
                             assert!(wait.parse::<u64>().expect("seconds") >= 1);
                             refused += 1;
                         }
                     }
-                    held.up_for_less_than(HELD_UP);
+                    held.up_for_less_than(DELAY_MAX);
                     refused
                 })
             })
             .collect();
-        let mut held = Held::default();
+        let mut held = Latencies::default();
         while stormers.iter().any(|stormer| !stormer.is_finished()) {
             for agent in &mut accepted {
-                let since = Since::now();
+                let since = Stopwatch::now();
                 assert_eq!(
-                    agent.beat().error_response,
+                    agent.send_heartbeat().error_response,
                     None,
                     "connected agents are served"
                 );
-                held.took(since.elapsed());
-                held.up_for_less_than(HELD_UP);
+                held.record(since.elapsed());
+                held.up_for_less_than(DELAY_MAX);
             }
         }
-        held.went_on();
+        held.assert_progress();
         let ends = stormers.into_iter().map(|stormer| stormer.join());
         ends.map(|end| end.expect("a storm")).sum()
     });
@@ -134,21 +134,21 @@ fn c_308_storm_of_connections() {
 }
 
 /// Agents that continue normally, although the server knows less than they do.
-struct Returned<'a> {
+struct ReturningAgents<'a> {
     agents: Vec<Agent<'a>>,
     /// Size of one full state in bytes.
     size: usize,
 }
 
-impl<'a> Returned<'a> {
+impl<'a> ReturningAgents<'a> {
     /// Creates agents that the server does not know.
-    fn unknown(server: &'a Server, count: usize, size: usize) -> Returned<'a> {
+    fn unknown(server: &'a Server, count: usize, size: usize) -> ReturningAgents<'a> {
         let agents = (0..count).map(|_| {
             let mut agent = Agent::new(server, Via::WebSocket);
             agent.sequence = 57;
             agent
         });
-        Returned {
+        ReturningAgents {
             agents: agents.collect(),
             size,
         }
@@ -157,23 +157,23 @@ impl<'a> Returned<'a> {
     /// Sends heartbeats until every agent was asked for its full state and has sent it. The rates must never exceed
     /// the limits.
     fn heal(mut self, agents_per_second: usize, bytes_per_second: usize) {
-        let since = Since::now();
+        let since = Stopwatch::now();
         let (mut asked, mut bytes) = (0, 0);
         until_true("every agent was asked", || {
             let mut waiting = Vec::new();
             for mut agent in self.agents.drain(..) {
-                let reply = agent.beat();
+                let reply = agent.send_heartbeat();
                 assert_eq!(reply.error_response, None);
-                if !say::asks_full_state(&reply) {
+                if !messages::requests_full_state(&reply) {
                     waiting.push(agent);
                     continue;
                 }
                 asked += 1;
                 let mut full = agent.full();
-                full.effective_config = Some(say::effective(&[("", &vec![b'#'; self.size])]));
+                full.effective_config = Some(messages::effective(&[("", &vec![b'#'; self.size])]));
                 bytes += full.encoded_len();
                 // an agent is only asked once, and its report is sufficient
-                assert_eq!(agent.ask(&full).flags & 1, 0);
+                assert_eq!(agent.request(&full).flags & 1, 0);
                 let seconds = since.elapsed().as_secs_f64() + 1.0;
                 let most = seconds * agents_per_second as f64 + 1.0;
                 assert!(f64::from(asked) <= most, "{asked} in {seconds} s");
@@ -197,12 +197,12 @@ fn c_310_full_states_within_their_budget() {
     let start = |settings: [String; 2]| Server::start(&settings.each_ref().map(String::as_str));
     // many small reports, to a server that has lost everything
     let server = start(settings(3, 64 << 20));
-    Returned::unknown(&server, 30, 100).heal(3, 64 << 20);
+    ReturningAgents::unknown(&server, 30, 100).heal(3, 64 << 20);
     assert_eq!(server.metric("ampora_opamp_full_states_asked_total"), 30.0);
     assert!(server.metric("ampora_opamp_full_states_deferred_total") > 0.0);
     // large reports, so that the limit in bytes applies; the first ones are larger than expected
     let server = start(settings(1_000, 256 << 10));
-    Returned::unknown(&server, 24, 100_000).heal(1_000, 256 << 10);
+    ReturningAgents::unknown(&server, 24, 100_000).heal(1_000, 256 << 10);
     // the last reply that was read may belong to an earlier message of an agent that was asked in the meantime
     until_true("every full state was counted", || {
         server.metric("ampora_opamp_full_state_bytes_total") > 2_400_000.0
@@ -213,7 +213,7 @@ fn c_310_full_states_within_their_budget() {
         .map(|_| {
             let mut agent = Agent::new(&server, Via::WebSocket);
             assert_eq!(agent.hello().error_response, None);
-            agent.beat();
+            agent.send_heartbeat();
             // the connection must stay open until the server is killed
             (agent.uid, agent.label, agent.sequence, agent.link)
         })
@@ -229,7 +229,7 @@ fn c_310_full_states_within_their_budget() {
         agent.sequence = sequence;
         agent
     });
-    Returned {
+    ReturningAgents {
         agents: agents.collect(),
         size: 100,
     }
@@ -266,6 +266,6 @@ fn c_312_queue_to_a_slow_client() {
         offered.push(agent.offer().config_hash.to_vec());
     }
     assert!(offered.len() < CHANGES, "{} offers", offered.len());
-    let more = agent.beats(3);
+    let more = agent.send_heartbeats(3);
     assert!(more.iter().all(|reply| reply.remote_config.is_none()));
 }

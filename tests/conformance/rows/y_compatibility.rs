@@ -5,8 +5,8 @@ use bytes::Bytes;
 use prost::Message;
 
 use crate::agent::{Agent, BOTH};
+use crate::messages;
 use crate::row::{Row, elsewhere, row};
-use crate::say;
 use crate::server;
 
 pub(crate) const ROWS: &[Row] = &[
@@ -72,11 +72,11 @@ fn unknown() -> Vec<u8> {
         bytes.extend_from_slice(&[0xFF, 0xFF, 0x03]);
         key(number, 1, &mut bytes);
         bytes.extend_from_slice(&[7; 8]);
-        bytes.extend(say::field(number, b"anything"));
+        bytes.extend(messages::field(number, b"anything"));
         key(number, 5, &mut bytes);
         bytes.extend_from_slice(&[7; 4]);
         key(number, 3, &mut bytes);
-        bytes.extend(say::field(1, b"inside"));
+        bytes.extend(messages::field(1, b"inside"));
         key(number, 4, &mut bytes);
     }
     bytes
@@ -89,20 +89,29 @@ fn c_313_unknown_fields() {
         // in the message, in a part, and in a part of a part
         let mut body = agent.message().encode_to_vec();
         body.extend(unknown());
-        let description = say::description(&[("conf", &agent.label)]);
-        body.extend(say::field(
+        let description = messages::description(&[("conf", &agent.label)]);
+        body.extend(messages::field(
             3,
             &[description.encode_to_vec(), unknown()].concat(),
         ));
-        let leaf = [say::health(true, "StatusOK").encode_to_vec(), unknown()].concat();
-        let entry = [say::field(1, b"leaf"), say::field(2, &leaf), unknown()].concat();
-        let tree = [
-            say::health(false, "odd").encode_to_vec(),
-            say::field(6, &entry),
+        let leaf = [
+            messages::health(true, "StatusOK").encode_to_vec(),
+            unknown(),
         ]
         .concat();
-        body.extend(say::field(5, &tree));
-        let reply = agent.ask_bytes(&body);
+        let entry = [
+            messages::field(1, b"leaf"),
+            messages::field(2, &leaf),
+            unknown(),
+        ]
+        .concat();
+        let tree = [
+            messages::health(false, "odd").encode_to_vec(),
+            messages::field(6, &entry),
+        ]
+        .concat();
+        body.extend(messages::field(5, &tree));
+        let reply = agent.request_bytes(&body);
         assert_eq!(reply.error_response, None, "{via:?}");
         agent.settled();
         server.below_agent("the tree", agent.uid, "/health", |tree| {
@@ -115,7 +124,7 @@ fn c_314_unknown_enums() {
     let server = server::shared();
     for via in BOTH {
         let mut agent = Agent::introduced(&server, via);
-        let reply = agent.tell(|message: &mut AgentToServer| {
+        let reply = agent.send_part(|message: &mut AgentToServer| {
             message.remote_config_status = Some(RemoteConfigStatus {
                 status: 77,
                 last_remote_config_hash: Bytes::from_static(&[4; 32]),
@@ -129,7 +138,7 @@ fn c_314_unknown_enums() {
                 packages: [("p".to_owned(), package)].into(),
                 ..Default::default()
             });
-            message.health = Some(say::health(false, "with unknown numbers"));
+            message.health = Some(messages::health(false, "with unknown numbers"));
         });
         assert_eq!(reply.error_response, None, "{via:?}");
         let shown = server.agent("the report", agent.uid, |agent| {
@@ -150,8 +159,8 @@ fn c_315_nothing_private() {
         agent.offer();
         server.dispatch("restart", agent.uid);
         agent.next_that("the command", |message| message.command.is_some());
-        agent.tell(|message| message.flags = 1);
-        agent.ask_bytes(&[0xFF; 9]);
+        agent.send_part(|message| message.flags = 1);
+        agent.request_bytes(&[0xFF; 9]);
     }
     assert!(crate::watch::messages() > 10);
 }
@@ -160,16 +169,16 @@ fn c_316_order_and_repetition() {
     let server = server::shared();
     for via in BOTH {
         let mut agent = Agent::new(&server, via);
-        let first = say::description(&[("conf", &agent.label)]);
-        let second = say::description(&[("second", "half")]);
+        let first = messages::description(&[("conf", &agent.label)]);
+        let second = messages::description(&[("second", "half")]);
         let number = agent.message();
-        let mut body = say::field(5, &say::health(true, "first of all").encode_to_vec());
-        body.extend(say::field(3, &second.encode_to_vec()));
+        let mut body = messages::field(5, &messages::health(true, "first of all").encode_to_vec());
+        body.extend(messages::field(3, &second.encode_to_vec()));
         body.extend_from_slice(&[0x10, 9]);
         body.extend(number.encode_to_vec());
         body.extend_from_slice(&[0x10, 0]);
-        body.extend(say::field(3, &first.encode_to_vec()));
-        let reply = agent.ask_bytes(&body);
+        body.extend(messages::field(3, &first.encode_to_vec()));
+        let reply = agent.request_bytes(&body);
         assert_eq!(
             (reply.error_response, reply.instance_uid),
             (None, agent.uid.as_bytes().to_vec().into())
@@ -188,7 +197,7 @@ fn c_317_old_clients() {
         let mut agent = Agent::new(&server, via);
         agent.capabilities = 0x1807;
         let full = agent.full();
-        let reply = agent.ask(&full);
+        let reply = agent.request(&full);
         assert_eq!((reply.error_response, reply.flags), (None, 0), "{via:?}");
         agent.settled();
         let hash = server.assign_yaml(&agent.label, "a: 1\n");
@@ -202,8 +211,8 @@ fn c_318_new_clients() {
         let mut agent = Agent::introduced(&server, via);
         // capability bits of an experimental protocol, and a role for each file
         agent.capabilities |= 0x3_0000;
-        let reply = agent.tell(|message| {
-            let mut config = say::effective(&[("main", b"a: 1\n")]);
+        let reply = agent.send_part(|message| {
+            let mut config = messages::effective(&[("main", b"a: 1\n")]);
             let files = &mut config.config_map.get_or_insert_default().config_map;
             files
                 .values_mut()
@@ -223,7 +232,7 @@ fn c_319_no_fields_in_development() {
         let mut agent = Agent::introduced(&server, via);
         server.assign_yaml(&agent.label, "a: 1\n");
         agent.apply_offer();
-        for message in agent.beats(10) {
+        for message in agent.send_heartbeats(10) {
             assert_eq!(
                 (message.custom_capabilities, message.custom_message),
                 (None, None)

@@ -7,8 +7,8 @@ use serde_json::json;
 
 use crate::agent::{Agent, BOTH};
 use crate::http;
+use crate::messages;
 use crate::row::{Row, open, row};
-use crate::say;
 use crate::server::{self, Server};
 
 pub(crate) const ROWS: &[Row] = &[
@@ -56,8 +56,8 @@ fn c_321_refusal_is_shown() {
         let mut agent = Agent::introduced(&server, via);
         let hash = server.assign_yaml(&agent.label, "a: 1\n");
         agent.offer();
-        agent.tell(|message| {
-            message.remote_config_status = Some(say::status(
+        agent.send_part(|message| {
+            message.remote_config_status = Some(messages::status(
                 &hash,
                 RemoteConfigStatuses::Failed,
                 "refused by <policy> & \"rule 7\"",
@@ -76,13 +76,13 @@ fn c_324_inbound_data_is_escaped_and_capped() {
     let script = "<script>alert(1)</script>";
     let mut connected = Vec::new();
     for via in BOTH {
-        let mut agent = Agent::with_token(&server, via, say::uid(), &token);
+        let mut agent = Agent::with_token(&server, via, messages::uid(), &token);
         let long = "x".repeat(100_000);
         let reply = agent.hello_with(|message| {
             let labels = [("conf", script), ("long", &long)];
-            message.agent_description = Some(say::description(&labels));
+            message.agent_description = Some(messages::description(&labels));
         });
-        assert_eq!(say::error(&reply), None);
+        assert_eq!(messages::error(&reply), None);
         // the value is data in a JSON document, and browsers do not interpret it as HTML
         server.agent("the label", agent.uid, |agent| {
             agent["labels"]["conf"] == script && agent["labels"]["long"].is_null()
@@ -90,14 +90,14 @@ fn c_324_inbound_data_is_escaped_and_capped() {
         let bearer = format!("Bearer {}", server.admin_token());
         let headers = [("Authorization", bearer.as_str()), ("Connection", "close")];
         let path = format!("/api/v1/agents/{}", agent.uid);
-        let answer = http::once(server.admin, "GET", &path, &headers, b"");
-        assert_eq!(answer.header("content-type"), Some("application/json"));
-        assert_eq!(answer.header("x-content-type-options"), Some("nosniff"));
+        let response = http::once(server.admin, "GET", &path, &headers, b"");
+        assert_eq!(response.header("content-type"), Some("application/json"));
+        assert_eq!(response.header("x-content-type-options"), Some("nosniff"));
         connected.push(agent);
     }
     let before = server.rejected("overload");
     for via in BOTH {
-        let mut one_more = Agent::with_token(&server, via, say::uid(), &token);
+        let mut one_more = Agent::with_token(&server, via, messages::uid(), &token);
         let refused = one_more.hello();
         let error = refused.error_response.expect("a refusal");
         assert_eq!(error.r#type(), Unavailable);
@@ -105,7 +105,7 @@ fn c_324_inbound_data_is_escaped_and_capped() {
             panic!("the response has no retry time: {error:?}");
         };
         assert!(retry.retry_after_nanoseconds >= 30_000_000_000);
-        assert!(!server.knows(one_more.uid));
+        assert!(!server.has_agent(one_more.uid));
     }
     assert!(
         server.rejected("overload") >= before + 2.0,

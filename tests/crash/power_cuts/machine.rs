@@ -39,11 +39,11 @@ impl Machine {
             .stdout(Stdio::piped())
             .spawn()
             .expect("unshare runs");
-        let mut said = [0; 8];
+        let mut printed = [0; 8];
         let out = holder.stdout.as_mut().expect("piped");
-        let mounted = out.read_exact(&mut said);
+        let mounted = out.read_exact(&mut printed);
         assert!(
-            mounted.is_ok() && said == *b"mounted\n",
+            mounted.is_ok() && printed == *b"mounted\n",
             "{disk} could not be mounted: this test requires root and loop devices"
         );
         Self {

@@ -74,7 +74,7 @@ async fn twenty_power_cuts_lose_nothing() {
         for client in &mut clients {
             client.retry(&api).await;
             if cut > 1 {
-                verify(&api, &client.told, cut - 1).await;
+                verify(&api, &client.results, cut - 1).await;
             }
         }
         let lasts = Duration::from_millis(dice.random_range(20..2_000));
@@ -84,23 +84,23 @@ async fn twenty_power_cuts_lose_nothing() {
     }
     let mut process = machine.start();
     let api = process.ready_in(&machine.data()).await;
-    let mut told = (0, 0);
+    let mut results = (0, 0);
     for client in &mut clients {
         client.retry(&api).await;
-        verify(&api, &client.told, 0).await;
-        told.0 += client.told.versions.len();
-        told.1 += client.told.dispatches.len();
+        verify(&api, &client.results, 0).await;
+        results.0 += client.results.versions.len();
+        results.1 += client.results.dispatches.len();
     }
     assert_eq!(
         count_dispatches(&api).await,
-        told.1,
+        results.1,
         "one dispatch for each key"
     );
     println!(
         "{CUTS} power cuts, {} versions and {} dispatches acknowledged, {:?}",
-        told.0,
-        told.1,
+        results.0,
+        results.1,
         began.elapsed()
     );
-    assert!(told.0 > 2 * CUTS, "the load was too low");
+    assert!(results.0 > 2 * CUTS, "the load was too low");
 }

@@ -54,11 +54,11 @@ fn understood(incoming: &Incoming) {
     let once_more = decode_http(again.clone()).expect("a decoded message can be encoded");
     assert_eq!(once_more.message.encode_to_vec(), again);
     assert_eq!(once_more.requests_uid(), incoming.requests_uid());
-    said(message, incoming);
+    process_parts(message, incoming);
 }
 
 /// Runs the functions of the node that process the parts of a message.
-fn said(message: &wire::AgentToServer, incoming: &Incoming) {
+fn process_parts(message: &wire::AgentToServer, incoming: &Incoming) {
     names(message.capabilities);
     if let Some(description) = &message.agent_description {
         let attributes = merged(description);

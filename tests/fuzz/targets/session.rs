@@ -144,15 +144,15 @@ impl Run {
 
     fn step(&mut self, input: &mut Input<'_>) {
         match input.byte() % 21 {
-            0 => self.hears(input.piece().to_vec(), None),
+            0 => self.receive_bytes(input.piece().to_vec(), None),
             1..=4 => {
                 let message = self.message(input);
-                self.hears(message, None);
+                self.receive_bytes(message, None);
             }
-            5 => self.hears(self.last.clone(), None),
+            5 => self.receive_bytes(self.last.clone(), None),
             6 => {
                 let message = self.message(input);
-                self.hears(message, Some(NEW_UID));
+                self.receive_bytes(message, Some(NEW_UID));
             }
             7 => {
                 self.session.connection_lost(self.connection);
@@ -211,10 +211,10 @@ impl Run {
             data: Bytes::copy_from_slice(data),
             ..Default::default()
         };
-        let room = self.session.can_queue_message();
+        let can_queue = self.session.can_queue_message();
         let taken = self.session.custom_message(token, message);
         let announced = self.announced.iter().any(|name| name == CUSTOM);
-        assert_eq!(taken.is_ok(), room && announced, "{taken:?}");
+        assert_eq!(taken.is_ok(), can_queue && announced, "{taken:?}");
         self.open.extend(taken.map(|()| token));
     }
 
@@ -258,7 +258,7 @@ impl Run {
         message.encode_to_vec()
     }
 
-    fn hears(&mut self, bytes: Vec<u8>, new_uid: Option<InstanceUid>) {
+    fn receive_bytes(&mut self, bytes: Vec<u8>, new_uid: Option<InstanceUid>) {
         let Ok(incoming) = decode_http(Bytes::from(bytes.clone())) else {
             return;
         };
@@ -293,7 +293,7 @@ impl Run {
         }
         self.replied(&handled, &uid, new_uid);
         self.leaves(&handled.reply);
-        self.told(handled.events);
+        self.check_events(handled.events);
     }
 
     fn replied(&self, handled: &MessageOutcome, uid: &Bytes, new_uid: Option<InstanceUid>) {
@@ -378,10 +378,10 @@ impl Run {
     fn passes(&mut self, ms: u64) {
         self.now_ms += ms;
         let events = self.session.handle_timeout(self.now_ms);
-        self.told(events);
+        self.check_events(events);
     }
 
-    fn told(&mut self, events: Vec<SessionEvent>) {
+    fn check_events(&mut self, events: Vec<SessionEvent>) {
         for event in events {
             let token = match event {
                 SessionEvent::GapSeen

@@ -82,7 +82,7 @@ impl Cluster {
         let path = format!("/groups/{group}");
         let began = Instant::now();
         loop {
-            let (status, answer) = self.try_ask(slot, Method::PUT, &path, Some(&form));
+            let (status, answer) = self.try_request(slot, Method::PUT, &path, Some(&form));
             if matches!(status, 200 | 201) {
                 return;
             }

@@ -44,9 +44,9 @@ pub(crate) struct Cluster {
 }
 
 /// The last response. It is printed if the test fails.
-struct Last(Value);
+struct LastResponse(Value);
 
-impl Drop for Last {
+impl Drop for LastResponse {
     fn drop(&mut self) {
         if std::thread::panicking() {
             drop(writeln!(std::io::stderr(), "last response: {:#}", self.0));
@@ -55,7 +55,7 @@ impl Drop for Last {
 }
 
 /// The addresses of a node.
-pub(crate) struct Place {
+pub(crate) struct NodeAddresses {
     slot: u64,
     sets: [String; 2],
 }
@@ -218,10 +218,10 @@ impl Cluster {
     }
 
     /// Kills a node. The result can be used to start it again at the same addresses.
-    pub(crate) fn kill_in_place(&mut self, slot: u64) -> Place {
+    pub(crate) fn kill_in_place(&mut self, slot: u64) -> NodeAddresses {
         let node = self.node(slot);
         let admin = node.admin_url.trim_start_matches("http://");
-        let place = Place {
+        let place = NodeAddresses {
             slot,
             sets: [
                 format!("opamp.listen={}", node.opamp_addr),
@@ -233,7 +233,7 @@ impl Cluster {
     }
 
     /// Starts a node again at its previous addresses.
-    pub(crate) fn start_in_place(&mut self, place: &Place) {
+    pub(crate) fn start_in_place(&mut self, place: &NodeAddresses) {
         let flags = self
             .flags
             .get_mut(&place.slot)
@@ -253,8 +253,8 @@ impl Cluster {
             .args(self.args(slot, &flags))
             .output()
             .expect("the binary runs");
-        let said = String::from_utf8_lossy(&output.stderr).into_owned();
-        (output.status, said)
+        let printed = String::from_utf8_lossy(&output.stderr).into_owned();
+        (output.status, printed)
     }
 
     pub(crate) fn node(&self, slot: u64) -> &Node {
@@ -297,19 +297,19 @@ impl Cluster {
     }
 
     /// Sends a request. Returns the status, or 0 if there is no response, and the body.
-    pub(crate) fn try_ask(
+    pub(crate) fn try_request(
         &self,
         slot: u64,
         method: Method,
         path: &str,
         form: Option<&Value>,
     ) -> (u16, Value) {
-        let (status, _, answer) = self.try_ask_whole(slot, method, path, form);
+        let (status, _, answer) = self.try_request_with_headers(slot, method, path, form);
         (status, answer)
     }
 
-    /// Like [`Self::try_ask`], but also returns the headers.
-    pub(crate) fn try_ask_whole(
+    /// Like [`Self::try_request`], but also returns the headers.
+    pub(crate) fn try_request_with_headers(
         &self,
         slot: u64,
         method: Method,
@@ -361,13 +361,13 @@ impl Cluster {
     }
 
     pub(crate) fn get(&self, slot: u64, path: &str) -> Value {
-        let (status, answer) = self.try_ask(slot, Method::GET, path, None);
+        let (status, answer) = self.try_request(slot, Method::GET, path, None);
         assert_eq!(status, 200, "{path}: {answer}");
         answer
     }
 
     pub(crate) fn post(&self, slot: u64, path: &str, form: &Value) -> (u16, Value) {
-        self.try_ask(slot, Method::POST, path, Some(form))
+        self.try_request(slot, Method::POST, path, Some(form))
     }
 
     /// Sends a request with an idempotency key.
@@ -403,9 +403,9 @@ impl Cluster {
         what: &str,
         mut look: impl FnMut(&Value) -> Option<()>,
     ) {
-        let mut last = Last(Value::Null);
+        let mut last = LastResponse(Value::Null);
         eventually(what, within, || {
-            let (status, answer) = self.try_ask(slot, Method::GET, path, None);
+            let (status, answer) = self.try_request(slot, Method::GET, path, None);
             let found = (status == 200).then(|| look(&answer)).flatten();
             last.0 = answer;
             found
@@ -464,15 +464,15 @@ impl Cluster {
 
     /// Runs a command that must succeed. Returns its output.
     pub(crate) fn run(&self, slot: u64, args: &[&str]) -> String {
-        let (well, said, wrong) = self.command(slot, args);
+        let (well, printed, wrong) = self.command(slot, args);
         assert!(well, "{args:?}: {wrong}");
-        said
+        printed
     }
 
     /// Runs a command that must fail. Returns its error output.
     pub(crate) fn fails(&self, slot: u64, args: &[&str]) -> String {
-        let (well, said, wrong) = self.command(slot, args);
-        assert!(!well, "{args:?}: {said}");
+        let (well, printed, wrong) = self.command(slot, args);
+        assert!(!well, "{args:?}: {printed}");
         wrong
     }
 }

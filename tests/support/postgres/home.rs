@@ -19,7 +19,7 @@ use super::Version;
 ///
 /// It waits until its standard input is closed, then ends every process whose working directory is in the directory.
 /// Servers are first asked to stop, so that they release their shared memory.
-const KEEPER: &str = r#"
+const CLEANUP_SCRIPT: &str = r#"
 read -r _
 there() { ls -l /proc/[0-9]*/cwd 2>/dev/null | sed -n "s|.*/proc/\([0-9]*\)/cwd -> $1/.*|\1|p"; }
 signal() { there "$2" | xargs -r kill -s "$1" 2>/dev/null; }
@@ -58,7 +58,7 @@ pub(super) fn make(what: &str) -> PathBuf {
 fn keep(root: &Path) {
     let mut keeper = Command::new("/bin/sh");
     keeper
-        .args(["-c", KEEPER, "keeper"])
+        .args(["-c", CLEANUP_SCRIPT, "keeper"])
         .arg(root)
         .current_dir("/")
         .stdin(Stdio::piped())
@@ -162,9 +162,9 @@ impl Programs {
                 .find(|script| script.is_file());
             let output = Command::new(script.expect("the script")).output();
             let output = output.expect("the script runs");
-            let said = String::from_utf8_lossy(&output.stderr);
-            drop(write!(std::io::stderr(), "{said}"));
-            assert!(output.status.success(), "{said}");
+            let printed = String::from_utf8_lossy(&output.stderr);
+            drop(write!(std::io::stderr(), "{printed}"));
+            assert!(output.status.success(), "{printed}");
             let lines = String::from_utf8(output.stdout).expect("a text");
             let place = |name: &str| {
                 let mut places = lines.lines().filter_map(|line| line.split_once(' '));

@@ -307,8 +307,8 @@ fn psql(programs: &Path, url: &str, sql: &str) -> String {
 /// Runs a program that must succeed. Returns its output.
 fn done(command: &mut Command) -> String {
     let output = command.output().expect("a program that starts");
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{command:?}: {said}");
+    let printed = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{command:?}: {printed}");
     String::from_utf8_lossy(&output.stdout)
         .trim_end()
         .to_owned()

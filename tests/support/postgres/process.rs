@@ -13,9 +13,9 @@ use std::time::Duration;
 use rustix::process::{Pid, Signal, kill_process};
 
 /// Interval between checks of a condition.
-const LOOK: Duration = Duration::from_millis(10);
+const CHECK_INTERVAL: Duration = Duration::from_millis(10);
 /// Checks until a start or stop counts as failed: 30 s, enough for a busy machine.
-const LOOKS: usize = 3_000;
+const CHECKS_MAX: usize = 3_000;
 
 pub(super) struct Process {
     child: Mutex<Option<Child>>,
@@ -38,31 +38,31 @@ impl Process {
     pub(super) fn start(&self, mut command: Command, is_ready: impl Fn(u32) -> bool) -> bool {
         let log = File::options().create(true).append(true).open(&self.log);
         let log = log.expect("a log");
-        let begun = log.metadata().expect("its length").len();
+        let log_offset = log.metadata().expect("its length").len();
         command
             .stdout(log.try_clone().expect("a log"))
             .stderr(log)
             // signals to the process group of the tests must not reach the server
             .process_group(0);
         let mut child = command.spawn().expect("a server that starts");
-        for _ in 0..LOOKS {
+        for _ in 0..CHECKS_MAX {
             if let Some(status) = child.try_wait().expect("a child") {
                 let log = fs::read(&self.log).expect("a log");
-                let begun = usize::try_from(begun).expect("a length");
-                let said = String::from_utf8_lossy(&log[begun..]);
-                let is_taken = said.contains("ddress already in use");
-                assert!(is_taken, "{command:?} ended with {status}:\n{said}");
+                let log_offset = usize::try_from(log_offset).expect("a length");
+                let printed = String::from_utf8_lossy(&log[log_offset..]);
+                let is_taken = printed.contains("ddress already in use");
+                assert!(is_taken, "{command:?} ended with {status}:\n{printed}");
                 return false;
             }
             if is_ready(child.id()) {
                 *self.child.lock().expect("a child") = Some(child);
                 return true;
             }
-            thread::park_timeout(LOOK);
+            thread::park_timeout(CHECK_INTERVAL);
         }
         drop(child.kill());
-        let said = fs::read_to_string(&self.log).unwrap_or_default();
-        panic!("{command:?} is not ready in time:\n{said}");
+        let printed = fs::read_to_string(&self.log).unwrap_or_default();
+        panic!("{command:?} is not ready in time:\n{printed}");
     }
 
     /// Returns the ID of the main process.
@@ -103,11 +103,11 @@ impl Process {
         if let Some(mut child) = self.child.lock().expect("a child").take() {
             child.wait().expect("a child");
         }
-        for _ in 0..LOOKS {
+        for _ in 0..CHECKS_MAX {
             if self.others().is_empty() {
                 return;
             }
-            thread::park_timeout(LOOK);
+            thread::park_timeout(CHECK_INTERVAL);
         }
         panic!("processes in {} do not end", self.dir.display());
     }
@@ -115,10 +115,10 @@ impl Process {
     /// Returns all processes with this working directory.
     fn others(&self) -> Vec<Pid> {
         let all = fs::read_dir("/proc").expect("the processes").flatten();
-        let there = all.filter(|entry| {
+        let running = all.filter(|entry| {
             fs::read_link(entry.path().join("cwd")).is_ok_and(|cwd| cwd == self.dir)
         });
-        let numbers = there.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
+        let numbers = running.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
         numbers.filter_map(Pid::from_raw).collect()
     }
 }

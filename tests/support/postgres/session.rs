@@ -20,11 +20,11 @@ impl Server {
             .expect("a program that starts");
         let input = psql.stdin.as_mut().expect("piped");
         writeln!(input, "BEGIN; {sql};\n\\echo done").expect("it reads");
-        let mut said = String::new();
+        let mut printed = String::new();
         let mut output = BufReader::new(psql.stdout.take().expect("piped"));
-        while said != "done\n" {
-            said.clear();
-            let read = output.read_line(&mut said).expect("a text");
+        while printed != "done\n" {
+            printed.clear();
+            let read = output.read_line(&mut printed).expect("a text");
             assert_ne!(read, 0, "psql ended: {sql}");
         }
         Session(psql)

@@ -46,7 +46,7 @@ macro_rules! numbers {
     };
 }
 
-type Done = Result<(), SerializeError>;
+type SerializeResult = Result<(), SerializeError>;
 
 impl Serializer for &mut DigestSerializer<'_> {
     type Ok = ();
@@ -74,46 +74,55 @@ impl Serializer for &mut DigestSerializer<'_> {
         serialize_f64: f64,
     }
 
-    fn serialize_bool(self, value: bool) -> Done {
+    fn serialize_bool(self, value: bool) -> SerializeResult {
         self.serialize_u8(value.into())
     }
 
-    fn serialize_char(self, value: char) -> Done {
+    fn serialize_char(self, value: char) -> SerializeResult {
         self.serialize_u32(value.into())
     }
 
-    fn serialize_str(self, value: &str) -> Done {
+    fn serialize_str(self, value: &str) -> SerializeResult {
         self.serialize_bytes(value.as_bytes())
     }
 
-    fn serialize_bytes(self, value: &[u8]) -> Done {
+    fn serialize_bytes(self, value: &[u8]) -> SerializeResult {
         self.length(value.len());
         self.0.extend(value);
         Ok(())
     }
 
-    fn serialize_none(self) -> Done {
+    fn serialize_none(self) -> SerializeResult {
         self.serialize_u8(0)
     }
 
-    fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Done {
+    fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> SerializeResult {
         self.0.push(1);
         value.serialize(self)
     }
 
-    fn serialize_unit(self) -> Done {
+    fn serialize_unit(self) -> SerializeResult {
         Ok(())
     }
 
-    fn serialize_unit_struct(self, _: &'static str) -> Done {
+    fn serialize_unit_struct(self, _: &'static str) -> SerializeResult {
         Ok(())
     }
 
-    fn serialize_unit_variant(self, _: &'static str, index: u32, _: &'static str) -> Done {
+    fn serialize_unit_variant(
+        self,
+        _: &'static str,
+        index: u32,
+        _: &'static str,
+    ) -> SerializeResult {
         self.serialize_u32(index)
     }
 
-    fn serialize_newtype_struct<T: Serialize + ?Sized>(self, _: &'static str, value: &T) -> Done {
+    fn serialize_newtype_struct<T: Serialize + ?Sized>(
+        self,
+        _: &'static str,
+        value: &T,
+    ) -> SerializeResult {
         value.serialize(self)
     }
 
@@ -123,7 +132,7 @@ impl Serializer for &mut DigestSerializer<'_> {
         index: u32,
         _: &'static str,
         value: &T,
-    ) -> Done {
+    ) -> SerializeResult {
         self.0.extend(index.to_le_bytes());
         value.serialize(self)
     }
@@ -182,11 +191,11 @@ macro_rules! parts {
             type Ok = ();
             type Error = SerializeError;
 
-            fn $method<T: Serialize + ?Sized>(&mut self, value: &T) -> Done {
+            fn $method<T: Serialize + ?Sized>(&mut self, value: &T) -> SerializeResult {
                 value.serialize(&mut **self)
             }
 
-            fn end(self) -> Done {
+            fn end(self) -> SerializeResult {
                 Ok(())
             }
         })*
@@ -206,11 +215,11 @@ macro_rules! fields {
             type Ok = ();
             type Error = SerializeError;
 
-            fn serialize_field<T: Serialize + ?Sized>(&mut self, _: &'static str, value: &T) -> Done {
+            fn serialize_field<T: Serialize + ?Sized>(&mut self, _: &'static str, value: &T) -> SerializeResult {
                 value.serialize(&mut **self)
             }
 
-            fn end(self) -> Done {
+            fn end(self) -> SerializeResult {
                 Ok(())
             }
         })*
@@ -226,15 +235,15 @@ impl SerializeMap for &mut DigestSerializer<'_> {
     type Ok = ();
     type Error = SerializeError;
 
-    fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Done {
+    fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> SerializeResult {
         key.serialize(&mut **self)
     }
 
-    fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> Done {
+    fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> SerializeResult {
         value.serialize(&mut **self)
     }
 
-    fn end(self) -> Done {
+    fn end(self) -> SerializeResult {
         Ok(())
     }
 }

@@ -10,7 +10,7 @@ use crate::ids::{ConfigHash, InstanceUid};
 use crate::records::RolloutFailure;
 
 /// A counted failure of a version.
-pub(in super::super) struct Counted<'a> {
+pub(in super::super) struct CountedFailure<'a> {
     /// The version.
     pub(in super::super) hash: ConfigHash,
     /// The agent.
@@ -27,7 +27,7 @@ impl Fleet {
         &mut self,
         cx: &mut Context<'_>,
         group: &str,
-        failure: &Counted<'_>,
+        failure: &CountedFailure<'_>,
     ) {
         let open = self.open_rollout(group);
         let Some(open) = open.filter(|open| open.to.hash == failure.hash) else {
@@ -50,8 +50,8 @@ fn add(failures: &mut Vec<RolloutFailure>, agent: InstanceUid, text: &Arc<str>) 
     let same = failures
         .iter()
         .position(|known| words(&known.message).eq(words(text)));
-    let place = match same {
-        Some(place) => place,
+    let position = match same {
+        Some(position) => position,
         None if failures.len() < FAILURE_MESSAGES_MAX => {
             let is_last = failures.len() + 1 == FAILURE_MESSAGES_MAX;
             failures.push(RolloutFailure {
@@ -63,7 +63,7 @@ fn add(failures: &mut Vec<RolloutFailure>, agent: InstanceUid, text: &Arc<str>) 
         }
         None => failures.len() - 1,
     };
-    if let Some(known) = failures.get_mut(place) {
+    if let Some(known) = failures.get_mut(position) {
         known.agents = known.agents.saturating_add(1);
         if known.examples.len() < FAILURE_EXAMPLES_MAX {
             known.examples.push(agent);

@@ -8,7 +8,7 @@ mod failures;
 mod note;
 mod steer;
 
-pub(super) use self::failures::Counted;
+pub(super) use self::failures::CountedFailure;
 
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
@@ -66,7 +66,8 @@ impl Fleet {
     /// Returns `true` if a version is being rolled out to the group in steps.
     fn is_under_way(&self, group: &Group) -> bool {
         let assignment = group.assignment.as_ref();
-        assignment.is_some_and(|assignment| assignment.next.is_some()) && !self.is_held(group)
+        assignment.is_some_and(|assignment| assignment.next.is_some())
+            && !self.is_next_quarantined(group)
     }
 
     /// Returns `true` if all agents of the group should run the version of the rollout.

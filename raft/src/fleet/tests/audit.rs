@@ -19,8 +19,8 @@ fn record(applied: &Applied) -> Option<Arc<AuditRecord>> {
     })
 }
 
-fn asked(log: &mut Log, proposal: Proposal) -> Applied {
-    log.apply(proposal.asked("192.0.2.7".into()))
+fn apply_as_operator(log: &mut Log, proposal: Proposal) -> Applied {
+    log.apply(proposal.by_operator("192.0.2.7".into()))
 }
 
 fn put(priority: i32) -> Proposal {
@@ -40,8 +40,8 @@ fn a_record_contains_actor_address_action_and_both_states() {
         time_ms: 9,
         ..Log::default()
     };
-    let created = record(&asked(&mut log, put(5))).expect("a record");
-    let changed = record(&asked(&mut log, put(6))).expect("a record");
+    let created = record(&apply_as_operator(&mut log, put(5))).expect("a record");
+    let changed = record(&apply_as_operator(&mut log, put(6))).expect("a record");
     let group = |priority: i32, revision: u64| {
         format!(
             "{{\"assignment\":null,\"pace\":\"all-at-once\",\"priority\":{priority},\
@@ -83,7 +83,7 @@ fn setting_labels_and_removing_agents_leave_a_record() {
     let mut log = Log::with_node();
     log.agent(1, "prod");
     let given = labels(1, &[("team", "core"), ("env", "x\"y")]);
-    let applied = asked(&mut log, given.clone());
+    let applied = apply_as_operator(&mut log, given.clone());
     let found = record(&applied).expect("a record");
     assert_eq!(
         (&*found.action, &*found.target),
@@ -93,17 +93,21 @@ fn setting_labels_and_removing_agents_leave_a_record() {
         (&*found.before, &*found.after),
         ("[]", "[\"env=x\\\"y\",\"team=core\"]")
     );
-    assert_eq!(record(&asked(&mut log, given)), None, "nothing changed");
+    assert_eq!(
+        record(&apply_as_operator(&mut log, given)),
+        None,
+        "nothing changed"
+    );
     log.dispatch(Target::Agent(uid(1)));
     let forget = Proposal::ForgetAgent {
         agent: uid(1),
         fence: None,
     };
-    let refused = asked(&mut log, forget.clone());
+    let refused = apply_as_operator(&mut log, forget.clone());
     assert!(matches!(refused.outcome, Outcome::Rejected(_)));
     assert_eq!(record(&refused), None);
     log.register(NODE);
-    let found = record(&asked(&mut log, forget)).expect("a record");
+    let found = record(&apply_as_operator(&mut log, forget)).expect("a record");
     assert_eq!((&*found.action, &*found.after), ("agent.forget", "null"));
     let before = "{\"agent_type\":\"\",\"labels\":[\"env=x\\\"y\",\"team=core\"],\"name\":\"web-1\",\"queued\":1}";
     assert_eq!(&*found.before, before);
@@ -136,15 +140,15 @@ fn the_digest_of_a_record_never_changes() {
 #[test]
 fn entries_without_effect_leave_no_record() {
     let mut log = Log::default();
-    assert!(record(&asked(&mut log, put(5))).is_some());
-    assert_eq!(record(&asked(&mut log, put(5))), None);
+    assert!(record(&apply_as_operator(&mut log, put(5))).is_some());
+    assert_eq!(record(&apply_as_operator(&mut log, put(5))), None);
     let missing = Proposal::DeleteGroup {
         name: "none".into(),
         revision: None,
     };
-    let refused = asked(&mut log, missing);
+    let refused = apply_as_operator(&mut log, missing);
     assert!(matches!(refused.outcome, Outcome::Rejected(_)));
-    let order = put(6).asked("".into());
+    let order = put(6).by_operator("".into());
     let first = log.entry(stamped(0, Some(key("k", 1)), order.clone()));
     assert!(record(&first).is_some());
     let again = log.entry(stamped(0, Some(key("k", 1)), order.clone()));
@@ -159,12 +163,12 @@ fn system_proposals_leave_no_record_and_are_closed_to_operators() {
     let mut log = Log::default();
     assert_eq!(record(&log.apply(put(5))), None);
     let refused = Outcome::Rejected(Rejection::NotForOperators);
-    let found = Proposal::Found { lineage: 7 };
-    assert_eq!(asked(&mut log, found).outcome, refused);
-    let nested = put(6).asked("a".into());
-    assert_eq!(asked(&mut log, nested).outcome, refused);
+    let found = Proposal::Initialize { lineage: 7 };
+    assert_eq!(apply_as_operator(&mut log, found).outcome, refused);
+    let nested = put(6).by_operator("a".into());
+    assert_eq!(apply_as_operator(&mut log, nested).outcome, refused);
     let long: Arc<str> = "x".repeat(TEXT_BYTES_MAX + 1).into();
-    let refused = log.outcome(put(6).asked(long));
+    let refused = log.outcome(put(6).by_operator(long));
     assert_eq!(
         refused,
         Outcome::Rejected(Rejection::TooLarge("address".into()))
@@ -183,7 +187,8 @@ fn records_contain_neither_token_hashes_nor_message_data() {
         created_ms: 1,
         expires_at_ms: Some(2),
     };
-    let left = record(&asked(&mut log, Proposal::PutToken { token })).expect("a record");
+    let left =
+        record(&apply_as_operator(&mut log, Proposal::PutToken { token })).expect("a record");
     let after = r#"{"expires_at_ms":2,"name":"ann","role":"operator"}"#;
     assert_eq!((&*left.action, &*left.after), ("token.put", after));
     let message = Proposal::CreateDispatch(CreateDispatch {
@@ -196,7 +201,7 @@ fn records_contain_neither_token_hashes_nor_message_data() {
         requires: 0,
         expires_in_ms: 5_000,
     });
-    let left = record(&asked(&mut log, message)).expect("a record");
+    let left = record(&apply_as_operator(&mut log, message)).expect("a record");
     assert!(
         left.after
             .contains(r#""data":{"bytes":8,"sha256":"5e884898"#),
@@ -223,7 +228,7 @@ fn the_oldest_record_is_removed_when_there_are_too_many() {
         fleet: fleet(head(1)).expect("a fleet"),
         ..Log::default()
     };
-    let applied = asked(&mut log, put(5));
+    let applied = apply_as_operator(&mut log, put(5));
     assert!(applied.puts.contains(&(RowKey::Audit(1), None)));
     assert_eq!(
         (log.fleet.audit().first, log.fleet.audit().last),
@@ -238,7 +243,7 @@ fn old_records_are_removed_in_steps_and_the_chain_continues() {
     let trim = |first, count| Proposal::TrimAudit { first, count };
     assert!(log.apply(trim(0, 9)).puts.is_empty());
     for priority in 0..300 {
-        asked(&mut log, put(priority));
+        apply_as_operator(&mut log, put(priority));
     }
     let first = |log: &Log| log.fleet.audit().first;
     let left = |from: u64, to: u64| -> Vec<_> {
@@ -251,7 +256,7 @@ fn old_records_are_removed_in_steps_and_the_chain_continues() {
     assert_eq!(log.apply(trim(259, 256)).puts, left(259, 301));
     assert_eq!(first(&log), 301);
     let head = log.fleet.audit().clone();
-    let next = record(&asked(&mut log, put(1))).expect("a record");
+    let next = record(&apply_as_operator(&mut log, put(1))).expect("a record");
     assert_eq!((next.seq, next.previous), (301, head.hash));
     assert_eq!(first(&log), 301);
 }
@@ -267,7 +272,7 @@ fn unredacted_reads_only_leave_a_record() {
             hash: Some(crate::ids::BodyHash([5; 32])),
         })
     };
-    let left = record(&asked(&mut log, read(1))).expect("a record");
+    let left = record(&apply_as_operator(&mut log, read(1))).expect("a record");
     assert_eq!(
         (&*left.action, &*left.target),
         ("agent.read_raw", &*uid(1).to_string())
@@ -277,6 +282,6 @@ fn unredacted_reads_only_leave_a_record() {
         "05".repeat(32)
     );
     assert_eq!((&*left.before, &*left.after), ("null", &*after));
-    let unknown = asked(&mut log, read(2)).outcome;
+    let unknown = apply_as_operator(&mut log, read(2)).outcome;
     assert_eq!(unknown, Outcome::Rejected(Rejection::UnknownAgent(uid(2))));
 }

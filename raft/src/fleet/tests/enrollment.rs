@@ -133,10 +133,10 @@ fn limits_of_the_cluster_and_the_token_apply() {
         agents: 1,
         per_token: None,
     };
-    let standing = |n| log.fleet.check_enrollment(uid(n), "a", 0, full);
-    assert_eq!(standing(1), EnrollmentCheck::Enrolled);
+    let check = |n| log.fleet.check_enrollment(uid(n), "a", 0, full);
+    assert_eq!(check(1), EnrollmentCheck::Enrolled);
     assert_eq!(
-        standing(2),
+        check(2),
         EnrollmentCheck::Refused(EnrollmentRefusal::AgentLimit)
     );
 }
@@ -189,12 +189,9 @@ fn a_change_of_uid_moves_the_enrollment() {
         to: uid(2),
     };
     assert_eq!(log.batch(vec![rename]), [OpOutcome::Done]);
-    let standing = |n| log.fleet.check_enrollment(uid(n), "a", 0, LIMITS);
-    assert_eq!(standing(2), EnrollmentCheck::Enrolled);
-    assert_eq!(
-        standing(1),
-        EnrollmentCheck::Refused(EnrollmentRefusal::Spent)
-    );
+    let check = |n| log.fleet.check_enrollment(uid(n), "a", 0, LIMITS);
+    assert_eq!(check(2), EnrollmentCheck::Enrolled);
+    assert_eq!(check(1), EnrollmentCheck::Refused(EnrollmentRefusal::Spent));
 }
 
 #[test]
@@ -208,11 +205,8 @@ fn a_revoked_token_is_void_immediately_and_removed_in_steps() {
     }
     let revoked = log.revoke("a");
     assert!(revoked.dirty.len() <= ROWS_MAX, "{}", revoked.dirty.len());
-    let standing = log.fleet.check_enrollment(uid(3_001), "a", 0, LIMITS);
-    assert_eq!(
-        standing,
-        EnrollmentCheck::Refused(EnrollmentRefusal::Revoked)
-    );
+    let check = log.fleet.check_enrollment(uid(3_001), "a", 0, LIMITS);
+    assert_eq!(check, EnrollmentCheck::Refused(EnrollmentRefusal::Revoked));
     let mut sweeps = 0;
     while log.fleet.has_tokens_to_sweep(0) {
         let swept = log.apply(Proposal::SweepTokens { limit: u16::MAX });
@@ -362,7 +356,7 @@ fn operators_cannot_remove_the_labels_of_a_token() {
 #[test]
 fn labels_of_a_revoked_token_go_when_the_agent_enrolls_with_another_one() {
     let mut log = Log::with_node();
-    log.outcome(Proposal::Found { lineage: 5 });
+    log.outcome(Proposal::Initialize { lineage: 5 });
     for level in 2..=SAFETY_LEVEL {
         log.outcome(Proposal::SetFeatureLevel { level });
     }

@@ -317,7 +317,7 @@ fn nodes() -> impl Strategy<Value = Proposal> {
     let body = prop::sample::select(vec![RawBody::EffectiveConfig, RawBody::Health]);
     let role = prop::sample::select(vec![Role::Viewer, Role::Operator, Role::Admin]);
     prop_oneof![
-        1 => (any::<u8>()).prop_map(|lineage| Proposal::Found { lineage: u128::from(lineage) }),
+        1 => (any::<u8>()).prop_map(|lineage| Proposal::Initialize { lineage: u128::from(lineage) }),
         2 => (1..5_u64, text()).prop_map(|(node, name)| Proposal::RegisterNode(RegisterNode {
             node: NodeId(node),
             version: name.clone(),
@@ -449,7 +449,7 @@ pub(super) fn entry() -> impl Strategy<Value = Entry> {
             ProposerKind::System => by < 8,
         };
         let proposal = if asked {
-            proposal.asked("192.0.2.7".into())
+            proposal.by_operator("192.0.2.7".into())
         } else {
             proposal
         };

@@ -259,9 +259,12 @@ fn the_log_accepts_every_entry_that_the_fleet_accepts() {
 #[test]
 fn a_fleet_is_created_once() {
     let mut log = Log::default();
-    assert_eq!(log.outcome(Proposal::Found { lineage: 7 }), Outcome::Done);
     assert_eq!(
-        log.outcome(Proposal::Found { lineage: 8 }),
+        log.outcome(Proposal::Initialize { lineage: 7 }),
+        Outcome::Done
+    );
+    assert_eq!(
+        log.outcome(Proposal::Initialize { lineage: 8 }),
         Outcome::Rejected(Rejection::AlreadyFounded)
     );
     assert_eq!(log.fleet.meta().lineage, 7);

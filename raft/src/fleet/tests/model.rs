@@ -84,10 +84,10 @@ fn check_refusal(before: &Fleet, after: &Fleet, applied: &Applied) {
 /// Counts the audit records that a system proposal leaves: for quarantines, for rollouts that ended, and for nodes
 /// that failed or returned.
 fn events(before: &Fleet, after: &Fleet, entry: &Entry) -> usize {
-    let is_held = |fleet: &Fleet, name: &str| fleet.group(name).is_some_and(|g| fleet.is_held(g));
+    let blocked = |f: &Fleet, name: &str| f.group(name).is_some_and(|g| f.is_next_quarantined(g));
     let quarantines = after.groups(None).filter(|group| {
         let name = &group.name;
-        is_held(after, name) && !is_held(before, name)
+        blocked(after, name) && !blocked(before, name)
     });
     let told = match entry.proposal.inner() {
         _ if after.meta().feature_level < crate::fleet::SAFETY_LEVEL => 0,
@@ -138,7 +138,7 @@ fn check_audit(before: &Fleet, after: &Fleet, applied: &Applied, entry: &Entry) 
         _ => false,
     };
     let shows = notes && !repeated && !refused;
-    let by_operator = matches!(entry.proposal, Proposal::Asked { .. })
+    let by_operator = matches!(entry.proposal, Proposal::ByOperator { .. })
         && entry.proposal.inner().proposer() == ProposerKind::Operator;
     let joined = matches!(entry.proposal, Proposal::RedeemJoinToken { .. })
         && (&after.join_tokens).into_iter().ne(&before.join_tokens);
@@ -417,7 +417,7 @@ pub(super) fn aim(entry: &mut Entry, fleet: &Fleet) {
         Some(session.fence)
     };
     let proposal = match &mut entry.proposal {
-        Proposal::Asked { proposal, .. } => &mut **proposal,
+        Proposal::ByOperator { proposal, .. } => &mut **proposal,
         plain => plain,
     };
     cluster::aim(proposal, fleet);
@@ -435,7 +435,7 @@ pub(super) fn aim(entry: &mut Entry, fleet: &Fleet) {
         Proposal::MoveRollout(_)
         | Proposal::LiftQuarantine { .. }
         | Proposal::RevertGroup { .. }
-        | Proposal::Found { .. }
+        | Proposal::Initialize { .. }
         | Proposal::ForgetFailures(_)
         | Proposal::PutRolloutRules { .. }
         | Proposal::RegisterNode(_)
@@ -447,7 +447,7 @@ pub(super) fn aim(entry: &mut Entry, fleet: &Fleet) {
         | Proposal::CancelDispatch { .. }
         | Proposal::ExpireDeliveries { .. }
         | Proposal::PutToken { .. }
-        | Proposal::Asked { .. }
+        | Proposal::ByOperator { .. }
         | Proposal::NoteWallTime { .. }
         | Proposal::NoteRead(_)
         | Proposal::CreateToken { .. }

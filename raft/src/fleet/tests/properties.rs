@@ -17,7 +17,7 @@ type Seen = Mutex<BTreeMap<&'static str, usize>>;
 
 fn kind(proposal: &Proposal) -> &'static str {
     match proposal {
-        Proposal::Found { .. } => "found",
+        Proposal::Initialize { .. } => "found",
         Proposal::RegisterNode(_) => "register",
         Proposal::NodeBatch(_) => "batch",
         Proposal::StageBody(_) => "stage",
@@ -31,7 +31,7 @@ fn kind(proposal: &Proposal) -> &'static str {
         Proposal::CancelDispatch { .. } => "cancel",
         Proposal::ExpireDeliveries { .. } => "expire",
         Proposal::PutToken { .. } => "token",
-        Proposal::Asked { proposal, .. } => kind(proposal),
+        Proposal::ByOperator { proposal, .. } => kind(proposal),
         Proposal::NoteWallTime { .. } => "wall time",
         Proposal::TrimAudit { .. } => "trim audit",
         Proposal::NoteRead(_) => "note read",

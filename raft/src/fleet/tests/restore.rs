@@ -27,7 +27,7 @@ fn restored(fleet: &Fleet) -> (Fleet, Applied) {
 #[test]
 fn sessions_are_void_and_new_fences_and_epochs_are_higher() {
     let mut log = Log::with_node();
-    log.outcome(Proposal::Found { lineage: 5 });
+    log.outcome(Proposal::Initialize { lineage: 5 });
     let last = log.agent(1, "prod");
     log.agent(2, "prod");
     let release = SessionOp::Release {
@@ -115,12 +115,12 @@ fn queued_pushes_are_kept_and_restarts_are_not() {
 #[test]
 fn the_audit_chain_continues_with_the_change_of_lineage() {
     let mut log = Log::with_node();
-    log.outcome(Proposal::Found { lineage: 5 });
+    log.outcome(Proposal::Initialize { lineage: 5 });
     let note = Proposal::NoteSnapshot(NoteSnapshot {
         id: "snap".into(),
         step: SnapshotStep::Take,
     });
-    let noted = log.apply(note.asked("192.0.2.7".into()));
+    let noted = log.apply(note.by_operator("192.0.2.7".into()));
     let Some((_, Some(Row::Audit(noted)))) = noted.puts.first() else {
         panic!("no record");
     };
@@ -171,7 +171,7 @@ proptest::proptest! {
 #[test]
 fn tokens_created_by_other_nodes_are_removed() {
     let mut log = Log::with_node();
-    log.outcome(Proposal::Found { lineage: 5 });
+    log.outcome(Proposal::Initialize { lineage: 5 });
     let token = |id: Arc<str>, n: u8| Proposal::PutToken {
         token: Token {
             id,

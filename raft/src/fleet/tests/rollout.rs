@@ -14,7 +14,7 @@ pub(super) fn settled() -> Log {
     let mut log = Log::with_node();
     for n in 1..=4 {
         log.agent(n, "prod");
-        says(&mut log, n, 1, ConfigStatus::Applied);
+        report_config_status(&mut log, n, 1, ConfigStatus::Applied);
         send_health(&mut log, n, true);
     }
     for n in 1..=3 {
@@ -40,7 +40,7 @@ pub(super) fn put(log: &mut Log, version: u32, pace: Pace) {
     assert!(matches!(outcome, Outcome::Group { .. }), "{outcome:?}");
 }
 
-pub(super) fn says(log: &mut Log, n: u64, version: u8, status: ConfigStatus) {
+pub(super) fn report_config_status(log: &mut Log, n: u64, version: u8, status: ConfigStatus) {
     let update = AgentUpdate {
         config: Some(ConfigReport {
             hash: hash(version).0.to_vec(),
@@ -100,7 +100,7 @@ pub(super) fn moved(log: &mut Log, to: RolloutMove) {
     assert_eq!(log.outcome(step), Outcome::Done);
 }
 
-fn held(log: &Log) -> Vec<u32> {
+fn quarantined_versions(log: &Log) -> Vec<u32> {
     let rollout = log.fleet.rollout("g").expect("there");
     let held = rollout.quarantined.iter();
     held.map(|held| held.version.version).collect()
@@ -132,7 +132,7 @@ fn a_slow_rollout_only_advances_by_steps_that_match_its_revision() {
     let outcome = log.outcome(stale);
     assert_eq!(
         outcome,
-        Outcome::Rejected(Rejection::RolloutMoved("g".into()))
+        Outcome::Rejected(Rejection::StaleRollout("g".into()))
     );
     let back = RolloutMove::Window {
         threshold: 5,
@@ -161,16 +161,16 @@ fn the_first_assignment_is_only_offered_to_open_batches() {
     let mut log = Log::with_node();
     for n in 1..=4 {
         log.agent(n, "prod");
-        says(&mut log, n, 9, ConfigStatus::Applied);
+        report_config_status(&mut log, n, 9, ConfigStatus::Applied);
     }
     log.version("edge", 1);
     put(&mut log, 1, Pace::SlowStart);
     assert_eq!(wanted(&log), [None; 4]);
     for n in 1..=3 {
-        says(&mut log, n, 1, ConfigStatus::Failed);
+        report_config_status(&mut log, n, 1, ConfigStatus::Failed);
     }
     assert_eq!(
-        (held(&log), wanted(&log)),
+        (quarantined_versions(&log), wanted(&log)),
         (vec![1], [None; 4]),
         "there is no previous version"
     );
@@ -200,13 +200,13 @@ fn agents_without_a_configuration_get_the_first_version_immediately() {
         };
         assert_eq!(log.batch(vec![report(n, update)]), [OpOutcome::Done]);
     }
-    says(&mut log, 3, 9, ConfigStatus::Applied);
+    report_config_status(&mut log, 3, 9, ConfigStatus::Applied);
     for n in 1..=2 {
         log.version("edge", n);
     }
     put(&mut log, 1, Pace::SlowStart);
     assert_eq!(wanted(&log), [Some(1), None, None, Some(1)]);
-    says(&mut log, 1, 1, ConfigStatus::Applied);
+    report_config_status(&mut log, 1, 1, ConfigStatus::Applied);
     assert_eq!(
         wanted(&log),
         [Some(1), None, None, Some(1)],
@@ -231,8 +231,8 @@ fn the_stored_settings_apply() {
     };
     log.outcome(Proposal::PutRolloutRules { rules });
     put(&mut log, 2, Pace::SlowStart);
-    says(&mut log, 1, 2, ConfigStatus::Failed);
-    assert_eq!(held(&log), [2]);
+    report_config_status(&mut log, 1, 2, ConfigStatus::Failed);
+    assert_eq!(quarantined_versions(&log), [2]);
 }
 
 #[test]
@@ -243,10 +243,10 @@ fn a_newer_version_replaces_the_one_being_rolled_out() {
     put(&mut log, 3, Pace::SlowStart);
     assert_eq!(wanted(&log), [Some(1); 4]);
     for n in 1..=4 {
-        says(&mut log, n, 2, ConfigStatus::Failed);
+        report_config_status(&mut log, n, 2, ConfigStatus::Failed);
     }
     assert_eq!(
-        held(&log),
+        quarantined_versions(&log),
         [0_u32; 0],
         "failures of the replaced version do not count"
     );

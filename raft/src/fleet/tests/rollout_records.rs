@@ -1,6 +1,6 @@
 //! The records of rollouts: start, counters and end.
 
-use super::rollout::{all, moved, put, revert, says, settled, step, wanted};
+use super::rollout::{all, moved, put, report_config_status, revert, settled, step, wanted};
 use super::*;
 use crate::fleet::FEATURE_LEVEL;
 use crate::fleet::limits::{ROLLOUT_KEPT_MS, ROLLOUT_RECORDS_MAX};
@@ -131,7 +131,7 @@ fn failures_stay_with_the_rollout_that_they_end() {
     moved(&mut log, all());
     note(&mut log, false);
     for n in 1..=3 {
-        says(&mut log, n, 2, ConfigStatus::Failed);
+        report_config_status(&mut log, n, 2, ConfigStatus::Failed);
     }
     let failed = newest(&log);
     assert_eq!(failed.state, RolloutState::RollingBack);
@@ -141,7 +141,7 @@ fn failures_stay_with_the_rollout_that_they_end() {
         failed.reason
     );
     for n in 1..=3 {
-        says(&mut log, n, 1, ConfigStatus::Applied);
+        report_config_status(&mut log, n, 1, ConfigStatus::Applied);
     }
     note(&mut log, true);
     let back = newest(&log);
@@ -168,7 +168,7 @@ fn a_paused_rollout_reaches_only_agents_that_were_sent_the_version() {
     let mut log = settled_with_records();
     put(&mut log, 2, Pace::SlowStart);
     moved(&mut log, all());
-    says(&mut log, 2, 2, ConfigStatus::Applying);
+    report_config_status(&mut log, 2, 2, ConfigStatus::Applying);
     assert_eq!(wanted(&log), [Some(2); 4]);
     assert!(matches!(
         steer(&mut log, RolloutCommand::Pause),
@@ -177,7 +177,7 @@ fn a_paused_rollout_reaches_only_agents_that_were_sent_the_version() {
     assert_eq!(wanted(&log), [Some(1), Some(2), Some(1), Some(1)]);
     let settle = super::rollout::step(&log, RolloutMove::Settle);
     assert!(matches!(log.outcome(settle), Outcome::Rejected(_)));
-    says(&mut log, 2, 2, ConfigStatus::Failed);
+    report_config_status(&mut log, 2, 2, ConfigStatus::Failed);
     assert_eq!(newest(&log).counts.failed, 1);
     steer(&mut log, RolloutCommand::Resume);
     assert_eq!(wanted(&log), [Some(2); 4]);
@@ -282,7 +282,7 @@ fn only_the_named_agents_are_in_the_first_batch() {
     let late = log.outcome(step(&log, first_batch(&[3])));
     assert!(matches!(
         late,
-        Outcome::Rejected(Rejection::RolloutMoved(_))
+        Outcome::Rejected(Rejection::StaleRollout(_))
     ));
     assert_eq!(wanted(&log), [2, 2, 1, 1].map(Some));
 }

@@ -171,7 +171,7 @@ fn reports_replace_only_the_fields_that_they_contain() {
 fn a_failure_is_kept_after_a_rollback_until_the_version_is_applied() {
     let mut log = Log::with_node();
     log.agent(1, "prod");
-    let mut say = |n: u8, status, error: &str| {
+    let mut report_status = |n: u8, status, error: &str| {
         let update = AgentUpdate {
             config: Some(ConfigReport {
                 hash: hash(n).0.to_vec(),
@@ -187,14 +187,14 @@ fn a_failure_is_kept_after_a_rollback_until_the_version_is_applied() {
             .config
             .clone()
     };
-    say(1, ConfigStatus::Failed, "broken");
-    let config = say(2, ConfigStatus::Applied, "");
+    report_status(1, ConfigStatus::Failed, "broken");
+    let config = report_status(2, ConfigStatus::Applied, "");
     assert_eq!(
         (config.failed_hash, &*config.error),
         (Some(hash(1)), "broken")
     );
     assert_eq!(config.status, ConfigStatus::Applied);
-    let config = say(1, ConfigStatus::Applied, "");
+    let config = report_status(1, ConfigStatus::Applied, "");
     assert_eq!((config.failed_hash, &*config.error), (None, ""));
 }
 
@@ -231,11 +231,11 @@ fn an_agent_is_visible_once_it_has_a_description() {
     let is_there = |log: &Log, n: u64| {
         let fleet = &log.fleet;
         let record = fleet.agent_record(uid(n)).expect("claimed");
-        let there = fleet.agent(uid(n)).is_some();
-        assert_eq!(fleet.agents(None).any(|agent| agent.uid == uid(n)), there);
-        assert_eq!(fleet.undescribed().all(|agent| agent.uid != uid(n)), there);
-        assert_eq!(fleet.desired(record).group.is_some(), there);
-        there
+        let exists = fleet.agent(uid(n)).is_some();
+        assert_eq!(fleet.agents(None).any(|agent| agent.uid == uid(n)), exists);
+        assert_eq!(fleet.undescribed().all(|agent| agent.uid != uid(n)), exists);
+        assert_eq!(fleet.desired(record).group.is_some(), exists);
+        exists
     };
     log.claim(1);
     assert!(!is_there(&log, 1));

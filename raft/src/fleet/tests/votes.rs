@@ -9,7 +9,7 @@ use crate::records::{ConfigReport, ConfigStatus, EnrollmentToken, Pace, RolloutR
 /// Agents 1 to 4 have `env=prod` from the token `prod`, if it has labels. All others only report it.
 fn fleet(has_labels: bool, chosen: &str) -> Log {
     let mut log = Log::with_node();
-    log.outcome(Proposal::Found { lineage: 5 });
+    log.outcome(Proposal::Initialize { lineage: 5 });
     for level in 2..=SAFETY_LEVEL {
         log.outcome(Proposal::SetFeatureLevel { level });
     }
@@ -29,7 +29,7 @@ fn fleet(has_labels: bool, chosen: &str) -> Log {
         log.outcome(Proposal::CreateEnrollmentToken { token });
     }
     for n in 1..=4 {
-        come(&mut log, n, "prod");
+        enroll_agent(&mut log, n, "prod");
     }
     for n in 1..=2 {
         log.version("edge", n);
@@ -51,7 +51,7 @@ fn fleet(has_labels: bool, chosen: &str) -> Log {
     log
 }
 
-fn come(log: &mut Log, n: u64, token: &str) {
+fn enroll_agent(log: &mut Log, n: u64, token: &str) {
     let enroll = SessionOp::Enroll {
         uid: uid(n),
         token: token.into(),
@@ -81,7 +81,7 @@ fn report_status(log: &mut Log, n: u64, status: ConfigStatus) {
 fn report_unhealthy(log: &mut Log, count: u64, members: u32) {
     let guests = 10..10 + count;
     for n in guests.clone() {
-        come(log, n, "other");
+        enroll_agent(log, n, "other");
     }
     let guests: Vec<_> = guests.map(uid).collect();
     for some in guests.chunks(200) {
@@ -106,13 +106,13 @@ fn is_quarantined(log: &Log) -> bool {
 fn guests_of_one_token_have_one_vote() {
     let mut log = fleet(true, "env=prod");
     for n in 10..30 {
-        come(&mut log, n, "other");
+        enroll_agent(&mut log, n, "other");
         fail(&mut log, n);
     }
     fail(&mut log, 1);
     assert!(!is_quarantined(&log), "one guest and one member");
     let mut others = log.clone();
-    come(&mut others, 40, "third");
+    enroll_agent(&mut others, 40, "third");
     fail(&mut others, 40);
     assert!(is_quarantined(&others), "two tokens and a member");
     fail(&mut log, 2);
@@ -129,7 +129,7 @@ fn all_failures_count_if_no_token_puts_agents_into_the_group() {
         let mut log = fleet(has_labels, chosen);
         for n in 10..13 {
             assert!(!is_quarantined(&log));
-            come(&mut log, n, "other");
+            enroll_agent(&mut log, n, "other");
             fail(&mut log, n);
         }
         assert!(is_quarantined(&log), "{has_labels} {chosen}");
@@ -162,7 +162,7 @@ fn the_settings_determine_the_number_of_votes() {
         ..RolloutRules::default()
     };
     log.outcome(Proposal::PutRolloutRules { rules });
-    come(&mut log, 10, "other");
+    enroll_agent(&mut log, 10, "other");
     fail(&mut log, 10);
     assert!(is_quarantined(&log), "one vote is enough");
 }

@@ -4,9 +4,9 @@ use ampora_raft::ids::{Epoch, Fence};
 use ampora_raft::proposal::{Proposal, RegisterNode, SessionOp};
 use ampora_raft::records::{ReleaseReason, Transport};
 
-use super::{AGENTS, HEALED_MS, LEASES, LOCK_DELAY_MS, Left, Message, TTL_MS, World, uid};
-use crate::leader::{Waits, id};
-use crate::nodes::Thing;
+use super::{AGENTS, DisabledRule, HEALED_MS, LEASES, LOCK_DELAY_MS, Message, TTL_MS, World, uid};
+use crate::leader::{Waiter, id};
+use crate::nodes::Resource;
 
 impl World {
     /// Runs one step of a node that is not suspended.
@@ -29,7 +29,7 @@ impl World {
             if boot_ms >= self.nodes[of].next_try_ms {
                 self.nodes[of].next_try_ms = boot_ms + 1_000;
                 self.settle(of, epoch);
-                self.ask(of, epoch);
+                self.claim_unowned(of, epoch);
             }
             self.act(of, epoch);
         }
@@ -47,7 +47,7 @@ impl World {
             opamp_address: "".into(),
             admin_address: "".into(),
         });
-        self.send(of, Message::Propose(register, Waits::Registration(of)));
+        self.send(of, Message::Propose(register, Waiter::Registration(of)));
     }
 
     /// Releases objects that the node owns according to the log, but not according to itself. A response or a release
@@ -57,23 +57,23 @@ impl World {
         let agents = (1..=AGENTS).filter_map(|n| {
             let session = self.fleet.agent_record(uid(n))?.session?;
             let own = (session.node, session.epoch) == mine;
-            own.then_some((Thing::Agent(n), session.fence))
+            own.then_some((Resource::Agent(n), session.fence))
         });
         let leases = LEASES.into_iter().filter_map(|name| {
             let lease = self.fleet.lease(name)?;
             let own = (lease.node, lease.epoch) == mine;
-            own.then_some((Thing::Lease(name), lease.fence))
+            own.then_some((Resource::Lease(name), lease.fence))
         });
         let all: Vec<_> = agents.chain(leases).collect();
-        for (thing, fence) in all {
-            if !self.nodes[of].owns.contains_key(&thing) {
-                self.give_up(of, epoch, thing, fence);
+        for (resource, fence) in all {
+            if !self.nodes[of].owns.contains_key(&resource) {
+                self.release(of, epoch, resource, fence);
             }
         }
     }
 
     /// Claims objects that appear to have no owner.
-    fn ask(&mut self, of: usize, epoch: Epoch) {
+    fn claim_unowned(&mut self, of: usize, epoch: Epoch) {
         let free = (1..=AGENTS).filter(|n| {
             let agent = self.fleet.agent_record(uid(*n));
             agent.is_none_or(|agent| !self.fleet.session_valid(agent))
@@ -87,51 +87,54 @@ impl World {
         if !claims.is_empty() {
             self.send(of, Message::Claim(of, epoch, claims));
         }
-        let name = LEASES[self.chance.pick(LEASES.len())];
-        if !self.nodes[of].owns.contains_key(&Thing::Lease(name)) {
+        let name = LEASES[self.rng.pick(LEASES.len())];
+        if !self.nodes[of].owns.contains_key(&Resource::Lease(name)) {
             let acquire = Proposal::AcquireLease {
                 name: name.into(),
                 node: id(of),
                 epoch,
                 lock_delay_ms: LOCK_DELAY_MS,
             };
-            self.send(of, Message::Propose(acquire, Waits::Lease(of, epoch, name)));
+            self.send(
+                of,
+                Message::Propose(acquire, Waiter::Lease(of, epoch, name)),
+            );
         }
     }
 
     /// Writes to an object that the node owns, or releases one. The write may be delayed.
     fn act(&mut self, of: usize, epoch: Epoch) {
         let owns: Vec<_> = self.nodes[of].owns.iter().map(|(k, v)| (*k, *v)).collect();
-        for (thing, fence) in owns {
-            if self.now < HEALED_MS && self.chance.happens(2_000) {
-                self.give_up(of, epoch, thing, fence);
+        for (resource, fence) in owns {
+            if self.now < HEALED_MS && self.rng.chance(2_000) {
+                self.release(of, epoch, resource, fence);
                 continue;
             }
-            let Thing::Lease(name) = thing else {
+            let Resource::Lease(name) = resource else {
                 continue;
             };
-            if self.chance.happens(20_000) {
-                let slow = self.chance.happens(100_000);
-                let delay_ms = self.chance.within(1, if slow { 20_000 } else { 500 });
+            if self.rng.chance(20_000) {
+                let slow = self.rng.chance(100_000);
+                let delay_ms = self.rng.within(1, if slow { 20_000 } else { 500 });
                 let note = Proposal::NoteWallTime { begins: false };
-                let note = if self.left == Left::Fences {
+                let note = if self.left == DisabledRule::Fences {
                     note
                 } else {
                     note.under_lease(name.into(), fence)
                 };
                 self.post(
                     delay_ms,
-                    Message::Propose(note, Waits::Write(name, fence.0)),
+                    Message::Propose(note, Waiter::Write(name, fence.0)),
                 );
             }
         }
     }
 
-    fn give_up(&mut self, of: usize, epoch: Epoch, thing: Thing, fence: Fence) {
-        self.nodes[of].owns.remove(&thing);
-        self.given_up.insert((thing, fence));
-        match thing {
-            Thing::Agent(n) => {
+    fn release(&mut self, of: usize, epoch: Epoch, resource: Resource, fence: Fence) {
+        self.nodes[of].owns.remove(&resource);
+        self.given_up.insert((resource, fence));
+        match resource {
+            Resource::Agent(n) => {
                 let release = SessionOp::Release {
                     uid: uid(n),
                     fence,
@@ -140,10 +143,10 @@ impl World {
                 };
                 self.send(of, Message::Claim(of, epoch, vec![release]));
             }
-            Thing::Lease(name) => {
+            Resource::Lease(name) => {
                 let name = name.into();
                 let release = Proposal::ReleaseLease { name, fence };
-                self.send(of, Message::Propose(release, Waits::NoCaller));
+                self.send(of, Message::Propose(release, Waiter::NoCaller));
             }
         }
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use ampora_raft::fleet::Fleet;
 
-use super::{AGENTS, Broken, LEASES, Thing, World};
+use super::{AGENTS, LEASES, Resource, Violation, World};
 use crate::leader::id;
 
 /// Each new leader rounds its start time down by less than a millisecond.
@@ -18,11 +18,13 @@ impl World {
         for node in &self.nodes {
             if node.is_awake(self.now) && node.may_act(self.left) {
                 let owns = node.owns.keys();
-                twice += owns.filter(|thing| !acted_for.insert(**thing)).count();
+                twice += owns
+                    .filter(|resource| !acted_for.insert(**resource))
+                    .count();
             }
         }
         for _ in 0..twice {
-            self.breach(Broken::TwoAct);
+            self.record_violation(Violation::TwoAct);
         }
     }
 
@@ -31,14 +33,14 @@ impl World {
         for (index, entry) in self.behind.drain(..) {
             self.replica.apply(index, &entry);
         }
-        if self.chance.happens(300_000) {
+        if self.rng.chance(300_000) {
             let fleet = &self.replica;
             let rows = fleet.row_keys();
             let rows = rows.filter_map(|key| fleet.row(&key).map(|row| (key, row)));
             self.replica = Fleet::load(rows).expect("rows of a fleet");
         }
         if self.replica.digest_now() != self.fleet.digest_now() {
-            self.breach(Broken::ReplicasDiffer);
+            self.record_violation(Violation::ReplicasDiffer);
         }
     }
 
@@ -51,7 +53,7 @@ impl World {
             };
             let died = old.live && !new.live && self.nodes[of].epoch == Some(old.epoch);
             if died && self.nodes[of].may_act(self.left) {
-                self.breach(Broken::DeadWhileValid);
+                self.record_violation(Violation::DeadWhileValid);
             }
         }
     }
@@ -62,7 +64,7 @@ impl World {
         let fastest_us = stamped_at * (1_000_000 + self.drift_ppm) / 1_000;
         let slack_us = (new * 1_000).cast_signed() - fastest_us.cast_signed();
         if new < old || slack_us > self.slack_us.saturating_add(ROUNDING_US) {
-            self.breach(Broken::TimeRuns);
+            self.record_violation(Violation::TimeRuns);
         }
         self.slack_us = self.slack_us.min(slack_us);
     }
@@ -71,11 +73,11 @@ impl World {
     pub(super) fn check_healed(&mut self) {
         let acting = self.nodes.iter().filter(|node| node.may_act(self.left));
         let owned: BTreeSet<_> = acting.flat_map(|node| node.owns.keys().copied()).collect();
-        let agents = (1..=AGENTS).map(Thing::Agent);
-        let all = agents.chain(LEASES.map(Thing::Lease));
+        let agents = (1..=AGENTS).map(Resource::Agent);
+        let all = agents.chain(LEASES.map(Resource::Lease));
         let live = self.fleet.nodes().filter(|node| node.live).count();
-        if live != self.nodes.len() || all.into_iter().any(|thing| !owned.contains(&thing)) {
-            self.breach(Broken::NotHealed);
+        if live != self.nodes.len() || all.into_iter().any(|resource| !owned.contains(&resource)) {
+            self.record_violation(Violation::NotHealed);
         }
     }
 }

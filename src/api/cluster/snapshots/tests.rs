@@ -26,9 +26,9 @@ async fn get(app: &TestApp, id: &Value) -> TestResponse {
     app.request(Method::GET, &path).role("admin").send().await
 }
 
-fn rows(answer: &TestResponse) -> Vec<(RowKey, Row)> {
-    assert_eq!(answer.status, 200);
-    let mut reader = Reader::open(&*answer.body).expect("a backup");
+fn rows(response: &TestResponse) -> Vec<(RowKey, Row)> {
+    assert_eq!(response.status, 200);
+    let mut reader = Reader::open(&*response.body).expect("a backup");
     let mut rows = Vec::new();
     while let Some(chunk) = reader.rows().expect("a complete backup") {
         rows.extend(chunk);
@@ -124,11 +124,11 @@ async fn excess_downloads_and_unknown_fields_are_rejected() {
         ..Settings::default()
     });
     let snapshot = take(&app).await;
-    let answer = get(&app, &snapshot["id"]).await;
-    answer.problem(503, "overloaded");
+    let response = get(&app, &snapshot["id"]).await;
+    response.problem(503, "overloaded");
     post(&app).json(&json!({})).send().await.ok(201);
-    let answer = post(&app).json(&json!({"name": "x"})).send().await;
-    answer.problem(422, "validation_failed");
+    let response = post(&app).json(&json!({"name": "x"})).send().await;
+    response.problem(422, "validation_failed");
 }
 
 /// A stalled client must not pin a snapshot or a thread.

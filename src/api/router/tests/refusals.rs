@@ -12,14 +12,14 @@ use crate::api::testing::TestApp;
 async fn dns_rebinding_is_rejected() {
     let app = TestApp::new();
     for path in ["/api/v1/cluster", "/health/live", "/metrics", "/api/docs"] {
-        let ask = |host: &str| {
+        let call_api = |host: &str| {
             let request = app.request(Method::GET, path).role("viewer");
             request.header("host", host).send()
         };
-        ask("evil.example:4321")
+        call_api("evil.example:4321")
             .await
             .problem(421, "host_not_allowed");
-        assert_eq!(ask("localhost:4321").await.status, 200, "{path}");
+        assert_eq!(call_api("localhost:4321").await.status, 200, "{path}");
     }
 }
 
@@ -29,10 +29,13 @@ async fn metrics_may_need_a_token_and_probes_never_do() {
         metrics_need_token: true,
         ..Settings::default()
     });
-    let ask = |path: &'static str| app.request(Method::GET, path);
-    ask("/metrics").send().await.problem(401, "unauthenticated");
-    assert_eq!(ask("/metrics").role("viewer").send().await.status, 200);
-    assert_eq!(ask("/health/live").send().await.status, 200);
+    let call_api = |path: &'static str| app.request(Method::GET, path);
+    call_api("/metrics")
+        .send()
+        .await
+        .problem(401, "unauthenticated");
+    assert_eq!(call_api("/metrics").role("viewer").send().await.status, 200);
+    assert_eq!(call_api("/health/live").send().await.status, 200);
 }
 
 #[tokio::test]

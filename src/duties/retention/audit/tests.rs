@@ -89,7 +89,7 @@ async fn change(consensus: &Consensus, priority: i32) {
         pace: None,
     });
     let origin = origin::of_node(NODE);
-    let committed = consensus.propose(origin, put.asked("".into())).await;
+    let committed = consensus.propose(origin, put.by_operator("".into())).await;
     let outcome = committed.expect("committed").outcome;
     assert!(matches!(outcome, Outcome::Group { .. }), "{outcome:?}");
 }

@@ -112,7 +112,7 @@ fn asked_of_members() -> Vec<Proposal> {
 /// Unlimited nesting is a decoding error and does not overflow the stack.
 #[test]
 fn a_wrapped_proposal_inside_another_is_rejected() {
-    let asked = |proposal: Proposal| proposal.asked("".into());
+    let asked = |proposal: Proposal| proposal.by_operator("".into());
     let held = |proposal: Proposal| proposal.under_lease("expand".into(), Fence(7));
     let cancel = Proposal::CancelDispatch {
         dispatch: DispatchId(7),

@@ -24,7 +24,7 @@ impl Log {
     pub(super) fn with_token(uses: u32, expires_ms: u64) -> Self {
         let mut log = Self::with_node();
         for proposal in [
-            Proposal::Found { lineage: 5 },
+            Proposal::Initialize { lineage: 5 },
             Proposal::SetFeatureLevel {
                 level: FEATURE_LEVEL,
             },
@@ -40,7 +40,7 @@ impl Log {
 
     pub(super) fn remove(&mut self, node: u64) -> Outcome {
         let node = NodeId(node);
-        self.outcome(Proposal::RemoveNode { node }.asked("192.0.2.7".into()))
+        self.outcome(Proposal::RemoveNode { node }.by_operator("192.0.2.7".into()))
     }
 }
 
@@ -280,7 +280,7 @@ fn joins_and_removals_leave_records() {
         [(RowKey::Audit(_), Some(Row::Audit(record)))] => Arc::clone(record),
         other => panic!("{other:?}"),
     };
-    let by_operator = |proposal: Proposal| proposal.asked("192.0.2.7".into());
+    let by_operator = |proposal: Proposal| proposal.by_operator("192.0.2.7".into());
     let token = token("b", 1, 1_000);
     let created = record(log.apply(by_operator(Proposal::CreateJoinToken { token })));
     assert_eq!(
@@ -291,9 +291,15 @@ fn joins_and_removals_leave_records() {
         &*created.after, "{\"expires_at_ms\":1000,\"uses\":1}",
         "the record contains no hash"
     );
-    let came = record(log.apply(redeem("a", peer(0, 2))));
-    assert_eq!((&*came.actor, &*came.from), ("join-token:a", "host:4322"));
-    assert_eq!((&*came.action, &*came.target), ("node.join", "2"));
+    let join_record = record(log.apply(redeem("a", peer(0, 2))));
+    assert_eq!(
+        (&*join_record.actor, &*join_record.from),
+        ("join-token:a", "host:4322")
+    );
+    assert_eq!(
+        (&*join_record.action, &*join_record.target),
+        ("node.join", "2")
+    );
     assert_eq!(
         log.apply(redeem("a", peer(0, 2))).puts,
         [],
@@ -306,13 +312,13 @@ fn joins_and_removals_leave_records() {
         &*gone.before,
         "{\"address\":\"host:4322\",\"name\":\"node\"}"
     );
-    assert_eq!(gone.previous, came.hash);
+    assert_eq!(gone.previous, join_record.hash);
 }
 
 #[test]
 fn the_feature_level_follows_the_lowest_peer_and_never_falls() {
     let mut log = Log::with_node();
-    log.outcome(Proposal::Found { lineage: 5 });
+    log.outcome(Proposal::Initialize { lineage: 5 });
     assert_eq!(
         log.fleet.meta().feature_level,
         1,
@@ -323,7 +329,7 @@ fn the_feature_level_follows_the_lowest_peer_and_never_falls() {
         ..peer(1, 1)
     };
     log.outcome(Proposal::PutPeer { peer: old });
-    let set = |level| Proposal::SetFeatureLevel { level }.asked("".into());
+    let set = |level| Proposal::SetFeatureLevel { level }.by_operator("".into());
     let high = |level, highest| refused(Rejection::LevelTooHigh { level, highest });
     assert_eq!(log.outcome(set(2)), high(2, 1));
     log.outcome(Proposal::PutPeer { peer: peer(1, 1) });
@@ -349,10 +355,12 @@ fn the_feature_level_follows_the_lowest_peer_and_never_falls() {
 fn each_proposal_states_its_feature_level() {
     let note = Proposal::NoteWallTime { begins: true };
     assert_eq!(note.level(), 1);
-    assert_eq!(note.clone().asked("".into()).level(), 1);
+    assert_eq!(note.clone().by_operator("".into()).level(), 1);
     assert_eq!(note.under_lease("a".into(), Fence(1)).level(), 2);
     assert_eq!(
-        Proposal::RemoveNode { node: NODE }.asked("".into()).level(),
+        Proposal::RemoveNode { node: NODE }
+            .by_operator("".into())
+            .level(),
         2
     );
     assert_eq!(

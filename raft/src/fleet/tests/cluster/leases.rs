@@ -124,13 +124,15 @@ fn operator_and_wrapped_proposals_are_rejected_under_a_lease() {
     };
     for inner in [
         note.clone().under_lease("rollout".into(), fence),
-        note.clone().asked("".into()),
+        note.clone().by_operator("".into()),
         cancel,
     ] {
         let outcome = log.outcome(inner.under_lease("rollout".into(), fence));
         assert_eq!(outcome, refused(Rejection::NotUnderLease));
     }
-    let audited = note.under_lease("rollout".into(), fence).asked("".into());
+    let audited = note
+        .under_lease("rollout".into(), fence)
+        .by_operator("".into());
     assert_eq!(log.outcome(audited), refused(Rejection::NotForOperators));
 }
 

@@ -12,7 +12,7 @@ const ALL: [MemberRole; 2] = [MemberRole::Voter, MemberRole::Learner];
 
 fn role(node: NodeId, before: MemberRole, role: MemberRole) -> Proposal {
     let set = Proposal::SetMemberRole { node, before, role };
-    set.asked("192.0.2.7".into())
+    set.by_operator("192.0.2.7".into())
 }
 
 fn recorded(applied: &Applied) -> Option<&AuditRecord> {
@@ -81,7 +81,7 @@ fn unknown_nodes_get_neither_a_role_nor_leadership() {
         to: Some(NodeId(9)),
         term: 1,
     };
-    assert_eq!(log.outcome(lead.asked("".into())), unknown);
+    assert_eq!(log.outcome(lead.by_operator("".into())), unknown);
     assert_eq!(log.fleet, before);
 }
 
@@ -90,7 +90,7 @@ fn a_transfer_leaves_a_record_and_returns_its_term() {
     let mut log = Log::with_two_nodes();
     let lead = |to| {
         let (before, term) = (Some(NODE), 7);
-        Proposal::TransferLeader { before, to, term }.asked("192.0.2.7".into())
+        Proposal::TransferLeader { before, to, term }.by_operator("192.0.2.7".into())
     };
     let there = log.apply(lead(Some(SECOND)));
     assert_eq!(there.outcome, Outcome::LeaderAsked { term: 7 });
@@ -169,7 +169,7 @@ fn removed_nodes_and_their_ids_have_the_same_limit() {
 #[test]
 fn older_versions_get_no_rows_that_they_cannot_read() {
     let mut log = Log::with_node();
-    log.outcome(Proposal::Found { lineage: 5 });
+    log.outcome(Proposal::Initialize { lineage: 5 });
     let level = MEMBERS_LEVEL - 1;
     log.outcome(Proposal::SetFeatureLevel { level });
     log.register(SECOND);
@@ -198,7 +198,7 @@ fn removing_a_node_removes_its_token() {
     for node in [NODE, SECOND] {
         assert_eq!(log.outcome(token(node)), Outcome::Done);
     }
-    let removed = log.apply(Proposal::RemoveNode { node: SECOND }.asked("192.0.2.7".into()));
+    let removed = log.apply(Proposal::RemoveNode { node: SECOND }.by_operator("192.0.2.7".into()));
     assert_eq!(removed.outcome, Outcome::Done);
     assert!(removed.effects.contains(&Effect::TokensChanged));
     assert!(log.fleet.token(&[2; 32]).is_none() && log.fleet.token(&[1; 32]).is_some());
@@ -211,7 +211,7 @@ fn a_revoked_join_token_admits_no_nodes() {
     let mut log = Log::with_token(9, 1_000);
     assert_eq!(log.outcome(redeem("a", peer(0, 2))), joined(2));
     let delete = Proposal::DeleteJoinToken { id: "a".into() };
-    let applied = log.apply(delete.clone().asked("192.0.2.7".into()));
+    let applied = log.apply(delete.clone().by_operator("192.0.2.7".into()));
     assert_eq!(
         &*recorded(&applied).expect("a record").action,
         "join_token.delete"

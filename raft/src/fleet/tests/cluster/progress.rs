@@ -42,7 +42,7 @@ fn confirmed_indices_grow_until_a_member_restarts_or_is_removed() {
     log.apply(note(&[(2, 0)]));
     assert_eq!(log.fleet.confirmed(SECOND), 0);
     log.apply(note(&[(2, 4)]));
-    log.outcome(Proposal::RemoveNode { node: SECOND }.asked("".into()));
+    log.outcome(Proposal::RemoveNode { node: SECOND }.by_operator("".into()));
     assert_eq!(log.fleet.confirmed(SECOND), 0);
     assert!(log.fleet.row(&RowKey::LogProgress).is_none());
 }

@@ -55,15 +55,15 @@ fn check_nodes(before: &Fleet, after: &Fleet, applied: &Applied) {
 }
 
 fn check_leases(before: &Fleet, after: &Fleet, applied: &Applied) {
-    let told = |name: &Arc<str>| {
-        let told = Effect::LeaseChanged { name: name.clone() };
-        applied.effects.contains(&told)
+    let notified = |name: &Arc<str>| {
+        let notified = Effect::LeaseChanged { name: name.clone() };
+        applied.effects.contains(&notified)
     };
     for lease in after.leases() {
         assert_eq!(lease.not_before_ms == 0, after.is_lease_held(lease));
         assert!(lease.fence.0 <= after.meta().fence);
         let old = before.lease(&lease.name);
-        assert!(old == Some(lease) || told(&lease.name));
+        assert!(old == Some(lease) || notified(&lease.name));
         let Some(old) = old.filter(|old| old.fence != lease.fence) else {
             continue;
         };
@@ -74,7 +74,7 @@ fn check_leases(before: &Fleet, after: &Fleet, applied: &Applied) {
         assert_taken_over(before, after, old, lease);
     }
     for lease in before.leases() {
-        assert!(after.lease(&lease.name).is_some() || told(&lease.name));
+        assert!(after.lease(&lease.name).is_some() || notified(&lease.name));
     }
 }
 

@@ -17,7 +17,7 @@ fn the_entry_with_the_last_failure_quarantines_the_version() {
             ConfigStatus::Applying,
             ConfigStatus::Failed,
         ] {
-            says(&mut log, n, 2, word);
+            report_config_status(&mut log, n, 2, word);
         }
         assert_eq!(wanted(&log), [Some(2); 4], "{n}: each agent counts once");
     }
@@ -46,13 +46,16 @@ fn the_entry_with_the_last_failure_quarantines_the_version() {
     let quarantined = &rollout.quarantined[0];
     assert_eq!(quarantined.failures, 3);
     assert!(quarantined.reason.contains("no such exporter"));
-    assert!(log.fleet.is_held(group(&log)));
+    assert!(log.fleet.is_next_quarantined(group(&log)));
     assert!(rollout.candidate.is_none() && log.fleet.running_rollouts().next().is_none());
     put(&mut log, 2, Pace::AllAtOnce);
     assert_eq!(wanted(&log), [Some(1); 4], "the pace does not matter");
     put(&mut log, 1, Pace::AllAtOnce);
     put(&mut log, 2, Pace::AllAtOnce);
-    assert_eq!((held(&log), wanted(&log)), (vec![2], [Some(1); 4]));
+    assert_eq!(
+        (quarantined_versions(&log), wanted(&log)),
+        (vec![2], [Some(1); 4])
+    );
 }
 
 fn count(unhealthy: &[u64], members: u32) -> RolloutMove {
@@ -69,16 +72,23 @@ fn proposed_unhealthy_agents_count_as_failures() {
     put(&mut log, 2, Pace::SlowStart);
     moved(&mut log, all());
     for n in 1..=4 {
-        says(&mut log, n, 2, ConfigStatus::Applied);
+        report_config_status(&mut log, n, 2, ConfigStatus::Applied);
         send_health(&mut log, n, false);
     }
-    assert_eq!(held(&log), [0_u32; 0]);
+    assert_eq!(quarantined_versions(&log), [0_u32; 0]);
     moved(&mut log, count(&[1, 2, 1], 4));
     moved(&mut log, count(&[2], 4));
-    assert_eq!(held(&log), [0_u32; 0], "each agent counts once");
+    assert_eq!(
+        quarantined_versions(&log),
+        [0_u32; 0],
+        "each agent counts once"
+    );
     let stale = step(&log, count(&[3], 4));
     moved(&mut log, count(&[3], 4));
-    assert_eq!((held(&log), wanted(&log)), (vec![2], [Some(1); 4]));
+    assert_eq!(
+        (quarantined_versions(&log), wanted(&log)),
+        (vec![2], [Some(1); 4])
+    );
     assert!(matches!(log.outcome(stale), Outcome::Rejected(_)));
     let rollout = log.fleet.rollout("g").expect("there");
     let reason = &rollout.quarantined[0].reason;
@@ -97,17 +107,24 @@ fn the_failure_limit_of_a_settled_version_grows_with_the_group() {
         }
         assert_eq!(wanted(&log), [Some(2); 4]);
         for n in 1..=3 {
-            says(&mut log, n, 2, ConfigStatus::Failed);
+            report_config_status(&mut log, n, 2, ConfigStatus::Failed);
         }
         assert_eq!(
-            held(&log),
+            quarantined_versions(&log),
             [0_u32; 0],
             "a single report does not reveal the size of the group"
         );
         moved(&mut log, count(&[], 61));
-        assert_eq!(held(&log), [0_u32; 0], "three of 61 are less than 5 %");
+        assert_eq!(
+            quarantined_versions(&log),
+            [0_u32; 0],
+            "three of 61 are less than 5 %"
+        );
         moved(&mut log, count(&[], 60));
-        assert_eq!((held(&log), wanted(&log)), (vec![2], [Some(1); 4]));
+        assert_eq!(
+            (quarantined_versions(&log), wanted(&log)),
+            (vec![2], [Some(1); 4])
+        );
     }
 }
 
@@ -119,7 +136,7 @@ fn failures_of_a_settled_version_are_counted_for_a_limited_time() {
     assert_eq!(log.fleet.candidates(ends_ms).count(), 1);
     assert_eq!(log.fleet.candidates(ends_ms + 1).count(), 0);
     log.time_ms = ends_ms + 1;
-    says(&mut log, 1, 2, ConfigStatus::Failed);
+    report_config_status(&mut log, 1, 2, ConfigStatus::Failed);
     let rollout = log.fleet.rollout("g").expect("there");
     assert!(rollout.candidate.as_ref().expect("kept").failed.is_empty());
 }
@@ -156,18 +173,18 @@ fn an_unhealthy_agent_does_not_run_what_failed_on_it() {
     put(&mut log, 2, Pace::SlowStart);
     moved(&mut log, all());
     send_health(&mut log, 1, false);
-    says(&mut log, 1, 2, ConfigStatus::Failed);
+    report_config_status(&mut log, 1, 2, ConfigStatus::Failed);
     for _ in 0..2 {
-        says(&mut log, 1, 2, ConfigStatus::Applied);
+        report_config_status(&mut log, 1, 2, ConfigStatus::Applied);
         assert_eq!(failed(&log), Some(hash(2)));
         log.apply(Proposal::ForgetFailures(ForgetFailures {
             hash: hash(2),
             agents: vec![uid(1)],
         }));
         assert_eq!(failed(&log), None);
-        says(&mut log, 1, 2, ConfigStatus::Failed);
+        report_config_status(&mut log, 1, 2, ConfigStatus::Failed);
     }
-    says(&mut log, 1, 2, ConfigStatus::Applied);
+    report_config_status(&mut log, 1, 2, ConfigStatus::Applied);
     assert_eq!(failed(&log), Some(hash(2)));
     send_health(&mut log, 1, true);
     assert_eq!(failed(&log), None, "the agent is healthy with it");
@@ -193,14 +210,14 @@ fn an_agent_that_returns_to_the_previous_version_has_failed() {
     put(&mut log, 2, Pace::SlowStart);
     moved(&mut log, all());
     sent(&mut log, 2);
-    says(&mut log, 1, 2, ConfigStatus::Applying);
+    report_config_status(&mut log, 1, 2, ConfigStatus::Applying);
     let mut reverted = log.clone();
-    says(&mut log, 1, 1, ConfigStatus::Applied);
+    report_config_status(&mut log, 1, 1, ConfigStatus::Applied);
     assert_eq!(failed(&log), Some(hash(2)));
     let rollout = log.fleet.rollout("g").expect("there");
     assert_eq!(rollout.candidate.as_ref().expect("open").failed, [uid(1)]);
     sent(&mut reverted, 1);
-    says(&mut reverted, 1, 1, ConfigStatus::Applied);
+    report_config_status(&mut reverted, 1, 1, ConfigStatus::Applied);
     assert_eq!(failed(&reverted), None, "the server requested it");
 }
 
@@ -211,7 +228,7 @@ fn after_a_quarantine_the_rollout_starts_with_the_first_batch() {
     assert_eq!(log.outcome(lift()), nothing);
     put(&mut log, 2, Pace::SlowStart);
     for n in 1..=3 {
-        says(&mut log, n, 2, ConfigStatus::Failed);
+        report_config_status(&mut log, n, 2, ConfigStatus::Failed);
     }
     let before = group(&log).revision;
     assert!(matches!(log.outcome(lift()), Outcome::Group { .. }));
@@ -237,10 +254,13 @@ fn after_a_quarantine_the_rollout_starts_with_the_first_batch() {
     assert_eq!(wanted(&log), [Some(2); 4]);
     for n in 1..=3 {
         assert_eq!(wanted(&log), [Some(2); 4]);
-        says(&mut log, n, 2, ConfigStatus::Applying);
-        says(&mut log, n, 2, ConfigStatus::Failed);
+        report_config_status(&mut log, n, 2, ConfigStatus::Applying);
+        report_config_status(&mut log, n, 2, ConfigStatus::Failed);
     }
-    assert_eq!((held(&log), wanted(&log)), (vec![2], [Some(1); 4]));
+    assert_eq!(
+        (quarantined_versions(&log), wanted(&log)),
+        (vec![2], [Some(1); 4])
+    );
 }
 
 #[test]
@@ -250,11 +270,11 @@ fn quarantined_versions_and_failures_are_limited() {
         log.version("edge", n);
         put(&mut log, u32::from(n), Pace::SlowStart);
         for agent in 1..=3 {
-            says(&mut log, agent, n, ConfigStatus::Failed);
+            report_config_status(&mut log, agent, n, ConfigStatus::Failed);
         }
         assert_eq!(wanted(&log), [Some(1); 4]);
     }
-    assert_eq!(held(&log).len(), QUARANTINED_MAX);
+    assert_eq!(quarantined_versions(&log).len(), QUARANTINED_MAX);
     log.outcome(Proposal::DeleteGroup {
         name: "g".into(),
         revision: None,

@@ -4,7 +4,7 @@
  */
 import { ApiError } from './client'
 
-interface Asked {
+interface PolledQuery {
   state: { error: Error | null }
 }
 
@@ -12,7 +12,7 @@ interface Asked {
 const isFinal = (error: Error | null) => error instanceof ApiError && [401, 404].includes(error.status)
 
 const every = (interval: number) => ({
-  refetchInterval: ({ state }: Asked) => (isFinal(state.error) ? false : interval),
+  refetchInterval: ({ state }: PolledQuery) => (isFinal(state.error) ? false : interval),
 })
 
 /** For queries that events keep current. */

@@ -105,8 +105,9 @@ export function rowsOf(entries: Activity[]): [Activity, ...Activity[]][] {
   const rows: [Activity, ...Activity[]][] = []
   for (const entry of entries) {
     const row = rows.at(-1)
-    const goesOn = row?.[0].actor === entry.actor && row[0].action === entry.action && REPEATED.includes(entry.action)
-    if (goesOn) row.push(entry)
+    const continuesRun =
+      row?.[0].actor === entry.actor && row[0].action === entry.action && REPEATED.includes(entry.action)
+    if (continuesRun) row.push(entry)
     else rows.push([entry])
   }
   return rows

@@ -3,38 +3,38 @@ import type { FromStream, StreamState, ToStream } from './protocol'
 import { EventStream } from './stream'
 
 /** A tab that is silent for this long counts as closed. Hidden tabs may run only one timer a minute. */
-const GONE_MS = 180_000
+const TAB_TIMEOUT_MS = 180_000
 
 interface Tab {
   uids: string[]
-  heardAt: number
+  lastSeenAt: number
 }
 
 const tabs = new Map<MessagePort, Tab>()
 let state: StreamState = 'connecting'
 
-const tellAll = (message: FromStream) => {
+const broadcast = (message: FromStream) => {
   for (const port of tabs.keys()) port.postMessage(message)
 }
 
 const stream = new EventStream({
-  events: (events) => tellAll({ type: 'events', events }),
+  events: (events) => broadcast({ type: 'events', events }),
   state: (next) => {
     state = next
-    tellAll({ type: 'state', state })
+    broadcast({ type: 'state', state })
   },
 })
 
 function update() {
   const now = Date.now()
-  for (const [port, tab] of tabs) if (now - tab.heardAt > GONE_MS) tabs.delete(port)
+  for (const [port, tab] of tabs) if (now - tab.lastSeenAt > TAB_TIMEOUT_MS) tabs.delete(port)
   if (tabs.size) stream.watch([...tabs.values()].flatMap((tab) => tab.uids))
   else stream.close()
 }
 
 function receive(port: MessagePort, message: ToStream) {
   const uids = message.type === 'watch' ? message.uids : (tabs.get(port)?.uids ?? [])
-  tabs.set(port, { uids, heardAt: Date.now() })
+  tabs.set(port, { uids, lastSeenAt: Date.now() })
   if (message.type === 'bye') tabs.delete(port)
   if (message.type === 'restart') stream.restart()
   else update()

@@ -9,7 +9,7 @@ import { Failure } from '~/ui/Failure'
 import classes from './SettingsPage.module.css'
 
 const DAY = 86_400
-const LIVES = [
+const LIFETIMES = [
   { value: String(30 * DAY), label: '30 days' },
   { value: String(365 * DAY), label: 'A year' },
   { value: '0', label: 'No end' },
@@ -18,7 +18,7 @@ const LIVES = [
 export function NewTokenDialog({ onClose }: { onClose: () => void }) {
   const [name, setName] = useState('')
   const [role, setRole] = useState<Role>('viewer')
-  const [life, setLife] = useState(LIVES[0]!.value)
+  const [life, setLife] = useState(LIFETIMES[0]!.value)
   const client = useQueryClient()
   const create = useMutation({
     mutationFn: () => createToken({ name: name.trim(), role, ttl_seconds: Number(life) || undefined }),
@@ -58,7 +58,7 @@ export function NewTokenDialog({ onClose }: { onClose: () => void }) {
             ))}
           </div>
         </Radio.Group>
-        <SegmentedControl aria-label="Lifetime" data={LIVES} value={life} onChange={setLife} />
+        <SegmentedControl aria-label="Lifetime" data={LIFETIMES} value={life} onChange={setLife} />
         {create.error && <Failure title="No token was created" error={create.error} />}
         <div className={dialog.buttons}>
           <Button onClick={onClose}>Cancel</Button>

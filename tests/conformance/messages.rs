@@ -119,11 +119,11 @@ pub(crate) fn is_bad_request(message: &wire::ServerToAgent) -> bool {
 }
 
 /// Returns whether a message requests the full state.
-pub(crate) fn asks_full_state(message: &wire::ServerToAgent) -> bool {
+pub(crate) fn requests_full_state(message: &wire::ServerToAgent) -> bool {
     message.flags & 0x1 != 0
 }
 
 /// Returns whether a message requests the components.
-pub(crate) fn asks_components(message: &wire::ServerToAgent) -> bool {
+pub(crate) fn requests_components(message: &wire::ServerToAgent) -> bool {
     message.flags & 0x2 != 0
 }

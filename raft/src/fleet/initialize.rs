@@ -1,4 +1,4 @@
-//! `Found`: creates the fleet by assigning its lineage.
+//! `Initialize`: creates the fleet by assigning its lineage.
 
 use super::Fleet;
 use super::context::Context;
@@ -25,7 +25,7 @@ pub const SAFETY_LEVEL: u16 = 4;
 const FIRST_LEVEL: u16 = 1;
 
 impl Fleet {
-    pub(super) fn found(
+    pub(super) fn initialize(
         &mut self,
         cx: &mut Context<'_>,
         lineage: u128,
