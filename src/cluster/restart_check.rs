@@ -105,11 +105,12 @@ pub async fn run_restart_checks<F: Future<Output = io::Result<()>>>(
     let mut is_alone = mutants::is_active(Mutant::CopyAccepted);
     loop {
         let states = query_members(network, others).await;
-        if !is_alone && let Some(state) = states.iter().find(|state| state.is_live) {
+        // The original can also run while its lease has expired, for example before it registers again.
+        if !is_alone && let Some(state) = states.iter().max_by_key(|state| state.is_live) {
             if let Some(address) = find_duplicate(network, others, &probe, state).await {
                 return RestartCheck::Copied { address };
             }
-            is_alone = true;
+            is_alone = state.is_live;
         }
         let waited = Duration::from_millis(clock.boot_ms().saturating_sub(began_ms));
         if let Some(finding) = decide(last_index, &states, waited) {
@@ -168,7 +169,7 @@ async fn find_duplicate<F: Future<Output = io::Result<()>>>(
     let is_there = match probe(address.clone()).await {
         Ok(()) => true,
         // The machine may be down or behind a firewall.
-        Err(error) if is_unclear(&error) => is_renewed(network, others).await,
+        Err(error) if is_unclear(&error) => state.is_live && is_renewed(network, others).await,
         Err(_) => false,
     };
     is_there.then_some(address)

@@ -54,8 +54,11 @@ pub(super) async fn prepare_disk(environment: &mut Environment) -> io::Result<()
 }
 
 /// Starts a second process from a copy of a running node's disk. In half of the runs, a firewall hides the original.
+///
+/// A hidden original can only be detected by its lease, so it is hidden only if it has registered.
 pub async fn start_copy(mut environment: Environment) {
-    let is_hidden = environment.rng.chance(500);
+    let is_registered = environment.handle.with(|process| process.server.is_some());
+    let is_hidden = environment.rng.chance(500) && is_registered;
     let probe = if is_hidden {
         Err(ErrorKind::TimedOut)
     } else {
