@@ -139,6 +139,29 @@ pub async fn discover_peers(
     }
 }
 
+/// Adopts the addresses that the log brings. Runs until it is dropped.
+///
+/// A starting node can receive entries from a leader whose new address it does not know. It has a quorum, but cannot
+/// finish starting without calling the leader, and [`Peering::drive`] only runs after that.
+pub async fn follow_addresses(peering: Arc<Peering>, consensus: Consensus, node: NodeId) {
+    let mut seen = peering.addresses();
+    loop {
+        tokio::time::sleep(PERIOD).await;
+        if !consensus.status().quorum {
+            continue;
+        }
+        let peers: Vec<_> = consensus.view().fleet.peers().cloned().collect();
+        for peer in peers.iter().filter(|peer| peer.id != node) {
+            if seen.insert(peer.id, peer.address.clone()).as_ref() != Some(&peer.address) {
+                peering
+                    .clone()
+                    .update_address(peer.id, peer.key, peer.address.clone())
+                    .await;
+            }
+        }
+    }
+}
+
 /// Announces this node's address and returns the addresses that peers report.
 async fn announce(
     directory: &impl Directory,

@@ -126,6 +126,11 @@ pub(super) async fn open_log(
     let addresses = rendezvous::configured_addresses(config);
     let finding = rendezvous::discover_peers(peering.clone(), consensus.clone(), node, addresses);
     peering.spawn(finding);
+    peering.spawn(rendezvous::follow_addresses(
+        peering.clone(),
+        consensus.clone(),
+        node,
+    ));
     Ok(())
 }
 

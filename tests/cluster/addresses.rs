@@ -9,6 +9,19 @@ fn elsewhere(slot: u64) -> String {
     format!("peer.listen=127.0.1.{slot}:0")
 }
 
+/// Starts stopped nodes in another subnet, with the new address of node 1 as `cluster.join`.
+fn move_nodes(all: &mut Cluster, subnet: u8, slots: &[u64]) {
+    let free = TcpListener::bind(format!("127.0.{subnet}.1:0")).and_then(|free| free.local_addr());
+    let first = free.expect("a free port");
+    let join = format!("cluster.join={first}");
+    for &slot in slots {
+        let port = if slot == 1 { first.port() } else { 0 };
+        let listen = format!("peer.listen=127.0.{subnet}.{slot}:{port}");
+        all.args_with(slot, &["--set", &listen, "--set", &join]);
+    }
+    all.start_together(slots);
+}
+
 #[test]
 fn two_nodes_with_new_addresses_find_the_third_and_each_other() {
     let mut all = Cluster::of_three();
@@ -33,17 +46,16 @@ fn three_nodes_with_new_addresses_find_each_other_by_one_configured_address() {
     for slot in [1, 2, 3] {
         all.kill(slot);
     }
-    let free = TcpListener::bind("127.0.1.1:0").and_then(|free| free.local_addr());
-    let first = free.expect("a free port");
-    let (listen, join) = (
-        format!("peer.listen={first}"),
-        format!("cluster.join={first}"),
-    );
-    all.args_with(1, &["--set", &listen, "--set", &join]);
-    for slot in [2, 3] {
-        all.args_with(slot, &["--set", &elsewhere(slot), "--set", &join]);
-    }
-    all.start_together(&[1, 2, 3]);
+    move_nodes(&mut all, 1, &[1, 2, 3]);
     all.three_voters(1);
     all.put(2, "after");
+
+    // The third node misses the next move of the others. The leader reaches it, but it can call neither of them.
+    for slot in [1, 2, 3] {
+        all.kill(slot);
+    }
+    move_nodes(&mut all, 2, &[1, 2]);
+    all.put(2, "moved-again");
+    all.start_again(3);
+    all.put(3, "through-the-third");
 }
