@@ -293,4 +293,7 @@ pub enum Rejection {
         /// The first group that uses it.
         group: Arc<str>,
     },
+    /// The proposer rendered another version, or with other variables, than the group would have.
+    #[error("the version or the variables of group {0} changed at the same time")]
+    RenderingOutdated(Arc<str>),
 }

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use crate::ids::{ConfigHash, DispatchId, Epoch, Fence, InstanceUid, NodeId, RolloutId};
 use crate::records::{
     BrowserChange, EnrollmentToken, FileMeta, JoinToken, MemberRole, Pace, Peer, RolloutRules,
-    Token,
+    Token, Variables,
 };
 use crate::selector::Selector;
 
@@ -340,6 +340,8 @@ pub enum Proposal {
         /// The step.
         to: DispatchMove,
     },
+    /// Creates or changes a group together with its variables, and assigns the version as rendered with them.
+    PutRenderedGroup(PutGroup, Box<Rendered>),
 }
 
 /// See [`Proposal::RegisterNode`].
@@ -398,6 +400,18 @@ pub struct PutGroup {
     pub assign: Assign,
     /// `None` keeps the current pace.
     pub pace: Option<Pace>,
+}
+
+/// See [`Proposal::PutRenderedGroup`]. `apply` cannot read files, so it checks only that the proposer rendered the
+/// right version with the right values.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rendered {
+    /// All variables of the group.
+    pub values: Variables,
+    /// Whether the values replace those of the group. Otherwise they must be equal to them.
+    pub sets_values: bool,
+    /// The hash of the assigned version before and after rendering; `None` if nothing is assigned.
+    pub hashes: Option<(ConfigHash, ConfigHash)>,
 }
 
 /// How [`PutGroup`] changes the assignment.

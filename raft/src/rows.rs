@@ -12,9 +12,9 @@ use crate::ids::{ConfigHash, DispatchId, InstanceUid, NodeId, RolloutId};
 use crate::outcome::Outcome;
 use crate::records::{
     AgentRecord, AuditHead, AuditRecord, BodyMeta, BrowserSessions, ClusterHead, Configuration,
-    Delivery, Dispatch, Downtime, Enrollment, EnrollmentToken, FleetMeta, Group, JoinToken, Lease,
-    Liveness, LogProgress, MemberNote, Node, Peer, Rollout, RolloutRecord, RolloutRules, Silence,
-    Token, TokenNote,
+    Delivery, Dispatch, Downtime, Enrollment, EnrollmentToken, FleetMeta, Group, GroupVariables,
+    JoinToken, Lease, Liveness, LogProgress, MemberNote, Node, Peer, Rollout, RolloutRecord,
+    RolloutRules, Silence, Token, TokenNote,
 };
 
 /// The key of a row.
@@ -78,6 +78,8 @@ pub enum RowKey {
     BrowserSessions(Arc<str>),
     /// The silence of a connected agent.
     Silence(InstanceUid),
+    /// The variables of a group.
+    Variables(Arc<str>),
 }
 
 /// The value of a row. Variants are only appended.
@@ -141,6 +143,8 @@ pub enum Row {
     BrowserSessions(Arc<BrowserSessions>),
     /// See [`RowKey::Silence`].
     Silence(Arc<Silence>),
+    /// See [`RowKey::Variables`].
+    Variables(Arc<GroupVariables>),
 }
 
 /// The outcome of a request with an idempotency key.
@@ -200,6 +204,7 @@ impl RowKey {
             | Self::Token(name)
             | Self::Idempotency(name)
             | Self::Rollout(name)
+            | Self::Variables(name)
             | Self::EnrollmentToken(name)
             | Self::TokenNote(name)
             | Self::BrowserSessions(name)
@@ -251,6 +256,7 @@ impl RowKey {
             26 => Self::RolloutRecord(RolloutId(u64::from_be_bytes(rest.try_into().ok()?))),
             40 => Self::BrowserSessions(name()?),
             45 => Self::Silence(InstanceUid::from_bytes(rest.try_into().ok()?)),
+            46 => Self::Variables(name()?),
             _ => return None,
         })
     }
@@ -287,6 +293,7 @@ impl RowKey {
             Self::RolloutRecord(_) => 26,
             Self::BrowserSessions(_) => 40,
             Self::Silence(_) => 45,
+            Self::Variables(_) => 46,
         }
     }
 }

@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 use std::io;
 
-use ampora_proto::config::decode_files;
+use ampora_proto::config::{self, decode_files};
 use ampora_proto::frame::encode_offer;
 use ampora_raft::consensus::Consensus;
 use ampora_raft::ids::ConfigHash;
 use bytes::Bytes;
 use parking_lot::Mutex;
+
+use crate::collector::variables;
 
 /// A few dozen versions of the largest size (1 MiB); fleets run far fewer at a time.
 const CACHE_BYTES_MAX: usize = 64 * 1024 * 1024;
@@ -39,10 +41,13 @@ pub enum OfferError {
     /// The stored body cannot be decoded.
     #[error("the body of configuration {0} is damaged")]
     Damaged(ConfigHash, #[source] ampora_proto::config::FilesError),
+    /// Replacing the variables does not give the files that were assigned.
+    #[error("configuration {0} cannot be rendered as it was assigned")]
+    Rendering(ConfigHash),
 }
 
 impl OfferCache {
-    /// The encoded `remote_config` field for a version.
+    /// The encoded `remote_config` field for a version, with its variables replaced.
     ///
     /// # Errors
     /// Fails when the body is missing, unreadable or damaged; the agent is then not offered anything.
@@ -50,12 +55,20 @@ impl OfferCache {
         if let Some(offer) = self.cached.lock().find(hash) {
             return Ok(offer);
         }
+        let rendering = fleet.view().fleet.renderings(hash).next().cloned();
         let body = fleet
-            .read_body(hash)
+            .read_body(rendering.as_ref().map_or(hash, |found| found.template))
             .await
             .map_err(|error| OfferError::Read(hash, error))?
             .ok_or(OfferError::Missing(hash))?;
         let files = decode_files(body.into()).map_err(|error| OfferError::Damaged(hash, error))?;
+        let files = match rendering {
+            None => files,
+            Some(rendering) => variables::render(&files, &rendering.values)
+                .ok()
+                .filter(|files| config::hash(files) == hash.0)
+                .ok_or(OfferError::Rendering(hash))?,
+        };
         let offer = encode_offer(&files, hash.0);
         self.cached.lock().insert(hash, offer.clone());
         Ok(offer)

@@ -194,6 +194,8 @@ codes! {
     UriTooLong = "uri_too_long", URI_TOO_LONG, false, "the URI is too long";
     /// The request is well-formed, but contains an invalid value.
     ValidationFailed = "validation_failed", UNPROCESSABLE_ENTITY, false, "the request is not valid";
+    /// The version uses variables that the group does not have. `errors` names them.
+    VariablesMissing = "variables_missing", CONFLICT, false, "the group lacks variables of the configuration";
     /// The configuration has no such version.
     VersionNotFound = "version_not_found", NOT_FOUND, false, "no such version";
     /// The number of voters would exceed the limit or be even.

@@ -35,7 +35,9 @@ impl From<Rejection> for Problem {
             Rejection::LimitReached { .. } => Code::LimitReached,
             Rejection::NothingQuarantined(_) => Code::NothingQuarantined,
             Rejection::NothingToRevert(_) => Code::NothingToRevert,
-            Rejection::RevisionMismatch { .. } => Code::PreconditionFailed,
+            Rejection::RevisionMismatch { .. } | Rejection::RenderingOutdated(_) => {
+                Code::PreconditionFailed
+            }
             Rejection::SelectorMissing => Code::ValidationFailed,
             Rejection::TooLarge(_) => Code::PayloadTooLarge,
             Rejection::UnknownAgent(_) => Code::AgentNotFound,

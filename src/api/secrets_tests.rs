@@ -47,6 +47,7 @@ async fn app() -> (TestApp, InstanceUid) {
         "configuration": {"name": "edge"},
         "pace": "all-at-once",
         "max_affected": 10,
+        "variables": {"site": SECRET},
     });
     let put = app.write(Method::PUT, "/groups/edge");
     assert!(put.json(&group).send().await.status.is_success());

@@ -4,13 +4,16 @@
 //! The checks accept anything they cannot resolve, because `${…}`, aliases and merge keys can
 //! supply components. A finding is an error only if a collector would reject the configuration.
 
+use ampora_proto::config::Files;
+use ampora_raft::records::Variables;
+
 use super::components::{Component, ComponentKind};
 use super::tree::{self, SourceRange, YamlNode};
 use super::yaml::{self, SyntaxError};
-use super::{pipelines, settings};
+use super::{pipelines, settings, variables};
 
 /// Maximum number of findings in a report.
-const FINDINGS_MAX: usize = 100;
+pub const FINDINGS_MAX: usize = 100;
 
 /// A file of a configuration.
 #[derive(Clone, Copy, Debug)]
@@ -136,6 +139,36 @@ pub fn check(files: &[SourceFile<'_>], is_secret: fn(&str, &str) -> bool) -> Che
     });
     findings.truncate(FINDINGS_MAX);
     report
+}
+
+/// Finds the references to variables that a group does not have.
+pub fn undefined_variables<'a>(
+    files: &'a Files,
+    group: &'a str,
+    values: &'a Variables,
+) -> impl Iterator<Item = Finding> + 'a {
+    files.iter().enumerate().flat_map(move |(file, source)| {
+        let undefined =
+            variables::references(&source.body).filter(|(_, name)| !values.contains_key(*name));
+        undefined.map(move |(range, name)| {
+            let before = String::from_utf8_lossy(&source.body[..range.start]);
+            let line = before.matches('\n').count() + 1;
+            let column = before.chars().rev().take_while(|c| *c != '\n').count() + 1;
+            Finding {
+                severity: Severity::Warning,
+                rule: "undefined_variable",
+                message: format!("group {group} has no variable {name:?}"),
+                place: SourceRange {
+                    file,
+                    line,
+                    column,
+                    end_line: line,
+                    end_column: column + range.len(),
+                },
+                path: String::new(),
+            }
+        })
+    })
 }
 
 fn unreadable(file: usize, fault: SyntaxError) -> Finding {

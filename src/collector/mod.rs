@@ -5,6 +5,7 @@ pub mod components;
 mod pipelines;
 mod settings;
 mod tree;
+pub mod variables;
 pub mod yaml;
 
 /// Infers a content type from a file extension. A name without one is assumed to be YAML.

@@ -259,7 +259,7 @@ fn ops_max(key: &RowKey) -> usize {
         RowKey::Group(_) => 5,
         RowKey::Rollout(_) => 9,
         RowKey::Dispatch(_) => 9,
-        RowKey::Idempotency(_) => 10,
+        RowKey::Idempotency(_) | RowKey::Variables(_) => 10,
         RowKey::Configuration(_) => 130,
     }
 }

@@ -72,6 +72,7 @@ impl fmt::Display for Entry {
             Proposal::NoteSilence(_) => "NoteSilence",
             Proposal::NoteRollouts(_) => "NoteRollouts",
             Proposal::SteerRollout { .. } => "SteerRollout",
+            Proposal::PutRenderedGroup(..) => "PutRenderedGroup",
             Proposal::DeleteConfiguration { .. } => "DeleteConfiguration",
         };
         write!(f, "{name} by {}", self.origin.actor)

@@ -67,7 +67,10 @@ impl Fleet {
             Proposal::NodeBatch(batch) => self.node_batch(cx, batch),
             Proposal::StageBody(part) => self.stage_body(cx, part),
             Proposal::CreateVersion(version) => self.create_version(cx, version),
-            Proposal::PutGroup(group) => self.put_group(cx, group),
+            Proposal::PutGroup(group) => self.put_group(cx, group, None),
+            Proposal::PutRenderedGroup(group, rendered) => {
+                self.put_group(cx, group, Some(rendered))
+            }
             Proposal::DeleteGroup { name, revision } => self.delete_group(cx, name, *revision),
             Proposal::CreateDispatch(dispatch) => self.create_dispatch(cx, dispatch),
             Proposal::ExpandDispatch { dispatch, cursor } => self.expand(cx, *dispatch, *cursor),

@@ -108,14 +108,4 @@ impl Fleet {
             |known| (**known).clone(),
         )
     }
-
-    /// Returns the version if it still exists.
-    pub(super) fn existing_version(&self, version: Option<VersionRef>) -> Option<VersionRef> {
-        let version = version?;
-        let configuration = self.configurations.get(&version.configuration)?;
-        let mut versions = configuration.versions.iter();
-        versions
-            .any(|known| known.number == version.version && known.hash == version.hash)
-            .then_some(version)
-    }
 }

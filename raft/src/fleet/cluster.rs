@@ -253,6 +253,7 @@ impl Fleet {
             | RowKey::TokenNote(_)
             | RowKey::BrowserSessions(_)
             | RowKey::Silence(_)
+            | RowKey::Variables(_)
             | RowKey::RolloutRecord(_) => None,
         }
     }

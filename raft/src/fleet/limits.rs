@@ -86,6 +86,12 @@ pub const SELECTOR_BYTES_MAX: usize = 15 * 1024;
 /// Groups. Finding the group of an agent evaluates all selectors without an equality.
 pub const GROUPS_MAX: usize = 1_000;
 
+/// Variables of one group.
+pub const VARIABLES_MAX: usize = 64;
+
+/// Total size of their names and values. A group stores up to four sets of them in one row.
+pub const VARIABLES_BYTES_MAX: usize = 8 * 1024;
+
 /// Failed agents that are stored for one rollout. It is also the highest value for `rollout.quarantine_failures`.
 pub const FAILURES_MAX: usize = 1_000;
 

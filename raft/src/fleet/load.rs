@@ -154,6 +154,9 @@ impl Fleet {
             (RowKey::TokenNote(id), Row::TokenNote(note)) if *id == note.token => {
                 self.token_notes.insert_cow(Arc::clone(id), note).is_some()
             }
+            (RowKey::Variables(name), Row::Variables(row)) => {
+                self.variables.insert_cow(Arc::clone(name), row).is_some()
+            }
             (RowKey::Silence(uid), Row::Silence(row)) => {
                 self.silences.insert_cow(*uid, row).is_some()
             }
@@ -238,16 +241,7 @@ impl Fleet {
             let assignment = group.assignment.iter();
             let versions = assignment.flat_map(|given| given.settled.iter().chain(&given.next));
             for given in versions {
-                let found = self
-                    .configurations
-                    .get(&given.configuration)
-                    .and_then(|found| {
-                        found
-                            .versions
-                            .iter()
-                            .find(|version| version.number == given.version)
-                    });
-                if found.is_none_or(|found| found.hash != given.hash) {
+                if !self.can_offer(&group.name, given) {
                     let key = RowKey::Group(Arc::clone(&group.name));
                     return Err(contradiction(
                         key,
@@ -259,6 +253,12 @@ impl Fleet {
         for (name, _) in &self.rollouts {
             if self.groups.get(name).is_none() {
                 let key = RowKey::Rollout(Arc::clone(name));
+                return Err(contradiction(key, "its group is missing"));
+            }
+        }
+        for (name, _) in &self.variables {
+            if self.groups.get(name).is_none() {
+                let key = RowKey::Variables(Arc::clone(name));
                 return Err(contradiction(key, "its group is missing"));
             }
         }

@@ -75,6 +75,7 @@ mod tables;
 mod tick;
 mod transfer_leader;
 mod trim_audit;
+mod variables;
 
 use std::sync::Arc;
 
@@ -90,15 +91,16 @@ pub use load::LoadError;
 pub use restore::{JUMP, Restore};
 pub use retention::{is_bare, is_past_retention};
 pub use search::{Search, SearchStep};
+pub use variables::check_variables_size;
 
 use crate::effect::Effect;
 use crate::ids::{ConfigHash, DispatchId, InstanceUid, NodeId, RolloutId};
 use crate::outcome::{Outcome, Rejection};
 use crate::records::{
     AgentRecord, AuditHead, BodyMeta, BrowserSessions, ClusterHead, Configuration, Delivery,
-    Dispatch, Downtime, Enrollment, EnrollmentToken, FleetMeta, Group, JoinToken, Lease, Liveness,
-    LogProgress, MemberNote, Node, Peer, Rollout, RolloutRecord, RolloutRules, Silence, Token,
-    TokenNote,
+    Dispatch, Downtime, Enrollment, EnrollmentToken, FleetMeta, Group, GroupVariables, JoinToken,
+    Lease, Liveness, LogProgress, MemberNote, Node, Peer, Rollout, RolloutRecord, RolloutRules,
+    Silence, Token, TokenNote,
 };
 use crate::rows::{IdempotencyRow, Row, RowKey};
 
@@ -139,6 +141,7 @@ pub struct Fleet {
     log_progress: Arc<LogProgress>,
     rollout_records: Table<RolloutId, RolloutRecord>,
     silences: Table<InstanceUid, Silence>,
+    variables: Table<Arc<str>, GroupVariables>,
     derived: Derived,
 }
 

@@ -4,13 +4,12 @@
 use std::sync::Arc;
 
 use super::assignment::{DesiredAssignment, plan_assignment};
-use super::audit::Json;
 use super::context::{Context, check_length, check_selector_size};
 use super::limits::{GROUPS_MAX, KEY_BYTES_MAX};
 use super::{Fleet, limit_reached};
 use crate::mutants::{self, Mutant};
 use crate::outcome::{Outcome, Rejection};
-use crate::proposal::{Assign, PutGroup};
+use crate::proposal::{Assign, PutGroup, Rendered};
 use crate::records::{Group, Pace, VersionRef};
 
 /// Returns `true`, unless the simulation has disabled slow start.
@@ -23,6 +22,7 @@ impl Fleet {
         &mut self,
         cx: &mut Context<'_>,
         given: &PutGroup,
+        rendered: Option<&Rendered>,
     ) -> Result<Outcome, Rejection> {
         check_length(&given.name, KEY_BYTES_MAX, "name")?;
         given
@@ -42,13 +42,10 @@ impl Fleet {
         let old = known.as_deref();
         let had = old.and_then(|group| group.assignment.as_ref());
         let was_to_run = old.and_then(|group| self.eventual(group)).cloned();
-        let version = match &given.assign {
-            Assign::Keep => had.and_then(|had| had.next.clone().or_else(|| had.settled.clone())),
-            Assign::Nothing => None,
-            Assign::Version {
-                configuration,
-                version,
-            } => Some(self.find_version(configuration, *version)?),
+        let version = match (rendered, &given.assign) {
+            (Some(rendered), _) => self.rendered_version(given, rendered)?,
+            (None, Assign::Keep) => old.and_then(Group::assigned).cloned(),
+            (None, Assign::Nothing | Assign::Version { .. }) => self.version_to_assign(given)?,
         };
         let priority = given.priority.or(old.map(|group| group.priority));
         let pace = given.pace.or(old.map(|group| group.pace));
@@ -74,19 +71,18 @@ impl Fleet {
             changed_ms: old.map_or(cx.wall_ms, |group| group.changed_ms),
             changed_by: old.map_or(cx.actor, |group| &group.changed_by).clone(),
         };
-        if let Some(known) = known.as_ref().filter(|known| ***known == group) {
-            return Ok(Outcome::Group {
-                group: Arc::clone(known),
-                created: false,
-            });
+        let variables = self.plan_variables(&group, &rollout, rendered);
+        let created = known.is_none();
+        if old == Some(&group) && variables.values == *self.variables(&group.name) {
+            let group = Arc::new(group);
+            return Ok(Outcome::Group { group, created });
         }
         group.revision = cx.index;
         group.changed_ms = cx.wall_ms;
         group.changed_by = Arc::clone(cx.actor);
         let group = Arc::new(group);
-        let created = known.is_none();
-        let before = Json::of(known.as_deref());
-        cx.audit("group.put", &group.name, before, Json::from(&*group));
+        self.audit_put_group(cx, &group, &variables.values);
+        self.put_variables(cx, &group.name, variables);
         self.put_group_record(cx, Arc::clone(&group));
         if group.assignment.is_some() || self.rollouts.get(&given.name).is_some() {
             self.put_rollout(cx, rollout);
@@ -95,7 +91,30 @@ impl Fleet {
         Ok(Outcome::Group { group, created })
     }
 
-    fn find_version(&self, name: &Arc<str>, number: Option<u32>) -> Result<VersionRef, Rejection> {
+    /// Returns the stored version that a group has after a change, with the hash of its unrendered files.
+    ///
+    /// # Errors
+    /// If the version does not exist.
+    pub fn version_to_assign(&self, given: &PutGroup) -> Result<Option<VersionRef>, Rejection> {
+        let found = match &given.assign {
+            Assign::Keep => {
+                let kept = self.group(&given.name).and_then(|group| group.assigned());
+                kept.map(|kept| self.find_version(&kept.configuration, Some(kept.version)))
+            }
+            Assign::Nothing => None,
+            Assign::Version {
+                configuration,
+                version,
+            } => Some(self.find_version(configuration, *version)),
+        };
+        found.transpose()
+    }
+
+    pub(super) fn find_version(
+        &self,
+        name: &Arc<str>,
+        number: Option<u32>,
+    ) -> Result<VersionRef, Rejection> {
         let found = self.configurations.get(name);
         let found = found.ok_or_else(|| Rejection::UnknownConfiguration(Arc::clone(name)))?;
         let number = number.unwrap_or(found.newest);

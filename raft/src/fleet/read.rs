@@ -335,6 +335,7 @@ impl Fleet {
             | RowKey::ClusterHead
             | RowKey::MemberNote(_)
             | RowKey::LogProgress => self.cluster_row(key),
+            RowKey::Variables(name) => self.variables.get(name).cloned().map(Row::Variables),
             RowKey::Silence(uid) => self.silences.get(uid).cloned().map(Row::Silence),
             RowKey::RolloutRecord(id) => self
                 .rollout_records
@@ -410,6 +411,7 @@ impl Fleet {
             .chain(self.rollout_record_keys())
             .chain(self.browser_session_keys())
             .chain(self.silences().map(|(uid, _)| RowKey::Silence(uid)))
+            .chain(self.variable_keys())
     }
 
     fn rollout_keys(&self) -> impl Iterator<Item = RowKey> {

@@ -43,7 +43,9 @@ impl Fleet {
             assignment.and_then(|assignment| assignment.settled.clone())
         } else {
             let hash = had.as_ref().map(|had| had.hash);
-            let previous = self.existing_version(rollout.previous.take());
+            let previous = rollout
+                .previous
+                .take_if(|previous| self.can_offer(name, previous));
             let previous = previous.filter(|previous| Some(previous.hash) != hash);
             Some(previous.ok_or_else(|| Rejection::NothingToRevert(Arc::clone(name)))?)
         };
@@ -59,6 +61,7 @@ impl Fleet {
         };
         let group = self.changed_by_operator(cx, action, known, group);
         self.put_rollout(cx, rollout);
+        self.revert_variables(cx, &group);
         let reason = format!("rolled back by {}", cx.actor);
         let hash = had.as_ref().map(|had| had.hash);
         if !hash.is_some_and(|hash| self.start_rollback(cx, &group, hash, &reason)) {

@@ -210,8 +210,9 @@ impl Fleet {
             (assignment.settled, assignment.next)
         } else if assignment.settled.as_ref().is_some_and(is_candidate) {
             // A version that was quarantined and then assigned again was settled before itself.
-            let previous = self.existing_version(rollout.previous.take());
-            let previous = previous.filter(|previous| previous.hash != candidate.hash);
+            let previous = rollout.previous.take().filter(|previous| {
+                previous.hash != candidate.hash && self.can_offer(&group.name, previous)
+            });
             (previous, assignment.settled)
         } else {
             return;

@@ -6,7 +6,7 @@
 
 use crate::proposal::{
     Assign, CreateVersion, DispatchMove, Entry, Mark, MarkTo, Origin, Proposal, PutGroup,
-    RegisterNode, Retention, RolloutMove, SessionOp,
+    RegisterNode, Rendered, Retention, RolloutMove, SessionOp,
 };
 use crate::records::{
     Action, AgentRecord, AgentUpdate, DeliveryError, Description, EnrollmentToken, Health,
@@ -116,6 +116,7 @@ fn proposal_bytes(proposal: &Proposal) -> usize {
         Proposal::StageBody(part) => HASH + 2 * NUMBER + bytes(&part.bytes),
         Proposal::CreateVersion(version) => version_bytes(version),
         Proposal::PutGroup(group) => group_bytes(group),
+        Proposal::PutRenderedGroup(group, given) => group_bytes(group) + rendered_bytes(given),
         Proposal::DeleteGroup { name, .. } => text(name) + 1 + NUMBER,
         Proposal::CreateDispatch(dispatch) => {
             2 + action_bytes(&dispatch.action) + target_bytes(&dispatch.target) + 2 * NUMBER
@@ -187,6 +188,12 @@ fn node_bytes(node: &RegisterNode) -> usize {
         &node.admin_address,
     ];
     NUMBER + texts.into_iter().map(|one| text(one)).sum::<usize>()
+}
+
+fn rendered_bytes(rendered: &Rendered) -> usize {
+    let values = rendered.values.iter();
+    let values = values.map(|(name, value)| text(name) + text(value));
+    NUMBER + values.sum::<usize>() + 2 + 2 * HASH
 }
 
 fn group_bytes(group: &PutGroup) -> usize {

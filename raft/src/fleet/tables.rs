@@ -8,7 +8,7 @@ use crate::effect::Effect;
 use crate::ids::{ConfigHash, DispatchId, InstanceUid};
 use crate::records::{
     AgentRecord, AuditHead, BodyMeta, Configuration, Counts, Delivery, DeliveryState, Dispatch,
-    DispatchState, Downtime, FleetMeta, Group, Node, Rollout, RolloutRules, Token,
+    DispatchState, Downtime, FleetMeta, Group, GroupVariables, Node, Rollout, RolloutRules, Token,
 };
 use crate::rows::{IdempotencyRow, RowKey};
 
@@ -97,10 +97,29 @@ impl Fleet {
         cx.effect(Effect::GroupChanged {
             name: Arc::clone(name),
         });
+        self.put_variables(cx, name, GroupVariables::default());
         if let Some(rollout) = self.rollouts.remove_cow(name) {
             self.derived.unindex_candidate(&rollout);
             cx.dirty(RowKey::Rollout(Arc::clone(name)));
         }
+    }
+
+    /// Stores the variables of a group, or removes the row if it is empty.
+    pub(super) fn put_variables(
+        &mut self,
+        cx: &mut Context<'_>,
+        group: &Arc<str>,
+        row: GroupVariables,
+    ) {
+        let row = (row != GroupVariables::default()).then(|| Arc::new(row));
+        if self.variables.get(group) == row.as_ref() {
+            return;
+        }
+        cx.dirty(RowKey::Variables(Arc::clone(group)));
+        match row {
+            Some(row) => self.variables.insert_cow(Arc::clone(group), row),
+            None => self.variables.remove_cow(group),
+        };
     }
 
     /// Stores a rollout. Its revision becomes the index of this entry.

@@ -44,6 +44,7 @@ impl Proposal {
             | Self::DeleteJoinToken { .. }
             | Self::ChangeBrowserSessions(..)
             | Self::SteerRollout { .. }
+            | Self::PutRenderedGroup(..)
             | Self::DeleteConfiguration { .. } => ProposerKind::Operator,
             Self::StageBody(_) => ProposerKind::Preparation,
             Self::Initialize { .. }
@@ -139,6 +140,7 @@ impl Proposal {
             | Self::ChangeBrowserSessions(..)
             | Self::NoteRollouts(_)
             | Self::SteerRollout { .. }
+            | Self::PutRenderedGroup(..)
             | Self::DeleteConfiguration { .. } => SAFETY_LEVEL,
         }
     }

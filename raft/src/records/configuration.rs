@@ -22,7 +22,7 @@ pub struct Configuration {
 pub struct Version {
     /// The number, from 1.
     pub number: u32,
-    /// The canonical hash of all files, as offered to agents.
+    /// The canonical hash of all files.
     pub hash: ConfigHash,
     /// The files, sorted by name. Their content is in the body of `hash`.
     pub files: Vec<FileMeta>,
@@ -69,6 +69,6 @@ pub struct VersionRef {
     pub configuration: Arc<str>,
     /// The number.
     pub version: u32,
-    /// Its hash.
+    /// The hash that agents are offered. It differs from that of the version if variables were replaced.
     pub hash: ConfigHash,
 }

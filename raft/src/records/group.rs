@@ -34,6 +34,14 @@ pub struct Group {
     pub changed_by: Arc<str>,
 }
 
+impl Group {
+    /// The version that an operator assigned last, even if it is in quarantine.
+    pub fn assigned(&self) -> Option<&VersionRef> {
+        let assignment = self.assignment.as_ref()?;
+        assignment.next.as_ref().or(assignment.settled.as_ref())
+    }
+}
+
 /// The configuration assigned to a group. During a rollout there are two versions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Assignment {

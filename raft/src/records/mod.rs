@@ -24,6 +24,7 @@ mod rollout;
 mod rollout_record;
 mod silence;
 mod token;
+mod variables;
 
 pub use agent::{
     AgentRecord, AgentUpdate, ConfigReport, ConfigState, ConfigStatus, Description, Health, Label,
@@ -52,3 +53,4 @@ pub use rollout::{Candidate, Quarantined, Rollout, RolloutRules};
 pub use rollout_record::{RolloutCounts, RolloutFailure, RolloutPlan, RolloutRecord, RolloutState};
 pub use silence::Silence;
 pub use token::{Role, Token};
+pub use variables::{GroupVariables, Rendering, Variables};

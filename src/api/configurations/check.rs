@@ -39,7 +39,7 @@ fn check(files: &Files, allow_empty: bool) -> Result<Vec<Finding>, Problem> {
     let mut empty = Vec::new();
     for (at, file) in files.iter().enumerate() {
         let is_empty = is_blank(&file.body) && !allow_empty;
-        if is_empty || !read(at, file)? {
+        if is_empty || !parse(file).map_err(|(code, fault)| refuse(code, at, file, fault))? {
             empty.push(file);
         }
     }
@@ -50,6 +50,13 @@ fn check(files: &Files, allow_empty: bool) -> Result<Vec<Finding>, Problem> {
         return Ok(Vec::new());
     }
     Ok(check_merged(files).1)
+}
+
+/// Returns the first file that is not valid in its format, with the line of the error.
+pub(crate) fn first_unreadable(files: &Files) -> Option<(&File, usize)> {
+    files
+        .iter()
+        .find_map(|file| Some((file, parse(file).err()?.1.line)))
 }
 
 /// Runs the collector checks on a thread for CPU-heavy work.
@@ -78,17 +85,16 @@ pub(super) fn check_merged(files: &Files) -> (CheckReport, Vec<Finding>) {
 }
 
 /// Parses a file according to its format, and returns whether it has content.
-fn read(at: usize, file: &File) -> Result<bool, Problem> {
+fn parse(file: &File) -> Result<bool, (Code, SyntaxError)> {
     match FileFormat::of(&file.content_type) {
         FileFormat::Yaml => {
             let read = yaml::read(&file.body);
-            let read = read.map_err(|fault| refuse(Code::InvalidYaml, at, file, fault))?;
+            let read = read.map_err(|fault| (Code::InvalidYaml, fault))?;
             Ok(read.has_content)
         }
         FileFormat::Json => {
             let value = serde_json::from_slice::<Value>(&file.body);
-            let value = value
-                .map_err(|error| refuse(Code::ValidationFailed, at, file, json_error(&error)))?;
+            let value = value.map_err(|error| (Code::ValidationFailed, json_error(&error)))?;
             Ok(has_content(&value))
         }
         // A file with only comments or `null` counts as empty in any format.

@@ -94,7 +94,10 @@ pub(crate) async fn diff(
     if raw {
         audit_raw_read(&api, &reader, &configuration, to, Some(from.number)).await?;
     }
-    let (old, new) = (read_files(&api, from).await?, read_files(&api, to).await?);
+    let (old, new) = (
+        read_files(&api, from.hash).await?,
+        read_files(&api, to.hash).await?,
+    );
     let labels = [from, to].map(|version| format!("{name}@{}", version.number));
     let compared = Tasks::new().spawn_blocking(move || compare(&labels, &old, &new, raw));
     let files = compared.await.map_err(|error| {

@@ -14,7 +14,7 @@ use crate::api::extract::{QueryParams, ReadRequest, WriteRequest};
 use crate::api::findings::Finding;
 use crate::api::problem::{Code, Problem};
 use crate::api::{Api, probing};
-use crate::collector::check::{CheckReport, Pipeline};
+use crate::collector::check::{CheckReport, FINDINGS_MAX, Pipeline, undefined_variables};
 
 /// The structure of a configuration and the issues found in it.
 #[derive(Debug, Serialize, ToSchema)]
@@ -76,7 +76,7 @@ pub(crate) async fn check_draft(
     write: WriteRequest,
 ) -> Result<Json<CheckedConfiguration>, Problem> {
     let Draft { files, agents } = Draft::parse(&write, query)?;
-    let (report, findings) = check::report(files).await?;
+    let (report, mut findings) = check::report(files.clone()).await?;
     let view = api.backend.view();
     let missing_components = match (agents.group, agents.selector) {
         (None, None) => Vec::new(),
@@ -85,6 +85,10 @@ pub(crate) async fn check_draft(
                 let detail = format!("there is no group {name:?}");
                 Problem::new(Code::GroupNotFound, detail)
             })?;
+            // Rendering the draft would let viewers read the values in the result.
+            let undefined = undefined_variables(&files, &name, view.fleet.variables(&name));
+            let undefined = undefined.take(FINDINGS_MAX.saturating_sub(findings.len()));
+            findings.extend(undefined.map(|found| Finding::of(&files, found)));
             missing::of_group(&api, &view.fleet, &group, &report.needs).await
         }
         (None, Some(text)) => {

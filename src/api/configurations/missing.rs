@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use ampora_proto::config::Files;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::{BodyHash, InstanceUid};
 use ampora_raft::records::{AgentRecord, Group, VersionRef};
@@ -14,7 +15,7 @@ use serde::Serialize;
 use serde_json::Value;
 use utoipa::ToSchema;
 
-use super::{check, find_version, read_files};
+use super::check;
 use crate::api::Api;
 use crate::api::agents::{STRIDE, body_ref};
 use crate::api::backend::{Reported, ReportedKind};
@@ -169,13 +170,8 @@ pub(crate) async fn require_components(
     fleet: &Fleet,
     group: &Group,
     version: &VersionRef,
+    files: Files,
 ) -> Result<(), Problem> {
-    let known = fleet.configuration(&version.configuration);
-    let number = version.version.to_string();
-    let Some(Ok(found)) = known.map(|known| find_version(known, &number, "/configuration")) else {
-        return Ok(());
-    };
-    let files = read_files(api, found).await?;
     let (report, _) = check::report(files).await?;
     let missing = of_group(api, fleet, group, &report.needs).await;
     if missing.is_empty() {

@@ -4,7 +4,7 @@
 //! proposal that refers to them. Staging is idempotent and has no visible effect, so only the last
 //! proposal carries the idempotency key.
 
-mod check;
+pub(super) mod check;
 mod delete;
 mod diff;
 mod draft;
@@ -20,9 +20,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ampora_proto::config::{self, Files};
+use ampora_raft::ids::ConfigHash;
 use ampora_raft::outcome::Outcome;
 use ampora_raft::proposal::{CreateVersion, NoteVersionRead, Proposal, StageBody};
-use ampora_raft::records::{Configuration, FileMeta, Role, Version};
+use ampora_raft::records::{Configuration, FileMeta, Rendering, Role, Version};
 use axum::Json;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
@@ -50,6 +51,7 @@ use super::paging::{List, Page, take};
 use super::precondition;
 use super::problem::{Code, Problem};
 use super::reject::{outcome_error, read_error, validate_name};
+use crate::collector::variables;
 use crate::live::index::AgentIndex;
 use crate::tasks::heavy;
 
@@ -106,9 +108,7 @@ pub(crate) async fn list(
 pub(super) fn users(index: &AgentIndex) -> BTreeMap<Arc<str>, Vec<ConfigurationUser>> {
     let mut users: BTreeMap<Arc<str>, Vec<ConfigurationUser>> = BTreeMap::new();
     for group in index.fleet.groups(None) {
-        let assignment = group.assignment.as_ref();
-        let assigned = assignment.and_then(|given| given.next.as_ref().or(given.settled.as_ref()));
-        if let Some(version) = assigned {
+        if let Some(version) = group.assigned() {
             let user = ConfigurationUser {
                 agents: index.count_members(&group.name),
                 group: Arc::clone(&group.name),
@@ -180,8 +180,14 @@ pub(crate) async fn version(
     if raw {
         audit_raw_read(&api, &reader, &configuration, version, None).await?;
     }
-    let files = read_files(&api, version).await?;
-    let shown = VersionBody::of(&configuration.name, version);
+    let mut files = read_files(&api, version.hash).await?;
+    let mut shown = VersionBody::of(&configuration.name, version);
+    if let Some(rendering) = query.rendering(&api, version)?
+        && let Ok(rendered) = variables::render(&files, &rendering.values)
+    {
+        files = rendered;
+        shown.hash = rendering.hash.to_string();
+    }
     let answer = heavy(move || shown.with(&files, raw)).await;
     answer.map(Json).map_err(|error| read_error(&error))
 }
@@ -192,9 +198,29 @@ pub(crate) async fn version(
 pub(crate) struct RawQuery {
     /// Disables redaction. Requires the operator role, and creates an audit record first.
     raw: Option<bool>,
+    /// The hash under which a group or an agent has this version. Replaces the variables with the
+    /// values behind that hash, as long as the group keeps them; see `hash` in the response.
+    #[param(pattern = "^[0-9a-fA-F]{64}$")]
+    hash: Option<String>,
 }
 
 impl RawQuery {
+    /// Returns the requested rendering of a version, if a group has it.
+    fn rendering(&self, api: &Api, version: &Version) -> Result<Option<Rendering>, Problem> {
+        let Some(text) = &self.hash else {
+            return Ok(None);
+        };
+        let hash = hex::FromHex::from_hex(text).map_err(|_| {
+            let detail = "the hash must have 64 hexadecimal digits";
+            Problem::at(Code::InvalidParameter, "/query/hash", detail)
+        })?;
+        let view = api.backend.view();
+        let mut renderings = view.fleet.renderings(ConfigHash(hash));
+        Ok(renderings
+            .find(|found| found.template == version.hash)
+            .cloned())
+    }
+
     /// Returns whether unredacted content is requested.
     ///
     /// # Errors
@@ -262,16 +288,16 @@ fn find_version<'a>(
 }
 
 /// Reads the unredacted files of a version.
-async fn read_files(api: &Api, version: &Version) -> Result<Files, Problem> {
+pub(super) async fn read_files(api: &Api, hash: ConfigHash) -> Result<Files, Problem> {
     let stored = api
         .backend
-        .read_body(version.hash)
+        .read_body(hash)
         .await
         .map_err(|error| read_error(&error))?;
     stored
         .and_then(|bytes| config::decode_files(Bytes::from(bytes)).ok())
         .ok_or_else(|| {
-            tracing::error!(config.hash = %version.hash, "the body of a version is incomplete");
+            tracing::error!(config.hash = %hash, "the body of a version is incomplete");
             Problem::new(
                 Code::Internal,
                 "the stored body of this version is incomplete",
@@ -308,7 +334,7 @@ pub(crate) async fn create(
     placeholders::reject(&api, &name, &files).await?;
     let current = find(&api, &name).ok().map(|(known, _)| known.newest.into());
     let newest = precondition::revision(&write.headers, current)?;
-    let hash = ampora_raft::ids::ConfigHash(config::hash(&files));
+    let hash = ConfigHash(config::hash(&files));
     let stored = api.backend.view().fleet.body(&hash).cloned();
     let is_whole = stored.is_some_and(|body| body.references > 0);
     if !is_whole {
@@ -346,7 +372,7 @@ pub(crate) async fn create(
 async fn stage(
     api: &Api,
     write: &WriteRequest,
-    hash: ampora_raft::ids::ConfigHash,
+    hash: ConfigHash,
     files: &Files,
 ) -> Result<(), Problem> {
     let whole = config::encode_files(files);

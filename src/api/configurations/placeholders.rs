@@ -22,7 +22,7 @@ pub(super) async fn reject(api: &Api, name: &str, files: &Files) -> Result<(), P
         return Ok(());
     }
     let newest = match find(api, name) {
-        Ok((known, _)) => Some(read_files(api, find_version(&known, "newest", "")?).await?),
+        Ok((known, _)) => Some(read_files(api, find_version(&known, "newest", "")?.hash).await?),
         Err(_) => None,
     };
     let files = files.clone();

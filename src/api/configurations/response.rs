@@ -91,8 +91,8 @@ pub(crate) struct VersionBody {
     /// The name of the creator's token.
     created_by: Arc<str>,
     files: Vec<FileSummary>,
-    /// The configuration hash, which agents receive and report.
-    hash: String,
+    /// The configuration hash, which agents receive and report unless the files use variables.
+    pub(super) hash: String,
     name: Arc<str>,
     version: u32,
 }

@@ -66,11 +66,22 @@ pub(crate) async fn run_if_requested(
     write: &WriteRequest,
     proposal: &Proposal,
 ) -> Result<Option<DryRun>, Problem> {
+    run_on(api, &api.backend.view(), query, write, proposal).await
+}
+
+/// Like [`run_if_requested`], on the view that the proposal was prepared for.
+pub(super) async fn run_on(
+    api: &Api,
+    view: &View,
+    query: ChangeQuery,
+    write: &WriteRequest,
+    proposal: &Proposal,
+) -> Result<Option<DryRun>, Problem> {
     if !query.is_dry_run() && query.max_affected.is_none() {
         return Ok(None);
     }
     let origin = write.step_origin();
-    let dry_run = run(api, &api.backend.view(), origin, proposal).await?;
+    let dry_run = run(api, view, origin, proposal).await?;
     match query.max_affected {
         Some(max) if dry_run.change.agents > max => Err(Problem::at(
             Code::TooManyAffected,

@@ -4,6 +4,7 @@ mod counts;
 pub(crate) mod dry_run;
 mod named_files;
 mod preview;
+pub(super) mod render;
 mod response;
 mod rollback;
 mod spec;
@@ -11,11 +12,12 @@ mod spec;
 mod tests;
 mod warnings;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ampora_raft::outcome::Outcome;
+use ampora_raft::outcome::{Outcome, Rejection};
 use ampora_raft::proposal::{Assign, Proposal, PutGroup};
-use ampora_raft::records::{Group, Pace, Role, VersionRef};
+use ampora_raft::records::{Group, Pace, Role, Variables};
 use axum::Json;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
@@ -30,16 +32,19 @@ pub(crate) use self::rollback::{lift, revert};
 pub(crate) use self::spec::operations;
 
 use self::dry_run::{ChangeQuery, DryRun};
+use self::render::GroupChange;
 use self::response::{DeleteDryRun, GroupAgents, GroupList};
 use super::Api;
 use super::agents::filter::parse_group_selector;
 use super::backend::View;
-use super::configurations::require_components;
 use super::extract::{PathParams, QueryParams, ReadRequest, WriteRequest};
 use super::paging::{List, Page, take};
 use super::precondition;
 use super::problem::{Code, Problem};
 use super::reject::{outcome_error, validate_name};
+
+/// How often a change is rendered. A node that was behind has caught up after the first rejection.
+const RENDER_ATTEMPTS: usize = 3;
 
 /// The query of `GET /groups`.
 #[derive(Debug, Deserialize, IntoParams)]
@@ -145,6 +150,10 @@ struct PutGroupBody {
     /// `slow-start` or `all-at-once`.
     #[schema(pattern = "^(slow-start|all-at-once)$")]
     pace: Option<String>,
+    /// Replaces all values for `${ampora:NAME}`: at most 64, with 8 KiB in total. A change is rolled
+    /// out like a new version.
+    #[schema(value_type = Option<BTreeMap<String, String>>)]
+    variables: Option<Variables>,
     /// Fails the request with 409 `too_many_affected` if more agents would change.
     max_affected: Option<usize>,
     /// Assigns the version even if connected agents lack some of its components, instead of failing
@@ -171,7 +180,8 @@ fn present<'de, D: Deserializer<'de>>(
 }
 
 impl PutGroupBody {
-    fn read(self, name: Arc<str>, revision: Option<u64>) -> Result<PutGroup, Problem> {
+    fn read(self, name: Arc<str>, revision: Option<u64>) -> Result<GroupChange, Problem> {
+        self.variables.as_ref().map_or(Ok(()), render::validate)?;
         let selector = self
             .selector
             .map(|text| parse_group_selector(&text, "/selector"))
@@ -196,13 +206,17 @@ impl PutGroupBody {
                 version: version.version,
             },
         };
-        Ok(PutGroup {
+        let group = PutGroup {
             name,
             revision,
             selector,
             priority: self.priority,
             assign,
             pace,
+        };
+        Ok(GroupChange {
+            group,
+            variables: self.variables,
         })
     }
 }
@@ -218,38 +232,33 @@ pub(crate) async fn put(
     let form: PutGroupBody = write.json()?;
     let query = query.or_max(form.max_affected);
     let allow_missing = form.allow_missing;
-    let view = api.backend.view();
     let revision = precondition::revision(&write.headers, current(&api, &name))?;
-    let is_new = view.fleet.group(&name).is_none();
-    let mut requested = form.read(name, revision)?;
-    requested.pace = requested.pace.or(is_new.then_some(Pace::SlowStart));
-    let assigns = matches!(requested.assign, Assign::Version { .. });
-    let proposal = Proposal::PutGroup(requested);
-    if assigns && !allow_missing {
-        check_components(&api, &view, &write, &proposal).await?;
+    let is_new = current(&api, &name).is_none();
+    let mut change = form.read(Arc::clone(&name), revision)?;
+    change.group.pace = change.group.pace.or(is_new.then_some(Pace::SlowStart));
+    let outdated = Outcome::Rejected(Rejection::RenderingOutdated(Arc::clone(&name)));
+    for _ in 0..RENDER_ATTEMPTS {
+        let view = api.backend.view();
+        let prepared = change
+            .clone()
+            .prepare(&api, &view.fleet, &BTreeMap::new())
+            .await?;
+        // A rejection is left for `apply`.
+        let tried = dry_run::apply_to_copy(&api, &view, write.step_origin(), &prepared.proposal);
+        if !allow_missing && let Ok((after, _)) = tried {
+            prepared.check_components(&api, &after.fleet, &name).await?;
+        }
+        let dry_run = dry_run::run_on(&api, &view, query, &write, &prepared.proposal).await?;
+        if let Some(dry_run) = dry_run.filter(|_| query.is_dry_run()) {
+            return dry_run_response(&api, dry_run).await;
+        }
+        let outcome = write.propose(&api, prepared.proposal).await?.outcome;
+        if outcome != outdated {
+            return changed_response(&api, outcome).await;
+        }
+        change.pin_version(&api.backend.view().fleet);
     }
-    change_group(&api, query, write, proposal).await
-}
-
-/// Rejects an assignment if members lack its components. Other errors are left for `apply`.
-async fn check_components(
-    api: &Api,
-    view: &View,
-    write: &WriteRequest,
-    proposal: &Proposal,
-) -> Result<(), Problem> {
-    let tried = dry_run::apply_to_copy(api, view, write.step_origin(), proposal);
-    let Ok((after, Outcome::Group { group, .. })) = tried else {
-        return Ok(());
-    };
-    let before = view.fleet.group(&group.name);
-    let before = before.and_then(|group| view.fleet.eventual(group));
-    let version = after.fleet.eventual(&group);
-    let is_new = |version: &&VersionRef| before.is_none_or(|before| before.hash != version.hash);
-    match version.filter(is_new) {
-        Some(version) => require_components(api, &after.fleet, &group, version).await,
-        None => Ok(()),
-    }
+    Err(outcome_error(outdated))
 }
 
 /// Proposes or dry-runs a change to a group, and responds with the group.
@@ -263,9 +272,12 @@ async fn change_group(
     if let Some(dry_run) = dry_run.filter(|_| query.is_dry_run()) {
         return dry_run_response(api, dry_run).await;
     }
-    let committed = write.propose(api, proposal).await?;
-    let Outcome::Group { group, created } = committed.outcome else {
-        return Err(outcome_error(committed.outcome));
+    changed_response(api, write.propose(api, proposal).await?.outcome).await
+}
+
+async fn changed_response(api: &Api, outcome: Outcome) -> Result<Response, Problem> {
+    let Outcome::Group { group, created } = outcome else {
+        return Err(outcome_error(outcome));
     };
     let status = if created {
         StatusCode::CREATED

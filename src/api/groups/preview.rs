@@ -1,12 +1,13 @@
 //! `GET /groups/{name}/preview`: lists the members and affected agents of a current or proposed
 //! group, without changing anything.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::outcome::Outcome;
-use ampora_raft::proposal::{Assign, Origin, Proposal, PutGroup};
+use ampora_raft::proposal::{Assign, Origin, PutGroup};
 use ampora_raft::records::{AgentRecord, Group, Pace};
 use axum::Json;
 use axum::extract::State;
@@ -14,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use super::counts::{AgentScan, TakenBy, changes, is_outdated};
+use super::render::GroupChange;
 use super::response::{GroupAgents, GroupVersion};
 use super::{dry_run, warnings};
 use crate::api::Api;
@@ -47,14 +49,14 @@ pub(crate) struct PreviewQuery {
 
 impl PreviewQuery {
     /// Returns the proposed change, or `None` to preview the current group.
-    fn proposal(&self, name: &Arc<str>, known: bool) -> Result<Option<Proposal>, Problem> {
+    fn change(&self, name: &Arc<str>, known: bool) -> Result<Option<PutGroup>, Problem> {
         let asks =
             self.selector.is_some() || self.priority.is_some() || self.configuration.is_some();
         if !asks {
             return Ok(None);
         }
         let selector = self.selector.as_deref();
-        Ok(Some(Proposal::PutGroup(PutGroup {
+        Ok(Some(PutGroup {
             name: Arc::clone(name),
             revision: None,
             selector: selector
@@ -66,7 +68,7 @@ impl PreviewQuery {
                 .as_deref()
                 .map_or(Ok(Assign::Keep), assign)?,
             pace: (!known).then_some(Pace::SlowStart),
-        })))
+        }))
     }
 }
 
@@ -249,7 +251,7 @@ async fn compare(
     name: &Arc<str>,
 ) -> Result<FleetComparison, Problem> {
     let known = view.fleet.group(name).is_some();
-    let Some(proposal) = query.proposal(name, known)? else {
+    let Some(group) = query.change(name, known)? else {
         if !known {
             let detail =
                 format_args!("there is no group {name:?}: specify a selector to preview it");
@@ -267,7 +269,12 @@ async fn compare(
         request_id: Arc::from(""),
         idempotency: None,
     };
-    let dry_run = dry_run::run(api, view, origin, &proposal).await?;
+    let change = GroupChange {
+        group,
+        variables: None,
+    };
+    let prepared = change.prepare(api, &view.fleet, &BTreeMap::new()).await?;
+    let dry_run = dry_run::run(api, view, origin, &prepared.proposal).await?;
     if !matches!(dry_run.outcome, Outcome::Group { .. }) {
         return Err(outcome_error(dry_run.outcome));
     }

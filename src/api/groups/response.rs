@@ -1,5 +1,6 @@
 //! The API representation of groups.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ampora_raft::fleet::Fleet;
@@ -71,6 +72,9 @@ pub(crate) struct GroupBody {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub(super) taken_by: Option<Vec<GroupAgents>>,
+    /// The values for `${ampora:NAME}`. Viewers see only the names.
+    #[schema(value_type = BTreeMap<String, String>)]
+    variables: BTreeMap<Arc<str>, Arc<str>>,
     /// The affected agents. Present only in a dry run.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -218,6 +222,7 @@ impl GroupBody {
             selector: group.selector.source.clone(),
             settled: settled.map(GroupVersion::of),
             taken_by: None,
+            variables: fleet.variables(&group.name).clone(),
             warnings: None,
             would_change: None,
             window: candidate.and_then(GroupWindow::of),
@@ -226,10 +231,14 @@ impl GroupBody {
 }
 
 impl GroupBody {
-    /// Redacts the selector for viewers. Operators see it unredacted because they write it back.
+    /// Redacts the selector and the variables for viewers. Operators need them to write them back.
     pub(crate) fn redacted_for(mut self, role: Role) -> GroupBody {
         if role == Role::Viewer {
             self.selector = redact::selector(&self.selector);
+            // Any variable can be used as a password, whatever its name.
+            for value in self.variables.values_mut() {
+                *value = redact::REPLACEMENT.into();
+            }
         }
         self
     }

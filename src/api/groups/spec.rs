@@ -45,6 +45,7 @@ pub(crate) fn operations() -> Vec<Operation> {
                 Code::ConfigurationNotFound,
                 Code::InvalidSelector,
                 Code::ReservedKey,
+                Code::VariablesMissing,
                 Code::VersionNotFound,
             ]),
         change(Method::DELETE, ONE, "delete_group", "Delete a group")
@@ -69,6 +70,7 @@ pub(crate) fn operations() -> Vec<Operation> {
             Code::ReservedKey,
             Code::LimitReached,
             Code::ValidationFailed,
+            Code::VariablesMissing,
             Code::VersionNotFound,
         ]),
     ];

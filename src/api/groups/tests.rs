@@ -9,6 +9,7 @@ use crate::api::testing::{TestApp, TestResponse};
 
 mod changes;
 mod components;
+mod variables;
 
 async fn put(app: &TestApp, name: &str, body: Value) -> TestResponse {
     app.write(Method::PUT, &format!("/groups/{name}"))
@@ -55,6 +56,7 @@ async fn group_has_all_fields_and_current_counts() {
         "rollout": null,
         "running": [{"name": "edge", "version": 1, "hash": hash, "agents": 1}],
         "taken_by": [],
+        "variables": {},
         "warnings": [],
         "changed_at": "2023-11-14T22:13:20.000Z",
         "changed_by": "operator",

@@ -21,6 +21,7 @@ use dry_run::{dry_run_text, would_change};
 mod actions;
 mod dry_run;
 mod empty;
+mod variables;
 
 /// The subcommands of `ampora groups`.
 #[derive(Debug, Subcommand)]
@@ -32,6 +33,7 @@ An agent belongs to the group with the highest priority whose selector matches i
 Examples:
   ampora groups put dev --selector env=dev --config edge
   ampora groups put prod --selector 'env in (prod,staging), !legacy' --priority 10 --config edge@3
+  ampora groups put prod --var gateway=otel.eu.example:4317
   ampora groups put prod --config edge@4 --dry-run")]
     Put(PutArgs),
     /// List groups and the progress of their agents
@@ -107,6 +109,8 @@ pub struct PutArgs {
     /// Rollout pace: slow-start (ten agents first, doubling as they confirm) or all-at-once
     #[arg(long, value_enum, hide_possible_values = true)]
     pace: Option<Pace>,
+    #[command(flatten)]
+    variables: variables::VariableArgs,
     /// Fail if more agents than this would change
     #[arg(long, value_name = "N")]
     max_affected: Option<u32>,
@@ -210,12 +214,14 @@ pub(super) async fn run(session: &Session, command: GroupsCommand) -> Result<(),
 }
 
 async fn put(session: &Session, args: PutArgs) -> Result<(), CliError> {
-    let body = request_body(&args)?;
+    let mut body = request_body(&args)?;
     let before = session.client.get(Call::get(&["groups", &args.name]));
     // This fails for a new group.
     let before = before.await.ok();
+    let revision = args.variables.merge_into(&mut body, before.as_ref());
     let call = Call::new(Method::PUT, &["groups", &args.name])
         .with("dry_run", args.dry_run.then_some(true))
+        .at_revision(revision)
         .body(Body::Json(body));
     let mut answer = session.client.call(call).await?;
     if args.dry_run
@@ -235,7 +241,7 @@ async fn put(session: &Session, args: PutArgs) -> Result<(), CliError> {
 
 /// Returns whether the group's settings are unchanged.
 fn is_same(before: &Value, after: &Value) -> bool {
-    let fields = ["selector", "priority", "configuration", "pace"];
+    let fields = ["selector", "priority", "configuration", "pace", "variables"];
     fields
         .iter()
         .all(|field| before.get(field) == after.get(field))
@@ -269,9 +275,9 @@ fn request_body(args: &PutArgs) -> Result<Value, ClientError> {
             })
         }),
     );
-    if body.is_empty() {
+    if body.is_empty() && args.variables.is_empty() {
         return Err(ClientError::Usage(
-            "nothing to change: name at least one of --selector, --priority, --config, --no-config and --pace".to_owned(),
+            "nothing to change: name at least one of --selector, --priority, --config, --no-config, --var, --unset-var and --pace".to_owned(),
         ));
     }
     body.extend(
@@ -358,6 +364,7 @@ fn details_text(group: &Value, options: &RenderOptions) -> String {
         );
         lines.insert(6, ("quarantined", text));
     }
+    lines.extend(variables::lines(group));
     lines.extend(recovery_hint(group).map(|text| ("hint", text)));
     card(&lines) + &warnings_text(group)
 }
@@ -379,7 +386,10 @@ fn assigned(group: &Value) -> String {
     if group.get("settled").is_none_or(Value::is_null) {
         return format!("{next}, {state}");
     }
-    format!("{} ({next} {state})", version(group, "/settled"))
+    match version(group, "/settled") {
+        settled if settled == next => format!("{settled} (new variables {state})"),
+        settled => format!("{settled} ({next} {state})"),
+    }
 }
 
 /// Returns whether the next version is quarantined.

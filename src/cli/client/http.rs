@@ -48,6 +48,7 @@ pub(super) struct Call<'a> {
     path: Vec<&'a str>,
     query: Vec<(&'static str, String)>,
     body: Body,
+    revision: Option<u64>,
 }
 
 impl<'a> Call<'a> {
@@ -58,6 +59,7 @@ impl<'a> Call<'a> {
             path: path.to_vec(),
             query: Vec::new(),
             body: Body::Empty,
+            revision: None,
         }
     }
 
@@ -71,6 +73,11 @@ impl<'a> Call<'a> {
         self.query
             .extend(value.map(|value| (name, value.to_string())));
         self
+    }
+
+    /// Makes the request fail unless the resource has this revision; 0 means that it does not exist.
+    pub(super) fn at_revision(self, revision: Option<u64>) -> Self {
+        Self { revision, ..self }
     }
 
     /// Sets the body.
@@ -306,6 +313,11 @@ impl Client {
         if let Some(key) = key {
             request = request.header(crate::api::idempotency::HEADER, key);
         }
+        request = match call.revision {
+            None => request,
+            Some(0) => request.header(header::IF_NONE_MATCH, "*"),
+            Some(revision) => request.header(header::IF_MATCH, format!("\"{revision}\"")),
+        };
         match &call.body {
             Body::Empty => request,
             Body::Json(value) => request.json(value),

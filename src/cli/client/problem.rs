@@ -55,6 +55,7 @@ impl Problem {
                 "nothing_to_revert",
                 "rollout_over",
                 "rollout_settled",
+                "variables_missing",
             ]
             .contains(&self.code.as_str())
     }
@@ -72,6 +73,7 @@ impl Problem {
             "agent_not_found" => "`ampora agents list` shows all agents",
             "configuration_not_found" => "`ampora configs list` shows all configurations",
             "version_not_found" => "`ampora configs versions NAME` shows all versions",
+            "variables_missing" => "set them with `ampora groups put GROUP --var NAME=VALUE`",
             "components_missing" => "use --allow-missing to assign it anyway",
             "configuration_in_use" => {
                 "assign something else first: `ampora groups put GROUP --config NAME`"

@@ -273,7 +273,7 @@ fn is_reference(value: &str) -> bool {
     seen
 }
 
-/// Strips a leading reference: `${env:NAME}`, `${file:/path}`, `${NAME}` or `$NAME`.
+/// Strips a leading reference: `${env:NAME}`, `${file:/path}`, `${ampora:NAME}`, `${NAME}` or `$NAME`.
 ///
 /// A reference with a default (`:-`) does not count, because the default may be a secret.
 pub(super) fn reference(text: &str) -> Option<&str> {
@@ -285,7 +285,11 @@ pub(super) fn reference(text: &str) -> Option<&str> {
         let is_file = inner
             .strip_prefix("file:")
             .is_some_and(|path| !path.is_empty() && !path.contains(['{', '\n']));
-        return (is_variable(name) || is_file).then_some(after);
+        let is_of_group = inner.strip_prefix("ampora:").is_some_and(|name| {
+            name.bytes()
+                .all(|byte| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte))
+        });
+        return (is_variable(name) || is_file || is_of_group).then_some(after);
     }
     let end = rest
         .find(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_')
@@ -386,6 +390,7 @@ mod tests {
         for reference in [
             "${env:TOKEN}",
             "${file:/run/token}",
+            "${ampora:api-key}",
             "${TOKEN}",
             "$TOKEN",
             "Bearer ${env:T}",

@@ -211,6 +211,7 @@ fn kind_name(key: &RowKey) -> &'static str {
         RowKey::MemberNote(_) => "member_notes",
         RowKey::LogProgress => "log_progress",
         RowKey::Silence(_) => "silences",
+        RowKey::Variables(_) => "variables",
         RowKey::RolloutRecord(_) => "rollout_records",
     }
 }

@@ -11,6 +11,7 @@ mod log;
 mod proposals;
 mod rows;
 mod silence;
+mod variables;
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;

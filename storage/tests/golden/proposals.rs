@@ -76,6 +76,7 @@ const KINDS: &[&str] = &[
     "note_silence",
     "steer_rollout",
     "delete_configuration",
+    "put_rendered_group",
 ];
 
 fn kind(proposal: &Proposal) -> &'static str {
@@ -136,6 +137,7 @@ fn kind(proposal: &Proposal) -> &'static str {
         Proposal::NoteRollouts(_) => "note_rollouts",
         Proposal::SteerRollout { .. } => "steer_rollout",
         Proposal::DeleteConfiguration { .. } => "delete_configuration",
+        Proposal::PutRenderedGroup(..) => "put_rendered_group",
     }
 }
 
@@ -431,6 +433,7 @@ fn proposals() -> Vec<Proposal> {
     all.extend(changes::rollouts());
     all.extend(changes::records());
     all.push(super::silence::proposal());
+    all.push(super::variables::proposal());
     all.extend(access::tokens());
     all.extend([SnapshotStep::Take, SnapshotStep::Read].map(|step| {
         let id = "5eb1".into();

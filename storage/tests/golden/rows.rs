@@ -51,6 +51,7 @@ const KINDS: &[&str] = &[
     "member_note",
     "log_progress",
     "silence",
+    "variables",
     "rollout_record",
 ];
 
@@ -84,6 +85,7 @@ fn kind(row: &Row) -> &'static str {
         Row::MemberNote(_) => "member_note",
         Row::LogProgress(_) => "log_progress",
         Row::Silence(_) => "silence",
+        Row::Variables(_) => "variables",
         Row::RolloutRecord(_) => "rollout_record",
     }
 }
@@ -118,6 +120,7 @@ fn kind_of_key(key: &RowKey) -> &'static str {
         RowKey::MemberNote(_) => "member_note",
         RowKey::LogProgress => "log_progress",
         RowKey::Silence(_) => "silence",
+        RowKey::Variables(_) => "variables",
         RowKey::RolloutRecord(_) => "rollout_record",
     }
 }
@@ -384,6 +387,7 @@ fn rows() -> Vec<Row> {
     rows.extend(cluster::members());
     rows.extend(cluster::progress());
     rows.extend(rollouts::records());
+    rows.extend(super::variables::rows());
     rows
 }
 
@@ -477,6 +481,7 @@ fn the_format_of_keys_is_unchanged() {
         RowKey::MemberNote(NodeId(263)),
         RowKey::LogProgress,
         RowKey::Silence(uid(8)),
+        RowKey::Variables("edge".into()),
         RowKey::RolloutRecord(RolloutId(264)),
     ];
     let mut names = Vec::new();

@@ -24,6 +24,7 @@ mod rollout;
 mod rollout_records;
 mod search;
 mod sessions;
+mod variables;
 mod votes;
 
 use std::sync::Arc;

@@ -442,6 +442,7 @@ pub(super) fn aim(entry: &mut Entry, fleet: &Fleet) {
         | Proposal::StageBody(_)
         | Proposal::CreateVersion(_)
         | Proposal::PutGroup(_)
+        | Proposal::PutRenderedGroup(..)
         | Proposal::DeleteGroup { .. }
         | Proposal::CreateDispatch(_)
         | Proposal::CancelDispatch { .. }

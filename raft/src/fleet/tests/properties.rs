@@ -22,7 +22,7 @@ fn kind(proposal: &Proposal) -> &'static str {
         Proposal::NodeBatch(_) => "batch",
         Proposal::StageBody(_) => "stage",
         Proposal::CreateVersion(_) => "version",
-        Proposal::PutGroup(_) => "put group",
+        Proposal::PutGroup(_) | Proposal::PutRenderedGroup(..) => "put group",
         Proposal::DeleteGroup { .. } => "delete group",
         Proposal::CreateDispatch(_) => "dispatch",
         Proposal::ExpandDispatch { .. } => "expand",

@@ -1,0 +1,196 @@
+//! Variables of groups: a group can always render the versions that it offers or would return to.
+
+use proptest::prelude::*;
+
+use super::model::Checked;
+use super::*;
+use crate::fleet::FEATURE_LEVEL;
+use crate::fleet::limits::VARIABLES_BYTES_MAX;
+use crate::outcome::Rejection;
+use crate::proposal::{MoveRollout, Rendered, RolloutMove};
+use crate::records::{ConfigReport, ConfigStatus, Pace, RolloutRules, Variables};
+use crate::rows::{Row, RowKey};
+
+fn values(value: u8) -> Variables {
+    Variables::from([("site".into(), value.to_string().into())])
+}
+
+/// Assigns a version whose hash is its number. With the value 0 it renders as itself.
+fn assignment(version: u8, value: u8, pace: Pace) -> (PutGroup, Box<Rendered>) {
+    let group = PutGroup {
+        name: "prod".into(),
+        revision: None,
+        selector: Some(selector("*")),
+        priority: None,
+        assign: Assign::Version {
+            configuration: "edge".into(),
+            version: Some(version.into()),
+        },
+        pace: Some(pace),
+    };
+    let rendered = Rendered {
+        values: values(value),
+        sets_values: true,
+        hashes: Some((hash(version), hash(10 * value + version))),
+    };
+    (group, Box::new(rendered))
+}
+
+#[test]
+fn a_rendering_of_outdated_inputs_is_rejected() {
+    let mut log = Log::default();
+    log.version("edge", 1);
+    let mut put = |change: fn(&mut Rendered)| {
+        let (group, mut rendered) = assignment(1, 1, Pace::AllAtOnce);
+        change(&mut rendered);
+        log.outcome(Proposal::PutRenderedGroup(group, rendered))
+    };
+    let outdated = Outcome::Rejected(Rejection::RenderingOutdated("prod".into()));
+    assert_eq!(put(|it| it.hashes = None), outdated);
+    assert_eq!(put(|it| it.hashes = Some((hash(2), hash(12)))), outdated);
+    assert_eq!(put(|it| it.sets_values = false), outdated);
+    assert!(matches!(put(|_| ()), Outcome::Group { .. }));
+    assert!(matches!(
+        put(|it| it.sets_values = false),
+        Outcome::Group { .. }
+    ));
+    let large = put(|it| it.values = [("a".into(), "x".repeat(VARIABLES_BYTES_MAX).into())].into());
+    assert!(matches!(large, Outcome::Rejected(Rejection::TooLarge(_))));
+}
+
+/// A node with one agent, whose failure quarantines a version, and two versions.
+fn prepared() -> Checked {
+    let text: Arc<str> = "edge".into();
+    let rules = RolloutRules {
+        quarantine_failures: 1,
+        confirm_timeout_ms: u64::MAX,
+    };
+    let mut all = vec![
+        Proposal::RegisterNode(RegisterNode {
+            node: NODE,
+            name: text.clone(),
+            version: text.clone(),
+            opamp_address: text.clone(),
+            admin_address: text.clone(),
+        }),
+        Proposal::SetFeatureLevel {
+            level: FEATURE_LEVEL,
+        },
+        Proposal::PutRolloutRules { rules },
+        batch(NODE, Epoch(1), 1, vec![arrive(0, described("a"))]),
+    ];
+    for hash in [1, 2].map(hash) {
+        let bytes = vec![1].into();
+        all.push(Proposal::StageBody(StageBody {
+            hash,
+            part: 0,
+            parts: 1,
+            bytes,
+        }));
+        all.push(Proposal::CreateVersion(CreateVersion {
+            configuration: text.clone(),
+            hash,
+            files: Vec::new(),
+            comment: text.clone(),
+        }));
+    }
+    let mut checked = Checked::default();
+    for proposal in all {
+        checked.apply(&stamped(0, None, proposal));
+    }
+    checked
+}
+
+fn step(
+    fleet: &Fleet,
+    batches: &mut u64,
+    (kind, version, value): (u8, u8, u8),
+) -> Option<Proposal> {
+    let (name, revision) = ("prod".into(), None);
+    let pace = if kind < 2 {
+        Pace::SlowStart
+    } else {
+        Pace::AllAtOnce
+    };
+    let (group, rendered) = assignment(version, value, pace);
+    let proposal = match kind {
+        0..4 => Proposal::PutRenderedGroup(group, rendered),
+        4 => Proposal::PutGroup(PutGroup {
+            assign: Assign::Keep,
+            priority: Some(value.into()),
+            ..group
+        }),
+        5 => Proposal::PutGroup(PutGroup {
+            assign: Assign::Nothing,
+            ..group
+        }),
+        6 => Proposal::RevertGroup { name, revision },
+        7 => Proposal::LiftQuarantine { name, revision },
+        8 => Proposal::DeleteGroup { name, revision },
+        9 => {
+            let (seen, to) = (fleet.rollout("prod")?.revision, RolloutMove::Settle);
+            return Some(Proposal::MoveRollout(MoveRollout {
+                group: name,
+                seen,
+                to,
+            }));
+        }
+        _ => {
+            let config = Some(ConfigReport {
+                hash: fleet.group("prod")?.assigned()?.hash.0.to_vec(),
+                status: ConfigStatus::Failed,
+                error: name,
+            });
+            let update = AgentUpdate {
+                config,
+                ..AgentUpdate::default()
+            };
+            *batches += 1;
+            return Some(batch(NODE, Epoch(1), *batches, vec![report(0, update)]));
+        }
+    };
+    Some(proposal.by_operator("".into()))
+}
+
+#[test]
+fn any_order_of_changes_keeps_the_needed_renderings() {
+    let steps = prop::collection::vec((0..11_u8, 1..3_u8, 0..4_u8), 1..30);
+    let ran = prop::test_runner::TestRunner::deterministic().run(&steps, |steps| {
+        let (mut checked, mut batches) = (prepared(), 1);
+        for next in steps {
+            let Some(proposal) = step(&checked.fleet, &mut batches, next) else {
+                continue;
+            };
+            checked.apply(&stamped(0, None, proposal));
+            let fleet = &checked.fleet;
+            if let Some(Row::Variables(row)) = fleet.row(&RowKey::Variables("prod".into())) {
+                prop_assert!(row.renderings.len() <= 3);
+            }
+            let Some(group) = fleet.group("prod") else {
+                continue;
+            };
+            let previous = fleet
+                .rollout("prod")
+                .and_then(|rollout| rollout.previous.as_ref());
+            let settled = group
+                .assignment
+                .as_ref()
+                .and_then(|given| given.settled.as_ref());
+            for version in [group.assigned(), settled, previous].into_iter().flatten() {
+                let expected = Some(version.hash.0[0] / 10)
+                    .filter(|value| *value > 0)
+                    .map(values);
+                let found = fleet
+                    .renderings(version.hash)
+                    .next()
+                    .map(|found| &found.values);
+                prop_assert_eq!(found, expected.as_ref());
+                if found.is_some() && Some(version) == group.assigned() {
+                    prop_assert_eq!(found, Some(fleet.variables("prod")));
+                }
+            }
+        }
+        Ok(())
+    });
+    assert_eq!(ran, Ok(()));
+}

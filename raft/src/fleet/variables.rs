@@ -1,0 +1,154 @@
+//! Variables of groups.
+//!
+//! An assignment refers to a version by the hash of its rendered files. To rollouts, quarantines and agents, a change
+//! of a value is therefore a new version like any other.
+
+use std::sync::Arc;
+
+use super::Fleet;
+use super::audit::Json;
+use super::context::Context;
+use super::limits::{VARIABLES_BYTES_MAX, VARIABLES_MAX};
+use crate::ids::ConfigHash;
+use crate::outcome::Rejection;
+use crate::proposal::{PutGroup, Rendered};
+use crate::records::{Group, GroupVariables, Rendering, Rollout, Variables, VersionRef};
+use crate::rows::RowKey;
+
+/// Checks the number and the total size of a group's variables.
+///
+/// # Errors
+/// If they exceed [`VARIABLES_MAX`] or [`VARIABLES_BYTES_MAX`].
+pub fn check_variables_size(values: &Variables) -> Result<(), Rejection> {
+    let sizes = values.iter().map(|(name, value)| name.len() + value.len());
+    if values.len() > VARIABLES_MAX || sizes.sum::<usize>() > VARIABLES_BYTES_MAX {
+        return Err(Rejection::TooLarge("set of variables".into()));
+    }
+    Ok(())
+}
+
+impl Fleet {
+    /// The variables of a group; empty if the group does not exist.
+    pub fn variables(&self, group: &str) -> &Variables {
+        static NONE: Variables = Variables::new();
+        self.variables.get(group).map_or(&NONE, |row| &row.values)
+    }
+
+    /// Returns the renderings with this hash whose template is stored. Visits every group that has variables.
+    pub fn renderings(&self, hash: ConfigHash) -> impl Iterator<Item = &Rendering> {
+        let rows = (&self.variables).into_iter();
+        rows.flat_map(|(_, row)| &row.renderings)
+            .filter(move |rendering| rendering.hash == hash)
+            .filter(|rendering| {
+                self.body(&rendering.template)
+                    .is_some_and(|body| body.is_whole())
+            })
+    }
+
+    /// Returns `true` if the version still exists, and the group has what is needed to render it.
+    pub(super) fn can_offer(&self, group: &str, version: &VersionRef) -> bool {
+        self.template_of(version) == Some(version.hash)
+            || self.rendering_of(group, version).is_some()
+    }
+
+    fn template_of(&self, version: &VersionRef) -> Option<ConfigHash> {
+        let found = self.find_version(&version.configuration, Some(version.version));
+        found.ok().map(|found| found.hash)
+    }
+
+    fn rendering_of(&self, group: &str, version: &VersionRef) -> Option<&Rendering> {
+        let mut renderings = self.variables.get(group)?.renderings.iter();
+        let template = self.template_of(version)?;
+        renderings.find(|known| known.hash == version.hash && known.template == template)
+    }
+
+    /// Returns the version to assign with the hash of its rendered files, if the proposer had the current inputs.
+    pub(super) fn rendered_version(
+        &self,
+        given: &PutGroup,
+        rendered: &Rendered,
+    ) -> Result<Option<VersionRef>, Rejection> {
+        check_variables_size(&rendered.values)?;
+        let has_values = rendered.sets_values || rendered.values == *self.variables(&given.name);
+        match (self.version_to_assign(given)?, rendered.hashes) {
+            (None, None) if has_values => Ok(None),
+            (Some(version), Some((template, hash))) if has_values && version.hash == template => {
+                Ok(Some(VersionRef { hash, ..version }))
+            }
+            _ => Err(Rejection::RenderingOutdated(Arc::clone(&given.name))),
+        }
+    }
+
+    /// Returns the row for a changed group, without the renderings that it no longer refers to.
+    ///
+    /// Until the next change, rollouts and reverts only exchange the versions that it refers to now.
+    pub(super) fn plan_variables(
+        &self,
+        group: &Group,
+        rollout: &Rollout,
+        rendered: Option<&Rendered>,
+    ) -> GroupVariables {
+        let values = rendered.map_or(self.variables(&group.name), |given| &given.values);
+        let hashes = rendered.and_then(|given| given.hashes);
+        let new = hashes
+            .filter(|(template, hash)| template != hash)
+            .map(|(template, hash)| Rendering {
+                hash,
+                template,
+                values: values.clone(),
+            });
+        let mut renderings = Vec::from_iter(new);
+        let assignment = group.assignment.iter();
+        let versions = assignment.flat_map(|given| given.next.iter().chain(&given.settled));
+        for version in versions.chain(&rollout.previous) {
+            let kept = self.rendering_of(&group.name, version).filter(|old| {
+                !renderings
+                    .iter()
+                    .any(|new| new.hash == old.hash && new.template == old.template)
+            });
+            renderings.extend(kept.cloned());
+        }
+        GroupVariables {
+            values: values.clone(),
+            renderings,
+        }
+    }
+
+    /// Restores the values of the version that a group was reverted to. Otherwise the next assignment would bring back
+    /// the values that the operator has just withdrawn.
+    pub(super) fn revert_variables(&mut self, cx: &mut Context<'_>, group: &Group) {
+        let rendering = group
+            .assigned()
+            .and_then(|version| self.rendering_of(&group.name, version));
+        if let Some((rendering, row)) = rendering.zip(self.variables.get(&group.name)) {
+            let row = GroupVariables {
+                values: rendering.values.clone(),
+                renderings: row.renderings.clone(),
+            };
+            self.put_variables(cx, &group.name, row);
+        }
+    }
+
+    /// Reports the change of a group that is not stored yet. Values may be secret, so only their names are recorded.
+    pub(super) fn audit_put_group(&self, cx: &mut Context<'_>, group: &Group, values: &Variables) {
+        let old = self.variables(&group.name);
+        let removed = old.keys().filter(|name| !values.contains_key(*name));
+        let set = values
+            .keys()
+            .filter(|name| old.get(*name) != values.get(*name));
+        let changed: Vec<&str> = set.chain(removed).map(|name| &**name).collect();
+        let mut after = Json::from(group);
+        if let Json::Object(fields) = &mut after
+            && !changed.is_empty()
+        {
+            fields.insert("changed_variables", Json::Text(changed.join(", ")));
+        }
+        let before = Json::of(self.group(&group.name).map(|old| &**old));
+        cx.audit("group.put", &group.name, before, after);
+    }
+
+    pub(super) fn variable_keys(&self) -> impl Iterator<Item = RowKey> {
+        let rows = (&self.variables).into_iter();
+        rows.map(|(name, _)| RowKey::Variables(Arc::clone(name)))
+    }
+}

@@ -1,0 +1,31 @@
+//! Variables of groups, and the versions that were rendered with them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::ids::ConfigHash;
+
+/// Values by name.
+pub type Variables = BTreeMap<Arc<str>, Arc<str>>;
+
+/// The variables of a group. The row does not exist if it would be empty.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GroupVariables {
+    /// The values for the assigned version and for later assignments.
+    pub values: Variables,
+    /// The renderings of the group's next, settled and previous version, as far as they use variables.
+    pub renderings: Vec<Rendering>,
+}
+
+/// The inputs from which any node can compute the files with this hash. The files are not stored.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rendering {
+    /// The hash of the files with their variables replaced, as offered to agents.
+    pub hash: ConfigHash,
+    /// The hash of the stored version.
+    pub template: ConfigHash,
+    /// All variables that the group had.
+    pub values: Variables,
+}

@@ -1,0 +1,163 @@
+//! Prepares the change of a group: renders its version with its variables, and checks the result.
+
+use std::collections::BTreeMap;
+
+use ampora_proto::config::{self, Files};
+use ampora_raft::fleet::{Fleet, SAFETY_LEVEL};
+use ampora_raft::ids::ConfigHash;
+use ampora_raft::proposal::{Assign, Proposal, PutGroup, Rendered};
+use ampora_raft::records::{Variables, VersionRef};
+
+use crate::api::Api;
+use crate::api::configurations::{check, read_files, require_components};
+use crate::api::problem::{Code, Problem, ProblemDetail};
+use crate::api::reject::read_error;
+use crate::collector::variables::{self, VariableError};
+use crate::tasks::heavy;
+use crate::view::redact::REPLACEMENT;
+
+/// A requested change of a group.
+#[derive(Clone, Debug)]
+pub(crate) struct GroupChange {
+    pub(crate) group: PutGroup,
+    /// The new variables; `None` keeps them.
+    pub(crate) variables: Option<Variables>,
+}
+
+/// A change that is ready to be proposed.
+pub(crate) struct PreparedChange {
+    pub(crate) proposal: Proposal,
+    /// The rendered files, unless the group already has them.
+    new_files: Option<(VersionRef, Files)>,
+}
+
+/// Checks the variables of a request.
+pub(super) fn validate(values: &Variables) -> Result<(), Problem> {
+    if let Some((name, _)) = values.iter().find(|(_, value)| ***value == *REPLACEMENT) {
+        let detail = format!("the value of {name} is {REPLACEMENT}: read the group as an operator");
+        return Err(Problem::at(Code::ValidationFailed, "/variables", detail));
+    }
+    variables::validate(values)
+        .map_err(|error| Problem::at(Code::ValidationFailed, "/variables", error))
+}
+
+impl GroupChange {
+    /// Builds the proposal. `loaded` has files that need not be read from the store.
+    ///
+    /// # Errors
+    ///
+    /// Returns 409 `variables_missing`, or 422 if the rendered files are invalid. An unknown version
+    /// is left for `apply`, because this node may be behind.
+    pub(crate) async fn prepare(
+        self,
+        api: &Api,
+        fleet: &Fleet,
+        loaded: &BTreeMap<ConfigHash, Files>,
+    ) -> Result<PreparedChange, Problem> {
+        let GroupChange { group, variables } = self;
+        let sets_values = variables.is_some();
+        let renders = sets_values || matches!(group.assign, Assign::Version { .. });
+        let values = variables.unwrap_or_else(|| fleet.variables(&group.name).clone());
+        let (mut hashes, mut new_files) = (None, None);
+        if renders && let Ok(Some(version)) = fleet.version_to_assign(&group) {
+            let template = match loaded.get(&version.hash) {
+                Some(files) => files.clone(),
+                None => read_files(api, version.hash).await?,
+            };
+            let files = variables::render(&template, &values)
+                .map_err(|error| refuse(&group.name, &version, &error))?;
+            let hash = ConfigHash(config::hash(&files));
+            hashes = Some((version.hash, hash));
+            let current = fleet.group(&group.name).and_then(|old| fleet.eventual(old));
+            if current.is_none_or(|current| current.hash != hash) {
+                if hash != version.hash {
+                    check_syntax(&version, files.clone()).await?;
+                }
+                new_files = Some((VersionRef { hash, ..version }, files));
+            }
+        }
+        // Assignments without variables must keep working during an upgrade.
+        let is_supported = fleet.meta().feature_level >= SAFETY_LEVEL;
+        let proposal = if renders && (is_supported || !values.is_empty()) {
+            let rendered = Rendered {
+                values,
+                sets_values,
+                hashes,
+            };
+            Proposal::PutRenderedGroup(group, Box::new(rendered))
+        } else {
+            Proposal::PutGroup(group)
+        };
+        Ok(PreparedChange {
+            proposal,
+            new_files,
+        })
+    }
+
+    /// Replaces "the newest version" with its number, so that further uploads cannot outdate the change.
+    pub(super) fn pin_version(&mut self, fleet: &Fleet) {
+        if let Assign::Version {
+            configuration,
+            version: version @ None,
+        } = &mut self.group.assign
+        {
+            *version = fleet.configuration(configuration).map(|known| known.newest);
+        }
+    }
+}
+
+impl PreparedChange {
+    /// Rejects the change if the members of the group in `after` lack components of the new files.
+    pub(crate) async fn check_components(
+        &self,
+        api: &Api,
+        after: &Fleet,
+        group: &str,
+    ) -> Result<(), Problem> {
+        match (&self.new_files, after.group(group)) {
+            (Some((version, files)), Some(group)) if after.eventual(group) == Some(version) => {
+                require_components(api, after, group, version, files.clone()).await
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Checks rendered files. The parser's message is omitted, because it may quote a value.
+async fn check_syntax(version: &VersionRef, files: Files) -> Result<(), Problem> {
+    let found = heavy(move || {
+        check::first_unreadable(&files).map(|(file, line)| match &*file.name {
+            "" => format!("line {line}"),
+            name => format!("line {line} of {name}"),
+        })
+    });
+    let Some(place) = found.await.map_err(|error| read_error(&error))? else {
+        return Ok(());
+    };
+    let detail = format!(
+        "with these variables, {}@{} has a syntax error in {place}: a value may need quotes",
+        version.configuration, version.version
+    );
+    Err(Problem::at(Code::ValidationFailed, "/variables", detail))
+}
+
+fn refuse(group: &str, version: &VersionRef, error: &VariableError) -> Problem {
+    let VariableError::Missing(names) = error else {
+        return Problem::at(Code::ValidationFailed, "/variables", error);
+    };
+    let version = format!("{}@{}", version.configuration, version.version);
+    let detail = format!(
+        "group {group} lacks variables that {version} uses: {}",
+        names.join(", ")
+    );
+    names.iter().fold(
+        Problem::new(Code::VariablesMissing, detail),
+        |problem, name| {
+            problem.with(ProblemDetail {
+                pointer: Some("/variables".to_owned()),
+                detail: format!("{version} uses the variable {name}, which is not defined"),
+                ..ProblemDetail::default()
+            })
+        },
+    )
+}

@@ -1,0 +1,150 @@
+//! Tests of the variables of groups.
+
+use ampora_raft::fleet::FEATURE_LEVEL;
+use ampora_raft::proposal::Proposal;
+use ampora_raft::records::ConfigStatus;
+use futures_util::FutureExt;
+use http::Method;
+use serde_json::{Value, json};
+
+use super::put;
+use crate::api::testing::TestApp;
+
+const TEMPLATE: &str = "site: ${ampora:site}\npassword: ${ampora:word}\n";
+
+fn at(site: &str) -> Value {
+    json!({"variables": {"site": site, "word": "hunter22"}})
+}
+
+/// Creates the group `prod`, which has settled the template for Oslo.
+async fn app() -> (TestApp, Value) {
+    let app = TestApp::new();
+    app.apply(Proposal::SetFeatureLevel {
+        level: FEATURE_LEVEL,
+    });
+    app.version("edge", TEMPLATE).await;
+    let mut body = at("oslo");
+    body["selector"] = json!("env=prod");
+    body["pace"] = json!("all-at-once");
+    body["configuration"] = json!({"name": "edge"});
+    let group = put(&app, "prod", body).await.ok(201);
+    (app, group)
+}
+
+#[tokio::test]
+async fn the_hash_covers_the_rendered_files() {
+    let (app, group) = app().await;
+    let literal = app
+        .version("literal", "site: oslo\npassword: hunter22\n")
+        .await;
+    let hash = literal["hash"].as_str().unwrap();
+    assert_eq!(group["configuration"]["hash"], hash);
+    let path = "/configurations/edge/versions/1";
+    assert_eq!(app.get(path).await.ok(200)["files"][0]["body"], TEMPLATE);
+    let shown = app.get(&format!("{path}?hash={hash}")).await.ok(200);
+    assert_eq!(
+        shown["files"][0]["body"],
+        "site: oslo\npassword: \"[REDACTED]\"\n"
+    );
+
+    let same = put(&app, "prod", at("oslo")).await.ok(200);
+    assert_eq!(same["revision"], group["revision"]);
+    let mut unused = at("oslo");
+    unused["variables"]["other"] = json!("1");
+    for body in [
+        unused,
+        json!({"priority": 3}),
+        json!({"configuration": {"name": "edge"}}),
+    ] {
+        let changed = put(&app, "prod", body).await.ok(200);
+        assert_eq!(changed["configuration"], group["configuration"]);
+        assert_eq!(changed["variables"]["other"], "1");
+    }
+    let audit = app.request(Method::GET, "/api/v1/audit").role("admin");
+    let audit = audit.send().await.ok(200).to_string();
+    assert!(audit.contains("site, word") && !audit.contains("hunter22"));
+}
+
+#[tokio::test]
+async fn a_failing_value_is_quarantined_and_can_be_reverted() {
+    let (app, good) = app().await;
+    let agents = [1, 2, 3].map(|n| app.agent(n, &[("env", "prod")]));
+    let mut body = at("nowhere");
+    body["pace"] = json!("slow-start");
+    let bad = put(&app, "prod", body).await.ok(200);
+    assert_eq!(bad["settled"], good["settled"]);
+    let hash = bad["next"]["hash"].as_str().unwrap();
+    for uid in agents {
+        app.report_config(uid, hash, ConfigStatus::Failed, "no such site");
+    }
+    let held = app.get("/groups/prod").await.ok(200);
+    assert_eq!(held["quarantined"]["hash"], hash);
+    let reverted = app
+        .write(Method::POST, "/groups/prod/revert")
+        .send()
+        .await
+        .ok(200);
+    for field in ["configuration", "variables"] {
+        assert_eq!(reverted[field], good[field]);
+    }
+}
+
+#[tokio::test]
+async fn missing_and_invalid_variables_change_nothing() {
+    let (app, group) = app().await;
+    let lab = json!({"selector": "env=lab", "configuration": {"name": "edge"}});
+    let refused = put(&app, "lab", lab)
+        .await
+        .problem(409, "variables_missing");
+    assert_eq!(
+        refused["detail"],
+        "group lab lacks variables that edge@1 uses: site, word"
+    );
+    let preview = app.get("/groups/lab/preview?selector=*&configuration=edge");
+    preview.await.problem(409, "variables_missing");
+    put(&app, "prod", json!({"variables": {}}))
+        .await
+        .problem(409, "variables_missing");
+    for value in ["${ampora:site}", "a: b", "[REDACTED]"] {
+        put(&app, "prod", at(value))
+            .await
+            .problem(422, "validation_failed");
+    }
+    assert_eq!(
+        app.get("/groups/prod").await.ok(200)["revision"],
+        group["revision"]
+    );
+
+    let check = app.write(Method::POST, "/configurations/check?group=prod");
+    let check = check.raw("text/yaml", "a: ${ampora:site}\nb: ${ampora:zone}");
+    let found = &check.send().await.ok(200)["findings"][0];
+    assert_eq!(found["rule"], "undefined_variable");
+    assert_eq!([&found["line"], &found["column"]], [2, 4]);
+}
+
+#[tokio::test]
+async fn an_assignment_is_rendered_again_if_a_version_is_created_meanwhile() {
+    let (app, _) = app().await;
+    app.version("edge", "second: ${ampora:site}").await;
+    let mut assigning = Box::pin(put(
+        &app,
+        "prod",
+        json!({"configuration": {"name": "edge"}}),
+    ));
+    // The request almost always stops while another thread checks the files. Either order is correct.
+    let early = assigning.as_mut().now_or_never();
+    app.version("edge", "third: ${ampora:site}").await;
+    let group = match early {
+        Some(response) => response.ok(200),
+        None => assigning.await.ok(200),
+    };
+    let text = if group["configuration"]["version"] == 2 {
+        "second: oslo"
+    } else {
+        "third: oslo"
+    };
+    assert_eq!(
+        group["configuration"]["hash"],
+        app.version("literal", text).await["hash"]
+    );
+}

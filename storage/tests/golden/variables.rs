@@ -1,0 +1,50 @@
+//! Samples of the variables of groups.
+
+use std::sync::Arc;
+
+use ampora_raft::ids::ConfigHash;
+use ampora_raft::outcome::{Outcome, Rejection};
+use ampora_raft::proposal::{Assign, Proposal, PutGroup, Rendered};
+use ampora_raft::records::{GroupVariables, Rendering, Variables};
+use ampora_raft::rows::{IdempotencyRow, Row};
+
+fn values(site: &str) -> Variables {
+    Variables::from([("rate".into(), "".into()), ("site".into(), site.into())])
+}
+
+pub(crate) fn proposal() -> Proposal {
+    let group = PutGroup {
+        name: "edge".into(),
+        revision: Some(300),
+        selector: None,
+        priority: None,
+        assign: Assign::Keep,
+        pace: None,
+    };
+    let rendered = Rendered {
+        values: values("oslo"),
+        sets_values: true,
+        hashes: Some((ConfigHash([1; 32]), ConfigHash([2; 32]))),
+    };
+    Proposal::PutRenderedGroup(group, Box::new(rendered))
+}
+
+pub(crate) fn rows() -> [Row; 2] {
+    let rendering = Rendering {
+        hash: ConfigHash([2; 32]),
+        template: ConfigHash([1; 32]),
+        values: values("rome"),
+    };
+    [
+        Row::Variables(Arc::new(GroupVariables {
+            values: values("oslo"),
+            renderings: vec![rendering],
+        })),
+        Row::Idempotency(Arc::new(IdempotencyRow {
+            digest: [1; 32],
+            outcome: Outcome::Rejected(Rejection::RenderingOutdated("edge".into())),
+            index: 2,
+            at_ms: 3,
+        })),
+    ]
+}
