@@ -148,6 +148,17 @@ impl FromRequest<Api> for WriteRequest {
     type Rejection = Problem;
 
     async fn from_request(request: Request, api: &Api) -> Result<WriteRequest, Problem> {
+        WriteRequest::read(request, api, api.settings.limits.body_bytes).await
+    }
+}
+
+impl WriteRequest {
+    /// Receives a request whose body may have up to `bytes_max` bytes.
+    pub(crate) async fn read(
+        request: Request,
+        api: &Api,
+        bytes_max: usize,
+    ) -> Result<WriteRequest, Problem> {
         let (parts, body) = request.into_parts();
         let caller = extension::<Caller>(&parts)?;
         let request_id = extension::<RequestId>(&parts)?.0;
@@ -161,7 +172,7 @@ impl FromRequest<Api> for WriteRequest {
             };
             permit.release();
             let limits = &api.settings.limits;
-            read(&parts.headers, body, limits.body_bytes, limits.body_timeout).await?
+            read(&parts.headers, body, bytes_max, limits.body_timeout).await?
         };
         permit.reacquire(api)?;
         let key: Idempotency = idempotency(

@@ -4,6 +4,7 @@ use ampora_proto::config::Files;
 use serde::Serialize;
 use utoipa::ToSchema;
 
+use super::problem::ProblemDetail;
 use crate::collector::check;
 use crate::view::redact;
 
@@ -30,6 +31,17 @@ pub(crate) struct Finding {
 }
 
 impl Finding {
+    /// Returns the finding as a location in an upload, if it is an error.
+    pub(crate) fn as_error(&self, files: &Files) -> Option<ProblemDetail> {
+        let at = files.iter().position(|file| file.name == self.file)?;
+        (self.severity == check::Severity::Error.name()).then(|| ProblemDetail {
+            pointer: Some(format!("/files/{at}/body")),
+            line: Some(self.line as u64),
+            column: Some(self.column as u64),
+            detail: self.message.clone(),
+        })
+    }
+
     /// Converts a finding, resolving its file name and redacting its message.
     pub(crate) fn of(files: &Files, found: check::Finding) -> Finding {
         let location = found.place;

@@ -59,6 +59,14 @@ fn scoped_key(user: &str, key: &str) -> Arc<str> {
     Arc::from(format!("given-{}", hex::encode(digest)))
 }
 
+/// Derives the key for one of several proposals that a request makes.
+pub(crate) fn of_step(request: &Idempotency, step: &str) -> Idempotency {
+    Idempotency {
+        key: scoped_key(&request.key, step),
+        digest: request.digest,
+    }
+}
+
 fn valid(key: &str) -> bool {
     (1..=KEY_BYTES_MAX).contains(&key.len()) && key.bytes().all(|byte| (0x20..0x7f).contains(&byte))
 }

@@ -15,6 +15,7 @@ use crate::telemetry::log_limiter::LogLimiter;
 
 mod activity;
 mod agents;
+mod apply;
 mod audit;
 pub mod auth;
 pub mod backend;

@@ -298,6 +298,23 @@ impl Problem {
         self
     }
 
+    /// Makes the locations relative to a part of a larger request. Without any, points to that part.
+    #[must_use]
+    pub(crate) fn within(mut self, pointer: &str) -> Problem {
+        if self.errors.is_empty() {
+            return Problem::at(self.code, pointer, self.detail);
+        }
+        for error in &mut self.errors {
+            error.pointer.get_or_insert_default().insert_str(0, pointer);
+        }
+        self
+    }
+
+    /// Returns the description of this occurrence.
+    pub(crate) fn detail(&self) -> &str {
+        &self.detail
+    }
+
     /// Adds a response header.
     #[must_use]
     pub fn header(mut self, name: HeaderName, value: HeaderValue) -> Problem {

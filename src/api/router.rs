@@ -13,9 +13,9 @@ use super::extract::ClientAddr;
 use super::problem::{Code, Problem};
 use super::request_layer::RequestPermit;
 use super::{
-    Api, activity, agents, audit, cluster, configurations, dispatches, enrollment_tokens, events,
-    freshness, groups, onboarding, openapi, probes, request_layer, rollouts, session, summary,
-    tokens,
+    Api, activity, agents, apply, audit, cluster, configurations, dispatches, enrollment_tokens,
+    events, freshness, groups, onboarding, openapi, probes, request_layer, rollouts, session,
+    summary, tokens,
 };
 
 use Access::{Needs, Open};
@@ -109,6 +109,7 @@ fn change_routes() -> Vec<Route> {
             "/api/v1/configurations/{name}/versions",
             post(configurations::create),
         ),
+        write(Method::POST, apply::PATH, post(apply::apply)),
         write(Method::POST, "/api/v1/dispatches", post(dispatches::create)),
         write(
             Method::DELETE,

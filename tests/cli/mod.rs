@@ -7,6 +7,7 @@ mod audit;
 mod backup;
 mod bounds;
 mod bulk;
+mod directory;
 mod fleet;
 mod reach;
 

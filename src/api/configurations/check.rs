@@ -26,7 +26,7 @@ enum FileFormat {
 ///
 /// Returns `empty_configuration` unless `allow_empty` is set, or `invalid_yaml` or
 /// `validation_failed` with a line and column.
-pub(super) async fn files(files: &Files, allow_empty: bool) -> Result<Vec<Finding>, Problem> {
+pub(crate) async fn files(files: &Files, allow_empty: bool) -> Result<Vec<Finding>, Problem> {
     let files = files.clone();
     let checked = Tasks::new().spawn_blocking(move || check(&files, allow_empty));
     checked.await.map_err(|error| {

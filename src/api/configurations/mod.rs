@@ -14,7 +14,7 @@ pub(super) mod response;
 mod spec;
 #[cfg(test)]
 mod tests;
-mod upload;
+pub(super) mod upload;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -375,6 +375,17 @@ async fn stage(
     hash: ConfigHash,
     files: &Files,
 ) -> Result<(), Problem> {
+    for proposal in parts(hash, files)? {
+        let committed = api.backend.propose(write.step_origin(), proposal).await?;
+        if committed.outcome != Outcome::Done {
+            return Err(outcome_error(committed.outcome));
+        }
+    }
+    Ok(())
+}
+
+/// Returns the proposals that stage the files.
+pub(super) fn parts(hash: ConfigHash, files: &Files) -> Result<Vec<Proposal>, Problem> {
     let whole = config::encode_files(files);
     let count = whole.len().div_ceil(PART_BYTES);
     let too_large = || {
@@ -384,23 +395,19 @@ async fn stage(
         )
     };
     let parts = u16::try_from(count).map_err(|_| too_large())?;
-    for part in 0..parts {
+    let proposals = (0..parts).map(|part| {
         let from = usize::from(part) * PART_BYTES;
-        let proposal = Proposal::StageBody(StageBody {
+        Proposal::StageBody(StageBody {
             hash,
             part,
             parts,
             bytes: whole.slice(from..whole.len().min(from + PART_BYTES)),
-        });
-        let committed = api.backend.propose(write.step_origin(), proposal).await?;
-        if committed.outcome != Outcome::Done {
-            return Err(outcome_error(committed.outcome));
-        }
-    }
-    Ok(())
+        })
+    });
+    Ok(proposals.collect())
 }
 
-fn metas(files: &Files) -> Vec<FileMeta> {
+pub(super) fn metas(files: &Files) -> Vec<FileMeta> {
     files
         .iter()
         .map(|file| FileMeta {

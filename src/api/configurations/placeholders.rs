@@ -17,7 +17,7 @@ use crate::view::redact::{self, REPLACEMENT};
 /// # Errors
 ///
 /// Returns 422 with the first such line.
-pub(super) async fn reject(api: &Api, name: &str, files: &Files) -> Result<(), Problem> {
+pub(crate) async fn reject(api: &Api, name: &str, files: &Files) -> Result<(), Problem> {
     if !files.iter().any(|file| text(file).contains(REPLACEMENT)) {
         return Ok(());
     }

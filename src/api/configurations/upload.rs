@@ -24,16 +24,16 @@ const YAML: [&str; 4] = [
 
 /// A parsed upload.
 #[derive(Debug)]
-pub(super) struct Upload {
-    pub(super) files: Files,
-    pub(super) comment: String,
-    pub(super) allow_empty: bool,
+pub(crate) struct Upload {
+    pub(crate) files: Files,
+    pub(crate) comment: String,
+    pub(crate) allow_empty: bool,
 }
 
 /// A request to create a version.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-pub(super) struct NewVersion {
+pub(crate) struct NewVersion {
     files: Vec<NewFile>,
     /// A description of the change, of at most 512 bytes.
     #[serde(default)]
@@ -98,14 +98,28 @@ impl Upload {
                 "send the bytes as text/yaml, or files as application/json",
             ));
         };
-        if upload.comment.len() > COMMENT_BYTES_MAX {
+        upload.checked()
+    }
+
+    /// Converts a version that is part of a larger request.
+    pub(crate) fn of(form: NewVersion) -> Result<Upload, Problem> {
+        let upload = Upload {
+            files: read_files(form.files)?,
+            comment: form.comment,
+            allow_empty: form.allow_empty,
+        };
+        upload.checked()
+    }
+
+    fn checked(self) -> Result<Upload, Problem> {
+        if self.comment.len() > COMMENT_BYTES_MAX {
             return Err(Problem::at(
                 Code::ValidationFailed,
                 "/comment",
                 format_args!("a comment must not exceed {COMMENT_BYTES_MAX} bytes"),
             ));
         }
-        Ok(upload)
+        Ok(self)
     }
 }
 

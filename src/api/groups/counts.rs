@@ -255,13 +255,13 @@ pub(crate) fn changes(before: &Fleet, after: &Fleet, record: &AgentRecord) -> bo
 
 /// A scan over all agents that yields to the runtime between chunks.
 #[derive(Default)]
-pub(super) struct AgentScan {
+pub(crate) struct AgentScan {
     after: Option<InstanceUid>,
     done: bool,
 }
 
 impl AgentScan {
-    pub(super) async fn next(&mut self, fleet: &Fleet) -> Option<Vec<Arc<AgentRecord>>> {
+    pub(crate) async fn next(&mut self, fleet: &Fleet) -> Option<Vec<Arc<AgentRecord>>> {
         if self.done {
             return None;
         }

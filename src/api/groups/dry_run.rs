@@ -33,6 +33,18 @@ impl ChangeQuery {
         self.max_affected
     }
 
+    /// Returns 409 `too_many_affected` if this many agents must not change.
+    pub(crate) fn check(self, agents: usize) -> Result<(), Problem> {
+        match self.max_affected {
+            Some(max) if agents > max => Err(Problem::at(
+                Code::TooManyAffected,
+                "/max_affected",
+                format_args!("{agents} agents would change, {max} are allowed"),
+            )),
+            Some(_) | None => Ok(()),
+        }
+    }
+
     /// Falls back to the limit from the request body if the query has none.
     pub(crate) fn or_max(self, max_affected: Option<usize>) -> ChangeQuery {
         ChangeQuery {
@@ -82,17 +94,8 @@ pub(super) async fn run_on(
     }
     let origin = write.step_origin();
     let dry_run = run(api, view, origin, proposal).await?;
-    match query.max_affected {
-        Some(max) if dry_run.change.agents > max => Err(Problem::at(
-            Code::TooManyAffected,
-            "/max_affected",
-            format_args!(
-                "{} agents would change, {max} are allowed",
-                dry_run.change.agents
-            ),
-        )),
-        Some(_) | None => Ok(Some(dry_run)),
-    }
+    query.check(dry_run.change.agents)?;
+    Ok(Some(dry_run))
 }
 
 /// Applies a proposal to a copy of `view` and finds the affected agents.

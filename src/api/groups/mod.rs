@@ -25,9 +25,9 @@ use http::{StatusCode, header};
 use serde::{Deserialize, Deserializer};
 use utoipa::{IntoParams, ToSchema};
 
-pub(crate) use self::counts::{changes, of_groups};
+pub(crate) use self::counts::{AgentScan, changes, of_groups};
 pub(crate) use self::preview::preview;
-pub(crate) use self::response::{GroupBody, GroupVersion, WouldChange};
+pub(crate) use self::response::{GroupBody, GroupVersion, WouldChange, pace_name};
 pub(crate) use self::rollback::{lift, revert};
 pub(crate) use self::spec::operations;
 
@@ -137,7 +137,7 @@ fn current(api: &Api, name: &str) -> Option<u64> {
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(as = PutGroup)]
-struct PutGroupBody {
+pub(super) struct PutGroupBody {
     /// Selects the members. Required for a new group.
     #[schema(format = "ampora-selector")]
     selector: Option<String>,
@@ -155,11 +155,11 @@ struct PutGroupBody {
     #[schema(value_type = Option<BTreeMap<String, String>>)]
     variables: Option<Variables>,
     /// Fails the request with 409 `too_many_affected` if more agents would change.
-    max_affected: Option<usize>,
+    pub(super) max_affected: Option<usize>,
     /// Assigns the version even if connected agents lack some of its components, instead of failing
     /// with 409 `components_missing`.
     #[serde(default)]
-    allow_missing: bool,
+    pub(super) allow_missing: bool,
 }
 
 /// A version to assign.
@@ -180,7 +180,11 @@ fn present<'de, D: Deserializer<'de>>(
 }
 
 impl PutGroupBody {
-    fn read(self, name: Arc<str>, revision: Option<u64>) -> Result<GroupChange, Problem> {
+    pub(super) fn read(
+        self,
+        name: Arc<str>,
+        revision: Option<u64>,
+    ) -> Result<GroupChange, Problem> {
         self.variables.as_ref().map_or(Ok(()), render::validate)?;
         let selector = self
             .selector

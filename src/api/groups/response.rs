@@ -293,7 +293,7 @@ impl WouldChange {
     }
 }
 
-fn pace_name(pace: Pace) -> &'static str {
+pub(crate) fn pace_name(pace: Pace) -> &'static str {
     match pace {
         Pace::SlowStart => "slow-start",
         Pace::AllAtOnce => "all-at-once",

@@ -24,7 +24,7 @@ pub(crate) use page::page;
 pub use reference::reference;
 
 use super::{
-    activity, agents, audit, cluster, configurations, dispatches, enrollment_tokens, events,
+    activity, agents, apply, audit, cluster, configurations, dispatches, enrollment_tokens, events,
     groups, onboarding, probes, rollouts, session, summary, tokens,
 };
 
@@ -35,6 +35,7 @@ fn operations() -> Vec<Operation> {
         agents::counts::operations(),
         vec![summary::operation(), events::operation()],
         configurations::operations(),
+        vec![apply::operation()],
         groups::operations(),
         rollouts::operations(),
         dispatches::operations(),

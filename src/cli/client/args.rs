@@ -4,9 +4,10 @@ use clap::{Args, Subcommand};
 
 use super::{
     agents::AgentsCommand, audit::AuditCommand, backup::BackupCommand, cluster::ClusterCommand,
-    configs::ConfigsCommand, dashboard::DashboardArgs, dispatch::DispatchCommand,
-    enrollment::EnrollmentCommand, groups::GroupsCommand, http::Call, rollouts::RolloutsCommand,
-    times::time, tokens::TokensCommand,
+    configs::ConfigsCommand, dashboard::DashboardArgs, directory::apply::ApplyArgs,
+    directory::export::ExportArgs, dispatch::DispatchCommand, enrollment::EnrollmentCommand,
+    groups::GroupsCommand, http::Call, rollouts::RolloutsCommand, times::time,
+    tokens::TokensCommand,
 };
 use crate::cli::args::ConnectionArgs;
 
@@ -25,6 +26,16 @@ pub enum ClientCommand {
     // After `groups put`, `--config` names the configuration to assign.
     #[command(mut_arg("config", |arg| arg.global(false)))]
     Groups(ResourceArgs<GroupsCommand>),
+    /// Make configurations and groups match the files in a directory
+    #[command(after_help = "\
+DIR contains configurations/NAME.yaml or configurations/NAME/*, and groups/NAME.yaml.
+
+Examples:
+  ampora apply -f fleet --dry-run
+  ampora apply -f fleet --prune --max-affected 500")]
+    Apply(ApplyArgs),
+    /// Write all configurations and groups to a directory, for `ampora apply`
+    Export(ExportArgs),
     /// Show, pause and roll back configuration rollouts
     Rollouts(ResourceArgs<RolloutsCommand>),
     /// Show and cancel instructions to agents: restart, push, message
@@ -54,6 +65,8 @@ impl ClientCommand {
             Self::Agents(resource) => &mut resource.connection,
             Self::Configs(resource) => &mut resource.connection,
             Self::Groups(resource) => &mut resource.connection,
+            Self::Apply(args) => &mut args.connection,
+            Self::Export(args) => &mut args.connection,
             Self::Rollouts(resource) => &mut resource.connection,
             Self::Dispatch(resource) => &mut resource.connection,
             Self::Cluster(resource) => &mut resource.connection,

@@ -212,7 +212,7 @@ async fn show(session: &Session, args: ShowArgs) -> Result<(), CliError> {
 }
 
 /// Returns the content of a file, decoding base64 if it is binary.
-fn file_bytes(file: &Value) -> Vec<u8> {
+pub(super) fn file_bytes(file: &Value) -> Vec<u8> {
     let text = |field: &str| file.get(field).and_then(Value::as_str);
     match (text("body"), text("body_base64")) {
         (Some(body), _) => body.as_bytes().to_vec(),

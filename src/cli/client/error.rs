@@ -19,6 +19,9 @@ pub enum ClientError {
         /// The cause.
         source: std::io::Error,
     },
+    /// Files are invalid. The text names each with its error.
+    #[error("{0}")]
+    InvalidFiles(String),
     /// A file cannot be written.
     #[error("cannot write {}", path.display())]
     Write {
@@ -186,6 +189,7 @@ impl ClientError {
             Self::Refused(problem) => problem.retryable,
             Self::Usage(_)
             | Self::File { .. }
+            | Self::InvalidFiles(_)
             | Self::Untrusted { .. }
             | Self::Trust(_)
             | Self::Write { .. }

@@ -26,6 +26,7 @@ mod configs;
 mod connect;
 mod dashboard;
 mod demo;
+mod directory;
 mod dispatch;
 mod enrollment;
 mod error;
@@ -119,6 +120,8 @@ async fn execute(command: ClientCommand, session: &Session) -> Result<(), CliErr
         ClientCommand::Agents(resource) => agents::run(session, resource.command).await,
         ClientCommand::Configs(resource) => configs::run(session, resource.command).await,
         ClientCommand::Groups(resource) => groups::run(session, resource.command).await,
+        ClientCommand::Apply(args) => directory::apply::run(session, args).await,
+        ClientCommand::Export(args) => directory::export::run(session, args).await,
         ClientCommand::Rollouts(resource) => rollouts::run(session, resource.command).await,
         ClientCommand::Dispatch(resource) => dispatch::run(session, resource.command).await,
         ClientCommand::Cluster(resource) => cluster::run(session, resource.command).await,

@@ -27,10 +27,10 @@ pub struct Problem {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub(super) struct FieldError {
-    pointer: Option<String>,
-    line: Option<u64>,
-    column: Option<u64>,
-    detail: String,
+    pub(super) pointer: Option<String>,
+    pub(super) line: Option<u64>,
+    pub(super) column: Option<u64>,
+    pub(super) detail: String,
 }
 
 impl Problem {

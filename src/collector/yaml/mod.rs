@@ -86,7 +86,8 @@ fn look_ahead(next: yaml_serde::Deserializer<'_>, text: &str) -> Result<(), Synt
     Err(fault)
 }
 
-fn syntax_error(error: &yaml_serde::Error) -> SyntaxError {
+/// Separates the position of an error from its message.
+pub(crate) fn syntax_error(error: &yaml_serde::Error) -> SyntaxError {
     let location = error.location();
     let (line, column) = location.map_or((1, 1), |location| (location.line(), location.column()));
     // The library's message repeats the position.

@@ -43,7 +43,7 @@ pub(super) fn body(files: &[PathBuf], file_name: Option<&str>) -> Result<Body, C
     Ok(Body::Json(json!({ "files": entries })))
 }
 
-fn file_json(name: &str, path: &Path, bytes: &[u8]) -> Value {
+pub(in crate::cli::client) fn file_json(name: &str, path: &Path, bytes: &[u8]) -> Value {
     let content_type = content_type(name, path, bytes);
     match std::str::from_utf8(bytes) {
         Ok(text) => json!({"name": name, "content_type": content_type, "body": text}),
@@ -55,7 +55,7 @@ fn file_json(name: &str, path: &Path, bytes: &[u8]) -> Value {
 }
 
 /// Derives the content type from the extension of `name`, or of `path` if `name` has none.
-fn content_type(name: &str, path: &Path, bytes: &[u8]) -> &'static str {
+pub(in crate::cli::client) fn content_type(name: &str, path: &Path, bytes: &[u8]) -> &'static str {
     let path = path.to_string_lossy();
     let name = if name.contains('.') { name } else { &path };
     // An editor may have saved YAML as UTF-16.

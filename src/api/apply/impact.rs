@@ -1,0 +1,78 @@
+//! Finds the agents that a plan affects, and an order of its changes that spares them detours.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use ampora_raft::fleet::Fleet;
+use ampora_raft::records::Group;
+
+use crate::api::groups::{AgentScan, changes};
+
+/// The effect of all changes together.
+#[derive(Debug, Default)]
+pub(super) struct Impact {
+    /// Connected agents that get another configuration, by their future group.
+    pub(super) affected: BTreeMap<Arc<str>, usize>,
+    pub(super) disconnected: usize,
+    /// For each group, the groups to which it loses agents.
+    moves: BTreeMap<Arc<str>, BTreeSet<Arc<str>>>,
+}
+
+impl Impact {
+    pub(super) async fn between(before: &Fleet, after: &Fleet) -> Impact {
+        let mut impact = Impact::default();
+        let mut scan = AgentScan::default();
+        while let Some(agents) = scan.next(after).await {
+            for record in agents {
+                let Some(to) = after.group_of(&record).map(|group| &group.name) else {
+                    continue;
+                };
+                if let Some(from) = before.group_of(&record).filter(|from| from.name != *to) {
+                    let targets = impact.moves.entry(Arc::clone(&from.name)).or_default();
+                    targets.insert(Arc::clone(to));
+                }
+                if !changes(before, after, &record) {
+                    continue;
+                }
+                if before.session_valid(&record) {
+                    *impact.affected.entry(Arc::clone(to)).or_default() += 1;
+                } else {
+                    impact.disconnected += 1;
+                }
+            }
+        }
+        impact
+    }
+
+    /// Numbers the groups in the order in which they should be changed.
+    ///
+    /// A group takes over agents before their old group lets go of them. Otherwise they would fall
+    /// to a third group for a moment, and restart with its configuration. Apart from that, groups
+    /// are ordered by precedence. Groups that exchange agents have no safe order.
+    pub(super) fn order(&self, after: &Fleet) -> BTreeMap<Arc<str>, usize> {
+        let mut groups: Vec<_> = after.groups(None).collect();
+        groups.sort_by_key(|group| precedence(group));
+        let mut stack: Vec<_> = groups
+            .iter()
+            .rev()
+            .map(|group| (&group.name, false))
+            .collect();
+        let (mut seen, mut order) = (BTreeSet::new(), BTreeMap::new());
+        while let Some((name, are_targets_done)) = stack.pop() {
+            if are_targets_done {
+                order.insert(Arc::clone(name), order.len());
+            } else if seen.insert(name) {
+                stack.push((name, true));
+                let targets = self.moves.get(name).into_iter().flatten();
+                stack.extend(targets.map(|target| (target, false)));
+            }
+        }
+        order
+    }
+}
+
+/// Sorts groups that are in the order of their names by their claim to an agent, the strongest first.
+pub(super) fn precedence(group: &Group) -> (Reverse<i32>, bool) {
+    (Reverse(group.priority), group.selector.source.trim() == "*")
+}

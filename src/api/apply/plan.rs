@@ -1,0 +1,321 @@
+//! Turns a request into proposals by carrying it out on a copy of the fleet.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use ampora_proto::config::{self, Files};
+use ampora_raft::fleet::Fleet;
+use ampora_raft::ids::ConfigHash;
+use ampora_raft::outcome::Rejection;
+use ampora_raft::proposal::{Assign, CreateVersion, Origin, Proposal};
+use ampora_raft::records::Pace;
+
+use super::ApplyRequest;
+use super::impact::{Impact, precedence};
+use super::response::{
+    ApplyResult, PlannedChange, PlannedKind, file_differences, group_differences,
+};
+use crate::api::Api;
+use crate::api::backend::View;
+use crate::api::configurations::upload::{NewVersion, Upload};
+use crate::api::configurations::{check, metas, parts, placeholders, read_files};
+use crate::api::groups::PutGroupBody;
+use crate::api::groups::dry_run::{ChangeQuery, apply_to_copy};
+use crate::api::groups::render::GroupChange;
+use crate::api::problem::{Code, Problem};
+use crate::api::reject::validate_name;
+
+/// A change and the proposals that make it.
+pub(super) struct Step {
+    pub(super) change: PlannedChange,
+    pub(super) proposals: Vec<Proposal>,
+}
+
+/// The change of a group, with the checks that depend on the other groups.
+struct GroupStep {
+    step: Step,
+    limit: ChangeQuery,
+    /// The request, if its components must be checked. Rendered files are too large to keep.
+    unchecked: Option<GroupChange>,
+}
+
+struct Planner<'a> {
+    api: &'a Api,
+    origin: Origin,
+    before: Fleet,
+    /// The fleet with the changes so far.
+    after: View,
+    /// The files of the listed configurations.
+    files: BTreeMap<ConfigHash, Files>,
+    warnings: Vec<String>,
+}
+
+/// Returns the steps of a request, and its result without `changes`.
+pub(super) async fn plan(
+    api: &Api,
+    origin: Origin,
+    form: ApplyRequest,
+) -> Result<(Vec<Step>, ApplyResult), Problem> {
+    let view = View::clone(&api.backend.view());
+    let mut planner = Planner {
+        api,
+        origin,
+        before: view.fleet.clone(),
+        after: view,
+        files: BTreeMap::new(),
+        warnings: Vec::new(),
+    };
+    let listed_configurations: BTreeSet<_> = form.configurations.keys().cloned().collect();
+    let listed_groups: BTreeSet<_> = form.groups.keys().cloned().collect();
+    let (mut steps, mut groups) = (Vec::new(), Vec::new());
+    for (name, version) in form.configurations {
+        let step = planner
+            .configuration(&name, version, form.allow_errors)
+            .await;
+        steps.extend(step.map_err(at(PlannedKind::Configuration, &name))?);
+    }
+    // No group is changed yet, so each is rendered as it will be when it is proposed.
+    let with_versions = planner.after.fleet.clone();
+    for (name, group) in form.groups {
+        let step = planner.group(&name, group).await;
+        groups.extend(step.map_err(at(PlannedKind::Group, &name))?);
+        tokio::task::yield_now().await;
+    }
+    let unchanged = listed_configurations.len() + listed_groups.len() - steps.len() - groups.len();
+    let mut deletions = Vec::new();
+    if form.prune {
+        deletions.extend(planner.prune_groups(&listed_groups)?);
+        deletions.extend(planner.prune_configurations(&listed_configurations)?);
+    }
+    let impact = Impact::between(&planner.before, &planner.after.fleet).await;
+    let order = impact.order(&planner.after.fleet);
+    groups.sort_by_key(|group| order.get(&group.step.change.name));
+    for group in groups {
+        let name = Arc::clone(&group.step.change.name);
+        let step = planner.check_members(group, &with_versions, &impact).await;
+        steps.push(step.map_err(at(PlannedKind::Group, &name))?);
+    }
+    steps.extend(deletions);
+    let result = ApplyResult {
+        affected: impact.affected.values().sum(),
+        disconnected: impact.disconnected,
+        unchanged,
+        warnings: planner.warnings,
+        ..ApplyResult::default()
+    };
+    Ok((steps, result))
+}
+
+fn at(kind: PlannedKind, name: &str) -> impl FnOnce(Problem) -> Problem {
+    move |problem| problem.within(&kind.pointer(name))
+}
+
+fn object_name(name: &str) -> Result<Arc<str>, Problem> {
+    validate_name(name).map_err(|problem| Problem::new(problem.code(), problem.detail()))
+}
+
+impl Planner<'_> {
+    /// Applies proposals to the copy.
+    fn step(&mut self, change: PlannedChange, proposals: Vec<Proposal>) -> Result<Step, Problem> {
+        for proposal in &proposals {
+            if proposal.level() > self.before.meta().feature_level.max(1) {
+                let detail = "this change needs `ampora cluster finalize-upgrade`";
+                return Err(Problem::new(Code::Unavailable, detail));
+            }
+            (self.after, _) = apply_to_copy(self.api, &self.after, self.origin.clone(), proposal)?;
+            self.after.applied_index += 1;
+        }
+        Ok(Step { change, proposals })
+    }
+
+    /// Plans a new version, unless the newest has files with the same names and contents.
+    async fn configuration(
+        &mut self,
+        name: &str,
+        form: NewVersion,
+        allow_errors: bool,
+    ) -> Result<Option<Step>, Problem> {
+        let name = object_name(name)?;
+        let Upload {
+            files,
+            comment,
+            allow_empty,
+        } = Upload::of(form)?;
+        let known = self.before.configuration(&name);
+        let newest = known.map_or(0, |known| known.newest);
+        let mut change = PlannedChange::put(PlannedKind::Configuration, &name, newest.into());
+        if let Some(version) = known.and_then(|known| known.versions.last()) {
+            let stored = read_files(self.api, version.hash).await?;
+            change.details = file_differences(&stored, &files);
+            if change.details.is_empty() {
+                self.files.insert(version.hash, stored);
+                return Ok(None);
+            }
+            change.details.insert(
+                0,
+                format!("version: {newest} -> {}", newest.saturating_add(1)),
+            );
+        }
+        change.findings = check::files(&files, allow_empty).await?;
+        let errors: Vec<_> = change
+            .findings
+            .iter()
+            .filter_map(|found| found.as_error(&files))
+            .collect();
+        if !errors.is_empty() && !allow_errors {
+            let detail = format!("collectors would reject the configuration {name}");
+            let problem = Problem::new(Code::ValidationFailed, detail);
+            return Err(errors.into_iter().fold(problem, Problem::with));
+        }
+        placeholders::reject(self.api, &name, &files).await?;
+        let hash = ConfigHash(config::hash(&files));
+        let mut proposals = parts(hash, &files)?;
+        let version = CreateVersion {
+            configuration: name,
+            hash,
+            files: metas(&files),
+            comment: comment.into(),
+        };
+        proposals.push(Proposal::CreateVersionAfter { newest, version });
+        self.files.insert(hash, files);
+        self.step(change, proposals).map(Some)
+    }
+
+    /// Plans the change of a group, unless it already matches.
+    async fn group(
+        &mut self,
+        name: &str,
+        form: PutGroupBody,
+    ) -> Result<Option<GroupStep>, Problem> {
+        let name = object_name(name)?;
+        let revision = self.before.group(&name).map_or(0, |group| group.revision);
+        let limit = ChangeQuery::default().or_max(form.max_affected);
+        let allow_missing = form.allow_missing;
+        let request = with_defaults(form.read(Arc::clone(&name), Some(revision))?)?;
+        let version = self.after.fleet.version_to_assign(&request.group);
+        let version = version.map_err(|unknown| Problem::from(unknown).within("/configuration"))?;
+        let prepared = request
+            .clone()
+            .prepare(self.api, &self.after.fleet, &self.files)
+            .await?;
+        let mut change = PlannedChange::put(PlannedKind::Group, &name, revision);
+        // The newest version of a configuration that is not listed can change between two plans.
+        change
+            .id
+            .extend(version.map(|version| format!("/{}", version.version)));
+        let mut step = self.step(change, vec![prepared.proposal])?;
+        let after = &self.after.fleet;
+        let group = after
+            .group(&name)
+            .ok_or_else(|| Rejection::UnknownGroup(Arc::clone(&name)))?;
+        if after.is_next_quarantined(group) {
+            self.warnings.push(format!(
+                "the version of group {name} is quarantined, so its agents do not get it"
+            ));
+        }
+        step.change.details = group_differences(&self.before, after, group);
+        let unchecked = (!allow_missing).then_some(request);
+        Ok((group.revision != revision).then_some(GroupStep {
+            step,
+            limit,
+            unchecked,
+        }))
+    }
+
+    /// Checks a group against the members that it has after all changes.
+    async fn check_members(
+        &self,
+        group: GroupStep,
+        with_versions: &Fleet,
+        impact: &Impact,
+    ) -> Result<Step, Problem> {
+        let GroupStep {
+            mut step,
+            limit,
+            unchecked,
+        } = group;
+        let name = &step.change.name;
+        step.change.affected = impact.affected.get(name).copied().unwrap_or(0);
+        limit.check(step.change.affected)?;
+        if let Some(request) = unchecked {
+            let prepared = request
+                .prepare(self.api, with_versions, &self.files)
+                .await?;
+            prepared
+                .check_components(self.api, &self.after.fleet, name)
+                .await?;
+        }
+        Ok(step)
+    }
+
+    fn prune_groups(&mut self, listed: &BTreeSet<String>) -> Result<Vec<Step>, Problem> {
+        let mut groups: Vec<_> = self
+            .before
+            .groups(None)
+            .filter(|group| !listed.contains(&*group.name))
+            .cloned()
+            .collect();
+        // Agents must not fall to a group that is deleted next.
+        groups.sort_by_key(|group| precedence(group));
+        let steps = groups.into_iter().rev().map(|group| {
+            let change = PlannedChange::delete(PlannedKind::Group, &group.name, group.revision);
+            let (name, revision) = (Arc::clone(&group.name), Some(group.revision));
+            self.step(change, vec![Proposal::DeleteGroup { name, revision }])
+        });
+        steps.collect()
+    }
+
+    fn prune_configurations(&mut self, listed: &BTreeSet<String>) -> Result<Vec<Step>, Problem> {
+        let fleet = self.after.fleet.clone();
+        let mut steps = Vec::new();
+        for known in fleet
+            .configurations(None)
+            .filter(|known| !listed.contains(&*known.name))
+        {
+            let name = &known.name;
+            let user = fleet.groups(None).find(|group| {
+                group
+                    .assigned()
+                    .is_some_and(|version| version.configuration == *name)
+            });
+            if let Some(user) = user {
+                let pointer = PlannedKind::Group.pointer(&user.name) + "/configuration";
+                let detail = format!("the configuration {name} is not listed and would be pruned");
+                return Err(Problem::at(Code::ConfigurationInUse, pointer, detail));
+            }
+            let change =
+                PlannedChange::delete(PlannedKind::Configuration, name, known.newest.into());
+            match self.step(
+                change,
+                vec![Proposal::DeleteConfiguration {
+                    name: Arc::clone(name),
+                }],
+            ) {
+                Err(problem) if problem.code() == Code::ConfigurationInUse => {
+                    self.warnings.push(format!("the configuration {name} is kept until the rollout that replaces it has settled"));
+                }
+                step => steps.push(step?),
+            }
+        }
+        Ok(steps)
+    }
+}
+
+/// Resets omitted fields, so that removing a line from a file undoes it.
+fn with_defaults(mut change: GroupChange) -> Result<GroupChange, Problem> {
+    let group = &mut change.group;
+    if group.selector.is_none() {
+        return Err(Problem::at(
+            Code::ValidationFailed,
+            "/selector",
+            "a group needs a selector",
+        ));
+    }
+    group.priority.get_or_insert(0);
+    group.pace.get_or_insert(Pace::SlowStart);
+    if group.assign == Assign::Keep {
+        group.assign = Assign::Nothing;
+    }
+    change.variables.get_or_insert_default();
+    Ok(change)
+}

@@ -1,0 +1,258 @@
+//! `ampora apply`: prints the plan for a directory, then carries out that plan.
+
+use std::path::PathBuf;
+
+use ampora_proto::config::BODY_BYTES_MAX;
+use http::Method;
+use serde_json::{Map, Value, json};
+
+use super::group_file::{self, GroupFile};
+use super::layout::{CONFIGURATIONS, GROUPS, Layout};
+use super::{invalid, located};
+use crate::cli::args::ConnectionArgs;
+use crate::cli::client::Session;
+use crate::cli::client::configs::upload;
+use crate::cli::client::error::ClientError;
+use crate::cli::client::http::{Body, Call};
+use crate::cli::client::output::{View, note};
+use crate::cli::client::problem::FieldError;
+use crate::cli::client::text::{cell, counted, escape, items, number};
+use crate::cli::{CliError, print};
+
+/// The node's limit. It closes the connection during a larger upload, which would hide its answer.
+const REQUEST_BYTES_MAX: usize = 8 * 1024 * 1024;
+
+/// Arguments of `apply`.
+#[derive(Debug, clap::Args)]
+pub struct ApplyArgs {
+    /// Directory with the folders `configurations` and `groups`
+    #[arg(short = 'f', long = "from", value_name = "DIR")]
+    directory: PathBuf,
+    /// Only check the files and print the plan
+    #[arg(long)]
+    dry_run: bool,
+    /// Delete the configurations and groups that have no file
+    #[arg(long)]
+    prune: bool,
+    /// Fail if more agents than this would change, in all groups together
+    #[arg(long, value_name = "N")]
+    max_affected: Option<u32>,
+    /// Comment on new versions, such as the commit
+    #[arg(long, value_name = "TEXT")]
+    comment: Option<String>,
+    /// Accept empty files, which leave collectors without pipelines
+    #[arg(long)]
+    allow_empty: bool,
+    /// Accept errors in pipelines, for configurations that local files on the hosts complete
+    #[arg(long)]
+    allow_errors: bool,
+    /// Connection options.
+    #[command(flatten)]
+    pub connection: ConnectionArgs,
+}
+
+const RESULT: View = View {
+    text: |result, _| match items(result, "changes").len() {
+        0 => String::new(),
+        _ if result["dry_run"] == true => "dry run: nothing was changed\n".to_owned(),
+        count => format!("applied {}\n", counted(count as u64, "change", "changes")),
+    },
+    names: |result| {
+        let changes = items(result, "changes").iter();
+        changes
+            .map(|change| format!("{}/{}", cell(change, "/kind"), cell(change, "/name")))
+            .collect()
+    },
+};
+
+pub(in crate::cli::client) async fn run(
+    session: &Session,
+    args: ApplyArgs,
+) -> Result<(), CliError> {
+    let layout = Layout::read(&args.directory)?;
+    let mut body = request_body(&layout, &args)?;
+    let call = Call::new(Method::POST, &["apply"]);
+    // The plan is made without the limit, so that it is printed when it exceeds the limit.
+    let planning = call
+        .clone()
+        .with("dry_run", Some(true))
+        .body(Body::Json(body.clone()));
+    let mut plan = session
+        .client
+        .get(planning)
+        .await
+        .map_err(|error| with_paths(error, &layout))?;
+    if session.output.is_human_readable() {
+        print(&plan_text(&plan, &layout))?;
+    }
+    let affected = number(&plan, "/affected");
+    if let Some(max) = args.max_affected.filter(|max| affected > u64::from(*max)) {
+        return Err(CliError::Found(format!(
+            "nothing was changed: {} would change, and --max-affected allows {max}\ncode: too_many_affected",
+            counted(affected, "agent", "agents")
+        )));
+    }
+    let changes = items(&plan, "changes");
+    if args.dry_run || changes.is_empty() {
+        plan["dry_run"] = args.dry_run.into();
+        return session.show(&plan, RESULT);
+    }
+    body["planned"] = changes.iter().map(|change| change["id"].clone()).collect();
+    let call = call
+        .with("max_affected", args.max_affected)
+        .body(Body::Json(body));
+    // The error may be that of a retry, which does not know about earlier attempts.
+    let result = session
+        .client
+        .get(call)
+        .await
+        .inspect_err(|_| note("the plan was not completed: --dry-run shows what remains"))?;
+    session.show(&result, RESULT)
+}
+
+fn request_body(layout: &Layout, args: &ApplyArgs) -> Result<Value, ClientError> {
+    if layout.files().next().is_none() {
+        let message = format!("there are no files in {CONFIGURATIONS}/ or {GROUPS}/");
+        return Err(invalid(&args.directory, message));
+    }
+    let (mut configurations, mut groups) = (Map::new(), Map::new());
+    let mut request_bytes = 0;
+    for (name, paths) in &layout.configurations {
+        let (mut files, mut version_bytes) = (Vec::new(), 0);
+        for (name, path) in &paths.files {
+            let bytes = upload::read(path)?;
+            version_bytes += bytes.len();
+            if version_bytes > BODY_BYTES_MAX {
+                return Err(invalid(
+                    &paths.path,
+                    format!("a version must not exceed {BODY_BYTES_MAX} bytes"),
+                ));
+            }
+            files.push(upload::file_json(name, path, &bytes));
+        }
+        let comment = args.comment.as_deref().unwrap_or_default();
+        let version = json!({"files": files, "comment": comment, "allow_empty": args.allow_empty});
+        request_bytes += version.to_string().len();
+        if request_bytes > REQUEST_BYTES_MAX {
+            return Err(invalid(
+                &args.directory,
+                format!("the files exceed {REQUEST_BYTES_MAX} bytes as JSON"),
+            ));
+        }
+        configurations.insert(name.clone(), version);
+    }
+    for (name, path) in &layout.groups {
+        groups.insert(name.clone(), json!(GroupFile::read(path)?));
+    }
+    Ok(json!({
+        "configurations": configurations,
+        "groups": groups,
+        "prune": args.prune,
+        "allow_errors": args.allow_errors,
+    }))
+}
+
+/// Replaces locations in the request with those in the files.
+fn with_paths(error: ClientError, layout: &Layout) -> ClientError {
+    let ClientError::Refused(problem) = &error else {
+        return error;
+    };
+    let lines: Vec<_> = problem
+        .errors
+        .iter()
+        .filter_map(|error| locate(error, layout))
+        .collect();
+    if lines.is_empty() {
+        return error;
+    }
+    let hint = match &*problem.code {
+        "components_missing" => "\nhint: `allow_missing: true` in the group assigns it anyway",
+        "empty_configuration" => "\nhint: use --allow-empty to run collectors without pipelines",
+        _ => "",
+    };
+    ClientError::InvalidFiles(format!(
+        "nothing was changed\n{}\ncode: {}{hint}",
+        lines.join("\n"),
+        escape(&problem.code)
+    ))
+}
+
+fn locate(error: &FieldError, layout: &Layout) -> Option<String> {
+    let parts: Vec<&str> = error.pointer.as_ref()?.split('/').skip(1).collect();
+    let (path, position) = match parts[..] {
+        [CONFIGURATIONS, name, "files", at, ..] => {
+            let mut files = layout.configurations.get(name)?.files.values();
+            (
+                files.nth(at.parse().ok()?)?,
+                error.line.map(|line| (line, error.column.unwrap_or(1))),
+            )
+        }
+        [CONFIGURATIONS, name, ..] => (&layout.configurations.get(name)?.path, None),
+        [GROUPS, name, ref fields @ ..] => {
+            let path = layout.groups.get(name)?;
+            (
+                path,
+                fields
+                    .first()
+                    .map(|field| group_file::position(path, field)),
+            )
+        }
+        _ => return None,
+    };
+    Some(located(path, position, &error.detail))
+}
+
+fn plan_text(plan: &Value, layout: &Layout) -> String {
+    let changes = items(plan, "changes");
+    let mut lines: Vec<_> = changes
+        .iter()
+        .flat_map(|change| change_lines(change, layout))
+        .collect();
+    lines.extend(
+        items(plan, "warnings")
+            .iter()
+            .map(|warning| format!("warning: {}", cell(warning, ""))),
+    );
+    let unchanged = number(plan, "/unchanged");
+    lines.push(match changes.len() {
+        0 => format!("nothing to change: {unchanged} unchanged"),
+        count => format!(
+            "plan: {}, {unchanged} unchanged; another configuration for {}",
+            counted(count as u64, "change", "changes"),
+            counted(number(plan, "/affected"), "agent", "agents"),
+        ),
+    });
+    if let offline @ 1.. = number(plan, "/disconnected") {
+        lines.push(format!(
+            "{offline} more are offline and change when they return"
+        ));
+    }
+    lines.join("\n") + "\n"
+}
+
+fn change_lines(change: &Value, layout: &Layout) -> Vec<String> {
+    let [action, kind, name] = ["/action", "/kind", "/name"].map(|field| cell(change, field));
+    let mut lines = vec![match number(change, "/affected") {
+        0 => format!("{action} {kind} {name}"),
+        agents => format!(
+            "{action} {kind} {name} ({})",
+            counted(agents, "agent", "agents")
+        ),
+    }];
+    lines.extend(
+        items(change, "details")
+            .iter()
+            .map(|detail| format!("  {}", cell(detail, ""))),
+    );
+    lines.extend(items(change, "findings").iter().filter_map(|found| {
+        let path = layout
+            .configurations
+            .get(&name)?
+            .files
+            .get(found["file"].as_str()?)?;
+        let position = (number(found, "/line"), number(found, "/column"));
+        let message = format!("{}: {}", cell(found, "/severity"), cell(found, "/message"));
+        Some(format!("  {}", located(path, Some(position), message)))
+    }));
+    lines
+}

@@ -1,0 +1,270 @@
+//! `ampora export`: writes the groups and the newest versions as a directory for `ampora apply`.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+
+use serde_json::{Value, json};
+
+use super::group_file::GroupFile;
+use super::layout::{self, CONFIGURATIONS, EXTENSIONS, GROUPS, Layout, UNNAMED};
+use super::{invalid, located};
+use crate::cli::CliError;
+use crate::cli::args::ConnectionArgs;
+use crate::cli::client::configs::{file_bytes, upload};
+use crate::cli::client::error::ClientError;
+use crate::cli::client::http::Call;
+use crate::cli::client::output::{View, note};
+use crate::cli::client::text::{cell, counted, items, number};
+use crate::cli::client::{Session, args};
+use crate::view::redact;
+
+/// Arguments of `export`.
+#[derive(Debug, clap::Args)]
+pub struct ExportArgs {
+    /// Directory; created if it does not exist
+    #[arg(value_name = "DIR")]
+    directory: PathBuf,
+    /// Replace files that differ, and remove those of objects that no longer exist
+    #[arg(long)]
+    force: bool,
+    /// Connection options.
+    #[command(flatten)]
+    pub connection: ConnectionArgs,
+}
+
+const RESULT: View = View {
+    text: |result, _| {
+        format!(
+            "exported {} and {}: {} written, {} removed\n",
+            counted(
+                number(result, "/configurations"),
+                "configuration",
+                "configurations"
+            ),
+            counted(number(result, "/groups"), "group", "groups"),
+            counted(items(result, "written").len() as u64, "file", "files"),
+            items(result, "removed").len(),
+        )
+    },
+    names: |result| {
+        items(result, "written")
+            .iter()
+            .map(|path| cell(path, ""))
+            .collect()
+    },
+};
+
+/// The files that the directory has and should have.
+struct Export<'a> {
+    directory: &'a Path,
+    existing: Layout,
+    wanted: BTreeMap<PathBuf, Vec<u8>>,
+}
+
+pub(in crate::cli::client) async fn run(
+    session: &Session,
+    args: ExportArgs,
+) -> Result<(), CliError> {
+    let client = &session.client;
+    let groups = client.pages(Call::get(&["groups"]), "items", None).await?;
+    let configurations = client
+        .pages(Call::get(&["configurations"]), "items", None)
+        .await?;
+    let directory = &*args.directory;
+    fs::create_dir_all(directory).map_err(unwritable(directory))?;
+    let mut export = Export {
+        directory,
+        existing: Layout::read(directory)?,
+        wanted: BTreeMap::new(),
+    };
+    let mut newest = BTreeMap::new();
+    for configuration in items(&configurations, "items") {
+        let name = export.name_of(configuration)?;
+        let call =
+            Call::get(&["configurations", &name, "versions", "newest"]).with("raw", Some(true));
+        let version = client.get(call).await?;
+        export.add_configuration(&name, items(&version, "files"))?;
+        newest.insert(name, number(&version, "/version"));
+    }
+    for group in items(&groups, "items") {
+        export.add_group(group, &newest)?;
+    }
+    let mut result = export.write(args.force)?;
+    result["configurations"] = newest.len().into();
+    result["groups"] = items(&groups, "items").len().into();
+    session.show(&result, RESULT)
+}
+
+impl Export<'_> {
+    /// Validates a name before it becomes a path.
+    fn name_of(&self, object: &Value) -> Result<String, ClientError> {
+        args::name(&cell(object, "/name")).map_err(|error| invalid(self.directory, error))
+    }
+
+    fn add_configuration(&mut self, name: &str, files: &[Value]) -> Result<(), ClientError> {
+        let folder = self.directory.join(CONFIGURATIONS).join(name);
+        if files.is_empty() {
+            return Err(invalid(
+                &folder,
+                "a version without files cannot be exported",
+            ));
+        }
+        let existing = self
+            .existing
+            .configurations
+            .get(name)
+            .and_then(|paths| paths.files.get(""));
+        let mut paths = Vec::new();
+        for file in files {
+            let (file_name, bytes) = (file["name"].as_str().unwrap_or_default(), file_bytes(file));
+            let has_type =
+                |path: &Path| file["content_type"] == upload::content_type(file_name, path, &bytes);
+            let path = if file_name.is_empty() {
+                let stem = if files.len() == 1 {
+                    folder.clone()
+                } else {
+                    folder.join(UNNAMED)
+                };
+                let choices = EXTENSIONS.map(|extension| stem.with_added_extension(extension));
+                let existing = existing.filter(|path| choices.contains(path));
+                let found = existing
+                    .into_iter()
+                    .chain(&choices)
+                    .find(|path| has_type(path));
+                found.unwrap_or(&choices[0]).clone()
+            } else if layout::is_representable(file_name) {
+                folder.join(file_name)
+            } else {
+                return Err(invalid(
+                    &folder,
+                    format!("{file_name:?} cannot be the name of a file"),
+                ));
+            };
+            if !has_type(&path) {
+                warn(
+                    &path,
+                    "new versions will get their content type from the extension",
+                );
+            }
+            paths.push((file_name.to_owned(), path.clone()));
+            self.wanted.insert(path, bytes);
+        }
+        layout::unique(paths).map(drop)
+    }
+
+    fn add_group(
+        &mut self,
+        group: &Value,
+        newest: &BTreeMap<String, u64>,
+    ) -> Result<(), ClientError> {
+        let name = self.name_of(group)?;
+        let existing = self.existing.groups.get(&name);
+        let path = existing
+            .cloned()
+            .unwrap_or_else(|| self.directory.join(GROUPS).join(format!("{name}.yaml")));
+        let old = existing.and_then(|path| GroupFile::read(path).ok());
+        // The cluster does not store `max_affected` and `allow_missing`, so they are kept.
+        let mut file = json!(old);
+        let was_pinned = file["configuration"]["version"].is_u64();
+        for field in ["selector", "priority", "configuration", "pace", "variables"] {
+            file[field] = group[field].clone();
+        }
+        if let Some(assigned) = file["configuration"].as_object_mut() {
+            assigned.retain(|field, _| field == "name" || field == "version");
+            if newest.get(&cell(group, "/configuration/name"))
+                != Some(&number(group, "/configuration/version"))
+            {
+                warn(
+                    &path,
+                    "the group is pinned to an older version, which is not exported",
+                );
+            } else if !was_pinned {
+                assigned.remove("version");
+            }
+        }
+        let file: GroupFile =
+            serde_json::from_value(file).map_err(|error| invalid(&path, error))?;
+        let bytes = if old.as_ref() == Some(&file) {
+            // Keep its comments and layout.
+            upload::read(&path)?
+        } else if path
+            .extension()
+            .is_some_and(|extension| extension == "json")
+        {
+            format!("{:#}\n", json!(file)).into_bytes()
+        } else {
+            yaml_serde::to_string(&file)
+                .map_err(|error| invalid(&path, error))?
+                .into_bytes()
+        };
+        self.wanted.insert(path, bytes);
+        Ok(())
+    }
+
+    fn write(mut self, force: bool) -> Result<Value, ClientError> {
+        let removed: Vec<_> = self
+            .existing
+            .files()
+            .filter(|path| !self.wanted.contains_key(*path))
+            .collect();
+        self.wanted
+            .retain(|path, bytes| !upload::read(path).is_ok_and(|old| old == *bytes));
+        let replaced = self
+            .existing
+            .files()
+            .find(|path| self.wanted.contains_key(*path));
+        if !force && let Some(path) = replaced.or(removed.first().copied()) {
+            return Err(invalid(
+                path,
+                "differs from the cluster: --force replaces or removes it",
+            ));
+        }
+        for path in &removed {
+            fs::remove_file(path).map_err(unwritable(path))?;
+            for folder in path
+                .ancestors()
+                .skip(1)
+                .take_while(|folder| *folder != self.directory)
+            {
+                // This fails unless the folder has become empty.
+                drop(fs::remove_dir(folder));
+            }
+        }
+        for (path, bytes) in &self.wanted {
+            replace(path, bytes).map_err(unwritable(path))?;
+            if redact::body(bytes) != String::from_utf8_lossy(bytes) {
+                warn(
+                    path,
+                    "seems to contain a secret: use ${env:NAME} before you commit it",
+                );
+            }
+        }
+        let text = |path: &PathBuf| path.display().to_string();
+        let written: Vec<_> = self.wanted.keys().map(text).collect();
+        let removed: Vec<_> = removed.into_iter().map(text).collect();
+        Ok(json!({"written": written, "removed": removed}))
+    }
+}
+
+/// Replaces a file atomically with one that only its owner can read.
+fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let folder = path.parent().unwrap_or(path);
+    fs::create_dir_all(folder)?;
+    let mut file = tempfile::NamedTempFile::new_in(folder)?;
+    file.write_all(bytes)?;
+    file.persist(path)?;
+    Ok(())
+}
+
+fn warn(path: &Path, message: &str) {
+    note(&format!("warning: {}", located(path, None, message)));
+}
+
+fn unwritable(path: &Path) -> impl FnOnce(io::Error) -> ClientError {
+    move |source| ClientError::Write {
+        path: path.to_owned(),
+        source,
+    }
+}

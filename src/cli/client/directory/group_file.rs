@@ -1,0 +1,77 @@
+//! The file of a group: the body of `PUT /groups/{name}` as YAML.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use serde::{Deserialize, Serialize};
+
+use super::{invalid, located};
+use crate::cli::client::configs::upload;
+use crate::cli::client::error::ClientError;
+use crate::collector::yaml::{self, SyntaxError};
+
+/// Enough for the longest selector and all variables. It also bounds the expansion of aliases.
+const FILE_BYTES_MAX: usize = 32 * 1024;
+
+/// A group. It is decoded here rather than by the node, so that errors have a line, and so that
+/// values such as `1.10` keep their spelling.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct GroupFile {
+    selector: String,
+    #[serde(default)]
+    priority: i32,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    configuration: Option<AssignedVersion>,
+    #[serde(default = "slow_start")]
+    pace: String,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    variables: BTreeMap<String, String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    max_affected: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    allow_missing: Option<bool>,
+}
+
+/// A version; the newest one if it has no number.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, expecting = "a map such as {name: edge}")]
+struct AssignedVersion {
+    name: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    version: Option<u32>,
+}
+
+fn slow_start() -> String {
+    "slow-start".to_owned()
+}
+
+impl GroupFile {
+    pub(super) fn read(path: &Path) -> Result<GroupFile, ClientError> {
+        let bytes = upload::read(path)?;
+        if bytes.len() > FILE_BYTES_MAX {
+            return Err(invalid(
+                path,
+                format!("a group must not exceed {FILE_BYTES_MAX} bytes"),
+            ));
+        }
+        let refuse = |error: SyntaxError| {
+            let position = (error.line as u64, error.column as u64);
+            ClientError::InvalidFiles(located(path, Some(position), error.message))
+        };
+        // This limits nesting and aliases, and rejects repeated keys.
+        yaml::read(&bytes).map_err(refuse)?;
+        yaml_serde::from_slice(&bytes).map_err(|error| refuse(yaml::syntax_error(&error)))
+    }
+}
+
+/// Returns the line and column of the first key with this name, or the start of the file.
+pub(super) fn position(path: &Path, field: &str) -> (u64, u64) {
+    let text = std::fs::read_to_string(path).unwrap_or_default();
+    let found = (1..).zip(text.lines()).find_map(|(number, line)| {
+        let (key, _) = line.split_once(':')?;
+        let indent = key.len() - key.trim_start().len();
+        (key.trim().trim_matches(['"', '\'']) == field).then_some((number, indent as u64 + 1))
+    });
+    found.unwrap_or((1, 1))
+}

@@ -1,0 +1,194 @@
+//! Maps the paths below a directory to configurations and groups.
+//!
+//! A file that fits no rule is an error. If it were skipped, a typo would make `--prune` delete its object.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use ampora_proto::config::FILES_MAX;
+
+use super::invalid;
+use crate::cli::client::args;
+use crate::cli::client::error::ClientError;
+
+pub(super) const CONFIGURATIONS: &str = "configurations";
+pub(super) const GROUPS: &str = "groups";
+
+/// The stem of the unnamed file in a folder.
+pub(super) const UNNAMED: &str = "_";
+/// The extensions of an unnamed file.
+pub(super) const EXTENSIONS: [&str; 5] = ["yaml", "yml", "json", "txt", "bin"];
+const GROUP_EXTENSIONS: [&str; 3] = ["yaml", "yml", "json"];
+
+/// Maximum number of files and folders in one configuration. It also ends loops of links.
+const ENTRIES_MAX: usize = 4 * FILES_MAX;
+
+/// Paths by the name of what they define.
+type Paths = BTreeMap<String, PathBuf>;
+
+/// The files of a directory.
+#[derive(Debug)]
+pub(super) struct Layout {
+    pub(super) configurations: BTreeMap<String, ConfigurationPaths>,
+    pub(super) groups: Paths,
+}
+
+/// The file or folder of a configuration, and its files.
+#[derive(Debug)]
+pub(super) struct ConfigurationPaths {
+    pub(super) path: PathBuf,
+    pub(super) files: Paths,
+}
+
+impl Layout {
+    pub(super) fn read(directory: &Path) -> Result<Layout, ClientError> {
+        let root = directory.canonicalize().map_err(unreadable(directory))?;
+        let mut configurations = BTreeMap::new();
+        for (name, path) in objects(&root, &directory.join(CONFIGURATIONS), &EXTENSIONS)? {
+            let files = if path.is_dir() {
+                files_below(&root, &path)?
+            } else {
+                Paths::from([(String::new(), path.clone())])
+            };
+            // Git does not track folders, so one may stay behind when its files are removed.
+            if !files.is_empty() {
+                configurations.insert(name, ConfigurationPaths { path, files });
+            }
+        }
+        let groups = objects(&root, &directory.join(GROUPS), &GROUP_EXTENSIONS)?;
+        Ok(Layout {
+            configurations,
+            groups,
+        })
+    }
+
+    pub(super) fn files(&self) -> impl Iterator<Item = &PathBuf> {
+        let configurations = self.configurations.values();
+        configurations
+            .flat_map(|paths| paths.files.values())
+            .chain(self.groups.values())
+    }
+}
+
+/// Returns `true` if a file in the folder of a configuration is read back with this name.
+pub(super) fn is_representable(name: &str) -> bool {
+    let is_plain =
+        |part: &str| !part.is_empty() && !part.starts_with('.') && !part.contains(char::is_control);
+    name.split('/').all(is_plain) && stem(name, &EXTENSIONS) != Some(UNNAMED)
+}
+
+fn stem<'a>(name: &'a str, extensions: &[&str]) -> Option<&'a str> {
+    let (stem, extension) = name.rsplit_once('.')?;
+    extensions.contains(&extension).then_some(stem)
+}
+
+/// Lists the configurations or the groups.
+fn objects(root: &Path, folder: &Path, extensions: &[&str]) -> Result<Paths, ClientError> {
+    if folder
+        .symlink_metadata()
+        .is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
+    {
+        return Ok(Paths::new());
+    }
+    let mut found = Vec::new();
+    for (name, path) in entries(root, folder)? {
+        if path.is_dir() {
+            found.push((name, path));
+        } else if let Some(stem) = stem(&name, extensions) {
+            found.push((stem.to_owned(), path));
+        } else if stem(&name, &["md"]).is_none() {
+            return Err(invalid(
+                &path,
+                format!("expected one of the extensions {}", extensions.join(", ")),
+            ));
+        }
+    }
+    let found = unique(found)?;
+    for (name, path) in &found {
+        args::name(name).map_err(|error| invalid(path, error))?;
+    }
+    Ok(found)
+}
+
+/// Lists the files of a configuration by their path relative to its folder.
+fn files_below(root: &Path, folder: &Path) -> Result<Paths, ClientError> {
+    let mut open = Vec::from_iter(entries(root, folder)?);
+    let mut files = Vec::new();
+    for _ in 0..=ENTRIES_MAX {
+        let Some((name, path)) = open.pop() else {
+            return unique(files);
+        };
+        if path.is_dir() {
+            let below = entries(root, &path)?.into_iter();
+            open.extend(below.map(|(inner, path)| (format!("{name}/{inner}"), path)));
+        } else if stem(&name, &EXTENSIONS) == Some(UNNAMED) {
+            files.push((String::new(), path));
+        } else {
+            files.push((name, path));
+        }
+    }
+    Err(invalid(
+        folder,
+        format!("more than {ENTRIES_MAX} files and folders"),
+    ))
+}
+
+/// Rejects equal names, and names that would be one file on macOS or Windows.
+pub(super) fn unique(found: Vec<(String, PathBuf)>) -> Result<Paths, ClientError> {
+    let mut folded = BTreeMap::new();
+    for (name, path) in &found {
+        if let Some((other_name, other)) = folded.insert(name.to_lowercase(), (name, path)) {
+            let other = other.display();
+            let message = if name == other_name {
+                format!("{name:?} is also defined by {other}")
+            } else {
+                format!("the name differs only in case from {other}")
+            };
+            return Err(invalid(path, message));
+        }
+    }
+    Ok(found.into_iter().collect())
+}
+
+/// Lists a folder without its hidden entries.
+fn entries(root: &Path, folder: &Path) -> Result<Paths, ClientError> {
+    check_inside(root, folder)?;
+    let mut found = Paths::new();
+    for entry in fs::read_dir(folder).map_err(unreadable(folder))? {
+        let entry = entry.map_err(unreadable(folder))?;
+        let path = entry.path();
+        let name = entry
+            .file_name()
+            .into_string()
+            .map_err(|_| invalid(&path, "the name is not UTF-8"))?;
+        if !name.starts_with('.') {
+            check_inside(root, &path)?;
+            found.insert(name, path);
+        }
+    }
+    Ok(found)
+}
+
+/// A link in a repository must not make a CI job upload or overwrite the files of its machine.
+fn check_inside(root: &Path, path: &Path) -> Result<(), ClientError> {
+    let target = path.canonicalize().map_err(unreadable(path))?;
+    // A checkout can have credentials in `.git`.
+    if !target
+        .strip_prefix(root)
+        .is_ok_and(|inside| !inside.starts_with(".git"))
+    {
+        return Err(invalid(path, "the link leads out of the directory"));
+    }
+    if !target.is_dir() && !target.is_file() {
+        return Err(invalid(path, "not a regular file"));
+    }
+    Ok(())
+}
+
+fn unreadable(path: &Path) -> impl FnOnce(io::Error) -> ClientError {
+    move |source| ClientError::File {
+        path: path.to_owned(),
+        source,
+    }
+}

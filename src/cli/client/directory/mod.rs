@@ -1,0 +1,22 @@
+//! `ampora apply` and `ampora export`: configurations and groups as a directory of files.
+
+pub(super) mod apply;
+pub(super) mod export;
+mod group_file;
+mod layout;
+
+use std::fmt::Display;
+use std::path::Path;
+
+use super::error::ClientError;
+use super::text::escape;
+
+/// Formats a message about a file as compilers do, so that editors and CI systems can link it.
+fn located(path: &Path, position: Option<(u64, u64)>, message: impl Display) -> String {
+    let position = position.map_or_else(String::new, |(line, column)| format!(":{line}:{column}"));
+    escape(&format!("{}{position}: {message}", path.display())).into_owned()
+}
+
+fn invalid(path: &Path, message: impl Display) -> ClientError {
+    ClientError::InvalidFiles(located(path, None, message))
+}

@@ -1,0 +1,219 @@
+//! `ampora apply` and `ampora export`.
+
+use std::fs;
+use std::path::Path;
+
+use tempfile::TempDir;
+
+use super::agent::CAPABLE;
+use super::fleet::{SOON, arrived};
+use super::{CommandResult, has, json, line, run_with};
+use crate::support::{Node, eventually, start};
+
+const EDGE: (&str, &str) = ("configurations/edge.yaml", "rate: ${ampora:rate}\n");
+const PROD: (&str, &str) = (
+    "groups/prod.yaml",
+    "\
+# Every agent.
+selector: '*'
+configuration: {name: edge}
+pace: all-at-once
+variables: {rate: 1.10}
+",
+);
+
+/// Creates a directory with `edge`, `prod`, and these files in addition or instead.
+fn directory(files: &[(&str, &str)]) -> TempDir {
+    let directory = TempDir::new().expect("a directory");
+    for (path, text) in [EDGE, PROD].iter().chain(files) {
+        let path = directory.path().join(path);
+        fs::create_dir_all(path.parent().expect("a folder")).expect("a folder");
+        fs::write(path, text).expect("a file");
+    }
+    directory
+}
+
+fn apply(node: &Node, directory: impl AsRef<Path>, options: &str) -> CommandResult {
+    line(
+        node,
+        &format!("apply -f {} {options}", directory.as_ref().display()),
+    )
+}
+
+fn export(node: &Node, directory: &TempDir, options: &str) -> CommandResult {
+    line(
+        node,
+        &format!("export {} {options}", directory.path().display()),
+    )
+}
+
+#[test]
+fn a_directory_is_applied_once_and_reverted() {
+    let node = start(&[]);
+    let mut agent = arrived(&node, 1, CAPABLE);
+    let first = directory(&[("groups/README.md", "Ours."), ("groups/.keep", "")]);
+    has(
+        &apply(&node, &first, "--dry-run").ok(),
+        &["create group prod (1 agent)", "nothing was changed"],
+    );
+    has(
+        &apply(&node, &first, "--max-affected 0").failed(1),
+        &["too_many_affected"],
+    );
+    has(
+        &apply(&node, &first, "--max-affected 1").ok(),
+        &["applied 2 changes"],
+    );
+    let offer = eventually("the offer", SOON, || agent.poll().remote_config);
+    has(&format!("{offer:?}"), &["rate: 1.10"]);
+    let original = json(&node, "groups show prod");
+    assert_eq!(
+        apply(&node, &first, "--prune").ok(),
+        "nothing to change: 2 unchanged\n"
+    );
+
+    let prod = PROD.1.replace("1.10", "2, more: x") + "priority: 5\n";
+    let second = directory(&[
+        (EDGE.0, "a: 2\n"),
+        (PROD.0, &prod),
+        ("groups/lab.yml", "selector: env=lab"),
+    ]);
+    has(
+        &apply(&node, &second, "").ok(),
+        &[
+            "edge@1 -> edge@2",
+            "priority: 0 -> 5",
+            "variable rate changed",
+        ],
+    );
+    apply(&node, &first, "").ok();
+    let reverted = json(&node, "groups show prod");
+    for field in ["/configuration/hash", "/priority", "/variables"] {
+        assert_eq!(reverted.pointer(field), original.pointer(field));
+    }
+    assert_eq!(apply(&node, &first, "--prune -o name").ok(), "group/lab\n");
+    assert_eq!(line(&node, "groups list -o name").ok(), "prod\n");
+}
+
+#[test]
+fn a_broken_file_is_named_and_changes_nothing() {
+    let node = start(&[]);
+    let (version, group) = ("configurations/z.yaml", "groups/z.yaml");
+    let pipeline = "service:\n  pipelines:\n    logs: {receivers: [a], exporters: [b]}\n";
+    let large = "#".repeat(1024 * 1024 + 1);
+    for (path, text, words) in [
+        (version, "a: 1\nb: c: d\n", "z.yaml:2:"),
+        (version, pipeline, "z.yaml:3:24: pipeline logs"),
+        (version, "a: &a [*a]\n", "z.yaml:1:"),
+        (version, "", "no content"),
+        (version, &large, "must not exceed 1048576 bytes"),
+        ("configurations/z/b.json", "{\n,", "b.json:2:1"),
+        ("configurations/edge/a.yaml", "a: 1", "also defined by"),
+        (
+            group,
+            "selector: a=b\npriorty: 1\n",
+            "z.yaml:2:1: unknown field",
+        ),
+        (group, "priority: 1\nselector: a in (\n", "z.yaml:2:1"),
+        (
+            group,
+            "selector: a=b\nconfiguration: {name: no}",
+            "z.yaml:2:1",
+        ),
+        (
+            group,
+            "selector: a=b\nconfiguration: {name: edge}",
+            "variable rate",
+        ),
+        (
+            group,
+            "selector: a=b\nvariables: {a: '${ampora:a}'}",
+            "z.yaml:2:1: a variable refers to itself",
+        ),
+        (group, "selector: &a [*a]\n", "z.yaml:1:"),
+        ("groups/prod.yml", PROD.1, "also defined by"),
+        ("groups/Prod.yml", PROD.1, "only in case"),
+        ("groups/z.yamll", PROD.1, "extensions"),
+    ] {
+        let error = apply(&node, directory(&[(path, text)]), "").failed(1);
+        has(&error, &[path.trim_end_matches("/a.yaml"), words]);
+    }
+    let (linking, other) = (directory(&[]), directory(&[]));
+    std::os::unix::fs::symlink(other.path().join(EDGE.0), linking.path().join(version))
+        .expect("a link");
+    has(&apply(&node, &linking, "").failed(1), &["leads out"]);
+    has(
+        &apply(&node, other.path().join("groups"), "--prune").failed(1),
+        &["no files"],
+    );
+    for resource in ["configs", "groups"] {
+        assert_eq!(line(&node, &format!("{resource} list -o name")).ok(), "");
+    }
+    apply(&node, directory(&[(version, pipeline)]), "--allow-errors").ok();
+}
+
+#[test]
+fn an_export_reproduces_the_directory() {
+    let node = start(&[]);
+    let files = [
+        ("configurations/parts/_.yaml", "a: 1\r\n"),
+        ("configurations/parts/team/b.yaml", "password: hunter22\n"),
+        ("configurations/sdk.v2.json", "{\"a\": 1}"),
+    ];
+    let (source, copy) = (directory(&files), TempDir::new().expect("a directory"));
+    apply(&node, &source, "").ok();
+    has(
+        &export(&node, &source, "").ok(),
+        &["0 files written, 0 removed"],
+    );
+    has(
+        &export(&node, &copy, "").failed(0),
+        &["b.yaml: seems to contain a secret"],
+    );
+    for (path, text) in files {
+        assert_eq!(
+            fs::read_to_string(copy.path().join(path)).expect(path),
+            text
+        );
+    }
+    has(&apply(&node, &copy, "--prune").ok(), &["nothing to change"]);
+
+    run_with(&node, &["configs", "put", "edge", "-"], "a: 2").ok();
+    run_with(&node, &["configs", "put", "parts", "-"], "a: 3").ok();
+    line(&node, "groups put prod --var zone=010").ok();
+    has(&export(&node, &copy, "").failed(1), &["--force"]);
+    has(
+        &export(&node, &copy, "--force").failed(0),
+        &["pinned to an older version"],
+    );
+    has(&apply(&node, &copy, "--prune").ok(), &["nothing to change"]);
+
+    run_with(
+        &node,
+        &["configs", "put", "edge", "-", "--as", "../../out.yaml"],
+        "a: 2",
+    )
+    .ok();
+    has(
+        &export(&node, &copy, "--force").failed(1),
+        &["cannot be the name of a file"],
+    );
+}
+
+#[test]
+fn the_commands_of_the_ci_examples_work() {
+    let (node, fleet) = (start(&[]), directory(&[]));
+    for example in [
+        include_str!("../../deploy/ci/github-actions.yml"),
+        include_str!("../../deploy/ci/gitlab-ci.yml"),
+    ] {
+        let commands = example
+            .lines()
+            .filter_map(|line| line.split_once("ampora apply -f fleet"));
+        let outputs: Vec<_> = commands
+            .map(|(_, options)| apply(&node, &fleet, options).ok())
+            .collect();
+        assert_eq!(outputs.len(), 2);
+    }
+    has(&line(&node, "configs versions edge").ok(), &["GITHUB_SHA"]);
+}
