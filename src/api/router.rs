@@ -140,6 +140,7 @@ fn management_routes() -> Vec<Route> {
     let read = |path, handler| Route::new(Method::GET, path, VIEWER, handler);
     let write = |method, path, handler| Route::new(method, path, OPERATOR, handler);
     vec![
+        read("/api/v1/agents/{uid}/adoption", get(agents::adoption)),
         read("/api/v1/agents/{uid}/history", get(agents::history)),
         write(
             Method::DELETE,

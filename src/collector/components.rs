@@ -88,7 +88,7 @@ impl Component {
 /// Normalizes a type name for comparison. Collectors are renaming components to snake case and keep
 /// the old names as unreported aliases: `otlphttp` is `otlp_http`, and the exporter `otlp` is
 /// `otlp_grpc`.
-fn normalized(name: &str) -> String {
+pub(super) fn normalized(name: &str) -> String {
     let plain = name.replace('_', "").to_ascii_lowercase();
     if plain == "otlpgrpc" {
         return "otlp".to_owned();

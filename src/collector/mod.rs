@@ -1,5 +1,6 @@
-//! Parses and checks OpenTelemetry Collector configurations. All functions are pure.
+//! Parses, checks, renders and adopts OpenTelemetry Collector configurations. All functions are pure.
 
+pub mod adopt;
 pub mod check;
 pub mod components;
 mod pipelines;

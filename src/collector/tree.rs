@@ -3,13 +3,15 @@
 //! Input must already be known to be readable by collectors. A file that only this parser rejects
 //! yields no tree.
 
-use serde_saphyr::granit_parser::{Event, Parser, Span};
+use serde_saphyr::granit_parser::{Event, Parser, ScalarStyle, Span};
 
 /// A value and its source position.
 #[derive(Clone, Debug)]
 pub(super) struct YamlNode {
     pub(super) value: YamlValue,
     pub(super) place: SourceRange,
+    /// Whether this is a scalar without quotes, whose type depends on its text.
+    pub(super) is_plain: bool,
 }
 
 /// A range in a source file. Lines and columns start at 1, and the end is exclusive.
@@ -56,6 +58,7 @@ fn node<'a>(
     events: &mut impl Iterator<Item = (Event<'a>, Span)>,
 ) -> Option<YamlNode> {
     let mut end = span.end;
+    let is_plain = matches!(event, Event::Scalar(_, ScalarStyle::Plain, _, None));
     let value = match event {
         Event::Scalar(text, ..) => YamlValue::Text(text.into_owned()),
         Event::Alias(_) => YamlValue::Alias,
@@ -102,7 +105,11 @@ fn node<'a>(
         end_line: end.line(),
         end_column: end.col() + 1,
     };
-    Some(YamlNode { value, place })
+    Some(YamlNode {
+        value,
+        place,
+        is_plain,
+    })
 }
 
 impl YamlNode {

@@ -12,6 +12,7 @@
     reason = "a failed test prints the location of its logs"
 )]
 
+mod adoption;
 mod all_at_once;
 mod clients;
 mod configurations;

@@ -1,5 +1,6 @@
 //! `/agents`: lists agents and serves their reports.
 
+mod adoption;
 #[cfg(test)]
 mod body_tests;
 pub(crate) mod counts;
@@ -32,6 +33,7 @@ use axum::Json;
 use axum::extract::State;
 use serde_json::{Value, json};
 
+pub(crate) use adoption::adoption;
 pub(crate) use forget::forget;
 pub(crate) use history::history;
 pub(crate) use labels::{delete_labels, put_labels};

@@ -72,6 +72,7 @@ pub(crate) fn operations() -> Vec<Operation> {
             Code::InvalidParameter,
         ]),
     ];
+    operations.push(super::adoption::operation());
     operations.extend(write_operations());
     operations
 }

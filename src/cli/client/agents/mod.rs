@@ -12,6 +12,7 @@ use super::times::time;
 use super::watch;
 use crate::cli::CliError;
 
+mod adopt;
 mod bodies;
 mod card;
 mod history;
@@ -71,6 +72,12 @@ Examples:
   ampora agents label web-1 team=core env=prod
   ampora agents label web-1 zone- --dry-run")]
     Label(manage::LabelArgs),
+    /// Create a configuration from what an agent runs, with its secrets as `${env:NAME}`
+    #[command(after_help = "\
+Examples:
+  ampora agents adopt web-1 edge
+  ampora agents adopt web-1 edge --dry-run > fleet/configurations/edge.yaml")]
+    Adopt(adopt::AdoptArgs),
     /// Remove a disconnected agent from the list; if it comes back, it is new
     Forget(manage::ForgetArgs),
     /// Print the file and commands that connect a new agent, and wait until it is connected
@@ -200,6 +207,7 @@ pub(super) async fn run(session: &Session, command: AgentsCommand) -> Result<(),
             };
             instruct::run(session, action, args.instruct).await
         }
+        AgentsCommand::Adopt(args) => adopt::run(session, args).await,
         AgentsCommand::Label(args) => manage::label(session, args).await,
         AgentsCommand::Onboard(args) => onboard::run(session, args).await,
         AgentsCommand::Forget(args) => manage::forget(session, args).await,

@@ -90,6 +90,13 @@ it('an operator adds an agent, sees a version applied, and lifts the quarantine 
   await button(page, 'Lift quarantine').click()
   await sees(agent, 'Up to date')
   expect((await fetch(`http://127.0.0.1:${port}/v1/traces`)).status).toBe(405)
+
+  await button(agent, 'Adopt…').click()
+  await agent.getByRole('dialog').getByLabel('Name').fill('adopted')
+  await button(agent, 'Create configuration').click()
+  await button(agent, 'Roll out version 1').waitFor()
+  const { files } = await node.get('/configurations/adopted/versions/1')
+  expect(parse(files[0].body).exporters).toEqual({ debug: expect.toBeOneOf([{}, null]) })
 })
 
 it('`ampora agents onboard` prints a working configuration and waits for the agent', async () => {

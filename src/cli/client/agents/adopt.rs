@@ -1,0 +1,104 @@
+//! `ampora agents adopt`: creates a configuration from what an agent runs.
+
+use http::Method;
+use serde_json::{Value, json};
+
+use crate::cli::CliError;
+use crate::cli::client::Session;
+use crate::cli::client::args::name;
+use crate::cli::client::configs::files_text;
+use crate::cli::client::error::ClientError;
+use crate::cli::client::http::{Body, Call};
+use crate::cli::client::naming::{AgentName, agent_name};
+use crate::cli::client::output::{View, note};
+use crate::cli::client::text::{cell, escape, escape_lines, items, version};
+
+/// Arguments of `agents adopt`.
+#[derive(Debug, clap::Args)]
+pub struct AdoptArgs {
+    /// Agent name, uid or uid prefix
+    #[arg(value_name = "AGENT", value_parser = agent_name)]
+    agent: AgentName,
+    /// Name of the new configuration
+    #[arg(value_parser = name)]
+    name: String,
+    /// Only print the configuration
+    #[arg(long)]
+    dry_run: bool,
+    /// Add a version if the configuration exists
+    #[arg(long)]
+    force: bool,
+}
+
+const DRAFT: View = View {
+    text: |draft, _| match items(draft, "files") {
+        [file] => escape_lines(file["body"].as_str().unwrap_or_default()),
+        _ => files_text(draft),
+    },
+    names: |draft| {
+        items(draft, "files")
+            .iter()
+            .map(|file| cell(file, "/name"))
+            .collect()
+    },
+};
+
+const CREATED: View = View {
+    text: |answer, _| {
+        let version = version(answer, "");
+        format!(
+            "adopted as {version}\n\
+             review it with: ampora configs show {version}\n\
+             assign it with: ampora groups put GROUP --config {version}\n"
+        )
+    },
+    names: |answer| vec![version(answer, "")],
+};
+
+pub(super) async fn run(session: &Session, args: AdoptArgs) -> Result<(), CliError> {
+    let uid = args.agent.uid(session).await?;
+    let draft = session
+        .client
+        .get(Call::get(&["agents", &uid, "adoption"]))
+        .await?;
+    print_notes(&draft);
+    if args.dry_run {
+        return session.show(&draft, DRAFT);
+    }
+    if !items(&draft, "gaps").is_empty() {
+        return Err(CliError::Found(
+            "the agent's report is incomplete, so nothing was created\n\
+             hint: set `reports_raw_config: true` in its opamp extension, or complete the output of --dry-run".to_owned(),
+        ));
+    }
+    let body = json!({"files": draft["files"], "comment": format!("adopted from agent {uid}")});
+    let call = Call::new(Method::PUT, &["configurations", &args.name])
+        .at_revision((!args.force).then_some(0))
+        .body(Body::Json(body));
+    match session.client.get(call).await {
+        Err(ClientError::Refused(problem)) if problem.code == "precondition_failed" => {
+            Err(CliError::Found(format!(
+                "the configuration {} exists: --force adds a version",
+                args.name
+            )))
+        }
+        answer => session.show(&answer?, CREATED),
+    }
+}
+
+fn print_notes(draft: &Value) {
+    for (field, word) in [("gaps", "missing"), ("warnings", "warning")] {
+        for text in items(draft, field) {
+            note(&format!("{word}: {}", cell(text, "")));
+        }
+    }
+    if let Some(secrets) = draft["secrets"]
+        .as_object()
+        .filter(|secrets| !secrets.is_empty())
+    {
+        note("set these variables for the collectors before you assign it:");
+        for (variable, setting) in secrets {
+            note(&format!("  {} for {}", escape(variable), cell(setting, "")));
+        }
+    }
+}

@@ -1,0 +1,111 @@
+//! Undoes what a collector does to its configuration before it reports it.
+//!
+//! The report is the decoded configuration, encoded again. It has defaults filled in and `$$` unescaped, and some
+//! settings do not survive. A value is removed only if it is known to be the default: `0` or `""` may override one.
+
+use std::sync::LazyLock;
+
+use super::Adoption;
+use super::setting::Setting;
+use crate::collector::components::{Component, ComponentKind, normalized};
+
+/// The known defaults, in the shape of a configuration.
+pub(super) static DEFAULTS: LazyLock<Setting> = LazyLock::new(|| {
+    Setting::parse(include_str!("defaults.yaml")).expect("the table is valid YAML")
+});
+
+/// Removes the defaults from a reported configuration, and notes what cannot be restored.
+pub(super) fn restore(root: &mut Setting, adoption: &mut Adoption) {
+    for kind in ComponentKind::ALL {
+        for (id, settings) in root.map_mut(&[kind.section()]).into_iter().flatten() {
+            let name = Component::of(kind, id).map_or_else(String::new, |it| normalized(&it.name));
+            let component = format!("{} {id}", kind.name());
+            let hides_sizer = settings
+                .get(&["sending_queue", "sizer"])
+                .is_some_and(Setting::is_empty);
+            decode(settings);
+            let defaults = DEFAULTS.get(&[kind.section(), &name]);
+            match defaults {
+                Some(defaults) => remove(settings, defaults),
+                None if settings.is_empty() => {}
+                None => adoption.warnings.push(format!(
+                    "the defaults of {component} are not known, so it is copied as reported"
+                )),
+            }
+            let has_size = |field| settings.get(&["sending_queue", field]).is_some();
+            if hides_sizer && (has_size("queue_size") || has_size("batch")) {
+                adoption.warnings.push(format!(
+                    "{component} does not report the sizer of its queue: add it if it has one"
+                ));
+            }
+            if let Some(field) = lost_field(&name, settings) {
+                adoption.gaps.push(format!(
+                    "{component} does not report its {field} in a form that can be used"
+                ));
+            }
+        }
+    }
+    for (_, pipeline) in root
+        .map_mut(&["service", "pipelines"])
+        .into_iter()
+        .flatten()
+    {
+        if let Some(lists) = pipeline.map_mut(&[]) {
+            lists.retain(|_, list| !list.is_empty());
+        }
+    }
+    if let Some(service) = root.map_mut(&[]).and_then(|root| root.get_mut("service"))
+        && let Some(defaults) = DEFAULTS.get(&["service"])
+    {
+        decode(service);
+        remove(service, defaults);
+    }
+}
+
+fn lost_field(name: &str, settings: &Setting) -> Option<&'static str> {
+    if let Some(Setting::List(operators)) = settings.get(&["operators"])
+        && operators
+            .iter()
+            .any(|operator| operator.get(&["builder"]).is_some())
+    {
+        return Some("operators");
+    }
+    (name == "hostmetrics" && settings.get(&["scrapers"]).is_none()).then_some("scrapers")
+}
+
+/// Rewrites values that would mean something else as input. `grpc: null` is reported for a protocol that is off, but
+/// as input it turns the protocol on.
+fn decode(setting: &mut Setting) {
+    match setting {
+        Setting::Null => {}
+        Setting::Plain(text) | Setting::Quoted(text) => *text = text.replace('$', "$$"),
+        Setting::List(items) => items.iter_mut().for_each(decode),
+        Setting::Map(entries) => entries.retain(|key, value| {
+            // Queues are usually on by default.
+            if *value == Setting::Null && key == "sending_queue" {
+                *value = Setting::flag("enabled", false);
+            }
+            decode(value);
+            *value != Setting::Null && !(key == "sizer" && value.is_empty())
+        }),
+    }
+}
+
+/// Removes the entries that equal those of `defaults`, and maps that become empty by that.
+pub(super) fn remove(setting: &mut Setting, defaults: &Setting) {
+    if let (Setting::List(items), Some(defaults)) = (&mut *setting, defaults.get(&["*"])) {
+        items.iter_mut().for_each(|item| remove(item, defaults));
+    }
+    let Some(entries) = setting.map_mut(&[]) else {
+        return;
+    };
+    entries.retain(|key, value| match defaults.get(&[key]) {
+        None => true,
+        Some(default) if default == value => false,
+        Some(_) if value.is_empty() => true,
+        Some(default) => {
+            remove(value, default);
+            !value.is_empty()
+        }
+    });
+}

@@ -1,0 +1,183 @@
+//! Makes a configuration from the effective configuration of an agent.
+//!
+//! The input is redacted first, so the result has no secret that viewers could not read anyway.
+
+mod defaults;
+mod setting;
+mod supervisor;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use self::setting::Setting;
+use super::check::SourceFile;
+use super::components::ComponentKind;
+use super::yaml;
+use crate::view::redact::{self, REPLACEMENT};
+
+/// The file in which a collector reports its configuration as it was written.
+const RAW: &str = "raw";
+/// Maximum number of secrets, of warnings and of gaps.
+const LISTED_MAX: usize = 256;
+
+/// The redacted labels that an agent reports.
+pub type Labels = BTreeMap<Arc<str>, Arc<str>>;
+
+/// A configuration for an agent, and what an operator must know before assigning it.
+#[derive(Debug, Default)]
+pub struct Adoption {
+    /// The new text of each file that is kept, with its index in the input.
+    pub files: Vec<(usize, String)>,
+    /// The environment variables that replace secrets, each with the setting that uses it.
+    pub secrets: BTreeMap<String, String>,
+    /// Parts that should be reviewed.
+    pub warnings: Vec<String>,
+    /// Settings that are known to be lost. The files do not work like the original until they are added.
+    pub gaps: Vec<String>,
+}
+
+/// Converts the files that an agent reports.
+#[must_use]
+pub fn adopt(files: &[SourceFile<'_>], labels: &Labels) -> Adoption {
+    let mut adoption = Adoption::default();
+    let find = |name| files.iter().find(|file| file.name == name);
+    let raw = find("").and(find(RAW));
+    for (at, file) in files.iter().enumerate() {
+        let source = match (file.name, raw) {
+            (RAW, Some(_)) => continue,
+            ("", Some(raw)) => raw,
+            _ => file,
+        };
+        let (name, text) = (redact::text(file.name), redact::body(source.body));
+        if std::str::from_utf8(source.body).is_err() {
+            adoption.gaps.push(format!("the file {name:?} is not text"));
+        }
+        let root = yaml::read(text.as_bytes())
+            .ok()
+            .and_then(|_| Setting::parse(&text));
+        let text = match root.filter(|root| root.get(&["service"]).is_some()) {
+            Some(root) => adoption.collector(root, source.name == RAW, labels),
+            None => {
+                adoption.warnings.push(format!(
+                    "the file {name:?} is not in the form that collectors report, so it is copied"
+                ));
+                adoption.replace_secrets(&text, &[&format!("file {}", at + 1)])
+            }
+        };
+        adoption.files.push((at, text));
+    }
+    if adoption.secrets.len() == LISTED_MAX {
+        adoption
+            .gaps
+            .push(format!("only the first {LISTED_MAX} secrets are replaced"));
+    }
+    adoption.warnings.truncate(LISTED_MAX);
+    adoption.gaps.truncate(LISTED_MAX);
+    adoption
+}
+
+impl Adoption {
+    fn collector(&mut self, mut root: Setting, is_raw: bool, labels: &Labels) -> String {
+        let sections = ComponentKind::ALL.map(ComponentKind::section);
+        let extension = supervisor::take_extension(&mut root);
+        let has = |path| extension.as_ref().is_some_and(|it| it.get(path).is_some());
+        if extension.is_some() && !has(&["ppid"]) {
+            self.warnings.push(
+                "the collector runs without a supervisor, which it needs to receive configurations"
+                    .to_owned(),
+            );
+        }
+        // Other agents, and supervisors whose collector has not started, report files as they were written.
+        let has_defaults = !is_raw
+            && has(&["capabilities", "reports_effective_config"])
+            && sections
+                .iter()
+                .all(|section| root.get(&[section]).is_some());
+        if let Some(extension) = &extension {
+            supervisor::remove_telemetry(&mut root, extension, labels);
+        }
+        if has_defaults {
+            defaults::restore(&mut root, self);
+        }
+        for path in [&["service", "telemetry"][..], &["service"], &[]] {
+            if let Some(entries) = root.map_mut(path) {
+                entries.retain(|_, value| !value.is_empty());
+            }
+        }
+        if root.get(&["service", "pipelines"]).is_none() {
+            self.gaps
+                .push("the collector reports no pipelines".to_owned());
+        }
+        self.replace_below(&mut root, &[]);
+        let mut entries: Vec<_> = root.map_mut(&[]).into_iter().flatten().collect();
+        entries.sort_by_key(|(key, _)| {
+            sections
+                .iter()
+                .position(|section| section == key)
+                .unwrap_or(sections.len())
+        });
+        let mut text = String::new();
+        for (key, value) in entries {
+            value.write_entry(key, 0, &mut text);
+        }
+        text
+    }
+
+    fn replace_below(&mut self, setting: &mut Setting, path: &[&str]) {
+        match setting {
+            Setting::Null => {}
+            Setting::Plain(text) | Setting::Quoted(text) => {
+                *text = self.replace_secrets(text, path)
+            }
+            Setting::List(items) => {
+                for item in items {
+                    // Headers are reported as a list of names and values.
+                    let name = item.get(&["name"]).and_then(Setting::text);
+                    let name: Option<String> = name.map(|name| name.chars().take(64).collect());
+                    self.replace_below(item, &[path, name.as_deref().as_slice()].concat());
+                }
+            }
+            Setting::Map(entries) => {
+                for (key, value) in entries {
+                    if key.contains(REPLACEMENT) {
+                        self.gaps.push(format!("the key {key:?} contains a secret"));
+                    }
+                    self.replace_below(value, &[path, &[key]].concat());
+                }
+            }
+        }
+    }
+
+    /// Replaces each placeholder with a new environment variable that is named after its setting.
+    fn replace_secrets(&mut self, text: &str, path: &[&str]) -> String {
+        let mut parts = text.splitn(LISTED_MAX - self.secrets.len() + 1, REPLACEMENT);
+        let mut result = parts.next().unwrap_or_default().to_owned();
+        for part in parts {
+            let stem = variable_name(path);
+            let (mut name, mut number) = (stem.clone(), 1);
+            while self.secrets.contains_key(&name) {
+                number += 1;
+                name = format!("{stem}_{number}");
+            }
+            result.extend(["${env:", &name, "}", part]);
+            self.secrets.insert(name, path.join("::"));
+        }
+        result
+    }
+}
+
+/// Returns `OTLP_HEADERS_API_KEY` for `exporters::otlp::headers::api-key`.
+fn variable_name(path: &[&str]) -> String {
+    let path = path.strip_suffix(&["value"]).unwrap_or(path).iter().skip(1);
+    let words = path.flat_map(|part| part.split(|c: char| !c.is_ascii_alphanumeric()));
+    let mut words: Vec<_> = words.filter(|word| !word.is_empty()).collect();
+    if !words
+        .first()
+        .is_some_and(|word| word.starts_with(char::is_alphabetic))
+    {
+        words.insert(0, "secret");
+    }
+    words.join("_").to_ascii_uppercase()
+}

@@ -1,0 +1,158 @@
+//! An editable YAML tree that is written back with the same types.
+//!
+//! Libraries for YAML 1.2 would drop the quotes of `"1_000"`, which the collector then reads as a number.
+
+use std::collections::BTreeMap;
+
+use crate::collector::tree::{self, YamlNode, YamlValue};
+
+/// Deeper documents are not edited. This bounds the indentation, and so the size of the output.
+const DEPTH_MAX: usize = 24;
+/// YAML allows no longer keys in the usual syntax.
+const KEY_BYTES_MAX: usize = 1000;
+
+/// The entries of a map.
+pub(super) type Settings = BTreeMap<String, Setting>;
+
+/// A YAML value.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Setting {
+    Null,
+    /// A scalar that is written as it is.
+    Plain(String),
+    /// A string that needs quotes.
+    Quoted(String),
+    List(Vec<Setting>),
+    Map(Settings),
+}
+
+impl Setting {
+    /// Parses a text that collectors can read. Returns `None` for aliases and merge keys, which they never report.
+    pub(super) fn parse(text: &str) -> Option<Setting> {
+        Setting::of(&tree::read(text, 0)?, DEPTH_MAX)
+    }
+
+    fn of(node: &YamlNode, depth_left: usize) -> Option<Setting> {
+        let inner = |node| Setting::of(node, depth_left.checked_sub(1)?);
+        Some(match &node.value {
+            YamlValue::Text(_) if node.is_plain && node.is_null() => Setting::Null,
+            YamlValue::Text(text) if node.is_plain && !text.contains('\n') => {
+                Setting::Plain(text.clone())
+            }
+            YamlValue::Text(text) => Setting::Quoted(text.clone()),
+            YamlValue::List(items) => {
+                Setting::List(items.iter().map(inner).collect::<Option<_>>()?)
+            }
+            YamlValue::Map(entries) => {
+                let entries = entries.iter().map(|(key, value)| {
+                    let key = key
+                        .text()
+                        .filter(|key| *key != "<<" && key.len() <= KEY_BYTES_MAX)?;
+                    Some((key.to_owned(), inner(value)?))
+                });
+                Setting::Map(entries.collect::<Option<_>>()?)
+            }
+            YamlValue::Alias => return None,
+        })
+    }
+
+    /// Creates a map with one boolean.
+    pub(super) fn flag(name: &str, value: bool) -> Setting {
+        Setting::Map([(name.to_owned(), Setting::Plain(value.to_string()))].into())
+    }
+
+    pub(super) fn text(&self) -> Option<&str> {
+        match self {
+            Self::Plain(text) | Self::Quoted(text) => Some(text),
+            Self::Null | Self::List(_) | Self::Map(_) => None,
+        }
+    }
+
+    pub(super) fn get(&self, path: &[&str]) -> Option<&Setting> {
+        path.iter().try_fold(self, |setting, key| {
+            let Self::Map(entries) = setting else {
+                return None;
+            };
+            entries.get(*key)
+        })
+    }
+
+    pub(super) fn is_true(&self, path: &[&str]) -> bool {
+        self.get(path).and_then(Setting::text) == Some("true")
+    }
+
+    pub(super) fn map_mut(&mut self, path: &[&str]) -> Option<&mut Settings> {
+        let Self::Map(entries) = self else {
+            return None;
+        };
+        match path {
+            [] => Some(entries),
+            [key, rest @ ..] => entries.get_mut(*key)?.map_mut(rest),
+        }
+    }
+
+    /// Returns `true` for null and for a collection without elements.
+    pub(super) fn is_empty(&self) -> bool {
+        match self {
+            Self::Null => true,
+            Self::Plain(_) | Self::Quoted(_) => false,
+            Self::List(items) => items.is_empty(),
+            Self::Map(entries) => entries.is_empty(),
+        }
+    }
+
+    /// Appends this value with its key. The line must already be indented by `depth` levels.
+    pub(super) fn write_entry(&self, key: &str, depth: usize, out: &mut String) {
+        let is_word = key.starts_with(|c: char| c.is_ascii_alphabetic())
+            && key
+                .chars()
+                .all(|c| c.is_ascii_alphanumeric() || "_./-".contains(c))
+            && !["true", "false", "null"].contains(&&*key.to_ascii_lowercase());
+        out.push_str(&if is_word { key.to_owned() } else { quoted(key) });
+        out.push(':');
+        if self.is_empty() || self.text().is_some() {
+            out.push(' ');
+        } else {
+            out.push('\n');
+            out.push_str(&"  ".repeat(depth + 1));
+        }
+        self.write(depth + 1, out);
+    }
+
+    fn write(&self, depth: usize, out: &mut String) {
+        let indent = |at: usize| "  ".repeat(if at == 0 { 0 } else { depth });
+        match self {
+            Self::Null => out.push_str("null\n"),
+            Self::Plain(text) => out.extend([text, "\n"]),
+            Self::Quoted(text) => out.extend([&quoted(text), "\n"]),
+            Self::List(items) if items.is_empty() => out.push_str("[]\n"),
+            Self::Map(entries) if entries.is_empty() => out.push_str("{}\n"),
+            Self::List(items) => {
+                for (at, item) in items.iter().enumerate() {
+                    out.extend([&indent(at), "- "]);
+                    item.write(depth + 1, out);
+                }
+            }
+            Self::Map(entries) => {
+                for (at, (key, value)) in entries.iter().enumerate() {
+                    out.push_str(&indent(at));
+                    value.write_entry(key, depth, out);
+                }
+            }
+        }
+    }
+}
+
+fn quoted(text: &str) -> String {
+    let mut out = String::from('"');
+    for c in text.chars() {
+        match c {
+            '"' | '\\' | '\n' | '\t' => out.extend(c.escape_default()),
+            _ if c.is_control() || "\u{2028}\u{2029}\u{feff}".contains(c) => {
+                out.push_str(&format!("\\u{:04x}", u32::from(c)))
+            }
+            _ => out.push(c),
+        }
+    }
+    out + "\""
+}

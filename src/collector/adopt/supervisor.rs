@@ -1,0 +1,94 @@
+//! Removes the parts that tie a configuration to one agent: its OpAMP connection and its identity.
+
+use super::Labels;
+use super::defaults::{self, DEFAULTS};
+use super::setting::{Setting, Settings};
+
+/// The attributes that the OpAMP extension determines by itself.
+const DETECTED: [&str; 7] = [
+    "host.arch",
+    "host.name",
+    "os.description",
+    "os.type",
+    INSTANCE,
+    "service.name",
+    "service.version",
+];
+const INSTANCE: &str = "service.instance.id";
+
+fn is_opamp(id: &str) -> bool {
+    id.split('/').next() == Some("opamp")
+}
+
+/// Removes the OpAMP extension and returns its settings. In a remote configuration, it would take the collector away
+/// from its supervisor.
+pub(super) fn take_extension(root: &mut Setting) -> Option<Setting> {
+    if let Some(Setting::List(started)) = root.map_mut(&["service"])?.get_mut("extensions") {
+        started.retain(|id| !id.text().is_some_and(is_opamp));
+    }
+    let extensions = root.map_mut(&["extensions"])?;
+    let (_, extension) = extensions.iter().find(|(id, _)| is_opamp(id))?;
+    let extension = extension.clone();
+    extensions.retain(|id, _| !is_opamp(id));
+    if extension.is_true(&["reports_raw_config"]) {
+        extensions.insert(
+            "opamp".to_owned(),
+            Setting::flag("reports_raw_config", true),
+        );
+    }
+    Some(extension)
+}
+
+/// Removes the telemetry settings that a supervisor adds again by itself.
+pub(super) fn remove_telemetry(root: &mut Setting, extension: &Setting, labels: &Labels) {
+    // With this option, the labels also contain the attributes that the configuration sets.
+    let are_labels_mixed = extension.is_true(&["agent_description", "include_resource_attributes"]);
+    let is_added = |name: &str, value: &Setting| {
+        let is_label = labels
+            .get(name)
+            .is_some_and(|label| value.text() == Some(label));
+        let is_custom_name =
+            name == "service.name" && !value.text().is_some_and(|it| it.starts_with("otelcol"));
+        name == INSTANCE
+            || is_label && !is_custom_name && (!are_labels_mixed || DETECTED.contains(&name))
+    };
+    if let Some(resource) = root.map_mut(&["service", "telemetry", "resource"]) {
+        flatten(resource);
+        resource.retain(|name, value| {
+            let is_schema = name == "schema_url"
+                && value
+                    .text()
+                    .is_some_and(|url| url.starts_with("https://opentelemetry.io/"));
+            !is_schema && !is_added(name, value)
+        });
+        if let Some(Setting::List(attributes)) = resource.get_mut("attributes") {
+            attributes.retain(|attribute| {
+                attribute.get(&["name"]).and_then(Setting::text) != Some(INSTANCE)
+            });
+        }
+    }
+    if let Some(added) = DEFAULTS.get(&["supervisor"]) {
+        defaults::remove(root, added);
+    }
+}
+
+/// Turns the supervisor's list of attributes into plain entries. A supervisor adds those to its own attributes, whereas
+/// a list replaces them. A list without its attributes has done that already, and stays.
+fn flatten(resource: &mut Settings) {
+    let Some(Setting::List(attributes)) = resource.get("attributes") else {
+        return;
+    };
+    let pairs = attributes.iter().map(|attribute| {
+        Some((
+            attribute.get(&["name"])?.text()?.to_owned(),
+            attribute.get(&["value"])?.clone(),
+        ))
+    });
+    if let Some(pairs) = pairs
+        .collect::<Option<Settings>>()
+        .filter(|pairs| pairs.contains_key("os.type"))
+    {
+        resource.remove("attributes");
+        resource.extend(pairs);
+    }
+}

@@ -1,0 +1,118 @@
+//! A configuration that is adopted from a collector and sent back gives the same effective configuration.
+
+use std::process::Command;
+
+use serde_json::json;
+
+use super::clients::{Settings, StockVersion, Supervisor, Transport};
+use super::testbed::Testbed;
+use super::wait::{POLLED, SOON, until};
+
+const ORIGINAL: &str = r#"
+receivers:
+  otlp:
+    protocols:
+      http: {endpoint: "127.0.0.1:0"}
+processors:
+  batch: {timeout: 0s, metadata_keys: ["1_000", "$${x}"]}
+exporters:
+  debug:
+service:
+  telemetry:
+    resource: {api_key: swordfish-0815, marker: "${ampora:marker}"}
+  pipelines:
+    traces: {receivers: [otlp], processors: [batch], exporters: [debug]}
+"#;
+
+/// Waits until the collector itself reports a configuration with this marker, and returns it with its secrets.
+async fn effective(testbed: &Testbed, uid: &str, marker: &str) -> String {
+    let path = format!("/agents/{uid}/effective-config?raw=true");
+    until("the collector runs the configuration", POLLED, async || {
+        let answer = testbed.rest().get(&path).await.has(200)?;
+        let body = answer["files"][0]["body"]
+            .as_str()
+            .unwrap_or_default()
+            .to_owned();
+        // The supervisor may report the file first, which has no defaults.
+        if body.contains(marker) && body.contains("send_batch_size") {
+            Ok(body)
+        } else {
+            Err(body)
+        }
+    })
+    .await
+}
+
+async fn round_trip(stock: StockVersion) {
+    let testbed = Testbed::new(&[]).await;
+    let assign = async |name: &str, marker: &str| {
+        let group = json!({"selector": "*", "pace": "all-at-once", "configuration": {"name": name}, "variables": {"marker": marker}});
+        testbed.rest().put("/groups/everyone", &group).await
+    };
+    testbed.rest().version("original", ORIGINAL).await;
+    assign("original", "oslo").await.ok(201);
+    let settings = Settings {
+        stock,
+        // The test waits for reports, so the speed of the collector must not matter.
+        apply: "10m",
+        agent: &["env: {TELEMETRY_RESOURCE_API_KEY: swordfish-0815}"],
+        ..Settings::new(&testbed.server.opamp, Transport::WebSocket)
+    };
+    let _supervisor = Supervisor::with(&testbed.client("agent"), &settings);
+    let agent = testbed.connected(SOON).await;
+    let uid = agent["instance_uid"].as_str().unwrap();
+    let before = effective(&testbed, uid, "oslo").await;
+
+    let (url, token) = testbed.rest().url_and_token();
+    let mut adopt = Command::new(env!("CARGO_BIN_EXE_ampora"));
+    adopt.args([
+        "agents", "adopt", uid, "adopted", "--url", &url, "--token", &token,
+    ]);
+    for (code, words) in [(0, "TELEMETRY_RESOURCE_API_KEY"), (1, "exists")] {
+        let output = adopt.output().unwrap();
+        assert_eq!(output.status.code(), Some(code), "{output:?}");
+        assert!(
+            String::from_utf8_lossy(&output.stderr).contains(words),
+            "{output:?}"
+        );
+    }
+    let version = testbed
+        .rest()
+        .get("/configurations/adopted/versions/1?raw=true")
+        .await
+        .ok(200);
+    let adopted = version["files"][0]["body"].as_str().unwrap();
+    for removed in [
+        "swordfish",
+        "opamp",
+        uid,
+        "host.name",
+        "team",
+        "send_batch_size",
+        "url_path",
+        "sampling",
+        "encoding",
+        "grpc",
+    ] {
+        assert!(
+            before.contains(removed) && !adopted.contains(removed),
+            "{removed}: {adopted}"
+        );
+    }
+
+    // Another report in between proves that the last one comes from the adopted configuration.
+    assign("original", "lisbon").await.ok(200);
+    effective(&testbed, uid, "lisbon").await;
+    assign("adopted", "unused").await.ok(200);
+    assert_eq!(effective(&testbed, uid, "oslo").await, before);
+}
+
+#[tokio::test]
+async fn an_adopted_configuration_changes_nothing() {
+    round_trip(StockVersion::Newest).await;
+}
+
+#[tokio::test]
+async fn an_adopted_configuration_changes_nothing_on_an_older_collector() {
+    round_trip(StockVersion::V0149).await;
+}
