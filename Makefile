@@ -1,6 +1,6 @@
 # `verify` checks the sources and `fix` edits them. `test` installs what the tests need and runs them. See docs/testing.md.
 .DEFAULT_GOAL := verify
-.PHONY: verify fmt clippy doc tidy policy advisories lock fix clean test-build test interop fuzz chaos chaos-ci nightly simulator field trouble hotpath hotpath-accept run demo dist web-tools test-dashboard screenshots
+.PHONY: verify fmt clippy doc tidy policy advisories lock fix clean test-build test interop fuzz chaos chaos-ci nightly collector-files simulator field trouble hotpath hotpath-accept run demo dist web-tools test-dashboard screenshots
 
 TARGET := $(or $(CARGO_TARGET_DIR),target)
 NPM := npm --prefix src/dashboard/web
@@ -124,11 +124,16 @@ chaos-ci: simulator
 # Checks that take too long for every change.
 NIGHTLY_SEEDS ?= 300
 NIGHTLY_FUZZ_SECONDS ?= 300
-nightly: test-build simulator $(FUZZER) advisories
+nightly: test-build simulator $(FUZZER) advisories $(if $(COLLECTOR_FILES),collector-files)
 	cargo test --workspace --locked --test system -- $(NIGHTLY_TESTS)
 	$(SIMULATOR) same 1 2 3 4 5 6 7 8
 	$(SIMULATOR) sweep --seeds $(NIGHTLY_SEEDS) --first 1 --mutants
 	FUZZER=$(FUZZER) tests/fuzz/run.sh $(NIGHTLY_FUZZ_SECONDS)
+
+# Looks for false alarms of `ampora check collector` in the YAML files below COLLECTOR_FILES.
+collector-files:
+	AMPORA_COLLECTOR_FILES="$(or $(COLLECTOR_FILES),$(error set COLLECTOR_FILES to a folder))" \
+		cargo test --workspace --locked --test system -- interop::collector_files::errors --nocapture
 
 # Real nodes in network namespaces, ten thousand agents, and a network that is cut: some minutes, as root, on Linux with
 # iproute2 and nftables. Ends with a table; docs/capacity.md keeps one.

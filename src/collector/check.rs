@@ -4,6 +4,8 @@
 //! The checks accept anything they cannot resolve, because `${…}`, aliases and merge keys can
 //! supply components. A finding is an error only if a collector would reject the configuration.
 
+use std::collections::BTreeSet;
+
 use ampora_proto::config::Files;
 use ampora_raft::records::Variables;
 
@@ -212,10 +214,13 @@ fn ignored_document(file: usize) -> Finding {
 fn required_components(root: &YamlNode) -> Vec<Component> {
     let mut needs = Vec::new();
     for kind in ComponentKind::ALL {
+        let mut seen = BTreeSet::new();
         let section = root.get(kind.section());
         for (name, _) in section.map(YamlNode::entries).unwrap_or_default() {
             let component = name.text().and_then(|id| Component::of(kind, id));
-            if let Some(component) = component.filter(|component| !needs.contains(component)) {
+            if let Some(component) =
+                component.filter(|component| seen.insert(component.name.clone()))
+            {
                 needs.push(component);
             }
         }

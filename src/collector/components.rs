@@ -65,7 +65,7 @@ impl Component {
     /// Extracts the type from an ID such as `otlp/2`. Returns `None` if it is not a literal name.
     #[must_use]
     pub fn of(kind: ComponentKind, id: &str) -> Option<Self> {
-        let name = id.split('/').next().unwrap_or(id).trim();
+        let name = id.split(['/', ':']).next().unwrap_or(id).trim();
         let is_type = !name.is_empty() && name != "<<" && !name.contains('$');
         is_type.then(|| Self {
             kind,

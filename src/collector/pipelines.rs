@@ -3,16 +3,21 @@
 
 use std::collections::BTreeSet;
 
-use super::check::{CheckReport, Finding, Pipeline, Severity};
+use super::check::{CheckReport, FINDINGS_MAX, Finding, Pipeline, Severity};
 use super::components::ComponentKind;
 use super::tree::{YamlNode, YamlValue};
 
 /// The extension that a supervisor defines itself.
 const SUPERVISOR_EXTENSION: &str = "opamp";
 
+/// Many findings can repeat the name of a pipeline, so it is cut to this length.
+const NAME_CHARS_MAX: usize = 128;
+
 /// The component IDs in a section or list.
 struct ComponentIds<'a> {
     nodes: Vec<&'a YamlNode>,
+    /// The normalized IDs, for lookups.
+    ids: BTreeSet<String>,
     /// Whether all IDs are known, with none supplied by variables, aliases or merge keys.
     is_complete: bool,
 }
@@ -39,6 +44,7 @@ impl<'a> ComponentIds<'a> {
             Some(YamlValue::List(items)) => Self::of(items.iter()),
             Some(YamlValue::Text(_) | YamlValue::Map(_) | YamlValue::Alias) => Self {
                 nodes: Vec::new(),
+                ids: BTreeSet::new(),
                 is_complete: false,
             },
         };
@@ -49,12 +55,14 @@ impl<'a> ComponentIds<'a> {
     fn of(nodes: impl Iterator<Item = &'a YamlNode>) -> Self {
         let mut names = Self {
             nodes: Vec::new(),
+            ids: BTreeSet::new(),
             is_complete: true,
         };
         for node in nodes {
             let is_name = |text: &str| text != "<<" && !text.contains('$');
             if node.text().is_some_and(is_name) {
                 names.nodes.push(node);
+                names.ids.insert(normalized(node));
             } else {
                 names.is_complete = false;
             }
@@ -63,8 +71,7 @@ impl<'a> ComponentIds<'a> {
     }
 
     fn has(&self, id: &str) -> bool {
-        let mut nodes = self.nodes.iter();
-        nodes.any(|node| normalized(node) == normalize_id(id))
+        self.ids.contains(id)
     }
 
     fn texts(&self) -> Vec<String> {
@@ -98,7 +105,10 @@ impl PipelineIds<'_> {
     }
 
     fn path(&self) -> String {
-        format!("service::pipelines::{}", normalized(self.name))
+        format!(
+            "service::pipelines::{:.NAME_CHARS_MAX$}",
+            normalized(self.name)
+        )
     }
 }
 
@@ -117,6 +127,9 @@ fn lists_of(pipelines: Option<&YamlNode>) -> Vec<PipelineIds<'_>> {
 
 /// Checks the pipelines of a configuration and describes them.
 pub(super) fn check(root: &YamlNode, report: &mut CheckReport) {
+    if has_unresolved_keys(root) {
+        return;
+    }
     let defined = ComponentKind::ALL.map(|kind| ComponentIds::defined(root, kind.section()));
     let [_, _, _, connectors, extensions] = &defined;
     let service = root.get("service");
@@ -172,6 +185,29 @@ pub(super) fn check(root: &YamlNode, report: &mut CheckReport) {
         .collect();
 }
 
+/// Returns whether keys may define components or pipelines elsewhere than they seem to: an alias, a
+/// path such as `receivers::otlp`, or a merge of whole pipelines.
+fn has_unresolved_keys(root: &YamlNode) -> bool {
+    let pipelines = root
+        .get("service")
+        .and_then(|service| service.get("pipelines"));
+    let outer = [Some(root), pipelines].into_iter().flatten();
+    let entries = outer.flat_map(YamlNode::entries);
+    let inner = entries.clone().flat_map(|(_, value)| value.entries());
+    entries
+        .chain(inner)
+        .any(|(key, _)| key.text().is_none_or(|key| key.contains("::")))
+        || pipelines.is_some_and(|pipelines| {
+            matches!(
+                pipelines.get("<<"),
+                Some(YamlNode {
+                    value: YamlValue::Map(_),
+                    ..
+                })
+            )
+        })
+}
+
 /// Checks one pipeline.
 fn check_one(
     pipeline: &PipelineIds<'_>,
@@ -179,7 +215,7 @@ fn check_one(
     findings: &mut Vec<Finding>,
 ) {
     let [receivers, processors, exporters, connectors, _] = defined;
-    let user = format!("pipeline {}", normalized(pipeline.name));
+    let user = format!("pipeline {:.NAME_CHARS_MAX$}", normalized(pipeline.name));
     for (kind, names, defined) in [
         (
             ComponentKind::Receiver,
@@ -242,7 +278,11 @@ fn check_undefined(
     if defined.iter().any(|defined| !defined.is_complete) {
         return;
     }
+    let full = findings.len() + FINDINGS_MAX;
     for node in &names.nodes {
+        if findings.len() == full {
+            return;
+        }
         let id = normalized(node);
         let is_own = kind == ComponentKind::Extension && id == SUPERVISOR_EXTENSION;
         if is_own || defined.iter().any(|defined| defined.has(&id)) {
@@ -310,11 +350,11 @@ fn check_connectors(
     lists: &[PipelineIds<'_>],
     findings: &mut Vec<Finding>,
 ) {
+    let exported: BTreeSet<_> = lists.iter().flat_map(|it| &it.exporters.ids).collect();
+    let received: BTreeSet<_> = lists.iter().flat_map(|it| &it.receivers.ids).collect();
     for connector in &connectors.nodes {
         let id = normalized(connector);
-        let is_exporter = lists.iter().any(|pipeline| pipeline.exporters.has(&id));
-        let is_receiver = lists.iter().any(|pipeline| pipeline.receivers.has(&id));
-        let message = match (is_exporter, is_receiver) {
+        let message = match (exported.contains(&id), received.contains(&id)) {
             (true, false) => format!("connector {id:?} is the receiver of no pipeline"),
             (false, true) => format!("connector {id:?} is the exporter of no pipeline"),
             (true, true) | (false, false) => continue,

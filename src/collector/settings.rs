@@ -1,6 +1,6 @@
 //! Finds risky settings: plaintext secrets, listeners on all interfaces, and disabled TLS.
 
-use super::check::{Finding, Severity};
+use super::check::{FINDINGS_MAX, Finding, Severity};
 use super::components::ComponentKind;
 use super::tree::{YamlNode, YamlValue};
 
@@ -89,6 +89,9 @@ impl SettingsVisitor<'_> {
     }
 
     fn find(&mut self, rule: &'static str, message: String, at: &YamlNode) {
+        if self.findings.len() >= FINDINGS_MAX {
+            return;
+        }
         self.findings.push(Finding {
             severity: Severity::Warning,
             rule,

@@ -3,6 +3,8 @@
 //! Input must already be known to be readable by collectors. A file that only this parser rejects
 //! yields no tree.
 
+use std::collections::BTreeMap;
+
 use serde_saphyr::granit_parser::{Event, Parser, ScalarStyle, Span};
 
 /// A value and its source position.
@@ -150,11 +152,16 @@ impl YamlNode {
         let is_extensions = path.iter().eq(["service", "extensions"]);
         match (&mut self.value, other.value) {
             (YamlValue::Map(entries), YamlValue::Map(others)) => {
+                let keys = entries
+                    .iter()
+                    .enumerate()
+                    .filter_map(|(at, (key, _))| Some((key.text()?.to_owned(), at)));
+                let positions: BTreeMap<_, _> = keys.collect();
                 for (key, value) in others {
                     let text = key.text().map(str::to_owned);
-                    let known = entries.iter_mut().find(|(known, _)| {
-                        text.is_some() && known.text().map(str::to_owned) == text
-                    });
+                    let known = text
+                        .as_ref()
+                        .and_then(|text| entries.get_mut(*positions.get(text)?));
                     match (known, text) {
                         (Some((_, known)), Some(text)) => {
                             path.push(text);
@@ -168,6 +175,8 @@ impl YamlNode {
             (YamlValue::List(items), YamlValue::List(others)) if is_extensions => {
                 items.extend(others)
             }
+            // The alias may have further entries, so the result is unknown too.
+            (YamlValue::Alias, YamlValue::Map(_)) => {}
             (_, value) => {
                 self.value = value;
                 self.place = other.place;

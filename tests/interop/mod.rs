@@ -15,6 +15,7 @@
 mod adoption;
 mod all_at_once;
 mod clients;
+mod collector_files;
 mod configurations;
 mod contact;
 mod dispatches;

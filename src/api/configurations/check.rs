@@ -74,6 +74,8 @@ pub(super) fn check_merged(files: &Files) -> (CheckReport, Vec<Finding>) {
         name: &file.name,
         body: match FileFormat::of(&file.content_type) {
             FileFormat::Yaml => &file.body,
+            // A supervisor merges every file, whatever its content type.
+            _ if yaml::read(&file.body).is_ok() => &file.body,
             FileFormat::Json | FileFormat::Other => &[],
         },
     });

@@ -19,6 +19,7 @@ use super::{connect, output, runtime};
 use crate::api::check_files;
 use crate::cli::args::ConnectionArgs;
 use crate::cli::{CliError, ProcessContext, print};
+use crate::collector::yaml;
 
 /// Arguments of `check collector`.
 #[derive(Debug, Args)]
@@ -83,10 +84,12 @@ fn read_files(paths: &[PathBuf]) -> Result<Vec<InputFile>, ClientError> {
             let text = "several files need names: check standard input alone";
             return Err(ClientError::Usage(text.to_owned()));
         }
+        let bytes = read(path)?;
+        let text = yaml::decode_text(&bytes).unwrap_or_else(|_| String::from_utf8_lossy(&bytes));
         Ok(InputFile {
             path: path.display().to_string(),
             name: if is_single { "" } else { name }.to_owned(),
-            text: String::from_utf8_lossy(&read(path)?).into_owned(),
+            text: text.into_owned(),
         })
     });
     files.collect()

@@ -182,3 +182,14 @@ fn findings_are_limited() {
     let text = format!("service: {{pipelines: {{logs: {{receivers: [{names}]}}}}}}");
     assert_eq!(report(&text).findings.len(), 100);
 }
+
+#[test]
+fn a_long_pipeline_takes_no_quadratic_time() {
+    // With a linear search for each name, this takes many minutes.
+    let names: Vec<_> = (0..20_000).map(|n| format!("r{n}")).collect();
+    let (defined, used) = (names.join(":\n  "), names.join(", "));
+    let text = format!(
+        "receivers:\n  {defined}:\nservice:\n  pipelines:\n    logs:\n      receivers: [{used}]"
+    );
+    assert_eq!(rules(&text), ["incomplete_pipeline"]);
+}

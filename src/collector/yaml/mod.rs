@@ -12,6 +12,7 @@ mod tests;
 mod text;
 
 use self::decode::{NodeDecoder, NodeSummary};
+pub(crate) use self::text::decode as decode_text;
 
 /// A summary of a valid YAML file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -99,3 +99,17 @@ async fn assignment_with_missing_components_requires_allow_missing() {
     let other = json!({"selector": "env=lab", "configuration": {"name": "edge"}});
     put(&app, "lab", other).await.ok(201);
 }
+
+#[tokio::test]
+async fn components_can_come_from_json_files_and_aliases() {
+    let (_, rest) = KAFKA.split_once('\n').unwrap();
+    for (name, body) in [
+        ("a.json", r#"{"receivers": {"otlp": {}}}"#),
+        ("a.yaml", "exporters: &a {otlp: }\nreceivers: *a"),
+    ] {
+        let files =
+            json!([{"name": name, "body": body}, {"body": format!("{rest}receivers: {{}}")}]);
+        let checked = check(&app(), "", json!({ "files": files })).await.ok(200);
+        assert_ne!(checked["findings"][0]["severity"], "error", "{checked}");
+    }
+}

@@ -1,0 +1,238 @@
+//! `ampora check collector` finds no error in a file that `otelcol validate` accepts.
+//!
+//! The pinned collector has few components, and would reject most files for that reason alone. An error therefore counts
+//! as confirmed only if the collector also rejects the file with stand-ins for all components.
+
+#![expect(
+    clippy::unwrap_in_result,
+    reason = "an error is a verdict, not a failure of the test"
+)]
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use super::clients::built;
+
+/// Returns the rules of the errors in a file.
+fn errors(file: &Path) -> Vec<Value> {
+    let mut check = Command::new(env!("CARGO_BIN_EXE_ampora"));
+    let output = check
+        .args(["check", "collector", "-o", "json"])
+        .arg(file)
+        .output()
+        .unwrap();
+    let report: Value = serde_json::from_slice(&output.stdout)
+        .unwrap_or_else(|_| panic!("{}: {output:?}", file.display()));
+    let findings = report["findings"].as_array().unwrap().iter();
+    findings
+        .filter(|found| found["severity"] == "error")
+        .map(|found| found["rule"].clone())
+        .collect()
+}
+
+/// Runs `otelcol validate`, which starts no component.
+fn validate(collector: &Path, file: &Path) -> Result<(), String> {
+    let mut command = Command::new(collector);
+    let output = command
+        .env_clear()
+        .args(["validate", "--config"])
+        .arg(file)
+        .output()
+        .unwrap();
+    let message = String::from_utf8_lossy(&output.stderr).into_owned();
+    if output.status.success() {
+        Ok(())
+    } else {
+        Err(message)
+    }
+}
+
+/// Returns the pipelines of a file with components that the collector has. A connector becomes a receiver and an exporter.
+fn with_stand_ins(file: &Path) -> Option<Value> {
+    let mut original: yaml_serde::Value = yaml_serde::from_slice(&fs::read(file).unwrap()).ok()?;
+    original.apply_merge().ok()?;
+    let original = serde_json::to_value(original).ok()?;
+    let opamp = json!({"server": {"ws": {"endpoint": "ws://127.0.0.1:1"}}});
+    let mut result = json!({});
+    for (section, kind) in [
+        ("receivers", "nop"),
+        ("processors", "batch"),
+        ("exporters", "nop"),
+        ("extensions", "opamp"),
+    ] {
+        let rename = |id: &str| format!("{kind}/{}", hex::encode(id.replace(' ', "")));
+        let list = |user: &Value| -> Value {
+            let ids = user[section].as_array().into_iter().flatten();
+            ids.filter_map(Value::as_str).map(rename).collect()
+        };
+        let connectors = original["connectors"].as_object().filter(|_| kind == "nop");
+        for (id, _) in original[section]
+            .as_object()
+            .into_iter()
+            .chain(connectors)
+            .flatten()
+        {
+            result[section][rename(id)] = json!((kind == "opamp").then_some(&opamp));
+        }
+        if section == "extensions" {
+            result["service"][section] = list(&original["service"]);
+            continue;
+        }
+        for (name, pipeline) in original["service"]["pipelines"].as_object()? {
+            result["service"]["pipelines"][name][section] = list(pipeline);
+        }
+    }
+    Some(result)
+}
+
+/// Returns whether the collector has the same objection as the check, or why this cannot be told.
+fn confirm(collector: &Path, file: &Path, rules: &[Value]) -> Result<bool, &'static str> {
+    let Err(message) = validate(collector, file) else {
+        return Ok(false);
+    };
+    if rules.contains(&json!("invalid_yaml")) {
+        return Ok(message.contains("retrieve"));
+    }
+    if rules.iter().all(|rule| rule == "one_sided_connector") {
+        return Err("the collector has no connectors");
+    }
+    let reduced = tempfile::NamedTempFile::new().unwrap();
+    fs::write(
+        &reduced,
+        with_stand_ins(file)
+            .ok_or("its components cannot be replaced")?
+            .to_string(),
+    )
+    .unwrap();
+    let Err(message) = validate(collector, reduced.path()) else {
+        return Ok(false);
+    };
+    let causes = [
+        "is not configured",
+        "must have at least one",
+        "configuration specified",
+        "empty configuration",
+    ];
+    causes
+        .iter()
+        .any(|cause| message.contains(cause))
+        .then_some(true)
+        .ok_or("the collector has another objection")
+}
+
+fn yaml_files(folder: &Path) -> Vec<PathBuf> {
+    let mut files = Vec::new();
+    for entry in fs::read_dir(folder).unwrap().map(Result::unwrap) {
+        let path = entry.path();
+        if entry.file_type().unwrap().is_dir() {
+            files.extend(yaml_files(&path));
+        } else if path
+            .extension()
+            .is_some_and(|it| it == "yaml" || it == "yml")
+        {
+            files.push(path);
+        }
+    }
+    files
+}
+
+/// Returns the test data of the module `otelcol`, in the version that the collector is built with.
+fn module_test_data() -> PathBuf {
+    let output = Command::new("go")
+        .args([
+            "mod",
+            "download",
+            "-json",
+            "go.opentelemetry.io/collector/otelcol",
+        ])
+        .envs([("GOWORK", "off"), ("GOTOOLCHAIN", "local"), ("GOFLAGS", "")])
+        .current_dir(concat!(
+            env!("CARGO_MANIFEST_DIR"),
+            "/tests/interop/collector"
+        ))
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{output:?}");
+    let module: Value = serde_json::from_slice(&output.stdout).unwrap();
+    Path::new(module["Dir"].as_str().unwrap()).join("testdata")
+}
+
+/// `AMPORA_COLLECTOR_FILES` names another folder.
+#[test]
+fn errors_are_confirmed_by_the_collector() {
+    let collector = built("collector").join("otelcol");
+    let folder =
+        std::env::var_os("AMPORA_COLLECTOR_FILES").map_or_else(module_test_data, PathBuf::from);
+    let files = yaml_files(&folder);
+    let (mut passed, mut confirmed, mut false_alarms) = (0, 0, Vec::new());
+    for file in &files {
+        let rules = errors(file);
+        if rules.is_empty() {
+            passed += 1;
+            continue;
+        }
+        match confirm(&collector, file, &rules) {
+            Ok(true) => confirmed += 1,
+            Ok(false) => false_alarms.push(file),
+            Err(reason) => eprintln!("review {} by hand: {reason}", file.display()),
+        }
+    }
+    eprintln!(
+        "{} files: {passed} pass, {confirmed} have errors that the collector confirms",
+        files.len()
+    );
+    assert!(false_alarms.is_empty(), "false alarms: {false_alarms:#?}");
+    assert!(
+        passed + confirmed > 0,
+        "no file in {} was compared",
+        folder.display()
+    );
+}
+
+#[test]
+fn unusual_spellings_are_accepted() {
+    let collector = built("collector").join("otelcol");
+    let lists = "{receivers: [nop], exporters: [nop]}";
+    let text = |receivers: &str, pipelines: &str| {
+        format!("{receivers}\nexporters: {{nop: }}\nservice: {{pipelines: {{{pipelines}}}}}\n")
+    };
+    let (receivers, logs) = ("receivers: {nop: }", &*format!("logs: {lists}"));
+    let marked = format!("\u{feff}{}", text(receivers, logs));
+    let wide = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let texts = [
+        marked,
+        text("receivers::nop:", logs),
+        text(
+            "receivers: {'otlp::protocols::http': }",
+            &logs.replacen("nop", "otlp", 1),
+        ),
+        text(
+            receivers,
+            "'logs::receivers': [nop], 'logs::exporters': [nop]",
+        ),
+        text(receivers, &format!("<<: {{{logs}}}")),
+        text("&r receivers: {nop: }", &logs.replace("receivers", "*r ")),
+    ];
+    let folder = TempDir::new().unwrap();
+    let file = folder.path().join("collector.yaml");
+    for bytes in texts.map(String::into_bytes).into_iter().chain([wide]) {
+        fs::write(&file, &bytes).unwrap();
+        let verdicts = (validate(&collector, &file), errors(&file));
+        assert_eq!(
+            verdicts,
+            (Ok(()), vec![]),
+            "{}",
+            String::from_utf8_lossy(&bytes)
+        );
+    }
+    // The comparison notices a wrong error in a file whose components the collector lacks.
+    fs::write(&file, text(receivers, logs).replace("nop", "kafka")).unwrap();
+    assert_eq!(
+        confirm(&collector, &file, &[json!("undefined_component")]),
+        Ok(false)
+    );
+}
