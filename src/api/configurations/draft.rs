@@ -1,5 +1,7 @@
 //! `POST /configurations/check`: checks configuration files without storing them.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use ampora_proto::config::Files;
 use axum::Json;
 use axum::extract::State;
@@ -7,7 +9,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::check;
-use super::missing::{self, MissingComponent};
+use super::missing::{self, ComponentSurvey, MissingComponent};
 use super::upload::{CheckScope, Draft};
 use crate::api::agents::parse_selector;
 use crate::api::extract::{QueryParams, ReadRequest, WriteRequest};
@@ -19,6 +21,9 @@ use crate::collector::check::{CheckReport, FINDINGS_MAX, Pipeline, undefined_var
 /// The structure of a configuration and the issues found in it.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct CheckedConfiguration {
+    /// The component types that any selected agent has, by section, such as `receivers`.
+    #[schema(value_type = BTreeMap<String, Vec<String>>)]
+    available_components: BTreeMap<&'static str, BTreeSet<String>>,
     /// The connectors that are defined.
     connectors: Vec<String>,
     /// The extensions that are started.
@@ -47,6 +52,7 @@ struct PipelineBody {
 impl CheckedConfiguration {
     fn of(report: CheckReport, findings: Vec<Finding>) -> CheckedConfiguration {
         CheckedConfiguration {
+            available_components: BTreeMap::new(),
             connectors: report.connectors,
             extensions: report.extensions,
             findings,
@@ -78,8 +84,8 @@ pub(crate) async fn check_draft(
     let Draft { files, agents } = Draft::parse(&write, query)?;
     let (report, mut findings) = check::report(files.clone()).await?;
     let view = api.backend.view();
-    let missing_components = match (agents.group, agents.selector) {
-        (None, None) => Vec::new(),
+    let survey = match (agents.group, agents.selector) {
+        (None, None) => ComponentSurvey::default(),
         (Some(name), None) => {
             let group = view.fleet.group(&name).cloned().ok_or_else(|| {
                 let detail = format!("there is no group {name:?}");
@@ -102,7 +108,8 @@ pub(crate) async fn check_draft(
         }
     };
     Ok(Json(CheckedConfiguration {
-        missing_components,
+        available_components: survey.available,
+        missing_components: survey.missing,
         ..CheckedConfiguration::of(report, findings)
     }))
 }

@@ -3,7 +3,7 @@
 //! Agents of the same build report the same component list, so a few lists cover a whole group.
 //! Agents are ignored if they report no list or if it cannot be read in time.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use ampora_proto::config::Files;
@@ -20,14 +20,27 @@ use crate::api::Api;
 use crate::api::agents::{STRIDE, body_ref};
 use crate::api::backend::{Reported, ReportedKind};
 use crate::api::problem::{Code, Problem, ProblemDetail};
-use crate::collector::components::Component;
+use crate::collector::components::{Component, ComponentKind};
+use crate::view::redact;
 
 /// Maximum number of distinct component lists to read.
 const LISTS_MAX: usize = 16;
 /// Total timeout for reading the lists, some of which are on other nodes.
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
+/// Maximum number of required types that are compared. No collector has as many.
+const NEEDS_MAX: usize = 512;
 /// Maximum number of example agents per component.
 const EXAMPLES_MAX: usize = 3;
+/// Maximum number of types that one list adds to each section. The largest distribution has about 120.
+const AVAILABLE_MAX: usize = 512;
+
+/// The components of a set of agents.
+#[derive(Debug, Default)]
+pub(super) struct ComponentSurvey {
+    pub(super) missing: Vec<MissingComponent>,
+    /// The types that any of the agents has, by section.
+    pub(super) available: BTreeMap<&'static str, BTreeSet<String>>,
+}
 
 /// A type of component that agents lack.
 #[derive(Debug, Serialize, ToSchema)]
@@ -56,7 +69,7 @@ pub(super) async fn of_group(
     fleet: &Fleet,
     group: &Group,
     needs: &[Component],
-) -> Vec<MissingComponent> {
+) -> ComponentSurvey {
     let is_member = |record: &AgentRecord| {
         let desired = fleet.desired(record);
         desired.group.is_some_and(|found| found.name == group.name)
@@ -71,7 +84,7 @@ pub(super) async fn of_selected(
     fleet: &Fleet,
     selector: &Selector,
     needs: &[Component],
-) -> Vec<MissingComponent> {
+) -> ComponentSurvey {
     let by_list = group_by_list(fleet, selector, |_| true).await;
     find_missing(api, by_list, needs).await
 }
@@ -116,8 +129,9 @@ async fn find_missing(
     api: &Api,
     alike: Vec<AgentsWithList>,
     needs: &[Component],
-) -> Vec<MissingComponent> {
-    let mut missing: Vec<MissingComponent> = Vec::new();
+) -> ComponentSurvey {
+    let mut survey = ComponentSurvey::default();
+    let needs = &needs[..needs.len().min(NEEDS_MAX)];
     let until = tokio::time::sleep(READ_TIMEOUT);
     tokio::pin!(until);
     for alike in alike {
@@ -129,9 +143,23 @@ async fn find_missing(
             () = &mut until => break,
         };
         let Some(list) = list else { continue };
-        add(&mut missing, &alike.examples, alike.agents, (&list, needs));
+        add(
+            &mut survey.missing,
+            &alike.examples,
+            alike.agents,
+            (&list, needs),
+        );
+        for section in ComponentKind::ALL.map(ComponentKind::section) {
+            let types = list[section]["components"]
+                .as_object()
+                .into_iter()
+                .flatten()
+                .take(AVAILABLE_MAX);
+            let types = types.map(|(name, _)| redact::text(name).into_owned());
+            survey.available.entry(section).or_default().extend(types);
+        }
     }
-    missing
+    survey
 }
 
 fn add(
@@ -173,7 +201,7 @@ pub(crate) async fn require_components(
     files: Files,
 ) -> Result<(), Problem> {
     let (report, _) = check::report(files).await?;
-    let missing = of_group(api, fleet, group, &report.needs).await;
+    let missing = of_group(api, fleet, group, &report.needs).await.missing;
     if missing.is_empty() {
         return Ok(());
     }

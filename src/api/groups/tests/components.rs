@@ -54,6 +54,10 @@ async fn check_reports_pipelines_and_missing_components() {
     ] {
         let checked = check(&app, query, body).await.ok(200);
         assert_eq!(checked["missing_components"], missing, "{query}");
+        assert_eq!(
+            checked["available_components"]["exporters"],
+            json!(["debug"])
+        );
         assert_eq!(checked["findings"], json!([]));
         let logs = json!({"name": "logs", "signal": "logs", "receivers": ["otlp"], "processors": [],
             "exporters": ["kafka/a"]});

@@ -3,7 +3,7 @@ import { useDebouncedValue } from '@mantine/hooks'
 import { useQuery } from '@tanstack/react-query'
 import { Link } from '@tanstack/react-router'
 import { useMemo, useState } from 'react'
-import { checkQuery } from '~/api/configurations'
+import { availableComponentsQuery, checkQuery } from '~/api/configurations'
 import { groupsQuery } from '~/api/groups'
 import type { File, Finding } from '~/api/types'
 import { PipelineGraph } from '~/collector/PipelineGraph'
@@ -37,6 +37,7 @@ export function Editor({ name, base, newest, original }: Props) {
   const [settled] = useDebouncedValue(files, CHECK_AFTER_MS)
   const group = useQuery(groupsQuery()).data?.find(({ configuration }) => configuration?.name === name)?.name
   const check = useQuery(checkQuery(settled, group))
+  const available = useQuery(availableComponentsQuery(group)).data
   const file = files[open]!
   const findings = useMemo(
     () => check.data?.findings.filter((finding) => finding.file === file.name) ?? [],
@@ -99,7 +100,14 @@ export function Editor({ name, base, newest, original }: Props) {
             {file.body === undefined ? (
               <p>This file is not text. It is saved as it is.</p>
             ) : (
-              <YamlEditor key={open} text={file.body} findings={findings} place={place} onChange={write} />
+              <YamlEditor
+                key={open}
+                text={file.body}
+                findings={findings}
+                available={available}
+                place={place}
+                onChange={write}
+              />
             )}
           </div>
           {view === 'pipelines' && <PipelineGraph yaml={file.body ?? ''} />}

@@ -1,0 +1,15 @@
+import { CompletionContext } from '@codemirror/autocomplete'
+import { EditorState } from '@codemirror/state'
+import { expect, it } from 'vitest'
+import { typeCompletion } from './completion'
+
+it.each([
+  ['receivers:\n  o', ['otlp']],
+  ['receivers:\nexporters:\n  otlp:\n    endpoint: a\n\n# more\n  d', ['debug']],
+  ['receivers:\n  otlp:\n    p', undefined],
+  ['service:\n  pipelines:\n    logs:\n      receivers:\n        o', undefined],
+])('completes the types of the fleet only directly below their section: %j', (doc, expected) => {
+  const context = new CompletionContext(EditorState.create({ doc }), doc.length, false)
+  const result = typeCompletion(context, { receivers: ['otlp'], exporters: ['debug'] })
+  expect(result?.options.map(({ label }) => label)).toEqual(expected)
+})
