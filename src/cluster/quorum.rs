@@ -237,6 +237,8 @@ mod tests {
             why(&status, &[2, 3]),
             "1 of 3 voters is in reach, 2 are needed"
         );
+        assert!(why(&status, &[]).starts_with("this node leads"));
+        status.leader = None;
         assert_eq!(why(&status, &[2, 9]), "the voters are electing a leader");
         status.leader = Some(NodeId(3));
         assert_eq!(why(&status, &[]), "the leader, node 3, does not answer");

@@ -106,6 +106,9 @@ pub(super) fn aim(proposal: &mut Proposal, fleet: &Fleet) {
     {
         (*name, *fence) = (held.name.clone(), held.fence);
     }
+    if let Proposal::RedeemJoinToken { peer, .. } = proposal {
+        peer.level = crate::fleet::FEATURE_LEVEL;
+    }
     if let Proposal::PutPeer { peer } = proposal
         && let Some(node) = fleet.nodes().last()
     {
