@@ -131,6 +131,8 @@ fn a_broken_file_is_named_and_changes_nothing() {
             "z.yaml:2:1: a variable refers to itself",
         ),
         (group, "selector: &a [*a]\n", "z.yaml:1:"),
+        (group, "selector: a=b\nvariables: {a: }", "has no value"),
+        ("configurations/z/b.yaml~", "a: 1", "backup"),
         ("groups/prod.yml", PROD.1, "also defined by"),
         ("groups/Prod.yml", PROD.1, "only in case"),
         ("groups/z.yamll", PROD.1, "extensions"),
@@ -216,4 +218,18 @@ fn the_commands_of_the_ci_examples_work() {
         assert_eq!(outputs.len(), 2);
     }
     has(&line(&node, "configs versions edge").ok(), &["GITHUB_SHA"]);
+}
+
+#[test]
+fn links_and_missing_folders_destroy_nothing() {
+    let node = start(&[]);
+    let fleet = directory(&[("configurations/a/part.yaml", "a: 1")]);
+    apply(&node, &fleet, "").ok();
+    std::os::unix::fs::symlink("a", fleet.path().join("configurations/b")).expect("a link");
+    has(&export(&node, &fleet, "--force").failed(1), &["links"]);
+    assert!(fleet.path().join("configurations/a/part.yaml").exists());
+
+    fs::remove_dir_all(fleet.path().join("groups")).expect("removed");
+    has(&apply(&node, &fleet, "--prune").failed(1), &["is missing"]);
+    assert_eq!(line(&node, "groups list -o name").ok(), "prod\n");
 }

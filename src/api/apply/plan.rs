@@ -25,6 +25,9 @@ use crate::api::groups::render::GroupChange;
 use crate::api::problem::{Code, Problem};
 use crate::api::reject::validate_name;
 
+/// The files of each changed group are parsed, so their total size bounds the work of a plan.
+const CHECKED_BYTES_MAX: usize = 32 * 1024 * 1024;
+
 /// A change and the proposals that make it.
 pub(super) struct Step {
     pub(super) change: PlannedChange,
@@ -47,6 +50,7 @@ struct Planner<'a> {
     after: View,
     /// The files of the listed configurations.
     files: BTreeMap<ConfigHash, Files>,
+    checked_bytes: usize,
     warnings: Vec<String>,
 }
 
@@ -63,6 +67,7 @@ pub(super) async fn plan(
         before: view.fleet.clone(),
         after: view,
         files: BTreeMap::new(),
+        checked_bytes: 0,
         warnings: Vec::new(),
     };
     let listed_configurations: BTreeSet<_> = form.configurations.keys().cloned().collect();
@@ -198,6 +203,13 @@ impl Planner<'_> {
             .clone()
             .prepare(self.api, &self.after.fleet, &self.files)
             .await?;
+        self.checked_bytes += prepared.new_bytes();
+        if self.checked_bytes > CHECKED_BYTES_MAX {
+            let detail = format!(
+                "the changed groups get more than {CHECKED_BYTES_MAX} bytes of files in total: change fewer at once"
+            );
+            return Err(Problem::new(Code::ValidationFailed, detail));
+        }
         let mut change = PlannedChange::put(PlannedKind::Group, &name, revision);
         // The newest version of a configuration that is not listed can change between two plans.
         change

@@ -11,6 +11,7 @@ mod draft;
 mod missing;
 pub(super) mod placeholders;
 pub(super) mod response;
+mod secret_variables;
 mod spec;
 #[cfg(test)]
 mod tests;
@@ -182,13 +183,20 @@ pub(crate) async fn version(
     }
     let mut files = read_files(&api, version.hash).await?;
     let mut shown = VersionBody::of(&configuration.name, version);
-    if let Some(rendering) = query.rendering(&api, version)?
-        && let Ok(rendered) = variables::render(&files, &rendering.values)
-    {
-        files = rendered;
-        shown.hash = rendering.hash.to_string();
-    }
-    let answer = heavy(move || shown.with(&files, raw)).await;
+    let rendering = query.rendering(&api, version)?;
+    let answer = heavy(move || {
+        if let Some(mut rendering) = rendering {
+            if !raw {
+                secret_variables::mask(&files, &mut rendering.values);
+            }
+            if let Ok(rendered) = variables::render(&files, &rendering.values) {
+                files = rendered;
+                shown.hash = rendering.hash.to_string();
+            }
+        }
+        shown.with(&files, raw)
+    })
+    .await;
     answer.map(Json).map_err(|error| read_error(&error))
 }
 

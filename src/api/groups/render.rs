@@ -107,6 +107,12 @@ impl GroupChange {
 }
 
 impl PreparedChange {
+    /// The size of the files that have to be checked.
+    pub(crate) fn new_bytes(&self) -> usize {
+        let files = self.new_files.iter().flat_map(|(_, files)| files.iter());
+        files.map(|file| file.body.len()).sum()
+    }
+
     /// Rejects the change if the members of the group in `after` lack components of the new files.
     pub(crate) async fn check_components(
         &self,

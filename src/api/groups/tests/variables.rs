@@ -148,3 +148,18 @@ async fn an_assignment_is_rendered_again_if_a_version_is_created_meanwhile() {
         app.version("literal", text).await["hash"]
     );
 }
+
+#[tokio::test]
+async fn a_secret_that_looks_like_syntax_is_redacted() {
+    let (app, _) = app().await;
+    for word in ["#hunter22", "&hunter22", "$hunter22", "a #hunter22"] {
+        let body = json!({"variables": {"site": "oslo:1", "word": word}});
+        let group = put(&app, "prod", body).await.ok(200);
+        let hash = group["configuration"]["hash"].as_str().unwrap();
+        let path = format!("/configurations/edge/versions/1?hash={hash}");
+        assert_eq!(
+            app.get(&path).await.ok(200)["files"][0]["body"],
+            "site: oslo:1\npassword: \"[REDACTED]\"\n"
+        );
+    }
+}

@@ -93,6 +93,11 @@ pub(in crate::cli::client) async fn run(
         )));
     }
     let changes = items(&plan, "changes");
+    let groups = args.directory.join(GROUPS);
+    if !groups.is_dir() && changes.iter().any(|change| change["kind"] == "group") {
+        let message = "the folder is missing: to delete all groups, create it empty";
+        return Err(invalid(&groups, message).into());
+    }
     if args.dry_run || changes.is_empty() {
         plan["dry_run"] = args.dry_run.into();
         return session.show(&plan, RESULT);

@@ -178,7 +178,7 @@ impl Export<'_> {
             {
                 warn(
                     &path,
-                    "the group is pinned to an older version, which is not exported",
+                    "the group is pinned to an older version, which is not exported: its number is valid only in this cluster",
                 );
             } else if !was_pinned {
                 assigned.remove("version");
@@ -203,6 +203,21 @@ impl Export<'_> {
         Ok(())
     }
 
+    /// Two objects can share a file through a link. Changing one of them would damage the other.
+    fn refuse_links(&self) -> Result<(), ClientError> {
+        let mut paths = self
+            .existing
+            .files()
+            .flat_map(|path| path.ancestors().take_while(|part| *part != self.directory));
+        match paths.find(|path| path.is_symlink()) {
+            Some(link) => Err(invalid(
+                link,
+                "a directory with links cannot be updated: export to a new one",
+            )),
+            None => Ok(()),
+        }
+    }
+
     fn write(mut self, force: bool) -> Result<Value, ClientError> {
         let removed: Vec<_> = self
             .existing
@@ -220,6 +235,9 @@ impl Export<'_> {
                 path,
                 "differs from the cluster: --force replaces or removes it",
             ));
+        }
+        if !removed.is_empty() || !self.wanted.is_empty() {
+            self.refuse_links()?;
         }
         for path in &removed {
             fs::remove_file(path).map_err(unwritable(path))?;

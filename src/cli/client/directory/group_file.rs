@@ -26,7 +26,7 @@ pub(super) struct GroupFile {
     #[serde(default = "slow_start")]
     pace: String,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    variables: BTreeMap<String, String>,
+    variables: BTreeMap<String, Option<String>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     max_affected: Option<u32>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -61,7 +61,17 @@ impl GroupFile {
         };
         // This limits nesting and aliases, and rejects repeated keys.
         yaml::read(&bytes).map_err(refuse)?;
-        yaml_serde::from_slice(&bytes).map_err(|error| refuse(yaml::syntax_error(&error)))
+        let file: GroupFile =
+            yaml_serde::from_slice(&bytes).map_err(|error| refuse(yaml::syntax_error(&error)))?;
+        if let Some((name, _)) = file.variables.iter().find(|(_, value)| value.is_none()) {
+            let message = format!("the variable {name} has no value: write \"\" for an empty one");
+            return Err(ClientError::InvalidFiles(located(
+                path,
+                Some(position(path, name)),
+                message,
+            )));
+        }
+        Ok(file)
     }
 }
 

@@ -75,7 +75,12 @@ impl Layout {
 pub(super) fn is_representable(name: &str) -> bool {
     let is_plain =
         |part: &str| !part.is_empty() && !part.starts_with('.') && !part.contains(char::is_control);
-    name.split('/').all(is_plain) && stem(name, &EXTENSIONS) != Some(UNNAMED)
+    name.split('/').all(is_plain) && stem(name, &EXTENSIONS) != Some(UNNAMED) && !is_stray(name)
+}
+
+/// Returns `true` for notes, and for files that editors and merges leave behind.
+fn is_stray(name: &str) -> bool {
+    name.ends_with('~') || stem(name, &["bak", "md", "orig", "rej"]).is_some()
 }
 
 fn stem<'a>(name: &'a str, extensions: &[&str]) -> Option<&'a str> {
@@ -122,6 +127,11 @@ fn files_below(root: &Path, folder: &Path) -> Result<Paths, ClientError> {
         if path.is_dir() {
             let below = entries(root, &path)?.into_iter();
             open.extend(below.map(|(inner, path)| (format!("{name}/{inner}"), path)));
+        } else if is_stray(&name) {
+            return Err(invalid(
+                &path,
+                "this backup or note would be sent to agents: move it elsewhere",
+            ));
         } else if stem(&name, &EXTENSIONS) == Some(UNNAMED) {
             files.push((String::new(), path));
         } else {

@@ -1,0 +1,35 @@
+//! Masks secret variables before files are rendered for display.
+//!
+//! Redacting the result is not enough, because YAML can read a value as a comment, a tag or an anchor.
+
+use ampora_proto::config::Files;
+use ampora_raft::records::Variables;
+
+use crate::collector::variables;
+use crate::view::redact;
+
+/// Replaces the values with special characters that the files use in the place of a secret.
+pub(super) fn mask(files: &Files, values: &mut Variables) {
+    let names = values.keys().enumerate();
+    let markers: Variables = names
+        .map(|(at, name)| (name.clone(), format!("marker{at}z").into()))
+        .collect();
+    let marked = variables::render(files, &markers);
+    let bodies = marked.iter().flat_map(Files::iter).map(|file| &file.body);
+    let texts: Vec<_> = bodies
+        .map(|body| (String::from_utf8_lossy(body), redact::body(body)))
+        .collect();
+    for (value, marker) in values.values_mut().zip(markers.values()) {
+        let count = |text: &str| text.matches(&**marker).count();
+        let is_secret = marked.is_err()
+            || texts
+                .iter()
+                .any(|(text, redacted)| count(redacted) < count(text));
+        let is_plain = value
+            .bytes()
+            .all(|byte| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte));
+        if is_secret && !is_plain {
+            *value = "hidden".into();
+        }
+    }
+}
