@@ -8,7 +8,7 @@ use ampora::cluster::{
     RestartCheck, drive_members, origin, rebuild, rendezvous, run_restart_checks,
 };
 use ampora::tasks::Tasks;
-use ampora_raft::consensus::{self, BootstrapMode, Consensus};
+use ampora_raft::consensus::{self, BootstrapMode, Consensus, RowStore};
 use ampora_raft::fleet::FEATURE_LEVEL;
 use ampora_raft::ids::NodeId;
 use ampora_raft::proposal::Proposal;
@@ -16,6 +16,7 @@ use ampora_raft::records::Peer;
 use ampora_storage::flush::Flusher;
 use ampora_storage::kv::{CrashKv, Kv};
 use ampora_storage::log::Log;
+use ampora_storage::rows::Rows;
 
 use super::process::Environment;
 use crate::addresses::{AddressBook, key};
@@ -91,10 +92,18 @@ async fn check(
     Ok(result)
 }
 
+/// The last entry in the log, or in an installed snapshot that is ahead of it.
 async fn last_index(disk: &CrashKv) -> io::Result<u64> {
-    let kv: Arc<dyn Kv> = Arc::new(disk.clone());
+    let kv: Arc<dyn Kv> = Arc::new(disk.after_crash(0));
     let (flusher, _flushes) = Flusher::manual(kv.clone());
-    consensus::last_index(Log::new(kv, flusher)).await
+    let rows = Rows::manual(
+        kv.clone(),
+        flusher.clone(),
+        None,
+        Arc::new(|_: &io::Error| {}),
+    )?;
+    let logged = consensus::last_index(Log::new(kv, flusher)).await?;
+    Ok(logged.max(rows.durable_index()))
 }
 
 fn others(environment: &Environment) -> Vec<NodeId> {
