@@ -65,6 +65,8 @@ pub struct Peering {
     /// The client for calls to peers.
     pub peers: Peers,
     book: AddressBook,
+    /// The address book as it was when this process started.
+    initial: BTreeMap<NodeId, PeerEndpoint>,
     trust: TrustedKeys,
     listen: SocketAddr,
     advertise: Option<String>,
@@ -92,6 +94,7 @@ impl Peering {
         let peering = Self {
             peers: Peers::new(key.clone(), book.clone(), &tasks, Entropy::system()),
             key,
+            initial: BTreeMap::clone(&book.all()),
             book,
             trust: TrustedKeys::new(),
             listen: config.peer.listen,
@@ -290,7 +293,9 @@ impl Peering {
         drop(learning.await);
     }
 
-    /// Returns this node and the members that have announced new addresses.
+    /// Returns this node and the members whose addresses have changed since it started.
+    ///
+    /// This includes changes that the fleet has recorded, because the caller may not receive the log.
     pub async fn moved(&self, node: NodeId) -> Vec<MemberAddress> {
         let own = self.own(node).await.map(|own| MemberAddress {
             node,
@@ -298,14 +303,13 @@ impl Peering {
             address: own.address,
         });
         let book = self.book.all();
-        let moved = self.moved.lock();
-        let moved = moved.iter().filter_map(|(node, moved)| {
-            let known = book.get(node)?;
-            Some(MemberAddress {
-                node: *node,
-                key: known.key,
-                address: moved.to.clone(),
-            })
+        let moved = book
+            .iter()
+            .filter(|(id, known)| **id != node && self.initial.get(*id) != Some(*known));
+        let moved = moved.map(|(id, known)| MemberAddress {
+            node: *id,
+            key: known.key,
+            address: known.address.clone(),
         });
         moved.chain(own).collect()
     }
