@@ -13,7 +13,7 @@ use std::io::Write;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use ampora_storage::postgres::{Observer, Options, Postgres, Target};
+use ampora_storage::postgres::{Observer, Options, Postgres, ServerRole};
 use clap::Parser;
 use serde_json::json;
 
@@ -43,7 +43,7 @@ impl Observer for Clock {
         self.0.elapsed()
     }
 
-    fn query(&self, _: &'static str, _: Target, _: f64) {}
+    fn query(&self, _: &'static str, _: ServerRole, _: f64) {}
 }
 
 #[expect(clippy::disallowed_methods, reason = "a benchmark needs a clock")]

@@ -5,7 +5,7 @@ use std::time::Duration;
 use ampora_raft::ids::InstanceUid;
 use ampora_storage::history::event::EventKind;
 use ampora_storage::history::query::Query;
-use ampora_storage::postgres::Connection;
+use ampora_storage::postgres::PooledConnection;
 use ampora_storage::postgres::days::DAY_MS;
 use ampora_storage::postgres::read::{fleet_at, history};
 use serde_json::{Value, json};
@@ -31,7 +31,7 @@ fn spread(mut times: Vec<Duration>) -> Value {
 }
 
 async fn page(
-    connection: &mut Connection,
+    connection: &mut PooledConnection,
     arguments: &Arguments,
     at: u64,
     kinds: &[EventKind],
@@ -56,7 +56,7 @@ async fn page(
 
 /// Queries pages of agents (newest, of one kind, and before a past time) and pages of the fleet at past times.
 pub(crate) async fn query_pages(
-    connection: &mut Connection,
+    connection: &mut PooledConnection,
     arguments: &Arguments,
 ) -> anyhow::Result<Value> {
     let now_ms = now_ms()?;

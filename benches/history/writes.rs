@@ -8,7 +8,7 @@ use ampora_raft::ids::{InstanceUid, NodeId};
 use ampora_storage::history::event::{EventKind, Spooled, StreamId};
 use ampora_storage::history::export::Batch;
 use ampora_storage::history::spool::Stream;
-use ampora_storage::postgres::Connection;
+use ampora_storage::postgres::PooledConnection;
 use ampora_storage::postgres::days::DAY_MS;
 use ampora_storage::postgres::export::write_events;
 use ampora_storage::postgres::latest::write_latest;
@@ -67,7 +67,7 @@ fn newest(events: &[Spooled]) -> Vec<Spooled> {
 }
 
 async fn export(
-    connection: &mut Connection,
+    connection: &mut PooledConnection,
     stream: Stream,
     events: &[Spooled],
     from: u64,
@@ -182,7 +182,7 @@ fn median(mut values: Vec<f64>) -> f64 {
 
 /// Runs all three ways in turns. The first round is not counted.
 pub(crate) async fn compare(
-    connection: &mut Connection,
+    connection: &mut PooledConnection,
     raw: &Client,
     arguments: &Arguments,
 ) -> anyhow::Result<Value> {

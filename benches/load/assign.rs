@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use ampora::clock::SystemClock;
-use ampora::simulate::{Plan, Profile, Progress, SimulatedFleet};
+use ampora::simulate::{Profile, ProgressCallback, SimulatedFleet, SimulationPlan};
 use anyhow::ensure;
 use clap::Args;
 use reqwest::Method;
@@ -32,7 +32,7 @@ const DEADLINE: Duration = Duration::from_secs(120);
 impl Assign {
     pub(crate) async fn run(&self) -> anyhow::Result<Value> {
         let server = Server::ampora(None, &[]).await?;
-        let mut crowd = SimulatedFleet::start(Plan {
+        let mut crowd = SimulatedFleet::start(SimulationPlan {
             urls: vec![server.agents.clone()],
             agents: self.agents,
             per_socket: 1,
@@ -46,7 +46,7 @@ impl Assign {
             seed: 1,
         })
         .await?;
-        let quiet: Progress = Box::new(|_| {});
+        let quiet: ProgressCallback = Box::new(|_| {});
         crowd.run(None, &quiet).await;
         tokio::time::sleep(Duration::from_secs(15)).await;
         let mut body = "receivers: {nop: }\n".to_owned();

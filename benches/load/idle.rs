@@ -3,7 +3,9 @@
 
 use std::time::Duration;
 
-use ampora::simulate::{Plan, Profile, Progress, SimulatedFleet, Summary};
+use ampora::simulate::{
+    Profile, ProgressCallback, SimulatedFleet, SimulationPlan, SimulationSummary,
+};
 use clap::Args;
 use serde_json::{Value, json};
 
@@ -33,7 +35,7 @@ pub(crate) struct Idle {
 struct IdleCost {
     bytes: u64,
     processor_share: f64,
-    summary: Summary,
+    summary: SimulationSummary,
 }
 
 impl Idle {
@@ -58,7 +60,7 @@ impl Idle {
 
     async fn cost(&self, agents: usize) -> anyhow::Result<IdleCost> {
         let server = Server::ampora(None, &[]).await?;
-        let mut crowd = SimulatedFleet::start(Plan {
+        let mut crowd = SimulatedFleet::start(SimulationPlan {
             urls: vec![server.agents.clone()],
             agents,
             per_socket: 1,
@@ -72,7 +74,7 @@ impl Idle {
             seed: 1,
         })
         .await?;
-        let quiet: Progress = Box::new(|_| {});
+        let quiet: ProgressCallback = Box::new(|_| {});
         crowd.run(None, &quiet).await;
         let rest = Duration::from_secs(self.rest_seconds);
         // first wait until the work caused by the connections is done

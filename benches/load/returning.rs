@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use ampora::clock::SystemClock;
-use ampora::simulate::{Plan, Profile, Progress, SimulatedFleet};
+use ampora::simulate::{Profile, ProgressCallback, SimulatedFleet, SimulationPlan};
 use clap::Args;
 use serde_json::{Value, json};
 
@@ -38,7 +38,7 @@ const BYTES: &str = "ampora_opamp_full_state_bytes_total";
 impl Returning {
     pub(crate) async fn run(&self) -> anyhow::Result<Value> {
         let mut server = Server::ampora(None, &[]).await?;
-        let mut crowd = SimulatedFleet::start(Plan {
+        let mut crowd = SimulatedFleet::start(SimulationPlan {
             urls: vec![server.agents.clone()],
             agents: self.agents,
             per_socket: 1,
@@ -52,7 +52,7 @@ impl Returning {
             seed: 1,
         })
         .await?;
-        let quiet: Progress = Box::new(|_| {});
+        let quiet: ProgressCallback = Box::new(|_| {});
         crowd.run(None, &quiet).await;
         // wait until the reports are in the log and every agent has sent a heartbeat
         tokio::time::sleep(Duration::from_secs(35)).await;

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use ampora::simulate::{Plan, Profile, Progress, SimulatedFleet};
+use ampora::simulate::{Profile, ProgressCallback, SimulatedFleet, SimulationPlan};
 use anyhow::Context;
 use clap::Args;
 use serde_json::{Value, json};
@@ -36,7 +36,7 @@ const COUNTERS: [(&str, &str); 8] = [
     ),
     (
         "cut_crowded",
-        "ampora_connections_cut_total{listener=\"opamp\",reason=\"crowded\"}",
+        "ampora_connections_cut_total{listener=\"opamp\",reason=\"overloaded\"}",
     ),
     (
         "cut_unread",
@@ -72,7 +72,7 @@ impl Storm {
 
     async fn cost(&self, kind: FloodKind, sockets: usize) -> anyhow::Result<Value> {
         let server = Server::ampora(None, &[]).await?;
-        let mut crowd = SimulatedFleet::start(Plan {
+        let mut crowd = SimulatedFleet::start(SimulationPlan {
             urls: vec![server.agents.clone()],
             agents: self.agents,
             per_socket: 1,
@@ -86,7 +86,7 @@ impl Storm {
             seed: 1,
         })
         .await?;
-        let quiet: Progress = Box::new(|_| {});
+        let quiet: ProgressCallback = Box::new(|_| {});
         crowd.run(None, &quiet).await;
         tokio::time::sleep(Duration::from_secs(8)).await;
         let (before, sent) = (server.memory()?, crowd.summary().replies);

@@ -6,7 +6,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use ampora::simulate::{Plan, Profile, Progress, SimulatedFleet};
+use ampora::simulate::{Profile, ProgressCallback, SimulatedFleet, SimulationPlan};
 use clap::Args;
 use serde_json::{Value, json};
 
@@ -72,7 +72,7 @@ impl Throughput {
     }
 
     async fn measure(&self, server: Server, in_flight: usize) -> anyhow::Result<f64> {
-        let mut crowd = SimulatedFleet::start(Plan {
+        let mut crowd = SimulatedFleet::start(SimulationPlan {
             urls: vec![server.agents.clone()],
             agents: self.connections,
             per_socket: 1,
@@ -86,7 +86,7 @@ impl Throughput {
             seed: 1,
         })
         .await?;
-        let quiet: Progress = Box::new(|_| {});
+        let quiet: ProgressCallback = Box::new(|_| {});
         crowd.run(None, &quiet).await;
         tokio::time::sleep(Duration::from_secs(2)).await;
         let (replies, processor) = (crowd.summary().replies, server.processor()?);

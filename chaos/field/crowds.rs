@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use ampora::simulate::{Plan, Profile, SimulatedFleet};
+use ampora::simulate::{Profile, SimulatedFleet, SimulationPlan};
 
 use crate::lab;
 
@@ -17,12 +17,18 @@ pub(crate) const WITNESS: &str = "role=witness";
 /// seed of its own.
 const CROWD_SEED: u64 = 1;
 
-fn plan(slots: &[u64], agents: usize, rate: u32, role: &str, seed: u64) -> anyhow::Result<Plan> {
+fn plan(
+    slots: &[u64],
+    agents: usize,
+    rate: u32,
+    role: &str,
+    seed: u64,
+) -> anyhow::Result<SimulationPlan> {
     let mut urls = Vec::new();
     for slot in slots {
         urls.push(format!("ws://{}:4320/v1/opamp", lab::address(*slot)).parse()?);
     }
-    Ok(Plan {
+    Ok(SimulationPlan {
         urls,
         agents,
         per_socket: 1,
@@ -53,7 +59,7 @@ pub(crate) async fn witnesses(
     agents: usize,
     seed: u64,
 ) -> anyhow::Result<SimulatedFleet> {
-    let plan = Plan {
+    let plan = SimulationPlan {
         heartbeat: Duration::from_secs(1),
         ..plan(&[slot], agents, 1000, "witness", CROWD_SEED + seed)?
     };

@@ -10,7 +10,7 @@ use reqwest::Method;
 use serde_json::json;
 
 use crate::dispatches::Targets;
-use crate::node::Node;
+use crate::node::NodeSection;
 use crate::operator::{Cluster, Operator};
 use crate::report::Report;
 use crate::wait::{Stopwatch, until};
@@ -118,7 +118,10 @@ impl Testbed {
     }
 
     /// Returns the sum of a counter over all crowds.
-    pub(crate) fn total(&self, counter: impl Fn(&ampora::simulate::Summary) -> u64) -> u64 {
+    pub(crate) fn total(
+        &self,
+        counter: impl Fn(&ampora::simulate::SimulationSummary) -> u64,
+    ) -> u64 {
         let crowds = self.crowd.iter();
         let all = crowds.chain(self.witnesses.iter().map(|(_, crowd)| crowd));
         all.map(|crowd| counter(&crowd.summary())).sum()

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use ampora_raft::consensus::{PeerNetwork, RaftRequest, RaftResponse};
 use ampora_raft::ids::NodeId;
-use ampora_storage::codec::{self, Kind};
+use ampora_storage::codec::{self, EnvelopeKind};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
@@ -28,7 +28,7 @@ use crate::trace::Trace;
 const IN_FLIGHT_MAX: usize = 20_000;
 
 /// The envelope of messages. The simulation works with any kind.
-pub const ENVELOPE: Kind = Kind::LogEntry;
+pub const ENVELOPE: EnvelopeKind = EnvelopeKind::LogEntry;
 
 /// How unreliable the network is.
 #[derive(Clone, Copy, Debug)]

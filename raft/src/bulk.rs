@@ -28,7 +28,7 @@ pub const INCOMPLETE_MS: u64 = 60_000;
 
 /// The next step of a bulk action.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Plan {
+pub struct BulkStep {
     /// How long the planner must have come to the same kind of step before it is taken.
     pub after_ms: u64,
     /// The entries to propose, in order. There is at least one.
@@ -36,13 +36,13 @@ pub struct Plan {
 }
 
 /// Returns the next step at fleet time `now_ms`; `None` while the action waits for agents.
-pub fn plan(fleet: &Fleet, dispatch: &Dispatch, now_ms: u64) -> Option<Plan> {
+pub fn plan(fleet: &Fleet, dispatch: &Dispatch, now_ms: u64) -> Option<BulkStep> {
     let bulk = dispatch.target.bulk()?;
     let has_selector = dispatch.target.selector().is_some();
     let stop = |after_ms, reason, unhealthy| {
         let entries = (dispatch.counts.queued as usize).div_ceil(DELIVERIES_STEP);
         let moves = vec![DispatchMove::Stop { reason, unhealthy }; entries.max(1)];
-        Some(Plan { after_ms, moves })
+        Some(BulkStep { after_ms, moves })
     };
     match dispatch.state {
         DispatchState::Expanding { .. } if !has_selector => {
@@ -80,7 +80,7 @@ fn next_batch(
     dispatch: &Dispatch,
     bulk: &Bulk,
     unhealthy: &[InstanceUid],
-) -> Option<Plan> {
+) -> Option<BulkStep> {
     let finished = bulk.progress.batch;
     let (size, after_ms) = match (bulk.in_batches, finished) {
         (false, _) => (u32::MAX, 0),
@@ -109,13 +109,13 @@ fn in_steps(
     after_ms: u64,
     agents: &[InstanceUid],
     step: impl Fn(Vec<InstanceUid>) -> DispatchMove,
-) -> Option<Plan> {
+) -> Option<BulkStep> {
     let moves = agents
         .chunks(DELIVERIES_STEP)
         .map(Vec::from)
         .map(step)
         .collect();
-    (!agents.is_empty()).then_some(Plan { after_ms, moves })
+    (!agents.is_empty()).then_some(BulkStep { after_ms, moves })
 }
 
 /// Returns the unhealthy agents of this batch and of earlier ones; `None` while an agent of this batch has time left.

@@ -36,7 +36,7 @@ const RENEWAL_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
 /// Renews this node's lease through the leader.
-pub trait Renewals: Send + Sync + 'static {
+pub trait LeaseRenewer: Send + Sync + 'static {
     /// Renews the lease once. Returns `false` if the epoch has ended.
     ///
     /// # Errors
@@ -44,7 +44,7 @@ pub trait Renewals: Send + Sync + 'static {
     fn renew(&self, epoch: Epoch) -> BoxFuture<'_, Result<bool, ProposeError>>;
 }
 
-impl Renewals for Consensus {
+impl LeaseRenewer for Consensus {
     fn renew(&self, epoch: Epoch) -> BoxFuture<'_, Result<bool, ProposeError>> {
         Box::pin(Consensus::renew(self, epoch))
     }
@@ -52,7 +52,7 @@ impl Renewals for Consensus {
 
 /// This node's epoch and lease, checked before every action on an agent.
 #[derive(Debug)]
-pub struct Liveness {
+pub struct LocalLiveness {
     ttl: Duration,
     epoch: AtomicU64,
     /// Boot time at which the lease expires.
@@ -70,7 +70,7 @@ enum LeaseCheck {
     Fenced,
 }
 
-impl Liveness {
+impl LocalLiveness {
     /// Creates the state for a newly registered epoch. The node may act after the first renewal, or
     /// immediately if it is alone.
     pub fn new(epoch: Epoch, ttl: Duration) -> Self {

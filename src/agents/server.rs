@@ -25,7 +25,7 @@ use super::delivery::PendingMarks;
 use super::delivery::accepted::AcceptedDispatches;
 use super::forward::RemoteNodes;
 use super::full_states::FullStateLimiter;
-use super::liveness::{Liveness, Renewals};
+use super::liveness::{LeaseRenewer, LocalLiveness};
 use super::offers::OfferCache;
 use super::registry::{Presence, Registry};
 use super::sockets::SocketsByToken;
@@ -65,9 +65,9 @@ pub struct AgentServer {
     /// This node.
     pub proposer: Proposer,
     /// This node's epoch and liveness lease.
-    pub liveness: Liveness,
+    pub liveness: LocalLiveness,
     /// Renews the liveness lease.
-    pub renewals: Arc<dyn Renewals>,
+    pub renewals: Arc<dyn LeaseRenewer>,
     /// The configuration.
     pub settings: AgentSettings,
     /// Agents served here.

@@ -34,7 +34,7 @@ use super::bodies::ReportedBodies;
 use super::changes::Changes;
 use super::exchange::{self, MessageSource};
 use super::full_states::FullStateLimiter;
-use super::liveness::{Liveness, Renewals};
+use super::liveness::{LeaseRenewer, LocalLiveness};
 use super::server::{AgentServer, AgentSettings};
 use super::wake::{SocketWakeup, Wakeup};
 use super::{batches, delivery, liveness, reconcile};
@@ -90,7 +90,7 @@ struct TickRenewals {
     node: NodeId,
 }
 
-impl Renewals for TickRenewals {
+impl LeaseRenewer for TickRenewals {
     fn renew(&self, epoch: Epoch) -> BoxFuture<'_, Result<bool, ProposeError>> {
         Box::pin(async move {
             let fenced = tick(&self.consensus, vec![(self.node, epoch)]).await;
@@ -207,7 +207,7 @@ impl TestNodes {
         node: NodeId,
         epoch: Epoch,
         changes: Arc<Changes>,
-        renewals: Arc<dyn Renewals>,
+        renewals: Arc<dyn LeaseRenewer>,
     ) -> Arc<AgentServer> {
         let files = Bodies::open(&self._dir.path().join(node.to_string())).expect("opens");
         Arc::new(AgentServer {
@@ -219,7 +219,7 @@ impl TestNodes {
                 node,
                 agents_max: 1_000,
             },
-            liveness: Liveness::new(epoch, TTL),
+            liveness: LocalLiveness::new(epoch, TTL),
             renewals,
             settings: AgentSettings {
                 message_bytes_max: 1 << 20,

@@ -20,7 +20,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use serde_json::Value;
 
-use crate::history::reader::{FleetSnapshot, History, HistoryError};
+use crate::history::reader::{FleetSnapshot, HistoryError, HistorySlice};
 
 /// A node as seen by its admin listener.
 pub trait Backend: Send + Sync + 'static {
@@ -123,7 +123,7 @@ pub trait Backend: Send + Sync + 'static {
     /// # Errors
     ///
     /// Fails if the history store cannot serve the query.
-    fn history(&self, query: Query) -> BoxFuture<'_, Result<History, HistoryError>>;
+    fn history(&self, query: Query) -> BoxFuture<'_, Result<HistorySlice, HistoryError>>;
 
     /// Returns the state of up to `limit` agents at a past wall time, in UID order after `after`.
     ///
@@ -147,7 +147,7 @@ pub trait Backend: Send + Sync + 'static {
     fn random(&self) -> [u8; 16];
 
     /// Returns the health of this node's subsystems.
-    fn health(&self) -> Health;
+    fn health(&self) -> NodeHealth;
 
     /// Renders all metrics in the Prometheus text format.
     fn metrics(&self) -> String;
@@ -349,7 +349,7 @@ impl SubsystemHealth {
 
 /// Health of this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Health {
+pub struct NodeHealth {
     /// Whether startup is complete: rows are loaded, the log is replayed and listeners are open.
     pub started: bool,
     /// The replicated log.

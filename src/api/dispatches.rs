@@ -32,7 +32,7 @@ use super::Api;
 use super::agents::STRIDE;
 use super::extract::{PathParams, QueryParams, WriteRequest};
 use super::groups::dry_run::ChangeQuery;
-use super::paging::{List, Page, take};
+use super::paging::{ListKind, PageRequest, take};
 use super::problem::{Code, Problem};
 use super::reject::outcome_error;
 
@@ -266,8 +266,12 @@ async fn finish_if_unmatched(
     made
 }
 
-fn first_page(dispatch: &Dispatch) -> Result<Page, Problem> {
-    Page::new(List::Deliveries, None, &[Some(&dispatch.id.to_string())])
+fn first_page(dispatch: &Dispatch) -> Result<PageRequest, Problem> {
+    PageRequest::new(
+        ListKind::Deliveries,
+        None,
+        &[Some(&dispatch.id.to_string())],
+    )
 }
 
 /// `GET /dispatches`, newest first, without deliveries.
@@ -275,7 +279,7 @@ pub(crate) async fn list(
     State(api): State<Api>,
     QueryParams(query): QueryParams<DispatchListQuery>,
 ) -> Result<Json<DispatchList>, Problem> {
-    let page = Page::new(List::Dispatches, query.limit.as_deref(), &[])?;
+    let page = PageRequest::new(ListKind::Dispatches, query.limit.as_deref(), &[])?;
     let before = match page.after(query.r#continue.as_deref())? {
         None => None,
         Some(key) => {
@@ -322,7 +326,7 @@ pub(crate) async fn show(
         )
     })?;
     let limit = query.limit.as_deref();
-    let page = Page::new(List::Deliveries, limit, &[Some(&id.to_string())])?;
+    let page = PageRequest::new(ListKind::Deliveries, limit, &[Some(&id.to_string())])?;
     let after = page
         .after(query.r#continue.as_deref())?
         .map(|key| InstanceUid::from_slice(&key).map_err(|_| page.invalid_token()))

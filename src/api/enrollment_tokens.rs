@@ -22,7 +22,7 @@ use super::Api;
 use super::backend::{Now, View};
 use super::extract::{PathParams, QueryParams, ReadRequest, WriteRequest};
 use super::openapi::Operation;
-use super::paging::{List, Page, take};
+use super::paging::{ListKind, PageRequest, take};
 use super::problem::{Code, Problem};
 use super::reject::outcome_error;
 use super::tokens::{TokenExpiry, TokenListQuery, after, generate_secret, validate_token_name};
@@ -128,7 +128,7 @@ pub(crate) async fn list(
     State(api): State<Api>,
     QueryParams(query): QueryParams<TokenListQuery>,
 ) -> Result<Json<EnrollmentTokenList>, Problem> {
-    let page = Page::new(List::EnrollmentTokens, query.limit.as_deref(), &[])?;
+    let page = PageRequest::new(ListKind::EnrollmentTokens, query.limit.as_deref(), &[])?;
     let after = after(&page, query.r#continue.as_deref())?;
     let view = api.backend.view();
     let now = api.backend.now();

@@ -26,7 +26,7 @@ const TOKEN_CHARS_MAX: usize = 256;
 /// The list that a token belongs to. The numbers are encoded in tokens and must not be reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
-pub enum List {
+pub enum ListKind {
     /// `GET /agents`.
     Agents = 1,
     /// `GET /configurations`.
@@ -65,20 +65,24 @@ pub enum List {
 
 /// A request for a page: the list, a hash of its filters, and the page size.
 #[derive(Clone, Copy, Debug)]
-pub struct Page {
-    list: List,
+pub struct PageRequest {
+    list: ListKind,
     filter: [u8; FILTER],
     /// The maximum number of items.
     pub limit: usize,
 }
 
-impl Page {
+impl PageRequest {
     /// Validates `limit` and hashes the filters to which tokens are bound.
     ///
     /// # Errors
     ///
     /// Returns 400 if `limit` is not a number from 1 to 1000.
-    pub fn new(list: List, limit: Option<&str>, filters: &[Option<&str>]) -> Result<Page, Problem> {
+    pub fn new(
+        list: ListKind,
+        limit: Option<&str>,
+        filters: &[Option<&str>],
+    ) -> Result<PageRequest, Problem> {
         let limit = match limit {
             None => LIMIT_DEFAULT,
             Some(text) => text
@@ -104,7 +108,7 @@ impl Page {
                 }
             }
         }
-        Ok(Page {
+        Ok(PageRequest {
             list,
             filter: first(&hasher.finalize()),
             limit,
@@ -174,7 +178,7 @@ fn first<const N: usize>(digest: &[u8]) -> [u8; N] {
 /// Collects up to `limit` items, and returns a token for the next page if there are more.
 pub fn take<T, K: AsRef<[u8]>>(
     items: impl Iterator<Item = T>,
-    page: &Page,
+    page: &PageRequest,
     key: impl Fn(&T) -> K,
 ) -> (Vec<T>, Option<String>) {
     let mut page_items: Vec<T> = items.take(page.limit + 1).collect();
@@ -193,37 +197,39 @@ mod tests {
 
     use super::*;
 
-    fn page(list: List, filters: &[Option<&str>]) -> Page {
-        Page::new(list, None, filters).unwrap()
+    fn page(list: ListKind, filters: &[Option<&str>]) -> PageRequest {
+        PageRequest::new(list, None, filters).unwrap()
     }
 
     #[test]
     fn limits_out_of_range_are_refused() {
         for bad in ["0", "1001", "-1", "ten", "", "99999999999999999999"] {
-            let problem = Page::new(List::Agents, Some(bad), &[]).unwrap_err();
+            let problem = PageRequest::new(ListKind::Agents, Some(bad), &[]).unwrap_err();
             assert_eq!(problem.code(), Code::InvalidParameter, "{bad}");
         }
         assert_eq!(
-            Page::new(List::Agents, Some("1000"), &[]).unwrap().limit,
+            PageRequest::new(ListKind::Agents, Some("1000"), &[])
+                .unwrap()
+                .limit,
             1000
         );
-        assert_eq!(page(List::Agents, &[]).limit, LIMIT_DEFAULT);
+        assert_eq!(page(ListKind::Agents, &[]).limit, LIMIT_DEFAULT);
     }
 
     #[test]
     fn a_token_of_another_list_or_filter_is_refused() {
-        let token = page(List::Agents, &[Some("a"), None]).token(b"key");
+        let token = page(ListKind::Agents, &[Some("a"), None]).token(b"key");
         assert_eq!(
-            page(List::Agents, &[Some("a"), None])
+            page(ListKind::Agents, &[Some("a"), None])
                 .after(Some(&token))
                 .unwrap()
                 .unwrap(),
             b"key"
         );
         for other in [
-            page(List::Groups, &[Some("a"), None]),
-            page(List::Agents, &[None, Some("a")]),
-            page(List::Agents, &[Some("b"), None]),
+            page(ListKind::Groups, &[Some("a"), None]),
+            page(ListKind::Agents, &[None, Some("a")]),
+            page(ListKind::Agents, &[Some("b"), None]),
         ] {
             assert_eq!(
                 other.after(Some(&token)).unwrap_err().code(),
@@ -238,7 +244,7 @@ mod tests {
             key in proptest::collection::vec(any::<u8>(), 0..80),
             at in any::<prop::sample::Index>(),
         ) {
-            let page = page(List::Deliveries, &[Some("7")]);
+            let page = page(ListKind::Deliveries, &[Some("7")]);
             let token = page.token(&key);
             prop_assert_eq!(page.after(Some(&token)).unwrap().unwrap(), key);
             let mut mangled = token.into_bytes();

@@ -7,7 +7,7 @@ use http::{StatusCode, header};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::backend::{Health, SubsystemHealth, SubsystemState};
+use super::backend::{NodeHealth, SubsystemHealth, SubsystemState};
 use super::openapi::Operation;
 use super::problem::{Code, Problem};
 use super::{Api, auth};
@@ -100,7 +100,7 @@ pub(crate) async fn startup(State(api): State<Api>, request: Request) -> Respons
 }
 
 /// Returns the node's health. Only authenticated callers see the addresses of other servers.
-fn health(api: &Api, request: &Request) -> Health {
+fn health(api: &Api, request: &Request) -> NodeHealth {
     let mut health = api.backend.health();
     let is_known = request.headers().contains_key(header::AUTHORIZATION)
         && auth::identify(api, request).is_ok();
@@ -148,7 +148,7 @@ pub(crate) async fn metrics(State(api): State<Api>, request: Request) -> Result<
     Ok(answer.into_response())
 }
 
-fn report(health: &Health, is_good: bool) -> Response {
+fn report(health: &NodeHealth, is_good: bool) -> Response {
     let status = if is_good {
         StatusCode::OK
     } else {
@@ -170,7 +170,7 @@ fn report(health: &Health, is_good: bool) -> Response {
     (status, Json(body)).into_response()
 }
 
-fn worst(health: &Health) -> SubsystemState {
+fn worst(health: &NodeHealth) -> SubsystemState {
     [
         &health.raft,
         &health.storage,

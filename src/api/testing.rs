@@ -37,11 +37,11 @@ pub(crate) use request::{TestRequest, TestResponse};
 
 use super::Api;
 use super::backend::{
-    Backend, ClusterError, Committed, Health, MemberStep, Now, Presence, Progress, ProposeError,
-    RaftStatus, Reported, ReportedFile, ReportedKind, SubsystemHealth, View,
+    Backend, ClusterError, Committed, MemberStep, NodeHealth, Now, Presence, Progress,
+    ProposeError, RaftStatus, Reported, ReportedFile, ReportedKind, SubsystemHealth, View,
 };
 use super::settings::Settings;
-use crate::history::reader::{FleetSnapshot, History, HistoryError};
+use crate::history::reader::{FleetSnapshot, HistoryError, HistorySlice};
 
 /// The wall time at which every test starts.
 pub(crate) const WALL_MS: u64 = 1_700_000_000_000;
@@ -61,7 +61,7 @@ struct MemoryState {
     randoms: u8,
     journals: Vec<Arc<crate::live::Journal>>,
     fails: Option<ProposeError>,
-    health: Option<Health>,
+    health: Option<NodeHealth>,
     cluster: cluster::FakeCluster,
     past: past::FakeHistory,
 }
@@ -200,7 +200,7 @@ impl Backend for MemoryBackend {
         Box::pin(std::future::ready(Ok(found)))
     }
 
-    fn history(&self, query: Query) -> BoxFuture<'_, Result<History, HistoryError>> {
+    fn history(&self, query: Query) -> BoxFuture<'_, Result<HistorySlice, HistoryError>> {
         let answer = self.state.lock().past.answer(&query);
         Box::pin(std::future::ready(answer))
     }
@@ -229,8 +229,8 @@ impl Backend for MemoryBackend {
         [state.randoms; 16]
     }
 
-    fn health(&self) -> Health {
-        self.state.lock().health.clone().unwrap_or(Health {
+    fn health(&self) -> NodeHealth {
+        self.state.lock().health.clone().unwrap_or(NodeHealth {
             started: true,
             raft: SubsystemHealth::ok(),
             storage: SubsystemHealth::ok(),
@@ -465,7 +465,7 @@ impl TestApp {
         self.memory.state.lock().fails = error;
     }
 
-    pub(crate) fn health(&self, health: Health) {
+    pub(crate) fn health(&self, health: NodeHealth) {
         self.memory.state.lock().health = Some(health);
     }
 

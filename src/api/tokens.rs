@@ -18,7 +18,7 @@ use super::auth::role_name;
 use super::backend::{Now, View};
 use super::extract::{PathParams, QueryParams, WriteRequest};
 use super::openapi::Operation;
-use super::paging::{List, Page, take};
+use super::paging::{ListKind, PageRequest, take};
 use super::problem::{Code, Problem};
 use super::reject::outcome_error;
 use crate::access::secrets;
@@ -112,7 +112,7 @@ pub(crate) async fn list(
     State(api): State<Api>,
     QueryParams(query): QueryParams<TokenListQuery>,
 ) -> Result<Json<TokenList>, Problem> {
-    let page = Page::new(List::Tokens, query.limit.as_deref(), &[])?;
+    let page = PageRequest::new(ListKind::Tokens, query.limit.as_deref(), &[])?;
     let after = after(&page, query.r#continue.as_deref())?;
     let view = api.backend.view();
     let now = api.backend.now();
@@ -130,7 +130,7 @@ pub(crate) async fn list(
 }
 
 /// Decodes the ID after which a page starts.
-pub(crate) fn after(page: &Page, token: Option<&str>) -> Result<Option<String>, Problem> {
+pub(crate) fn after(page: &PageRequest, token: Option<&str>) -> Result<Option<String>, Problem> {
     page.after(token)?
         .map(|key| String::from_utf8(key).map_err(|_| page.invalid_token()))
         .transpose()

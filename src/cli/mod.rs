@@ -81,9 +81,9 @@ pub enum CliError {
     /// The options are not valid for this command.
     #[error("{0}")]
     Usage(&'static str),
-    /// A check found errors.
+    /// The command ran, but its result is a failure, such as a check that found errors.
     #[error("{0}")]
-    Found(String),
+    Failed(String),
     /// Writing to standard output failed.
     #[error("cannot write to standard output")]
     Output(#[source] io::Error),
@@ -102,7 +102,7 @@ impl CliError {
             | Self::Logs(_)
             | Self::Simulate(_)
             | Self::Runtime(_)
-            | Self::Found(_)
+            | Self::Failed(_)
             | Self::Output(_) => ExitCode::FAILURE,
         }
     }

@@ -8,7 +8,9 @@ use indicatif::{ProgressBar, ProgressStyle};
 
 use super::{CliError, print};
 use crate::net::trust::ServerTrust;
-use crate::simulate::{Plan, Profile, Progress, SimulatedFleet, Summary};
+use crate::simulate::{
+    Profile, ProgressCallback, SimulatedFleet, SimulationPlan, SimulationSummary,
+};
 
 /// The subcommands of `ampora simulate`.
 #[derive(Debug, Subcommand)]
@@ -100,8 +102,8 @@ pub(super) fn agents(args: SimulateAgents) -> Result<(), CliError> {
     print(&format!("{text}\n"))
 }
 
-fn plan(args: SimulateAgents) -> Plan {
-    Plan {
+fn plan(args: SimulateAgents) -> SimulationPlan {
+    SimulationPlan {
         urls: args.urls,
         agents: args.count,
         per_socket: args.per_socket,
@@ -117,14 +119,14 @@ fn plan(args: SimulateAgents) -> Plan {
 }
 
 /// Shows a progress bar if standard error is a terminal.
-fn progress(plan: &Plan) -> Progress {
+fn progress(plan: &SimulationPlan) -> ProgressCallback {
     if !std::io::stderr().is_terminal() {
         return Box::new(|_| {});
     }
     let bar = ProgressBar::new(u64::try_from(plan.sockets()).unwrap_or(u64::MAX));
     let style = ProgressStyle::with_template("{bar:30} {pos}/{len} sockets  {msg}");
     bar.set_style(style.unwrap_or_else(|_| ProgressStyle::default_bar()));
-    Box::new(move |summary: &Summary| {
+    Box::new(move |summary: &SimulationSummary| {
         bar.set_position(summary.sockets_connected);
         bar.set_message(format!(
             "{} sent, {} answered, {} applied, {} lost",

@@ -13,7 +13,7 @@ use ampora_raft::ids::NodeId;
 use super::join::{FILE_BYTES_MAX, JoinError, JoiningNode, request_join};
 use super::peering::{Peering, PeeringError};
 use super::rebuild;
-use super::token::JoinToken;
+use super::token::DecodedJoinToken;
 use crate::cluster::identity::{IdentityError, NodeIdentity};
 use crate::cluster::peer::PeerHandler;
 use crate::cluster::peer::{JoinAccepted, PeerEndpoint};
@@ -145,16 +145,16 @@ pub(super) fn endpoints(
 fn read_token<'a>(
     by: &'a JoinBy,
     file: Option<&Path>,
-) -> Result<(JoinToken, Option<&'a str>), JoinError> {
+) -> Result<(DecodedJoinToken, Option<&'a str>), JoinError> {
     match by {
-        JoinBy::Token(text) => Ok((JoinToken::decode(text.expose())?, None)),
+        JoinBy::Token(text) => Ok((DecodedJoinToken::decode(text.expose())?, None)),
         JoinBy::Address(address) => {
             let path = file.ok_or(JoinError::NoToken)?;
             let text = read(path).map_err(|source| JoinError::File {
                 path: path.to_owned(),
                 source,
             })?;
-            Ok((JoinToken::decode(&text)?, Some(address)))
+            Ok((DecodedJoinToken::decode(&text)?, Some(address)))
         }
     }
 }

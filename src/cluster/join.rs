@@ -8,7 +8,7 @@ use ampora_raft::fleet::FEATURE_LEVEL;
 use ampora_raft::ids::NodeId;
 use bytes::Bytes;
 
-use super::token::{JoinToken, JoinTokenError};
+use super::token::{DecodedJoinToken, JoinTokenError};
 use crate::clock::SystemClock;
 use crate::cluster::peer::{
     CallRefusal, Hello, JoinAccepted, JoinRequest, JoinResponse, KeyError, KeyRejected, NodeKey,
@@ -108,7 +108,7 @@ pub struct JoiningNode {
 /// # Errors
 /// Fails if no member is reachable or the cluster refuses.
 pub async fn request_join(
-    token: &JoinToken,
+    token: &DecodedJoinToken,
     first: Option<&str>,
     newcomer: &JoiningNode,
     retry_for: Duration,
@@ -190,7 +190,7 @@ fn join_error(all: &[FailedJoin<'_>]) -> JoinError {
 
 /// Tries each member once.
 async fn try_members(
-    token: &JoinToken,
+    token: &DecodedJoinToken,
     bearer: &NodeKey,
     first: Option<&str>,
     newcomer: &JoiningNode,

@@ -14,7 +14,7 @@ use ampora_raft::mutants::{self, Mutant};
 use futures_util::future::join_all;
 
 use super::peering::Peering;
-use super::token::JoinToken;
+use super::token::DecodedJoinToken;
 use crate::cluster::peer::{KeyHash, MemberAddress, announce_address};
 use crate::config::{Config, JoinBy};
 
@@ -31,7 +31,7 @@ pub fn configured_addresses(config: &Config) -> Vec<Arc<str>> {
         Some(JoinBy::Address(address)) => vec![address.as_str().into()],
         // A member no longer needs its token, so an obsolete one is not an error.
         Some(JoinBy::Token(text)) => {
-            let token = JoinToken::decode(text.expose());
+            let token = DecodedJoinToken::decode(text.expose());
             token.map(|token| token.addresses).unwrap_or_default()
         }
         None => Vec::new(),

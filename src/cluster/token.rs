@@ -36,7 +36,7 @@ const SUM_BYTES: usize = 4;
 
 /// A decoded join token.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct JoinToken {
+pub struct DecodedJoinToken {
     /// The lineage of the cluster.
     pub cluster: u128,
     /// The peer addresses of 1 to 5 members.
@@ -67,7 +67,7 @@ pub enum JoinTokenError {
     Newer(u8),
 }
 
-impl JoinToken {
+impl DecodedJoinToken {
     /// Encodes the token. Addresses and keys above the limits are omitted.
     #[must_use]
     pub fn encode(&self) -> String {
@@ -137,12 +137,12 @@ fn sum(bytes: &[u8]) -> [u8; SUM_BYTES] {
 struct TokenReader<'a>(&'a [u8]);
 
 impl TokenReader<'_> {
-    fn token(mut self) -> Option<JoinToken> {
+    fn token(mut self) -> Option<DecodedJoinToken> {
         let cluster = u128::from_be_bytes(self.array()?);
         let secret = Secret::new(self.array()?);
         let addresses = self.many(ADDRESSES_MAX, Self::address)?;
         let keys = self.many(KEYS_MAX, Self::array)?;
-        let token = JoinToken {
+        let token = DecodedJoinToken {
             cluster,
             addresses,
             keys,

@@ -8,18 +8,18 @@ use std::{
 
 use super::{
     Config,
-    problem::{Origin, Problem},
-    sections::{JoinBy, Tls},
+    problem::{ConfigProblem, SettingSource},
+    sections::{JoinBy, TlsSection},
 };
 
 /// The origin of each key that is set.
-pub(super) type Origins = BTreeMap<&'static str, Origin>;
+pub(super) type Origins = BTreeMap<&'static str, SettingSource>;
 
 /// Returns all problems that prevent a node from starting with this configuration.
-pub(super) fn check(config: &Config, origins: &Origins) -> Vec<Problem> {
+pub(super) fn check(config: &Config, origins: &Origins) -> Vec<ConfigProblem> {
     let mut problems = Vec::new();
     let mut report = |key: &str, text: String| {
-        problems.push(Problem {
+        problems.push(ConfigProblem {
             origin: origins.get(key).cloned(),
             text,
         });
@@ -161,7 +161,7 @@ fn is_loopback(listen: SocketAddr) -> bool {
 }
 
 /// Returns the missing key of an incomplete TLS setup, and the key that requires it.
-fn missing_tls_key(tls: &Tls) -> Option<(&'static str, &'static str)> {
+fn missing_tls_key(tls: &TlsSection) -> Option<(&'static str, &'static str)> {
     match (&tls.cert_file, &tls.key_file, &tls.client_ca_file) {
         (Some(_), None, _) => Some(("key_file", "cert_file")),
         (None, Some(_), _) => Some(("cert_file", "key_file")),

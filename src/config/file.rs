@@ -6,7 +6,7 @@ use serde::de::{Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_saphyr::{Error, Options, Spanned, UserMessageFormatter};
 
 use super::{
-    problem::{Origin, Problem},
+    problem::{ConfigProblem, SettingSource},
     raw::read_bounded,
 };
 
@@ -23,12 +23,13 @@ pub(super) enum Tree {
 }
 
 /// Reads and parses a file.
-pub(super) fn read(path: &Path) -> Result<Tree, Problem> {
-    let text = read_bounded(path, FILE_BYTES_MAX).map_err(|text| Problem { origin: None, text })?;
+pub(super) fn read(path: &Path) -> Result<Tree, ConfigProblem> {
+    let text =
+        read_bounded(path, FILE_BYTES_MAX).map_err(|text| ConfigProblem { origin: None, text })?;
     parse(path, &text)
 }
 
-fn parse(path: &Path, text: &str) -> Result<Tree, Problem> {
+fn parse(path: &Path, text: &str) -> Result<Tree, ConfigProblem> {
     let mut options = Options::default();
     options.strict_booleans = true;
     options.with_snippet = false;
@@ -43,7 +44,7 @@ fn parse(path: &Path, text: &str) -> Result<Tree, Problem> {
         } else {
             strip_location(error.render_with_formatter(&UserMessageFormatter))
         };
-        let origin = location.map(|location| Origin::File {
+        let origin = location.map(|location| SettingSource::File {
             path: path.to_owned(),
             line: location.line(),
             column: location.column(),
@@ -53,7 +54,7 @@ fn parse(path: &Path, text: &str) -> Result<Tree, Problem> {
         } else {
             format!("{}: {text}", path.display())
         };
-        Problem { origin, text }
+        ConfigProblem { origin, text }
     })
 }
 

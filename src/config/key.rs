@@ -5,7 +5,7 @@ use super::{Config, raw::RawValue};
 
 /// Whether a key is implemented.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Effect {
+pub enum KeyStatus {
     /// The key takes effect in this version.
     Now,
     /// The key is validated but has no effect yet. The loader warns if it is set.
@@ -31,7 +31,7 @@ pub enum DisplayValue {
 
 /// One key of the configuration.
 #[derive(Debug, Clone, Copy)]
-pub struct Key {
+pub struct ConfigKey {
     /// The name with dots between section and key, in `snake_case`, the unit last.
     pub name: &'static str,
     /// The accepted type and range, for the documentation.
@@ -41,12 +41,12 @@ pub struct Key {
     /// The description, for the documentation.
     pub meaning: &'static str,
     /// Whether the key is implemented.
-    pub effect: Effect,
+    pub effect: KeyStatus,
     pub(super) set: fn(&mut Config, &RawValue) -> Result<(), String>,
     pub(super) show: fn(&Config) -> DisplayValue,
 }
 
-impl Key {
+impl ConfigKey {
     /// Returns the value of this key in `config`, with secrets redacted.
     pub fn display(&self, config: &Config) -> DisplayValue {
         (self.show)(config)

@@ -8,19 +8,19 @@ use std::{
 
 use super::{
     file::Tree,
-    key::Key,
+    key::ConfigKey,
     npgsql,
-    problem::{Origin, Problem},
+    problem::{ConfigProblem, SettingSource},
     raw::{RawValue, Value},
-    spelling::{self, Connection, Resolved},
+    spelling::{self, LegacyDatabase, ResolvedKey},
 };
 
 /// One key set by one source.
 #[derive(Debug, Clone)]
 pub(super) struct Setting {
-    pub(super) key: &'static Key,
+    pub(super) key: &'static ConfigKey,
     pub(super) given: RawValue,
-    pub(super) origin: Origin,
+    pub(super) origin: SettingSource,
     /// The key as written in the source. A source may use only one spelling of each key.
     spelled: String,
 }
@@ -31,7 +31,7 @@ pub(super) struct Layer {
     pub(super) settings: Vec<Setting>,
     /// Warnings about ignored settings.
     pub(super) notes: Vec<String>,
-    pub(super) problems: Vec<Problem>,
+    pub(super) problems: Vec<ConfigProblem>,
 }
 
 impl Layer {
@@ -46,13 +46,13 @@ impl Layer {
             }
             .walk(&[], tree),
             Tree::Scalar(_) | Tree::List(_) => {
-                let origin = Origin::File {
+                let origin = SettingSource::File {
                     path: path.to_owned(),
                     line: 1,
                     column: 1,
                 };
                 let text = "expected sections such as `opamp:` with keys below them";
-                layer.problems.push(Problem::at(&origin, text));
+                layer.problems.push(ConfigProblem::at(&origin, text));
             }
         }
         layer.reject_duplicates(false);
@@ -84,7 +84,7 @@ impl Layer {
                 value: text_value(value),
                 base: PathBuf::new(),
             };
-            layer.add(&path, name, raw, Origin::Variable(name.clone()));
+            layer.add(&path, name, raw, SettingSource::Variable(name.clone()));
         }
         layer.reject_duplicates(false);
         layer
@@ -95,9 +95,9 @@ impl Layer {
         let mut layer = Self::default();
         for set in sets {
             let Some((name, value)) = set.split_once('=') else {
-                let origin = Origin::Flag(format!("--set {set}"));
+                let origin = SettingSource::Flag(format!("--set {set}"));
                 let text = "expected key=value such as opamp.listen=127.0.0.1:0";
-                layer.problems.push(Problem::at(&origin, text));
+                layer.problems.push(ConfigProblem::at(&origin, text));
                 continue;
             };
             let path: Vec<&str> = name.split(['.', ':']).collect();
@@ -105,7 +105,12 @@ impl Layer {
                 value: text_value(value),
                 base: PathBuf::new(),
             };
-            layer.add(&path, name, raw, Origin::Flag(format!("--set {name}")));
+            layer.add(
+                &path,
+                name,
+                raw,
+                SettingSource::Flag(format!("--set {name}")),
+            );
         }
         if let Some(data_dir) = data_dir {
             let value = text_value(&data_dir.to_string_lossy());
@@ -113,16 +118,16 @@ impl Layer {
                 value,
                 base: PathBuf::new(),
             };
-            let origin = Origin::Flag("--data-dir".to_owned());
+            let origin = SettingSource::Flag("--data-dir".to_owned());
             layer.add(&["node", "data_dir"], "--data-dir", raw, origin);
         }
         layer.reject_duplicates(true);
         layer
     }
 
-    fn add(&mut self, path: &[&str], spelled: &str, given: RawValue, origin: Origin) {
+    fn add(&mut self, path: &[&str], spelled: &str, given: RawValue, origin: SettingSource) {
         match spelling::resolve(path) {
-            Resolved::Key(key) => {
+            ResolvedKey::Key(key) => {
                 let spelled = spelled.to_owned();
                 self.settings.push(Setting {
                     key,
@@ -131,27 +136,28 @@ impl Layer {
                     spelled,
                 });
             }
-            Resolved::Connection(which) => self.add_connection(which, spelled, &given, &origin),
-            Resolved::Obsolete(why) => {
+            ResolvedKey::Connection(which) => self.add_connection(which, spelled, &given, &origin),
+            ResolvedKey::Obsolete(why) => {
                 self.notes
                     .push(format!("{origin}: `{spelled}` is ignored: {why}"));
             }
-            Resolved::Section => {
+            ResolvedKey::Section => {
                 let text = format!("`{spelled}` is a section; set a key below it");
-                self.problems.push(Problem::at(&origin, text));
+                self.problems.push(ConfigProblem::at(&origin, text));
             }
-            Resolved::Unknown => self
-                .problems
-                .push(Problem::at(&origin, spelling::unknown_key_message(path))),
+            ResolvedKey::Unknown => self.problems.push(ConfigProblem::at(
+                &origin,
+                spelling::unknown_key_message(path),
+            )),
         }
     }
 
     fn add_connection(
         &mut self,
-        which: Connection,
+        which: LegacyDatabase,
         spelled: &str,
         given: &RawValue,
-        origin: &Origin,
+        origin: &SettingSource,
     ) {
         if given.value == Value::Unset {
             return;
@@ -160,14 +166,14 @@ impl Layer {
             Ok(translated) => translated,
             Err(text) => {
                 self.problems
-                    .push(Problem::at(origin, format!("`{spelled}`: {text}")));
+                    .push(ConfigProblem::at(origin, format!("`{spelled}`: {text}")));
                 return;
             }
         };
         let mut derived: Vec<(&[&str], String)> = Vec::new();
         let mut ignored = translated.ignored;
         match which {
-            Connection::Primary => {
+            LegacyDatabase::Primary => {
                 derived.push((&["postgres", "url"], translated.url));
                 if let Some(size) = translated.max_pool_size {
                     derived.push((&["postgres", "max_pool_size"], size));
@@ -176,7 +182,7 @@ impl Layer {
                     derived.push((&["postgres", "tls"], tls.to_owned()));
                 }
             }
-            Connection::ReadReplica => {
+            LegacyDatabase::ReadReplica => {
                 derived.push((&["postgres", "read_url"], translated.url));
                 if translated.max_pool_size.is_some() {
                     ignored.push("MaxPoolSize (the pool is that of the primary)".to_owned());
@@ -220,7 +226,7 @@ impl Layer {
                 continue;
             }
             let text = format!("`{subject}` is set twice, also by {}", first.origin);
-            self.problems.push(Problem::at(&setting.origin, text));
+            self.problems.push(ConfigProblem::at(&setting.origin, text));
         }
     }
 }
@@ -247,7 +253,7 @@ impl FileWalk<'_> {
             let mut path = above.to_vec();
             path.extend(name.value.split([':', '.']));
             let place = name.referenced;
-            let origin = Origin::File {
+            let origin = SettingSource::File {
                 path: self.path.to_owned(),
                 line: place.line(),
                 column: place.column(),
@@ -256,9 +262,9 @@ impl FileWalk<'_> {
         }
     }
 
-    fn entry(&mut self, path: &[&str], below: &Tree, origin: Origin) {
+    fn entry(&mut self, path: &[&str], below: &Tree, origin: SettingSource) {
         let spelled = path.join(":");
-        let is_section = matches!(spelling::resolve(path), Resolved::Section);
+        let is_section = matches!(spelling::resolve(path), ResolvedKey::Section);
         let value = match below {
             Tree::Mapping(_) if is_section => return self.walk(path, below),
             Tree::Unset if is_section => return,
@@ -268,10 +274,10 @@ impl FileWalk<'_> {
             Tree::Mapping(_) => {
                 if matches!(
                     spelling::resolve(path),
-                    Resolved::Key(_) | Resolved::Connection(_)
+                    ResolvedKey::Key(_) | ResolvedKey::Connection(_)
                 ) {
                     let text = format!("`{spelled}`: expected a value, found keys below it");
-                    return self.layer.problems.push(Problem::at(&origin, text));
+                    return self.layer.problems.push(ConfigProblem::at(&origin, text));
                 }
                 Value::Unset
             }
@@ -280,7 +286,7 @@ impl FileWalk<'_> {
             && items.iter().any(|item| scalar(item).is_none())
         {
             let text = format!("`{spelled}`: expected a list of plain values");
-            return self.layer.problems.push(Problem::at(&origin, text));
+            return self.layer.problems.push(ConfigProblem::at(&origin, text));
         }
         let base = self
             .path

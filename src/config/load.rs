@@ -6,11 +6,11 @@ use std::{
 };
 
 use super::{
-    Config, Effect,
+    Config, KeyStatus,
     combinations::{self, Origins},
     file,
     layer::{Layer, Setting},
-    problem::{ConfigError, Origin, Problem},
+    problem::{ConfigError, ConfigProblem, SettingSource},
     raw::Value,
 };
 
@@ -79,8 +79,8 @@ pub fn load(sources: &Sources) -> Result<Loaded, ConfigError> {
     }
     problems.extend(combinations::check(&config, &origins));
     problems.sort_by_key(|problem| match &problem.origin {
-        Some(Origin::File { line, column, .. }) => (*line, *column),
-        Some(Origin::Variable(_) | Origin::Flag(_)) | None => (u64::MAX, u64::MAX),
+        Some(SettingSource::File { line, column, .. }) => (*line, *column),
+        Some(SettingSource::Variable(_) | SettingSource::Flag(_)) | None => (u64::MAX, u64::MAX),
     });
     if problems.is_empty() {
         notes.extend(combinations::warnings(&config));
@@ -117,7 +117,7 @@ fn find_file(sources: &Sources) -> Option<PathBuf> {
 fn merge_setting(
     winners: &mut BTreeMap<&'static str, Setting>,
     setting: Setting,
-    problems: &mut Vec<Problem>,
+    problems: &mut Vec<ConfigProblem>,
 ) {
     let name = setting.key.name;
     if setting.given.value == Value::Unset {
@@ -130,7 +130,10 @@ fn merge_setting(
         Ok(()) => {
             winners.insert(name, setting);
         }
-        Err(text) => problems.push(Problem::at(&setting.origin, format!("`{name}`: {text}"))),
+        Err(text) => problems.push(ConfigProblem::at(
+            &setting.origin,
+            format!("`{name}`: {text}"),
+        )),
     }
 }
 
@@ -144,7 +147,7 @@ fn apply(winners: &BTreeMap<&'static str, Setting>, notes: &mut Vec<String>) -> 
             notes.push(format!("{}: `{name}`: {text}", setting.origin));
         }
         origins.insert(name, setting.origin.clone());
-        if setting.key.effect == Effect::Later {
+        if setting.key.effect == KeyStatus::Later {
             notes.push(format!(
                 "{}: `{name}` takes effect with a later version",
                 setting.origin

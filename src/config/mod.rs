@@ -21,15 +21,16 @@ mod target;
 mod tests;
 
 pub use self::{
-    key::{DisplayValue, Effect, Key},
+    key::{ConfigKey, DisplayValue, KeyStatus},
     load::{Loaded, Sources, default_files, load},
     print::{effective, reference},
-    problem::{ConfigError, Origin, Problem},
+    problem::{ConfigError, ConfigProblem, SettingSource},
     secret::{REDACTED, Secret},
     sections::{
-        Admin, Agents, Audit, Auth, Cluster, Config, Dispatch, History, JOIN_TOKEN_PREFIX, JoinBy,
-        Live, Log, LogFormat, Metrics, Network, Node, Opamp, Peer, Postgres, PostgresTls, Rollout,
-        Tls, keys,
+        AdminSection, AgentsSection, AuditSection, Auth, ClusterSection, Config, DispatchSection,
+        HistorySection, IpNetwork, JOIN_TOKEN_PREFIX, JoinBy, LiveSection, LogFormat, LogSection,
+        MetricsSection, NodeSection, OpampSection, PeerSection, PostgresSection, PostgresTls,
+        RolloutSection, TlsSection, keys,
     },
-    target::{Target, locate_admin},
+    target::{TargetNode, locate_admin},
 };

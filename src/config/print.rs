@@ -3,8 +3,8 @@
 use std::fmt::Write;
 
 use super::{
-    Config, Effect, REDACTED,
-    key::{DisplayValue, Key},
+    Config, KeyStatus, REDACTED,
+    key::{ConfigKey, DisplayValue},
     sections,
 };
 
@@ -41,8 +41,8 @@ pub fn reference() -> String {
             push_line(&mut text, 0, &format!("\n### `{section}`\n\n{head}"));
         }
         let effect = match key.effect {
-            Effect::Now => "yes",
-            Effect::Later => "later",
+            KeyStatus::Now => "yes",
+            KeyStatus::Later => "later",
         };
         let line = format!(
             "| `{}` | {} | {} | {} | {effect} |",
@@ -53,7 +53,7 @@ pub fn reference() -> String {
     text
 }
 
-fn value(key: &Key, config: &Config) -> String {
+fn value(key: &ConfigKey, config: &Config) -> String {
     match key.display(config) {
         DisplayValue::Unset => format!("null # {}", key.default),
         DisplayValue::Number(number) => number.to_string(),

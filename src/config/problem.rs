@@ -7,7 +7,7 @@ const PROBLEMS_SHOWN_MAX: usize = 40;
 
 /// The source of a setting.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Origin {
+pub enum SettingSource {
     /// In a file; lines and columns count from 1.
     File {
         /// The file as it was named.
@@ -23,7 +23,7 @@ pub enum Origin {
     Flag(String),
 }
 
-impl fmt::Display for Origin {
+impl fmt::Display for SettingSource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::File { path, line, column } => write!(f, "{}:{line}:{column}", path.display()),
@@ -35,15 +35,15 @@ impl fmt::Display for Origin {
 
 /// One mistake in a configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Problem {
+pub struct ConfigProblem {
     /// The location of the mistake, if there is a single one.
-    pub origin: Option<Origin>,
+    pub origin: Option<SettingSource>,
     /// The message, without a trailing period.
     pub text: String,
 }
 
-impl Problem {
-    pub(super) fn at(origin: &Origin, text: impl Into<String>) -> Self {
+impl ConfigProblem {
+    pub(super) fn at(origin: &SettingSource, text: impl Into<String>) -> Self {
         Self {
             origin: Some(origin.clone()),
             text: text.into(),
@@ -51,7 +51,7 @@ impl Problem {
     }
 }
 
-impl fmt::Display for Problem {
+impl fmt::Display for ConfigProblem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.origin {
             Some(origin) => write!(f, "{origin}: {}", self.text),
@@ -64,7 +64,7 @@ impl fmt::Display for Problem {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub struct ConfigError {
     /// The problems, in the order of their sources; never empty.
-    pub problems: Vec<Problem>,
+    pub problems: Vec<ConfigProblem>,
 }
 
 impl fmt::Display for ConfigError {
@@ -86,12 +86,12 @@ mod tests {
 
     #[test]
     fn problems_are_printed_one_per_line_up_to_a_limit() {
-        let origin = Origin::File {
+        let origin = SettingSource::File {
             path: "ampora.yaml".into(),
             line: 3,
             column: 5,
         };
-        let problems = vec![Problem::at(&origin, "unknown key `x`"); PROBLEMS_SHOWN_MAX + 2];
+        let problems = vec![ConfigProblem::at(&origin, "unknown key `x`"); PROBLEMS_SHOWN_MAX + 2];
         let text = ConfigError { problems }.to_string();
         let lines: Vec<&str> = text.lines().collect();
         assert_eq!(lines.len(), PROBLEMS_SHOWN_MAX + 1);

@@ -1,7 +1,7 @@
 //! Resolves key names and suggests corrections. Accepts `snake_case` and the legacy spelling of
 //! Ampora's predecessor, which is case-insensitive and has no underscores.
 
-use super::{key::Key, sections};
+use super::{key::ConfigKey, sections};
 
 /// Names are truncated to this length before they are compared or printed.
 const NAME_BYTES_MAX: usize = 80;
@@ -15,13 +15,13 @@ const COMMAND_LINE_VARIABLES: [&str; 5] = ["URL", "TOKEN", "CONFIG", "CA_FILE", 
 
 /// The result of resolving a key path.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Resolved {
+pub(super) enum ResolvedKey {
     /// A key.
-    Key(&'static Key),
+    Key(&'static ConfigKey),
     /// A section that contains keys.
     Section,
     /// A legacy connection string.
-    Connection(Connection),
+    Connection(LegacyDatabase),
     /// An obsolete legacy setting, with the reason why it is ignored.
     Obsolete(&'static str),
     /// An unknown name.
@@ -30,7 +30,7 @@ pub(super) enum Resolved {
 
 /// The database that a legacy connection string refers to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Connection {
+pub(super) enum LegacyDatabase {
     Primary,
     ReadReplica,
 }
@@ -60,27 +60,27 @@ const OBSOLETE: &[(&[&str], &str)] = &[
 ];
 
 /// Resolves a key path. Current keys take precedence over legacy settings.
-pub(super) fn resolve(path: &[&str]) -> Resolved {
+pub(super) fn resolve(path: &[&str]) -> ResolvedKey {
     if let Some(key) = sections::keys().find(|key| path_matches(path, key.name)) {
-        return Resolved::Key(key);
+        return ResolvedKey::Key(key);
     }
     if sections::keys().any(|key| begins_with(path, key.name)) {
-        return Resolved::Section;
+        return ResolvedKey::Section;
     }
     let normalized: Vec<String> = path.iter().map(|segment| segment.to_lowercase()).collect();
     let normalized: Vec<&str> = normalized.iter().map(String::as_str).collect();
     match normalized.as_slice() {
-        ["connectionstrings"] => return Resolved::Section,
-        ["connectionstrings", "ampora"] => return Resolved::Connection(Connection::Primary),
+        ["connectionstrings"] => return ResolvedKey::Section,
+        ["connectionstrings", "ampora"] => return ResolvedKey::Connection(LegacyDatabase::Primary),
         ["connectionstrings", "amporaread"] => {
-            return Resolved::Connection(Connection::ReadReplica);
+            return ResolvedKey::Connection(LegacyDatabase::ReadReplica);
         }
         _ => {}
     }
     let found = OBSOLETE
         .iter()
         .find(|(pattern, _)| matches_pattern(&normalized, pattern));
-    found.map_or(Resolved::Unknown, |(_, why)| Resolved::Obsolete(why))
+    found.map_or(ResolvedKey::Unknown, |(_, why)| ResolvedKey::Obsolete(why))
 }
 
 /// Returns whether variables of this section are also accepted without the `AMPORA_` prefix.
@@ -278,11 +278,11 @@ mod tests {
 
     fn key_of(path: &[&str]) -> Option<&'static str> {
         match resolve(path) {
-            Resolved::Key(key) => Some(key.name),
-            Resolved::Section
-            | Resolved::Connection(_)
-            | Resolved::Obsolete(_)
-            | Resolved::Unknown => None,
+            ResolvedKey::Key(key) => Some(key.name),
+            ResolvedKey::Section
+            | ResolvedKey::Connection(_)
+            | ResolvedKey::Obsolete(_)
+            | ResolvedKey::Unknown => None,
         }
     }
 
@@ -317,9 +317,15 @@ mod tests {
             &["ConnectionStrings", "Redis"],
             &["Logging", "LogLevel", "Default"],
         ] {
-            assert!(matches!(resolve(path), Resolved::Obsolete(_)), "{path:?}");
+            assert!(
+                matches!(resolve(path), ResolvedKey::Obsolete(_)),
+                "{path:?}"
+            );
         }
-        assert!(matches!(resolve(&["log", "backplane"]), Resolved::Unknown));
+        assert!(matches!(
+            resolve(&["log", "backplane"]),
+            ResolvedKey::Unknown
+        ));
     }
 
     #[test]

@@ -14,7 +14,7 @@ const NODE_FILE_BYTES_MAX: u64 = 64 * 1024;
 
 /// The node that a command connects to.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Target {
+pub struct TargetNode {
     /// The base of its REST API.
     pub url: String,
     /// The file with the initial admin token. Only set for loopback URLs, so that the token never
@@ -29,7 +29,7 @@ pub struct Target {
 ///
 /// A running node writes its address to `node.json`, because it may have been started with other
 /// flags or with port 0.
-pub fn locate_admin(config: &Config, url: Option<&str>) -> Target {
+pub fn locate_admin(config: &Config, url: Option<&str>) -> TargetNode {
     let node = running_node(config);
     let url = match url {
         Some(url) => url.trim_end_matches('/').to_owned(),
@@ -46,7 +46,7 @@ pub fn locate_admin(config: &Config, url: Option<&str>) -> Target {
     let token_file = loopback_port.map(|_| config.node.data_dir.join("admin.token"));
     let is_local_node = url == format!("https://{}", reachable(node.address))
         || loopback_port == Some(node.address.port());
-    Target {
+    TargetNode {
         url,
         token_file,
         certificate_file: node.certificate_file.filter(|_| is_local_node),

@@ -18,7 +18,7 @@ use crate::telemetry::names;
 
 /// A page of an agent's history.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct History {
+pub struct HistorySlice {
     /// The page.
     pub page: PartialPage,
     /// Whether every source answered and was up to date.
@@ -98,7 +98,7 @@ impl HistoryReader {
     ///
     /// # Errors
     /// Fails if neither the local spool nor Postgres can be read.
-    pub async fn page(&self, query: Query) -> Result<History, HistoryError> {
+    pub async fn page(&self, query: Query) -> Result<HistorySlice, HistoryError> {
         let limit = usize::from(query.limit);
         let (local, remote, exported) = tokio::join!(
             self.read_local(query.clone()),
@@ -133,7 +133,7 @@ impl HistoryReader {
                 None => complete = false,
             }
         }
-        Ok(History {
+        Ok(HistorySlice {
             page: PartialPage::merge(parts, limit),
             complete,
         })

@@ -15,7 +15,7 @@ use super::forwarded;
 use super::proxy_header::{self, ProxyHeader};
 use super::serve::HttpVersion;
 use super::stream::{MaybeTlsStream, PeekableTcp};
-use crate::config::Network;
+use crate::config::IpNetwork;
 use crate::telemetry::names;
 
 /// The first byte of a TLS handshake record.
@@ -37,7 +37,7 @@ pub fn begins_tls(bytes: &[u8]) -> bool {
 pub struct ConnectionAcceptor {
     listener: &'static str,
     certificates: Option<Arc<Certificates>>,
-    trusted: Arc<[Network]>,
+    trusted: Arc<[IpNetwork]>,
 }
 
 /// A connection that is ready for HTTP.
@@ -95,7 +95,7 @@ impl ConnectionAcceptor {
     pub fn new(
         listener: &'static str,
         certificates: Option<Arc<Certificates>>,
-        trusted: &[Network],
+        trusted: &[IpNetwork],
     ) -> Self {
         if certificates.is_some() {
             metrics::counter!(names::TLS_HANDSHAKE_FAILURES, "listener" => listener).absolute(0);

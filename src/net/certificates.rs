@@ -15,7 +15,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use super::pem::{TlsError, TlsFiles};
 use super::validity::{DateProblem, Validity};
 use crate::clock::SystemClock;
-use crate::config::Tls;
+use crate::config::TlsSection;
 use crate::tasks::Tasks;
 use crate::telemetry::names;
 use crate::view::timestamp::rfc3339;
@@ -78,7 +78,7 @@ impl Certificates {
     ///
     /// # Errors
     /// Fails if the files cannot be read or are invalid.
-    pub fn load(listener: &'static str, tls: &Tls) -> Result<Option<Arc<Self>>, TlsError> {
+    pub fn load(listener: &'static str, tls: &TlsSection) -> Result<Option<Arc<Self>>, TlsError> {
         let Some(files) = TlsFiles::of(listener, tls) else {
             return Ok(None);
         };
@@ -113,7 +113,7 @@ impl Certificates {
     pub fn watch(self: &Arc<Self>, tasks: &Tasks) {
         let validity = self.dates.lock().validity;
         self.record_expiry(validity);
-        for result in ["taken_up", "refused"] {
+        for result in ["reloaded", "refused"] {
             metrics::counter!(names::TLS_RELOADS, "listener" => self.listener, "result" => result)
                 .absolute(0);
         }
@@ -185,7 +185,7 @@ impl Certificates {
                     validity,
                     warned: None,
                 };
-                self.count("taken_up");
+                self.count("reloaded");
                 tracing::info!(listener = self.listener, "new certificates are in use");
                 self.record_expiry(validity);
                 ReloadResult::Loaded

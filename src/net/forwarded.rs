@@ -51,10 +51,10 @@ mod tests {
     use http::HeaderValue;
 
     use super::*;
-    use crate::config::Network;
+    use crate::config::IpNetwork;
 
     fn seen(nearest: &str, lines: &[&str]) -> String {
-        let trusted: [Network; 2] = ["10.0.0.0/8", "fd00::/8"].map(|text| text.parse().unwrap());
+        let trusted: [IpNetwork; 2] = ["10.0.0.0/8", "fd00::/8"].map(|text| text.parse().unwrap());
         let mut headers = HeaderMap::new();
         for line in lines {
             headers.append(FORWARDED_FOR, HeaderValue::from_str(line).unwrap());

@@ -14,7 +14,7 @@ use rustls::{InconsistentKeys, RootCertStore, ServerConfig};
 use sha2::{Digest, Sha256};
 
 use super::validity::Validity;
-use crate::config::Tls;
+use crate::config::TlsSection;
 
 /// The maximum file size in bytes. The CA bundle of an operating system has about 250 kB.
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
@@ -90,7 +90,7 @@ pub(super) struct TlsFileContents {
 
 impl TlsFiles {
     /// Returns the files of a listener, or `None` if it has no TLS.
-    pub(super) fn of(listener: &str, tls: &Tls) -> Option<Self> {
+    pub(super) fn of(listener: &str, tls: &TlsSection) -> Option<Self> {
         let configured_file = |key: &str, path: &Path| ConfiguredFile {
             key: format!("{listener}.tls.{key}"),
             path: path.to_owned(),

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use rcgen::{CertificateParams, IsCa, Issuer, KeyPair};
 
-use crate::config::Tls;
+use crate::config::TlsSection;
 
 /// A certificate authority.
 pub(super) struct TestCa {
@@ -70,8 +70,8 @@ impl TlsDir {
     }
 
     /// The settings that name the files.
-    pub(super) fn tls(&self) -> Tls {
-        Tls {
+    pub(super) fn tls(&self) -> TlsSection {
+        TlsSection {
             cert_file: Some(self.path("cert.pem")),
             key_file: Some(self.path("key.pem")),
             client_ca_file: None,

@@ -29,15 +29,15 @@ use super::peer_service::PeerService;
 use super::{health, startup};
 use crate::agents::server::AgentServer;
 use crate::api::backend::{
-    Backend, ClusterError, Committed, Health, LastSeen, MemberStep, Now, Presence, Progress,
+    Backend, ClusterError, Committed, LastSeen, MemberStep, NodeHealth, Now, Presence, Progress,
     ProposeError, RaftStatus, Reported, ReportedFile, ReportedKind, View,
 };
-use crate::cluster::token::JoinToken;
+use crate::cluster::token::DecodedJoinToken;
 use crate::cluster::{self, JoinError, JoiningNode, Peering, PendingMove};
 use crate::config::Config;
 use crate::entropy;
 use crate::history::reader::HistoryReader;
-use crate::history::reader::{FleetSnapshot, History, HistoryError};
+use crate::history::reader::{FleetSnapshot, HistoryError, HistorySlice};
 use crate::tasks::heavy;
 use crate::telemetry::metrics::Metrics;
 use crate::view::reported;
@@ -215,8 +215,8 @@ impl NodeBackend {
     }
 
     async fn join_other_cluster(&self, address: String, token: String) -> Result<(), ClusterError> {
-        let token =
-            JoinToken::decode(&token).map_err(|error| ClusterError::Token(error_chain(&error)))?;
+        let token = DecodedJoinToken::decode(&token)
+            .map_err(|error| ClusterError::Token(error_chain(&error)))?;
         let parts = &self.parts;
         let first = Some(address.as_str()).filter(|address| !address.is_empty());
         let near = first.or_else(|| token.addresses.first().map(|address| &**address));
@@ -394,7 +394,7 @@ impl Backend for NodeBackend {
         .boxed()
     }
 
-    fn history(&self, query: Query) -> BoxFuture<'_, Result<History, HistoryError>> {
+    fn history(&self, query: Query) -> BoxFuture<'_, Result<HistorySlice, HistoryError>> {
         async move { self.past()?.page(query).await }.boxed()
     }
 
@@ -428,7 +428,7 @@ impl Backend for NodeBackend {
         entropy::bytes()
     }
 
-    fn health(&self) -> Health {
+    fn health(&self) -> NodeHealth {
         let certificates = self
             .parts
             .certificates

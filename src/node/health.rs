@@ -9,7 +9,7 @@ use ampora_storage::disk::DiskState;
 
 use crate::agents::capacity;
 use crate::agents::server::AgentServer;
-use crate::api::backend::{Health, SubsystemHealth, SubsystemState};
+use crate::api::backend::{NodeHealth, SubsystemHealth, SubsystemState};
 use crate::cluster::no_leader;
 use crate::net::DateProblem;
 
@@ -22,8 +22,8 @@ pub(super) fn of(
     listeners: SubsystemHealth,
     started: bool,
     draining: bool,
-) -> Health {
-    Health {
+) -> NodeHealth {
+    NodeHealth {
         started,
         // A node that is behind would offer outdated configurations.
         raft: lag.map_or_else(|| raft(status, unreachable), |reason| failed(&reason)),

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use tokio::net::{TcpListener, TcpSocket};
 
 use super::run::RunError;
-use crate::config::{Config, Tls};
+use crate::config::{Config, TlsSection};
 use crate::net::{Certificates, ConnectionAcceptor, DateProblem, TlsError};
 use crate::tasks::Tasks;
 
@@ -62,7 +62,7 @@ impl ListenerCertificates {
 }
 
 /// Returns the absolute path of a listener's certificate file, for local clients.
-pub(super) fn certificate_file(tls: &Tls) -> Option<PathBuf> {
+pub(super) fn certificate_file(tls: &TlsSection) -> Option<PathBuf> {
     let path = tls.cert_file.as_ref()?;
     Some(std::path::absolute(path).unwrap_or_else(|_| path.clone()))
 }

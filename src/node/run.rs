@@ -28,7 +28,7 @@ use crate::agents::bodies::ReportedBodies;
 use crate::agents::changes::Changes;
 use crate::agents::connection::AgentEndpoint;
 use crate::agents::full_states::FullStateLimiter;
-use crate::agents::liveness::Liveness;
+use crate::agents::liveness::LocalLiveness;
 use crate::agents::server::{AgentServer, AgentSettings};
 use crate::api::{Api, Dashboard};
 use crate::clock::SystemClock;
@@ -340,7 +340,7 @@ fn server(
             node,
             agents_max: config.agents.max,
         },
-        liveness: Liveness::new(epoch, config.dispatch.ownership_ttl),
+        liveness: LocalLiveness::new(epoch, config.dispatch.ownership_ttl),
         renewals: Arc::new(log.consensus.clone()),
         settings,
         registry: Default::default(),

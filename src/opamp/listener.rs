@@ -233,14 +233,14 @@ pub fn serve<A: AgentHandler>(
 
 /// Assigns a slot and a first-request timeout to a new connection, and spawns its task.
 fn on_accept<A: AgentHandler>(shared: &Arc<OpampListener<A>>, stream: TcpStream, peer: SocketAddr) {
-    let crowded = shared.pending_slots.taken() > PENDING_BUSY;
+    let overloaded = shared.pending_slots.taken() > PENDING_BUSY;
     let Some(slot) = shared.pending_slots.take() else {
         // No slot can be freed, and there is no request to answer yet.
         rejected(RejectReason::Overload);
         return;
     };
     let timeout = match shared.limits.request_timeout {
-        timeout if crowded => timeout.min(FIRST_REQUEST_TIMEOUT_BUSY),
+        timeout if overloaded => timeout.min(FIRST_REQUEST_TIMEOUT_BUSY),
         timeout => timeout,
     };
     let arrival = NewConnection {
@@ -289,7 +289,7 @@ fn first_request_deadline(
     async move {
         tokio::select! {
             () = tokio::time::sleep(timeout) => CutReason::Silent,
-            () = evicted.cancelled() => CutReason::Crowded,
+            () = evicted.cancelled() => CutReason::Overloaded,
         }
     }
 }
@@ -440,7 +440,7 @@ async fn serve_http<A: AgentHandler>(
 fn count_closed(why: CutReason) {
     match why {
         // The eviction itself was counted when the slot was reclaimed.
-        CutReason::Crowded => rejected(RejectReason::Overload),
+        CutReason::Overloaded => rejected(RejectReason::Overload),
         CutReason::Silent | CutReason::Unread => count_cut(LISTENER, why),
     }
 }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use prost::Message;
 use uuid::Uuid;
 
-use super::plan::{BAD, Plan, Profile};
+use super::plan::{BAD, Profile, SimulationPlan};
 
 /// The capabilities of a simulated agent, modeled on a supervisor.
 const CAPABILITIES: u64 = bits::REPORTS_STATUS
@@ -58,7 +58,7 @@ pub(super) struct SimulatedAgent {
 
 impl SimulatedAgent {
     /// Creates agent `number`. Its uid is derived from the plan's seed.
-    pub(super) fn new(plan: &Plan, number: usize, wall_ms: u64) -> Self {
+    pub(super) fn new(plan: &SimulationPlan, number: usize, wall_ms: u64) -> Self {
         let mut effective = format!("# agent {number}\n").into_bytes();
         effective.resize(plan.effective_bytes.max(effective.len()), b'#');
         Self {
@@ -81,7 +81,7 @@ impl SimulatedAgent {
     }
 
     /// Builds the first message of a connection.
-    pub(super) fn hello(&mut self, plan: &Plan) -> Vec<u8> {
+    pub(super) fn hello(&mut self, plan: &SimulationPlan) -> Vec<u8> {
         if plan.resume && self.sequence > 0 {
             self.heartbeat()
         } else {
@@ -90,7 +90,7 @@ impl SimulatedAgent {
     }
 
     /// Builds a full state report.
-    pub(super) fn full_state(&mut self, plan: &Plan) -> Vec<u8> {
+    pub(super) fn full_state(&mut self, plan: &SimulationPlan) -> Vec<u8> {
         let text = |key: &str, value: &str| wire::KeyValue {
             key: key.to_owned(),
             value: Some(wire::AnyValue {
@@ -159,7 +159,11 @@ impl SimulatedAgent {
     }
 
     /// Handles a message from the server.
-    pub(super) fn receive(&mut self, plan: &Plan, message: wire::ServerToAgent) -> Reaction {
+    pub(super) fn receive(
+        &mut self,
+        plan: &SimulationPlan,
+        message: wire::ServerToAgent,
+    ) -> Reaction {
         const REPORT_FULL_STATE: u64 = 0x1;
         let mut reaction = Reaction {
             refused: message.error_response.is_some(),
@@ -304,8 +308,8 @@ mod tests {
 
     use super::*;
 
-    fn plan() -> Plan {
-        Plan {
+    fn plan() -> SimulationPlan {
+        SimulationPlan {
             urls: vec!["ws://127.0.0.1:4320/v1/opamp".parse().expect("a URL")],
             agents: 1,
             per_socket: 1,
@@ -372,7 +376,7 @@ mod tests {
 
     #[test]
     fn resuming_agent_repeats_its_full_state_only_on_request() {
-        let plan = Plan {
+        let plan = SimulationPlan {
             resume: true,
             ..plan()
         };
@@ -416,7 +420,7 @@ mod tests {
             (Profile::Breaking, &[Applying, Applied], Some(false)),
             (Profile::Silent, &[], None),
         ] {
-            let plan = Plan { profile, ..plan() };
+            let plan = SimulationPlan { profile, ..plan() };
             let mut agent = SimulatedAgent::new(&plan, 0, 1);
             let reaction = agent.receive(&plan, offer(b"a: simulate-bad"));
             assert!(reaction.bad && reaction.offered);

@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use url::Url;
 
-use super::plan::Plan;
+use super::plan::SimulationPlan;
 use super::socket::{self, ServerEndpoint};
-use super::stats::{RunStats, Summary};
+use super::stats::{RunStats, SimulationSummary};
 use crate::clock::SystemClock;
 use crate::net::trust::ServerTrust;
 use crate::tasks::Tasks;
@@ -25,12 +25,12 @@ const PROGRESS_PERIOD: Duration = Duration::from_millis(250);
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A callback that receives the progress of a run.
-pub type Progress = Box<dyn Fn(&Summary) + Send>;
+pub type ProgressCallback = Box<dyn Fn(&SimulationSummary) + Send>;
 
 /// Simulated agents that are running.
 #[derive(Debug)]
 pub struct SimulatedFleet {
-    plan: Arc<Plan>,
+    plan: Arc<SimulationPlan>,
     stats: Arc<RunStats>,
     tasks: Tasks,
     began_us: u64,
@@ -42,7 +42,7 @@ impl SimulatedFleet {
     ///
     /// # Errors
     /// Fails when the host of the plan has no address.
-    pub async fn start(plan: Plan) -> io::Result<Self> {
+    pub async fn start(plan: SimulationPlan) -> io::Result<Self> {
         Self::start_with_trust(plan, &ServerTrust::System).await
     }
 
@@ -50,7 +50,7 @@ impl SimulatedFleet {
     ///
     /// # Errors
     /// Fails if a host cannot be resolved or the authorities cannot be read.
-    pub async fn start_with_trust(plan: Plan, trust: &ServerTrust) -> io::Result<Self> {
+    pub async fn start_with_trust(plan: SimulationPlan, trust: &ServerTrust) -> io::Result<Self> {
         let plan = Arc::new(plan);
         let mut endpoints = Vec::new();
         for url in &plan.urls {
@@ -74,14 +74,14 @@ impl SimulatedFleet {
     }
 
     /// Returns the statistics so far.
-    pub fn summary(&self) -> Summary {
+    pub fn summary(&self) -> SimulationSummary {
         self.stats
             .summary(self.plan.agents, self.connected_after_ms)
     }
 
     /// Runs for `length`, or until all sockets are open if it is `None`. Calls `progress`
     /// periodically.
-    pub async fn run(&mut self, length: Option<Duration>, progress: &Progress) {
+    pub async fn run(&mut self, length: Option<Duration>, progress: &ProgressCallback) {
         let sockets = u64::try_from(self.plan.sockets()).unwrap_or(u64::MAX);
         let mut tick = tokio::time::interval(PROGRESS_PERIOD);
         loop {
@@ -103,7 +103,7 @@ impl SimulatedFleet {
     }
 
     /// Closes all sockets and returns the final statistics.
-    pub async fn stop(self) -> Summary {
+    pub async fn stop(self) -> SimulationSummary {
         let summary = self.summary();
         self.tasks.stop();
         self.tasks.finished(CLOSE_TIMEOUT).await;
@@ -121,7 +121,7 @@ async fn address(url: &Url) -> io::Result<SocketAddr> {
 }
 
 async fn open(
-    plan: Arc<Plan>,
+    plan: Arc<SimulationPlan>,
     stats: Arc<RunStats>,
     endpoints: Arc<[ServerEndpoint]>,
     tasks: Tasks,

@@ -9,6 +9,6 @@ mod plan;
 mod socket;
 mod stats;
 
-pub use fleet::{Progress, SimulatedFleet};
-pub use plan::{BAD, Plan, PlanError, Profile};
-pub use stats::Summary;
+pub use fleet::{ProgressCallback, SimulatedFleet};
+pub use plan::{BAD, PlanError, Profile, SimulationPlan};
+pub use stats::SimulationSummary;

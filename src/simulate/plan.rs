@@ -33,7 +33,7 @@ pub const BAD: &str = "simulate-bad";
 
 /// The parameters of a run.
 #[derive(Clone, Debug)]
-pub struct Plan {
+pub struct SimulationPlan {
     /// The `ws://` or `wss://` URLs of a cluster's nodes. Sockets are spread over them, and try the
     /// next one after a failure.
     pub urls: Vec<Url>,
@@ -74,7 +74,7 @@ pub enum PlanError {
     Zero(&'static str),
 }
 
-impl Plan {
+impl SimulationPlan {
     /// Validates the plan.
     ///
     /// # Errors
@@ -126,8 +126,8 @@ impl Plan {
 mod tests {
     use super::*;
 
-    fn plan() -> Plan {
-        Plan {
+    fn plan() -> SimulationPlan {
+        SimulationPlan {
             urls: vec![Url::parse("ws://127.0.0.1:4320/v1/opamp").expect("a URL")],
             agents: 250,
             per_socket: 100,
@@ -155,7 +155,7 @@ mod tests {
         let plan = plan();
         assert_eq!(plan.source(0), Some(Ipv4Addr::new(127, 0, 1, 1)));
         assert_eq!(plan.source(8_000), Some(Ipv4Addr::new(127, 0, 1, 2)));
-        let away = Plan {
+        let away = SimulationPlan {
             urls: vec![Url::parse("ws://203.0.113.1:4320/v1/opamp").expect("a URL")],
             ..plan
         };
@@ -166,12 +166,12 @@ mod tests {
     fn invalid_parameters_are_reported() {
         assert_eq!(plan().check(), Ok(()));
         let https = Url::parse("https://127.0.0.1/").expect("a URL");
-        let other = Plan {
+        let other = SimulationPlan {
             urls: vec![https],
             ..plan()
         };
         assert_eq!(other.check(), Err(PlanError::Scheme("https".to_owned())));
-        let none = Plan {
+        let none = SimulationPlan {
             agents: 0,
             ..plan()
         };

@@ -27,7 +27,7 @@ use url::Url;
 use uuid::Uuid;
 
 use super::agent::SimulatedAgent;
-use super::plan::{Plan, Profile};
+use super::plan::{Profile, SimulationPlan};
 use super::stats::{RunStats, count};
 use crate::clock::SystemClock;
 use crate::entropy;
@@ -46,7 +46,7 @@ const WAITING_MAX: usize = 1024;
 /// The maximum number of messages read before their answers are sent.
 const READ_BATCH_MAX: usize = 64;
 
-type Stream = WebSocketStream<Either<TcpStream, TlsStream<TcpStream>>>;
+type ClientSocket = WebSocketStream<Either<TcpStream, TlsStream<TcpStream>>>;
 
 /// A server that sockets connect to.
 pub(super) struct ServerEndpoint {
@@ -83,7 +83,7 @@ enum ConnectFailure {
 
 /// Keeps one socket connected until `stop`.
 pub(super) async fn keep_connected(
-    plan: Arc<Plan>,
+    plan: Arc<SimulationPlan>,
     stats: Arc<RunStats>,
     endpoints: Arc<[ServerEndpoint]>,
     number: usize,
@@ -138,10 +138,10 @@ fn jittered(pause: Duration) -> Duration {
 }
 
 async fn connect(
-    plan: &Plan,
+    plan: &SimulationPlan,
     endpoint: &ServerEndpoint,
     number: usize,
-) -> Result<Stream, ConnectFailure> {
+) -> Result<ClientSocket, ConnectFailure> {
     let open = async {
         let socket = if endpoint.address.is_ipv4() {
             TcpSocket::new_v4()?
@@ -198,8 +198,8 @@ impl SocketAgents {
     /// Exchanges messages until the connection ends. Returns whether `stop` ended it.
     async fn run(
         &mut self,
-        mut stream: Stream,
-        plan: &Plan,
+        mut stream: ClientSocket,
+        plan: &SimulationPlan,
         stats: &RunStats,
         stop: &CancellationToken,
     ) -> bool {
@@ -246,9 +246,9 @@ impl SocketAgents {
     /// if the connection has closed.
     fn receive_all(
         &mut self,
-        stream: &mut Stream,
+        stream: &mut ClientSocket,
         first: Option<Result<Message, Error>>,
-        plan: &Plan,
+        plan: &SimulationPlan,
         stats: &RunStats,
     ) -> Option<Vec<Vec<u8>>> {
         let mut out = Vec::new();
@@ -276,7 +276,7 @@ impl SocketAgents {
 
     async fn send(
         &mut self,
-        stream: &mut Stream,
+        stream: &mut ClientSocket,
         frames: Vec<Vec<u8>>,
         stats: &RunStats,
     ) -> Result<(), Error> {
@@ -294,7 +294,7 @@ impl SocketAgents {
     }
 
     /// Handles one message and returns the answers.
-    fn receive(&mut self, plan: &Plan, stats: &RunStats, payload: &[u8]) -> Vec<Vec<u8>> {
+    fn receive(&mut self, plan: &SimulationPlan, stats: &RunStats, payload: &[u8]) -> Vec<Vec<u8>> {
         let body = payload.get(1..).unwrap_or_default();
         let Ok(message) = wire::ServerToAgent::decode(body) else {
             count(&stats.failed_connects);
@@ -338,7 +338,7 @@ impl SocketAgents {
 }
 
 /// Returns the interval between the periodic messages of the plan's profile.
-fn period(plan: &Plan) -> Duration {
+fn period(plan: &SimulationPlan) -> Duration {
     match plan.profile {
         Profile::Idle
         | Profile::FlatOut

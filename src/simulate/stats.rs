@@ -66,14 +66,18 @@ impl RunStats {
     }
 
     /// Returns a snapshot of the counters.
-    pub(super) fn summary(&self, agents: usize, connected_after_ms: Option<u64>) -> Summary {
+    pub(super) fn summary(
+        &self,
+        agents: usize,
+        connected_after_ms: Option<u64>,
+    ) -> SimulationSummary {
         let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         let latency = self.latency.lock();
         let quantile = |q: f64| {
             let latency = latency.as_ref().filter(|latency| !latency.is_empty());
             latency.map(|latency| latency.value_at_quantile(q))
         };
-        Summary {
+        SimulationSummary {
             agents,
             sockets_connected: read(&self.connected),
             connected_after_ms,
@@ -99,7 +103,7 @@ impl RunStats {
 
 /// The statistics of a run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Summary {
+pub struct SimulationSummary {
     /// The total number of agents.
     pub agents: usize,
     /// Sockets that are open at this moment.

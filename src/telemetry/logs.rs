@@ -20,7 +20,7 @@ use tracing_subscriber::{
     util::SubscriberInitExt,
 };
 
-use crate::config::{Log, LogFormat};
+use crate::config::{LogFormat, LogSection};
 
 /// The queue capacity: two seconds of logging 2 000 new connections per second.
 const LINES_QUEUED_MAX: usize = 4096;
@@ -72,7 +72,7 @@ impl Logs {
     ///
     /// # Errors
     /// When the level does not parse, logging runs already, or no thread can be started.
-    pub fn start(log: &Log, stderr: StderrInfo) -> Result<Self, LogsError> {
+    pub fn start(log: &LogSection, stderr: StderrInfo) -> Result<Self, LogsError> {
         let (subscriber, logs) = build(log, stderr, io::stderr())?;
         subscriber.try_init()?;
         Ok(logs)
@@ -130,7 +130,7 @@ fn parse(directives: &str) -> Result<EnvFilter, LogsError> {
 }
 
 fn build(
-    log: &Log,
+    log: &LogSection,
     stderr: StderrInfo,
     out: impl Write + Send + 'static,
 ) -> Result<
@@ -326,7 +326,7 @@ mod tests {
             is_open: false,
             taken: Arc::clone(&written),
         };
-        let log = Log {
+        let log = LogSection {
             format: Some(format),
             level: "info".to_owned(),
         };

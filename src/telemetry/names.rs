@@ -75,12 +75,12 @@ pub const FULL_STATES_ASKED: &str = "ampora_opamp_full_states_asked_total";
 pub const FULL_STATES_DEFERRED: &str = "ampora_opamp_full_states_deferred_total";
 /// Counter: bytes of full state received on request.
 pub const FULL_STATE_BYTES: &str = "ampora_opamp_full_state_bytes_total";
-/// Counter, `listener`: `opamp`, `admin`, `peer`; `reason`: `silent`, `crowded`, `unread`:
+/// Counter, `listener`: `opamp`, `admin`, `peer`; `reason`: `silent`, `overloaded`, `unread`:
 /// connections that the server closed to protect its resources.
 pub const CONNECTIONS_CUT: &str = "ampora_connections_cut_total";
 /// Gauge, `listener`: the Unix time at which the certificate in use expires.
 pub const TLS_EXPIRY: &str = "ampora_tls_certificate_expiry_seconds";
-/// Counter, `listener`, `result`: `taken_up`, `refused`.
+/// Counter, `listener`, `result`: `reloaded`, `refused`.
 pub const TLS_RELOADS: &str = "ampora_tls_reloads_total";
 /// Counter, `listener`: failed TLS handshakes.
 pub const TLS_HANDSHAKE_FAILURES: &str = "ampora_tls_handshake_failures_total";

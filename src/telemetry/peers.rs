@@ -10,7 +10,7 @@ pub enum PeerRejection {
     /// The handshake failed for another reason: no TLS, no common version, or a timeout.
     Handshake,
     /// A connection limit was reached.
-    Crowded,
+    Overloaded,
     /// The message exceeds a size limit.
     Oversize,
     /// The message could not be decoded.
@@ -27,7 +27,7 @@ impl PeerRejection {
     const ALL: [Self; 8] = [
         Self::Key,
         Self::Handshake,
-        Self::Crowded,
+        Self::Overloaded,
         Self::Oversize,
         Self::Malformed,
         Self::Replayed,
@@ -39,12 +39,12 @@ impl PeerRejection {
         match self {
             Self::Key => "key",
             Self::Handshake => "handshake",
-            Self::Crowded => "crowded",
+            Self::Overloaded => "overloaded",
             Self::Oversize => "oversize",
             Self::Malformed => "malformed",
             Self::Replayed => "replayed",
             Self::NotAMember => "stranger",
-            Self::Unsolicited => "unasked",
+            Self::Unsolicited => "unsolicited",
         }
     }
 

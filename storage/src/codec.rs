@@ -35,7 +35,7 @@ const fn bincode<const MAX: usize>() -> Bincode<MAX> {
 /// The type of the value in an envelope. The numbers are persistent: append new ones, never reuse one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u16)]
-pub enum Kind {
+pub enum EnvelopeKind {
     /// A log entry with its ID.
     LogEntry = 1,
     /// A Raft vote.
@@ -66,7 +66,7 @@ pub enum Kind {
 ///
 /// # Errors
 /// Fails if the value is larger than the limit for stored values.
-pub fn encode<T: Serialize>(kind: Kind, value: &T) -> io::Result<Vec<u8>> {
+pub fn encode<T: Serialize>(kind: EnvelopeKind, value: &T) -> io::Result<Vec<u8>> {
     seal::<T, BODY_BYTES_MAX>(kind, value)
 }
 
@@ -74,11 +74,11 @@ pub fn encode<T: Serialize>(kind: Kind, value: &T) -> io::Result<Vec<u8>> {
 ///
 /// # Errors
 /// Fails if the value is larger than the limit for messages.
-pub fn encode_message<T: Serialize>(kind: Kind, value: &T) -> io::Result<Vec<u8>> {
+pub fn encode_message<T: Serialize>(kind: EnvelopeKind, value: &T) -> io::Result<Vec<u8>> {
     seal::<T, MESSAGE_BYTES_MAX>(kind, value)
 }
 
-fn seal<T: Serialize, const MAX: usize>(kind: Kind, value: &T) -> io::Result<Vec<u8>> {
+fn seal<T: Serialize, const MAX: usize>(kind: EnvelopeKind, value: &T) -> io::Result<Vec<u8>> {
     let body = bincode::serde::encode_to_vec(value, bincode::<MAX>()).map_err(io::Error::other)?;
     if body.len() > MAX {
         return Err(io::Error::other(format!(
@@ -102,7 +102,7 @@ fn seal<T: Serialize, const MAX: usize>(kind: Kind, value: &T) -> io::Result<Vec
 ///
 /// # Errors
 /// Fails if the kind, the format or the checksum is wrong, or if bytes are left over.
-pub fn decode<T: DeserializeOwned>(kind: Kind, bytes: &[u8]) -> io::Result<T> {
+pub fn decode<T: DeserializeOwned>(kind: EnvelopeKind, bytes: &[u8]) -> io::Result<T> {
     unseal::<T, BODY_BYTES_MAX>(kind, bytes)
 }
 
@@ -110,11 +110,14 @@ pub fn decode<T: DeserializeOwned>(kind: Kind, bytes: &[u8]) -> io::Result<T> {
 ///
 /// # Errors
 /// Fails in the same cases as [`decode`].
-pub fn decode_message<T: DeserializeOwned>(kind: Kind, bytes: &[u8]) -> io::Result<T> {
+pub fn decode_message<T: DeserializeOwned>(kind: EnvelopeKind, bytes: &[u8]) -> io::Result<T> {
     unseal::<T, MESSAGE_BYTES_MAX>(kind, bytes)
 }
 
-fn unseal<T: DeserializeOwned, const MAX: usize>(kind: Kind, bytes: &[u8]) -> io::Result<T> {
+fn unseal<T: DeserializeOwned, const MAX: usize>(
+    kind: EnvelopeKind,
+    bytes: &[u8],
+) -> io::Result<T> {
     let body = open(kind, bytes)?;
     let (value, used) = bincode::serde::decode_from_slice(body, bincode::<MAX>())
         .map_err(|error| invalid(kind, &error))?;
@@ -124,7 +127,7 @@ fn unseal<T: DeserializeOwned, const MAX: usize>(kind: Kind, bytes: &[u8]) -> io
     Ok(value)
 }
 
-fn open(kind: Kind, bytes: &[u8]) -> io::Result<&[u8]> {
+fn open(kind: EnvelopeKind, bytes: &[u8]) -> io::Result<&[u8]> {
     let tail = bytes.len().checked_sub(TAIL_BYTES);
     let (head, body, crc) = tail
         .and_then(|tail| {
@@ -151,7 +154,7 @@ fn open(kind: Kind, bytes: &[u8]) -> io::Result<&[u8]> {
     Ok(body)
 }
 
-fn invalid(kind: Kind, what: &dyn std::fmt::Display) -> io::Error {
+fn invalid(kind: EnvelopeKind, what: &dyn std::fmt::Display) -> io::Error {
     io::Error::new(
         io::ErrorKind::InvalidData,
         format!("a {kind:?} cannot be read: {what}"),
@@ -165,48 +168,48 @@ mod tests {
     #[test]
     fn encoded_values_are_decoded() {
         let value = (7_u64, "text".to_owned(), vec![1_u8, 2, 3]);
-        let bytes = encode(Kind::Row, &value).expect("small");
+        let bytes = encode(EnvelopeKind::Row, &value).expect("small");
         assert_eq!(
-            decode::<(u64, String, Vec<u8>)>(Kind::Row, &bytes).expect("ours"),
+            decode::<(u64, String, Vec<u8>)>(EnvelopeKind::Row, &bytes).expect("ours"),
             value
         );
-        assert!(decode::<(u64, String, Vec<u8>)>(Kind::Vote, &bytes).is_err());
+        assert!(decode::<(u64, String, Vec<u8>)>(EnvelopeKind::Vote, &bytes).is_err());
     }
 
     #[test]
     fn any_changed_byte_is_detected() {
-        let bytes = encode(Kind::Row, &(7_u64, "text")).expect("small");
+        let bytes = encode(EnvelopeKind::Row, &(7_u64, "text")).expect("small");
         for at in 0..bytes.len() {
             let mut changed = bytes.clone();
             changed[at] ^= 1;
             assert!(
-                decode::<(u64, String)>(Kind::Row, &changed).is_err(),
+                decode::<(u64, String)>(EnvelopeKind::Row, &changed).is_err(),
                 "byte {at}"
             );
         }
         for end in 0..bytes.len() {
-            assert!(decode::<(u64, String)>(Kind::Row, &bytes[..end]).is_err());
+            assert!(decode::<(u64, String)>(EnvelopeKind::Row, &bytes[..end]).is_err());
         }
     }
 
     #[test]
     fn malicious_lengths_are_errors_and_allocate_nothing() {
-        let hostile = encode(Kind::Row, &(1_u64 << 40)).expect("small");
-        assert!(decode::<Vec<u64>>(Kind::Row, &hostile).is_err());
-        assert!(decode::<String>(Kind::Row, &hostile).is_err());
-        let left_over = encode(Kind::Row, &(1_u8, 2_u8)).expect("small");
-        assert!(decode::<u8>(Kind::Row, &left_over).is_err());
+        let hostile = encode(EnvelopeKind::Row, &(1_u64 << 40)).expect("small");
+        assert!(decode::<Vec<u64>>(EnvelopeKind::Row, &hostile).is_err());
+        assert!(decode::<String>(EnvelopeKind::Row, &hostile).is_err());
+        let left_over = encode(EnvelopeKind::Row, &(1_u8, 2_u8)).expect("small");
+        assert!(decode::<u8>(EnvelopeKind::Row, &left_over).is_err());
     }
 
     #[test]
     fn messages_may_be_larger_than_stored_values() {
         let large = vec!["x".repeat(BODY_BYTES_MAX); 8];
-        let bytes = encode_message(Kind::PeerAnswer, &large).expect("8 MiB");
-        let again: Vec<String> = decode_message(Kind::PeerAnswer, &bytes).expect("ours");
+        let bytes = encode_message(EnvelopeKind::PeerAnswer, &large).expect("8 MiB");
+        let again: Vec<String> = decode_message(EnvelopeKind::PeerAnswer, &bytes).expect("ours");
         assert!(again == large);
-        assert!(decode::<Vec<String>>(Kind::PeerAnswer, &bytes).is_err());
-        assert!(encode(Kind::PeerAnswer, &large).is_err());
+        assert!(decode::<Vec<String>>(EnvelopeKind::PeerAnswer, &bytes).is_err());
+        assert!(encode(EnvelopeKind::PeerAnswer, &large).is_err());
         let larger = "x".repeat(MESSAGE_BYTES_MAX + 1);
-        assert!(encode_message(Kind::PeerAnswer, &larger).is_err());
+        assert!(encode_message(EnvelopeKind::PeerAnswer, &larger).is_err());
     }
 }

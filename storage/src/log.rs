@@ -16,7 +16,7 @@ use openraft::alias::{EntryOf, LogIdOf, VoteOf};
 use openraft::entry::RaftEntry;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 
-use crate::codec::{Kind, decode, encode};
+use crate::codec::{EnvelopeKind, decode, encode};
 use crate::flush::Flusher;
 use crate::kv::{BATCH_OPS_MAX, CrashKv, Kv, Op};
 use crate::parts;
@@ -78,22 +78,27 @@ impl Log {
     pub fn begin(&self, node: NodeId, state: &AppliedState) -> io::Result<()> {
         if let Some(last) = state.last() {
             let vote = Vote::new_committed(AppliedState::TERM, node.0);
-            self.write(Kind::Vote, VOTE, &vote)?;
-            self.write(Kind::LogId, PURGED, &last)?;
+            self.write(EnvelopeKind::Vote, VOTE, &vote)?;
+            self.write(EnvelopeKind::LogId, PURGED, &last)?;
         }
         Ok(())
     }
 
     fn read<T: serde::de::DeserializeOwned>(
         &self,
-        kind: Kind,
+        kind: EnvelopeKind,
         key: &[u8],
     ) -> io::Result<Option<T>> {
         let bytes = parts::get(&*self.kv, key)?;
         bytes.map(|bytes| decode(kind, &bytes)).transpose()
     }
 
-    fn write<T: serde::Serialize>(&self, kind: Kind, key: &[u8], value: &T) -> io::Result<()> {
+    fn write<T: serde::Serialize>(
+        &self,
+        kind: EnvelopeKind,
+        key: &[u8],
+        value: &T,
+    ) -> io::Result<()> {
         let mut ops = Vec::new();
         parts::put(&*self.kv, &mut ops, key, &encode(kind, value)?)?;
         self.kv.batch(ops)
@@ -109,7 +114,7 @@ impl Log {
             if bytes > bytes_max && !entries.is_empty() {
                 return Ok(false);
             }
-            let entry: Entry = decode(Kind::LogEntry, &value)?;
+            let entry: Entry = decode(EnvelopeKind::LogEntry, &value)?;
             let before = entries.last().map(|before: &Entry| before.index());
             if key != entry_key(entry.index()) || before.is_some_and(|b| b + 1 != entry.index()) {
                 return Err(io::Error::new(
@@ -194,7 +199,7 @@ impl RaftLogReader<TypeConfig> for Log {
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {
-        self.read(Kind::Vote, VOTE)
+        self.read(EnvelopeKind::Vote, VOTE)
     }
 }
 
@@ -202,12 +207,12 @@ impl RaftLogStorage<TypeConfig> for Log {
     type LogReader = Self;
 
     async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, io::Error> {
-        let purged: Option<LogId> = self.read(Kind::LogId, PURGED)?;
+        let purged: Option<LogId> = self.read(EnvelopeKind::LogId, PURGED)?;
         let last = match self.kv.last(&[ENTRIES], &[ENTRIES_END])? {
             Some((key, _)) => {
                 // the key ends with the part number
                 let entry = key.get(..ENTRY_KEY_BYTES).unwrap_or_default();
-                let entry: Option<Entry> = self.read(Kind::LogEntry, entry)?;
+                let entry: Option<Entry> = self.read(EnvelopeKind::LogEntry, entry)?;
                 entry.map(|entry| entry.log_id())
             }
             None => purged,
@@ -223,18 +228,18 @@ impl RaftLogStorage<TypeConfig> for Log {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
-        self.write(Kind::Vote, VOTE, vote)?;
+        self.write(EnvelopeKind::Vote, VOTE, vote)?;
         self.flusher.flushed().await
     }
 
     /// Does not flush. The value only shortens the next start.
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
-        self.write(Kind::LogId, COMMITTED, &committed)
+        self.write(EnvelopeKind::LogId, COMMITTED, &committed)
     }
 
     async fn read_committed(&mut self) -> Result<Option<LogId>, io::Error> {
         Ok(self
-            .read::<Option<LogId>>(Kind::LogId, COMMITTED)?
+            .read::<Option<LogId>>(EnvelopeKind::LogId, COMMITTED)?
             .flatten())
     }
 
@@ -249,7 +254,7 @@ impl RaftLogStorage<TypeConfig> for Log {
     {
         let mut ops = Vec::new();
         for entry in entries {
-            let bytes = encode(Kind::LogEntry, &entry)?;
+            let bytes = encode(EnvelopeKind::LogEntry, &entry)?;
             if !ops.is_empty() && ops.len() + parts::count(bytes.len()) > BATCH_OPS_MAX {
                 // each entry is complete within one batch, and batches reach the disk in order
                 self.kv.batch(std::mem::take(&mut ops))?;
@@ -272,7 +277,7 @@ impl RaftLogStorage<TypeConfig> for Log {
     }
 
     async fn purge(&mut self, id: LogId) -> Result<(), io::Error> {
-        self.write(Kind::LogId, PURGED, &id)?;
+        self.write(EnvelopeKind::LogId, PURGED, &id)?;
         self.remove_front(id.index + 1)
     }
 }

@@ -14,7 +14,7 @@ use ampora_raft::ids::{ConfigHash, NodeId};
 use ampora_raft::rows::{Row, RowKey};
 
 use crate::backup::{BackupError, Header, Reader, Summary};
-use crate::codec::{Kind, encode};
+use crate::codec::{EnvelopeKind, encode};
 use crate::store::{OpenError, Store, StoreOptions, check_empty};
 
 /// Identity of the new cluster.
@@ -170,7 +170,7 @@ impl<F: Read + Seek> VerifiedBackup<F> {
         let all = in_memory.chain(own).map(Ok).chain(beside_memory);
         let encoded = all.map(|read: Result<(RowKey, Row), BackupError>| {
             let (key, row) = read.map_err(io::Error::other)?;
-            let row = encode(Kind::Row, &row)?;
+            let row = encode(EnvelopeKind::Row, &row)?;
             Ok((key, row))
         });
         store

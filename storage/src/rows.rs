@@ -18,7 +18,7 @@ use parking_lot::{Condvar, Mutex};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
-use crate::codec::{Kind, decode, encode};
+use crate::codec::{EnvelopeKind, decode, encode};
 use crate::disk::Disk;
 use crate::flush::Flusher;
 use crate::kv::{BATCH_OPS_MAX, Fatal, Kv, Op};
@@ -148,7 +148,7 @@ impl Rows {
             &*shared.kv,
             &mut flip,
             APPLIED,
-            &encode(Kind::Applied, &head)?,
+            &encode(EnvelopeKind::Applied, &head)?,
         )?;
         shared.kv.batch(flip)?;
         shared.flusher.wait()?;
@@ -175,7 +175,10 @@ impl Drop for Rows {
 
 fn head(kv: &dyn Kv) -> io::Result<RowsHeader> {
     let bytes = parts::get(kv, APPLIED)?;
-    bytes.map_or_else(|| Ok(RowsHeader::default()), |b| decode(Kind::Applied, &b))
+    bytes.map_or_else(
+        || Ok(RowsHeader::default()),
+        |b| decode(EnvelopeKind::Applied, &b),
+    )
 }
 
 fn generation_key(generation: u32) -> Vec<u8> {
@@ -344,7 +347,9 @@ impl Shared {
         for (key, row) in &segment.puts {
             let name = row_key(generation, key);
             match row {
-                Some(row) => parts::put(&*self.kv, &mut ops, &name, &encode(Kind::Row, row)?)?,
+                Some(row) => {
+                    parts::put(&*self.kv, &mut ops, &name, &encode(EnvelopeKind::Row, row)?)?
+                }
                 None => parts::remove(&*self.kv, &mut ops, &name)?,
             }
             if ops.len() > BATCH_OPS_MAX / 2 {
@@ -358,7 +363,12 @@ impl Shared {
             let name = row_key(generation, key);
             match segment.fleet.row(key) {
                 Some(row) => {
-                    parts::put(&*self.kv, &mut ops, &name, &encode(Kind::Row, &row)?)?;
+                    parts::put(
+                        &*self.kv,
+                        &mut ops,
+                        &name,
+                        &encode(EnvelopeKind::Row, &row)?,
+                    )?;
                 }
                 None => parts::remove(&*self.kv, &mut ops, &name)?,
             }
@@ -367,7 +377,12 @@ impl Shared {
             generation,
             applied: segment.state.clone(),
         };
-        parts::put(&*self.kv, &mut ops, APPLIED, &encode(Kind::Applied, &head)?)?;
+        parts::put(
+            &*self.kv,
+            &mut ops,
+            APPLIED,
+            &encode(EnvelopeKind::Applied, &head)?,
+        )?;
         self.kv.batch(ops)
     }
 }
@@ -406,7 +421,7 @@ impl RowStore for Rows {
                 let name = RowKey::from_bytes(name).ok_or_else(|| {
                     io::Error::new(io::ErrorKind::InvalidData, "a row has an unknown key")
                 })?;
-                rows.push((name, decode(Kind::Row, &value)?));
+                rows.push((name, decode(EnvelopeKind::Row, &value)?));
                 Ok(true)
             })?;
         }
@@ -485,11 +500,14 @@ impl RowStore for Rows {
         }
         let generation = *self.shared.generation.lock();
         let bytes = parts::get(&*self.shared.kv, &row_key(generation, key))?;
-        bytes.map(|bytes| decode(Kind::Row, &bytes)).transpose()
+        bytes
+            .map(|bytes| decode(EnvelopeKind::Row, &bytes))
+            .transpose()
     }
 
     fn install(&self, state: &AppliedState, rows: &[(RowKey, Row)]) -> io::Result<()> {
-        let encoded = |(key, row): &(RowKey, Row)| Ok((key.clone(), encode(Kind::Row, row)?));
+        let encoded =
+            |(key, row): &(RowKey, Row)| Ok((key.clone(), encode(EnvelopeKind::Row, row)?));
         self.install_encoded(state, rows.iter().map(encoded))
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use ampora_raft::records::AuditRecord;
 use ampora_raft::rows::{Row, RowKey};
-use ampora_storage::codec::{Kind, decode, encode};
+use ampora_storage::codec::{EnvelopeKind, decode, encode};
 use ampora_storage::kv::{Kv, Op, SledKv};
 use ampora_storage::parts;
 use serde_json::Value;
@@ -102,12 +102,12 @@ fn open(home: &Path) -> SledKv {
 fn forge(home: &Path, seq: u64, change: fn(&mut AuditRecord)) {
     let kv = open(home);
     let stored = parts::get(&kv, &key(seq)).expect("read").expect("there");
-    let Row::Audit(record) = decode(Kind::Row, &stored).expect("a row") else {
+    let Row::Audit(record) = decode(EnvelopeKind::Row, &stored).expect("a row") else {
         panic!("no record");
     };
     let mut record = (*record).clone();
     change(&mut record);
-    let row = encode(Kind::Row, &Row::Audit(Arc::new(record))).expect("small");
+    let row = encode(EnvelopeKind::Row, &Row::Audit(Arc::new(record))).expect("small");
     let mut ops = Vec::new();
     parts::put(&kv, &mut ops, &key(seq), &row).expect("fits");
     kv.batch(ops).expect("written");

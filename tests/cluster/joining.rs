@@ -6,7 +6,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use ampora::simulate::{Plan, Profile, Progress, SimulatedFleet, Summary};
+use ampora::simulate::{
+    Profile, ProgressCallback, SimulatedFleet, SimulationPlan, SimulationSummary,
+};
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
@@ -80,7 +82,7 @@ impl Writes {
 
 /// Starts simulated agents at one node.
 fn crowd(runtime: &Runtime, opamp: std::net::SocketAddr) -> SimulatedFleet {
-    let plan = Plan {
+    let plan = SimulationPlan {
         urls: vec![format!("ws://{opamp}/v1/opamp").parse().expect("a URL")],
         agents: AGENTS,
         per_socket: 10,
@@ -95,14 +97,14 @@ fn crowd(runtime: &Runtime, opamp: std::net::SocketAddr) -> SimulatedFleet {
     };
     runtime.block_on(async {
         let mut crowd = SimulatedFleet::start(plan).await.expect("an address");
-        let silent: Progress = Box::new(|_| {});
+        let silent: ProgressCallback = Box::new(|_| {});
         crowd.run(None, &silent).await;
         crowd
     })
 }
 
 /// Checks that no agent was disturbed.
-fn undisturbed(summary: &Summary) {
+fn undisturbed(summary: &SimulationSummary) {
     let faults = [
         summary.connections_lost,
         summary.connects_failed,

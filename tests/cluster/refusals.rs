@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use ampora::cluster::token::JoinToken;
+use ampora::cluster::token::DecodedJoinToken;
 use ampora::config::Secret;
 use serde_json::json;
 
@@ -26,8 +26,8 @@ fn logged(all: &Cluster, words: &str) {
 }
 
 /// Returns the token with a modification and a valid checksum.
-fn forged(text: &str, change: impl FnOnce(&mut JoinToken)) -> String {
-    let mut token = JoinToken::decode(text).expect("a token");
+fn forged(text: &str, change: impl FnOnce(&mut DecodedJoinToken)) -> String {
+    let mut token = DecodedJoinToken::decode(text).expect("a token");
     change(&mut token);
     token.encode()
 }

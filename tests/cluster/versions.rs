@@ -10,7 +10,7 @@ use ampora::cluster::peer::{
     AgentActivity, ForwardedPoll, ForwardedReply, Hello, JoinRequest, JoinResponse, KeyHash,
     NodeKey, PeerHandler, PeerIdentity, PeerListener, TrustedKeys,
 };
-use ampora::cluster::token::JoinToken;
+use ampora::cluster::token::DecodedJoinToken;
 use ampora::config::Secret;
 use ampora::tasks::Tasks;
 use ampora_raft::consensus::{RaftRequest, RaftResponse};
@@ -39,7 +39,7 @@ fn runtime() -> tokio::runtime::Runtime {
 #[test]
 fn a_node_with_a_lower_feature_level_cannot_join() {
     let all = Cluster::of_one();
-    let token = JoinToken::decode(&all.token(1, &json!({}))).expect("a token");
+    let token = DecodedJoinToken::decode(&all.token(1, &json!({}))).expect("a token");
     let (bearer, own) = (token.key().expect("a key"), key());
     let (address, keys) = (&token.addresses[0], &token.keys);
     let old = |level| JoinRequest {
@@ -122,7 +122,7 @@ impl PeerHandler for FakeMember {
 fn a_rejected_node_ends_with_the_reason() {
     let mut all = Cluster::of_one();
     let (runtime, tasks, own, trust) = (runtime(), Tasks::new(), key(), TrustedKeys::new());
-    let mut token = JoinToken {
+    let mut token = DecodedJoinToken {
         cluster: 7,
         addresses: Vec::new(),
         keys: vec![own.key_hash()],

@@ -3,7 +3,9 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use ampora::simulate::{Plan, Profile, Progress, SimulatedFleet, Summary};
+use ampora::simulate::{
+    Profile, ProgressCallback, SimulatedFleet, SimulationPlan, SimulationSummary,
+};
 use tokio::runtime::Runtime;
 
 /// Number of agents that share a connection.
@@ -47,7 +49,7 @@ impl Fleet {
         effective_bytes: usize,
     ) -> Self {
         let url = |endpoint| format!("ws://{endpoint}/v1/opamp").parse().expect("a URL");
-        let plan = Plan {
+        let plan = SimulationPlan {
             urls: endpoints.iter().map(url).collect(),
             agents,
             per_socket: PER_SOCKET,
@@ -63,14 +65,14 @@ impl Fleet {
         let runtime = Runtime::new().expect("a runtime");
         let crowd = runtime.block_on(async {
             let mut crowd = SimulatedFleet::start(plan).await.expect("an address");
-            let silent: Progress = Box::new(|_| {});
+            let silent: ProgressCallback = Box::new(|_| {});
             crowd.run(None, &silent).await;
             crowd
         });
         Self { runtime, crowd }
     }
 
-    pub(crate) fn summary(&self) -> Summary {
+    pub(crate) fn summary(&self) -> SimulationSummary {
         self.crowd.summary()
     }
 
@@ -87,7 +89,7 @@ impl Fleet {
 }
 
 /// Checks that no agent was disturbed.
-fn undisturbed(summary: &Summary) {
+fn undisturbed(summary: &SimulationSummary) {
     let faults = [
         summary.connections_lost,
         summary.connects_failed,

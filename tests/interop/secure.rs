@@ -61,10 +61,10 @@ impl Files {
         testbed.server.signal(Signal::SIGHUP);
         until("the new certificate is in use", SOON, async || {
             let counts = testbed.rest().metric("ampora_tls_reloads_total").await;
-            let taken_up = |(labels, count): &(String, f64)| {
-                labels.contains("\"opamp\"") && labels.contains("\"taken_up\"") && *count > 0.0
+            let reloaded = |(labels, count): &(String, f64)| {
+                labels.contains("\"opamp\"") && labels.contains("\"reloaded\"") && *count > 0.0
             };
-            let is_so = counts.iter().any(taken_up);
+            let is_so = counts.iter().any(reloaded);
             is_so.then_some(()).ok_or_else(|| format!("{counts:?}"))
         })
         .await;

@@ -48,9 +48,9 @@ async fn a_changed_certificate_is_loaded_without_closing_connections() {
     socket.request(1).await;
     let client = http(&home.authority.pem, |client| client);
     let expiry = "ampora_tls_certificate_expiry_seconds{listener=\"opamp\"}";
-    let taken_up = "ampora_tls_reloads_total{listener=\"opamp\",result=\"taken_up\"}";
+    let reloaded = "ampora_tls_reloads_total{listener=\"opamp\",result=\"reloaded\"}";
     // the metrics change as soon as the certificate is in use; it expires on the first day of 2042
-    for (sample, value) in [(expiry, 2_272_147_200.0), (taken_up, 2.0)] {
+    for (sample, value) in [(expiry, 2_272_147_200.0), (reloaded, 2.0)] {
         let counted = async {
             while metric(&client, &node.admin_url, sample).await != Some(value) {
                 tokio::task::yield_now().await;

@@ -13,7 +13,7 @@ use ampora::cluster::peer::{
     CallRefusal, Hello, JoinRequest, JoinResponse, PeerAnswer, PeerCall, RemovalNotice,
 };
 use ampora_raft::ids::{BodyHash, InstanceUid, NodeId};
-use ampora_storage::codec::{Kind, decode_message, encode_message};
+use ampora_storage::codec::{EnvelopeKind, decode_message, encode_message};
 use bytes::Bytes;
 use rustls::AlertDescription::{
     AccessDenied, CertificateRequired, DecryptError, NoApplicationProtocol,
@@ -23,7 +23,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 
 use client::{Client, Key, as_node, frame, head, settings, stolen};
-use node::Node;
+use node::NodeSection;
 
 /// Largest frames that a member and a node without a member's key may send.
 const FRAME_BYTES_MAX: u32 = 8 * 1024 * 1024 + 64 * 1024;
@@ -59,13 +59,13 @@ fn try_to_join(public_key: Bytes, signature: Bytes) -> Vec<u8> {
 }
 
 fn encoded(call: &PeerCall) -> Vec<u8> {
-    encode_message(Kind::PeerCall, call).expect("small")
+    encode_message(EnvelopeKind::PeerCall, call).expect("small")
 }
 
 async fn answered(client: &mut Client, number: u64) -> PeerAnswer {
     let (answered, body) = client.read_response().await.expect("an answer");
     assert_eq!(answered, number);
-    decode_message(Kind::PeerAnswer, &body).expect("an answer")
+    decode_message(EnvelopeKind::PeerAnswer, &body).expect("an answer")
 }
 
 /// Checks that a member is served on a new connection.
@@ -194,7 +194,7 @@ async fn frames(node: &Node, member: &Key) {
         ("oversize", head(FRAME_BYTES_MAX + 1, 1, 1)),
         ("oversize", head(u32::MAX, 1, 1)),
         ("malformed", head(4, 1, 9)),
-        ("unasked", frame(1, 2, b"what?")),
+        ("unsolicited", frame(1, 2, b"what?")),
         ("replayed", frame(0, 1, &hello())),
         ("malformed", vec![0; 4096]),
     ];
@@ -437,18 +437,18 @@ async fn check_connection_limits(node: &Node, member: &Key) {
         .expect("the client side of the handshake succeeds");
     client.send(&frame(1, 1, &hello())).await;
     client.end().await;
-    node.has_refused(&before, &[("crowded", 1)]).await;
+    node.has_refused(&before, &[("overloaded", 1)]).await;
     serves(node, member).await;
     drop(held);
     node.trust.set_join_tokens(&[].into());
 
     // silent connections only affect their own address, and only for a limited time
-    let before = node.refused()["crowded"];
+    let before = node.refused()["overloaded"];
     let mut silent = Vec::new();
     for _ in 0..2 * UNKNOWN_OF_ADDRESS_MAX {
         silent.push(TcpStream::connect(node.address).await.expect("listens"));
     }
-    node.waits(|refused| refused["crowded"] >= before + UNKNOWN_OF_ADDRESS_MAX as u64)
+    node.waits(|refused| refused["overloaded"] >= before + UNKNOWN_OF_ADDRESS_MAX as u64)
         .await;
     drop(silent);
     let again = async {

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use ampora::simulate::{Plan, Profile, SimulatedFleet, Summary};
+use ampora::simulate::{Profile, SimulatedFleet, SimulationPlan, SimulationSummary};
 use reqwest::{Client, Method, Response};
 use serde_json::{Value, json};
 
@@ -172,7 +172,7 @@ impl Fleet {
         }
     }
 
-    fn seen(&self) -> Summary {
+    fn seen(&self) -> SimulationSummary {
         self.crowd.summary()
     }
 
@@ -212,7 +212,7 @@ impl Fleet {
 /// Connects agents. Agents with the same numbers have the same identity.
 async fn crowd(node: &Node, agents: usize, profile: Profile) -> SimulatedFleet {
     let url = format!("ws://{}/v1/opamp", node.opamp_addr);
-    let plan = Plan {
+    let plan = SimulationPlan {
         urls: vec![url.parse().expect("a URL")],
         agents,
         per_socket: 20,
@@ -226,7 +226,7 @@ async fn crowd(node: &Node, agents: usize, profile: Profile) -> SimulatedFleet {
         resume: false,
     };
     let mut crowd = SimulatedFleet::start(plan).await.expect("an address");
-    let silent: ampora::simulate::Progress = Box::new(|_| {});
+    let silent: ampora::simulate::ProgressCallback = Box::new(|_| {});
     crowd.run(None, &silent).await;
     crowd
 }

@@ -9,7 +9,7 @@ use ampora::agents::batches::{self, Batcher, Proposer};
 use ampora::agents::bodies::ReportedBodies;
 use ampora::agents::changes::Changes;
 use ampora::agents::full_states::FullStateLimiter;
-use ampora::agents::liveness::{self, Liveness};
+use ampora::agents::liveness::{self, LocalLiveness};
 use ampora::agents::server::{AgentServer, AgentSettings};
 use ampora::agents::{delivery, reconcile, silence, timers};
 use ampora::cluster::origin;
@@ -36,7 +36,7 @@ use super::{disk, duty, membership, peers, sockets};
 use crate::clocks::Clocks;
 use crate::handle::{CALLS_MAX, INBOX_MAX, NewConnection, NodeHandle, OperatorRequest};
 use crate::invariants::Oracle;
-use crate::network::Network;
+use crate::network::IpNetwork;
 use crate::rng::Rng;
 use crate::trace::Trace;
 
@@ -259,7 +259,7 @@ fn server(
             node,
             agents_max: 1_000,
         },
-        liveness: Liveness::new(epoch, TTL),
+        liveness: LocalLiveness::new(epoch, TTL),
         renewals: Arc::new(consensus.clone()),
         settings: AgentSettings {
             message_bytes_max: 1024 * 1024,

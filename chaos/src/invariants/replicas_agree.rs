@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use ampora_raft::consensus::{EntryChanges, View};
 use ampora_raft::ids::NodeId;
-use ampora_storage::codec::{self, Kind};
+use ampora_storage::codec::{self, EnvelopeKind};
 
 use crate::trace::Trace;
 
@@ -68,13 +68,13 @@ fn digest(change: &EntryChanges) -> u64 {
     for key in dirty {
         feed(&key.to_bytes());
         if let Some(row) = change.fleet.row(key) {
-            feed(&codec::encode(Kind::Row, &row).unwrap_or_default());
+            feed(&codec::encode(EnvelopeKind::Row, &row).unwrap_or_default());
         }
     }
     for (key, row) in &change.puts {
         feed(&key.to_bytes());
         if let Some(row) = row {
-            feed(&codec::encode(Kind::Row, row).unwrap_or_default());
+            feed(&codec::encode(EnvelopeKind::Row, row).unwrap_or_default());
         }
     }
     hash

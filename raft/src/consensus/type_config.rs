@@ -17,7 +17,7 @@ pub type Runtime =
 impl fmt::Display for Entry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let name = match self.proposal.inner() {
-            Proposal::Initialize { .. } => "Found",
+            Proposal::Initialize { .. } => "Initialize",
             Proposal::RegisterNode(_) => "RegisterNode",
             Proposal::NodeBatch(_) => "NodeBatch",
             Proposal::StageBody(_) => "StageBody",

@@ -19,12 +19,12 @@ const BLOCK_MAX: usize = 256;
 /// The lists of all search terms. Cloning takes constant time.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Postings {
-    lists: Map<Posting, List, CHUNK>,
+    lists: Map<Posting, PostingList, CHUNK>,
 }
 
 /// The agents of one term. A host name usually has one agent, a type or version almost all of them.
 #[derive(Clone, Debug)]
-enum List {
+enum PostingList {
     One(InstanceUid),
     /// Sorted blocks of sorted agents. Neither the list nor a block is empty.
     Many(Arc<Vec<Block>>),
@@ -37,7 +37,7 @@ impl Postings {
         match self.lists.get_mut_cow(&posting) {
             Some(list) => list.insert(uid),
             None => {
-                self.lists.insert_cow(posting, List::One(uid));
+                self.lists.insert_cow(posting, PostingList::One(uid));
             }
         }
     }
@@ -58,19 +58,19 @@ impl Postings {
 }
 
 /// Lists are equal if they contain the same agents. Their division into blocks does not matter.
-impl PartialEq for List {
+impl PartialEq for PostingList {
     fn eq(&self, other: &Self) -> bool {
         self.iter().eq(other.iter())
     }
 }
 
-impl Eq for List {}
+impl Eq for PostingList {}
 
-impl List {
+impl PostingList {
     fn iter(&self) -> impl Iterator<Item = &InstanceUid> {
         let (one, many) = match self {
-            List::One(uid) => (Some(uid), None),
-            List::Many(blocks) => (None, Some(blocks)),
+            PostingList::One(uid) => (Some(uid), None),
+            PostingList::Many(blocks) => (None, Some(blocks)),
         };
         let many = many.into_iter().flat_map(|blocks| blocks.iter());
         one.into_iter().chain(many.flat_map(|block| block.iter()))
@@ -78,20 +78,20 @@ impl List {
 
     fn insert(&mut self, uid: InstanceUid) {
         match self {
-            List::One(known) if *known == uid => {}
-            List::One(known) => {
+            PostingList::One(known) if *known == uid => {}
+            PostingList::One(known) => {
                 let pair = vec![uid.min(*known), uid.max(*known)];
-                *self = List::Many(Arc::new(vec![Arc::new(pair)]));
+                *self = PostingList::Many(Arc::new(vec![Arc::new(pair)]));
             }
-            List::Many(blocks) => insert(Arc::make_mut(blocks), uid),
+            PostingList::Many(blocks) => insert(Arc::make_mut(blocks), uid),
         }
     }
 
     /// Removes an agent. Returns `true` if the list is empty afterwards.
     fn remove(&mut self, uid: InstanceUid) -> bool {
         match self {
-            List::One(known) => *known == uid,
-            List::Many(blocks) => {
+            PostingList::One(known) => *known == uid,
+            PostingList::Many(blocks) => {
                 remove(Arc::make_mut(blocks), uid);
                 blocks.is_empty()
             }
@@ -100,8 +100,8 @@ impl List {
 
     fn seek(&self, from: InstanceUid) -> Option<InstanceUid> {
         match self {
-            List::One(uid) => Some(*uid).filter(|uid| *uid >= from),
-            List::Many(blocks) => {
+            PostingList::One(uid) => Some(*uid).filter(|uid| *uid >= from),
+            PostingList::Many(blocks) => {
                 let block = blocks.get(block_of(blocks, from))?;
                 block.get(block.partition_point(|uid| *uid < from)).copied()
             }

@@ -28,7 +28,7 @@ pub struct SelectorError {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Token {
+enum Lexeme {
     /// An unquoted key or value.
     Word(String),
     /// A quoted key or value.
@@ -61,7 +61,7 @@ pub(super) fn parse(text: &str) -> Result<Expr, SelectorError> {
     let expr = parser.either()?;
     match parser.peek() {
         None => Ok(expr),
-        Some(Token::Close) => fail(parser.offset(), "this `)` closes nothing"),
+        Some(Lexeme::Close) => fail(parser.offset(), "this `)` closes nothing"),
         Some(_) => fail(parser.offset(), "expected `,`, `&&`, `||` or the end"),
     }
 }
@@ -73,7 +73,7 @@ fn fail<T>(offset: usize, message: &str) -> Result<T, SelectorError> {
     })
 }
 
-fn tokens(text: &str) -> Result<Vec<(Token, Range<usize>)>, SelectorError> {
+fn tokens(text: &str) -> Result<Vec<(Lexeme, Range<usize>)>, SelectorError> {
     let mut input = LocatingSlice::new(text);
     let parsed: ModalResult<Vec<_>> =
         repeat(0.., preceded(multispace0, token.with_span())).parse_next(&mut input);
@@ -89,20 +89,20 @@ fn tokens(text: &str) -> Result<Vec<(Token, Range<usize>)>, SelectorError> {
     }
 }
 
-fn token(input: &mut LocatingSlice<&str>) -> ModalResult<Token> {
+fn token(input: &mut LocatingSlice<&str>) -> ModalResult<Lexeme> {
     alt((
         alt((
-            "(".value(Token::Open),
-            ")".value(Token::Close),
-            ",".value(Token::Comma),
+            "(".value(Lexeme::Open),
+            ")".value(Lexeme::Close),
+            ",".value(Lexeme::Comma),
         )),
-        alt(("&&".value(Token::And), "||".value(Token::Or))),
-        "!=".value(Token::IsNot),
-        "!".value(Token::Not),
-        "=~".value(Token::Like),
-        alt(("==", "=")).value(Token::Is),
-        alt((quoted('"'), quoted('\''))).map(Token::Quoted),
-        take_while(1.., is_word).map(|word: &str| Token::Word(word.to_owned())),
+        alt(("&&".value(Lexeme::And), "||".value(Lexeme::Or))),
+        "!=".value(Lexeme::IsNot),
+        "!".value(Lexeme::Not),
+        "=~".value(Lexeme::Like),
+        alt(("==", "=")).value(Lexeme::Is),
+        alt((quoted('"'), quoted('\''))).map(Lexeme::Quoted),
+        take_while(1.., is_word).map(|word: &str| Lexeme::Word(word.to_owned())),
     ))
     .parse_next(input)
 }
@@ -128,7 +128,7 @@ pub(super) fn is_key(letter: char) -> bool {
 }
 
 struct ExprParser {
-    tokens: Vec<(Token, Range<usize>)>,
+    tokens: Vec<(Lexeme, Range<usize>)>,
     at: usize,
     end: usize,
     terms: usize,
@@ -136,7 +136,7 @@ struct ExprParser {
 }
 
 impl ExprParser {
-    fn peek(&self) -> Option<&Token> {
+    fn peek(&self) -> Option<&Lexeme> {
         self.tokens.get(self.at).map(|(token, _)| token)
     }
 
@@ -147,7 +147,7 @@ impl ExprParser {
             .map_or(self.end, |(_, span)| span.start)
     }
 
-    fn take(&mut self, wanted: &Token) -> bool {
+    fn take(&mut self, wanted: &Lexeme) -> bool {
         let found = self.peek() == Some(wanted);
         self.at += usize::from(found);
         found
@@ -158,7 +158,7 @@ impl ExprParser {
         let mut comma = None;
         let mut children = vec![self.both(&mut comma)?];
         let mut or = None;
-        while self.peek() == Some(&Token::Or) {
+        while self.peek() == Some(&Lexeme::Or) {
             or = Some(self.offset());
             self.at += 1;
             children.push(self.both(&mut comma)?);
@@ -177,9 +177,9 @@ impl ExprParser {
         let mut children = vec![self.unary()?];
         loop {
             let offset = self.offset();
-            if self.take(&Token::Comma) {
+            if self.take(&Lexeme::Comma) {
                 *comma = comma.or(Some(offset));
-            } else if !self.take(&Token::And) {
+            } else if !self.take(&Lexeme::And) {
                 return Ok(one_or(children, Expr::And));
             }
             children.push(self.unary()?);
@@ -192,17 +192,17 @@ impl ExprParser {
         if self.depth + 3 > DEPTH_MAX {
             return fail(offset, "nested too deeply");
         }
-        if self.take(&Token::Not) {
+        if self.take(&Lexeme::Not) {
             self.depth += 1;
             let child = self.negated()?;
             self.depth -= 1;
             return Ok(Expr::Not(Box::new(child)));
         }
-        if self.take(&Token::Open) {
+        if self.take(&Lexeme::Open) {
             self.depth += 2;
             let inner = self.either()?;
             self.depth -= 2;
-            if !self.take(&Token::Close) {
+            if !self.take(&Lexeme::Close) {
                 return fail(self.offset(), "expected `)`");
             }
             return Ok(inner);
@@ -213,7 +213,7 @@ impl ExprParser {
     /// Parses the operand of `!`: a key that must be absent, or an expression in parentheses.
     fn negated(&mut self) -> Result<Expr, SelectorError> {
         let offset = self.offset();
-        let parenthesised = self.peek() == Some(&Token::Open);
+        let parenthesised = self.peek() == Some(&Lexeme::Open);
         let child = self.unary()?;
         if let Expr::Term(term) = &child
             && term.test != Test::Exists
@@ -230,9 +230,9 @@ impl ExprParser {
     fn term(&mut self) -> Result<Expr, SelectorError> {
         let offset = self.offset();
         let key = match self.peek() {
-            Some(Token::Word(word)) if word == "*" => None,
-            Some(Token::Word(word)) => Some(key_of(word, offset)?),
-            Some(Token::Quoted(key)) => Some(Key::Label(key.as_str().into())),
+            Some(Lexeme::Word(word)) if word == "*" => None,
+            Some(Lexeme::Word(word)) => Some(key_of(word, offset)?),
+            Some(Lexeme::Quoted(key)) => Some(Key::Label(key.as_str().into())),
             Some(_) => return fail(offset, "expected a key, `!`, `(` or `*`"),
             None => return fail(offset, "expected a key, `!`, `(` or `*` before the end"),
         };
@@ -255,10 +255,10 @@ impl ExprParser {
     /// Parses `reported."KEY"` or `server."KEY"` after the first word was consumed. There is no space before the
     /// quote.
     fn prefixed(&self) -> Option<Key> {
-        let (Token::Word(word), before) = self.tokens.get(self.at.checked_sub(1)?)? else {
+        let (Lexeme::Word(word), before) = self.tokens.get(self.at.checked_sub(1)?)? else {
             return None;
         };
-        let (Token::Quoted(key), behind) = self.tokens.get(self.at)? else {
+        let (Lexeme::Quoted(key), behind) = self.tokens.get(self.at)? else {
             return None;
         };
         if before.end != behind.start {
@@ -272,13 +272,13 @@ impl ExprParser {
     }
 
     fn test(&mut self) -> Result<Test, SelectorError> {
-        if self.take(&Token::Is) {
+        if self.take(&Lexeme::Is) {
             return self.value().map(Test::Is);
         }
-        if self.take(&Token::IsNot) {
+        if self.take(&Lexeme::IsNot) {
             return self.value().map(Test::IsNot);
         }
-        if self.take(&Token::Like) {
+        if self.take(&Lexeme::Like) {
             let offset = self.offset();
             let pattern = self.value()?;
             if pattern.len() > PATTERN_BYTES_MAX {
@@ -287,9 +287,9 @@ impl ExprParser {
             return Ok(Test::Like(pattern));
         }
         match self.peek() {
-            Some(Token::Word(word)) if word == "in" => self.list().map(Test::In),
-            Some(Token::Word(word)) if word == "notin" => self.list().map(Test::NotIn),
-            Some(Token::Word(_) | Token::Quoted(_)) => fail(
+            Some(Lexeme::Word(word)) if word == "in" => self.list().map(Test::In),
+            Some(Lexeme::Word(word)) if word == "notin" => self.list().map(Test::NotIn),
+            Some(Lexeme::Word(_) | Lexeme::Quoted(_)) => fail(
                 self.offset(),
                 "expected `=`, `!=`, `=~`, `in` or `notin` after the key",
             ),
@@ -299,7 +299,7 @@ impl ExprParser {
 
     fn value(&mut self) -> Result<Arc<str>, SelectorError> {
         let value = match self.peek() {
-            Some(Token::Word(text) | Token::Quoted(text)) => Arc::from(text.as_str()),
+            Some(Lexeme::Word(text) | Lexeme::Quoted(text)) => Arc::from(text.as_str()),
             _ => return fail(self.offset(), "expected a value; the empty one is `\"\"`"),
         };
         self.at += 1;
@@ -309,17 +309,17 @@ impl ExprParser {
     /// Parses `in (a, b)`, starting with the word before the parenthesis.
     fn list(&mut self) -> Result<Vec<Arc<str>>, SelectorError> {
         self.at += 1;
-        if !self.take(&Token::Open) {
+        if !self.take(&Lexeme::Open) {
             return fail(self.offset(), "expected `(` and a list of values");
         }
         let mut values = vec![self.value()?];
-        while self.take(&Token::Comma) {
+        while self.take(&Lexeme::Comma) {
             if values.len() >= VALUES_MAX {
                 return fail(self.offset(), "a list has at most 256 values");
             }
             values.push(self.value()?);
         }
-        if !self.take(&Token::Close) {
+        if !self.take(&Lexeme::Close) {
             return fail(self.offset(), "expected `,` or `)`");
         }
         Ok(values)

@@ -21,8 +21,8 @@ pub(crate) use self::spec::operations;
 use super::Api;
 use super::audit::{self, ScanStep};
 use super::extract::{QueryParams, ReadRequest};
-use super::paging::{List, Page};
-use super::problem::Problem;
+use super::paging::{ListKind, PageRequest};
+use super::problem::ConfigProblem;
 use crate::api::extract::time_parameter;
 use crate::view::redact;
 use crate::view::timestamp::rfc3339;
@@ -105,7 +105,7 @@ pub(crate) async fn list(
         .map(|text| time_parameter(text, "/query/since"))
         .transpose()?;
     let filters = [query.actor.as_deref(), query.kind.as_deref(), since];
-    let page = Page::new(List::Activity, query.limit.as_deref(), &filters)?;
+    let page = PageRequest::new(ListKind::Activity, query.limit.as_deref(), &filters)?;
     let after = page.after(query.r#continue.as_deref())?;
     let view = api.backend.view();
     let is_admin = reader.caller.role == Role::Admin;

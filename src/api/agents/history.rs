@@ -13,7 +13,7 @@ use super::parse_uid;
 use crate::api::Api;
 use crate::api::extract::time_parameter;
 use crate::api::extract::{PathParams, QueryParams};
-use crate::api::paging::{List, Page};
+use crate::api::paging::{ListKind, PageRequest};
 use crate::api::problem::{Code, Problem};
 use crate::api::reject::read_error;
 use crate::history::reader::HistoryError;
@@ -95,8 +95,8 @@ pub(crate) async fn history(
     QueryParams(query): QueryParams<HistoryQuery>,
 ) -> Result<Json<HistoryList>, Problem> {
     let agent = parse_uid(&uid)?;
-    let page = Page::new(
-        List::History,
+    let page = PageRequest::new(
+        ListKind::History,
         query.limit.as_deref(),
         &[
             Some(&uid),
@@ -197,7 +197,7 @@ fn key(position: Position) -> [u8; POSITION_BYTES] {
     key
 }
 
-fn position(page: &Page, key: &[u8]) -> Result<Position, Problem> {
+fn position(page: &PageRequest, key: &[u8]) -> Result<Position, Problem> {
     let (at, rest) = key
         .split_first_chunk()
         .ok_or_else(|| page.invalid_token())?;

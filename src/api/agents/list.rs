@@ -18,8 +18,8 @@ use super::{authorize_selector, parse_selector};
 use crate::api::Api;
 use crate::api::backend::View;
 use crate::api::extract::{QueryParams, ReadRequest};
-use crate::api::paging::{List, Page, take};
-use crate::api::problem::Problem;
+use crate::api::paging::{ListKind, PageRequest, take};
+use crate::api::problem::ConfigProblem;
 use crate::live::index::{AgentIndex, IndexedAgent};
 use crate::live::query::{AgentFilter, Order, SortKey, contains_ignoring_case, reserved_key};
 use crate::live::row::AgentRow;
@@ -255,8 +255,8 @@ async fn current(api: &Api, query: &AgentListQuery, role: Role) -> Result<AgentL
         return Err(invalid("fields", "can only be `row`"));
     }
     let labels = split_list(query.labels.as_deref(), "labels", LABELS_MAX)?;
-    let page = Page::new(
-        List::Agents,
+    let page = PageRequest::new(
+        ListKind::Agents,
         query.limit.as_deref(),
         &query.criteria().map(|(value, _)| value),
     )?;

@@ -13,7 +13,7 @@ use super::history::history_error;
 use super::list::AgentListQuery;
 use crate::api::Api;
 use crate::api::extract::time_parameter;
-use crate::api::paging::{List, Page};
+use crate::api::paging::{ListKind, PageRequest};
 use crate::api::problem::{Code, Problem};
 use crate::api::reject::read_error;
 use crate::tasks::heavy;
@@ -125,7 +125,7 @@ pub(super) async fn list(
             return Err(Problem::at(Code::HistoryUnsupported, place, text));
         }
     }
-    let page = Page::new(List::PastAgents, query.limit.as_deref(), &[Some(at)])?;
+    let page = PageRequest::new(ListKind::PastAgents, query.limit.as_deref(), &[Some(at)])?;
     let after = page.after(query.r#continue.as_deref())?;
     let uid = |key: Vec<u8>| InstanceUid::from_slice(&key).map_err(|_| page.invalid_token());
     let after = after.map(uid).transpose()?;

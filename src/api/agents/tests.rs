@@ -12,7 +12,7 @@ use http::Method;
 use serde_json::{Value, json};
 
 use super::failure::hint;
-use crate::api::backend::{Health, SubsystemHealth};
+use crate::api::backend::{NodeHealth, SubsystemHealth};
 use crate::api::testing::{CAPABLE, TestApp};
 use crate::live::state::{AgentState, ConfigCondition as Why, StateContext};
 
@@ -212,7 +212,7 @@ async fn agents_of_the_previous_epoch_are_stale_during_startup() {
     let uid = app.agent(1, &[]);
     app.clear_presence(uid);
     for (started, state) in [(false, "stale"), (true, "connected")] {
-        app.health(Health {
+        app.health(NodeHealth {
             started,
             raft: SubsystemHealth::ok(),
             storage: SubsystemHealth::ok(),

@@ -20,7 +20,7 @@ use serde::Deserialize;
 use serde_json::json;
 use utoipa::ToSchema;
 
-use self::plan::Step;
+use self::plan::ApplyStep;
 use self::response::ApplyResult;
 use super::configurations::{self, upload::NewVersion};
 use super::extract::{PathParams, QueryParams, WriteRequest};
@@ -115,7 +115,7 @@ pub(super) async fn apply(
     api.backend.read_barrier().await?;
     let (steps, mut result) = plan::plan(&api, write.step_origin(), form).await?;
     query.check(result.affected)?;
-    let is_unplanned = |step: &&Step| {
+    let is_unplanned = |step: &&ApplyStep| {
         planned
             .as_ref()
             .is_some_and(|ids| !ids.contains(&step.change.id))
@@ -141,7 +141,7 @@ pub(super) async fn apply(
     Ok(Json(result))
 }
 
-async fn perform(api: &Api, request: &WriteRequest, step: &Step) -> Result<(), Problem> {
+async fn perform(api: &Api, request: &WriteRequest, step: &ApplyStep) -> Result<(), Problem> {
     let mut write = request.clone();
     let key = request.origin.idempotency.as_ref();
     write.origin.idempotency = key.map(|key| idempotency::of_step(key, &step.change.id));

@@ -29,14 +29,14 @@ use crate::api::reject::validate_name;
 const CHECKED_BYTES_MAX: usize = 32 * 1024 * 1024;
 
 /// A change and the proposals that make it.
-pub(super) struct Step {
+pub(super) struct ApplyStep {
     pub(super) change: PlannedChange,
     pub(super) proposals: Vec<Proposal>,
 }
 
 /// The change of a group, with the checks that depend on the other groups.
 struct GroupStep {
-    step: Step,
+    step: ApplyStep,
     limit: ChangeQuery,
     /// The request, if its components must be checked. Rendered files are too large to keep.
     unchecked: Option<GroupChange>,
@@ -59,7 +59,7 @@ pub(super) async fn plan(
     api: &Api,
     origin: Origin,
     form: ApplyRequest,
-) -> Result<(Vec<Step>, ApplyResult), Problem> {
+) -> Result<(Vec<ApplyStep>, ApplyResult), Problem> {
     let view = View::clone(&api.backend.view());
     let mut planner = Planner {
         api,
@@ -121,7 +121,11 @@ fn object_name(name: &str) -> Result<Arc<str>, Problem> {
 
 impl Planner<'_> {
     /// Applies proposals to the copy.
-    fn step(&mut self, change: PlannedChange, proposals: Vec<Proposal>) -> Result<Step, Problem> {
+    fn step(
+        &mut self,
+        change: PlannedChange,
+        proposals: Vec<Proposal>,
+    ) -> Result<ApplyStep, Problem> {
         for proposal in &proposals {
             if proposal.level() > self.before.meta().feature_level.max(1) {
                 let detail = "this change needs `ampora cluster finalize-upgrade`";
@@ -130,7 +134,7 @@ impl Planner<'_> {
             (self.after, _) = apply_to_copy(self.api, &self.after, self.origin.clone(), proposal)?;
             self.after.applied_index += 1;
         }
-        Ok(Step { change, proposals })
+        Ok(ApplyStep { change, proposals })
     }
 
     /// Plans a new version, unless the newest has files with the same names and contents.
@@ -139,7 +143,7 @@ impl Planner<'_> {
         name: &str,
         form: NewVersion,
         allow_errors: bool,
-    ) -> Result<Option<Step>, Problem> {
+    ) -> Result<Option<ApplyStep>, Problem> {
         let name = object_name(name)?;
         let Upload {
             files,
@@ -240,7 +244,7 @@ impl Planner<'_> {
         group: GroupStep,
         with_versions: &Fleet,
         impact: &Impact,
-    ) -> Result<Step, Problem> {
+    ) -> Result<ApplyStep, Problem> {
         let GroupStep {
             mut step,
             limit,
@@ -260,7 +264,7 @@ impl Planner<'_> {
         Ok(step)
     }
 
-    fn prune_groups(&mut self, listed: &BTreeSet<String>) -> Result<Vec<Step>, Problem> {
+    fn prune_groups(&mut self, listed: &BTreeSet<String>) -> Result<Vec<ApplyStep>, Problem> {
         let mut groups: Vec<_> = self
             .before
             .groups(None)
@@ -277,7 +281,10 @@ impl Planner<'_> {
         steps.collect()
     }
 
-    fn prune_configurations(&mut self, listed: &BTreeSet<String>) -> Result<Vec<Step>, Problem> {
+    fn prune_configurations(
+        &mut self,
+        listed: &BTreeSet<String>,
+    ) -> Result<Vec<ApplyStep>, Problem> {
         let fleet = self.after.fleet.clone();
         let mut steps = Vec::new();
         for known in fleet

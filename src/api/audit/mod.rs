@@ -22,8 +22,8 @@ use self::record::AuditItem;
 use super::Api;
 use super::backend::View;
 use super::extract::QueryParams;
-use super::paging::{List, Page};
-use super::problem::Problem;
+use super::paging::{ListKind, PageRequest};
+use super::problem::ConfigProblem;
 use crate::api::extract::time_parameter;
 
 /// Number of records per read from the store, which blocks a thread for a few milliseconds.
@@ -129,8 +129,8 @@ pub(crate) async fn list(
         &query.since,
         &query.until,
     ];
-    let page = Page::new(
-        List::Audit,
+    let page = PageRequest::new(
+        ListKind::Audit,
         query.limit.as_deref(),
         &filters.map(|filter| filter.as_deref()),
     )?;
@@ -170,7 +170,7 @@ pub(super) enum ScanStep {
 pub(super) async fn walk(
     api: &Api,
     view: &View,
-    (page, after): (&Page, Option<Vec<u8>>),
+    (page, after): (&PageRequest, Option<Vec<u8>>),
     mut visit: impl FnMut(AuditRow) -> ScanStep,
 ) -> Result<Option<String>, Problem> {
     let head = view.fleet.audit();
@@ -198,7 +198,7 @@ pub(super) async fn walk(
     Ok(more.then(|| page.token(&(next + 1).to_be_bytes())))
 }
 
-fn number(page: &Page, key: Vec<u8>) -> Result<u64, Problem> {
+fn number(page: &PageRequest, key: Vec<u8>) -> Result<u64, Problem> {
     let bytes = key.try_into().map_err(|_| page.invalid_token())?;
     Ok(u64::from_be_bytes(bytes))
 }

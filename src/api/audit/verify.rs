@@ -7,8 +7,8 @@ use utoipa::{IntoParams, ToSchema};
 
 use super::super::Api;
 use super::super::extract::QueryParams;
-use super::super::paging::{List, Page};
-use super::super::problem::Problem;
+use super::super::paging::{ListKind, PageRequest};
+use super::super::problem::ConfigProblem;
 use super::{AuditRow, STRIDE, number, read};
 
 /// Maximum number of records checked per request.
@@ -61,7 +61,7 @@ pub(crate) async fn verify(
     State(api): State<Api>,
     QueryParams(query): QueryParams<VerifyQuery>,
 ) -> Result<Json<AuditVerification>, Problem> {
-    let page = Page::new(List::AuditVerify, None, &[])?;
+    let page = PageRequest::new(ListKind::AuditVerify, None, &[])?;
     let from = match page.after(query.r#continue.as_deref())? {
         None => 0,
         Some(key) => number(&page, key)?,

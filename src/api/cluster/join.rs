@@ -24,7 +24,7 @@ use crate::api::extract::WriteRequest;
 use crate::api::openapi::Operation;
 use crate::api::problem::{Code, Problem};
 use crate::api::reject::outcome_error;
-use crate::cluster::token::{ADDRESSES_MAX, JoinToken, KEYS_MAX};
+use crate::cluster::token::{ADDRESSES_MAX, DecodedJoinToken, KEYS_MAX};
 use crate::config::Secret;
 use crate::view::timestamp::rfc3339;
 
@@ -60,7 +60,7 @@ struct NewJoinToken {
 
 /// A new join token. The secret is omitted when the request is replayed.
 #[derive(Debug, Serialize, ToSchema)]
-#[schema(as = JoinToken)]
+#[schema(as = DecodedJoinToken)]
 pub(crate) struct CreatedJoinToken {
     /// A shell command that starts a node and joins it to the cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -204,7 +204,7 @@ fn within(pointer: &str, given: u64, most: u64) -> Result<u64, Problem> {
 }
 
 /// Generates a join token. It lists this node's peer address first, then those of the voters.
-fn generate_token(api: &Api, view: &View) -> JoinToken {
+fn generate_token(api: &Api, view: &View) -> DecodedJoinToken {
     let mut secret = [0; 32];
     secret[..16].copy_from_slice(&api.backend.random());
     secret[16..].copy_from_slice(&api.backend.random());
@@ -214,7 +214,7 @@ fn generate_token(api: &Api, view: &View) -> JoinToken {
     peers.sort_by_key(|peer| rank(peer.id));
     let addresses = peers.iter().take(ADDRESSES_MAX);
     let keys = peers.iter().take(KEYS_MAX);
-    JoinToken {
+    DecodedJoinToken {
         cluster: view.fleet.meta().lineage,
         addresses: addresses.map(|peer| peer.address.clone()).collect(),
         keys: keys.map(|peer| peer.key).collect(),
@@ -291,7 +291,7 @@ fn ports(view: &View) -> BTreeSet<u16> {
 /// `POST /cluster/join`.
 pub(crate) async fn join(State(api): State<Api>, write: WriteRequest) -> Result<Response, Problem> {
     let form: JoinClusterBody = write.json()?;
-    if let Err(error) = JoinToken::decode(&form.token) {
+    if let Err(error) = DecodedJoinToken::decode(&form.token) {
         return Err(Problem::at(Code::ValidationFailed, "/token", error));
     }
     let (view, status) = (api.backend.view(), api.backend.status());

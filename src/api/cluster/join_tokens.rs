@@ -15,7 +15,7 @@ use crate::api::Api;
 use crate::api::backend::{Now, View};
 use crate::api::extract::{PathParams, QueryParams, WriteRequest};
 use crate::api::openapi::Operation;
-use crate::api::paging::{List, Page, take};
+use crate::api::paging::{ListKind, PageRequest, take};
 use crate::api::problem::{Code, Problem};
 use crate::api::reject::outcome_error;
 use crate::api::tokens::{TokenListQuery, after};
@@ -73,7 +73,7 @@ pub(crate) async fn list(
     State(api): State<Api>,
     QueryParams(query): QueryParams<TokenListQuery>,
 ) -> Result<Json<JoinTokenList>, Problem> {
-    let page = Page::new(List::JoinTokens, query.limit.as_deref(), &[])?;
+    let page = PageRequest::new(ListKind::JoinTokens, query.limit.as_deref(), &[])?;
     let after = after(&page, query.r#continue.as_deref())?;
     let (view, now) = (api.backend.view(), api.backend.now());
     let tokens = view.fleet.join_tokens();

@@ -13,7 +13,7 @@ use super::NoQuery;
 use crate::api::Api;
 use crate::api::extract::QueryParams;
 use crate::api::openapi::Operation;
-use crate::api::problem::Problem;
+use crate::api::problem::ConfigProblem;
 
 /// All named leases.
 #[derive(Debug, Serialize, ToSchema)]

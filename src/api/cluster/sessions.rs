@@ -14,7 +14,7 @@ use crate::api::Api;
 use crate::api::agents::STRIDE;
 use crate::api::extract::QueryParams;
 use crate::api::openapi::Operation;
-use crate::api::paging::{List, Page};
+use crate::api::paging::{ListKind, PageRequest};
 use crate::api::problem::{Code, Problem};
 use crate::view::names::transport_name;
 
@@ -72,8 +72,8 @@ pub(crate) async fn list(
     State(api): State<Api>,
     QueryParams(query): QueryParams<SessionQuery>,
 ) -> Result<Json<AgentSessionList>, Problem> {
-    let page = Page::new(
-        List::Sessions,
+    let page = PageRequest::new(
+        ListKind::Sessions,
         query.limit.as_deref(),
         &[query.node.as_deref()],
     )?;

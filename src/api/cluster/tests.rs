@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use crate::api::backend::{ClusterError, MemberStep};
 use crate::api::testing::{TestApp, TestRequest, TestResponse};
-use crate::cluster::token::JoinToken;
+use crate::cluster::token::DecodedJoinToken;
 
 impl TestApp {
     fn admin(&self, method: Method, path: &str) -> TestRequest<'_> {
@@ -41,7 +41,7 @@ async fn join_token_includes_addresses_keys_and_a_command() {
         .await
         .ok(201);
     let text = made["token"].as_str().expect("a text");
-    let token = JoinToken::decode(text).expect("a token");
+    let token = DecodedJoinToken::decode(text).expect("a token");
     assert_eq!(token.cluster, 0xa1);
     assert_eq!(
         (&*token.addresses[0], token.keys[0]),

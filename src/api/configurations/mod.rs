@@ -48,7 +48,7 @@ use super::Api;
 use super::auth;
 use super::extract::{PathParams, QueryParams, ReadRequest, WriteRequest};
 use super::groups::name_contains;
-use super::paging::{List, Page, take};
+use super::paging::{ListKind, PageRequest, take};
 use super::precondition;
 use super::problem::{Code, Problem};
 use super::reject::{outcome_error, read_error, validate_name};
@@ -84,7 +84,7 @@ pub(crate) async fn list(
     QueryParams(query): QueryParams<ConfigurationListQuery>,
 ) -> Result<Json<ConfigurationList>, Problem> {
     let text = query.text.as_deref();
-    let page = Page::new(List::Configurations, query.limit.as_deref(), &[text])?;
+    let page = PageRequest::new(ListKind::Configurations, query.limit.as_deref(), &[text])?;
     let after = page
         .after(query.r#continue.as_deref())?
         .map(|key| String::from_utf8(key).map_err(|_| page.invalid_token()))
@@ -140,7 +140,7 @@ pub(crate) async fn show(
     QueryParams(query): QueryParams<VersionListQuery>,
 ) -> Result<Response, Problem> {
     let (configuration, applied_index) = find(&api, &name)?;
-    let page = Page::new(List::Versions, query.limit.as_deref(), &[Some(&name)])?;
+    let page = PageRequest::new(ListKind::Versions, query.limit.as_deref(), &[Some(&name)])?;
     let before = match page.after(query.r#continue.as_deref())? {
         None => u32::MAX,
         Some(key) => u32::from_be_bytes(key.try_into().map_err(|_| page.invalid_token())?),

@@ -11,7 +11,7 @@ use utoipa::ToSchema;
 
 use super::recipients::{SkippedAgents, skipped};
 use crate::api::backend::View;
-use crate::api::paging::{self, Page};
+use crate::api::paging::{self, PageRequest};
 use crate::view::names::{delivery_error, delivery_state};
 use crate::view::redact;
 use crate::view::timestamp::rfc3339;
@@ -286,7 +286,7 @@ fn target(target: &Target) -> DispatchTarget {
 pub(super) fn with_deliveries(
     view: &View,
     dispatch: &Arc<Dispatch>,
-    page: &Page,
+    page: &PageRequest,
     after: Option<InstanceUid>,
 ) -> DispatchBody {
     let deliveries = view.fleet.deliveries(dispatch.id, after);

@@ -38,7 +38,7 @@ use super::Api;
 use super::agents::filter::parse_group_selector;
 use super::backend::View;
 use super::extract::{PathParams, QueryParams, ReadRequest, WriteRequest};
-use super::paging::{List, Page, take};
+use super::paging::{ListKind, PageRequest, take};
 use super::precondition;
 use super::problem::{Code, Problem};
 use super::reject::{outcome_error, validate_name};
@@ -64,7 +64,7 @@ pub(crate) async fn list(
     reader: ReadRequest,
 ) -> Result<Json<GroupList>, Problem> {
     let text = query.text.as_deref();
-    let page = Page::new(List::Groups, query.limit.as_deref(), &[text])?;
+    let page = PageRequest::new(ListKind::Groups, query.limit.as_deref(), &[text])?;
     let after = page
         .after(query.r#continue.as_deref())?
         .map(|key| String::from_utf8(key).map_err(|_| page.invalid_token()))

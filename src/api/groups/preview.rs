@@ -22,7 +22,7 @@ use crate::api::Api;
 use crate::api::agents::filter::parse_group_selector;
 use crate::api::backend::View;
 use crate::api::extract::{PathParams, QueryParams, ReadRequest};
-use crate::api::paging::{List, Page};
+use crate::api::paging::{ListKind, PageRequest};
 use crate::api::probing;
 use crate::api::problem::{Code, Problem};
 use crate::api::reject::{outcome_error, validate_name};
@@ -182,8 +182,8 @@ pub(crate) async fn preview(
 ) -> Result<Json<Preview>, Problem> {
     let name = validate_name(&name)?;
     let priority = query.priority.map(|priority| priority.to_string());
-    let page = Page::new(
-        List::Preview,
+    let page = PageRequest::new(
+        ListKind::Preview,
         query.limit.as_deref(),
         &[
             Some(&name),

@@ -21,7 +21,7 @@ use crate::view::timestamp::rfc3339;
 /// The query of `GET /onboarding/{kind}`.
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Query {
+pub(crate) struct OnboardingQuery {
     /// Labels that the agent should report, as a JSON object of strings.
     #[param(example = "{\"env\": \"prod\"}")]
     labels: Option<String>,
@@ -59,7 +59,7 @@ pub(crate) fn operations() -> Vec<Operation> {
             "show_onboarding",
             "Instructions for connecting an agent",
         )
-        .query::<Query>()
+        .query::<OnboardingQuery>()
         .response::<Onboarding>(200, "The instructions"),
     ]
 }
@@ -68,7 +68,7 @@ pub(crate) fn operations() -> Vec<Operation> {
 pub(crate) async fn show(
     State(api): State<Api>,
     PathParams(kind): PathParams<Kind>,
-    QueryParams(query): QueryParams<Query>,
+    QueryParams(query): QueryParams<OnboardingQuery>,
     url: RequestedUrl,
 ) -> Result<Json<Onboarding>, Problem> {
     let labels: BTreeMap<String, String> =

@@ -18,7 +18,7 @@ pub(crate) use self::spec::operations;
 use self::response::{RolloutBody, RolloutList, STATES};
 use super::Api;
 use super::extract::{PathParams, QueryParams, WriteRequest};
-use super::paging::{List, Page, take};
+use super::paging::{ListKind, PageRequest, take};
 use super::problem::{Code, Problem};
 use super::reject::outcome_error;
 
@@ -50,7 +50,7 @@ pub(crate) async fn list(
         return Err(Problem::at(Code::InvalidParameter, "/query/state", detail));
     }
     let filters = [query.group.as_deref(), wanted];
-    let page = Page::new(List::Rollouts, query.limit.as_deref(), &filters)?;
+    let page = PageRequest::new(ListKind::Rollouts, query.limit.as_deref(), &filters)?;
     let before = match page.after(query.r#continue.as_deref())? {
         None => None,
         Some(key) => {

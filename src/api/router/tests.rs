@@ -6,7 +6,7 @@ use ampora_raft::records::Role;
 use http::Method;
 
 use super::{Access, routes};
-use crate::api::backend::{Health, ProposeError, SubsystemHealth, SubsystemState};
+use crate::api::backend::{NodeHealth, ProposeError, SubsystemHealth, SubsystemState};
 use crate::api::settings::{Limits, Settings};
 use crate::api::testing::TestApp;
 
@@ -406,7 +406,7 @@ async fn health_names_each_part_and_fails_only_when_one_failed() {
     let app = TestApp::new();
     let get = |path: &'static str| app.request(Method::GET, path).send();
     assert_eq!(get("/health/live").await.ok(200)["status"], "ok");
-    let mut health = Health {
+    let mut health = NodeHealth {
         started: true,
         raft: SubsystemHealth::ok(),
         storage: SubsystemHealth::ok(),

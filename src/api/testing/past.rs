@@ -7,7 +7,7 @@ use ampora_storage::history::event::EventKind;
 use ampora_storage::history::query::{AgentSnapshot, Item, PartialPage, Query};
 
 use super::TestApp;
-use crate::history::reader::{FleetSnapshot, History, HistoryError};
+use crate::history::reader::{FleetSnapshot, HistoryError, HistorySlice};
 
 /// The events of each agent, and an optional injected error.
 #[derive(Default)]
@@ -17,14 +17,14 @@ pub(super) struct FakeHistory {
 }
 
 impl FakeHistory {
-    pub(super) fn answer(&self, query: &Query) -> Result<History, HistoryError> {
+    pub(super) fn answer(&self, query: &Query) -> Result<HistorySlice, HistoryError> {
         if let Some(error) = &self.fails {
             return Err(error.clone());
         }
         let mut items = self.items.get(&query.agent).cloned().unwrap_or_default();
         items.retain(|item| query.wants(item));
         items.sort_by_key(|item| std::cmp::Reverse(item.position));
-        Ok(History {
+        Ok(HistorySlice {
             page: PartialPage::of(items, query.limit.into()),
             complete: true,
         })

@@ -2,7 +2,7 @@
 
 use std::io::{BufRead, Write};
 
-use super::Session;
+use super::CommandContext;
 use super::error::ClientError;
 use super::text::counted;
 
@@ -35,7 +35,7 @@ impl BulkArgs {
 /// `effect` is a phrase such as "would be restarted"; `options` names the options that skip the
 /// confirmation.
 pub(super) fn confirm(
-    session: &Session,
+    session: &CommandContext,
     agents: u64,
     effect: &str,
     options: &str,

@@ -13,7 +13,7 @@ use super::args::name;
 use super::configs::upload::read;
 use super::error::ClientError;
 use super::http::{Body, Call, Client};
-use super::output::{Output, View};
+use super::output::{Output, Renderers};
 use super::text::{cell, counted, escape, found, items, number};
 use super::{connect, output, runtime};
 use crate::api::check_files;
@@ -71,7 +71,7 @@ pub(in crate::cli) fn check_collector(
         .count();
     match errors + items(&answer, "missing_components").len() {
         0 => Ok(()),
-        count => Err(CliError::Found(counted(count as u64, "error", "errors"))),
+        count => Err(CliError::Failed(counted(count as u64, "error", "errors"))),
     }
 }
 
@@ -121,7 +121,7 @@ async fn check_on_node(
     Ok(client.call(call).await?.body)
 }
 
-const DETAILS: View = View {
+const DETAILS: Renderers = Renderers {
     text: |_, _| String::new(),
     names: |answer| {
         let findings = items(answer, "findings").iter();

@@ -5,10 +5,10 @@ mod change;
 use clap::Subcommand;
 use serde_json::{Value, json};
 
-use super::Session;
+use super::CommandContext;
 use super::args::{LimitArgs, WatchArgs};
 use super::http::Call;
-use super::output::View;
+use super::output::Renderers;
 use super::text::{RenderOptions, age, card, cell, found, items, table};
 use super::{tokens, watch};
 use crate::cli::CliError;
@@ -61,7 +61,7 @@ Examples:
 }
 
 /// The view of a cluster.
-pub(super) const VIEW: View = View {
+pub(super) const VIEW: Renderers = Renderers {
     text,
     names: |answer| {
         items(answer, "nodes")
@@ -71,7 +71,7 @@ pub(super) const VIEW: View = View {
     },
 };
 
-pub(super) async fn run(session: &Session, command: ClusterCommand) -> Result<(), CliError> {
+pub(super) async fn run(session: &CommandContext, command: ClusterCommand) -> Result<(), CliError> {
     match command {
         ClusterCommand::Status(args) => {
             let fetch = async || session.client.get(Call::get(&["cluster"])).await;
@@ -99,7 +99,7 @@ pub(super) async fn run(session: &Session, command: ClusterCommand) -> Result<()
     }
 }
 
-const JOIN_TOKENS: View = View {
+const JOIN_TOKENS: Renderers = Renderers {
     text: join_tokens,
     names: tokens::ids,
 };
@@ -126,7 +126,7 @@ fn join_tokens(answer: &Value, options: &RenderOptions) -> String {
     table(&head, rows.collect(), "there are no join tokens")
 }
 
-const LEASES: View = View {
+const LEASES: Renderers = Renderers {
     text: leases,
     names: |answer| {
         let items = items(answer, "items").iter();

@@ -11,11 +11,11 @@ use clap::Subcommand;
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
 
-use super::Session;
+use super::CommandContext;
 use super::args::{LimitArgs, VersionName, WatchArgs, name, version_name};
 use super::error::ClientError;
 use super::http::Call;
-use super::output::View;
+use super::output::Renderers;
 use super::text::{
     RenderOptions, age, card, cell, counted, escape_lines, found, items, number, short_hash, table,
     version, warning,
@@ -109,7 +109,7 @@ pub struct VersionsArgs {
     limit: LimitArgs,
 }
 
-const LIST: View = View {
+const LIST: Renderers = Renderers {
     text: list_text,
     names: |answer| {
         items(answer, "items")
@@ -119,7 +119,7 @@ const LIST: View = View {
     },
 };
 
-const VERSIONS: View = View {
+const VERSIONS: Renderers = Renderers {
     text: versions_text,
     names: |answer| {
         items(answer, "versions")
@@ -129,27 +129,27 @@ const VERSIONS: View = View {
     },
 };
 
-const DETAILS: View = View {
+const DETAILS: Renderers = Renderers {
     text: details_text,
     names: |answer| vec![version(answer, "")],
 };
 
-const CREATED: View = View {
+const CREATED: Renderers = Renderers {
     text: |answer, _| put_text(answer, true),
     names: |answer| vec![version(answer, "")],
 };
 
-const UNCHANGED: View = View {
+const UNCHANGED: Renderers = Renderers {
     text: |answer, _| put_text(answer, false),
     names: |answer| vec![version(answer, "")],
 };
 
-const DELETED: View = View {
+const DELETED: Renderers = Renderers {
     text: |answer, _| format!("{} deleted\n", cell(answer, "/name")),
     names: |answer| vec![cell(answer, "/name")],
 };
 
-pub(super) async fn run(session: &Session, command: ConfigsCommand) -> Result<(), CliError> {
+pub(super) async fn run(session: &CommandContext, command: ConfigsCommand) -> Result<(), CliError> {
     match command {
         ConfigsCommand::Put(args) => put(session, args).await,
         ConfigsCommand::List(args) => {
@@ -182,7 +182,7 @@ pub(super) async fn run(session: &Session, command: ConfigsCommand) -> Result<()
     }
 }
 
-async fn put(session: &Session, args: PutArgs) -> Result<(), CliError> {
+async fn put(session: &CommandContext, args: PutArgs) -> Result<(), CliError> {
     let call = Call::new(Method::POST, &["configurations", &args.name, "versions"])
         .with("comment", args.comment.as_ref())
         .with("allow_empty", args.allow_empty.then_some(true))
@@ -192,7 +192,7 @@ async fn put(session: &Session, args: PutArgs) -> Result<(), CliError> {
     session.show(&answer.body, if is_created { CREATED } else { UNCHANGED })
 }
 
-async fn show(session: &Session, args: ShowArgs) -> Result<(), CliError> {
+async fn show(session: &CommandContext, args: ShowArgs) -> Result<(), CliError> {
     let VersionName { name, version } = args.version;
     let number = version.map_or("newest".to_owned(), |version| version.to_string());
     let call = Call::get(&["configurations", &name, "versions", &number])

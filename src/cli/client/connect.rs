@@ -10,7 +10,7 @@ use url::Url;
 use super::error::ClientError;
 use crate::cli::args::ConnectionArgs;
 use crate::cli::{CliError, ProcessContext, sources};
-use crate::config::{self, Config, Secret, Target};
+use crate::config::{self, Config, Secret, TargetNode};
 use crate::net::trust::ServerTrust;
 
 /// Maximum size of a token file.
@@ -21,11 +21,11 @@ const SYSTEM_DATA_DIR: &str = "/var/lib/ampora";
 
 /// The address of a node and the credentials for it.
 #[derive(Debug, Clone)]
-pub(super) struct Connection {
+pub(super) struct ClientSettings {
     /// The base of its REST API.
     pub(super) url: Url,
     /// The API token.
-    pub(super) token: Token,
+    pub(super) token: TokenLookup,
     /// How to verify the node's TLS certificate.
     pub(super) trust: ServerTrust,
     /// The file with the client certificate and its key.
@@ -34,7 +34,7 @@ pub(super) struct Connection {
 
 /// The token of a command, or why there is none.
 #[derive(Debug, Clone)]
-pub(super) enum Token {
+pub(super) enum TokenLookup {
     /// A token was found.
     Found {
         /// The secret.
@@ -54,7 +54,7 @@ pub(super) enum Token {
 pub(super) fn find(
     connection: ConnectionArgs,
     process: &ProcessContext,
-) -> Result<Connection, CliError> {
+) -> Result<ClientSettings, CliError> {
     let given = |name: &str| {
         let value = process.environment.get(name);
         value.filter(|value| !value.is_empty()).cloned()
@@ -78,7 +78,7 @@ pub(super) fn find(
     if let (Some(url), Some(token)) = (&explicit_url, &token)
         && is_trusted(url)
     {
-        return Ok(Connection {
+        return Ok(ClientSettings {
             url: url.clone(),
             token: token.clone(),
             trust: ca_file.map_or(ServerTrust::System, ServerTrust::Authorities),
@@ -98,7 +98,7 @@ pub(super) fn find(
         }
         config
     };
-    let Target {
+    let TargetNode {
         url,
         token_file,
         certificate_file,
@@ -119,7 +119,7 @@ pub(super) fn find(
         (None, Some(certificate)) => ServerTrust::Pinned(certificate),
         (None, None) => ServerTrust::System,
     };
-    Ok(Connection {
+    Ok(ClientSettings {
         url,
         token: token.unwrap_or_else(|| read_token_file(token_file.as_deref())),
         trust,
@@ -179,27 +179,27 @@ fn parse_url(text: &str, from: &str) -> Result<Url, ClientError> {
 }
 
 /// Validates that a token can be sent in a header.
-fn token(text: &str, from: &str) -> Result<Token, ClientError> {
+fn token(text: &str, from: &str) -> Result<TokenLookup, ClientError> {
     let is_valid = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_graphic());
     if !is_valid {
         return Err(ClientError::Usage(format!(
             "{from}: a token must be printable ASCII without spaces"
         )));
     }
-    Ok(Token::Found {
+    Ok(TokenLookup::Found {
         text: Secret::new(text.to_owned()),
         from: from.to_owned(),
     })
 }
 
-fn read_token_file(path: Option<&Path>) -> Token {
+fn read_token_file(path: Option<&Path>) -> TokenLookup {
     let mut searched = vec![
         "--token was not given".to_owned(),
         "AMPORA_TOKEN is not set".to_owned(),
     ];
     let Some(path) = path else {
         searched.push("the token of this machine is only sent to loopback addresses".to_owned());
-        return Token::Missing { searched };
+        return TokenLookup::Missing { searched };
     };
     let read = || -> Result<String, String> {
         let file = std::fs::File::open(path).map_err(|error| error.to_string())?;
@@ -216,7 +216,7 @@ fn read_token_file(path: Option<&Path>) -> Token {
         Ok(token) => token,
         Err(why) => {
             searched.push(format!("{from}: {why}"));
-            Token::Missing { searched }
+            TokenLookup::Missing { searched }
         }
     }
 }

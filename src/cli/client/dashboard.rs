@@ -6,9 +6,9 @@ use std::process::{Command, Stdio};
 use clap::Args;
 use http::Method;
 
-use super::Session;
+use super::CommandContext;
 use super::http::Call;
-use super::output::{View, note};
+use super::output::{Renderers, note};
 use super::text::cell;
 use crate::cli::{CliError, args::ConnectionArgs};
 
@@ -29,12 +29,12 @@ pub struct OpenArgs {
     no_open: bool,
 }
 
-const LINK: View = View {
+const LINK: Renderers = Renderers {
     text: |link, _| format!("{}\n", cell(link, "/url")),
     names: |link| vec![cell(link, "/url")],
 };
 
-pub(super) async fn run(session: &Session, args: OpenArgs) -> Result<(), CliError> {
+pub(super) async fn run(session: &CommandContext, args: OpenArgs) -> Result<(), CliError> {
     let call = Call::new(Method::POST, &["session", "links"]);
     let link = session.client.call(call).await?.body;
     session.show(&link, LINK)?;

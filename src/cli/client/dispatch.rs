@@ -4,10 +4,10 @@ use clap::Subcommand;
 use http::Method;
 use serde_json::Value;
 
-use super::Session;
+use super::CommandContext;
 use super::args::{LimitArgs, WatchArgs};
 use super::http::Call;
-use super::output::View;
+use super::output::Renderers;
 use super::text::{RenderOptions, age, card, cell, counted, found, items, number, table};
 use super::watch;
 use crate::cli::CliError;
@@ -46,7 +46,7 @@ pub struct ShowArgs {
     watch: WatchArgs,
 }
 
-const LIST: View = View {
+const LIST: Renderers = Renderers {
     text: list_text,
     names: |answer| {
         items(answer, "items")
@@ -57,7 +57,7 @@ const LIST: View = View {
 };
 
 /// The view of one dispatch.
-pub(super) const DETAILS: View = View {
+pub(super) const DETAILS: Renderers = Renderers {
     text: details_text,
     names: |answer| vec![cell(answer, "/id")],
 };
@@ -124,7 +124,10 @@ pub(super) fn is_done(dispatch: &Value) -> bool {
     dispatch.get("state").and_then(Value::as_str) == Some("done")
 }
 
-pub(super) async fn run(session: &Session, command: DispatchCommand) -> Result<(), CliError> {
+pub(super) async fn run(
+    session: &CommandContext,
+    command: DispatchCommand,
+) -> Result<(), CliError> {
     match command {
         DispatchCommand::List(args) => {
             let call = Call::get(&["dispatches"]);

@@ -6,12 +6,12 @@ use clap::Subcommand;
 use http::Method;
 use serde_json::{Map, Value, json};
 
-use super::Session;
+use super::CommandContext;
 use super::args::LimitArgs;
 use super::bulk;
 use super::http::{Body, Call};
 use super::naming::find;
-use super::output::View;
+use super::output::Renderers;
 use super::text::{RenderOptions, age, card, cell, escape, found, items, number, table};
 use super::times::seconds;
 use super::tokens::{ids, revoke, secret};
@@ -66,12 +66,12 @@ pub(super) fn label(text: &str) -> Result<(String, String), String> {
     }
 }
 
-const LIST: View = View {
+const LIST: Renderers = Renderers {
     text: list_text,
     names: ids,
 };
 
-const CREATED: View = View {
+const CREATED: Renderers = Renderers {
     text: |answer, _| {
         let mut lines = vec![
             ("id", cell(answer, "/id")),
@@ -85,7 +85,10 @@ const CREATED: View = View {
     names: |answer| vec![cell(answer, "/id")],
 };
 
-pub(super) async fn run(session: &Session, command: EnrollmentCommand) -> Result<(), CliError> {
+pub(super) async fn run(
+    session: &CommandContext,
+    command: EnrollmentCommand,
+) -> Result<(), CliError> {
     match command {
         EnrollmentCommand::List(limit) => {
             let call = Call::get(&["enrollment-tokens"]);

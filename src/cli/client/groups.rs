@@ -6,11 +6,11 @@ use clap::{Subcommand, ValueEnum};
 use http::{Method, StatusCode};
 use serde_json::{Map, Value, json};
 
-use super::Session;
+use super::CommandContext;
 use super::args::{LimitArgs, VersionName, WatchArgs, name, version_name};
 use super::error::ClientError;
 use super::http::{Body, Call};
-use super::output::View;
+use super::output::Renderers;
 use super::text::{RenderOptions, age, card, cell, counted, found, items, number, table, version};
 use super::watch;
 use crate::cli::CliError;
@@ -154,7 +154,7 @@ pub struct ShowArgs {
     watch: WatchArgs,
 }
 
-const LIST: View = View {
+const LIST: Renderers = Renderers {
     text: list_text,
     names: |answer| {
         items(answer, "items")
@@ -164,32 +164,32 @@ const LIST: View = View {
     },
 };
 
-const DETAILS: View = View {
+const DETAILS: Renderers = Renderers {
     text: details_text,
     names: |answer| vec![cell(answer, "/name")],
 };
 
-const CREATED: View = View {
+const CREATED: Renderers = Renderers {
     text: |answer, _| put_text(answer, "created"),
     names: DETAILS.names,
 };
 
-const CHANGED: View = View {
+const CHANGED: Renderers = Renderers {
     text: |answer, _| put_text(answer, "changed"),
     names: DETAILS.names,
 };
 
-const DRY_RUN: View = View {
+const DRY_RUN: Renderers = Renderers {
     text: |answer, _| dry_run_text(answer),
     names: |answer| would_change(answer),
 };
 
-const UNCHANGED: View = View {
+const UNCHANGED: Renderers = Renderers {
     text: |answer, _| put_text(answer, "unchanged"),
     names: DETAILS.names,
 };
 
-pub(super) async fn run(session: &Session, command: GroupsCommand) -> Result<(), CliError> {
+pub(super) async fn run(session: &CommandContext, command: GroupsCommand) -> Result<(), CliError> {
     match command {
         GroupsCommand::Put(args) => put(session, args).await,
         GroupsCommand::List(args) => {
@@ -213,7 +213,7 @@ pub(super) async fn run(session: &Session, command: GroupsCommand) -> Result<(),
     }
 }
 
-async fn put(session: &Session, args: PutArgs) -> Result<(), CliError> {
+async fn put(session: &CommandContext, args: PutArgs) -> Result<(), CliError> {
     let mut body = request_body(&args)?;
     let before = session.client.get(Call::get(&["groups", &args.name]));
     // This fails for a new group.

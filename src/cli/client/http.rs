@@ -9,9 +9,9 @@ use reqwest::redirect;
 use serde_json::Value;
 use url::Url;
 
-use super::connect::{Connection, Token};
+use super::connect::{ClientSettings, TokenLookup};
 use super::error::ClientError;
-use super::problem::Problem;
+use super::problem::ConfigProblem;
 use crate::entropy;
 use crate::net::trust;
 
@@ -89,7 +89,7 @@ impl<'a> Call<'a> {
 
 /// A node's response.
 #[derive(Debug)]
-pub(super) struct Answer {
+pub(super) struct RestResponse {
     pub(super) status: StatusCode,
     /// Null when there was no content.
     pub(super) body: Value,
@@ -97,7 +97,7 @@ pub(super) struct Answer {
 
 /// The result of one attempt.
 struct Attempt {
-    result: Result<Answer, ClientError>,
+    result: Result<RestResponse, ClientError>,
     retry_after: Option<Duration>,
 }
 
@@ -105,14 +105,14 @@ struct Attempt {
 #[derive(Debug)]
 pub(super) struct Client {
     http: reqwest::Client,
-    connection: Connection,
+    connection: ClientSettings,
 }
 
 impl Client {
     /// Creates a client without connecting.
-    pub(super) fn new(connection: Connection) -> Result<Self, ClientError> {
+    pub(super) fn new(connection: ClientSettings) -> Result<Self, ClientError> {
         let mut headers = HeaderMap::new();
-        if let Token::Found { text, .. } = &connection.token {
+        if let TokenLookup::Found { text, .. } = &connection.token {
             let value = HeaderValue::from_str(&format!("Bearer {}", text.expose()));
             let mut value =
                 value.map_err(|_| ClientError::Usage("the token cannot be sent".to_owned()))?;
@@ -146,7 +146,7 @@ impl Client {
 
     /// Sends a request. A write uses the same idempotency key for all retries, so that it takes
     /// effect only once.
-    pub(super) async fn call(&self, call: Call<'_>) -> Result<Answer, ClientError> {
+    pub(super) async fn call(&self, call: Call<'_>) -> Result<RestResponse, ClientError> {
         let path = [&["api", "v1"], call.path.as_slice()].concat();
         let key = (call.method != Method::GET)
             .then(|| format!("cli-{}", hex::encode(entropy::bytes::<16>())));
@@ -173,14 +173,16 @@ impl Client {
 
     /// Fetches a health probe, regardless of its status. Probes are outside `/api/v1` and need no
     /// token. Returns `None` if this listener has no probes.
-    pub(super) async fn probe(&self, path: &[&str]) -> Result<Option<Answer>, ClientError> {
+    pub(super) async fn probe(&self, path: &[&str]) -> Result<Option<RestResponse>, ClientError> {
         let call = Call::get(&[]);
         let response = self.send(&call, path, None).await?;
         let status = response.status();
         let body = self.read(response, false).await?;
         let body = serde_json::from_slice::<Value>(&body).ok();
         let is_report = |body: &Value| body.get("parts").is_some();
-        Ok(body.filter(is_report).map(|body| Answer { status, body }))
+        Ok(body
+            .filter(is_report)
+            .map(|body| RestResponse { status, body }))
     }
 
     /// Fetches up to `limit` items of a list. Returns the last response with the items of all pages
@@ -371,7 +373,7 @@ impl Client {
         url: String,
         is_json: bool,
         body: &[u8],
-    ) -> Result<Answer, ClientError> {
+    ) -> Result<RestResponse, ClientError> {
         let unexpected = |reason: &str| ClientError::UnexpectedResponse {
             url: url.clone(),
             status: status.as_u16(),
@@ -380,10 +382,10 @@ impl Client {
         if status.is_success() {
             if body.is_empty() {
                 let body = Value::Null;
-                return Ok(Answer { status, body });
+                return Ok(RestResponse { status, body });
             }
             let body = serde_json::from_slice(body).map_err(|_| unexpected("it is not JSON"))?;
-            return Ok(Answer { status, body });
+            return Ok(RestResponse { status, body });
         }
         if !is_json {
             return Err(unexpected("it is not a JSON problem document"));
@@ -394,14 +396,14 @@ impl Client {
             return Err(unexpected("it has no error code"));
         }
         match &self.connection.token {
-            Token::Missing { searched } if problem.code == "unauthenticated" => {
+            TokenLookup::Missing { searched } if problem.code == "unauthenticated" => {
                 Err(ClientError::NoToken {
                     url: self.base().to_owned(),
                     searched: searched.clone(),
                 })
             }
-            Token::Missing { .. } => Err(ClientError::Refused(Box::new(problem))),
-            Token::Found { from, .. } => {
+            TokenLookup::Missing { .. } => Err(ClientError::Refused(Box::new(problem))),
+            TokenLookup::Found { from, .. } => {
                 problem.token_from = Some(from.clone());
                 Err(ClientError::Refused(Box::new(problem)))
             }

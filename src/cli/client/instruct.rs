@@ -10,13 +10,13 @@ use http::Method;
 use serde_json::{Value, json};
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::Session;
+use super::CommandContext;
 use super::bulk::{self, BulkArgs};
 use super::dispatch::{self, Counts};
 use super::error::ClientError;
 use super::http::{Body, Call};
 use super::naming::{AgentName, agent_name};
-use super::output::{Progress, View};
+use super::output::{ProgressLine, Renderers};
 use super::text::{cell, counted, number};
 use super::times::seconds;
 use crate::cli::CliError;
@@ -103,7 +103,7 @@ fn expiry(text: &str) -> Result<u64, String> {
 
 /// An instruction to agents.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Action {
+pub(super) enum RequestedAction {
     /// Restart.
     Restart { pace: Option<String> },
     /// Offer the desired configuration again.
@@ -116,7 +116,7 @@ pub(super) enum Action {
     },
 }
 
-impl Action {
+impl RequestedAction {
     /// Describes the effect on the agents, for prompts and dry runs.
     fn effect(&self) -> &'static str {
         match self {
@@ -145,14 +145,14 @@ impl Action {
 
 /// Creates a dispatch and waits for its outcome, unless `--no-wait` is given.
 pub(super) async fn run(
-    session: &Session,
-    action: Action,
+    session: &CommandContext,
+    action: RequestedAction,
     args: InstructArgs,
 ) -> Result<(), CliError> {
     let effect = action.effect();
     let target = target(session, &args).await?;
     let mut form = json!({"action": action.form(), "target": target});
-    if let Action::Restart { pace: Some(pace) } = action {
+    if let RequestedAction::Restart { pace: Some(pace) } = action {
         form["pace"] = json!(pace);
     }
     if let Some(seconds) = args.expires_in {
@@ -202,7 +202,7 @@ pub(super) async fn run(
     ensure_succeeded(&id, &done).map_err(CliError::from)
 }
 
-async fn target(session: &Session, args: &InstructArgs) -> Result<Value, ClientError> {
+async fn target(session: &CommandContext, args: &InstructArgs) -> Result<Value, ClientError> {
     // The arguments never have both lists.
     let mut uids = Vec::new();
     for agent in args.target.agents.iter().chain(&args.except) {
@@ -221,7 +221,7 @@ async fn target(session: &Session, args: &InstructArgs) -> Result<Value, ClientE
     })
 }
 
-const DRY_RUN: View = View {
+const DRY_RUN: Renderers = Renderers {
     text: |dry_run, _| dry_run_text(dry_run),
     names: |dry_run| vec![cell(dry_run, "/eligible")],
 };
@@ -246,13 +246,13 @@ fn dry_run_text(dry_run: &Value) -> String {
 
 /// Polls a dispatch until it is done, and returns it with all its deliveries.
 async fn follow(
-    session: &Session,
+    session: &CommandContext,
     id: &str,
     created: Value,
     within: Duration,
 ) -> Result<Value, ClientError> {
     let started = SystemClock.micros();
-    let progress = Progress::new(&session.output);
+    let progress = ProgressLine::new(&session.output);
     let (mut latest, mut failures, mut wait) = (created, 0, POLL_INTERVAL_MIN);
     while !dispatch::is_done(&latest) {
         if SystemClock.elapsed(started) > within {

@@ -8,7 +8,7 @@ use tokio::runtime::{Builder, Runtime};
 use self::{
     args::ClientCommand,
     http::Client,
-    output::{Output, View, note},
+    output::{Output, Renderers, note},
 };
 use super::{CliError, ProcessContext, args::ConnectionArgs};
 use crate::clock::SystemClock;
@@ -51,19 +51,19 @@ pub use error::ClientError;
 
 /// The HTTP client and output settings of a command.
 #[derive(Debug)]
-struct Session {
+struct CommandContext {
     client: Client,
     output: Output,
 }
 
-impl Session {
+impl CommandContext {
     /// Prints a response.
-    fn show(&self, answer: &Value, view: View) -> Result<(), CliError> {
+    fn show(&self, answer: &Value, view: Renderers) -> Result<(), CliError> {
         self.output.show(answer, view, SystemClock.wall_ms())
     }
 
     /// Prints a list, with a note if it is truncated.
-    fn show_list(&self, answer: &Value, view: View) -> Result<(), CliError> {
+    fn show_list(&self, answer: &Value, view: Renderers) -> Result<(), CliError> {
         self.show(answer, view)?;
         if self.output.is_human_readable() && answer.get("continue").is_some_and(Value::is_string) {
             note("there are more: raise --limit");
@@ -90,7 +90,7 @@ pub(super) fn run(
         return result;
     }
     let client = Client::new(connect::find(connection, process)?)?;
-    let session = Session { client, output };
+    let session = CommandContext { client, output };
     let runtime = runtime()?;
     let result = runtime.block_on(execute(command, &session));
     // Do not wait for a pending DNS lookup, which blocks a thread.
@@ -113,7 +113,7 @@ fn runtime() -> Result<Runtime, CliError> {
     runtime.map_err(CliError::Runtime)
 }
 
-async fn execute(command: ClientCommand, session: &Session) -> Result<(), CliError> {
+async fn execute(command: ClientCommand, session: &CommandContext) -> Result<(), CliError> {
     match command {
         ClientCommand::Status(args) => status::run(session, args).await,
         ClientCommand::Dashboard(args) => dashboard::run(session, args.open).await,

@@ -3,7 +3,7 @@
 use serde_json::Value;
 use uuid::Uuid;
 
-use super::Session;
+use super::CommandContext;
 use super::error::ClientError;
 use super::http::Call;
 use super::text::{cell, items, number};
@@ -37,7 +37,7 @@ pub(super) fn agent_name(text: &str) -> Result<AgentName, String> {
 
 impl AgentName {
     /// Resolves the agent's UID. A name or prefix must match exactly one agent.
-    pub(super) async fn uid(&self, session: &Session) -> Result<String, ClientError> {
+    pub(super) async fn uid(&self, session: &CommandContext) -> Result<String, ClientError> {
         let text = match self {
             Self::Uid(uid) => return Ok(uid.to_string()),
             Self::Text(text) => text,
@@ -128,7 +128,7 @@ pub(super) fn find<'a>(
 }
 
 /// Resolves a node's id or name to its id.
-pub(super) async fn node_id(session: &Session, text: &str) -> Result<u64, ClientError> {
+pub(super) async fn node_id(session: &CommandContext, text: &str) -> Result<u64, ClientError> {
     if let Ok(id) = text.parse() {
         return Ok(id);
     }

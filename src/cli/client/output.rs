@@ -10,7 +10,7 @@ use crate::cli::{CliError, args::Format, print};
 
 /// The renderers of one command, for the formats other than JSON and YAML.
 #[derive(Clone, Copy)]
-pub(super) struct View {
+pub(super) struct Renderers {
     /// Renders `-o table` and `-o wide`.
     pub(super) text: fn(&Value, &RenderOptions) -> String,
     /// Renders `-o name`.
@@ -34,7 +34,7 @@ impl Output {
     pub(super) fn render(
         &self,
         answer: &Value,
-        view: View,
+        view: Renderers,
         now_ms: u64,
     ) -> Result<String, ClientError> {
         let options = self.options(now_ms);
@@ -59,7 +59,12 @@ impl Output {
     }
 
     /// Prints a response.
-    pub(super) fn show(&self, answer: &Value, view: View, now_ms: u64) -> Result<(), CliError> {
+    pub(super) fn show(
+        &self,
+        answer: &Value,
+        view: Renderers,
+        now_ms: u64,
+    ) -> Result<(), CliError> {
         print(&self.render(answer, view, now_ms)?)
     }
 
@@ -83,11 +88,11 @@ pub(super) fn note(text: &str) {
 }
 
 /// A progress line that is updated in place. It is only shown on a terminal.
-pub(super) struct Progress {
+pub(super) struct ProgressLine {
     is_shown: bool,
 }
 
-impl Progress {
+impl ProgressLine {
     /// Creates an empty progress line.
     pub(super) fn new(output: &Output) -> Self {
         Self {
@@ -108,7 +113,7 @@ impl Progress {
     }
 }
 
-impl Drop for Progress {
+impl Drop for ProgressLine {
     fn drop(&mut self) {
         self.write("\r\u{1b}[K");
     }
@@ -121,7 +126,7 @@ mod tests {
     use super::*;
 
     fn rendered(format: Format, answer: &Value) -> String {
-        let view = View {
+        let view = Renderers {
             text: |_, options| format!("{}\n", if options.is_wide { "wide" } else { "table" }),
             names: |answer| vec![answer["a"].to_string(), "b".to_owned()],
         };

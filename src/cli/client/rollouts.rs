@@ -4,10 +4,10 @@ use clap::{Subcommand, ValueEnum};
 use http::Method;
 use serde_json::Value;
 
-use super::Session;
+use super::CommandContext;
 use super::args::{LimitArgs, WatchArgs, name};
 use super::http::Call;
-use super::output::View;
+use super::output::Renderers;
 use super::text::{RenderOptions, age, card, cell, found, items, number, table, version};
 use super::watch;
 use crate::cli::CliError;
@@ -80,7 +80,7 @@ pub(crate) enum State {
     Replaced,
 }
 
-const LIST: View = View {
+const LIST: Renderers = Renderers {
     text: list_text,
     names: |answer| {
         let items = items(answer, "items").iter();
@@ -88,12 +88,15 @@ const LIST: View = View {
     },
 };
 
-const DETAILS: View = View {
+const DETAILS: Renderers = Renderers {
     text: details_text,
     names: |answer| vec![cell(answer, "/id")],
 };
 
-pub(super) async fn run(session: &Session, command: RolloutsCommand) -> Result<(), CliError> {
+pub(super) async fn run(
+    session: &CommandContext,
+    command: RolloutsCommand,
+) -> Result<(), CliError> {
     match command {
         RolloutsCommand::List(args) => {
             let state = args.state.and_then(|state| state.to_possible_value());
@@ -117,7 +120,7 @@ pub(super) async fn run(session: &Session, command: RolloutsCommand) -> Result<(
     }
 }
 
-async fn steer(session: &Session, id: u64, to: &str) -> Result<(), CliError> {
+async fn steer(session: &CommandContext, id: u64, to: &str) -> Result<(), CliError> {
     let id = id.to_string();
     let call = Call::new(Method::POST, &["rollouts", &id, to]);
     let answer = session.client.call(call).await?.body;

@@ -2,22 +2,22 @@
 
 use serde_json::{Value, json};
 
-use super::Session;
+use super::CommandContext;
 use super::args::StatusArgs;
 use super::cluster;
 use super::error::ClientError;
 use super::http::Call;
-use super::output::View;
+use super::output::Renderers;
 use super::text::{RenderOptions, card, cell, counted, found, items, number};
 use super::watch;
 use crate::cli::CliError;
 
-const VIEW: View = View {
+const VIEW: Renderers = Renderers {
     text,
     names: |answer| vec![cell(answer, "/url")],
 };
 
-pub(super) async fn run(session: &Session, args: StatusArgs) -> Result<(), CliError> {
+pub(super) async fn run(session: &CommandContext, args: StatusArgs) -> Result<(), CliError> {
     let is_ready = std::cell::Cell::new(true);
     let ask = async || {
         let (answer, ready) = ask(session).await?;
@@ -34,7 +34,7 @@ pub(super) async fn run(session: &Session, args: StatusArgs) -> Result<(), CliEr
 
 /// Fetches `/health/ready` and `/cluster`, and returns them with the node's readiness. Without a
 /// valid token, the result has an error in place of the cluster.
-async fn ask(session: &Session) -> Result<(Value, bool), ClientError> {
+async fn ask(session: &CommandContext) -> Result<(Value, bool), ClientError> {
     let client = &session.client;
     let ready = client.probe(&["health", "ready"]).await?;
     let is_ready = ready.as_ref().is_none_or(|ready| ready.status.is_success());

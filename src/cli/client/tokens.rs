@@ -4,11 +4,11 @@ use clap::{Subcommand, ValueEnum};
 use http::Method;
 use serde_json::{Map, Value, json};
 
-use super::Session;
+use super::CommandContext;
 use super::args::LimitArgs;
 use super::http::{Body, Call};
 use super::naming::find;
-use super::output::{View, note};
+use super::output::{Renderers, note};
 use super::text::{RenderOptions, age, card, cell, found, items, table};
 use super::times::seconds;
 use crate::cli::{CliError, args::Format};
@@ -57,12 +57,12 @@ pub(super) enum Role {
     Admin,
 }
 
-const LIST: View = View {
+const LIST: Renderers = Renderers {
     text: list_text,
     names: ids,
 };
 
-const CREATED: View = View {
+const CREATED: Renderers = Renderers {
     text: |answer, _| {
         let mut lines = vec![
             ("id", cell(answer, "/id")),
@@ -75,7 +75,7 @@ const CREATED: View = View {
     names: |answer| vec![cell(answer, "/id")],
 };
 
-const REVOKED: View = View {
+const REVOKED: Renderers = Renderers {
     text: |answer, _| {
         let name = found(answer, "/name").map(|name| format!(" ({name})"));
         format!(
@@ -102,7 +102,7 @@ pub(super) fn ids(answer: &Value) -> Vec<String> {
     items.map(|item| cell(item, "/id")).collect()
 }
 
-pub(super) async fn run(session: &Session, command: TokensCommand) -> Result<(), CliError> {
+pub(super) async fn run(session: &CommandContext, command: TokensCommand) -> Result<(), CliError> {
     match command {
         TokensCommand::List(limit) => {
             let call = Call::get(&["tokens"]);
@@ -162,7 +162,7 @@ fn remaining_tokens_warning(known: &Value, id: &str) -> Option<String> {
 
 /// Revokes a token of any kind.
 pub(super) async fn revoke(
-    session: &Session,
+    session: &CommandContext,
     list: &[&str],
     token: &Value,
 ) -> Result<(), CliError> {

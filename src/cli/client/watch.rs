@@ -10,11 +10,11 @@ use serde_json::Value;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::Notify;
 
-use super::Session;
+use super::CommandContext;
 use super::args::WatchArgs;
 use super::error::ClientError;
 use super::http::Call;
-use super::output::{View, note};
+use super::output::{Renderers, note};
 use crate::cli::{CliError, print};
 use crate::clock::SystemClock;
 
@@ -32,9 +32,9 @@ const CLEAR: &str = "\u{1b}[H\u{1b}[2J";
 /// Prints the result of `ask`, with `--watch` repeatedly until Ctrl-C. After the first success,
 /// transient errors are reported but do not end the command.
 pub(super) async fn show(
-    session: &Session,
+    session: &CommandContext,
     watch: WatchArgs,
-    view: View,
+    view: Renderers,
     ask: impl AsyncFn() -> Result<Value, ClientError>,
 ) -> Result<(), CliError> {
     let events = Call::get(&["events"]).with("kinds", Some(FLEET_KINDS));
@@ -48,10 +48,10 @@ pub(super) fn agent_events() -> Call<'static> {
 
 /// Like [`show`], for a result that changes with the given events.
 pub(super) async fn show_on(
-    session: &Session,
+    session: &CommandContext,
     watch: WatchArgs,
     events: Call<'_>,
-    view: View,
+    view: Renderers,
     ask: impl AsyncFn() -> Result<Value, ClientError>,
 ) -> Result<(), CliError> {
     if !watch.watch {
@@ -67,7 +67,7 @@ pub(super) async fn show_on(
 }
 
 /// Signals whenever the stream opens, sends something or ends. Its keep-alive comments refresh the ages on the screen.
-async fn follow(session: &Session, events: Call<'_>, changed: &Notify) -> Infallible {
+async fn follow(session: &CommandContext, events: Call<'_>, changed: &Notify) -> Infallible {
     loop {
         let stream = session.client.download(events.clone(), |_| {
             changed.notify_one();
@@ -109,9 +109,9 @@ fn strip_volatile(answer: &Value) -> Value {
 }
 
 async fn watch_loop(
-    session: &Session,
+    session: &CommandContext,
     changed: &Notify,
-    view: View,
+    view: Renderers,
     ask: impl AsyncFn() -> Result<Value, ClientError>,
 ) -> Result<(), CliError> {
     let mut answer = ask().await?;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use ampora_raft::consensus::{PeerNetwork, RaftRequest, RaftResponse};
 use ampora_raft::ids::{BodyHash, InstanceUid, NodeId};
 use ampora_raft::time::Clock;
-use ampora_storage::codec::{Kind, decode_message, encode_message};
+use ampora_storage::codec::{EnvelopeKind, decode_message, encode_message};
 use ampora_storage::history::query::{PartialPage, Query};
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -25,7 +25,7 @@ use super::calls::{
 use super::frames::{self, FrameKind};
 use super::join_proof::{ChannelBinding, channel};
 use super::key::{KeyHash, NodeKey};
-use super::link::{Lane, Link, LinkContext, connect, explain_tls_error, unknown_peer};
+use super::link::{Lane, LinkContext, PeerLink, connect, explain_tls_error, unknown_peer};
 use super::outages::Outages;
 use super::serve::SMALL_BYTES;
 use crate::clock::SystemClock;
@@ -42,7 +42,7 @@ pub struct Peers {
 struct PeersInner {
     context: LinkContext,
     tasks: Tasks,
-    links: Mutex<BTreeMap<(NodeId, Lane), Link>>,
+    links: Mutex<BTreeMap<(NodeId, Lane), PeerLink>>,
 }
 
 impl fmt::Debug for Peers {
@@ -82,7 +82,7 @@ impl Peers {
         call: &PeerCall,
         within: Duration,
     ) -> io::Result<PeerAnswer> {
-        let body = encode_message(Kind::PeerCall, call)?;
+        let body = encode_message(EnvelopeKind::PeerCall, call)?;
         let lane = lane(call, body.len());
         let answer = self.link(node, lane)?.request(body, within).await?;
         decode(&answer)
@@ -223,7 +223,7 @@ impl Peers {
 
     /// Returns the link to a node. Creating one also drops the links to nodes that are no longer
     /// known.
-    fn link(&self, node: NodeId, lane: Lane) -> io::Result<Link> {
+    fn link(&self, node: NodeId, lane: Lane) -> io::Result<PeerLink> {
         let known = self.shared.context.book.all();
         let mut links = self.shared.links.lock();
         if let Some(link) = links.get(&(node, lane)).filter(|link| !link.is_closed()) {
@@ -237,7 +237,7 @@ impl Peers {
         if !known.contains_key(&node) {
             return Err(unknown_peer());
         }
-        let (link, running) = Link::new(node, lane, self.shared.context.clone());
+        let (link, running) = PeerLink::new(node, lane, self.shared.context.clone());
         let stopping = self.shared.tasks.stopping();
         self.shared.tasks.spawn(async move {
             tokio::select! {
@@ -364,7 +364,7 @@ async fn call_at(
     let exchange = async {
         let (mut stream, _) = connect(address, key, expected.to_vec()).await?;
         let call = call(&channel(stream.get_ref().1)?)?;
-        let call = encode_message(Kind::PeerCall, &call)?;
+        let call = encode_message(EnvelopeKind::PeerCall, &call)?;
         // A rejection arrives after the handshake and may fail the write, so read the alert first.
         let sent = frames::write(&mut stream, 1, within, FrameKind::Call, &call).await;
         let head = match frames::read_header(&mut stream, frames::FRAME_BYTES_MAX).await {
@@ -385,7 +385,8 @@ async fn call_at(
 }
 
 fn decode(answer: &[u8]) -> io::Result<PeerAnswer> {
-    decode_message(Kind::PeerAnswer, answer).inspect_err(|_| PeerRejection::Malformed.count())
+    decode_message(EnvelopeKind::PeerAnswer, answer)
+        .inspect_err(|_| PeerRejection::Malformed.count())
 }
 
 fn unexpected(answer: &PeerAnswer) -> io::Error {

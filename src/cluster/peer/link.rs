@@ -96,7 +96,7 @@ pub(super) struct LinkContext {
 
 /// A handle for sending calls to one peer on one lane.
 #[derive(Clone, Debug)]
-pub(super) struct Link {
+pub(super) struct PeerLink {
     calls: mpsc::Sender<QueuedCall>,
     bytes: Arc<Semaphore>,
     late: Arc<Notify>,
@@ -119,7 +119,7 @@ struct PendingCall {
     _slot: OwnedSemaphorePermit,
 }
 
-impl Link {
+impl PeerLink {
     /// Creates a link and the future that drives it. The future ends when all clones are dropped.
     pub(super) fn new(
         node: NodeId,

@@ -123,10 +123,10 @@ impl PeerListener {
 /// Spawns a task for a new connection if the limits allow it.
 fn on_accept(state: &Arc<PeerListenerState>, stream: TcpStream, peer: SocketAddr, tasks: &Tasks) {
     let Some(unknown) = AddressPermit::of(state, peer.ip()) else {
-        return PeerRejection::Crowded.count();
+        return PeerRejection::Overloaded.count();
     };
     let Some(slot) = state.slots.take() else {
-        return PeerRejection::Crowded.count();
+        return PeerRejection::Overloaded.count();
     };
     let (state, stopping) = (state.clone(), tasks.stopping());
     tasks.spawn(async move {
@@ -249,7 +249,7 @@ async fn serve_caller(
         None => return PeerRejection::Key.count(),
         Some(caller @ (PeerIdentity::TokenHolder(_) | PeerIdentity::Removed(_))) => {
             let Ok(_permit) = state.non_members.try_acquire() else {
-                return PeerRejection::Crowded.count();
+                return PeerRejection::Overloaded.count();
             };
             if let PeerIdentity::Removed(removed) = caller {
                 log_removed(state, peer, removed);
@@ -350,7 +350,7 @@ impl MemberPermit {
         let permits = members.entry(key).or_default();
         permits.retain(|permit| !permit.is_cancelled());
         if permits.len() >= PER_MEMBER_MAX {
-            PeerRejection::Crowded.count();
+            PeerRejection::Overloaded.count();
             if let Some(oldest) = permits.pop_front() {
                 oldest.cancel();
             }

@@ -6,7 +6,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ampora_storage::codec::{Kind, decode_message, encode_message};
+use ampora_storage::codec::{EnvelopeKind, decode_message, encode_message};
 use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
@@ -229,7 +229,7 @@ async fn read_call(
 }
 
 fn authorize(caller: PeerIdentity, body: &Bytes) -> Result<(PeerIdentity, PeerCall), CallRefusal> {
-    let Ok(call) = decode_message::<PeerCall>(Kind::PeerCall, body) else {
+    let Ok(call) = decode_message::<PeerCall>(EnvelopeKind::PeerCall, body) else {
         PeerRejection::Malformed.count();
         return Err(CallRefusal::Unreadable);
     };
@@ -279,12 +279,12 @@ async fn handle_request(context: &ServeContext, job: IncomingCall) -> CompletedC
             served.unwrap_or(PeerAnswer::Refused(CallRefusal::TimedOut))
         }
     };
-    let answer = encode_message(Kind::PeerAnswer, &answer)
+    let answer = encode_message(EnvelopeKind::PeerAnswer, &answer)
         .or_else(|error| {
             PeerRejection::Oversize.count();
             tracing::warn!(%error, "an answer to another node is too large");
             encode_message(
-                Kind::PeerAnswer,
+                EnvelopeKind::PeerAnswer,
                 &PeerAnswer::Refused(CallRefusal::TooLarge),
             )
         })

@@ -4,8 +4,8 @@ use proptest::prelude::*;
 
 use super::*;
 
-fn token() -> JoinToken {
-    JoinToken {
+fn token() -> DecodedJoinToken {
+    DecodedJoinToken {
         cluster: 0xa1,
         addresses: vec!["127.0.0.2:4322".into(), "node.example:4322".into()],
         keys: vec![[7; 32], [8; 32]],
@@ -19,7 +19,7 @@ fn signed(payload: &[u8]) -> String {
     format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(whole))
 }
 
-fn payload(token: &JoinToken) -> Vec<u8> {
+fn payload(token: &DecodedJoinToken) -> Vec<u8> {
     let text = token.encode();
     let mut bytes = URL_SAFE_NO_PAD.decode(&text[PREFIX.len()..]).unwrap();
     bytes.truncate(bytes.len() - SUM_BYTES);
@@ -29,8 +29,11 @@ fn payload(token: &JoinToken) -> Vec<u8> {
 #[test]
 fn a_token_round_trips_and_surrounding_whitespace_is_ignored() {
     let text = token().encode();
-    assert_eq!(JoinToken::decode(&text), Ok(token()));
-    assert_eq!(JoinToken::decode(&format!("  {text}\n")), Ok(token()));
+    assert_eq!(DecodedJoinToken::decode(&text), Ok(token()));
+    assert_eq!(
+        DecodedJoinToken::decode(&format!("  {text}\n")),
+        Ok(token())
+    );
     assert!(!format!("{:?}", token()).contains("9, 9"));
 }
 
@@ -41,7 +44,7 @@ fn the_largest_token_fits_and_more_is_left_out() {
     large.keys = vec![[1; 32]; KEYS_MAX + 1];
     let text = large.encode();
     assert!(text.len() <= TEXT_BYTES_MAX, "{}", text.len());
-    let read = JoinToken::decode(&text).unwrap();
+    let read = DecodedJoinToken::decode(&text).unwrap();
     assert_eq!(
         (read.addresses.len(), read.keys.len()),
         (ADDRESSES_MAX, KEYS_MAX)
@@ -52,20 +55,23 @@ fn the_largest_token_fits_and_more_is_left_out() {
 fn invalid_text_is_rejected() {
     for text in ["", "amp_x", "127.0.0.1:4322", "ampj", " "] {
         assert_eq!(
-            JoinToken::decode(text),
+            DecodedJoinToken::decode(text),
             Err(JoinTokenError::MissingPrefix),
             "{text}"
         );
     }
     for text in ["ampj_", "ampj_!!", "ampj_AQ", "ampj_AQIDBAUGBwg"] {
         assert_eq!(
-            JoinToken::decode(text),
+            DecodedJoinToken::decode(text),
             Err(JoinTokenError::Damaged),
             "{text}"
         );
     }
     let long = format!("{PREFIX}{}", "A".repeat(TEXT_BYTES_MAX));
-    assert_eq!(JoinToken::decode(&long), Err(JoinTokenError::Damaged));
+    assert_eq!(
+        DecodedJoinToken::decode(&long),
+        Err(JoinTokenError::Damaged)
+    );
 }
 
 #[test]
@@ -73,7 +79,7 @@ fn every_truncation_and_changed_character_is_detected() {
     let text = token().encode();
     for end in PREFIX.len()..text.len() {
         assert_eq!(
-            JoinToken::decode(&text[..end]),
+            DecodedJoinToken::decode(&text[..end]),
             Err(JoinTokenError::Damaged)
         );
     }
@@ -81,7 +87,7 @@ fn every_truncation_and_changed_character_is_detected() {
         let mut other = text.clone().into_bytes();
         other[at] = if other[at] == b'A' { b'B' } else { b'A' };
         let other = String::from_utf8(other).unwrap();
-        assert!(JoinToken::decode(&other).is_err(), "{at}");
+        assert!(DecodedJoinToken::decode(&other).is_err(), "{at}");
     }
 }
 
@@ -95,7 +101,7 @@ fn other_format_versions_are_reported() {
         (255, JoinTokenError::Newer(255)),
     ] {
         bytes[0] = version;
-        assert_eq!(JoinToken::decode(&signed(&bytes)), Err(why));
+        assert_eq!(DecodedJoinToken::decode(&signed(&bytes)), Err(why));
     }
 }
 
@@ -114,20 +120,20 @@ fn fields_are_validated_even_if_the_checksum_matches() {
         let mut bytes = whole.clone();
         bytes[at] = value;
         assert_eq!(
-            JoinToken::decode(&signed(&bytes)),
+            DecodedJoinToken::decode(&signed(&bytes)),
             Err(JoinTokenError::Damaged),
             "{at} {value}"
         );
     }
     let longer = [whole.as_slice(), &[0]].concat();
     assert_eq!(
-        JoinToken::decode(&signed(&longer)),
+        DecodedJoinToken::decode(&signed(&longer)),
         Err(JoinTokenError::Damaged)
     );
     let mut unknown = token();
     unknown.cluster = 0;
     assert_eq!(
-        JoinToken::decode(&unknown.encode()),
+        DecodedJoinToken::decode(&unknown.encode()),
         Err(JoinTokenError::Damaged)
     );
 }
@@ -135,13 +141,13 @@ fn fields_are_validated_even_if_the_checksum_matches() {
 proptest! {
     #[test]
     fn arbitrary_bytes_are_read_or_refused(bytes in prop::collection::vec(any::<u8>(), 0..600)) {
-        if let Ok(token) = JoinToken::decode(&signed(&bytes)) {
+        if let Ok(token) = DecodedJoinToken::decode(&signed(&bytes)) {
             prop_assert_eq!(payload(&token), bytes);
         }
     }
 
     #[test]
     fn arbitrary_texts_are_read_or_refused(text in "(ampj_)?[ -~]{0,200}") {
-        prop_assert!(JoinToken::decode(&text).is_err());
+        prop_assert!(DecodedJoinToken::decode(&text).is_err());
     }
 }

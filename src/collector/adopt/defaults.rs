@@ -6,23 +6,23 @@
 use std::sync::LazyLock;
 
 use super::Adoption;
-use super::setting::Setting;
+use super::setting::SettingValue;
 use crate::collector::components::{Component, ComponentKind, normalized};
 
 /// The known defaults, in the shape of a configuration.
-pub(super) static DEFAULTS: LazyLock<Setting> = LazyLock::new(|| {
-    Setting::parse(include_str!("defaults.yaml")).expect("the table is valid YAML")
+pub(super) static DEFAULTS: LazyLock<SettingValue> = LazyLock::new(|| {
+    SettingValue::parse(include_str!("defaults.yaml")).expect("the table is valid YAML")
 });
 
 /// Removes the defaults from a reported configuration, and notes what cannot be restored.
-pub(super) fn restore(root: &mut Setting, adoption: &mut Adoption) {
+pub(super) fn restore(root: &mut SettingValue, adoption: &mut Adoption) {
     for kind in ComponentKind::ALL {
         for (id, settings) in root.map_mut(&[kind.section()]).into_iter().flatten() {
             let name = Component::of(kind, id).map_or_else(String::new, |it| normalized(&it.name));
             let component = format!("{} {id}", kind.name());
             let hides_sizer = settings
                 .get(&["sending_queue", "sizer"])
-                .is_some_and(Setting::is_empty);
+                .is_some_and(SettingValue::is_empty);
             decode(settings);
             let defaults = DEFAULTS.get(&[kind.section(), &name]);
             match defaults {
@@ -62,8 +62,8 @@ pub(super) fn restore(root: &mut Setting, adoption: &mut Adoption) {
     }
 }
 
-fn lost_field(name: &str, settings: &Setting) -> Option<&'static str> {
-    if let Some(Setting::List(operators)) = settings.get(&["operators"])
+fn lost_field(name: &str, settings: &SettingValue) -> Option<&'static str> {
+    if let Some(SettingValue::List(operators)) = settings.get(&["operators"])
         && operators
             .iter()
             .any(|operator| operator.get(&["builder"]).is_some())
@@ -75,25 +75,25 @@ fn lost_field(name: &str, settings: &Setting) -> Option<&'static str> {
 
 /// Rewrites values that would mean something else as input. `grpc: null` is reported for a protocol that is off, but
 /// as input it turns the protocol on.
-fn decode(setting: &mut Setting) {
+fn decode(setting: &mut SettingValue) {
     match setting {
-        Setting::Null => {}
-        Setting::Plain(text) | Setting::Quoted(text) => *text = text.replace('$', "$$"),
-        Setting::List(items) => items.iter_mut().for_each(decode),
-        Setting::Map(entries) => entries.retain(|key, value| {
+        SettingValue::Null => {}
+        SettingValue::Plain(text) | SettingValue::Quoted(text) => *text = text.replace('$', "$$"),
+        SettingValue::List(items) => items.iter_mut().for_each(decode),
+        SettingValue::Map(entries) => entries.retain(|key, value| {
             // Queues are usually on by default.
-            if *value == Setting::Null && key == "sending_queue" {
-                *value = Setting::flag("enabled", false);
+            if *value == SettingValue::Null && key == "sending_queue" {
+                *value = SettingValue::flag("enabled", false);
             }
             decode(value);
-            *value != Setting::Null && !(key == "sizer" && value.is_empty())
+            *value != SettingValue::Null && !(key == "sizer" && value.is_empty())
         }),
     }
 }
 
 /// Removes the entries that equal those of `defaults`, and maps that become empty by that.
-pub(super) fn remove(setting: &mut Setting, defaults: &Setting) {
-    if let (Setting::List(items), Some(defaults)) = (&mut *setting, defaults.get(&["*"])) {
+pub(super) fn remove(setting: &mut SettingValue, defaults: &SettingValue) {
+    if let (SettingValue::List(items), Some(defaults)) = (&mut *setting, defaults.get(&["*"])) {
         items.iter_mut().for_each(|item| remove(item, defaults));
     }
     let Some(entries) = setting.map_mut(&[]) else {

@@ -11,7 +11,7 @@ mod tests;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use self::setting::Setting;
+use self::setting::SettingValue;
 use super::check::SourceFile;
 use super::components::ComponentKind;
 use super::yaml;
@@ -23,7 +23,7 @@ const RAW: &str = "raw";
 const LISTED_MAX: usize = 256;
 
 /// The redacted labels that an agent reports.
-pub type Labels = BTreeMap<Arc<str>, Arc<str>>;
+pub type RedactedLabels = BTreeMap<Arc<str>, Arc<str>>;
 
 /// A configuration for an agent, and what an operator must know before assigning it.
 #[derive(Debug, Default)]
@@ -40,7 +40,7 @@ pub struct Adoption {
 
 /// Converts the files that an agent reports.
 #[must_use]
-pub fn adopt(files: &[SourceFile<'_>], labels: &Labels) -> Adoption {
+pub fn adopt(files: &[SourceFile<'_>], labels: &RedactedLabels) -> Adoption {
     let mut adoption = Adoption::default();
     let find = |name| files.iter().find(|file| file.name == name);
     let raw = find("").and(find(RAW));
@@ -56,7 +56,7 @@ pub fn adopt(files: &[SourceFile<'_>], labels: &Labels) -> Adoption {
         }
         let root = yaml::read(text.as_bytes())
             .ok()
-            .and_then(|_| Setting::parse(&text));
+            .and_then(|_| SettingValue::parse(&text));
         let text = match root.filter(|root| root.get(&["service"]).is_some()) {
             Some(root) => adoption.collector(root, source.name == RAW, labels),
             None => {
@@ -79,7 +79,12 @@ pub fn adopt(files: &[SourceFile<'_>], labels: &Labels) -> Adoption {
 }
 
 impl Adoption {
-    fn collector(&mut self, mut root: Setting, is_raw: bool, labels: &Labels) -> String {
+    fn collector(
+        &mut self,
+        mut root: SettingValue,
+        is_raw: bool,
+        labels: &RedactedLabels,
+    ) -> String {
         let sections = ComponentKind::ALL.map(ComponentKind::section);
         let extension = supervisor::take_extension(&mut root);
         let has = |path| extension.as_ref().is_some_and(|it| it.get(path).is_some());
@@ -125,21 +130,21 @@ impl Adoption {
         text
     }
 
-    fn replace_below(&mut self, setting: &mut Setting, path: &[&str]) {
+    fn replace_below(&mut self, setting: &mut SettingValue, path: &[&str]) {
         match setting {
-            Setting::Null => {}
-            Setting::Plain(text) | Setting::Quoted(text) => {
+            SettingValue::Null => {}
+            SettingValue::Plain(text) | SettingValue::Quoted(text) => {
                 *text = self.replace_secrets(text, path)
             }
-            Setting::List(items) => {
+            SettingValue::List(items) => {
                 for item in items {
                     // Headers are reported as a list of names and values.
-                    let name = item.get(&["name"]).and_then(Setting::text);
+                    let name = item.get(&["name"]).and_then(SettingValue::text);
                     let name: Option<String> = name.map(|name| name.chars().take(64).collect());
                     self.replace_below(item, &[path, name.as_deref().as_slice()].concat());
                 }
             }
-            Setting::Map(entries) => {
+            SettingValue::Map(entries) => {
                 for (key, value) in entries {
                     if key.contains(REPLACEMENT) {
                         self.gaps.push(format!("the key {key:?} contains a secret"));

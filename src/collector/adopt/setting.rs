@@ -12,36 +12,36 @@ const DEPTH_MAX: usize = 24;
 const KEY_BYTES_MAX: usize = 1000;
 
 /// The entries of a map.
-pub(super) type Settings = BTreeMap<String, Setting>;
+pub(super) type SettingEntries = BTreeMap<String, SettingValue>;
 
 /// A YAML value.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Setting {
+pub(super) enum SettingValue {
     Null,
     /// A scalar that is written as it is.
     Plain(String),
     /// A string that needs quotes.
     Quoted(String),
-    List(Vec<Setting>),
-    Map(Settings),
+    List(Vec<SettingValue>),
+    Map(SettingEntries),
 }
 
-impl Setting {
+impl SettingValue {
     /// Parses a text that collectors can read. Returns `None` for aliases and merge keys, which they never report.
-    pub(super) fn parse(text: &str) -> Option<Setting> {
-        Setting::of(&tree::read(text, 0)?, DEPTH_MAX)
+    pub(super) fn parse(text: &str) -> Option<SettingValue> {
+        SettingValue::of(&tree::read(text, 0)?, DEPTH_MAX)
     }
 
-    fn of(node: &YamlNode, depth_left: usize) -> Option<Setting> {
-        let inner = |node| Setting::of(node, depth_left.checked_sub(1)?);
+    fn of(node: &YamlNode, depth_left: usize) -> Option<SettingValue> {
+        let inner = |node| SettingValue::of(node, depth_left.checked_sub(1)?);
         Some(match &node.value {
-            YamlValue::Text(_) if node.is_plain && node.is_null() => Setting::Null,
+            YamlValue::Text(_) if node.is_plain && node.is_null() => SettingValue::Null,
             YamlValue::Text(text) if node.is_plain && !text.contains('\n') => {
-                Setting::Plain(text.clone())
+                SettingValue::Plain(text.clone())
             }
-            YamlValue::Text(text) => Setting::Quoted(text.clone()),
+            YamlValue::Text(text) => SettingValue::Quoted(text.clone()),
             YamlValue::List(items) => {
-                Setting::List(items.iter().map(inner).collect::<Option<_>>()?)
+                SettingValue::List(items.iter().map(inner).collect::<Option<_>>()?)
             }
             YamlValue::Map(entries) => {
                 let entries = entries.iter().map(|(key, value)| {
@@ -50,15 +50,15 @@ impl Setting {
                         .filter(|key| *key != "<<" && key.len() <= KEY_BYTES_MAX)?;
                     Some((key.to_owned(), inner(value)?))
                 });
-                Setting::Map(entries.collect::<Option<_>>()?)
+                SettingValue::Map(entries.collect::<Option<_>>()?)
             }
             YamlValue::Alias => return None,
         })
     }
 
     /// Creates a map with one boolean.
-    pub(super) fn flag(name: &str, value: bool) -> Setting {
-        Setting::Map([(name.to_owned(), Setting::Plain(value.to_string()))].into())
+    pub(super) fn flag(name: &str, value: bool) -> SettingValue {
+        SettingValue::Map([(name.to_owned(), SettingValue::Plain(value.to_string()))].into())
     }
 
     pub(super) fn text(&self) -> Option<&str> {
@@ -68,7 +68,7 @@ impl Setting {
         }
     }
 
-    pub(super) fn get(&self, path: &[&str]) -> Option<&Setting> {
+    pub(super) fn get(&self, path: &[&str]) -> Option<&SettingValue> {
         path.iter().try_fold(self, |setting, key| {
             let Self::Map(entries) = setting else {
                 return None;
@@ -78,10 +78,10 @@ impl Setting {
     }
 
     pub(super) fn is_true(&self, path: &[&str]) -> bool {
-        self.get(path).and_then(Setting::text) == Some("true")
+        self.get(path).and_then(SettingValue::text) == Some("true")
     }
 
-    pub(super) fn map_mut(&mut self, path: &[&str]) -> Option<&mut Settings> {
+    pub(super) fn map_mut(&mut self, path: &[&str]) -> Option<&mut SettingEntries> {
         let Self::Map(entries) = self else {
             return None;
         };

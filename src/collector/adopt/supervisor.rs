@@ -1,8 +1,8 @@
 //! Removes the parts that tie a configuration to one agent: its OpAMP connection and its identity.
 
-use super::Labels;
+use super::RedactedLabels;
 use super::defaults::{self, DEFAULTS};
-use super::setting::{Setting, Settings};
+use super::setting::{SettingEntries, SettingValue};
 
 /// The attributes that the OpAMP extension determines by itself.
 const DETECTED: [&str; 7] = [
@@ -22,8 +22,8 @@ fn is_opamp(id: &str) -> bool {
 
 /// Removes the OpAMP extension and returns its settings. In a remote configuration, it would take the collector away
 /// from its supervisor.
-pub(super) fn take_extension(root: &mut Setting) -> Option<Setting> {
-    if let Some(Setting::List(started)) = root.map_mut(&["service"])?.get_mut("extensions") {
+pub(super) fn take_extension(root: &mut SettingValue) -> Option<SettingValue> {
+    if let Some(SettingValue::List(started)) = root.map_mut(&["service"])?.get_mut("extensions") {
         started.retain(|id| !id.text().is_some_and(is_opamp));
     }
     let extensions = root.map_mut(&["extensions"])?;
@@ -33,17 +33,21 @@ pub(super) fn take_extension(root: &mut Setting) -> Option<Setting> {
     if extension.is_true(&["reports_raw_config"]) {
         extensions.insert(
             "opamp".to_owned(),
-            Setting::flag("reports_raw_config", true),
+            SettingValue::flag("reports_raw_config", true),
         );
     }
     Some(extension)
 }
 
 /// Removes the telemetry settings that a supervisor adds again by itself.
-pub(super) fn remove_telemetry(root: &mut Setting, extension: &Setting, labels: &Labels) {
+pub(super) fn remove_telemetry(
+    root: &mut SettingValue,
+    extension: &SettingValue,
+    labels: &RedactedLabels,
+) {
     // With this option, the labels also contain the attributes that the configuration sets.
     let are_labels_mixed = extension.is_true(&["agent_description", "include_resource_attributes"]);
-    let is_added = |name: &str, value: &Setting| {
+    let is_added = |name: &str, value: &SettingValue| {
         let is_label = labels
             .get(name)
             .is_some_and(|label| value.text() == Some(label));
@@ -61,9 +65,9 @@ pub(super) fn remove_telemetry(root: &mut Setting, extension: &Setting, labels: 
                     .is_some_and(|url| url.starts_with("https://opentelemetry.io/"));
             !is_schema && !is_added(name, value)
         });
-        if let Some(Setting::List(attributes)) = resource.get_mut("attributes") {
+        if let Some(SettingValue::List(attributes)) = resource.get_mut("attributes") {
             attributes.retain(|attribute| {
-                attribute.get(&["name"]).and_then(Setting::text) != Some(INSTANCE)
+                attribute.get(&["name"]).and_then(SettingValue::text) != Some(INSTANCE)
             });
         }
     }
@@ -74,8 +78,8 @@ pub(super) fn remove_telemetry(root: &mut Setting, extension: &Setting, labels: 
 
 /// Turns the supervisor's list of attributes into plain entries. A supervisor adds those to its own attributes, whereas
 /// a list replaces them. A list without its attributes has done that already, and stays.
-fn flatten(resource: &mut Settings) {
-    let Some(Setting::List(attributes)) = resource.get("attributes") else {
+fn flatten(resource: &mut SettingEntries) {
+    let Some(SettingValue::List(attributes)) = resource.get("attributes") else {
         return;
     };
     let pairs = attributes.iter().map(|attribute| {
@@ -85,7 +89,7 @@ fn flatten(resource: &mut Settings) {
         ))
     });
     if let Some(pairs) = pairs
-        .collect::<Option<Settings>>()
+        .collect::<Option<SettingEntries>>()
         .filter(|pairs| pairs.contains_key("os.type"))
     {
         resource.remove("attributes");

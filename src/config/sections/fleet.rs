@@ -6,7 +6,7 @@ use std::{path::PathBuf, time::Duration};
 use ampora_raft::consensus::LogLimits;
 
 use crate::config::{
-    key::{DisplayValue, Effect, Key},
+    key::{ConfigKey, DisplayValue, KeyStatus},
     secret::Secret,
 };
 
@@ -19,7 +19,7 @@ const LOG_BYTES_MAX: u64 = 64 * 1024 * 1024 * 1024;
 
 /// Limits of the agent inventory.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Agents {
+pub struct AgentsSection {
     /// Maximum number of agents in the cluster.
     pub max: u32,
     /// Maximum number of agents per enrollment token.
@@ -29,7 +29,7 @@ pub struct Agents {
     pub forget_after: Option<Duration>,
 }
 
-impl Default for Agents {
+impl Default for AgentsSection {
     fn default() -> Self {
         Self {
             max: 250_000,
@@ -41,14 +41,14 @@ impl Default for Agents {
 
 /// Rollout settings.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Rollout {
+pub struct RolloutSection {
     /// The number of failing agents that quarantines a version in a group.
     pub quarantine_failures: u32,
     /// How long slow start waits for an agent to confirm.
     pub confirm_timeout: Duration,
 }
 
-impl Default for Rollout {
+impl Default for RolloutSection {
     fn default() -> Self {
         Self {
             quarantine_failures: 3,
@@ -59,7 +59,7 @@ impl Default for Rollout {
 
 /// Membership.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Cluster {
+pub struct ClusterSection {
     /// Maximum number of voters; odd.
     pub voters: u32,
     /// How much of the log is retained for lagging members.
@@ -82,7 +82,7 @@ pub enum JoinBy {
 /// The prefix of every join token.
 pub const JOIN_TOKEN_PREFIX: &str = "ampj_";
 
-impl Default for Cluster {
+impl Default for ClusterSection {
     fn default() -> Self {
         Self {
             voters: 5,
@@ -95,14 +95,14 @@ impl Default for Cluster {
 
 /// Leases.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Dispatch {
+pub struct DispatchSection {
     /// Duration of the liveness lease, which determines the failover time.
     pub ownership_ttl: Duration,
     /// Duration of named leases.
     pub leader_lease: Duration,
 }
 
-impl Default for Dispatch {
+impl Default for DispatchSection {
     fn default() -> Self {
         Self {
             ownership_ttl: Duration::from_secs(10),
@@ -111,14 +111,14 @@ impl Default for Dispatch {
     }
 }
 
-pub(super) const KEYS: &[Key] = &[
-    Key {
+pub(super) const KEYS: &[ConfigKey] = &[
+    ConfigKey {
         name: "agents.max",
         takes: "number, 1 to 10000000",
         default: "250000",
         meaning: "Maximum number of agents in the cluster. Further agents replace disconnected ones, or receive UNAVAILABLE and are \
              counted.",
-        effect: Effect::Now,
+        effect: KeyStatus::Now,
         set: |config, given| {
             given
                 .count(1..=10_000_000)
@@ -126,13 +126,13 @@ pub(super) const KEYS: &[Key] = &[
         },
         show: |config| DisplayValue::number(config.agents.max),
     },
-    Key {
+    ConfigKey {
         name: "agents.max_per_token",
         takes: "number, 1 to 10000000",
         default: "200000",
         meaning: "Maximum number of agents per enrollment token, so that one token cannot exhaust \
              `agents.max`. Further agents replace disconnected ones, or receive UNAVAILABLE and are counted.",
-        effect: Effect::Now,
+        effect: KeyStatus::Now,
         set: |config, given| {
             given
                 .count(1..=10_000_000)
@@ -140,13 +140,13 @@ pub(super) const KEYS: &[Key] = &[
         },
         show: |config| DisplayValue::optional(config.agents.max_per_token, DisplayValue::number),
     },
-    Key {
+    ConfigKey {
         name: "agents.forget_after_seconds",
         takes: "seconds, 0 to 315360000",
         default: "604800 (agents that never had a configuration or a label: 86400)",
         meaning: "Time after which a disconnected agent is removed; at most a day if it never had a \
              configuration or a label. 0 disables removal.",
-        effect: Effect::Now,
+        effect: KeyStatus::Now,
         set: |config, given| {
             given
                 .seconds(0..=FORGET_SECONDS_MAX)
@@ -154,14 +154,14 @@ pub(super) const KEYS: &[Key] = &[
         },
         show: |config| DisplayValue::optional(config.agents.forget_after, DisplayValue::seconds),
     },
-    Key {
+    ConfigKey {
         name: "rollout.quarantine_failures",
         takes: "number, 1 to 1000",
         default: "3",
         meaning: "Number of failing agents that quarantines a version in a group until an operator \
              lifts the quarantine. A settled version must also fail on 5 % of the connected \
              agents.",
-        effect: Effect::Now,
+        effect: KeyStatus::Now,
         set: |config, given| {
             given
                 .count(1..=1_000)
@@ -169,13 +169,13 @@ pub(super) const KEYS: &[Key] = &[
         },
         show: |config| DisplayValue::number(config.rollout.quarantine_failures),
     },
-    Key {
+    ConfigKey {
         name: "rollout.confirm_timeout_seconds",
         takes: "seconds, 1 to 86400",
         default: "60",
         meaning: "Time that slow start waits for an agent to confirm. After it, the agent leaves the \
              batch without enlarging the next one.",
-        effect: Effect::Now,
+        effect: KeyStatus::Now,
         set: |config, given| {
             given
                 .seconds(1..=86_400)
@@ -183,12 +183,12 @@ pub(super) const KEYS: &[Key] = &[
         },
         show: |config| DisplayValue::seconds(config.rollout.confirm_timeout),
     },
-    Key {
+    ConfigKey {
         name: "cluster.voters",
         takes: "odd number, 1 to 7",
         default: "5",
         meaning: "Maximum number of voters. A second node stays a learner until a third one joins.",
-        effect: Effect::Now,
+        effect: KeyStatus::Now,
         set: |config, given| {
             let voters = given.count(1..=7)?;
             if voters % 2 == 0 {
@@ -201,14 +201,14 @@ pub(super) const KEYS: &[Key] = &[
         },
         show: |config| DisplayValue::number(config.cluster.voters),
     },
-    Key {
+    ConfigKey {
         name: "cluster.join",
         takes: "join token, or host:port",
         default: "none",
         meaning: "The cluster to join at the first start: a token from `ampora cluster join-token`, \
              or a member's address together with `cluster.join_token_file`. A member also uses it \
              to find peers whose addresses have changed.",
-        effect: Effect::Now,
+        effect: KeyStatus::Now,
         set: |config, given| {
             let by = if given.text()?.starts_with(JOIN_TOKEN_PREFIX) {
                 given.secret().map(JoinBy::Token)?
@@ -225,12 +225,12 @@ pub(super) const KEYS: &[Key] = &[
             })
         },
     },
-    Key {
+    ConfigKey {
         name: "cluster.join_token_file",
         takes: "path",
         default: "none",
         meaning: "File with the join token; read when the node joins.",
-        effect: Effect::Now,
+        effect: KeyStatus::Now,
         set: |config, given| {
             given
                 .path()
@@ -242,13 +242,13 @@ pub(super) const KEYS: &[Key] = &[
             })
         },
     },
-    Key {
+    ConfigKey {
         name: "cluster.log_max_bytes",
         takes: "bytes, 8388608 to 68719476736",
         default: "536870912",
         meaning: "Size of the log retained for lagging members. A member that is further behind \
              receives a snapshot.",
-        effect: Effect::Now,
+        effect: KeyStatus::Now,
         set: |config, given| {
             given
                 .integer(LOG_BYTES_MIN..=LOG_BYTES_MAX)
@@ -256,13 +256,13 @@ pub(super) const KEYS: &[Key] = &[
         },
         show: |config| DisplayValue::number(config.cluster.log.bytes),
     },
-    Key {
+    ConfigKey {
         name: "cluster.log_max_entries",
         takes: "number, 1000 to 10000000",
         default: "100000",
         meaning: "Number of log entries retained for lagging members, unless `cluster.log_max_bytes` \
              is reached first.",
-        effect: Effect::Now,
+        effect: KeyStatus::Now,
         set: |config, given| {
             given
                 .integer(1_000..=10_000_000)
@@ -270,13 +270,13 @@ pub(super) const KEYS: &[Key] = &[
         },
         show: |config| DisplayValue::number(config.cluster.log.entries),
     },
-    Key {
+    ConfigKey {
         name: "dispatch.ownership_ttl_seconds",
         takes: "seconds, 1 to 3600",
         default: "10",
         meaning: "Duration of the liveness lease: the time after which a failed node loses ownership \
              of its agents.",
-        effect: Effect::Now,
+        effect: KeyStatus::Now,
         set: |config, given| {
             given
                 .seconds(1..=3_600)
@@ -284,12 +284,12 @@ pub(super) const KEYS: &[Key] = &[
         },
         show: |config| DisplayValue::seconds(config.dispatch.ownership_ttl),
     },
-    Key {
+    ConfigKey {
         name: "dispatch.leader_lease_seconds",
         takes: "seconds, 1 to 3600",
         default: "10",
         meaning: "Duration of a named lease.",
-        effect: Effect::Later,
+        effect: KeyStatus::Later,
         set: |config, given| {
             given
                 .seconds(1..=3_600)

@@ -7,7 +7,7 @@ use ampora_storage::postgres::connect::check_url;
 
 use crate::config::{
     Secret,
-    key::{DisplayValue, Effect, Key},
+    key::{ConfigKey, DisplayValue, KeyStatus},
     raw::RawValue,
 };
 
@@ -40,7 +40,7 @@ pub(crate) const POSTGRES_TLS: [(&str, PostgresTls); 4] = [
 
 /// The external history store.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Postgres {
+pub struct PostgresSection {
     /// The database for history; `None` stores history on the node.
     pub url: Option<Secret<String>>,
     /// The file that `url` came from.
@@ -55,7 +55,7 @@ pub struct Postgres {
     pub tls: Option<PostgresTls>,
 }
 
-impl Default for Postgres {
+impl Default for PostgresSection {
     fn default() -> Self {
         Self {
             url: None,
@@ -70,14 +70,14 @@ impl Default for Postgres {
 
 /// The status history.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct History {
+pub struct HistorySection {
     /// Cap of the node-local spool.
     pub spool_max_bytes: u64,
     /// Days after which history is deleted.
     pub retention_days: u32,
 }
 
-impl Default for History {
+impl Default for HistorySection {
     fn default() -> Self {
         Self {
             spool_max_bytes: 1024 * 1024 * 1024,
@@ -88,12 +88,12 @@ impl Default for History {
 
 /// The audit records.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Audit {
+pub struct AuditSection {
     /// Days after which audit records are deleted.
     pub retention_days: u32,
 }
 
-impl Default for Audit {
+impl Default for AuditSection {
     fn default() -> Self {
         Self {
             retention_days: 365,
@@ -103,12 +103,12 @@ impl Default for Audit {
 
 /// The live stream.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Live {
+pub struct LiveSection {
     /// Window in which changes are coalesced.
     pub coalesce: Duration,
 }
 
-impl Default for Live {
+impl Default for LiveSection {
     fn default() -> Self {
         Self {
             coalesce: Duration::from_millis(250),
@@ -143,14 +143,14 @@ fn secret(value: Option<&Secret<String>>, file: Option<&PathBuf>) -> DisplayValu
     }
 }
 
-pub(super) const POSTGRES: &[Key] = &[
-    Key {
+pub(super) const POSTGRES: &[ConfigKey] = &[
+    ConfigKey {
         name: "postgres.url",
         takes: "URL, secret",
         default: "none",
         meaning: "Postgres 14 or newer for history, such as `postgres://user:password@host/database?sslrootcert=/etc/ca.pem`; without it \
                   history is embedded.",
-        effect: Effect::Now,
+        effect: KeyStatus::Now,
         set: |config, given| url(given).map(|url| config.postgres.url = Some(url)),
         show: |config| {
             secret(
@@ -159,12 +159,12 @@ pub(super) const POSTGRES: &[Key] = &[
             )
         },
     },
-    Key {
+    ConfigKey {
         name: "postgres.url_file",
         takes: "path",
         default: "none",
         meaning: "File that holds `postgres.url`.",
-        effect: Effect::Now,
+        effect: KeyStatus::Now,
         set: |config, given| {
             let (path, url) = url_file(given)?;
             config.postgres.url_file = Some(path);
@@ -177,13 +177,13 @@ pub(super) const POSTGRES: &[Key] = &[
             })
         },
     },
-    Key {
+    ConfigKey {
         name: "postgres.read_url",
         takes: "URL, secret",
         default: "none",
         meaning: "Read replica for the dashboard and history queries, used while it lags by at most \
              10 s.",
-        effect: Effect::Now,
+        effect: KeyStatus::Now,
         set: |config, given| url(given).map(|url| config.postgres.read_url = Some(url)),
         show: |config| {
             secret(
@@ -192,12 +192,12 @@ pub(super) const POSTGRES: &[Key] = &[
             )
         },
     },
-    Key {
+    ConfigKey {
         name: "postgres.read_url_file",
         takes: "path",
         default: "none",
         meaning: "File that holds `postgres.read_url`.",
-        effect: Effect::Now,
+        effect: KeyStatus::Now,
         set: |config, given| {
             let (path, url) = url_file(given)?;
             config.postgres.read_url_file = Some(path);
@@ -210,12 +210,12 @@ pub(super) const POSTGRES: &[Key] = &[
             })
         },
     },
-    Key {
+    ConfigKey {
         name: "postgres.max_pool_size",
         takes: "number, 1 to 1000",
         default: "20",
         meaning: "Maximum number of connections from this node to the primary, and to the replica.",
-        effect: Effect::Now,
+        effect: KeyStatus::Now,
         set: |config, given| {
             given
                 .count(1..=1_000)
@@ -223,13 +223,13 @@ pub(super) const POSTGRES: &[Key] = &[
         },
         show: |config| DisplayValue::number(config.postgres.max_pool_size),
     },
-    Key {
+    ConfigKey {
         name: "postgres.tls",
         takes: "`disable`, `require`, `verify-ca`, `verify-full`",
         default: "`verify-full` off loopback",
         meaning: "TLS mode. If unset, `sslmode` of the URL applies; loopback and Unix sockets default \
              to no TLS.",
-        effect: Effect::Now,
+        effect: KeyStatus::Now,
         set: |config, given| {
             given
                 .one_of(&POSTGRES_TLS)
@@ -244,14 +244,14 @@ pub(super) const POSTGRES: &[Key] = &[
     },
 ];
 
-pub(super) const STREAMS: &[Key] = &[
-    Key {
+pub(super) const STREAMS: &[ConfigKey] = &[
+    ConfigKey {
         name: "history.spool_max_bytes",
         takes: "bytes, ≥ 16777216",
         default: "1073741824",
         meaning: "Target disk usage of this node's spool. Events take up a quarter of it, because the \
              store reclaims space late. Usage may temporarily reach twice the target.",
-        effect: Effect::Now,
+        effect: KeyStatus::Now,
         set: |config, given| {
             given
                 .integer(SPOOL_BYTES_MIN..=u64::MAX)
@@ -259,12 +259,12 @@ pub(super) const STREAMS: &[Key] = &[
         },
         show: |config| DisplayValue::Number(config.history.spool_max_bytes),
     },
-    Key {
+    ConfigKey {
         name: "history.retention_days",
         takes: "days, 1 to 36500",
         default: "30",
         meaning: "Days after which status history is deleted.",
-        effect: Effect::Now,
+        effect: KeyStatus::Now,
         set: |config, given| {
             given
                 .count(1..=RETENTION_DAYS_MAX)
@@ -272,12 +272,12 @@ pub(super) const STREAMS: &[Key] = &[
         },
         show: |config| DisplayValue::number(config.history.retention_days),
     },
-    Key {
+    ConfigKey {
         name: "audit.retention_days",
         takes: "days, 1 to 36500",
         default: "365",
         meaning: "Days after which audit records are deleted.",
-        effect: Effect::Now,
+        effect: KeyStatus::Now,
         set: |config, given| {
             given
                 .count(1..=RETENTION_DAYS_MAX)
@@ -285,12 +285,12 @@ pub(super) const STREAMS: &[Key] = &[
         },
         show: |config| DisplayValue::number(config.audit.retention_days),
     },
-    Key {
+    ConfigKey {
         name: "live.coalesce_ms",
         takes: "milliseconds, 10 to 10000",
         default: "250",
         meaning: "Window in which changes of the live stream are coalesced.",
-        effect: Effect::Now,
+        effect: KeyStatus::Now,
         set: |config, given| {
             given
                 .millis(10..=10_000)

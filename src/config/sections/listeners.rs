@@ -5,9 +5,9 @@ use std::{
     path::PathBuf,
 };
 
-use super::{Auth, Network};
+use super::{Auth, IpNetwork};
 use crate::config::{
-    key::{DisplayValue, Effect, Key},
+    key::{ConfigKey, DisplayValue, KeyStatus},
     raw::RawValue,
 };
 
@@ -19,7 +19,7 @@ const HOSTS_MAX: usize = 256;
 
 /// The TLS files of a listener.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Tls {
+pub struct TlsSection {
     /// Certificate chain, PEM.
     pub cert_file: Option<PathBuf>,
     /// Private key, PEM.
@@ -28,7 +28,7 @@ pub struct Tls {
     pub client_ca_file: Option<PathBuf>,
 }
 
-impl Tls {
+impl TlsSection {
     /// Returns whether a certificate is configured.
     pub const fn is_configured(&self) -> bool {
         self.cert_file.is_some()
@@ -37,15 +37,15 @@ impl Tls {
 
 /// The admin listener.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Admin {
+pub struct AdminSection {
     /// Address of the listener; port 0 lets the system choose.
     pub listen: SocketAddr,
     /// Allows a non-loopback address without TLS.
     pub insecure: bool,
     /// TLS settings.
-    pub tls: Tls,
+    pub tls: TlsSection,
     /// Networks whose forwarding headers are trusted.
-    pub trusted_proxies: Vec<Network>,
+    pub trusted_proxies: Vec<IpNetwork>,
     /// Host names accepted in addition to IP addresses and `localhost`.
     pub hosts: Vec<String>,
     /// The address of the dashboard in browsers, without a trailing slash.
@@ -54,12 +54,12 @@ pub struct Admin {
     pub proxy_auth: bool,
 }
 
-impl Default for Admin {
+impl Default for AdminSection {
     fn default() -> Self {
         Self {
             listen: loopback(4321),
             insecure: false,
-            tls: Tls::default(),
+            tls: TlsSection::default(),
             trusted_proxies: Vec::new(),
             hosts: Vec::new(),
             public_url: None,
@@ -70,14 +70,14 @@ impl Default for Admin {
 
 /// The peer listener. It stays closed until the node has issued or used a join token.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Peer {
+pub struct PeerSection {
     /// Address of the listener; port 0 lets the system choose.
     pub listen: SocketAddr,
     /// The address that other nodes connect to; `None` means the listener's address.
     pub advertise: Option<String>,
 }
 
-impl Default for Peer {
+impl Default for PeerSection {
     fn default() -> Self {
         Self {
             listen: loopback(4322),
@@ -88,7 +88,7 @@ impl Default for Peer {
 
 /// Metrics, and an optional separate listener for `/metrics` and `/health/*`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Metrics {
+pub struct MetricsSection {
     /// Whether `/metrics` requires a token.
     pub auth: Auth,
     /// `None` leaves both on the admin listener.
@@ -97,7 +97,7 @@ pub struct Metrics {
     pub insecure: bool,
 }
 
-impl Default for Metrics {
+impl Default for MetricsSection {
     fn default() -> Self {
         Self {
             auth: Auth::Open,
@@ -111,7 +111,7 @@ pub(super) const fn loopback(port: u16) -> SocketAddr {
     SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), port)
 }
 
-pub(super) fn networks(given: &RawValue) -> Result<Vec<Network>, String> {
+pub(super) fn networks(given: &RawValue) -> Result<Vec<IpNetwork>, String> {
     let items = given.list();
     if items.len() > TRUSTED_PROXIES_MAX {
         return Err(format!("expected at most {TRUSTED_PROXIES_MAX} networks"));
@@ -152,7 +152,7 @@ fn public_url(given: &RawValue) -> Result<String, String> {
     })
 }
 
-pub(super) fn network_texts(networks: &[Network]) -> DisplayValue {
+pub(super) fn network_texts(networks: &[IpNetwork]) -> DisplayValue {
     if networks.is_empty() {
         return DisplayValue::Unset;
     }
@@ -163,23 +163,23 @@ pub(super) fn file(path: Option<&PathBuf>) -> DisplayValue {
     DisplayValue::optional(path, |path| DisplayValue::path(path))
 }
 
-pub(super) const ADMIN: &[Key] = &[
-    Key {
+pub(super) const ADMIN: &[ConfigKey] = &[
+    ConfigKey {
         name: "admin.listen",
         takes: "address",
         default: "127.0.0.1:4321",
         meaning: "Address of the REST API, `/health/*` and `/metrics`. A non-loopback address \
              requires TLS or `admin.insecure: true`.",
-        effect: Effect::Now,
+        effect: KeyStatus::Now,
         set: |config, given| given.listener().map(|listen| config.admin.listen = listen),
         show: |config| DisplayValue::text(config.admin.listen),
     },
-    Key {
+    ConfigKey {
         name: "admin.insecure",
         takes: "`true`, `false`",
         default: "false",
         meaning: "Allows the admin listener on a network without TLS. Tokens are then sent unencrypted.",
-        effect: Effect::Now,
+        effect: KeyStatus::Now,
         set: |config, given| {
             given
                 .flag()
@@ -187,12 +187,12 @@ pub(super) const ADMIN: &[Key] = &[
         },
         show: |config| DisplayValue::Flag(config.admin.insecure),
     },
-    Key {
+    ConfigKey {
         name: "admin.tls.cert_file",
         takes: "path",
         default: "none",
         meaning: "Certificate chain of this listener, PEM.",
-        effect: Effect::Now,
+        effect: KeyStatus::Now,
         set: |config, given| {
             given
                 .path()
@@ -200,12 +200,12 @@ pub(super) const ADMIN: &[Key] = &[
         },
         show: |config| file(config.admin.tls.cert_file.as_ref()),
     },
-    Key {
+    ConfigKey {
         name: "admin.tls.key_file",
         takes: "path",
         default: "none",
         meaning: "Private key of this listener, PEM.",
-        effect: Effect::Now,
+        effect: KeyStatus::Now,
         set: |config, given| {
             given
                 .path()
@@ -213,12 +213,12 @@ pub(super) const ADMIN: &[Key] = &[
         },
         show: |config| file(config.admin.tls.key_file.as_ref()),
     },
-    Key {
+    ConfigKey {
         name: "admin.tls.client_ca_file",
         takes: "path",
         default: "none",
         meaning: "CA certificates, PEM. If set, operators must present a client certificate.",
-        effect: Effect::Now,
+        effect: KeyStatus::Now,
         set: |config, given| {
             given
                 .path()
@@ -226,77 +226,77 @@ pub(super) const ADMIN: &[Key] = &[
         },
         show: |config| file(config.admin.tls.client_ca_file.as_ref()),
     },
-    Key {
+    ConfigKey {
         name: "admin.trusted_proxies",
         takes: "list of networks",
         default: "none",
         meaning: "Networks whose `X-Forwarded-For` or PROXY header names the client for limits, logs and audit.",
-        effect: Effect::Now,
+        effect: KeyStatus::Now,
         set: |config, given| networks(given).map(|list| config.admin.trusted_proxies = list),
         show: |config| network_texts(&config.admin.trusted_proxies),
     },
-    Key {
+    ConfigKey {
         name: "admin.hosts",
         takes: "list of names",
         default: "none",
         meaning: "Host names accepted without TLS, such as `ampora.example.com` behind a proxy. IP \
              addresses, `localhost` and the node's name are always accepted; other names get \
              status 421.",
-        effect: Effect::Now,
+        effect: KeyStatus::Now,
         set: |config, given| hosts(given).map(|hosts| config.admin.hosts = hosts),
         show: |config| match &config.admin.hosts[..] {
             [] => DisplayValue::Unset,
             hosts => DisplayValue::List(hosts.to_vec()),
         },
     },
-    Key {
+    ConfigKey {
         name: "admin.public_url",
         takes: "URL",
         default: "the address of the request",
         meaning: "The address of the dashboard in login links, such as `https://ampora.example.com`. Its name need not be in `admin.hosts`.",
-        effect: Effect::Now,
+        effect: KeyStatus::Now,
         set: |config, given| public_url(given).map(|url| config.admin.public_url = Some(url)),
         show: |config| DisplayValue::optional(config.admin.public_url.as_ref(), DisplayValue::text),
     },
-    Key {
+    ConfigKey {
         name: "admin.proxy_auth",
         takes: "`true`, `false`",
         default: "false",
         meaning: "Lets `admin.trusted_proxies` name the user in `X-Forwarded-User` and the role in `X-Forwarded-Role`. They must replace both headers in every request.",
-        effect: Effect::Now,
+        effect: KeyStatus::Now,
         set: |config, given| given.flag().map(|is_on| config.admin.proxy_auth = is_on),
         show: |config| DisplayValue::Flag(config.admin.proxy_auth),
     },
 ];
 
-pub(super) const PEER_AND_METRICS: &[Key] = &[
-    Key {
+pub(super) const PEER_AND_METRICS: &[ConfigKey] = &[
+    ConfigKey {
         name: "peer.listen",
         takes: "address",
         default: "127.0.0.1:4322",
         meaning: "Address for connections from other nodes. The listener stays closed until a join \
              token is issued or used.",
-        effect: Effect::Now,
+        effect: KeyStatus::Now,
         set: |config, given| given.listener().map(|listen| config.peer.listen = listen),
         show: |config| DisplayValue::text(config.peer.listen),
     },
-    Key {
+    ConfigKey {
         name: "peer.advertise",
         takes: "host:port",
         default: "the listener's address",
         meaning: "Address that other nodes connect to. With a wildcard listen address, the default is \
              the local address from which this node reaches the cluster.",
-        effect: Effect::Now,
+        effect: KeyStatus::Now,
         set: |config, given| given.reachable().map(|to| config.peer.advertise = Some(to)),
         show: |config| DisplayValue::optional(config.peer.advertise.as_ref(), DisplayValue::text),
     },
-    Key {
+    ConfigKey {
         name: "metrics.auth",
         takes: "`open`, `token`",
         default: "open",
         meaning: "With `token`, scrapers must send an API token of any role: `Authorization: Bearer \
              amp_…`.",
-        effect: Effect::Now,
+        effect: KeyStatus::Now,
         set: |config, given| {
             let choices = [("open", Auth::Open), ("token", Auth::Token)];
             given
@@ -310,13 +310,13 @@ pub(super) const PEER_AND_METRICS: &[Key] = &[
             })
         },
     },
-    Key {
+    ConfigKey {
         name: "metrics.listen",
         takes: "address",
         default: "none",
         meaning: "Moves `/metrics` and `/health/*` to a listener of their own. A non-loopback address \
              requires `metrics.insecure: true`.",
-        effect: Effect::Later,
+        effect: KeyStatus::Later,
         set: |config, given| {
             given
                 .listener()
@@ -324,12 +324,12 @@ pub(super) const PEER_AND_METRICS: &[Key] = &[
         },
         show: |config| DisplayValue::optional(config.metrics.listen, DisplayValue::text),
     },
-    Key {
+    ConfigKey {
         name: "metrics.insecure",
         takes: "`true`, `false`",
         default: "false",
         meaning: "Allows the metrics listener on a network, although it requires no token.",
-        effect: Effect::Later,
+        effect: KeyStatus::Later,
         set: |config, given| {
             given
                 .flag()

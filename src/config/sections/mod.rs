@@ -8,50 +8,52 @@ mod node;
 mod opamp;
 
 pub use self::{
-    fleet::{Agents, Cluster, Dispatch, JOIN_TOKEN_PREFIX, JoinBy, Rollout},
-    history::{Audit, History, Live, Postgres, PostgresTls},
-    listeners::{Admin, Metrics, Peer, Tls},
-    network::Network,
-    node::{Log, LogFormat, Node},
-    opamp::{Auth, Opamp},
+    fleet::{
+        AgentsSection, ClusterSection, DispatchSection, JOIN_TOKEN_PREFIX, JoinBy, RolloutSection,
+    },
+    history::{AuditSection, HistorySection, LiveSection, PostgresSection, PostgresTls},
+    listeners::{AdminSection, MetricsSection, PeerSection, TlsSection},
+    network::IpNetwork,
+    node::{LogFormat, LogSection, NodeSection},
+    opamp::{Auth, OpampSection},
 };
-use super::key::Key;
+use super::key::ConfigKey;
 
 /// The complete configuration of one node, validated.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Config {
     /// Keys under `node`.
-    pub node: Node,
+    pub node: NodeSection,
     /// Keys under `opamp`: the agents' listener and what is offered to agents.
-    pub opamp: Opamp,
+    pub opamp: OpampSection,
     /// Keys under `admin`: REST, dashboard, health and metrics.
-    pub admin: Admin,
+    pub admin: AdminSection,
     /// Keys under `peer`: node to node.
-    pub peer: Peer,
+    pub peer: PeerSection,
     /// Keys under `metrics`.
-    pub metrics: Metrics,
+    pub metrics: MetricsSection,
     /// Keys under `agents`: bounds of the inventory.
-    pub agents: Agents,
+    pub agents: AgentsSection,
     /// Keys under `rollout`.
-    pub rollout: Rollout,
+    pub rollout: RolloutSection,
     /// Keys under `cluster`.
-    pub cluster: Cluster,
+    pub cluster: ClusterSection,
     /// Keys under `dispatch`: leases.
-    pub dispatch: Dispatch,
+    pub dispatch: DispatchSection,
     /// Keys under `postgres`.
-    pub postgres: Postgres,
+    pub postgres: PostgresSection,
     /// Keys under `history`.
-    pub history: History,
+    pub history: HistorySection,
     /// Keys under `audit`.
-    pub audit: Audit,
+    pub audit: AuditSection,
     /// Keys under `live`.
-    pub live: Live,
+    pub live: LiveSection,
     /// Keys under `log`.
-    pub log: Log,
+    pub log: LogSection,
 }
 
 /// Returns all keys, in the order of the documentation and of printed configurations.
-pub fn keys() -> impl Iterator<Item = &'static Key> {
+pub fn keys() -> impl Iterator<Item = &'static ConfigKey> {
     [
         node::NODE,
         opamp::OPAMP,

@@ -4,7 +4,7 @@ use std::{fmt, net::IpAddr, str::FromStr};
 
 /// A network: an address whose host bits are zero, and a prefix length.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Network {
+pub struct IpNetwork {
     address: IpAddr,
     prefix_bits: u8,
 }
@@ -14,7 +14,7 @@ pub struct Network {
 #[error("expected a network such as 10.0.0.0/8, found `{0}`")]
 pub struct NetworkError(String);
 
-impl Network {
+impl IpNetwork {
     /// Returns whether `address` is in this network. IPv4-mapped addresses are treated as IPv4.
     pub fn contains(&self, address: IpAddr) -> bool {
         match (self.address, address.to_canonical()) {
@@ -36,7 +36,7 @@ impl Network {
     }
 }
 
-impl FromStr for Network {
+impl FromStr for IpNetwork {
     type Err = NetworkError;
 
     fn from_str(text: &str) -> Result<Self, NetworkError> {
@@ -62,7 +62,7 @@ impl FromStr for Network {
     }
 }
 
-impl fmt::Display for Network {
+impl fmt::Display for IpNetwork {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}/{}", self.address, self.prefix_bits)
     }
@@ -75,7 +75,7 @@ mod tests {
     #[test]
     fn networks_hold_their_own_addresses_only() {
         let holds = |network: &str, address: &str| {
-            let network: Network = network.parse().unwrap();
+            let network: IpNetwork = network.parse().unwrap();
             network.contains(address.parse().unwrap())
         };
         assert!(holds("10.0.0.0/8", "10.255.1.2"));
@@ -99,7 +99,7 @@ mod tests {
             "example.com",
             "10.0.0.0/-1",
         ] {
-            assert!(bad.parse::<Network>().is_err(), "{bad}");
+            assert!(bad.parse::<IpNetwork>().is_err(), "{bad}");
         }
     }
 }

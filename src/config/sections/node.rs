@@ -4,7 +4,7 @@ use std::{path::PathBuf, time::Duration};
 
 use tracing_subscriber::EnvFilter;
 
-use crate::config::key::{DisplayValue, Effect, Key};
+use crate::config::key::{ConfigKey, DisplayValue, KeyStatus};
 
 /// Maximum drain time. Orchestrators kill a process much earlier.
 const DRAIN_SECONDS_MAX: u64 = 3600;
@@ -20,7 +20,7 @@ const LOG_LEVELS: [&str; 6] = ["off", "error", "warn", "info", "debug", "trace"]
 
 /// Identity, data directory and limits of a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Node {
+pub struct NodeSection {
     /// The Raft node ID. If `None`, one is chosen at the first start and stored in the data
     /// directory.
     pub id: Option<u64>,
@@ -34,7 +34,7 @@ pub struct Node {
     pub drain: Duration,
 }
 
-impl Default for Node {
+impl Default for NodeSection {
     fn default() -> Self {
         Self {
             id: None,
@@ -57,14 +57,14 @@ pub enum LogFormat {
 
 /// Logging settings.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Log {
+pub struct LogSection {
     /// `None` is text on a terminal and JSON elsewhere.
     pub format: Option<LogFormat>,
     /// A level, or directives such as `info,ampora::api=debug`; known to parse.
     pub level: String,
 }
 
-impl Default for Log {
+impl Default for LogSection {
     fn default() -> Self {
         Self {
             format: None,
@@ -73,13 +73,13 @@ impl Default for Log {
     }
 }
 
-pub(super) const NODE: &[Key] = &[
-    Key {
+pub(super) const NODE: &[ConfigKey] = &[
+    ConfigKey {
         name: "node.id",
         takes: "number ≥ 1",
         default: "chosen at the first start, then kept",
         meaning: "Raft node id.",
-        effect: Effect::Now,
+        effect: KeyStatus::Now,
         set: |config, given| {
             given
                 .integer(1..=u64::MAX)
@@ -87,12 +87,12 @@ pub(super) const NODE: &[Key] = &[
         },
         show: |config| DisplayValue::optional(config.node.id, DisplayValue::Number),
     },
-    Key {
+    ConfigKey {
         name: "node.name",
         takes: "text, ≤ 63 bytes",
         default: "host name",
         meaning: "Display name of this node.",
-        effect: Effect::Now,
+        effect: KeyStatus::Now,
         set: |config, given| {
             let name = given.text()?;
             if name.len() > NAME_BYTES_MAX || name.chars().any(char::is_control) {
@@ -103,22 +103,22 @@ pub(super) const NODE: &[Key] = &[
         },
         show: |config| DisplayValue::optional(config.node.name.as_ref(), DisplayValue::text),
     },
-    Key {
+    ConfigKey {
         name: "node.data_dir",
         takes: "path",
         default: "./ampora-data",
         meaning: "Directory for all persistent data of this node. Only one process can use it at a \
              time.",
-        effect: Effect::Now,
+        effect: KeyStatus::Now,
         set: |config, given| given.path().map(|path| config.node.data_dir = path),
         show: |config| DisplayValue::path(&config.node.data_dir),
     },
-    Key {
+    ConfigKey {
         name: "node.memory_limit_bytes",
         takes: "bytes, ≥ 67108864",
         default: "none",
         meaning: "New connections are refused before the memory of the process reaches this.",
-        effect: Effect::Later,
+        effect: KeyStatus::Later,
         set: |config, given| {
             let limit = given.integer(MEMORY_LIMIT_BYTES_MIN..=u64::MAX)?;
             config.node.memory_limit_bytes = Some(limit);
@@ -126,12 +126,12 @@ pub(super) const NODE: &[Key] = &[
         },
         show: |config| DisplayValue::optional(config.node.memory_limit_bytes, DisplayValue::Number),
     },
-    Key {
+    ConfigKey {
         name: "node.drain_seconds",
         takes: "seconds, 0 to 3600",
         default: "30",
         meaning: "After SIGTERM the process ends within this time.",
-        effect: Effect::Now,
+        effect: KeyStatus::Now,
         set: |config, given| {
             given
                 .seconds(0..=DRAIN_SECONDS_MAX)
@@ -141,13 +141,13 @@ pub(super) const NODE: &[Key] = &[
     },
 ];
 
-pub(super) const LOG: &[Key] = &[
-    Key {
+pub(super) const LOG: &[ConfigKey] = &[
+    ConfigKey {
         name: "log.format",
         takes: "`text`, `json`",
         default: "`text` on a terminal, else `json`",
         meaning: "Format of log lines. Logs go to standard error.",
-        effect: Effect::Now,
+        effect: KeyStatus::Now,
         set: |config, given| {
             let choices = [("text", LogFormat::Text), ("json", LogFormat::Json)];
             given
@@ -161,12 +161,12 @@ pub(super) const LOG: &[Key] = &[
             })
         },
     },
-    Key {
+    ConfigKey {
         name: "log.level",
         takes: "level or directives",
         default: "info",
         meaning: "`off`, `error`, `warn`, `info`, `debug`, `trace`, or directives such as `info,ampora::api=debug`.",
-        effect: Effect::Now,
+        effect: KeyStatus::Now,
         set: |config, given| {
             config.log.level = log_directives(&given.list().join(","))?;
             Ok(())

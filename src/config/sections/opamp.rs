@@ -3,12 +3,12 @@
 use std::{net::SocketAddr, time::Duration};
 
 use super::{
-    Network, Tls,
+    IpNetwork, TlsSection,
     listeners::{file, loopback, network_texts, networks},
 };
 use crate::config::{
     Config,
-    key::{DisplayValue, Effect, Key},
+    key::{ConfigKey, DisplayValue, KeyStatus},
     raw::RawValue,
 };
 
@@ -26,7 +26,7 @@ pub enum Auth {
 
 /// The agent listener and the settings offered to agents.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Opamp {
+pub struct OpampSection {
     /// Address of the listener; port 0 lets the system choose.
     pub listen: SocketAddr,
     /// The address used by other nodes and in printed commands; `None` means the listener's
@@ -45,9 +45,9 @@ pub struct Opamp {
     /// `None` means no authentication and is only allowed on loopback.
     pub auth: Option<Auth>,
     /// TLS settings.
-    pub tls: Tls,
+    pub tls: TlsSection,
     /// Networks whose forwarding headers are trusted.
-    pub trusted_proxies: Vec<Network>,
+    pub trusted_proxies: Vec<IpNetwork>,
     /// Maximum number of agent connections to this node.
     pub max_connections: u32,
     /// Connections above this rate are told to retry later.
@@ -66,7 +66,7 @@ pub struct Opamp {
     pub body_timeout: Duration,
 }
 
-impl Default for Opamp {
+impl Default for OpampSection {
     fn default() -> Self {
         Self {
             listen: loopback(4320),
@@ -77,7 +77,7 @@ impl Default for Opamp {
             heartbeat_interval: Duration::from_secs(30),
             heartbeat_budget_per_second: 2_000,
             auth: None,
-            tls: Tls::default(),
+            tls: TlsSection::default(),
             trusted_proxies: Vec::new(),
             max_connections: 100_000,
             accept_rate_per_second: 2_000,
@@ -103,23 +103,23 @@ fn set_path(config: &mut Config, given: &RawValue) -> Result<(), String> {
     Ok(())
 }
 
-pub(super) const OPAMP: &[Key] = &[
-    Key {
+pub(super) const OPAMP: &[ConfigKey] = &[
+    ConfigKey {
         name: "opamp.listen",
         takes: "address",
         default: "127.0.0.1:4320",
         meaning: "Address for agents, for both WebSocket and plain HTTP. A non-loopback address \
              requires `opamp.auth`.",
-        effect: Effect::Now,
+        effect: KeyStatus::Now,
         set: |config, given| given.listener().map(|listen| config.opamp.listen = listen),
         show: |config| DisplayValue::text(config.opamp.listen),
     },
-    Key {
+    ConfigKey {
         name: "opamp.advertise",
         takes: "host:port",
         default: "the listener's address",
         meaning: "The address that instructions for new agents use; port 443 implies TLS.",
-        effect: Effect::Now,
+        effect: KeyStatus::Now,
         set: |config, given| {
             given
                 .reachable()
@@ -127,22 +127,22 @@ pub(super) const OPAMP: &[Key] = &[
         },
         show: |config| DisplayValue::optional(config.opamp.advertise.as_ref(), DisplayValue::text),
     },
-    Key {
+    ConfigKey {
         name: "opamp.path",
         takes: "path",
         default: "/v1/opamp",
         meaning: "URL path of both transports.",
-        effect: Effect::Now,
+        effect: KeyStatus::Now,
         set: set_path,
         show: |config| DisplayValue::text(&config.opamp.path),
     },
-    Key {
+    ConfigKey {
         name: "opamp.max_message_bytes",
         takes: "bytes, 1024 to 1073741824",
         default: "10485760",
         meaning: "Maximum size of a decompressed message, in both directions. A larger message gets \
              close code 1009 or status 413.",
-        effect: Effect::Now,
+        effect: KeyStatus::Now,
         set: |config, given| {
             let limit = given.integer(1024..=MESSAGE_BYTES_MAX)?;
             config.opamp.max_message_bytes = limit;
@@ -150,12 +150,12 @@ pub(super) const OPAMP: &[Key] = &[
         },
         show: |config| DisplayValue::Number(config.opamp.max_message_bytes),
     },
-    Key {
+    ConfigKey {
         name: "opamp.heartbeat_window_seconds",
         takes: "seconds, 1 to 86400",
         default: "90",
         meaning: "Silence after which an agent is shown as stale.",
-        effect: Effect::Now,
+        effect: KeyStatus::Now,
         set: |config, given| {
             given
                 .seconds(1..=86_400)
@@ -163,13 +163,13 @@ pub(super) const OPAMP: &[Key] = &[
         },
         show: |config| DisplayValue::seconds(config.opamp.heartbeat_window),
     },
-    Key {
+    ConfigKey {
         name: "opamp.heartbeat_interval_seconds",
         takes: "seconds, 1 to 3600",
         default: "30",
         meaning: "Heartbeat interval offered to agents that support it. It grows with the fleet and \
              is never 0.",
-        effect: Effect::Later,
+        effect: KeyStatus::Later,
         set: |config, given| {
             given
                 .seconds(1..=3_600)
@@ -177,13 +177,13 @@ pub(super) const OPAMP: &[Key] = &[
         },
         show: |config| DisplayValue::seconds(config.opamp.heartbeat_interval),
     },
-    Key {
+    ConfigKey {
         name: "opamp.heartbeat_budget_per_second",
         takes: "number, 1 to 1000000",
         default: "2000",
         meaning: "Total heartbeat rate of this node's agents; the offered interval grows to stay \
              under it.",
-        effect: Effect::Later,
+        effect: KeyStatus::Later,
         set: |config, given| {
             let budget = given.count(1..=1_000_000)?;
             config.opamp.heartbeat_budget_per_second = budget;
@@ -191,13 +191,13 @@ pub(super) const OPAMP: &[Key] = &[
         },
         show: |config| DisplayValue::number(config.opamp.heartbeat_budget_per_second),
     },
-    Key {
+    ConfigKey {
         name: "opamp.auth",
         takes: "`open`, `token`",
         default: "`open` on loopback, otherwise required",
         meaning: "Agent authentication: `token` requires an enrollment token, `open` accepts every \
              agent.",
-        effect: Effect::Now,
+        effect: KeyStatus::Now,
         set: |config, given| {
             let choices = [("open", Auth::Open), ("token", Auth::Token)];
             given
@@ -211,12 +211,12 @@ pub(super) const OPAMP: &[Key] = &[
             })
         },
     },
-    Key {
+    ConfigKey {
         name: "opamp.tls.cert_file",
         takes: "path",
         default: "none",
         meaning: "Certificate chain of this listener, PEM.",
-        effect: Effect::Now,
+        effect: KeyStatus::Now,
         set: |config, given| {
             given
                 .path()
@@ -224,12 +224,12 @@ pub(super) const OPAMP: &[Key] = &[
         },
         show: |config| file(config.opamp.tls.cert_file.as_ref()),
     },
-    Key {
+    ConfigKey {
         name: "opamp.tls.key_file",
         takes: "path",
         default: "none",
         meaning: "Private key of this listener, PEM.",
-        effect: Effect::Now,
+        effect: KeyStatus::Now,
         set: |config, given| {
             given
                 .path()
@@ -237,12 +237,12 @@ pub(super) const OPAMP: &[Key] = &[
         },
         show: |config| file(config.opamp.tls.key_file.as_ref()),
     },
-    Key {
+    ConfigKey {
         name: "opamp.tls.client_ca_file",
         takes: "path",
         default: "none",
         meaning: "CA certificates, PEM. If set, agents must present a client certificate.",
-        effect: Effect::Now,
+        effect: KeyStatus::Now,
         set: |config, given| {
             given
                 .path()
@@ -250,21 +250,21 @@ pub(super) const OPAMP: &[Key] = &[
         },
         show: |config| file(config.opamp.tls.client_ca_file.as_ref()),
     },
-    Key {
+    ConfigKey {
         name: "opamp.trusted_proxies",
         takes: "list of networks",
         default: "none",
         meaning: "Networks whose `X-Forwarded-For` or PROXY header names the client for limits, logs and audit.",
-        effect: Effect::Now,
+        effect: KeyStatus::Now,
         set: |config, given| networks(given).map(|list| config.opamp.trusted_proxies = list),
         show: |config| network_texts(&config.opamp.trusted_proxies),
     },
-    Key {
+    ConfigKey {
         name: "opamp.max_connections",
         takes: "number, 1 to 1000000",
         default: "100000",
         meaning: "Maximum number of agent connections to this node.",
-        effect: Effect::Now,
+        effect: KeyStatus::Now,
         set: |config, given| {
             given
                 .count(1..=1_000_000)
@@ -272,12 +272,12 @@ pub(super) const OPAMP: &[Key] = &[
         },
         show: |config| DisplayValue::number(config.opamp.max_connections),
     },
-    Key {
+    ConfigKey {
         name: "opamp.accept_rate_per_second",
         takes: "number, 1 to 1000000",
         default: "2000",
         meaning: "New connections above this rate get 503 and a jittered Retry-After.",
-        effect: Effect::Now,
+        effect: KeyStatus::Now,
         set: |config, given| {
             given
                 .count(1..=1_000_000)
@@ -285,12 +285,12 @@ pub(super) const OPAMP: &[Key] = &[
         },
         show: |config| DisplayValue::number(config.opamp.accept_rate_per_second),
     },
-    Key {
+    ConfigKey {
         name: "opamp.ping_interval_seconds",
         takes: "seconds, 1 to 3600",
         default: "30",
         meaning: "Time between pings to a silent WebSocket.",
-        effect: Effect::Now,
+        effect: KeyStatus::Now,
         set: |config, given| {
             given
                 .seconds(1..=3_600)
@@ -298,13 +298,13 @@ pub(super) const OPAMP: &[Key] = &[
         },
         show: |config| DisplayValue::seconds(config.opamp.ping_interval),
     },
-    Key {
+    ConfigKey {
         name: "opamp.write_timeout_seconds",
         takes: "seconds, 1 to 3600",
         default: "10",
         meaning: "An agent that does not read for this long is disconnected. Large messages must be \
              read at 32 KiB/s or more.",
-        effect: Effect::Now,
+        effect: KeyStatus::Now,
         set: |config, given| {
             given
                 .seconds(1..=3_600)
@@ -312,13 +312,13 @@ pub(super) const OPAMP: &[Key] = &[
         },
         show: |config| DisplayValue::seconds(config.opamp.write_timeout),
     },
-    Key {
+    ConfigKey {
         name: "opamp.full_states_per_second",
         takes: "number, 1 to 1000000",
         default: "200",
         meaning: "Maximum rate at which this node requests the full state of agents after a restart \
              or lost messages. Further requests are delayed.",
-        effect: Effect::Now,
+        effect: KeyStatus::Now,
         set: |config, given| {
             let agents = given.count(1..=1_000_000)?;
             config.opamp.full_states_per_second = agents;
@@ -326,13 +326,13 @@ pub(super) const OPAMP: &[Key] = &[
         },
         show: |config| DisplayValue::number(config.opamp.full_states_per_second),
     },
-    Key {
+    ConfigKey {
         name: "opamp.full_state_bytes_per_second",
         takes: "bytes, 1024 to 1073741824",
         default: "8388608",
         meaning: "Maximum rate of full-state data that this node requests. Sizes are estimated first \
              and corrected on arrival.",
-        effect: Effect::Now,
+        effect: KeyStatus::Now,
         set: |config, given| {
             let bytes = given.count(1024..=1_073_741_824)?;
             config.opamp.full_state_bytes_per_second = bytes;
@@ -340,13 +340,13 @@ pub(super) const OPAMP: &[Key] = &[
         },
         show: |config| DisplayValue::number(config.opamp.full_state_bytes_per_second),
     },
-    Key {
+    ConfigKey {
         name: "opamp.request_timeout_seconds",
         takes: "seconds, 1 to 3600",
         default: "10",
         meaning: "Time limit for the first request of a new connection. It drops to 1 s while many \
              connections are silent.",
-        effect: Effect::Now,
+        effect: KeyStatus::Now,
         set: |config, given| {
             given
                 .seconds(1..=3_600)
@@ -354,13 +354,13 @@ pub(super) const OPAMP: &[Key] = &[
         },
         show: |config| DisplayValue::seconds(config.opamp.request_timeout),
     },
-    Key {
+    ConfigKey {
         name: "opamp.body_timeout_seconds",
         takes: "seconds, 1 to 3600",
         default: "30",
         meaning: "Time limit for receiving the body of a plain HTTP request. A slower request gets \
              status 408.",
-        effect: Effect::Now,
+        effect: KeyStatus::Now,
         set: |config, given| {
             given
                 .seconds(1..=3_600)

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::mem::{Discriminant, discriminant};
 
-use ampora_raft::bulk::{Plan, plan};
+use ampora_raft::bulk::{BulkStep, plan};
 use ampora_raft::ids::DispatchId;
 use ampora_raft::outcome::Outcome;
 use ampora_raft::proposal::{DispatchMove, Proposal};
@@ -52,7 +52,7 @@ impl BulkActions {
 
 impl Timing {
     /// Returns the plan once it has waited. The wait begins again if the kind of step changes or deliveries are added.
-    fn due(&mut self, plan: Option<Plan>, deliveries: u32, now_ms: u64) -> Option<Plan> {
+    fn due(&mut self, plan: Option<BulkStep>, deliveries: u32, now_ms: u64) -> Option<BulkStep> {
         let first = plan.as_ref().and_then(|plan| plan.moves.first());
         let planned = first.map(|step| (discriminant(step), deliveries));
         if planned != self.planned {
@@ -65,7 +65,7 @@ impl Timing {
 }
 
 /// Proposes the entries of a step. If one fails, the next plan starts from what was applied.
-async fn propose(lease: &LeaseGuard, record: &Dispatch, plan: Plan) {
+async fn propose(lease: &LeaseGuard, record: &Dispatch, plan: BulkStep) {
     let dispatch = record.id;
     if let Some(DispatchMove::Stop { reason, unhealthy }) = plan.moves.first() {
         let cancelled = record.counts.queued;
@@ -97,7 +97,7 @@ mod tests {
     #[test]
     fn a_step_is_due_after_it_was_planned_without_interruption() {
         let step = || {
-            Some(Plan {
+            Some(BulkStep {
                 after_ms: 10,
                 moves: vec![DispatchMove::Skip(Vec::new())],
             })

@@ -10,7 +10,7 @@ pub mod watcher;
 
 use std::sync::Arc;
 
-use ampora_storage::postgres::{self, Error, Options, Postgres, Tls};
+use ampora_storage::postgres::{self, Error, Options, Postgres, SslSetting};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -54,7 +54,7 @@ impl PostgresHandle {
     ///
     /// # Errors
     /// Fails if the configuration is unusable, for example because the CA file is invalid.
-    pub fn of(config: &config::Postgres) -> Result<Option<Self>, Error> {
+    pub fn of(config: &config::PostgresSection) -> Result<Option<Self>, Error> {
         let Some(options) = options(config) else {
             return Ok(None);
         };
@@ -131,17 +131,17 @@ impl Drop for DutyGuard {
 }
 
 /// Returns the connection options, or `None` if Postgres is not configured.
-pub fn options(config: &config::Postgres) -> Option<Options> {
+pub fn options(config: &config::PostgresSection) -> Option<Options> {
     let url = config.url.as_ref()?.expose().clone();
     Some(Options {
         url,
         read_url: config.read_url.as_ref().map(|url| url.expose().clone()),
         max_pool_size: config.max_pool_size,
         tls: config.tls.map(|tls| match tls {
-            PostgresTls::Disable => Tls::Disable,
-            PostgresTls::Require => Tls::Require,
-            PostgresTls::VerifyCa => Tls::VerifyCa,
-            PostgresTls::VerifyFull => Tls::VerifyFull,
+            PostgresTls::Disable => SslSetting::Disable,
+            PostgresTls::Require => SslSetting::Require,
+            PostgresTls::VerifyCa => SslSetting::VerifyCa,
+            PostgresTls::VerifyFull => SslSetting::VerifyFull,
         }),
         observer: Arc::new(QueryMetrics),
     })

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ampora_storage::postgres::{Observer, Target};
+use ampora_storage::postgres::{Observer, ServerRole};
 
 use crate::clock::SystemClock;
 use crate::telemetry::names;
@@ -15,7 +15,7 @@ impl Observer for QueryMetrics {
         Duration::from_micros(SystemClock.micros())
     }
 
-    fn query(&self, name: &'static str, target: Target, seconds: f64) {
+    fn query(&self, name: &'static str, target: ServerRole, seconds: f64) {
         metrics::histogram!(names::DB_QUERY_DURATION, "query" => name, "target" => target.as_str())
             .record(seconds);
     }

@@ -120,7 +120,7 @@ fn client_cas_are_reloaded() {
     let authority = TestCa::new();
     let tls_dir = TlsDir::new(&authority.sign("a.example"));
     tls_dir.write("ca.pem", &authority.pem);
-    let tls = Tls {
+    let tls = TlsSection {
         client_ca_file: Some(tls_dir.path("ca.pem")),
         ..tls_dir.tls()
     };

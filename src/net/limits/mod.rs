@@ -14,7 +14,7 @@ pub enum CutReason {
     /// The peer sent no complete request in time.
     Silent,
     /// The connection was evicted, or no slot was free.
-    Crowded,
+    Overloaded,
     /// The peer stopped reading.
     Unread,
 }
@@ -23,7 +23,7 @@ pub enum CutReason {
 pub fn count_cut(listener: &'static str, why: CutReason) {
     let reason = match why {
         CutReason::Silent => "silent",
-        CutReason::Crowded => "crowded",
+        CutReason::Overloaded => "overloaded",
         CutReason::Unread => "unread",
     };
     metrics::counter!(names::CONNECTIONS_CUT, "listener" => listener, "reason" => reason)

@@ -72,7 +72,7 @@ impl ConnectionSlots {
     pub fn take(self: &Arc<Self>) -> Option<ConnectionSlot> {
         let mut state = self.state.lock();
         if state.in_use >= self.max {
-            count_cut(self.listener, CutReason::Crowded);
+            count_cut(self.listener, CutReason::Overloaded);
             let (_, oldest) = state.idle.pop_first()?;
             oldest.cancel();
             state.in_use -= 1;

@@ -3,14 +3,14 @@
 use super::*;
 use crate::net::testing::{TestCa, TlsDir};
 
-fn load(tls: &Tls) -> Result<Validity, TlsError> {
+fn load(tls: &TlsSection) -> Result<Validity, TlsError> {
     let files = TlsFiles::of("opamp", tls).expect("TLS is configured");
     let (settings, validity) = files.settings(&files.read()?)?;
     assert_eq!(settings.alpn_protocols, [&b"h2"[..], b"http/1.1"]);
     Ok(validity)
 }
 
-fn load_error(tls_dir: &TlsDir, tls: &Tls) -> String {
+fn load_error(tls_dir: &TlsDir, tls: &TlsSection) -> String {
     let error = load(tls).expect_err("it cannot be used").to_string();
     error.replace(&tls_dir.dir().display().to_string(), "D")
 }
@@ -22,12 +22,12 @@ fn a_pair_loads_with_and_without_client_cas() {
     let validity = load(&tls_dir.tls()).expect("a good pair");
     assert!(validity.from_s < validity.until_s);
     tls_dir.write("ca.pem", authority.pem.repeat(3));
-    let tls = Tls {
+    let tls = TlsSection {
         client_ca_file: Some(tls_dir.path("ca.pem")),
         ..tls_dir.tls()
     };
     load(&tls).expect("a good pair with authorities");
-    assert!(TlsFiles::of("opamp", &Tls::default()).is_none());
+    assert!(TlsFiles::of("opamp", &TlsSection::default()).is_none());
 }
 
 #[test]
@@ -78,7 +78,7 @@ fn errors_name_the_configuration_key_and_the_file() {
 fn an_empty_client_ca_file_is_an_error() {
     let tls_dir = TlsDir::new(&TestCa::new().sign("a.example"));
     tls_dir.write("ca.pem", "");
-    let tls = Tls {
+    let tls = TlsSection {
         client_ca_file: Some(tls_dir.path("ca.pem")),
         ..tls_dir.tls()
     };

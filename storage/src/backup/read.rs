@@ -12,7 +12,7 @@ use super::{
     BackupError, ENVELOPE_BYTES_MAX, EndChunk, FORMAT, FRAME_BYTES, Header, MAGIC, RowCounts,
     StoredRow, Summary, Tag,
 };
-use crate::codec::{Kind, decode};
+use crate::codec::{EnvelopeKind, decode};
 
 /// Reads a backup chunk by chunk.
 #[derive(Debug)]
@@ -54,7 +54,8 @@ impl<R: Read> Reader<R> {
         if tag != Tag::Head {
             return Err(damaged(offset, "it does not start with a header"));
         }
-        let header: Header = decode(Kind::BackupHead, &envelope).map_err(unreadable(offset))?;
+        let header: Header =
+            decode(EnvelopeKind::BackupHead, &envelope).map_err(unreadable(offset))?;
         if header.feature_level > FEATURE_LEVEL {
             return Err(BackupError::Features {
                 found: header.feature_level,
@@ -93,14 +94,14 @@ impl<R: Read> Reader<R> {
             Tag::Head => Err(damaged(offset, "it has a second header")),
             Tag::Rows => {
                 let stored: Vec<StoredRow> =
-                    decode(Kind::BackupRows, &envelope).map_err(unreadable(offset))?;
+                    decode(EnvelopeKind::BackupRows, &envelope).map_err(unreadable(offset))?;
                 self.chunks += 1;
                 let rows = stored.into_iter().map(|stored| self.row(&stored, offset));
                 rows.collect::<Result<Vec<_>, _>>().map(Some)
             }
             Tag::End => {
                 let end: EndChunk =
-                    decode(Kind::BackupEnd, &envelope).map_err(unreadable(offset))?;
+                    decode(EnvelopeKind::BackupEnd, &envelope).map_err(unreadable(offset))?;
                 self.check_end(&end, offset)?;
                 self.end = Some(end.sha256);
                 Ok(None)
@@ -114,7 +115,7 @@ impl<R: Read> Reader<R> {
             let message = format!("a row of an unknown kind, written by ampora {version}");
             return Err(damaged(offset, &message));
         };
-        let row = decode(Kind::Row, &stored.row).map_err(unreadable(offset))?;
+        let row = decode(EnvelopeKind::Row, &stored.row).map_err(unreadable(offset))?;
         self.counts.add(&key, &stored.key);
         Ok((key, row))
     }

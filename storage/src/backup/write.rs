@@ -7,7 +7,7 @@ use bytes::Bytes;
 use sha2::{Digest, Sha256};
 
 use super::{CHUNK_BYTES, EndChunk, FORMAT, FRAME_BYTES, Header, MAGIC, RowCounts, StoredRow, Tag};
-use crate::codec::{Kind, encode};
+use crate::codec::{EnvelopeKind, encode};
 
 /// Encodes a backup.
 #[derive(Debug)]
@@ -34,7 +34,10 @@ impl Writer {
         };
         let mut first = MAGIC.to_vec();
         first.extend_from_slice(&FORMAT.to_be_bytes());
-        first.extend(frame(Tag::Head, &encode(Kind::BackupHead, header)?)?);
+        first.extend(frame(
+            Tag::Head,
+            &encode(EnvelopeKind::BackupHead, header)?,
+        )?);
         writer.sha.update(&first);
         Ok((writer, first))
     }
@@ -44,7 +47,7 @@ impl Writer {
     /// # Errors
     /// Fails if the row is larger than the limit for stored values.
     pub fn row(&mut self, key: &RowKey, row: &Row) -> io::Result<Option<Vec<u8>>> {
-        let row = Bytes::from(encode(Kind::Row, row)?);
+        let row = Bytes::from(encode(EnvelopeKind::Row, row)?);
         let name = Bytes::from(key.to_bytes());
         self.counts.add(key, &name);
         let bytes = name.len() + row.len();
@@ -59,7 +62,7 @@ impl Writer {
         let rows = std::mem::take(&mut self.waiting);
         self.waiting_bytes = 0;
         self.chunks += 1;
-        let chunk = frame(Tag::Rows, &encode(Kind::BackupRows, &rows)?)?;
+        let chunk = frame(Tag::Rows, &encode(EnvelopeKind::BackupRows, &rows)?)?;
         self.sha.update(&chunk);
         Ok(chunk)
     }
@@ -79,7 +82,7 @@ impl Writer {
             rows: self.counts.numbers(),
             sha256: self.sha.finalize().into(),
         };
-        last.extend(frame(Tag::End, &encode(Kind::BackupEnd, &end)?)?);
+        last.extend(frame(Tag::End, &encode(EnvelopeKind::BackupEnd, &end)?)?);
         Ok(last)
     }
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use tokio_postgres::config::{ChannelBinding, Config, TargetSessionAttrs};
 
-use super::tls::{Authorities, Tls};
+use super::tls::{Authorities, SslSetting};
 
 /// Time limit for connecting to one address, unless the URL sets another one.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -36,7 +36,7 @@ pub(super) struct Address {
     /// Hosts, ports and database, for display.
     pub(super) shown: String,
     /// The value of `sslmode`, unless it is one that silently falls back to plain text.
-    pub(super) tls: Option<Tls>,
+    pub(super) tls: Option<SslSetting>,
     /// The value of `sslrootcert`.
     pub(super) authorities: Option<Authorities>,
     /// Whether all hosts are Unix sockets or loopback addresses, so that no data leaves the machine.
@@ -52,7 +52,7 @@ struct UrlParts {
     addresses: Vec<IpAddr>,
     ports: Vec<u16>,
     database: Option<String>,
-    tls: Option<Tls>,
+    tls: Option<SslSetting>,
     authorities: Option<Authorities>,
 }
 
@@ -144,7 +144,7 @@ impl UrlParts {
             "sslmode" => match value.as_str() {
                 // these silently fall back to plain text, so the stricter default applies instead
                 "allow" | "prefer" => {}
-                word => match Tls::from_name(word) {
+                word => match SslSetting::from_name(word) {
                     Some(tls) => self.tls = Some(tls),
                     None => return wrong("disable, require, verify-ca or verify-full"),
                 },
@@ -306,7 +306,7 @@ mod tests {
         assert_eq!(config.get_application_name(), Some("x"));
         assert_eq!(config.get_connect_timeout(), Some(&Duration::from_secs(9)));
         assert_eq!(config.get_options(), Some("-csearch_path=a"));
-        assert_eq!(address.tls, Some(Tls::VerifyCa));
+        assert_eq!(address.tls, Some(SslSetting::VerifyCa));
         let file = Authorities::File(PathBuf::from("/etc/ca.pem"));
         assert_eq!(address.authorities, Some(file));
         assert_eq!(address.shown, "db.example:5433/hist ory");

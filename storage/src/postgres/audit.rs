@@ -13,7 +13,7 @@ use super::jsonb::Jsonb;
 use super::lease::LeaseFence;
 use super::rows::{Columns, CursorMove, Parameter, TextEncoding, get, put};
 use super::storable::restored;
-use super::{Connection, Error, Purpose, cursor, days};
+use super::{Error, PooledConnection, Purpose, cursor, days};
 use crate::history::query::PAGE_MAX;
 
 /// Writes the records of a lineage after its cursor and moves the cursor. `records` must be sorted. Returns the new
@@ -23,7 +23,7 @@ use crate::history::query::PAGE_MAX;
 /// Fails if a query fails, or with [`Error::StaleFence`] or [`Error::SetBack`]. Some records may have been written
 /// then, but the cursor has not moved.
 pub async fn write_audit(
-    connection: &mut Connection,
+    connection: &mut PooledConnection,
     lease_fence: LeaseFence,
     way: CursorMove,
     records: &[Arc<AuditRecord>],
@@ -41,13 +41,13 @@ pub async fn write_audit(
     if done >= way.upto {
         return Ok(done);
     }
-    put::<Audit>(connection, lease_fence, (&key, way), &rows).await?;
+    put::<AuditColumns>(connection, lease_fence, (&key, way), &rows).await?;
     Ok(way.upto)
 }
 
 /// The columns of the rows to write.
 #[derive(Default)]
-struct Audit {
+struct AuditColumns {
     hashes: Vec<Vec<u8>>,
     lineages: Vec<uuid::Uuid>,
     numbers: [Vec<i64>; 3],
@@ -57,7 +57,7 @@ struct Audit {
     previous: Vec<Vec<u8>>,
 }
 
-impl Columns for Audit {
+impl Columns for AuditColumns {
     type Row = (u128, Arc<AuditRecord>);
 
     const NAME: &'static str = "audit";
@@ -149,7 +149,7 @@ ORDER BY at DESC, lineage DESC, seq DESC LIMIT $9";
 /// # Errors
 /// Fails if the query fails.
 pub async fn audit(
-    connection: &mut Connection,
+    connection: &mut PooledConnection,
     query: &AuditQuery,
 ) -> Result<Vec<(u128, AuditRecord)>, Error> {
     let (at_ms, lineage, seq) = query.below.unwrap_or((u64::MAX, u128::MAX, u64::MAX));
@@ -182,7 +182,7 @@ SELECT hash FROM audit_events WHERE lineage = $1 AND seq = $2 ORDER BY at DESC L
 /// # Errors
 /// Fails if the query fails.
 pub async fn hash_of(
-    connection: &mut Connection,
+    connection: &mut PooledConnection,
     lineage: u128,
     seq: u64,
 ) -> Result<Option<[u8; 32]>, Error> {

@@ -8,7 +8,7 @@ use tokio_postgres::{Client, NoTls};
 use tokio_postgres_rustls::MakeRustlsConnect;
 
 use super::address::Address;
-use super::tls::{self, Tls};
+use super::tls::{self, SslSetting};
 use super::{Error, Observer};
 
 /// Settings for the connections to Postgres.
@@ -20,8 +20,8 @@ pub struct Options {
     /// `postgres.max_pool_size`: most connections to each of the two servers.
     pub max_pool_size: u32,
     /// `postgres.tls`. If it is `None`, `sslmode` in the URL applies. If that is missing as well, the default is no
-    /// TLS if all hosts are loopback addresses or Unix sockets, and [`Tls::VerifyFull`] otherwise.
-    pub tls: Option<Tls>,
+    /// TLS if all hosts are loopback addresses or Unix sockets, and [`SslSetting::VerifyFull`] otherwise.
+    pub tls: Option<SslSetting>,
     /// Receives the duration of every query.
     pub observer: Arc<dyn Observer>,
 }
@@ -58,7 +58,7 @@ impl Connector {
     ///
     /// # Errors
     /// Fails if the URL or its certificate authorities cannot be used.
-    pub(super) fn new(url: &str, tls: Option<Tls>) -> Result<Self, Error> {
+    pub(super) fn new(url: &str, tls: Option<SslSetting>) -> Result<Self, Error> {
         let Address {
             mut config,
             shown,
@@ -69,10 +69,10 @@ impl Connector {
         } = Address::of(url).map_err(Error::Url)?;
         let mode = match tls.or(stated) {
             // data on a Unix socket does not leave the machine, and Postgres refuses TLS there
-            Some(_) if is_socket => Tls::Disable,
+            Some(_) if is_socket => SslSetting::Disable,
             Some(mode) => mode,
-            None if is_local => Tls::Disable,
-            None => Tls::VerifyFull,
+            None if is_local => SslSetting::Disable,
+            None => SslSetting::VerifyFull,
         };
         let tls = tls::settings(mode, authorities.as_ref())?.map(MakeRustlsConnect::new);
         config.ssl_mode(if tls.is_some() {
@@ -154,17 +154,17 @@ mod tests {
             ("postgres:///d?host=/run/postgresql", None, SslMode::Disable),
             (
                 "postgres:///d?host=/run/postgresql",
-                Some(Tls::VerifyFull),
+                Some(SslSetting::VerifyFull),
                 SslMode::Disable,
             ),
             (
                 "postgres://u@localhost/d",
-                Some(Tls::Require),
+                Some(SslSetting::Require),
                 SslMode::Require,
             ),
             (
                 "postgres://u@db.example/d?sslmode=require",
-                Some(Tls::Disable),
+                Some(SslSetting::Disable),
                 SslMode::Disable,
             ),
         ];

@@ -6,7 +6,7 @@ use tokio_postgres::types::Type;
 
 use super::data_errors::bigint;
 use super::rows::{Parameter, get};
-use super::{Connection, Error, Purpose, Transaction};
+use super::{Error, PooledConnection, Purpose, Transaction};
 use crate::history::event::StreamId;
 use crate::history::export::Batch;
 
@@ -56,7 +56,7 @@ pub async fn read(tx: &Transaction<'_>, key: &str) -> Result<u64, Error> {
 ///
 /// # Errors
 /// Fails if the query fails.
-pub async fn read_committed(connection: &mut Connection, key: &str) -> Result<u64, Error> {
+pub async fn read_committed(connection: &mut PooledConnection, key: &str) -> Result<u64, Error> {
     let tx = connection.begin(Purpose::Read).await?;
     read(&tx, key).await
 }

@@ -11,7 +11,7 @@ use super::days;
 use super::jsonb::Jsonb;
 use super::rows::{Parameter, get};
 use super::storable::{escaped, storable};
-use super::{Connection, Error, Purpose};
+use super::{Error, PooledConnection, Purpose};
 use crate::history::event::{Document, Spooled};
 use ampora_raft::ids::BodyHash;
 
@@ -34,7 +34,7 @@ ON CONFLICT (hash) DO NOTHING";
 
 /// Writes missing documents, and records when each one was last referred to.
 pub(super) async fn put(
-    connection: &mut Connection,
+    connection: &mut PooledConnection,
     events: &[Spooled],
     documents: &[Document],
 ) -> Result<(), Error> {
@@ -76,7 +76,7 @@ pub(super) async fn put(
 }
 
 async fn insert_all(
-    connection: &mut Connection,
+    connection: &mut PooledConnection,
     documents: &[&Document],
     named: &BTreeMap<BodyHash, u64>,
 ) -> Result<(), Error> {
@@ -101,7 +101,7 @@ async fn insert_all(
 }
 
 async fn insert(
-    connection: &mut Connection,
+    connection: &mut PooledConnection,
     rows: &[(&Document, std::borrow::Cow<'_, str>)],
     named: &BTreeMap<BodyHash, u64>,
 ) -> Result<(), Error> {

@@ -11,7 +11,7 @@ use tokio_postgres::types::Type;
 use super::data_errors::bigint;
 use super::lease::LeaseFence;
 use super::rows::{Columns, CursorMove, Parameter, TextEncoding, get, put};
-use super::{Connection, Error, Purpose, cursor, days};
+use super::{Error, PooledConnection, Purpose, cursor, days};
 use crate::history::query::PAGE_MAX;
 
 /// A finished delivery. Times are wall times in milliseconds since 1970.
@@ -47,7 +47,7 @@ pub struct Envelope {
 /// Fails if a query fails, or with [`Error::StaleFence`] or [`Error::SetBack`]. Some rows may have been written then,
 /// but the cursor has not moved.
 pub async fn write_envelopes(
-    connection: &mut Connection,
+    connection: &mut PooledConnection,
     lease_fence: LeaseFence,
     way: CursorMove,
     envelopes: &[Envelope],
@@ -142,7 +142,7 @@ ORDER BY finished_at DESC, dispatch_id DESC LIMIT $4";
 /// # Errors
 /// Fails if the query fails.
 pub async fn envelopes(
-    connection: &mut Connection,
+    connection: &mut PooledConnection,
     agent: InstanceUid,
     below: Option<(u64, DispatchId)>,
     limit: u16,

@@ -18,7 +18,7 @@ use super::jsonb::Jsonb;
 use super::partitions::{self, AHEAD_DAYS, PLAIN, Spans};
 use super::pool::CopyRow;
 use super::repair::BatchBodies;
-use super::{Connection, Error, Purpose, Transaction, cursor, documents};
+use super::{Error, PooledConnection, Purpose, Transaction, cursor, documents};
 use crate::history::event::Spooled;
 use crate::history::export::Batch;
 use crate::history::spool::Stream;
@@ -57,7 +57,7 @@ enum ExportAttempt {
 /// # Errors
 /// Fails if a query fails. The batch was then written completely or not at all.
 pub async fn write_events(
-    connection: &mut Connection,
+    connection: &mut PooledConnection,
     batch: &Batch<'_>,
     kept_days: u64,
     lineage: u64,
@@ -86,7 +86,7 @@ pub async fn write_events(
 }
 
 async fn attempt(
-    connection: &mut Connection,
+    connection: &mut PooledConnection,
     batch: &Batch<'_>,
     bodies: &BatchBodies<'_>,
     may_make: Option<u64>,
@@ -130,7 +130,7 @@ fn missing_days(spans: &Spans, events: &[Spooled], kept_days: u64) -> BTreeSet<D
 }
 
 /// A row, in the order of the columns of `COPY`.
-struct Row<'a> {
+struct ExportRow<'a> {
     at: SystemTime,
     stream: uuid::Uuid,
     seq: i64,
@@ -142,7 +142,7 @@ struct Row<'a> {
     body: Jsonb<Cow<'a, str>>,
 }
 
-impl<'a> Row<'a> {
+impl<'a> ExportRow<'a> {
     fn of(
         stream: Stream,
         spooled: &'a Spooled,
@@ -164,7 +164,7 @@ impl<'a> Row<'a> {
     }
 }
 
-impl CopyRow for Row<'_> {
+impl CopyRow for ExportRow<'_> {
     fn columns(&self) -> Vec<&(dyn ToSql + Sync)> {
         vec![
             &self.at,
@@ -193,7 +193,7 @@ async fn copy(
             .clamp_time(spooled.event.at_ms)
             .ok_or(Error::NoPartition)?;
         let body = bodies.body(at, placed_ms);
-        rows.push(Row::of(batch.stream, spooled, placed_ms, body)?);
+        rows.push(ExportRow::of(batch.stream, spooled, placed_ms, body)?);
     }
     tx.copy("events", COPY, &TYPES, &rows).await?;
     Ok(())

@@ -13,7 +13,7 @@ use tokio_postgres::types::Type;
 use super::jsonb::Jsonb;
 use super::repair::BatchBodies;
 use super::rows::Parameter;
-use super::{Connection, Error, Purpose, cursor, days};
+use super::{Error, PooledConnection, Purpose, cursor, days};
 use crate::history::event::{EventKind, Spooled};
 use crate::history::export::Batch;
 use ampora_raft::ids::{Fence, InstanceUid};
@@ -49,7 +49,7 @@ fn order(spooled: &Spooled) -> EventRank {
 /// # Errors
 /// Fails if a query fails. The batch was then written completely or not at all.
 pub async fn write_latest(
-    connection: &mut Connection,
+    connection: &mut PooledConnection,
     batch: &Batch<'_>,
     lineage: u64,
 ) -> Result<u64, Error> {
@@ -63,7 +63,7 @@ pub async fn write_latest(
 }
 
 async fn attempt(
-    connection: &mut Connection,
+    connection: &mut PooledConnection,
     batch: &Batch<'_>,
     bodies: &BatchBodies<'_>,
     lineage: u64,

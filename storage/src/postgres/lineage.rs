@@ -6,13 +6,13 @@ use sha2::{Digest, Sha256};
 use tokio_postgres::types::Type;
 
 use super::rows::{Parameter, get};
-use super::{Connection, Error, Purpose, cursor};
+use super::{Error, PooledConnection, Purpose, cursor};
 
 /// Returns the number of a lineage, starting at 1. A new lineage gets the next number.
 ///
 /// # Errors
 /// Fails if a query fails.
-pub async fn number(connection: &mut Connection, lineage: u128) -> Result<u64, Error> {
+pub async fn number(connection: &mut PooledConnection, lineage: u128) -> Result<u64, Error> {
     let lineage = uuid::Uuid::from_u128(lineage);
     let parameters: [Parameter<'_>; 1] = [(&lineage, Type::UUID)];
     let tx = connection.begin(Purpose::Write).await?;
@@ -35,7 +35,7 @@ pub async fn number(connection: &mut Connection, lineage: u128) -> Result<u64, E
 ///
 /// # Errors
 /// Fails if the query fails.
-pub async fn current(connection: &mut Connection, lineage: u128) -> Result<u128, Error> {
+pub async fn current(connection: &mut PooledConnection, lineage: u128) -> Result<u128, Error> {
     let times = cursor::read_committed(connection, &cursor::reset_count_key(lineage)).await?;
     Ok(after(lineage, times))
 }
@@ -44,7 +44,7 @@ pub async fn current(connection: &mut Connection, lineage: u128) -> Result<u128,
 ///
 /// # Errors
 /// Fails if a query fails.
-pub async fn record_reset(connection: &mut Connection, lineage: u128) -> Result<u128, Error> {
+pub async fn record_reset(connection: &mut PooledConnection, lineage: u128) -> Result<u128, Error> {
     let key = cursor::reset_count_key(lineage);
     let tx = connection.begin(Purpose::Write).await?;
     let times = cursor::lock(&tx, &key).await?.saturating_add(1);

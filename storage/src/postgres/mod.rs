@@ -41,20 +41,20 @@ use std::time::Duration;
 
 pub use connect::Options;
 pub use error::Error;
-pub use pool::{Connection, PoolStatus, Postgres, Purpose, Transaction};
+pub use pool::{PoolStatus, PooledConnection, Postgres, Purpose, Transaction};
 pub use rows::CursorMove;
-pub use tls::Tls;
+pub use tls::SslSetting;
 
 /// The server to which a query was sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Target {
+pub enum ServerRole {
     /// The server to which history is written.
     Primary,
     /// The server from which history is read, if it is another one.
     Replica,
 }
 
-impl Target {
+impl ServerRole {
     /// Returns the value of the metric label `target`.
     pub fn as_str(self) -> &'static str {
         match self {
@@ -70,5 +70,5 @@ pub trait Observer: Send + Sync + 'static {
     fn now(&self) -> Duration;
 
     /// Called when a query has ended, successfully or not. The number of different names is small.
-    fn query(&self, name: &'static str, target: Target, seconds: f64);
+    fn query(&self, name: &'static str, target: ServerRole, seconds: f64);
 }

@@ -9,7 +9,7 @@ use tokio_postgres::types::Type;
 
 use super::days::{self, Day};
 use super::rows::get;
-use super::{Connection, Error, Purpose, Transaction};
+use super::{Error, PooledConnection, Purpose, Transaction};
 
 /// Number of days for which partitions are created in advance.
 pub const AHEAD_DAYS: u64 = 7;
@@ -40,13 +40,13 @@ const WAIT: &str = "SET LOCAL lock_timeout = '500ms'";
 
 /// A partition, from its first millisecond (inclusive) to its end (exclusive).
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Span {
+pub(super) struct PartitionRange {
     pub(super) name: String,
     pub(super) from_ms: u64,
     pub(super) to_ms: u64,
 }
 
-impl Span {
+impl PartitionRange {
     /// Returns the day of the partition if it was created by [`ensure`].
     pub(super) fn day(&self) -> Option<Day> {
         let day = Day::of(self.from_ms);
@@ -58,7 +58,7 @@ impl Span {
 /// All partitions, sorted by time.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Spans {
-    spans: Vec<Span>,
+    spans: Vec<PartitionRange>,
     has_default: bool,
     /// The time of the server, which determines the days for which partitions may be created.
     pub(super) now_ms: u64,
@@ -79,7 +79,7 @@ impl Spans {
                 all.has_default = true;
                 continue;
             }
-            all.spans.push(Span {
+            all.spans.push(PartitionRange {
                 name,
                 from_ms: bound(3)?.unwrap_or(0),
                 to_ms: bound(4)?.unwrap_or(u64::MAX),
@@ -93,7 +93,7 @@ impl Spans {
         !self.has_default && self.spans.is_empty()
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = &Span> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = &PartitionRange> {
         self.spans.iter()
     }
 
@@ -131,7 +131,7 @@ impl Spans {
 ///
 /// # Errors
 /// Fails if the query fails.
-pub async fn now_ms(connection: &mut Connection) -> Result<u64, Error> {
+pub async fn now_ms(connection: &mut PooledConnection) -> Result<u64, Error> {
     let tx = connection.begin(Purpose::Read).await?;
     let rows = tx.query("now", "SELECT now()", &[]).await?;
     let row = rows.first().ok_or(Error::Empty { name: "now" })?;
@@ -143,7 +143,7 @@ pub async fn now_ms(connection: &mut Connection) -> Result<u64, Error> {
 ///
 /// # Errors
 /// Fails if a partition cannot be created, after creating all others.
-pub async fn ensure_ahead(connection: &mut Connection, now_ms: u64) -> Result<usize, Error> {
+pub async fn ensure_ahead(connection: &mut PooledConnection, now_ms: u64) -> Result<usize, Error> {
     let first = Day::of(now_ms).before(1);
     ensure(
         connection,
@@ -154,7 +154,7 @@ pub async fn ensure_ahead(connection: &mut Connection, now_ms: u64) -> Result<us
 
 /// Creates missing partitions for the first [`CREATED_MAX`] of `days`. Returns how many were created.
 pub(super) async fn ensure(
-    connection: &mut Connection,
+    connection: &mut PooledConnection,
     days: impl IntoIterator<Item = Day>,
 ) -> Result<usize, Error> {
     let mut created = 0;
@@ -168,7 +168,7 @@ pub(super) async fn ensure(
     failed.map_or(Ok(created), Err)
 }
 
-async fn ensure_day(connection: &mut Connection, day: Day) -> Result<bool, Error> {
+async fn ensure_day(connection: &mut PooledConnection, day: Day) -> Result<bool, Error> {
     let tx = connection.begin(Purpose::Upkeep).await?;
     tx.batch("settings", PLAIN).await?;
     if Spans::read(&tx).await?.touches(day) {
@@ -207,7 +207,7 @@ mod tests {
     use super::*;
 
     fn spans(bounds: &[(u64, u64)]) -> Spans {
-        let span = |&(from_ms, to_ms): &(u64, u64)| Span {
+        let span = |&(from_ms, to_ms): &(u64, u64)| PartitionRange {
             name: format!("p{from_ms}"),
             from_ms,
             to_ms,

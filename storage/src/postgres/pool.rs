@@ -15,7 +15,7 @@ use tokio_postgres::{IsolationLevel, Row, SimpleQueryMessage};
 
 use super::connect::{Connector, Options};
 use super::reader::ReplicaMonitor;
-use super::{Error, Observer, Target};
+use super::{Error, Observer, ServerRole};
 
 /// How long a caller waits for a connection while all are in use.
 const FULL_AFTER: Duration = Duration::from_secs(5);
@@ -76,7 +76,7 @@ pub struct PoolStatus {
 pub(super) struct Server {
     pub(super) connector: Connector,
     pool: Pool,
-    target: Target,
+    target: ServerRole,
     observer: Arc<dyn Observer>,
 }
 
@@ -107,9 +107,9 @@ impl Postgres {
         let server = |url: &str, target| Server::new(url, target, options);
         let replica = options.read_url.as_deref();
         Ok(Self {
-            primary: server(&options.url, Target::Primary)?,
+            primary: server(&options.url, ServerRole::Primary)?,
             replica: replica
-                .map(|url| server(url, Target::Replica))
+                .map(|url| server(url, ServerRole::Replica))
                 .transpose()?,
             watched: ReplicaMonitor::default(),
         })
@@ -119,7 +119,7 @@ impl Postgres {
     ///
     /// # Errors
     /// Fails after at most 15 s if the server is unavailable, refuses the connection, or if the pool is exhausted.
-    pub async fn primary(&self) -> Result<Connection, Error> {
+    pub async fn primary(&self) -> Result<PooledConnection, Error> {
         self.primary.connection().await
     }
 
@@ -145,7 +145,7 @@ impl Postgres {
 }
 
 impl Server {
-    fn new(url: &str, target: Target, options: &Options) -> Result<Self, Error> {
+    fn new(url: &str, target: ServerRole, options: &Options) -> Result<Self, Error> {
         let connector = Connector::new(url, options.tls)?;
         let pool = pool_of(&connector, options.max_pool_size);
         Ok(Self {
@@ -163,12 +163,12 @@ impl Server {
 
     /// # Errors
     /// Fails if the server is unavailable, refuses the connection, or if the pool is exhausted.
-    pub(super) async fn connection(&self) -> Result<Connection, Error> {
+    pub(super) async fn connection(&self) -> Result<PooledConnection, Error> {
         let object = tokio::time::timeout(ACQUIRE_TIMEOUT, self.pool.get()).await;
         let object = object
             .map_err(|_| self.late(ACQUIRE_TIMEOUT))?
             .map_err(|error| self.refused(error))?;
-        Ok(Connection {
+        Ok(PooledConnection {
             object: Some(object),
             watch: ConnectionUsage {
                 server: Arc::clone(&self.connector.shown),
@@ -219,7 +219,7 @@ fn pool_of(connector: &Connector, size: u32) -> Pool {
 /// The state of a connection while it is in use.
 struct ConnectionUsage {
     server: Arc<str>,
-    target: Target,
+    target: ServerRole,
     observer: Arc<dyn Observer>,
     /// Queries that have not ended. If it is not zero when the connection is returned, a caller has cancelled a
     /// query.
@@ -258,14 +258,14 @@ impl ConnectionUsage {
 }
 
 /// A pooled connection. Dropping it returns it to the pool, or closes it if a query may still be running.
-pub struct Connection {
+pub struct PooledConnection {
     object: Option<Object>,
     watch: ConnectionUsage,
 }
 
-impl Connection {
+impl PooledConnection {
     /// Returns the server to which it is connected.
-    pub fn target(&self) -> Target {
+    pub fn target(&self) -> ServerRole {
         self.watch.target
     }
 
@@ -322,7 +322,7 @@ impl Connection {
     }
 }
 
-impl Drop for Connection {
+impl Drop for PooledConnection {
     fn drop(&mut self) {
         let is_sound = self.watch.running.get_mut() == &0 && !*self.watch.is_broken.get_mut();
         if let Some(object) = self.object.take()
@@ -346,7 +346,7 @@ pub struct Transaction<'a> {
 
 impl Transaction<'_> {
     /// Returns the server on which it runs.
-    pub fn target(&self) -> Target {
+    pub fn target(&self) -> ServerRole {
         self.watch.target
     }
 

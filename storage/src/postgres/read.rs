@@ -11,7 +11,7 @@ use super::data_errors::bigint;
 use super::jsonb::Jsonb;
 use super::rows::{Parameter, get};
 use super::storable::restored;
-use super::{Connection, Error, Purpose, days};
+use super::{Error, PooledConnection, Purpose, days};
 use crate::history::event::{EventKind, StreamId};
 use crate::history::query::{AgentSnapshot, Item, PAGE_MAX, Position, Query};
 
@@ -34,7 +34,7 @@ ORDER BY at DESC, stream DESC, seq DESC LIMIT $7";
 ///
 /// # Errors
 /// Fails if the query fails.
-pub async fn history(connection: &mut Connection, query: &Query) -> Result<Vec<Item>, Error> {
+pub async fn history(connection: &mut PooledConnection, query: &Query) -> Result<Vec<Item>, Error> {
     let end = Position {
         at_ms: u64::MAX,
         stream: StreamId(u128::MAX),
@@ -97,7 +97,7 @@ fn item(row: &Row) -> Result<Option<Item>, Error> {
 /// # Errors
 /// Fails if the query fails.
 pub async fn document(
-    connection: &mut Connection,
+    connection: &mut PooledConnection,
     hash: &BodyHash,
 ) -> Result<Option<String>, Error> {
     let sql = "SELECT body FROM history_documents WHERE hash = $1";
@@ -112,7 +112,7 @@ pub async fn document(
 ///
 /// # Errors
 /// Fails if the query fails.
-pub async fn extent(connection: &mut Connection) -> Result<Option<(u64, u64)>, Error> {
+pub async fn extent(connection: &mut PooledConnection) -> Result<Option<(u64, u64)>, Error> {
     // partitions are small and sorted by time, so the first one with a row provides the result
     let sql = "SELECT (SELECT at FROM agent_status_history ORDER BY at LIMIT 1),
                       (SELECT at FROM agent_status_history ORDER BY at DESC LIMIT 1)";
@@ -155,7 +155,7 @@ ORDER BY a.instance_uid, k.kind";
 /// # Errors
 /// Fails if the query fails.
 pub async fn fleet_at(
-    connection: &mut Connection,
+    connection: &mut PooledConnection,
     time_ms: u64,
     after: Option<InstanceUid>,
     limit: u16,

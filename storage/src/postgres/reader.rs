@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use tokio_postgres::SimpleQueryMessage;
 
 use super::Error;
-use super::pool::{Connection, Postgres, Purpose, Server};
+use super::pool::{PooledConnection, Postgres, Purpose, Server};
 
 /// How far a replica may be behind and still serve read queries.
 pub const BEHIND_MAX: Duration = Duration::from_secs(10);
@@ -144,8 +144,8 @@ impl Postgres {
     ///
     /// # Errors
     /// Fails if both servers are unavailable.
-    pub async fn reader(&self) -> Result<Reader, Error> {
-        let fresh = |connection| Reader {
+    pub async fn reader(&self) -> Result<ReadConnection, Error> {
+        let fresh = |connection| ReadConnection {
             connection,
             is_fresh: true,
         };
@@ -156,7 +156,7 @@ impl Postgres {
         match state {
             ReplicaState::Unknown | ReplicaState::Unreachable => self.primary().await.map(fresh),
             ReplicaState::Fresh | ReplicaState::Alone => match in_time(replica).await {
-                Some(connection) => Ok(Reader {
+                Some(connection) => Ok(ReadConnection {
                     connection,
                     is_fresh: state == ReplicaState::Fresh,
                 }),
@@ -169,7 +169,7 @@ impl Postgres {
             ReplicaState::Behind => match self.primary().await {
                 Err(error) if error.is_transient() => {
                     let connection = in_time(replica).await.ok_or(error)?;
-                    Ok(Reader {
+                    Ok(ReadConnection {
                         connection,
                         is_fresh: false,
                     })
@@ -181,16 +181,16 @@ impl Postgres {
 }
 
 /// A connection for read queries.
-pub struct Reader {
+pub struct ReadConnection {
     /// The connection.
-    pub connection: Connection,
+    pub connection: PooledConnection,
     /// Whether the server has everything that existed [`BEHIND_MAX`] ago. The data of a replica may be old while its
     /// primary is unavailable.
     pub is_fresh: bool,
 }
 
 /// Returns a connection to the replica, unless it takes so long that the primary should be used instead.
-async fn in_time(replica: &Server) -> Option<Connection> {
+async fn in_time(replica: &Server) -> Option<PooledConnection> {
     let connection = tokio::time::timeout(REPLICA_TIMEOUT, replica.connection()).await;
     connection.ok()?.ok()
 }

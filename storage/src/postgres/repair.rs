@@ -10,7 +10,7 @@ use tokio_postgres::types::Type;
 use super::days;
 use super::jsonb::Jsonb;
 use super::storable::{escaped, storable, with_time};
-use super::{Connection, Error, Purpose};
+use super::{Error, PooledConnection, Purpose};
 use crate::history::event::Spooled;
 
 /// Most bodies of a batch that are located one by one. After that, all bodies are escaped.
@@ -52,7 +52,7 @@ impl<'a> BatchBodies<'a> {
     /// already.
     pub(super) async fn repair(
         &mut self,
-        connection: &mut Connection,
+        connection: &mut PooledConnection,
         error: Error,
     ) -> Result<(), Error> {
         if !error.is_about_data() || self.forced.iter().all(|forced| *forced) {
@@ -67,7 +67,7 @@ impl<'a> BatchBodies<'a> {
     }
 
     /// Returns the index of a body that the server rejects.
-    async fn refused(&self, connection: &mut Connection) -> Result<Option<usize>, Error> {
+    async fn refused(&self, connection: &mut PooledConnection) -> Result<Option<usize>, Error> {
         let (mut from, mut to) = (0, self.events.len());
         if self.takes(connection, from, to).await? {
             return Ok(None);
@@ -85,7 +85,7 @@ impl<'a> BatchBodies<'a> {
 
     async fn takes(
         &self,
-        connection: &mut Connection,
+        connection: &mut PooledConnection,
         from: usize,
         to: usize,
     ) -> Result<bool, Error> {

@@ -9,7 +9,7 @@ use super::days::{self, Day};
 use super::lease::{self, LeaseFence};
 use super::partitions::{self, PLAIN, Spans};
 use super::rows::Parameter;
-use super::{Connection, Error, Purpose, Transaction};
+use super::{Error, PooledConnection, Purpose, Transaction};
 
 /// Most partitions that one call drops.
 const PARTITIONS_MAX: usize = 8;
@@ -88,7 +88,7 @@ DELETE FROM history_cursor WHERE stream IN (
 /// Fails if a query fails, or with [`Error::StaleFence`] if a newer holder of the lease has written. Earlier steps
 /// stay applied.
 pub async fn sweep(
-    connection: &mut Connection,
+    connection: &mut PooledConnection,
     lease_fence: LeaseFence,
     kept: RetentionPeriods,
 ) -> Result<DeletedCounts, Error> {
@@ -118,7 +118,7 @@ pub async fn sweep(
 }
 
 async fn delete(
-    connection: &mut Connection,
+    connection: &mut PooledConnection,
     lease_fence: LeaseFence,
     sql: &str,
     before_ms: u64,
@@ -132,7 +132,7 @@ async fn delete(
 }
 
 async fn guarded(
-    connection: &mut Connection,
+    connection: &mut PooledConnection,
     lease_fence: LeaseFence,
 ) -> Result<Transaction<'_>, Error> {
     let tx = connection.begin(Purpose::Upkeep).await?;
@@ -143,7 +143,7 @@ async fn guarded(
 
 /// Drops the partitions of complete days before the oldest day that is kept.
 async fn drop_partitions(
-    connection: &mut Connection,
+    connection: &mut PooledConnection,
     lease_fence: LeaseFence,
     (spans, oldest): (&Spans, Day),
     swept: &mut DeletedCounts,

@@ -10,7 +10,7 @@ use tokio_postgres::types::{FromSql, ToSql, Type};
 
 use super::lease::{self, LeaseFence};
 use super::storable::{escaped, storable};
-use super::{Connection, Error, Purpose, cursor};
+use super::{Error, PooledConnection, Purpose, cursor};
 
 /// A parameter with its type.
 pub(super) type Parameter<'a> = (&'a (dyn ToSql + Sync), Type);
@@ -91,7 +91,7 @@ pub struct CursorMove {
 
 /// Writes rows and moves the cursor. Rows that the server rejects are escaped one by one.
 pub(super) async fn put<C: Columns>(
-    connection: &mut Connection,
+    connection: &mut PooledConnection,
     lease_fence: LeaseFence,
     (key, way): (&str, CursorMove),
     rows: &[C::Row],
@@ -146,7 +146,7 @@ pub(super) async fn put<C: Columns>(
 }
 
 async fn insert<C: Columns>(
-    connection: &mut Connection,
+    connection: &mut PooledConnection,
     lease_fence: LeaseFence,
     (key, way): (&str, CursorMove),
     rows: &[C::Row],

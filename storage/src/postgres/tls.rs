@@ -23,11 +23,11 @@ const FILE_BYTES_MAX: u64 = 1024 * 1024;
 
 /// The TLS mode of a connection: `postgres.tls`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Tls {
+pub enum SslSetting {
     /// No encryption.
     Disable,
     /// Encrypted, but the server certificate is not verified. If the URL has `sslrootcert`, the certificate is
-    /// verified as with [`Tls::VerifyCa`], as in libpq.
+    /// verified as with [`SslSetting::VerifyCa`], as in libpq.
     Require,
     /// Encrypted, and the certificate must be signed by a known authority.
     VerifyCa,
@@ -35,7 +35,7 @@ pub enum Tls {
     VerifyFull,
 }
 
-impl Tls {
+impl SslSetting {
     /// Parses a value of `postgres.tls` or of `sslmode` in a URL.
     pub fn from_name(word: &str) -> Option<Self> {
         match word {
@@ -58,21 +58,23 @@ pub(super) enum Authorities {
     File(PathBuf),
 }
 
-/// Returns the TLS configuration for a mode, or `None` for [`Tls::Disable`].
+/// Returns the TLS configuration for a mode, or `None` for [`SslSetting::Disable`].
 ///
 /// # Errors
 /// Fails if the file of authorities cannot be used, or if the operating system has no authorities.
 pub(super) fn settings(
-    mode: Tls,
+    mode: SslSetting,
     authorities: Option<&Authorities>,
 ) -> Result<Option<ClientConfig>, Error> {
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let known = authorities.unwrap_or(&Authorities::System);
     let verifier: Arc<dyn ServerCertVerifier> = match (mode, authorities) {
-        (Tls::Disable, _) => return Ok(None),
-        (Tls::Require, None) => Arc::new(Unchecked(Arc::clone(&provider))),
-        (Tls::Require | Tls::VerifyCa, _) => Arc::new(AnyName(verifier(known, &provider)?)),
-        (Tls::VerifyFull, _) => verifier(known, &provider)?,
+        (SslSetting::Disable, _) => return Ok(None),
+        (SslSetting::Require, None) => Arc::new(Unchecked(Arc::clone(&provider))),
+        (SslSetting::Require | SslSetting::VerifyCa, _) => {
+            Arc::new(AnyName(verifier(known, &provider)?))
+        }
+        (SslSetting::VerifyFull, _) => verifier(known, &provider)?,
     };
     let versions = [&rustls::version::TLS13, &rustls::version::TLS12];
     let settings = ClientConfig::builder_with_provider(provider)

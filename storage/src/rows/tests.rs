@@ -173,7 +173,7 @@ fn rows_of_an_unfinished_generation_are_removed_at_the_next_start() {
     let (_, staged) = writer.body(1);
     writer.stage(staged.dirty, staged.puts);
     writer.written();
-    let row = encode(Kind::Row, &Row::BodyPart(vec![1].into())).expect("small");
+    let row = encode(EnvelopeKind::Row, &Row::BodyPart(vec![1].into())).expect("small");
     let mut ops = Vec::new();
     parts::put_new(&mut ops, &row_key(1, &RowKey::Meta), &row).expect("fits");
     kv.batch(ops).expect("written");

@@ -16,7 +16,7 @@ use ampora_raft::effect::Effect;
 use ampora_raft::ids::NodeId;
 use ampora_raft::proposal::{Origin, Proposal};
 use ampora_raft::time::Clock;
-use ampora_storage::codec::{Kind, decode_message, encode_message};
+use ampora_storage::codec::{EnvelopeKind, decode_message, encode_message};
 use ampora_storage::flush::{Flusher, untimed};
 use ampora_storage::kv::{CrashKv, Kv};
 use ampora_storage::log::Log;
@@ -82,7 +82,10 @@ struct From {
 }
 
 fn carried<T: Serialize + DeserializeOwned>(message: &T) -> io::Result<T> {
-    decode_message(Kind::PeerCall, &encode_message(Kind::PeerCall, message)?)
+    decode_message(
+        EnvelopeKind::PeerCall,
+        &encode_message(EnvelopeKind::PeerCall, message)?,
+    )
 }
 
 impl PeerNetwork for From {
@@ -96,7 +99,7 @@ impl PeerNetwork for From {
         Box::pin(async move {
             let reached = cluster.reached(from, target)?;
             if cluster.slow.lock().contains(&target) {
-                let bytes = encode_message(Kind::PeerCall, &request)?.len();
+                let bytes = encode_message(EnvelopeKind::PeerCall, &request)?.len();
                 tokio::time::sleep(SLOW + Duration::from_micros(bytes as u64)).await;
             }
             let request = carried(&request)?;

@@ -9,7 +9,7 @@ use ampora_raft::consensus::type_config::{Runtime, TypeConfig};
 use ampora_raft::consensus::{EffectSink, RowStore, StateMachine};
 use ampora_raft::effect::Effect;
 use ampora_raft::proposal::Proposal;
-use ampora_storage::codec::Kind;
+use ampora_storage::codec::EnvelopeKind;
 use ampora_storage::flush::{Flusher, untimed};
 use ampora_storage::kv::{CrashKv, Kv};
 use ampora_storage::log::Log;
@@ -27,18 +27,18 @@ const FILE: &str = "log.txt";
 
 const KINDS: [&str; 5] = ["entry", "vote", "log_id", "applied", "row"];
 
-fn kind(kind: Kind) -> &'static str {
+fn kind(kind: EnvelopeKind) -> &'static str {
     match kind {
-        Kind::LogEntry => "entry",
-        Kind::Vote => "vote",
-        Kind::LogId => "log_id",
-        Kind::Applied => "applied",
-        Kind::Row => "row",
+        EnvelopeKind::LogEntry => "entry",
+        EnvelopeKind::Vote => "vote",
+        EnvelopeKind::LogId => "log_id",
+        EnvelopeKind::Applied => "applied",
+        EnvelopeKind::Row => "row",
         // these have a test file of their own
-        Kind::BackupHead | Kind::BackupRows | Kind::BackupEnd => "backup",
-        Kind::HistoryStream | Kind::SpooledEvent => "history",
+        EnvelopeKind::BackupHead | EnvelopeKind::BackupRows | EnvelopeKind::BackupEnd => "backup",
+        EnvelopeKind::HistoryStream | EnvelopeKind::SpooledEvent => "history",
         // peer messages are not stored
-        Kind::PeerCall | Kind::PeerAnswer => "peer",
+        EnvelopeKind::PeerCall | EnvelopeKind::PeerAnswer => "peer",
     }
 }
 
@@ -101,13 +101,13 @@ fn the_log_format_is_unchanged() {
     // rows have a test file of their own, so one sample with its key is enough here
     let row_key = [b"r".to_vec(), 0_u32.to_be_bytes().to_vec(), vec![0]].concat();
     let places = [
-        (Kind::LogEntry, "membership", entry_key(300)),
-        (Kind::LogEntry, "blank", entry_key(301)),
-        (Kind::LogEntry, "normal", entry_key(302)),
-        (Kind::Vote, "1", b"m:vote".to_vec()),
-        (Kind::LogId, "committed", b"m:committed".to_vec()),
-        (Kind::Applied, "head", b"m:applied".to_vec()),
-        (Kind::Row, "meta", row_key),
+        (EnvelopeKind::LogEntry, "membership", entry_key(300)),
+        (EnvelopeKind::LogEntry, "blank", entry_key(301)),
+        (EnvelopeKind::LogEntry, "normal", entry_key(302)),
+        (EnvelopeKind::Vote, "1", b"m:vote".to_vec()),
+        (EnvelopeKind::LogId, "committed", b"m:committed".to_vec()),
+        (EnvelopeKind::Applied, "head", b"m:applied".to_vec()),
+        (EnvelopeKind::Row, "meta", row_key),
     ];
     let mut names = Vec::new();
     for (of, name, key) in places {

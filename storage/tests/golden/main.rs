@@ -18,7 +18,7 @@ use std::fmt::Debug;
 use std::io::Write;
 use std::path::PathBuf;
 
-use ampora_storage::codec::{Kind, decode, encode};
+use ampora_storage::codec::{EnvelopeKind, decode, encode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -59,7 +59,7 @@ fn check_bytes(file: &str, name: &str, bytes: &[u8]) {
 fn check<T: Serialize + DeserializeOwned + PartialEq + Debug>(
     file: &str,
     name: &str,
-    kind: Kind,
+    kind: EnvelopeKind,
     value: &T,
 ) {
     check_bytes(file, name, &encode(kind, value).expect("within the limits"));

@@ -12,7 +12,7 @@ use ampora_raft::ids::{BodyHash, ConfigHash, DispatchId, Epoch, Fence, InstanceU
 use ampora_raft::proposal::*;
 use ampora_raft::records::*;
 use ampora_raft::selector::Selector;
-use ampora_storage::codec::{Kind, encode};
+use ampora_storage::codec::{EnvelopeKind, encode};
 
 use super::{check, check_names};
 
@@ -469,9 +469,9 @@ fn the_format_of_proposals_is_unchanged() {
             .filter(|name| name.split('.').next() == Some(kind));
         let name = format!("{kind}.{}", same.count());
         let entry = entry(proposal);
-        check(FILE, &name, Kind::LogEntry, &entry);
+        check(FILE, &name, EnvelopeKind::LogEntry, &entry);
         names.push(name);
-        let encoded = encode(Kind::LogEntry, &entry).expect("small").len();
+        let encoded = encode(EnvelopeKind::LogEntry, &entry).expect("small").len();
         assert!(
             encoded <= entry_bytes(&entry) + 13,
             "the counted size of {kind} is too small"

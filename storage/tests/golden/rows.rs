@@ -12,7 +12,7 @@ use ampora_raft::ids::{BodyHash, DispatchId, Epoch, Fence, NodeId, RolloutId};
 use ampora_raft::outcome::{OpOutcome, Outcome, Rejection};
 use ampora_raft::records::*;
 use ampora_raft::rows::{IdempotencyRow, Row, RowKey};
-use ampora_storage::codec::{Kind, encode};
+use ampora_storage::codec::{EnvelopeKind, encode};
 
 use super::proposals::{
     REASONS, STATUSES, actions, description, errors, hash, health, packages, selector, token, uid,
@@ -423,7 +423,7 @@ fn the_largest_audit_record_fits_into_one_stored_value() {
         after: value,
         ..audit_record(TEXT_BYTES_MAX)
     };
-    let bytes = encode(Kind::Row, &Row::Audit(Arc::new(record))).expect("small");
+    let bytes = encode(EnvelopeKind::Row, &Row::Audit(Arc::new(record))).expect("small");
     assert!(bytes.len() <= AuditRecord::BYTES_MAX, "{}", bytes.len());
 }
 
@@ -436,7 +436,7 @@ fn the_format_of_rows_is_unchanged() {
             .iter()
             .filter(|name| name.split('.').next() == Some(kind));
         let name = format!("{kind}.{}", same.count());
-        check(FILE, &name, Kind::Row, &row);
+        check(FILE, &name, EnvelopeKind::Row, &row);
         names.push(name);
     }
     check_names(FILE, KINDS, &names);
@@ -445,7 +445,7 @@ fn the_format_of_rows_is_unchanged() {
 #[test]
 fn the_counted_size_of_records_is_an_upper_bound() {
     for agent in agents() {
-        let encoded = encode(Kind::Row, &agent).expect("small").len() - 13;
+        let encoded = encode(EnvelopeKind::Row, &agent).expect("small").len() - 13;
         assert!(encoded <= record_bytes(&agent), "{encoded}");
     }
 }

@@ -10,7 +10,9 @@ use ampora_storage::history::spool::Stream;
 use ampora_storage::postgres::cursor;
 use ampora_storage::postgres::export::write_events;
 use ampora_storage::postgres::lease::LeaseFence;
-use ampora_storage::postgres::{Connection, Error, Observer, Options, Postgres, Purpose, Target};
+use ampora_storage::postgres::{
+    Error, Observer, Options, PooledConnection, Postgres, Purpose, ServerRole,
+};
 
 use crate::postgres::{Database, Server, sql_at};
 
@@ -31,7 +33,7 @@ impl Observer for NoopObserver {
         Duration::ZERO
     }
 
-    fn query(&self, _: &'static str, _: Target, _: f64) {}
+    fn query(&self, _: &'static str, _: ServerRole, _: f64) {}
 }
 
 /// A database with all tables.
@@ -59,7 +61,7 @@ impl Store {
         Self { database, pool }
     }
 
-    pub(crate) async fn connection(&self) -> Connection {
+    pub(crate) async fn connection(&self) -> PooledConnection {
         self.pool.primary().await.expect("a connection")
     }
 
@@ -156,7 +158,7 @@ pub(crate) fn hash(byte: u8) -> BodyHash {
 
 /// Writes events as a batch that starts right before the first of them, with a retention of 30 days.
 pub(crate) async fn write(
-    connection: &mut Connection,
+    connection: &mut PooledConnection,
     stream: Stream,
     events: &[Spooled],
 ) -> Result<u64, Error> {

@@ -1,7 +1,7 @@
 //! Every event is stored exactly once, despite failing batches, connections and servers.
 
 use ampora_storage::history::export::Batch;
-use ampora_storage::postgres::Connection;
+use ampora_storage::postgres::PooledConnection;
 use ampora_storage::postgres::cursor::events_key;
 use ampora_storage::postgres::export::write_events;
 use futures_util::future::join_all;
@@ -27,7 +27,7 @@ async fn repeated_batches_are_stored_once_on_every_version_and_through_a_pooler(
     }
 }
 
-async fn resend_events(connection: &mut Connection, stream: u128) {
+async fn resend_events(connection: &mut PooledConnection, stream: u128) {
     let source = source(stream);
     for (range, cursor) in [
         (1..=100, 100),

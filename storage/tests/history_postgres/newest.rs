@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use ampora_raft::ids::{Fence, InstanceUid};
 use ampora_storage::history::event::{EventKind, Spooled};
 use ampora_storage::history::export::Batch;
-use ampora_storage::postgres::Connection;
+use ampora_storage::postgres::PooledConnection;
 use ampora_storage::postgres::latest::write_latest;
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRunner};
@@ -90,7 +90,7 @@ fn expected(streams: &[Vec<Spooled>; 2], lineages: [u64; 2]) -> String {
 const ROWS: &str = "SELECT instance_uid, kind, encode(document, 'hex'), key, value -> 'order', value -> 'body' \
                     FROM agent_latest, jsonb_each(state) ORDER BY instance_uid, key COLLATE \"C\"";
 
-async fn write(connection: &mut Connection, number: usize, lineage: u64, events: &[Spooled]) {
+async fn write(connection: &mut PooledConnection, number: usize, lineage: u64, events: &[Spooled]) {
     let stream = source(number as u128 + 1);
     // write twice, as after a lost response
     for _ in 0..2 {

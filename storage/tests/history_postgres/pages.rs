@@ -7,7 +7,7 @@ use ampora_storage::postgres::days::DAY_MS;
 use ampora_storage::postgres::export::write_events;
 use ampora_storage::postgres::latest::write_latest;
 use ampora_storage::postgres::read::{extent, fleet_at, history};
-use ampora_storage::postgres::{Connection, partitions};
+use ampora_storage::postgres::{PooledConnection, partitions};
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::{Config, TestRunner};
@@ -76,7 +76,7 @@ fn any_query(base_ms: u64) -> impl Strategy<Value = Query> {
     )
 }
 
-async fn all_pages(connection: &mut Connection, mut query: Query) -> Vec<Item> {
+async fn all_pages(connection: &mut PooledConnection, mut query: Query) -> Vec<Item> {
     let mut all = Vec::new();
     loop {
         let page = history(connection, &query).await.expect("a page");
@@ -207,7 +207,7 @@ async fn events_of_the_later_cluster_are_newer() {
         let written = write_latest(&mut connection, &batch, lineage).await;
         written.expect("written");
     }
-    let last = async |connection: &mut Connection| {
+    let last = async |connection: &mut PooledConnection| {
         let (found, _) = fleet_at(connection, base_ms, None, 9)
             .await
             .expect("a page");

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ampora_storage::postgres::{Error, PoolStatus, Postgres, Purpose, Target};
+use ampora_storage::postgres::{Error, PoolStatus, Postgres, Purpose, ServerRole};
 use tokio_postgres::types::Type;
 
 use crate::postgres::{Listen, PASSWORD, Server, Version};
@@ -51,7 +51,10 @@ async fn queries_have_limits_and_are_observed() {
         let seen = watcher.seen();
         let names: Vec<&str> = seen.iter().map(|(name, _, _)| *name).collect();
         assert_eq!(names, ["begin", "limits", "limits_seen", "write"]);
-        assert!(seen.iter().all(|(_, target, _)| *target == Target::Primary));
+        assert!(
+            seen.iter()
+                .all(|(_, target, _)| *target == ServerRole::Primary)
+        );
         assert_eq!(number(&postgres, "SELECT 7::bigint").await.unwrap(), 7);
     }
 }
@@ -252,7 +255,7 @@ async fn connection_errors_have_a_reason_but_no_password() {
     ];
     for (url, is_unavailable, expected_text) in cases {
         let mut asked = options(&url);
-        asked.tls = Some(ampora_storage::postgres::Tls::Disable);
+        asked.tls = Some(ampora_storage::postgres::SslSetting::Disable);
         let postgres = Postgres::new(&asked).unwrap();
         let error = number(&postgres, "SELECT 1::bigint").await.unwrap_err();
         let error_text = format!("{} {error:?} {postgres:?} {asked:?}", error.reason());

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ampora_storage::postgres::reader::{BEHIND_MAX, REPLICA_CHECK_INTERVAL, ReplicaState};
-use ampora_storage::postgres::{Postgres, Purpose, Target};
+use ampora_storage::postgres::{Postgres, Purpose, ServerRole};
 
 use crate::postgres::{Listen, PASSWORD, Server, Version};
 use crate::watcher::{Watcher, open, options};
@@ -38,7 +38,7 @@ async fn check_ignoring(postgres: &Postgres, late: &[ReplicaState]) -> ReplicaSt
     panic!("no server responds: {:?}", postgres.replica());
 }
 
-async fn target(postgres: &Postgres) -> Target {
+async fn target(postgres: &Postgres) -> ServerRole {
     let mut reader = postgres
         .reader()
         .await
@@ -49,9 +49,9 @@ async fn target(postgres: &Postgres) -> Target {
         .await
         .unwrap();
     let target = if rows[0].get(0) {
-        Target::Replica
+        ServerRole::Replica
     } else {
-        Target::Primary
+        ServerRole::Primary
     };
     assert_eq!(transaction.target(), target);
     target
@@ -69,11 +69,11 @@ async fn readers_use_the_replica_while_it_is_up_to_date() {
         let postgres = Postgres::new(&asked).unwrap();
         assert_eq!(
             target(&postgres).await,
-            Target::Primary,
+            ServerRole::Primary,
             "the servers were not checked yet"
         );
         check_until(&postgres, ReplicaState::Fresh).await;
-        assert_eq!(target(&postgres).await, Target::Replica);
+        assert_eq!(target(&postgres).await, ServerRole::Replica);
         // an hour without writes
         watcher.pass(Duration::from_secs(3600));
         check_until(&postgres, ReplicaState::Fresh).await;
@@ -87,26 +87,26 @@ async fn readers_use_the_replica_while_it_is_up_to_date() {
         }
         watcher.pass(REPLICA_CHECK_INTERVAL);
         assert_eq!(check_replica(&postgres).await, ReplicaState::Behind);
-        assert_eq!(target(&postgres).await, Target::Primary);
+        assert_eq!(target(&postgres).await, ServerRole::Primary);
         replica.sql("postgres", "SELECT pg_wal_replay_resume()");
         check_until(&postgres, ReplicaState::Fresh).await;
-        assert_eq!(target(&postgres).await, Target::Replica);
+        assert_eq!(target(&postgres).await, ServerRole::Replica);
 
         // the replica stops between two checks and is restarted
         replica.stop();
-        assert_eq!(target(&postgres).await, Target::Primary);
+        assert_eq!(target(&postgres).await, ServerRole::Primary);
         assert_eq!(postgres.check_replica().await, ReplicaState::Unreachable);
         replica.start_again();
         check_until(&postgres, ReplicaState::Fresh).await;
-        assert_eq!(target(&postgres).await, Target::Replica);
+        assert_eq!(target(&postgres).await, ServerRole::Replica);
 
         // the primary stops: only the data of the replica is left
         primary.stop();
         let seen = check_ignoring(&postgres, &[ReplicaState::Unreachable]).await;
         assert_eq!(seen, ReplicaState::Alone);
-        assert_eq!(target(&postgres).await, Target::Replica);
+        assert_eq!(target(&postgres).await, ServerRole::Replica);
         let seen = watcher.seen();
-        for target in [Target::Primary, Target::Replica] {
+        for target in [ServerRole::Primary, ServerRole::Replica] {
             assert!(
                 seen.iter()
                     .any(|(name, of, _)| *name == "role" && *of == target)
@@ -129,7 +129,7 @@ async fn a_frozen_replica_is_detected_by_one_check() {
         replica.freeze();
         let reader = tokio::time::timeout(Duration::from_secs(10), target(&postgres)).await;
         if let Ok(target) = reader {
-            assert_eq!(target, Target::Primary);
+            assert_eq!(target, ServerRole::Primary);
             is_prompt = true;
             break;
         }
@@ -138,7 +138,7 @@ async fn a_frozen_replica_is_detected_by_one_check() {
     }
     assert!(is_prompt, "three readers had to wait");
     assert_eq!(postgres.check_replica().await, ReplicaState::Unreachable);
-    assert_eq!(target(&postgres).await, Target::Primary);
+    assert_eq!(target(&postgres).await, ServerRole::Primary);
     replica.thaw();
     check_until(&postgres, ReplicaState::Fresh).await;
 }
@@ -171,7 +171,7 @@ async fn a_replica_that_lost_its_primary_is_not_up_to_date() {
     check_replica(&postgres).await;
     watcher.pass(BEHIND_MAX + REPLICA_CHECK_INTERVAL);
     assert_eq!(check_replica(&postgres).await, ReplicaState::Behind);
-    assert_eq!(target(&postgres).await, Target::Primary);
+    assert_eq!(target(&postgres).await, ServerRole::Primary);
 }
 
 #[tokio::test]
@@ -208,7 +208,7 @@ async fn readers_use_the_primary_if_there_is_no_replica() {
     let database = Server::shared(Version::Distribution).database();
     let postgres = open(&database.url);
     assert_eq!(postgres.check_replica().await, ReplicaState::Unknown);
-    assert_eq!(target(&postgres).await, Target::Primary);
+    assert_eq!(target(&postgres).await, ServerRole::Primary);
     // a server that is not a replica is always up to date
     let mut asked = options(&database.url);
     asked.read_url = Some(database.url.clone());
@@ -216,6 +216,6 @@ async fn readers_use_the_primary_if_there_is_no_replica() {
     assert_eq!(check_replica(&postgres).await, ReplicaState::Fresh);
     assert_eq!(
         postgres.reader().await.unwrap().connection.target(),
-        Target::Replica
+        ServerRole::Replica
     );
 }

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use ampora_storage::postgres::{Error, Postgres, Tls};
+use ampora_storage::postgres::{Error, Postgres, SslSetting};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, IsCa, Issuer, KeyPair,
 };
@@ -58,7 +58,7 @@ fn with_tls(version: Version, authority: &Authority, name: &str) -> Server {
     server
 }
 
-async fn connect(url: &str, tls: Option<Tls>) -> Result<bool, Error> {
+async fn connect(url: &str, tls: Option<SslSetting>) -> Result<bool, Error> {
     let mut asked = options(url);
     asked.tls = tls;
     let connection = Postgres::new(&asked)?.primary().await?;
@@ -97,9 +97,9 @@ async fn each_mode_verifies_what_it_promises() {
         let named = |root: &str| url("db.example", "strict", root);
         let misnamed = |root: &str| url("other.example", "strict", root);
         let (full, ca, require) = (
-            Some(Tls::VerifyFull),
-            Some(Tls::VerifyCa),
-            Some(Tls::Require),
+            Some(SslSetting::VerifyFull),
+            Some(SslSetting::VerifyCa),
+            Some(SslSetting::Require),
         );
         for (url, tls) in [
             (named(&ours_file), full),
@@ -137,7 +137,9 @@ async fn each_mode_verifies_what_it_promises() {
             assert!(!error.is_transient());
         }
         // the server requires TLS, but the client does not use it
-        let error = connect(&named(""), Some(Tls::Disable)).await.unwrap_err();
+        let error = connect(&named(""), Some(SslSetting::Disable))
+            .await
+            .unwrap_err();
         assert!(
             matches!(&error, Error::Refused { server_error, .. } if server_error.contains("no encryption")),
             "{error}"
@@ -155,7 +157,7 @@ async fn each_mode_verifies_what_it_promises() {
 async fn a_server_without_tls_is_an_error_if_tls_is_required() {
     let server = Server::start(Version::Newest, Listen::Loopback, &[]);
     let url = server.tcp_url("postgres");
-    for tls in [Tls::Require, Tls::VerifyFull] {
+    for tls in [SslSetting::Require, SslSetting::VerifyFull] {
         let error = connect(&url, Some(tls)).await.unwrap_err();
         assert!(
             error.reason().contains("server does not support TLS"),
@@ -168,5 +170,9 @@ async fn a_server_without_tls_is_an_error_if_tls_is_required() {
     assert!(connect(&(url + "?sslmode=require"), None).await.is_err());
     // Postgres does not support TLS on Unix sockets, and no data leaves the machine
     let socket = server.url("postgres");
-    assert!(!connect(&socket, Some(Tls::VerifyFull)).await.unwrap());
+    assert!(
+        !connect(&socket, Some(SslSetting::VerifyFull))
+            .await
+            .unwrap()
+    );
 }

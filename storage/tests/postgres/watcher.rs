@@ -5,13 +5,13 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use ampora_storage::postgres::pool::CopyRow;
-use ampora_storage::postgres::{Observer, Options, Postgres, Target};
+use ampora_storage::postgres::{Observer, Options, Postgres, ServerRole};
 use tokio_postgres::types::ToSql;
 
 #[derive(Default)]
 pub(crate) struct Watcher {
     now_ms: AtomicU64,
-    queries: Mutex<Vec<(&'static str, Target, f64)>>,
+    queries: Mutex<Vec<(&'static str, ServerRole, f64)>>,
 }
 
 impl Watcher {
@@ -22,7 +22,7 @@ impl Watcher {
     }
 
     /// Returns the queries since the last call.
-    pub(crate) fn seen(&self) -> Vec<(&'static str, Target, f64)> {
+    pub(crate) fn seen(&self) -> Vec<(&'static str, ServerRole, f64)> {
         std::mem::take(&mut *self.queries.lock().expect("a list"))
     }
 }
@@ -32,7 +32,7 @@ impl Observer for Watcher {
         Duration::from_millis(self.now_ms.load(Ordering::Relaxed))
     }
 
-    fn query(&self, name: &'static str, target: Target, seconds: f64) {
+    fn query(&self, name: &'static str, target: ServerRole, seconds: f64) {
         let mut queries = self.queries.lock().expect("a list");
         queries.push((name, target, seconds));
     }

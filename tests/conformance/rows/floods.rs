@@ -57,7 +57,7 @@ fn silent_connections_make_room() {
         assert_eq!(Agent::new(&server, via).hello().error_response, None);
     }
     until_true("all silent connections are closed", || {
-        let all = cut(&server, "opamp", "silent") + cut(&server, "opamp", "crowded");
+        let all = cut(&server, "opamp", "silent") + cut(&server, "opamp", "overloaded");
         all >= (SILENT + MORE) as f64
     });
     let grown = server.peak_memory().saturating_sub(memory);
@@ -82,7 +82,7 @@ fn silent_operators_make_room() {
         held.record(since.elapsed());
         held.up_for_less_than(Duration::from_secs(5));
     }
-    assert!(cut(&server, "admin", "crowded") >= 100.0);
+    assert!(cut(&server, "admin", "overloaded") >= 100.0);
     let grown = server.peak_memory().saturating_sub(memory);
     assert!(grown < SLOTS as u64 * 32 * 1024, "{grown} bytes");
     drop(silent);

@@ -5,7 +5,7 @@
 //! mutations would hardly ever produce a valid checksum.
 
 use ampora_raft::rows::{Row, RowKey};
-use ampora_storage::codec::{Kind, decode, encode};
+use ampora_storage::codec::{EnvelopeKind, decode, encode};
 use ampora_storage::log::{Entry, LogId, Vote};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -17,15 +17,15 @@ pub(crate) fn check(bytes: &[u8]) {
     };
     let enveloped = choice & 0x80 != 0;
     match choice & 0x07 {
-        0..=2 => stored::<Entry>(Kind::LogEntry, rest, enveloped),
-        3 => stored::<Vote>(Kind::Vote, rest, enveloped),
-        4 => stored::<Option<LogId>>(Kind::LogId, rest, enveloped),
-        5 | 6 => stored::<Row>(Kind::Row, rest, enveloped),
+        0..=2 => stored::<Entry>(EnvelopeKind::LogEntry, rest, enveloped),
+        3 => stored::<Vote>(EnvelopeKind::Vote, rest, enveloped),
+        4 => stored::<Option<LogId>>(EnvelopeKind::LogId, rest, enveloped),
+        5 | 6 => stored::<Row>(EnvelopeKind::Row, rest, enveloped),
         _ => key(rest),
     }
 }
 
-fn stored<T: Serialize + DeserializeOwned>(kind: Kind, bytes: &[u8], enveloped: bool) {
+fn stored<T: Serialize + DeserializeOwned>(kind: EnvelopeKind, bytes: &[u8], enveloped: bool) {
     let envelope;
     let bytes = if enveloped {
         envelope = in_envelope(kind, bytes);
@@ -41,7 +41,7 @@ fn stored<T: Serialize + DeserializeOwned>(kind: Kind, bytes: &[u8], enveloped: 
     assert_eq!(encode(kind, &again).expect("the same size"), written);
 }
 
-fn in_envelope(kind: Kind, body: &[u8]) -> Vec<u8> {
+fn in_envelope(kind: EnvelopeKind, body: &[u8]) -> Vec<u8> {
     let mut out = vec![0xA5, 0, 1];
     out.extend_from_slice(&(kind as u16).to_be_bytes());
     let length = u32::try_from(body.len()).expect("inputs are small");

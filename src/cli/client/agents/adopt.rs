@@ -4,13 +4,13 @@ use http::Method;
 use serde_json::{Value, json};
 
 use crate::cli::CliError;
-use crate::cli::client::Session;
+use crate::cli::client::CommandContext;
 use crate::cli::client::args::name;
 use crate::cli::client::configs::files_text;
 use crate::cli::client::error::ClientError;
 use crate::cli::client::http::{Body, Call};
 use crate::cli::client::naming::{AgentName, agent_name};
-use crate::cli::client::output::{View, note};
+use crate::cli::client::output::{Renderers, note};
 use crate::cli::client::text::{cell, escape, escape_lines, items, version};
 
 /// Arguments of `agents adopt`.
@@ -30,7 +30,7 @@ pub struct AdoptArgs {
     force: bool,
 }
 
-const DRAFT: View = View {
+const DRAFT: Renderers = Renderers {
     text: |draft, _| match items(draft, "files") {
         [file] => escape_lines(file["body"].as_str().unwrap_or_default()),
         _ => files_text(draft),
@@ -43,7 +43,7 @@ const DRAFT: View = View {
     },
 };
 
-const CREATED: View = View {
+const CREATED: Renderers = Renderers {
     text: |answer, _| {
         let version = version(answer, "");
         format!(
@@ -55,7 +55,7 @@ const CREATED: View = View {
     names: |answer| vec![version(answer, "")],
 };
 
-pub(super) async fn run(session: &Session, args: AdoptArgs) -> Result<(), CliError> {
+pub(super) async fn run(session: &CommandContext, args: AdoptArgs) -> Result<(), CliError> {
     let uid = args.agent.uid(session).await?;
     let draft = session
         .client
@@ -66,7 +66,7 @@ pub(super) async fn run(session: &Session, args: AdoptArgs) -> Result<(), CliErr
         return session.show(&draft, DRAFT);
     }
     if !items(&draft, "gaps").is_empty() {
-        return Err(CliError::Found(
+        return Err(CliError::Failed(
             "the agent's report is incomplete, so nothing was created\n\
              hint: set `reports_raw_config: true` in its opamp extension, or complete the output of --dry-run".to_owned(),
         ));
@@ -77,7 +77,7 @@ pub(super) async fn run(session: &Session, args: AdoptArgs) -> Result<(), CliErr
         .body(Body::Json(body));
     match session.client.get(call).await {
         Err(ClientError::Refused(problem)) if problem.code == "precondition_failed" => {
-            Err(CliError::Found(format!(
+            Err(CliError::Failed(format!(
                 "the configuration {} exists: --force adds a version",
                 args.name
             )))

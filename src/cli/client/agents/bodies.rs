@@ -3,11 +3,11 @@
 use serde_json::{Map, Value};
 
 use crate::cli::client::configs::files_text;
-use crate::cli::client::output::View;
+use crate::cli::client::output::Renderers;
 use crate::cli::client::text::{RenderOptions, age, cell, escape, escape_lines, found, items};
 
 /// The view of an effective configuration.
-pub(super) const EFFECTIVE_CONFIG: View = View {
+pub(super) const EFFECTIVE_CONFIG: Renderers = Renderers {
     text: |answer, _| format!("hash {}\n{}", cell(answer, "/hash"), files_text(answer)),
     names: |answer| {
         items(answer, "files")
@@ -18,7 +18,7 @@ pub(super) const EFFECTIVE_CONFIG: View = View {
 };
 
 /// The view of a health tree.
-pub(super) const HEALTH: View = View {
+pub(super) const HEALTH: Renderers = Renderers {
     text: |answer, options| {
         let mut text = String::new();
         health_lines("agent", answer, 0, options, &mut text);
@@ -28,7 +28,7 @@ pub(super) const HEALTH: View = View {
 };
 
 /// The view of the available components.
-pub(super) const COMPONENTS: View = View {
+pub(super) const COMPONENTS: Renderers = Renderers {
     text: |answer, _| {
         let mut text = format!("hash {}\n", cell(answer, "/hash"));
         tree_lines(

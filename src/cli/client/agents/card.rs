@@ -3,13 +3,13 @@
 use serde_json::Value;
 
 use super::{list, manage};
-use crate::cli::client::output::View;
+use crate::cli::client::output::Renderers;
 use crate::cli::client::text::{
     RenderOptions, age, card, cell, escape, escape_lines, found, items, number, short_hash, version,
 };
 
 /// The view of one agent.
-pub(super) const VIEW: View = View {
+pub(super) const VIEW: Renderers = Renderers {
     text,
     names: |agent| vec![cell(agent, "/instance_uid")],
 };

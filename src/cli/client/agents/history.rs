@@ -7,9 +7,9 @@ use crate::cli::CliError;
 use crate::cli::client::args::TimeRangeArgs;
 use crate::cli::client::http::Call;
 use crate::cli::client::naming::{AgentName, agent_name};
-use crate::cli::client::output::View;
+use crate::cli::client::output::Renderers;
 use crate::cli::client::text::{RenderOptions, cell, escape, found, items, short_hash, table};
-use crate::cli::client::{Session, note};
+use crate::cli::client::{CommandContext, note};
 
 /// Arguments of `agents history`.
 #[derive(Debug, Args)]
@@ -28,7 +28,7 @@ pub struct HistoryArgs {
     limit: u32,
 }
 
-const VIEW: View = View {
+const VIEW: Renderers = Renderers {
     text,
     names: |answer| {
         let items = items(answer, "items").iter();
@@ -36,7 +36,7 @@ const VIEW: View = View {
     },
 };
 
-pub(super) async fn run(session: &Session, args: HistoryArgs) -> Result<(), CliError> {
+pub(super) async fn run(session: &CommandContext, args: HistoryArgs) -> Result<(), CliError> {
     let uid = args.agent.uid(session).await?;
     let call = Call::get(&["agents", &uid, "history"]).with("kind", args.kind);
     let call = args.span.narrow(call);

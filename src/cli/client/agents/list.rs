@@ -2,13 +2,13 @@
 
 use serde_json::Value;
 
-use crate::cli::client::output::View;
+use crate::cli::client::output::Renderers;
 use crate::cli::client::text::{
     RenderOptions, age, cell, found, items, short_hash, table, version,
 };
 
 /// The view of a list of agents.
-pub(super) const VIEW: View = View {
+pub(super) const VIEW: Renderers = Renderers {
     text,
     names: |answer| {
         items(answer, "items")

@@ -6,9 +6,9 @@ use serde_json::{Map, Value, json};
 
 use crate::cli::client::http::{Body, Call};
 use crate::cli::client::naming::{AgentName, agent_name};
-use crate::cli::client::output::View;
+use crate::cli::client::output::Renderers;
 use crate::cli::client::text::{cell, escape, number};
-use crate::cli::client::{ClientError, Session};
+use crate::cli::client::{ClientError, CommandContext};
 use crate::cli::{CliError, args::Format};
 
 /// Arguments of `agents label`.
@@ -57,18 +57,18 @@ fn change(text: &str) -> Result<Change, String> {
     }
 }
 
-const LABELLED: View = View {
+const LABELLED: Renderers = Renderers {
     text: |agent, _| labelled_text(agent),
     names: |agent| vec![cell(agent, "/instance_uid")],
 };
 
-const FORGOTTEN: View = View {
+const FORGOTTEN: Renderers = Renderers {
     text: |answer, _| format!("{} forgotten\n", cell(answer, "/instance_uid")),
     names: |answer| vec![cell(answer, "/instance_uid")],
 };
 
 /// Changes labels. Reads the current ones first, because the REST call replaces all of them.
-pub(super) async fn label(session: &Session, args: LabelArgs) -> Result<(), CliError> {
+pub(super) async fn label(session: &CommandContext, args: LabelArgs) -> Result<(), CliError> {
     let uid = args.agent.uid(session).await?;
     let agent = session.client.get(Call::get(&["agents", &uid])).await?;
     let labels = apply_changes(&agent, args.changes)?;
@@ -137,7 +137,7 @@ fn labelled_text(agent: &Value) -> String {
 }
 
 /// Forgets an agent.
-pub(super) async fn forget(session: &Session, args: ForgetArgs) -> Result<(), CliError> {
+pub(super) async fn forget(session: &CommandContext, args: ForgetArgs) -> Result<(), CliError> {
     let uid = args.agent.uid(session).await?;
     let call = Call::new(Method::DELETE, &["agents", &uid]);
     session.client.call(call).await?;

@@ -2,10 +2,10 @@
 
 use clap::{Args, Subcommand, ValueEnum};
 
-use super::Session;
+use super::CommandContext;
 use super::args::{LimitArgs, WatchArgs};
 use super::http::Call;
-use super::instruct::{self, Action, InstructArgs, RestartArgs};
+use super::instruct::{self, InstructArgs, RequestedAction, RestartArgs};
 use super::naming::{AgentName, agent_name};
 use super::text::{found, items};
 use super::times::time;
@@ -138,7 +138,7 @@ pub struct FilterArgs {
     text: Option<String>,
     /// Only agents in this state: connected, stale or disconnected
     #[arg(long, value_enum, hide_possible_values = true)]
-    state: Option<State>,
+    state: Option<AgentStateArg>,
     /// Only agents of this group
     #[arg(long, value_name = "NAME")]
     group: Option<String>,
@@ -148,7 +148,7 @@ pub struct FilterArgs {
 
 /// The connection state of an agent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub(super) enum State {
+pub(super) enum AgentStateArg {
     /// The agent has a session and an open connection.
     Connected,
     /// The agent has been silent for too long, or its node failed.
@@ -184,7 +184,7 @@ struct PartArgs {
     components: bool,
 }
 
-pub(super) async fn run(session: &Session, command: AgentsCommand) -> Result<(), CliError> {
+pub(super) async fn run(session: &CommandContext, command: AgentsCommand) -> Result<(), CliError> {
     match command {
         AgentsCommand::List(ListArgs {
             filter,
@@ -196,11 +196,18 @@ pub(super) async fn run(session: &Session, command: AgentsCommand) -> Result<(),
         AgentsCommand::Show(args) => show(session, args).await,
         AgentsCommand::History(args) => history::run(session, args).await,
         AgentsCommand::Restart(args) => {
-            instruct::run(session, Action::Restart { pace: args.pace }, args.instruct).await
+            instruct::run(
+                session,
+                RequestedAction::Restart { pace: args.pace },
+                args.instruct,
+            )
+            .await
         }
-        AgentsCommand::Push(args) => instruct::run(session, Action::PushConfig, args).await,
+        AgentsCommand::Push(args) => {
+            instruct::run(session, RequestedAction::PushConfig, args).await
+        }
         AgentsCommand::Message(args) => {
-            let action = Action::Message {
+            let action = RequestedAction::Message {
                 capability: args.capability,
                 message_type: args.message_type,
                 data: args.data.into_bytes(),
@@ -214,11 +221,15 @@ pub(super) async fn run(session: &Session, command: AgentsCommand) -> Result<(),
     }
 }
 
-async fn list(session: &Session, filter: FilterArgs, watch: WatchArgs) -> Result<(), CliError> {
+async fn list(
+    session: &CommandContext,
+    filter: FilterArgs,
+    watch: WatchArgs,
+) -> Result<(), CliError> {
     let state = filter.state.map(|state| match state {
-        State::Connected => "connected",
-        State::Stale => "stale",
-        State::Disconnected => "disconnected",
+        AgentStateArg::Connected => "connected",
+        AgentStateArg::Stale => "stale",
+        AgentStateArg::Disconnected => "disconnected",
     });
     let (selector, text) = (filter.selector.as_deref(), filter.text.as_deref());
     let call = Call::get(&["agents"])
@@ -251,7 +262,11 @@ async fn list(session: &Session, filter: FilterArgs, watch: WatchArgs) -> Result
 }
 
 /// Returns a hint that explains an empty list.
-async fn empty_list_hint(session: &Session, selector: Option<&str>, is_filtered: bool) -> String {
+async fn empty_list_hint(
+    session: &CommandContext,
+    selector: Option<&str>,
+    is_filtered: bool,
+) -> String {
     let is_word = |text: &str| {
         text.bytes()
             .all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
@@ -283,7 +298,7 @@ async fn empty_list_hint(session: &Session, selector: Option<&str>, is_filtered:
     format!("agents connect to {address}; see docs/clients.md, or try `ampora simulate agents`")
 }
 
-async fn show(session: &Session, args: ShowArgs) -> Result<(), CliError> {
+async fn show(session: &CommandContext, args: ShowArgs) -> Result<(), CliError> {
     let uid = args.agent.uid(session).await?;
     let mut path = vec!["agents", &uid];
     let PartArgs {

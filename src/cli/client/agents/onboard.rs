@@ -9,9 +9,9 @@ use serde_json::{Value, json};
 
 use crate::cli::CliError;
 use crate::cli::client::http::{Body, Call};
-use crate::cli::client::output::{View, note};
+use crate::cli::client::output::{Renderers, note};
 use crate::cli::client::text::{RenderOptions, cell, escape_lines, found, items};
-use crate::cli::client::{Session, enrollment};
+use crate::cli::client::{CommandContext, enrollment};
 
 /// The longest lifetime of an enrollment token that operators may create.
 const TOKEN_SECONDS: u64 = 86_400;
@@ -32,12 +32,12 @@ pub struct OnboardArgs {
     no_wait: bool,
 }
 
-const INSTRUCTIONS: View = View {
+const INSTRUCTIONS: Renderers = Renderers {
     text,
     names: |answer| vec![cell(answer, "/endpoint")],
 };
 
-pub(super) async fn run(session: &Session, args: OnboardArgs) -> Result<(), CliError> {
+pub(super) async fn run(session: &CommandContext, args: OnboardArgs) -> Result<(), CliError> {
     let labels = json!(args.labels.into_iter().collect::<BTreeMap<_, _>>());
     let call = Call::get(&["onboarding", &args.kind]).with("labels", Some(&labels));
     let mut answer = session.client.get(call).await?;
@@ -46,7 +46,7 @@ pub(super) async fn run(session: &Session, args: OnboardArgs) -> Result<(), CliE
         let call = Call::new(Method::POST, &["enrollment-tokens"]).body(Body::Json(form));
         let token = found(&session.client.call(call).await?.body, "/token");
         let token = token.ok_or_else(|| {
-            CliError::Found("the answer with the token was lost; try again".to_owned())
+            CliError::Failed("the answer with the token was lost; try again".to_owned())
         })?;
         for step in answer["steps"].as_array_mut().into_iter().flatten() {
             step["text"] = json!(

@@ -4,11 +4,11 @@ use serde_json::Value;
 
 use crate::cli::CliError;
 use crate::cli::client::http::Call;
-use crate::cli::client::output::View;
+use crate::cli::client::output::Renderers;
 use crate::cli::client::text::{RenderOptions, cell, items, short_hash, table};
-use crate::cli::client::{Session, note};
+use crate::cli::client::{CommandContext, note};
 
-const VIEW: View = View {
+const VIEW: Renderers = Renderers {
     text,
     names: |answer| {
         let items = items(answer, "items").iter();
@@ -16,7 +16,11 @@ const VIEW: View = View {
     },
 };
 
-pub(super) async fn run(session: &Session, at: &str, limit: Option<u32>) -> Result<(), CliError> {
+pub(super) async fn run(
+    session: &CommandContext,
+    at: &str,
+    limit: Option<u32>,
+) -> Result<(), CliError> {
     let call = Call::get(&["agents"]).with("at", Some(at));
     let answer = session.client.pages(call, "items", limit).await?;
     session.show_list(&answer, VIEW)?;

@@ -5,7 +5,7 @@ use std::io::Write;
 use ampora_raft::records::AuditRecord;
 use serde_json::Value;
 
-use crate::cli::client::Session;
+use crate::cli::client::CommandContext;
 use crate::cli::client::args::TimeRangeArgs;
 use crate::cli::client::error::ClientError;
 use crate::cli::client::text::items;
@@ -18,7 +18,7 @@ const PAGE_ITEMS: u32 = 500;
 const ERRORS_MAX: usize = 20;
 
 /// Prints one page at a time, so that a long chain is never held in memory.
-pub(super) async fn run(session: &Session, span: &TimeRangeArgs) -> Result<(), CliError> {
+pub(super) async fn run(session: &CommandContext, span: &TimeRangeArgs) -> Result<(), CliError> {
     let mut verifier = ChainVerifier::default();
     let mut token: Option<String> = None;
     loop {

@@ -6,11 +6,11 @@ mod export;
 use clap::Subcommand;
 use serde_json::{Value, json};
 
-use super::Session;
+use super::CommandContext;
 use super::args::TimeRangeArgs;
 use super::error::ClientError;
 use super::http::Call;
-use super::output::View;
+use super::output::Renderers;
 use super::text::{RenderOptions, card, cell, items, number, table, truncate};
 use crate::cli::CliError;
 
@@ -60,7 +60,7 @@ fn list_call(span: &TimeRangeArgs) -> Call<'static> {
     span.narrow(Call::get(&["audit"]))
 }
 
-const LIST: View = View {
+const LIST: Renderers = Renderers {
     text: list_text,
     names: |answer| {
         let items = items(answer, "items").iter();
@@ -68,7 +68,7 @@ const LIST: View = View {
     },
 };
 
-const VERIFIED: View = View {
+const VERIFIED: Renderers = Renderers {
     text: |answer, _| {
         card(&[
             (
@@ -89,7 +89,7 @@ const VERIFIED: View = View {
     names: |answer| vec![cell(answer, "/hash")],
 };
 
-pub(super) async fn run(session: &Session, command: AuditCommand) -> Result<(), CliError> {
+pub(super) async fn run(session: &CommandContext, command: AuditCommand) -> Result<(), CliError> {
     match command {
         AuditCommand::List(args) => {
             let call = list_call(&args.span)
@@ -147,7 +147,7 @@ fn is_intact(answer: &Value) -> bool {
 }
 
 /// Has the node verify the chain in pages, and sums up the results.
-async fn verify(session: &Session) -> Result<(), CliError> {
+async fn verify(session: &CommandContext) -> Result<(), CliError> {
     let mut records = 0;
     let mut token: Option<String> = None;
     let answer = loop {

@@ -6,13 +6,13 @@ use std::io::BufReader;
 use ampora_raft::time::Clock;
 use ampora_storage::backup::Reader;
 
-use super::{BACKUP, FileArgs, describe};
+use super::{BACKUP, BackupFileArgs, describe};
 use crate::cli::CliError;
 use crate::cli::client::error::ClientError;
 use crate::cli::client::output::Output;
 use crate::clock::SystemClock;
 
-pub(super) fn run(args: &FileArgs, output: Output) -> Result<(), CliError> {
+pub(super) fn run(args: &BackupFileArgs, output: Output) -> Result<(), CliError> {
     let path = &args.file;
     let file = File::open(path).map_err(|source| ClientError::File {
         path: path.clone(),

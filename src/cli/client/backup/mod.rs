@@ -10,8 +10,8 @@ use ampora_storage::backup::{Header, Summary};
 use clap::Subcommand;
 use serde_json::{Map, Value, json};
 
-use super::Session;
-use super::output::{Output, View};
+use super::CommandContext;
+use super::output::{Output, Renderers};
 use super::text::{card, cell};
 use crate::cli::args::SourceArgs;
 use crate::cli::{CliError, ProcessContext};
@@ -33,9 +33,9 @@ Examples:
 Examples:
   ampora backup restore fleet.backup --data-dir ./ampora-data
   ampora backup restore fleet.backup --config /etc/ampora/ampora.yaml")]
-    Restore(FileArgs),
+    Restore(BackupFileArgs),
     /// Verify a backup file and summarize its contents
-    Inspect(FileArgs),
+    Inspect(BackupFileArgs),
 }
 
 /// Arguments of `backup save`.
@@ -50,13 +50,13 @@ pub struct SaveArgs {
 
 /// An existing backup file.
 #[derive(Debug, clap::Args)]
-pub struct FileArgs {
+pub struct BackupFileArgs {
     /// The file
     file: PathBuf,
 }
 
 /// Runs the subcommands that need a node.
-pub(super) async fn run(session: &Session, command: BackupCommand) -> Result<(), CliError> {
+pub(super) async fn run(session: &CommandContext, command: BackupCommand) -> Result<(), CliError> {
     match command {
         BackupCommand::Save(args) => save::run(session, &args).await,
         BackupCommand::Restore(_) | BackupCommand::Inspect(_) => Ok(()),
@@ -100,7 +100,7 @@ fn describe(file: &std::path::Path, header: &Header, summary: &Summary) -> Value
     })
 }
 
-const BACKUP: View = View {
+const BACKUP: Renderers = Renderers {
     text: |answer, _| card(&lines(answer)),
     names: |answer| vec![cell(answer, "/id")],
 };

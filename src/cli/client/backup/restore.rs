@@ -6,16 +6,16 @@ use std::fs::File;
 use ampora_raft::time::Clock;
 use serde_json::json;
 
-use super::{FileArgs, counts, describe};
+use super::{BackupFileArgs, counts, describe};
 use crate::cli::args::SourceArgs;
 use crate::cli::client::error::ClientError;
-use crate::cli::client::output::{Output, View};
+use crate::cli::client::output::{Output, Renderers};
 use crate::cli::client::text::{card, cell};
 use crate::cli::{CliError, ProcessContext, files, sources};
 use crate::clock::SystemClock;
 use crate::{config, node};
 
-const RESTORED: View = View {
+const RESTORED: Renderers = Renderers {
     text: |answer, _| {
         let head = card(&[
             ("restored", counts(answer)),
@@ -49,7 +49,7 @@ const RESTORED: View = View {
 };
 
 pub(super) fn run(
-    args: &FileArgs,
+    args: &BackupFileArgs,
     source: &SourceArgs,
     output: Output,
     process: &ProcessContext,

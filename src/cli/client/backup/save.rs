@@ -13,7 +13,7 @@ use indicatif::{ProgressBar, ProgressStyle};
 
 use super::{BACKUP, SaveArgs, describe};
 use crate::cli::CliError;
-use crate::cli::client::Session;
+use crate::cli::client::CommandContext;
 use crate::cli::client::error::ClientError;
 use crate::cli::client::http::Call;
 use crate::cli::client::output::note;
@@ -26,7 +26,7 @@ const TRIES: u32 = 3;
 /// Update interval of the spinner.
 const TICK: Duration = Duration::from_millis(100);
 
-pub(super) async fn run(session: &Session, args: &SaveArgs) -> Result<(), CliError> {
+pub(super) async fn run(session: &CommandContext, args: &SaveArgs) -> Result<(), CliError> {
     let path = &args.file;
     refuse_existing(args)?;
     let mut tries = 1;
@@ -65,7 +65,7 @@ fn is_retryable(error: &ClientError) -> bool {
 }
 
 /// Creates a snapshot and downloads it to a temporary file.
-async fn fetch(session: &Session, path: &Path) -> Result<PartialFile, ClientError> {
+async fn fetch(session: &CommandContext, path: &Path) -> Result<PartialFile, ClientError> {
     let call = Call::new(Method::POST, &["cluster", "snapshots"]);
     let snapshot = session.client.call(call).await?.body;
     let id = cell(&snapshot, "/id");
@@ -84,7 +84,7 @@ async fn fetch(session: &Session, path: &Path) -> Result<PartialFile, ClientErro
 }
 
 /// Shows a spinner on a terminal. The total size is not known in advance.
-fn bar(session: &Session) -> ProgressBar {
+fn bar(session: &CommandContext) -> ProgressBar {
     if !session.output.shows_progress {
         return ProgressBar::hidden();
     }

@@ -8,10 +8,10 @@ use serde_json::{Map, Value, json};
 use crate::cli::CliError;
 use crate::cli::client::http::{Body, Call};
 use crate::cli::client::naming::node_id;
-use crate::cli::client::output::{View, note};
+use crate::cli::client::output::{Renderers, note};
 use crate::cli::client::text::{card, cell, found, items};
 use crate::cli::client::times::seconds;
-use crate::cli::client::{ClientError, Session};
+use crate::cli::client::{ClientError, CommandContext};
 
 /// Maximum size of a token file.
 const FILE_BYTES_MAX: usize = 16 * 1024;
@@ -48,7 +48,7 @@ pub struct NodeArgs {
     node: String,
 }
 
-const TOKEN: View = View {
+const TOKEN: Renderers = Renderers {
     text: |answer, _| match found(answer, "/command") {
         Some(command) => {
             let lines = items(answer, "commands").iter();
@@ -64,7 +64,7 @@ const TOKEN: View = View {
     names: |answer| vec![cell(answer, "/id")],
 };
 
-const JOINING: View = View {
+const JOINING: Renderers = Renderers {
     text: |_, _| {
         "accepted: this node restarts and catches up; `ampora cluster status` shows its progress\n"
             .to_owned()
@@ -72,7 +72,7 @@ const JOINING: View = View {
     names: |answer| vec![cell(answer, "/state")],
 };
 
-const MEMBERSHIP: View = View {
+const MEMBERSHIP: Renderers = Renderers {
     text: |answer, _| {
         let list = |field: &str| {
             let nodes = items(answer, field).iter().map(Value::to_string);
@@ -97,17 +97,17 @@ const MEMBERSHIP: View = View {
     },
 };
 
-const LEADER: View = View {
+const LEADER: Renderers = Renderers {
     text: |answer, _| format!("node {} leads\n", cell(answer, "/leader_id")),
     names: |answer| vec![cell(answer, "/leader_id")],
 };
 
-const LEVEL: View = View {
+const LEVEL: Renderers = Renderers {
     text: |answer, _| format!("the feature level is {}\n", cell(answer, "/feature_level")),
     names: |answer| vec![cell(answer, "/feature_level")],
 };
 
-pub(super) async fn join_token(session: &Session, args: &TokenArgs) -> Result<(), CliError> {
+pub(super) async fn join_token(session: &CommandContext, args: &TokenArgs) -> Result<(), CliError> {
     let mut form = Map::new();
     form.extend(args.uses.map(|uses| ("uses".to_owned(), json!(uses))));
     form.extend(args.ttl.map(|ttl| ("ttl_seconds".to_owned(), json!(ttl))));
@@ -115,7 +115,7 @@ pub(super) async fn join_token(session: &Session, args: &TokenArgs) -> Result<()
     send_and_show(session, call, Value::Object(form), TOKEN).await
 }
 
-pub(super) async fn join(session: &Session, args: &JoinArgs) -> Result<(), CliError> {
+pub(super) async fn join(session: &CommandContext, args: &JoinArgs) -> Result<(), CliError> {
     let token = read(args)?;
     let mut form = json!({"token": token.trim(), "discard": args.discard});
     if let Some(peer) = &args.peer {
@@ -143,7 +143,11 @@ fn read(args: &JoinArgs) -> Result<String, CliError> {
     read().map_err(|source| ClientError::File { path, source }.into())
 }
 
-pub(super) async fn role(session: &Session, args: &NodeArgs, role: &str) -> Result<(), CliError> {
+pub(super) async fn role(
+    session: &CommandContext,
+    args: &NodeArgs,
+    role: &str,
+) -> Result<(), CliError> {
     let call = Call::new(Method::POST, &["cluster", "members"]);
     let node = node_id(session, &args.node).await?;
     let form = json!({"node_id": node, "role": role});
@@ -159,7 +163,7 @@ pub(super) async fn role(session: &Session, args: &NodeArgs, role: &str) -> Resu
     Ok(())
 }
 
-pub(super) async fn remove(session: &Session, args: &NodeArgs) -> Result<(), CliError> {
+pub(super) async fn remove(session: &CommandContext, args: &NodeArgs) -> Result<(), CliError> {
     let id = node_id(session, &args.node).await?.to_string();
     let call = Call::new(Method::DELETE, &["cluster", "members", &id]);
     let answer = session.client.call(call).await?.body;
@@ -167,7 +171,7 @@ pub(super) async fn remove(session: &Session, args: &NodeArgs) -> Result<(), Cli
 }
 
 pub(super) async fn transfer_leader(
-    session: &Session,
+    session: &CommandContext,
     node: Option<String>,
 ) -> Result<(), CliError> {
     let node = match node {
@@ -179,16 +183,16 @@ pub(super) async fn transfer_leader(
     send_and_show(session, call, form, LEADER).await
 }
 
-pub(super) async fn finalize(session: &Session) -> Result<(), CliError> {
+pub(super) async fn finalize(session: &CommandContext) -> Result<(), CliError> {
     let call = Call::new(Method::POST, &["cluster", "feature-level"]);
     send_and_show(session, call, json!({}), LEVEL).await
 }
 
 async fn send_and_show(
-    session: &Session,
+    session: &CommandContext,
     call: Call<'_>,
     form: Value,
-    view: View,
+    view: Renderers,
 ) -> Result<(), CliError> {
     let answer = session.client.call(call.body(Body::Json(form))).await?;
     session.show(&answer.body, view)

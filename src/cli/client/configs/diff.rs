@@ -3,10 +3,10 @@
 use serde_json::Value;
 
 use crate::cli::CliError;
-use crate::cli::client::Session;
+use crate::cli::client::CommandContext;
 use crate::cli::client::args::name;
 use crate::cli::client::http::Call;
-use crate::cli::client::output::View;
+use crate::cli::client::output::Renderers;
 use crate::cli::client::text::{cell, escape_lines, found, items};
 
 /// Arguments of `configs diff`.
@@ -33,7 +33,7 @@ fn number(text: &str) -> Result<String, String> {
     Err("expected a version number of 1 or more, or `newest`".to_owned())
 }
 
-const VIEW: View = View {
+const VIEW: Renderers = Renderers {
     text: |answer, _| text(answer),
     names: |answer| {
         let changed = items(answer, "files").iter().filter(|file| !is_same(file));
@@ -46,7 +46,7 @@ fn is_same(file: &Value) -> bool {
 }
 
 /// Fetches and prints the diff.
-pub(super) async fn run(session: &Session, args: DiffArgs) -> Result<(), CliError> {
+pub(super) async fn run(session: &CommandContext, args: DiffArgs) -> Result<(), CliError> {
     let call = Call::get(&["configurations", &args.name, "diff"])
         .with("from", Some(args.from))
         .with("to", Some(args.to))

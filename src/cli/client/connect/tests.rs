@@ -41,17 +41,17 @@ fn connection(
     }
 }
 
-fn found(connection: &Connection) -> (&str, &str) {
+fn found(connection: &ClientSettings) -> (&str, &str) {
     match &connection.token {
-        Token::Found { text, from } => (text.expose(), from),
-        Token::Missing { searched } => panic!("{searched:?}"),
+        TokenLookup::Found { text, from } => (text.expose(), from),
+        TokenLookup::Missing { searched } => panic!("{searched:?}"),
     }
 }
 
-fn missing(connection: &Connection) -> &[String] {
+fn missing(connection: &ClientSettings) -> &[String] {
     match &connection.token {
-        Token::Missing { searched } => searched,
-        Token::Found { from, .. } => panic!("a token from {from}"),
+        TokenLookup::Missing { searched } => searched,
+        TokenLookup::Found { from, .. } => panic!("a token from {from}"),
     }
 }
 

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use crate::cli::CliError;
 use crate::cli::client::http::{Body, Call, Client};
 use crate::cli::client::text::items;
-use crate::simulate::{BAD, Plan, Profile, SimulatedFleet};
+use crate::simulate::{BAD, Profile, SimulatedFleet, SimulationPlan};
 
 const COLLECTOR: &str = include_str!("collector.yaml");
 
@@ -79,7 +79,7 @@ async fn connect(endpoint: &str) -> io::Result<Vec<SimulatedFleet>> {
             ("region", region),
             ("host.name", &name),
         ];
-        let plan = Plan {
+        let plan = SimulationPlan {
             urls: vec![endpoint.parse().map_err(io::Error::other)?],
             agents,
             per_socket: 1,

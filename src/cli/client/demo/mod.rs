@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 use super::dashboard::{self, OpenArgs};
 use super::http::Client;
 use super::output::note;
-use super::{Session, connect, output};
+use super::{CommandContext, connect, output};
 use crate::cli::args::ConnectionArgs;
 use crate::cli::{CliError, ProcessContext, files};
 use crate::config::{self, Config, Sources};
@@ -75,7 +75,7 @@ async fn show(
     let mut connection = ConnectionArgs::default();
     connection.client.url = Some(format!("http://{admin}"));
     connection.client.token = Some(token.trim().to_owned());
-    let session = Session {
+    let session = CommandContext {
         output: output(&connection, process),
         client: Client::new(connect::find(connection, process)?)?,
     };

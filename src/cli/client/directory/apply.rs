@@ -10,11 +10,11 @@ use super::group_file::{self, GroupFile};
 use super::layout::{CONFIGURATIONS, GROUPS, Layout};
 use super::{invalid, located};
 use crate::cli::args::ConnectionArgs;
-use crate::cli::client::Session;
+use crate::cli::client::CommandContext;
 use crate::cli::client::configs::upload;
 use crate::cli::client::error::ClientError;
 use crate::cli::client::http::{Body, Call};
-use crate::cli::client::output::{View, note};
+use crate::cli::client::output::{Renderers, note};
 use crate::cli::client::problem::FieldError;
 use crate::cli::client::text::{cell, counted, escape, items, number};
 use crate::cli::{CliError, print};
@@ -51,7 +51,7 @@ pub struct ApplyArgs {
     pub connection: ConnectionArgs,
 }
 
-const RESULT: View = View {
+const RESULT: Renderers = Renderers {
     text: |result, _| match items(result, "changes").len() {
         0 => String::new(),
         _ if result["dry_run"] == true => "dry run: nothing was changed\n".to_owned(),
@@ -66,7 +66,7 @@ const RESULT: View = View {
 };
 
 pub(in crate::cli::client) async fn run(
-    session: &Session,
+    session: &CommandContext,
     args: ApplyArgs,
 ) -> Result<(), CliError> {
     let layout = Layout::read(&args.directory)?;
@@ -87,7 +87,7 @@ pub(in crate::cli::client) async fn run(
     }
     let affected = number(&plan, "/affected");
     if let Some(max) = args.max_affected.filter(|max| affected > u64::from(*max)) {
-        return Err(CliError::Found(format!(
+        return Err(CliError::Failed(format!(
             "nothing was changed: {} would change, and --max-affected allows {max}\ncode: too_many_affected",
             counted(affected, "agent", "agents")
         )));

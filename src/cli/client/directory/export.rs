@@ -15,9 +15,9 @@ use crate::cli::args::ConnectionArgs;
 use crate::cli::client::configs::{file_bytes, upload};
 use crate::cli::client::error::ClientError;
 use crate::cli::client::http::Call;
-use crate::cli::client::output::{View, note};
+use crate::cli::client::output::{Renderers, note};
 use crate::cli::client::text::{cell, counted, items, number};
-use crate::cli::client::{Session, args};
+use crate::cli::client::{CommandContext, args};
 use crate::view::redact;
 
 /// Arguments of `export`.
@@ -34,7 +34,7 @@ pub struct ExportArgs {
     pub connection: ConnectionArgs,
 }
 
-const RESULT: View = View {
+const RESULT: Renderers = Renderers {
     text: |result, _| {
         format!(
             "exported {} and {}: {} written, {} removed\n",
@@ -64,7 +64,7 @@ struct Export<'a> {
 }
 
 pub(in crate::cli::client) async fn run(
-    session: &Session,
+    session: &CommandContext,
     args: ExportArgs,
 ) -> Result<(), CliError> {
     let client = &session.client;

@@ -7,10 +7,10 @@ use serde_json::{Value, json};
 
 use super::dry_run::diff_hint;
 use super::{CHANGED, DRY_RUN, FileArgs, hint, warnings_text};
-use crate::cli::client::Session;
+use crate::cli::client::CommandContext;
 use crate::cli::client::args::{LimitArgs, VersionName, name, version_name};
 use crate::cli::client::http::Call;
-use crate::cli::client::output::View;
+use crate::cli::client::output::Renderers;
 use crate::cli::client::text::{RenderOptions, cell, counted, items, number, table, version};
 use crate::cli::{CliError, args::Format};
 
@@ -49,7 +49,7 @@ pub struct ActionArgs {
     pub(super) file: FileArgs,
 }
 
-const PREVIEW: View = View {
+const PREVIEW: Renderers = Renderers {
     text: |answer, _: &RenderOptions| preview_text(answer),
     names: |answer| {
         items(answer, "items")
@@ -61,7 +61,7 @@ const PREVIEW: View = View {
 };
 
 /// Shows which agents match and which would change.
-pub(super) async fn preview(session: &Session, args: PreviewArgs) -> Result<(), CliError> {
+pub(super) async fn preview(session: &CommandContext, args: PreviewArgs) -> Result<(), CliError> {
     let assign = args.assign.as_ref();
     let assign = assign.map(|VersionName { name, version }| match version {
         Some(version) => format!("{name}@{version}"),
@@ -78,7 +78,7 @@ pub(super) async fn preview(session: &Session, args: PreviewArgs) -> Result<(), 
 
 /// Posts `action` to a group, to lift a quarantine or to revert.
 pub(super) async fn post_action(
-    session: &Session,
+    session: &CommandContext,
     args: ActionArgs,
     action: &[&str],
 ) -> Result<(), CliError> {
@@ -90,12 +90,12 @@ pub(super) async fn post_action(
     session.show(&answer.body, if args.dry_run { DRY_RUN } else { CHANGED })
 }
 
-const DELETED: View = View {
+const DELETED: Renderers = Renderers {
     text: |answer, _| format!("{} deleted\n", cell(answer, "/name")),
     names: |answer| vec![cell(answer, "/name")],
 };
 
-const DELETE_DRY_RUN: View = View {
+const DELETE_DRY_RUN: Renderers = Renderers {
     text: |answer, _| {
         format!(
             "nothing was changed\nwithout {}, {} would change\n",
@@ -107,7 +107,7 @@ const DELETE_DRY_RUN: View = View {
 };
 
 /// Deletes a group.
-pub(super) async fn delete(session: &Session, args: ActionArgs) -> Result<(), CliError> {
+pub(super) async fn delete(session: &CommandContext, args: ActionArgs) -> Result<(), CliError> {
     let call = Call::new(Method::DELETE, &["groups", &args.name])
         .with("dry_run", args.dry_run.then_some(true))
         .with("max_affected", args.max_affected);

@@ -44,9 +44,9 @@ impl ScriptedServer {
         }
     }
 
-    fn client(&self, token: Token) -> Client {
+    fn client(&self, token: TokenLookup) -> Client {
         let url = self.url.clone();
-        let connection = Connection {
+        let connection = ClientSettings {
             url,
             token,
             trust: trust::ServerTrust::System,
@@ -103,14 +103,14 @@ fn problem(status: u16, code: &str, retryable: bool, effect: &str) -> String {
     answer(status, headers, &body.to_string())
 }
 
-fn found_token() -> Token {
-    Token::Found {
+fn found_token() -> TokenLookup {
+    TokenLookup::Found {
         text: Secret::new("amp_x".to_owned()),
         from: "--token".to_owned(),
     }
 }
 
-fn code_of(result: Result<Answer, ClientError>) -> String {
+fn code_of(result: Result<RestResponse, ClientError>) -> String {
     match result {
         Err(ClientError::Refused(problem)) => problem.code,
         other => panic!("{other:?}"),
@@ -213,7 +213,7 @@ async fn missing_token_is_told_apart_from_a_refused_one() {
     let refused = || problem(401, "unauthenticated", false, "no");
     let node = ScriptedServer::start(vec![refused(), refused()]).await;
     let searched = vec!["AMPORA_TOKEN is not set".to_owned()];
-    let without = node.client(Token::Missing { searched });
+    let without = node.client(TokenLookup::Missing { searched });
     let error = without.call(Call::get(&["agents"])).await.unwrap_err();
     assert!(matches!(error, ClientError::NoToken { .. }), "{error}");
     assert!(

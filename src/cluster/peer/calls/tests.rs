@@ -1,7 +1,7 @@
 //! Golden bytes of calls and responses.
 
 use ampora_raft::ids::Fence;
-use ampora_storage::codec::{Kind, encode_message};
+use ampora_storage::codec::{EnvelopeKind, encode_message};
 use ampora_storage::history::event::StreamId;
 use ampora_storage::history::query::{Item, Position};
 use serde_json::json;
@@ -132,7 +132,7 @@ fn answers() -> [PeerAnswer; 17] {
     ]
 }
 
-fn body(kind: Kind, value: &impl Serialize) -> String {
+fn body(kind: EnvelopeKind, value: &impl Serialize) -> String {
     let bytes = encode_message(kind, value).expect("small");
     // without the envelope
     hex::encode(&bytes[9..bytes.len() - 4])
@@ -141,9 +141,9 @@ fn body(kind: Kind, value: &impl Serialize) -> String {
 /// Different versions communicate during an upgrade, so add lines but never change one.
 #[test]
 fn the_encoding_of_calls_and_responses_is_stable() {
-    let calls = calls().map(|call| body(Kind::PeerCall, &call));
+    let calls = calls().map(|call| body(EnvelopeKind::PeerCall, &call));
     assert_eq!(calls, CALLS.map(str::to_owned));
-    let answers = answers().map(|answer| body(Kind::PeerAnswer, &answer));
+    let answers = answers().map(|answer| body(EnvelopeKind::PeerAnswer, &answer));
     assert_eq!(answers, ANSWERS.map(str::to_owned));
 }
 

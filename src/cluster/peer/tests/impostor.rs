@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use ampora_storage::codec::{Kind, encode_message};
+use ampora_storage::codec::{EnvelopeKind, encode_message};
 use parking_lot::Mutex;
 use rustls::ServerConfig;
 use rustls::server::WebPkiClientVerifier;
@@ -116,8 +116,9 @@ impl ResponseFault {
             headers: vec![],
             body: "poll".into(),
         });
-        let answer = encode_message(Kind::PeerAnswer, &exchanged).expect("small");
-        let other = encode_message(Kind::PeerAnswer, &PeerAnswer::Body(None)).expect("small");
+        let answer = encode_message(EnvelopeKind::PeerAnswer, &exchanged).expect("small");
+        let other =
+            encode_message(EnvelopeKind::PeerAnswer, &PeerAnswer::Body(None)).expect("small");
         let (number, kind, body) = match self {
             Self::Unasked => (number + 1, FrameKind::Answer, answer),
             Self::Call => (number, FrameKind::Call, answer),

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::keys::{self, EventLocation, SentCursor, Totals};
 use super::shrink::ShrinkState;
-use crate::codec::{Kind, decode, encode};
+use crate::codec::{EnvelopeKind, decode, encode};
 use crate::history::event::StreamId;
 use crate::history::query::Position;
 use crate::kv::{Kv, Op};
@@ -98,7 +98,7 @@ impl Spool {
         let ordinal = prepare(&*kv)?;
         let current = Stream { id: stream, node };
         let mut ops = vec![Op::Put(keys::id(stream), keys::id_value(ordinal))];
-        let head = encode(Kind::HistoryStream, &current)?;
+        let head = encode(EnvelopeKind::HistoryStream, &current)?;
         parts::put_new(&mut ops, &keys::head(ordinal), &head)?;
         kv.batch(ops)?;
         // events of the previous process can be read and exported, so they must not be lost afterwards
@@ -202,7 +202,7 @@ impl Spool {
     /// Returns the stream with this ordinal.
     pub(super) fn stream(&self, ordinal: u32) -> io::Result<Option<Stream>> {
         let head = parts::get(&*self.kv, &keys::head(ordinal))?;
-        head.map(|head| decode(Kind::HistoryStream, &head))
+        head.map(|head| decode(EnvelopeKind::HistoryStream, &head))
             .transpose()
     }
 
@@ -268,7 +268,10 @@ fn for_each_head(
 ) -> io::Result<()> {
     let (from, to) = keys::heads();
     parts::walk(kv, &from, &to, |key, value| {
-        each(keys::ordinal(key)?, decode(Kind::HistoryStream, &value)?)
+        each(
+            keys::ordinal(key)?,
+            decode(EnvelopeKind::HistoryStream, &value)?,
+        )
     })
 }
 

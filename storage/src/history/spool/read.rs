@@ -8,7 +8,7 @@ use ampora_raft::ids::BodyHash;
 
 use super::keys::{self, EventLocation};
 use super::open::Spool;
-use crate::codec::{Kind, decode};
+use crate::codec::{EnvelopeKind, decode};
 use crate::history::event::{Document, Event, Spooled, StreamId};
 use crate::parts;
 
@@ -82,7 +82,7 @@ impl Spool {
         let _reading = self.reading.read();
         parts::walk(&*self.kv, &from, &to, |key, value| {
             let location = keys::event_location(key)?;
-            let event: Event = decode(Kind::SpooledEvent, &value)?;
+            let event: Event = decode(EnvelopeKind::SpooledEvent, &value)?;
             bytes += value.len();
             let mut document = None;
             if let (true, Some(hash)) = (with_documents, event.document)
@@ -137,6 +137,9 @@ impl Spool {
         let Some(sealed) = parts::get(&*self.kv, &keys::event(location))? else {
             return Ok(None);
         };
-        Ok(Some((decode(Kind::SpooledEvent, &sealed)?, sealed.len())))
+        Ok(Some((
+            decode(EnvelopeKind::SpooledEvent, &sealed)?,
+            sealed.len(),
+        )))
     }
 }

@@ -6,7 +6,7 @@ use std::io;
 use super::change::{LocatedEvent, SpoolBatch};
 use super::keys::{self, EventLocation};
 use super::open::{Spool, WriteState, forget, is_empty};
-use crate::codec::{Kind, decode};
+use crate::codec::{EnvelopeKind, decode};
 use crate::history::event::{Event, StreamId};
 use crate::parts;
 
@@ -143,7 +143,7 @@ impl Spool {
             |key, value| {
                 let one = RemovalCandidate {
                     location: keys::event_location(key)?,
-                    event: decode(Kind::SpooledEvent, &value)?,
+                    event: decode(EnvelopeKind::SpooledEvent, &value)?,
                     bytes: value.len(),
                 };
                 match pick(&one) {

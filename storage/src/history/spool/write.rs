@@ -9,7 +9,7 @@ use ampora_raft::ids::BodyHash;
 use super::change::{LocatedEvent, SpoolBatch};
 use super::keys::EventLocation;
 use super::open::Spool;
-use crate::codec::{Kind, encode};
+use crate::codec::{EnvelopeKind, encode};
 use crate::history::event::{DOCUMENT_BYTES_MAX, Document, EVENT_BYTES_MAX, Event};
 
 impl Spool {
@@ -32,7 +32,7 @@ impl Spool {
         let mut change = SpoolBatch::new(self, &writer);
         let mut seq = writer.appended;
         for event in events {
-            let sealed = encode(Kind::SpooledEvent, event)?;
+            let sealed = encode(EnvelopeKind::SpooledEvent, event)?;
             let mut document = None;
             if let Some(hash) = event.document
                 && !change.is_kept(hash)?

@@ -3,7 +3,7 @@
 use ampora_raft::ids::{DispatchId, Epoch, Fence, NodeId};
 use ampora_raft::proposal::{Entry, NoteClock, NoteProgress, NoteVersionRead, Proposal};
 use ampora_raft::records::{JoinToken, MemberRole, Peer};
-use ampora_storage::codec::{Kind, decode, encode};
+use ampora_storage::codec::{EnvelopeKind, decode, encode};
 
 use super::entry;
 
@@ -118,14 +118,14 @@ fn a_wrapped_proposal_inside_another_is_rejected() {
         dispatch: DispatchId(7),
     };
     for once in [asked(cancel.clone()), held(cancel)] {
-        let bytes = encode(Kind::LogEntry, &entry(once.clone())).expect("small");
-        let read = decode::<Entry>(Kind::LogEntry, &bytes).expect("ours");
+        let bytes = encode(EnvelopeKind::LogEntry, &entry(once.clone())).expect("small");
+        let read = decode::<Entry>(EnvelopeKind::LogEntry, &bytes).expect("ours");
         assert_eq!(read.proposal, once);
         for twice in [asked(once.clone()), held(once.clone())] {
-            let bytes = encode(Kind::LogEntry, &entry(twice)).expect("small");
-            assert!(decode::<Entry>(Kind::LogEntry, &bytes).is_err());
+            let bytes = encode(EnvelopeKind::LogEntry, &entry(twice)).expect("small");
+            assert!(decode::<Entry>(EnvelopeKind::LogEntry, &bytes).is_err());
         }
         // a rejected entry does not affect the next one
-        assert!(decode::<Entry>(Kind::LogEntry, &bytes).is_ok());
+        assert!(decode::<Entry>(EnvelopeKind::LogEntry, &bytes).is_ok());
     }
 }

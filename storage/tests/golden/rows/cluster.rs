@@ -10,7 +10,7 @@ use ampora_raft::rows::{IdempotencyRow, Row};
 use ampora_raft::fleet::limits::{
     CONFIRMED_MAX, JOIN_USES_MAX, KEY_BYTES_MAX, NODE_ID_MAX, REMOVED_MAX, TEXT_BYTES_MAX,
 };
-use ampora_storage::codec::{Kind, encode};
+use ampora_storage::codec::{EnvelopeKind, encode};
 
 use crate::proposals::cluster::{join_token, peer};
 
@@ -144,7 +144,7 @@ fn the_largest_rows_of_a_cluster_fit_into_one_stored_value() {
         Row::JoinToken(Arc::new(token)),
         Row::ClusterHead(Arc::new(head)),
     ] {
-        let bytes = encode(Kind::Row, &row).expect("small");
+        let bytes = encode(EnvelopeKind::Row, &row).expect("small");
         assert!(bytes.len() <= 4096, "{}", bytes.len());
     }
 }
