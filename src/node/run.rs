@@ -205,10 +205,10 @@ pub async fn run(
     let parts = serve(&config, listeners, admin, &certificates, of, metrics);
     start_cluster_tasks(&config, &server, &peering, lag, &parts.background);
     let running = parts.running(node, &config);
-    // Install the handlers first, because a signal may arrive as soon as `node.json` exists.
+    // Signals and readiness probes may arrive as soon as `node.json` exists.
     let signals = drain::Signals::listen();
-    running.write(&data_dir).map_err(setup_error("node.json"))?;
     backend.set_started();
+    running.write(&data_dir).map_err(setup_error("node.json"))?;
     on_ready(&running, &config);
     let removal = cluster::wait_for_removal(&peering, &log.consensus, bootstrap.identity);
     let why = drain::until_stopped(&config, &server, &backend, parts, removal, signals).await;

@@ -283,7 +283,9 @@ fn take(file: &File) -> io::Result<bool> {
         match flock(file, FlockOperation::NonBlockingLockExclusive) {
             Ok(()) => return Ok(true),
             Err(Errno::WOULDBLOCK) if is_locked(file) => return Ok(false),
-            Err(Errno::WOULDBLOCK) => std::thread::yield_now(),
+            Err(Errno::WOULDBLOCK) => {
+                std::thread::park_timeout(std::time::Duration::from_millis(1))
+            }
             Err(error) => return Err(error.into()),
         }
     }
