@@ -139,7 +139,7 @@ async fn any_node_accepts_writes_and_can_read_them() {
                     .is_some()
             );
         }
-        assert!(member.consensus().status().quorum);
+        eventually("a quorum", || member.consensus().status().quorum).await;
     }
     let again = members[2].propose(group("g0")).await.expect("committed");
     assert!(
@@ -292,7 +292,7 @@ async fn nodes_that_do_not_renew_their_liveness_expire() {
             if let Ok(is_live) = member.consensus().renew(Epoch(1)).await {
                 assert!(is_live);
             }
-            tokio::task::yield_now().await;
+            tokio::time::sleep(Duration::from_millis(100)).await;
         }
     };
     tokio::select! {

@@ -6,8 +6,8 @@ use crate::support::agent::Agent;
 use crate::support::cluster::{Cluster, SOON};
 use crate::support::eventually;
 
-/// Sends WebSocket pings every second, so that nodes soon know which agents are connected.
-const SETTINGS: [&str; 1] = ["opamp.ping_interval_seconds=1"];
+/// Sends WebSocket pings frequently, so that nodes soon know which agents are connected.
+const SETTINGS: [&str; 1] = ["opamp.ping_interval_seconds=3"];
 
 /// Number of heartbeats after which no agent may receive another instance UID.
 const LATER: usize = 20;

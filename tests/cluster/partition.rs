@@ -161,7 +161,7 @@ fn an_isolated_leader_serves_agents_without_acting_and_recovers() {
         assert_eq!(listed["items"].as_array().map(Vec::len), Some(3));
         let form = json!({"selector": "a=b"});
         let path = format!("/groups/healed-{slot}");
-        let (status, answer) = all.try_request(slot, Method::PUT, &path, Some(&form));
+        let (status, answer) = all.change(slot, Method::PUT, &path, &form);
         assert_eq!(status, 201, "{answer}");
     }
     all.three_voters(minority);

@@ -103,7 +103,7 @@ impl Disk {
         while self.free() > left {
             let size = file.metadata().expect("the file can be queried").len();
             let flags = rustix::fs::FallocateFlags::empty();
-            let more = (self.free() - left) / 4096 * 4096;
+            let more = self.free().saturating_sub(left) / 4096 * 4096;
             if more == 0 || rustix::fs::fallocate(&file, flags, size, more).is_err() {
                 return;
             }

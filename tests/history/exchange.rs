@@ -76,6 +76,11 @@ fn each_record_is_written_once_while_the_lease_changes() {
         let form = json!({"action": {"restart": {}}, "target": {"agent": uid}});
         let (status, accepted) = all.change(1, Method::POST, "/dispatches", &form);
         assert_eq!(status, 202, "{accepted}");
+        // Freezing the agent's owner during the restart would leave its outcome unknown.
+        let dispatch = format!("/dispatches/{}", accepted["id"].as_str().expect("an id"));
+        all.until(1, &dispatch, "the restart has succeeded", |shown| {
+            (shown["counts"]["succeeded"] == 1).then_some(())
+        });
         let so_far = records(&all, 1);
         eventually("the first holder exports everything", 2 * SOON, || {
             (tables.exist() && tables.chain() >= so_far).then_some(())

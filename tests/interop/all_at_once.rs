@@ -139,8 +139,8 @@ async fn inject_fault(fault: Fault, testbed: Testbed, clients: &Clients) -> Test
     let server = match fault {
         Fault::Stopped | Fault::Killed => Server::again(stopped).await,
         Fault::Refusing => {
-            let before = clients.failures();
             let refusing = Server::again(stopped.with(&[REFUSING])).await;
+            let before = clients.failures();
             clients
                 .miss(&before, LIBRARIES.len() - WITHOUT_REJECTION)
                 .await;

@@ -12,11 +12,13 @@ use super::wait::{POLLED, SOON, until};
 
 /// Starts a supervisor and waits until it runs the first version of `edge`.
 pub(crate) async fn running(testbed: &Testbed, transport: Transport) -> (Supervisor, String) {
-    testbed.rest().version("edge", &pipeline("first")).await;
-    testbed.rest().assign("edge").await;
     let supervisor = Supervisor::start(&testbed.client("agent"), &testbed.server.opamp, transport);
     let agent = testbed.connected(SOON).await;
     let uid = agent["instance_uid"].as_str().unwrap().to_owned();
+    // A supervisor that is still starting may overwrite an offer with its initial configuration.
+    testbed.effective(&uid, "opamp").await;
+    testbed.rest().version("edge", &pipeline("first")).await;
+    testbed.rest().assign("edge").await;
     testbed.applied(&uid, POLLED).await;
     (supervisor, uid)
 }

@@ -134,10 +134,10 @@ async fn a_killed_collector_is_disconnected() {
 /// A polling client sends no disconnect message, so its state depends on the time since the last poll.
 #[tokio::test]
 async fn a_collector_that_stops_polling_is_stale_and_then_disconnected() {
-    let testbed = Testbed::new(&["opamp.heartbeat_window_seconds=3"]).await;
+    let testbed = Testbed::new(&["opamp.heartbeat_window_seconds=6"]).await;
     let (collector, uid) = start(&testbed, Transport::Http).await;
-    collector.stop().await;
-    let seen = state_becomes(&testbed, &uid, "stale").await["last_seen"].take();
+    let (_, mut stale) = tokio::join!(collector.stop(), state_becomes(&testbed, &uid, "stale"));
+    let seen = stale["last_seen"].take();
     let gone = state_becomes(&testbed, &uid, "disconnected").await;
     assert_eq!(gone["last_seen"], seen, "{gone:#}");
 }

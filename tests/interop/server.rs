@@ -25,7 +25,9 @@ impl Server {
     /// Starts a node in `dir` on free ports, with additional `key=value` settings.
     pub(crate) async fn start(dir: &Path, settings: &[&str]) -> Self {
         let settings: Vec<String> = settings.iter().map(|&setting| setting.to_owned()).collect();
-        Self::serve(dir.to_owned(), settings, "127.0.0.1:0").await
+        // An ephemeral port could be taken while the node restarts.
+        let opamp = format!("127.0.0.1:{}", crate::support::free_port());
+        Self::serve(dir.to_owned(), settings, &opamp).await
     }
 
     /// Starts a stopped node again with the same data and the same address for agents.

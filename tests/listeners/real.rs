@@ -9,7 +9,8 @@ use super::certificates::Home;
 use super::clients::{Socket, hello, http, poll, trusting};
 use super::proxies::{client_of, until_seen};
 use crate::support::Node;
-use crate::support::proxy::{self, Proxy, free_port, install};
+use crate::support::free_port;
+use crate::support::proxy::{self, Proxy, install};
 
 /// The address of clients. It differs from that of the proxy, which is the only trusted address.
 const CLIENT: [u8; 4] = [127, 0, 0, 9];

@@ -108,11 +108,17 @@ async fn client_certificates_are_required_if_an_authority_is_configured() {
         assert!(refused.is_err(), "{who}: {refused:?}");
     }
     let failures = "ampora_tls_handshake_failures_total{listener=\"opamp\"}";
-    let count = metric(&known, &node.admin_url, failures).await;
-    assert!(count.is_some_and(|count| count >= 3.0), "{count:?}");
     let refused = "ampora_opamp_frames_rejected_total{reason=\"auth\"}";
-    let count = metric(&known, &node.admin_url, refused).await;
-    assert!(count.is_some_and(|count| count >= 3.0), "{count:?}");
+    // The client sees the alert before the server counts the failure.
+    for name in [failures, refused] {
+        let counted = async {
+            while metric(&known, &node.admin_url, name)
+                .await
+                .is_none_or(|count| count < 3.0)
+            {}
+        };
+        tokio::time::timeout(SOON, counted).await.expect(name);
+    }
 }
 
 #[tokio::test]

@@ -5,7 +5,8 @@ use std::net::SocketAddr;
 use std::path::Path;
 
 use crate::support::cluster::Cluster;
-use crate::support::proxy::{self, Proxy, free_port};
+use crate::support::free_port;
+use crate::support::proxy::{self, Proxy};
 
 fn port_of(address: &str) -> &str {
     address.rsplit(':').next().expect("a port")

@@ -10,3 +10,4 @@ pub(crate) mod postgres;
 pub(crate) mod proxy;
 
 pub(crate) use node::*;
+pub(crate) use postgres::free_port;

@@ -19,6 +19,8 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::watch;
 
+use super::free_port;
+
 /// A direction between two nodes: sender and receiver.
 type Direction = (u64, u64);
 
@@ -70,10 +72,10 @@ impl Net {
         let mut routes = BTreeMap::new();
         for node in nodes {
             let relay = TcpListener::bind("127.0.0.1:0").expect("an address");
-            // bind briefly to find a free port at the address of this node
-            let held = TcpListener::bind(format!("127.0.0.{node}:0")).expect("an address");
             let route = RelayRoute {
-                real: held.local_addr().expect("an address"),
+                real: format!("127.0.0.{node}:{}", free_port())
+                    .parse()
+                    .expect("an address"),
                 told: relay.local_addr().expect("an address"),
             };
             routes.insert(*node, route);
@@ -135,8 +137,9 @@ async fn relay(
         let (near, dialer) = listener.accept().await?;
         let (routes, cuts) = (routes.clone(), cuts.clone());
         Handle::current().spawn(async move {
-            let asking = routes.clone();
-            let found = tokio::task::spawn_blocking(move || find_owner(dialer, &asking));
+            let all_routes = routes.clone();
+            let ends = [dialer, routes[&node].told];
+            let found = tokio::task::spawn_blocking(move || find_owner(ends, &all_routes));
             // connections that no node has opened are never interrupted
             let from = found.await.ok().flatten().unwrap_or(0);
             let Ok(far) = TcpStream::connect(routes[&node].real).await else {
@@ -175,9 +178,9 @@ async fn pass(
 
 /// Calls [`owner`] repeatedly, because the kernel's list of sockets may be incomplete while sockets are opened and
 /// closed.
-fn find_owner(dialer: SocketAddr, routes: &BTreeMap<u64, RelayRoute>) -> Option<u64> {
+fn find_owner(ends: [SocketAddr; 2], routes: &BTreeMap<u64, RelayRoute>) -> Option<u64> {
     for _ in 0..OWNER_LOOKUP_ATTEMPTS {
-        if let Some(node) = owner(dialer, routes) {
+        if let Some(node) = owner(ends, routes) {
             return Some(node);
         }
         thread::park_timeout(Duration::from_millis(20));
@@ -185,9 +188,9 @@ fn find_owner(dialer: SocketAddr, routes: &BTreeMap<u64, RelayRoute>) -> Option<
     None
 }
 
-/// Returns the node whose process has opened a connection from this address.
-fn owner(dialer: SocketAddr, routes: &BTreeMap<u64, RelayRoute>) -> Option<u64> {
-    let inode = inode(dialer)?;
+/// Returns the node whose process has opened the connection with this source and destination.
+fn owner(ends: [SocketAddr; 2], routes: &BTreeMap<u64, RelayRoute>) -> Option<u64> {
+    let inode = inode(ends)?;
     let socket = format!("socket:[{inode}]");
     let processes = fs::read_dir("/proc").ok()?.flatten();
     for process in processes.map(|entry| entry.path()) {
@@ -207,15 +210,19 @@ fn owner(dialer: SocketAddr, routes: &BTreeMap<u64, RelayRoute>) -> Option<u64> 
     None
 }
 
-/// Returns the inode of a local socket.
-fn inode(address: SocketAddr) -> Option<String> {
-    let SocketAddr::V4(address) = address else {
+/// Returns the inode of the open socket with this source and destination. The source alone is not unique.
+fn inode(ends: [SocketAddr; 2]) -> Option<String> {
+    let [SocketAddr::V4(source), SocketAddr::V4(destination)] = ends else {
         return None;
     };
-    let [a, b, c, d] = address.ip().octets();
-    let wanted = format!("{d:02X}{c:02X}{b:02X}{a:02X}:{:04X}", address.port());
+    let wanted = [source, destination].map(|address| {
+        let [a, b, c, d] = address.ip().octets();
+        format!("{d:02X}{c:02X}{b:02X}{a:02X}:{:04X}", address.port())
+    });
     let table = fs::read_to_string("/proc/net/tcp").ok()?;
-    let mut lines = table.lines().map(|line| line.split_whitespace());
-    let mut line = lines.find(|line| line.clone().nth(1) == Some(&wanted))?;
-    line.nth(9).map(str::to_owned)
+    table.lines().find_map(|line| {
+        let columns: Vec<_> = line.split_whitespace().collect();
+        let inode = *columns.get(9)?;
+        (columns[1..3] == wanted && inode != "0").then(|| inode.to_owned())
+    })
 }

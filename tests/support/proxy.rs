@@ -1,7 +1,7 @@
 //! Runs common proxies with their shipped configurations.
 
 use std::fs;
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -32,12 +32,6 @@ pub(crate) fn install() {
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/listeners/proxies.sh");
     let output = Command::new(script).output().expect("the script runs");
     assert!(output.status.success(), "{output:?}");
-}
-
-/// Returns a port that was free a moment ago.
-pub(crate) fn free_port() -> u16 {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("an address");
-    listener.local_addr().expect("an address").port()
 }
 
 /// Writes a shipped configuration with other paths and addresses. The shipped configuration must contain every

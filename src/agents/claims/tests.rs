@@ -176,7 +176,7 @@ fn pending_reports_are_dropped_when_the_session_moves() {
         first.report_health("one").await;
         let status = || {
             let view = nodes.consensus.view();
-            let record = view.fleet.agent_record(first.uid).expect("a record");
+            let record = view.fleet.agent_record(first.uid)?;
             record
                 .health
                 .as_ref()

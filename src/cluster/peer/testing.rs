@@ -13,7 +13,7 @@ use futures_util::future::BoxFuture;
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::{Semaphore, watch};
 
 use super::*;
@@ -303,7 +303,7 @@ impl StallingProxy {
                 let (flows, counts) = (flows.subscribe(), counts.clone());
                 let stopping = carrying.stopping();
                 let carry = async move {
-                    let far = TcpStream::connect(to).await.expect("the node listens");
+                    let far = connect_with_small_buffer(to).await;
                     let ((near_in, mut near_out), (far_in, mut far_out)) =
                         (near.into_split(), far.into_split());
                     let forth = async {
@@ -364,4 +364,11 @@ pub(super) fn known<const N: usize>(
     all: [(NodeId, PeerEndpoint); N],
 ) -> BTreeMap<NodeId, PeerEndpoint> {
     all.into()
+}
+
+/// Fixes the size of the receive buffer, which Linux would otherwise grow until it absorbs whole bodies.
+async fn connect_with_small_buffer(to: SocketAddr) -> TcpStream {
+    let socket = TcpSocket::new_v4().expect("a socket");
+    socket.set_recv_buffer_size(128 << 10).expect("a buffer");
+    socket.connect(to).await.expect("the node listens")
 }

@@ -80,7 +80,9 @@ fn the_next_holder_waits_for_the_lock_delay_and_the_previous_one_is_fenced() {
         assert!(before.propose(nothing(2, epoch)).await.is_ok());
         nodes.expire_lease(2).await;
         assert!(!before.holds(), "the lease expired on its own clock");
-        let died_ms = nodes.consensus.fleet_time_ms();
+        let view = nodes.consensus.view();
+        let liveness = view.fleet.liveness(NodeId(2)).expect("a lease");
+        let died_ms = liveness.lost_ms.expect("the node is dead");
         let delay_ms = u64::try_from(DELAY.as_millis()).expect("fits");
         while holders.nodes() == [2] {
             // Slow down near the end of the delay, because the takeover runs in real time.

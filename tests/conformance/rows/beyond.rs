@@ -144,8 +144,8 @@ fn gateways_may_carry_many_agents_in_turn() {
 fn agents_beyond_the_limit_write_nothing() {
     let server = Server::start(&["agents.max=1"]);
     let mut first = Agent::introduced(&server, Via::WebSocket);
-    let mut others = BOTH.map(|via| Agent::new(&server, via));
     let last = quiet(&server);
+    let mut others = BOTH.map(|via| Agent::new(&server, via));
     for _ in 0..100 {
         for agent in &mut others {
             assert!(

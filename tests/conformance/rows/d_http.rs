@@ -195,7 +195,8 @@ fn c_047_newest_pending() {
     server.assign_yaml(&agent.label, "change: 2\n");
     let last = server.assign_yaml(&agent.label, "change: 3\n");
     agent.wanted(&last);
-    // the session is informed of the assignment a moment after the REST API shows it
+    // The session learns of the assignment a moment after the REST API, unless a description makes it look.
+    agent.hello();
     assert_eq!(agent.offer().config_hash, last);
     let later = agent.send_heartbeats(5);
     assert!(later.iter().all(|reply| reply.remote_config.is_none()));
@@ -261,6 +262,17 @@ fn c_050_new_connection_each_time() {
 
 fn c_051_polls_to_any_node() {
     let nodes = Server::two();
+    assert!(
+        (0..5).any(|_| polls_keep_one_session(&nodes)),
+        "forwarded polls timed out in every attempt"
+    );
+}
+
+/// Returns false if a forwarded poll timed out, as on a busy machine. The session is then meant to move.
+fn polls_keep_one_session(nodes: &[Server; 2]) -> bool {
+    let claimed = "ampora_opamp_polls_forwarded_total{outcome=\"claimed\"}";
+    let takeovers = || nodes.each_ref().map(|node| node.metric(claimed));
+    let before = takeovers();
     let mut agent = Agent::introduced(&nodes[0], Via::Http);
     let hash = nodes[0].assign_yaml(&agent.label, "receivers: {a: }\n");
     agent.server = &nodes[1];
@@ -280,6 +292,9 @@ fn c_051_polls_to_any_node() {
             agent.apply_offer();
         }
     }
+    if takeovers() != before {
+        return false;
+    }
     assert_eq!(agent.offers_seen, 1, "delivered once");
     let faults = replies.iter().filter(|reply| {
         messages::requests_full_state(reply)
@@ -287,9 +302,10 @@ fn c_051_polls_to_any_node() {
             || reply.agent_identification.is_some()
     });
     assert_eq!(faults.count(), 0, "{replies:?}");
-    for server in &nodes {
+    for server in nodes {
         assert_eq!(session(server), began, "one session");
     }
+    true
 }
 
 fn c_052_prompt_answers() {

@@ -360,6 +360,8 @@ fn c_115_signs_of_life() {
         ];
         for part in kinds {
             let before = server.agent("the agent", agent.uid, |_| true)["last_seen"].clone();
+            // `last_seen` has a resolution of one millisecond.
+            crate::deadline::pause();
             agent.send_part(part);
             let shown = server.agent("a sign of life", agent.uid, |agent| {
                 agent["last_seen"].as_str() > before.as_str()

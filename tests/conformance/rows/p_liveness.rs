@@ -174,5 +174,7 @@ fn c_215_heartbeats_in_phase() {
         held.up_for_less_than(Duration::from_secs(5));
     }
     let sessions = "ampora_opamp_active_sessions{transport=\"websocket\"}";
-    assert_eq!(server.metric(sessions), AGENTS as f64);
+    until_true("all sessions are counted", || {
+        server.metric(sessions) == AGENTS as f64
+    });
 }

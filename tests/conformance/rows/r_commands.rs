@@ -3,6 +3,7 @@
 use serde_json::Value;
 
 use crate::agent::{Agent, BOTH, Via};
+use crate::deadline::until_true;
 use crate::messages;
 use crate::row::{Row, row};
 use crate::server::{self, Server};
@@ -194,11 +195,13 @@ fn c_244_capability_given_up() {
         agent.reconnect();
         agent.capabilities &= !0x400;
         let mut later = vec![agent.send_heartbeat()];
-        later.extend(agent.send_heartbeats(3));
+        until_true("the delivery has failed", || {
+            later.extend(agent.send_heartbeats(3));
+            server.get(&path)["deliveries"][0]["state"] == "failed"
+        });
         assert!(
             later.iter().all(|message| message.command.is_none()),
             "{via:?}"
         );
-        delivery(&server, &path, "failed");
     }
 }

@@ -5,6 +5,7 @@ use base64::Engine;
 use serde_json::Value;
 
 use crate::agent::{Agent, BOTH, Via};
+use crate::deadline::until_true;
 use crate::messages;
 use crate::row::{Row, row};
 use crate::server::{self, Server};
@@ -200,13 +201,15 @@ fn c_249_only_what_is_understood() {
         let mut received = vec![agent.send_part(|message| {
             message.custom_capabilities = Some(CustomCapabilities::default());
         })];
-        received.extend(agent.send_heartbeats(3));
+        until_true("the delivery has failed", || {
+            received.extend(agent.send_heartbeats(3));
+            server.get(&path)["deliveries"][0]["state"] == "failed"
+        });
         assert!(
             received
                 .iter()
                 .all(|message| message.custom_message.is_none())
         );
-        delivery(&agent, &path, "failed");
         all_of_many_are_understood(&mut agent);
     }
 }

@@ -48,7 +48,7 @@ pub(crate) fn uses_of_a_token_count_distinct_agents() {
 
 pub(crate) fn an_expired_token_stops_new_agents_alone() {
     let server = server::guarded();
-    let (id, token) = server.enrollment_token(&json!({"ttl_seconds": 1}));
+    let (id, token) = server.enrollment_token(&json!({"ttl_seconds": 8}));
     let mut agent = Agent::with_token(&server, Via::WebSocket, messages::uid(), &token);
     assert!(served(&agent.hello()));
     agent.settled();

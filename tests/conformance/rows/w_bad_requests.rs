@@ -219,15 +219,10 @@ fn c_297_newest_is_enough() {
             last = server.assign_yaml(&agent.label, &format!("change: {change}\n"));
         }
         agent.reconnect();
-        let mut messages = vec![agent.send_heartbeat()];
-        messages.extend(agent.drain());
-        agent.offers.clear();
-        messages.extend(agent.send_heartbeats(5));
+        agent.send_heartbeat();
+        assert_eq!(agent.offer().config_hash, last);
+        agent.send_heartbeats(5);
         assert_eq!(agent.offers_seen, 1, "{via:?}");
-        let mut offers = messages
-            .iter()
-            .filter_map(|message| message.remote_config.as_ref());
-        assert_eq!(offers.next().expect("the offer").config_hash, last);
     }
 }
 

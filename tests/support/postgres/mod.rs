@@ -315,7 +315,7 @@ fn done(command: &mut Command) -> String {
 }
 
 /// Returns a port that was free a moment ago. Different processes start at different ports.
-fn free_port() -> u16 {
+pub(crate) fn free_port() -> u16 {
     static NEXT: AtomicU16 = AtomicU16::new(0);
     let count = PORTS.end - PORTS.start;
     let begin = u16::try_from(std::process::id() * 61 % u32::from(count)).expect("a port");
