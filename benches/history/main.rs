@@ -72,13 +72,14 @@ async fn main() -> anyhow::Result<()> {
     })?;
     postgres.migrate().await?;
     let mut connection = postgres.primary().await?;
-    let raw = writes::raw(&arguments.url).await?;
+    let raw = writes::connect_unpooled(&arguments.url).await?;
     let written = writes::compare(&mut connection, &raw, &arguments).await?;
     let filled = writes::fill(&raw, &arguments).await?;
     let sizes = writes::sizes(&raw).await?;
-    let asked = pages::query_pages(&mut connection, &arguments).await?;
-    let response = json!({"written": written, "filled": filled, "sizes": sizes, "asked": asked});
-    let text = serde_json::to_string_pretty(&response)?;
+    let query_times = pages::query_pages(&mut connection, &arguments).await?;
+    let results =
+        json!({"written": written, "filled": filled, "sizes": sizes, "asked": query_times});
+    let text = serde_json::to_string_pretty(&results)?;
     writeln!(std::io::stdout(), "{text}")?;
     Ok(())
 }

@@ -19,14 +19,15 @@ const QUERIES: u64 = 500;
 const LIMIT: u16 = 100;
 
 /// Returns a fixed pseudorandom sequence, so that all runs make the same queries.
-fn walk(at: u64) -> u64 {
+fn pseudorandom(at: u64) -> u64 {
     at.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 20
 }
 
-fn spread(mut times: Vec<Duration>) -> Value {
+fn percentiles(mut times: Vec<Duration>) -> Value {
     times.sort();
-    let at =
-        |share: usize| (times[(times.len() - 1) * share / 100].as_secs_f64() * 1e4).round() / 10.0;
+    let at = |percent: usize| {
+        (times[(times.len() - 1) * percent / 100].as_secs_f64() * 1e4).round() / 10.0
+    };
     json!({"p50_ms": at(50), "p95_ms": at(95), "max_ms": at(100)})
 }
 
@@ -38,7 +39,7 @@ async fn page(
     until_ms: Option<u64>,
 ) -> anyhow::Result<Duration> {
     let query = Query {
-        agent: crowd::agent(walk(at) % arguments.agents),
+        agent: crowd::agent(pseudorandom(at) % arguments.agents),
         since_ms: None,
         until_ms,
         kinds: kinds.to_vec(),
@@ -60,7 +61,7 @@ pub(crate) async fn query_pages(
     arguments: &Arguments,
 ) -> anyhow::Result<Value> {
     let now_ms = now_ms()?;
-    let past = |at: u64| now_ms - walk(at + 7) % (arguments.days * DAY_MS - 3_600_000);
+    let past = |at: u64| now_ms - pseudorandom(at + 7) % (arguments.days * DAY_MS - 3_600_000);
     let mut times = [const { Vec::new() }; 4];
     for at in 0..QUERIES {
         times[0].push(page(connection, arguments, at, &[], None).await?);
@@ -68,7 +69,7 @@ pub(crate) async fn query_pages(
         times[1].push(page(connection, arguments, at + QUERIES, &kind, None).await?);
         let until = Some(past(at));
         times[2].push(page(connection, arguments, at + 2 * QUERIES, &[], until).await?);
-        let after = crowd::agent(walk(at) % arguments.agents);
+        let after = crowd::agent(pseudorandom(at) % arguments.agents);
         let started = start();
         fleet_at(connection, past(at), Some(after), LIMIT).await?;
         times[3].push(started.elapsed());
@@ -84,7 +85,7 @@ pub(crate) async fn query_pages(
         }
     }
     let whole = started.elapsed().as_secs_f64();
-    let [newest, kind, past, fleet] = times.map(spread);
+    let [newest, kind, past, fleet] = times.map(percentiles);
     Ok(json!({
         "newest_page": newest, "page_of_a_kind": kind, "past_page": past, "fleet_page": fleet,
         "whole_fleet": {"agents": agents, "seconds": (whole * 100.0).round() / 100.0},

@@ -34,7 +34,7 @@ const KEPT_DAYS: u64 = 30;
 const LINEAGE: u64 = 1_700_000_000_000;
 
 /// Opens a connection outside of the pool.
-pub(crate) async fn raw(url: &str) -> anyhow::Result<Client> {
+pub(crate) async fn connect_unpooled(url: &str) -> anyhow::Result<Client> {
     let (client, connection) = tokio_postgres::connect(url, NoTls).await?;
     #[expect(clippy::disallowed_methods, reason = "the task ends with this program")]
     tokio::spawn(connection);
@@ -58,11 +58,11 @@ fn round_events(agents: u64, first: u64) -> anyhow::Result<Vec<Spooled>> {
 /// Returns the last event of each agent and kind, like the export.
 fn newest(events: &[Spooled]) -> Vec<Spooled> {
     let mut newest = BTreeMap::<(InstanceUid, EventKind), &Spooled>::new();
-    for one in events {
-        newest.insert((one.event.agent, one.event.kind), one);
+    for spooled in events {
+        newest.insert((spooled.event.agent, spooled.event.kind), spooled);
     }
     let mut newest: Vec<_> = newest.into_values().cloned().collect();
-    newest.sort_by_key(|one| one.seq);
+    newest.sort_by_key(|spooled| spooled.seq);
     newest
 }
 
@@ -74,12 +74,12 @@ async fn export(
 ) -> anyhow::Result<(Duration, Duration)> {
     let started = start();
     let mut at = from;
-    for part in events.chunks(usize::try_from(BATCH)?) {
+    for chunk in events.chunks(usize::try_from(BATCH)?) {
         let batch = Batch {
             stream,
             from: at,
-            upto: at + part.len() as u64,
-            events: part,
+            upto: at + chunk.len() as u64,
+            events: chunk,
             documents: &[],
         };
         at = write_events(connection, &batch, KEPT_DAYS, LINEAGE).await?;
@@ -115,23 +115,23 @@ async fn copy(client: &Client, stream: Stream, events: &[Spooled]) -> anyhow::Re
     let stream = Uuid::from_u128(stream.id.0);
     let sql = format!("COPY agent_status_history ({COLUMNS}) FROM STDIN (FORMAT binary)");
     let mut took = Duration::ZERO;
-    for part in events.chunks(usize::try_from(BATCH)?) {
-        let bodies = part
+    for chunk in events.chunks(usize::try_from(BATCH)?) {
+        let bodies = chunk
             .iter()
-            .map(|one| serde_json::from_str(&one.event.body).map(Json));
+            .map(|spooled| serde_json::from_str(&spooled.event.body).map(Json));
         let bodies: Vec<Json<Value>> = bodies.collect::<Result<_, _>>()?;
         let started = start();
         let sink = client.copy_in(&sql).await?;
         let mut writer = pin!(BinaryCopyInWriter::new(sink, &TYPES));
-        for (one, body) in part.iter().zip(&bodies) {
-            let at = std::time::UNIX_EPOCH + Duration::from_millis(one.event.at_ms);
-            let (seq, kind) = (one.seq.cast_signed(), one.event.kind.as_str());
+        for (spooled, body) in chunk.iter().zip(&bodies) {
+            let at = std::time::UNIX_EPOCH + Duration::from_millis(spooled.event.at_ms);
+            let (seq, kind) = (spooled.seq.cast_signed(), spooled.event.kind.as_str());
             let row: [&(dyn ToSql + Sync); 8] = [
                 &at,
                 &stream,
                 &seq,
                 &1_i64,
-                &one.event.agent,
+                &spooled.event.agent,
                 &kind,
                 &1_i64,
                 body,
@@ -145,23 +145,27 @@ async fn copy(client: &Client, stream: Stream, events: &[Spooled]) -> anyhow::Re
 }
 
 /// Writes each row with a prepared insert in a transaction of its own.
-async fn single(client: &Client, stream: Stream, events: &[Spooled]) -> anyhow::Result<Duration> {
+async fn insert_one_by_one(
+    client: &Client,
+    stream: Stream,
+    events: &[Spooled],
+) -> anyhow::Result<Duration> {
     let stream = Uuid::from_u128(stream.id.0);
     let sql = format!(
         "INSERT INTO agent_status_history ({COLUMNS}) VALUES ($1, $2, $3, $4, $5, $6, $7, $8)"
     );
     let statement = client.prepare(&sql).await?;
     let started = start();
-    for one in events {
-        let at = std::time::UNIX_EPOCH + Duration::from_millis(one.event.at_ms);
-        let (seq, kind) = (one.seq.cast_signed(), one.event.kind.as_str());
-        let body: Json<Value> = Json(serde_json::from_str(&one.event.body)?);
+    for spooled in events {
+        let at = std::time::UNIX_EPOCH + Duration::from_millis(spooled.event.at_ms);
+        let (seq, kind) = (spooled.seq.cast_signed(), spooled.event.kind.as_str());
+        let body: Json<Value> = Json(serde_json::from_str(&spooled.event.body)?);
         let row: [&(dyn ToSql + Sync); 8] = [
             &at,
             &stream,
             &seq,
             &1_i64,
-            &one.event.agent,
+            &spooled.event.agent,
             &kind,
             &1_i64,
             &body,
@@ -194,7 +198,7 @@ pub(crate) async fn compare(
         let (events_took, took) = export(connection, stream(1), &events, from).await?;
         let copied = copy(raw, stream(2), &events).await?;
         let few = &events[..usize::try_from(SINGLE)?];
-        let inserted = single(raw, stream(3), few).await?;
+        let inserted = insert_one_by_one(raw, stream(3), few).await?;
         if round > 0 {
             rates[0].push(per_second(count, took));
             rates[1].push(per_second(count, events_took));

@@ -53,7 +53,7 @@ impl Reports {
             number += 1;
             let ops = agents
                 .iter()
-                .flat_map(|agent| [claim(*agent), introduction(*agent)]);
+                .flat_map(|agent| [claim(*agent), first_report(*agent)]);
             let outcome = reports.apply(&batch(number, ops.collect()));
             let Outcome::Batch(outcomes) = outcome else {
                 panic!("{outcome:?}");
@@ -64,7 +64,7 @@ impl Reports {
             assert!(outcomes.iter().all(granted), "{outcomes:?}");
         }
         let later = (0..count).map(|n| {
-            let reports = (0..Reports::PER_BATCH).map(|place| report(n, place));
+            let reports = (0..Reports::PER_BATCH).map(|position| report(n, position));
             batch(number + 1 + n, reports.collect())
         });
         reports.entries = later.collect();
@@ -130,7 +130,7 @@ fn claim(agent: u64) -> SessionOp {
     }
 }
 
-fn introduction(agent: u64) -> SessionOp {
+fn first_report(agent: u64) -> SessionOp {
     let label = |key: &str, value: String| Label {
         key: key.into(),
         value: value.into(),
@@ -161,8 +161,8 @@ fn introduction(agent: u64) -> SessionOp {
 }
 
 /// Returns a report in which the health of an agent differs from its previous report.
-fn report(number: u64, place: u64) -> SessionOp {
-    let turn = number * Reports::PER_BATCH + place;
+fn report(number: u64, position: u64) -> SessionOp {
+    let turn = number * Reports::PER_BATCH + position;
     let healthy = (turn / AGENTS).is_multiple_of(2);
     SessionOp::Report {
         uid: uid(turn * STRIDE % AGENTS),

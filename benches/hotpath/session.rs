@@ -66,8 +66,8 @@ impl Heartbeats {
             full_state_allowed: &mut || true,
             components_known: &|_| false,
         };
-        let place = usize::try_from(agent).expect("a few agents");
-        let handled = self.sessions[place].handle_message(incoming, &mut context);
+        let index = usize::try_from(agent).expect("a few agents");
+        let handled = self.sessions[index].handle_message(incoming, &mut context);
         encode_websocket(&handled.reply.message, None)
     }
 }
@@ -76,12 +76,12 @@ fn uid(agent: u64) -> InstanceUid {
     InstanceUid::from_u128(0x0190_0000_0000_7000_8000_0000_0000_0000 | u128::from(agent))
 }
 
-fn frame(agent: u64, sequence_num: u64, introduces: bool) -> Bytes {
+fn frame(agent: u64, sequence_num: u64, has_description: bool) -> Bytes {
     let message = wire::AgentToServer {
         instance_uid: Bytes::copy_from_slice(uid(agent).as_bytes()),
         sequence_num,
         capabilities: agent::REPORTS_STATUS | agent::ACCEPTS_REMOTE_CONFIG,
-        agent_description: introduces.then(Default::default),
+        agent_description: has_description.then(Default::default),
         ..Default::default()
     };
     let mut frame = vec![0];

@@ -32,7 +32,7 @@ const DEADLINE: Duration = Duration::from_secs(120);
 impl Assign {
     pub(crate) async fn run(&self) -> anyhow::Result<Value> {
         let server = Server::ampora(None, &[]).await?;
-        let mut crowd = SimulatedFleet::start(SimulationPlan {
+        let mut fleet = SimulatedFleet::start(SimulationPlan {
             urls: vec![server.agents.clone()],
             agents: self.agents,
             per_socket: 1,
@@ -46,8 +46,8 @@ impl Assign {
             seed: 1,
         })
         .await?;
-        let quiet: ProgressCallback = Box::new(|_| {});
-        crowd.run(None, &quiet).await;
+        let no_progress: ProgressCallback = Box::new(|_| {});
+        fleet.run(None, &no_progress).await;
         tokio::time::sleep(Duration::from_secs(15)).await;
         let mut body = "receivers: {nop: }\n".to_owned();
         body.push_str(&"# filler\n".repeat(self.bytes / 9));
@@ -58,20 +58,20 @@ impl Assign {
         let group =
             json!({"selector": "*", "pace": "all-at-once", "configuration": {"name": "load"}});
         let body = Some(("application/json", group.to_string()));
-        let (began_us, spent) = (SystemClock.micros(), server.processor()?);
+        let (began_us, cpu_before) = (SystemClock.micros(), server.cpu_seconds()?);
         server.request(Method::PUT, "/groups/all", body).await?;
         let answered = SystemClock.elapsed(began_us);
         let all = u64::try_from(self.agents)?;
-        let everyone = async {
-            while crowd.summary().offers_applied < all {
+        let all_offered = async {
+            while fleet.summary().offers_applied < all {
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }
         };
-        tokio::time::timeout(DEADLINE, everyone).await?;
-        let offered_us = crowd.summary().last_offer_boot_us.saturating_sub(began_us);
+        tokio::time::timeout(DEADLINE, all_offered).await?;
+        let offered_us = fleet.summary().last_offer_boot_us.saturating_sub(began_us);
         let settled = self.settled(&server, began_us).await?;
-        let processor = server.processor()? - spent;
-        let summary = crowd.stop().await;
+        let cpu_used = server.cpu_seconds()? - cpu_before;
+        let summary = fleet.stop().await;
         ensure!(
             summary.offers_applied == all,
             "an agent was offered the configuration twice"
@@ -82,7 +82,7 @@ impl Assign {
             "assignment_answered_ms": answered.as_millis(),
             "last_offer_ms": offered_us / 1000,
             "all_shown_applied_ms": settled.as_millis(),
-            "processor_seconds": processor,
+            "processor_seconds": cpu_used,
             "connections_lost": summary.connections_lost,
         }))
     }

@@ -72,9 +72,9 @@ impl EventLoad {
             others.spawn(async move { while let Ok(Some(_)) = stream.chunk().await {} });
         }
         let timed = reader.subscribe("agent.changed").await?;
-        reader.forget_peak()?;
+        reader.reset_peak_memory()?;
         let before = (
-            reader.processor()?,
+            reader.cpu_seconds()?,
             reader.metric(DELIVERED).await?,
             SystemClock.micros(),
         );
@@ -82,7 +82,7 @@ impl EventLoad {
             tokio::try_join!(self.change(writer, &uids), arrivals(timed, uids.len()))?;
         let seconds = (SystemClock.micros() - before.2) as f64 / 1e6;
         let delivered = reader.metric(DELIVERED).await? - before.1;
-        let processor = reader.processor()? - before.0;
+        let cpu_used = reader.cpu_seconds()? - before.0;
         ensure!(others.try_join_next().is_none(), "a stream has ended");
         let delays = sent
             .iter()
@@ -100,7 +100,7 @@ impl EventLoad {
             "subscribers": self.subscribers,
             "changes_per_second": uids.len() as f64 / seconds,
             "events_delivered": delivered,
-            "events_per_processor_second": delivered / processor,
+            "events_per_processor_second": delivered / cpu_used,
             "resyncs": reader.metric("ampora_live_bus_resyncs_total{reason=\"slow\"}").await?,
             "peak_memory_growth_bytes": reader.peak_memory()?.saturating_sub(memory),
             "request_to_event_ms": {"median": delay_ms(50), "p99": delay_ms(99)},

@@ -49,25 +49,25 @@ impl FleetSizes {
         for agents in &self.agents {
             costs.push((*agents, self.cost(*agents).await?));
         }
-        let (least, base) = costs.first().context("at least one size is required")?;
+        let (base_agents, base) = costs.first().context("at least one size is required")?;
         let fleets = costs.iter().map(|(agents, cost)| {
             let times = cost.times.iter().zip(&base.times);
-            let questions = times.map(|((name, [median, p95, p99]), (_, [_, _, base]))| {
+            let requests = times.map(|((name, [median, p95, p99]), (_, [_, _, base]))| {
                 let ratio = *p99 as f64 / (*base).max(1) as f64;
                 let value =
                     json!({"median_us": median, "p95_us": p95, "p99_us": p99, "p99_ratio": ratio});
                 ((*name).to_owned(), value)
             });
-            let more = agents.saturating_sub(*least);
+            let extra_agents = agents.saturating_sub(*base_agents);
             let per_agent = |bytes: u64, base: u64| {
-                (more > 0).then(|| bytes.saturating_sub(base) / more as u64)
+                (extra_agents > 0).then(|| bytes.saturating_sub(base) / extra_agents as u64)
             };
             json!({
                 "agents": agents,
                 "memory_bytes": cost.memory,
                 "process_bytes_per_agent": per_agent(cost.memory, base.memory),
                 "fleet_bytes_per_agent": per_agent(cost.fleet_bytes, base.fleet_bytes),
-                "questions": questions.collect::<serde_json::Map<_, _>>(),
+                "questions": requests.collect::<serde_json::Map<_, _>>(),
             })
         });
         Ok(json!({"fleets": fleets.collect::<Vec<_>>()}))
@@ -77,15 +77,15 @@ impl FleetSizes {
         let server = Server::ampora(None, &[]).await?;
         prepare(&server).await?;
         let data = server.stop().await?;
-        let fleet_bytes = fill_apart(data.path(), agents).await?;
+        let fleet_bytes = fill_in_subprocess(data.path(), agents).await?;
         let server = Server::on(data, None, &[]).await?;
         // The first list waits for the index of agents.
         let first_page = server.request(Method::GET, SORTED, None).await?;
         let memory = server.memory()?;
-        let mut questions = questions();
-        questions.extend(DASHBOARD.map(|(name, path)| (name, Method::GET, path, None)));
+        let mut requests = timed_requests();
+        requests.extend(DASHBOARD.map(|(name, path)| (name, Method::GET, path, None)));
         let mut times = Vec::new();
-        for (name, method, path, body) in &questions {
+        for (name, method, path, body) in &requests {
             let percentiles = self.time(&server, method, path, body.as_ref()).await?;
             times.push((*name, percentiles));
         }
@@ -110,7 +110,7 @@ impl FleetSizes {
         path: &str,
         body: Option<&Value>,
     ) -> anyhow::Result<[u64; 3]> {
-        let mut taken = Vec::new();
+        let mut latencies_us = Vec::new();
         for turn in 0..self.requests {
             let path = path.replace("{turn}", &turn.to_string());
             let path = path.replace("{uid}", &record(7).uid.to_string());
@@ -127,11 +127,12 @@ impl FleetSizes {
                 )
                 .await
                 .with_context(|| path.clone())?;
-            taken.push(SystemClock.micros().saturating_sub(began));
+            latencies_us.push(SystemClock.micros().saturating_sub(began));
         }
-        taken.sort_unstable();
-        let at = |share: usize| taken.get(taken.len().saturating_sub(1) * share / 100);
-        let micros = |share| at(share).copied().unwrap_or_default();
+        latencies_us.sort_unstable();
+        let at =
+            |percent: usize| latencies_us.get(latencies_us.len().saturating_sub(1) * percent / 100);
+        let micros = |percent| at(percent).copied().unwrap_or_default();
         Ok([50, 95, 99].map(micros))
     }
 }
@@ -183,7 +184,7 @@ const DASHBOARD: [(&str, &str); 9] = [
 type TimedRequest = (&'static str, Method, &'static str, Option<Value>);
 
 /// Returns the requests to measure. The selectors match one of two hundred agents.
-fn questions() -> Vec<TimedRequest> {
+fn timed_requests() -> Vec<TimedRequest> {
     vec![
         (
             "page_by_indexed_selector",
@@ -240,14 +241,14 @@ pub(crate) struct Fill {
 
 impl Fill {
     pub(crate) fn run(&self) -> anyhow::Result<Value> {
-        let fleet_bytes = in_memory(self.agents)?;
+        let fleet_bytes = fleet_memory(self.agents)?;
         fill(&self.path, self.agents)?;
         Ok(json!({"fleet_bytes": fleet_bytes}))
     }
 }
 
 /// Returns the memory that a fleet with this number of agents takes.
-fn in_memory(agents: usize) -> anyhow::Result<u64> {
+fn fleet_memory(agents: usize) -> anyhow::Result<u64> {
     let before = process::resident(std::process::id())?;
     let mut texts = StringInterner::default();
     let meta = Row::Meta(Arc::new(FleetMeta::default()));
@@ -264,7 +265,7 @@ fn in_memory(agents: usize) -> anyhow::Result<u64> {
 
 /// Fills the directory in a process of its own, because the threads of a store hold its lock for some time after it
 /// is dropped.
-async fn fill_apart(path: &Path, agents: usize) -> anyhow::Result<u64> {
+async fn fill_in_subprocess(path: &Path, agents: usize) -> anyhow::Result<u64> {
     let mut command = tokio::process::Command::new(std::env::current_exe()?);
     command.arg("fill").arg(path).arg(agents.to_string());
     let output = command.output().await?;

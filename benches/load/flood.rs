@@ -162,12 +162,12 @@ async fn misbehave(kind: FloodKind, mut stream: TcpStream) -> std::io::Result<()
     }
 }
 
-/// Sends `head`, then `drop` repeatedly until the connection is closed.
-async fn drip(mut stream: TcpStream, head: &[u8], drop: &[u8]) -> std::io::Result<()> {
+/// Sends `head`, then `chunk` repeatedly until the connection is closed.
+async fn drip(mut stream: TcpStream, head: &[u8], chunk: &[u8]) -> std::io::Result<()> {
     stream.write_all(head).await?;
     loop {
         tokio::time::sleep(DRIP).await;
-        stream.write_all(drop).await?;
+        stream.write_all(chunk).await?;
     }
 }
 

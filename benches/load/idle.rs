@@ -1,5 +1,5 @@
-//! Measures the memory of an idle agent, as the difference between two crowds, the processor time of idle agents, and
-//! the time to connect them all.
+//! Measures the memory of an idle agent, as the difference between two fleet sizes, the processor time of idle agents,
+//! and the time to connect them all.
 
 use std::time::Duration;
 
@@ -31,7 +31,7 @@ pub(crate) struct Idle {
     effective_bytes: usize,
 }
 
-/// The results for one crowd.
+/// The results for one fleet size.
 struct IdleCost {
     bytes: u64,
     processor_share: f64,
@@ -60,7 +60,7 @@ impl Idle {
 
     async fn cost(&self, agents: usize) -> anyhow::Result<IdleCost> {
         let server = Server::ampora(None, &[]).await?;
-        let mut crowd = SimulatedFleet::start(SimulationPlan {
+        let mut fleet = SimulatedFleet::start(SimulationPlan {
             urls: vec![server.agents.clone()],
             agents,
             per_socket: 1,
@@ -74,16 +74,16 @@ impl Idle {
             seed: 1,
         })
         .await?;
-        let quiet: ProgressCallback = Box::new(|_| {});
-        crowd.run(None, &quiet).await;
+        let no_progress: ProgressCallback = Box::new(|_| {});
+        fleet.run(None, &no_progress).await;
         let rest = Duration::from_secs(self.rest_seconds);
         // first wait until the work caused by the connections is done
         tokio::time::sleep(rest / 2).await;
-        let before = server.processor()?;
+        let before = server.cpu_seconds()?;
         tokio::time::sleep(rest).await;
-        let processor_share = (server.processor()? - before) / rest.as_secs_f64();
+        let processor_share = (server.cpu_seconds()? - before) / rest.as_secs_f64();
         let bytes = server.memory()?;
-        let summary = crowd.stop().await;
+        let summary = fleet.stop().await;
         Ok(IdleCost {
             bytes,
             processor_share,

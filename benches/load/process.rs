@@ -134,13 +134,13 @@ impl Server {
         resident(self.pid()?)
     }
 
-    /// Returns the peak of the resident memory since [`Self::forget_peak`], in bytes.
+    /// Returns the peak of the resident memory since [`Self::reset_peak_memory`], in bytes.
     pub(crate) fn peak_memory(&self) -> anyhow::Result<u64> {
         status(self.pid()?, "VmHWM:")
     }
 
     /// Resets the peak of the resident memory.
-    pub(crate) fn forget_peak(&self) -> anyhow::Result<()> {
+    pub(crate) fn reset_peak_memory(&self) -> anyhow::Result<()> {
         Ok(std::fs::write(
             format!("/proc/{}/clear_refs", self.pid()?),
             "5",
@@ -162,7 +162,7 @@ impl Server {
     }
 
     /// Returns the processor time so far, in seconds.
-    pub(crate) fn processor(&self) -> anyhow::Result<f64> {
+    pub(crate) fn cpu_seconds(&self) -> anyhow::Result<f64> {
         let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.pid()?))?;
         let after_name = stat.rsplit(')').next().unwrap_or_default();
         let fields: Vec<&str> = after_name.split_whitespace().collect();

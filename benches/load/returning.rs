@@ -1,4 +1,4 @@
-//! Measures the recovery after the server was killed while agents remember more than it does.
+//! Measures the recovery after the server was killed and lost state that the agents do not resend on their own.
 //!
 //! It reports how fast the server requests the full state of all agents, how many bytes it receives per second, and how
 //! much memory it needs.
@@ -38,7 +38,7 @@ const BYTES: &str = "ampora_opamp_full_state_bytes_total";
 impl Returning {
     pub(crate) async fn run(&self) -> anyhow::Result<Value> {
         let mut server = Server::ampora(None, &[]).await?;
-        let mut crowd = SimulatedFleet::start(SimulationPlan {
+        let mut fleet = SimulatedFleet::start(SimulationPlan {
             urls: vec![server.agents.clone()],
             agents: self.agents,
             per_socket: 1,
@@ -52,45 +52,45 @@ impl Returning {
             seed: 1,
         })
         .await?;
-        let quiet: ProgressCallback = Box::new(|_| {});
-        crowd.run(None, &quiet).await;
+        let no_progress: ProgressCallback = Box::new(|_| {});
+        fleet.run(None, &no_progress).await;
         // wait until the reports are in the log and every agent has sent a heartbeat
         tokio::time::sleep(Duration::from_secs(35)).await;
-        let before = (server.memory()?, crowd.summary());
+        let before = (server.memory()?, fleet.summary());
         server.kill_and_start(self.lost).await?;
-        server.forget_peak()?;
+        server.reset_peak_memory()?;
         let began_us = SystemClock.micros();
-        let spent = server.processor()?;
+        let cpu_before = server.cpu_seconds()?;
         let (mut asked, mut bytes) = (0.0, 0.0);
         let (mut asked_most, mut bytes_most) = (0.0_f64, 0.0_f64);
-        let (mut back, mut healed) = (None, None);
+        let (mut all_back_ms, mut all_asked_ms) = (None, None);
         let mut tick = tokio::time::interval(Duration::from_secs(1));
-        while healed.is_none() && SystemClock.elapsed(began_us) < DEADLINE {
+        while all_asked_ms.is_none() && SystemClock.elapsed(began_us) < DEADLINE {
             tick.tick().await;
             let now = (server.metric(REQUESTED).await?, server.metric(BYTES).await?);
             asked_most = asked_most.max(now.0 - asked);
             bytes_most = bytes_most.max(now.1 - bytes);
             (asked, bytes) = now;
             let elapsed = SystemClock.elapsed(began_us);
-            if back.is_none() && crowd.summary().sockets_connected == self.agents as u64 {
-                back = Some(elapsed.as_millis());
+            if all_back_ms.is_none() && fleet.summary().sockets_connected == self.agents as u64 {
+                all_back_ms = Some(elapsed.as_millis());
             }
-            if asked >= self.agents as f64 && back.is_some() {
-                healed = Some(elapsed.as_millis());
+            if asked >= self.agents as f64 && all_back_ms.is_some() {
+                all_asked_ms = Some(elapsed.as_millis());
             }
         }
         let deferred = server
             .metric("ampora_opamp_full_states_deferred_total")
             .await?;
-        let processor = server.processor()? - spent;
+        let cpu_used = server.cpu_seconds()? - cpu_before;
         let (peak, after) = (server.peak_memory()?, server.memory()?);
-        let summary = crowd.stop().await;
+        let summary = fleet.stop().await;
         Ok(json!({
             "agents": self.agents,
             "effective_bytes": self.effective_bytes,
             "directory_lost": self.lost,
-            "all_back_ms": back,
-            "all_asked_ms": healed,
+            "all_back_ms": all_back_ms,
+            "all_asked_ms": all_asked_ms,
             "asked": asked,
             "asked_most_in_a_second": asked_most,
             "full_state_bytes": bytes,
@@ -99,7 +99,7 @@ impl Returning {
             "bytes_before_the_kill": before.0,
             "bytes_peak": peak,
             "bytes_after": after,
-            "processor_seconds": processor,
+            "processor_seconds": cpu_used,
             "connections_lost_again": summary.connections_lost - self.agents as u64,
             "connects_refused": summary.connects_refused - before.1.connects_refused,
             "renamed": summary.renamed,

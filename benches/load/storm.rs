@@ -72,7 +72,7 @@ impl Storm {
 
     async fn cost(&self, kind: FloodKind, sockets: usize) -> anyhow::Result<Value> {
         let server = Server::ampora(None, &[]).await?;
-        let mut crowd = SimulatedFleet::start(SimulationPlan {
+        let mut fleet = SimulatedFleet::start(SimulationPlan {
             urls: vec![server.agents.clone()],
             agents: self.agents,
             per_socket: 1,
@@ -86,16 +86,16 @@ impl Storm {
             seed: 1,
         })
         .await?;
-        let quiet: ProgressCallback = Box::new(|_| {});
-        crowd.run(None, &quiet).await;
+        let no_progress: ProgressCallback = Box::new(|_| {});
+        fleet.run(None, &no_progress).await;
         tokio::time::sleep(Duration::from_secs(8)).await;
-        let (before, sent) = (server.memory()?, crowd.summary().replies);
-        server.forget_peak()?;
-        let spent = server.processor()?;
+        let (before, replies_before) = (server.memory()?, fleet.summary().replies);
+        server.reset_peak_memory()?;
+        let cpu_before = server.cpu_seconds()?;
         let flood = Flood::start(kind, sockets, server.agents_address()?);
         tokio::time::sleep(Duration::from_secs(self.seconds)).await;
-        let (peak, processor) = (server.peak_memory()?, server.processor()? - spent);
-        let (opened, summary) = (flood.opened(), crowd.summary());
+        let (peak, cpu_used) = (server.peak_memory()?, server.cpu_seconds()? - cpu_before);
+        let (opened, summary) = (flood.opened(), fleet.summary());
         let mut counted = serde_json::Map::new();
         for (name, metric) in COUNTERS {
             let value = server.metric(metric).await?;
@@ -106,17 +106,17 @@ impl Storm {
         drop(flood);
         tokio::time::sleep(AFTER).await;
         let after = server.memory()?;
-        crowd.stop().await;
+        fleet.stop().await;
         Ok(json!({
             "sockets": sockets,
             "opened": opened,
             "bytes_before": before,
             "bytes_peak": peak,
             "bytes_after": after,
-            "processor_share": processor / self.seconds as f64,
+            "processor_share": cpu_used / self.seconds as f64,
             "counted": counted,
             "agents_lost": summary.connections_lost,
-            "agents_replies": summary.replies - sent,
+            "agents_replies": summary.replies - replies_before,
             "agents_reply_p99_us": summary.reply_p99_us,
             "agents_reply_max_us": summary.reply_max_us,
         }))

@@ -72,7 +72,7 @@ impl Throughput {
     }
 
     async fn measure(&self, server: Server, in_flight: usize) -> anyhow::Result<f64> {
-        let mut crowd = SimulatedFleet::start(SimulationPlan {
+        let mut fleet = SimulatedFleet::start(SimulationPlan {
             urls: vec![server.agents.clone()],
             agents: self.connections,
             per_socket: 1,
@@ -86,15 +86,15 @@ impl Throughput {
             seed: 1,
         })
         .await?;
-        let quiet: ProgressCallback = Box::new(|_| {});
-        crowd.run(None, &quiet).await;
+        let no_progress: ProgressCallback = Box::new(|_| {});
+        fleet.run(None, &no_progress).await;
         tokio::time::sleep(Duration::from_secs(2)).await;
-        let (replies, processor) = (crowd.summary().replies, server.processor()?);
+        let (replies, cpu_used) = (fleet.summary().replies, server.cpu_seconds()?);
         tokio::time::sleep(Duration::from_secs(self.seconds)).await;
-        let replies = crowd.summary().replies - replies;
-        let processor = server.processor()? - processor;
-        crowd.stop().await;
-        Ok(replies as f64 / processor)
+        let replies = fleet.summary().replies - replies;
+        let cpu_used = server.cpu_seconds()? - cpu_used;
+        fleet.stop().await;
+        Ok(replies as f64 / cpu_used)
     }
 }
 

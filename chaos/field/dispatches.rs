@@ -79,9 +79,9 @@ impl Responses {
 
 /// Requests a restart of an agent from a node.
 pub(crate) async fn restart(operator: &Operator, slot: u64, uid: &str) -> ApiResponse {
-    let form = json!({"action": {"restart": {}}, "target": {"agent": uid}});
+    let body = json!({"action": {"restart": {}}, "target": {"agent": uid}});
     operator
-        .request(slot, Method::POST, "/dispatches", Some(&form))
+        .request(slot, Method::POST, "/dispatches", Some(&body))
         .await
 }
 
@@ -115,8 +115,8 @@ impl PacedRequests {
     /// Stops sending requests and waits for the responses.
     pub(crate) async fn stop(mut self) -> anyhow::Result<Responses> {
         self.stop.send_replace(true);
-        let asked = self.tasks.join_next().await.context("a task")?;
-        Ok(asked?)
+        let responses = self.tasks.join_next().await.context("a task")?;
+        Ok(responses?)
     }
 }
 
@@ -129,7 +129,7 @@ async fn request(
 ) -> Responses {
     let mut tick = tokio::time::interval(period);
     let mut calls = JoinSet::new();
-    let mut asked = Responses::default();
+    let mut responses = Responses::default();
     for slot in slots.into_iter().cycle() {
         tokio::select! {
             _ = tick.tick() => {}
@@ -138,13 +138,13 @@ async fn request(
         let (operator, uid) = (operator.clone(), targets.next());
         calls.spawn(async move { restart(&operator, slot, &uid).await });
         while let Some(Ok(response)) = calls.try_join_next() {
-            asked.take(&response);
+            responses.take(&response);
         }
     }
     while let Some(Ok(response)) = calls.join_next().await {
-        asked.take(&response);
+        responses.take(&response);
     }
-    asked
+    responses
 }
 
 /// The results of dispatches to one agent each.
@@ -211,8 +211,8 @@ fn between(delivery: &Value, end: &str) -> Option<i128> {
 }
 
 /// Returns a percentile.
-pub(crate) fn percentile(sorted: &[i128], of_hundred: usize) -> i128 {
-    let index = (sorted.len() * of_hundred).div_ceil(100).max(1) - 1;
+pub(crate) fn percentile(sorted: &[i128], percent: usize) -> i128 {
+    let index = (sorted.len() * percent).div_ceil(100).max(1) - 1;
     sorted.get(index).copied().unwrap_or_default()
 }
 
@@ -250,9 +250,9 @@ pub(crate) struct Totals {
 impl Totals {
     async fn read(operator: &Operator, slot: u64) -> Option<Self> {
         let mut totals = Self::default();
-        let mut further = String::new();
+        let mut continuation = String::new();
         loop {
-            let path = format!("/dispatches?limit=1000{further}");
+            let path = format!("/dispatches?limit=1000{continuation}");
             let page = operator.get(slot, &path).await.body;
             for dispatch in page["items"].as_array()? {
                 let count = |state: &str| dispatch["counts"][state].as_u64().unwrap_or_default();
@@ -261,7 +261,7 @@ impl Totals {
                 totals.open += count("queued") + count("sent");
             }
             match page["continue"].as_str() {
-                Some(place) => further = format!("&continue={place}"),
+                Some(token) => continuation = format!("&continue={token}"),
                 None => return Some(totals),
             }
         }

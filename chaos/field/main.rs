@@ -80,8 +80,8 @@ fn main() -> anyhow::Result<()> {
 fn ready() -> anyhow::Result<()> {
     let is_root = fs::metadata("/proc/self")?.uid() == 0;
     ensure!(is_root, "creating network namespaces requires root");
-    for (program, asked) in [("ip", "-V"), ("nft", "-v"), ("unshare", "-V")] {
-        lab::run(program, &[asked])?;
+    for (program, version_flag) in [("ip", "-V"), ("nft", "-v"), ("unshare", "-V")] {
+        lab::run(program, &[version_flag])?;
     }
     let program = std::env::current_exe()?.with_file_name("ampora");
     let is_there = program.try_exists()?;

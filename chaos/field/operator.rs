@@ -91,7 +91,7 @@ impl Operator {
         slot: u64,
         method: Method,
         path: &str,
-        form: Option<&Value>,
+        request_body: Option<&Value>,
     ) -> ApiResponse {
         let within = match method {
             Method::GET => READ_WITHIN,
@@ -100,8 +100,8 @@ impl Operator {
         let url = format!("http://{}:4321/api/v1{path}", lab::address(slot));
         let request = self.client.request(method, url).timeout(within);
         let mut request = request.bearer_auth(&self.token);
-        if let Some(form) = form {
-            request = request.json(form);
+        if let Some(request_body) = request_body {
+            request = request.json(request_body);
         }
         let Ok(response) = request.send().await else {
             return ApiResponse::none();
@@ -125,9 +125,9 @@ impl Operator {
 
     /// Makes a minimal change: creates a group without members.
     pub(crate) async fn write(&self, slot: u64, group: &str) -> ApiResponse {
-        let form = json!({"selector": "missing=here"});
+        let body = json!({"selector": "missing=here"});
         let path = format!("/groups/{group}");
-        self.request(slot, Method::PUT, &path, Some(&form)).await
+        self.request(slot, Method::PUT, &path, Some(&body)).await
     }
 
     /// Returns the metrics of a node, or an empty text if it does not respond.

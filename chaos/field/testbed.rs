@@ -60,10 +60,10 @@ impl Testbed {
             watch: None,
             seen: PeakCounts::default(),
         };
-        let form = json!({"uses": 3, "ttl_seconds": 7200});
+        let body = json!({"uses": 3, "ttl_seconds": 7200});
         let path = "/cluster/join-tokens";
-        let made = testbed.operator.request(1, Method::POST, path, Some(&form));
-        let token = made.await.body["token"].as_str().map(str::to_owned);
+        let created = testbed.operator.request(1, Method::POST, path, Some(&body));
+        let token = created.await.body["token"].as_str().map(str::to_owned);
         testbed.join = Some(token.context("a join token")?);
         testbed.start(2).await?;
         testbed.start(3).await?;
@@ -137,10 +137,13 @@ impl Testbed {
         &self,
         slot: u64,
         what: &str,
-        so: impl Fn(&Cluster) -> bool,
+        condition: impl Fn(&Cluster) -> bool,
     ) -> anyhow::Result<Cluster> {
         until(what, SOON, async || {
-            self.operator.cluster(slot).await.filter(|seen| so(seen))
+            self.operator
+                .cluster(slot)
+                .await
+                .filter(|seen| condition(seen))
         })
         .await
     }
@@ -219,9 +222,9 @@ impl Testbed {
     /// Returns the instance UIDs of all agents that match a selector.
     pub(crate) async fn uids(&self, selector: &str) -> anyhow::Result<Vec<String>> {
         let mut uids = Vec::new();
-        let mut further = String::new();
+        let mut continuation = String::new();
         loop {
-            let path = format!("/agents?limit={PAGE}&selector={selector}{further}");
+            let path = format!("/agents?limit={PAGE}&selector={selector}{continuation}");
             let page = self.operator.get(1, &path).await.body;
             let items = page["items"].as_array().context("a page of agents")?;
             let found = items
@@ -229,7 +232,7 @@ impl Testbed {
                 .filter_map(|item| item["instance_uid"].as_str());
             uids.extend(found.map(str::to_owned));
             match page["continue"].as_str() {
-                Some(place) => further = format!("&continue={place}"),
+                Some(token) => continuation = format!("&continue={token}"),
                 None => return Ok(uids),
             }
         }

@@ -29,15 +29,15 @@ pub(crate) fn seconds(length: Duration) -> String {
     format!("{:.2} s", length.as_secs_f64())
 }
 
-/// Calls `look` until it returns a value.
+/// Calls `check` until it returns a value.
 pub(crate) async fn until<T>(
     what: &str,
     within: Duration,
-    mut look: impl AsyncFnMut() -> Option<T>,
+    mut check: impl AsyncFnMut() -> Option<T>,
 ) -> anyhow::Result<T> {
     let began = Stopwatch::now();
     loop {
-        if let Some(found) = look().await {
+        if let Some(found) = check().await {
             return Ok(found);
         }
         if began.elapsed() > within {

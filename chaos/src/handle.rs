@@ -90,7 +90,7 @@ pub struct NodeHandle {
 }
 
 impl NodeHandle {
-    /// Creates the access to a node that is not running.
+    /// Creates a handle for a node that is not running.
     pub fn new(node: NodeId, clocks: Arc<Clocks>, disk: CrashKv, within_bound: bool) -> Self {
         Self {
             node,
@@ -128,7 +128,7 @@ impl NodeHandle {
         self.within_bound
     }
 
-    /// Returns consensus of the node, if it is running.
+    /// Returns the node's consensus handle, if the node is running.
     pub fn consensus(&self) -> Option<Consensus> {
         self.with(|process| process.consensus.clone())
     }

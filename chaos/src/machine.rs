@@ -107,8 +107,8 @@ impl Machine {
 
     /// Crashes the machine: all tasks end, and unflushed data is lost except for the first `survivors` batches.
     pub fn crash(&mut self, survivors: usize) {
-        if let Some(awake) = self.runtime.take() {
-            awake.runtime.shutdown_background();
+        if let Some(executor) = self.runtime.take() {
+            executor.runtime.shutdown_background();
         }
         self.disk.crash(survivors);
         self.power = PowerState::Off;
@@ -116,8 +116,8 @@ impl Machine {
 
     /// Returns the number of running tasks.
     pub fn tasks(&self) -> usize {
-        let awake = self.runtime.as_ref();
-        awake.map_or(0, |awake| awake.runtime.metrics().num_alive_tasks())
+        let executor = self.runtime.as_ref();
+        executor.map_or(0, |executor| executor.runtime.metrics().num_alive_tasks())
     }
 
     /// Advances the clocks by `true_us` of true time and runs everything that is due.
@@ -127,24 +127,24 @@ impl Machine {
             .pass(own_us, self.power != PowerState::Suspended);
         self.clocks
             .set_wall(wall_ms.saturating_add_signed(self.wall_off_ms));
-        let Some(awake) = &mut self.runtime else {
+        let Some(executor) = &mut self.runtime else {
             return;
         };
         match self.power {
             PowerState::Off | PowerState::Suspended => {}
-            PowerState::Paused => awake.owed_us += own_us,
+            PowerState::Paused => executor.owed_us += own_us,
             PowerState::On => {
-                let owed = Duration::from_micros(std::mem::take(&mut awake.owed_us));
-                awake.passed_us += own_us;
+                let owed = Duration::from_micros(std::mem::take(&mut executor.owed_us));
+                executor.passed_us += own_us;
                 if !owed.is_zero() {
-                    awake.began += owed;
-                    awake
+                    executor.began += owed;
+                    executor
                         .runtime
                         .block_on(async move { tokio::time::advance(owed).await });
                 }
-                let until = awake.began + Duration::from_micros(awake.passed_us);
+                let until = executor.began + Duration::from_micros(executor.passed_us);
                 // the timer can only be created inside of the runtime
-                awake
+                executor
                     .runtime
                     .block_on(async move { tokio::time::sleep_until(until).await });
             }

@@ -4,7 +4,7 @@
 
 use ampora_raft::mutants::Mutant;
 
-/// Returns the invariants of which one must detect the bug. There are two if either of them may detect it first.
+/// Returns the invariant that must detect the bug, or two invariants if either may detect it first.
 pub fn expected(mutant: Mutant) -> &'static [&'static str] {
     match mutant {
         Mutant::WallClock | Mutant::FullTtl | Mutant::MonotonicTime => &["no_early_expiry"],

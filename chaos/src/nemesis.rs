@@ -218,9 +218,9 @@ impl Nemesis {
             }
             Fault::WallBack => self.jump(world, at, -1),
             Fault::Cut => {
-                let some = self.rng.chance(500);
+                let is_partial = self.rng.chance(500);
                 let for_us = self.rng.between(300_000, 9_000_000);
-                self.cut(world, at, (true, true), some, for_us);
+                self.cut(world, at, (true, true), is_partial, for_us);
             }
             Fault::OneWay => {
                 let to = self.rng.chance(500);
@@ -303,13 +303,20 @@ impl Nemesis {
     }
 
     /// Cuts the connections of a node to all or some other nodes, in one or both directions.
-    fn cut(&mut self, world: &World, at: usize, (to, from): (bool, bool), some: bool, for_us: u64) {
+    fn cut(
+        &mut self,
+        world: &World,
+        at: usize,
+        (to, from): (bool, bool),
+        is_partial: bool,
+        for_us: u64,
+    ) {
         let nodes = world.members();
         let Some(victim) = nodes.get(at).copied() else {
             return;
         };
         for other in nodes {
-            if other == victim || some && self.rng.chance(500) {
+            if other == victim || is_partial && self.rng.chance(500) {
                 continue;
             }
             if to {

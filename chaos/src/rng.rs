@@ -45,11 +45,11 @@ impl Rng {
     }
 
     /// Returns a random element.
-    pub fn pick<'a, T>(&mut self, of: &'a [T]) -> Option<&'a T> {
-        let len = u64::try_from(of.len()).unwrap_or(u64::MAX);
+    pub fn pick<'a, T>(&mut self, items: &'a [T]) -> Option<&'a T> {
+        let len = u64::try_from(items.len()).unwrap_or(u64::MAX);
         usize::try_from(self.below(len))
             .ok()
-            .and_then(|at| of.get(at))
+            .and_then(|at| items.get(at))
     }
 
     /// Returns a random duration in milliseconds.

@@ -64,16 +64,16 @@ pub fn run(plan: &Sweep, program: &Path, out: &mut impl Write) -> anyhow::Result
     let all = if plan.mutants { Mutant::ALL } else { &[] };
     for (mutant, name) in all {
         let seeds: Vec<u64> = (1..=SEEDS_PER_MUTANT).collect();
-        let mut by = None;
+        let mut found_by = None;
         on_all_cores(program, &seeds, Some(name), |seed, text| {
             // a bug may also violate other invariants, which says nothing about the check that should find it
             let expected = text.filter(|text| mutants::is_detected(*mutant, text));
-            if let (None, Some(text)) = (&by, expected) {
-                by = Some((seed, text));
+            if let (None, Some(text)) = (&found_by, expected) {
+                found_by = Some((seed, text));
             }
-            Ok(by.is_none())
+            Ok(found_by.is_none())
         })?;
-        match by {
+        match found_by {
             Some((seed, text)) => {
                 found += 1;
                 let first = text.lines().next().unwrap_or_default();
@@ -107,9 +107,9 @@ fn on_all_cores(
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let mut running: std::collections::VecDeque<(u64, Child)> = Default::default();
     let mut waiting = seeds.iter();
-    let mut goes_on = true;
+    let mut keep_running = true;
     loop {
-        while goes_on && running.len() < cores {
+        while keep_running && running.len() < cores {
             let Some(seed) = waiting.next() else {
                 break;
             };
@@ -132,8 +132,8 @@ fn on_all_cores(
         let text = String::from_utf8_lossy(&ended.stderr).into_owned();
         let found =
             (!ended.status.success()).then(|| format!("{text}seed {seed}: {}\n", ended.status));
-        if goes_on {
-            goes_on = each(seed, found)?;
+        if keep_running {
+            keep_running = each(seed, found)?;
         }
     }
 }

@@ -8,7 +8,7 @@ use std::borrow::Cow;
 /// Marks the omitted part.
 pub const CUT: &str = "[... cut ...]";
 
-/// A shorter part of a line would not be useful.
+/// The minimum length of a shortened line; less would not be useful.
 const LINE_BYTES_MIN: usize = 48;
 
 /// The longest escape sequence that is kept whole, such as a terminal colour code.
@@ -28,9 +28,9 @@ pub fn excerpt(text: &str, bytes_max: usize) -> Cow<'_, str> {
         return Cow::Borrowed(text);
     }
     let Some((first, rest)) = text.split_once('\n') else {
-        return Cow::Owned(line(text, bytes_max));
+        return Cow::Owned(shorten_line(text, bytes_max));
     };
-    let mut short = line(first.trim_end(), bytes_max / 4);
+    let mut short = shorten_line(first.trim_end(), bytes_max / 4);
     let available = bytes_max.saturating_sub(short.len() + CUT.len() + 2);
     let (last, is_whole) = last_lines(rest, available);
     if !is_whole {
@@ -55,7 +55,7 @@ fn last_lines(text: &str, mut available: usize) -> (Vec<Cow<'_, str>>, bool) {
             continue;
         }
         if available > LINE_BYTES_MIN {
-            lines.push(Cow::Owned(line(whole, available - 1)));
+            lines.push(Cow::Owned(shorten_line(whole, available - 1)));
         }
         return (lines, false);
     }
@@ -63,7 +63,7 @@ fn last_lines(text: &str, mut available: usize) -> (Vec<Cow<'_, str>>, bool) {
 }
 
 /// Shortens one line, keeping both ends.
-fn line(text: &str, bytes_max: usize) -> String {
+fn shorten_line(text: &str, bytes_max: usize) -> String {
     if text.len() <= bytes_max {
         return text.to_owned();
     }
@@ -116,7 +116,7 @@ fn escape_around(text: &str, at: usize) -> Option<usize> {
     })
 }
 
-/// The length of the escape sequence at the start of a text: one of JSON, Go, Rust or a terminal.
+/// The length of the escape sequence at the start of a text, in JSON, Go, Rust or terminal syntax.
 fn escape_bytes(text: &[u8]) -> usize {
     let bytes = match text {
         [b'\\', b'u', b'{', rest @ ..] => {

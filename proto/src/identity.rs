@@ -17,7 +17,7 @@ pub const ALIAS_MS: u64 = 600_000;
 /// The number of aliases that a node keeps, about 6 MiB. When it is reached, the least recently used alias is
 /// removed.
 pub const ALIASES_MAX: usize = 65_536;
-/// Signs of two live users within this time count as one conflict.
+/// Signs of life from two agents with the same uid count as one conflict if they occur within this time.
 pub const CONTEST_MS: u64 = 60_000;
 /// How long messages from the old connection may still be in transit after a takeover.
 pub const GRACE_MS: u64 = 1_000;
@@ -103,10 +103,10 @@ impl Aliases {
         now_ms: u64,
     ) -> InstanceUid {
         self.expire(now_ms);
-        let given = scopes
+        let issued = scopes
             .iter()
             .find_map(|scope| self.renew(*scope, old, now_ms));
-        let new = given.unwrap_or(fresh);
+        let new = issued.unwrap_or(fresh);
         for scope in scopes {
             self.insert(
                 *scope,
@@ -163,7 +163,7 @@ impl Aliases {
         }
     }
 
-    /// Each alias is removed once, so the cost of this loop is covered by the inserts.
+    /// Each alias is removed once, so the cost of this loop is amortized over the inserts.
     fn expire(&mut self, now_ms: u64) {
         while let Some((used_at_ms, scope, old)) = self.by_use.first().copied()
             && now_ms >= used_at_ms.saturating_add(ALIAS_MS)

@@ -2,7 +2,7 @@
 //!
 //! A restart begins with [`FIRST_BATCH`] agents. Each batch is twice as large as the one before, up to a quarter of
 //! all agents, and opens when the agents of the previous one are healthy again or have run out of time. Disconnected
-//! agents take no place in a batch.
+//! agents do not count towards the batch size.
 
 use crate::fleet::Fleet;
 use crate::fleet::limits::{DELIVERIES_STEP, FAILURES_MAX};
@@ -23,13 +23,13 @@ pub const SETTLE_MS: u64 = 2_000;
 /// How long an action for connected agents waits for the last ones to reconnect, as they do after a node failed.
 pub const RECONNECT_MS: u64 = 30_000;
 
-/// How long the node that received the request may fail to add further agents.
+/// How long an incomplete action waits for its remaining agents to be added before it is stopped.
 pub const INCOMPLETE_MS: u64 = 60_000;
 
 /// The next step of a bulk action.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BulkStep {
-    /// How long the planner must have come to the same kind of step before it is taken.
+    /// How long the planner must keep returning the same kind of step before the step is taken.
     pub after_ms: u64,
     /// The entries to propose, in order. There is at least one.
     pub moves: Vec<DispatchMove>,
@@ -58,7 +58,7 @@ pub fn plan(fleet: &Fleet, dispatch: &Dispatch, now_ms: u64) -> Option<BulkStep>
     }
     let mut unhealthy = Vec::new();
     if bulk.in_batches {
-        unhealthy = batch_result(fleet, dispatch, bulk, now_ms)?;
+        unhealthy = unhealthy_after_batch(fleet, dispatch, bulk, now_ms)?;
         let limit = fleet.rollout_rules().quarantine_failures as usize;
         if unhealthy.len() >= limit.clamp(1, FAILURES_MAX) {
             return stop(SETTLE_MS, StopReason::Unhealthy, unhealthy);
@@ -72,7 +72,7 @@ pub fn plan(fleet: &Fleet, dispatch: &Dispatch, now_ms: u64) -> Option<BulkStep>
     }
     let pending = fleet.queued_of(dispatch.id);
     let offline: Vec<_> = pending.filter(|uid| !is_connected(fleet, *uid)).collect();
-    in_steps(RECONNECT_MS, &offline, DispatchMove::Skip)
+    split_into_entries(RECONNECT_MS, &offline, DispatchMove::Skip)
 }
 
 fn next_batch(
@@ -81,12 +81,12 @@ fn next_batch(
     bulk: &Bulk,
     unhealthy: &[InstanceUid],
 ) -> Option<BulkStep> {
-    let finished = bulk.progress.batch;
-    let (size, after_ms) = match (bulk.in_batches, finished) {
+    let finished_batches = bulk.progress.batch;
+    let (size, after_ms) = match (bulk.in_batches, finished_batches) {
         (false, _) => (u32::MAX, 0),
         (true, 0) => (FIRST_BATCH, 0),
         (true, _) => {
-            let doubled = FIRST_BATCH.saturating_mul(2_u32.saturating_pow(finished));
+            let doubled = FIRST_BATCH.saturating_mul(2_u32.saturating_pow(finished_batches));
             (doubled.min(bulk.eligible / 4).max(FIRST_BATCH), SETTLE_MS)
         }
     };
@@ -97,15 +97,15 @@ fn next_batch(
         .filter(|uid| is_connected(fleet, *uid))
         .take(size as usize)
         .collect();
-    in_steps(after_ms, &agents, |agents| DispatchMove::Release {
-        batch: finished.saturating_add(1),
+    split_into_entries(after_ms, &agents, |agents| DispatchMove::Release {
+        batch: finished_batches.saturating_add(1),
         agents,
         unhealthy: unhealthy.to_vec(),
     })
 }
 
 /// Splits a step into entries; `None` if there are no agents.
-fn in_steps(
+fn split_into_entries(
     after_ms: u64,
     agents: &[InstanceUid],
     step: impl Fn(Vec<InstanceUid>) -> DispatchMove,
@@ -119,7 +119,7 @@ fn in_steps(
 }
 
 /// Returns the unhealthy agents of this batch and of earlier ones; `None` while an agent of this batch has time left.
-fn batch_result(
+fn unhealthy_after_batch(
     fleet: &Fleet,
     dispatch: &Dispatch,
     bulk: &Bulk,

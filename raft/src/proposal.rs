@@ -331,7 +331,7 @@ pub enum Proposal {
     },
     /// Signs a browser in or out with the API token of this id. A login link that has ended starts no session.
     ChangeBrowserSessions(Arc<str>, BrowserChange),
-    /// Records that agents fell silent, or no longer are. At most [`crate::fleet::limits::OPS_MAX`].
+    /// Records that agents fell silent, or are no longer silent. At most [`crate::fleet::limits::OPS_MAX`].
     NoteSilence(Vec<(InstanceUid, SilenceNote)>),
     /// Advances a bulk action.
     MoveDispatch {
@@ -408,7 +408,7 @@ pub struct PutGroup {
 pub struct Rendered {
     /// All variables of the group.
     pub values: Variables,
-    /// Whether the values replace those of the group. Otherwise they must be equal to them.
+    /// Whether the values replace those of the group. If `false`, they must equal the group's current values.
     pub sets_values: bool,
     /// The hash of the assigned version before and after rendering; `None` if nothing is assigned.
     pub hashes: Option<(ConfigHash, ConfigHash)>,

@@ -35,17 +35,21 @@ pub fn renew(
     random: [u8; 32],
 ) -> io::Result<Option<Token>> {
     let path = path(data_dir);
-    let kept = match std::fs::read_to_string(&path) {
-        Ok(kept) => Some(kept.trim_end().to_owned()),
+    let stored = match std::fs::read_to_string(&path) {
+        Ok(stored) => Some(stored.trim_end().to_owned()),
         Err(error) if error.kind() == io::ErrorKind::NotFound => None,
         Err(error) => return Err(error),
     };
-    let is_first = fleet.node(node).is_none_or(|node| node.epoch.0 <= 1);
-    let text = match kept {
-        Some(kept) if fleet.token(&hash(&kept)).is_some() => return Ok(None),
+    let is_first_start = fleet.node(node).is_none_or(|node| node.epoch.0 <= 1);
+    let text = match stored {
+        Some(stored) if fleet.token(&hash(&stored)).is_some() => return Ok(None),
         // The file was provisioned in advance, or written just before a crash.
-        Some(kept) if is_first && kept.starts_with(PREFIX) && kept.len() == text([0; 32]).len() => {
-            kept
+        Some(stored)
+            if is_first_start
+                && stored.starts_with(PREFIX)
+                && stored.len() == text([0; 32]).len() =>
+        {
+            stored
         }
         Some(_) | None => {
             let fresh = text(random);
@@ -65,8 +69,8 @@ pub fn renew(
 
 /// Writes the token and a newline atomically.
 fn write(path: &Path, text: &str) -> io::Result<()> {
-    let fresh = path.with_extension("token.new");
-    match std::fs::remove_file(&fresh) {
+    let temporary = path.with_extension("token.new");
+    match std::fs::remove_file(&temporary) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         Ok(()) | Err(_) => {}
     }
@@ -74,10 +78,10 @@ fn write(path: &Path, text: &str) -> io::Result<()> {
         .write(true)
         .create_new(true)
         .mode(0o600)
-        .open(&fresh)?;
+        .open(&temporary)?;
     writeln!(file, "{text}")?;
     file.sync_all()?;
-    std::fs::rename(&fresh, path)
+    std::fs::rename(&temporary, path)
 }
 
 #[cfg(test)]
@@ -92,9 +96,9 @@ mod tests {
         let token = renew(dir.path(), NodeId(1), &Fleet::default(), 5, [7; 32])
             .expect("written")
             .expect("proposed");
-        let kept = std::fs::read_to_string(path(dir.path())).expect("readable");
-        assert_eq!(kept, format!("{}\n", text([7; 32])));
-        assert_eq!(token.hash, hash(kept.trim_end()));
+        let stored = std::fs::read_to_string(path(dir.path())).expect("readable");
+        assert_eq!(stored, format!("{}\n", text([7; 32])));
+        assert_eq!(token.hash, hash(stored.trim_end()));
         let mode = std::fs::metadata(path(dir.path()))
             .expect("there")
             .permissions();

@@ -99,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_client_that_guesses_waits_and_others_do_not() {
+    fn only_the_failing_client_is_rate_limited() {
         let attempts = FailedAttempts::default();
         let guesser = IpAddr::V4(Ipv4Addr::LOCALHOST);
         for n in 0..BURST {
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_of_one_network_are_one_client() {
+    fn ipv6_addresses_with_the_same_prefix_share_a_limit() {
         let attempts = FailedAttempts::default();
         let address = |n: u128| IpAddr::V6(Ipv6Addr::from_bits(0x2001 << 112 | n));
         for n in 0..BURST {

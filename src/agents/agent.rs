@@ -63,7 +63,7 @@ pub struct ConnectionState {
     pub displaced: Option<ConnectionKey>,
     /// Boot time at which another live agent was found to use this uid.
     pub shared_ms: Option<u64>,
-    /// The uid that the agent shared with another one, until that is logged with its name. Boxed because it is rare.
+    /// The duplicate uid that the agent used before, kept until the conflict is logged. Boxed because it is rare.
     pub former_uid: Option<Box<InstanceUid>>,
     /// Boot time of the last sign of life.
     pub last_seen_ms: u64,
@@ -71,9 +71,9 @@ pub struct ConnectionState {
     pub alive_ms: u64,
     /// Wall time of the last message, for display.
     pub seen_wall_ms: u64,
-    /// The connection of its last message.
+    /// The connection on which the last message arrived.
     pub last_connection: ConnectionKey,
-    /// The time between its last messages.
+    /// The intervals between recent messages.
     pub intervals: Intervals,
     /// Whether heartbeats are expected: the agent announces them, polls, or has sent two.
     pub heartbeats: bool,
@@ -158,8 +158,8 @@ impl Agent {
     ///
     /// # Errors
     /// Fails if the agent does not accept restarts or its mailbox is full.
-    pub fn restart(&self, token: InstructionId) -> Result<(), InstructionError> {
-        self.state.lock().session.restart(token)?;
+    pub fn restart(&self, id: InstructionId) -> Result<(), InstructionError> {
+        self.state.lock().session.restart(id)?;
         self.wake();
         Ok(())
     }
@@ -170,15 +170,15 @@ impl Agent {
     /// Fails if the agent lacks the capability or its mailbox is full.
     pub fn custom_message(
         &self,
-        token: InstructionId,
+        id: InstructionId,
         message: ampora_proto::wire::CustomMessage,
     ) -> Result<(), InstructionError> {
-        self.state.lock().session.custom_message(token, message)?;
+        self.state.lock().session.custom_message(id, message)?;
         self.wake();
         Ok(())
     }
 
-    /// Whether the mailbox takes one more custom message.
+    /// Whether the mailbox has room for another custom message.
     pub fn can_queue_message(&self) -> bool {
         self.state.lock().session.can_queue_message()
     }
@@ -187,8 +187,8 @@ impl Agent {
     ///
     /// # Errors
     /// Fails if the agent does not accept configuration, none is assigned, or its mailbox is full.
-    pub fn push_config(&self, token: InstructionId) -> Result<(), InstructionError> {
-        self.state.lock().session.push_config(token)?;
+    pub fn push_config(&self, id: InstructionId) -> Result<(), InstructionError> {
+        self.state.lock().session.push_config(id)?;
         self.wake();
         Ok(())
     }
@@ -202,13 +202,13 @@ impl Agent {
     /// Takes the next server-initiated message for the socket `connection`.
     pub fn next_push(&self, connection: ConnectionKey, now_ms: u64) -> Option<Outgoing> {
         let mut state = self.state.lock();
-        let here = state
+        let is_linked = state
             .link
             .as_ref()
             .is_some_and(|link| link.connection == connection);
         let is_owned = state.fence.is_some();
         state.session.set_owned(is_owned);
-        here.then(|| state.session.next_push(now_ms)).flatten()
+        is_linked.then(|| state.session.next_push(now_ms)).flatten()
     }
 
     /// Handles the session's expired timers. Returns the resulting events and the next deadline.

@@ -90,7 +90,7 @@ impl ReportedBodies {
         let replaced = tracker.add(reporter, (kind, hash), body.len());
         drop(tracker);
         let Some(replaced) = replaced else {
-            dropped("rate");
+            count_dropped("rate");
             return None;
         };
         self.write(hash, body);
@@ -177,14 +177,14 @@ impl BodyWriter {
     /// body can be requested from the agent again.
     fn write(&self, body: &[u8]) {
         if !self.disk.has_spare_space() {
-            dropped("disk");
+            count_dropped("disk");
             return;
         }
         match self.files.put(body) {
             Ok((hash, true)) => self.tracker.lock().mark_created(hash),
             Ok((_, false)) => {}
             Err(error) => {
-                dropped("disk");
+                count_dropped("disk");
                 tracing::warn!(%error, "cannot store a body that an agent reported");
             }
         }
@@ -210,7 +210,7 @@ fn drive(inner: &BodyWriter, jobs: &Receiver<BodyJob>) {
     }
 }
 
-fn dropped(reason: &'static str) {
+fn count_dropped(reason: &'static str) {
     metrics::counter!(names::BODIES_DROPPED, "reason" => reason).increment(1);
 }
 
@@ -228,7 +228,11 @@ mod tests {
     }
 
     /// Waits for the writer to finish and returns the sizes of all files.
-    async fn settled(dir: &tempfile::TempDir, bodies: &ReportedBodies, files: usize) -> Vec<u64> {
+    async fn wait_for_files(
+        dir: &tempfile::TempDir,
+        bodies: &ReportedBodies,
+        files: usize,
+    ) -> Vec<u64> {
         let mut found = Vec::new();
         for _ in 0..500 {
             let shards = std::fs::read_dir(dir.path()).expect("readable").flatten();
@@ -256,7 +260,7 @@ mod tests {
         let accepted: Vec<_> = (0..100).map_while(report).collect();
         assert_eq!(accepted.len(), 16);
         let newest = accepted.last().expect("some");
-        assert_eq!(settled(&dir, &bodies, 2).await, [1024 * 1024; 2]);
+        assert_eq!(wait_for_files(&dir, &bodies, 2).await, [1024 * 1024; 2]);
         assert!(bodies.get(*newest).expect("readable").is_some());
         let other = BodyReporter::new(InstanceUid::from_u128(2), None, 0);
         let other = bodies.put(&other, BodyKind::Health, Bytes::from_static(b"well"));
@@ -270,7 +274,7 @@ mod tests {
         let (dir, bodies) = start(Some(free / 2));
         let agent = BodyReporter::new(InstanceUid::from_u128(1), None, 0);
         let hash = bodies.put(&agent, BodyKind::Health, Bytes::from_static(b"well"));
-        assert_eq!(settled(&dir, &bodies, 0).await, [0_u64; 0]);
+        assert_eq!(wait_for_files(&dir, &bodies, 0).await, [0_u64; 0]);
         let hash = hash.expect("within the rate");
         assert_eq!(bodies.get(hash).expect("readable"), None);
     }

@@ -1,8 +1,8 @@
 //! Makes room for new agents at `agents.max` and `agents.max_per_token`, and warns before these limits are reached.
 //!
-//! Each new agent beyond a limit replaces the agent that has been disconnected longest, unless an operator gave that
-//! one labels. Otherwise records of pods and jobs that are gone would keep live agents out until retention removes
-//! them.
+//! Each new agent beyond a limit replaces the agent that has been disconnected longest, skipping agents that an
+//! operator has labeled. Without eviction, the records of deleted pods and jobs would lock live agents out until
+//! retention runs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,16 +17,16 @@ use ampora_raft::records::ReleaseReason;
 use super::server::AgentServer;
 use crate::cluster::origin;
 
-/// Candidates that one pass over the fleet keeps for later.
+/// The maximum number of eviction candidates cached from one pass over the fleet.
 const CANDIDATES_MAX: usize = 4_096;
 
-/// Records that are examined before other tasks get their turn.
+/// The number of records examined before yielding to other tasks.
 const STRIDE: usize = 1_024;
 
-/// After a pass, the next one waits this many times as long as it took, so that refused agents cause little work.
+/// The pause after a pass, as a multiple of its duration, so that refused agents cause little work.
 const PAUSE_FACTOR: u64 = 9;
 
-/// Candidates that are tried for one new agent. Other nodes choose the same ones.
+/// The number of candidates tried per new agent. Another node may evict the same candidate first.
 const ATTEMPTS: usize = 8;
 
 /// How long the agents of a node that shut down keep their records, while they reconnect to another node.
@@ -35,7 +35,7 @@ const DRAINED_KEPT_MS: u64 = 120_000;
 /// The time between two warnings about one limit.
 const WARNING_INTERVAL_MS: u64 = 3_600_000;
 
-/// How long a refusal counts for the health of the node. A refused agent tries again within a minute.
+/// How long a refusal degrades the node's health. A refused agent tries again within a minute.
 const REFUSAL_COUNTS_MS: u64 = 120_000;
 
 /// Candidates for removal, and the times of warnings. All times are boot time.
@@ -55,7 +55,7 @@ struct EvictionCandidates {
     next_pass_ms: u64,
 }
 
-/// Removes one disconnected agent, of this enrollment token if one is given. Returns `false` if none can be removed.
+/// Evicts one disconnected agent, enrolled with `token` if that is set. Returns `false` if none can be removed.
 pub(super) async fn make_room(server: &AgentServer, token: Option<&Arc<str>>) -> bool {
     for _ in 0..ATTEMPTS {
         let Some(uid) = next_candidate(server, token).await else {
@@ -84,15 +84,15 @@ pub(super) async fn make_room(server: &AgentServer, token: Option<&Arc<str>>) ->
 }
 
 async fn next_candidate(server: &AgentServer, token: Option<&Arc<str>>) -> Option<InstanceUid> {
-    let mut all = server.capacity.candidates.lock().await;
+    let mut by_token = server.capacity.candidates.lock().await;
     let view = server.consensus.view();
     let fleet = &view.fleet;
-    all.retain(|token, _| {
+    by_token.retain(|token, _| {
         token
             .as_ref()
             .is_none_or(|id| fleet.enrollment_token(id).is_some())
     });
-    let candidates = all.entry(token.cloned()).or_default();
+    let candidates = by_token.entry(token.cloned()).or_default();
     while let Some((since_ms, uid)) = candidates.oldest.pop_first() {
         if removable_since_ms(fleet, uid, token) == Some(since_ms) {
             return Some(uid);
@@ -134,15 +134,15 @@ fn removable_since_ms(fleet: &Fleet, uid: InstanceUid, token: Option<&Arc<str>>)
         return None;
     }
     let enrolled_with = fleet.enrollment(uid).map(|enrollment| &enrollment.token);
-    let of_token = fleet.token_labels(uid);
+    let token_labels = fleet.token_labels(uid);
     let is_unlabeled = record
         .server_labels
         .iter()
-        .all(|label| of_token.contains(label));
+        .all(|label| token_labels.contains(label));
     (is_unlabeled && (token.is_none() || token == enrolled_with)).then_some(released.at_ms)
 }
 
-/// Returns `true` if this node lately refused a new agent because no other could be removed.
+/// Returns `true` if this node recently refused a new agent because no agent could be evicted.
 pub fn is_full(server: &AgentServer) -> bool {
     server.clock.boot_ms() < server.capacity.full_until_ms.load(Ordering::Relaxed)
 }
@@ -153,7 +153,7 @@ pub fn nearly_full(server: &AgentServer) -> Option<String> {
     usage(known as u64, server.proposer.agents_max, "agents.max")
 }
 
-/// Logs once an hour that the fleet, or the enrollment token of this agent, has 90 % of its agents.
+/// Logs once an hour that the fleet or this agent's enrollment token has reached 90 % of its agent limit.
 pub(super) fn warn(server: &AgentServer, uid: InstanceUid) {
     let now_ms = server.clock.boot_ms();
     let is_due = |next_ms: &AtomicU64| {

@@ -224,9 +224,9 @@ impl EffectSink for Changes {
     fn publish(&self, _index: u64, effects: Vec<Effect>) {
         let (mut desired, mut deliveries) = (false, false);
         for effect in &effects {
-            let (a, b) = self.fold(effect);
-            desired |= a;
-            deliveries |= b;
+            let (affects_desired, affects_deliveries) = self.fold(effect);
+            desired |= affects_desired;
+            deliveries |= affects_deliveries;
             match effect {
                 Effect::TokensChanged => {
                     self.tokens.notify_one();

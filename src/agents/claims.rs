@@ -61,7 +61,7 @@ struct Claim {
 
 impl Claim {
     /// Creates a claim for an agent that is already connected.
-    fn again(transport: Transport) -> Self {
+    fn reclaim(transport: Transport) -> Self {
         Self {
             transport,
             takes_over: true,
@@ -80,15 +80,15 @@ enum GrantResult {
 impl AgentServer {
     /// Claims the session unless this node owns it, and waits up to `CLAIM_WAIT`.
     ///
-    /// A slower claim continues in the background, and any offer follows when it is granted. The
-    /// `first` report of a new agent is committed with the claim.
+    /// A slower claim continues in the background, and any offer follows when it is granted. A new agent's
+    /// `first_report` is committed with the claim.
     pub async fn ensure_owned(
         self: &Arc<Self>,
         agent: &Arc<Agent>,
         source: &MessageSource,
-        first: Option<Box<AgentUpdate>>,
+        first_report: Option<Box<AgentUpdate>>,
     ) -> ClaimStatus {
-        let owned = agent.with(|state| match state.fence {
+        let known_status = agent.with(|state| match state.fence {
             Some(fence) => Some(ClaimStatus::Owned(fence)),
             None if state.claiming => Some(ClaimStatus::Pending),
             None => {
@@ -96,20 +96,20 @@ impl AgentServer {
                 None
             }
         });
-        if let Some(entered) = owned {
-            return entered;
+        if let Some(status) = known_status {
+            return status;
         }
-        let (server, claimer) = (self.clone(), agent.clone());
+        let (server, task_agent) = (self.clone(), agent.clone());
         let claim = Claim {
             transport: source.transport,
             takes_over: source.takes_over,
-            first,
+            first: first_report,
         };
         let claim = self
             .tasks
-            .spawn(async move { server.claim(&claimer, claim).await });
+            .spawn(async move { server.claim(&task_agent, claim).await });
         match tokio::time::timeout(CLAIM_WAIT, claim).await {
-            Ok(Ok(entered)) => entered,
+            Ok(Ok(status)) => status,
             Ok(Err(panicked)) => {
                 tracing::error!(agent.id = %agent.uid, error = %panicked, "a claim panicked");
                 ClaimStatus::Pending
@@ -123,15 +123,15 @@ impl AgentServer {
 
     /// Claims the session in the background.
     pub(super) fn claim_soon(self: &Arc<Self>, agent: &Arc<Agent>) {
-        let claims = agent.with(|state| {
-            let claims = state.connected && state.fence.is_none() && !state.claiming;
-            state.claiming |= claims;
-            claims.then_some(state.transport)
+        let to_claim = agent.with(|state| {
+            let to_claim = state.connected && state.fence.is_none() && !state.claiming;
+            state.claiming |= to_claim;
+            to_claim.then_some(state.transport)
         });
-        if let Some(transport) = claims {
-            let (server, claimer) = (self.clone(), agent.clone());
+        if let Some(transport) = to_claim {
+            let (server, task_agent) = (self.clone(), agent.clone());
             self.tasks
-                .spawn(async move { server.claim(&claimer, Claim::again(transport)).await });
+                .spawn(async move { server.claim(&task_agent, Claim::reclaim(transport)).await });
         }
     }
 
@@ -157,12 +157,12 @@ impl AgentServer {
     /// Claims the session until it is granted or refused, or the connection is gone.
     async fn claim(&self, agent: &Agent, claim: Claim) -> ClaimStatus {
         let uid = agent.uid;
-        let mut seen = self.expected_session(uid);
+        let mut expected = self.expected_session(uid);
         for _ in 0..CLAIM_TRIES {
-            if seen.is_none() && Box::pin(capacity::make_room(self, None)).await {
-                seen = Some(None);
+            if expected.is_none() && Box::pin(capacity::make_room(self, None)).await {
+                expected = Some(None);
             }
-            let Some(recorded) = seen else {
+            let Some(recorded) = expected else {
                 // Refused agents retry, so refuse them without writing to the log.
                 count_claim("agent_limit");
                 agent.with(|state| self.finish_claim(uid, state));
@@ -185,8 +185,8 @@ impl AgentServer {
                         agent.with(|state| state.holder.taken_from_elsewhere(now_ms));
                     }
                     match self.on_granted(agent, fence, (created, claim.first.is_some())) {
-                        GrantResult::Settled(entered) => return entered,
-                        GrantResult::Stale => seen = self.expected_session(uid),
+                        GrantResult::Settled(status) => return status,
+                        GrantResult::Stale => expected = self.expected_session(uid),
                     }
                 }
                 Ok(OpOutcome::Conflict(recorded)) => {
@@ -194,9 +194,9 @@ impl AgentServer {
                     if !self.answers_ping(agent).await {
                         break;
                     }
-                    seen = Some(Some(recorded));
+                    expected = Some(Some(recorded));
                 }
-                Ok(OpOutcome::AgentLimit) => seen = None,
+                Ok(OpOutcome::AgentLimit) => expected = None,
                 Ok(
                     OpOutcome::Done
                     | OpOutcome::NotOwner
@@ -233,18 +233,18 @@ impl AgentServer {
     /// Pings the agent's socket after a claim conflict and returns whether it answers. Returns
     /// `false` for a polling agent, whose next poll claims again.
     async fn answers_ping(&self, agent: &Agent) -> bool {
-        let asked_ms = self.clock.boot_ms();
+        let pinged_ms = self.clock.boot_ms();
         let Some(wake) = agent.with(|state| state.link.as_ref().and_then(|link| link.wake.clone()))
         else {
             return false;
         };
         wake.ping();
-        while self.clock.boot_ms() < asked_ms + PONG_TIMEOUT_MS {
+        while self.clock.boot_ms() < pinged_ms + PONG_TIMEOUT_MS {
             let (connected, alive_ms) = agent.with(|state| (state.connected, state.alive_ms));
             if !connected {
                 return false;
             }
-            if alive_ms > asked_ms {
+            if alive_ms > pinged_ms {
                 return true;
             }
             tokio::time::sleep(PONG_CHECK_INTERVAL).await;
@@ -252,7 +252,7 @@ impl AgentServer {
         false
     }
 
-    /// Handles a granted claim. `created` means that it created the record, `reported` that it
+    /// Handles a granted claim. `created` means that the claim created the record, and `reported` that the claim
     /// included a first report.
     fn on_granted(
         &self,
@@ -281,7 +281,7 @@ impl AgentServer {
                 state.session.request_full_state();
             }
             if reported {
-                state.last_reported.expect_all();
+                state.last_reported.treat_all_as_changed();
             }
             if !state.connected {
                 return Some(false);
@@ -300,7 +300,7 @@ impl AgentServer {
             Some(false) => {
                 // The connection closed while the claim was pending, so the session must be
                 // released here.
-                let last_sequence = agent.with(|state| state.session.complete_to());
+                let last_sequence = agent.with(|state| state.session.resumable_sequence());
                 self.batches
                     .release(agent.uid, fence, ReleaseReason::Lost, last_sequence);
                 self.drop_if_idle(agent.uid);
@@ -335,12 +335,12 @@ impl AgentServer {
             return;
         };
         let is_known = self.consensus.view().fleet.agent_record(uid).is_some();
-        let had = agent.with(|state| {
+        let was_owner = agent.with(|state| {
             if state.fence.is_none() {
                 state.last_reported.forget();
             }
-            let had = state.fence == Some(fence);
-            if had {
+            let was_owner = state.fence == Some(fence);
+            if was_owner {
                 state.fence = None;
                 let why = if is_known {
                     DisconnectReason::Moved
@@ -349,9 +349,9 @@ impl AgentServer {
                 };
                 self.record_disconnected(uid, state, fence, why);
             }
-            had
+            was_owner
         });
-        if !had {
+        if !was_owner {
             return;
         }
         match self.owned_elsewhere(uid) {
@@ -409,7 +409,7 @@ impl AgentServer {
             }
             (events, link)
         });
-        self.conclude(agent, events);
+        self.finish_deliveries(agent, events);
         if let Some(link) = link {
             if is_newcomer && link.connection != POLLS {
                 identity::issue(self, uid, link.connection, None);
@@ -423,15 +423,15 @@ impl AgentServer {
 
     /// Clears all fences at the end of an epoch, so that nothing queued in it is sent.
     pub(super) async fn clear_fences(&self) {
-        for some in self.registry.uids().chunks(RECLAIM_CHUNK) {
-            for agent in some.iter().filter_map(|uid| self.registry.get(*uid)) {
+        for chunk in self.registry.uids().chunks(RECLAIM_CHUNK) {
+            for agent in chunk.iter().filter_map(|uid| self.registry.get(*uid)) {
                 let events = agent.with(|state| {
                     state.fence = None;
                     state.last_reported.forget();
                     state.claiming |= mutants::is_active(Mutant::AgentForgotten);
                     state.session.abandon_instructions(false)
                 });
-                self.conclude(&agent, events);
+                self.finish_deliveries(&agent, events);
             }
             tokio::task::yield_now().await;
         }
@@ -439,9 +439,9 @@ impl AgentServer {
 
     /// Reclaims all connected agents in batches, except those that have moved to another node.
     pub(super) async fn reclaim_all(self: Arc<Self>) {
-        for some in self.registry.uids().chunks(RECLAIM_CHUNK) {
+        for chunk in self.registry.uids().chunks(RECLAIM_CHUNK) {
             let mut claims = Vec::new();
-            for agent in some.iter().filter_map(|uid| self.registry.get(*uid)) {
+            for agent in chunk.iter().filter_map(|uid| self.registry.get(*uid)) {
                 if let Some(owner) = self.owned_elsewhere(agent.uid) {
                     if agent.with(|state| state.connected && !state.claiming) {
                         self.detach(&agent, owner);
@@ -455,7 +455,8 @@ impl AgentServer {
                 });
                 if let Some(transport) = transport {
                     let server = self.clone();
-                    claims.push(async move { server.claim(&agent, Claim::again(transport)).await });
+                    claims
+                        .push(async move { server.claim(&agent, Claim::reclaim(transport)).await });
                 } else {
                     self.drop_if_idle(agent.uid);
                 }

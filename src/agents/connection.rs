@@ -190,7 +190,7 @@ pub struct AgentSocket {
     wake: Arc<SocketWakeup>,
     carried: BTreeMap<InstanceUid, Arc<Agent>>,
     unwritten: Vec<WriteReceipt>,
-    /// The only agent must get another uid, and may never send a message unless it is asked for one.
+    /// Whether to prompt the socket's only agent for a message, so that the reply can assign a new uid.
     must_prompt: bool,
 }
 
@@ -212,7 +212,7 @@ impl AgentSocket {
         )
     }
 
-    async fn push_of(&mut self, uid: InstanceUid) -> Option<Push> {
+    async fn next_push_for(&mut self, uid: InstanceUid) -> Option<Push> {
         let agent = self.carried.get(&uid)?.clone();
         if std::mem::take(&mut self.must_prompt) {
             let request = full_state_request(Bytes::copy_from_slice(uid.as_bytes()));
@@ -232,11 +232,11 @@ impl AgentSocket {
         let transport = self.source.transport;
         // Boxed, so that this rare, large future does not enlarge every idle socket.
         let push = Box::pin(exchange::build(&self.server, &agent, transport, outgoing)).await;
-        self.keep(push.written);
+        self.keep_receipt(push.written);
         Some(Push::Message(push.bytes))
     }
 
-    fn keep(&mut self, written: Option<WriteReceipt>) {
+    fn keep_receipt(&mut self, written: Option<WriteReceipt>) {
         self.unwritten.extend(written);
     }
 }
@@ -254,7 +254,7 @@ impl AgentConnection for AgentSocket {
                 self.carried.remove(&agent.uid);
             }
         }
-        self.keep(reply.written);
+        self.keep_receipt(reply.written);
         exchange::record_latency(started);
         MessageReply {
             bytes: reply.bytes,
@@ -284,7 +284,7 @@ impl AgentConnection for AgentSocket {
                 })
             }
             Wakeup::Ping => Some(Push::Ping),
-            Wakeup::Agent(uid) => self.push_of(uid).await,
+            Wakeup::Agent(uid) => self.next_push_for(uid).await,
         }
     }
 
@@ -307,7 +307,7 @@ impl AgentConnection for AgentSocket {
         }
     }
 
-    async fn closed(mut self, how: CloseReason) {
+    async fn closed(mut self, close_reason: CloseReason) {
         if let Some(token) = &self.source.token {
             // Keys count from 1, connections from 0.
             let connection = self.source.connection.0 - 1;
@@ -316,7 +316,7 @@ impl AgentConnection for AgentSocket {
         for uid in self.wake.take_detached() {
             self.carried.remove(&uid);
         }
-        let reason = match how {
+        let reason = match close_reason {
             CloseReason::Draining => ReleaseReason::Drained,
             CloseReason::ByPeer
             | CloseReason::Lost

@@ -25,7 +25,7 @@ use crate::view::redact;
 /// secret from its key.
 const SEARCHED_BYTES_MAX: usize = 8 * 1024;
 
-/// Opaque hashes of agents: SHA-512 is the longest in use.
+/// The maximum size of a hash that an agent reports. SHA-512 is the longest in use.
 const HASH_BYTES_MAX: usize = 64;
 
 /// The total size of custom capability names in a record. The session keeps the complete list.
@@ -184,8 +184,8 @@ pub fn clip(text: &str) -> Arc<str> {
     if text.len() <= REPORTED_ERROR_BYTES_MAX {
         return text.into();
     }
-    let near = excerpt(text, SEARCHED_BYTES_MAX);
-    excerpt(&redact::text(&near), REPORTED_ERROR_BYTES_MAX).into()
+    let shortened = excerpt(text, SEARCHED_BYTES_MAX);
+    excerpt(&redact::text(&shortened), REPORTED_ERROR_BYTES_MAX).into()
 }
 
 fn clip_to(text: &str, bytes_max: usize) -> Arc<str> {
@@ -220,7 +220,7 @@ mod tests {
     }
 
     /// Returns a report in which every field is oversized.
-    fn verbose() -> Report {
+    fn oversized_report() -> Report {
         let text = || "x".repeat(5_000);
         let string = |key: String| wire::KeyValue {
             key,
@@ -278,7 +278,7 @@ mod tests {
         let bodies = ReportedBodies::start(files).expect("starts");
         let uid = InstanceUid::from_u128(1);
         let reporter = BodyReporter::new(uid, None, 0);
-        let (update, _) = update(&reporter, &verbose(), &bodies, u64::MAX);
+        let (update, _) = update(&reporter, &oversized_report(), &bodies, u64::MAX);
         let label = |n: usize| (format!("{n:02}").into(), "v".repeat(14).into());
         let server_labels: Vec<_> = (0..SERVER_LABELS_MAX).map(label).collect();
         let config = update.config.expect("a status");

@@ -19,7 +19,7 @@ use super::server::AgentServer;
 
 /// Applies the description in a message. If the agent changes groups, the reply already carries the
 /// new offer (C-138).
-pub fn describe(server: &AgentServer, agent: &Agent, message: &wire::AgentToServer) {
+pub fn apply_description(server: &AgentServer, agent: &Agent, message: &wire::AgentToServer) {
     let Some(description) = &message.agent_description else {
         return;
     };
@@ -43,8 +43,8 @@ pub fn describe(server: &AgentServer, agent: &Agent, message: &wire::AgentToServ
     });
 }
 
-/// Sets the session's desired configuration if the agent's description is known. Returns `true` if
-/// it was set to none.
+/// Sets the session's desired configuration if the agent's description is known. Returns `true` if the agent is
+/// described but has no configuration assigned.
 pub fn choose(fleet: &Fleet, record: &AgentRecord, state: &mut ConnectionState) -> bool {
     if state.record_is_foreign {
         return false;

@@ -27,7 +27,7 @@ use crate::telemetry::frames::{RejectReason, rejected};
 /// `ServerToAgent.flags`: report everything.
 const REPORT_FULL_STATE: u64 = 0x1;
 
-/// Attempts of one enrollment. Another new agent may take the capacity that was freed for this one.
+/// The number of attempts per enrollment. Another new agent may take the freed capacity first.
 const ENROLL_ATTEMPTS: usize = 3;
 
 /// The maximum length of a token. Generated tokens have 47 characters.
@@ -183,7 +183,7 @@ async fn make_room(
 }
 
 /// Builds the reply to an agent that is not enrolled. Its socket stays open.
-pub fn answer(
+pub fn error_reply(
     server: &AgentServer,
     source: &MessageSource,
     uid: InstanceUid,
@@ -203,10 +203,10 @@ pub fn answer(
     };
     let text = match why {
         EnrollmentRefusal::AgentLimit => {
-            return overload(server, source, uid, exchange::AGENTS_MAX);
+            return overload_reply(server, source, uid, exchange::AGENTS_MAX);
         }
         EnrollmentRefusal::TokenLimit => {
-            return overload(
+            return overload_reply(
                 server,
                 source,
                 uid,
@@ -228,7 +228,7 @@ pub fn answer(
     )
 }
 
-fn overload(
+fn overload_reply(
     server: &AgentServer,
     source: &MessageSource,
     uid: InstanceUid,
@@ -260,13 +260,13 @@ async fn disconnect_revoked(server: &AgentServer) {
     }
     let fleet = server.consensus.view().fleet.clone();
     server.sockets.close_revoked(&fleet);
-    for some in server.registry.uids().chunks(AGENTS_PER_YIELD) {
-        for agent in some.iter().filter_map(|uid| server.registry.get(*uid)) {
-            let polls = agent.with(|state| {
-                let gone = |token: &Arc<str>| fleet.enrollment_token(token).is_none();
-                state.transport == Transport::Http && state.token.as_ref().is_some_and(gone)
+    for chunk in server.registry.uids().chunks(AGENTS_PER_YIELD) {
+        for agent in chunk.iter().filter_map(|uid| server.registry.get(*uid)) {
+            let is_revoked_poller = agent.with(|state| {
+                let is_revoked = |token: &Arc<str>| fleet.enrollment_token(token).is_none();
+                state.transport == Transport::Http && state.token.as_ref().is_some_and(is_revoked)
             });
-            if polls {
+            if is_revoked_poller {
                 server.leave(&agent, POLLS, ReleaseReason::Lost);
             }
         }
@@ -282,7 +282,7 @@ mod tests {
 
     #[test]
     fn token_requires_exactly_one_case_insensitive_bearer_header() {
-        let of = |values: &[&str]| {
+        let parse = |values: &[&str]| {
             let mut headers = HeaderMap::new();
             for value in values {
                 let value = HeaderValue::from_str(value).expect("a value");
@@ -290,8 +290,8 @@ mod tests {
             }
             bearer(&headers).map(str::to_owned)
         };
-        assert_eq!(of(&["Bearer amp_a"]).as_deref(), Some("amp_a"));
-        assert_eq!(of(&["bEARER  amp_a "]).as_deref(), Some("amp_a"));
+        assert_eq!(parse(&["Bearer amp_a"]).as_deref(), Some("amp_a"));
+        assert_eq!(parse(&["bEARER  amp_a "]).as_deref(), Some("amp_a"));
         let long = format!("Bearer {}", "x".repeat(TOKEN_BYTES_MAX + 1));
         for bad in [
             &[][..],
@@ -300,7 +300,7 @@ mod tests {
             &["Bearer a", "Bearer b"],
             &[&long],
         ] {
-            assert_eq!(of(bad), None, "{bad:?}");
+            assert_eq!(parse(bad), None, "{bad:?}");
         }
     }
 }

@@ -83,7 +83,7 @@ pub struct WriteReceipt {
     marks: Vec<InstructionId>,
 }
 
-/// The answer to a message, and the agent when it may be served.
+/// The reply to a message, and the agent if this node may serve it.
 pub type ExchangeResult = (EncodedMessage, Option<Arc<Agent>>);
 
 /// A reply that is either ready or pending.
@@ -99,7 +99,7 @@ pub enum Reply {
 impl std::fmt::Debug for Reply {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::Ready(answered) => f.debug_tuple("Ready").field(answered).finish(),
+            Self::Ready(result) => f.debug_tuple("Ready").field(result).finish(),
             Self::Pending(_) => f.write_str("Pending"),
         }
     }
@@ -113,8 +113,8 @@ impl Reply {
     /// Waits for the reply.
     pub async fn resolve(self) -> ExchangeResult {
         match self {
-            Self::Ready(answered) => answered,
-            Self::Pending(answer) => answer.await,
+            Self::Ready(result) => result,
+            Self::Pending(future) => future.await,
         }
     }
 }
@@ -145,7 +145,7 @@ pub fn begin(
         }
         MessageRoute::Foreign => {
             let refusal = EnrollError::Refused(EnrollmentRefusal::Foreign);
-            let reply = enrollment::answer(server, source, incoming.uid, refusal);
+            let reply = enrollment::error_reply(server, source, incoming.uid, refusal);
             return Reply::ready(encode(source.transport, &reply), None);
         }
     };
@@ -154,8 +154,8 @@ pub fn begin(
         || source.transport == Transport::Http && delivery::is_waiting(server, agent.uid);
     if !must_wait && let Ok(_guard) = agent.turn.try_lock() {
         last_seen::record(server, &agent, source, kind, incoming.message.sequence_num);
-        let concluded = process(server, &agent, source, new_uid, incoming);
-        return match concluded {
+        let processed = process(server, &agent, source, new_uid, incoming);
+        return match processed {
             Ok(message) => Reply::ready(message, Some(agent.clone())),
             Err(outgoing) => {
                 let (server, agent, transport) = (server.clone(), agent.clone(), source.transport);
@@ -186,11 +186,11 @@ async fn handle(
     last_seen::record(server, &agent, source, kind, incoming.message.sequence_num);
     if let Err(error) = enrollment::enroll(server, source, agent.uid).await {
         server.leave(&agent, source.connection, ReleaseReason::Lost);
-        let reply = enrollment::answer(server, source, uid, error);
+        let reply = enrollment::error_reply(server, source, uid, error);
         return (encode(source.transport, &reply), None);
     }
-    let first = desired::first_report(server, agent.uid, &incoming.message);
-    match server.ensure_owned(&agent, source, first).await {
+    let first_report = desired::first_report(server, agent.uid, &incoming.message);
+    match server.ensure_owned(&agent, source, first_report).await {
         ClaimStatus::Owned(_) => {}
         ClaimStatus::Refused => {
             frames::rejected(RejectReason::Overload);
@@ -233,7 +233,7 @@ fn process(
     new_uid: Option<InstanceUid>,
     incoming: Incoming,
 ) -> Result<EncodedMessage, Box<Outgoing>> {
-    desired::describe(server, agent, &incoming.message);
+    desired::apply_description(server, agent, &incoming.message);
     let handled = run_session(server, agent, source.connection, new_uid, incoming);
     if let Some(mut report) = handled.report {
         measure_apply(server, agent, &report);
@@ -251,7 +251,9 @@ fn process(
             .batches
             .report(agent.uid, update, &server.consensus, now_ms);
     }
-    server.pending_marks.conclude(agent.uid, handled.events);
+    server
+        .pending_marks
+        .finish_deliveries(agent.uid, handled.events);
     if handled.goodbye {
         server.leave(agent, source.connection, ReleaseReason::Goodbye);
     }
@@ -301,8 +303,8 @@ fn run_session(
             full_state_allowed: &mut full_state_allowed,
             components_known: &components_known,
         };
-        let acts = state.fence.is_some() && server.liveness.may_act(now_ms);
-        state.session.set_owned(acts);
+        let may_act = state.fence.is_some() && server.liveness.may_act(now_ms);
+        state.session.set_owned(may_act);
         let handled = state.session.handle_message(incoming, &mut context);
         if let Some(reservation) = reservation {
             state.full_state_reserved = reservation;

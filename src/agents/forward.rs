@@ -118,14 +118,14 @@ pub(super) async fn forward_to_winner(
     body: &Bytes,
 ) -> Option<Bytes> {
     let owner = server.owned_elsewhere(uid)?;
-    let answered = send_to_owner(server, owner.node, peer, body).await;
-    let outcome = if answered.is_some() {
+    let reply = send_to_owner(server, owner.node, peer, body).await;
+    let outcome = if reply.is_some() {
         "answered"
     } else {
         "refused"
     };
     metrics::counter!(names::POLLS_FORWARDED, "outcome" => outcome).increment(1);
-    answered
+    reply
 }
 
 /// Whether this node owns the session.
@@ -156,11 +156,11 @@ async fn send_to_owner(
     };
     let response = remote_nodes.exchange(owner, exchange, FORWARD_TIMEOUT);
     match tokio::time::timeout(FORWARD_TIMEOUT, response).await {
-        Ok(Ok(answer)) if answer.status == OK => Some(answer.body),
-        Ok(Ok(answer)) => {
+        Ok(Ok(reply)) if reply.status == OK => Some(reply.body),
+        Ok(Ok(reply)) => {
             tracing::debug!(
                 peer.id = owner.0,
-                status = answer.status,
+                status = reply.status,
                 "the owner did not serve a poll"
             );
             None
@@ -174,24 +174,24 @@ async fn send_to_owner(
 }
 
 /// Answers a forwarded poll if this node owns the session.
-pub async fn answer(server: &Arc<AgentServer>, request: ForwardedPoll) -> ForwardedReply {
-    let without = |status| ForwardedReply {
+pub async fn serve_poll(server: &Arc<AgentServer>, request: ForwardedPoll) -> ForwardedReply {
+    let empty_reply = |status| ForwardedReply {
         status,
         headers: Vec::new(),
         body: Bytes::new(),
     };
     let Ok(incoming) = frame::decode_http(request.body) else {
-        return without(BAD_REQUEST);
+        return empty_reply(BAD_REQUEST);
     };
     let Some(agent) = server.registry.get(incoming.uid) else {
-        return without(MISDIRECTED);
+        return empty_reply(MISDIRECTED);
     };
     if !is_owned_here(server, agent.uid) {
         // The other node may have seen the grant first, so wait for the exchange that is claiming.
         drop(agent.turn.lock().await);
     }
     if !is_owned_here(server, agent.uid) {
-        return without(MISDIRECTED);
+        return empty_reply(MISDIRECTED);
     }
     let source = MessageSource {
         connection: POLLS,
@@ -204,14 +204,14 @@ pub async fn answer(server: &Arc<AgentServer>, request: ForwardedPoll) -> Forwar
     let reply = exchange::begin(server, &source, Ok(incoming));
     let (reply, _) = reply.resolve().await;
     if reply.not_processed {
-        return without(MISDIRECTED);
+        return empty_reply(MISDIRECTED);
     }
     if let Some(written) = reply.written {
         exchange::written(server, written);
     }
     ForwardedReply {
         body: reply.bytes,
-        ..without(OK)
+        ..empty_reply(OK)
     }
 }
 

@@ -62,7 +62,7 @@ impl FullStateLimiter {
 
     /// Whether the budget is exhausted.
     pub fn is_exhausted(&self, now_ms: u64) -> bool {
-        !self.0.lock().has_one(now_ms)
+        !self.0.lock().allows_request(now_ms)
     }
 
     /// Settles a reservation with the actual size of the response.
@@ -82,14 +82,14 @@ impl Budgets {
         }
     }
 
-    fn has_one(&mut self, now_ms: u64) -> bool {
+    fn allows_request(&mut self, now_ms: u64) -> bool {
         // An estimate above the bucket's capacity only requires a full bucket.
         let bytes = (u32::from(self.estimate_kib) * KIB).min(self.bytes_per_second);
         self.bytes.has(bytes, now_ms) && self.agents.has(1, now_ms)
     }
 
     fn reserve(&mut self, now_ms: u64) -> Option<ReservedKib> {
-        if !self.has_one(now_ms) {
+        if !self.allows_request(now_ms) {
             return None;
         }
         self.agents.spend(1, now_ms);
@@ -123,7 +123,7 @@ mod tests {
     use super::*;
 
     /// Requests states of `size` bytes as fast as allowed. Returns the total bytes and agents.
-    fn bytes_of(size: usize, seconds: u64, budgets: &mut Budgets) -> (usize, u32) {
+    fn request_states(size: usize, seconds: u64, budgets: &mut Budgets) -> (usize, u32) {
         let (mut bytes, mut agents) = (0, 0);
         for now_ms in 0..seconds * 1000 {
             while let Some(reserved) = budgets.reserve(now_ms) {
@@ -138,7 +138,7 @@ mod tests {
     #[test]
     fn small_states_are_bounded_by_their_number() {
         let mut budgets = Budgets::new(200, 8 << 20, 0);
-        let (_, agents) = bytes_of(2_000, 10, &mut budgets);
+        let (_, agents) = request_states(2_000, 10, &mut budgets);
         assert!((2_150..=2_200).contains(&agents), "{agents}");
     }
 
@@ -146,7 +146,7 @@ mod tests {
     fn large_states_are_bounded_by_their_bytes() {
         for size in [100_000, 1 << 20, 20 << 20] {
             let mut budgets = Budgets::new(200, 8 << 20, 0);
-            let (bytes, _) = bytes_of(size, 20, &mut budgets);
+            let (bytes, _) = request_states(size, 20, &mut budgets);
             let most = 21 * (8 << 20) + size;
             assert!((most / 2..=most).contains(&bytes), "{size}: {bytes}");
         }

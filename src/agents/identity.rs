@@ -24,26 +24,26 @@ const REQUEST_INSTANCE_UID: u64 = 0x1;
 /// How a message is to be treated.
 #[derive(Debug)]
 pub enum MessageRoute {
-    /// Serve it as this agent, and assign the new uid in the reply if there is one.
+    /// Serve the message as this agent. The reply assigns the new uid, if any.
     Serve(Arc<Agent>, Option<InstanceUid>),
-    /// Only acknowledge it, because another connection holds the uid.
+    /// Only acknowledge the message, because another connection holds the uid.
     Bystander,
-    /// Refuse it, because the uid is bound to another enrollment token.
+    /// Refuse the message, because the uid is bound to another enrollment token.
     Foreign,
 }
 
 /// Finds the agent for a message and links it to the source's connection.
 pub fn route(server: &AgentServer, source: &MessageSource, incoming: &Incoming) -> MessageRoute {
-    let asks = incoming.message.flags & REQUEST_INSTANCE_UID != 0;
+    let requests_uid = incoming.message.flags & REQUEST_INSTANCE_UID != 0;
     if enrollment::is_foreign(server, source, incoming.uid) {
         return MessageRoute::Foreign;
     }
-    if let Some(new) = alias(server, source, incoming.uid, asks) {
+    if let Some(new) = alias(server, source, incoming.uid, requests_uid) {
         // The replacement uid is bound to a token too.
         if enrollment::is_foreign(server, source, new) {
             return MessageRoute::Foreign;
         }
-        if asks
+        if requests_uid
             && server
                 .consensus
                 .view()
@@ -121,12 +121,12 @@ fn alias(
     server: &AgentServer,
     source: &MessageSource,
     old: InstanceUid,
-    asks: bool,
+    requests_uid: bool,
 ) -> Option<InstanceUid> {
     let now_ms = server.clock.boot_ms();
     let mut aliases = server.aliases.lock();
-    if asks {
-        let fresh = fresh(server);
+    if requests_uid {
+        let fresh = generate_uid(server);
         return Some(aliases.issue(&[Scope::Anywhere], old, fresh, now_ms));
     }
     if aliases.is_empty() {
@@ -148,7 +148,7 @@ pub(super) fn issue(
         scopes.push(Scope::Connection(connection));
     }
     scopes.extend(fingerprint.map(Scope::Description));
-    let fresh = fresh(server);
+    let fresh = generate_uid(server);
     let now_ms = server.clock.boot_ms();
     let new = server.aliases.lock().issue(&scopes, old, fresh, now_ms);
     if let Some(agent) = server.registry.get(old) {
@@ -160,7 +160,7 @@ pub(super) fn issue(
     new
 }
 
-fn fresh(server: &AgentServer) -> InstanceUid {
+fn generate_uid(server: &AgentServer) -> InstanceUid {
     uuid_v7(server.clock.wall_ms(), server.entropy.bytes())
 }
 
@@ -177,7 +177,7 @@ fn resolve_holder(
         description.map(|reported| attributes::fingerprint(&attributes::merged(reported)));
     let sequence = incoming.message.sequence_num;
     let mut is_suspect = false;
-    let judged = |state: &mut ConnectionState| {
+    let decide = |state: &mut ConnectionState| {
         let sender = Sender {
             connection: source.connection,
             fingerprint,
@@ -201,7 +201,7 @@ fn resolve_holder(
         }
         verdict
     };
-    let (agent, verdict) = server.with_agent(uid, source.transport, judged);
+    let (agent, verdict) = server.with_agent(uid, source.transport, decide);
     if is_suspect {
         shared_uid::log_equal_agents(server, uid);
     }

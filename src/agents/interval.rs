@@ -41,7 +41,7 @@ mod tests {
     const WINDOW_MS: u64 = 90_000;
 
     #[test]
-    fn agent_that_polls_often_has_the_window_of_the_node() {
+    fn frequent_polls_keep_the_configured_window() {
         let mut intervals = Intervals::default();
         assert_eq!(intervals.window_ms(WINDOW_MS), WINDOW_MS);
         intervals.record(30_000);
@@ -50,7 +50,7 @@ mod tests {
     }
 
     #[test]
-    fn agent_that_polls_rarely_is_waited_for() {
+    fn rare_polls_extend_the_window() {
         let mut intervals = Intervals::default();
         intervals.record(600_000);
         // Status reports for a new configuration come in quick succession.

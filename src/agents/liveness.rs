@@ -26,7 +26,7 @@ use crate::cluster::origin;
 /// The lease of a single node never expires, because no other node could declare it dead.
 const NEVER_EXPIRES: u64 = u64::MAX;
 
-/// Renewals in one lease time: three may be lost in a row.
+/// The number of renewals per TTL. Three in a row may be lost.
 const RENEWALS_PER_TTL: u32 = 4;
 
 /// A renewal waits for the leader's next entry, which comes twice a second.
@@ -145,9 +145,9 @@ fn has_epoch_ended(fleet: &Fleet, node: NodeId, epoch: Epoch) -> bool {
         .is_some_and(|known| known.epoch > epoch || (known.epoch == epoch && !known.live))
 }
 
-/// Keeps the lease until `stop`.
+/// Renews the lease until `stop` is cancelled.
 pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
-    let mut acted = false;
+    let mut could_act = false;
     loop {
         let ended_ms = server.liveness.until_ms.load(Ordering::Acquire);
         let checked = tokio::select! {
@@ -155,7 +155,7 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
             () = stop.cancelled() => return,
         };
         // After a gap between two leases, deferred work has to be woken.
-        acted &= !server.may_act() || server.clock.boot_ms() < ended_ms;
+        could_act &= !server.may_act() || server.clock.boot_ms() < ended_ms;
         let pause = match checked {
             LeaseCheck::Current => server.liveness.ttl / RENEWALS_PER_TTL,
             LeaseCheck::Fenced => {
@@ -164,19 +164,23 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
                     () = stop.cancelled() => return,
                 }
                 // The loss of the lease has already been logged.
-                acted = false;
+                could_act = false;
                 Duration::ZERO
             }
         };
-        acted = handle_transition(&server, acted);
+        could_act = handle_transition(&server, could_act);
         let until_ms = server.liveness.until_ms.load(Ordering::Acquire);
         // Retry quickly while there is no valid lease.
-        let pause = if acted { pause } else { pause.min(RETRY_PAUSE) };
+        let pause = if could_act {
+            pause
+        } else {
+            pause.min(RETRY_PAUSE)
+        };
         tokio::select! {
             () = tokio::time::sleep(pause) => {}
             () = server.liveness.wake.notified() => {}
             () = server.changes.next_nodes() => {}
-            () = wait_for_expiry(&server, until_ms), if acted => {}
+            () = wait_for_expiry(&server, until_ms), if could_act => {}
             () = stop.cancelled() => return,
         }
     }
@@ -195,9 +199,9 @@ async fn wait_for_expiry(server: &AgentServer, until_ms: u64) {
 
 /// Logs the loss of the lease, or wakes deferred work when it is regained. Returns whether the node
 /// may act.
-fn handle_transition(server: &AgentServer, acted: bool) -> bool {
-    let acts = server.may_act();
-    match (acted, acts) {
+fn handle_transition(server: &AgentServer, could_act: bool) -> bool {
+    let can_act = server.may_act();
+    match (could_act, can_act) {
         (false, true) => server.changes.check_all(),
         (true, false) => tracing::warn!(
             epoch = server.liveness.epoch().0,
@@ -205,7 +209,7 @@ fn handle_transition(server: &AgentServer, acted: bool) -> bool {
         ),
         (true, true) | (false, false) => {}
     }
-    acts
+    can_act
 }
 
 async fn check_lease(server: &AgentServer) -> LeaseCheck {
@@ -231,8 +235,8 @@ async fn check_lease(server: &AgentServer) -> LeaseCheck {
     let epoch = liveness.epoch();
     let sent = liveness.lease.lock().sent(server.clock.boot_ms());
     let renewal = server.renewals.renew(epoch);
-    let within = (liveness.ttl / RENEWALS_PER_TTL).max(RENEWAL_TIMEOUT_MIN);
-    match tokio::time::timeout(within, renewal).await {
+    let timeout = (liveness.ttl / RENEWALS_PER_TTL).max(RENEWAL_TIMEOUT_MIN);
+    match tokio::time::timeout(timeout, renewal).await {
         Ok(Ok(true)) => {
             // A leader with a different configuration may grant a shorter TTL.
             let view = server.consensus.view();
@@ -274,10 +278,10 @@ async fn start_new_epoch(server: &Arc<AgentServer>) {
     let dropped = server.batches.resume(epoch);
     server.request_full_states(dropped);
     tracing::info!(epoch = epoch.0, "registered a new epoch");
-    let claimer = server.clone();
+    let task_server = server.clone();
     server
         .tasks
-        .spawn(async move { claimer.reclaim_all().await });
+        .spawn(async move { task_server.reclaim_all().await });
 }
 
 /// Tries to register a new epoch.

@@ -51,12 +51,12 @@ impl OfferCache {
     ///
     /// # Errors
     /// Fails when the body is missing, unreadable or damaged; the agent is then not offered anything.
-    pub async fn get(&self, hash: ConfigHash, fleet: &Consensus) -> Result<Bytes, OfferError> {
+    pub async fn get(&self, hash: ConfigHash, consensus: &Consensus) -> Result<Bytes, OfferError> {
         if let Some(offer) = self.cached.lock().find(hash) {
             return Ok(offer);
         }
-        let rendering = fleet.view().fleet.renderings(hash).next().cloned();
-        let body = fleet
+        let rendering = consensus.view().fleet.renderings(hash).next().cloned();
+        let body = consensus
             .read_body(rendering.as_ref().map_or(hash, |found| found.template))
             .await
             .map_err(|error| OfferError::Read(hash, error))?

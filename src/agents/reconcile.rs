@@ -32,9 +32,9 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
             AgentSet::Named(uids) => uids.into_iter().collect(),
             AgentSet::All => server.registry.uids(),
         };
-        for some in uids.chunks(AGENTS_PER_YIELD) {
+        for chunk in uids.chunks(AGENTS_PER_YIELD) {
             let view = server.consensus.view();
-            for uid in some {
+            for uid in chunk {
                 let Some(agent) = server.registry.get(*uid) else {
                     continue;
                 };
@@ -51,12 +51,14 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
                 let Some(record) = view.fleet.agent_record(*uid) else {
                     continue;
                 };
-                let over_ms = agent.with(|state| {
-                    let is_over = desired::choose(&view.fleet, record, state);
-                    is_over.then(|| state.session.poll_timeout()).flatten()
+                let deadline_ms = agent.with(|state| {
+                    let is_unassigned = desired::choose(&view.fleet, record, state);
+                    is_unassigned
+                        .then(|| state.session.poll_timeout())
+                        .flatten()
                 });
                 // A pending push ends if its configuration is no longer assigned.
-                server.schedule(*uid, over_ms);
+                server.schedule(*uid, deadline_ms);
                 agent.wake();
             }
             tokio::task::yield_now().await;

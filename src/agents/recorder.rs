@@ -77,9 +77,9 @@ impl LastReported {
         self.hashes = Default::default();
     }
 
-    /// Treats the next report of each kind as a change. Used when a claim carried the first report,
-    /// so that the record is ahead of history.
-    pub fn expect_all(&mut self) {
+    /// Treats the next report of each kind as a change. Used when a claim carried the first report, which puts the
+    /// record ahead of history.
+    pub fn treat_all_as_changed(&mut self) {
         self.hashes = [Some(NonZeroU64::MIN); KINDS];
     }
 
@@ -100,19 +100,19 @@ impl LastReported {
         let pending = self.held.iter().flat_map(|pending| pending.iter());
         let pending = pending.map(|pending| pending.digest);
         let before = pending.rev().find(|pending| pending.kind == digest.kind);
-        let event = || self.hashes.get(index_of(digest.kind)?).copied().flatten();
-        before.map(|before| before.full).or_else(event) == Some(digest.full)
+        let recorded = || self.hashes.get(index_of(digest.kind)?).copied().flatten();
+        before.map(|before| before.full).or_else(recorded) == Some(digest.full)
     }
 
     /// Holds a report until the fence of its session is known.
-    fn hold(&mut self, digest: HeldReport) {
+    fn hold(&mut self, report: HeldReport) {
         let pending = self.held.get_or_insert_default();
         let before = pending.len();
-        pending.retain(|pending| pending.digest.kind != digest.digest.kind);
+        pending.retain(|pending| pending.digest.kind != report.digest.kind);
         if pending.len() < before {
             DropReason::Superseded.count(1);
         }
-        pending.push(digest);
+        pending.push(report);
     }
 }
 
@@ -168,9 +168,9 @@ impl AgentServer {
 
     /// Records the end of the sessions that retention released because their owner died.
     ///
-    /// `before` is the fleet before `given` was applied. Agents that have reconnected are skipped.
-    pub fn owners_died(&self, before: &Fleet, given: &Retention) {
-        let Retention::ForgetAgents { agents, .. } = given else {
+    /// `before` is the fleet before `removal` was applied. Agents that have reconnected are skipped.
+    pub fn record_dead_owners(&self, before: &Fleet, removal: &Retention) {
+        let Retention::ForgetAgents { agents, .. } = removal else {
             return;
         };
         let view = self.consensus.view();
@@ -237,7 +237,8 @@ pub(super) fn record_report(
                 let texts = (&*health.status, &*health.last_error);
                 hash(&(health.healthy, texts))
             });
-            let digest = ReportDigest::new(EventKind::Health, health(tree), brief.unwrap_or(0));
+            let digest =
+                ReportDigest::new(EventKind::Health, hash_health(tree), brief.unwrap_or(0));
             observe(digest, &|| AgentEvent::Health(body.clone()));
         }
         if let (Some(status), Some(config)) = (&report.remote_config_status, &update.config) {
@@ -246,7 +247,7 @@ pub(super) fn record_report(
                 status.status,
                 &status.error_message,
             ));
-            let digest = ReportDigest::new(EventKind::ConfigStatus, full, reported(config));
+            let digest = ReportDigest::new(EventKind::ConfigStatus, full, hash_status(config));
             observe(digest, &|| AgentEvent::ConfigStatus {
                 hash: config.hash.as_slice().into(),
                 status: config.status,
@@ -262,7 +263,8 @@ pub(super) fn record_report(
             });
         }
         if let (Some(statuses), Some(sum)) = (&report.package_statuses, &update.packages) {
-            let digest = ReportDigest::new(EventKind::Packages, packages(statuses), aggregate(sum));
+            let full = hash_packages(statuses);
+            let digest = ReportDigest::new(EventKind::Packages, full, hash_counts(sum));
             observe(digest, &|| {
                 AgentEvent::Packages(statuses.encode_to_vec().into())
             });
@@ -287,7 +289,7 @@ fn record_description(
     let Some(description) = update.description.as_ref().or(known) else {
         return;
     };
-    let full = self::description(description, capabilities);
+    let full = hash_description(description, capabilities);
     let digest = ReportDigest::new(EventKind::Description, full, full);
     observe(digest, &|| AgentEvent::Description {
         description: description.clone(),
@@ -313,14 +315,14 @@ fn brief_hash(record: &AgentRecord, kind: EventKind) -> u64 {
             let texts = (&*health.status, &*health.last_error);
             hash(&(health.healthy, texts))
         }),
-        EventKind::Description => Some(description(&record.description, record.capabilities)),
-        EventKind::ConfigStatus => Some(reported(&ConfigReport {
+        EventKind::Description => Some(hash_description(&record.description, record.capabilities)),
+        EventKind::ConfigStatus => Some(hash_status(&ConfigReport {
             hash: record.config.reported_hash.clone().unwrap_or_default(),
             status: record.config.status,
             error: record.config.error.clone(),
         })),
         EventKind::EffectiveConfig => record.effective.as_ref().map(hash),
-        EventKind::Packages => record.packages.as_ref().map(aggregate),
+        EventKind::Packages => record.packages.as_ref().map(hash_counts),
     };
     brief.unwrap_or(0)
 }
@@ -331,7 +333,7 @@ fn hash(value: &impl Hash) -> u64 {
     hasher.finish()
 }
 
-fn description(description: &Description, capabilities: u64) -> u64 {
+fn hash_description(description: &Description, capabilities: u64) -> u64 {
     let mut hasher = DefaultHasher::new();
     let Description {
         name,
@@ -348,7 +350,7 @@ fn description(description: &Description, capabilities: u64) -> u64 {
 }
 
 /// Hashes a status. The error only counts for a failure, because the record keeps it afterwards.
-fn reported(config: &ConfigReport) -> u64 {
+fn hash_status(config: &ConfigReport) -> u64 {
     let error = match config.status {
         ConfigStatus::Failed => &*config.error,
         ConfigStatus::Unset | ConfigStatus::Applied | ConfigStatus::Applying => "",
@@ -356,7 +358,7 @@ fn reported(config: &ConfigReport) -> u64 {
     hash(&(&config.hash, config.status as u8, error))
 }
 
-fn aggregate(sum: &PackageAggregate) -> u64 {
+fn hash_counts(sum: &PackageAggregate) -> u64 {
     let PackageAggregate {
         offered_hash,
         installed,
@@ -367,7 +369,7 @@ fn aggregate(sum: &PackageAggregate) -> u64 {
 }
 
 /// Hashes a health tree without its timestamps, which change constantly.
-fn health(tree: &wire::ComponentHealth) -> u64 {
+fn hash_health(tree: &wire::ComponentHealth) -> u64 {
     let mut hasher = DefaultHasher::new();
     hash_tree(tree, &mut hasher);
     hasher.finish()
@@ -380,14 +382,14 @@ fn hash_tree(tree: &wire::ComponentHealth, hasher: &mut DefaultHasher) {
         attribute.encode_to_vec().hash(hasher);
     }
     tree.component_health_map.len().hash(hasher);
-    for (name, below) in &tree.component_health_map {
+    for (name, child) in &tree.component_health_map {
         name.hash(hasher);
-        hash_tree(below, hasher);
+        hash_tree(child, hasher);
     }
 }
 
 /// Hashes package statuses without download progress.
-fn packages(statuses: &wire::PackageStatuses) -> u64 {
+fn hash_packages(statuses: &wire::PackageStatuses) -> u64 {
     let mut hasher = DefaultHasher::new();
     statuses.server_provided_all_packages_hash.hash(&mut hasher);
     statuses.error_message.hash(&mut hasher);

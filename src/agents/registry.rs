@@ -25,7 +25,7 @@ pub struct Registry {
 /// The connection state of an agent, which is not replicated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Presence {
-    /// Whether its transport is up, or it polls.
+    /// Whether the agent has an open socket or is polling.
     pub connected: bool,
     /// The transport in use.
     pub transport: Transport,

@@ -14,7 +14,7 @@ const DECIDING_INTERVAL_MS: u64 = 5_000;
 /// The minimum interval between updates that only change text.
 const TEXT_INTERVAL_MS: u64 = 60_000;
 
-/// One pending update for each agent at most: bounded by the agents of this node.
+/// The updates waiting to be proposed: at most one per agent of this node.
 #[derive(Debug, Default)]
 pub struct PendingReports {
     pending: BTreeMap<InstanceUid, PendingUpdate>,
@@ -308,9 +308,9 @@ fn turns_unhealthy(
     was_healthy == Some(true) && is_unhealthy
 }
 
-/// Whether a value is given and differs from the stored one.
-fn differs<T: PartialEq>(given: Option<&T>, held: Option<&T>) -> bool {
-    given.is_some() && given != held
+/// Whether a value was reported and differs from the stored one.
+fn differs<T: PartialEq>(reported: Option<&T>, stored: Option<&T>) -> bool {
+    reported.is_some() && reported != stored
 }
 
 #[cfg(test)]

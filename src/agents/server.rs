@@ -181,7 +181,7 @@ impl AgentServer {
                 DisconnectReason::released(reason, self.proposer.node),
             );
             state.session.set_owned(false);
-            Some((fence, state.session.complete_to()))
+            Some((fence, state.session.resumable_sequence()))
         });
         if let Some((fence, last_sequence)) = released {
             self.batches
@@ -203,12 +203,12 @@ impl AgentServer {
     pub fn record_pong(&self, agent: &Agent, connection: ConnectionKey) {
         let now_ms = self.clock.boot_ms();
         agent.with(|state| {
-            let here = state.link.as_ref().map(|link| link.connection) == Some(connection);
-            if here {
+            let is_linked = state.link.as_ref().map(|link| link.connection) == Some(connection);
+            if is_linked {
                 state.alive_ms = now_ms;
             }
             // Pongs keep an agent from going stale only if no heartbeats are expected.
-            if here && !state.heartbeats {
+            if is_linked && !state.heartbeats {
                 state.last_seen_ms = now_ms;
             }
         });
@@ -243,7 +243,7 @@ impl AgentServer {
         let is_owner = session.is_some_and(|session| {
             session.node == self.proposer.node && session.epoch == self.liveness.epoch()
         });
-        let mut waits = false;
+        let mut awaits_release = false;
         self.registry.remove_if(uid, |agent| {
             agent.with(|state| {
                 let served = state.connected
@@ -251,11 +251,11 @@ impl AgentServer {
                     || state.fence.is_some()
                     || state.displaced.is_some();
                 let idle = !served && state.session.can_drop();
-                waits = idle && is_owner;
+                awaits_release = idle && is_owner;
                 idle && !is_owner
             })
         });
-        if waits {
+        if awaits_release {
             self.schedule(uid, Some(self.clock.boot_ms() + RELEASE_CHECK_MS));
         }
     }

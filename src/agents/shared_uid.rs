@@ -35,7 +35,7 @@ pub fn explain(server: &AgentServer, agent: &Agent, report: &mut Report) {
     }
 }
 
-/// Logs the name and address of an agent that was given a uid of its own, with its first description.
+/// Logs the name and address of an agent whose duplicate uid was replaced, once its description arrives.
 pub fn log_separated(agent: &Agent, source: &MessageSource, description: &wire::AgentDescription) {
     let Some(shared) = agent.with(|state| state.former_uid.take()) else {
         return;

@@ -90,7 +90,7 @@ fn note(
     {
         return is_leader.then_some(SilenceNote::Ended(ended.fence));
     }
-    // An agent that has left keeps its silence until its session is released.
+    // A disconnected agent stays marked as silent until its session is released.
     let fence = session
         .filter(|session| session.node == server.proposer.node && presence.is_some())?
         .fence;

@@ -99,7 +99,7 @@ impl LeaseRenewer for TickRenewals {
     }
 }
 
-fn kept_alive(server: &Arc<AgentServer>) -> Tasks {
+fn spawn_renewals(server: &Arc<AgentServer>) -> Tasks {
     let tasks = Tasks::new();
     tasks.spawn(liveness::drive(server.clone(), tasks.stopping()));
     tasks
@@ -198,7 +198,7 @@ impl TestNodes {
         tasks.spawn(reconcile::drive(server.clone(), tasks.stopping()));
         tasks.spawn(delivery::drive_deliveries(server.clone(), tasks.stopping()));
         tasks.spawn(delivery::drive_marks(server.clone(), tasks.stopping()));
-        self.alive.lock().push(kept_alive(&server));
+        self.alive.lock().push(spawn_renewals(&server));
         self.servers.push(server);
     }
 
@@ -273,7 +273,7 @@ impl TestNodes {
 
     /// Resumes the node's lease renewals.
     pub(crate) fn reconnect(&self, number: usize) {
-        self.alive.lock()[number - 1] = kept_alive(self.node(number));
+        self.alive.lock()[number - 1] = spawn_renewals(self.node(number));
     }
 
     /// Advances time, renewing only the other nodes, until node `number` is declared dead.
@@ -371,8 +371,8 @@ impl TestAgent {
         bytes.extend(message.encode_to_vec());
         let incoming = frame::decode_websocket(bytes.into());
         let reply = exchange::begin(&self.server, &self.source, incoming);
-        let (answer, _) = reply.resolve().await;
-        wire::ServerToAgent::decode(&answer.bytes[1..]).expect("a reply")
+        let (encoded, _) = reply.resolve().await;
+        wire::ServerToAgent::decode(&encoded.bytes[1..]).expect("a reply")
     }
 
     /// Sends the agent's description.
@@ -446,9 +446,9 @@ impl TestAgent {
 }
 
 /// Waits until the condition holds.
-pub(crate) async fn until(mut holds: impl FnMut() -> bool) {
+pub(crate) async fn until(mut condition: impl FnMut() -> bool) {
     let waited = tokio::time::timeout(TIMEOUT, async {
-        while !holds() {
+        while !condition() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     });

@@ -10,7 +10,7 @@ use super::agent::{ConnectionState, POLLS};
 use super::server::AgentServer;
 use super::undescribed::Undescribed;
 
-/// Deadlines are stated in seconds.
+/// The timer resolution, fine enough for deadlines that are given in seconds.
 const TICK: Duration = Duration::from_millis(250);
 
 /// The maximum number of deferred full state requests processed per tick.
@@ -36,7 +36,7 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
             _ = tick.tick() => {}
             () = stop.cancelled() => return,
         }
-        fire(&server);
+        fire_due_timers(&server);
         request_deferred_states(&server);
         ticks = ticks.wrapping_add(1);
         if ticks.is_multiple_of(TICKS_PER_SWEEP) {
@@ -49,7 +49,7 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
     }
 }
 
-fn fire(server: &AgentServer) {
+fn fire_due_timers(server: &AgentServer) {
     let now_ms = server.clock.boot_ms();
     loop {
         let uid = {
@@ -67,7 +67,7 @@ fn fire(server: &AgentServer) {
             continue;
         };
         let (events, next_ms) = agent.handle_timeout(now_ms);
-        server.conclude(&agent, events);
+        server.finish_deliveries(&agent, events);
         // Always schedule in the future, so that this loop terminates.
         server.schedule(uid, next_ms.map(|at_ms| at_ms.max(now_ms + 1)));
         server.drop_if_idle(uid);
@@ -139,22 +139,22 @@ fn abandon_stranded_instructions(server: &AgentServer) {
         let Some(agent) = server.registry.get(uid) else {
             continue;
         };
-        let is_left = |state: &ConnectionState| {
+        let is_stranded = |state: &ConnectionState| {
             let is_here = state.connected || state.claiming || state.fence.is_some();
             !is_here && !state.session.is_idle()
         };
-        let away_ms =
-            agent.with(|state| is_left(state).then_some(now_ms.saturating_sub(state.last_seen_ms)));
+        let away_ms = agent
+            .with(|state| is_stranded(state).then_some(now_ms.saturating_sub(state.last_seen_ms)));
         let Some(away_ms) = away_ms else {
             continue;
         };
         let moved = server.owned_elsewhere(uid).is_some();
         if moved || away_ms > INSTRUCTION_TTL_MS {
-            let events = agent.with(|state| match is_left(state) {
+            let events = agent.with(|state| match is_stranded(state) {
                 true => state.session.abandon_instructions(moved),
                 false => Vec::new(),
             });
-            server.conclude(&agent, events);
+            server.finish_deliveries(&agent, events);
             server.drop_if_idle(uid);
         }
     }

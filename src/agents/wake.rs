@@ -66,9 +66,9 @@ impl SocketWakeup {
         self.signal(|state| state.revoked = true);
     }
 
-    fn signal(&self, note: impl FnOnce(&mut PendingWakeups)) {
+    fn signal(&self, update: impl FnOnce(&mut PendingWakeups)) {
         let mut state = self.state.lock();
-        note(&mut state);
+        update(&mut state);
         self.pending.store(true, Ordering::Release);
         drop(state);
         self.waker.wake();

@@ -86,7 +86,7 @@ impl Caller {
 /// one client cannot lock others out.
 ///
 /// # Errors
-/// 401 without valid credentials, 429 after too many invalid tokens, 403 for a change from a page of another origin.
+/// 401 without valid credentials, 429 after too many invalid tokens, 403 for a cross-origin write.
 pub(crate) fn identify<B>(api: &Api, request: &http::Request<B>) -> Result<Caller, Problem> {
     let headers = request.headers();
     let found = match bearer(headers) {
@@ -113,7 +113,7 @@ pub(crate) fn identify<B>(api: &Api, request: &http::Request<B>) -> Result<Calle
     })
 }
 
-/// Checks the credentials that a browser sends by itself. Other sites can make it send them too.
+/// Checks the credentials that a browser sends automatically, and guards against cross-site request forgery.
 fn browser_user<B>(api: &Api, request: &http::Request<B>) -> Result<Option<Caller>, Problem> {
     let headers = request.headers();
     let user = session::proxy_user(api, request)?

@@ -1,4 +1,4 @@
-//! Determines the address under which a client sees this node, and whether a request comes from a page of it.
+//! Determines the URL at which a client reached this node, and whether a request is same-origin.
 
 use axum::extract::FromRequestParts;
 use http::request::Parts;
@@ -8,7 +8,7 @@ use http::{Extensions, HeaderMap, Uri};
 use super::Api;
 use super::problem::{Code, Problem};
 
-/// Properties of the connection of a request. The listener adds them as an extension.
+/// Properties of a request's connection. The listener adds them as an extension.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Ingress {
     pub(crate) is_tls: bool,
@@ -38,7 +38,7 @@ impl FromRequestParts<Api> for RequestedUrl {
             |name| text(&parts.headers, name).is_some_and(|value| value.starts_with("https"));
         let authority = host(&parts.uri, &parts.headers).and_then(|host| host.parse().ok());
         Ok(RequestedUrl {
-            // `Origin` covers proxies that end TLS without saying so. A forged one only restricts its sender.
+            // `Origin` covers proxies that terminate TLS but set no header. Forging it only restricts the sender.
             is_https: ingress.is_tls
                 || says_https("origin")
                 || (ingress.is_trusted_proxy && says_https("x-forwarded-proto")),

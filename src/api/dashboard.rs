@@ -45,7 +45,7 @@ impl Dashboard {
         }
         let find = |path: &str| self.0.iter().find(|(name, _)| *name == path);
         let mut response = match (find(path), find(INDEX)) {
-            // A page of another version asks for this file, and must not get HTML in its place.
+            // A page from another release may request an unknown asset, and must not get HTML instead.
             (None, _) if path.starts_with(ASSETS) => {
                 Problem::new(Code::NotFound, "this version has no such file").into_response()
             }

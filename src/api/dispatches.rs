@@ -228,10 +228,10 @@ pub(crate) async fn create(
 async fn finish_if_unmatched(
     api: &Api,
     write: &WriteRequest,
-    made: Arc<Dispatch>,
+    created: Arc<Dispatch>,
 ) -> Arc<Dispatch> {
-    let Target::Selector(selector) = &made.target else {
-        return made;
+    let Target::Selector(selector) = &created.target else {
+        return created;
     };
     let view = api.backend.view();
     let search = view.fleet.search(Some(selector));
@@ -239,7 +239,7 @@ async fn finish_if_unmatched(
     loop {
         let stride = search.stride(after, STRIDE);
         if !stride.agents.is_empty() {
-            return made;
+            return created;
         }
         if stride.next.is_none() {
             break;
@@ -249,21 +249,21 @@ async fn finish_if_unmatched(
     }
     let steps = view.fleet.agents_len() / EXPAND_LOOKED_AT_MAX + 2;
     for _ in 0..steps {
-        let current = api.backend.view().fleet.dispatch(made.id).cloned();
+        let current = api.backend.view().fleet.dispatch(created.id).cloned();
         let Some(current) = current else {
-            return made;
+            return created;
         };
         let DispatchState::Expanding { cursor } = current.state else {
             return current;
         };
-        let dispatch = made.id;
+        let dispatch = created.id;
         let proposal = Proposal::ExpandDispatch { dispatch, cursor };
         let proposed = api.backend.propose(write.step_origin(), proposal).await;
         if proposed.is_err() {
             return current;
         }
     }
-    made
+    created
 }
 
 fn first_page(dispatch: &Dispatch) -> Result<PageRequest, Problem> {

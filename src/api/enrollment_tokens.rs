@@ -152,10 +152,10 @@ pub(crate) async fn create(
     write: WriteRequest,
 ) -> Result<Response, Problem> {
     let form: NewEnrollmentToken = write.json()?;
-    let is_brief = form
+    let is_short_lived = form
         .ttl_seconds
         .is_some_and(|seconds| seconds <= OPERATOR_TTL_SECONDS_MAX);
-    if reader.caller.role < Role::Admin && !is_brief {
+    if reader.caller.role < Role::Admin && !is_short_lived {
         return Err(Problem::at(
             Code::Forbidden,
             "/ttl_seconds",
@@ -190,12 +190,12 @@ pub(crate) async fn create(
     };
     let proposal = Proposal::CreateEnrollmentToken { token };
     let committed = write.propose(&api, proposal).await?;
-    let Outcome::EnrollmentToken(made) = committed.outcome else {
+    let Outcome::EnrollmentToken(created) = committed.outcome else {
         return Err(outcome_error(committed.outcome));
     };
-    let mut body = to_body(&api.backend.view(), now, &made);
+    let mut body = to_body(&api.backend.view(), now, &created);
     // A replayed request returns the original token, whose secret is not stored.
-    if made.id == id {
+    if created.id == id {
         body.token = Some(text);
     }
     Ok((StatusCode::CREATED, Json(body)).into_response())
@@ -216,12 +216,12 @@ pub(crate) async fn delete(
 }
 
 /// Validates the server labels of a token and returns them sorted by key.
-fn labels(given: BTreeMap<String, String>) -> Result<Labels, Problem> {
-    let bytes: usize = given
+fn labels(requested: BTreeMap<String, String>) -> Result<Labels, Problem> {
+    let bytes: usize = requested
         .iter()
         .map(|(key, value)| key.len() + value.len())
         .sum();
-    if given.len() > SERVER_LABELS_MAX || bytes > SERVER_LABELS_BYTES_MAX {
+    if requested.len() > SERVER_LABELS_MAX || bytes > SERVER_LABELS_BYTES_MAX {
         return Err(Problem::at(
             Code::ValidationFailed,
             "/labels",
@@ -238,7 +238,7 @@ fn labels(given: BTreeMap<String, String>) -> Result<Labels, Problem> {
             || !is_valid(key, SERVER_LABEL_KEY_BYTES_MAX)
             || !is_valid(value, SERVER_LABEL_VALUE_BYTES_MAX)
     };
-    if given.iter().any(|label| is_bad(&label)) {
+    if requested.iter().any(|label| is_bad(&label)) {
         return Err(Problem::at(
             Code::ValidationFailed,
             "/labels",
@@ -248,7 +248,7 @@ fn labels(given: BTreeMap<String, String>) -> Result<Labels, Problem> {
             ),
         ));
     }
-    Ok(given
+    Ok(requested
         .into_iter()
         .map(|(key, value)| (key.into(), value.into()))
         .collect())

@@ -88,7 +88,7 @@ fn replication_lag(status: &RaftStatus) {
 }
 
 async fn count(api: &Api) -> GaugeCounts {
-    let own = api.backend.status().node;
+    let local_node = api.backend.status().node;
     let view = api.backend.view();
     let presenter = AgentPresenter::new(api, &view);
     let fleet = &view.fleet;
@@ -106,7 +106,7 @@ async fn count(api: &Api) -> GaugeCounts {
         let last = after;
         for record in stride {
             after = Some(record.uid);
-            count_agent(&mut counts, record, &presenter, (fleet, own));
+            count_agent(&mut counts, record, &presenter, (fleet, local_node));
         }
         if after == last {
             return counts;
@@ -119,11 +119,11 @@ fn count_agent(
     counts: &mut GaugeCounts,
     record: &AgentRecord,
     presenter: &AgentPresenter<'_>,
-    (fleet, own): (&Fleet, NodeId),
+    (fleet, local_node): (&Fleet, NodeId),
 ) {
     let session = fleet
         .valid_session(record)
-        .filter(|session| session.node == own);
+        .filter(|session| session.node == local_node);
     match session.map(|session| session.transport) {
         Some(Transport::WebSocket) => counts.websocket += 1,
         Some(Transport::Http) => counts.http += 1,

@@ -42,10 +42,10 @@ pub fn idempotency(
     let key: Arc<str> = match (values.next(), values.next()) {
         (None, _) => Arc::from(format!("made-{}", hex::encode(random))),
         (Some(value), None) => {
-            let key = value.to_str().ok().filter(|key| valid(key));
-            scoped_key(request.user, key.ok_or_else(refuse)?)
+            let key = value.to_str().ok().filter(|key| is_valid_key(key));
+            scoped_key(request.user, key.ok_or_else(invalid_key_error)?)
         }
-        (Some(_), Some(_)) => return Err(refuse()),
+        (Some(_), Some(_)) => return Err(invalid_key_error()),
     };
     Ok(Idempotency {
         key,
@@ -67,11 +67,11 @@ pub(crate) fn of_step(request: &Idempotency, step: &str) -> Idempotency {
     }
 }
 
-fn valid(key: &str) -> bool {
+fn is_valid_key(key: &str) -> bool {
     (1..=KEY_BYTES_MAX).contains(&key.len()) && key.bytes().all(|byte| (0x20..0x7f).contains(&byte))
 }
 
-fn refuse() -> Problem {
+fn invalid_key_error() -> Problem {
     Problem::at(
         Code::IdempotencyKeyInvalid,
         "/headers/idempotency-key",
@@ -125,10 +125,10 @@ mod tests {
 
     #[test]
     fn supplied_key_is_scoped_to_the_token_and_missing_key_is_generated() {
-        let given = with("k 1").unwrap().key;
-        assert_eq!(given, scoped_key(REQUEST.user, "k 1"));
-        assert_ne!(given, scoped_key("other", "k 1"));
-        assert_ne!(given, scoped_key(REQUEST.user, "k 2"));
+        let supplied = with("k 1").unwrap().key;
+        assert_eq!(supplied, scoped_key(REQUEST.user, "k 1"));
+        assert_ne!(supplied, scoped_key("other", "k 1"));
+        assert_ne!(supplied, scoped_key(REQUEST.user, "k 2"));
         let generated = idempotency(&HeaderMap::new(), REQUEST, [7; 16]).unwrap();
         assert_eq!(&*generated.key, "made-07070707070707070707070707070707");
     }

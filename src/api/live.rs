@@ -41,7 +41,7 @@ impl LiveState {
 }
 
 impl Api {
-    /// The current inputs of agents' states.
+    /// Returns the current context for deriving agent states.
     pub(super) fn state_context(&self) -> StateContext {
         let now = self.backend.now();
         StateContext {
@@ -61,7 +61,7 @@ impl Api {
             return Ok(Arc::clone(&index));
         }
         let view = self.backend.view();
-        // The thread owns the lock, so its work is kept if the caller goes away.
+        // The thread owns the lock, so its work is kept if the request is cancelled.
         blocking(move || {
             *index = Arc::new(index.advance(&view.fleet, view.applied_index, context));
             Arc::clone(&index)

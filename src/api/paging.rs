@@ -110,7 +110,7 @@ impl PageRequest {
         }
         Ok(PageRequest {
             list,
-            filter: first(&hasher.finalize()),
+            filter: digest_prefix(&hasher.finalize()),
             limit,
         })
     }
@@ -122,7 +122,7 @@ impl PageRequest {
         bytes.extend([VERSION, self.list as u8]);
         bytes.extend(self.filter);
         bytes.extend(key);
-        let sum: [u8; CHECKSUM] = first(&Sha256::digest(&bytes));
+        let sum: [u8; CHECKSUM] = digest_prefix(&Sha256::digest(&bytes));
         bytes.extend(sum);
         URL_SAFE_NO_PAD.encode(bytes)
     }
@@ -147,7 +147,7 @@ impl PageRequest {
             return Err(refuse("the token is malformed"));
         }
         let (body, sum) = bytes.split_at(bytes.len() - CHECKSUM);
-        let expected: [u8; CHECKSUM] = first(&Sha256::digest(body));
+        let expected: [u8; CHECKSUM] = digest_prefix(&Sha256::digest(body));
         if sum != expected || body[0] != VERSION {
             return Err(refuse("the token is malformed"));
         }
@@ -171,7 +171,7 @@ impl PageRequest {
 }
 
 /// Returns the first `N` bytes of a digest.
-fn first<const N: usize>(digest: &[u8]) -> [u8; N] {
+fn digest_prefix<const N: usize>(digest: &[u8]) -> [u8; N] {
     std::array::from_fn(|at| digest[at])
 }
 

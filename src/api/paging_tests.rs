@@ -172,11 +172,16 @@ fn expand(app: &TestApp) {
 }
 
 /// Reads all pages, applying changes in between, and checks the returned items.
-async fn check(list: ListEndpoint, first: &[u8], limit: usize, mut acts: Vec<Vec<Mutation>>) {
+async fn check(
+    list: ListEndpoint,
+    initial: &[u8],
+    limit: usize,
+    mut mutations: Vec<Vec<Mutation>>,
+) {
     let app = TestApp::new();
     if list == ListEndpoint::Deliveries {
         let all = json!({"action": {"restart": {}}, "target": {"selector": "*"}});
-        for n in first {
+        for n in initial {
             app.agent(u128::from(*n) + 1, &[]);
         }
         app.write(Method::POST, "/dispatches")
@@ -187,11 +192,11 @@ async fn check(list: ListEndpoint, first: &[u8], limit: usize, mut acts: Vec<Vec
         expand(&app);
     } else {
         app.version("edge", "first: 1\n").await;
-        for n in first {
+        for n in initial {
             list.act(&app, Mutation::Add(*n)).await;
         }
     }
-    let mut throughout = list.all(&app);
+    let mut always_present = list.all(&app);
     let mut seen: BTreeMap<String, usize> = BTreeMap::new();
     let mut token: Option<String> = None;
     let (path, field, name) = list.path();
@@ -200,30 +205,30 @@ async fn check(list: ListEndpoint, first: &[u8], limit: usize, mut acts: Vec<Vec
         let next = token
             .take()
             .map_or(String::new(), |token| format!("&continue={token}"));
-        let answer = app
+        let body = app
             .get(&format!("{path}&limit={limit}{next}"))
             .await
             .ok(200);
-        let items = answer[field].as_array().expect("a list").clone();
+        let items = body[field].as_array().expect("a list").clone();
         assert!(items.len() <= limit);
         for item in &items {
             *seen.entry(text(item.pointer(name))).or_default() += 1;
         }
-        match answer["continue"].as_str() {
+        match body["continue"].as_str() {
             Some(next) => token = Some(next.to_owned()),
             None => break,
         }
         assert_eq!(items.len(), limit, "only the last page is short");
-        for act in acts.pop().unwrap_or_default() {
+        for act in mutations.pop().unwrap_or_default() {
             list.act(&app, act).await;
             let now = list.all(&app);
-            throughout.retain(|item| now.contains(item));
+            always_present.retain(|item| now.contains(item));
         }
     }
     for (item, count) in &seen {
         assert_eq!(*count, 1, "{list:?} returned {item} more than once");
     }
-    for item in throughout {
+    for item in always_present {
         assert!(seen.contains_key(&item), "{list:?} omitted {item}");
     }
 }
@@ -247,14 +252,14 @@ proptest! {
 
     #[test]
     fn unchanged_items_are_returned_exactly_once(
-        first in prop::collection::btree_set(0..40_u8, 0..25),
+        initial in prop::collection::btree_set(0..40_u8, 0..25),
         limit in 1..8_usize,
-        acts in prop::collection::vec(prop::collection::vec(act(), 0..4), 0..20),
+        mutations in prop::collection::vec(prop::collection::vec(act(), 0..4), 0..20),
     ) {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().expect("a runtime");
-        let first: Vec<u8> = first.into_iter().collect();
+        let initial: Vec<u8> = initial.into_iter().collect();
         for list in LISTS {
-            runtime.block_on(check(list, &first, limit, acts.clone()));
+            runtime.block_on(check(list, &initial, limit, mutations.clone()));
         }
     }
 }

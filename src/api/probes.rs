@@ -102,9 +102,9 @@ pub(crate) async fn startup(State(api): State<Api>, request: Request) -> Respons
 /// Returns the node's health. Only authenticated callers see the addresses of other servers.
 fn health(api: &Api, request: &Request) -> NodeHealth {
     let mut health = api.backend.health();
-    let is_known = request.headers().contains_key(header::AUTHORIZATION)
+    let is_authenticated = request.headers().contains_key(header::AUTHORIZATION)
         && auth::identify(api, request).is_ok();
-    if !is_known {
+    if !is_authenticated {
         for part in [
             &mut health.raft,
             &mut health.storage,
@@ -141,11 +141,11 @@ pub(crate) async fn metrics(State(api): State<Api>, request: Request) -> Result<
         auth::identify(&api, &request)?;
     }
     super::gauges::sample(&api).await;
-    let answer = (
+    let response = (
         [(header::CONTENT_TYPE, METRICS_TYPE)],
         api.backend.metrics(),
     );
-    Ok(answer.into_response())
+    Ok(response.into_response())
 }
 
 fn report(health: &NodeHealth, is_good: bool) -> Response {
@@ -154,7 +154,7 @@ fn report(health: &NodeHealth, is_good: bool) -> Response {
     } else {
         StatusCode::SERVICE_UNAVAILABLE
     };
-    let word = match (health.started, worst(health)) {
+    let status_name = match (health.started, worst(health)) {
         (false, _) => "starting",
         (true, state) => state_name(state),
     };
@@ -165,7 +165,7 @@ fn report(health: &NodeHealth, is_good: bool) -> Response {
             raft: part(&health.raft),
             storage: part(&health.storage),
         },
-        status: word,
+        status: status_name,
     };
     (status, Json(body)).into_response()
 }

@@ -298,7 +298,7 @@ impl Problem {
         self
     }
 
-    /// Makes the locations relative to a part of a larger request. Without any, points to that part.
+    /// Prefixes each error location with `pointer`. A problem without locations gets `pointer` as its location.
     #[must_use]
     pub(crate) fn within(mut self, pointer: &str) -> Problem {
         if self.errors.is_empty() {

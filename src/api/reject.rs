@@ -107,11 +107,12 @@ pub(crate) fn read_error(error: &std::io::Error) -> Problem {
 /// Returns 422 if the name does not match `[a-z0-9][a-z0-9._-]{0,62}`.
 pub(crate) fn validate_name(name: &str) -> Result<Arc<str>, Problem> {
     let first = name.bytes().next();
-    let starts = first.is_some_and(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit());
-    let rest = name.bytes().all(|byte| {
+    let has_valid_start =
+        first.is_some_and(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit());
+    let has_valid_bytes = name.bytes().all(|byte| {
         byte.is_ascii_lowercase() || byte.is_ascii_digit() || matches!(byte, b'.' | b'_' | b'-')
     });
-    if starts && rest && name.len() <= NAME_BYTES_MAX {
+    if has_valid_start && has_valid_bytes && name.len() <= NAME_BYTES_MAX {
         return Ok(Arc::from(name));
     }
     Err(Problem::at(

@@ -120,8 +120,8 @@ impl RequestPermit {
     fn acquire(api: &Api) -> Result<OwnedSemaphorePermit, Problem> {
         let permit = Arc::clone(&api.calls).try_acquire_owned();
         permit.map_err(|_| {
-            let most = api.settings.limits.concurrent_calls;
-            let detail = format_args!("the limit of {most} concurrent requests is reached");
+            let max = api.settings.limits.concurrent_calls;
+            let detail = format_args!("the limit of {max} concurrent requests is reached");
             Problem::new(Code::Overloaded, detail)
         })
     }

@@ -77,10 +77,10 @@ pub(crate) fn routes() -> Vec<Route> {
         read("/api/v1/groups/{name}", get(groups::show)),
     ];
     routes.extend(change_routes());
-    let guarded = |path, handler| Route::new(Method::GET, path, ADMIN, handler);
+    let admin_route = |path, handler| Route::new(Method::GET, path, ADMIN, handler);
     routes.extend([
-        guarded("/api/v1/audit", get(audit::list)),
-        guarded("/api/v1/audit/verify", get(audit::verify)),
+        admin_route("/api/v1/audit", get(audit::list)),
+        admin_route("/api/v1/audit/verify", get(audit::verify)),
     ]);
     routes.extend(management_routes());
     routes.extend(rollout_routes());
@@ -204,14 +204,14 @@ fn rollout_routes() -> Vec<Route> {
 
 /// Returns the routes for backups.
 fn snapshot_routes() -> Vec<Route> {
-    let guarded = |method, path, handler| Route::new(method, path, ADMIN, handler);
+    let admin_route = |method, path, handler| Route::new(method, path, ADMIN, handler);
     vec![
-        guarded(
+        admin_route(
             Method::POST,
             "/api/v1/cluster/snapshots",
             post(cluster::snapshots::take),
         ),
-        guarded(
+        admin_route(
             Method::GET,
             "/api/v1/cluster/snapshots/{id}",
             get(cluster::snapshots::read),
@@ -222,46 +222,46 @@ fn snapshot_routes() -> Vec<Route> {
 /// Returns the routes for membership, leadership, leases and sessions.
 fn cluster_routes() -> Vec<Route> {
     let read = |path, handler| Route::new(Method::GET, path, VIEWER, handler);
-    let guarded = |method, path, handler| Route::new(method, path, ADMIN, handler);
+    let admin_route = |method, path, handler| Route::new(method, path, ADMIN, handler);
     vec![
         read("/api/v1/cluster/leases", get(cluster::leases::list)),
         read("/api/v1/cluster/sessions", get(cluster::sessions::list)),
-        guarded(
+        admin_route(
             Method::POST,
             "/api/v1/cluster/join-tokens",
             post(cluster::join::create_token),
         ),
-        guarded(
+        admin_route(
             Method::GET,
             "/api/v1/cluster/join-tokens",
             get(cluster::join_tokens::list),
         ),
-        guarded(
+        admin_route(
             Method::DELETE,
             "/api/v1/cluster/join-tokens/{id}",
             delete(cluster::join_tokens::delete),
         ),
-        guarded(
+        admin_route(
             Method::POST,
             "/api/v1/cluster/join",
             post(cluster::join::join),
         ),
-        guarded(
+        admin_route(
             Method::POST,
             "/api/v1/cluster/members",
             post(cluster::members::set_role),
         ),
-        guarded(
+        admin_route(
             Method::DELETE,
             "/api/v1/cluster/members/{id}",
             delete(cluster::members::remove),
         ),
-        guarded(
+        admin_route(
             Method::POST,
             "/api/v1/cluster/leader",
             post(cluster::leader::lead),
         ),
-        guarded(
+        admin_route(
             Method::POST,
             "/api/v1/cluster/feature-level",
             post(cluster::leader::finalize),

@@ -105,7 +105,7 @@ fn report(app: &TestApp, uid: InstanceUid, leaky: &str, document: &str) {
 }
 
 /// Replaces the parameters of an OpenAPI path with values that exist in the fixture.
-fn filled(app: &TestApp, path: &str, uid: InstanceUid) -> String {
+fn sample_path(app: &TestApp, path: &str, uid: InstanceUid) -> String {
     let view = app.memory.view();
     let rollout = view.fleet.rollout_records(None).next();
     let rollout = rollout.expect("the group has a rollout").id.to_string();
@@ -133,14 +133,14 @@ fn filled(app: &TestApp, path: &str, uid: InstanceUid) -> String {
 async fn no_viewer_reads_a_secret_anywhere() {
     let (app, uid) = app().await;
     let document = openapi::document();
-    let mut asked = 0;
+    let mut checked = 0;
     for (path, item) in document["paths"].as_object().unwrap() {
         let operation = &item["get"];
         let is_open = operation["x-open"] == true;
         if operation.is_null() || !is_open && operation["x-role"] != "viewer" {
             continue;
         }
-        let mut paths = vec![filled(&app, path, uid)];
+        let mut paths = vec![sample_path(&app, path, uid)];
         if path.ends_with("/diff") {
             paths[0].push_str("?from=1&to=2");
         }
@@ -148,14 +148,14 @@ async fn no_viewer_reads_a_secret_anywhere() {
             paths.push(format!("{path}?at=2033-11-14T22:13:20.003Z"));
         }
         for path in paths {
-            let answer = app.request(Method::GET, &path).role("viewer").send().await;
-            let text = String::from_utf8_lossy(&answer.body);
-            assert_eq!(answer.status, 200, "{path}: {text}");
+            let response = app.request(Method::GET, &path).role("viewer").send().await;
+            let text = String::from_utf8_lossy(&response.body);
+            assert_eq!(response.status, 200, "{path}: {text}");
             assert!(!text.contains(SECRET), "{path}: {text}");
-            asked += 1;
+            checked += 1;
         }
     }
-    assert!(asked > 20, "{asked}");
+    assert!(checked > 20, "{checked}");
 }
 
 #[tokio::test]
@@ -166,8 +166,8 @@ async fn viewers_cannot_probe_secret_labels_with_selectors() {
         app.get(&format!("{path}?{guess}"))
             .await
             .problem(403, "forbidden");
-        let asked = app.request(Method::GET, &format!("/api/v1{path}?{guess}"));
-        asked.role("operator").send().await.ok(200);
+        let request = app.request(Method::GET, &format!("/api/v1{path}?{guess}"));
+        request.role("operator").send().await.ok(200);
     }
 }
 
@@ -176,13 +176,13 @@ async fn raw_version_reads_require_an_operator_and_are_audited() {
     let (app, _) = app().await;
     let records = async || -> Vec<Value> {
         let path = "/api/v1/audit?action=configuration.read_raw";
-        let answer = app
+        let response = app
             .request(Method::GET, path)
             .role("admin")
             .send()
             .await
             .ok(200);
-        answer["items"].as_array().unwrap().clone()
+        response["items"].as_array().unwrap().clone()
     };
     for path in [
         "/configurations/edge/versions/1?raw=true",
@@ -190,10 +190,10 @@ async fn raw_version_reads_require_an_operator_and_are_audited() {
     ] {
         app.get(path).await.problem(403, "forbidden");
         let before = records().await.len();
-        let asked = app.request(Method::GET, &format!("/api/v1{path}"));
-        let answer = asked.role("operator").send().await;
-        assert_eq!(answer.ok(200)["redacted"], false);
-        assert!(String::from_utf8_lossy(&answer.body).contains(SECRET));
+        let request = app.request(Method::GET, &format!("/api/v1{path}"));
+        let response = request.role("operator").send().await;
+        assert_eq!(response.ok(200)["redacted"], false);
+        assert!(String::from_utf8_lossy(&response.body).contains(SECRET));
         assert_eq!(records().await.len(), before + 1);
     }
     let newest = &records().await[0];

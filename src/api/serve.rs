@@ -79,13 +79,13 @@ async fn connection(
     router: Router,
     tasks: &Tasks,
 ) {
-    let entering = acceptor.establish(stream, peer, |_| true);
-    let entered = tokio::select! {
-        entered = tokio::time::timeout(HEADERS_TIMEOUT, entering) => entered,
+    let handshake = acceptor.establish(stream, peer, |_| true);
+    let established = tokio::select! {
+        established = tokio::time::timeout(HEADERS_TIMEOUT, handshake) => established,
         () = tasks.stopping().cancelled_owned() => return,
     };
-    let entered = match entered {
-        Ok(Ok(entered)) => entered,
+    let established = match established {
+        Ok(Ok(established)) => established,
         Ok(Err(why)) => {
             let cause = std::error::Error::source(&why).map(ToString::to_string);
             tracing::debug!(client.address = %peer.ip(), cause, "admin connection handshake failed: {why}");
@@ -94,22 +94,22 @@ async fn connection(
         Err(_) => return count_cut(LISTENER, CutReason::Silent),
     };
     let slot = Arc::new(slot);
-    let nearest = entered.client;
+    let direct_client = established.client;
     let ingress = Ingress {
         is_tls: !acceptor.is_plain(),
-        is_trusted_proxy: acceptor.is_trusted(nearest),
+        is_trusted_proxy: acceptor.is_trusted(direct_client),
     };
     let anonymous = Arc::new(AtomicU32::new(0));
-    let answer = move |request: Request<Incoming>| {
+    let handler = move |request: Request<Incoming>| {
         let mut request = request.map(Body::new);
-        let client = ClientAddr(acceptor.client(nearest, request.headers()));
+        let client = ClientAddr(acceptor.client(direct_client, request.headers()));
         request.extensions_mut().insert(client);
         request.extensions_mut().insert(ingress);
-        let answering = router.clone().oneshot(request);
+        let response_future = router.clone().oneshot(request);
         let (slot, anonymous) = (slot.clone(), anonymous.clone());
         async move {
             let busy = BusyGuard::new(slot);
-            match answering.await {
+            match response_future.await {
                 Ok(response) => busy.extend_for_stream(limit_anonymous(response, &anonymous)),
                 Err(never) => match never {},
             }
@@ -122,12 +122,19 @@ async fn connection(
         write_timeout: WRITE_TIMEOUT,
         listener: LISTENER,
     };
-    let ended = net::serve_http(entered.stream, entered.protocol, answer, limits, tasks).await;
-    if let Err(error) = ended {
+    let result = net::serve_http(
+        established.stream,
+        established.protocol,
+        handler,
+        limits,
+        tasks,
+    )
+    .await;
+    if let Err(error) = result {
         if error.is_timeout() {
             count_cut(LISTENER, CutReason::Silent);
         }
-        tracing::debug!(%error, client.address = %nearest, "admin connection failed");
+        tracing::debug!(%error, client.address = %direct_client, "admin connection failed");
     }
 }
 
@@ -181,9 +188,9 @@ mod tests {
     #[test]
     fn repeated_unauthenticated_requests_close_the_connection() {
         let anonymous = AtomicU32::new(0);
-        let ends = |is_known: bool| {
+        let closes = |is_authenticated: bool| {
             let mut response = Response::new(Body::empty());
-            if is_known {
+            if is_authenticated {
                 response.extensions_mut().insert(Authenticated);
             }
             limit_anonymous(response, &anonymous)
@@ -191,10 +198,10 @@ mod tests {
                 .contains_key(CONNECTION)
         };
         for _ in 0..3 {
-            assert!((1..ANONYMOUS_MAX).all(|_| !ends(false)));
-            assert!(!ends(true), "a valid token resets the count");
+            assert!((1..ANONYMOUS_MAX).all(|_| !closes(false)));
+            assert!(!closes(true), "a valid token resets the count");
         }
-        assert!((1..ANONYMOUS_MAX).all(|_| !ends(false)));
-        assert!(ends(false));
+        assert!((1..ANONYMOUS_MAX).all(|_| !closes(false)));
+        assert!(closes(false));
     }
 }

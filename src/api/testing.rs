@@ -112,17 +112,19 @@ impl Backend for MemoryBackend {
         origin: Origin,
         proposal: Proposal,
     ) -> BoxFuture<'_, Result<Committed, ProposeError>> {
-        let asked = matches!(proposal, Proposal::ByOperator { .. });
+        let is_audited = matches!(proposal, Proposal::ByOperator { .. });
         assert!(
-            asked || proposal.proposer() != ProposerKind::Operator || origin.idempotency.is_none(),
+            is_audited
+                || proposal.proposer() != ProposerKind::Operator
+                || origin.idempotency.is_none(),
             "operator proposal without an audit record: {proposal:?}"
         );
         let mut state = self.state.lock();
-        let answer = match state.fails.clone() {
+        let result = match state.fails.clone() {
             Some(error) => Err(error),
             None => Ok(state.apply(origin, proposal)),
         };
-        Box::pin(std::future::ready(answer))
+        Box::pin(std::future::ready(result))
     }
 
     fn status(&self) -> RaftStatus {
@@ -201,8 +203,8 @@ impl Backend for MemoryBackend {
     }
 
     fn history(&self, query: Query) -> BoxFuture<'_, Result<HistorySlice, HistoryError>> {
-        let answer = self.state.lock().past.answer(&query);
-        Box::pin(std::future::ready(answer))
+        let result = self.state.lock().past.query(&query);
+        Box::pin(std::future::ready(result))
     }
 
     fn fleet_at(
@@ -211,8 +213,8 @@ impl Backend for MemoryBackend {
         after: Option<InstanceUid>,
         limit: u16,
     ) -> BoxFuture<'_, Result<FleetSnapshot, HistoryError>> {
-        let answer = self.state.lock().past.fleet_at(at_ms, after, limit);
-        Box::pin(std::future::ready(answer))
+        let result = self.state.lock().past.fleet_at(at_ms, after, limit);
+        Box::pin(std::future::ready(result))
     }
 
     fn presence(&self, uid: InstanceUid) -> Option<Presence> {
@@ -487,12 +489,12 @@ impl TestApp {
 
     /// Uploads a YAML configuration version and returns the response body.
     pub(crate) async fn version(&self, name: &str, body: &str) -> Value {
-        let answer = self
+        let response = self
             .write(Method::POST, &format!("/configurations/{name}/versions"))
             .raw("text/yaml", body.to_owned())
             .send()
             .await;
-        assert!(answer.status.is_success(), "{answer:?}");
-        answer.json()
+        assert!(response.status.is_success(), "{response:?}");
+        response.json()
     }
 }

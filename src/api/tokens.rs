@@ -158,12 +158,12 @@ pub(crate) async fn create(
         expires_wall_ms: expiry.wall_ms,
     };
     let committed = write.propose(&api, proposal).await?;
-    let Outcome::Token(made) = committed.outcome else {
+    let Outcome::Token(created) = committed.outcome else {
         return Err(outcome_error(committed.outcome));
     };
-    let mut body = to_body(&api.backend.view(), now, &made);
+    let mut body = to_body(&api.backend.view(), now, &created);
     // A replayed request returns the original token, whose secret is not stored.
-    if made.id == id {
+    if created.id == id {
         body.token = Some(text);
     }
     Ok((StatusCode::CREATED, Json(body)).into_response())
@@ -232,10 +232,14 @@ impl TokenExpiry {
 /// Validates a token name, which appears as the actor in logs and audit records.
 pub(super) fn validate_token_name(name: &str) -> Result<Arc<str>, Problem> {
     let bytes = name.as_bytes();
-    let starts = bytes.first().is_some_and(u8::is_ascii_alphanumeric);
+    let has_valid_start = bytes.first().is_some_and(u8::is_ascii_alphanumeric);
     let has_valid_end = bytes.last().is_some_and(|byte| *byte != b' ');
     let is_allowed = |byte: &u8| byte.is_ascii_alphanumeric() || b" ._-@+".contains(byte);
-    if starts && has_valid_end && bytes.len() <= NAME_BYTES_MAX && bytes.iter().all(is_allowed) {
+    if has_valid_start
+        && has_valid_end
+        && bytes.len() <= NAME_BYTES_MAX
+        && bytes.iter().all(is_allowed)
+    {
         return Ok(Arc::from(name));
     }
     Err(Problem::at(

@@ -154,15 +154,15 @@ pub struct SourceArgs {
 
 impl SourceArgs {
     /// Fills unset options from those given before the subcommand.
-    pub(super) fn or(self, before: Self) -> Self {
+    pub(super) fn or(self, leading: Self) -> Self {
         Self {
-            config: self.config.or(before.config),
-            data_dir: self.data_dir.or(before.data_dir),
-            // Options given after the subcommand also appear in `before`.
-            set: if self.set.starts_with(&before.set) {
+            config: self.config.or(leading.config),
+            data_dir: self.data_dir.or(leading.data_dir),
+            // Options given after the subcommand also appear in `leading`.
+            set: if self.set.starts_with(&leading.set) {
                 self.set
             } else {
-                [before.set, self.set].concat()
+                [leading.set, self.set].concat()
             },
         }
     }
@@ -181,10 +181,10 @@ pub struct ConnectionArgs {
 
 impl ConnectionArgs {
     /// Fills unset options from those given before the subcommand.
-    pub(super) fn or(self, before: Self) -> Self {
+    pub(super) fn or(self, leading: Self) -> Self {
         Self {
-            client: self.client.or(before.client),
-            source: self.source.or(before.source),
+            client: self.client.or(leading.client),
+            source: self.source.or(leading.source),
         }
     }
 }
@@ -220,13 +220,13 @@ pub struct ClientArgs {
 }
 
 impl ClientArgs {
-    fn or(self, before: Self) -> Self {
+    fn or(self, leading: Self) -> Self {
         Self {
-            url: self.url.or(before.url),
-            token: self.token.or(before.token),
-            ca_file: self.ca_file.or(before.ca_file),
-            client_cert: self.client_cert.or(before.client_cert),
-            output: self.output.or(before.output),
+            url: self.url.or(leading.url),
+            token: self.token.or(leading.token),
+            ca_file: self.ca_file.or(leading.ca_file),
+            client_cert: self.client_cert.or(leading.client_cert),
+            output: self.output.or(leading.output),
         }
     }
 }

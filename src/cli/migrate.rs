@@ -1,4 +1,4 @@
-//! `ampora migrate`: upgrades the Postgres schema when nodes cannot, because it takes another
+//! `ampora migrate`: upgrades the Postgres schema when nodes cannot, because the migration needs another
 //! database user or a connection that bypasses a pooler.
 
 use ampora_storage::postgres::Postgres;

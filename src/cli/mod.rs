@@ -113,27 +113,31 @@ impl CliError {
 /// # Errors
 /// Fails if the command fails. The process should then exit with [`CliError::exit_code`].
 pub fn run(cli: Cli, process: &ProcessContext) -> Result<(), CliError> {
-    let before = cli.connection;
+    let leading_args = cli.connection;
     match cli.command {
-        Command::Serve(from) => {
-            let from = from.or(reject_client_args(before)?);
-            serve::serve(sources(from, process), process.stderr, process.dashboard)
+        Command::Serve(source_args) => {
+            let source_args = source_args.or(reject_client_args(leading_args)?);
+            serve::serve(
+                sources(source_args, process),
+                process.stderr,
+                process.dashboard,
+            )
         }
-        Command::Demo(_) if before != ConnectionArgs::default() => Err(CliError::Usage(
+        Command::Demo(_) if leading_args != ConnectionArgs::default() => Err(CliError::Usage(
             "`ampora demo` runs a node of its own and reads no configuration",
         )),
         Command::Demo(args) => client::demo(args, process),
-        Command::Migrate(from) => {
-            let from = from.or(reject_client_args(before)?);
-            migrate::migrate(&sources(from, process))
+        Command::Migrate(source_args) => {
+            let source_args = source_args.or(reject_client_args(leading_args)?);
+            migrate::migrate(&sources(source_args, process))
         }
-        Command::Check(CheckCommand::Config(from)) => {
-            let from = from.or(reject_client_args(before)?);
-            let loaded = config::load(&sources(from, process))?;
+        Command::Check(CheckCommand::Config(source_args)) => {
+            let source_args = source_args.or(reject_client_args(leading_args)?);
+            let loaded = config::load(&sources(source_args, process))?;
             print(&format_loaded(&loaded))
         }
         Command::Check(CheckCommand::Collector(args)) => {
-            client::check_collector(args, before, process)
+            client::check_collector(args, leading_args, process)
         }
         Command::Completions { shell } => {
             let mut script = Vec::new();
@@ -148,17 +152,17 @@ pub fn run(cli: Cli, process: &ProcessContext) -> Result<(), CliError> {
             print_bytes(&page)
         }
         Command::Simulate(SimulateCommand::Agents(args)) => {
-            reject_client_args(before)?;
+            reject_client_args(leading_args)?;
             simulate::agents(args)
         }
-        Command::Client(command) => client::run(command, before, process),
+        Command::Client(command) => client::run(command, leading_args, process),
     }
 }
 
 /// Rejects client options given before a subcommand that does not connect to a node.
-fn reject_client_args(before: ConnectionArgs) -> Result<SourceArgs, CliError> {
-    if before.client == ClientArgs::default() {
-        Ok(before.source)
+fn reject_client_args(leading_args: ConnectionArgs) -> Result<SourceArgs, CliError> {
+    if leading_args.client == ClientArgs::default() {
+        Ok(leading_args.source)
     } else {
         Err(CliError::Usage(
             "--url, --token and --output only apply to commands that connect to a node",
@@ -167,13 +171,13 @@ fn reject_client_args(before: ConnectionArgs) -> Result<SourceArgs, CliError> {
 }
 
 /// Builds the configuration sources from the options and the process context.
-pub fn sources(from: SourceArgs, process: &ProcessContext) -> Sources {
+pub fn sources(source_args: SourceArgs, process: &ProcessContext) -> Sources {
     Sources {
-        file: from.config,
+        file: source_args.config,
         default_files: config::default_files(),
         environment: process.environment.clone(),
-        set: from.set,
-        data_dir: from.data_dir,
+        set: source_args.set,
+        data_dir: source_args.data_dir,
         host_name: process.host_name.clone(),
     }
 }

@@ -24,7 +24,7 @@ pub(super) fn serve(
 ) -> Result<(), CliError> {
     files::restrict_umask();
     let mut loaded = config::load(&sources)?;
-    let started_with = loaded.config.clone();
+    let startup_config = loaded.config.clone();
     let logs = Logs::start(&loaded.config.log, stderr)?;
     for note in &loaded.notes {
         tracing::warn!("configuration: {note}");
@@ -34,14 +34,14 @@ pub(super) fn serve(
         .enable_all()
         .build()
         .map_err(CliError::Runtime)?;
-    let ended = runtime.block_on(async {
+    let outcome = runtime.block_on(async {
         tokio::select! {
-            ended = node::run(loaded.config, dashboard, node::banner::print) => ended,
-            never = reload(&sources, &started_with, &logs) => match never {},
+            outcome = node::run(loaded.config, dashboard, node::banner::print) => outcome,
+            never = reload(&sources, &startup_config, &logs) => match never {},
         }
     });
     logs.flush(LOG_FLUSH_TIMEOUT);
-    match ended? {
+    match outcome? {
         RunOutcome::Stopped => Ok(()),
         RunOutcome::Restart => Err(CliError::Restart(reexec(runtime))),
     }
@@ -85,7 +85,11 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Reloads the configuration on each SIGHUP. Applies the log level and warns about changes that
 /// need a restart. An invalid configuration changes nothing.
-async fn reload(sources: &Sources, started_with: &Config, logs: &Logs) -> std::convert::Infallible {
+async fn reload(
+    sources: &Sources,
+    startup_config: &Config,
+    logs: &Logs,
+) -> std::convert::Infallible {
     let mut hangups = match signal(SignalKind::hangup()) {
         Ok(hangups) => hangups,
         Err(error) => {
@@ -106,7 +110,7 @@ async fn reload(sources: &Sources, started_with: &Config, logs: &Logs) -> std::c
             continue;
         }
         tracing::info!(log.level = config.log.level, "configuration reloaded");
-        for key in restart_keys(started_with, &config) {
+        for key in restart_keys(startup_config, &config) {
             tracing::warn!("`{key}` was changed and takes effect with a restart");
         }
     }

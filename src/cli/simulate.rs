@@ -76,7 +76,7 @@ fn label(text: &str) -> Result<(String, String), String> {
 
 /// Runs simulated agents for the requested time, or until Ctrl-C.
 pub(super) fn agents(args: SimulateAgents) -> Result<(), CliError> {
-    let length = args.seconds.map(Duration::from_secs);
+    let duration = args.seconds.map(Duration::from_secs);
     let ca_file = args.ca_file.clone();
     let trust = ca_file.map_or(ServerTrust::System, ServerTrust::Authorities);
     let plan = plan(args);
@@ -87,15 +87,15 @@ pub(super) fn agents(args: SimulateAgents) -> Result<(), CliError> {
         .map_err(CliError::Runtime)?;
     let summary = runtime.block_on(async {
         let progress = progress(&plan);
-        let mut crowd = SimulatedFleet::start_with_trust(plan, &trust)
+        let mut fleet = SimulatedFleet::start_with_trust(plan, &trust)
             .await
             .map_err(CliError::Simulate)?;
         let interrupted = tokio::select! {
-            () = crowd.run(Some(length.unwrap_or(Duration::MAX)), &progress) => Ok(()),
+            () = fleet.run(Some(duration.unwrap_or(Duration::MAX)), &progress) => Ok(()),
             interrupted = tokio::signal::ctrl_c() => interrupted,
         };
         interrupted.map_err(CliError::Simulate)?;
-        Ok::<_, CliError>(crowd.stop().await)
+        Ok::<_, CliError>(fleet.stop().await)
     })?;
     let text = serde_json::to_string_pretty(&summary)
         .map_err(|error| CliError::Output(std::io::Error::other(error)))?;

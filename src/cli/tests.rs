@@ -5,12 +5,12 @@ use clap::{CommandFactory, Parser};
 use super::*;
 
 #[test]
-fn arguments_are_declared_without_contradiction() {
+fn argument_definitions_are_consistent() {
     Cli::command().debug_assert();
 }
 
 #[test]
-fn options_that_choose_a_node_are_explained_once() {
+fn connection_options_are_hidden_in_the_help_of_client_commands() {
     let mut command = args::command();
     command.build();
     let mut help = |words: &[&str]| {
@@ -109,14 +109,14 @@ fn checked_configuration_carries_its_notes_and_reads_back() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("a.yaml");
     std::fs::write(&path, &text).expect("a file");
-    let again = config::load(&Sources {
+    let reloaded = config::load(&Sources {
         file: Some(path),
         ..Sources::default()
     });
-    assert_eq!(again.expect("a configuration").config, loaded.config);
+    assert_eq!(reloaded.expect("a configuration").config, loaded.config);
 }
 
-fn exit_of(argv: &[&str]) -> String {
+fn exit_code_and_error(argv: &[&str]) -> String {
     let words = [&["ampora"], argv].concat();
     let cli = Cli::try_parse_from(words).expect("words that parse");
     let process = ProcessContext {
@@ -144,7 +144,7 @@ fn connection_options_may_precede_or_follow_the_subcommand() {
         &["status", "--url", "x"],
         &["--url", "x", "status"],
     ] {
-        let text = exit_of(argv);
+        let text = exit_code_and_error(argv);
         assert!(
             text.starts_with(&format!("{:?} --url: ", ExitCode::from(2))),
             "{text}"
@@ -159,7 +159,7 @@ fn offline_commands_reject_connection_options() {
         &["--url", "x", "check", "config"][..],
         &["-o", "json", "check", "config"],
     ] {
-        let text = exit_of(argv);
+        let text = exit_code_and_error(argv);
         assert!(
             text.starts_with(&format!("{:?} ", ExitCode::from(2))),
             "{text}"
@@ -188,7 +188,7 @@ fn config_is_a_file_except_after_groups_put() {
             "--config", missing, "groups", "put", "g", "--config", "edge@1",
         ],
     ] {
-        let text = exit_of(argv);
+        let text = exit_code_and_error(argv);
         assert!(
             text.starts_with(&format!("{:?} ", ExitCode::from(2))),
             "{argv:?} {text}"

@@ -69,10 +69,10 @@ pub async fn resolve_identity(
     if let Some(identity) = stored {
         let all = peering.addresses();
         if !all.is_empty() {
-            let near = all.iter().find(|(node, _)| **node != identity.node);
-            let near = near.map(|(_, address)| &**address);
+            let peer_address = all.iter().find(|(node, _)| **node != identity.node);
+            let peer_address = peer_address.map(|(_, address)| &**address);
             peering
-                .open(Some(identity.node), near, peer_service)
+                .open(Some(identity.node), peer_address, peer_service)
                 .await?;
         }
         return Ok(Bootstrap::of(identity, config));
@@ -82,11 +82,11 @@ pub async fn resolve_identity(
         identity.write(&config.node.data_dir)?;
         return Ok(Bootstrap::of(identity, config));
     };
-    let (token, first) = read_token(join_by, config.cluster.join_token_file.as_deref())?;
-    let near = first.or_else(|| token.addresses.first().map(|address| &**address));
-    let address = peering.open(None, near, peer_service).await?;
+    let (token, first_address) = read_token(join_by, config.cluster.join_token_file.as_deref())?;
+    let peer_address = first_address.or_else(|| token.addresses.first().map(|address| &**address));
+    let address = peering.open(None, peer_address, peer_service).await?;
     let newcomer = newcomer(config, peering, address);
-    let joined = request_join(&token, first, &newcomer, JOIN_TIMEOUT).await?;
+    let joined = request_join(&token, first_address, &newcomer, JOIN_TIMEOUT).await?;
     let identity = store_membership(&joined, &newcomer, peering)?;
     tracing::info!(
         node = identity.node.0,

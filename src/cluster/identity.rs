@@ -14,7 +14,7 @@ const IDENTITY_FILE: &str = "identity.json";
 /// The default ID of the first node.
 pub const FOUNDER: u64 = 1;
 
-/// Holds the process id and the real addresses while the node serves.
+/// Holds the process id and the bound addresses while the node serves.
 const RUNNING_FILE: &str = "node.json";
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -156,11 +156,11 @@ impl RunningNode {
 
 /// Replaces a file atomically and durably.
 pub(crate) fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let fresh = path.with_extension("json.new");
-    let mut file = std::fs::File::create(&fresh)?;
+    let temporary = path.with_extension("json.new");
+    let mut file = std::fs::File::create(&temporary)?;
     file.write_all(bytes)?;
     file.sync_all()?;
-    std::fs::rename(&fresh, path)?;
+    std::fs::rename(&temporary, path)?;
     match path.parent() {
         Some(directory) => std::fs::File::open(directory)?.sync_all(),
         None => Ok(()),

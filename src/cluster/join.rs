@@ -100,7 +100,7 @@ pub struct JoiningNode {
     pub wanted: Option<NodeId>,
 }
 
-/// Requests to join the cluster, trying `first` before the addresses in the token.
+/// Requests to join the cluster, trying `first_address` before the addresses in the token.
 ///
 /// Temporary failures are retried for `retry_for`. An unknown token is retried once, because members
 /// may not have applied it yet.
@@ -109,14 +109,14 @@ pub struct JoiningNode {
 /// Fails if no member is reachable or the cluster refuses.
 pub async fn request_join(
     token: &DecodedJoinToken,
-    first: Option<&str>,
+    first_address: Option<&str>,
     newcomer: &JoiningNode,
     retry_for: Duration,
 ) -> Result<JoinAccepted, JoinError> {
-    let bearer = token.key()?;
+    let token_key = token.key()?;
     let (since, mut pause, mut tries) = (SystemClock.micros(), PAUSE, 0);
     loop {
-        let response = try_members(token, &bearer, first, newcomer).await;
+        let response = try_members(token, &token_key, first_address, newcomer).await;
         tries += 1;
         let Err(error @ (JoinError::Unreachable { .. } | JoinError::UnknownToken { .. })) =
             response
@@ -130,8 +130,8 @@ pub async fn request_join(
                 ..
             }
         );
-        let is_over = !is_temporary || SystemClock.elapsed(since) >= retry_for;
-        if tries > 1 && is_over {
+        let must_give_up = !is_temporary || SystemClock.elapsed(since) >= retry_for;
+        if tries > 1 && must_give_up {
             return Err(error);
         }
         tracing::warn!(%error, again_in_seconds = pause.as_secs(), "could not join the cluster yet");
@@ -151,7 +151,7 @@ struct FailedJoin<'a> {
 }
 
 impl<'a> FailedJoin<'a> {
-    fn by(address: &'a str, error: &io::Error) -> Self {
+    fn from_error(address: &'a str, error: &io::Error) -> Self {
         Self {
             address,
             why: error.to_string(),
@@ -176,41 +176,41 @@ impl<'a> FailedJoin<'a> {
     }
 }
 
-fn join_error(all: &[FailedJoin<'_>]) -> JoinError {
-    let texts = all
+fn join_error(failures: &[FailedJoin<'_>]) -> JoinError {
+    let texts = failures
         .iter()
-        .map(|one| format!("{}: {}", one.address, one.why));
+        .map(|failure| format!("{}: {}", failure.address, failure.why));
     let text = texts.collect::<Vec<_>>().join("; ");
-    if all.iter().any(|one| one.is_token_rejected) {
+    if failures.iter().any(|failure| failure.is_token_rejected) {
         return JoinError::UnknownToken { text };
     }
-    let is_temporary = all.iter().any(|one| one.is_temporary);
+    let is_temporary = failures.iter().any(|failure| failure.is_temporary);
     JoinError::Unreachable { text, is_temporary }
 }
 
 /// Tries each member once.
 async fn try_members(
     token: &DecodedJoinToken,
-    bearer: &NodeKey,
-    first: Option<&str>,
+    token_key: &NodeKey,
+    first_address: Option<&str>,
     newcomer: &JoiningNode,
 ) -> Result<JoinAccepted, JoinError> {
     let addresses = token.addresses.iter().map(|address| &**address);
     let mut tried: Vec<FailedJoin<'_>> = Vec::new();
-    for address in first.into_iter().chain(addresses) {
+    for address in first_address.into_iter().chain(addresses) {
         if tried.iter().any(|before| before.address == address) {
             continue;
         }
         // Verify the cluster before changing anything in it.
-        let greeted = hello_at(
+        let response = hello_at(
             address,
             &token.keys,
-            bearer,
+            token_key,
             hello_request(token.cluster),
             TIMEOUT,
         )
         .await;
-        match greeted.map(|hello| hello.cluster_id) {
+        match response.map(|hello| hello.cluster_id) {
             Ok(Some(found)) if found != token.cluster => {
                 return Err(JoinError::OtherCluster {
                     expected: token.cluster,
@@ -226,7 +226,7 @@ async fn try_members(
                 continue;
             }
             Err(error) => {
-                tried.push(FailedJoin::by(address, &error));
+                tried.push(FailedJoin::from_error(address, &error));
                 continue;
             }
         }
@@ -234,7 +234,7 @@ async fn try_members(
         match join(
             address,
             &token.keys,
-            bearer,
+            token_key,
             own,
             request(newcomer),
             TIMEOUT,
@@ -248,7 +248,7 @@ async fn try_members(
             Ok(JoinResponse::Refused { code, text }) => {
                 return Err(JoinError::Refused { code, text });
             }
-            Err(error) => tried.push(FailedJoin::by(address, &error)),
+            Err(error) => tried.push(FailedJoin::from_error(address, &error)),
         }
     }
     Err(join_error(&tried))

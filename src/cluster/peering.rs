@@ -122,7 +122,7 @@ impl Peering {
 
     /// Opens the peer listener if necessary and returns the advertised address.
     ///
-    /// With a wildcard listen address, the route to the peer at `near` determines the advertised IP
+    /// With a wildcard listen address, the route to `peer_address` determines the advertised IP
     /// address.
     ///
     /// # Errors
@@ -130,7 +130,7 @@ impl Peering {
     pub async fn open(
         &self,
         own: Option<NodeId>,
-        near: Option<&str>,
+        peer_address: Option<&str>,
         peer_service: &Arc<impl PeerHandler>,
     ) -> Result<Arc<str>, PeeringError> {
         let mut opened = self.opened.lock().await;
@@ -138,14 +138,14 @@ impl Peering {
             return Ok(address.clone());
         }
         let ip = self.listen.ip();
-        if self.advertise.is_none() && ip.is_unspecified() && near.is_none() {
+        if self.advertise.is_none() && ip.is_unspecified() && peer_address.is_none() {
             return Err(PeeringError::NotAdvertisable(self.listen));
         }
         let real = self.listen_on(own, peer_service).await?;
-        let address: Arc<str> = match (&self.advertise, near) {
-            (Some(stated), _) => stated.as_str().into(),
-            (None, Some(near)) if ip.is_unspecified() => {
-                let ip = own_address(near, ip)
+        let address: Arc<str> = match (&self.advertise, peer_address) {
+            (Some(configured), _) => configured.as_str().into(),
+            (None, Some(peer_address)) if ip.is_unspecified() => {
+                let ip = own_address(peer_address, ip)
                     .await
                     .ok_or(PeeringError::NotAdvertisable(real))?;
                 SocketAddr::new(ip, real.port()).to_string().into()
@@ -229,11 +229,13 @@ impl Peering {
         let status = consensus.status();
         let members = || status.voters.iter().chain(&status.learners);
         let mut known = known(&view.fleet);
-        let is_ours = !known.is_empty();
+        let fleet_has_peers = !known.is_empty();
         self.apply_address_changes(&mut known);
         let before = self.book.all();
         for (node, leaving) in &*before {
-            if !known.contains_key(node) && (!is_ours || members().any(|member| member == node)) {
+            if !known.contains_key(node)
+                && (!fleet_has_peers || members().any(|member| member == node))
+            {
                 known.insert(*node, leaving.clone());
             }
         }
@@ -254,11 +256,11 @@ impl Peering {
             let member = known
                 .get_mut(node)
                 .filter(|known| known.address == moved.from);
-            let is_news = member.is_some();
+            let is_pending = member.is_some();
             if let Some(known) = member {
                 known.address = moved.to.clone();
             }
-            is_news
+            is_pending
         });
     }
 
@@ -289,8 +291,8 @@ impl Peering {
     /// Records the address that a member announced, on a blocking thread.
     pub async fn update_address(self: Arc<Self>, node: NodeId, key: KeyHash, address: Arc<str>) {
         let tasks = self.tasks.clone();
-        let learning = tasks.spawn_blocking(move || self.set_address(node, key, address));
-        drop(learning.await);
+        let update = tasks.spawn_blocking(move || self.set_address(node, key, address));
+        drop(update.await);
     }
 
     /// Returns this node and the members whose addresses have changed since it started.
@@ -380,11 +382,11 @@ fn known(fleet: &Fleet) -> BTreeMap<NodeId, PeerEndpoint> {
     known.collect()
 }
 
-/// Returns the local address of the route to `near`, without sending a packet.
-async fn own_address(near: &str, like: IpAddr) -> Option<IpAddr> {
-    let socket = tokio::net::UdpSocket::bind(SocketAddr::new(like, 0))
+/// Returns the local address of the route to `peer_address`, without sending a packet.
+async fn own_address(peer_address: &str, bind_ip: IpAddr) -> Option<IpAddr> {
+    let socket = tokio::net::UdpSocket::bind(SocketAddr::new(bind_ip, 0))
         .await
         .ok()?;
-    socket.connect(near).await.ok()?;
+    socket.connect(peer_address).await.ok()?;
     Some(socket.local_addr().ok()?.ip())
 }

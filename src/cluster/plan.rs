@@ -67,8 +67,8 @@ pub fn next(members: &MembershipView) -> Option<MembershipChange> {
 /// Plans the next demotion that does not lose the quorum.
 fn plan_demotion(members: &MembershipView) -> Option<MembershipChange> {
     let voting = members.demoted.intersection(&members.now.voters);
-    let mut may_go = voting.filter(|node| members.now.may_lose(**node, "demoting").is_ok());
-    let node = may_go.next()?;
+    let mut demotable = voting.filter(|node| members.now.may_lose(**node, "demoting").is_ok());
+    let node = demotable.next()?;
     if *node == members.leader {
         return Some(MembershipChange::TransferLeadership);
     }
@@ -86,9 +86,9 @@ fn plan_promotion(members: &MembershipView) -> Option<BTreeSet<NodeId>> {
         .collect();
     // Prefer the smallest lag.
     ready.sort_by_key(|node| (members.lag.get(node).copied(), *node));
-    let have = members.now.voters.len();
-    let missing = if have.is_multiple_of(2) { 1 } else { 2 };
-    if ready.len() < missing || have + missing > members.voters_max {
+    let voter_count = members.now.voters.len();
+    let missing = if voter_count.is_multiple_of(2) { 1 } else { 2 };
+    if ready.len() < missing || voter_count + missing > members.voters_max {
         return None;
     }
     let mut after = members.now.voters.clone();

@@ -21,7 +21,7 @@ pub enum QuorumError {
     #[error("node {0} is the only voter: a cluster needs at least one")]
     LastVoter(NodeId),
     /// Too few voters are live to commit the change.
-    #[error("{voters} {}, {live} live: quorum needs {needs}", many(*voters))]
+    #[error("{voters} {}, {live} live: quorum needs {needs}", voter_or_voters(*voters))]
     NoQuorum {
         /// The current number of voters.
         voters: usize,
@@ -33,7 +33,7 @@ pub enum QuorumError {
     /// Too few voters would be live after the change.
     #[error(
         "{before} {}, {live_before} live; {change} leaves {after} {} of which {live_after} {} live: quorum needs {needs}",
-        many(*before), many(*after), is_or_are(*live_after)
+        voter_or_voters(*before), voter_or_voters(*after), is_or_are(*live_after)
     )]
     WouldLose {
         /// The current number of voters.
@@ -51,7 +51,7 @@ pub enum QuorumError {
     },
     /// The proposed leader is not a live voter.
     #[error(
-        "{voters} {}, {live} live; node {node} {}: only a live voter can lead", many(*voters), ineligible_text(*why)
+        "{voters} {}, {live} live; node {node} {}: only a live voter can lead", voter_or_voters(*voters), ineligible_text(*why)
     )]
     CannotLead {
         /// The proposed leader.
@@ -64,7 +64,7 @@ pub enum QuorumError {
         live: usize,
     },
     /// There is no other live voter.
-    #[error("{voters} {}, {live} live: no other node could lead", many(*voters))]
+    #[error("{voters} {}, {live} live: no other node could lead", voter_or_voters(*voters))]
     NoOtherVoter {
         /// The current number of voters.
         voters: usize,
@@ -203,7 +203,7 @@ impl Voters {
     }
 }
 
-const fn many(count: usize) -> &'static str {
+const fn voter_or_voters(count: usize) -> &'static str {
     if count == 1 { "voter" } else { "voters" }
 }
 

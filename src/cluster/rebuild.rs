@@ -50,8 +50,8 @@ struct RebuildMarker {
 /// # Errors
 /// Fails if the marker file cannot be written.
 pub fn schedule(data_dir: &Path, wall_ms: u64) -> io::Result<()> {
-    let note = RebuildMarker { noted_ms: wall_ms };
-    let bytes = serde_json::to_vec(&note).map_err(io::Error::from)?;
+    let marker = RebuildMarker { noted_ms: wall_ms };
+    let bytes = serde_json::to_vec(&marker).map_err(io::Error::from)?;
     replace(&data_dir.join(FILE), &bytes)
 }
 
@@ -70,8 +70,8 @@ pub fn set_aside(data_dir: &Path) -> io::Result<Option<PathBuf>> {
         // Opening the store will report the process that holds the lock.
         return Ok(None);
     }
-    let note: RebuildMarker = serde_json::from_slice(&bytes).map_err(io::Error::from)?;
-    let name = format!("{ASIDE}{}", note.noted_ms);
+    let marker: RebuildMarker = serde_json::from_slice(&bytes).map_err(io::Error::from)?;
+    let name = format!("{ASIDE}{}", marker.noted_ms);
     let (from, to) = (data_dir.join(STORE), data_dir.join(&name));
     // If the target exists, the store was moved before a crash. The current one is new and has
     // acknowledged nothing.
@@ -111,10 +111,10 @@ pub async fn leave_membership(
         let members = peering.addresses().into_keys();
         let others: Vec<NodeId> = members.filter(|other| *other != node).collect();
         // Use the Raft runtime, because Raft reuses these connections.
-        let asked = peering
+        let request = peering
             .runtime()
             .spawn(async move { request_removal(&peers, &others).await });
-        let Err(why) = asked.await.map_err(io::Error::other)? else {
+        let Err(why) = request.await.map_err(io::Error::other)? else {
             break;
         };
         let text = format!(
@@ -155,8 +155,8 @@ pub fn finish(data_dir: &Path) -> io::Result<()> {
 pub async fn request_removal(network: &dyn PeerNetwork, others: &[NodeId]) -> Result<(), String> {
     let mut why = "no other member is known".to_owned();
     for other in others {
-        let asked = network.call(*other, RaftRequest::request_rebuild(), REQUEST_TIMEOUT);
-        match asked.await.map(|answer| answer.into_rebuild_result()) {
+        let request = network.call(*other, RaftRequest::request_rebuild(), REQUEST_TIMEOUT);
+        match request.await.map(|response| response.into_rebuild_result()) {
             Ok(Ok(())) => return Ok(()),
             Ok(Err(ProposeError::NotLeader { hint: Some(_) })) => {}
             Ok(Err(ProposeError::NotLeader { hint: None })) => {

@@ -41,14 +41,15 @@ pub async fn wait_for_removal(peering: &Peering, consensus: &Consensus, identity
         let selected = selected.take(others.len().min(PEERS_PER_ROUND));
         round = (round + 1) % others.len().max(1);
         let call = PeerCall::Hello(hello_request(cluster));
-        let answers =
+        let responses =
             join_all(selected.map(|node| peering.peers.request(*node, &call, PERIOD))).await;
         let own = RemovalNotice {
             cluster_id: cluster,
             node: identity.node,
         };
-        let is_own = |answer| matches!(answer, Ok(PeerAnswer::Removed(removed)) if removed == own);
-        if answers.into_iter().any(is_own) {
+        let is_own =
+            |response| matches!(response, Ok(PeerAnswer::Removed(removed)) if removed == own);
+        if responses.into_iter().any(is_own) {
             tracing::error!(
                 node = identity.node.0,
                 "this node was removed from cluster {cluster:032x} while it was away"

@@ -105,7 +105,7 @@ pub async fn discover_peers(
     directory: impl Directory,
     consensus: Consensus,
     node: NodeId,
-    named: Vec<Arc<str>>,
+    join_addresses: Vec<Arc<str>>,
 ) {
     let mut tick = tokio::time::interval(PERIOD);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -120,7 +120,7 @@ pub async fn discover_peers(
         let Some(own) = directory.own_address(node).await else {
             continue;
         };
-        for member in announce(&directory, node, &own, &named).await {
+        for member in announce(&directory, node, &own, &join_addresses).await {
             if member.node != node {
                 directory.record(member).await;
             }
@@ -139,10 +139,10 @@ pub async fn discover_peers(
     }
 }
 
-/// Adopts the addresses that the log brings. Runs until it is dropped.
+/// Copies peer addresses from the fleet into the address book. Runs until the future is dropped.
 ///
-/// A starting node can receive entries from a leader whose new address it does not know. It has a quorum, but cannot
-/// finish starting without calling the leader, and [`Peering::drive`] only runs after that.
+/// A starting node can receive entries from a leader whose new address it does not know. The node then has a quorum,
+/// but cannot finish starting without calling the leader, and [`Peering::drive`] only runs after that.
 pub async fn follow_addresses(peering: Arc<Peering>, consensus: Consensus, node: NodeId) {
     let mut seen = peering.addresses();
     loop {
@@ -167,13 +167,13 @@ async fn announce(
     directory: &impl Directory,
     node: NodeId,
     own: &Arc<str>,
-    named: &[Arc<str>],
+    join_addresses: &[Arc<str>],
 ) -> Vec<MemberAddress> {
     let members = directory.known().into_keys().filter(|other| *other != node);
     let mut contacts: Vec<Contact> = members.map(Contact::Member).collect();
     if !mutants::is_active(Mutant::JoinAddressIgnored) {
-        let named = named.iter().filter(|address| *address != own);
-        contacts.extend(named.cloned().map(Contact::Address));
+        let join_addresses = join_addresses.iter().filter(|address| *address != own);
+        contacts.extend(join_addresses.cloned().map(Contact::Address));
     }
     let calls = contacts
         .into_iter()

@@ -26,8 +26,8 @@ const RETRY_PAUSE: Duration = Duration::from_millis(250);
 /// If no member responds within this time, the whole cluster is assumed to be starting.
 const FIRST_RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The time for which a node that has lost entries waits for a leader. Without one, the cluster may
-/// need its vote, because all nodes were restored or too many have failed.
+/// The time for which a node that has lost entries waits for a leader. Without a leader, the cluster may need this
+/// node's vote, because all nodes were restored or too many have failed.
 const LEADER_WITHIN: Duration = Duration::from_secs(15);
 
 /// The timeout for probing this node's own address for a duplicate process.
@@ -102,15 +102,15 @@ pub async fn run_restart_checks<F: Future<Output = io::Result<()>>>(
         return RestartCheck::Resume;
     }
     let began_ms = clock.boot_ms();
-    let mut is_alone = mutants::is_active(Mutant::CopyAccepted);
+    let mut is_only_process = mutants::is_active(Mutant::CopyAccepted);
     loop {
         let states = query_members(network, others).await;
         // The original can also run while its lease has expired, for example before it registers again.
-        if !is_alone && let Some(state) = states.iter().max_by_key(|state| state.is_live) {
+        if !is_only_process && let Some(state) = states.iter().max_by_key(|state| state.is_live) {
             if let Some(address) = find_duplicate(network, others, &probe, state).await {
                 return RestartCheck::Copied { address };
             }
-            is_alone = state.is_live;
+            is_only_process = state.is_live;
         }
         let waited = Duration::from_millis(clock.boot_ms().saturating_sub(began_ms));
         if let Some(finding) = decide(last_index, &states, waited) {
@@ -150,10 +150,10 @@ fn decide(last_index: u64, states: &[MemberState], waited: Duration) -> Option<R
 
 async fn query_members(network: &dyn PeerNetwork, others: &[NodeId]) -> Vec<MemberState> {
     let query = |node| network.call(node, RaftRequest::member_state(), REQUEST_TIMEOUT);
-    let answers = join_all(others.iter().copied().map(query)).await;
-    let answers = answers.into_iter().filter_map(Result::ok);
-    answers
-        .filter_map(|answer| answer.into_member_state())
+    let responses = join_all(others.iter().copied().map(query)).await;
+    let responses = responses.into_iter().filter_map(Result::ok);
+    responses
+        .filter_map(|response| response.into_member_state())
         .collect()
 }
 
@@ -166,16 +166,16 @@ async fn find_duplicate<F: Future<Output = io::Result<()>>>(
     state: &MemberState,
 ) -> Option<Arc<str>> {
     let address = state.address.clone()?;
-    let is_there = match probe(address.clone()).await {
+    let is_running = match probe(address.clone()).await {
         Ok(()) => true,
         // The machine may be down or behind a firewall.
-        Err(error) if is_unclear(&error) => state.is_live && is_renewed(network, others).await,
+        Err(error) if is_inconclusive(&error) => state.is_live && is_renewed(network, others).await,
         Err(_) => false,
     };
-    is_there.then_some(address)
+    is_running.then_some(address)
 }
 
-fn is_unclear(error: &io::Error) -> bool {
+fn is_inconclusive(error: &io::Error) -> bool {
     matches!(
         error.kind(),
         io::ErrorKind::TimedOut
@@ -189,8 +189,8 @@ async fn is_renewed(network: &dyn PeerNetwork, others: &[NodeId]) -> bool {
     let (mut ends_ms, mut renewals) = (None, 0);
     for _ in 0..LEASE_CHECKS {
         let states = query_members(network, others).await;
-        let led = states.iter().filter(|state| state.has_leader);
-        let Some(state) = led.max_by_key(|state| state.lease_ends_ms) else {
+        let with_leader = states.iter().filter(|state| state.has_leader);
+        let Some(state) = with_leader.max_by_key(|state| state.lease_ends_ms) else {
             return false;
         };
         if !state.is_live {

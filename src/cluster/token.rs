@@ -172,13 +172,17 @@ impl TokenReader<'_> {
         (is_sane && length <= ADDRESS_BYTES_MAX).then(|| text.into())
     }
 
-    /// Reads a list of 1 to `most` items.
-    fn many<T>(&mut self, most: usize, one: impl Fn(&mut Self) -> Option<T>) -> Option<Vec<T>> {
+    /// Reads a list of 1 to `max` items.
+    fn many<T>(
+        &mut self,
+        max: usize,
+        read_item: impl Fn(&mut Self) -> Option<T>,
+    ) -> Option<Vec<T>> {
         let count = usize::from(self.byte()?);
-        if !(1..=most).contains(&count) {
+        if !(1..=max).contains(&count) {
             return None;
         }
-        (0..count).map(|_| one(self)).collect()
+        (0..count).map(|_| read_item(self)).collect()
     }
 }
 

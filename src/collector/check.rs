@@ -101,12 +101,12 @@ pub struct CheckReport {
 /// Checks a configuration. `is_secret` decides from a setting's name and value if it is a secret.
 #[must_use]
 pub fn check(files: &[SourceFile<'_>], is_secret: fn(&str, &str) -> bool) -> CheckReport {
-    let mut order: Vec<(usize, &SourceFile<'_>)> = files.iter().enumerate().collect();
-    order.sort_by_key(|(_, file)| (file.name.is_empty(), file.name));
+    let mut sorted_files: Vec<(usize, &SourceFile<'_>)> = files.iter().enumerate().collect();
+    sorted_files.sort_by_key(|(_, file)| (file.name.is_empty(), file.name));
     let mut report = CheckReport::default();
     let mut merged: Option<YamlNode> = None;
     let mut is_complete = true;
-    for (at, file) in order {
+    for (at, file) in sorted_files {
         let text = match yaml::read(file.body) {
             Ok(read) => {
                 if read.has_more_documents {
@@ -114,8 +114,8 @@ pub fn check(files: &[SourceFile<'_>], is_secret: fn(&str, &str) -> bool) -> Che
                 }
                 std::str::from_utf8(file.body).ok()
             }
-            Err(fault) => {
-                report.findings.push(unreadable(at, fault));
+            Err(error) => {
+                report.findings.push(unreadable(at, error));
                 None
             }
         };
@@ -173,12 +173,12 @@ pub fn undefined_variables<'a>(
     })
 }
 
-fn unreadable(file: usize, fault: SyntaxError) -> Finding {
+fn unreadable(file: usize, error: SyntaxError) -> Finding {
     let SyntaxError {
         line,
         column,
         message,
-    } = fault;
+    } = error;
     Finding {
         severity: Severity::Error,
         rule: "invalid_yaml",
@@ -281,13 +281,13 @@ service:
     }
 
     #[test]
-    fn every_type_that_is_defined_is_needed_once() {
+    fn each_defined_component_type_is_listed_once() {
         let text =
             "receivers: {otlp: , otlp/2: , '${env:X}': }\nprocessors:\nconnectors: {forward: }\n";
         let needs = of(&[("", text)]).needs;
         let names: Vec<_> = needs
             .iter()
-            .map(|one| (one.kind.name(), &*one.name))
+            .map(|component| (component.kind.name(), &*component.name))
             .collect();
         assert_eq!(names, [("receiver", "otlp"), ("connector", "forward")]);
     }

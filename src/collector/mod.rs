@@ -13,10 +13,10 @@ pub mod yaml;
 #[must_use]
 pub fn content_type(name: &str, is_text: bool) -> &'static str {
     let name = name.rsplit('/').next().unwrap_or(name);
-    let ending = name
+    let extension = name
         .rsplit_once('.')
-        .map(|(_, ending)| ending.to_ascii_lowercase());
-    match ending.as_deref() {
+        .map(|(_, extension)| extension.to_ascii_lowercase());
+    match extension.as_deref() {
         Some("json") => "application/json",
         None | Some("yaml" | "yml") => "text/yaml",
         Some(_) if is_text => "text/plain",
@@ -30,7 +30,7 @@ mod tests {
 
     #[test]
     fn content_type_is_inferred_from_the_extension() {
-        for (name, of_text) in [
+        for (name, expected) in [
             ("", "text/yaml"),
             ("collector.yaml", "text/yaml"),
             ("a.b.YML", "text/yaml"),
@@ -39,7 +39,7 @@ mod tests {
             ("sdk.json", "application/json"),
             ("config.alloy", "text/plain"),
         ] {
-            assert_eq!(content_type(name, true), of_text, "{name}");
+            assert_eq!(content_type(name, true), expected, "{name}");
         }
         assert_eq!(content_type("a.bin", false), "application/octet-stream");
     }

@@ -35,10 +35,10 @@ impl<'a> ComponentIds<'a> {
     }
 
     /// Returns the IDs in a list, such as the receivers of a pipeline.
-    fn listed(user: &'a YamlNode, field: &str) -> Self {
-        let list = user.get(field).filter(|list| !list.is_null());
-        let is_map = user.is_null() || matches!(user.value, YamlValue::Map(_));
-        let is_merged = user.get("<<").is_some() || !is_map;
+    fn listed(parent: &'a YamlNode, field: &str) -> Self {
+        let list = parent.get(field).filter(|list| !list.is_null());
+        let is_map = parent.is_null() || matches!(parent.value, YamlValue::Map(_));
+        let is_merged = parent.get("<<").is_some() || !is_map;
         let mut names = match list.map(|list| &list.value) {
             None => Self::of([].iter()),
             Some(YamlValue::List(items)) => Self::of(items.iter()),
@@ -112,7 +112,7 @@ impl PipelineIds<'_> {
     }
 }
 
-fn lists_of(pipelines: Option<&YamlNode>) -> Vec<PipelineIds<'_>> {
+fn pipeline_ids(pipelines: Option<&YamlNode>) -> Vec<PipelineIds<'_>> {
     let pipelines = pipelines.map(YamlNode::entries).unwrap_or_default();
     pipelines
         .iter()
@@ -151,10 +151,10 @@ pub(super) fn check(root: &YamlNode, report: &mut CheckReport) {
         report.findings.push(found);
         return;
     }
-    let lists = lists_of(pipelines);
+    let lists = pipeline_ids(pipelines);
     let findings = &mut report.findings;
     for pipeline in &lists {
-        check_one(pipeline, &defined, findings);
+        check_pipeline(pipeline, &defined, findings);
     }
     let started = service.map(|service| ComponentIds::listed(service, "extensions"));
     if let Some(started) = &started {
@@ -185,7 +185,7 @@ pub(super) fn check(root: &YamlNode, report: &mut CheckReport) {
         .collect();
 }
 
-/// Returns whether keys may define components or pipelines elsewhere than they seem to: an alias, a
+/// Returns whether a key may define components or pipelines indirectly: through an alias, a
 /// path such as `receivers::otlp`, or a merge of whole pipelines.
 fn has_unresolved_keys(root: &YamlNode) -> bool {
     let pipelines = root
@@ -209,7 +209,7 @@ fn has_unresolved_keys(root: &YamlNode) -> bool {
 }
 
 /// Checks one pipeline.
-fn check_one(
+fn check_pipeline(
     pipeline: &PipelineIds<'_>,
     defined: &[ComponentIds<'_>; 5],
     findings: &mut Vec<Finding>,
@@ -236,8 +236,8 @@ fn check_one(
         let path = format!("{}::{}", pipeline.path(), kind.section());
         check_undefined(names, &defined, (&user, kind, path), findings);
     }
-    check_ends(pipeline, findings);
-    check_order(pipeline, findings);
+    check_receivers_and_exporters(pipeline, findings);
+    check_processor_order(pipeline, findings);
 }
 
 fn finding(
@@ -257,14 +257,16 @@ fn finding(
 }
 
 fn has_no_pipelines(root: &YamlNode) -> bool {
-    let of = |node: &YamlNode, field: &str| {
+    let is_empty_section = |node: &YamlNode, field: &str| {
         let names = ComponentIds::defined(node, field);
         names.is_complete && names.nodes.is_empty()
     };
     let service = root.get("service").filter(|service| !service.is_null());
     match service {
         None => root.get("<<").is_none(),
-        Some(service) => matches!(service.value, YamlValue::Map(_)) && of(service, "pipelines"),
+        Some(service) => {
+            matches!(service.value, YamlValue::Map(_)) && is_empty_section(service, "pipelines")
+        }
     }
 }
 
@@ -278,14 +280,14 @@ fn check_undefined(
     if defined.iter().any(|defined| !defined.is_complete) {
         return;
     }
-    let full = findings.len() + FINDINGS_MAX;
+    let limit = findings.len() + FINDINGS_MAX;
     for node in &names.nodes {
-        if findings.len() == full {
+        if findings.len() == limit {
             return;
         }
         let id = normalized(node);
-        let is_own = kind == ComponentKind::Extension && id == SUPERVISOR_EXTENSION;
-        if is_own || defined.iter().any(|defined| defined.has(&id)) {
+        let is_implicit = kind == ComponentKind::Extension && id == SUPERVISOR_EXTENSION;
+        if is_implicit || defined.iter().any(|defined| defined.has(&id)) {
             continue;
         }
         let kind = kind.name();
@@ -302,7 +304,7 @@ fn check_undefined(
 }
 
 /// Reports a pipeline without receivers or exporters.
-fn check_ends(pipeline: &PipelineIds<'_>, findings: &mut Vec<Finding>) {
+fn check_receivers_and_exporters(pipeline: &PipelineIds<'_>, findings: &mut Vec<Finding>) {
     for (names, kind) in [
         (&pipeline.receivers, ComponentKind::Receiver),
         (&pipeline.exporters, ComponentKind::Exporter),
@@ -322,7 +324,7 @@ fn check_ends(pipeline: &PipelineIds<'_>, findings: &mut Vec<Finding>) {
 }
 
 /// Reports a `memory_limiter` that comes after `batch`.
-fn check_order(pipeline: &PipelineIds<'_>, findings: &mut Vec<Finding>) {
+fn check_processor_order(pipeline: &PipelineIds<'_>, findings: &mut Vec<Finding>) {
     let position = |kind: &str| {
         let mut names = pipeline.processors.nodes.iter();
         names.position(|node| normalized(node).split('/').next() == Some(kind))
@@ -378,19 +380,20 @@ fn check_unused(
         used.extend(pipeline.processors.texts().into_iter().map(|id| (1, id)));
         used.extend(pipeline.exporters.texts().into_iter().map(|id| (2, id)));
     }
-    for (place, (kind, names)) in ComponentKind::ALL.into_iter().zip(defined).enumerate() {
+    for (kind_index, (kind, names)) in ComponentKind::ALL.into_iter().zip(defined).enumerate() {
         for node in &names.nodes {
             let id = normalized(node);
             let is_used = match kind {
                 ComponentKind::Receiver | ComponentKind::Processor | ComponentKind::Exporter => {
-                    used.contains(&(place, id.clone()))
+                    used.contains(&(kind_index, id.clone()))
                 }
                 ComponentKind::Connector => [0, 2]
                     .into_iter()
                     .any(|side| used.contains(&(side, id.clone()))),
                 ComponentKind::Extension => {
-                    let own = id == SUPERVISOR_EXTENSION;
-                    own || started.is_some_and(|started| !started.is_complete || started.has(&id))
+                    let is_implicit = id == SUPERVISOR_EXTENSION;
+                    is_implicit
+                        || started.is_some_and(|started| !started.is_complete || started.has(&id))
                 }
             };
             if is_used {

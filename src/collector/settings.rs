@@ -17,13 +17,13 @@ pub(super) fn check(
         let section = root.get(kind.section()).map(YamlNode::entries);
         for (name, settings) in section.unwrap_or_default() {
             let id = name.text().unwrap_or_default();
-            let mut walk = SettingsVisitor {
+            let mut visitor = SettingsVisitor {
                 kind,
                 is_secret,
                 path: vec![kind.section().to_owned(), id.to_owned()],
                 findings,
             };
-            walk.map(settings);
+            visitor.map(settings);
         }
     }
 }
@@ -41,54 +41,54 @@ impl SettingsVisitor<'_> {
         for (name, value) in settings.entries() {
             let name = name.text().unwrap_or_default();
             self.path.push(name.to_owned());
-            self.setting(name, value);
-            self.below(value);
+            self.check_setting(name, value);
+            self.visit_nested(value);
             self.path.pop();
         }
         if self.kind == ComponentKind::Exporter {
-            self.without_tls(settings);
+            self.check_tls(settings);
         }
     }
 
-    fn below(&mut self, value: &YamlNode) {
+    fn visit_nested(&mut self, value: &YamlNode) {
         match &value.value {
             YamlValue::Map(_) => self.map(value),
-            YamlValue::List(items) => items.iter().for_each(|item| self.below(item)),
+            YamlValue::List(items) => items.iter().for_each(|item| self.visit_nested(item)),
             YamlValue::Text(_) | YamlValue::Alias => {}
         }
     }
 
-    fn setting(&mut self, name: &str, value: &YamlNode) {
+    fn check_setting(&mut self, name: &str, value: &YamlNode) {
         let Some(text) = value.text() else { return };
         if (self.is_secret)(name, text) {
             let message = format!("{name} holds a secret in plain text: use ${{env:NAME}}");
-            self.find("plain_secret", message, value);
+            self.warn("plain_secret", message, value);
         }
         let listens = matches!(
             self.kind,
             ComponentKind::Receiver | ComponentKind::Extension
         );
-        if listens && LISTENERS.contains(&name) && is_every_address(text) {
+        if listens && LISTENERS.contains(&name) && is_wildcard_address(text) {
             let message = format!("{text} listens on all addresses of the host");
-            self.find("open_listener", message, value);
+            self.warn("open_listener", message, value);
         }
     }
 
-    fn without_tls(&mut self, settings: &YamlNode) {
+    fn check_tls(&mut self, settings: &YamlNode) {
         let insecure = settings.get("tls").and_then(|tls| tls.get("insecure"));
         let endpoint = settings.get("endpoint").and_then(YamlNode::text);
         if let (Some(insecure), Some(endpoint)) = (insecure, endpoint)
             && insecure.text() == Some("true")
-            && is_other_host(endpoint)
+            && is_remote_host(endpoint)
         {
             let message = format!("data goes to {} without TLS", host(endpoint));
             self.path.extend(["tls", "insecure"].map(str::to_owned));
-            self.find("insecure_connection", message, insecure);
+            self.warn("insecure_connection", message, insecure);
             self.path.truncate(self.path.len() - 2);
         }
     }
 
-    fn find(&mut self, rule: &'static str, message: String, at: &YamlNode) {
+    fn warn(&mut self, rule: &'static str, message: String, at: &YamlNode) {
         if self.findings.len() >= FINDINGS_MAX {
             return;
         }
@@ -115,15 +115,15 @@ fn host(endpoint: &str) -> &str {
     rest.rsplit_once(':').map_or(rest, |(host, _)| host)
 }
 
-fn is_every_address(endpoint: &str) -> bool {
+fn is_wildcard_address(endpoint: &str) -> bool {
     endpoint.contains(':') && matches!(host(endpoint), "" | "0.0.0.0" | "::")
 }
 
 /// Returns whether an address is a literal that is neither loopback nor a Unix socket.
-fn is_other_host(endpoint: &str) -> bool {
+fn is_remote_host(endpoint: &str) -> bool {
     let host = host(endpoint);
-    let is_here = matches!(host, "" | "localhost" | "::1") || host.starts_with("127.");
-    !is_here && !endpoint.contains('$') && !endpoint.starts_with("unix:")
+    let is_local = matches!(host, "" | "localhost" | "::1") || host.starts_with("127.");
+    !is_local && !endpoint.contains('$') && !endpoint.starts_with("unix:")
 }
 
 #[cfg(test)]

@@ -38,7 +38,7 @@ pub enum VariableError {
     /// The first variable refers to the second, which does not exist.
     #[error("the variable {0} refers to {1}, which is not defined")]
     Dangling(String, String),
-    /// The value grows too much by its references.
+    /// The value is too large once its references are replaced.
     #[error("the value of {0} exceeds {VARIABLES_BYTES_MAX} bytes with its references replaced")]
     ValueTooLarge(String),
     /// The files use these variables, which do not exist. At most [`VARIABLES_MAX`] are listed.
@@ -70,7 +70,7 @@ pub fn references(text: &[u8]) -> impl Iterator<Item = (Range<usize>, &str)> {
     })
 }
 
-/// Returns the text before the closing brace, if that follows soon and on the same line.
+/// Returns the text before the closing brace, if the brace is nearby and on the same line.
 fn referenced_name(rest: &[u8]) -> Option<&str> {
     let near = rest.iter().take(2 * NAME_BYTES_MAX);
     let end = near
@@ -94,7 +94,7 @@ pub fn validate(values: &Variables) -> Result<(), VariableError> {
         if let Some(other) = folded.insert(name.to_ascii_lowercase(), name) {
             return Err(VariableError::Case(other.to_string(), name.to_string()));
         }
-        // YAML 1.1 also ends a line at the two separators of Unicode.
+        // YAML 1.1 also ends a line at the Unicode line and paragraph separators.
         if value.contains(char::is_control) || value.contains(['\u{2028}', '\u{2029}']) {
             return Err(VariableError::Control(name.to_string()));
         }
@@ -149,9 +149,9 @@ fn resolve_one<'a>(
     if resolved.contains_key(name) {
         return Ok(());
     }
-    let longer = [chain, &[name]].concat();
+    let extended_chain = [chain, &[name]].concat();
     if chain.contains(&name) {
-        let cycle = longer.into_iter().skip_while(|link| *link != name);
+        let cycle = extended_chain.into_iter().skip_while(|link| *link != name);
         return Err(VariableError::Cycle(cycle.map(str::to_owned).collect()));
     }
     let value = values[name].as_bytes();
@@ -159,7 +159,7 @@ fn resolve_one<'a>(
         if !values.contains_key(other) {
             return Err(VariableError::Dangling(name.to_owned(), other.to_owned()));
         }
-        resolve_one(other, values, &longer, resolved)?;
+        resolve_one(other, values, &extended_chain, resolved)?;
     }
     let value = replace(value, resolved, VARIABLES_BYTES_MAX);
     let value = value.ok_or_else(|| VariableError::ValueTooLarge(name.to_owned()))?;

@@ -27,11 +27,11 @@ pub(super) fn check(config: &Config, origins: &Origins) -> Vec<ConfigProblem> {
     let is_set = |key: &str| origins.contains_key(key);
     check_listeners(config, &is_set, &mut report);
     for (listener, tls) in [("opamp", &config.opamp.tls), ("admin", &config.admin.tls)] {
-        if let Some((missing, given)) = missing_tls_key(tls) {
-            let given = format!("{listener}.tls.{given}");
+        if let Some((missing, present)) = missing_tls_key(tls) {
+            let present = format!("{listener}.tls.{present}");
             report(
-                &given,
-                format!("`{given}` needs `{listener}.tls.{missing}` as well"),
+                &present,
+                format!("`{present}` needs `{listener}.tls.{missing}` as well"),
             );
         }
     }
@@ -70,8 +70,8 @@ pub(super) fn warnings(config: &Config) -> Vec<String> {
 
 /// Checks that `cluster.join_token_file` is only used when `cluster.join` is an address.
 fn check_join(config: &Config, report: &mut impl FnMut(&str, String)) {
-    let file = config.cluster.join_token_file.is_some();
-    match (&config.cluster.join, file) {
+    let has_token_file = config.cluster.join_token_file.is_some();
+    match (&config.cluster.join, has_token_file) {
         (Some(JoinBy::Token(_)), true) => report(
             "cluster.join_token_file",
             "`cluster.join` is a join token already: leave `cluster.join_token_file` out"
@@ -142,8 +142,11 @@ fn check_listeners(
         };
         if let Some((other, _)) = bound.iter().find(|(_, address)| collide(*address, listen)) {
             // Blame the key that was set, not the one that has its default.
-            let set = if is_set(key) { key } else { *other };
-            report(set, format!("`{key}` and `{other}` are both {listen}"));
+            let blamed_key = if is_set(key) { key } else { *other };
+            report(
+                blamed_key,
+                format!("`{key}` and `{other}` are both {listen}"),
+            );
         }
         bound.push((key, listen));
     }

@@ -19,10 +19,10 @@ use super::{
 #[derive(Debug, Clone)]
 pub(super) struct Setting {
     pub(super) key: &'static ConfigKey,
-    pub(super) given: RawValue,
+    pub(super) raw: RawValue,
     pub(super) origin: SettingSource,
     /// The key as written in the source. A source may use only one spelling of each key.
-    spelled: String,
+    written_name: String,
 }
 
 /// The settings of one source.
@@ -125,24 +125,26 @@ impl Layer {
         layer
     }
 
-    fn add(&mut self, path: &[&str], spelled: &str, given: RawValue, origin: SettingSource) {
+    fn add(&mut self, path: &[&str], written_name: &str, raw: RawValue, origin: SettingSource) {
         match spelling::resolve(path) {
             ResolvedKey::Key(key) => {
-                let spelled = spelled.to_owned();
+                let written_name = written_name.to_owned();
                 self.settings.push(Setting {
                     key,
-                    given,
+                    raw,
                     origin,
-                    spelled,
+                    written_name,
                 });
             }
-            ResolvedKey::Connection(which) => self.add_connection(which, spelled, &given, &origin),
+            ResolvedKey::Connection(database) => {
+                self.add_connection(database, written_name, &raw, &origin)
+            }
             ResolvedKey::Obsolete(why) => {
                 self.notes
-                    .push(format!("{origin}: `{spelled}` is ignored: {why}"));
+                    .push(format!("{origin}: `{written_name}` is ignored: {why}"));
             }
             ResolvedKey::Section => {
-                let text = format!("`{spelled}` is a section; set a key below it");
+                let text = format!("`{written_name}` is a section; set a key below it");
                 self.problems.push(ConfigProblem::at(&origin, text));
             }
             ResolvedKey::Unknown => self.problems.push(ConfigProblem::at(
@@ -154,25 +156,27 @@ impl Layer {
 
     fn add_connection(
         &mut self,
-        which: LegacyDatabase,
-        spelled: &str,
-        given: &RawValue,
+        database: LegacyDatabase,
+        written_name: &str,
+        raw: &RawValue,
         origin: &SettingSource,
     ) {
-        if given.value == Value::Unset {
+        if raw.value == Value::Unset {
             return;
         }
-        let translated = match given.text().and_then(npgsql::translate) {
+        let translated = match raw.text().and_then(npgsql::translate) {
             Ok(translated) => translated,
             Err(text) => {
-                self.problems
-                    .push(ConfigProblem::at(origin, format!("`{spelled}`: {text}")));
+                self.problems.push(ConfigProblem::at(
+                    origin,
+                    format!("`{written_name}`: {text}"),
+                ));
                 return;
             }
         };
         let mut derived: Vec<(&[&str], String)> = Vec::new();
         let mut ignored = translated.ignored;
-        match which {
+        match database {
             LegacyDatabase::Primary => {
                 derived.push((&["postgres", "url"], translated.url));
                 if let Some(size) = translated.max_pool_size {
@@ -190,16 +194,16 @@ impl Layer {
             }
         }
         for (path, text) in derived {
-            let given = RawValue {
+            let raw = RawValue {
                 value: Value::Text(text),
-                base: given.base.clone(),
+                base: raw.base.clone(),
             };
-            self.add(path, spelled, given, origin.clone());
+            self.add(path, written_name, raw, origin.clone());
         }
         if !ignored.is_empty() {
             let list = ignored.join(", ");
             self.notes.push(format!(
-                "{origin}: `{spelled}` has options that are ignored: {list}"
+                "{origin}: `{written_name}` has options that are ignored: {list}"
             ));
         }
     }
@@ -211,7 +215,7 @@ impl Layer {
         let set = self
             .settings
             .iter()
-            .filter(|setting| setting.given.value != Value::Unset);
+            .filter(|setting| setting.raw.value != Value::Unset);
         for setting in set {
             let subject = setting
                 .key
@@ -222,7 +226,7 @@ impl Layer {
             let Some(first) = seen.insert(subject, setting) else {
                 continue;
             };
-            if allow_repeats && first.spelled == setting.spelled {
+            if allow_repeats && first.written_name == setting.written_name {
                 continue;
             }
             let text = format!("`{subject}` is set twice, also by {}", first.origin);
@@ -247,10 +251,10 @@ struct FileWalk<'a> {
 }
 
 impl FileWalk<'_> {
-    fn walk(&mut self, above: &[&str], tree: &Tree) {
+    fn walk(&mut self, parent_path: &[&str], tree: &Tree) {
         let Tree::Mapping(entries) = tree else { return };
-        for (name, below) in entries {
-            let mut path = above.to_vec();
+        for (name, subtree) in entries {
+            let mut path = parent_path.to_vec();
             path.extend(name.value.split([':', '.']));
             let place = name.referenced;
             let origin = SettingSource::File {
@@ -258,15 +262,15 @@ impl FileWalk<'_> {
                 line: place.line(),
                 column: place.column(),
             };
-            self.entry(&path, below, origin);
+            self.entry(&path, subtree, origin);
         }
     }
 
-    fn entry(&mut self, path: &[&str], below: &Tree, origin: SettingSource) {
-        let spelled = path.join(":");
+    fn entry(&mut self, path: &[&str], subtree: &Tree, origin: SettingSource) {
+        let written_name = path.join(":");
         let is_section = matches!(spelling::resolve(path), ResolvedKey::Section);
-        let value = match below {
-            Tree::Mapping(_) if is_section => return self.walk(path, below),
+        let value = match subtree {
+            Tree::Mapping(_) if is_section => return self.walk(path, subtree),
             Tree::Unset if is_section => return,
             Tree::Unset => Value::Unset,
             Tree::Scalar(text) => text_value(text),
@@ -276,16 +280,16 @@ impl FileWalk<'_> {
                     spelling::resolve(path),
                     ResolvedKey::Key(_) | ResolvedKey::Connection(_)
                 ) {
-                    let text = format!("`{spelled}`: expected a value, found keys below it");
+                    let text = format!("`{written_name}`: expected a value, found keys below it");
                     return self.layer.problems.push(ConfigProblem::at(&origin, text));
                 }
                 Value::Unset
             }
         };
-        if let Tree::List(items) = below
+        if let Tree::List(items) = subtree
             && items.iter().any(|item| scalar(item).is_none())
         {
-            let text = format!("`{spelled}`: expected a list of plain values");
+            let text = format!("`{written_name}`: expected a list of plain values");
             return self.layer.problems.push(ConfigProblem::at(&origin, text));
         }
         let base = self
@@ -294,7 +298,7 @@ impl FileWalk<'_> {
             .map(Path::to_path_buf)
             .unwrap_or_default();
         self.layer
-            .add(path, &spelled, RawValue { value, base }, origin);
+            .add(path, &written_name, RawValue { value, base }, origin);
     }
 }
 

@@ -120,13 +120,13 @@ fn merge_setting(
     problems: &mut Vec<ConfigProblem>,
 ) {
     let name = setting.key.name;
-    if setting.given.value == Value::Unset {
+    if setting.raw.value == Value::Unset {
         winners.remove(name);
         return;
     }
     let is_file_of = |file: &str, value: &str| file.strip_suffix("_file") == Some(value);
     winners.retain(|other, _| !is_file_of(other, name) && !is_file_of(name, other));
-    match (setting.key.set)(&mut Config::default(), &setting.given) {
+    match (setting.key.set)(&mut Config::default(), &setting.raw) {
         Ok(()) => {
             winners.insert(name, setting);
         }
@@ -143,7 +143,7 @@ fn apply(winners: &BTreeMap<&'static str, Setting>, notes: &mut Vec<String>) -> 
     for (name, setting) in winners {
         // `merge_setting` accepted the value, but a secret's file may have been removed since. The
         // key then stays unset.
-        if let Err(text) = (setting.key.set)(&mut config, &setting.given) {
+        if let Err(text) = (setting.key.set)(&mut config, &setting.raw) {
             notes.push(format!("{}: `{name}`: {text}", setting.origin));
         }
         origins.insert(name, setting.origin.clone());

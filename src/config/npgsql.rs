@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn urls_pass_as_they_are() {
+    fn urls_are_returned_unchanged() {
         let url = "postgres://u@h/d?x=1";
         assert_eq!(translate(url).unwrap().url, url);
     }
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn broken_strings_are_refused_without_repeating_them() {
+    fn errors_do_not_reveal_the_connection_string() {
         for bad in [
             "secret",
             "Username=secret",

@@ -14,17 +14,21 @@ use super::{
 /// configuration, or an error if a secret was redacted.
 pub fn effective(config: &Config) -> String {
     let mut text = String::new();
-    let mut open: Vec<&str> = Vec::new();
+    let mut open_sections: Vec<&str> = Vec::new();
     for key in sections::keys() {
         let mut path: Vec<&str> = key.name.split('.').collect();
         let leaf = path.pop().unwrap_or(key.name);
-        let shared = open.iter().zip(&path).take_while(|(a, b)| a == b).count();
+        let shared = open_sections
+            .iter()
+            .zip(&path)
+            .take_while(|(a, b)| a == b)
+            .count();
         for (depth, section) in path.iter().enumerate().skip(shared) {
             push_line(&mut text, depth, &format!("{section}:"));
         }
         let value = value(key, config);
         push_line(&mut text, path.len(), &format!("{leaf}: {value}"));
-        open = path;
+        open_sections = path;
     }
     text
 }

@@ -129,26 +129,27 @@ pub(super) fn suggest_variable(name: &str) -> Option<String> {
         return None;
     }
     let normalized = normalize(suffix);
-    let is_last =
+    let has_key_name =
         |key: &str| normalize(key.split_once('.').map_or(key, |(_, last)| last)) == normalized;
-    let by_last = || {
+    let by_key_name = || {
         let mut keys = sections::keys()
             .map(|key| key.name)
-            .filter(|key| is_last(key));
+            .filter(|key| has_key_name(key));
         keys.next().filter(|_| keys.next().is_none())
     };
     let by_edits = || {
         let keys = sections::keys().map(|key| key.name);
         let edits = VARIABLE_EDITS_MAX + 1;
-        let long = (normalized.len() >= VARIABLE_CHARS_MIN).then_some(keys)?;
-        long.filter_map(|key| Some((distance_below(edits, &normalized, &normalize(key))?, key)))
+        let candidates = (normalized.len() >= VARIABLE_CHARS_MIN).then_some(keys)?;
+        candidates
+            .filter_map(|key| Some((distance_below(edits, &normalized, &normalize(key))?, key)))
             .min()
             .map(|(_, key)| key)
     };
     let exact = sections::keys().find(|key| normalize(key.name) == normalized);
     let key = exact
         .map(|key| key.name)
-        .or_else(by_last)
+        .or_else(by_key_name)
         .or_else(by_edits)?;
     Some(format!("AMPORA_{}", key.to_uppercase().replace('.', "__")))
 }
@@ -176,19 +177,19 @@ fn path_matches(path: &[&str], name: &str) -> bool {
 
 fn begins_with(path: &[&str], name: &str) -> bool {
     let mut segments = name.split('.');
-    path.iter().all(|given| {
+    path.iter().all(|input| {
         segments
             .next()
-            .is_some_and(|segment| segment_matches(given, segment))
+            .is_some_and(|segment| segment_matches(input, segment))
     })
 }
 
 /// Compares a segment with a known one, in the current or the legacy spelling.
-fn segment_matches(given: &str, canonical: &str) -> bool {
+fn segment_matches(input: &str, canonical: &str) -> bool {
     // Avoid allocating: every segment is compared with all keys.
-    given == canonical
-        || (!given.contains('_')
-            && given
+    input == canonical
+        || (!input.contains('_')
+            && input
                 .bytes()
                 .map(|byte| byte.to_ascii_lowercase())
                 .eq(canonical.bytes().filter(|byte| *byte != b'_')))
@@ -199,38 +200,38 @@ fn matches_pattern(normalized: &[&str], pattern: &[&str]) -> bool {
         && normalized
             .iter()
             .zip(pattern)
-            .all(|(given, wanted)| match wanted.strip_suffix('*') {
-                Some(start) => given.starts_with(start),
-                None => given == wanted,
+            .all(|(input, wanted)| match wanted.strip_suffix('*') {
+                Some(start) => input.starts_with(start),
+                None => input == wanted,
             })
 }
 
 /// Returns the name with the smallest edit distance if it is close enough, or else one that starts
-/// with `given`.
-fn nearest<'a>(given: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
+/// with `input`.
+fn nearest<'a>(input: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     let normalized = |text: &str| -> Vec<char> {
         let normalized = truncate(text).to_lowercase();
         normalized.chars().filter(|letter| *letter != '_').collect()
     };
-    let given = normalized(given);
+    let input = normalized(input);
     let mut nearest = None;
     // A third of the letters may be wrong.
-    let mut least = (given.len() / 3).max(2) + 1;
-    let mut longer = None;
+    let mut best_distance = (input.len() / 3).max(2) + 1;
+    let mut prefix_match = None;
     for name in names {
-        if longer.is_none() && given.len() >= 3 && normalized(name).starts_with(&given) {
-            longer = Some(name);
+        if prefix_match.is_none() && input.len() >= 3 && normalized(name).starts_with(&input) {
+            prefix_match = Some(name);
         }
         // Most names can be ruled out by length, without normalizing them.
         let underscores = name.bytes().filter(|byte| *byte == b'_').count();
-        if (name.len() - underscores).abs_diff(given.len()) >= least {
+        if (name.len() - underscores).abs_diff(input.len()) >= best_distance {
             continue;
         }
-        if let Some(edits) = distance_below(least, &given, &normalized(name)) {
-            (least, nearest) = (edits, Some(name));
+        if let Some(edits) = distance_below(best_distance, &input, &normalized(name)) {
+            (best_distance, nearest) = (edits, Some(name));
         }
     }
-    nearest.or(longer)
+    nearest.or(prefix_match)
 }
 
 /// Returns the edit distance (insertions, deletions, substitutions, transpositions) if it is below
@@ -363,7 +364,7 @@ mod tests {
 
     #[test]
     fn variable_with_one_underscore_gets_a_suggestion() {
-        for (given, meant) in [
+        for (input, meant) in [
             ("AMPORA_OPAMP_LISTEN", "AMPORA_OPAMP__LISTEN"),
             ("AMPORA_OPAMP_TLS_CERT_FILE", "AMPORA_OPAMP__TLS__CERT_FILE"),
             ("AMPORA_LOG_LEVEL", "AMPORA_LOG__LEVEL"),
@@ -371,7 +372,7 @@ mod tests {
             ("AMPORA_DATA_DIR", "AMPORA_NODE__DATA_DIR"),
             ("AMPORA_ADMIN_LISTN", "AMPORA_ADMIN__LISTEN"),
         ] {
-            assert_eq!(suggest_variable(given).as_deref(), Some(meant), "{given}");
+            assert_eq!(suggest_variable(input).as_deref(), Some(meant), "{input}");
         }
         // Kubernetes sets such variables in every pod next to a service named `ampora`.
         for other in [

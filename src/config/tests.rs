@@ -128,7 +128,7 @@ fn all_problems_are_reported_with_their_origin() {
 }
 
 #[test]
-fn wrong_value_is_found_even_where_a_later_source_wins() {
+fn invalid_value_is_reported_even_if_overridden() {
     let found = problems("node: {id: x}\n", &[("AMPORA_NODE__ID", "1")], &[]);
     assert_eq!(found.len(), 1, "{found:?}");
 }
@@ -246,7 +246,7 @@ fn two_spellings_of_one_key_in_one_source_are_refused() {
 }
 
 #[test]
-fn data_dir_flag_is_a_spelling_of_its_key() {
+fn data_dir_flag_sets_its_key_and_conflicts_with_set() {
     let sources = |set: &[&str]| Sources {
         set: set.iter().map(ToString::to_string).collect(),
         data_dir: Some("/flag".into()),
@@ -286,7 +286,7 @@ fn named_file_must_exist_and_a_default_file_need_not() {
 }
 
 #[test]
-fn first_default_file_is_read_and_paths_start_from_it() {
+fn first_default_file_is_read_and_paths_are_relative_to_it() {
     let dir = tempfile::tempdir().unwrap();
     let (first, second) = (
         dir.path().join("a/ampora.yaml"),
@@ -489,7 +489,7 @@ fn effective_configuration_reads_back_as_itself() {
 }
 
 #[test]
-fn list_where_one_value_belongs_is_refused() {
+fn values_of_the_wrong_shape_are_rejected() {
     let found = problems(
         "node: {id: [1]}\nopamp: {listen: {a: 1}, trusted_proxies: [[1]]}\n",
         &[],

@@ -95,7 +95,7 @@ async fn finish_orphaned(lease: &LeaseGuard) -> bool {
     let server = lease.server();
     loop {
         let view = server.consensus.view();
-        let marks = due(&view.fleet, view.fleet.sent());
+        let marks = orphaned_marks(&view.fleet, view.fleet.sent());
         if marks.is_empty() || mutants::is_active(Mutant::DeadUnfinished) {
             return true;
         }
@@ -118,7 +118,10 @@ async fn finish_orphaned(lease: &LeaseGuard) -> bool {
     }
 }
 
-fn due(fleet: &Fleet, sent: impl Iterator<Item = (DispatchId, InstanceUid)>) -> Vec<Mark> {
+fn orphaned_marks(
+    fleet: &Fleet,
+    sent: impl Iterator<Item = (DispatchId, InstanceUid)>,
+) -> Vec<Mark> {
     let orphaned = sent.filter_map(|(dispatch, agent)| {
         let delivery = fleet.delivery(dispatch, agent)?;
         let (node, epoch, _) = delivery.sent_by?;

@@ -33,19 +33,19 @@ const DELIVERIES: usize = 2_000;
 const DELIVERIES_PER_YIELD: usize = 4_096;
 
 /// Performs the duty while the lease is held.
-pub async fn perform(lease: LeaseGuard, external: PostgresHandle) {
-    let _guard = external.duty_guard(PostgresTask::AuditExport);
+pub async fn perform(lease: LeaseGuard, postgres: PostgresHandle) {
+    let _guard = postgres.duty_guard(PostgresTask::AuditExport);
     let mut backoff = Backoff::new();
     let mut position = ExportPosition::default();
     loop {
-        external.prepared().await;
+        postgres.prepared().await;
         if !lease.holds() {
             tokio::time::sleep(POLL_INTERVAL).await;
             continue;
         }
-        match pass(&lease, &external, &mut position).await {
+        match pass(&lease, &postgres, &mut position).await {
             Ok(()) => {
-                external.report_success(PostgresTask::AuditExport);
+                postgres.report_success(PostgresTask::AuditExport);
                 backoff.reset();
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
@@ -55,7 +55,7 @@ pub async fn perform(lease: LeaseGuard, external: PostgresHandle) {
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
             Err(error) => {
-                external.report_failure(PostgresTask::AuditExport, error.reason());
+                postgres.report_failure(PostgresTask::AuditExport, error.reason());
                 // Reload the cursors: a failed write may have succeeded, and a successful one may
                 // be lost.
                 position = ExportPosition {
@@ -86,25 +86,25 @@ struct ExportPosition {
 /// Exports everything that is currently pending.
 async fn pass(
     lease: &LeaseGuard,
-    external: &PostgresHandle,
+    postgres: &PostgresHandle,
     position: &mut ExportPosition,
 ) -> Result<(), Error> {
     let fence = lease.for_postgres();
-    let fleet = fence.lineage;
-    if position.fleet != fleet {
+    let fleet_lineage = fence.lineage;
+    if position.fleet != fleet_lineage {
         *position = ExportPosition {
-            fleet,
+            fleet: fleet_lineage,
             ..ExportPosition::default()
         };
     }
     let lineage = match position.lineage {
         Some(lineage) => lineage,
-        None => lineage_of(lease, external, fleet).await?,
+        None => lineage_of(lease, postgres, fleet_lineage).await?,
     };
     position.lineage = Some(lineage);
     let fence = LeaseFence { lineage, ..fence };
-    while lease.holds() && audit_step(lease, external, fence, position).await? {}
-    while lease.holds() && deliveries_step(lease, external, fence, position).await? {}
+    while lease.holds() && audit_step(lease, postgres, fence, position).await? {}
+    while lease.holds() && deliveries_step(lease, postgres, fence, position).await? {}
     Ok(())
 }
 
@@ -114,44 +114,47 @@ async fn pass(
 /// it, which means that an older disk was restored.
 async fn lineage_of(
     lease: &LeaseGuard,
-    external: &PostgresHandle,
-    fleet: u128,
+    postgres: &PostgresHandle,
+    fleet_lineage: u128,
 ) -> Result<u128, Error> {
     let consensus = &lease.server().consensus;
     // A new lease holder may not have applied everything that its predecessor exported.
     let is_current = consensus.read_barrier().await.is_ok();
-    let mut connection = external.servers.primary().await?;
-    let known = lineage::current(&mut connection, fleet).await?;
+    let mut connection = postgres.servers.primary().await?;
+    let known = lineage::current(&mut connection, fleet_lineage).await?;
     let key = cursor::audit_key(known);
-    let done = cursor::read_committed(&mut connection, &key).await?;
-    if done == 0 || !is_current {
+    let exported_seq = cursor::read_committed(&mut connection, &key).await?;
+    if exported_seq == 0 || !is_current {
         return Ok(known);
     }
-    let exported = audit::hash_of(&mut connection, known, done).await?;
-    let local = consensus.read_audit(done..=done).await.pop();
+    let exported = audit::hash_of(&mut connection, known, exported_seq).await?;
+    let local = consensus
+        .read_audit(exported_seq..=exported_seq)
+        .await
+        .pop();
     let local = local
         .and_then(Result::ok)
         .flatten()
         .map(|record| record.hash);
-    let is_another = local
+    let has_diverged = local
         .zip(exported)
         .is_some_and(|(local, exported)| local != exported);
     let last = consensus.view().fleet.audit().last;
-    if last >= done && !is_another {
+    if last >= exported_seq && !has_diverged {
         return Ok(known);
     }
     tracing::warn!(
         last,
-        exported = done,
+        exported = exported_seq,
         "Postgres has audit records that this fleet does not have, as after a restored disk: the export continues as another lineage"
     );
-    lineage::record_reset(&mut connection, fleet).await
+    lineage::record_reset(&mut connection, fleet_lineage).await
 }
 
 /// Exports the next audit records. Returns `false` if there are none.
 async fn audit_step(
     lease: &LeaseGuard,
-    external: &PostgresHandle,
+    postgres: &PostgresHandle,
     lease_fence: LeaseFence,
     position: &mut ExportPosition,
 ) -> Result<bool, Error> {
@@ -160,7 +163,7 @@ async fn audit_step(
     let done = match position.audit {
         Some(done) => done,
         None => {
-            let mut connection = external.servers.primary().await?;
+            let mut connection = postgres.servers.primary().await?;
             let key = cursor::audit_key(lease_fence.lineage);
             cursor::read_committed(&mut connection, &key).await?
         }
@@ -189,7 +192,7 @@ async fn audit_step(
             }
         }
     }
-    let mut connection = external.servers.primary().await?;
+    let mut connection = postgres.servers.primary().await?;
     let step = CursorMove {
         from: done,
         upto: last,
@@ -202,14 +205,14 @@ async fn audit_step(
 /// Exports the next finished deliveries. Returns `false` if there are none.
 async fn deliveries_step(
     lease: &LeaseGuard,
-    external: &PostgresHandle,
+    postgres: &PostgresHandle,
     lease_fence: LeaseFence,
     position: &mut ExportPosition,
 ) -> Result<bool, Error> {
     let known = match position.deliveries.take() {
         Some(known) => known,
         None => {
-            let mut connection = external.servers.primary().await?;
+            let mut connection = postgres.servers.primary().await?;
             let key = cursor::dispatch_key(lease_fence.lineage);
             ExportedDeliveries::after(DispatchId(
                 cursor::read_committed(&mut connection, &key).await?,
@@ -226,7 +229,7 @@ async fn deliveries_step(
         from: known.upto.0,
         upto: batch.upto.0,
     };
-    let mut connection = external.servers.primary().await?;
+    let mut connection = postgres.servers.primary().await?;
     write_envelopes(&mut connection, lease_fence, step, &batch.envelopes).await?;
     known.written(batch);
     Ok(true)

@@ -188,7 +188,7 @@ async fn acquire(
             continue;
         }
         if !supports_leases(&server.consensus.view().fleet) {
-            acquired(name);
+            count_acquisition(name);
             return lease(None, epoch);
         }
         let proposal = Proposal::AcquireLease {
@@ -201,7 +201,7 @@ async fn acquire(
         match server.consensus.propose(origin, proposal).await {
             Ok(committed) => {
                 if let Outcome::Lease { fence } = committed.outcome {
-                    acquired(name);
+                    count_acquisition(name);
                     return lease(Some(fence), epoch);
                 }
                 if matches!(committed.outcome, Outcome::Rejected(Rejection::Fenced(_))) {
@@ -233,7 +233,7 @@ fn is_free(server: &AgentServer, name: &str, epoch: Epoch) -> bool {
     own || server.consensus.fleet_time_ms() >= lease.not_before_ms
 }
 
-fn acquired(name: &'static str) {
+fn count_acquisition(name: &'static str) {
     metrics::counter!(names::LEADER_LEASE_ACQUISITIONS, "leader" => name).increment(1);
     metrics::counter!(names::LEADER_LEASE_ACQUISITIONS_OLD, "leader" => name).increment(1);
 }

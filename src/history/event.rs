@@ -41,7 +41,7 @@ pub enum AgentEvent {
     },
     /// The agent reported the status of a configuration.
     ConfigStatus {
-        /// The hash that it concerns; empty when there is none.
+        /// The configuration's hash; empty if the agent reported none.
         hash: Box<[u8]>,
         /// The reported status.
         status: ConfigStatus,
@@ -152,17 +152,17 @@ pub fn to_stored(pending: &PendingEvent) -> (Event, Option<Document>) {
 }
 
 fn fields(pending: &PendingEvent) -> Map<String, Value> {
-    let mut shown = match &pending.event {
+    let mut value = match &pending.event {
         AgentEvent::Connected { transport } => json!({
             "transport": transport_name(*transport),
             "fence": pending.fence.0,
         }),
-        AgentEvent::Disconnected(ended) => {
-            let mut shown = json!({ "reason": ended.as_str(), "fence": pending.fence.0 });
-            if let DisconnectReason::OwnerDied(owner) = ended {
-                shown["owner_node"] = owner.0.into();
+        AgentEvent::Disconnected(reason) => {
+            let mut value = json!({ "reason": reason.as_str(), "fence": pending.fence.0 });
+            if let DisconnectReason::OwnerDied(owner) = reason {
+                value["owner_node"] = owner.0.into();
             }
-            shown
+            value
         }
         AgentEvent::Health(body) => {
             let mut tree = reported::health(body.to_vec()).unwrap_or_default();
@@ -189,7 +189,7 @@ fn fields(pending: &PendingEvent) -> Map<String, Value> {
             list
         }
     };
-    shown
+    value
         .as_object_mut()
         .map(std::mem::take)
         .unwrap_or_default()
@@ -243,10 +243,11 @@ fn document(hash: BodyHash, body: &Bytes) -> Option<Document> {
             })
         })
         .collect();
-    let shown = json!({ "hash": hash.to_string(), "files": files, "redacted": true }).to_string();
-    (shown.len() <= DOCUMENT_BYTES_MAX).then(|| Document {
+    let serialized =
+        json!({ "hash": hash.to_string(), "files": files, "redacted": true }).to_string();
+    (serialized.len() <= DOCUMENT_BYTES_MAX).then(|| Document {
         hash,
-        body: shown.into(),
+        body: serialized.into(),
     })
 }
 
@@ -256,18 +257,18 @@ const SHORTENED_BYTES: [usize; 3] = [16 * 1024, 4 * 1024, 1024];
 /// Serializes an event within the size limit: first shortens long strings, then drops the largest
 /// fields.
 fn bounded(mut fields: Map<String, Value>) -> String {
-    let mut shorter = SHORTENED_BYTES.iter();
+    let mut limits = SHORTENED_BYTES.iter();
     loop {
-        let text = Value::Object(std::mem::take(&mut fields));
-        let shown = text.to_string();
-        if shown.len() <= EVENT_BYTES_MAX {
-            return shown;
+        let object = Value::Object(std::mem::take(&mut fields));
+        let serialized = object.to_string();
+        if serialized.len() <= EVENT_BYTES_MAX {
+            return serialized;
         }
-        let Value::Object(parts) = text else {
-            return shown;
+        let Value::Object(parts) = object else {
+            return serialized;
         };
         fields = parts;
-        if let Some(bytes_max) = shorter.next() {
+        if let Some(bytes_max) = limits.next() {
             for part in fields.values_mut() {
                 shorten(part, *bytes_max);
             }

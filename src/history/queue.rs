@@ -165,13 +165,13 @@ impl HistoryQueue {
         !(state.closed && state.events.is_empty())
     }
 
-    /// Takes up to `most` events, oldest first.
-    pub(super) fn take(&self, most: usize) -> Vec<PendingEvent> {
+    /// Takes up to `max` events, oldest first.
+    pub(super) fn take(&self, max: usize) -> Vec<PendingEvent> {
         let Some(shared) = &self.0 else {
             return Vec::new();
         };
         let mut state = shared.state.lock();
-        let count = state.events.len().min(most);
+        let count = state.events.len().min(max);
         let batch: Vec<_> = state.events.drain(..count).collect();
         state.bytes -= batch
             .iter()

@@ -76,8 +76,8 @@ pub struct HistoryReader {
 impl HistoryReader {
     /// Returns the current problem with writing history to Postgres, if any.
     pub fn last_error(&self) -> Option<String> {
-        let external = self.external.as_ref();
-        let last_error = external.and_then(PostgresHandle::last_error);
+        let postgres = self.external.as_ref();
+        let last_error = postgres.and_then(PostgresHandle::last_error);
         last_error.or_else(|| self.broken.clone())
     }
 
@@ -146,13 +146,13 @@ impl HistoryReader {
         if let Ok(Ok(Some(document))) = local {
             return Some(document.body.as_ref().to_owned());
         }
-        let external = self.external.as_ref()?;
+        let postgres = self.external.as_ref()?;
         let lookup = async {
-            let mut reader = external.servers.reader().await?;
+            let mut reader = postgres.servers.reader().await?;
             read::document(&mut reader.connection, &hash).await
         };
-        let answered = with_timeout(lookup).await;
-        answered
+        let result = with_timeout(lookup).await;
+        result
             .inspect_err(|reason| tracing::debug!(reason, "cannot read a document from Postgres"))
             .ok()?
     }
@@ -167,15 +167,14 @@ impl HistoryReader {
         };
         let others = view.fleet.peers().map(|peer| peer.id);
         let others = others.filter(|node| *node != self.node);
-        let asked = others.map(|node| async move {
-            let asked = self.others.history(node, query.clone(), timeout).await;
-            asked
-                .inspect_err(|error| {
-                    tracing::debug!(peer.id = node.0, %error, "cannot read the history of a peer");
-                })
-                .ok()
+        let pages = others.map(|node| async move {
+            let page = self.others.history(node, query.clone(), timeout).await;
+            page.inspect_err(|error| {
+                tracing::debug!(peer.id = node.0, %error, "cannot read the history of a peer");
+            })
+            .ok()
         });
-        join_all(asked).await
+        join_all(pages).await
     }
 
     /// Queries Postgres, if configured. Also returns whether the answering server is up to date.
@@ -183,19 +182,19 @@ impl HistoryReader {
         if let Some(reason) = &self.broken {
             return Some(Err(reason.clone()));
         }
-        let external = self.external.as_ref()?;
+        let postgres = self.external.as_ref()?;
         let limit = usize::from(query.limit);
         let asked = Query {
             limit: query.limit.saturating_add(1),
             ..query.clone()
         };
         let asked = async {
-            let mut reader = external.servers.reader().await?;
+            let mut reader = postgres.servers.reader().await?;
             let items = read::history(&mut reader.connection, &asked).await?;
             Ok((items, reader.is_fresh))
         };
-        let answered = with_timeout(asked).await;
-        Some(answered.map(|(items, is_fresh)| (PartialPage::of(items, limit), is_fresh)))
+        let result = with_timeout(asked).await;
+        Some(result.map(|(items, is_fresh)| (PartialPage::of(items, limit), is_fresh)))
     }
 
     /// Reads a page of the fleet as it was at `at_ms`.
@@ -208,12 +207,12 @@ impl HistoryReader {
         after: Option<InstanceUid>,
         limit: u16,
     ) -> Result<FleetSnapshot, HistoryError> {
-        let Some(external) = &self.external else {
+        let Some(postgres) = &self.external else {
             let text = "querying the fleet at a past time requires Postgres (`postgres.url`)";
             return Err(HistoryError::Unsupported(text.to_owned()));
         };
         let lookup = async {
-            let mut reader = external.servers.reader().await?;
+            let mut reader = postgres.servers.reader().await?;
             let found = read::fleet_at(&mut reader.connection, at_ms, after, limit).await?;
             Ok((found, reader.is_fresh))
         };
@@ -233,7 +232,7 @@ async fn with_timeout<T>(
     future: impl Future<Output = Result<T, ampora_storage::postgres::Error>>,
 ) -> Result<T, String> {
     match tokio::time::timeout(POSTGRES_TIMEOUT, future).await {
-        Ok(answered) => answered.map_err(|error| error.reason()),
+        Ok(result) => result.map_err(|error| error.reason()),
         Err(_elapsed) => Err(format!(
             "Postgres has not answered within {} s",
             POSTGRES_TIMEOUT.as_secs()

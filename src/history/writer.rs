@@ -180,12 +180,12 @@ impl HistoryWriter {
         self.offered += group.events.len() as u64;
         match self.sink.append(&group.events, &group.documents) {
             Ok(()) => self.appends = true,
-            Err(error) => self.failed(&error),
+            Err(error) => self.log_failure(&error),
         }
         match self.sink.flush() {
-            Ok(number) => self.durable(number),
+            Ok(number) => self.record_flush(number),
             // The appended events are counted after the next flush.
-            Err(error) => self.failed(&error),
+            Err(error) => self.log_failure(&error),
         }
         if self.sink.is_full() {
             self.upkeep();
@@ -193,7 +193,7 @@ impl HistoryWriter {
     }
 
     /// Accounts for a flush up to `number`. Events that got no number are counted as dropped.
-    fn durable(&mut self, number: u64) {
+    fn record_flush(&mut self, number: u64) {
         let written = number.saturating_sub(*self.flushed.borrow());
         let dropped = self.offered.saturating_sub(written);
         self.offered = 0;
@@ -215,15 +215,15 @@ impl HistoryWriter {
         let wall_ms = self.clock.wall_ms().min(wall_ms.saturating_add(passed_ms));
         for _ in 0..UPKEEP_STEPS {
             match self.sink.trim(wall_ms) {
-                Ok(gone) => {
-                    DropReason::Collapsed.count(gone.collapsed);
-                    DropReason::SpoolFull.count(gone.dropped);
-                    if !gone.more {
+                Ok(trimmed) => {
+                    DropReason::Collapsed.count(trimmed.collapsed);
+                    DropReason::SpoolFull.count(trimmed.dropped);
+                    if !trimmed.more {
                         break;
                     }
                 }
                 Err(error) => {
-                    self.failed(&error);
+                    self.log_failure(&error);
                     break;
                 }
             }
@@ -232,7 +232,7 @@ impl HistoryWriter {
         metrics::gauge!(names::HISTORY_SPOOL_BYTES).set(self.sink.bytes() as f64);
     }
 
-    fn failed(&mut self, error: &io::Error) {
+    fn log_failure(&mut self, error: &io::Error) {
         if !std::mem::replace(&mut self.failing, true) {
             tracing::warn!(%error, "history cannot be written: events are dropped and counted until it can");
         }

@@ -8,7 +8,7 @@ use utoipa::ToSchema;
 
 use crate::view::confirmed::{accepts, is_confirmed};
 
-/// How long, in addition to the liveness TTL, the agents of a stopped node are expected on another one.
+/// The grace period, in addition to the liveness TTL, in which the agents of a stopped node may reconnect.
 const RETURN_MS: u64 = 30_000;
 
 /// Defines an enum whose variants have names in the API.
@@ -86,7 +86,7 @@ pub(crate) struct StateContext {
     pub(crate) wall_ms: u64,
     /// The liveness TTL of nodes.
     pub(crate) ttl_ms: u64,
-    /// This node while it starts. The sessions of its previous process look valid until it registers.
+    /// This node's ID during startup. Sessions of the previous process look valid until the node registers.
     pub(crate) starting: Option<NodeId>,
 }
 

@@ -44,7 +44,7 @@ impl Trend {
         }
     }
 
-    /// Returns at most 97 points, oldest first. Their distance grows from 1 to 15 minutes during the first day.
+    /// Returns at most 97 points, oldest first. The interval grows from 1 to 15 minutes during the first day.
     pub(crate) fn points(&self) -> Vec<TrendPoint> {
         let samples: Vec<_> = self.0.iter().collect();
         let span = samples

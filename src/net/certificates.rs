@@ -24,7 +24,7 @@ use crate::view::timestamp::rfc3339;
 /// swaps a symlink, which need not change their modification time or size.
 const RELOAD_PERIOD: Duration = Duration::from_secs(2);
 
-/// The time between two equal warnings about the dates of a certificate: a day.
+/// The interval at which a warning about certificate validity is repeated: one day.
 const WARNING_INTERVAL_MS: u64 = 86_400_000;
 
 /// The TLS certificates of a listener.
@@ -34,7 +34,7 @@ pub struct Certificates {
     files: TlsFiles,
     current: ArcSwap<ServerConfig>,
     state: Mutex<ReloadState>,
-    /// Apart from `state`, which is locked while files are read, so that health checks never wait for a disk.
+    /// Separate from `state`, which is locked while files are read, so that health checks never wait for a disk.
     dates: Mutex<Dates>,
 }
 
@@ -52,11 +52,11 @@ struct ReloadState {
     unreadable: u32,
 }
 
-/// The dates of the certificates in use.
+/// The validity period of the certificates in use.
 #[derive(Debug)]
 struct Dates {
     validity: Validity,
-    /// The last warning about them, and its wall time.
+    /// The last validity warning and its wall time.
     warned: Option<(DateProblem, u64)>,
 }
 
@@ -143,15 +143,15 @@ impl Certificates {
         });
     }
 
-    /// Reloads the files if they have changed. Unless `is_complete` is set, new contents must be
+    /// Reloads the files if they have changed. Unless `force` is set, new contents must be
     /// the same in two consecutive checks.
-    fn reload(&self, is_complete: bool) -> ReloadResult {
+    fn reload(&self, force: bool) -> ReloadResult {
         let mut state = self.state.lock();
         let contents = match self.files.read() {
             Ok(contents) => contents,
             Err(error) => {
                 // A file may be missing briefly while it is replaced.
-                let failures = if is_complete {
+                let failures = if force {
                     2
                 } else {
                     state.unreadable.saturating_add(1)
@@ -171,10 +171,10 @@ impl Certificates {
             state.refused = None;
             return ReloadResult::Unchanged;
         }
-        if !is_settled && !is_complete {
+        if !is_settled && !force {
             return ReloadResult::Unsettled;
         }
-        if state.refused == Some(found) && !is_complete {
+        if state.refused == Some(found) && !force {
             return ReloadResult::Unchanged;
         }
         match self.files.settings(&contents) {
@@ -226,7 +226,7 @@ impl Certificates {
         metrics::gauge!(names::TLS_EXPIRY, "listener" => self.listener).set(until_s);
     }
 
-    /// Returns the problem with the dates of the certificates at this wall time, and its description.
+    /// Returns the certificates' validity problem at `wall_ms`, if any, with a description.
     pub fn date_problem(&self, wall_ms: u64) -> Option<(DateProblem, String)> {
         let validity = self.dates.lock().validity;
         let problem = validity.problem(i64::try_from(wall_ms / 1000).unwrap_or(i64::MAX))?;
@@ -250,7 +250,7 @@ impl Certificates {
         ))
     }
 
-    /// Logs a problem with the dates when it begins, and then daily. Returns the problem if it was logged.
+    /// Logs a validity problem when it begins, and then daily. Returns the problem if it was logged.
     fn warn(&self, wall_ms: u64) -> Option<DateProblem> {
         let (problem, text) = self.date_problem(wall_ms)?;
         let warned = &mut self.dates.lock().warned;

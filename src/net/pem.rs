@@ -133,8 +133,8 @@ impl TlsFiles {
             .with_protocol_versions(&versions)
             .map_err(|error| TlsError::Unusable(self.certificate.clone(), error))?;
         let builder = match (&self.authorities, &contents.authorities) {
-            (Some(named), Some(bytes)) => {
-                builder.with_client_cert_verifier(verifier(named, bytes, provider)?)
+            (Some(configured), Some(bytes)) => {
+                builder.with_client_cert_verifier(verifier(configured, bytes, provider)?)
             }
             (Some(_) | None, _) => builder.with_no_client_auth(),
         };
@@ -170,50 +170,50 @@ impl TlsFileContents {
     }
 }
 
-fn read(named: &ConfiguredFile) -> Result<Vec<u8>, TlsError> {
-    let failed = |error| TlsError::Read(named.clone(), error);
-    let file = std::fs::File::open(&named.path).map_err(failed)?;
+fn read(configured: &ConfiguredFile) -> Result<Vec<u8>, TlsError> {
+    let failed = |error| TlsError::Read(configured.clone(), error);
+    let file = std::fs::File::open(&configured.path).map_err(failed)?;
     let mut bytes = Vec::new();
     file.take(FILE_BYTES_MAX + 1)
         .read_to_end(&mut bytes)
         .map_err(failed)?;
     if bytes.len() as u64 > FILE_BYTES_MAX {
-        return Err(TlsError::TooLarge(named.clone()));
+        return Err(TlsError::TooLarge(configured.clone()));
     }
     Ok(bytes)
 }
 
 fn certificates(
-    named: &ConfiguredFile,
+    configured: &ConfiguredFile,
     bytes: &[u8],
 ) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let mut found = Vec::new();
     for certificate in CertificateDer::pem_slice_iter(bytes) {
         if found.len() == CERTIFICATES_MAX {
-            return Err(TlsError::TooMany(named.clone()));
+            return Err(TlsError::TooMany(configured.clone()));
         }
-        found.push(certificate.map_err(|error| TlsError::NotPem(named.clone(), error))?);
+        found.push(certificate.map_err(|error| TlsError::NotPem(configured.clone(), error))?);
     }
     if found.is_empty() {
-        return Err(TlsError::NoCertificate(named.clone()));
+        return Err(TlsError::NoCertificate(configured.clone()));
     }
     Ok(found)
 }
 
 fn verifier(
-    named: &ConfiguredFile,
+    configured: &ConfiguredFile,
     bytes: &[u8],
     provider: Arc<CryptoProvider>,
 ) -> Result<Arc<dyn rustls::server::danger::ClientCertVerifier>, TlsError> {
     let mut roots = RootCertStore::empty();
-    for authority in certificates(named, bytes)? {
+    for authority in certificates(configured, bytes)? {
         roots
             .add(authority)
-            .map_err(|error| TlsError::Unusable(named.clone(), error))?;
+            .map_err(|error| TlsError::Unusable(configured.clone(), error))?;
     }
     WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider)
         .build()
-        .map_err(|error| TlsError::Authorities(named.clone(), error))
+        .map_err(|error| TlsError::Authorities(configured.clone(), error))
 }
 
 #[cfg(test)]

@@ -77,7 +77,7 @@ pub type UpgradableStream = Linger<WriteTimeout<MaybeTlsStream>>;
 pub async fn serve_http<A, F, B>(
     stream: MaybeTlsStream,
     protocol: HttpVersion,
-    answer: A,
+    handler: A,
     limits: HttpLimits,
     tasks: &Tasks,
 ) -> Result<(), hyper::Error>
@@ -91,10 +91,10 @@ where
     let closes = Arc::new(CloseCounter::default());
     let ending = closes.ending.clone();
     let service = service_fn(move |request| {
-        let answering = answer(request);
+        let handling = handler(request);
         let closes = closes.clone();
         async move {
-            let mut response = answering.await;
+            let mut response = handling.await;
             if protocol == HttpVersion::Http2 {
                 closes.observe(response.headers_mut());
             }
@@ -251,7 +251,7 @@ mod tests {
     #[test]
     fn consecutive_close_responses_end_an_http2_connection() {
         let closes = CloseCounter::default();
-        let answer = |close: bool| {
+        let respond = |close: bool| {
             let mut headers = HeaderMap::new();
             if close {
                 headers.insert(CONNECTION, HeaderValue::from_static("close"));
@@ -261,10 +261,10 @@ mod tests {
             closes.ending.is_cancelled()
         };
         for _ in 0..10 {
-            assert!((1..CLOSES_MAX).all(|_| !answer(true)));
-            assert!(!answer(false), "another client is served");
+            assert!((1..CLOSES_MAX).all(|_| !respond(true)));
+            assert!(!respond(false), "another client is served");
         }
-        assert!((1..CLOSES_MAX).all(|_| !answer(true)));
-        assert!(answer(true));
+        assert!((1..CLOSES_MAX).all(|_| !respond(true)));
+        assert!(respond(true));
     }
 }

@@ -120,16 +120,16 @@ fn read(path: &Path) -> Result<Vec<u8>, TrustError> {
 
 /// The certificates of a file, at least one.
 fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TrustError> {
-    let holds = |source| TrustError::MissingPem {
+    let missing_pem = |source| TrustError::MissingPem {
         path: path.to_owned(),
         what: "certificate",
         source,
     };
     let bytes = read(path)?;
     let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&bytes).collect();
-    let all = all.map_err(holds)?;
+    let all = all.map_err(missing_pem)?;
     if all.is_empty() {
-        return Err(holds(pem::Error::NoItemsFound));
+        return Err(missing_pem(pem::Error::NoItemsFound));
     }
     Ok(all)
 }

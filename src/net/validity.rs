@@ -13,17 +13,17 @@ pub(super) struct Validity {
     pub(super) until_s: i64,
 }
 
-/// How long before its end a certificate causes warnings: 14 days.
+/// How long before a certificate expires the warnings begin: 14 days.
 const NOTICE_S: i64 = 14 * 86_400;
 
-/// Why the dates of a certificate need attention.
+/// A problem with a certificate's validity period.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DateProblem {
-    /// It is valid for at most 14 more days.
+    /// The certificate expires within 14 days.
     ExpiresSoon,
-    /// Its end has passed.
+    /// `notAfter` has passed.
     Expired,
-    /// Its beginning is in the future.
+    /// `notBefore` is in the future.
     NotValidYet,
 }
 

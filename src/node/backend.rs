@@ -116,13 +116,13 @@ impl NodeBackend {
         drop(self.server.set(server));
     }
 
-    fn past(&self) -> Result<&HistoryReader, HistoryError> {
+    fn reader(&self) -> Result<&HistoryReader, HistoryError> {
         let starting = || HistoryError::Unavailable("the node is starting".to_owned());
         self.past.get().map(|past| &**past).ok_or_else(starting)
     }
 
     /// Waits until the node has joined another cluster.
-    pub(super) async fn moves(&self) {
+    pub(super) async fn wait_for_move(&self) {
         self.moves.cancelled().await;
     }
 
@@ -138,7 +138,7 @@ impl NodeBackend {
 
     /// Converts a consensus error, adding the reason if there is no leader.
     fn refusal(&self, error: consensus::ProposeError) -> ProposeError {
-        let mut refusal = refused(error);
+        let mut refusal = convert_error(error);
         if let ProposeError::NotLeader { why, .. } = &mut refusal {
             *why = cluster::no_leader(&self.consensus().status(), &self.unreachable());
         }
@@ -198,12 +198,12 @@ impl NodeBackend {
             MemberStep::Vote(voters) => consensus::MemberStep::Vote(voters),
             MemberStep::Lead(to) => consensus::MemberStep::Lead(to),
         };
-        let leads = matches!(step, consensus::MemberStep::Lead(_));
+        let is_transfer = matches!(step, consensus::MemberStep::Lead(_));
         let stepped = self.consensus().step(step).await;
         stepped.map_err(|error| self.refusal(error))?;
         // Wait, so that later requests to this node see the new leader.
         let mut waited = Duration::ZERO;
-        while leads && waited < LEADER_WAIT {
+        while is_transfer && waited < LEADER_WAIT {
             let leader = self.consensus().status().leader;
             if leader.is_some() && leader != before {
                 break;
@@ -243,9 +243,9 @@ impl NodeBackend {
             | JoinError::Key(_)
             | JoinError::OtherCluster { .. } => ClusterError::Refused(error_chain(&error)),
         })?;
-        let note = PendingMove::to(&joined, &newcomer, parts.clock.wall_ms());
-        let noted = note.save(&parts.config.node.data_dir);
-        noted.map_err(|error| ClusterError::Failed(error_chain(&error)))?;
+        let pending_move = PendingMove::to(&joined, &newcomer, parts.clock.wall_ms());
+        let saved = pending_move.save(&parts.config.node.data_dir);
+        saved.map_err(|error| ClusterError::Failed(error_chain(&error)))?;
         self.moves.cancel();
         Ok(())
     }
@@ -254,11 +254,11 @@ impl NodeBackend {
 /// Formats an error and its sources on one line.
 fn error_chain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
-    let mut lag = error.source();
-    while let Some(source) = lag {
+    let mut cause = error.source();
+    while let Some(source) = cause {
         text.push_str(": ");
         text.push_str(&source.to_string());
-        lag = source.source();
+        cause = source.source();
     }
     text
 }
@@ -310,16 +310,16 @@ impl Backend for NodeBackend {
         owners: BTreeMap<NodeId, Vec<InstanceUid>>,
     ) -> BoxFuture<'_, BTreeMap<InstanceUid, LastSeen>> {
         async move {
-            let Some(elsewhere) = self
+            let Some(remote) = self
                 .server
                 .get()
                 .and_then(|server| server.remote_nodes.get())
             else {
                 return BTreeMap::new();
             };
-            let asked = owners.into_iter().map(|(node, uids)| async move {
-                let asked = elsewhere.last_seen(node, uids.clone(), LAST_SEEN_TIMEOUT);
-                let seen = tokio::time::timeout(LAST_SEEN_TIMEOUT, asked).await;
+            let queries = owners.into_iter().map(|(node, uids)| async move {
+                let query = remote.last_seen(node, uids.clone(), LAST_SEEN_TIMEOUT);
+                let seen = tokio::time::timeout(LAST_SEEN_TIMEOUT, query).await;
                 let seen = seen.ok().and_then(Result::ok).unwrap_or_default();
                 uids.into_iter().zip(seen).filter_map(|(uid, seen)| {
                     seen.map(|seen| {
@@ -330,7 +330,7 @@ impl Backend for NodeBackend {
                     })
                 })
             });
-            join_all(asked).await.into_iter().flatten().collect()
+            join_all(queries).await.into_iter().flatten().collect()
         }
         .boxed()
     }
@@ -373,7 +373,7 @@ impl Backend for NodeBackend {
     }
 
     fn history_document(&self, hash: BodyHash) -> BoxFuture<'_, Option<String>> {
-        async move { self.past().ok()?.document(hash).await }.boxed()
+        async move { self.reader().ok()?.document(hash).await }.boxed()
     }
 
     fn reported_json(
@@ -395,7 +395,7 @@ impl Backend for NodeBackend {
     }
 
     fn history(&self, query: Query) -> BoxFuture<'_, Result<HistorySlice, HistoryError>> {
-        async move { self.past()?.page(query).await }.boxed()
+        async move { self.reader()?.page(query).await }.boxed()
     }
 
     fn fleet_at(
@@ -404,7 +404,7 @@ impl Backend for NodeBackend {
         after: Option<InstanceUid>,
         limit: u16,
     ) -> BoxFuture<'_, Result<FleetSnapshot, HistoryError>> {
-        async move { self.past()?.fleet_at(at_ms, after, limit).await }.boxed()
+        async move { self.reader()?.fleet_at(at_ms, after, limit).await }.boxed()
     }
 
     fn presence(&self, uid: InstanceUid) -> Option<Presence> {
@@ -481,7 +481,7 @@ fn file((name, file): (String, wire::AgentConfigFile)) -> ReportedFile {
     }
 }
 
-fn refused(error: consensus::ProposeError) -> ProposeError {
+fn convert_error(error: consensus::ProposeError) -> ProposeError {
     match error {
         consensus::ProposeError::NotLeader { hint } => ProposeError::NotLeader {
             hint,

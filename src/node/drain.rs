@@ -33,7 +33,7 @@ pub(super) enum ShutdownReason {
     Moved,
     /// The node was removed from its cluster.
     Removed,
-    /// Its fleet differs from the leader's.
+    /// The node's fleet differs from the leader's.
     Diverged,
 }
 
@@ -49,10 +49,10 @@ pub(super) async fn until_stopped(
     notify(&[sd_notify::NotifyState::Ready]);
     let (why, name) = tokio::select! {
         name = signals.stop() => (ShutdownReason::Signal, name),
-        () = backend.moves() => (ShutdownReason::Moved, "none: the node joins another cluster"),
+        () = backend.wait_for_move() => (ShutdownReason::Moved, "none: the node joins another cluster"),
         () = removal_notice => (ShutdownReason::Removed, "none: the node was removed from its cluster"),
         () = wait_for_divergence(&server.consensus) => (ShutdownReason::Diverged, "none: the node rebuilds its state from the leader"),
-        () = removed(server) => (ShutdownReason::Removed, "none: the node was removed from its cluster"),
+        () = wait_for_removal(server) => (ShutdownReason::Removed, "none: the node was removed from its cluster"),
     };
     notify(&[sd_notify::NotifyState::Stopping]);
     tracing::info!(
@@ -71,7 +71,7 @@ pub(super) async fn until_stopped(
 }
 
 /// Waits until the fleet says that this node was removed.
-async fn removed(server: &AgentServer) {
+async fn wait_for_removal(server: &AgentServer) {
     let mut tick = tokio::time::interval(POLL_INTERVAL);
     loop {
         tick.tick().await;

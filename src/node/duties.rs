@@ -96,8 +96,8 @@ fn start_postgres_duties(
     duties: &Tasks,
 ) {
     let lock_delay = config.dispatch.leader_lease;
-    let to = external.clone();
-    let export = move |lease| export::perform(lease, to.clone());
+    let export_handle = external.clone();
+    let export = move |lease| export::perform(lease, export_handle.clone());
     let (handle, stop) = (server.clone(), duties.stopping());
     duties.spawn(leases::hold(
         handle,
@@ -111,14 +111,14 @@ fn start_postgres_duties(
         audit: config.audit.retention_days,
     };
     let handle = external.clone();
-    let keep = move |lease| postgres::perform(lease, handle.clone(), days);
+    let retention = move |lease| postgres::perform(lease, handle.clone(), days);
     let (handle, stop) = (server.clone(), duties.stopping());
     duties.spawn(leases::hold(
         handle,
         leases::HISTORY_RETENTION,
         lock_delay,
         stop,
-        keep,
+        retention,
     ));
     duties.spawn(
         exported

@@ -61,7 +61,8 @@ fn raft(status: &RaftStatus, unreachable: &BTreeSet<NodeId>) -> SubsystemHealth 
     ))
 }
 
-/// The health of open listeners. Never a failure: all nodes would have it, and connected agents are still served.
+/// The health of open listeners. A problem only degrades the node, because it would affect all nodes at once and
+/// connected agents are still served.
 pub(super) fn listeners(
     certificates: Vec<(DateProblem, String)>,
     server: Option<&AgentServer>,

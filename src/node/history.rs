@@ -87,7 +87,7 @@ pub(super) fn start(
 
 impl HistoryParts {
     /// Creates the reader for queries by operators and peers.
-    pub(super) fn past(&self, server: &AgentServer, others: Peers) -> HistoryReader {
+    pub(super) fn reader(&self, server: &AgentServer, others: Peers) -> HistoryReader {
         HistoryReader {
             node: server.proposer.node,
             spool: self.spool.clone(),
@@ -231,10 +231,10 @@ mod tests {
     fn trim_all(sink: &SpoolSink, wall_ms: u64) -> TrimResult {
         let mut sum = TrimResult::default();
         for _ in 0..100 {
-            let gone = sink.trim(wall_ms).expect("trims");
-            sum.collapsed += gone.collapsed;
-            sum.dropped += gone.dropped;
-            if !gone.more {
+            let trimmed = sink.trim(wall_ms).expect("trims");
+            sum.collapsed += trimmed.collapsed;
+            sum.dropped += trimmed.dropped;
+            if !trimmed.more {
                 return sum;
             }
         }
@@ -260,17 +260,17 @@ mod tests {
         let (sink, _dir) = sink(embedded, Some(0));
         sink.append(&events, &[]).expect("appends");
         sink.flush().expect("flushes");
-        let gone = trim_all(&sink, 10_500);
-        assert_eq!(gone.collapsed, 0);
-        assert_eq!(gone.dropped + sink.spool.events(), 200);
-        assert!(gone.dropped > 0 && sink.spool.bytes() <= embedded.bytes_max);
+        let trimmed = trim_all(&sink, 10_500);
+        assert_eq!(trimmed.collapsed, 0);
+        assert_eq!(trimmed.dropped + sink.spool.events(), 200);
+        assert!(trimmed.dropped > 0 && sink.spool.bytes() <= embedded.bytes_max);
 
         let (sink, _dir) = self::sink(queue, Some(0));
         sink.append(&events, &[]).expect("appends");
         sink.flush().expect("flushes");
-        let gone = trim_all(&sink, 10_500);
-        assert_eq!(gone.dropped, 0);
-        assert_eq!(gone.collapsed + sink.spool.events(), 210);
+        let trimmed = trim_all(&sink, 10_500);
+        assert_eq!(trimmed.dropped, 0);
+        assert_eq!(trimmed.collapsed + sink.spool.events(), 210);
         assert!(sink.spool.events() >= 10 && sink.spool.bytes() <= queue.bytes_max);
     }
 

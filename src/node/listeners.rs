@@ -43,7 +43,7 @@ impl ListenerCertificates {
         }
     }
 
-    /// The problems with the dates of the certificates at this wall time, with their descriptions.
+    /// Returns the certificates' validity problems at `wall_ms`, with descriptions.
     pub(super) fn date_problems(&self, wall_ms: u64) -> Vec<(DateProblem, String)> {
         let all = self.opamp.iter().chain(&self.admin);
         all.filter_map(|certificates| certificates.date_problem(wall_ms))
@@ -130,8 +130,8 @@ fn listen(key: &'static str, address: SocketAddr) -> Result<(TcpListener, Socket
         socket.set_reuseaddr(true)?;
         socket.bind(address)?;
         let listener = socket.listen(BACKLOG)?;
-        let real = listener.local_addr()?;
-        Ok((listener, real))
+        let bound = listener.local_addr()?;
+        Ok((listener, bound))
     };
     open().map_err(|source| RunError::Listen {
         key,

@@ -53,8 +53,8 @@ impl PeerService {
     }
 
     /// Starts serving the calls about agents and their history.
-    pub fn set_server(&self, server: Arc<AgentServer>, past: Arc<HistoryReader>) {
-        drop(self.past.set(past));
+    pub fn set_server(&self, server: Arc<AgentServer>, reader: Arc<HistoryReader>) {
+        drop(self.past.set(reader));
         drop(self.server.set(server));
     }
 
@@ -220,7 +220,7 @@ impl PeerHandler for PeerService {
     fn exchange(&self, _from: NodeId, exchange: ForwardedPoll) -> BoxFuture<'_, ForwardedReply> {
         async move {
             match self.server.get() {
-                Some(server) => forward::answer(server, exchange).await,
+                Some(server) => forward::serve_poll(server, exchange).await,
                 None => ForwardedReply {
                     status: UNAVAILABLE,
                     headers: Vec::new(),
@@ -250,10 +250,10 @@ impl PeerHandler for PeerService {
 
     fn history(&self, _from: NodeId, query: Query) -> BoxFuture<'_, PartialPage> {
         async move {
-            let Some(past) = self.past.get() else {
+            let Some(reader) = self.past.get() else {
                 return PartialPage::default();
             };
-            past.read_local(query).await.unwrap_or_else(|error| {
+            reader.read_local(query).await.unwrap_or_else(|error| {
                 tracing::warn!(%error, "history could not be read for another node");
                 PartialPage::default()
             })

@@ -56,11 +56,12 @@ pub(super) fn set_aside(data_dir: &Path) -> Result<LogStart, RunError> {
 /// Fails if another process has this node's identity or the log cannot be read.
 pub(super) async fn may_use_log(
     start: LogStart,
-    kept: Option<NodeIdentity>,
+    stored: Option<NodeIdentity>,
     store: &Store,
     peering: &Arc<Peering>,
 ) -> Result<bool, RunError> {
-    let Some(identity) = kept.filter(|kept| kept.cluster.is_some() && start == LogStart::Normal)
+    let Some(identity) =
+        stored.filter(|stored| stored.cluster.is_some() && start == LogStart::Normal)
     else {
         return Ok(true);
     };
@@ -126,8 +127,8 @@ pub(super) async fn open_log(
     }
     peer_service.set_log(consensus.clone(), peering.clone());
     let addresses = rendezvous::configured_addresses(config);
-    let finding = rendezvous::discover_peers(peering.clone(), consensus.clone(), node, addresses);
-    peering.spawn(finding);
+    let discovery = rendezvous::discover_peers(peering.clone(), consensus.clone(), node, addresses);
+    peering.spawn(discovery);
     peering.spawn(rendezvous::follow_addresses(
         peering.clone(),
         consensus.clone(),
@@ -136,7 +137,7 @@ pub(super) async fn open_log(
     Ok(())
 }
 
-/// Ends the rebuild of a node that has caught up, if there is one, so that it may become the leader again.
+/// Ends any pending rebuild once the node has caught up, so that the node may become the leader again.
 ///
 /// # Errors
 /// Fails if the directory cannot be changed.

@@ -188,21 +188,21 @@ pub async fn run(
     let registering = async {
         let consensus = &log.consensus;
         resume::open_log(start, &config, consensus, &peering, &peer_service, &lag).await?;
-        let here = (&config, &listeners);
-        register_node(here, consensus, bootstrap, &peering, &*clock, &lag).await
+        let setup = (&config, &listeners);
+        register_node(setup, consensus, bootstrap, &peering, &*clock, &lag).await
     };
     let epoch = tokio::select! {
         epoch = registering => epoch?,
         () = removal => return Err(RunError::Removed(node)),
         () = drain::wait_for_divergence(&log.consensus) => {
-            return ended(ShutdownReason::Diverged, node, &data_dir);
+            return outcome_of(ShutdownReason::Diverged, node, &data_dir);
         }
     };
 
     let (server, history) = server(&config, &log, clock, changes, (node, epoch))?;
     attach(&server, &history, &peering, &peer_service, &backend);
-    let of = (&server, &history);
-    let parts = serve(&config, listeners, admin, &certificates, of, metrics);
+    let agents = (&server, &history);
+    let parts = serve(&config, listeners, admin, &certificates, agents, metrics);
     start_cluster_tasks(&config, &server, &peering, lag, &parts.background);
     let running = parts.running(node, &config);
     // Signals and readiness probes may arrive as soon as `node.json` exists.
@@ -215,7 +215,7 @@ pub async fn run(
     log.stop().await;
     peering.stop();
     RunningNode::remove(&data_dir).map_err(setup_error("node.json"))?;
-    ended(why, node, &data_dir)
+    outcome_of(why, node, &data_dir)
 }
 
 /// Makes the agents and their history available to peers and to the REST API.
@@ -227,12 +227,12 @@ fn attach(
     backend: &NodeBackend,
 ) {
     drop(server.remote_nodes.set(Arc::new(peering.peers.clone())));
-    let reader = Arc::new(history.past(server, peering.peers.clone()));
+    let reader = Arc::new(history.reader(server, peering.peers.clone()));
     peer_service.set_server(server.clone(), reader.clone());
     backend.set_server(server.clone(), reader);
 }
 
-fn ended(why: ShutdownReason, node: NodeId, data_dir: &Path) -> Result<RunOutcome, RunError> {
+fn outcome_of(why: ShutdownReason, node: NodeId, data_dir: &Path) -> Result<RunOutcome, RunError> {
     match why {
         ShutdownReason::Signal => Ok(RunOutcome::Stopped),
         ShutdownReason::Moved => Ok(RunOutcome::Restart),

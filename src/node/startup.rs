@@ -380,6 +380,6 @@ async fn propose_with_retries(
     }
 }
 
-fn advertised(configured: Option<&str>, real: std::net::SocketAddr) -> Arc<str> {
-    configured.map_or_else(|| real.to_string().into(), Into::into)
+fn advertised(configured: Option<&str>, bound: std::net::SocketAddr) -> Arc<str> {
+    configured.map_or_else(|| bound.to_string().into(), Into::into)
 }

@@ -30,8 +30,8 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let status = server.consensus.status();
     // A sole voter has already recorded the start of this term during startup.
-    let mut begun = (status.voters == [status.node]).then_some(status.term);
-    let (mut corrected, mut logged) = (None, Vec::new());
+    let mut recorded_term = (status.voters == [status.node]).then_some(status.term);
+    let (mut correction, mut logged) = (None, Vec::new());
     loop {
         tokio::select! {
             _ = tick.tick() => {}
@@ -39,38 +39,38 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
         }
         let status = server.consensus.status();
         if status.leader != Some(status.node) {
-            (begun, corrected) = (None, None);
+            (recorded_term, correction) = (None, None);
             continue;
         }
-        let begins = begun != Some(status.term);
+        let is_new_term = recorded_term != Some(status.term);
         let now_ms = server.clock.boot_ms();
-        let is_known =
+        let is_fresh =
             |(asked_ms, _): &(u64, i64)| now_ms.saturating_sub(*asked_ms) < CLOCK_QUERY_PERIOD_MS;
-        let known = corrected.filter(is_known).filter(|_| !begins);
-        if known.is_none() {
+        let cached = correction.filter(is_fresh).filter(|_| !is_new_term);
+        if cached.is_none() {
             let clocks = server.consensus.clocks().await;
             log_wrong_clocks(&clocks, &mut logged);
-            corrected = clocks
+            correction = clocks
                 .correction_ms
                 .map(|correction_ms| (now_ms, correction_ms));
         }
-        let Some((_, correction_ms)) = corrected else {
+        let Some((_, correction_ms)) = correction else {
             continue;
         };
-        let noted = server.consensus.view().fleet.downtime();
+        let recorded = server.consensus.view().fleet.downtime();
         let wall_ms = server.clock.wall_ms().saturating_add_signed(correction_ms);
-        if !begins && !has_drifted(noted, server.consensus.fleet_time_ms(), wall_ms) {
+        if !is_new_term && !has_drifted(recorded, server.consensus.fleet_time_ms(), wall_ms) {
             continue;
         }
-        if known.is_some() {
+        if cached.is_some() {
             // Ask the voters again, because this node's clock may have been set in the meantime.
-            corrected = None;
+            correction = None;
             continue;
         }
-        let proposal = server.consensus.clock_note(begins, correction_ms);
+        let proposal = server.consensus.clock_note(is_new_term, correction_ms);
         let origin = origin::of_node(server.proposer.node);
         match server.consensus.propose(origin, proposal).await {
-            Ok(_) => begun = Some(status.term),
+            Ok(_) => recorded_term = Some(status.term),
             Err(error) => tracing::warn!(%error, "wall time could not be recorded"),
         }
     }
@@ -95,9 +95,9 @@ fn log_wrong_clocks(clocks: &ClockComparison, logged: &mut Vec<NodeId>) {
 }
 
 /// Returns whether the offset between the clocks has drifted from the recorded one.
-fn has_drifted(noted: Downtime, fleet_ms: u64, wall_ms: u64) -> bool {
+fn has_drifted(recorded: Downtime, fleet_ms: u64, wall_ms: u64) -> bool {
     let ahead = |wall_ms: u64, fleet_ms: u64| i128::from(wall_ms) - i128::from(fleet_ms);
-    let difference = ahead(wall_ms, fleet_ms) - ahead(noted.wall_ms, noted.at_ms);
+    let difference = ahead(wall_ms, fleet_ms) - ahead(recorded.wall_ms, recorded.at_ms);
     difference.unsigned_abs() > u128::from(DRIFT_MAX_MS)
 }
 
@@ -107,16 +107,16 @@ mod tests {
 
     #[test]
     fn a_stable_offset_is_not_recorded_again() {
-        let noted = Downtime {
+        let recorded = Downtime {
             total_ms: 0,
             wall_ms: 1_000_000,
             at_ms: 5_000,
         };
-        assert!(!has_drifted(noted, 5_000, 1_000_000));
-        assert!(!has_drifted(noted, 9_005_000, 10_000_900));
-        assert!(has_drifted(noted, 5_000, 1_001_001));
-        assert!(has_drifted(noted, 7_000, 1_000_000));
-        assert!(has_drifted(noted, 5_000, 0));
+        assert!(!has_drifted(recorded, 5_000, 1_000_000));
+        assert!(!has_drifted(recorded, 9_005_000, 10_000_900));
+        assert!(has_drifted(recorded, 5_000, 1_001_001));
+        assert!(has_drifted(recorded, 7_000, 1_000_000));
+        assert!(has_drifted(recorded, 5_000, 0));
         assert!(has_drifted(Downtime::default(), 5_000, 1_000_000));
     }
 }

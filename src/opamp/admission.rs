@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_without_a_token_take_nothing_from_agents() {
+    fn unauthenticated_clients_do_not_use_the_accept_budget() {
         let mut admission = Admission::new(usize::MAX, 100, 0);
         for _ in 0..1_000 {
             assert!(admission.admit(0, 0).is_ok());

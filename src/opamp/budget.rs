@@ -2,7 +2,7 @@
 //!
 //! A message above [`LARGE_BYTES`] reserves its size until it is answered. If the budget is
 //! exhausted, the message waits and may time out. Partially received messages could deadlock each
-//! other, so one at a time may exceed the budget.
+//! other, so one message at a time may exceed the budget.
 
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -19,7 +19,7 @@ const UNIT_BYTES: u64 = 1024;
 /// The budget of a node, unless four messages of the largest size need more.
 const BUDGET_BYTES_MIN: u64 = 256 * 1024 * 1024;
 
-/// The bytes that large messages may hold together.
+/// The memory budget shared by all large messages.
 #[derive(Clone, Debug)]
 pub(super) struct MemoryBudget {
     units: Arc<Semaphore>,

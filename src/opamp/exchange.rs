@@ -64,11 +64,11 @@ pub enum CloseReason {
     Silent,
     /// The peer stopped reading, and the write timed out (C-028).
     SlowReader,
-    /// The peer broke the WebSocket protocol or a limit and was told so by 1002, 1003, 1008 or 1009.
+    /// The peer broke the WebSocket protocol or a limit and was sent close code 1002, 1003, 1008 or 1009.
     Violation,
     /// The agent server requested it with [`Push::Close`].
     ByUs,
-    /// This node is draining; the peer was told 1001.
+    /// This node is draining; the peer was sent close code 1001.
     Draining,
 }
 

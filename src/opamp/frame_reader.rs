@@ -47,7 +47,7 @@ pub(super) struct FrameReader<S> {
     ahead: Bytes,
     /// Bytes of the message so far, announced by the headers of its frames.
     message_bytes: u64,
-    /// The message has frames to come.
+    /// Whether more frames of the message will follow.
     unfinished: bool,
     /// Allocated only for large messages.
     reservation: Option<Box<Reservation>>,
@@ -79,7 +79,9 @@ impl<S> FrameReader<S> {
             let payload = usize::try_from(payload_bytes(header)?).ok()?;
             header_bytes(header)?.checked_add(payload)
         };
-        let is_final = header.first().is_some_and(|first| first & FIN != 0);
+        let is_final = header
+            .first()
+            .is_some_and(|first_byte| first_byte & FIN != 0);
         is_final && frame_bytes().is_some_and(|bytes| bytes <= self.ahead.len())
     }
 
@@ -100,11 +102,11 @@ impl<S> FrameReader<S> {
             let rest = &source[copied..];
             match &mut self.frame {
                 FramePosition::Payload(left) => {
-                    let some = usize::try_from(*left).unwrap_or(usize::MAX);
-                    let some = some.min(rest.len()).min(buf.remaining());
-                    buf.put_slice(&rest[..some]);
-                    copied += some;
-                    *left -= some as u64;
+                    let count = usize::try_from(*left).unwrap_or(usize::MAX);
+                    let count = count.min(rest.len()).min(buf.remaining());
+                    buf.put_slice(&rest[..count]);
+                    copied += count;
+                    *left -= count as u64;
                     if *left == 0 {
                         self.frame = FRAME_START;
                         break;
@@ -119,8 +121,8 @@ impl<S> FrameReader<S> {
                     let Some(payload) = payload_bytes(&header[..*length]) else {
                         continue;
                     };
-                    let first = header[0];
-                    self.begin(first, payload);
+                    let first_byte = header[0];
+                    self.begin(first_byte, payload);
                     if payload == 0 {
                         break;
                     }
@@ -131,21 +133,21 @@ impl<S> FrameReader<S> {
     }
 
     /// Starts a frame whose header is complete.
-    fn begin(&mut self, first: u8, payload: u64) {
+    fn begin(&mut self, first_byte: u8, payload: u64) {
         const OPCODE: u8 = 0x0F;
         const CONTROL: u8 = 0x08;
         self.frame = match payload {
             0 => FRAME_START,
             bytes => FramePosition::Payload(bytes),
         };
-        if first & CONTROL != 0 {
+        if first_byte & CONTROL != 0 {
             return;
         }
-        if first & OPCODE != 0 {
+        if first_byte & OPCODE != 0 {
             self.message_bytes = 0;
         }
         self.message_bytes = self.message_bytes.saturating_add(payload);
-        self.unfinished = first & FIN == 0;
+        self.unfinished = first_byte & FIN == 0;
     }
 
     /// Waits until the message fits the budget of the node.
@@ -167,9 +169,9 @@ const FIN: u8 = 0x80;
 /// Second byte: the payload is masked.
 const MASKED: u8 = 0x80;
 
-/// Bytes of the length that follows the second byte.
-fn length_bytes(second: u8) -> usize {
-    match second & !MASKED {
+/// Returns the size of the extended payload length, which follows the second byte.
+fn length_bytes(second_byte: u8) -> usize {
+    match second_byte & !MASKED {
         126 => 2,
         127 => 8,
         _ => 0,
@@ -178,9 +180,9 @@ fn length_bytes(second: u8) -> usize {
 
 /// Returns the length of a header, given at least its first two bytes.
 fn header_bytes(header: &[u8]) -> Option<usize> {
-    let second = *header.get(1)?;
-    let mask_bytes = if second & MASKED == 0 { 0 } else { 4 };
-    Some(2 + length_bytes(second) + mask_bytes)
+    let second_byte = *header.get(1)?;
+    let mask_bytes = if second_byte & MASKED == 0 { 0 } else { 4 };
+    Some(2 + length_bytes(second_byte) + mask_bytes)
 }
 
 /// Returns the length of the payload, given a complete header.
@@ -188,9 +190,9 @@ fn payload_bytes(header: &[u8]) -> Option<u64> {
     if header.len() < header_bytes(header)? {
         return None;
     }
-    let second = header[1];
-    match length_bytes(second) {
-        0 => Some(u64::from(second & !MASKED)),
+    let second_byte = header[1];
+    match length_bytes(second_byte) {
+        0 => Some(u64::from(second_byte & !MASKED)),
         bytes => {
             let big_endian = header[2..2 + bytes].iter();
             Some(big_endian.fold(0, |sum, byte| (sum << 8) | u64::from(*byte)))
@@ -260,8 +262,8 @@ mod tests {
     const LIMIT: usize = 64 * 1024 * 1024;
 
     /// A masked frame as a client sends it; the mask is zero, so that the payload stays readable.
-    fn frame(first: u8, payload: &[u8]) -> Vec<u8> {
-        let mut out = vec![first];
+    fn frame(first_byte: u8, payload: &[u8]) -> Vec<u8> {
+        let mut out = vec![first_byte];
         match payload.len() {
             short @ 0..126 => out.push(0x80 | u8::try_from(short).expect("short")),
             medium @ 126..65_536 => {
@@ -295,19 +297,19 @@ mod tests {
                 Some(*end)
             })
             .collect();
-        for (step, room) in [(1, 256), (7, 3), (1000, 256), (all.len(), 4096)] {
+        for (step, capacity) in [(1, 256), (7, 3), (1000, 256), (all.len(), 4096)] {
             let (mut client, server) = tokio::io::duplex(1 << 20);
             let mut reader = FrameReader::new(server, Bytes::new(), MemoryBudget::new(LIMIT));
             let sent = all.clone();
             let sender = Tasks::new().spawn(async move {
-                for some in sent.chunks(step) {
-                    client.write_all(some).await.expect("sends");
+                for chunk in sent.chunks(step) {
+                    client.write_all(chunk).await.expect("sends");
                 }
                 client
             });
             let mut got: Vec<u8> = Vec::new();
             let mut was_ahead = false;
-            let mut buf = vec![0; room];
+            let mut buf = vec![0; capacity];
             while got.len() < all.len() {
                 let read = reader.read(&mut buf).await.expect("reads");
                 let before = got.len();
@@ -324,8 +326,8 @@ mod tests {
     }
 
     /// Reads once.
-    async fn step(reader: &mut FrameReader<tokio::io::DuplexStream>, room: usize) -> usize {
-        let mut buf = vec![0; room];
+    async fn step(reader: &mut FrameReader<tokio::io::DuplexStream>, capacity: usize) -> usize {
+        let mut buf = vec![0; capacity];
         reader.read(&mut buf).await.expect("reads")
     }
 

@@ -25,7 +25,7 @@ pub(super) const CLOSE_WAIT: Duration = Duration::from_secs(1);
 /// The minimum write rate, by which the write timeout is extended for large messages.
 pub(super) const WRITE_BYTES_PER_SECOND_MIN: u64 = 32 * 1024;
 
-/// Share of the drain time over which sockets are closed, so that their agents do not return at once.
+/// Share of the drain time over which sockets are closed, so that their agents do not all reconnect at once.
 pub(super) const DRAIN_SHARE: f64 = 0.6;
 
 /// The configurable limits.

@@ -73,9 +73,10 @@ impl<A: AgentHandler> OpampListener<A> {
     pub(super) fn drain_delay(&self) -> Duration {
         let open = u64::try_from(self.admission.lock().open()).unwrap_or(u64::MAX);
         let pace = u64::from(self.limits.accept_rate.max(1));
-        let all = Duration::from_millis(open.saturating_mul(1000) / pace);
-        let most = self.limits.drain.mul_f64(DRAIN_SHARE);
-        let spread_ms = u64::try_from(all.min(most).as_millis()).unwrap_or(u64::MAX);
+        let time_to_readmit = Duration::from_millis(open.saturating_mul(1000) / pace);
+        let spread_max = self.limits.drain.mul_f64(DRAIN_SHARE);
+        let spread_ms =
+            u64::try_from(time_to_readmit.min(spread_max).as_millis()).unwrap_or(u64::MAX);
         Duration::from_millis(entropy::number() % spread_ms.saturating_add(1))
     }
 
@@ -264,7 +265,7 @@ struct NewConnection {
 /// Waits for the first byte before allocating any TLS or HTTP state.
 async fn await_bytes<A: AgentHandler>(shared: Arc<OpampListener<A>>, arrival: NewConnection) {
     let stopping = shared.tasks.stopping();
-    let mut no_request = pin!(first_request_deadline(arrival.timeout, &arrival.slot));
+    let mut deadline = pin!(first_request_deadline(arrival.timeout, &arrival.slot));
     let mut first_byte = [0];
     tokio::select! {
         // Peek, because a new stream is assumed to be readable. Errors surface on the next read.
@@ -273,11 +274,11 @@ async fn await_bytes<A: AgentHandler>(shared: Arc<OpampListener<A>>, arrival: Ne
                 refused(arrival.peer.ip().to_canonical(), "it uses TLS, but opamp.tls is not set");
             }
         }
-        why = &mut no_request => return count_closed(why),
+        why = &mut deadline => return count_closed(why),
         () = stopping.cancelled() => return,
     }
     // Boxed, so that silent connections do not pay for this large future.
-    Box::pin(handshake(shared, arrival, no_request)).await;
+    Box::pin(handshake(shared, arrival, deadline)).await;
 }
 
 /// Completes when the first request times out or the slot is reclaimed.
@@ -298,7 +299,7 @@ fn first_request_deadline(
 async fn handshake<A: AgentHandler>(
     shared: Arc<OpampListener<A>>,
     arrival: NewConnection,
-    mut no_request: Pin<&mut impl Future<Output = CutReason>>,
+    mut deadline: Pin<&mut impl Future<Output = CutReason>>,
 ) {
     let NewConnection {
         slot,
@@ -307,29 +308,29 @@ async fn handshake<A: AgentHandler>(
         timeout,
     } = arrival;
     let full_timeout = shared.limits.request_timeout;
-    let (mut admission, asked) = (AdmissionState::Undecided, AtomicBool::new(false));
-    let entering = shared.acceptor.establish(stream, peer, |client| {
-        asked.store(true, Ordering::Relaxed);
-        let before = shared.before_handshake(client);
-        let may_proceed = before.is_some();
-        admission = before.unwrap_or(AdmissionState::Undecided);
+    let (mut admission, tls_started) = (AdmissionState::Undecided, AtomicBool::new(false));
+    let establishing = shared.acceptor.establish(stream, peer, |client| {
+        tls_started.store(true, Ordering::Relaxed);
+        let decision = shared.before_handshake(client);
+        let may_proceed = decision.is_some();
+        admission = decision.unwrap_or(AdmissionState::Undecided);
         may_proceed
     });
     // A handshake in progress gets the full timeout, because aborting it wastes the work done.
     let overdue = async {
-        let why = no_request.as_mut().await;
-        if why == CutReason::Silent && asked.load(Ordering::Relaxed) {
+        let why = deadline.as_mut().await;
+        if why == CutReason::Silent && tls_started.load(Ordering::Relaxed) {
             tokio::time::sleep(full_timeout.saturating_sub(timeout)).await;
         }
         why
     };
-    let entered = tokio::select! {
-        entered = entering => entered,
+    let accepted = tokio::select! {
+        accepted = establishing => accepted,
         why = overdue => return count_closed(why),
         () = shared.tasks.stopping().cancelled_owned() => return,
     };
-    let entered = match entered {
-        Ok(entered) => entered,
+    let accepted = match accepted {
+        Ok(accepted) => accepted,
         Err(why) => return report_handshake_failure(peer, &why),
     };
     let restarted = match &admission {
@@ -339,7 +340,7 @@ async fn handshake<A: AgentHandler>(
         }
     };
     let connection = Arc::new(HttpConnection {
-        client: entered.client,
+        client: accepted.client,
         number: shared.connections.fetch_add(1, Ordering::Relaxed),
         state: Mutex::new(HttpState {
             slot: Some(slot),
@@ -349,8 +350,8 @@ async fn handshake<A: AgentHandler>(
         shared,
     });
     match restarted {
-        Some(no_request) => serve_http(connection, entered, no_request).await,
-        None => serve_http(connection, entered, no_request).await,
+        Some(deadline) => serve_http(connection, accepted, deadline).await,
+        None => serve_http(connection, accepted, deadline).await,
     }
 }
 
@@ -394,10 +395,10 @@ fn is_alert(error: &std::io::Error) -> bool {
 /// Serves HTTP until the connection closes or upgrades to WebSocket.
 async fn serve_http<A: AgentHandler>(
     connection: Arc<HttpConnection<A>>,
-    entered: net::AcceptedConnection,
-    no_request: impl Future<Output = CutReason>,
+    accepted: net::AcceptedConnection,
+    deadline: impl Future<Output = CutReason>,
 ) {
-    let response = {
+    let handler = {
         let connection = connection.clone();
         move |request| {
             let connection = connection.clone();
@@ -412,9 +413,9 @@ async fn serve_http<A: AgentHandler>(
         listener: LISTENER,
     };
     let tasks = &connection.shared.tasks;
-    let serving = net::serve_http(entered.stream, entered.protocol, response, limits, tasks);
-    let no_request = async {
-        let why = no_request.await;
+    let serving = net::serve_http(accepted.stream, accepted.protocol, handler, limits, tasks);
+    let deadline = async {
+        let why = deadline.await;
         if connection.has_sent_request() {
             std::future::pending().await
         }
@@ -422,7 +423,7 @@ async fn serve_http<A: AgentHandler>(
     };
     let ended = tokio::select! {
         ended = serving => ended,
-        why = no_request => return count_closed(why),
+        why = deadline => return count_closed(why),
     };
     if let Err(error) = ended {
         if error.is_timeout() {

@@ -9,10 +9,10 @@ use std::net::IpAddr;
 /// The number of proxied clients tracked individually. Further clients share one limiter.
 const CLIENTS_MAX: usize = 4096;
 
-/// Malformed messages that are answered at once.
+/// The number of malformed messages that are answered without delay.
 const BURST: u64 = 16;
 
-/// Milliseconds that each further one costs: four a second.
+/// The delay that each further malformed message adds, which allows four per second.
 const COST_MS: u64 = 250;
 
 /// The rate limiter for malformed messages of one connection or client.

@@ -29,28 +29,28 @@ pub(super) async fn respond<A: AgentHandler>(
         Ok(body) => body,
         Err(refused) => return refused.into_response(),
     };
-    let answer = match shared.agents.poll(peer, body).await {
-        Ok(answer) => answer,
+    let response = match shared.agents.poll(peer, body).await {
+        Ok(response) => response,
         Err(RetryAfter(seconds)) => return (reply::unanswered(seconds), false),
     };
-    if answer.bytes.len() > shared.limits.message_bytes_max {
+    if response.bytes.len() > shared.limits.message_bytes_max {
         // The handler should never exceed the limit. If it does, drop the reply.
         rejected(RejectReason::Oversize);
         tracing::error!(
-            bytes = answer.bytes.len(),
+            bytes = response.bytes.len(),
             "a reply beyond the limit was not sent"
         );
         let status = StatusCode::SERVICE_UNAVAILABLE;
         return (reply::text(status, "the reply is too large"), false);
     }
     let compressed = if accepts_gzip {
-        coding::gzip(&answer.bytes)
+        coding::gzip(&response.bytes)
     } else {
         None
     };
     let is_compressed = compressed.is_some();
-    let body = compressed.unwrap_or(answer.bytes);
-    (reply::protobuf(body, is_compressed), answer.malformed)
+    let body = compressed.unwrap_or(response.bytes);
+    (reply::protobuf(body, is_compressed), response.malformed)
 }
 
 /// The reason why a request body was refused.
@@ -108,8 +108,8 @@ async fn read<A: AgentHandler>(
     if content_length(request.headers()).is_some_and(|bytes| bytes > limit as u64) {
         return Err(BodyError::TooLarge);
     }
-    let within = collect(reservation, request.into_body(), limit);
-    let body = tokio::time::timeout(shared.limits.body_timeout, within)
+    let collecting = collect(reservation, request.into_body(), limit);
+    let body = tokio::time::timeout(shared.limits.body_timeout, collecting)
         .await
         .map_err(|_| BodyError::TooSlow)??;
     match coding {

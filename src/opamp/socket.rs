@@ -143,7 +143,7 @@ where
         ping.set_missed_tick_behavior(MissedTickBehavior::Delay);
         ping.reset();
         let reason = loop {
-            if let Err(reason) = self.settle().await {
+            if let Err(reason) = self.push_and_flush().await {
                 break reason;
             }
             if self.grown {
@@ -178,7 +178,7 @@ where
     }
 
     /// Writes a pending push, and flushes unless another message is already buffered.
-    async fn settle(&mut self) -> Result<(), CloseReason> {
+    async fn push_and_flush(&mut self) -> Result<(), CloseReason> {
         // A wakeup may be spurious.
         if self.agents.has_push()
             && let Some(push) = self.agents.next_push().await
@@ -187,7 +187,7 @@ where
         }
         let ahead = self.stream.get_ref().has_frame_ahead();
         if self.unflushed && (!ahead || self.grown) {
-            within(self.write_timeout, self.stream.flush()).await?;
+            with_timeout(self.write_timeout, self.stream.flush()).await?;
             self.unflushed = false;
             self.agents.written();
         }
@@ -218,7 +218,7 @@ where
             }
             // The library never returns raw frames.
             Some(Ok(Message::Frame(_))) => Ok(()),
-            Some(Err(error)) => Err(self.failed(&error).await),
+            Some(Err(error)) => Err(self.handle_read_error(&error).await),
             None => Err(CloseReason::Lost),
         }
     }
@@ -240,7 +240,7 @@ where
             Push::Message(bytes) => self.write(bytes).await,
             Push::Ping => {
                 let ping = self.stream.send(Message::Ping(Bytes::new()));
-                within(self.write_timeout, ping).await
+                with_timeout(self.write_timeout, ping).await
             }
             Push::Close { code, reason } => {
                 self.close(CloseCode::from(code), reason).await;
@@ -271,7 +271,7 @@ where
         }
         self.quiet += 1;
         let ping = self.stream.send(Message::Ping(Bytes::new()));
-        within(self.write_timeout, ping).await
+        with_timeout(self.write_timeout, ping).await
     }
 
     /// Writes one message. Drops it if it is too large (C-034), and fails if the client does not
@@ -286,10 +286,10 @@ where
             return Ok(());
         }
         self.grown |= bytes.len() > REWRAP_BYTES;
-        let all = self.write_timeout
+        let total_timeout = self.write_timeout
             + Duration::from_secs(bytes.len() as u64 / WRITE_BYTES_PER_SECOND_MIN);
         let feeding = feed(&mut self.stream, bytes, self.write_timeout);
-        match tokio::time::timeout(all, feeding).await {
+        match tokio::time::timeout(total_timeout, feeding).await {
             Ok(fed) => fed?,
             Err(_) => return Err(slow_reader()),
         }
@@ -304,7 +304,7 @@ where
             reason: reason.into(),
         };
         let close = self.stream.send(Message::Close(Some(frame)));
-        if within(CLOSE_WAIT, close).await.is_ok() {
+        if with_timeout(CLOSE_WAIT, close).await.is_ok() {
             self.until_closed().await;
         }
     }
@@ -316,7 +316,7 @@ where
     }
 
     /// Handles a read error. Sends a Close frame if the client caused it.
-    async fn failed(&mut self, error: &Error) -> CloseReason {
+    async fn handle_read_error(&mut self, error: &Error) -> CloseReason {
         tracing::debug!(%error, "a socket failed");
         let (reason, code, text) = match error {
             Error::Capacity(_) => (
@@ -353,7 +353,7 @@ where
         CloseReason::Violation
     }
 
-    /// Replaces the library's buffers, which never shrink. No data is lost: [`Self::settle`] has
+    /// Replaces the library's buffers, which never shrink. No data is lost: [`Self::push_and_flush`] has
     /// flushed, and the reader keeps what it read ahead.
     async fn rewrapped(mut self) -> Self {
         let limit = self.message_bytes_max;
@@ -382,7 +382,7 @@ async fn feed<S: AsyncRead + AsyncWrite + Unpin>(
     stall: Duration,
 ) -> Result<(), CloseReason> {
     if bytes.len() <= FRAME_BYTES {
-        return within(stall, stream.feed(Message::Binary(bytes))).await;
+        return with_timeout(stall, stream.feed(Message::Binary(bytes))).await;
     }
     let last = bytes.len().div_ceil(FRAME_BYTES) - 1;
     for (index, part) in bytes.chunks(FRAME_BYTES).enumerate() {
@@ -392,13 +392,13 @@ async fn feed<S: AsyncRead + AsyncWrite + Unpin>(
             Data::Continue
         };
         let frame = Frame::message(bytes.slice_ref(part), OpCode::Data(data), index == last);
-        within(stall, stream.feed(Message::Frame(frame))).await?;
+        with_timeout(stall, stream.feed(Message::Frame(frame))).await?;
     }
     Ok(())
 }
 
 /// Runs a write with a timeout.
-async fn within(
+async fn with_timeout(
     limit: Duration,
     write: impl Future<Output = Result<(), Error>>,
 ) -> Result<(), CloseReason> {

@@ -26,10 +26,10 @@ const HEADER: u8 = 0;
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Reaction {
     /// Messages to send now, in order.
-    pub(super) answers: Vec<Vec<u8>>,
+    pub(super) responses: Vec<Vec<u8>>,
     /// A configuration was offered.
     pub(super) offered: bool,
-    /// It contains [`BAD`].
+    /// The offered configuration contains [`BAD`].
     pub(super) bad: bool,
     /// A restart was carried out.
     pub(super) restarted: bool,
@@ -98,11 +98,11 @@ impl SimulatedAgent {
             }),
         };
         let host = format!("host-{:06}", self.number);
-        let mut other = vec![text("host.name", &host), text("os.type", "linux")];
+        let mut attributes = vec![text("host.name", &host), text("os.type", "linux")];
         let number = format!("{:02}", self.number + 1);
         for (key, value) in &plan.labels {
-            other.retain(|known| known.key != *key);
-            other.push(text(key, &value.replace("{#}", &number)));
+            attributes.retain(|known| known.key != *key);
+            attributes.push(text(key, &value.replace("{#}", &number)));
         }
         let description = wire::AgentDescription {
             identifying_attributes: vec![
@@ -110,7 +110,7 @@ impl SimulatedAgent {
                 text("service.version", env!("CARGO_PKG_VERSION")),
                 text("service.instance.id", &self.uid.to_string()),
             ],
-            non_identifying_attributes: other,
+            non_identifying_attributes: attributes,
         };
         let message = wire::AgentToServer {
             agent_description: Some(description),
@@ -177,25 +177,25 @@ impl SimulatedAgent {
         }
         if let Some(offer) = message.remote_config {
             reaction.offered = true;
-            (reaction.bad, reaction.answers) = self.apply(plan.profile, offer);
+            (reaction.bad, reaction.responses) = self.apply(plan.profile, offer);
         }
         if message.command.is_some() {
             reaction.restarted = true;
             for healthy in [false, true] {
                 let mut report = self.message();
                 report.health = Some(self.health(healthy, "", ""));
-                reaction.answers.push(framed(&report));
+                reaction.responses.push(framed(&report));
             }
         }
         if message.flags & REPORT_FULL_STATE != 0 {
             reaction.full_state_requested = true;
-            reaction.answers.push(self.full_state(plan));
+            reaction.responses.push(self.full_state(plan));
         }
         reaction
     }
 
     /// Applies an offer like a supervisor: APPLYING, then APPLIED with the effective configuration.
-    /// The profile decides the reaction to a bad configuration. Returns whether it is bad, and the
+    /// The profile decides the reaction to a bad configuration. Returns whether the configuration is bad, and the
     /// messages to send.
     fn apply(&mut self, profile: Profile, offer: wire::AgentRemoteConfig) -> (bool, Vec<Vec<u8>>) {
         let files = offer.config.unwrap_or_default().config_map;
@@ -222,16 +222,16 @@ impl SimulatedAgent {
         let mut applied = self.message();
         applied.remote_config_status = Some(self.status(wire::RemoteConfigStatuses::Applied));
         applied.effective_config = Some(self.effective_config());
-        let mut answers = vec![framed(&applying), framed(&applied)];
+        let mut responses = vec![framed(&applying), framed(&applied)];
         let breaks = bad && profile == Profile::Breaking;
         if self.healthy == breaks {
             self.healthy = !breaks;
             let mut report = self.message();
             let error = if breaks { "exited unexpectedly" } else { "" };
             report.health = Some(self.health(self.healthy, "", error));
-            answers.push(framed(&report));
+            responses.push(framed(&report));
         }
-        (bad, answers)
+        (bad, responses)
     }
 
     /// Returns an empty message with the next sequence number.
@@ -331,8 +331,8 @@ mod tests {
 
     #[test]
     fn uids_are_unique_and_deterministic() {
-        let some: BTreeSet<_> = (0..10_000).map(|number| uid(1, number)).collect();
-        assert_eq!(some.len(), 10_000);
+        let uids: BTreeSet<_> = (0..10_000).map(|number| uid(1, number)).collect();
+        assert_eq!(uids.len(), 10_000);
         assert_eq!(uid(3, 5), uid(3, 5));
         assert_ne!(uid(3, 5), uid(4, 5));
     }
@@ -341,9 +341,9 @@ mod tests {
     fn offer_is_reported_as_applying_then_applied() {
         let plan = plan();
         let mut agent = SimulatedAgent::new(&plan, 0, 1);
-        let first = decode(&agent.full_state(&plan));
-        assert_eq!(first.sequence_num, 0);
-        let config = first
+        let first_report = decode(&agent.full_state(&plan));
+        assert_eq!(first_report.sequence_num, 0);
+        let config = first_report
             .effective_config
             .expect("one")
             .config_map
@@ -366,8 +366,8 @@ mod tests {
                 ..Default::default()
             },
         );
-        assert!(reaction.offered && reaction.answers.len() == 2);
-        let last = decode(&reaction.answers[1]);
+        assert!(reaction.offered && reaction.responses.len() == 2);
+        let last = decode(&reaction.responses[1]);
         assert_eq!(last.sequence_num, 2);
         let status = last.remote_config_status.expect("a status");
         assert_eq!(status.status(), wire::RemoteConfigStatuses::Applied);
@@ -382,14 +382,14 @@ mod tests {
         };
         let mut agent = SimulatedAgent::new(&plan, 0, 1);
         assert!(decode(&agent.hello(&plan)).agent_description.is_some());
-        let again = decode(&agent.hello(&plan));
-        assert_eq!((again.sequence_num, again.agent_description), (1, None));
-        let asks = wire::ServerToAgent {
+        let resumed = decode(&agent.hello(&plan));
+        assert_eq!((resumed.sequence_num, resumed.agent_description), (1, None));
+        let full_state_request = wire::ServerToAgent {
             flags: 1,
             ..Default::default()
         };
-        let reaction = agent.receive(&plan, asks);
-        let response = decode(&reaction.answers[0]);
+        let reaction = agent.receive(&plan, full_state_request);
+        let response = decode(&reaction.responses[0]);
         assert!(reaction.full_state_requested && response.agent_description.is_some());
         assert_eq!(response.sequence_num, 2);
     }
@@ -424,7 +424,11 @@ mod tests {
             let mut agent = SimulatedAgent::new(&plan, 0, 1);
             let reaction = agent.receive(&plan, offer(b"a: simulate-bad"));
             assert!(reaction.bad && reaction.offered);
-            let sent: Vec<_> = reaction.answers.iter().map(|frame| decode(frame)).collect();
+            let sent: Vec<_> = reaction
+                .responses
+                .iter()
+                .map(|frame| decode(frame))
+                .collect();
             let statuses = sent
                 .iter()
                 .filter_map(|sent| sent.remote_config_status.as_ref());
@@ -437,16 +441,16 @@ mod tests {
             assert_eq!(last.map(|health| health.healthy), healthy, "{profile:?}");
             let good = agent.receive(&plan, offer(b"a: 1"));
             assert!(!good.bad);
-            let well = decode(good.answers.last().expect("an answer"));
+            let last_report = decode(good.responses.last().expect("an answer"));
             assert_eq!(
-                well.health.map(|health| health.healthy),
+                last_report.health.map(|health| health.healthy),
                 healthy.map(|_| true)
             );
         }
     }
 
     #[test]
-    fn a_restart_shows_in_its_health() {
+    fn restart_reports_unhealthy_then_healthy() {
         let plan = plan();
         let mut agent = SimulatedAgent::new(&plan, 0, 1);
         let reaction = agent.receive(
@@ -457,7 +461,7 @@ mod tests {
             },
         );
         let healthy: Vec<_> = reaction
-            .answers
+            .responses
             .iter()
             .map(|frame| decode(frame).health.expect("health").healthy)
             .collect();

@@ -41,7 +41,7 @@ impl SimulatedFleet {
     /// Begins to open sockets.
     ///
     /// # Errors
-    /// Fails when the host of the plan has no address.
+    /// Fails if a host cannot be resolved.
     pub async fn start(plan: SimulationPlan) -> io::Result<Self> {
         Self::start_with_trust(plan, &ServerTrust::System).await
     }
@@ -54,7 +54,7 @@ impl SimulatedFleet {
         let plan = Arc::new(plan);
         let mut endpoints = Vec::new();
         for url in &plan.urls {
-            endpoints.push(ServerEndpoint::of(url, address(url).await?, trust)?);
+            endpoints.push(ServerEndpoint::of(url, resolve_address(url).await?, trust)?);
         }
         let endpoints: Arc<[ServerEndpoint]> = endpoints.into();
         let fleet = Self {
@@ -64,7 +64,7 @@ impl SimulatedFleet {
             connected_after_ms: None,
             plan,
         };
-        fleet.tasks.spawn(open(
+        fleet.tasks.spawn(open_sockets(
             fleet.plan.clone(),
             fleet.stats.clone(),
             endpoints,
@@ -79,21 +79,21 @@ impl SimulatedFleet {
             .summary(self.plan.agents, self.connected_after_ms)
     }
 
-    /// Runs for `length`, or until all sockets are open if it is `None`. Calls `progress`
+    /// Runs for `duration`, or until all sockets are open if it is `None`. Calls `progress`
     /// periodically.
-    pub async fn run(&mut self, length: Option<Duration>, progress: &ProgressCallback) {
+    pub async fn run(&mut self, duration: Option<Duration>, progress: &ProgressCallback) {
         let sockets = u64::try_from(self.plan.sockets()).unwrap_or(u64::MAX);
         let mut tick = tokio::time::interval(PROGRESS_PERIOD);
         loop {
             tick.tick().await;
-            let ran = SystemClock.elapsed(self.began_us);
+            let elapsed = SystemClock.elapsed(self.began_us);
             let connected = self.stats.connected.load(Ordering::Relaxed);
             if connected >= sockets && self.connected_after_ms.is_none() {
-                self.connected_after_ms = u64::try_from(ran.as_millis()).ok();
+                self.connected_after_ms = u64::try_from(elapsed.as_millis()).ok();
             }
             progress(&self.summary());
-            let is_finished = match length {
-                Some(length) => ran >= length,
+            let is_finished = match duration {
+                Some(duration) => elapsed >= duration,
                 None => self.connected_after_ms.is_some(),
             };
             if is_finished {
@@ -111,7 +111,7 @@ impl SimulatedFleet {
     }
 }
 
-async fn address(url: &Url) -> io::Result<SocketAddr> {
+async fn resolve_address(url: &Url) -> io::Result<SocketAddr> {
     let host = url.host_str().unwrap_or_default().to_owned();
     let port = url.port_or_known_default().unwrap_or_default();
     let mut found = tokio::net::lookup_host((host.as_str(), port)).await?;
@@ -120,7 +120,7 @@ async fn address(url: &Url) -> io::Result<SocketAddr> {
         .ok_or_else(|| io::Error::other(format!("{host} has no address")))
 }
 
-async fn open(
+async fn open_sockets(
     plan: Arc<SimulationPlan>,
     stats: Arc<RunStats>,
     endpoints: Arc<[ServerEndpoint]>,

@@ -41,9 +41,9 @@ pub struct SimulationPlan {
     pub agents: usize,
     /// Agents on one socket.
     pub per_socket: usize,
-    /// How they behave.
+    /// How the agents behave.
     pub profile: Profile,
-    /// New sockets in a second.
+    /// New connections per second.
     pub connects_per_second: u32,
     /// The heartbeat interval of each agent.
     pub heartbeat: Duration,
@@ -155,11 +155,11 @@ mod tests {
         let plan = plan();
         assert_eq!(plan.source(0), Some(Ipv4Addr::new(127, 0, 1, 1)));
         assert_eq!(plan.source(8_000), Some(Ipv4Addr::new(127, 0, 1, 2)));
-        let away = SimulationPlan {
+        let remote = SimulationPlan {
             urls: vec![Url::parse("ws://203.0.113.1:4320/v1/opamp").expect("a URL")],
             ..plan
         };
-        assert_eq!(away.source(0), None);
+        assert_eq!(remote.source(0), None);
     }
 
     #[test]

@@ -33,17 +33,17 @@ use crate::clock::SystemClock;
 use crate::entropy;
 use crate::net::trust::{self, ServerTrust};
 
-/// The library's buffer for reading.
+/// The size of the WebSocket read and write buffers.
 const READ_BUFFER_BYTES: usize = 4096;
 
-/// The initial reconnect delay. It doubles up to [`RETRY_LAST`].
+/// The initial reconnect delay. It doubles up to [`RETRY_MAX`].
 const RETRY_FIRST: Duration = Duration::from_millis(500);
-const RETRY_LAST: Duration = Duration::from_secs(60);
+const RETRY_MAX: Duration = Duration::from_secs(60);
 
 /// The maximum number of outstanding messages timed, which bounds memory if the server is silent.
 const WAITING_MAX: usize = 1024;
 
-/// The maximum number of messages read before their answers are sent.
+/// The maximum number of messages read before their responses are sent.
 const READ_BATCH_MAX: usize = 64;
 
 type ClientSocket = WebSocketStream<Either<TcpStream, TlsStream<TcpStream>>>;
@@ -93,19 +93,19 @@ pub(super) async fn keep_connected(
     let agents = plan
         .agents_of(number)
         .map(|number| SimulatedAgent::new(&plan, number, wall_ms));
-    let mut carried = SocketAgents::new(agents);
-    let mut pause = RETRY_FIRST;
-    let mut at = number;
+    let mut socket_agents = SocketAgents::new(agents);
+    let mut backoff = RETRY_FIRST;
+    let mut endpoint_index = number;
     loop {
-        let Some(endpoint) = endpoints.get(at % endpoints.len().max(1)) else {
+        let Some(endpoint) = endpoints.get(endpoint_index % endpoints.len().max(1)) else {
             return;
         };
         let wait = match connect(&plan, endpoint, number).await {
             Ok(stream) => {
-                pause = RETRY_FIRST;
+                backoff = RETRY_FIRST;
                 count(&stats.connects);
                 stats.connected.fetch_add(1, Ordering::Relaxed);
-                let stopped = carried.run(stream, &plan, &stats, &stop).await;
+                let stopped = socket_agents.run(stream, &plan, &stats, &stop).await;
                 stats.connected.fetch_sub(1, Ordering::Relaxed);
                 if stopped {
                     return;
@@ -115,14 +115,14 @@ pub(super) async fn keep_connected(
             }
             Err(ConnectFailure::Refused(wait)) => {
                 count(&stats.refused);
-                at += 1;
+                endpoint_index += 1;
                 wait
             }
             Err(ConnectFailure::Failed) => {
                 count(&stats.failed_connects);
-                at += 1;
-                pause = (pause * 2).min(RETRY_LAST);
-                jittered(pause)
+                endpoint_index += 1;
+                backoff = (backoff * 2).min(RETRY_MAX);
+                jittered(backoff)
             }
         };
         tokio::select! {
@@ -132,8 +132,8 @@ pub(super) async fn keep_connected(
     }
 }
 
-fn jittered(pause: Duration) -> Duration {
-    let ms = u64::try_from(pause.as_millis()).unwrap_or(u64::MAX);
+fn jittered(backoff: Duration) -> Duration {
+    let ms = u64::try_from(backoff.as_millis()).unwrap_or(u64::MAX);
     Duration::from_millis(ms / 2 + entropy::number() % (ms + 1))
 }
 
@@ -242,7 +242,7 @@ impl SocketAgents {
         }
     }
 
-    /// Handles `first` and any messages that are already available. Returns the answers, or `None`
+    /// Handles `first` and any messages that are already available. Returns the responses, or `None`
     /// if the connection has closed.
     fn receive_all(
         &mut self,
@@ -293,7 +293,7 @@ impl SocketAgents {
         stream.flush().await
     }
 
-    /// Handles one message and returns the answers.
+    /// Handles one message and returns the responses.
     fn receive(&mut self, plan: &SimulationPlan, stats: &RunStats, payload: &[u8]) -> Vec<Vec<u8>> {
         let body = payload.get(1..).unwrap_or_default();
         let Ok(message) = wire::ServerToAgent::decode(body) else {
@@ -328,7 +328,7 @@ impl SocketAgents {
                 count(counter);
             }
         }
-        let mut out = reaction.answers;
+        let mut out = reaction.responses;
         if plan.profile == Profile::FlatOut && out.is_empty() {
             out.push(agent.heartbeat());
         }

@@ -6,7 +6,7 @@ use hdrhistogram::Histogram;
 use parking_lot::Mutex;
 use serde::Serialize;
 
-/// Latencies are kept from a microsecond to a minute, with three digits.
+/// Latencies are kept from a microsecond to a minute, with three significant digits.
 const LONGEST_US: u64 = 60_000_000;
 
 /// Counters of a run.
@@ -120,7 +120,7 @@ pub struct SimulationSummary {
     pub connections_lost: u64,
     /// Messages sent by agents.
     pub messages_sent: u64,
-    /// Replies to them.
+    /// Replies received from the server.
     pub replies: u64,
     /// Replies that contained an error.
     pub replies_refusing: u64,

@@ -6,10 +6,10 @@ use metrics::counter;
 
 use super::names;
 
-/// Counts a delivery that node `own` accepted for an agent owned by `owner`.
-pub fn accepted(owner: Option<NodeId>, own: NodeId) {
+/// Counts a delivery that `this_node` accepted for an agent owned by `owner`.
+pub fn accepted(owner: Option<NodeId>, this_node: NodeId) {
     let name = match owner {
-        Some(owner) if owner == own => names::DISPATCH_LOCAL,
+        Some(owner) if owner == this_node => names::DISPATCH_LOCAL,
         Some(_) => names::DISPATCH_FORWARDED,
         None => names::DISPATCH_NO_SESSION,
     };

@@ -9,7 +9,7 @@ use super::names;
 pub enum DropReason {
     /// The queue in memory was full.
     QueueFull,
-    /// A later report replaced it while the claim of its session was pending.
+    /// A later report replaced the event while the session's claim was pending.
     Superseded,
     /// The spool was full, and a later event of the same agent and kind replaced it.
     Collapsed,
@@ -17,13 +17,13 @@ pub enum DropReason {
     SpoolFull,
     /// Writing to the spool failed.
     SpoolFailed,
-    /// The process ended before it was written.
+    /// The process ended before the event was written.
     Stopped,
     /// The stored event is corrupt.
     Damaged,
     /// Postgres lost the event because it was restored to an earlier state.
     SetBack,
-    /// Retention removed it from the fleet before it was exported to Postgres.
+    /// Retention removed the event from the fleet before it was exported to Postgres.
     Overdue,
 }
 

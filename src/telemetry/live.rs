@@ -11,7 +11,7 @@ pub enum ResyncReason {
     Expired,
     /// Events were discarded before the client had read them.
     Slow,
-    /// The client knows another history of the fleet.
+    /// The client's event id belongs to a different history of the fleet, as after a restore.
     Restored,
 }
 

@@ -49,12 +49,12 @@ mod tests {
 
     #[test]
     fn lines_are_limited_and_suppressed_ones_are_counted() {
-        let logged = LogLimiter::default();
+        let limiter = LogLimiter::default();
         for _ in 0..LINES_MAX {
-            assert_eq!(logged.next(1_000), Some(0));
+            assert_eq!(limiter.next(1_000), Some(0));
         }
-        assert_eq!((logged.next(1_000), logged.next(10_999)), (None, None));
-        assert_eq!(logged.next(11_000), Some(2));
-        assert_eq!(logged.next(11_000), Some(0));
+        assert_eq!((limiter.next(1_000), limiter.next(10_999)), (None, None));
+        assert_eq!(limiter.next(11_000), Some(2));
+        assert_eq!(limiter.next(11_000), Some(0));
     }
 }

@@ -120,9 +120,9 @@ fn restrict_to_ampora(directive: &str) -> String {
 }
 
 fn parse(directives: &str) -> Result<EnvFilter, LogsError> {
-    let own: Vec<String> = directives.split(',').map(restrict_to_ampora).collect();
+    let restricted: Vec<String> = directives.split(',').map(restrict_to_ampora).collect();
     EnvFilter::builder()
-        .parse(format!("{DEFAULTS},{}", own.join(",")))
+        .parse(format!("{DEFAULTS},{}", restricted.join(",")))
         .map_err(|source| LogsError::Level {
             directives: directives.to_owned(),
             source,
@@ -318,7 +318,7 @@ mod tests {
         }
     }
 
-    fn gated(format: LogFormat, then: impl FnOnce(&Logs, &SyncSender<()>)) -> String {
+    fn capture_logs(format: LogFormat, scenario: impl FnOnce(&Logs, &SyncSender<()>)) -> String {
         let (opener, open) = sync_channel(1);
         let written = Arc::new(Mutex::new(Vec::new()));
         let out = GatedWriter {
@@ -335,14 +335,14 @@ mod tests {
             allows_color: false,
         };
         let (subscriber, logs) = build(&log, stderr, out).unwrap();
-        tracing::subscriber::with_default(subscriber, || then(&logs, &opener));
+        tracing::subscriber::with_default(subscriber, || scenario(&logs, &opener));
         assert!(logs.flush(TIMEOUT));
         String::from_utf8(written.lock().clone()).unwrap()
     }
 
     #[test]
     fn blocked_standard_error_does_not_stall_and_losses_are_reported() {
-        let text = gated(LogFormat::Json, |logs, opener| {
+        let text = capture_logs(LogFormat::Json, |logs, opener| {
             for _ in 0..LINES_QUEUED_MAX + 100 {
                 tracing::info!("line");
             }
@@ -364,7 +364,7 @@ mod tests {
 
     #[test]
     fn level_changes_while_running_and_a_bad_one_changes_nothing() {
-        let text = gated(LogFormat::Text, |logs, opener| {
+        let text = capture_logs(LogFormat::Text, |logs, opener| {
             opener.send(()).unwrap();
             tracing::debug!("unheard");
             logs.set_level("debug").unwrap();
@@ -381,7 +381,7 @@ mod tests {
 
     #[test]
     fn a_directive_for_one_module_leaves_the_others_at_info() {
-        let text = gated(LogFormat::Text, |logs, opener| {
+        let text = capture_logs(LogFormat::Text, |logs, opener| {
             opener.send(()).unwrap();
             logs.set_level("hyper=debug").unwrap();
             tracing::info!("still here");
@@ -400,7 +400,7 @@ mod tests {
 
     #[test]
     fn libraries_log_nothing_below_info_unless_they_are_named() {
-        let text = gated(LogFormat::Text, |logs, opener| {
+        let text = capture_logs(LogFormat::Text, |logs, opener| {
             opener.send(()).unwrap();
             for level in ["trace", "DEBUG", "5", "warn,trace"] {
                 logs.set_level(level).unwrap();
@@ -418,7 +418,7 @@ mod tests {
 
     #[test]
     fn json_fields_are_flattened() {
-        let text = gated(LogFormat::Json, |_, opener| {
+        let text = capture_logs(LogFormat::Json, |_, opener| {
             opener.send(()).unwrap();
             tracing::info!(agent.id = "a", "agent connected");
         });
@@ -430,7 +430,7 @@ mod tests {
 
     #[test]
     fn a_long_line_is_truncated_and_terminated() {
-        let text = gated(LogFormat::Text, |_, opener| {
+        let text = capture_logs(LogFormat::Text, |_, opener| {
             opener.send(()).unwrap();
             tracing::info!("{}", "x".repeat(10 * LINE_BYTES_MAX));
             tracing::info!("after");

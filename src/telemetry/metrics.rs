@@ -13,7 +13,7 @@ use super::{dispatches, frames, history, live, names, peers};
 /// scrape.
 pub const UPKEEP_PERIOD: Duration = Duration::from_secs(5);
 
-/// From 50 µs (a heartbeat) to 10 s (a time-out), about three for each decade.
+/// Buckets from 50 µs (a heartbeat) to 10 s (a timeout), about three per power of ten.
 const SECONDS_BUCKETS: [f64; 16] = [
     0.000_05, 0.000_1, 0.000_25, 0.000_5, 0.001, 0.002_5, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5,
     1.0, 2.5, 10.0,

@@ -87,11 +87,11 @@ impl Bodies {
                 .create(parent)?;
         }
         let number = self.written.fetch_add(1, Ordering::Relaxed);
-        let fresh = self.dir.join(format!("{number}.new"));
-        let written = write(&fresh, body).and_then(|()| std::fs::rename(&fresh, path));
+        let temporary = self.dir.join(format!("{number}.new"));
+        let written = write(&temporary, body).and_then(|()| std::fs::rename(&temporary, path));
         if written.is_err() {
             // otherwise each attempt on a full disk would leave a partial file
-            drop(std::fs::remove_file(&fresh));
+            drop(std::fs::remove_file(&temporary));
         }
         written.map(|()| (hash, true))
     }
@@ -144,8 +144,8 @@ impl Bodies {
                 let file = file?;
                 let metadata = file.metadata()?;
                 let modified = metadata.modified()?;
-                let named = name(&shard.path(), &file.path());
-                if modified >= older_than || named.is_some_and(&keep) {
+                let hash = hash_from_path(&shard.path(), &file.path());
+                if modified >= older_than || hash.is_some_and(&keep) {
                     retained.push((modified, metadata.len(), file.path()));
                 } else {
                     remove(&file.path())?;
@@ -202,7 +202,7 @@ fn write(path: &Path, body: &[u8]) -> io::Result<()> {
 }
 
 /// Returns the hash that is encoded in the path of a file.
-fn name(shard: &Path, file: &Path) -> Option<BodyHash> {
+fn hash_from_path(shard: &Path, file: &Path) -> Option<BodyHash> {
     let mut name = shard.file_name()?.to_str()?.to_owned();
     name.push_str(file.file_name()?.to_str()?);
     let bytes = hex::decode(name).ok()?;

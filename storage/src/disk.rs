@@ -43,10 +43,11 @@ impl Disk {
     /// Fails if the file system cannot be queried.
     pub fn state(&self) -> io::Result<DiskState> {
         let stat = rustix::fs::statvfs(&self.path)?;
-        let usual = (stat.f_blocks * stat.f_frsize / WATERMARK_SHARE).min(WATERMARK_BYTES_MAX);
+        let default_watermark =
+            (stat.f_blocks * stat.f_frsize / WATERMARK_SHARE).min(WATERMARK_BYTES_MAX);
         Ok(DiskState {
             free_bytes: stat.f_bavail * stat.f_frsize,
-            watermark_bytes: self.watermark.unwrap_or(usual),
+            watermark_bytes: self.watermark.unwrap_or(default_watermark),
         })
     }
 

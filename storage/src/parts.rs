@@ -109,12 +109,12 @@ pub fn get(kv: &dyn Kv, key: &[u8]) -> io::Result<Option<Vec<u8>>> {
     let Some(first) = kv.get(&part_key(key, 0)?)? else {
         return Ok(None);
     };
-    let mut joining = PartAssembler::begin(key, first)?;
-    while joining.wants_more() {
-        let next = kv.get(&part_key(key, joining.parts_seen)?)?;
-        joining.add(next.ok_or_else(|| damaged(key, "a part is missing"))?);
+    let mut assembler = PartAssembler::begin(key, first)?;
+    while assembler.wants_more() {
+        let next = kv.get(&part_key(key, assembler.parts_seen)?)?;
+        assembler.add(next.ok_or_else(|| damaged(key, "a part is missing"))?);
     }
-    joining.finish().map(Some)
+    assembler.finish().map(Some)
 }
 
 /// Joins parts that arrive in key order, for example from a range scan.
@@ -196,12 +196,12 @@ pub fn walk(
     mut each: impl FnMut(&[u8], Vec<u8>) -> io::Result<bool>,
 ) -> io::Result<()> {
     let mut from = from.to_vec();
-    let mut joining: Option<PartAssembler> = None;
+    let mut assembler: Option<PartAssembler> = None;
     loop {
         let page = kv.range(&from, to, PAGE)?;
         let Some((last, _)) = page.last() else {
-            return match joining {
-                Some(joining) => Err(damaged(&joining.key, "a part is missing")),
+            return match assembler {
+                Some(assembler) => Err(damaged(&assembler.key, "a part is missing")),
                 None => Ok(()),
             };
         };
@@ -209,7 +209,7 @@ pub fn walk(
         from.push(0);
         for (key, value) in page {
             let at = key.len().saturating_sub(NUMBER_BYTES);
-            let current = match joining.take() {
+            let current = match assembler.take() {
                 None => PartAssembler::begin(&key[..at], value)?,
                 Some(mut current) if current.key == key[..at] => {
                     current.add(value);
@@ -218,7 +218,7 @@ pub fn walk(
                 Some(current) => return Err(damaged(&current.key, "a part is missing")),
             };
             if current.wants_more() {
-                joining = Some(current);
+                assembler = Some(current);
                 continue;
             }
             let key = current.key.clone();

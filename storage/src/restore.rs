@@ -134,40 +134,41 @@ impl<F: Read + Seek> VerifiedBackup<F> {
     pub fn restore(
         mut self,
         path: &Path,
-        begin: NewCluster,
+        cluster: NewCluster,
         options: &StoreOptions,
     ) -> Result<UnfinishedRestore, RestoreError> {
         check_empty(path)?;
         let applied = self.fleet.restore(&Restore {
-            node: begin.node,
-            lineage: begin.lineage,
+            node: cluster.node,
+            lineage: cluster.lineage,
             index: self.header.applied_index,
-            wall_ms: begin.wall_ms,
+            wall_ms: cluster.wall_ms,
             made_ms: self.header.created_ms,
             source: Arc::from(&*self.header.id),
         });
-        let state = AppliedState::founded(begin.node, self.header.applied_index);
+        let state = AppliedState::founded(cluster.node, self.header.applied_index);
         let store = Store::open_to_restore(path, options)?;
         store
             .log()
-            .begin(begin.node, &state)
+            .begin(cluster.node, &state)
             .map_err(failed("begin the log"))?;
         self.file.rewind().map_err(failed("read the file again"))?;
-        let mut beside = BackupRows::open(&mut self.file)?;
+        let mut backup_rows = BackupRows::open(&mut self.file)?;
         let fleet = &self.fleet;
         let in_memory = fleet
             .row_keys()
             .filter_map(|key| fleet.row(&key).map(|row| (key, row)));
-        let (own, gone): (Vec<_>, Vec<_>) =
+        let (added, removed): (Vec<_>, Vec<_>) =
             applied.puts.into_iter().partition(|(_, row)| row.is_some());
-        let own = own
+        let added = added
             .into_iter()
             .filter_map(|(key, row)| row.map(|row| (key, row)));
-        let keep = |key: &RowKey| key.is_disk_only() && gone.iter().all(|(gone, _)| gone != key);
-        let beside_memory = beside
+        let keep =
+            |key: &RowKey| key.is_disk_only() && removed.iter().all(|(removed, _)| removed != key);
+        let disk_only = backup_rows
             .by_ref()
             .filter(|read| read.as_ref().map_or(true, |(key, _)| keep(key)));
-        let all = in_memory.chain(own).map(Ok).chain(beside_memory);
+        let all = in_memory.chain(added).map(Ok).chain(disk_only);
         let encoded = all.map(|read: Result<(RowKey, Row), BackupError>| {
             let (key, row) = read.map_err(io::Error::other)?;
             let row = encode(EnvelopeKind::Row, &row)?;
@@ -177,7 +178,7 @@ impl<F: Read + Seek> VerifiedBackup<F> {
             .rows()
             .install_encoded(&state, encoded)
             .map_err(failed("write the rows"))?;
-        if beside.reader.summary()?.sha256 != self.summary.sha256 {
+        if backup_rows.reader.summary()?.sha256 != self.summary.sha256 {
             return Err(RestoreError::Changed);
         }
         Ok(UnfinishedRestore {

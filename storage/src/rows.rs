@@ -24,10 +24,10 @@ use crate::flush::Flusher;
 use crate::kv::{BATCH_OPS_MAX, Fatal, Kv, Op};
 use crate::parts;
 
-/// Most rows in a segment, and therefore in one log entry.
+/// Maximum number of rows in a segment, and therefore in one log entry.
 const SEGMENT_ROWS_MAX: usize = 512;
 
-/// Most bytes in a segment, as counted when changes are staged.
+/// Maximum bytes in a segment, as counted when changes are staged.
 const SEGMENT_BYTES_MAX: usize = 1024 * 1024;
 
 /// Bytes that may wait in memory. Above this limit, proposals are refused.
@@ -217,9 +217,9 @@ fn kinds_in_memory(generation: &[u8], end: Vec<u8>) -> Vec<(Vec<u8>, Vec<u8>)> {
     let kind = |kind: u8| [generation, &[kind]].concat();
     let mut ranges = Vec::new();
     let mut first = generation.to_vec();
-    for beside in RowKey::DISK_ONLY_KINDS {
-        ranges.push((first, kind(beside)));
-        first = kind(beside + 1);
+    for disk_only_kind in RowKey::DISK_ONLY_KINDS {
+        ranges.push((first, kind(disk_only_kind)));
+        first = kind(disk_only_kind + 1);
     }
     ranges.push((first, end));
     ranges
@@ -234,8 +234,8 @@ fn disk_only_bytes(row: &Row) -> usize {
     }
 }
 
-/// Returns the most changes that writing or removing a row takes: one for each part of the largest value that the
-/// fleet allows for it.
+/// Returns the maximum number of changes that writing or removing a row takes: one for each part of the largest value
+/// that the fleet allows for it.
 fn ops_max(key: &RowKey) -> usize {
     match key {
         RowKey::Meta
@@ -395,11 +395,11 @@ fn advance(durable: &watch::Sender<u64>, index: u64) {
 /// Removes written rows from memory unless a later segment changes them. They are read from the store from now on.
 fn forget_written(waiting: &mut PendingRows, segment: &Segment) {
     for key in segment.puts.keys() {
-        let again = waiting
+        let is_changed_later = waiting
             .segments
             .iter()
             .any(|later| later.puts.contains_key(key));
-        if !again {
+        if !is_changed_later {
             waiting.puts.remove(key);
         }
     }

@@ -168,7 +168,7 @@ impl Store {
         check_format(path)?;
         let lock = lock(path)?;
         // check again: another process may have initialized the directory before this one took the lock
-        let fresh = check_format(path)?;
+        let is_new = check_format(path)?;
         let disk = Disk::new(path, options.watermark_bytes);
         if let Some(reason) = disk.refusal() {
             return Err(OpenError::NoRoom(reason));
@@ -178,7 +178,7 @@ impl Store {
                 .and_then(|file| file.sync_all())
                 .map_err(io("mark the directory"))?;
         }
-        if fresh {
+        if is_new {
             write_format(path).map_err(io("write the format"))?;
         }
         let kv = SledKv::open(&path.join("store"), options.fatal.clone())
@@ -248,7 +248,7 @@ fn is_unfinished(path: &Path) -> bool {
 pub fn check_empty(path: &Path) -> Result<(), OpenError> {
     match path.symlink_metadata() {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-        Ok(_) if unused(path) => return Ok(()),
+        Ok(_) if is_unused(path) => return Ok(()),
         Ok(_) | Err(_) => {}
     }
     if is_unfinished(path) {
@@ -308,7 +308,9 @@ fn holder(path: &Path) -> Option<String> {
 fn check_format(path: &Path) -> Result<bool, OpenError> {
     let text = match std::fs::read_to_string(path.join("format")) {
         Ok(text) => text,
-        Err(error) if error.kind() == io::ErrorKind::NotFound && unused(path) => return Ok(true),
+        Err(error) if error.kind() == io::ErrorKind::NotFound && is_unused(path) => {
+            return Ok(true);
+        }
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             return Err(OpenError::Foreign(path.to_owned()));
         }
@@ -333,7 +335,7 @@ fn check_format(path: &Path) -> Result<bool, OpenError> {
 
 /// Returns whether the directory contains only files of an interrupted first start, and `lost+found` of a new file
 /// system.
-fn unused(path: &Path) -> bool {
+fn is_unused(path: &Path) -> bool {
     let Ok(mut entries) = std::fs::read_dir(path) else {
         return false;
     };
@@ -348,11 +350,11 @@ fn unused(path: &Path) -> bool {
 
 /// Writes the `format` file atomically. A partial file would make the directory look foreign.
 fn write_format(path: &Path) -> io::Result<()> {
-    let fresh = path.join(FORMAT_NEW);
-    let mut file = File::create(&fresh)?;
+    let temporary = path.join(FORMAT_NEW);
+    let mut file = File::create(&temporary)?;
     file.write_all(format!("{FORMAT_NAME} {FORMAT_VERSION}\n").as_bytes())?;
     file.sync_all()?;
-    std::fs::rename(&fresh, path.join("format"))?;
+    std::fs::rename(&temporary, path.join("format"))?;
     File::open(path)?.sync_all()
 }
 
@@ -417,16 +419,16 @@ mod tests {
         assert!(!take(&File::open(dir.path().join("lock")).expect("opens")).expect("asked"));
         drop(first);
         assert_eq!(is_in_use(dir.path()), Some(false));
-        let looks = std::sync::atomic::AtomicBool::new(true);
+        let keeps_checking = std::sync::atomic::AtomicBool::new(true);
         std::thread::scope(|scope| {
             scope.spawn(|| {
-                while looks.load(std::sync::atomic::Ordering::Relaxed) {
+                while keeps_checking.load(std::sync::atomic::Ordering::Relaxed) {
                     assert_ne!(is_in_use(dir.path()), None);
                 }
             });
             let starts = (0..1000).map(|_| lock(dir.path()).is_ok());
             let failed = starts.filter(|started| !started).count();
-            looks.store(false, std::sync::atomic::Ordering::Relaxed);
+            keeps_checking.store(false, std::sync::atomic::Ordering::Relaxed);
             assert_eq!(failed, 0);
         });
     }

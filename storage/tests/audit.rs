@@ -52,8 +52,8 @@ async fn start(kv: &CrashKv) -> Consensus {
     let (rows, flusher) = rows(kv);
     let config = ConsensusConfig::alone(NodeId(1), "a:1".to_owned(), 7, LogLimits::default());
     let log = Log::new(Arc::new(kv.clone()), flusher);
-    let still = || Arc::new(NoopHooks);
-    let started = Consensus::start(config, log, rows, still(), still(), still()).await;
+    let hooks = || Arc::new(NoopHooks);
+    let started = Consensus::start(config, log, rows, hooks(), hooks(), hooks()).await;
     started.expect("starts")
 }
 
@@ -77,7 +77,7 @@ async fn change(consensus: &Consensus, priority: i32) {
 }
 
 /// Verifies the stored chain against the head in the rows. Returns the number of records.
-fn whole(rows: &Rows) -> u64 {
+fn verify_chain(rows: &Rows) -> u64 {
     let loaded = rows.load().expect("readable");
     let fleet = Fleet::load(loaded.rows.into_iter()).expect("a fleet");
     let head = fleet.audit();
@@ -115,14 +115,14 @@ fn a_snapshot_contains_the_audit_records() {
         consensus.shutdown().await;
         drop(consensus);
         let (source, _flusher) = rows(&kv);
-        assert_eq!(whole(&source), 20);
+        assert_eq!(verify_chain(&source), 20);
         let mut machine = StateMachine::load(source, Arc::new(NoopHooks), 0).expect("loads");
         let snapshot = machine.build_snapshot().await.expect("built");
         let (target, _flusher) = rows(&CrashKv::default());
         let mut other = StateMachine::load(target.clone(), Arc::new(NoopHooks), 0).expect("loads");
         let installed = other.install_snapshot(&snapshot.meta, snapshot.snapshot);
         installed.await.expect("installed");
-        assert_eq!(whole(&target), 20);
+        assert_eq!(verify_chain(&target), 20);
     });
 }
 
@@ -158,6 +158,6 @@ fn a_replay_writes_the_same_records() {
         assert_eq!(again.view().fleet.audit().last, 6);
         again.shutdown().await;
         drop(again);
-        assert_eq!(whole(&rows(&kv).0), 6);
+        assert_eq!(verify_chain(&rows(&kv).0), 6);
     });
 }

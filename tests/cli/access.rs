@@ -22,8 +22,8 @@ fn exit_code_with(node: &Node, token: &str) -> Option<i32> {
 #[test]
 fn a_token_can_be_created_used_and_revoked() {
     let node = start(&[]);
-    let made = json(&node, "tokens create ci --role viewer");
-    let token = text(&made, "token");
+    let created = json(&node, "tokens create ci --role viewer");
+    let token = text(&created, "token");
     assert_eq!(exit_code_with(&node, token), Some(0));
     let denied = run(&node, &["groups", "delete", "g", "--token", token]).failed(1);
     has(
@@ -35,7 +35,7 @@ fn a_token_can_be_created_used_and_revoked() {
     let list = line(&node, "tokens list -o wide").ok();
     has(&list, &["ci", "viewer", "never", "admin"]);
     assert!(!list.contains("amp_"), "{list}");
-    let id = text(&made, "id");
+    let id = text(&created, "id");
     let revoked = line(&node, "tokens revoke ci").ok();
     assert_eq!(revoked, format!("{id} (ci) revoked\n"));
     assert_eq!(exit_code_with(&node, token), Some(1));
@@ -48,8 +48,8 @@ fn a_token_can_be_created_used_and_revoked() {
 #[test]
 fn an_expired_token_is_rejected_and_removed() {
     let node = start(&[]);
-    let made = json(&node, "tokens create short --role operator --ttl 1");
-    let token = text(&made, "token");
+    let created = json(&node, "tokens create short --role operator --ttl 1");
+    let token = text(&created, "token");
     eventually("the token is rejected", SOON, || {
         (exit_code_with(&node, token) == Some(1)).then_some(())
     });
@@ -57,7 +57,7 @@ fn an_expired_token_is_rejected_and_removed() {
     eventually("the token is removed", SOON, || {
         json(&node, "tokens create other --role viewer --ttl 1");
         let list = line(&node, "tokens list -o name").ok();
-        (!list.contains(text(&made, "id"))).then_some(())
+        (!list.contains(text(&created, "id"))).then_some(())
     });
 }
 
@@ -65,9 +65,9 @@ fn an_expired_token_is_rejected_and_removed() {
 fn enrollment_tokens_can_be_created_listed_and_revoked() {
     let node = start(&["--set", "opamp.auth=token"]);
     let words = "enrollment create edge --uses 3 --ttl 24h --label env=prod --label site=b";
-    let made = line(&node, words).ok();
+    let created = line(&node, words).ok();
     has(
-        &made,
+        &created,
         &[
             "uses     0 of 3\n",
             "labels   env=prod,site=b\n",

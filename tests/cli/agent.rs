@@ -51,7 +51,7 @@ impl Agent {
     }
 
     /// Continues at another address.
-    pub(crate) fn moves_to(&mut self, endpoint: SocketAddr) {
+    pub(crate) fn move_to(&mut self, endpoint: SocketAddr) {
         self.endpoint = endpoint;
     }
 
@@ -69,7 +69,7 @@ impl Agent {
     }
 
     /// Reports its health.
-    pub(crate) fn is_healthy(&mut self, is_healthy: bool) {
+    pub(crate) fn report_health(&mut self, is_healthy: bool) {
         self.exchange(wire::AgentToServer {
             health: Some(health(is_healthy)),
             ..Default::default()
@@ -77,7 +77,7 @@ impl Agent {
     }
 
     /// Reports that it has applied the offered configuration.
-    pub(crate) fn applied(&mut self, hash: &[u8]) {
+    pub(crate) fn report_applied(&mut self, hash: &[u8]) {
         self.exchange(wire::AgentToServer {
             remote_config_status: Some(wire::RemoteConfigStatus {
                 last_remote_config_hash: hash.to_vec().into(),

@@ -10,8 +10,8 @@ fn configurations_can_be_created_listed_and_shown() {
     let node = start(&[]);
     let first = "receivers:\r\n  otlp: {}\n";
     let put = ["configs", "put", "edge", "-"];
-    let made = run_with(&node, &put, first).ok();
-    has(&made, &["edge@1 created, hash "]);
+    let created = run_with(&node, &put, first).ok();
+    has(&created, &["edge@1 created, hash "]);
     let again = run_with(&node, &put, first).ok();
     has(
         &again,
@@ -33,8 +33,8 @@ fn configurations_can_be_created_listed_and_shown() {
     assert_eq!(versions, "edge@2\nedge@1\n");
     let newest = line(&node, "configs versions edge --limit 1 -o name").ok();
     assert_eq!(newest, "edge@2\n");
-    let shown = line(&node, "configs show edge").ok();
-    has(&shown, &["version  edge@2\n", "text/yaml\na: 1\n"]);
+    let output = line(&node, "configs show edge").ok();
+    has(&output, &["version  edge@2\n", "text/yaml\na: 1\n"]);
     assert_eq!(line(&node, "configs show edge@1 --raw").ok(), first);
     let back = run_with(&node, &["configs", "put", "edge", "-"], first).ok();
     has(
@@ -45,8 +45,8 @@ fn configurations_can_be_created_listed_and_shown() {
             "--config edge@3",
         ],
     );
-    let shown = json(&node, "configs show edge@1");
-    assert_eq!(shown["files"][0]["body"], first);
+    let output = json(&node, "configs show edge@1");
+    assert_eq!(output["files"][0]["body"], first);
 }
 
 #[test]
@@ -77,15 +77,15 @@ fn groups_can_be_created_listed_shown_and_deleted() {
     let node = start(&[]);
     run_with(&node, &["configs", "put", "edge", "-"], "a: 1\n").ok();
     let put = "groups put prod --selector env=prod --config edge@1 --priority 10 --max-affected 0";
-    let trial = line(&node, &format!("{put} --dry-run")).ok();
-    has(&trial, &["nothing was changed", "0 agents would change"]);
+    let dry_run = line(&node, &format!("{put} --dry-run")).ok();
+    has(&dry_run, &["nothing was changed", "0 agents would change"]);
     assert_eq!(line(&node, "groups list -o name").ok(), "");
-    let made = line(&node, put).ok();
+    let created = line(&node, put).ok();
     has(
-        &made,
+        &created,
         &["prod created: env=prod\nconfiguration  edge@1, rolling out\n"],
     );
-    has(&made, &["0 agents, 0 confirmed, 0 to change"]);
+    has(&created, &["0 agents, 0 confirmed, 0 to change"]);
     let same = line(&node, "groups put prod --priority 10").ok();
     has(&same, &["prod unchanged: env=prod\n"]);
     let changed = line(&node, "groups put prod --no-config").ok();
@@ -98,12 +98,12 @@ fn groups_can_be_created_listed_shown_and_deleted() {
     assert!(group["configuration"].is_null(), "{group}");
     let yaml = line(&node, "groups show prod -o yaml").ok();
     has(&yaml, &["\npriority: 10\n", "\nselector: env=prod\n"]);
-    let shown = line(&node, "groups show prod").ok();
-    has(&shown, &["pace           slow-start\n"]);
+    let output = line(&node, "groups show prod").ok();
+    has(&output, &["pace           slow-start\n"]);
 
-    let trial = line(&node, "groups delete prod --dry-run").ok();
+    let dry_run = line(&node, "groups delete prod --dry-run").ok();
     has(
-        &trial,
+        &dry_run,
         &["nothing was changed\nwithout prod, 0 agents would change\n"],
     );
     line(&node, "groups show prod").ok();

@@ -15,7 +15,7 @@ use super::{has, json, line, run_with};
 use crate::support::{Node, eventually, start, start_in};
 
 /// Makes changes that result in four records: one for a version and three for a group.
-fn change(node: &Node) {
+fn make_changes(node: &Node) {
     run_with(node, &["configs", "put", "edge", "-"], "a: 1\n").ok();
     for priority in 1..=3 {
         let put = format!("groups put prod --selector env=prod --priority {priority}");
@@ -32,7 +32,7 @@ fn changes_can_be_listed_verified_and_exported() {
         &["chain    intact\nrecords  0\n"],
     );
     assert_eq!(line(&node, "audit export").ok(), "");
-    change(&node);
+    make_changes(&node);
     let list = line(&node, "audit list").ok();
     assert_eq!(list.lines().count(), 5, "{list}");
     has(
@@ -75,7 +75,7 @@ fn changes_can_be_listed_verified_and_exported() {
 fn the_chain_continues_after_a_shutdown_and_a_kill() {
     let home = tempfile::tempdir().expect("a directory");
     let node = start_in(home.path(), &[]);
-    change(&node);
+    make_changes(&node);
     let before = line(&node, "audit export").ok();
     node.kill();
     let node = start_in(home.path(), &[]);
@@ -116,10 +116,10 @@ fn forge(home: &Path, seq: u64, change: fn(&mut AuditRecord)) {
 
 /// Manipulates the store of a stopped node with four records. Returns the errors of `audit verify` and `audit
 /// export`.
-fn tampered(tamper: impl FnOnce(&Path)) -> (String, String) {
+fn errors_after_tampering(tamper: impl FnOnce(&Path)) -> (String, String) {
     let home = tempfile::tempdir().expect("a directory");
     let node = start_in(home.path(), &[]);
-    change(&node);
+    make_changes(&node);
     assert!(node.stop().success());
     tamper(home.path());
     // the threads of a closed store release its lock a moment later
@@ -138,7 +138,7 @@ fn tampered(tamper: impl FnOnce(&Path)) -> (String, String) {
 
 #[test]
 fn a_flipped_bit_is_found_even_if_all_checksums_are_valid() {
-    let (verified, exported) = tampered(|home| {
+    let (verified, exported) = errors_after_tampering(|home| {
         forge(home, 3, |record| {
             let mut actor = record.actor.as_bytes().to_vec();
             actor[0] ^= 1;
@@ -157,7 +157,7 @@ fn a_flipped_bit_is_found_even_if_all_checksums_are_valid() {
 
 #[test]
 fn a_changed_record_with_a_valid_hash_breaks_the_next_one() {
-    let (verified, exported) = tampered(|home| {
+    let (verified, exported) = errors_after_tampering(|home| {
         forge(home, 2, |record| {
             record.target = "other".into();
             record.hash = record.digest();
@@ -172,7 +172,7 @@ fn a_changed_record_with_a_valid_hash_breaks_the_next_one() {
 
 #[test]
 fn a_record_with_an_invalid_checksum_is_found_and_the_node_starts() {
-    let (verified, exported) = tampered(|home| {
+    let (verified, exported) = errors_after_tampering(|home| {
         let kv = open(home);
         let part = [key(2), vec![0; 2]].concat();
         let mut value = kv.get(&part).expect("read").expect("there");
@@ -187,7 +187,7 @@ fn a_record_with_an_invalid_checksum_is_found_and_the_node_starts() {
 
 #[test]
 fn a_removed_record_is_reported_as_missing() {
-    let (verified, _) = tampered(|home| {
+    let (verified, _) = errors_after_tampering(|home| {
         let kv = open(home);
         let mut ops = Vec::new();
         parts::remove(&kv, &mut ops, &key(1)).expect("listed");

@@ -50,7 +50,7 @@ fn restore(home: &Path, file: &Path) -> Value {
 }
 
 /// Returns all files below a directory with their content.
-fn content(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+fn read_all_files(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut all = BTreeMap::new();
     let mut dirs = vec![dir.to_owned()];
     while let Some(dir) = dirs.pop() {
@@ -68,12 +68,12 @@ fn content(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 }
 
 fn fence(node: &Node, agent: &Agent) -> u64 {
-    let shown = json(node, &format!("agents show {}", agent.uid()));
-    shown["fence"].as_u64().unwrap_or_default()
+    let output = json(node, &format!("agents show {}", agent.uid()));
+    output["fence"].as_u64().unwrap_or_default()
 }
 
 /// Returns the fields of each agent that must be the same after a restore.
-fn known(node: &Node) -> Vec<Value> {
+fn stable_agent_fields(node: &Node) -> Vec<Value> {
     let list = json(node, "agents list");
     let items = list["items"].as_array().expect("a list").iter();
     let fields = [
@@ -113,15 +113,15 @@ fn write(node: &Node, writer: usize, acked: &Acked, stop: &AtomicBool) {
     }
 }
 
-fn acked_more(acked: &Acked, than: usize) -> BTreeMap<String, String> {
+fn wait_for_more_acks(acked: &Acked, count: usize) -> BTreeMap<String, String> {
     eventually("acknowledged versions", SOON, || {
         let acked = acked.lock().expect("whole");
-        (acked.len() > than).then(|| acked.clone())
+        (acked.len() > count).then(|| acked.clone())
     })
 }
 
 /// Returns a configuration that is stored in three parts.
-fn large() -> String {
+fn large_config() -> String {
     format!("a: {}\n", "x".repeat(700_000))
 }
 
@@ -134,11 +134,11 @@ fn save_under_load(source: &Node, file: &Path) -> (BTreeMap<String, String>, Val
             let (acked, stop) = (&acked, &stop);
             scope.spawn(move || write(source, writer, acked, stop));
         }
-        let before = acked_more(&acked, 6);
+        let before = wait_for_more_acks(&acked, 6);
         let saved = save(source, file);
         // the clients continued during the backup
         let during = acked.lock().expect("whole").len();
-        acked_more(&acked, during + 3);
+        wait_for_more_acks(&acked, during + 3);
         stop.store(true, Ordering::Relaxed);
         (before, saved)
     })
@@ -149,12 +149,12 @@ fn a_restored_cluster_has_everything_acknowledged_before_and_newer_fences() {
     let home = tempfile::tempdir().expect("a directory");
     let file = home.path().join("fleet.backup");
     let source = start(&[]);
-    run_with(&source, &["configs", "put", "edge", "-"], &large()).ok();
+    run_with(&source, &["configs", "put", "edge", "-"], &large_config()).ok();
     line(&source, "groups put prod --selector env=prod --config edge").ok();
     let mut agents: Vec<Agent> = (1..=3).map(|number| arrived(&source, number)).collect();
     let last_fence = agents.iter().map(|agent| fence(&source, agent)).max();
     let (before, saved) = save_under_load(&source, &file);
-    let agents_before = known(&source);
+    let agents_before = stable_agent_fields(&source);
     let groups_before = json(&source, "groups show prod");
     let (token, cluster) = (source.token.clone(), json(&source, "cluster status"));
     source.kill();
@@ -186,12 +186,15 @@ fn a_restored_cluster_has_everything_acknowledged_before_and_newer_fences() {
         json(&node, "cluster status")["cluster_id"],
         lineages[0].as_str()
     );
-    assert_eq!(known(&node), agents_before);
+    assert_eq!(stable_agent_fields(&node), agents_before);
     for (version, body) in &before {
         let raw = line(&node, &format!("configs show {version} --raw")).ok();
         assert_eq!(raw, *body, "{version}");
     }
-    assert_eq!(line(&node, "configs show edge@1 --raw").ok(), large());
+    assert_eq!(
+        line(&node, "configs show edge@1 --raw").ok(),
+        large_config()
+    );
     let group = json(&node, "groups show prod");
     assert_eq!(group["settled"], groups_before["settled"]);
     has(&line(&node, "audit verify").ok(), &["chain    intact\n"]);
@@ -201,7 +204,7 @@ fn a_restored_cluster_has_everything_acknowledged_before_and_newer_fences() {
     );
 
     for agent in &mut agents {
-        agent.moves_to(node.opamp_addr);
+        agent.move_to(node.opamp_addr);
         let response = agent.poll();
         assert_eq!(response.flags & REPORT_FULL_STATE, REPORT_FULL_STATE);
         // the agent gets a response before its session is in the log
@@ -214,7 +217,7 @@ fn a_restored_cluster_has_everything_acknowledged_before_and_newer_fences() {
     node.kill();
     let node = start_in(&home, &[]);
     assert_eq!(line(&node, "configs show edge --raw").ok(), "after: 1\n");
-    assert_eq!(known(&node), agents_before);
+    assert_eq!(stable_agent_fields(&node), agents_before);
     has(&line(&node, "audit verify").ok(), &["chain    intact\n"]);
     assert!(node.stop().success());
 }
@@ -224,8 +227,8 @@ fn without_its_file_the_previous_admin_token_is_revoked() {
     let home = tempfile::tempdir().expect("a directory");
     let file = home.path().join("fleet.backup");
     let source = start(&[]);
-    let made = json(&source, "tokens create watcher --role viewer");
-    let watcher = made["token"].as_str().expect("text");
+    let created = json(&source, "tokens create watcher --role viewer");
+    let watcher = created["token"].as_str().expect("text");
     save(&source, &file);
     let token = source.token.clone();
     assert!(source.stop().success());
@@ -268,7 +271,7 @@ fn a_queued_restart_reaches_its_agent_at_most_once() {
     let source = start(&[]);
     let mut agent = arrived(&source, 1);
     let words = format!("agents restart {} --no-wait -o json", agent.uid());
-    let ordered: Value = serde_json::from_str(&line(&source, &words).ok()).expect("JSON");
+    let accepted: Value = serde_json::from_str(&line(&source, &words).ok()).expect("JSON");
     save(&source, &file);
     assert!(
         agent.poll().command.is_some(),
@@ -277,14 +280,14 @@ fn a_queued_restart_reaches_its_agent_at_most_once() {
     source.kill();
     restore(home.path(), &file);
     let node = start_in(home.path(), &[]);
-    agent.moves_to(node.opamp_addr);
+    agent.move_to(node.opamp_addr);
     for _ in 0..3 {
         assert!(
             agent.poll().command.is_none(),
             "the restored cluster does not deliver it again"
         );
     }
-    let id = ordered["id"].to_string();
+    let id = accepted["id"].to_string();
     let dispatch = json(&node, &format!("dispatch show {}", id.trim_matches('"')));
     assert_eq!(dispatch["state"], "done");
     assert_eq!(dispatch["deliveries"][0]["state"], "failed");
@@ -304,14 +307,14 @@ fn a_seemingly_continuous_sequence_is_not_trusted() {
     let mut agent = arrived(&source, 1);
     agent.leaves();
     eventually("the goodbye", SOON, || {
-        let shown = json(&source, &format!("agents show {}", agent.uid()));
-        (shown["state"] == "disconnected").then_some(())
+        let output = json(&source, &format!("agents show {}", agent.uid()));
+        (output["state"] == "disconnected").then_some(())
     });
     save(&source, &file);
     source.kill();
     restore(home.path(), &file);
     let node = start_in(home.path(), &[]);
-    agent.moves_to(node.opamp_addr);
+    agent.move_to(node.opamp_addr);
     let response = agent.poll();
     assert_eq!(response.flags & REPORT_FULL_STATE, REPORT_FULL_STATE);
 }
@@ -321,7 +324,7 @@ fn damaged_files_are_rejected_and_nothing_is_written() {
     let home = tempfile::tempdir().expect("a directory");
     let whole = home.path().join("fleet.backup");
     let source = start(&[]);
-    run_with(&source, &["configs", "put", "edge", "-"], &large()).ok();
+    run_with(&source, &["configs", "put", "edge", "-"], &large_config()).ok();
     save(&source, &whole);
     assert!(source.stop().success());
     let bytes = fs::read(&whole).expect("a file");
@@ -355,19 +358,19 @@ fn damaged_files_are_rejected_and_nothing_is_written() {
         ),
     ];
     let file = home.path().join("bad.backup");
-    for (bytes, sentence) in cases {
+    for (bytes, message) in cases {
         fs::write(&file, bytes).expect("written");
         has(
             &offline(home.path(), &["inspect"], &file).failed(1),
-            &["cannot use ", sentence],
+            &["cannot use ", message],
         );
         let words = ["restore", "--data-dir", "data"];
         has(
             &offline(home.path(), &words, &file).failed(1),
-            &["cannot restore ", sentence],
+            &["cannot restore ", message],
         );
         let data = home.path().join("data").try_exists();
-        assert!(!data.expect("readable"), "{sentence}");
+        assert!(!data.expect("readable"), "{message}");
     }
     let missing = home.path().join("none.backup");
     has(
@@ -389,12 +392,12 @@ fn a_directory_in_use_is_rejected_and_not_changed() {
         &["is in use by another process", &node.pid().to_string()],
     );
     assert!(node.stop().success());
-    let before = content(&home.path().join("data"));
+    let before = read_all_files(&home.path().join("data"));
     has(
         &refused(),
         &["is not empty: a backup is restored into an empty directory only"],
     );
-    assert_eq!(content(&home.path().join("data")), before);
+    assert_eq!(read_all_files(&home.path().join("data")), before);
 
     let other = home.path().join("other");
     fs::create_dir(&other).expect("made");
@@ -404,7 +407,7 @@ fn a_directory_in_use_is_rejected_and_not_changed() {
         &offline(home.path(), &words, &file).failed(1),
         &["other is not empty"],
     );
-    assert_eq!(content(&other).len(), 1);
+    assert_eq!(read_all_files(&other).len(), 1);
 }
 
 /// A killed restore leaves such a directory. It must not be mistaken for a complete one.
@@ -417,7 +420,7 @@ fn an_unfinished_restore_cannot_be_opened() {
     assert!(source.stop().success());
     restore(home.path(), &file);
     fs::write(home.path().join("data/restoring"), "").expect("written");
-    let sentence = "did not finish: empty the directory and restore the backup again";
+    let message = "did not finish: empty the directory and restore the backup again";
     let mut serve = ampora(home.path());
     serve.args(["serve", "--data-dir", "data"]);
     serve.args([
@@ -426,9 +429,9 @@ fn an_unfinished_restore_cannot_be_opened() {
         "--set",
         "admin.listen=127.0.0.1:0",
     ]);
-    has(&CommandResult::run(serve).failed(1), &[sentence]);
+    has(&CommandResult::run(serve).failed(1), &[message]);
     let words = ["restore", "--data-dir", "data"];
-    has(&offline(home.path(), &words, &file).failed(1), &[sentence]);
+    has(&offline(home.path(), &words, &file).failed(1), &[message]);
 }
 
 #[test]
@@ -445,9 +448,9 @@ fn a_saved_file_is_private_and_only_replaced_on_request() {
     let text = run(&node, &["backup", "save", name, "--force", "-o", "json"]).ok();
     let second: Value = serde_json::from_str(&text).expect("JSON");
     assert_ne!(first["id"], second["id"]);
-    let shown = run(&node, &["backup", "inspect", name]).ok();
+    let output = run(&node, &["backup", "inspect", name]).ok();
     has(
-        &shown,
+        &output,
         &["1 tokens", second["sha256"].as_str().expect("text")],
     );
     assert!(!String::from_utf8_lossy(&fs::read(&file).expect("a file")).contains(&node.token));
@@ -457,6 +460,6 @@ fn a_saved_file_is_private_and_only_replaced_on_request() {
     let gone = home.path().join("gone/fleet.backup");
     let refused = run(&node, &["backup", "save", gone.to_str().expect("text")]).failed(1);
     has(&refused, &["cannot write ", "gone/fleet.backup"]);
-    let files = content(home.path());
+    let files = read_all_files(home.path());
     assert_eq!(files.keys().collect::<Vec<_>>(), [&file], "no partial file");
 }

@@ -16,8 +16,11 @@ fn labels_can_be_added_tried_and_removed() {
     line(&node, "groups put edge --selector env=edge --config edge").ok();
     let printed = line(&node, &format!("agents label {uid} team=core zone=a")).ok();
     has(&printed, &["team=core, zone=a"]);
-    let trial = line(&node, &format!("agents label {uid} env=edge --dry-run")).ok();
-    has(&trial, &["would be offered another", "nothing was changed"]);
+    let dry_run = line(&node, &format!("agents label {uid} env=edge --dry-run")).ok();
+    has(
+        &dry_run,
+        &["would be offered another", "nothing was changed"],
+    );
     let refused = line(
         &node,
         &format!("agents label {uid} env=edge --max-affected 0"),
@@ -31,8 +34,8 @@ fn labels_can_be_added_tried_and_removed() {
         json!({"env": "edge", "team": "core"})
     );
     assert_eq!(agent["labels"]["env"], "prod");
-    let shown = line(&node, &format!("agents show {uid}")).ok();
-    has(&shown, &["server labels"]);
+    let output = line(&node, &format!("agents show {uid}")).ok();
+    has(&output, &["server labels"]);
     let bad = run(&node, &["agents", "label", &uid, "a b=c"]).failed(1);
     has(&bad, &["code: validation_failed", "/a b"]);
     for words in ["", "team", "=x"] {
@@ -59,11 +62,11 @@ fn an_agent_can_be_removed_once_it_is_disconnected() {
     line(&node, &format!("dispatch cancel {id}")).ok();
     agent.leave();
     eventually("the disconnect", SOON, || {
-        let shown = json(&node, &format!("agents show {}", agent.uid()));
-        (shown["state"] == "disconnected").then_some(())
+        let output = json(&node, &format!("agents show {}", agent.uid()));
+        (output["state"] == "disconnected").then_some(())
     });
-    let order = format!("agents push {} --no-wait -o name", agent.uid());
-    let id = line(&node, &order).ok();
+    let dispatch_request = format!("agents push {} --no-wait -o name", agent.uid());
+    let id = line(&node, &dispatch_request).ok();
     has(&line(&node, &forget).ok(), &[&agent.uid(), "forgotten"]);
     let dispatch = json(&node, &format!("dispatch show {id}"));
     assert_eq!(dispatch["deliveries"][0]["error"], "agent_forgotten");
@@ -82,8 +85,8 @@ fn differences_are_shown_as_patches() {
     assert_eq!(line(&node, "configs diff edge 1 2").ok(), patch);
     assert_eq!(line(&node, "configs diff edge 1 newest").ok(), patch);
     assert_eq!(line(&node, "configs diff edge 2 2").ok(), "");
-    let answer = json(&node, "configs diff edge 2 1");
-    assert_eq!(answer["files"][0]["change"], "changed");
+    let response = json(&node, "configs diff edge 2 1");
+    assert_eq!(response["files"][0]["change"], "changed");
     has(
         &line(&node, "configs diff edge 1 9").failed(1),
         &["code: version_not_found"],
@@ -92,7 +95,7 @@ fn differences_are_shown_as_patches() {
 }
 
 /// Sends a request with an idempotency key. Returns the status and the response.
-fn keyed(node: &Node, method: &str, path: &str, key: &str, body: &Value) -> (u16, Value) {
+fn send_with_key(node: &Node, method: &str, path: &str, key: &str, body: &Value) -> (u16, Value) {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
@@ -113,12 +116,12 @@ fn a_repeated_key_returns_the_same_response_after_restarts() {
     let home = tempfile::tempdir().expect("a directory");
     let mut node = start_in(home.path(), &[]);
     let uid = arrived(&node, 1, CAPABLE).uid();
-    let order = json!({"action": {"restart": {}}, "target": {"agent": uid}});
+    let dispatch_request = json!({"action": {"restart": {}}, "target": {"agent": uid}});
     let group = json!({"selector": "*"});
     let other = json!({"selector": "env=prod"});
-    let (status, first) = keyed(&node, "POST", "/dispatches", "order", &order);
+    let (status, first) = send_with_key(&node, "POST", "/dispatches", "order", &dispatch_request);
     assert_eq!(status, 202);
-    let (status, made) = keyed(&node, "PUT", "/groups/g", "group", &group);
+    let (status, created) = send_with_key(&node, "PUT", "/groups/g", "group", &group);
     assert_eq!(status, 201);
     for kills in [true, false] {
         if kills {
@@ -127,11 +130,12 @@ fn a_repeated_key_returns_the_same_response_after_restarts() {
             assert!(node.stop().success());
         }
         node = start_in(home.path(), &[]);
-        let (status, again) = keyed(&node, "POST", "/dispatches", "order", &order);
+        let (status, again) =
+            send_with_key(&node, "POST", "/dispatches", "order", &dispatch_request);
         assert_eq!((status, &again["id"]), (202, &first["id"]));
-        let (status, again) = keyed(&node, "PUT", "/groups/g", "group", &group);
-        assert_eq!((status, &again["revision"]), (201, &made["revision"]));
-        let (status, refused) = keyed(&node, "PUT", "/groups/g", "group", &other);
+        let (status, again) = send_with_key(&node, "PUT", "/groups/g", "group", &group);
+        assert_eq!((status, &again["revision"]), (201, &created["revision"]));
+        let (status, refused) = send_with_key(&node, "PUT", "/groups/g", "group", &other);
         assert_eq!(
             (status, &refused["code"]),
             (409, &json!("idempotency_key_reused"))
@@ -153,8 +157,8 @@ fn the_agent_that_left_first_makes_room_unless_it_has_labels() {
     for agent in &mut gone {
         agent.leave();
         eventually("the disconnect", SOON, || {
-            let shown = json(&node, &format!("agents show {}", agent.uid()));
-            (shown["state"] == "disconnected").then_some(())
+            let output = json(&node, &format!("agents show {}", agent.uid()));
+            (output["state"] == "disconnected").then_some(())
         });
     }
     has(&line(&node, "status").ok(), &["opamp ok: 3 of 3 agents"]);

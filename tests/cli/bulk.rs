@@ -17,13 +17,13 @@ fn restart_all(node: &Node, agents: &mut [Agent], recover: bool) -> (CommandResu
             if agent.poll().command.is_some() {
                 restarts += 1;
                 for is_healthy in [false, true, recover] {
-                    agent.is_healthy(is_healthy);
+                    agent.report_health(is_healthy);
                 }
             }
         }
         command.ended()
     });
-    (command.did(), restarts)
+    (command.wait_for_result(), restarts)
 }
 
 #[test]
@@ -32,8 +32,8 @@ fn a_restart_skips_disconnected_agents_and_runs_in_batches() {
     let mut agents: Vec<_> = (1..=12).map(|n| arrived(&node, n, CAPABLE)).collect();
     arrived(&node, 13, CAPABLE).leave();
     eventually("the disconnect", SOON, || {
-        let trial = line(&node, "agents restart --selector * --dry-run").ok();
-        trial.contains("skipped: 1 not connected").then_some(())
+        let dry_run = line(&node, "agents restart --selector * --dry-run").ok();
+        dry_run.contains("skipped: 1 not connected").then_some(())
     });
     let (result, restarts) = restart_all(&node, &mut agents, true);
     has(

@@ -39,9 +39,9 @@ fn agents_can_be_listed_and_filtered() {
     assert_eq!(names("--state disconnected"), "");
     let none = line(&node, "agents list --group none").failed(1);
     has(&none, &["code: group_not_found"]);
-    let slip = line(&node, "agents list --selector prod").ok();
+    let mistyped = line(&node, "agents list --selector prod").ok();
     has(
-        &slip,
+        &mistyped,
         &["no agents\nhint: `prod` selects agents that have a label named prod"],
     );
     for (selector, hint) in [("env=prod*", "use `=~`"), ("server.address=db", "quote a")] {
@@ -64,8 +64,8 @@ fn an_agent_can_be_selected_by_its_name_or_a_prefix_of_its_uid() {
     let name = json(&node, &format!("agents show {uid}"))["name"].clone();
     let name = name.as_str().expect("a name");
     for text in [name, &uid, &uid.to_uppercase()] {
-        let shown = run(&node, &["agents", "show", text, "-o", "name"]).ok();
-        assert_eq!(shown.trim(), uid, "{text}");
+        let output = run(&node, &["agents", "show", text, "-o", "name"]).ok();
+        assert_eq!(output.trim(), uid, "{text}");
     }
     let unknown = line(&node, "agents restart web-1").failed(1);
     has(
@@ -86,9 +86,9 @@ fn many_agents_are_not_restarted_by_mistake() {
         &refused,
         &["11 agents would be restarted", "--max-affected 11 or --yes"],
     );
-    let trial = line(&node, "agents restart --selector env=prod --dry-run").ok();
+    let dry_run = line(&node, "agents restart --selector env=prod --dry-run").ok();
     has(
-        &trial,
+        &dry_run,
         &["nothing was done: 11 agents would be restarted\n"],
     );
     let few = line(&node, &format!("{restart} --max-affected 10")).failed(1);
@@ -118,9 +118,9 @@ fn the_output_for_an_empty_group_names_the_group_that_has_its_agents() {
 fn agents_can_be_shown_completely_and_in_parts() {
     let node = start(&[]);
     let uid = arrived(&node, 1, CAPABLE).uid();
-    let shown = line(&node, &format!("agents show {uid}")).ok();
-    has(&shown, &["AcceptsRestartCommand", "env=prod"]);
-    has(&shown, &["connected by http to node 1"]);
+    let output = line(&node, &format!("agents show {uid}")).ok();
+    has(&output, &["AcceptsRestartCommand", "env=prod"]);
+    has(&output, &["connected by http to node 1"]);
     let health = line(&node, &format!("agents show {uid} --health")).ok();
     has(&health, &["agent healthy"]);
     for part in ["--effective-config", "--components"] {
@@ -132,9 +132,9 @@ fn agents_can_be_shown_completely_and_in_parts() {
 #[test]
 fn a_watched_list_is_printed_again_when_it_changes() {
     let node = start(&[]);
-    let shown = node.data_dir().join("shown");
-    let read = || std::fs::read_to_string(&shown).unwrap_or_default();
-    let output = std::fs::File::create(&shown).unwrap();
+    let output_file = node.data_dir().join("shown");
+    let read = || std::fs::read_to_string(&output_file).unwrap_or_default();
+    let output = std::fs::File::create(&output_file).unwrap();
     let mut command = typed(
         &node,
         &[
@@ -170,8 +170,8 @@ fn a_configuration_reaches_the_agents_of_a_group() {
     let mut agent = arrived(&node, 1, CAPABLE);
     run_with(&node, &["configs", "put", "edge", "-"], "a: 1\n").ok();
     let put = "groups put all --selector * --config edge";
-    let trial = line(&node, &format!("{put} --dry-run")).ok();
-    has(&trial, &["1 agent would change", &agent.uid()]);
+    let dry_run = line(&node, &format!("{put} --dry-run")).ok();
+    has(&dry_run, &["1 agent would change", &agent.uid()]);
     let many = line(&node, &format!("{put} --max-affected 0")).failed(1);
     has(&many, &["code: too_many_affected"]);
     let preview = "groups preview all --selector * --config edge";
@@ -184,13 +184,13 @@ fn a_configuration_reaches_the_agents_of_a_group() {
     );
     let changing = line(&node, &format!("{preview} -o name")).ok();
     assert_eq!(changing.trim(), agent.uid());
-    let made = line(&node, put).ok();
-    has(&made, &["1 agent, 0 confirmed, 1 to change"]);
+    let created = line(&node, put).ok();
+    has(&created, &["1 agent, 0 confirmed, 1 to change"]);
 
     let hash = eventually("an offer", SOON, || {
         Some(agent.poll().remote_config?.config_hash)
     });
-    agent.applied(&hash);
+    agent.report_applied(&hash);
     eventually("a confirmation", SOON, || {
         (json(&node, "groups show all")["confirmed"] == 1).then_some(())
     });
@@ -221,9 +221,9 @@ fn the_restart_command_waits_until_the_agent_has_restarted() {
         Some(())
     });
     assert_eq!(restart.ended(), None, "the command waits for the result");
-    agent.is_healthy(false);
-    agent.is_healthy(true);
-    let printed = restart.did().ok();
+    agent.report_health(false);
+    agent.report_health(true);
+    let printed = restart.wait_for_result().ok();
     has(&printed, &["deliveries  1 succeeded\n", &agent.uid()]);
 }
 
@@ -238,7 +238,7 @@ fn an_interrupted_command_reports_that_the_dispatch_continues() {
         node.log().contains("/api/v1/dispatches/1").then_some(())
     });
     restart.interrupt();
-    let printed = restart.did().failed(1);
+    let printed = restart.wait_for_result().failed(1);
     has(&printed, &["`ampora dispatch show 1`"]);
 }
 
@@ -261,8 +261,8 @@ fn a_queued_delivery_can_be_cancelled_and_expires() {
     let agent = arrived(&node, 1, CAPABLE);
     let restart = format!("agents restart {}", agent.uid());
     let id = line(&node, &format!("{restart} --no-wait -o name")).ok();
-    let shown = json(&node, &format!("dispatch show {id}"));
-    assert_eq!(shown["counts"]["queued"], 1, "{shown}");
+    let output = json(&node, &format!("dispatch show {id}"));
+    assert_eq!(output["counts"]["queued"], 1, "{output}");
     let cancelled = line(&node, &format!("dispatch cancel {id}")).ok();
     has(&cancelled, &["deliveries  1 cancelled\n"]);
     let expired = line(&node, &format!("{restart} --expires-in 1"));

@@ -91,7 +91,7 @@ impl Background {
     }
 
     /// Waits until the command has ended and returns its result.
-    fn did(mut self) -> CommandResult {
+    fn wait_for_result(mut self) -> CommandResult {
         let child = self.0.take().expect("not ended by this test");
         CommandResult::of(child.wait_with_output().expect("an end"))
     }

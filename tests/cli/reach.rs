@@ -33,14 +33,14 @@ fn invalid_arguments_end_with_code_two() {
     ] {
         let mut command = ampora(home.path());
         command.args(words);
-        let did = CommandResult::run(command);
+        let result = CommandResult::run(command);
         assert_eq!(
-            (did.code, did.out.as_str()),
+            (result.code, result.out.as_str()),
             (Some(2), ""),
             "{words:?} {}",
-            did.err
+            result.err
         );
-        assert!(!did.err.is_empty(), "{words:?}");
+        assert!(!result.err.is_empty(), "{words:?}");
     }
     let left = std::fs::read_dir(home.path()).unwrap().count();
     assert_eq!(left, 0, "a rejected command creates no files");
@@ -98,10 +98,11 @@ fn the_node_and_the_token_are_found_by_flags_environment_and_file() {
     let url = node.admin_url.as_str();
     let token = node.token.as_str();
     let list = ["agents", "list"];
-    let without = command(&list, &[("AMPORA_URL", url)]).failed(1);
+    let without_token = command(&list, &[("AMPORA_URL", url)]).failed(1);
     assert!(
-        without.contains("requires a token") && without.contains("admin.token: No such file"),
-        "{without}"
+        without_token.contains("requires a token")
+            && without_token.contains("admin.token: No such file"),
+        "{without_token}"
     );
     let environment = [("AMPORA_URL", url), ("AMPORA_TOKEN", token)];
     has(&command(&list, &environment).ok(), &["no agents\n"]);
@@ -147,12 +148,12 @@ fn the_status_and_cluster_commands_describe_the_node() {
         status.contains("status   ok\n") && status.contains("nodes    1 of 1 live\n"),
         "{status}"
     );
-    let mut without = ampora(node.data_dir().join("bodies").as_path());
-    without.args(["status", "--url", &node.admin_url]);
-    let half = CommandResult::run(without).ok();
+    let mut without_token = ampora(node.data_dir().join("bodies").as_path());
+    without_token.args(["status", "--url", &node.admin_url]);
+    let partial_status = CommandResult::run(without_token).ok();
     assert!(
-        half.contains("status   ok\n") && half.contains("not known: "),
-        "{half}"
+        partial_status.contains("status   ok\n") && partial_status.contains("not known: "),
+        "{partial_status}"
     );
     let cluster = run(&node, &["cluster", "status", "-o", "wide"]).ok();
     assert!(

@@ -4,8 +4,8 @@ use std::net::TcpListener;
 
 use crate::support::cluster::Cluster;
 
-/// Returns another address on the machine of a node.
-fn elsewhere(slot: u64) -> String {
+/// Returns the setting that moves a node's peer listener to another local address.
+fn listen_at_new_address(slot: u64) -> String {
     format!("peer.listen=127.0.1.{slot}:0")
 }
 
@@ -30,7 +30,7 @@ fn two_nodes_with_new_addresses_find_the_third_and_each_other() {
         all.kill(slot);
     }
     for slot in [2, 3] {
-        all.args_with(slot, &["--set", &elsewhere(slot)]);
+        all.args_with(slot, &["--set", &listen_at_new_address(slot)]);
     }
     all.start_together(&[1, 2, 3]);
     all.three_voters(1);
@@ -50,7 +50,7 @@ fn three_nodes_with_new_addresses_find_each_other_by_one_configured_address() {
     all.three_voters(1);
     all.put(2, "after");
 
-    // The third node misses the next move of the others. The leader reaches it, but it can call neither of them.
+    // Node 3 is down while the others move again. The leader can reach node 3, which knows only their old addresses.
     for slot in [1, 2, 3] {
         all.kill(slot);
     }

@@ -15,13 +15,15 @@ fn a_restart_survives_the_leader_that_accepted_it() {
     let mut agent = Agent::connected("told", all.node(owner).opamp_addr);
     agent.hello();
     let path = format!("/agents/{}", agent.uid);
-    all.until(owner, &path, "the agent is served", |shown| {
-        let can = shown["capabilities"].as_array()?;
-        let can = can.iter().any(|name| name == "AcceptsRestartCommand");
-        (can && shown["owner_node"] == owner).then_some(())
+    all.until(owner, &path, "the agent is served", |view| {
+        let capabilities = view["capabilities"].as_array()?;
+        let can_restart = capabilities
+            .iter()
+            .any(|name| name == "AcceptsRestartCommand");
+        (can_restart && view["owner_node"] == owner).then_some(())
     });
-    let form = json!({"action": {"restart": {}}, "target": {"agent": agent.uid.to_string()}});
-    let (status, accepted) = all.change(owner, reqwest::Method::POST, "/dispatches", &form);
+    let body = json!({"action": {"restart": {}}, "target": {"agent": agent.uid.to_string()}});
+    let (status, accepted) = all.change(owner, reqwest::Method::POST, "/dispatches", &body);
     all.kill(leader);
     assert_eq!(status, 202, "{accepted}");
     eventually("the restart", 2 * SOON, || {
@@ -38,7 +40,7 @@ fn a_restart_survives_the_leader_that_accepted_it() {
         owner,
         &dispatch,
         "the dispatch is finished",
-        |shown| (shown["counts"]["succeeded"] == 1 && shown["state"] == "done").then_some(()),
+        |view| (view["counts"]["succeeded"] == 1 && view["state"] == "done").then_some(()),
     );
     agent.send_heartbeat();
     agent.listen();

@@ -9,8 +9,8 @@ use crate::support::eventually;
 /// Sends WebSocket pings frequently, so that nodes soon know which agents are connected.
 const SETTINGS: [&str; 1] = ["opamp.ping_interval_seconds=3"];
 
-/// Number of heartbeats after which no agent may receive another instance UID.
-const LATER: usize = 20;
+/// Number of further heartbeats, during which no agent may receive another instance UID.
+const EXTRA_HEARTBEATS: usize = 20;
 
 #[test]
 fn two_agents_with_one_uid_receive_different_uids() {
@@ -20,8 +20,8 @@ fn two_agents_with_one_uid_receive_different_uids() {
     first.hello();
     let owned = |slot: u64, agent: &Agent| {
         let path = format!("/agents/{}", agent.uid);
-        let (_, shown) = all.try_request(slot, reqwest::Method::GET, &path, None);
-        shown["owner_node"].as_u64()
+        let (_, view) = all.try_request(slot, reqwest::Method::GET, &path, None);
+        view["owner_node"].as_u64()
     };
     eventually("the first agent is served", SOON, || {
         first.listen();
@@ -41,21 +41,21 @@ fn two_agents_with_one_uid_receive_different_uids() {
     for agent in [&mut first, &mut second] {
         agent.hello();
     }
-    all.until(3, "/agents", "each agent is served by its node", |shown| {
+    all.until(3, "/agents", "each agent is served by its node", |view| {
         // an agent that does not answer pings is disconnected
         first.listen();
         second.listen();
-        let agents: &Vec<Value> = shown["items"].as_array()?;
+        let agents: &Vec<Value> = view["items"].as_array()?;
         let served = |agent: &Agent, node: u64| {
-            agents.iter().any(|shown| {
-                shown["instance_uid"] == agent.uid.to_string()
-                    && shown["owner_node"] == node
-                    && shown["labels"]["conf"] == agent.label.as_str()
+            agents.iter().any(|view| {
+                view["instance_uid"] == agent.uid.to_string()
+                    && view["owner_node"] == node
+                    && view["labels"]["conf"] == agent.label.as_str()
             })
         };
         (served(&first, 1) && served(&second, 2)).then_some(())
     });
-    for _ in 0..LATER {
+    for _ in 0..EXTRA_HEARTBEATS {
         for agent in [&mut first, &mut second] {
             agent.send_heartbeat();
             agent.listen();

@@ -52,27 +52,27 @@ impl Writes {
         let term = || {
             let (status, text) = send_request(client.get(format!("{url}/api/v1/cluster")));
             assert!(status.is_success(), "{status} {text}");
-            let shown: Value = serde_json::from_str(&text).expect("JSON");
-            shown["term"].as_u64().expect("a number")
+            let view: Value = serde_json::from_str(&text).expect("JSON");
+            view["term"].as_u64().expect("a number")
         };
-        let (mut number, mut led, mut refused) = (0, term(), None);
+        let (mut number, mut known_term, mut refused) = (0, term(), None);
         while !self.over.load(Ordering::Relaxed) {
             let group = number % GROUPS;
-            let form = json!({"selector": format!("load={number}")});
+            let body = json!({"selector": format!("load={number}")});
             let request = client.put(format!("{url}/api/v1/groups/load-{writer}-{group}"));
-            let (status, text) = send_request(request.json(&form));
+            let (status, text) = send_request(request.json(&body));
             if matches!(status.as_u16(), 503 | 504) {
                 refused = Some(text);
                 continue;
             }
             assert!(status.is_success(), "write {number}: {status} {text}");
             if let Some(refused) = refused.take() {
-                let leads = term();
+                let current_term = term();
                 assert_ne!(
-                    leads, led,
+                    current_term, known_term,
                     "write {number}, rejected although the leader has not changed: {refused}"
                 );
-                led = leads;
+                known_term = current_term;
             }
             self.done.fetch_add(1, Ordering::Relaxed);
             number += 1;
@@ -81,7 +81,7 @@ impl Writes {
 }
 
 /// Starts simulated agents at one node.
-fn crowd(runtime: &Runtime, opamp: std::net::SocketAddr) -> SimulatedFleet {
+fn start_agents(runtime: &Runtime, opamp: std::net::SocketAddr) -> SimulatedFleet {
     let plan = SimulationPlan {
         urls: vec![format!("ws://{opamp}/v1/opamp").parse().expect("a URL")],
         agents: AGENTS,
@@ -104,7 +104,7 @@ fn crowd(runtime: &Runtime, opamp: std::net::SocketAddr) -> SimulatedFleet {
 }
 
 /// Checks that no agent was disturbed.
-fn undisturbed(summary: &SimulationSummary) {
+fn assert_undisturbed(summary: &SimulationSummary) {
     let faults = [
         summary.connections_lost,
         summary.connects_failed,
@@ -116,7 +116,7 @@ fn undisturbed(summary: &SimulationSummary) {
 }
 
 /// Waits until the clients have made this number of additional changes.
-fn more(writes: &Writes, count: u64) {
+fn wait_for_more_writes(writes: &Writes, count: u64) {
     let goal = writes.done.load(Ordering::Relaxed) + count;
     let what = "more writes";
     eventually(what, 4 * SOON, || {
@@ -129,7 +129,7 @@ fn more(writes: &Writes, count: u64) {
 fn nodes_join_by_a_snapshot_while_clients_are_active() {
     let mut all = Cluster::one_with(&SETTINGS);
     let runtime = Runtime::new().expect("a runtime");
-    let crowd = crowd(&runtime, all.node(1).opamp_addr);
+    let crowd = start_agents(&runtime, all.node(1).opamp_addr);
     let writes = Writes::default();
     let (url, token) = (all.node(1).admin_url.clone(), all.node(1).token.clone());
     thread::scope(|scope| {
@@ -140,9 +140,9 @@ fn nodes_join_by_a_snapshot_while_clients_are_active() {
             })
             .collect();
         let over = StopOnDrop(&writes);
-        more(&writes, WRITES);
+        wait_for_more_writes(&writes, WRITES);
         all.join_two();
-        more(&writes, WRITES / 10);
+        wait_for_more_writes(&writes, WRITES / 10);
         drop(over);
         for writer in writers {
             writer.join().expect("every write was made");
@@ -154,19 +154,19 @@ fn nodes_join_by_a_snapshot_while_clients_are_active() {
             log.contains("a snapshot was installed").then_some(())
         });
     }
-    undisturbed(&crowd.summary());
+    assert_undisturbed(&crowd.summary());
     let last = all.get(1, "/cluster?consistent=true")["applied_index"].clone();
     let last = last.as_u64().expect("an index");
     let groups = all.get(1, "/groups?limit=1000")["items"].clone();
     for slot in [2, 3] {
-        all.until(slot, "/cluster", "the node has everything", |shown| {
-            (shown["applied_index"].as_u64()? >= last).then_some(())
+        all.until(slot, "/cluster", "the node has everything", |view| {
+            (view["applied_index"].as_u64()? >= last).then_some(())
         });
         assert_eq!(all.get(slot, "/groups?limit=1000")["items"], groups);
         let agents = &all.get(slot, "/agents?limit=1000")["items"];
         assert_eq!(agents.as_array().map(Vec::len), Some(AGENTS));
     }
-    undisturbed(&runtime.block_on(crowd.stop()));
+    assert_undisturbed(&runtime.block_on(crowd.stop()));
 }
 
 /// Stops the clients when it is dropped. Otherwise a failed test would wait for them forever.

@@ -11,28 +11,29 @@ use crate::support::cluster::{Cluster, roles};
 impl Cluster {
     /// Waits until a node reports this leader.
     fn wait_for_leader(&self, slot: u64, leader: u64) {
-        self.until(slot, "/cluster", "the node is the leader", |shown| {
-            (shown["leader_id"] == leader).then_some(())
+        self.until(slot, "/cluster", "the node is the leader", |view| {
+            (view["leader_id"] == leader).then_some(())
         });
     }
 
     /// Returns the audit records of an action from a node.
-    fn records(&self, slot: u64, action: &str) -> Vec<Value> {
+    fn audit_records(&self, slot: u64, action: &str) -> Vec<Value> {
         let found = self.get(slot, &format!("/audit?action={action}"));
         found["items"].as_array().expect("a list").clone()
     }
 
     fn role_of(&self, slot: u64, node: u64) -> String {
-        let shown = self.get(slot, "/cluster");
-        roles(&shown)[&node].0.clone()
+        let view = self.get(slot, "/cluster");
+        roles(&view)[&node].0.clone()
     }
 
     /// Requests a role with an idempotency key. Returns the membership.
-    fn role(&self, slot: u64, node: u64, role: &str, key: &str) -> Value {
-        let form = json!({"node_id": node, "role": role});
-        let (status, answer) = self.keyed(slot, Method::POST, "/cluster/members", Some(&form), key);
-        assert_eq!(status, 200, "{answer}");
-        answer
+    fn request_role(&self, slot: u64, node: u64, role: &str, key: &str) -> Value {
+        let body = json!({"node_id": node, "role": role});
+        let (status, response) =
+            self.keyed(slot, Method::POST, "/cluster/members", Some(&body), key);
+        assert_eq!(status, 200, "{response}");
+        response
     }
 }
 
@@ -43,32 +44,29 @@ fn a_demoted_node_stays_a_learner_when_the_leader_is_killed() {
     let demoted = all.other(leader);
     // sent to the node itself, twice with the same key
     for _ in 0..2 {
-        let left = all.role(demoted, demoted, "learner", "once");
-        assert_eq!(left["learners"], json!([demoted]));
+        let members = all.request_role(demoted, demoted, "learner", "once");
+        assert_eq!(members["learners"], json!([demoted]));
     }
     let term = all.get(leader, "/cluster")["term"].clone();
     all.kill(leader);
     all.start_again(leader);
-    all.until(leader, "/cluster", "a new leader", |shown| {
-        (shown["quorum"] == true && shown["term"] != term).then_some(())
+    all.until(leader, "/cluster", "a new leader", |view| {
+        (view["quorum"] == true && view["term"] != term).then_some(())
     });
     // the demoted node is more up to date than the new one and precedes it in every order, so only the hold prevents
     // its promotion
     let token = all.token(leader, &json!({}));
     all.start(4, &["--set", &format!("cluster.join={token}")]);
-    all.until(leader, "/cluster", "the new node is a voter", |shown| {
-        (roles(shown).get(&4)?.0 == "voter").then_some(())
+    all.until(leader, "/cluster", "the new node is a voter", |view| {
+        (roles(view).get(&4)?.0 == "voter").then_some(())
     });
     assert_eq!(all.role_of(leader, demoted), "learner");
-    let shown = all.get(demoted, "/cluster");
-    let nodes = shown["nodes"].as_array().expect("nodes");
+    let view = all.get(demoted, "/cluster");
+    let nodes = view["nodes"].as_array().expect("nodes");
     let held = nodes.iter().filter(|node| node["held"] == true);
-    assert!(
-        held.map(|node| &node["id"]).eq([&json!(demoted)]),
-        "{shown}"
-    );
+    assert!(held.map(|node| &node["id"]).eq([&json!(demoted)]), "{view}");
 
-    let records = all.records(leader, "node.demote");
+    let records = all.audit_records(leader, "node.demote");
     assert_eq!(records.len(), 1, "{records:?}");
     assert_eq!(records[0]["target"], demoted.to_string());
     assert_eq!(
@@ -85,12 +83,12 @@ fn a_demoted_node_stays_a_learner_when_the_leader_is_killed() {
             .as_str()
             .is_some_and(|id| !id.is_empty())
     );
-    let form = json!({"node_id": leader, "role": "learner"});
+    let body = json!({"node_id": leader, "role": "learner"});
     let (status, reused) = all.keyed(
         demoted,
         Method::POST,
         "/cluster/members",
-        Some(&form),
+        Some(&body),
         "once",
     );
     assert_eq!(
@@ -98,20 +96,20 @@ fn a_demoted_node_stays_a_learner_when_the_leader_is_killed() {
         (409, &json!("idempotency_key_reused"))
     );
     // there are three voters, so the node becomes a voter again as soon as there is a vacancy
-    let form = json!({"node_id": demoted, "role": "voter"});
-    let (status, soon) = all.keyed(
+    let body = json!({"node_id": demoted, "role": "voter"});
+    let (status, accepted) = all.keyed(
         leader,
         Method::POST,
         "/cluster/members",
-        Some(&form),
+        Some(&body),
         "back",
     );
-    assert_eq!(status, 202, "{soon}");
+    assert_eq!(status, 202, "{accepted}");
     all.run(leader, &["cluster", "remove", "4"]);
-    all.until(leader, "/cluster", "the node is a voter again", |shown| {
-        (roles(shown).get(&demoted)?.0 == "voter").then_some(())
+    all.until(leader, "/cluster", "the node is a voter again", |view| {
+        (roles(view).get(&demoted)?.0 == "voter").then_some(())
     });
-    assert_eq!(all.records(leader, "node.promote").len(), 1);
+    assert_eq!(all.audit_records(leader, "node.promote").len(), 1);
 }
 
 #[test]
@@ -120,18 +118,18 @@ fn every_request_about_members_is_recorded_once_and_all_nodes_report_the_lag() {
     let leader = all.leader(1);
     let other = all.other(leader);
     for slot in [1, 2, 3] {
-        all.until(slot, "/cluster", "the lag of all nodes", |shown| {
-            let nodes = shown["nodes"].as_array()?;
+        all.until(slot, "/cluster", "the lag of all nodes", |view| {
+            let nodes = view["nodes"].as_array()?;
             let known = nodes.iter().filter(|node| node["lag"].is_u64());
             (known.count() == 3).then_some(())
         });
     }
     // sent through a follower, twice with the same key; the leadership is not transferred back in between
-    let form = json!({"node_id": other});
+    let body = json!({"node_id": other});
     for _ in 0..2 {
-        let (status, leads) =
-            all.keyed(other, Method::POST, "/cluster/leader", Some(&form), "lead");
-        assert_eq!(status, 200, "{leads}");
+        let (status, transfer) =
+            all.keyed(other, Method::POST, "/cluster/leader", Some(&body), "lead");
+        assert_eq!(status, 200, "{transfer}");
         all.wait_for_leader(other, other);
     }
     let (status, back) = all.post(other, "/cluster/leader", &json!({"node_id": leader}));
@@ -139,12 +137,12 @@ fn every_request_about_members_is_recorded_once_and_all_nodes_report_the_lag() {
     all.wait_for_leader(leader, leader);
     all.wait_for_leader(other, leader);
     // a key belongs to the token that sent it
-    let (_, late) = all.keyed(other, Method::POST, "/cluster/leader", Some(&form), "lead");
+    let (_, late) = all.keyed(other, Method::POST, "/cluster/leader", Some(&body), "lead");
     assert_eq!(
         late["leader_id"], leader,
         "a late repetition changes nothing"
     );
-    assert_eq!(all.records(leader, "leader.transfer").len(), 2);
+    assert_eq!(all.audit_records(leader, "leader.transfer").len(), 2);
 
     let gone = [1, 2, 3]
         .into_iter()
@@ -152,28 +150,28 @@ fn every_request_about_members_is_recorded_once_and_all_nodes_report_the_lag() {
     let gone = gone.expect("three nodes");
     for _ in 0..2 {
         let path = format!("/cluster/members/{gone}");
-        let (status, left) = all.keyed(other, Method::DELETE, &path, None, "gone");
-        assert_eq!(status, 200, "{left}");
-        assert_eq!(left["learners"], json!([]), "{left}");
+        let (status, members) = all.keyed(other, Method::DELETE, &path, None, "gone");
+        assert_eq!(status, 200, "{members}");
+        assert_eq!(members["learners"], json!([]), "{members}");
     }
     let (status, log) = all.ended(gone);
     assert_eq!(status.code(), Some(1), "{log}");
     for (action, count) in [("node.remove", 1), ("node.demote", 1), ("node.join", 2)] {
-        assert_eq!(all.records(other, action).len(), count, "{action}");
+        assert_eq!(all.audit_records(other, action).len(), count, "{action}");
     }
     for _ in 0..2 {
-        let form = json!({});
+        let body = json!({});
         let (status, level) = all.keyed(
             leader,
             Method::POST,
             "/cluster/feature-level",
-            Some(&form),
+            Some(&body),
             "level",
         );
         assert_eq!(status, 200, "{level}");
     }
     // the level was raised when the cluster was founded, so nothing changes
-    assert_eq!(all.records(leader, "feature_level.set").len(), 0);
+    assert_eq!(all.audit_records(leader, "feature_level.set").len(), 0);
     let verified = all.run(leader, &["audit", "verify"]);
     assert!(verified.contains("chain    intact"), "{verified}");
 }
@@ -185,9 +183,9 @@ fn requests_that_would_lose_the_quorum_are_rejected_with_an_explanation() {
         let printed = all.fails(1, &[&["cluster"], args].concat());
         assert!(printed.contains(why), "{args:?}: {printed}");
     };
-    let only = "node 1 is the only voter: a cluster needs at least one";
-    refused(&all, &["demote", "1"], only);
-    refused(&all, &["remove", "1"], only);
+    let only_voter = "node 1 is the only voter: a cluster needs at least one";
+    refused(&all, &["demote", "1"], only_voter);
+    refused(&all, &["remove", "1"], only_voter);
     refused(
         &all,
         &["transfer-leader"],
@@ -212,12 +210,12 @@ fn requests_that_would_lose_the_quorum_are_rejected_with_an_explanation() {
     all.start(3, &["--set", &join]);
     all.three_voters(1);
     all.kill(3);
-    all.until(1, "/cluster", "node 3 has expired", |shown| {
-        (!roles(shown).get(&3)?.1).then_some(())
+    all.until(1, "/cluster", "node 3 has expired", |view| {
+        (!roles(view).get(&3)?.1).then_some(())
     });
-    let short =
+    let no_quorum =
         "3 voters, 2 live; demoting node 2 leaves 2 voters of which 1 is live: quorum needs 2";
-    refused(&all, &["demote", "2"], short);
+    refused(&all, &["demote", "2"], no_quorum);
     let (status, printed) = all.post(
         1,
         "/cluster/members",
@@ -227,7 +225,7 @@ fn requests_that_would_lose_the_quorum_are_rejected_with_an_explanation() {
         (status, &printed["code"]),
         (409, &json!("quorum_would_be_lost"))
     );
-    assert_eq!(printed["detail"], short);
+    assert_eq!(printed["detail"], no_quorum);
     refused(
         &all,
         &["remove", "2"],
@@ -245,7 +243,7 @@ fn requests_that_would_lose_the_quorum_are_rejected_with_an_explanation() {
         "node.remove",
         "leader.transfer",
     ] {
-        assert_eq!(all.records(1, action).len(), 0, "{action}");
+        assert_eq!(all.audit_records(1, action).len(), 0, "{action}");
     }
     // the dead node can be removed
     all.run(1, &["cluster", "remove", "3"]);

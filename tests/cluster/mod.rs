@@ -43,13 +43,13 @@ fn three_nodes_accept_writes_anywhere_and_survive_each_failure() {
             (groups["items"].as_array()?.len() == 3).then_some(())
         });
     }
-    killed_leader_is_followed(&mut all);
-    stopped_leader_is_followed(&mut all);
+    a_killed_leader_is_replaced(&mut all);
+    a_stopped_leader_is_replaced(&mut all);
     voters_can_be_demoted_and_promoted(&all);
     a_removed_node_reports_its_removal(&mut all);
 }
 
-fn killed_leader_is_followed(all: &mut Cluster) {
+fn a_killed_leader_is_replaced(all: &mut Cluster) {
     let leader = all.leader(1);
     let other = all.other(leader);
     all.kill(leader);
@@ -65,7 +65,7 @@ fn killed_leader_is_followed(all: &mut Cluster) {
     all.three_voters(leader);
 }
 
-fn stopped_leader_is_followed(all: &mut Cluster) {
+fn a_stopped_leader_is_replaced(all: &mut Cluster) {
     let leader = all.leader(1);
     let other = all.other(leader);
     all.stop(leader);
@@ -79,15 +79,15 @@ fn voters_can_be_demoted_and_promoted(all: &Cluster) {
     let other = all.other(leader);
     let printed = all.run(leader, &["cluster", "demote", &other.to_string()]);
     assert!(printed.contains(&format!("learners  {other}")), "{printed}");
-    all.until(leader, "/cluster", "the node is a learner", |shown| {
-        (roles(shown).get(&other)?.0 == "learner").then_some(())
+    all.until(leader, "/cluster", "the node is a learner", |view| {
+        (roles(view).get(&other)?.0 == "learner").then_some(())
     });
     let printed = all.run(leader, &["cluster", "promote", &other.to_string()]);
     assert!(printed.contains("voters    1, 2, 3"), "{printed}");
     let printed = all.run(leader, &["cluster", "transfer-leader", &other.to_string()]);
     assert_eq!(printed, format!("node {other} leads\n"));
-    all.until(leader, "/cluster", "the other node leads", |shown| {
-        (shown["leader_id"] == other).then_some(())
+    all.until(leader, "/cluster", "the other node leads", |view| {
+        (view["leader_id"] == other).then_some(())
     });
 }
 
@@ -105,12 +105,12 @@ fn a_removed_node_reports_its_removal(all: &mut Cluster) {
         printed.contains("was removed from its cluster"),
         "{printed}"
     );
-    all.until(leader, "/cluster", "two nodes are left", |shown| {
-        (roles(shown).len() == 2).then_some(())
+    all.until(leader, "/cluster", "two nodes are left", |view| {
+        (roles(view).len() == 2).then_some(())
     });
-    let (status, answer) =
+    let (status, response) =
         all.try_request(leader, reqwest::Method::DELETE, "/cluster/members/9", None);
-    assert_eq!((status, &answer["code"]), (404, &json!("node_not_found")));
+    assert_eq!((status, &response["code"]), (404, &json!("node_not_found")));
 }
 
 #[test]
@@ -119,8 +119,8 @@ fn without_a_quorum_a_node_serves_stale_reads_and_rejects_changes() {
     all.put(1, "before");
     // from here on, only two of three voters are live
     all.kill(3);
-    all.until(1, "/cluster", "node 3 has expired", |shown| {
-        (!roles(shown).get(&3)?.1).then_some(())
+    all.until(1, "/cluster", "node 3 has expired", |view| {
+        (!roles(view).get(&3)?.1).then_some(())
     });
     let refused = all.fails(1, &["cluster", "remove", "2"]);
     assert!(
@@ -128,29 +128,29 @@ fn without_a_quorum_a_node_serves_stale_reads_and_rejects_changes() {
         "{refused}"
     );
     all.kill(2);
-    all.until(1, "/cluster", "the quorum is lost", |shown| {
-        (shown["quorum"] == false).then_some(())
+    all.until(1, "/cluster", "the quorum is lost", |view| {
+        (view["quorum"] == false).then_some(())
     });
-    let shown = all.run(1, &["cluster", "status"]);
-    assert!(shown.contains("quorum   no"), "{shown}");
+    let view = all.run(1, &["cluster", "status"]);
+    assert!(view.contains("quorum   no"), "{view}");
     assert_eq!(all.get(1, "/groups/before")["name"], "before");
-    let form = json!({"selector": "a=b"});
-    let (status, answer) = all.try_request(1, reqwest::Method::PUT, "/groups/never", Some(&form));
-    assert!(matches!(status, 503 | 504), "{answer}");
-    let counted = "1 of 3 voters is in reach, 2 are needed";
+    let body = json!({"selector": "a=b"});
+    let (status, response) = all.try_request(1, reqwest::Method::PUT, "/groups/never", Some(&body));
+    assert!(matches!(status, 503 | 504), "{response}");
+    let quorum_message = "1 of 3 voters is in reach, 2 are needed";
     crate::support::eventually("an error with the number of voters", DEAD_WITHIN, || {
         let put = reqwest::Method::PUT;
-        let (_, answer) = all.try_request(1, put, "/groups/never", Some(&form));
-        (answer["detail"] == counted).then_some(())
+        let (_, response) = all.try_request(1, put, "/groups/never", Some(&body));
+        (response["detail"] == quorum_message).then_some(())
     });
-    let shown = all.run(1, &["status"]);
-    assert!(shown.contains("nodes      1 of 3 live"), "{shown}");
-    assert!(shown.contains("none: 1 of 3 voters answers"), "{shown}");
+    let view = all.run(1, &["status"]);
+    assert!(view.contains("nodes      1 of 3 live"), "{view}");
+    assert!(view.contains("none: 1 of 3 voters answers"), "{view}");
     crate::support::eventually("a log line for each outage", DEAD_WITHIN, || {
         let log = all.node(1).log();
         let outages = log.matches("has not answered for").count();
         assert!(outages <= 2 && !log.contains("openraft"), "{log}");
-        (outages == 2 && log.contains(counted)).then_some(())
+        (outages == 2 && log.contains(quorum_message)).then_some(())
     });
     // a single restarted node waits until another one is available
     all.start_again(2);

@@ -24,15 +24,15 @@ fn a_running_node_joins_and_keeps_its_process_and_its_token() {
         "own",
         "the node is unchanged"
     );
-    let (status, answer) = all.post(2, "/cluster/join", &wrong);
+    let (status, response) = all.post(2, "/cluster/join", &wrong);
     // this address is tried first, then those in the token
     assert_eq!(
-        (status, &answer["state"]),
+        (status, &response["state"]),
         (202, &json!("joining")),
-        "{answer}"
+        "{response}"
     );
-    all.until(1, "/cluster", "node 2 is a member", |shown| {
-        roles(shown).get(&2)?.1.then_some(())
+    all.until(1, "/cluster", "node 2 is a member", |view| {
+        roles(view).get(&2)?.1.then_some(())
     });
     all.until(
         2,
@@ -50,6 +50,6 @@ fn a_running_node_joins_and_keeps_its_process_and_its_token() {
         is_aside(&name.to_string_lossy())
     });
     assert_eq!(kept.count(), 1, "its previous data is kept");
-    let (status, answer) = all.post(2, "/cluster/join", &wrong);
-    assert_eq!((status, &answer["code"]), (409, &json!("already_member")));
+    let (status, response) = all.post(2, "/cluster/join", &wrong);
+    assert_eq!((status, &response["code"]), (409, &json!("already_member")));
 }

@@ -24,22 +24,28 @@ fn lease_losses(all: &Cluster, slot: u64) -> usize {
 }
 
 /// Waits until a node shows an agent in the expected state.
-fn shown(all: &Cluster, slot: u64, agent: &Agent, what: &str, so: impl Fn(&Value) -> bool) {
+fn wait_for_agent(
+    all: &Cluster,
+    slot: u64,
+    agent: &Agent,
+    what: &str,
+    condition: impl Fn(&Value) -> bool,
+) {
     let path = format!("/agents/{}", agent.uid);
-    all.until(slot, &path, what, |shown| so(shown).then_some(()));
+    all.until(slot, &path, what, |view| condition(view).then_some(()));
 }
 
 /// Waits until a node shows that `owner` serves the agent and that it runs this configuration.
-fn runs(all: &Cluster, slot: u64, agent: &Agent, owner: u64, hash: &str) {
-    shown(
+fn wait_for_config(all: &Cluster, slot: u64, agent: &Agent, owner: u64, hash: &str) {
+    wait_for_agent(
         all,
         slot,
         agent,
         "the agent runs the desired configuration",
-        |shown| {
-            let config = &shown["config"];
-            shown["owner_node"] == owner
-                && shown["state"] == "connected"
+        |view| {
+            let config = &view["config"];
+            view["owner_node"] == owner
+                && view["state"] == "connected"
                 && config["desired_hash"] == hash
                 && config["reported_hash"] == hash
                 && config["drifted"] == false
@@ -48,43 +54,42 @@ fn runs(all: &Cluster, slot: u64, agent: &Agent, owner: u64, hash: &str) {
 }
 
 /// Connects an agent to a node and waits until it runs the desired configuration.
-fn settled(all: &Cluster, slot: u64, label: &str, hash: &str) -> Agent {
+fn configured_agent(all: &Cluster, slot: u64, label: &str, hash: &str) -> Agent {
     let mut agent = Agent::connected(label, all.node(slot).opamp_addr);
     agent.hello();
     agent.offered(1);
     agent.apply();
-    runs(all, slot, &agent, slot, hash);
+    wait_for_config(all, slot, &agent, slot, hash);
     agent
 }
 
 /// Waits until the other nodes report a new leader, and returns it.
-fn follows(all: &Cluster, gone: u64) -> u64 {
+fn wait_for_new_leader(all: &Cluster, gone: u64) -> u64 {
     let other = all.other(gone);
     let mut leader = 0;
-    all.until(other, "/cluster", "a new leader", |shown| {
-        leader = shown["leader_id"].as_u64()?;
-        (leader != gone && shown["quorum"] == true).then_some(())
+    all.until(other, "/cluster", "a new leader", |view| {
+        leader = view["leader_id"].as_u64()?;
+        (leader != gone && view["quorum"] == true).then_some(())
     });
     leader
 }
 
 /// Checks that a node without a quorum rejects changes with the right error, and still serves reads.
-fn refuses_changes(all: &Cluster, slot: u64) {
-    let form = json!({"selector": "a=b"});
+fn assert_rejects_changes(all: &Cluster, slot: u64) {
+    let body = json!({"selector": "a=b"});
     eventually("the node knows that it has no quorum", SOON, || {
         (all.get(slot, "/cluster")["quorum"] == false).then_some(())
     });
-    let (status, answer) = all.try_request(slot, Method::PUT, "/groups/never", Some(&form));
-    assert_eq!(status, 503, "{answer}");
-    assert_eq!(answer["code"], "not_leader", "{answer}");
-    assert_eq!(answer["retryable"], true, "{answer}");
-    assert_eq!(answer["may_have_taken_effect"], "no", "{answer}");
+    let (status, reply) = all.try_request(slot, Method::PUT, "/groups/never", Some(&body));
+    assert_eq!(status, 503, "{reply}");
+    assert_eq!(reply["code"], "not_leader", "{reply}");
+    assert_eq!(reply["retryable"], true, "{reply}");
+    assert_eq!(reply["may_have_taken_effect"], "no", "{reply}");
     let consistent = "/groups?consistent=true";
-    let (status, answer) = all.try_request(slot, Method::GET, consistent, None);
-    assert_eq!(status, 503, "{answer}");
-    let (status, headers, answer) =
-        all.try_request_with_headers(slot, Method::GET, "/groups", None);
-    assert_eq!(status, 200, "{answer}");
+    let (status, reply) = all.try_request(slot, Method::GET, consistent, None);
+    assert_eq!(status, 503, "{reply}");
+    let (status, headers, reply) = all.try_request_with_headers(slot, Method::GET, "/groups", None);
+    assert_eq!(status, 200, "{reply}");
     assert_eq!(headers["ampora-stale"], "true", "{headers:?}");
     assert!(headers.contains_key("ampora-leader-contact-ms"));
 }
@@ -96,8 +101,8 @@ fn an_isolated_leader_serves_agents_without_acting_and_recovers() {
     let before = all.assign(1, "stays", "first: 1\n");
     let other = all.assign(1, "other", "other: 1\n");
     all.assign(1, "moves", "first: 1\n");
-    let mut stays = settled(&all, minority, "stays", &before);
-    let mut changes = settled(&all, minority, "stays", &before);
+    let mut stays = configured_agent(&all, minority, "stays", &before);
+    let mut changes = configured_agent(&all, minority, "stays", &before);
     let mut moves = Agent::connected("moves", all.node(minority).opamp_addr);
     moves.hello();
     moves.offered(1);
@@ -105,14 +110,14 @@ fn an_isolated_leader_serves_agents_without_acting_and_recovers() {
     let before_cut = lease_losses(&all, minority);
 
     all.net().isolate(minority);
-    let majority = follows(&all, minority);
+    let majority = wait_for_new_leader(&all, minority);
     eventually("the lease of the old leader has ended", SOON, || {
         (lease_losses(&all, minority) > before_cut).then_some(())
     });
-    refuses_changes(&all, minority);
-    let (status, _, answer) =
+    assert_rejects_changes(&all, minority);
+    let (status, _, reply) =
         all.try_request_with_headers(majority, Method::GET, "/groups/never", None);
-    assert_eq!(status, 404, "{answer}");
+    assert_eq!(status, 404, "{reply}");
 
     // on the majority side: a change, and an agent that reconnected there
     let after = all.assign(majority, "stays", "second: 2\n");
@@ -121,13 +126,13 @@ fn an_isolated_leader_serves_agents_without_acting_and_recovers() {
     moves.send_heartbeat();
     moves.offered(2);
     moves.apply();
-    runs(&all, majority, &moves, majority, &moved);
+    wait_for_config(&all, majority, &moves, majority, &moved);
 
     // on the minority side: agents get responses, but no offers even if they are due
     for _ in 0..HEARTBEATS {
         stays.send_heartbeat();
     }
-    changes.is_now("other");
+    changes.report_label("other");
     for agent in [&mut stays, &mut changes] {
         agent.send_heartbeat();
         agent.listen();
@@ -139,11 +144,11 @@ fn an_isolated_leader_serves_agents_without_acting_and_recovers() {
     stays.offered(2);
     // no other node has seen what the agent reported after the end of the lease, so it first gets the configuration
     // for its previous label
-    changes.offered_this(&other);
+    changes.wait_for_offer_of(&other);
     for (agent, hash) in [(&mut stays, &after), (&mut changes, &other)] {
         agent.apply();
         for slot in [1, 2, 3] {
-            runs(&all, slot, agent, minority, hash);
+            wait_for_config(&all, slot, agent, minority, hash);
         }
         let offers = agent.offers.len();
         agent.send_heartbeat();
@@ -156,17 +161,17 @@ fn an_isolated_leader_serves_agents_without_acting_and_recovers() {
         assert_eq!(agent.renamed, 0);
     }
     for slot in [1, 2, 3] {
-        runs(&all, slot, &moves, majority, &moved);
+        wait_for_config(&all, slot, &moves, majority, &moved);
         let listed = all.get(slot, "/agents");
         assert_eq!(listed["items"].as_array().map(Vec::len), Some(3));
-        let form = json!({"selector": "a=b"});
+        let body = json!({"selector": "a=b"});
         let path = format!("/groups/healed-{slot}");
-        let (status, answer) = all.change(slot, Method::PUT, &path, &form);
-        assert_eq!(status, 201, "{answer}");
+        let (status, reply) = all.change(slot, Method::PUT, &path, &body);
+        assert_eq!(status, 201, "{reply}");
     }
     all.three_voters(minority);
-    let (status, answer) = all.try_request(minority, Method::GET, "/groups/never", None);
-    assert_eq!(status, 404, "the rejected change did not happen: {answer}");
+    let (status, reply) = all.try_request(minority, Method::GET, "/groups/never", None);
+    assert_eq!(status, 404, "the rejected change did not happen: {reply}");
 }
 
 #[test]
@@ -175,33 +180,33 @@ fn a_follower_that_cannot_send_requests_makes_no_offers() {
     let leader = all.leader(1);
     let mute = all.other(leader);
     let before = all.assign(leader, "stays", "first: 1\n");
-    let mut agent = settled(&all, mute, "stays", &before);
+    let mut agent = configured_agent(&all, mute, "stays", &before);
     let before_cut = lease_losses(&all, mute);
 
-    all.net().wall_in(mute);
+    all.net().block_outbound(mute);
     eventually("the lease of the follower has ended", SOON, || {
         (lease_losses(&all, mute) > before_cut).then_some(())
     });
     let after = all.assign(leader, "stays", "second: 2\n");
     // the follower still receives the log, which determines the desired configuration
-    shown(
+    wait_for_agent(
         &all,
         mute,
         &agent,
         "the follower knows the new configuration",
-        |shown| shown["config"]["desired_hash"] == after.as_str(),
+        |view| view["config"]["desired_hash"] == after.as_str(),
     );
     for _ in 0..HEARTBEATS {
         agent.send_heartbeat();
         agent.listen();
         assert_eq!(agent.offers.len(), 1, "no offer after the end of the lease");
     }
-    let form = json!({"action": {"restart": {}}, "target": {"agent": agent.uid.to_string()}});
-    let (status, answer) = all.change(leader, Method::POST, "/dispatches", &form);
-    assert_eq!(status, 202, "{answer}");
-    let dispatch = format!("/dispatches/{}", answer["id"].as_str().expect("an id"));
-    all.until(mute, &dispatch, "the follower knows the restart", |shown| {
-        shown["id"].as_str().map(drop)
+    let body = json!({"action": {"restart": {}}, "target": {"agent": agent.uid.to_string()}});
+    let (status, reply) = all.change(leader, Method::POST, "/dispatches", &body);
+    assert_eq!(status, 202, "{reply}");
+    let dispatch = format!("/dispatches/{}", reply["id"].as_str().expect("an id"));
+    all.until(mute, &dispatch, "the follower knows the restart", |view| {
+        view["id"].as_str().map(drop)
     });
     for _ in 0..HEARTBEATS {
         agent.send_heartbeat();
@@ -213,7 +218,7 @@ fn a_follower_that_cannot_send_requests_makes_no_offers() {
     agent.offered(2);
     agent.apply();
     for slot in [1, 2, 3] {
-        runs(&all, slot, &agent, mute, &after);
+        wait_for_config(&all, slot, &agent, mute, &after);
     }
     eventually("the restart", SOON, || {
         agent.listen();

@@ -29,28 +29,28 @@ fn owner(all: &Cluster, agent: &Agent) -> (u64, u64) {
     let path = format!("/agents/{}", agent.uid);
     let mut found = None;
     all.until(1, &path, "all nodes show one owner", |here| {
-        let of = |shown: &Value| {
-            (shown["state"] == "connected").then_some(())?;
-            let owner = (shown["owner_node"].as_u64()?, shown["fence"].as_u64()?);
-            (shown["labels"]["conf"] == agent.label.as_str()).then_some(owner)
+        let owner_of = |view: &Value| {
+            (view["state"] == "connected").then_some(())?;
+            let owner = (view["owner_node"].as_u64()?, view["fence"].as_u64()?);
+            (view["labels"]["conf"] == agent.label.as_str()).then_some(owner)
         };
-        found = of(here);
-        let there = [2, 3].map(|slot| of(&all.get(slot, &path)));
+        found = owner_of(here);
+        let there = [2, 3].map(|slot| owner_of(&all.get(slot, &path)));
         (found.is_some() && there == [found, found]).then_some(())
     });
     found.expect("found")
 }
 
 /// Waits until every node shows that the agent runs the desired configuration.
-fn settled(all: &Cluster, agent: &Agent, hash: &str) {
+fn wait_for_config(all: &Cluster, agent: &Agent, hash: &str) {
     for slot in [1, 2, 3] {
         let path = format!("/agents/{}", agent.uid);
         all.until(
             slot,
             &path,
             "the agent runs the desired configuration",
-            |shown| {
-                let config = &shown["config"];
+            |view| {
+                let config = &view["config"];
                 let runs = config["reported_hash"] == hash && config["desired_hash"] == hash;
                 (runs && config["status"] == "applied" && config["drifted"] == false).then_some(())
             },
@@ -59,14 +59,14 @@ fn settled(all: &Cluster, agent: &Agent, hash: &str) {
 }
 
 /// Connects agents that poll again immediately, while their first session change is still being replicated.
-fn newcomers(all: &Cluster, proxy_address: SocketAddr, hash: &str) {
+fn check_new_agents(all: &Cluster, proxy_address: SocketAddr, hash: &str) {
     for _ in 0..NEWCOMERS {
         let mut agent = Agent::polling("through", proxy_address);
         agent.hello();
         agent.offered(1);
         agent.apply();
         agent.send_heartbeat();
-        settled(all, &agent, hash);
+        wait_for_config(all, &agent, hash);
         owner(all, &agent);
         agent.send_heartbeat();
         assert_eq!(agent.offers.len(), 1, "the configuration is offered once");
@@ -75,7 +75,7 @@ fn newcomers(all: &Cluster, proxy_address: SocketAddr, hash: &str) {
 }
 
 /// Returns how often a node took over a session because the owner did not answer a forwarded poll in time.
-fn taken_over(all: &Cluster) -> f64 {
+fn takeovers(all: &Cluster) -> f64 {
     let claimed = "ampora_opamp_polls_forwarded_total{outcome=\"claimed\"}";
     [1, 2, 3].map(|slot| all.metric(slot, claimed)).iter().sum()
 }
@@ -105,7 +105,7 @@ fn polls_and_a_change(all: &Cluster, agents: &mut [Agent; 2], text: &str) -> Str
     for (agent, before) in agents.iter_mut().zip(offers) {
         agent.offered(before + 1);
         agent.apply();
-        settled(all, agent, &hash);
+        wait_for_config(all, agent, &hash);
         for _ in 0..POLLS {
             agent.send_heartbeat();
         }
@@ -122,7 +122,12 @@ fn polls_and_a_change(all: &Cluster, agents: &mut [Agent; 2], text: &str) -> Str
 
 /// Kills the node that owns the sessions and changes the configuration. Other nodes must take over the agents and
 /// offer it.
-fn owner_dies(all: &mut Cluster, agents: [Agent; 2], proxy_address: SocketAddr, dead: u64) {
+fn check_owner_failover(
+    all: &mut Cluster,
+    agents: [Agent; 2],
+    proxy_address: SocketAddr,
+    dead: u64,
+) {
     let [mut polls, mut socket] = agents;
     // the socket must be at another node, because tests/interop already covers a socket whose node is killed
     while owner(all, &socket).0 == dead {
@@ -142,11 +147,10 @@ fn owner_dies(all: &mut Cluster, agents: [Agent; 2], proxy_address: SocketAddr, 
             other,
             &path,
             "the agent runs the desired configuration at another node",
-            |shown| {
-                let config = &shown["config"];
-                let runs =
-                    config["reported_hash"] == hash.as_str() && shown["state"] == "connected";
-                (runs && shown["owner_node"] != dead && config["drifted"] == false).then_some(())
+            |view| {
+                let config = &view["config"];
+                let runs = config["reported_hash"] == hash.as_str() && view["state"] == "connected";
+                (runs && view["owner_node"] != dead && config["drifted"] == false).then_some(())
             },
         );
         agent.send_heartbeat();
@@ -154,7 +158,7 @@ fn owner_dies(all: &mut Cluster, agents: [Agent; 2], proxy_address: SocketAddr, 
     }
 }
 
-fn one_session_through(start: impl FnOnce(&Cluster, &Path) -> (Proxy, SocketAddr)) {
+fn check_one_session_through_proxy(start: impl FnOnce(&Cluster, &Path) -> (Proxy, SocketAddr)) {
     let mut all = Cluster::three_with(&SETTINGS);
     let dir = TempDir::new().expect("a directory");
     let (_proxy, proxy_address) = start(&all, dir.path());
@@ -168,22 +172,22 @@ fn one_session_through(start: impl FnOnce(&Cluster, &Path) -> (Proxy, SocketAddr
         agent.hello();
         agent.offered(1);
         agent.apply();
-        settled(&all, agent, &first);
+        wait_for_config(&all, agent, &first);
     }
     // a machine that is too busy to forward polls or renew leases in time moves sessions, and the test has to be
     // repeated
     let undisturbed = (0..TRIES).find_map(|number| {
         let owners = agents.each_ref().map(|agent| owner(&all, agent));
-        let asked = agents.each_ref().map(|agent| agent.full_states);
-        let before = (taken_over(&all), lease_losses(&all));
+        let full_states_before = agents.each_ref().map(|agent| agent.full_states);
+        let before = (takeovers(&all), lease_losses(&all));
         let hash = polls_and_a_change(&all, &mut agents, &format!("next: {number}\n"));
-        if (taken_over(&all), lease_losses(&all)) != before {
+        if (takeovers(&all), lease_losses(&all)) != before {
             return None;
         }
         let after = agents.each_ref().map(|agent| owner(&all, agent));
         assert_eq!(after, owners, "the sessions have not moved");
-        let asked_since = agents.each_ref().map(|agent| agent.full_states);
-        assert_eq!(asked_since, asked, "no message was lost");
+        let full_states_after = agents.each_ref().map(|agent| agent.full_states);
+        assert_eq!(full_states_after, full_states_before, "no message was lost");
         Some((owners, hash))
     });
     let (owners, hash) = undisturbed.expect("the machine is fast enough");
@@ -195,16 +199,16 @@ fn one_session_through(start: impl FnOnce(&Cluster, &Path) -> (Proxy, SocketAddr
             "node {slot} received {received} of its polls"
         );
     }
-    newcomers(&all, proxy_address, &hash);
-    owner_dies(&mut all, agents, proxy_address, owners[0].0);
+    check_new_agents(&all, proxy_address, &hash);
+    check_owner_failover(&mut all, agents, proxy_address, owners[0].0);
 }
 
 #[test]
 fn nginx_spreads_polls_over_all_nodes_and_an_agent_keeps_one_session() {
-    one_session_through(nginx);
+    check_one_session_through_proxy(nginx);
 }
 
 #[test]
 fn haproxy_spreads_polls_over_all_nodes_and_an_agent_keeps_one_session() {
-    one_session_through(haproxy);
+    check_one_session_through_proxy(haproxy);
 }

@@ -19,7 +19,7 @@ fn join(all: &mut Cluster, slot: u64, token: &str, more: &[&str]) -> String {
 }
 
 /// Waits for a text in the log of the first node, which a separate thread writes.
-fn logged(all: &Cluster, words: &str) {
+fn wait_for_log(all: &Cluster, words: &str) {
     eventually(words, SOON, || {
         all.node(1).log().contains(words).then_some(())
     });
@@ -36,13 +36,13 @@ fn forged(text: &str, change: impl FnOnce(&mut DecodedJoinToken)) -> String {
 fn unauthorized_nodes_cannot_join_and_both_sides_report_the_reason() {
     let mut all = Cluster::of_one();
     let good = all.token(1, &json!({"uses": 1}));
-    let brief = all.token(1, &json!({"uses": 1, "ttl_seconds": 1}));
+    let short_lived = all.token(1, &json!({"uses": 1, "ttl_seconds": 1}));
     let issued = Instant::now();
     let mut assert_refused = |token: &str, slot, more: &[&str], reason: &str| {
         let printed = join(&mut all, slot, token, more);
         assert!(printed.contains(reason), "{reason}: {printed}");
-        let place = all.home_of(slot).join("data/identity.json");
-        assert!(!place.exists(), "the new node is unchanged");
+        let identity_file = all.home_of(slot).join("data/identity.json");
+        assert!(!identity_file.exists(), "the new node is unchanged");
     };
     assert_refused(
         &good[..good.len() - 3],
@@ -72,7 +72,7 @@ fn unauthorized_nodes_cannot_join_and_both_sides_report_the_reason() {
     eventually("the token has expired", SOON, || {
         (issued.elapsed() > Duration::from_millis(1_500)).then_some(())
     });
-    assert_refused(&brief, 17, &[], "the join token has expired");
+    assert_refused(&short_lived, 17, &[], "the join token has expired");
     // the token comes from a file, and no node responds at the address
     let file = all.node(1).data_dir().join("token");
     std::fs::write(&file, "ampj_AAAA\n").expect("written");
@@ -89,7 +89,7 @@ fn unauthorized_nodes_cannot_join_and_both_sides_report_the_reason() {
         "join_token_expired",
         "node_id_taken",
     ] {
-        logged(&all, reason);
+        wait_for_log(&all, reason);
     }
     assert_eq!(
         roles(&all.get(1, "/cluster")).len(),
@@ -100,6 +100,6 @@ fn unauthorized_nodes_cannot_join_and_both_sides_report_the_reason() {
     all.start(2, &["--set", &format!("cluster.join={good}")]);
     let printed = join(&mut all, 19, &good, &[]);
     assert!(printed.contains("the join token is used up"), "{printed}");
-    logged(&all, "join_token_spent");
+    wait_for_log(&all, "join_token_spent");
     assert_eq!(roles(&all.get(1, "/cluster")).len(), 2);
 }

@@ -14,8 +14,8 @@ fn an_unreachable_node_learns_of_its_removal_later() {
     let gone = all.other(leader);
     // the node receives nothing, and its log will never contain the removal
     all.node(gone).signal(Signal::SIGSTOP);
-    all.until(leader, "/cluster", "the node has expired", |shown| {
-        (!roles(shown).get(&gone)?.1).then_some(())
+    all.until(leader, "/cluster", "the node has expired", |view| {
+        (!roles(view).get(&gone)?.1).then_some(())
     });
     all.run(leader, &["cluster", "remove", &gone.to_string()]);
     eventually("the others have removed the node", SOON, || {

@@ -15,10 +15,10 @@ fn any_node_returns_what_an_agent_reported_to_another() {
             slot,
             &path,
             "the effective configuration is available",
-            |shown| shown["files"].as_array().map(drop),
+            |view| view["files"].as_array().map(drop),
         );
-        let shown = all.get(slot, &path);
-        assert_eq!(shown, all.get(owner, &path), "node {slot}");
+        let view = all.get(slot, &path);
+        assert_eq!(view, all.get(owner, &path), "node {slot}");
     }
     all.kill(owner);
     let left = all.other(owner);

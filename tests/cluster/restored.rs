@@ -13,13 +13,13 @@ fn groups(all: &Cluster, slot: u64) -> Vec<String> {
     names.map(str::to_owned).collect()
 }
 
-fn has_all(all: &Cluster, slot: u64, expected: &[String]) {
+fn wait_for_groups(all: &Cluster, slot: u64, expected: &[String]) {
     all.until(
         slot,
         "/groups?limit=1000",
         "the node has every group",
-        |shown| {
-            let items = shown["items"].as_array()?;
+        |view| {
+            let items = view["items"].as_array()?;
             let names = items.iter().filter_map(|group| group["name"].as_str());
             names.eq(expected).then_some(())
         },
@@ -36,11 +36,11 @@ fn a_node_with_an_old_disk_starts_over_and_becomes_a_voter_again() {
     for group in ["b-after", "c-after"] {
         all.put(old, group);
     }
-    noted(&all, leader);
+    wait_for_recorded_progress(&all, leader);
     all.stop(old);
     all.put(leader, "d-while-off");
     let expected = groups(&all, leader);
-    all.put_back(old, &copy);
+    all.restore_disk(old, &copy);
     all.start_again(old);
     assert_eq!(
         groups(&all, old),
@@ -66,7 +66,7 @@ fn a_node_with_an_old_disk_starts_over_and_becomes_a_voter_again() {
     all.put(old, "e-by-two");
     let expected = groups(&all, old);
     assert_eq!(expected.len(), 5, "{expected:?}");
-    has_all(&all, leader, &expected);
+    wait_for_groups(&all, leader, &expected);
 }
 
 /// The log begins with a membership in which the founder is the only voter.
@@ -75,9 +75,9 @@ fn the_founder_with_an_old_disk_rejoins_its_cluster() {
     let mut all = Cluster::of_three();
     let copy = all.snapshot(1);
     all.put(1, "after");
-    noted(&all, all.leader(1));
+    wait_for_recorded_progress(&all, all.leader(1));
     all.kill(1);
-    all.put_back(1, &copy);
+    all.restore_disk(1, &copy);
     all.start_again(1);
     assert_eq!(groups(&all, 1), ["after"]);
     assert!(all.node(1).log().contains("rebuilding from an empty log"));
@@ -96,14 +96,14 @@ fn the_next_leader_detects_an_old_disk() {
     all.put(old, "after");
     let third = (1..=3).find(|slot| ![leader, old].contains(slot));
     let third = third.expect("three nodes");
-    noted(&all, leader);
+    wait_for_recorded_progress(&all, leader);
     all.kill(old);
-    let place = all.kill_in_place(leader);
-    all.start_in_place(&place);
+    let addresses = all.kill_in_place(leader);
+    all.start_in_place(&addresses);
     let next = all.leader(third);
-    all.put_back(old, &copy);
+    all.restore_disk(old, &copy);
     all.start_again(old);
-    has_all(&all, old, &groups(&all, next));
+    wait_for_groups(&all, old, &groups(&all, next));
     let log = all.node(old).log();
     assert!(
         log.contains("this node has lost entries of the log"),
@@ -115,12 +115,12 @@ fn the_next_leader_detects_an_old_disk() {
 /// entries per second.
 const QUIET_ENTRIES: u64 = 30;
 
-fn noted(all: &Cluster, leader: u64) {
-    let applied = |shown: &Value| shown["applied_index"].as_u64();
+fn wait_for_recorded_progress(all: &Cluster, leader: u64) {
+    let applied = |view: &Value| view["applied_index"].as_u64();
     let first = applied(&all.get(leader, "/cluster")).expect("an index");
     let what = "the leader has recorded the progress of its members";
-    all.until_within(4 * SOON, leader, "/cluster", what, |shown| {
-        (applied(shown)? >= first + QUIET_ENTRIES).then_some(())
+    all.until_within(4 * SOON, leader, "/cluster", what, |view| {
+        (applied(view)? >= first + QUIET_ENTRIES).then_some(())
     });
 }
 
@@ -161,7 +161,7 @@ fn copies_of_all_nodes_from_different_moments_become_one_fleet() {
         all.kill(slot);
     }
     for (slot, copy) in &copies {
-        all.put_back(*slot, copy);
+        all.restore_disk(*slot, copy);
     }
     // the newest copy is started last, when the others have already continued without it
     all.start_together(&[1, 2]);
@@ -172,13 +172,13 @@ fn copies_of_all_nodes_from_different_moments_become_one_fleet() {
     let expected = groups(&all, 1);
     assert!(expected.contains(&"later-19".to_owned()), "{expected:?}");
     for slot in [1, 2, 3] {
-        all.until_within(4 * SOON, slot, "/groups?limit=1000", "one fleet", |shown| {
-            let items = shown["items"].as_array()?;
+        all.until_within(4 * SOON, slot, "/groups?limit=1000", "one fleet", |view| {
+            let items = view["items"].as_array()?;
             let names = items.iter().filter_map(|group| group["name"].as_str());
             names.eq(&expected).then_some(())
         });
     }
     all.three_voters(1);
-    let one = |slot| -> Value { all.get(slot, "/groups?limit=1000")["items"].clone() };
-    assert_eq!((one(1), one(1)), (one(2), one(3)));
+    let groups_at = |slot| -> Value { all.get(slot, "/groups?limit=1000")["items"].clone() };
+    assert_eq!((groups_at(1), groups_at(1)), (groups_at(2), groups_at(3)));
 }

@@ -19,8 +19,8 @@ fn a_joining_node_is_not_ready_until_it_has_caught_up() {
     all.put(1, "shared");
     let join = format!("cluster.join={}", all.token(1, &json!({})));
     all.start(2, &["--set", &join]);
-    all.until(1, "/cluster", "node 2 is a member", |shown| {
-        roles(shown).get(&2)?.1.then_some(())
+    all.until(1, "/cluster", "node 2 is a member", |view| {
+        roles(view).get(&2)?.1.then_some(())
     });
     all.stop(2);
     all.stop(1);
@@ -86,7 +86,7 @@ fn a_joining_node_waits_for_the_member_in_its_token() {
         started.join().expect("the node becomes ready")
     });
     all.take(2, started);
-    all.until(1, "/cluster", "node 2 is a member", |shown| {
-        roles(shown).get(&2)?.1.then_some(())
+    all.until(1, "/cluster", "node 2 is a member", |view| {
+        roles(view).get(&2)?.1.then_some(())
     });
 }

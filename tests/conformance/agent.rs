@@ -96,12 +96,12 @@ impl<'a> Agent<'a> {
         let mut agent = Agent::new(server, via);
         let reply = agent.hello();
         assert_eq!(messages::error(&reply), None, "{reply:?}");
-        agent.settled();
+        agent.wait_for_session();
         agent
     }
 
     /// Waits until the server has a record of the agent and owns its session.
-    pub(crate) fn settled(&self) {
+    pub(crate) fn wait_for_session(&self) {
         self.server.agent("the session", self.uid, |agent| {
             agent["state"] == "connected" && agent["labels"]["conf"] == self.label.as_str()
         });
@@ -132,7 +132,7 @@ impl<'a> Agent<'a> {
         self.hello_with(|_| {})
     }
 
-    /// Reports the full state with an addition. An agent that enrolls repeats this when it is asked to, because a
+    /// Reports the full state with an addition. An enrolling agent repeats the report on request, because a
     /// busy machine may not have enrolled it in time.
     pub(crate) fn hello_with(&mut self, more: impl Fn(&mut AgentToServer)) -> ServerToAgent {
         until("a response to the full state", || {
@@ -183,10 +183,10 @@ impl<'a> Agent<'a> {
             }
             Link::Http(http) => exchange_with(http, body, self.token.as_deref()),
         };
-        self.seen(reply)
+        self.record_offer(reply)
     }
 
-    fn seen(&mut self, message: ServerToAgent) -> ServerToAgent {
+    fn record_offer(&mut self, message: ServerToAgent) -> ServerToAgent {
         if let Some(offer) = &message.remote_config {
             self.offers.push_back(offer.clone());
             self.offers_seen += 1;
@@ -212,7 +212,7 @@ impl<'a> Agent<'a> {
         };
         messages
             .into_iter()
-            .map(|message| self.seen(message))
+            .map(|message| self.record_offer(message))
             .collect()
     }
 
@@ -221,7 +221,7 @@ impl<'a> Agent<'a> {
         match &mut self.link {
             Link::WebSocket(ws) => {
                 let message = ws.message();
-                self.seen(message)
+                self.record_offer(message)
             }
             Link::Http(_) => self.send_heartbeat(),
         }
@@ -231,9 +231,9 @@ impl<'a> Agent<'a> {
     pub(crate) fn next_that(
         &mut self,
         what: &str,
-        so: impl Fn(&ServerToAgent) -> bool,
+        condition: impl Fn(&ServerToAgent) -> bool,
     ) -> ServerToAgent {
-        until(what, || Some(self.next()).filter(&so))
+        until(what, || Some(self.next()).filter(&condition))
     }
 
     /// Returns the next offer: one that was already received, or the next one that is pushed or polled.
@@ -258,7 +258,7 @@ impl<'a> Agent<'a> {
     }
 
     /// Waits until the server wants the agent to run this configuration.
-    pub(crate) fn wanted(&self, hash: &[u8]) {
+    pub(crate) fn wait_for_desired(&self, hash: &[u8]) {
         let hash = hex::encode(hash);
         self.server.agent("the assignment", self.uid, |agent| {
             agent["config"]["desired_hash"] == hash

@@ -29,14 +29,14 @@ impl Stopwatch {
     }
 }
 
-/// Calls `look` until it returns a value.
+/// Calls `check` until it returns a value.
 ///
 /// # Panics
 /// Panics if there is no value within [`WAIT_TIMEOUT`].
-pub(crate) fn until<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
+pub(crate) fn until<T>(what: &str, mut check: impl FnMut() -> Option<T>) -> T {
     let since = Stopwatch::now();
     loop {
-        if let Some(found) = look() {
+        if let Some(found) = check() {
             return found;
         }
         let waited = since.elapsed();
@@ -46,23 +46,23 @@ pub(crate) fn until<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
 }
 
 /// Waits until a condition is true.
-pub(crate) fn until_true(what: &str, mut look: impl FnMut() -> bool) {
-    until(what, || look().then_some(()));
+pub(crate) fn until_true(what: &str, mut check: impl FnMut() -> bool) {
+    until(what, || check().then_some(()));
 }
 
 /// The durations of many responses. One of them may be late, because a busy machine may pause.
 #[derive(Default)]
 pub(crate) struct Latencies {
-    answers: u32,
+    responses: u32,
     slowest: Duration,
-    second: Duration,
+    second_slowest: Duration,
 }
 
 impl Latencies {
     /// Adds the duration of a response.
     pub(crate) fn record(&mut self, took: Duration) {
-        self.answers += 1;
-        self.second = self.second.max(took.min(self.slowest));
+        self.responses += 1;
+        self.second_slowest = self.second_slowest.max(took.min(self.slowest));
         self.slowest = self.slowest.max(took);
     }
 
@@ -70,9 +70,9 @@ impl Latencies {
     ///
     /// # Panics
     /// Panics if there were two.
-    pub(crate) fn up_for_less_than(&self, bound: Duration) {
-        let (slowest, second) = (self.slowest, self.second);
-        assert!(second < bound, "{slowest:?}, {second:?}");
+    pub(crate) fn assert_at_most_one_reaches(&self, bound: Duration) {
+        let (slowest, second_slowest) = (self.slowest, self.second_slowest);
+        assert!(second_slowest < bound, "{slowest:?}, {second_slowest:?}");
     }
 
     /// Checks that there were more than a few responses. Otherwise, a client that was delayed for the whole test
@@ -81,7 +81,7 @@ impl Latencies {
     /// # Panics
     /// Panics if there were not.
     pub(crate) fn assert_progress(&self) {
-        assert!(self.answers > FEW, "{} answers meanwhile", self.answers);
+        assert!(self.responses > FEW, "{} answers meanwhile", self.responses);
     }
 }
 

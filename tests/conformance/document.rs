@@ -89,7 +89,7 @@ fn generated(rows: &[Row], results: &Results) -> String {
 }
 
 /// Checks that the document is current, or updates it if `AMPORA_REWRITE` is set.
-pub(crate) fn keep(rows: &[Row], results: &Results) -> Result<(), String> {
+pub(crate) fn check_or_update(rows: &[Row], results: &Results) -> Result<(), String> {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/conformance.md");
     let document = fs::read_to_string(&path).map_err(|error| error.to_string())?;
     let current = rewritten(&document, &generated(rows, results))

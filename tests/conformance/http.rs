@@ -87,7 +87,7 @@ impl Http {
             response.body = self.chunks();
         } else if let Some(length) = response.header("content-length") {
             let length = length.parse().expect("a length");
-            response.body = self.exactly(length);
+            response.body = self.read_exactly(length);
         } else if status >= 200 && status != 204 {
             while self.fill() {}
             response.body = std::mem::take(&mut self.rest);
@@ -122,7 +122,7 @@ impl Http {
     }
 
     /// Reads this number of bytes.
-    pub(crate) fn exactly(&mut self, length: usize) -> Vec<u8> {
+    pub(crate) fn read_exactly(&mut self, length: usize) -> Vec<u8> {
         while self.rest.len() < length {
             assert!(self.fill(), "the connection ended inside a body");
         }
@@ -134,7 +134,7 @@ impl Http {
         loop {
             let line = self.line();
             let length = usize::from_str_radix(line.trim(), 16).expect("a chunk length");
-            body.extend(self.exactly(length));
+            body.extend(self.read_exactly(length));
             self.line();
             if length == 0 {
                 return body;

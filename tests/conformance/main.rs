@@ -57,7 +57,7 @@ fn main() -> ExitCode {
     }
     let results = std::mem::take(&mut *results.lock().expect("results"));
     print!("{}", document::table(&rows, &results));
-    match document::keep(&rows, &results) {
+    match document::check_or_update(&rows, &results) {
         Ok(()) => conclusion.exit_code(),
         Err(complaint) => {
             println!("{complaint}");

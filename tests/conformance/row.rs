@@ -18,7 +18,7 @@ pub(crate) struct Row {
 
 impl Row {
     /// Returns a copy of the row.
-    pub(crate) fn again(&self) -> Row {
+    pub(crate) fn duplicate(&self) -> Row {
         Row { ..*self }
     }
 }

@@ -53,7 +53,7 @@ fn after_head(response: &[u8]) -> &[u8] {
 /// A server with TLS for agents, and its certificate.
 pub(crate) struct Secure {
     pub(crate) server: Server,
-    shown: CertificateDer<'static>,
+    certificate: CertificateDer<'static>,
     _files: TempDir,
 }
 
@@ -74,7 +74,7 @@ impl Secure {
         ];
         Secure {
             server: Server::start(&settings.each_ref().map(String::as_str)),
-            shown: cert.der().clone(),
+            certificate: cert.der().clone(),
             _files: files,
         }
     }
@@ -83,8 +83,8 @@ impl Secure {
     pub(crate) fn open(&self, protocols: &[&str]) -> Option<String> {
         let message = messages::bare(messages::uid(), 0).encode_to_vec();
         let frame = frame(&message);
-        let words = [upgrade(), frame].concat();
-        let (agreed, response) = self.send_body(protocols, &words, |response| {
+        let request = [upgrade(), frame].concat();
+        let (negotiated, response) = self.send_body(protocols, &request, |response| {
             let head = response.windows(4).position(|end| end == b"\r\n\r\n");
             head.is_some_and(|end| {
                 let frame = &response[end + 4..];
@@ -95,18 +95,18 @@ impl Secure {
         let frame = after_head(&response);
         assert_eq!(frame[0], 0x82, "one binary frame");
         assert!(messages::error(&read_body(&frame[3..])).is_none());
-        agreed
+        negotiated
     }
 
     /// Polls like a client that prefers HTTP/2.
     pub(crate) fn poll_by_h2(&self, body: &[u8]) -> ServerToAgent {
-        let shown = reqwest::Certificate::from_der(&self.shown).expect("a certificate");
+        let certificate = reqwest::Certificate::from_der(&self.certificate).expect("a certificate");
         let url = format!("https://localhost:{}/v1/opamp", self.server.opamp.port());
         let polling = async {
             let client = reqwest::Client::builder()
                 .no_proxy()
                 .timeout(WAIT_TIMEOUT)
-                .tls_certs_only([shown])
+                .tls_certs_only([certificate])
                 .build()
                 .expect("a client");
             let request = client.post(url).header(PROTOBUF.0, PROTOBUF.1);
@@ -141,9 +141,9 @@ impl Secure {
                 Err(error) => panic!("{error}: {}", String::from_utf8_lossy(&response)),
             }
         }
-        let agreed = stream.conn.alpn_protocol();
-        let agreed = agreed.map(|name| String::from_utf8_lossy(name).into_owned());
-        (agreed, response)
+        let negotiated = stream.conn.alpn_protocol();
+        let negotiated = negotiated.map(|name| String::from_utf8_lossy(name).into_owned());
+        (negotiated, response)
     }
 
     fn connect(
@@ -152,7 +152,7 @@ impl Secure {
         protocols: &[&str],
     ) -> StreamOwned<ClientConnection, TcpStream> {
         let mut roots = RootCertStore::empty();
-        roots.add(self.shown.clone()).expect("an anchor");
+        roots.add(self.certificate.clone()).expect("an anchor");
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let mut settings = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(rustls::ALL_VERSIONS)

@@ -87,9 +87,9 @@ impl Server {
     pub(crate) fn two() -> [Server; 2] {
         let peer_listen = "peer.listen=127.0.0.1:0";
         let first = Server::start(&[peer_listen]);
-        let (status, made) = first.request("POST", "/cluster/join-tokens", &json!({"uses": 1}));
-        assert_eq!(status, 201, "{made}");
-        let token = made["token"].as_str().expect("a text");
+        let (status, created) = first.request("POST", "/cluster/join-tokens", &json!({"uses": 1}));
+        assert_eq!(status, 201, "{created}");
+        let token = created["token"].as_str().expect("a text");
         let second = Server::start(&[peer_listen, &format!("cluster.join={token}")]);
         [first, second]
     }
@@ -175,37 +175,37 @@ impl Server {
         ];
         let path = format!("/api/v1{path}");
         let response = http::once(self.admin, method, &path, &headers, &body);
-        let answer = serde_json::from_slice(&response.body).unwrap_or(Value::Null);
-        (response.status, answer)
+        let response_body = serde_json::from_slice(&response.body).unwrap_or(Value::Null);
+        (response.status, response_body)
     }
 
     /// Reads a resource that must exist.
     pub(crate) fn get(&self, path: &str) -> Value {
-        let (status, answer) = self.request("GET", path, &Value::Null);
-        assert_eq!(status, 200, "{path}: {answer}");
-        answer
+        let (status, response) = self.request("GET", path, &Value::Null);
+        assert_eq!(status, 200, "{path}: {response}");
+        response
     }
 
     /// Waits until an agent has the expected state in the REST API and returns it.
-    pub(crate) fn agent(&self, what: &str, uid: Uuid, so: impl Fn(&Value) -> bool) -> Value {
-        self.below_agent(what, uid, "", so)
+    pub(crate) fn agent(&self, what: &str, uid: Uuid, condition: impl Fn(&Value) -> bool) -> Value {
+        self.agent_resource(what, uid, "", condition)
     }
 
     /// Waits until a resource below an agent, such as `/health`, has the expected state and returns it.
-    pub(crate) fn below_agent(
+    pub(crate) fn agent_resource(
         &self,
         what: &str,
         uid: Uuid,
         below: &str,
-        so: impl Fn(&Value) -> bool,
+        condition: impl Fn(&Value) -> bool,
     ) -> Value {
         let path = format!("/agents/{uid}{below}");
         let mut seen = Value::Null;
         let wait = std::panic::AssertUnwindSafe(|| {
             until(what, || {
-                let (status, answer) = self.request("GET", &path, &Value::Null);
-                seen = answer;
-                (status == 200 && so(&seen)).then(|| seen.clone())
+                let (status, response) = self.request("GET", &path, &Value::Null);
+                seen = response;
+                (status == 200 && condition(&seen)).then(|| seen.clone())
             })
         });
         std::panic::catch_unwind(wait)
@@ -230,12 +230,15 @@ impl Server {
                 json!({"name": name, "content_type": content_type, "body_base64": body})
             })
             .collect();
-        let form = json!({"files": files, "allow_empty": true});
-        let (status, made) =
-            self.request("POST", &format!("/configurations/{name}/versions"), &form);
-        assert!(matches!(status, 200 | 201), "{status}: {made}");
-        let hash = hex::decode(made["hash"].as_str().expect("a hash")).expect("hex");
-        (made["version"].as_u64().expect("a number"), hash)
+        let request_body = json!({"files": files, "allow_empty": true});
+        let (status, created) = self.request(
+            "POST",
+            &format!("/configurations/{name}/versions"),
+            &request_body,
+        );
+        assert!(matches!(status, 200 | 201), "{status}: {created}");
+        let hash = hex::decode(created["hash"].as_str().expect("a hash")).expect("hex");
+        (created["version"].as_u64().expect("a number"), hash)
     }
 
     /// Assigns files to the agents with this value of the label `conf`. Returns the hash.
@@ -254,32 +257,32 @@ impl Server {
         self.assign(label, &[("", "text/yaml", yaml.as_bytes())])
     }
 
-    /// Creates or changes a group. Its configuration is offered to all agents at once unless the form sets another
+    /// Creates or changes a group. Its configuration is offered to all agents at once unless `body` sets another
     /// pace.
-    pub(crate) fn group(&self, name: &str, form: &Value) {
-        let mut form = form.clone();
-        if form.get("pace").is_none() {
-            form["pace"] = json!("all-at-once");
+    pub(crate) fn group(&self, name: &str, body: &Value) {
+        let mut body = body.clone();
+        if body.get("pace").is_none() {
+            body["pace"] = json!("all-at-once");
         }
-        let (status, answer) = self.request("PUT", &format!("/groups/{name}"), &form);
-        assert!(matches!(status, 200 | 201), "{status}: {answer}");
+        let (status, response) = self.request("PUT", &format!("/groups/{name}"), &body);
+        assert!(matches!(status, 200 | 201), "{status}: {response}");
     }
 
     /// Creates an enrollment token. Returns its ID and its text.
-    pub(crate) fn enrollment_token(&self, form: &Value) -> (String, String) {
-        let mut form = form.clone();
-        form["name"] = json!("conformance");
-        let (status, made) = self.request("POST", "/enrollment-tokens", &form);
-        assert_eq!(status, 201, "{made}");
-        let text = |field: &str| made[field].as_str().expect("a text").to_owned();
+    pub(crate) fn enrollment_token(&self, body: &Value) -> (String, String) {
+        let mut body = body.clone();
+        body["name"] = json!("conformance");
+        let (status, created) = self.request("POST", "/enrollment-tokens", &body);
+        assert_eq!(status, 201, "{created}");
+        let text = |field: &str| created[field].as_str().expect("a text").to_owned();
         (text("id"), text("token"))
     }
 
     /// Revokes an enrollment token.
     pub(crate) fn revoke_enrollment(&self, id: &str) {
         let path = format!("/enrollment-tokens/{id}");
-        let (status, answer) = self.request("DELETE", &path, &Value::Null);
-        assert_eq!(status, 204, "{answer}");
+        let (status, response) = self.request("DELETE", &path, &Value::Null);
+        assert_eq!(status, 204, "{response}");
     }
 
     /// Returns the admin token.
@@ -289,8 +292,8 @@ impl Server {
 
     /// Sends an instruction to an agent. Returns the status and the dispatch.
     pub(crate) fn dispatch(&self, action: &str, uid: Uuid) -> (u16, Value) {
-        let form = json!({"action": {action: {}}, "target": {"agent": uid.to_string()}});
-        self.request("POST", "/dispatches", &form)
+        let body = json!({"action": {action: {}}, "target": {"agent": uid.to_string()}});
+        self.request("POST", "/dispatches", &body)
     }
 
     /// Returns the value of a metric, or 0 if it is missing. `name` includes the labels.

@@ -45,7 +45,7 @@ pub(crate) fn message(message: &ServerToAgent, body: &[u8]) {
     );
     if let Some(error) = &message.error_response {
         assert!(
-            only(message, |rest| {
+            is_empty_without(message, |rest| {
                 rest.error_response = None;
             }),
             "an error has no other parts: {message:?}"
@@ -62,7 +62,7 @@ pub(crate) fn message(message: &ServerToAgent, body: &[u8]) {
     }
     if message.command.is_some() {
         assert!(
-            only(message, |rest| {
+            is_empty_without(message, |rest| {
                 rest.command = None;
                 rest.capabilities = 0;
             }),
@@ -83,7 +83,7 @@ pub(crate) fn message(message: &ServerToAgent, body: &[u8]) {
 }
 
 /// Returns whether a message is empty except for the UID after some parts are removed.
-fn only(message: &ServerToAgent, take_out: impl FnOnce(&mut ServerToAgent)) -> bool {
+fn is_empty_without(message: &ServerToAgent, take_out: impl FnOnce(&mut ServerToAgent)) -> bool {
     let mut rest = message.clone();
     take_out(&mut rest);
     rest.instance_uid = Default::default();

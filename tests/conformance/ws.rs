@@ -120,7 +120,7 @@ impl Ws {
             long
         };
         self.http.rest.drain(..2 + extended);
-        let payload = self.http.exactly(length);
+        let payload = self.http.read_exactly(length);
         watch::frame(first, &payload);
         Some(Frame {
             last: first & 0x80 != 0,
@@ -145,7 +145,7 @@ impl Ws {
                 return Err(End::Cut);
             };
             match frame.opcode {
-                BINARY => return Ok(self.whole(frame)),
+                BINARY => return Ok(self.finish_message(frame)),
                 PING => self.send(PONG, &frame.payload),
                 PONG => {}
                 CLOSE => return Err(End::Close(code(&frame))),
@@ -155,7 +155,7 @@ impl Ws {
     }
 
     /// Reads the rest of the message that starts with this frame.
-    pub(crate) fn whole(&mut self, mut frame: Frame) -> ServerToAgent {
+    pub(crate) fn finish_message(&mut self, mut frame: Frame) -> ServerToAgent {
         while !frame.last {
             let next = self.frame().expect("the rest of a message");
             assert_eq!(next.opcode, CONTINUATION, "a message is written whole");
@@ -172,7 +172,7 @@ impl Ws {
         loop {
             let frame = self.frame().expect("a pong");
             match frame.opcode {
-                BINARY => messages.push(self.whole(frame)),
+                BINARY => messages.push(self.finish_message(frame)),
                 PING => self.send(PONG, &frame.payload),
                 PONG if frame.payload == b"drain" => return messages,
                 PONG => {}

@@ -4,7 +4,7 @@
 
 use std::fs;
 
-use super::process::{Process, ends, program, serve_args};
+use super::process::{Process, program, run_to_exit, serve_args};
 
 #[tokio::test]
 async fn a_directory_in_use_is_refused() {
@@ -12,7 +12,7 @@ async fn a_directory_in_use_is_refused() {
     let data = home.path().join("data");
     let mut first = Process::spawn(home.path(), &data);
     let api = first.ready().await;
-    let (status, printed) = ends(program(), &serve_args(&data));
+    let (status, printed) = run_to_exit(program(), &serve_args(&data));
     assert_eq!(status.code(), Some(1), "{printed}");
     assert!(printed.contains("in use by another process"), "{printed}");
     assert!(printed.contains(&first.id().to_string()), "{printed}");
@@ -30,14 +30,14 @@ fn a_foreign_or_newer_directory_is_refused() {
     let data = home.path().join("data");
     fs::create_dir(&data).expect("made");
     fs::write(data.join("thesis.txt"), "years of work").expect("written");
-    let (status, printed) = ends(program(), &serve_args(&data));
+    let (status, printed) = run_to_exit(program(), &serve_args(&data));
     assert_eq!(status.code(), Some(1), "{printed}");
     assert!(
         printed.contains("use an empty directory as node.data_dir"),
         "{printed}"
     );
     fs::write(data.join("format"), "ampora data 99\n").expect("written");
-    let (status, printed) = ends(program(), &serve_args(&data));
+    let (status, printed) = run_to_exit(program(), &serve_args(&data));
     assert_eq!(status.code(), Some(1), "{printed}");
     assert!(
         printed.contains("format 99") && printed.contains("use a newer ampora"),

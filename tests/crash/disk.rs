@@ -15,7 +15,7 @@ use std::time::Duration;
 use reqwest::{Method, StatusCode};
 use serde_json::Value;
 
-use super::process::{Api, Process, ends, eventually, program, serve_args, status_and_json};
+use super::process::{Api, Process, eventually, program, run_to_exit, serve_args, status_and_json};
 
 /// Size of the file system. The watermark is a tenth of it.
 const DISK_BYTES: u64 = 96 * 1024 * 1024;
@@ -59,7 +59,7 @@ impl Disk {
     }
 
     /// Returns the path of the same directory from the point of view of this process.
-    fn seen(&self) -> PathBuf {
+    fn path_from_outside(&self) -> PathBuf {
         let root = PathBuf::from(format!("/proc/{}/root", self.holder.id()));
         root.join(self.data().strip_prefix("/").expect("absolute"))
     }
@@ -79,17 +79,18 @@ impl Disk {
 
     async fn ready(&self) -> (Process, Api) {
         let mut process = self.start();
-        let api = process.ready_in(&self.seen()).await;
+        let api = process.ready_in(&self.path_from_outside()).await;
         (process, api)
     }
 
     fn free(&self) -> u64 {
-        let stat = rustix::fs::statvfs(self.seen()).expect("the file system can be queried");
+        let stat =
+            rustix::fs::statvfs(self.path_from_outside()).expect("the file system can be queried");
         stat.f_bavail * stat.f_frsize
     }
 
     fn filler(&self) -> PathBuf {
-        self.seen().join("filler")
+        self.path_from_outside().join("filler")
     }
 
     /// Fills the disk immediately except for `left` bytes.
@@ -136,7 +137,7 @@ async fn put(api: &Api, n: usize, bytes: usize) -> Option<StatusCode> {
     Some(status)
 }
 
-async fn has(api: &Api, n: usize, bytes: usize) -> bool {
+async fn has_config(api: &Api, n: usize, bytes: usize) -> bool {
     let (_, found) = api
         .get(&format!("/api/v1/configurations/c{n}/versions/1"))
         .await;
@@ -172,7 +173,7 @@ async fn changes_are_rejected_at_the_watermark_and_accepted_when_there_is_space(
     let (state, reason) = storage(&api).await;
     assert_eq!(state, "degraded");
     assert!(reason.contains("disk is almost full"), "{reason}");
-    assert!(has(&api, 1, 100_000).await, "reads still work");
+    assert!(has_config(&api, 1, 100_000).await, "reads still work");
     let (status, _) = api.get("/api/v1/configurations/c2").await;
     assert_eq!(status, StatusCode::NOT_FOUND, "the change was rejected");
     disk.free_space();
@@ -181,7 +182,7 @@ async fn changes_are_rejected_at_the_watermark_and_accepted_when_there_is_space(
     assert!(process.ended().is_none());
     process.kill();
     disk.fill(DISK_BYTES / 20);
-    let (status, printed) = ends("nsenter", &disk.enter());
+    let (status, printed) = run_to_exit("nsenter", &disk.enter());
     assert_eq!(status.code(), Some(1), "{printed}");
     assert!(
         printed.contains("free disk space before the start"),
@@ -189,7 +190,7 @@ async fn changes_are_rejected_at_the_watermark_and_accepted_when_there_is_space(
     );
     disk.free_space();
     let (_process, api) = disk.ready().await;
-    assert!(has(&api, 1, 100_000).await && has(&api, 2, 100).await);
+    assert!(has_config(&api, 1, 100_000).await && has_config(&api, 2, 100).await);
 }
 
 /// Size of each configuration that is written under load.
@@ -233,8 +234,8 @@ async fn is_ended_by_a_full_disk(disk: Disk) -> bool {
     let clients = (0..4).map(|first| tokio::spawn(load(api.clone(), first, stop.clone())));
     let clients: Vec<_> = clients.collect();
     eventually("some load", SOON, async || {
-        let asked = api.request(Method::GET, "/api/v1/configurations?limit=1000");
-        let found: Value = asked.send().await.ok()?.json().await.ok()?;
+        let request = api.request(Method::GET, "/api/v1/configurations?limit=1000");
+        let found: Value = request.send().await.ok()?.json().await.ok()?;
         (found["items"].as_array()?.len() > 8).then_some(())
     })
     .await;
@@ -258,10 +259,10 @@ async fn is_ended_by_a_full_disk(disk: Disk) -> bool {
     disk.free_space();
     let (_process, api) = disk.ready().await;
     for n in acknowledged {
-        assert!(has(&api, n, BYTES).await, "lost c{n}");
+        assert!(has_config(&api, n, BYTES).await, "lost c{n}");
     }
     assert_eq!(put(&api, 1_000_000, 100).await, Some(StatusCode::CREATED));
-    let blobs = blobs(&disk.seen());
+    let blobs = blobs(&disk.path_from_outside());
     assert_eq!(blobs, 0);
     true
 }

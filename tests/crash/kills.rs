@@ -33,15 +33,15 @@ async fn load_and_kill(
     api: &Api,
     clients: &mut [Client],
     round: usize,
-    dice: &mut StdRng,
+    rng: &mut StdRng,
 ) {
     let stop = Arc::new(AtomicBool::new(false));
-    let lasts = Duration::from_millis(dice.random_range(20..900));
+    let duration = Duration::from_millis(rng.random_range(20..900));
     let loads = clients
         .iter_mut()
         .map(|client| client.run(api, round, stop.clone()));
     let kill = async {
-        tokio::time::sleep(lasts).await;
+        tokio::time::sleep(duration).await;
         process.kill();
         stop.store(true, Ordering::Relaxed);
     };
@@ -53,18 +53,18 @@ async fn a_hundred_kills_lose_nothing() {
     let seed = number("AMPORA_SEED").unwrap_or_else(|| rand::rng().random_range(0..1_000_000));
     let kills = usize::try_from(number("AMPORA_KILLS").unwrap_or(100)).expect("small");
     println!("AMPORA_SEED={seed}");
-    let mut dice = StdRng::seed_from_u64(seed);
+    let mut rng = StdRng::seed_from_u64(seed);
     let home = tempfile::tempdir().expect("a directory");
     let data = home.path().join("data");
     let mut clients: Vec<_> = (0..CLIENTS)
-        .map(|name| Client::new(name, dice.random()))
+        .map(|name| Client::new(name, rng.random()))
         .collect();
     let mut starts = Vec::new();
     for round in 1..=kills {
         let mut process = Process::spawn(home.path(), &data);
         let began = Instant::now();
-        if dice.random_ratio(1, 5) {
-            tokio::time::sleep(Duration::from_millis(dice.random_range(0..400))).await;
+        if rng.random_ratio(1, 5) {
+            tokio::time::sleep(Duration::from_millis(rng.random_range(0..400))).await;
             process.kill();
             assert_no_blobs(&data);
             continue;
@@ -79,7 +79,7 @@ async fn a_hundred_kills_lose_nothing() {
                 verify(&api, &client.results, *last).await;
             }
         }
-        load_and_kill(&mut process, &api, &mut clients, round, &mut dice).await;
+        load_and_kill(&mut process, &api, &mut clients, round, &mut rng).await;
         assert_no_blobs(&data);
     }
     let mut process = Process::spawn(home.path(), &data);
@@ -97,19 +97,19 @@ async fn a_hundred_kills_lose_nothing() {
         "one dispatch for each key"
     );
     starts.sort();
-    let share = |n: usize| starts[(starts.len() - 1) * n / 100];
+    let percentile = |n: usize| starts[(starts.len() - 1) * n / 100];
     println!(
         "{kills} kills, {} versions and {} dispatches acknowledged; a start took {:?}, at most {:?}",
         results.0,
         results.1,
-        share(50),
-        share(100)
+        percentile(50),
+        percentile(100)
     );
     assert!(results.0 > kills, "the load was too low");
     assert!(
-        share(50) < Duration::from_secs(5),
+        percentile(50) < Duration::from_secs(5),
         "starts are slow: {:?}",
-        share(50)
+        percentile(50)
     );
 }
 

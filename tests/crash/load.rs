@@ -20,24 +20,24 @@ pub(crate) struct Body {
 
 impl Body {
     /// Returns a random body. Most are small, some have up to 1 MiB.
-    fn random(dice: &mut StdRng) -> Self {
-        let bytes = match dice.random_range(0..100) {
-            0..70 => dice.random_range(100..4_000),
-            70..92 => dice.random_range(4_000..60_000),
-            92..98 => dice.random_range(60_000..400_000),
+    fn random(rng: &mut StdRng) -> Self {
+        let bytes = match rng.random_range(0..100) {
+            0..70 => rng.random_range(100..4_000),
+            70..92 => rng.random_range(4_000..60_000),
+            92..98 => rng.random_range(60_000..400_000),
             _ => 1024 * 1024,
         };
-        let seed = dice.random();
+        let seed = rng.random();
         Self { seed, bytes }
     }
 
     /// Returns YAML of exactly this size.
     pub(crate) fn text(self) -> Vec<u8> {
-        let mut dice = StdRng::seed_from_u64(self.seed);
+        let mut rng = StdRng::seed_from_u64(self.seed);
         let head = format!("seed: {}\ntext: ", self.seed);
         let mut text = head.into_bytes();
         while text.len() < self.bytes {
-            let word: u64 = dice.random();
+            let word: u64 = rng.random();
             text.extend_from_slice(format!("w{word:x}").as_bytes());
         }
         text.truncate(self.bytes);
@@ -68,7 +68,7 @@ const VERSIONS_EACH: u64 = 40;
 pub(crate) struct Client {
     pub(crate) name: usize,
     pub(crate) results: WriteResults,
-    dice: StdRng,
+    rng: StdRng,
 }
 
 impl Client {
@@ -76,14 +76,14 @@ impl Client {
         Self {
             name,
             results: WriteResults::default(),
-            dice: StdRng::seed_from_u64(seed),
+            rng: StdRng::seed_from_u64(seed),
         }
     }
 
     /// Makes changes one after another until `stop` is set or the server does not respond.
     pub(crate) async fn run(&mut self, api: &Api, round: usize, stop: Arc<AtomicBool>) {
         while !stop.load(Ordering::Relaxed) {
-            let answered = match self.dice.random_range(0..10) {
+            let answered = match self.rng.random_range(0..10) {
                 0..6 => self.version(api, round).await,
                 6..9 => self.group(api).await,
                 _ => self.dispatch(api).await,
@@ -95,7 +95,7 @@ impl Client {
     }
 
     async fn version(&mut self, api: &Api, round: usize) -> Option<()> {
-        let body = Body::random(&mut self.dice);
+        let body = Body::random(&mut self.rng);
         let name = format!(
             "c{}-{}-{round}",
             self.name,
@@ -103,17 +103,17 @@ impl Client {
         );
         self.results.uploads += 1;
         let response = api.version(&name, body.text()).send().await.ok()?;
-        let (status, made) = whole(response).await?;
-        assert_eq!(status, StatusCode::CREATED, "{made}");
-        let number = made["version"].as_u64().expect("a number");
-        let hash = made["hash"].as_str().expect("a hash").to_owned();
+        let (status, created) = complete_response(response).await?;
+        assert_eq!(status, StatusCode::CREATED, "{created}");
+        let number = created["version"].as_u64().expect("a number");
+        let hash = created["hash"].as_str().expect("a hash").to_owned();
         let before = self.results.versions.insert((name, number), (body, hash));
         assert!(before.is_none(), "a version number was used twice");
         Some(())
     }
 
     async fn group(&mut self, api: &Api) -> Option<()> {
-        let name = format!("g{}-{}", self.name, self.dice.random_range(0..5));
+        let name = format!("g{}-{}", self.name, self.rng.random_range(0..5));
         self.results.priority += 1;
         let priority = self.results.priority;
         let known = self.results.groups.entry(name.clone()).or_insert((0, 0));
@@ -124,8 +124,8 @@ impl Client {
             .send()
             .await
             .ok()?;
-        let (status, made) = whole(response).await?;
-        assert!(status.is_success(), "{status} {made}");
+        let (status, created) = complete_response(response).await?;
+        assert!(status.is_success(), "{status} {created}");
         known.0 = priority;
         Some(())
     }
@@ -134,7 +134,7 @@ impl Client {
         self.results.next += 1;
         let key = format!("d{}-{}", self.name, self.results.next);
         self.results.open = Some(key.clone());
-        let id = dispatched(api, &key).await?;
+        let id = create_dispatch(api, &key).await?;
         self.results.dispatches.insert(key, id);
         self.results.open = None;
         Some(())
@@ -143,14 +143,14 @@ impl Client {
     /// Repeats the request without a response. The same key must not create a second dispatch.
     pub(crate) async fn retry(&mut self, api: &Api) {
         if let Some(key) = self.results.open.take() {
-            let id = dispatched(api, &key).await.expect("the node responds");
+            let id = create_dispatch(api, &key).await.expect("the node responds");
             self.results.dispatches.insert(key, id);
         }
     }
 }
 
 /// Creates a dispatch for a selector without agents. It is finished immediately and remains visible.
-async fn dispatched(api: &Api, key: &str) -> Option<String> {
+async fn create_dispatch(api: &Api, key: &str) -> Option<String> {
     let response = api
         .request(Method::POST, "/api/v1/dispatches")
         .header("idempotency-key", key)
@@ -158,13 +158,13 @@ async fn dispatched(api: &Api, key: &str) -> Option<String> {
         .send()
         .await
         .ok()?;
-    let (status, made) = whole(response).await?;
-    assert_eq!(status, StatusCode::ACCEPTED, "{made}");
-    made["id"].as_str().map(str::to_owned)
+    let (status, created) = complete_response(response).await?;
+    assert_eq!(status, StatusCode::ACCEPTED, "{created}");
+    created["id"].as_str().map(str::to_owned)
 }
 
 /// Returns a response if it is complete. The response of a killed process may be truncated.
-async fn whole(response: reqwest::Response) -> Option<(StatusCode, Value)> {
+async fn complete_response(response: reqwest::Response) -> Option<(StatusCode, Value)> {
     let status = response.status();
     let bytes = response.bytes().await.ok()?;
     Some((status, serde_json::from_slice(&bytes).ok()?))

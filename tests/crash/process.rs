@@ -102,8 +102,8 @@ impl Process {
         self.ready_in(&data).await
     }
 
-    /// Waits until the process is ready. `seen` is the path of its data directory from the point of view of the test.
-    pub(crate) async fn ready_in(&mut self, seen: &Path) -> Api {
+    /// Waits until the process is ready. `data` is the path of its data directory from the point of view of the test.
+    pub(crate) async fn ready_in(&mut self, data: &Path) -> Api {
         let began = Instant::now();
         loop {
             if let Some(status) = self.ended() {
@@ -112,7 +112,7 @@ impl Process {
                     self.log()
                 );
             }
-            if let Some(api) = Api::of(seen, self.id()) {
+            if let Some(api) = Api::of(data, self.id()) {
                 return api;
             }
             assert!(
@@ -145,15 +145,15 @@ fn tail(log: &str) -> String {
     lines[lines.len().saturating_sub(60)..].join("\n")
 }
 
-/// Calls `look` until it returns a value.
+/// Calls `check` until it returns a value.
 pub(crate) async fn eventually<T>(
     what: &str,
     within: Duration,
-    mut look: impl AsyncFnMut() -> Option<T>,
+    mut check: impl AsyncFnMut() -> Option<T>,
 ) -> T {
     let began = Instant::now();
     loop {
-        if let Some(found) = look().await {
+        if let Some(found) = check().await {
             return found;
         }
         assert!(
@@ -165,7 +165,7 @@ pub(crate) async fn eventually<T>(
 }
 
 /// Runs a command until it ends. Returns its exit status and its error output.
-pub(crate) fn ends(program: impl AsRef<OsStr>, args: &[String]) -> (ExitStatus, String) {
+pub(crate) fn run_to_exit(program: impl AsRef<OsStr>, args: &[String]) -> (ExitStatus, String) {
     let output = Command::new(program)
         .args(args)
         .output()

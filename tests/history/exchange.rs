@@ -73,17 +73,17 @@ fn each_record_is_written_once_while_the_lease_changes() {
     all.wait_for_export(1);
     for (round, uid) in uids.iter().take(2).enumerate() {
         all.write_until(1, &format!("before-{round}"), SOON);
-        let form = json!({"action": {"restart": {}}, "target": {"agent": uid}});
-        let (status, accepted) = all.change(1, Method::POST, "/dispatches", &form);
+        let body = json!({"action": {"restart": {}}, "target": {"agent": uid}});
+        let (status, accepted) = all.change(1, Method::POST, "/dispatches", &body);
         assert_eq!(status, 202, "{accepted}");
         // Freezing the agent's owner during the restart would leave its outcome unknown.
         let dispatch = format!("/dispatches/{}", accepted["id"].as_str().expect("an id"));
-        all.until(1, &dispatch, "the restart has succeeded", |shown| {
-            (shown["counts"]["succeeded"] == 1).then_some(())
+        all.until(1, &dispatch, "the restart has succeeded", |view| {
+            (view["counts"]["succeeded"] == 1).then_some(())
         });
         let so_far = records(&all, 1);
         eventually("the first holder exports everything", 2 * SOON, || {
-            (tables.exist() && tables.chain() >= so_far).then_some(())
+            (tables.exist() && tables.verified_audit_records() >= so_far).then_some(())
         });
         let (holder, before, other) = freeze_holder(&all);
         for change in 0..CHANGES {
@@ -91,7 +91,7 @@ fn each_record_is_written_once_while_the_lease_changes() {
         }
         let by_then = records(&all, other);
         eventually("another node continues the export", 2 * SOON, || {
-            (tables.chain() >= by_then).then_some(())
+            (tables.verified_audit_records() >= by_then).then_some(())
         });
         assert!(
             tables.number(&fence) > before,
@@ -106,7 +106,7 @@ fn each_record_is_written_once_while_the_lease_changes() {
         (tables.number(envelopes) == 2).then_some(())
     });
     eventually("every record", SOON, || {
-        (tables.chain() == records(&all, 1)).then_some(())
+        (tables.verified_audit_records() == records(&all, 1)).then_some(())
     });
     fleet.leave();
 }

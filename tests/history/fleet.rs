@@ -78,8 +78,8 @@ impl Fleet {
 
     /// Disconnects all agents. None of them may have been disturbed before.
     pub(crate) fn stop(self) {
-        undisturbed(&self.summary());
-        undisturbed(&self.runtime.block_on(self.crowd.stop()));
+        assert_undisturbed(&self.summary());
+        assert_undisturbed(&self.runtime.block_on(self.crowd.stop()));
     }
 
     /// Disconnects all agents, even if they were disturbed.
@@ -89,7 +89,7 @@ impl Fleet {
 }
 
 /// Checks that no agent was disturbed.
-fn undisturbed(summary: &SimulationSummary) {
+fn assert_undisturbed(summary: &SimulationSummary) {
     let faults = [
         summary.connections_lost,
         summary.connects_failed,

@@ -26,7 +26,7 @@ fn migrate(url: &str) -> String {
 }
 
 /// Checks that connects and disconnects of agents are written exactly once.
-fn works(all: &Cluster, tables: &Tables<'_>) {
+fn assert_exports_once(all: &Cluster, tables: &Tables<'_>) {
     all.wait_for_export(1);
     let before = tables.events("disconnected");
     let fleet = Fleet::quiet(AGENTS, &[all.node(1).opamp_addr]);
@@ -34,7 +34,7 @@ fn works(all: &Cluster, tables: &Tables<'_>) {
     all.assert_operational(1, &uid);
     fleet.stop();
     tables.until("disconnected", before + AGENTS as u64);
-    tables.whole();
+    tables.assert_complete();
     assert_eq!(all.page(1, &uid, "kind=connected")["complete"], true);
 }
 
@@ -59,7 +59,7 @@ fn two_nodes_that_start_at_once_create_the_tables_once() {
         database: &database,
     };
     for all in &nodes {
-        works(all, &tables);
+        assert_exports_once(all, &tables);
     }
     assert!(migrate(&database.url).contains("already"));
 }
@@ -76,7 +76,7 @@ fn a_new_cluster_continues_in_the_tables_of_its_predecessor() {
     let mut newest = 0;
     for lineages in 1..=2 {
         let all = Cluster::one_with(&[&url]);
-        works(&all, &tables);
+        assert_exports_once(&all, &tables);
         eventually("its audit records are written", 2 * SOON, || {
             let known = tables.number("SELECT count(DISTINCT lineage) FROM audit_events");
             (known == lineages).then_some(())
@@ -110,14 +110,14 @@ fn a_newer_schema_is_not_changed_and_its_version_is_reported() {
         server,
         database: &database,
     };
-    let made = migrate(&database.url);
-    assert!(made.contains("from version 0 to"), "{made}");
+    let output = migrate(&database.url);
+    assert!(output.contains("from version 0 to"), "{output}");
     tables.sql(
         "INSERT INTO ampora_schema_history SELECT 999, 'later', applied_on, checksum \
          FROM ampora_schema_history WHERE version = 1",
     );
     let all = Cluster::one_with(&[&setting(&database.url)]);
-    all.degraded(1, &["version 999"]);
+    all.wait_for_degraded(1, &["version 999"]);
     let fleet = Fleet::quiet(AGENTS, &[all.node(1).opamp_addr]);
     let uid = all.agents(1, AGENTS).swap_remove(0);
     all.assert_operational(1, &uid);
@@ -125,14 +125,14 @@ fn a_newer_schema_is_not_changed_and_its_version_is_reported() {
     all.until(1, &path, "the history is available", |page| {
         page["items"][0]["at"].as_str().map(drop)
     });
-    all.degraded(1, &["version 999"]);
-    let tables_of_it = [
+    all.wait_for_degraded(1, &["version 999"]);
+    let history_tables = [
         "agent_status_history",
         "audit_events",
         "dispatch_envelopes",
         "agent_latest",
     ];
-    for table in tables_of_it {
+    for table in history_tables {
         let rows = tables.number(&format!("SELECT count(*) FROM {table}"));
         assert_eq!(rows, 0, "{table}");
     }
@@ -140,7 +140,7 @@ fn a_newer_schema_is_not_changed_and_its_version_is_reported() {
     all.wait_for_export(1);
     fleet.stop();
     tables.until("disconnected", AGENTS as u64);
-    tables.whole();
+    tables.assert_complete();
 }
 
 #[test]
@@ -150,15 +150,15 @@ fn a_pooler_is_sufficient_once_the_tables_exist() {
     let pooler = server.pooler("transaction", 4);
     let url = pooler.url(&database.name);
     let all = Cluster::one_with(&[&setting(&url)]);
-    let reason = all.degraded(1, &["transaction mode"]);
+    let reason = all.wait_for_degraded(1, &["transaction mode"]);
     assert!(reason.contains("ampora migrate"), "{reason}");
     migrate(&database.url);
     let tables = Tables {
         server,
         database: &database,
     };
-    works(&all, &tables);
-    tables.counted(&all, 1);
+    assert_exports_once(&all, &tables);
+    tables.assert_counters_match(&all, 1);
 }
 
 /// Starts a server with a certificate that no client trusts.
@@ -203,7 +203,7 @@ fn a_node_starts_despite_a_wrong_password_host_or_certificate() {
     ];
     for (url, reason) in cases {
         let all = Cluster::one_with(&[&setting(&url)]);
-        all.degraded(1, &[reason]);
+        all.wait_for_degraded(1, &[reason]);
         let fleet = Fleet::quiet(AGENTS, &[all.node(1).opamp_addr]);
         let uid = all.agents(1, AGENTS).swap_remove(0);
         all.assert_operational(1, &uid);
@@ -216,5 +216,5 @@ fn a_node_starts_despite_a_wrong_password_host_or_certificate() {
         server: &server,
         database: &database,
     };
-    works(&all, &tables);
+    assert_exports_once(&all, &tables);
 }

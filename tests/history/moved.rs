@@ -7,25 +7,25 @@ use crate::support::cluster::{Cluster, SOON};
 use crate::support::eventually;
 
 /// Waits until all nodes report that a node serves the agent.
-fn served(all: &Cluster, agent: &Agent, slot: u64) {
+fn wait_for_owner(all: &Cluster, agent: &Agent, slot: u64) {
     let path = format!("/agents/{}", agent.uid);
-    for seen in [1, 2, 3] {
-        all.until(seen, &path, "all nodes report the owner", |shown| {
-            (shown["state"] == "connected" && shown["owner_node"] == slot).then_some(())
+    for observer in [1, 2, 3] {
+        all.until(observer, &path, "all nodes report the owner", |view| {
+            (view["state"] == "connected" && view["owner_node"] == slot).then_some(())
         });
     }
 }
 
-/// Returns the positions of all items from a node, read in small pages, or `None` if a node did not respond in time.
-fn walked(all: &Cluster, slot: u64, uid: &str) -> Option<Vec<Value>> {
-    let mut places = Vec::new();
+/// Returns all history items from a node, read in small pages, or `None` if a node did not respond in time.
+fn read_all_pages(all: &Cluster, slot: u64, uid: &str) -> Option<Vec<Value>> {
+    let mut items = Vec::new();
     let mut next = String::new();
     loop {
         let page = all.page(slot, uid, &format!("limit=2{next}"));
         (page["complete"] == true).then_some(())?;
-        places.extend(page["items"].as_array()?.iter().cloned());
+        items.extend(page["items"].as_array()?.iter().cloned());
         let Some(token) = page["continue"].as_str() else {
-            return Some(places);
+            return Some(items);
         };
         next = format!("&continue={token}");
     }
@@ -36,33 +36,36 @@ fn all_nodes_return_the_same_history_and_report_missing_parts() {
     let mut all = Cluster::of_three();
     let mut agent = Agent::connected("moves", all.node(1).opamp_addr);
     agent.hello();
-    served(&all, &agent, 1);
+    wait_for_owner(&all, &agent, 1);
     for slot in [2, 3] {
         agent.connect(all.node(slot).opamp_addr);
         agent.hello();
-        served(&all, &agent, slot);
+        wait_for_owner(&all, &agent, slot);
         agent.report_unhealthy(&format!("seen by {slot}"));
     }
     let uid = agent.uid.to_string();
     let pages = eventually("all nodes return the same complete history", SOON, || {
-        let first = walked(&all, 1, &uid)?;
-        let (second, third) = (walked(&all, 2, &uid)?, walked(&all, 3, &uid)?);
-        let of = |kind| first.iter().filter(move |item| item["kind"] == kind);
-        let connected_in_order = of("connected").map(|item| item["node"].as_u64());
+        let first = read_all_pages(&all, 1, &uid)?;
+        let (second, third) = (
+            read_all_pages(&all, 2, &uid)?,
+            read_all_pages(&all, 3, &uid)?,
+        );
+        let of_kind = |kind| first.iter().filter(move |item| item["kind"] == kind);
+        let connected_in_order = of_kind("connected").map(|item| item["node"].as_u64());
         let connected_in_order = connected_in_order.eq([Some(3), Some(2), Some(1)]);
-        let left = of("disconnected").count() == 2;
-        let has_last_error = of("health").next()?["body"]["last_error"] == "seen by 3";
+        let left = of_kind("disconnected").count() == 2;
+        let has_last_error = of_kind("health").next()?["body"]["last_error"] == "seen by 3";
         (connected_in_order && left && has_last_error && first == second && first == third)
             .then_some(first)
     });
     let path = format!("/agents/{uid}/history?limit=1000");
     let whole = json!(pages);
-    let tells_all = |all: &Cluster, what: &str| {
+    let wait_for_full_history = |all: &Cluster, what: &str| {
         all.until(2, &path, what, |page| {
             (page["complete"] == true && page["items"] == whole).then_some(())
         });
     };
-    tells_all(&all, "the complete history in one page");
+    wait_for_full_history(&all, "the complete history in one page");
 
     all.kill(1);
     let of_others = pages.iter().filter(|item| item["node"] != 1);
@@ -73,5 +76,5 @@ fn all_nodes_return_the_same_history_and_report_missing_parts() {
         (page["items"] == left).then_some(())
     });
     all.start_again(1);
-    tells_all(&all, "the complete history again");
+    wait_for_full_history(&all, "the complete history again");
 }

@@ -25,7 +25,7 @@ struct Outage<'a, B, E> {
     begin: B,
     /// Texts of which the readiness report must contain one.
     reasons: &'a [&'a str],
-    answers: ExpectedResponses,
+    responses: ExpectedResponses,
     end: E,
 }
 
@@ -39,19 +39,19 @@ impl<T, B: FnOnce() -> T, E: FnOnce(T)> Outage<'_, B, E> {
         all.wait_for_export(1);
         let uids = all.agents(1, agents);
 
-        let trouble = (self.begin)();
-        all.degraded(1, self.reasons);
+        let outage = (self.begin)();
+        all.wait_for_degraded(1, self.reasons);
         all.assert_operational(1, &uids[0]);
-        all.assert_recent_events(1, &uids[1], self.answers);
-        all.degraded(1, self.reasons);
-        (self.end)(trouble);
+        all.assert_recent_events(1, &uids[1], self.responses);
+        all.wait_for_degraded(1, self.reasons);
+        (self.end)(outage);
 
         all.wait_for_export(1);
         assert_eq!(fleet.summary().restarts, 1);
         fleet.stop();
         tables.until("disconnected", agents as u64);
-        tables.counted(&all, 1);
-        tables.whole();
+        tables.assert_counters_match(&all, 1);
+        tables.assert_complete();
         let page = all.page(1, &uids[0], "kind=connected,disconnected");
         assert_eq!(page["complete"], true, "{page}");
         all.assert_no_password_logged(1);
@@ -73,15 +73,15 @@ const UNAVAILABLE: [&str; 1] = ["is unavailable"];
 #[test]
 fn stopped_and_started_again() {
     let (server, database) = over_tcp(&[]);
-    let trouble = Outage {
+    let outage = Outage {
         tables: tables(&server, &database),
         settings: &[&setting(&server.tcp_url(&database.name))],
         begin: || server.stop(),
         reasons: &UNAVAILABLE,
-        answers: ExpectedResponses::Nothing,
+        responses: ExpectedResponses::Nothing,
         end: |()| server.start_again(),
     };
-    trouble.run();
+    outage.run();
 }
 
 #[test]
@@ -90,7 +90,7 @@ fn stopped_while_no_agent_reports() {
     let all = Cluster::one_with(&[&setting(&server.tcp_url(&database.name))]);
     all.wait_for_export(1);
     server.stop();
-    all.degraded(1, &UNAVAILABLE);
+    all.wait_for_degraded(1, &UNAVAILABLE);
     server.start_again();
     all.wait_for_export(1);
 }
@@ -98,29 +98,29 @@ fn stopped_while_no_agent_reports() {
 #[test]
 fn killed_and_started_again() {
     let (server, database) = over_tcp(&[]);
-    let trouble = Outage {
+    let outage = Outage {
         tables: tables(&server, &database),
         settings: &[&setting(&server.tcp_url(&database.name))],
         begin: || server.kill(),
         reasons: &UNAVAILABLE,
-        answers: ExpectedResponses::Nothing,
+        responses: ExpectedResponses::Nothing,
         end: |()| server.start_again(),
     };
-    trouble.run();
+    outage.run();
 }
 
 #[test]
 fn frozen() {
     let (server, database) = over_tcp(&[]);
-    let trouble = Outage {
+    let outage = Outage {
         tables: tables(&server, &database),
         settings: &[&setting(&server.tcp_url(&database.name))],
         begin: || server.freeze(),
         reasons: &["did not respond", "is unavailable", "are in use"],
-        answers: ExpectedResponses::Nothing,
+        responses: ExpectedResponses::Nothing,
         end: |()| server.thaw(),
     };
-    trouble.run();
+    outage.run();
 }
 
 #[test]
@@ -129,22 +129,22 @@ fn disconnected() {
     let wire = Wire::to(server.port());
     let (port, name) = (wire.port(), &database.name);
     let url = format!("postgres://postgres:{PASSWORD}@127.0.0.1:{port}/{name}");
-    let trouble = Outage {
+    let outage = Outage {
         tables: tables(&server, &database),
         settings: &[&setting(&url)],
         begin: || wire.cut(),
         reasons: &UNAVAILABLE,
-        answers: ExpectedResponses::Nothing,
+        responses: ExpectedResponses::Nothing,
         end: |()| wire.reconnect(),
     };
-    trouble.run();
+    outage.run();
 }
 
 #[test]
 fn locked_by_another_client_with_one_connection_in_the_pool() {
     let (server, database) = over_tcp(&[]);
     let lock = "LOCK TABLE history_cursor IN ACCESS EXCLUSIVE MODE";
-    let trouble = Outage {
+    let outage = Outage {
         tables: tables(&server, &database),
         settings: &[
             &setting(&server.tcp_url(&database.name)),
@@ -152,10 +152,10 @@ fn locked_by_another_client_with_one_connection_in_the_pool() {
         ],
         begin: || server.hold(&database.name, lock),
         reasons: &["lock", "are in use"],
-        answers: ExpectedResponses::Perhaps,
+        responses: ExpectedResponses::Perhaps,
         end: drop,
     };
-    trouble.run();
+    outage.run();
 }
 
 /// Space for an empty database, and for the events of an agent during a test.
@@ -167,15 +167,15 @@ fn disk_is_full() {
     let bytes = SPACE_BYTES + agents() as u64 * AGENT_BYTES;
     let server = Server::with_space(Version::Newest, Listen::Loopback, bytes);
     let database = server.database_in_space();
-    let trouble = Outage {
+    let outage = Outage {
         tables: tables(&server, &database),
         settings: &[&setting(&server.tcp_url(&database.name))],
         begin: || server.fill(),
         reasons: &["No space left"],
-        answers: ExpectedResponses::All,
+        responses: ExpectedResponses::All,
         end: |()| server.empty(),
     };
-    trouble.run();
+    outage.run();
 }
 
 /// Smallest size of a spool, and the size for each agent if there are many.
@@ -198,7 +198,7 @@ fn unavailable_for_longer_than_the_spool_can_store() {
     let fleet = Fleet::with_large_configs(agents, &[all.node(1).opamp_addr], EFFECTIVE_BYTES);
     all.wait_for_export(1);
     server.stop();
-    all.degraded(1, &UNAVAILABLE);
+    all.wait_for_degraded(1, &UNAVAILABLE);
     eventually("the spool is full", 2 * SOON, || {
         (dropped(&all, 1, "collapsed") > 0.0).then_some(())
     });
@@ -207,11 +207,11 @@ fn unavailable_for_longer_than_the_spool_can_store() {
     for _ in 0..20 {
         let bytes = all.metric(1, "ampora_history_spool_bytes");
         assert!(bytes < most, "{bytes}");
-        all.degraded(1, &UNAVAILABLE);
+        all.wait_for_degraded(1, &UNAVAILABLE);
     }
     server.start_again();
     all.wait_for_export(1);
     fleet.stop();
     tables.until("disconnected", agents as u64);
-    tables.counted(&all, 1);
+    tables.assert_counters_match(&all, 1);
 }

@@ -44,9 +44,9 @@ fn is_returned_after_everything_has_changed() {
     let mut first = Agent::connected("one", all.node(1).opamp_addr);
     first.hello();
     tables.until("health", 1);
-    let well = tables.sql(NOW);
+    let while_healthy = tables.sql(NOW);
     first.report_unhealthy("ill");
-    first.is_now("two");
+    first.report_label("two");
     let mut second = Agent::connected("one", all.node(1).opamp_addr);
     second.hello();
     tables.until("health", 3);
@@ -55,19 +55,19 @@ fn is_returned_after_everything_has_changed() {
     eventually("both agents are known", SOON, || {
         (tables.number("SELECT count(*) FROM agent_latest") == 2).then_some(())
     });
-    let ill = tables.sql(NOW);
+    let while_unhealthy = tables.sql(NOW);
     let (one, two) = (first.uid.to_string(), second.uid.to_string());
     drop(first);
     eventually("the disconnect is known", SOON, || {
         let left = "SELECT count(*) FROM agent_latest WHERE state ? 'disconnected'";
         (tables.number(left) == 1).then_some(())
     });
-    let gone = tables.sql(NOW);
+    let after_disconnect = tables.sql(NOW);
     let (status, _) = all.try_request(1, Method::DELETE, &format!("/agents/{one}"), None);
     assert!(matches!(status, 200 | 204), "{status}");
 
     assert_eq!(at(&all, &before), BTreeMap::new());
-    let then = at(&all, &well);
+    let then = at(&all, &while_healthy);
     assert_eq!(then.keys().collect::<Vec<_>>(), [&one]);
     let agent = &then[&one];
     let seen = (
@@ -81,7 +81,7 @@ fn is_returned_after_everything_has_changed() {
         "{agent}"
     );
     assert_eq!(agent["owner_node"], 1);
-    let then = at(&all, &ill);
+    let then = at(&all, &while_unhealthy);
     assert_eq!(then.len(), 2);
     let agent = &then[&one];
     let seen = (
@@ -94,10 +94,10 @@ fn is_returned_after_everything_has_changed() {
         (&json!("connected"), &json!(false), &json!("two")),
         "{agent}"
     );
-    let then = at(&all, &gone);
+    let then = at(&all, &after_disconnect);
     assert_eq!(then[&one]["state"], "disconnected");
     assert_eq!(then[&two]["state"], "connected");
-    let wide = all.run(1, &["agents", "list", "--at", &ill]);
+    let wide = all.run(1, &["agents", "list", "--at", &while_unhealthy]);
     assert!(wide.contains(&one) && wide.contains("connected"), "{wide}");
 }
 
@@ -105,9 +105,9 @@ fn is_returned_after_everything_has_changed() {
 fn is_not_available_without_postgres() {
     let all = Cluster::of_one();
     let path = "/agents?at=2026-01-01T00:00:00Z";
-    let (status, answer) = all.try_request(1, Method::GET, path, None);
+    let (status, response) = all.try_request(1, Method::GET, path, None);
     assert_eq!(
-        (status, &answer["code"]),
+        (status, &response["code"]),
         (409, &json!("history_unsupported"))
     );
     let printed = all.fails(1, &["agents", "list", "--at", "2026-01-01T00:00:00Z"]);
@@ -116,7 +116,7 @@ fn is_not_available_without_postgres() {
         ("/agents?at=yesterday", 400),
         ("/agents?at=2026-01-01T00:00:00Z&q=x", 409),
     ] {
-        let (status, answer) = all.try_request(1, Method::GET, path, None);
-        assert_eq!(status, refused, "{answer}");
+        let (status, response) = all.try_request(1, Method::GET, path, None);
+        assert_eq!(status, refused, "{response}");
     }
 }

@@ -28,22 +28,22 @@ impl Agent {
 
 /// Connects an agent that receives a configuration, reports a problem, changes its labels and disconnects. Returns
 /// its instance UID.
-fn life(all: &Cluster) -> String {
+fn run_agent_lifecycle(all: &Cluster) -> String {
     let hash = all.assign(1, "asked", "first: 1\n");
     let mut agent = Agent::connected("asked", all.node(1).opamp_addr);
     agent.hello();
     agent.offered(1);
     agent.apply();
     agent.report_unhealthy("no space, token=abcdefgh12345678");
-    agent.is_now("else");
+    agent.report_label("else");
     let uid = agent.uid.to_string();
     all.until(
         1,
         &format!("/agents/{uid}"),
         "the node has everything that was reported",
-        |shown| {
-            let runs = shown["config"]["reported_hash"] == hash.as_str();
-            (runs && shown["labels"]["conf"] == "else" && shown["health"]["healthy"] == false)
+        |view| {
+            let runs = view["config"]["reported_hash"] == hash.as_str();
+            (runs && view["labels"]["conf"] == "else" && view["health"]["healthy"] == false)
                 .then_some(())
         },
     );
@@ -63,7 +63,7 @@ fn items(page: &Value) -> Vec<Value> {
 }
 
 /// Returns the items of one kind.
-fn of<'a>(all: &'a [Value], kind: &str) -> Vec<&'a Value> {
+fn of_kind<'a>(all: &'a [Value], kind: &str) -> Vec<&'a Value> {
     all.iter().filter(|item| item["kind"] == kind).collect()
 }
 
@@ -72,35 +72,37 @@ fn assert_all_events(all: &Cluster, uid: &str, hash: &str) {
     let items = items(&all.page(1, uid, "limit=1000"));
     assert_eq!(items.last().expect("some")["kind"], "connected");
     assert_eq!(items[0]["body"]["reason"], "lost");
-    let place = |item: &Value| (item["at"].to_string(), item["seq"].as_u64());
+    let position = |item: &Value| (item["at"].to_string(), item["seq"].as_u64());
     assert!(
-        items.windows(2).all(|two| place(&two[0]) > place(&two[1])),
+        items
+            .windows(2)
+            .all(|two| position(&two[0]) > position(&two[1])),
         "newest first: {items:#?}"
     );
     for item in &items {
         assert_eq!(item["node"], 1, "{item}");
         assert!(item["body"].is_object(), "{item}");
     }
-    let health = of(&items, "health");
+    let health = of_kind(&items, "health");
     assert_eq!(health.len(), 2, "{health:?}");
-    let ill = health[0]["body"].to_string();
+    let unhealthy = health[0]["body"].to_string();
     assert!(
-        ill.contains("no space") && !ill.contains("abcdefgh12345678"),
-        "{ill}"
+        unhealthy.contains("no space") && !unhealthy.contains("abcdefgh12345678"),
+        "{unhealthy}"
     );
-    let descriptions = of(&items, "description");
+    let descriptions = of_kind(&items, "description");
     assert_eq!(descriptions.len(), 2, "{descriptions:?}");
     assert_eq!(descriptions[0]["body"]["labels"]["conf"], "else");
-    let applied = &of(&items, "config_status")[0]["body"];
+    let applied = &of_kind(&items, "config_status")[0]["body"];
     let reported = (&applied["status"], &applied["hash"]);
     assert_eq!(reported, (&json!("applied"), &json!(hash)), "{applied}");
-    let effective = of(&items, "effective_config");
+    let effective = of_kind(&items, "effective_config");
     assert_eq!(effective.len(), 2, "{effective:?}");
     assert!(effective[0]["body"]["hash"].is_string(), "{effective:?}");
 }
 
 /// Checks that pages and filters return the same items as the whole list.
-fn parts(all: &Cluster, uid: &str) {
+fn check_pages_and_filters(all: &Cluster, uid: &str) {
     let whole = items(&all.page(1, uid, "limit=1000"));
     for limit in [1, 2, 3] {
         let mut walked = Vec::new();
@@ -121,12 +123,12 @@ fn parts(all: &Cluster, uid: &str) {
         "packages",
         "config_status,health",
     ] {
-        let query_events: Vec<_> = kinds.split(',').collect();
-        let some = whole
+        let kind_names: Vec<_> = kinds.split(',').collect();
+        let expected = whole
             .iter()
-            .filter(|item| query_events.contains(&item["kind"].as_str().expect("a word")));
-        let some: Vec<_> = some.cloned().collect();
-        assert_eq!(items(&all.page(1, uid, &format!("kind={kinds}"))), some);
+            .filter(|item| kind_names.contains(&item["kind"].as_str().expect("a word")));
+        let expected: Vec<_> = expected.cloned().collect();
+        assert_eq!(items(&all.page(1, uid, &format!("kind={kinds}"))), expected);
     }
     let middle = whole[whole.len() / 2]["at"].as_str().expect("a time");
     let is_since = |item: &&Value| item["at"].as_str().expect("a time") >= middle;
@@ -139,7 +141,7 @@ fn parts(all: &Cluster, uid: &str) {
 }
 
 /// Checks that invalid queries are rejected.
-fn refused(all: &Cluster, uid: &str) {
+fn check_invalid_queries(all: &Cluster, uid: &str) {
     let first = all.page(1, uid, "limit=1");
     let token = first["continue"].as_str().expect("more");
     let other = format!("kind=health&limit=1&continue={token}");
@@ -155,18 +157,21 @@ fn refused(all: &Cluster, uid: &str) {
         &other,
     ] {
         let path = format!("/agents/{uid}/history?{query}");
-        let (status, answer) = all.try_request(1, Method::GET, &path, None);
-        assert_eq!(status, 400, "{query}: {answer}");
+        let (status, response) = all.try_request(1, Method::GET, &path, None);
+        assert_eq!(status, 400, "{query}: {response}");
     }
     let unknown = "/agents/01890000-0000-7000-8000-000000000000/history";
-    let (status, answer) = all.try_request(1, Method::GET, unknown, None);
-    assert_eq!((status, &answer["code"]), (404, &json!("agent_not_found")));
+    let (status, response) = all.try_request(1, Method::GET, unknown, None);
+    assert_eq!(
+        (status, &response["code"]),
+        (404, &json!("agent_not_found"))
+    );
 }
 
 /// Checks the output of the command, and that the agent can be removed.
-fn forgotten(all: &Cluster, uid: &str) {
-    let (status, answer) = all.try_request(1, Method::DELETE, &format!("/agents/{uid}"), None);
-    assert!(matches!(status, 200 | 204), "{answer}");
+fn check_forgotten_agent(all: &Cluster, uid: &str) {
+    let (status, response) = all.try_request(1, Method::DELETE, &format!("/agents/{uid}"), None);
+    assert!(matches!(status, 200 | 204), "{response}");
     let (status, _) = all.try_request(1, Method::GET, &format!("/agents/{uid}"), None);
     assert_eq!(status, 404);
     let printed = all.run(1, &["agents", "history", uid]);
@@ -187,12 +192,12 @@ fn forgotten(all: &Cluster, uid: &str) {
 }
 
 fn suite(all: &Cluster, settle: impl FnOnce(&str)) {
-    let uid = life(all);
+    let uid = run_agent_lifecycle(all);
     settle(&uid);
-    parts(all, &uid);
-    refused(all, &uid);
-    forgotten(all, &uid);
-    parts(all, &uid);
+    check_pages_and_filters(all, &uid);
+    check_invalid_queries(all, &uid);
+    check_forgotten_agent(all, &uid);
+    check_pages_and_filters(all, &uid);
 }
 
 #[test]
@@ -212,7 +217,7 @@ fn by_postgres(version: Version) {
     suite(&all, |uid| {
         tables.until("disconnected", 1);
         let kept = items(&all.page(1, uid, "limit=1000")).len();
-        let stored = tables.whole();
+        let stored = tables.assert_complete();
         assert_eq!(stored.len(), 1, "{stored:?}");
         let rows = tables.number("SELECT count(*) FROM agent_status_history");
         assert_eq!(rows, kept as u64);
@@ -226,7 +231,7 @@ fn by_postgres(version: Version) {
             (seen.0.0 == uid && seen.0.1 < 1.0).then_some(())
         });
     });
-    tables.counted(&all, 1);
+    tables.assert_counters_match(&all, 1);
 }
 
 #[test]

@@ -26,13 +26,13 @@ fn flushed_events_survive_a_kill_and_are_exported_after_the_next_start() {
     // events from now on cannot have been exported before the kill
     server.stop();
     let uid = all.agents(1, AGENTS).swap_remove(0);
-    let shown = || all.page(1, &uid, "limit=1000&kind=health");
-    let had = shown()["items"].as_array().expect("a list").len();
+    let health_page = || all.page(1, &uid, "limit=1000&kind=health");
+    let count_before = health_page()["items"].as_array().expect("a list").len();
     eventually("more events are flushed", SOON, || {
-        let items = shown()["items"].as_array()?.len();
-        (items > had + 2).then_some(())
+        let items = health_page()["items"].as_array()?.len();
+        (items > count_before + 2).then_some(())
     });
-    let spooled = shown()["items"].as_array().expect("a list").clone();
+    let spooled = health_page()["items"].as_array().expect("a list").clone();
     all.kill(1);
     fleet.leave();
     server.start_again();
@@ -40,8 +40,8 @@ fn flushed_events_survive_a_kill_and_are_exported_after_the_next_start() {
     all.start_again(1);
     all.wait_for_export(1);
     let newest = spooled[0]["seq"].as_u64().expect("a number");
-    let place = format!("stream = '{before}' AND seq = {newest}");
-    let sql = format!("SELECT count(*) FROM agent_status_history WHERE {place}");
+    let condition = format!("stream = '{before}' AND seq = {newest}");
+    let sql = format!("SELECT count(*) FROM agent_status_history WHERE {condition}");
     eventually(
         "the events that were flushed before the kill are in the table",
         SOON,
@@ -53,7 +53,7 @@ fn flushed_events_survive_a_kill_and_are_exported_after_the_next_start() {
     });
     fleet.leave();
     all.stop(1);
-    tables.whole();
+    tables.assert_complete();
 }
 
 /// Returns the kinds and sequence numbers of an agent's events in the table, newest first.
@@ -107,9 +107,9 @@ fn a_postgres_server_that_is_added_later_receives_the_existing_history() {
             .map(|(kind, seq)| (kind.as_str().into(), (*seq).into()))
             .collect::<Vec<_>>()
     );
-    tables.whole();
+    tables.assert_complete();
     eventually("the complete audit log", SOON, || {
-        (tables.chain() >= audit).then_some(())
+        (tables.verified_audit_records() >= audit).then_some(())
     });
     assert_eq!(all.page(1, &uid, "limit=1000")["items"], page["items"]);
 }
@@ -146,7 +146,7 @@ fn the_disconnects_of_a_shutdown_are_in_history_after_the_next_start() {
             let drained =
                 "SELECT count(*) FROM agent_status_history WHERE body ->> 'reason' = 'drained'";
             assert_eq!(tables.number(drained), AGENTS as u64);
-            tables.whole();
+            tables.assert_complete();
         }
     }
 }

@@ -40,8 +40,8 @@ fn each_record_and_delivery_is_written_once_despite_a_restore() {
     let audit = newest(&all, 1);
     let envelopes = "SELECT count(*) FROM dispatch_envelopes WHERE state = 'succeeded'";
     eventually("everything from the first cluster", SOON, || {
-        let is_there = tables.exist() && tables.chain() == audit;
-        (is_there && tables.number(envelopes) == 4).then_some(())
+        let is_exported = tables.exist() && tables.verified_audit_records() == audit;
+        (is_exported && tables.number(envelopes) == 4).then_some(())
     });
     fleet.stop();
     all.stop(1);
@@ -67,10 +67,10 @@ fn each_record_and_delivery_is_written_once_despite_a_restore() {
     all.assert_operational(2, &uids[4]);
     all.assert_operational(2, &uids[5]);
     let last = newest(&all, 2);
-    let of_it =
+    let newest_sql =
         format!("SELECT coalesce(max(seq), 0) FROM audit_events WHERE lineage = '{lineage}'");
     eventually("everything from the second cluster", SOON, || {
-        (tables.number(&of_it) == last && tables.number(envelopes) == 6).then_some(())
+        (tables.number(&newest_sql) == last && tables.number(envelopes) == 6).then_some(())
     });
     // common records belong to the first cluster, and the second one continues after the end of the backup
     let first = format!("SELECT min(seq) FROM audit_events WHERE lineage = '{lineage}'");
@@ -80,11 +80,11 @@ fn each_record_and_delivery_is_written_once_despite_a_restore() {
         first > saved && first <= audit,
         "{saved} < {first} <= {audit}"
     );
-    assert_eq!(tables.chain(), audit + last + 1 - first);
+    assert_eq!(tables.verified_audit_records(), audit + last + 1 - first);
     fleet.stop();
 }
 
-/// For example, a replica has taken over that lacked the last writes.
+/// This happens, for example, after a failover to a replica that lacked the last writes.
 #[test]
 fn an_older_copy_of_the_database_receives_the_missing_records_again() {
     let server = Server::shared(Version::Oldest);
@@ -98,15 +98,15 @@ fn an_older_copy_of_the_database_receives_the_missing_records_again() {
     let uids = all.agents(1, AGENTS);
     all.assert_operational(1, &uids[0]);
     all.assert_operational(1, &uids[1]);
-    let all_is_there = || {
+    let wait_until_exported = || {
         let audit = newest(&all, 1);
         let envelopes = "SELECT count(*) FROM dispatch_envelopes WHERE state = 'succeeded'";
         eventually("all deliveries", 2 * SOON, || {
-            let is_there = tables.exist() && tables.chain() == audit;
-            (is_there && tables.number(envelopes) == 2).then_some(())
+            let is_exported = tables.exist() && tables.verified_audit_records() == audit;
+            (is_exported && tables.number(envelopes) == 2).then_some(())
         });
     };
-    all_is_there();
+    wait_until_exported();
     tables.sql(
         "DELETE FROM audit_events WHERE seq > (SELECT max(seq) - 3 FROM audit_events); \
          UPDATE history_cursor SET seq = seq - 3 WHERE stream LIKE 'audit:%'; \
@@ -114,9 +114,9 @@ fn an_older_copy_of_the_database_receives_the_missing_records_again() {
          UPDATE history_cursor SET seq = 0 WHERE stream LIKE 'dispatch:%'",
     );
     all.put(1, "later");
-    all_is_there();
+    wait_until_exported();
     fleet.stop();
-    tables.whole();
+    tables.assert_complete();
 }
 
 /// The disk is older than the database, so numbers are used again for other records.
@@ -136,10 +136,10 @@ fn a_node_with_an_older_disk_exports_all_its_new_records() {
     }
     let audit = newest(&all, 1);
     eventually("everything from the node", SOON, || {
-        (tables.exist() && tables.chain() == audit).then_some(())
+        (tables.exist() && tables.verified_audit_records() == audit).then_some(())
     });
     all.kill(1);
-    all.put_back(1, &copy);
+    all.restore_disk(1, &copy);
     all.start_again(1);
     for (before, after) in [(0, 8), (8, 30)] {
         for group in before..after {
@@ -149,6 +149,6 @@ fn a_node_with_an_older_disk_exports_all_its_new_records() {
         eventually("all new records of the node", SOON, || {
             (tables.number(new) == after).then_some(())
         });
-        assert_eq!(tables.chain(), audit + after);
+        assert_eq!(tables.verified_audit_records(), audit + after);
     }
 }

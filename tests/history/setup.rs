@@ -12,7 +12,7 @@ use crate::support::postgres::PASSWORD;
 
 /// Time limit for changes by operators on a busy machine, regardless of the state of Postgres. A change that waited
 /// for Postgres would take 12 to 15 seconds.
-const ORDINARY: Duration = Duration::from_secs(8);
+const CHANGE_WITHIN: Duration = Duration::from_secs(8);
 
 /// Number of attempts to make a change within that time, because a busy machine may pause.
 const TRIES: usize = 3;
@@ -46,16 +46,17 @@ impl Cluster {
     }
 
     /// Waits until history is degraded for a reason that contains one of these texts.
-    pub(crate) fn degraded(&self, slot: u64, reasons: &[&str]) -> String {
+    pub(crate) fn wait_for_degraded(&self, slot: u64, reasons: &[&str]) -> String {
         let mut last = LastObserved(Default::default());
         let reason = eventually(
             "history is degraded for the expected reason",
             2 * SOON,
             || {
                 last.0 = self.history_status(slot);
-                let (word, reason) = &last.0;
-                let is_it = word == "degraded" && reasons.iter().any(|text| reason.contains(text));
-                is_it.then(|| reason.clone())
+                let (state, reason) = &last.0;
+                let is_expected =
+                    state == "degraded" && reasons.iter().any(|text| reason.contains(text));
+                is_expected.then(|| reason.clone())
             },
         );
         let status = self.run(slot, &["status"]);
@@ -121,36 +122,36 @@ impl Cluster {
     /// If the machine was too slow, it measures configuration changes instead, because the agent must be restarted
     /// only once.
     pub(crate) fn assert_operational(&self, slot: u64, uid: &str) {
-        let mut took = vec![timed(|| self.restarts(slot, uid))];
-        while took.last() >= Some(&ORDINARY) {
+        let mut took = vec![timed(|| self.restart_agent(slot, uid))];
+        while took.last() >= Some(&CHANGE_WITHIN) {
             assert!(took.len() < TRIES, "the changes took {took:?}");
             let number = took.len();
-            took.push(timed(|| self.configures(slot, uid, number)));
+            took.push(timed(|| self.change_configuration(slot, uid, number)));
         }
     }
 
-    fn restarts(&self, slot: u64, uid: &str) {
+    fn restart_agent(&self, slot: u64, uid: &str) {
         self.put(slot, &format!("meanwhile-{}", &uid[28..]));
-        let form = json!({"action": {"restart": {}}, "target": {"agent": uid}});
-        let (status, accepted) = self.change(slot, Method::POST, "/dispatches", &form);
+        let body = json!({"action": {"restart": {}}, "target": {"agent": uid}});
+        let (status, accepted) = self.change(slot, Method::POST, "/dispatches", &body);
         assert_eq!(status, 202, "{accepted}");
         let path = format!("/dispatches/{}", accepted["id"].as_str().expect("an id"));
-        self.until(slot, &path, "the restart", |shown| {
-            (shown["counts"]["succeeded"] == 1).then_some(())
+        self.until(slot, &path, "the restart", |view| {
+            (view["counts"]["succeeded"] == 1).then_some(())
         });
     }
 
-    fn configures(&self, slot: u64, uid: &str, number: usize) {
-        let (name, of_it) = (&uid[28..], format!("service.instance.id={uid}"));
+    fn change_configuration(&self, slot: u64, uid: &str, number: usize) {
+        let (name, selector) = (&uid[28..], format!("service.instance.id={uid}"));
         let text = format!("again: {number}\n");
-        let hash = self.assign_to(slot, &format!("again-{name}"), &of_it, &text);
+        let hash = self.assign_to(slot, &format!("again-{name}"), &selector, &text);
         let path = format!("/agents/{uid}");
         self.until(
             slot,
             &path,
             "the agent runs the desired configuration",
-            |shown| {
-                let config = &shown["config"];
+            |view| {
+                let config = &view["config"];
                 (config["reported_hash"] == hash && config["status"] == "applied").then_some(())
             },
         );
@@ -158,13 +159,13 @@ impl Cluster {
 
     /// Checks that the last events of an agent can be read regardless of the state of Postgres, and that the page is
     /// marked as complete only if Postgres responds.
-    pub(crate) fn assert_recent_events(&self, slot: u64, uid: &str, answers: ExpectedResponses) {
+    pub(crate) fn assert_recent_events(&self, slot: u64, uid: &str, responses: ExpectedResponses) {
         let path = format!("/agents/{uid}/history?limit=5");
         // earlier events may only be in Postgres, but the agent reports a new one every second
         eventually("the last event is available", SOON, || {
             let (status, page) = self.try_request(slot, Method::GET, &path, None);
             assert_eq!(status, 200, "{page}");
-            match answers {
+            match responses {
                 ExpectedResponses::All => assert_eq!(page["complete"], true, "{page}"),
                 ExpectedResponses::Nothing => assert_eq!(page["complete"], false, "{page}"),
                 ExpectedResponses::Perhaps => {}

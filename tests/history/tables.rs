@@ -5,7 +5,7 @@ use crate::support::eventually;
 use crate::support::postgres::{Database, Server};
 
 /// Reasons for which a numbered event is not written to the table.
-const LATER: [&str; 3] = ["collapsed", "spool_full", "damaged"];
+const DROP_REASONS: [&str; 3] = ["collapsed", "spool_full", "damaged"];
 
 /// A database and its server.
 pub(crate) struct Tables<'a> {
@@ -81,7 +81,7 @@ impl Tables<'_> {
     }
 
     /// Checks that every stream is complete from its first event on, without duplicates.
-    pub(crate) fn whole(&self) -> Vec<Stream> {
+    pub(crate) fn assert_complete(&self) -> Vec<Stream> {
         let streams = self.streams();
         for stream in &streams {
             assert_eq!(stream.rows, stream.distinct, "twice: {stream:?}");
@@ -97,7 +97,7 @@ impl Tables<'_> {
 
     /// Checks the counters of a node against the table, after its only stream was exported completely: every number
     /// is either in the table exactly once or counted as dropped.
-    pub(crate) fn counted(&self, all: &Cluster, slot: u64) {
+    pub(crate) fn assert_counters_match(&self, all: &Cluster, slot: u64) {
         let streams = self.streams();
         let [stream] = &*streams else {
             panic!("a node that was started once has one stream: {streams:?}");
@@ -111,7 +111,10 @@ impl Tables<'_> {
             (all.metric(slot, written) >= rows).then_some(())
         });
         let written = all.metric(slot, written);
-        let gone: f64 = LATER.map(|reason| dropped(all, slot, reason)).iter().sum();
+        let gone: f64 = DROP_REASONS
+            .map(|reason| dropped(all, slot, reason))
+            .iter()
+            .sum();
         assert!((written - rows).abs() < 0.5, "{written} of {stream:?}");
         let known = written + gone;
         assert!(
@@ -121,7 +124,7 @@ impl Tables<'_> {
     }
 
     /// Checks that every audit record follows an existing one, in any lineage. Returns the number of records.
-    pub(crate) fn chain(&self) -> u64 {
+    pub(crate) fn verified_audit_records(&self) -> u64 {
         let loose = self.sql(
             "SELECT lineage, seq FROM audit_events AS this WHERE seq <> 1 AND NOT EXISTS \
              (SELECT FROM audit_events AS before WHERE before.hash = this.previous AND before.seq = this.seq - 1)",

@@ -33,7 +33,7 @@ impl Wire {
         thread::spawn(move || {
             for client in listener.incoming().map_while(Result::ok) {
                 // a client whose connection is refused sees the end of the stream
-                drop(carry(client, port, &mut state.lock().expect("a state")));
+                drop(relay(client, port, &mut state.lock().expect("a state")));
             }
         });
         wire
@@ -63,7 +63,7 @@ impl Drop for Wire {
     }
 }
 
-fn carry(client: TcpStream, port: u16, state: &mut State) -> io::Result<()> {
+fn relay(client: TcpStream, port: u16, state: &mut State) -> io::Result<()> {
     if state.is_cut {
         return Ok(());
     }
@@ -73,12 +73,12 @@ fn carry(client: TcpStream, port: u16, state: &mut State) -> io::Result<()> {
         .extend([client.try_clone()?, server.try_clone()?]);
     let back = (server.try_clone()?, client.try_clone()?);
     for (from, to) in [(client, server), back] {
-        thread::spawn(move || pass(from, to));
+        thread::spawn(move || forward(from, to));
     }
     Ok(())
 }
 
-fn pass(mut from: TcpStream, mut to: TcpStream) {
+fn forward(mut from: TcpStream, mut to: TcpStream) {
     let mut piece = vec![0; PIECE];
     while let Ok(count @ 1..) = from.read(&mut piece) {
         if to.write_all(&piece[..count]).is_err() {

@@ -28,8 +28,8 @@ service:
 async fn effective(testbed: &Testbed, uid: &str, marker: &str) -> String {
     let path = format!("/agents/{uid}/effective-config?raw=true");
     until("the collector runs the configuration", POLLED, async || {
-        let answer = testbed.rest().get(&path).await.has(200)?;
-        let body = answer["files"][0]["body"]
+        let response = testbed.rest().get(&path).await.has(200)?;
+        let body = response["files"][0]["body"]
             .as_str()
             .unwrap_or_default()
             .to_owned();

@@ -9,11 +9,11 @@ use super::testbed::{Testbed, pipeline};
 use super::wait::until;
 
 /// Minimum duration of the test. Every fault happens at least once.
-const LASTS: Duration = Duration::from_secs(120);
+const DURATION_MIN: Duration = Duration::from_secs(120);
 
 /// Time limit until all agents are connected and configured after a fault. The Node.js client waits for half a minute
 /// after a failure, and longer after the next one.
-const BACK: Duration = Duration::from_secs(150);
+const RECOVER_WITHIN: Duration = Duration::from_secs(150);
 
 /// The setting of an overloaded server: it accepts one connection, so all other agents have to wait.
 const REFUSING: &str = "opamp.max_connections=1";
@@ -68,8 +68,8 @@ impl Clients {
     }
 
     /// Waits until `enough` agents have lost the server again.
-    async fn miss(&self, before: &[usize], enough: usize) {
-        until("agents have lost the server", BACK, async || {
+    async fn wait_for_failures(&self, before: &[usize], enough: usize) {
+        until("agents have lost the server", RECOVER_WITHIN, async || {
             let failures = self.failures();
             let missed = failures.iter().zip(before).filter(|(now, then)| now > then);
             let text = format!("{before:?}, {failures:?}");
@@ -80,9 +80,9 @@ impl Clients {
 
     /// Waits until all agents run a configuration that contains `marker` and the server knows it. No agent may have
     /// changed its identity.
-    async fn run(&mut self, testbed: &Testbed, marker: &str) {
+    async fn wait_for_config(&mut self, testbed: &Testbed, marker: &str) {
         let expected = LIBRARIES.len() + 1;
-        until("all agents are configured", BACK, async || {
+        until("all agents are configured", RECOVER_WITHIN, async || {
             let records = testbed.rest().agents().await;
             let late = records.iter().filter(|record| {
                 let config = &record["config"];
@@ -96,7 +96,7 @@ impl Clients {
                 .map(|record| format!("{} {:#}", record["agent_type"], record["config"]))
                 .collect();
             let others = self.agents.iter().map(|(agent, _)| agent);
-            let others = others.filter(|agent| !agent.runs().contains(marker));
+            let others = others.filter(|agent| !agent.applied_config().contains(marker));
             let others: Vec<_> = others.map(|agent| agent.library).collect();
             (records.len() == expected && late.is_empty() && others.is_empty())
                 .then_some(())
@@ -105,7 +105,7 @@ impl Clients {
         .await;
         let records = testbed.rest().agents().await;
         for (agent, uid) in &mut self.agents {
-            agent.assert_well();
+            agent.assert_no_errors();
             let same = |record: &&serde_json::Value| record["instance_uid"] == uid.as_str();
             assert!(records.iter().any(|record| same(&record)), "{agent:?}");
         }
@@ -135,14 +135,14 @@ async fn inject_fault(fault: Fault, testbed: Testbed, clients: &Clients) -> Test
         Fault::Stopped | Fault::Refusing => server.stop().await,
         Fault::Killed => server.kill().await,
     };
-    clients.miss(&before, LIBRARIES.len()).await;
+    clients.wait_for_failures(&before, LIBRARIES.len()).await;
     let server = match fault {
         Fault::Stopped | Fault::Killed => Server::again(stopped).await,
         Fault::Refusing => {
             let refusing = Server::again(stopped.with(&[REFUSING])).await;
             let before = clients.failures();
             clients
-                .miss(&before, LIBRARIES.len() - WITHOUT_REJECTION)
+                .wait_for_failures(&before, LIBRARIES.len() - WITHOUT_REJECTION)
                 .await;
             let (others, refused) = refusing.rest.rejected().await;
             assert_eq!(others, 0.0);
@@ -155,12 +155,12 @@ async fn inject_fault(fault: Fault, testbed: Testbed, clients: &Clients) -> Test
 
 #[tokio::test]
 async fn clients_survive_all_faults() {
-    let mut enough = Box::pin(tokio::time::sleep(LASTS));
+    let mut enough = Box::pin(tokio::time::sleep(DURATION_MIN));
     let mut testbed = Testbed::new(&[]).await;
     testbed.rest().version("edge", &pipeline("round-0")).await;
     testbed.rest().assign("edge").await;
     let mut clients = Clients::start(&testbed).await;
-    clients.run(&testbed, "round-0").await;
+    clients.wait_for_config(&testbed, "round-0").await;
     let faults = [Fault::Refusing, Fault::Stopped, Fault::Killed];
     for (round, fault) in (1..).zip(faults.into_iter().cycle()) {
         let is_enough = tokio::time::timeout(Duration::ZERO, enough.as_mut());
@@ -172,7 +172,7 @@ async fn clients_survive_all_faults() {
         let marker = format!("round-{round}");
         testbed.rest().version("edge", &pipeline(&marker)).await;
         testbed.rest().assign("edge").await;
-        clients.run(&testbed, &marker).await;
+        clients.wait_for_config(&testbed, &marker).await;
     }
     assert_nothing_malformed(&testbed).await;
 }

@@ -1,7 +1,7 @@
 //! `ampora check collector` finds no error in a file that `otelcol validate` accepts.
 //!
-//! The pinned collector has few components, and would reject most files for that reason alone. An error therefore counts
-//! as confirmed only if the collector also rejects the file with stand-ins for all components.
+//! The pinned collector has few components, and would reject most files for that reason alone. An error therefore
+//! counts as confirmed only if the collector also rejects the file with stand-ins for all components.
 
 #![expect(
     clippy::unwrap_in_result,
@@ -51,7 +51,7 @@ fn validate(collector: &Path, file: &Path) -> Result<(), String> {
     }
 }
 
-/// Returns the pipelines of a file with components that the collector has. A connector becomes a receiver and an exporter.
+/// Returns a file's pipelines with stand-ins that the collector has. A connector becomes a receiver and an exporter.
 fn with_stand_ins(file: &Path) -> Option<Value> {
     let mut original: yaml_serde::Value = yaml_serde::from_slice(&fs::read(file).unwrap()).ok()?;
     original.apply_merge().ok()?;

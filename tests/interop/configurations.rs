@@ -43,10 +43,10 @@ async fn a_connected_agent_receives_a_configuration_and_its_changes() {
             .await;
         assert_eq!(agent["group"], "everyone");
         testbed.applied(uid, SOON).await;
-        let shown = testbed
+        let effective = testbed
             .effective(uid, &format!("interop.marker: {marker}"))
             .await;
-        assert!(!shown.contains(PIPELINE_SECRET), "{shown}");
+        assert!(!effective.contains(PIPELINE_SECRET), "{effective}");
         assert_health_tree(&testbed, uid).await;
         assert_eq!(supervisor.offers(), offers);
     }
@@ -70,7 +70,7 @@ pub(crate) async fn failed(testbed: &Testbed, uid: &str, words: &str) {
 
 /// Waits until the collector has failed to start two more times. The supervisor starts it every 5 s and reports the
 /// failure. The server could offer the configuration again after each report.
-async fn failed_starts(supervisor: &Supervisor) {
+async fn wait_for_failed_starts(supervisor: &Supervisor) {
     let starts = supervisor.failed_starts();
     until("more failed starts", Duration::from_secs(60), async || {
         let more = supervisor.failed_starts() - starts;
@@ -85,7 +85,7 @@ async fn refused_then_healed(transport: Transport) {
     testbed.rest().version("edge", REFUSED).await;
     testbed.rest().assign("edge").await;
     failed(&testbed, &uid, "exited unexpectedly").await;
-    failed_starts(&supervisor).await;
+    wait_for_failed_starts(&supervisor).await;
     assert_eq!(
         supervisor.offers(),
         2,
@@ -113,7 +113,7 @@ async fn a_failed_configuration_is_not_offered_again_after_the_server_was_killed
     let stopped = testbed.server.kill().await;
     testbed.server = Server::again(stopped).await;
     testbed.connected(SOON).await;
-    failed_starts(&supervisor).await;
+    wait_for_failed_starts(&supervisor).await;
     failed(&testbed, &uid, "exited unexpectedly").await;
     assert_eq!(
         supervisor.offers(),
@@ -133,7 +133,7 @@ async fn a_configuration_that_a_collector_rejects_is_not_offered_again_over_http
 }
 
 /// The official supervisor keeps a failed configuration. The server must revert it, regardless of how it fails.
-async fn taken_back(version: &serde_json::Value, transport: Transport) {
+async fn check_reverted(version: &serde_json::Value, transport: Transport) {
     let testbed = Testbed::new(&["rollout.quarantine_failures=1"]).await;
     let (supervisor, uid) = running(&testbed, transport).await;
     let rest = testbed.rest();
@@ -174,7 +174,7 @@ async fn taken_back(version: &serde_json::Value, transport: Transport) {
 async fn a_configuration_that_a_collector_rejects_is_reverted() {
     let file = json!({"name": "", "content_type": "text/yaml", "body": REFUSED});
     for transport in [Transport::WebSocket, Transport::Http] {
-        taken_back(&json!({"files": [file.clone()]}), transport).await;
+        check_reverted(&json!({"files": [file.clone()]}), transport).await;
     }
 }
 
@@ -182,7 +182,7 @@ async fn a_configuration_that_a_collector_rejects_is_reverted() {
 async fn a_configuration_with_invalid_yaml_is_reverted() {
     let broken = "receivers: [unclosed\n\tand: {worse";
     let file = json!({"name": "", "content_type": "text/plain", "body": broken});
-    taken_back(&json!({"files": [file]}), Transport::WebSocket).await;
+    check_reverted(&json!({"files": [file]}), Transport::WebSocket).await;
 }
 
 #[tokio::test]

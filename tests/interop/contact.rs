@@ -124,7 +124,7 @@ async fn a_supervisor_reports_its_state_over_http() {
 }
 
 /// Returns the configuration that the supervisor has passed to its collector.
-fn ran(dir: &Path) -> String {
+fn collector_config(dir: &Path) -> String {
     std::fs::read_to_string(dir.join("supervisor-store/effective.yaml")).unwrap_or_default()
 }
 
@@ -153,14 +153,17 @@ async fn is_configured_at_once(transport: Transport) -> bool {
     let agent = testbed.connected(SOON).await;
     let uid = agent["instance_uid"].as_str().unwrap();
     let agent = testbed.applied(uid, POLLED).await;
-    if !ran(&dir).contains("interop.marker") {
+    if !collector_config(&dir).contains("interop.marker") {
         return false;
     }
     assert_eq!(agent["group"], "everyone");
     assert_eq!(agent["config"]["desired"]["name"], "edge");
-    let shown = testbed.effective(uid, "interop.marker: first").await;
-    assert!(!shown.contains(PIPELINE_SECRET), "{shown}");
-    assert!(shown.contains("interop.api_key: \"[REDACTED]\""), "{shown}");
+    let effective = testbed.effective(uid, "interop.marker: first").await;
+    assert!(!effective.contains(PIPELINE_SECRET), "{effective}");
+    assert!(
+        effective.contains("interop.api_key: \"[REDACTED]\""),
+        "{effective}"
+    );
     assert_health_tree(&testbed, uid).await;
     assert_components(&testbed, uid).await;
     assert_eq!(supervisor.offers(), 1);

@@ -17,9 +17,9 @@ pub(crate) async fn dispatch(testbed: &Testbed, body: &Value, within: Duration) 
     let accepted = testbed.rest().post("/dispatches", body).await.ok(202);
     let path = format!("/dispatches/{}", accepted["id"].as_str().unwrap());
     let done = until("the dispatch is done", within, async || {
-        let shown = testbed.rest().get(&path).await.ok(200);
-        let text = format!("{shown:#}");
-        (shown["state"] == "done").then_some(shown).ok_or(text)
+        let view = testbed.rest().get(&path).await.ok(200);
+        let text = format!("{view:#}");
+        (view["state"] == "done").then_some(view).ok_or(text)
     });
     done.await
 }

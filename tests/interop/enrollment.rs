@@ -8,9 +8,9 @@ use super::wait::{POLLED, SOON, until};
 
 async fn enrolled(transport: Transport) {
     let bed = Testbed::new(&["opamp.auth=token"]).await;
-    let form = json!({"name": "edge", "uses": 1, "labels": {"env": "prod"}});
-    let made = bed.rest().post("/enrollment-tokens", &form).await.ok(201);
-    let token = made["token"].as_str().unwrap();
+    let body = json!({"name": "edge", "uses": 1, "labels": {"env": "prod"}});
+    let created = bed.rest().post("/enrollment-tokens", &body).await.ok(201);
+    let token = created["token"].as_str().unwrap();
     let stranger = Supervisor::start(&bed.client("stranger"), &bed.server.opamp, transport);
     until("an agent without a token is rejected", SOON, async || {
         let (refused, _) = bed.rest().rejected().await;
@@ -57,7 +57,7 @@ async fn enrolled(transport: Transport) {
     bed.applied(uid, POLLED).await;
 
     let (before, _) = bed.rest().rejected().await;
-    let id = made["id"].as_str().unwrap();
+    let id = created["id"].as_str().unwrap();
     bed.rest()
         .delete(&format!("/enrollment-tokens/{id}"))
         .await

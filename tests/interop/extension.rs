@@ -20,7 +20,7 @@ async fn start(testbed: &Testbed, transport: Transport) -> (Collector, String) {
     )
 }
 
-async fn seen(transport: Transport) {
+async fn check_read_only_agent(transport: Transport) {
     let testbed = Testbed::new(&[]).await;
     let (_collector, uid) = start(&testbed, transport).await;
     let agent = testbed.rest().agent(&uid).await;
@@ -28,9 +28,12 @@ async fn seen(transport: Transport) {
     assert_eq!(agent["labels"]["env"], "alone", "{agent:#}");
     assert_components(&testbed, &uid).await;
     assert_health_tree(&testbed, &uid).await;
-    let shown = testbed.effective(&uid, "receivers").await;
-    assert!(shown.contains("interop.api_key: \"[REDACTED]\""), "{shown}");
-    assert!(!shown.contains(EXTENSION_SECRET), "{shown}");
+    let effective = testbed.effective(&uid, "receivers").await;
+    assert!(
+        effective.contains("interop.api_key: \"[REDACTED]\""),
+        "{effective}"
+    );
+    assert!(!effective.contains(EXTENSION_SECRET), "{effective}");
 
     let rest = testbed.rest();
     rest.version("edge", &pipeline("first")).await;
@@ -49,21 +52,21 @@ async fn seen(transport: Transport) {
 
 #[tokio::test]
 async fn a_collector_with_the_extension_is_visible_but_accepts_no_instructions() {
-    seen(Transport::WebSocket).await;
+    check_read_only_agent(Transport::WebSocket).await;
 }
 
 #[tokio::test]
 async fn a_collector_with_the_extension_is_visible_but_accepts_no_instructions_over_http() {
-    seen(Transport::Http).await;
+    check_read_only_agent(Transport::Http).await;
 }
 
-async fn check_server_restart(transport: Transport, leave: impl AsyncFn(Server) -> Stopped) {
+async fn check_server_restart(transport: Transport, stop_server: impl AsyncFn(Server) -> Stopped) {
     let mut testbed = Testbed::new(&[]).await;
     let (_collector, uid) = start(&testbed, transport).await;
     assert_health_tree(&testbed, &uid).await;
     testbed.effective(&uid, "receivers").await;
     let before = testbed.rest().agent(&uid).await;
-    let stopped = leave(testbed.server).await;
+    let stopped = stop_server(testbed.server).await;
     testbed.server = Server::again(stopped).await;
     let after = testbed.connected(SOON).await;
     for field in ["instance_uid", "labels", "capabilities", "first_seen"] {

@@ -22,12 +22,12 @@ const SELECTOR: &str = "env=interop";
 /// Time limit for the first write after the leader was killed, on a busy machine.
 const NEXT_WRITE_WITHIN: Duration = Duration::from_secs(30);
 
-fn owner(shown: &Value) -> u64 {
-    shown["owner_node"].as_u64().unwrap()
+fn owner(view: &Value) -> u64 {
+    view["owner_node"].as_u64().unwrap()
 }
 
-/// Waits until another node than `not` serves the agent and the agent runs the desired configuration.
-fn managed(all: &Cluster, slot: u64, uid: &str, not: u64, hash: &str) -> Value {
+/// Waits until a node other than `excluded` serves the agent and the agent runs the desired configuration.
+fn wait_until_managed(all: &Cluster, slot: u64, uid: &str, excluded: u64, hash: &str) -> Value {
     let mut found = Value::Null;
     let path = format!("/agents/{uid}");
     all.until_within(
@@ -35,12 +35,12 @@ fn managed(all: &Cluster, slot: u64, uid: &str, not: u64, hash: &str) -> Value {
         slot,
         &path,
         "the agent runs the desired configuration",
-        |shown| {
-            let config = &shown["config"];
+        |view| {
+            let config = &view["config"];
             let runs = config["reported_hash"] == hash && config["status"] == "applied";
-            let served = shown["state"] == "connected" && shown["owner_node"] != not;
-            found = shown.clone();
-            (runs && served && shown["health"]["healthy"] == true).then_some(())
+            let served = view["state"] == "connected" && view["owner_node"] != excluded;
+            found = view.clone();
+            (runs && served && view["health"]["healthy"] == true).then_some(())
         },
     );
     assert_eq!(found["config"]["drifted"], false, "{found:#}");
@@ -50,11 +50,11 @@ fn managed(all: &Cluster, slot: u64, uid: &str, not: u64, hash: &str) -> Value {
 /// Returns the instance UID of the only agent.
 fn uid(all: &Cluster) -> String {
     let mut uid = String::new();
-    all.until(1, "/agents", "one agent is connected", |shown| {
-        let agents = shown["items"].as_array()?;
+    all.until(1, "/agents", "one agent is connected", |view| {
+        let agents = view["items"].as_array()?;
         let agent = agents.first().filter(|agent| agent["agent_type"] != "")?;
         agent["instance_uid"].as_str()?.clone_into(&mut uid);
-        assert_eq!(agents.len(), 1, "{shown:#}");
+        assert_eq!(agents.len(), 1, "{view:#}");
         Some(())
     });
     uid
@@ -63,23 +63,23 @@ fn uid(all: &Cluster) -> String {
 /// Requests a restart and kills the leader after it was accepted. The restart must still succeed.
 fn restart_without_its_leader(all: &mut Cluster, uid: &str, owner: u64) {
     // the leader is neither the owner of the agent nor the node that receives the request
-    let asked = owner;
+    let receiver = owner;
     let leader = all.other(owner);
     if all.leader(owner) != leader {
         all.run(owner, &["cluster", "transfer-leader", &leader.to_string()]);
-        all.until(owner, "/cluster", "it leads", |shown| {
-            (shown["leader_id"] == leader).then_some(())
+        all.until(owner, "/cluster", "it leads", |view| {
+            (view["leader_id"] == leader).then_some(())
         });
     }
-    let form = json!({"action": {"restart": {}}, "target": {"agent": uid}});
-    let (status, accepted) = all.post(asked, "/dispatches", &form);
+    let body = json!({"action": {"restart": {}}, "target": {"agent": uid}});
+    let (status, accepted) = all.post(receiver, "/dispatches", &body);
     all.kill(leader);
     assert_eq!(status, 202, "{accepted:#}");
     let path = format!("/dispatches/{}", accepted["id"].as_str().unwrap());
     let mut done = Value::Null;
-    all.until_within(POLLED, asked, &path, "the restart is done", |shown| {
-        done = shown.clone();
-        (shown["state"] == "done").then_some(())
+    all.until_within(POLLED, receiver, &path, "the restart is done", |view| {
+        done = view.clone();
+        (view["state"] == "done").then_some(())
     });
     assert_eq!(done["counts"]["succeeded"], 1, "{done:#}");
 }
@@ -94,20 +94,20 @@ fn a_supervisor_is_managed_while_nodes_are_killed() {
     fs::create_dir(&home).unwrap();
     let supervisor = Supervisor::start(&home, &proxy_address.to_string(), Transport::WebSocket);
     let uid = uid(&all);
-    let dead = owner(&managed(&all, 1, &uid, 0, &first));
+    let dead = owner(&wait_until_managed(&all, 1, &uid, 0, &first));
 
-    let place = all.kill_in_place(dead);
+    let addresses = all.kill_in_place(dead);
     let other = all.other(dead);
     all.write_until(other, "after-kill", NEXT_WRITE_WITHIN);
     let second = all.assign_to(other, "edge", SELECTOR, &pipeline("second"));
-    let served = owner(&managed(&all, other, &uid, dead, &second));
+    let served = owner(&wait_until_managed(&all, other, &uid, dead, &second));
     assert_eq!(supervisor.offers(), 2, "each version is offered once");
 
-    all.start_in_place(&place);
+    all.start_in_place(&addresses);
     all.three_voters(other);
     let before = supervisor.collector().unwrap();
     restart_without_its_leader(&mut all, &uid, served);
-    managed(&all, served, &uid, 0, &second);
+    wait_until_managed(&all, served, &uid, 0, &second);
     assert_ne!(supervisor.collector().unwrap(), before, "a new collector");
     assert_eq!((supervisor.restarts(), supervisor.offers()), (1, 2));
 }

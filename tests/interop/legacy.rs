@@ -26,7 +26,7 @@ fn field(number: u8, content: &[u8]) -> Vec<u8> {
 }
 
 /// Returns the first message: UID, sequence number 1, description, capabilities, and health that is false.
-fn hello() -> Vec<u8> {
+fn first_message() -> Vec<u8> {
     let value = field(2, &field(1, b"legacy"));
     let attribute = [field(1, b"service.name"), value].concat();
     let description = field(3, &field(1, &attribute));
@@ -43,7 +43,7 @@ fn hello() -> Vec<u8> {
 
 /// Returns the second message, which does not depend on the response: UID, sequence number 2, capabilities, and
 /// health that is true.
-fn healthy() -> Vec<u8> {
+fn second_message() -> Vec<u8> {
     let uid = field(1, ULID.as_bytes());
     [uid, vec![0x10, 2, 0x20, 7], field(5, &[0x08, 1])].concat()
 }
@@ -68,7 +68,7 @@ async fn read(stream: &mut TcpStream, enough: impl Fn(&[u8]) -> bool) -> Vec<u8>
     response
 }
 
-fn ends_its_head(response: &[u8]) -> bool {
+fn has_complete_head(response: &[u8]) -> bool {
     response.windows(4).any(|four| four == b"\r\n\r\n")
 }
 
@@ -109,7 +109,7 @@ async fn assert_agent_unaffected(testbed: &Testbed, refusals: f64, mut agent: Ag
     testbed.rest().assign("edge").await;
     agent.applied(testbed, uid, "second").await;
     assert_eq!(agent.connects(), 1);
-    agent.assert_well();
+    agent.assert_no_errors();
 }
 
 #[tokio::test]
@@ -118,12 +118,12 @@ async fn a_legacy_client_is_rejected_over_http() {
     let (agent, uid) = start_healthy_agent(&testbed).await;
     // the client continues after any status except 404
     let head = b"HEAD /v1/opamp HTTP/1.1\r\nhost: ampora\r\n\r\n";
-    let response = exchange(&testbed, head, ends_its_head).await;
+    let response = exchange(&testbed, head, has_complete_head).await;
     let response = String::from_utf8(response).unwrap();
     assert!(response.starts_with("HTTP/1.1 "), "{response}");
     assert!(!response.starts_with("HTTP/1.1 404"), "{response}");
 
-    for body in [hello(), healthy()] {
+    for body in [first_message(), second_message()] {
         let post = format!(
             "POST /v1/opamp HTTP/1.1\r\nhost: ampora\r\nconnection: close\r\n\
              content-type: application/x-protobuf\r\napi-key: none\r\ncontent-length: {}\r\n\r\n",
@@ -151,10 +151,10 @@ async fn a_legacy_client_is_rejected_over_websocket() {
         b"GET /v1/opamp HTTP/1.1\r\nhost: ampora\r\nconnection: upgrade\r\nupgrade: websocket\r\n\
         sec-websocket-version: 13\r\nsec-websocket-key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n";
     stream.write_all(opening).await.unwrap();
-    let opened = read(&mut stream, ends_its_head).await;
+    let opened = read(&mut stream, has_complete_head).await;
     assert!(opened.starts_with(b"HTTP/1.1 101"), "{opened:?}");
 
-    for body in [hello(), healthy()] {
+    for body in [first_message(), second_message()] {
         // a binary WebSocket message whose mask is zero
         let length = u8::try_from(body.len()).unwrap();
         assert!(length < 126);

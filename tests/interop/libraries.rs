@@ -90,12 +90,16 @@ async fn is_configured(library: Library, transport: Transport) {
     agent.applied(&testbed, &uid, "healed").await;
     assert_eq!(agent.offers(), 4);
 
-    agent.assert_well();
+    agent.assert_no_errors();
     assert_eq!(agent.failures(), 0);
     assert_eq!(testbed.rest().rejected().await, (0.0, 0.0));
 }
 
-async fn outlives(library: Library, transport: Transport, leave: impl AsyncFn(Server) -> Stopped) {
+async fn check_server_restart(
+    library: Library,
+    transport: Transport,
+    stop_server: impl AsyncFn(Server) -> Stopped,
+) {
     let mut testbed = Testbed::new(&[]).await;
     assign(&testbed, &pipeline("first")).await;
     let (mut agent, uid) = start(&testbed, library, transport).await;
@@ -103,10 +107,10 @@ async fn outlives(library: Library, transport: Transport, leave: impl AsyncFn(Se
     let before = agent.applied(&testbed, &uid, "first").await;
     let (offers, connects) = (agent.offers(), agent.connects());
     if agent.is_silent() {
-        is_quiet(&testbed).await;
+        wait_until_all_idle(&testbed).await;
     }
 
-    let stopped = leave(testbed.server).await;
+    let stopped = stop_server(testbed.server).await;
     until("the agent has lost the server", SOON, async || {
         let failures = agent.failures();
         (failures > 0).then_some(()).ok_or_else(String::new)
@@ -114,7 +118,7 @@ async fn outlives(library: Library, transport: Transport, leave: impl AsyncFn(Se
     .await;
     testbed.server = Server::again(stopped).await;
     if agent.is_silent() {
-        is_idle(&testbed, &agent, connects).await;
+        wait_for_idle_reconnect(&testbed, &agent, connects).await;
     }
     let after = testbed
         .agent(&uid, "the agent has reconnected", POLLED, |after| {
@@ -135,12 +139,12 @@ async fn outlives(library: Library, transport: Transport, leave: impl AsyncFn(Se
     agent.applied(&testbed, &uid, "second").await;
     assert_eq!(testbed.rest().agents().await.len(), 1);
     assert_eq!(testbed.rest().rejected().await, (0.0, 0.0));
-    agent.assert_well();
+    agent.assert_no_errors();
 }
 
 /// Waits until no agent has sent anything for a while. Otherwise, the next server would first receive the messages
 /// that could not be sent before.
-async fn is_quiet(testbed: &Testbed) {
+async fn wait_until_all_idle(testbed: &Testbed) {
     let received = Cell::new((frames(testbed).await, 0));
     until("all agents are idle", SOON, async || {
         let (count, checks) = received.get();
@@ -154,7 +158,7 @@ async fn is_quiet(testbed: &Testbed) {
 
 /// Waits until an agent has reconnected and is idle. The server must keep the connection until the agent sends
 /// something.
-async fn is_idle(testbed: &Testbed, agent: &Agent, connects: usize) {
+async fn wait_for_idle_reconnect(testbed: &Testbed, agent: &Agent, connects: usize) {
     until("the agent has connected again", POLLED, async || {
         let more = agent.connects() - connects;
         (more > 0).then_some(()).ok_or_else(String::new)
@@ -178,12 +182,12 @@ macro_rules! clients {
 
             #[tokio::test]
             async fn reconnects_after_a_shutdown_of_the_server() {
-                super::outlives(Library::$library, Transport::$transport, Server::stop).await;
+                super::check_server_restart(Library::$library, Transport::$transport, Server::stop).await;
             }
 
             #[tokio::test]
             async fn reconnects_after_the_server_was_killed() {
-                super::outlives(Library::$library, Transport::$transport, Server::kill).await;
+                super::check_server_restart(Library::$library, Transport::$transport, Server::kill).await;
             }
         }
     )*};

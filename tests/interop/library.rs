@@ -163,18 +163,18 @@ impl Agent {
     }
 
     /// Returns the configuration that the agent has applied last.
-    pub(crate) fn runs(&self) -> String {
+    pub(crate) fn applied_config(&self) -> String {
         fs::read_to_string(self.dir.join("applied.yaml")).unwrap_or_default()
     }
 
     /// Returns how often the agent was offered a configuration.
     pub(crate) fn offers(&self) -> usize {
-        self.times("offered ")
+        self.count_lines_starting_with("offered ")
     }
 
     /// Returns how often a connection or a request of the agent has failed.
     pub(crate) fn failures(&self) -> usize {
-        self.times("failed ")
+        self.count_lines_starting_with("failed ")
     }
 
     /// Returns how often the server has reported that it is unavailable.
@@ -189,10 +189,10 @@ impl Agent {
 
     /// Returns how often the agent has connected.
     pub(crate) fn connects(&self) -> usize {
-        self.times("connected")
+        self.count_lines_starting_with("connected")
     }
 
-    fn times(&self, what: &str) -> usize {
+    fn count_lines_starting_with(&self, what: &str) -> usize {
         let printed = self.process.output();
         printed
             .lines()
@@ -201,7 +201,7 @@ impl Agent {
     }
 
     /// Checks that the agent is running, has kept its instance UID and has received no error.
-    pub(crate) fn assert_well(&mut self) {
+    pub(crate) fn assert_no_errors(&mut self) {
         self.process.check_alive();
         let printed = self.process.output();
         for word in ["rekeyed ", "error ", "cannot start "] {
@@ -227,16 +227,16 @@ impl Agent {
 
     /// Waits until the server reports that the agent runs the desired configuration, and the agent agrees.
     pub(crate) async fn applied(&self, testbed: &Testbed, uid: &str, marker: &str) -> Value {
-        let is_so = |agent: &Value| {
+        let is_applied = |agent: &Value| {
             let config = &agent["config"];
-            self.runs().contains(marker)
+            self.applied_config().contains(marker)
                 && config["status"] == "applied"
                 && config["desired_hash"].is_string()
                 && config["reported_hash"] == config["desired_hash"]
                 && config["drifted"] == false
         };
         testbed
-            .agent(uid, "the configuration is applied", POLLED, is_so)
+            .agent(uid, "the configuration is applied", POLLED, is_applied)
             .await
     }
 

@@ -7,7 +7,7 @@ use super::wait::{SOON, until};
 
 /// The configuration contains the opamp extension, which is meant for collectors without a supervisor.
 ///
-/// The collector then connects to the server with the UID of its supervisor, which receives nothing from it.
+/// The collector then connects to the server with its supervisor's UID and sends nothing to the supervisor.
 #[tokio::test]
 async fn the_error_names_a_collector_that_connects_to_the_server_itself() {
     let testbed = Testbed::new(&[]).await;
@@ -47,22 +47,22 @@ async fn the_error_names_a_port_in_use_or_the_log_that_does() {
         testbed.rest().version("edge", &yaml).await;
         testbed.rest().assign("edge").await;
         failed(&testbed, &uid, "exited unexpectedly").await;
-        let shown = testbed
+        let view = testbed
             .agent(&uid, "the agent is unhealthy", SOON, |agent| {
                 agent["health"]["healthy"] == false
             })
             .await;
-        let (health, config) = (&shown["health"], &shown["config"]);
+        let (health, config) = (&view["health"], &view["config"]);
         let text = |value: &serde_json::Value| value.as_str().unwrap().to_owned();
         if name == "telling" {
             for error in [text(&health["last_error"]), text(&config["error"])] {
-                assert!(error.contains("address already in use"), "{shown:#}");
+                assert!(error.contains("address already in use"), "{view:#}");
             }
         } else {
             for hint in [text(&health["hint"]), text(&config["hint"])] {
                 assert!(
                     hint.contains("agent.log") && !hint.contains("refused"),
-                    "{shown:#}"
+                    "{view:#}"
                 );
             }
             let log = std::fs::read_to_string(dir.join("supervisor-store/agent.log")).unwrap();

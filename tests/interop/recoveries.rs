@@ -23,7 +23,7 @@ async fn a_supervisor_that_reverts_a_version_itself_is_not_offered_it_again() {
     let testbed = Testbed::new(&[]).await;
     let mut settings = Settings::new(&testbed.server.opamp, Transport::WebSocket);
     settings.agent = &["automatic_config_rollback: true"];
-    // The rollback is reported after this time. From 6 s on, the server takes the agent for a slow one and retries once.
+    // The rollback is reported after this time. From 6 s on, the server assumes a slow start-up and retries once.
     settings.apply = "4s";
     let (supervisor, uid) = running(&testbed, &settings).await;
     // If the collector starts slowly, the first version is offered twice.
@@ -78,13 +78,13 @@ service:
     let uid = agent["instance_uid"].as_str().unwrap();
     testbed.effective(uid, "reports_raw_config").await;
     let path = format!("/agents/{uid}/effective-config");
-    let shown = testbed.rest().get(&path).await.ok(200);
-    let names: Vec<_> = shown["files"]
+    let view = testbed.rest().get(&path).await.ok(200);
+    let names: Vec<_> = view["files"]
         .as_array()
         .unwrap()
         .iter()
         .map(|file| &file["name"])
         .collect();
-    assert_eq!(names, ["", "raw"], "{shown:#}");
-    assert!(!shown.to_string().contains("swordfish"), "{shown:#}");
+    assert_eq!(names, ["", "raw"], "{view:#}");
+    assert!(!view.to_string().contains("swordfish"), "{view:#}");
 }

@@ -91,16 +91,16 @@ impl Rest {
     pub(crate) async fn version(&self, name: &str, yaml: &str) -> u64 {
         let path = format!("/configurations/{name}/versions");
         let body = Some(("text/yaml", yaml.to_owned()));
-        let answer = self.send(Method::POST, &path, body).await.ok(201);
-        answer["version"].as_u64().unwrap()
+        let response = self.send(Method::POST, &path, body).await.ok(201);
+        response["version"].as_u64().unwrap()
     }
 
     /// Assigns the newest version of a configuration to all agents.
     pub(crate) async fn assign(&self, name: &str) -> Value {
         let group = json!({"selector": "*", "configuration": {"name": name}, "pace": "all-at-once", "allow_missing": true});
-        let answer = self.put("/groups/everyone", &group).await;
-        assert!(matches!(answer.status, 200 | 201), "{:#}", answer.body);
-        answer.body
+        let response = self.put("/groups/everyone", &group).await;
+        assert!(matches!(response.status, 200 | 201), "{:#}", response.body);
+        response.body
     }
 
     pub(crate) async fn agents(&self) -> Vec<Value> {
@@ -119,8 +119,8 @@ impl Rest {
         let text = text.text().await.unwrap();
         let samples = text.lines().filter_map(|line| {
             let (labels, value) = line.strip_prefix(name)?.rsplit_once(' ')?;
-            let is_it = labels.is_empty() || labels.starts_with('{');
-            is_it.then(|| (labels.to_owned(), value.parse().unwrap()))
+            let name_matches = labels.is_empty() || labels.starts_with('{');
+            name_matches.then(|| (labels.to_owned(), value.parse().unwrap()))
         });
         samples.collect()
     }

@@ -9,32 +9,32 @@ use super::testbed::{Testbed, pipeline};
 use super::wait::{POLLED, SOON};
 
 /// Returns the fields of an agent that must be the same before and after.
-fn kept(agent: &Value) -> Value {
+fn stable_fields(agent: &Value) -> Value {
     let mut kept = agent.clone();
     let fields = kept.as_object_mut().unwrap();
-    for passing in ["fence", "last_seen", "last_seen_exact", "last_change"] {
-        fields.remove(passing);
+    for volatile in ["fence", "last_seen", "last_seen_exact", "last_change"] {
+        fields.remove(volatile);
     }
     kept["health"].as_object_mut().unwrap().remove("since");
     kept
 }
 
-/// Like [`kept`], for an agent that was restarted. Its supervisor then uses another port for the collector.
-fn kept_by_agent(agent: &Value) -> Value {
-    let mut kept = kept(agent);
+/// Like [`stable_fields`], for an agent that was restarted. Its supervisor then uses another port for the collector.
+fn stable_fields_after_restart(agent: &Value) -> Value {
+    let mut kept = stable_fields(agent);
     let config = kept["config"].as_object_mut().unwrap();
     config.remove("effective_hash");
     kept
 }
 
-/// Stops the server with `leave` and starts it again on the same port.
-async fn check_server_restart(transport: Transport, leave: impl AsyncFn(Server) -> Stopped) {
+/// Stops the server with `stop_server` and starts it again on the same port.
+async fn check_server_restart(transport: Transport, stop_server: impl AsyncFn(Server) -> Stopped) {
     let mut testbed = Testbed::new(&[]).await;
     let (supervisor, uid) = running(&testbed, transport).await;
     let before = testbed.rest().agent(&uid).await;
     let (collector, offers) = (supervisor.collector(), supervisor.offers());
 
-    let stopped = leave(testbed.server).await;
+    let stopped = stop_server(testbed.server).await;
     testbed.server = Server::again(stopped).await;
     let kept_at_once = testbed.rest().agent(&uid).await;
     for field in ["labels", "config", "group", "first_seen"] {
@@ -45,7 +45,7 @@ async fn check_server_restart(transport: Transport, leave: impl AsyncFn(Server) 
     assert_eq!(after["instance_uid"], uid);
     assert!(after["fence"].as_u64() > before["fence"].as_u64());
     let after = testbed.applied(&uid, SOON).await;
-    assert_eq!(kept(&after), kept(&before));
+    assert_eq!(stable_fields(&after), stable_fields(&before));
     assert_eq!(
         (supervisor.collector(), supervisor.offers()),
         (collector, offers)
@@ -117,6 +117,9 @@ async fn a_supervisor_that_kept_its_configuration_receives_no_offer() {
     let supervisor = Supervisor::again(&dir);
     testbed.connected(SOON).await;
     let after = testbed.applied(&uid, SOON).await;
-    assert_eq!(kept_by_agent(&after), kept_by_agent(&before));
+    assert_eq!(
+        stable_fields_after_restart(&after),
+        stable_fields_after_restart(&before)
+    );
     assert_eq!(supervisor.offers(), 1);
 }

@@ -64,8 +64,10 @@ impl Files {
             let reloaded = |(labels, count): &(String, f64)| {
                 labels.contains("\"opamp\"") && labels.contains("\"reloaded\"") && *count > 0.0
             };
-            let is_so = counts.iter().any(reloaded);
-            is_so.then_some(()).ok_or_else(|| format!("{counts:?}"))
+            let is_reloaded = counts.iter().any(reloaded);
+            is_reloaded
+                .then_some(())
+                .ok_or_else(|| format!("{counts:?}"))
         })
         .await;
     }
@@ -120,7 +122,7 @@ async fn go_is_served(transport: Transport) {
         agent.applied(&testbed, &uid, marker).await;
         files.renew(&testbed).await;
     }
-    agent.assert_well();
+    agent.assert_no_errors();
     assert_eq!(agent.failures(), 0);
     assert_eq!(testbed.rest().rejected().await, (0.0, 0.0));
 }
@@ -141,11 +143,16 @@ async fn a_failed_tls_handshake_is_logged_with_the_reason() {
     let (files, others) = (Files::new(), Files::new());
     let secure = files.testbed().await;
     let plain = Testbed::new(&[]).await;
-    let (by, authority) = (Transport::WebSocket, others.path("ca.pem"));
+    let (transport, authority) = (Transport::WebSocket, others.path("ca.pem"));
     let opamp = &secure.server.opamp;
-    let _without = Supervisor::start(&secure.client("without"), opamp, by);
-    let _stranger = Supervisor::secure(&secure.client("stranger"), opamp, by, &authority);
-    let _with = Supervisor::secure(&plain.client("with"), &plain.server.opamp, by, &authority);
+    let _without = Supervisor::start(&secure.client("without"), opamp, transport);
+    let _stranger = Supervisor::secure(&secure.client("stranger"), opamp, transport, &authority);
+    let _with = Supervisor::secure(
+        &plain.client("with"),
+        &plain.server.opamp,
+        transport,
+        &authority,
+    );
     for (testbed, reason) in [
         (&secure, "it does not use TLS"),
         (&secure, "it may not trust the authority"),

@@ -74,11 +74,11 @@ impl Testbed {
         uid: &str,
         what: &str,
         within: Duration,
-        is_so: impl Fn(&Value) -> bool,
+        condition: impl Fn(&Value) -> bool,
     ) -> Value {
         until(what, within, async || {
             let agent = self.rest().agent(uid).await;
-            if is_so(&agent) {
+            if condition(&agent) {
                 Ok(agent)
             } else {
                 Err(format!("{agent:#}"))

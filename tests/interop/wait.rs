@@ -11,27 +11,27 @@ pub(crate) const SOON: Duration = Duration::from_secs(30);
 /// Time limit for conditions that depend on the next poll of a supervisor over HTTP, which comes every 30 s.
 pub(crate) const POLLED: Duration = Duration::from_secs(75);
 
-/// Calls `look` until it returns a value.
+/// Calls `check` until it returns a value.
 ///
 /// # Panics
 /// Panics if there is no value within the time limit, and prints the last error.
 pub(crate) async fn until<T>(
     what: &str,
     within: Duration,
-    look: impl AsyncFn() -> Result<T, String>,
+    check: impl AsyncFn() -> Result<T, String>,
 ) -> T {
-    let mut seen = String::new();
-    let looking = async {
+    let mut last_error = String::new();
+    let polling = async {
         loop {
-            match look().await {
+            match check().await {
                 Ok(found) => return found,
-                Err(other) => seen = other,
+                Err(other) => last_error = other,
             }
             tokio::time::sleep(PAUSE).await;
         }
     };
-    match tokio::time::timeout(within, looking).await {
+    match tokio::time::timeout(within, polling).await {
         Ok(found) => found,
-        Err(_) => panic!("{what}: not reached within {within:?}; last state: {seen}"),
+        Err(_) => panic!("{what}: not reached within {within:?}; last state: {last_error}"),
     }
 }

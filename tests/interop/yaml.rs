@@ -113,12 +113,12 @@ fn files_are_accepted_and_rejected_like_by_collectors() {
         seen["read"] > count / 10 && seen["refused"] > count / 10,
         "{seen:?}"
     );
-    let shown = wrong.iter().take(SHOWN).cloned().collect::<Vec<_>>();
+    let examples = wrong.iter().take(SHOWN).cloned().collect::<Vec<_>>();
     assert!(
         wrong.is_empty(),
         "{} of {count} differ:\n{}",
         wrong.len(),
-        shown.join("\n")
+        examples.join("\n")
     );
 }
 

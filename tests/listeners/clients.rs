@@ -103,7 +103,10 @@ async fn secure_from(
 }
 
 /// Returns the certificate of a listener.
-pub(crate) async fn shown(endpoint: SocketAddr, authority: &str) -> Option<Vec<u8>> {
+pub(crate) async fn presented_certificate(
+    endpoint: SocketAddr,
+    authority: &str,
+) -> Option<Vec<u8>> {
     let stream = secure(endpoint, trusting(authority, rustls::ALL_VERSIONS))
         .await
         .ok()?;

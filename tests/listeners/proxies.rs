@@ -60,7 +60,7 @@ pub(crate) fn client_of(node: &Node, id: &str) -> String {
 }
 
 /// Waits until the log contains a message about this client of the agent listener.
-pub(crate) fn until_seen(node: &Node, client: &str, words: &str) {
+pub(crate) fn until_client_logged(node: &Node, client: &str, words: &str) {
     eventually(client, SOON, || {
         let log = node.log();
         let mut lines = log.lines().filter(|line| line.contains(words));
@@ -139,7 +139,7 @@ async fn the_log_contains_agents_behind_a_trusted_proxy_with_and_without_tls() {
     let forwarded = [("x-forwarded-for", "192.0.2.9, 198.51.100.4")];
     let response = poll(&client, &url, malformed.clone(), &forwarded).await;
     assert_eq!(response.unwrap().status(), 200);
-    until_seen(&node, "192.0.2.9", "a poll is malformed");
+    until_client_logged(&node, "192.0.2.9", "a poll is malformed");
     assert_eq!(
         poll(&client, &url, hello(1), &[]).await.unwrap().status(),
         200
@@ -158,7 +158,7 @@ async fn the_log_contains_agents_behind_a_trusted_proxy_with_and_without_tls() {
     let mut response = [0; 12];
     tls.read_exact(&mut response).await.unwrap();
     assert_eq!(&response, b"HTTP/1.1 101");
-    until_seen(&node, "2001:db8::7", "a socket opened");
+    until_client_logged(&node, "2001:db8::7", "a socket opened");
     assert!(
         secure(node.opamp_addr, settings()).await.is_ok(),
         "the header is optional"

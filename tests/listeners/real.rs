@@ -7,7 +7,7 @@ use rustls::version::TLS13;
 
 use super::certificates::Home;
 use super::clients::{Socket, hello, http, poll, trusting};
-use super::proxies::{client_of, until_seen};
+use super::proxies::{client_of, until_client_logged};
 use crate::support::Node;
 use crate::support::free_port;
 use crate::support::proxy::{self, Proxy, install};
@@ -28,8 +28,8 @@ const ARGS: [&str; 10] = [
     "log.level=info,ampora::opamp=debug",
 ];
 
-fn write(home: &Home, name: &str, places: &[(&str, &str)]) {
-    proxy::write(home.dir(), name, places);
+fn write(home: &Home, name: &str, replacements: &[(&str, &str)]) {
+    proxy::write(home.dir(), name, replacements);
 }
 
 fn run(home: &Home, program: &str, args: &[&str], ports: &[u16]) -> Proxy {
@@ -57,7 +57,7 @@ async fn check_agents_proxied(home: &Home, node: &Node, name: &str, port: u16) {
         .await
         .unwrap();
     assert_eq!(socket.request(1).await.instance_uid, vec![1; 16]);
-    until_seen(node, "127.0.0.9", "a socket opened");
+    until_client_logged(node, "127.0.0.9", "a socket opened");
 
     let client = from_client(home, name, port);
     let url = format!("https://{name}:{port}");
@@ -73,7 +73,7 @@ async fn check_agents_proxied(home: &Home, node: &Node, name: &str, port: u16) {
     assert_eq!(refused.status(), 413, "the response comes from the node");
     let response = poll(&client, &url, vec![0xff; 3], &[]).await.unwrap();
     assert_eq!(response.status(), 200);
-    until_seen(node, "127.0.0.9", "a poll is malformed");
+    until_client_logged(node, "127.0.0.9", "a poll is malformed");
     socket.request(1).await;
 }
 

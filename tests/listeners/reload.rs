@@ -6,7 +6,7 @@ use nix::sys::signal::Signal;
 use rustls::pki_types::{CertificateDer, pem::PemObject};
 
 use super::certificates::{CertifiedPem, Home};
-use super::clients::{SOON, Socket, http, metric, shown, trusting};
+use super::clients::{SOON, Socket, http, metric, presented_certificate, trusting};
 use crate::support::{Node, eventually};
 
 fn der(pair: &CertifiedPem) -> Vec<u8> {
@@ -14,14 +14,18 @@ fn der(pair: &CertifiedPem) -> Vec<u8> {
     der.unwrap().to_vec()
 }
 
-async fn until_shown(home: &Home, node: &Node, pair: &CertifiedPem) {
+async fn until_presented(home: &Home, node: &Node, pair: &CertifiedPem) {
     let wanted = der(pair);
-    let looking = async {
-        while shown(node.opamp_addr, &home.authority.pem).await.as_ref() != Some(&wanted) {
+    let polling = async {
+        while presented_certificate(node.opamp_addr, &home.authority.pem)
+            .await
+            .as_ref()
+            != Some(&wanted)
+        {
             tokio::task::yield_now().await;
         }
     };
-    let within = tokio::time::timeout(SOON, looking).await;
+    let within = tokio::time::timeout(SOON, polling).await;
     within.expect("the new certificate is used");
 }
 
@@ -40,10 +44,10 @@ async fn a_changed_certificate_is_loaded_without_closing_connections() {
     let second = home.authority.sign(2041);
     home.put(&second);
     node.signal(Signal::SIGHUP);
-    until_shown(&home, &node, &second).await;
+    until_presented(&home, &node, &second).await;
     let third = home.authority.sign(2042);
     home.put(&third);
-    until_shown(&home, &node, &third).await;
+    until_presented(&home, &node, &third).await;
 
     socket.request(1).await;
     let client = http(&home.authority.pem, |client| client);
@@ -87,7 +91,7 @@ async fn an_invalid_certificate_is_rejected_and_the_old_one_stays_in_use() {
         assert!(node.log().contains("the old ones stay in use"));
         let der_of_old = Some(der(&old));
         assert_eq!(
-            shown(node.opamp_addr, &home.authority.pem).await,
+            presented_certificate(node.opamp_addr, &home.authority.pem).await,
             der_of_old
         );
         let now = metric(&client, &node.admin_url, refused).await.unwrap();
@@ -97,7 +101,7 @@ async fn an_invalid_certificate_is_rejected_and_the_old_one_stays_in_use() {
     std::fs::remove_file(home.path("cert.pem")).unwrap();
     until_logged(&node, "cannot be read: No such file");
     home.put(&other);
-    until_shown(&home, &node, &other).await;
+    until_presented(&home, &node, &other).await;
 }
 
 #[tokio::test]

@@ -21,14 +21,14 @@ async fn agents_can_use_websocket_and_polls_with_both_http_versions() {
         assert_eq!(socket.request(1).await.instance_uid, vec![1; 16]);
     }
     let url = format!("https://{}", node.opamp_addr);
-    let two = http(authority, |client| client);
-    let response = poll(&two, &url, hello(2), &[]).await.unwrap();
+    let http2 = http(authority, |client| client);
+    let response = poll(&http2, &url, hello(2), &[]).await.unwrap();
     assert_eq!(
         (response.status().as_u16(), response.version()),
         (200, Version::HTTP_2)
     );
-    let one = http(authority, reqwest::ClientBuilder::http1_only);
-    let response = poll(&one, &url, hello(3), &[]).await.unwrap();
+    let http1 = http(authority, reqwest::ClientBuilder::http1_only);
+    let response = poll(&http1, &url, hello(3), &[]).await.unwrap();
     assert_eq!(
         (response.status().as_u16(), response.version()),
         (200, Version::HTTP_11)
@@ -70,12 +70,12 @@ async fn operators_can_use_both_http_versions() {
 async fn a_client_without_tls_receives_an_error() {
     let home = Home::new();
     let node = home.start(&["opamp"], &[]);
-    for words in [
+    for bytes in [
         &b"GET /v1/opamp HTTP/1.1\r\nhost: x\r\n\r\n"[..],
         b"PROXY TCP4 192.0.2.7 10.0.0.1 1 2\r\n",
         b"\r\n\r\n\0\r\nQUIT\n",
     ] {
-        let response = raw(node.opamp_addr, words).await;
+        let response = raw(node.opamp_addr, bytes).await;
         assert!(
             response.starts_with("HTTP/1.1 400 ") && response.contains("speaks TLS"),
             "{response}"
@@ -89,16 +89,16 @@ async fn client_certificates_are_required_if_an_authority_is_configured() {
     let node = home.start(&["opamp"], &["--set", "opamp.tls.client_ca_file=ca.pem"]);
     let authority = &home.authority.pem;
     let url = format!("https://{}", node.opamp_addr);
-    let shows = |pair: super::certificates::CertifiedPem| {
+    let client_with = |pair: super::certificates::CertifiedPem| {
         let pem = format!("{}{}", pair.key, pair.certificate);
         let identity = Identity::from_pem(pem.as_bytes()).unwrap();
         http(authority, |client| client.identity(identity))
     };
-    let known = shows(home.authority.sign(2040));
+    let known = client_with(home.authority.sign(2040));
     let response = poll(&known, &url, hello(1), &[]).await.unwrap();
     assert_eq!(response.status(), 200);
-    let expired = shows(home.authority.sign(2001));
-    let stranger = shows(Authority::new().sign(2040));
+    let expired = client_with(home.authority.sign(2001));
+    let stranger = client_with(Authority::new().sign(2040));
     for (client, who) in [
         (http(authority, |client| client), "nobody"),
         (expired, "an expired certificate"),
@@ -132,13 +132,13 @@ async fn a_missing_handshake_has_a_time_limit() {
         .unwrap();
     let some_time = Duration::from_secs(5);
     #[expect(clippy::disallowed_methods, reason = "the test measures real time")]
-    let timed = async |words| {
+    let timed = async |bytes| {
         let began = Instant::now();
-        (raw(node.opamp_addr, words).await, began.elapsed())
+        (raw(node.opamp_addr, bytes).await, began.elapsed())
     };
     // the second client has started a record of 512 bytes
-    for words in [&b""[..], &[0x16, 3, 1, 2, 0, 1]] {
-        let ((agents, took), operators) = tokio::join!(timed(words), raw(admin, words));
+    for bytes in [&b""[..], &[0x16, 3, 1, 2, 0, 1]] {
+        let ((agents, took), operators) = tokio::join!(timed(bytes), raw(admin, bytes));
         assert!(took > some_time, "the client has some time: {took:?}");
         assert_eq!((agents.as_str(), operators.as_str()), ("", ""));
     }
@@ -184,25 +184,28 @@ async fn clients_without_a_token_do_not_use_up_the_accept_rate_of_agents() {
     let authority = &home.authority.pem;
     let client = http(authority, |client| client);
     let path = format!("{}/api/v1/enrollment-tokens", node.admin_url);
-    let made = client.post(path).bearer_auth(&node.token);
-    let made = made.json(&serde_json::json!({"name": "edge"})).send().await;
-    let made: serde_json::Value = made.unwrap().json().await.unwrap();
-    let token = format!("Bearer {}", made["token"].as_str().unwrap());
-    let (mut told, mut cut) = (0, 0);
+    let created = client.post(path).bearer_auth(&node.token);
+    let created = created
+        .json(&serde_json::json!({"name": "edge"}))
+        .send()
+        .await;
+    let created: serde_json::Value = created.unwrap().json().await.unwrap();
+    let token = format!("Bearer {}", created["token"].as_str().unwrap());
+    let (mut rejected, mut closed) = (0, 0);
     for _ in 0..20 {
         let settings = trusting(authority, &[&TLS13]);
         let from = [127, 0, 0, 2].into();
         match Socket::open_from(from, node.opamp_addr, "localhost", settings).await {
             Err(Error::Http(response)) => {
                 assert_eq!(response.status(), 401);
-                told += 1;
+                rejected += 1;
             }
-            Err(Error::Io(_)) => cut += 1,
+            Err(Error::Io(_)) => closed += 1,
             Err(other) => panic!("{other}"),
             Ok(_) => panic!("the client has no token"),
         }
     }
-    assert!(told >= 10 && cut > 0, "{told} {cut}");
+    assert!(rejected >= 10 && closed > 0, "{rejected} {closed}");
     let url = format!("https://{}", node.opamp_addr);
     let response = poll(&client, &url, hello(1), &[("authorization", &token)]).await;
     assert_eq!(response.unwrap().status(), 200);
@@ -213,21 +216,21 @@ async fn a_connection_storm_is_rejected_before_the_handshakes() {
     let home = Home::new();
     let node = home.start(&["opamp"], &["--set", "opamp.accept_rate_per_second=1"]);
     let authority = &home.authority.pem;
-    let (mut open, mut told, mut cut) = (Vec::new(), 0, 0);
+    let (mut open, mut rejected, mut closed) = (Vec::new(), 0, 0);
     for number in 0..20 {
         match Socket::open(node.opamp_addr, trusting(authority, &[&TLS13])).await {
             Ok(socket) => open.push(socket),
             Err(Error::Http(response)) => {
                 assert_eq!(response.status(), 503, "{number}");
-                told += 1;
+                rejected += 1;
             }
-            Err(Error::Io(_)) => cut += 1,
+            Err(Error::Io(_)) => closed += 1,
             Err(other) => panic!("{other}"),
         }
     }
     assert!(
-        !open.is_empty() && cut > told,
-        "{} {told} {cut}",
+        !open.is_empty() && closed > rejected,
+        "{} {rejected} {closed}",
         open.len()
     );
 }

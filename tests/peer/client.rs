@@ -107,12 +107,14 @@ pub(crate) fn as_node(key: &Key) -> ClientConfig {
 }
 
 /// Returns settings that send the certificate of one key and sign with another.
-pub(crate) fn stolen(shown: &Key, held: &Key) -> ClientConfig {
+pub(crate) fn stolen(certificate_key: &Key, signing_key: &Key) -> ClientConfig {
     let provider = rustls::crypto::aws_lc_rs::default_provider();
-    let signing = provider.key_provider.load_private_key(held.private());
+    let signing = provider
+        .key_provider
+        .load_private_key(signing_key.private());
     let signing = signing.expect("a key");
-    let certified = CertifiedKey::new(vec![shown.certificate("stolen.example")], signing);
-    let mut settings = as_node(held);
+    let certified = CertifiedKey::new(vec![certificate_key.certificate("stolen.example")], signing);
+    let mut settings = as_node(signing_key);
     settings.client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(certified));
     settings
 }
@@ -174,16 +176,16 @@ impl Client {
 }
 
 /// Returns a frame in the format of nodes.
-pub(crate) fn frame(number: u64, what: u8, body: &[u8]) -> Vec<u8> {
+pub(crate) fn frame(number: u64, kind: u8, body: &[u8]) -> Vec<u8> {
     let length = u32::try_from(body.len()).expect("small");
-    [&head(length, number, what)[..], body].concat()
+    [&head(length, number, kind)[..], body].concat()
 }
 
 /// Returns the header of a frame.
-pub(crate) fn head(length: u32, number: u64, what: u8) -> Vec<u8> {
+pub(crate) fn head(length: u32, number: u64, kind: u8) -> Vec<u8> {
     let within_ms = 30_000_u32.to_be_bytes();
     let (length, number) = (length.to_be_bytes(), number.to_be_bytes());
-    [&length[..], &number, &within_ms, &[what]].concat()
+    [&length[..], &number, &within_ms, &[kind]].concat()
 }
 
 /// Accepts every server certificate.

@@ -1,6 +1,6 @@
 //! Invalid input at the peer listener.
 //!
-//! It is rejected and counted by its reason, and the node continues to work.
+//! Such input is rejected and counted by reason, and the node continues to work.
 //!
 //! All checks run one after another in one process, because the counters belong to the process.
 
@@ -46,7 +46,7 @@ fn hello_of(version: &str) -> Vec<u8> {
     }))
 }
 
-fn try_to_join(public_key: Bytes, signature: Bytes) -> Vec<u8> {
+fn join_request(public_key: Bytes, signature: Bytes) -> Vec<u8> {
     encoded(&PeerCall::Join(JoinRequest {
         public_key,
         signature,
@@ -62,18 +62,18 @@ fn encoded(call: &PeerCall) -> Vec<u8> {
     encode_message(EnvelopeKind::PeerCall, call).expect("small")
 }
 
-async fn answered(client: &mut Client, number: u64) -> PeerAnswer {
-    let (answered, body) = client.read_response().await.expect("an answer");
-    assert_eq!(answered, number);
+async fn read_reply(client: &mut Client, number: u64) -> PeerAnswer {
+    let (reply_number, body) = client.read_response().await.expect("an answer");
+    assert_eq!(reply_number, number);
     decode_message(EnvelopeKind::PeerAnswer, &body).expect("an answer")
 }
 
 /// Checks that a member is served on a new connection.
-async fn serves(node: &Node, member: &Key) {
+async fn assert_serves(node: &Node, member: &Key) {
     let mut client = Client::open(node.address, as_node(member)).await;
     let client = client.as_mut().expect("a member");
     client.send(&frame(1, 1, &hello())).await;
-    assert!(matches!(answered(client, 1).await, PeerAnswer::Hello(_)));
+    assert!(matches!(read_reply(client, 1).await, PeerAnswer::Hello(_)));
 }
 
 fn alert(error: &io::Error) -> Option<&rustls::Error> {
@@ -89,18 +89,18 @@ async fn bad_input_is_refused_and_counted_and_the_node_goes_on() {
         8,
         "the metric contains every reason from the start"
     );
-    serves(&node, &member).await;
-    handshakes(&node, &member).await;
-    keys(&node, &member).await;
-    frames(&node, &member).await;
-    bearers(&node).await;
-    newcomers(&node, &member).await;
-    removed(&node).await;
+    assert_serves(&node, &member).await;
+    check_handshakes(&node, &member).await;
+    check_keys(&node, &member).await;
+    check_frames(&node, &member).await;
+    check_join_tokens(&node).await;
+    check_key_proofs(&node, &member).await;
+    check_removed_node(&node).await;
     check_connection_limits(&node, &member).await;
-    serves(&node, &member).await;
+    assert_serves(&node, &member).await;
 }
 
-async fn handshakes(node: &Node, member: &Key) {
+async fn check_handshakes(node: &Node, member: &Key) {
     let before = node.refused();
     let mut plain = TcpStream::connect(node.address).await.expect("listens");
     plain
@@ -130,7 +130,7 @@ async fn handshakes(node: &Node, member: &Key) {
     node.has_refused(&before, &[("handshake", 1)]).await;
 }
 
-async fn keys(node: &Node, member: &Key) {
+async fn check_keys(node: &Node, member: &Key) {
     // with TLS 1.3, the handshake of the client is complete before the server has checked its certificate
     for (key, why) in [
         (None, CertificateRequired),
@@ -149,7 +149,7 @@ async fn keys(node: &Node, member: &Key) {
         );
         node.has_refused(&before, &[("key", 1)]).await;
     }
-    serves(node, member).await;
+    assert_serves(node, member).await;
 
     // a certificate is not secret, so the signature must match its key
     let before = node.refused();
@@ -170,7 +170,7 @@ async fn keys(node: &Node, member: &Key) {
         .await
         .expect("a member");
     client.send(&frame(1, 1, &hello())).await;
-    answered(&mut client, 1).await;
+    read_reply(&mut client, 1).await;
     node.trust.set_members(&[].into());
     let before = node.refused();
     let mut again = Client::open(node.address, settings)
@@ -186,10 +186,10 @@ async fn keys(node: &Node, member: &Key) {
     client.end().await;
     node.has_refused(&before, &[("key", 2)]).await;
     node.trust.set_members(&[(member.hash(), NodeId(2))].into());
-    serves(node, member).await;
+    assert_serves(node, member).await;
 }
 
-async fn frames(node: &Node, member: &Key) {
+async fn check_frames(node: &Node, member: &Key) {
     let ends: [(&str, Vec<u8>); 6] = [
         ("oversize", head(FRAME_BYTES_MAX + 1, 1, 1)),
         ("oversize", head(u32::MAX, 1, 1)),
@@ -214,7 +214,7 @@ async fn frames(node: &Node, member: &Key) {
         .expect("a member");
     client.send(&frame(5, 1, &hello())).await;
     assert!(matches!(
-        answered(&mut client, 5).await,
+        read_reply(&mut client, 5).await,
         PeerAnswer::Hello(_)
     ));
     client.send(&frame(5, 1, &hello())).await;
@@ -238,14 +238,14 @@ async fn frames(node: &Node, member: &Key) {
     ];
     for (number, (body, expected)) in (1..).zip(bad) {
         client.send(&frame(number, 1, &body)).await;
-        let PeerAnswer::Refused(refusal) = answered(&mut client, number).await else {
+        let PeerAnswer::Refused(refusal) = read_reply(&mut client, number).await else {
             panic!("served");
         };
         assert_eq!(refusal, expected);
     }
     client.send(&frame(9, 1, &hello())).await;
     assert!(matches!(
-        answered(&mut client, 9).await,
+        read_reply(&mut client, 9).await,
         PeerAnswer::Hello(_)
     ));
     node.has_refused(&before, &[("malformed", 3), ("oversize", 2)])
@@ -260,12 +260,12 @@ async fn frames(node: &Node, member: &Key) {
             .expect("a member");
         client.send(&whole[..end]).await;
     }
-    serves(node, member).await;
+    assert_serves(node, member).await;
     assert_eq!(node.refused(), before);
 }
 
 /// The owner of a join token authenticates with a key that is derived from its secret. Other keys are rejected.
-async fn bearers(node: &Node) {
+async fn check_join_tokens(node: &Node) {
     let bearer = Key::from_join_secret([3; 32]);
     node.trust.set_join_tokens(&[bearer.hash()].into());
     let before = node.refused();
@@ -291,7 +291,7 @@ async fn bearers(node: &Node) {
         (2, PeerCall::Body(BodyHash([1; 32]))),
     ] {
         client.send(&frame(number, 1, &encoded(&call))).await;
-        let refused = answered(&mut client, number).await;
+        let refused = read_reply(&mut client, number).await;
         assert!(
             matches!(refused, PeerAnswer::Refused(CallRefusal::NotAMember)),
             "{refused:?}"
@@ -304,7 +304,7 @@ async fn bearers(node: &Node) {
     }
     for number in 3..=4 {
         assert!(matches!(
-            answered(&mut client, number).await,
+            read_reply(&mut client, number).await,
             PeerAnswer::Hello(_)
         ));
     }
@@ -329,7 +329,7 @@ async fn bearers(node: &Node) {
 }
 
 /// A new node must prove in its TLS session that it holds its own key.
-async fn newcomers(node: &Node, member: &Key) {
+async fn check_key_proofs(node: &Node, member: &Key) {
     let (bearer, own, other) = (Key::from_join_secret([3; 32]), Key::new(), Key::new());
     node.trust.set_join_tokens(&[bearer.hash()].into());
     let mut client = Client::open(node.address, as_node(&bearer))
@@ -346,9 +346,9 @@ async fn newcomers(node: &Node, member: &Key) {
     ];
     for (number, (public, signature)) in (1..).zip(bad) {
         client
-            .send(&frame(number, 1, &try_to_join(public, signature)))
+            .send(&frame(number, 1, &join_request(public, signature)))
             .await;
-        let refused = answered(&mut client, number).await;
+        let refused = read_reply(&mut client, number).await;
         assert!(
             matches!(refused, PeerAnswer::Refused(CallRefusal::Unproven)),
             "{refused:?}"
@@ -359,10 +359,10 @@ async fn newcomers(node: &Node, member: &Key) {
         .send(&frame(
             4,
             1,
-            &try_to_join(public.clone(), signature.clone()),
+            &join_request(public.clone(), signature.clone()),
         ))
         .await;
-    let received = answered(&mut client, 4).await;
+    let received = read_reply(&mut client, 4).await;
     assert!(
         matches!(&received, PeerAnswer::Redeemed(JoinResponse::Refused { code, .. }) if **code == *"join_token_spent"),
         "{received:?}"
@@ -372,9 +372,9 @@ async fn newcomers(node: &Node, member: &Key) {
         .await
         .expect("the token is accepted");
     again
-        .send(&frame(1, 1, &try_to_join(public, signature)))
+        .send(&frame(1, 1, &join_request(public, signature)))
         .await;
-    let refused = answered(&mut again, 1).await;
+    let refused = read_reply(&mut again, 1).await;
     assert!(matches!(
         refused,
         PeerAnswer::Refused(CallRefusal::Unproven)
@@ -385,15 +385,15 @@ async fn newcomers(node: &Node, member: &Key) {
         .expect("a member");
     let (public, signature) = own.prove(&client.channel());
     client
-        .send(&frame(1, 1, &try_to_join(public, signature)))
+        .send(&frame(1, 1, &join_request(public, signature)))
         .await;
-    let refused = answered(&mut client, 1).await;
+    let refused = read_reply(&mut client, 1).await;
     assert!(matches!(refused, PeerAnswer::Refused(CallRefusal::NoToken)));
     node.trust.set_join_tokens(&[].into());
 }
 
 /// A removed node is informed of its removal, regardless of its request. This is not counted as a rejection.
-async fn removed(node: &Node) {
+async fn check_removed_node(node: &Node) {
     let gone = Key::new();
     let notice = RemovalNotice {
         cluster_id: 7,
@@ -407,7 +407,7 @@ async fn removed(node: &Node) {
     let seen = encoded(&PeerCall::LastSeen(vec![]));
     for (number, call) in [(1, hello()), (2, seen)] {
         client.send(&frame(number, 1, &call)).await;
-        let received = answered(&mut client, number).await;
+        let received = read_reply(&mut client, number).await;
         assert!(
             matches!(received, PeerAnswer::Removed(received) if received == notice),
             "{received:?}"
@@ -438,7 +438,7 @@ async fn check_connection_limits(node: &Node, member: &Key) {
     client.send(&frame(1, 1, &hello())).await;
     client.end().await;
     node.has_refused(&before, &[("overloaded", 1)]).await;
-    serves(node, member).await;
+    assert_serves(node, member).await;
     drop(held);
     node.trust.set_join_tokens(&[].into());
 
@@ -448,7 +448,7 @@ async fn check_connection_limits(node: &Node, member: &Key) {
     for _ in 0..2 * UNKNOWN_OF_ADDRESS_MAX {
         silent.push(TcpStream::connect(node.address).await.expect("listens"));
     }
-    node.waits(|refused| refused["overloaded"] >= before + UNKNOWN_OF_ADDRESS_MAX as u64)
+    node.wait_until(|refused| refused["overloaded"] >= before + UNKNOWN_OF_ADDRESS_MAX as u64)
         .await;
     drop(silent);
     let again = async {

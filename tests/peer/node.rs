@@ -110,13 +110,13 @@ impl Node {
         for (reason, count) in more {
             *expected.get_mut(*reason).expect("a reason") += count;
         }
-        self.waits(|refused| *refused == expected).await;
+        self.wait_until(|refused| *refused == expected).await;
     }
 
     /// Waits until the numbers of rejections meet a condition.
-    pub(crate) async fn waits(&self, is_so: impl Fn(&BTreeMap<String, u64>) -> bool) {
+    pub(crate) async fn wait_until(&self, condition: impl Fn(&BTreeMap<String, u64>) -> bool) {
         let reached = async {
-            while !is_so(&self.refused()) {
+            while !condition(&self.refused()) {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         };

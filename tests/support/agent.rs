@@ -185,7 +185,7 @@ impl Agent {
     }
 
     /// Reports another value of the label `conf`.
-    pub(crate) fn is_now(&mut self, label: &str) {
+    pub(crate) fn report_label(&mut self, label: &str) {
         label.clone_into(&mut self.label);
         let message = self.message();
         let description = Some(self.description());
@@ -227,7 +227,7 @@ impl Agent {
     }
 
     /// Waits until the last offer has this hash.
-    pub(crate) fn offered_this(&mut self, hash: &str) {
+    pub(crate) fn wait_for_offer_of(&mut self, hash: &str) {
         eventually("the offer", SOON, || {
             self.listen();
             let last = self.offers.last()?;
@@ -237,7 +237,7 @@ impl Agent {
 
     /// Sends a message and waits for the response.
     pub(crate) fn request(&mut self, message: &AgentToServer) {
-        let answers = match &mut self.link {
+        let responses = match &mut self.link {
             Link::None => panic!("the agent is not connected"),
             Link::Polls(polls) => {
                 let body = message.encode_to_vec();
@@ -251,8 +251,8 @@ impl Agent {
                 vec![read(socket).expect("an answer")]
             }
         };
-        for response in answers {
-            self.take(response);
+        for response in responses {
+            self.handle_message(response);
         }
     }
 
@@ -272,23 +272,27 @@ impl Agent {
         }
         wait(socket, SOON);
         for message in arrived {
-            self.take(message);
+            self.handle_message(message);
         }
     }
 
-    fn take(&mut self, message: ServerToAgent) {
-        let for_it = message.instance_uid == self.uid.as_bytes()[..];
+    fn handle_message(&mut self, message: ServerToAgent) {
+        let is_for_this_agent = message.instance_uid == self.uid.as_bytes()[..];
         assert_eq!(message.error_response, None);
-        if let Some(given) = &message.agent_identification {
-            let given = Uuid::from_slice(&given.new_instance_uid).expect("a uid");
-            assert_ne!(given, self.uid);
-            self.uid = given;
+        if let Some(identification) = &message.agent_identification {
+            let new_uid = Uuid::from_slice(&identification.new_instance_uid).expect("a uid");
+            assert_ne!(new_uid, self.uid);
+            self.uid = new_uid;
             self.renamed += 1;
         }
-        let for_it = for_it || message.instance_uid == self.uid.as_bytes()[..];
-        assert!(for_it, "a message for another agent: {message:?}");
-        let asked = message.flags & 1 != 0;
-        self.full_states += usize::from(asked);
+        let is_for_this_agent =
+            is_for_this_agent || message.instance_uid == self.uid.as_bytes()[..];
+        assert!(
+            is_for_this_agent,
+            "a message for another agent: {message:?}"
+        );
+        let wants_full_state = message.flags & 1 != 0;
+        self.full_states += usize::from(wants_full_state);
         self.restarts += usize::from(message.command.is_some());
         if let Some(offer) = message.remote_config {
             let last = self.offers.last();
@@ -297,7 +301,7 @@ impl Agent {
                 self.offers.push(offer);
             }
         }
-        if asked {
+        if wants_full_state {
             self.reported_again = true;
             self.hello();
         }

@@ -27,7 +27,7 @@ fn replacements(all: &Cluster) -> Vec<(String, String)> {
 fn borrowed(replacements: &[(String, String)]) -> Vec<(&str, &str)> {
     let pairs = replacements.iter();
     pairs
-        .map(|(shipped, here)| (shipped.as_str(), here.as_str()))
+        .map(|(shipped, replacement)| (shipped.as_str(), replacement.as_str()))
         .collect()
 }
 
@@ -40,7 +40,7 @@ pub(crate) fn nginx(all: &Cluster, dir: &Path) -> (Proxy, SocketAddr) {
     let certificate = "ssl_certificate     /etc/ampora/proxy/cert.pem;";
     let key = "ssl_certificate_key /etc/ampora/proxy/key.pem;";
     let mut replacements = replacements(all);
-    for (shipped, here) in [
+    for (shipped, replacement) in [
         ("/run/nginx.pid", pid.as_str()),
         ("/var/log/nginx/error.log", "stderr"),
         (certificate, ""),
@@ -52,7 +52,7 @@ pub(crate) fn nginx(all: &Cluster, dir: &Path) -> (Proxy, SocketAddr) {
         // requests to an IP address come from agents
         ("agents.example.com", "agents.example.com _"),
     ] {
-        replacements.push((shipped.to_owned(), here.to_owned()));
+        replacements.push((shipped.to_owned(), replacement.to_owned()));
     }
     let name = "nginx-cluster.conf";
     proxy::write(dir, name, &borrowed(&replacements));
@@ -82,8 +82,8 @@ pub(crate) fn haproxy(all: &Cluster, dir: &Path) -> (Proxy, SocketAddr) {
         let admin = port_of(&all.node(slot).admin_url);
         replacements.push((shipped, format!("{opamp} check port {admin}")));
     }
-    let opamp = |(shipped, _): &(String, String)| shipped.ends_with(":4321");
-    replacements.extend(self::replacements(all).into_iter().filter(opamp));
+    let is_admin = |(shipped, _): &(String, String)| shipped.ends_with(":4321");
+    replacements.extend(self::replacements(all).into_iter().filter(is_admin));
     let name = "haproxy-cluster.cfg";
     proxy::write(dir, name, &borrowed(&replacements));
     let file = dir.join(name).display().to_string();

@@ -28,19 +28,19 @@ type Direction = (u64, u64);
 #[derive(Default)]
 struct Cuts {
     /// Directions in which no data is delivered.
-    ways: BTreeSet<Direction>,
+    directions: BTreeSet<Direction>,
     /// Connections on which no data is delivered in either direction, by the node that opened them and its peer.
     connections: BTreeSet<Direction>,
 }
 
 impl Cuts {
-    fn hold(&self, way: Direction, made: Direction) -> bool {
-        self.ways.contains(&way) || self.connections.contains(&made)
+    fn blocks(&self, direction: Direction, connection: Direction) -> bool {
+        self.directions.contains(&direction) || self.connections.contains(&connection)
     }
 }
 
 /// Bytes that a relay holds in each direction of a connection.
-const PIECE: usize = 16 * 1024;
+const BUFFER_BYTES: usize = 16 * 1024;
 
 /// Attempts to find the process that opened a connection.
 const OWNER_LOOKUP_ATTEMPTS: usize = 20;
@@ -57,7 +57,7 @@ pub(crate) struct Net {
 #[derive(Clone, Copy, Debug)]
 struct RelayRoute {
     real: SocketAddr,
-    told: SocketAddr,
+    advertised: SocketAddr,
 }
 
 impl Net {
@@ -76,7 +76,7 @@ impl Net {
                 real: format!("127.0.0.{node}:{}", free_port())
                     .parse()
                     .expect("an address"),
-                told: relay.local_addr().expect("an address"),
+                advertised: relay.local_addr().expect("an address"),
             };
             routes.insert(*node, route);
             listeners.push((*node, relay));
@@ -98,7 +98,7 @@ impl Net {
         let route = self.routes[&node];
         [
             format!("peer.listen={}", route.real),
-            format!("peer.advertise={}", route.told),
+            format!("peer.advertise={}", route.advertised),
         ]
     }
 
@@ -106,13 +106,13 @@ impl Net {
     pub(crate) fn isolate(&self, node: u64) {
         self.cuts.send_modify(|cuts| {
             for other in self.routes.keys().filter(|other| **other != node) {
-                cuts.ways.extend([(node, *other), (*other, node)]);
+                cuts.directions.extend([(node, *other), (*other, node)]);
             }
         });
     }
 
     /// Interrupts the connections that a node opens. Other nodes can still connect to it.
-    pub(crate) fn wall_in(&self, node: u64) {
+    pub(crate) fn block_outbound(&self, node: u64) {
         self.cuts.send_modify(|cuts| {
             let others = self.routes.keys().filter(|other| **other != node);
             cuts.connections.extend(others.map(|other| (node, *other)));
@@ -138,7 +138,7 @@ async fn relay(
         let (routes, cuts) = (routes.clone(), cuts.clone());
         Handle::current().spawn(async move {
             let all_routes = routes.clone();
-            let ends = [dialer, routes[&node].told];
+            let ends = [dialer, routes[&node].advertised];
             let found = tokio::task::spawn_blocking(move || find_owner(ends, &all_routes));
             // connections that no node has opened are never interrupted
             let from = found.await.ok().flatten().unwrap_or(0);
@@ -147,26 +147,30 @@ async fn relay(
             };
             let (near_read, near_write) = near.into_split();
             let (far_read, far_write) = far.into_split();
-            let made = (from, node);
-            let back = pass((node, from), made, cuts.clone(), far_read, near_write);
+            let connection = (from, node);
+            let back = forward((node, from), connection, cuts.clone(), far_read, near_write);
             Handle::current().spawn(back);
-            pass(made, made, cuts, near_read, far_write).await;
+            forward(connection, connection, cuts, near_read, far_write).await;
         });
     }
 }
 
 /// Forwards data, and the end of the stream, while the direction is not interrupted.
-async fn pass(
-    way: Direction,
-    made: Direction,
+async fn forward(
+    direction: Direction,
+    connection: Direction,
     mut cuts: watch::Receiver<Cuts>,
     mut from: OwnedReadHalf,
     mut to: OwnedWriteHalf,
 ) {
-    let mut piece = vec![0; PIECE];
+    let mut piece = vec![0; BUFFER_BYTES];
     loop {
         let read = from.read(&mut piece).await.unwrap_or(0);
-        if cuts.wait_for(|cuts| !cuts.hold(way, made)).await.is_err() {
+        if cuts
+            .wait_for(|cuts| !cuts.blocks(direction, connection))
+            .await
+            .is_err()
+        {
             return;
         }
         if read == 0 || to.write_all(&piece[..read]).await.is_err() {
@@ -194,11 +198,12 @@ fn owner(ends: [SocketAddr; 2], routes: &BTreeMap<u64, RelayRoute>) -> Option<u6
     let socket = format!("socket:[{inode}]");
     let processes = fs::read_dir("/proc").ok()?.flatten();
     for process in processes.map(|entry| entry.path()) {
-        let Ok(words) = fs::read_to_string(process.join("cmdline")) else {
+        let Ok(command_line) = fs::read_to_string(process.join("cmdline")) else {
             continue;
         };
-        let is = |route: &RelayRoute| words.contains(&format!("peer.listen={}\0", route.real));
-        let Some((node, _)) = routes.iter().find(|(_, route)| is(route)) else {
+        let listens_on =
+            |route: &RelayRoute| command_line.contains(&format!("peer.listen={}\0", route.real));
+        let Some((node, _)) = routes.iter().find(|(_, route)| listens_on(route)) else {
             continue;
         };
         let files = fs::read_dir(process.join("fd")).into_iter().flatten();

@@ -64,15 +64,15 @@ pub(crate) fn ampora(home: &Path) -> Command {
     command
 }
 
-/// Calls `look` until it returns a value.
+/// Calls `check` until it returns a value.
 pub(crate) fn eventually<T>(
     what: &str,
     within: Duration,
-    mut look: impl FnMut() -> Option<T>,
+    mut check: impl FnMut() -> Option<T>,
 ) -> T {
     let checks = within.as_millis() / CHECK_INTERVAL.as_millis();
     for _ in 0..checks {
-        if let Some(found) = look() {
+        if let Some(found) = check() {
             return found;
         }
         thread::park_timeout(CHECK_INTERVAL);

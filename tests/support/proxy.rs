@@ -36,14 +36,14 @@ pub(crate) fn install() {
 
 /// Writes a shipped configuration with other paths and addresses. The shipped configuration must contain every
 /// replaced text.
-pub(crate) fn write(dir: &Path, name: &str, places: &[(&str, &str)]) {
+pub(crate) fn write(dir: &Path, name: &str, replacements: &[(&str, &str)]) {
     let shipped = Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("deploy/proxy")
         .join(name);
     let mut text = fs::read_to_string(shipped).expect("a shipped configuration");
-    for (shipped, here) in places {
+    for (shipped, replacement) in replacements {
         assert!(text.contains(shipped), "{name} has no {shipped}");
-        text = text.replace(shipped, here);
+        text = text.replace(shipped, replacement);
     }
     fs::write(dir.join(name), text).expect("written");
 }

@@ -90,7 +90,7 @@ pub(crate) fn dead_links(tree: &Tree) -> Vec<String> {
     let mut found = Vec::new();
     for (path, text) in tree.texts(|path| path.ends_with(".md")) {
         for (index, line) in text.lines().enumerate() {
-            for target in links(line).filter(|target| !leads(tree, path, target)) {
+            for target in links(line).filter(|target| !target_exists(tree, path, target)) {
                 found.push(format!("{path}:{}: {target} does not exist", index + 1));
             }
         }
@@ -106,7 +106,7 @@ fn links(line: &str) -> impl Iterator<Item = &str> {
     targets.map(|(target, _)| target.split('#').next().unwrap_or(target))
 }
 
-fn leads(tree: &Tree, from: &str, target: &str) -> bool {
+fn target_exists(tree: &Tree, from: &str, target: &str) -> bool {
     if target.is_empty() || target.contains("://") {
         return true;
     }

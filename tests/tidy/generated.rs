@@ -1,6 +1,6 @@
 //! Checks documents with a part that is generated from the code.
 //!
-//! It stands between two marks and must be current.
+//! The generated part lies between two marks and must be current.
 //!
 //! Set `AMPORA_REWRITE` to update it, as `make fix` does.
 

@@ -1,4 +1,4 @@
-//! Checks that the compiler cannot make: allowed imports, the start and length of files, unwanted words and names,
+//! Rules that the compiler cannot check: allowed imports, the start and length of files, unwanted words and names,
 //! the format of documents, and whether generated documents are current.
 //!
 //! The checks only read the repository, unless `AMPORA_REWRITE` is set. Generated documents are then rewritten.

@@ -45,8 +45,8 @@ pub(crate) async fn owner(testbed: &mut Testbed) -> anyhow::Result<()> {
         ids.push(id.to_owned());
     }
     until("finished restarts", SOON, async || {
-        let ends = dispatches::ends(&testbed.operator, other, &ids).await;
-        (ends.succeeded == ids.len()).then_some(())
+        let results = dispatches::ends(&testbed.operator, other, &ids).await;
+        (results.succeeded == ids.len()).then_some(())
     })
     .await?;
     let again = testbed.total(|crowd| crowd.restarts) - restarts;
@@ -56,21 +56,29 @@ pub(crate) async fn owner(testbed: &mut Testbed) -> anyhow::Result<()> {
         "reconnect time + 1 s",
         took <= RECONNECT + Duration::from_secs(1),
     );
-    let shown = testbed.shown();
+    let peaks = testbed.shown();
     testbed.start_again(victim).await?;
-    not_disconnected(testbed, "this kill", shown.disconnected, shown.stale);
+    not_disconnected(testbed, "this kill", peaks.disconnected, peaks.stale);
     Ok(())
 }
 
-async fn owned_by(testbed: &Testbed, ask: u64, owner: u64) -> anyhow::Result<usize> {
-    let seen = testbed.operator.cluster(ask).await.context("an answer")?;
+async fn owned_by(testbed: &Testbed, queried: u64, owner: u64) -> anyhow::Result<usize> {
+    let seen = testbed
+        .operator
+        .cluster(queried)
+        .await
+        .context("an answer")?;
     let node = seen.nodes.iter().find(|node| node.id == owner);
     Ok(node.context("a node")?.sessions)
 }
 
 /// Returns some agents of a node.
-async fn some_of(testbed: &Testbed, ask: u64, owner: u64) -> anyhow::Result<Vec<String>> {
-    let page = testbed.operator.get(ask, "/agents?limit=1000").await.body;
+async fn some_of(testbed: &Testbed, queried: u64, owner: u64) -> anyhow::Result<Vec<String>> {
+    let page = testbed
+        .operator
+        .get(queried, "/agents?limit=1000")
+        .await
+        .body;
     let items = page["items"].as_array().context("a page of agents")?;
     let theirs = items.iter().filter(|item| item["owner_node"] == owner);
     let uids = theirs.filter_map(|item| item["instance_uid"].as_str().map(str::to_owned));
@@ -124,7 +132,7 @@ pub(crate) async fn leaders(testbed: &mut Testbed) -> anyhow::Result<()> {
         "write ≤ 2 s",
         reached,
     );
-    let shown = testbed.shown();
-    not_disconnected(testbed, "these kills", shown.disconnected, shown.stale);
+    let peaks = testbed.shown();
+    not_disconnected(testbed, "these kills", peaks.disconnected, peaks.stale);
     Ok(())
 }

@@ -95,23 +95,23 @@ pub(crate) async fn all(testbed: &mut Testbed) -> anyhow::Result<()> {
 /// Assigns a configuration to the agents that know only one node.
 async fn assign(testbed: &Testbed, slot: u64, text: &str) -> anyhow::Result<()> {
     let files = json!([{"name": "", "content_type": "text/yaml", "body": text}]);
-    let form = json!({"files": files});
+    let body = json!({"files": files});
     let path = "/configurations/witness/versions";
-    let call_api = |method, path, form| async move {
+    let call_api = |method, path, body| async move {
         let response = testbed
             .operator
-            .request(slot, method, path, Some(form))
+            .request(slot, method, path, Some(body))
             .await;
         anyhow::ensure!(response.is_success(), "{response:?}");
         Ok(response.body)
     };
-    let made = call_api(Method::POST, path, &form).await?;
-    let form = json!({
+    let created = call_api(Method::POST, path, &body).await?;
+    let body = json!({
         "selector": WITNESS,
-        "configuration": {"name": "witness", "version": made["version"]},
+        "configuration": {"name": "witness", "version": created["version"]},
         "pace": "all-at-once",
     });
-    call_api(Method::PUT, "/groups/witness", &form)
+    call_api(Method::PUT, "/groups/witness", &body)
         .await
         .map(drop)
 }
@@ -150,20 +150,20 @@ async fn partition(testbed: &mut Testbed, turn: usize, cut: Cut) -> anyhow::Resu
     lab::cut(&cut.directions(leader, &others))?;
     let began = Stopwatch::now();
     written(testbed, cut, majority, turn, began).await?;
-    let knows = until("the lease of the old leader ends", SOON, async || {
+    let lease_lost_after = until("the lease of the old leader ends", SOON, async || {
         let now = self::lease_losses(testbed, leader).ok()?;
         (now > lease_losses).then(|| began.elapsed())
     })
     .await?;
     testbed.report.figure(
         &format!("{}: time until its lease has ended", cut.name),
-        &seconds(knows),
+        &seconds(lease_lost_after),
     );
     let late = check_old_leader(testbed, turn, cut, leader, majority).await?;
 
     lab::heal()?;
     let healing = Stopwatch::now();
-    let whole = testbed.one_cluster(SOON).await?;
+    let recovery_time = testbed.one_cluster(SOON).await?;
     until("offers to the waiting agents", SOON, async || {
         let newcomers = testbed.witnesses.last()?.1.summary();
         let theirs = witness_counts(testbed, leader).offers;
@@ -173,11 +173,11 @@ async fn partition(testbed: &mut Testbed, turn: usize, cut: Cut) -> anyhow::Resu
     .await?;
     testbed.report.figure(
         &format!("{}, after healing: time until the cluster is complete and every agent owned; time until pending offers are delivered", cut.name),
-        &format!("{}; {}", seconds(whole), seconds(healing.elapsed())),
+        &format!("{}; {}", seconds(recovery_time), seconds(healing.elapsed())),
     );
-    let asked = pace.stop().await?;
-    let ends = dispatches::ends(&testbed.operator, majority, &asked.accepted).await;
-    let sent = ends.sent_without(leader);
+    let responses = pace.stop().await?;
+    let results = dispatches::ends(&testbed.operator, majority, &responses.accepted).await;
+    let sent = results.sent_without(leader);
     testbed.report.figure(
         &format!("{}: restarts on the other nodes before, during and after the cut: time from accepted to marked as sent, p50, p99, maximum", cut.name),
         &format!(
@@ -188,8 +188,8 @@ async fn partition(testbed: &mut Testbed, turn: usize, cut: Cut) -> anyhow::Resu
             sent.len()
         ),
     );
-    paces::counted(testbed, cut.name, &asked, &ends).await?;
-    let shown = testbed.shown();
+    paces::counted(testbed, cut.name, &responses, &results).await?;
+    let peaks = testbed.shown();
     let (lost, renamed) = (
         testbed.total(|crowd| crowd.connections_lost) - lost,
         testbed.total(|crowd| crowd.renamed) - renamed,
@@ -197,9 +197,9 @@ async fn partition(testbed: &mut Testbed, turn: usize, cut: Cut) -> anyhow::Resu
     let agents = testbed.agents();
     testbed.report.must(
         &format!("{}, whole test: agents; lost connections; changed instance UIDs; most agents shown as disconnected, as stale", cut.name),
-        &format!("{agents}; {lost}; {renamed}; {}, {}", shown.disconnected, shown.stale),
+        &format!("{agents}; {lost}; {renamed}; {}, {}", peaks.disconnected, peaks.stale),
         "0, 0, 0 disconnected",
-        lost == 0 && renamed == 0 && shown.disconnected == 0,
+        lost == 0 && renamed == 0 && peaks.disconnected == 0,
     );
     Ok(())
 }
@@ -344,9 +344,9 @@ pub(crate) async fn loss(testbed: &mut Testbed) -> anyhow::Result<()> {
         tokio::time::sleep(Duration::from_millis(500)).await;
     }
     lab::heal()?;
-    let whole = testbed.one_cluster(SOON).await?;
-    let asked = pace.stop().await?;
-    let ends = dispatches::ends(&testbed.operator, 1, &asked.accepted).await;
+    let recovery_time = testbed.one_cluster(SOON).await?;
+    let responses = pace.stop().await?;
+    let results = dispatches::ends(&testbed.operator, 1, &responses.accepted).await;
     let terms = testbed.operator.cluster(1).await.context("an answer")?.term - term;
     let name = format!(
         "{} % of packets between nodes lost for half a minute",
@@ -354,16 +354,16 @@ pub(crate) async fn loss(testbed: &mut Testbed) -> anyhow::Result<()> {
     );
     testbed.report.figure(
         &format!("{name}: accepted writes; new terms; time until the cluster has recovered"),
-        &format!("{writes} of {tries}; {terms}; {}", seconds(whole)),
+        &format!("{writes} of {tries}; {terms}; {}", seconds(recovery_time)),
     );
-    paces::counted(testbed, &name, &asked, &ends).await?;
-    let shown = testbed.shown();
+    paces::counted(testbed, &name, &responses, &results).await?;
+    let peaks = testbed.shown();
     let lost = testbed.total(|crowd| crowd.connections_lost) - lost;
     testbed.report.must(
         &format!("{name}: lost agent connections; most agents shown as disconnected, as stale"),
-        &format!("{lost}; {}, {}", shown.disconnected, shown.stale),
+        &format!("{lost}; {}, {}", peaks.disconnected, peaks.stale),
         "0; 0 disconnected",
-        lost == 0 && shown.disconnected == 0,
+        lost == 0 && peaks.disconnected == 0,
     );
     Ok(())
 }

@@ -36,7 +36,7 @@ impl Counters {
 }
 
 /// Rows are written after the log, and the store reorganizes its files later. This is finished when all nodes
-/// together write fewer bytes between two checks. The number of checks is limited.
+/// together write at most this many bytes between two checks. The number of checks is limited.
 const QUIET_BYTES: u64 = 4_000_000;
 const SAMPLES: usize = 12;
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
@@ -64,19 +64,19 @@ pub(crate) async fn settled(testbed: &Testbed) -> anyhow::Result<()> {
 }
 
 /// Measures log entries and bytes per minute.
-pub(crate) async fn log(testbed: &mut Testbed, whose: &str) -> anyhow::Result<()> {
+pub(crate) async fn log(testbed: &mut Testbed, scenario: &str) -> anyhow::Result<()> {
     let (before, began) = (Counters::now(testbed).await?, Stopwatch::now());
     tokio::time::sleep(WINDOW).await;
     let (after, took) = (Counters::now(testbed).await?, began.elapsed());
-    let a_minute = |count: u64| count as f64 * 60.0 / took.as_secs_f64();
-    let kilobytes = |count: u64| format!("{:.0} kB", a_minute(count) / 1000.0);
+    let per_minute = |count: u64| count as f64 * 60.0 / took.as_secs_f64();
+    let kilobytes = |count: u64| format!("{:.0} kB", per_minute(count) / 1000.0);
     let written = after.written.iter().zip(&before.written);
     let written: Vec<String> = written.map(|(now, then)| kilobytes(now - then)).collect();
     testbed.report.figure(
-        &format!("per minute with {whose}: log entries; bytes between nodes, including packet headers; bytes written to each disk"),
+        &format!("per minute with {scenario}: log entries; bytes between nodes, including packet headers; bytes written to each disk"),
         &format!(
             "{:.0}; {}; {}",
-            a_minute(after.entries - before.entries),
+            per_minute(after.entries - before.entries),
             kilobytes(after.between_nodes - before.between_nodes),
             written.join(", "),
         ),

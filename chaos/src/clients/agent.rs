@@ -54,17 +54,17 @@ pub(super) async fn live(clients: Clients, number: usize, mut rng: Rng) {
         .with_version(uuid::Version::SortRand)
         .with_variant(uuid::Variant::RFC4122)
         .into_uuid();
-    let mut life = SimulatedAgent {
+    let mut agent = SimulatedAgent {
         clients,
         number,
         rng,
         reporter: Reporter::new(uid),
     };
     loop {
-        life.publish_state(None);
-        let pause = life.rng.millis(50, 1_500);
+        agent.publish_state(None);
+        let pause = agent.rng.millis(50, 1_500);
         tokio::time::sleep(pause).await;
-        life.connect().await;
+        agent.connect().await;
     }
 }
 
@@ -95,7 +95,7 @@ impl SimulatedAgent {
         let Some(sender) = handle.with(|process| process.connections.clone()) else {
             return;
         };
-        let (say, from_agent) = mpsc::channel(SOCKET_MAX);
+        let (to_server, from_agent) = mpsc::channel(SOCKET_MAX);
         let (to_agent, mut receive) = mpsc::channel(SOCKET_MAX);
         let incoming = NewConnection {
             uid: self.reporter.uid,
@@ -110,7 +110,7 @@ impl SimulatedAgent {
         } else {
             self.reporter.heartbeat()
         };
-        if say.send(hello).await.is_err() {
+        if to_server.send(hello).await.is_err() {
             return;
         }
         self.note(format_args!(
@@ -125,11 +125,11 @@ impl SimulatedAgent {
                 Ok(None) => return,
                 Ok(Some(bytes)) => {
                     silent = Duration::ZERO;
-                    for answer in self.receive(&bytes) {
+                    for response in self.receive(&bytes) {
                         // an agent takes a moment to react
                         let pause = self.rng.millis(1, 60);
                         tokio::time::sleep(pause).await;
-                        if say.send(answer).await.is_err() {
+                        if to_server.send(response).await.is_err() {
                             return;
                         }
                     }
@@ -148,7 +148,7 @@ impl SimulatedAgent {
                         self.reporter.heartbeat()
                     };
                     // the socket is only full if the node does not read it
-                    if say.try_send(outgoing).is_err() && say.is_closed() {
+                    if to_server.try_send(outgoing).is_err() && to_server.is_closed() {
                         return;
                     }
                 }

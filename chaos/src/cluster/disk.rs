@@ -13,7 +13,7 @@ use crate::rng::Rng;
 const ROWS_PERIOD: Duration = Duration::from_millis(100);
 
 /// Runs flushes with simulated disk latency, which is high while the disk stalls. Never returns.
-pub(super) async fn flush(toggle_health: ManualFlusher, mut rng: Rng, stalls: Arc<AtomicBool>) {
+pub(super) async fn flush(flushes: ManualFlusher, mut rng: Rng, stalls: Arc<AtomicBool>) {
     loop {
         let takes = if stalls.load(Ordering::Relaxed) {
             rng.millis(100, 900)
@@ -23,7 +23,7 @@ pub(super) async fn flush(toggle_health: ManualFlusher, mut rng: Rng, stalls: Ar
             rng.millis(1, 6)
         };
         tokio::time::sleep(takes).await;
-        toggle_health.take();
+        flushes.take();
     }
 }
 

@@ -173,8 +173,12 @@ async fn log(
         network,
         tasks.clone(),
     ));
-    let (requests, asked) = mpsc::channel(CALLS_MAX);
-    tasks.spawn(serve_operators(asked, consensus.clone(), tasks.clone()));
+    let (requests, incoming_requests) = mpsc::channel(CALLS_MAX);
+    tasks.spawn(serve_operators(
+        incoming_requests,
+        consensus.clone(),
+        tasks.clone(),
+    ));
     environment.handle.with(|process| {
         process.consensus = Some(consensus.clone());
         process.requests = Some(requests);
@@ -192,14 +196,14 @@ async fn log(
 /// Opens the store on the simulated disk.
 fn store(environment: &mut Environment, tasks: &Tasks) -> anyhow::Result<(Log, Arc<ObservedRows>)> {
     let kv: Arc<dyn Kv> = Arc::new(environment.disk.clone());
-    let (flusher, toggle_health) = Flusher::manual(kv.clone());
+    let (flusher, flushes) = Flusher::manual(kv.clone());
     let (trace, name) = (environment.trace.clone(), environment.handle.name());
     let fatal = move |error: &std::io::Error| {
         trace.violation("disk", format_args!("{name}: {error}"));
     };
     let rows = Rows::manual(kv.clone(), flusher.clone(), None, Arc::new(fatal))?;
     let rng = Rng::new(environment.rng.number(), 1);
-    tasks.spawn(disk::flush(toggle_health, rng, environment.stalls.clone()));
+    tasks.spawn(disk::flush(flushes, rng, environment.stalls.clone()));
     tasks.spawn(disk::write_rows(rows.clone()));
     environment
         .handle
@@ -225,21 +229,31 @@ fn duties(server: &Arc<AgentServer>, environment: &Environment, tasks: &Tasks) {
     tasks.spawn(liveness::drive(server.clone(), server.tasks.stopping()));
     server.changes.check_all();
     let hold = |name| (server.clone(), name, LOCK_DELAY, stop.clone());
-    let (of, name, delay, until) = hold(leases::ROLLOUT);
-    tasks.spawn(leases::hold(of, name, delay, until, rollout::perform));
-    let (of, name, delay, until) = hold(leases::DELIVERIES);
+    let (agent_server, name, delay, until) = hold(leases::ROLLOUT);
     tasks.spawn(leases::hold(
-        of,
+        agent_server,
+        name,
+        delay,
+        until,
+        rollout::perform,
+    ));
+    let (agent_server, name, delay, until) = hold(leases::DELIVERIES);
+    tasks.spawn(leases::hold(
+        agent_server,
         name,
         delay,
         until,
         ampora::duties::deliveries::perform,
     ));
-    let (of, name, delay, until) = hold(duty::NAME);
+    let (agent_server, name, delay, until) = hold(duty::NAME);
     let (handle, oracle) = (environment.handle.clone(), environment.oracle.clone());
-    tasks.spawn(leases::hold(of, name, delay, until, move |lease| {
-        duty::perform(lease, handle.clone(), oracle.clone())
-    }));
+    tasks.spawn(leases::hold(
+        agent_server,
+        name,
+        delay,
+        until,
+        move |lease| duty::perform(lease, handle.clone(), oracle.clone()),
+    ));
 }
 
 fn server(
@@ -319,14 +333,14 @@ async fn register(consensus: &Consensus, node: NodeId) -> Epoch {
 
 /// Handles requests of operators, each in a task of its own. Runs until the process ends.
 async fn serve_operators(
-    mut asked: mpsc::Receiver<OperatorRequest>,
+    mut incoming_requests: mpsc::Receiver<OperatorRequest>,
     consensus: Consensus,
     tasks: Tasks,
 ) {
-    while let Some(ask) = asked.recv().await {
+    while let Some(request) = incoming_requests.recv().await {
         let consensus = consensus.clone();
         tasks.spawn(async move {
-            match ask {
+            match request {
                 OperatorRequest::Propose {
                     origin,
                     proposal,

@@ -26,7 +26,7 @@ pub(super) async fn serve(
         token: None,
     });
     let stopping = server.tasks.stopping();
-    let how = loop {
+    let close_reason = loop {
         let received = tokio::select! {
             biased;
             () = stopping.cancelled() => break CloseReason::Draining,
@@ -58,5 +58,5 @@ pub(super) async fn serve(
         }
         socket.written();
     };
-    socket.closed(how).await;
+    socket.closed(close_reason).await;
 }

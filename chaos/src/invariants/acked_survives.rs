@@ -105,10 +105,10 @@ impl Check {
     pub(super) fn at_end(&self, trace: &Trace, views: &[(NodeId, Arc<View>)]) {
         // nodes that are behind lack later data, which `liveness` reports
         let newest = views.iter().map(|(_, view)| view.applied_index).max();
-        let level = views
+        let up_to_date = views
             .iter()
             .filter(|(_, view)| Some(view.applied_index) == newest);
-        for (node, view) in level {
+        for (node, view) in up_to_date {
             for acked in &self.acked {
                 if !acked.is_in(&view.fleet) {
                     trace.violation("acked_survives", format_args!("n{node} has no {acked:?}"));

@@ -29,11 +29,11 @@ pub(super) fn changed(changed: &RowChange<'_>) {
     let Some(handle) = handle.filter(|handle| handle.is_within_bound()) else {
         return;
     };
-    let believes = handle.with(|process| {
+    let may_act = handle.with(|process| {
         let server = process.server.as_ref()?;
         Some(server.liveness.epoch() == after.epoch && server.may_act())
     });
-    if believes == Some(true) {
+    if may_act == Some(true) {
         changed.trace.violation(
             "no_early_expiry",
             format_args!("n{} acts in epoch {}", after.id, after.epoch),

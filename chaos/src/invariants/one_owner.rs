@@ -1,6 +1,6 @@
 //! The invariant `one_owner`: at most one live owner acts for an agent, and a stale fence never takes effect.
 //!
-//! In the log, the fences of a session never decrease, and a batch takes effect only if its epoch of the node is live
+//! In the log, the fences of a session never decrease, and a batch takes effect only if its node epoch is live
 //! when the batch is applied.
 //!
 //! For messages to agents, the check runs at the true time of sending. The node must have a session and a valid

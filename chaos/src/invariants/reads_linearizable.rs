@@ -6,7 +6,7 @@
 //! history is linearizable exactly if all responses match the given order:
 //! 1. A revision has only one value.
 //! 2. A successful write directly follows the revision that it expected.
-//! 3. A call that started after the end of another one is not ordered before it. A write is ordered after it.
+//! 3. If call B starts after call A ends, B is not ordered before A. If B is a write, it is ordered after A.
 //!
 //! A call without a response counts only if its value is observed, and does not constrain the order.
 

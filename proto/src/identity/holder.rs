@@ -1,7 +1,7 @@
-//! Decides which of the agents that use one instance UID keeps it.
+//! Decides which agent keeps an instance UID that several agents use.
 //!
 //! Decisions depend on connections, times, sequence numbers and fingerprints (`fp`) of descriptions, which are all
-//! arguments. The *holder* currently uses the uid. Those that used it before are *displaced*, and are remembered in
+//! arguments. The *holder* currently uses the uid. Earlier holders are *displaced*, and are remembered in
 //! the order of their arrival. When one of them proves to be alive, it gets the uid back, and all that arrived after
 //! it are *newcomers*, which get uids of their own. So the first live agent ends up with the uid.
 //!
@@ -30,13 +30,13 @@ pub const POLLS: ConnectionKey = ConnectionKey(0);
 /// The connection key that stands for any connection to another node.
 pub const OTHER_NODE: ConnectionKey = ConnectionKey(u64::MAX);
 
-/// The limit for displaced agents of one uid, and the same for newcomers. Further clones are found in later rounds.
+/// The limit for displaced agents of one uid, and for its newcomers. Further clones are found in later rounds.
 const REMEMBERED_MAX: usize = 128;
 /// How often an agent takes its uid back from other nodes before it yields. Two agents can both seem to be the first.
 const RECLAIMS_MAX: u8 = 3;
 /// After this many polls with a used sequence number, their senders are asked to describe themselves.
 const REUSED_POLLS_THRESHOLD: u8 = 4;
-/// After this many, the senders are taken to have equal descriptions.
+/// After this many such polls, the senders are assumed to have equal descriptions.
 const REUSED_REPORTED: u8 = 12;
 /// Repeated polls within this time count once, because one agent may be retrying.
 const RETRIES_MS: u64 = 5_000;
@@ -74,7 +74,7 @@ pub enum Verdict {
 /// The facts known about a message before the session processes it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Sender {
-    /// The connection that it arrived on.
+    /// The connection that the message arrived on.
     pub connection: ConnectionKey,
     /// The fingerprint of the description in the message, if there is one.
     pub fingerprint: Option<u64>,
@@ -104,9 +104,9 @@ impl Sender {
 /// How an agent ranks against agents with the same uid on other nodes.
 #[derive(Clone, Copy, Debug, Default)]
 struct Seniority {
-    /// It took the uid from another connection when it arrived.
+    /// On arrival, the agent took the uid from another connection.
     is_late: bool,
-    /// How often it took the uid back from another node.
+    /// How often the agent took the uid back from another node.
     reclaims: u8,
 }
 
@@ -119,7 +119,7 @@ struct Displaced {
     sequence: u64,
     seniority: Seniority,
     at_ms: u64,
-    /// The time of its last sign of life since then.
+    /// The time of its last sign of life since it was displaced.
     alive_ms: Option<u64>,
 }
 
@@ -182,22 +182,24 @@ pub struct Holder {
 impl Holder {
     /// Decides what to do with a message, by the table in the module documentation.
     pub fn message(&mut self, sender: Sender, now_ms: u64) -> Verdict {
-        self.forget(now_ms);
+        self.expire_contest(now_ms);
         if let Some(Newcomer { fingerprint, .. }) = self.newcomer(sender) {
             self.contest(now_ms);
             return Verdict::NewUid { fingerprint };
         }
         match self.connection {
             None => self.hold(sender),
-            Some(holder) if holder == sender.connection => self.continued(sender, now_ms),
-            Some(holder) => return self.challenged(holder, sender, now_ms),
+            Some(holder) if holder == sender.connection => {
+                self.handle_holder_message(sender, now_ms)
+            }
+            Some(holder) => return self.handle_challenge(holder, sender, now_ms),
         }
         Verdict::Serve
     }
 
     /// Notes a pong from a socket that carries only this agent. It matters only for displaced agents and newcomers.
     pub fn pong(&mut self, connection: ConnectionKey, now_ms: u64) -> Option<Verdict> {
-        self.forget(now_ms);
+        self.expire_contest(now_ms);
         let sender = Sender::on(connection);
         if let Some(Newcomer { fingerprint, .. }) = self.newcomer(sender) {
             return Some(Verdict::NewUid { fingerprint });
@@ -220,8 +222,8 @@ impl Holder {
         self.connection
     }
 
-    /// Notes that this node took the session from a live node. Unless that node had taken it from here, all agents
-    /// here came late.
+    /// Notes that this node took the session from a live node. The agents here then count as late arrivals, unless that
+    /// node had earlier taken the session from this node.
     pub fn taken_from_elsewhere(&mut self, now_ms: u64) {
         if self.has_reclaimed() || self.find(|agent| agent.connection == OTHER_NODE).is_some() {
             return;
@@ -265,7 +267,7 @@ impl Holder {
         is_due && contest.displaced.is_empty() && contest.newcomers.is_empty()
     }
 
-    fn forget(&mut self, now_ms: u64) {
+    fn expire_contest(&mut self, now_ms: u64) {
         let is_over = |at_ms: u64| now_ms >= at_ms.saturating_add(ALIAS_MS);
         self.contest.take_if(|contest| is_over(contest.at_ms));
         if let Some(contest) = &mut self.contest {
@@ -280,7 +282,7 @@ impl Holder {
         contest
     }
 
-    /// The place of the first displaced agent that satisfies a condition.
+    /// The index of the first displaced agent that satisfies a condition.
     fn find(&self, is_wanted: impl Fn(&Displaced) -> bool) -> Option<usize> {
         self.contest.as_ref()?.displaced.iter().position(is_wanted)
     }
@@ -334,7 +336,7 @@ impl Holder {
     }
 
     /// Handles a message on the connection of the holder. Over HTTP, it may come from any agent.
-    fn continued(&mut self, sender: Sender, now_ms: u64) {
+    fn handle_holder_message(&mut self, sender: Sender, now_ms: u64) {
         let contest = self.contest.as_ref();
         let is_retry = Some(sender.sequence) == sender.previous
             && contest.is_some_and(|contest| now_ms < contest.retries_until_ms);
@@ -379,7 +381,7 @@ impl Holder {
     }
 
     /// Handles a message from a connection that is not the holder.
-    fn challenged(&mut self, holder: ConnectionKey, sender: Sender, now_ms: u64) -> Verdict {
+    fn handle_challenge(&mut self, holder: ConnectionKey, sender: Sender, now_ms: u64) -> Verdict {
         // The log has already given the session to the other node.
         if sender.connection != OTHER_NODE {
             if differ(sender.fingerprint, self.fingerprint)

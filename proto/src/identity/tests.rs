@@ -15,7 +15,7 @@ fn uid(number: u128) -> InstanceUid {
 }
 
 /// A message that continues the agent's sequence.
-fn continued(connection: ConnectionKey, fingerprint: Option<u64>) -> Sender {
+fn in_sequence(connection: ConnectionKey, fingerprint: Option<u64>) -> Sender {
     Sender {
         connection,
         fingerprint,
@@ -25,7 +25,7 @@ fn continued(connection: ConnectionKey, fingerprint: Option<u64>) -> Sender {
 }
 
 /// A message that does not continue the last sequence of this uid.
-fn broken(connection: ConnectionKey, fingerprint: Option<u64>) -> Sender {
+fn out_of_sequence(connection: ConnectionKey, fingerprint: Option<u64>) -> Sender {
     Sender {
         connection,
         fingerprint,
@@ -43,10 +43,13 @@ fn check(holder: &mut Holder, steps: &[(u64, Sender, Verdict)]) {
 /// C-065, C-066.
 #[test]
 fn new_uids_are_uuid_v7_of_the_given_time() {
-    let made = uuid_v7(0x0123_4567_89AB, [0xFF; 10]);
-    assert_eq!(made.get_version_num(), 7);
-    assert_eq!(made.get_variant(), uuid::Variant::RFC4122);
-    assert_eq!(made.as_bytes()[..6], [0x01, 0x23, 0x45, 0x67, 0x89, 0xAB]);
+    let new_uid = uuid_v7(0x0123_4567_89AB, [0xFF; 10]);
+    assert_eq!(new_uid.get_version_num(), 7);
+    assert_eq!(new_uid.get_variant(), uuid::Variant::RFC4122);
+    assert_eq!(
+        new_uid.as_bytes()[..6],
+        [0x01, 0x23, 0x45, 0x67, 0x89, 0xAB]
+    );
 }
 
 /// C-068, C-070.
@@ -71,7 +74,7 @@ fn an_alias_expires_ten_minutes_after_its_last_use() {
 }
 
 #[test]
-fn an_alias_of_a_connection_ends_with_it_but_the_description_is_recognized() {
+fn closing_a_connection_removes_its_alias_but_keeps_the_description_alias() {
     let mut aliases = Aliases::default();
     let scopes = [Scope::Connection(B), Scope::Description(200)];
     aliases.issue(&scopes, uid(1), uid(7), 0);
@@ -111,13 +114,13 @@ fn a_reconnect_takes_over_while_the_old_socket_is_silent() {
     check(
         &mut holder,
         &[
-            (0, broken(A, RED), Verdict::Serve),
-            (9, continued(A, None), Verdict::Serve),
-            (10, continued(B, None), Verdict::TakeOver { displaced: A }),
-            (20, continued(C, RED), Verdict::TakeOver { displaced: B }),
+            (0, out_of_sequence(A, RED), Verdict::Serve),
+            (9, in_sequence(A, None), Verdict::Serve),
+            (10, in_sequence(B, None), Verdict::TakeOver { displaced: A }),
+            (20, in_sequence(C, RED), Verdict::TakeOver { displaced: B }),
             (
                 ALIAS_MS + 20,
-                broken(A, None),
+                out_of_sequence(A, None),
                 Verdict::TakeOver { displaced: C },
             ),
         ],
@@ -135,17 +138,21 @@ fn a_live_first_agent_with_another_description_keeps_the_uid() {
     check(
         &mut holder,
         &[
-            (0, broken(A, RED), Verdict::Serve),
-            (10, broken(B, BLUE), Verdict::TakeOver { displaced: A }),
-            (11, broken(A, None), kept),
-            (12, continued(A, None), Verdict::Serve),
+            (0, out_of_sequence(A, RED), Verdict::Serve),
+            (
+                10,
+                out_of_sequence(B, BLUE),
+                Verdict::TakeOver { displaced: A },
+            ),
+            (11, out_of_sequence(A, None), kept),
+            (12, in_sequence(A, None), Verdict::Serve),
             // The second agent reconnects before it has adopted its new uid.
             (
                 500_000,
-                broken(C, BLUE),
+                out_of_sequence(C, BLUE),
                 Verdict::NewUid { fingerprint: BLUE },
             ),
-            (500_001, continued(A, RED), Verdict::Serve),
+            (500_001, in_sequence(A, RED), Verdict::Serve),
         ],
     );
     assert_eq!(holder.connection(), Some(A));
@@ -158,11 +165,15 @@ fn the_first_agent_is_recognized_by_its_description_on_another_connection() {
     check(
         &mut holder,
         &[
-            (0, broken(A, RED), Verdict::Serve),
-            (10, broken(B, BLUE), Verdict::TakeOver { displaced: A }),
+            (0, out_of_sequence(A, RED), Verdict::Serve),
+            (
+                10,
+                out_of_sequence(B, BLUE),
+                Verdict::TakeOver { displaced: A },
+            ),
             (
                 20,
-                broken(C, RED),
+                out_of_sequence(C, RED),
                 Verdict::Keep {
                     newcomer: B,
                     fingerprint: BLUE,
@@ -183,11 +194,15 @@ fn with_equal_descriptions_two_signs_of_life_within_a_minute_decide() {
     check(
         &mut holder,
         &[
-            (0, broken(A, RED), Verdict::Serve),
-            (10_000, broken(B, RED), Verdict::TakeOver { displaced: A }),
-            (10_999, broken(A, None), Verdict::Bystander),
-            (11_000, broken(A, None), Verdict::Bystander),
-            (69_999, broken(A, None), kept),
+            (0, out_of_sequence(A, RED), Verdict::Serve),
+            (
+                10_000,
+                out_of_sequence(B, RED),
+                Verdict::TakeOver { displaced: A },
+            ),
+            (10_999, out_of_sequence(A, None), Verdict::Bystander),
+            (11_000, out_of_sequence(A, None), Verdict::Bystander),
+            (69_999, out_of_sequence(A, None), kept),
         ],
     );
 }
@@ -198,10 +213,14 @@ fn two_signs_of_life_more_than_a_minute_apart_decide_nothing() {
     check(
         &mut holder,
         &[
-            (0, broken(A, RED), Verdict::Serve),
-            (10_000, broken(B, RED), Verdict::TakeOver { displaced: A }),
-            (60_000, broken(A, None), Verdict::Bystander),
-            (120_000, broken(A, None), Verdict::Bystander),
+            (0, out_of_sequence(A, RED), Verdict::Serve),
+            (
+                10_000,
+                out_of_sequence(B, RED),
+                Verdict::TakeOver { displaced: A },
+            ),
+            (60_000, out_of_sequence(A, None), Verdict::Bystander),
+            (120_000, out_of_sequence(A, None), Verdict::Bystander),
         ],
     );
 }
@@ -212,8 +231,12 @@ fn pongs_on_the_displaced_socket_count_as_messages() {
     check(
         &mut holder,
         &[
-            (0, broken(A, RED), Verdict::Serve),
-            (10_000, broken(B, None), Verdict::TakeOver { displaced: A }),
+            (0, out_of_sequence(A, RED), Verdict::Serve),
+            (
+                10_000,
+                out_of_sequence(B, None),
+                Verdict::TakeOver { displaced: A },
+            ),
         ],
     );
     assert_eq!(holder.pong(B, 20_000), None);
@@ -234,11 +257,19 @@ fn a_contested_uid_moves_at_most_every_five_seconds() {
     check(
         &mut holder,
         &[
-            (0, broken(A, RED), Verdict::Serve),
-            (10_000, broken(B, RED), Verdict::TakeOver { displaced: A }),
-            (11_000, broken(A, None), Verdict::Bystander),
-            (14_999, broken(C, None), Verdict::Bystander),
-            (15_000, broken(C, None), Verdict::TakeOver { displaced: B }),
+            (0, out_of_sequence(A, RED), Verdict::Serve),
+            (
+                10_000,
+                out_of_sequence(B, RED),
+                Verdict::TakeOver { displaced: A },
+            ),
+            (11_000, out_of_sequence(A, None), Verdict::Bystander),
+            (14_999, out_of_sequence(C, None), Verdict::Bystander),
+            (
+                15_000,
+                out_of_sequence(C, None),
+                Verdict::TakeOver { displaced: B },
+            ),
         ],
     );
 }
@@ -247,9 +278,12 @@ fn a_contested_uid_moves_at_most_every_five_seconds() {
 #[test]
 fn a_closed_connection_is_not_displaced() {
     let mut holder = Holder::default();
-    check(&mut holder, &[(0, broken(A, RED), Verdict::Serve)]);
+    check(&mut holder, &[(0, out_of_sequence(A, RED), Verdict::Serve)]);
     holder.connection_gone(A);
-    check(&mut holder, &[(1, broken(B, BLUE), Verdict::Serve)]);
+    check(
+        &mut holder,
+        &[(1, out_of_sequence(B, BLUE), Verdict::Serve)],
+    );
     holder.connection_gone(A);
     assert_eq!(holder.connection(), Some(B));
 }
@@ -261,21 +295,21 @@ fn over_http_a_returning_description_gives_the_second_agent_a_new_uid() {
     check(
         &mut holder,
         &[
-            (0, broken(A, RED), Verdict::Serve),
-            (10_000, broken(A, BLUE), Verdict::Serve),
-            (20_000, broken(A, None), Verdict::Serve),
-            (20_001, broken(A, RED), Verdict::Serve),
+            (0, out_of_sequence(A, RED), Verdict::Serve),
+            (10_000, out_of_sequence(A, BLUE), Verdict::Serve),
+            (20_000, out_of_sequence(A, None), Verdict::Serve),
+            (20_001, out_of_sequence(A, RED), Verdict::Serve),
             (
                 30_000,
-                broken(A, BLUE),
+                out_of_sequence(A, BLUE),
                 Verdict::NewUid { fingerprint: BLUE },
             ),
             (
                 31_000,
-                broken(A, BLUE),
+                out_of_sequence(A, BLUE),
                 Verdict::NewUid { fingerprint: BLUE },
             ),
-            (40_000, continued(A, RED), Verdict::Serve),
+            (40_000, in_sequence(A, RED), Verdict::Serve),
         ],
     );
 }
@@ -283,11 +317,11 @@ fn over_http_a_returning_description_gives_the_second_agent_a_new_uid() {
 #[test]
 fn a_description_can_change_repeatedly_while_the_sequence_continues() {
     let mut holder = Holder::default();
-    check(&mut holder, &[(0, broken(A, RED), Verdict::Serve)]);
+    check(&mut holder, &[(0, out_of_sequence(A, RED), Verdict::Serve)]);
     for (step, fingerprint) in [BLUE, RED, BLUE, RED].into_iter().enumerate() {
         let now_ms = u64::try_from(step).unwrap();
         assert_eq!(
-            holder.message(continued(A, fingerprint), now_ms),
+            holder.message(in_sequence(A, fingerprint), now_ms),
             Verdict::Serve
         );
     }
@@ -299,11 +333,11 @@ fn a_restart_with_another_description_is_not_a_conflict() {
     check(
         &mut holder,
         &[
-            (0, broken(A, RED), Verdict::Serve),
-            (10_000, broken(A, BLUE), Verdict::Serve),
-            (70_000, broken(A, RED), Verdict::Serve),
-            (80_000, continued(A, RED), Verdict::Serve),
-            (90_000, continued(A, BLUE), Verdict::Serve),
+            (0, out_of_sequence(A, RED), Verdict::Serve),
+            (10_000, out_of_sequence(A, BLUE), Verdict::Serve),
+            (70_000, out_of_sequence(A, RED), Verdict::Serve),
+            (80_000, in_sequence(A, RED), Verdict::Serve),
+            (90_000, in_sequence(A, BLUE), Verdict::Serve),
         ],
     );
 }

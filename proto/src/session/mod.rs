@@ -67,7 +67,7 @@ pub struct MessageContext<'a> {
     pub new_uid: Option<InstanceUid>,
     /// Takes one full-state request from the node's budget (C-310). Called only if a request is needed.
     pub full_state_allowed: &'a mut dyn FnMut() -> bool,
-    /// Returns whether the component list for a hash made by the agent is already stored (C-257).
+    /// Returns whether the component list with this agent-computed hash is already stored (C-257).
     pub components_known: &'a dyn Fn(&[u8]) -> bool,
 }
 
@@ -97,7 +97,7 @@ pub struct Session {
     )]
     custom_capabilities: Option<Box<Vec<String>>>,
     has_more_custom_capabilities: bool,
-    /// The agent's text about its health while it is unhealthy; otherwise `None`.
+    /// The agent's error text while it is unhealthy; otherwise `None`.
     #[expect(
         clippy::box_collection,
         reason = "eight bytes of a healthy session, not twenty-four"
@@ -110,11 +110,11 @@ pub struct Session {
 }
 
 impl Session {
-    /// Creates a session from what is known. Initially the agent is not owned and has no desired configuration.
-    pub fn new(uid: InstanceUid, known: &StoredState) -> Self {
+    /// Creates a session from the stored state. Initially the agent is not owned and has no desired configuration.
+    pub fn new(uid: InstanceUid, stored: &StoredState) -> Self {
         Self {
             uid,
-            capabilities: known.capabilities,
+            capabilities: stored.capabilities,
             connection: None,
             transport: Transport::WebSocket,
             attached: false,
@@ -122,11 +122,11 @@ impl Session {
             full_state_due: false,
             reply_offered: false,
             components_asked: None,
-            custom_capabilities: boxed(&known.custom_capabilities),
-            has_more_custom_capabilities: known.has_more_custom_capabilities,
-            unhealthy: known.unhealthy.clone().map(Box::new),
-            stream: SequenceTracker::new(known),
-            offers: OfferState::new(known),
+            custom_capabilities: boxed(&stored.custom_capabilities),
+            has_more_custom_capabilities: stored.has_more_custom_capabilities,
+            unhealthy: stored.unhealthy.clone().map(Box::new),
+            stream: SequenceTracker::new(stored),
+            offers: OfferState::new(stored),
             instructions: None,
         }
     }
@@ -162,8 +162,8 @@ impl Session {
         if step == SequenceStep::Gap {
             events.push(SessionEvent::GapSeen);
         }
-        let is_back = last.is_some_and(|last| message.sequence_num <= last);
-        if step == SequenceStep::Restart || step == SequenceStep::Gap && is_back {
+        let went_backwards = last.is_some_and(|last| message.sequence_num <= last);
+        if step == SequenceStep::Restart || step == SequenceStep::Gap && went_backwards {
             self.offers.process_restarted(self.recipient());
             let reports = self.capabilities & agent::REPORTS_REMOTE_CONFIG != 0;
             if described && reports && self.offers.has_report() {
@@ -234,9 +234,9 @@ impl Session {
     /// Requests a needed full state through [`Self::next_push`]. Returns `false` if it was already requested or is
     /// not allowed.
     pub fn push_full_state(&mut self, now_ms: u64, allowed: &mut dyn FnMut() -> bool) -> bool {
-        let asks = self.can_push() && self.stream.request_full_state(now_ms, allowed);
-        self.full_state_due |= asks;
-        asks
+        let is_requested = self.can_push() && self.stream.request_full_state(now_ms, allowed);
+        self.full_state_due |= is_requested;
+        is_requested
     }
 
     /// Sets whether this node owns the agent. Offers and commands are sent only to owned agents.
@@ -459,7 +459,7 @@ impl Session {
         }
     }
 
-    /// Moves out the events of the instructions, and frees the memory if none are left.
+    /// Moves the instruction queue's events to `events`, and frees the queue if it is empty.
     fn drain_events(&mut self, events: &mut Vec<SessionEvent>) {
         if let Some(instructions) = &mut self.instructions {
             events.append(instructions.events());

@@ -148,21 +148,21 @@ pub(super) struct OfferState {
 }
 
 impl OfferState {
-    pub(super) fn new(known: &StoredState) -> Self {
-        let offered = known.sent_hash.map(|hash| LastOffer {
+    pub(super) fn new(stored: &StoredState) -> Self {
+        let offered = stored.sent_hash.map(|hash| LastOffer {
             tries: 0,
             written: true,
             ..LastOffer::new(hash, 0)
         });
         Self {
             desired: None,
-            reported: known
+            reported: stored
                 .reported_hash
                 .as_deref()
                 .map_or(ReportedHash::Nothing, ReportedHash::of),
-            reported_failed: known.status == wire::RemoteConfigStatuses::Failed,
-            reported_applying: known.status == wire::RemoteConfigStatuses::Applying,
-            failure: known.failed_hash.map(FailedConfig::of),
+            reported_failed: stored.status == wire::RemoteConfigStatuses::Failed,
+            reported_applying: stored.status == wire::RemoteConfigStatuses::Applying,
+            failure: stored.failed_hash.map(FailedConfig::of),
             offered,
             discarded: None,
         }
@@ -194,7 +194,7 @@ impl OfferState {
         is_unhealthy: bool,
     ) -> Option<[u8; 32]> {
         let state = status.status();
-        let was_at = self.reported_applying.then_some(self.reported);
+        let applying_hash = self.reported_applying.then_some(self.reported);
         self.reported_applying = state == wire::RemoteConfigStatuses::Applying;
         self.reported = ReportedHash::of(&status.last_remote_config_hash);
         self.reported_failed = state == wire::RemoteConfigStatuses::Failed;
@@ -220,16 +220,16 @@ impl OfferState {
             && applied
             && offered.hash != hash
             && self.desired == Some(offered.hash)
-            && was_at == Some(ReportedHash::Hash(offered.hash))
+            && applying_hash == Some(ReportedHash::Hash(offered.hash))
         {
             self.failure = Some(FailedConfig::of(offered.hash));
         }
-        let is_known = self.failed() == Some(hash);
-        if applied && is_known && !is_unhealthy {
+        let is_known_failure = self.failed() == Some(hash);
+        if applied && is_known_failure && !is_unhealthy {
             self.failure = None;
         }
         let is_wanted = self.desired.is_none_or(|desired| desired == hash);
-        if self.reported_failed && is_wanted && !is_known {
+        if self.reported_failed && is_wanted && !is_known_failure {
             self.failure = Some(FailedConfig::of(hash));
         }
         self.reported_failed.then_some(hash)
@@ -276,8 +276,8 @@ impl OfferState {
 
     /// Notes that the agent's process restarted. An agent that does not report its status may have lost its
     /// configuration.
-    pub(super) fn process_restarted(&mut self, to: Recipient) {
-        self.offered = self.offered.filter(|_| to.reports());
+    pub(super) fn process_restarted(&mut self, recipient: Recipient) {
+        self.offered = self.offered.filter(|_| recipient.reports());
         if let Some(offered) = &mut self.offered {
             offered.restarted = true;
         }
@@ -327,9 +327,9 @@ impl OfferState {
     }
 
     /// When to offer the desired hash: `None` for never, 0 for immediately.
-    pub(super) fn due_at_ms(&self, to: Recipient, forced: bool) -> Option<u64> {
+    pub(super) fn due_at_ms(&self, recipient: Recipient, forced: bool) -> Option<u64> {
         let hash = self.desired?;
-        let accepts = to.capabilities & agent::ACCEPTS_REMOTE_CONFIG != 0;
+        let accepts = recipient.capabilities & agent::ACCEPTS_REMOTE_CONFIG != 0;
         if !accepts || self.is_discarded() {
             return None;
         }
@@ -343,7 +343,7 @@ impl OfferState {
             return None;
         }
         match &self.offered {
-            Some(offered) if offered.hash == hash => offered.due_at_ms(to),
+            Some(offered) if offered.hash == hash => offered.due_at_ms(recipient),
             Some(_) | None => Some(0),
         }
     }
@@ -380,8 +380,13 @@ impl OfferState {
     }
 
     /// Takes the hash to offer with the next message.
-    pub(super) fn take(&mut self, now_ms: u64, to: Recipient, forced: bool) -> Option<[u8; 32]> {
-        let due_at_ms = self.due_at_ms(to, forced)?;
+    pub(super) fn take(
+        &mut self,
+        now_ms: u64,
+        recipient: Recipient,
+        forced: bool,
+    ) -> Option<[u8; 32]> {
+        let due_at_ms = self.due_at_ms(recipient, forced)?;
         if now_ms < due_at_ms {
             return None;
         }
@@ -435,18 +440,18 @@ impl LastOffer {
         self.applied && self.restarted && age_ms >= OFFER_RETRY_FIRST_MS
     }
 
-    fn due_at_ms(&self, to: Recipient) -> Option<u64> {
+    fn due_at_ms(&self, recipient: Recipient) -> Option<u64> {
         let after = |tries: u8| self.at_ms.saturating_add(retry_ms(tries));
-        let polls = to.transport == Transport::Http;
+        let polls = recipient.transport == Transport::Http;
         if !self.written {
             Some(after(self.tries))
-        } else if self.lost || self.stale && to.reports() {
+        } else if self.lost || self.stale && recipient.reports() {
             Some(if self.tries <= 1 {
                 0
             } else {
                 after(self.tries - 1)
             })
-        } else if !to.reports() {
+        } else if !recipient.reports() {
             let is_repeated = polls && (1..UNREPORTED_TRIES_MAX).contains(&self.tries);
             let wait_ms = OFFER_RETRY_UNREPORTED_MS.saturating_mul(u64::from(self.tries));
             is_repeated.then(|| self.at_ms.saturating_add(wait_ms))

@@ -9,7 +9,7 @@ use crate::capabilities::agent;
 use crate::excerpt::excerpt;
 use crate::wire;
 
-/// The limit for restarts that wait or are watched, and the same for pushes.
+/// The maximum number of queued or unconfirmed instructions of each kind.
 pub const OUTSTANDING_MAX: usize = 16;
 /// After a restart command was written, its effect must be visible within this time.
 pub const RESTART_CONFIRM_MS: u64 = 120_000;
@@ -119,11 +119,11 @@ impl InstructionQueue {
     pub(super) fn drop_unsupported_messages(&mut self, capabilities: &[String]) {
         let events = &mut self.events;
         self.messages.retain(|(id, message)| {
-            let understood = capabilities.contains(&message.capability);
-            if !understood {
+            let is_supported = capabilities.contains(&message.capability);
+            if !is_supported {
                 events.push(SessionEvent::Unsupported(*id));
             }
-            understood
+            is_supported
         });
     }
 
@@ -267,10 +267,10 @@ impl InstructionQueue {
         }
     }
 
-    fn confirm(&mut self, evident: impl Fn(&RestartWatch) -> bool) {
+    fn confirm(&mut self, is_confirmed: impl Fn(&RestartWatch) -> bool) {
         let events = &mut self.events;
         self.restarted.retain(|watch| {
-            let confirmed = evident(watch);
+            let confirmed = is_confirmed(watch);
             if confirmed {
                 events.push(SessionEvent::RestartConfirmed(watch.id));
             }

@@ -134,7 +134,7 @@ impl Session {
             && components.components.is_empty()
             && !components.hash.is_empty();
         let digest = crate::frame::digest(&components.hash);
-        let news = wanted && self.components_asked != Some(digest);
-        (news && !(context.components_known)(&components.hash)).then_some(digest)
+        let is_new = wanted && self.components_asked != Some(digest);
+        (is_new && !(context.components_known)(&components.hash)).then_some(digest)
     }
 }

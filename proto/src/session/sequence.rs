@@ -41,7 +41,7 @@ impl Session {
     /// The last sequence number received, if no earlier data is missing.
     ///
     /// A session that continues from this number does not need to request the full state.
-    pub fn complete_to(&self) -> Option<u64> {
+    pub fn resumable_sequence(&self) -> Option<u64> {
         self.stream
             .last()
             .filter(|_| !self.stream.needs_full_state())
@@ -110,15 +110,15 @@ impl SequenceTracker {
         self.last = Some(number);
         self.digest = digest;
         match step {
-            SequenceStep::Next | SequenceStep::Restart if described => self.satisfied(),
-            SequenceStep::Gap | SequenceStep::First if complete => self.satisfied(),
+            SequenceStep::Next | SequenceStep::Restart if described => self.full_state_received(),
+            SequenceStep::Gap | SequenceStep::First if complete => self.full_state_received(),
             SequenceStep::Gap | SequenceStep::First => self.needed = true,
             SequenceStep::Next | SequenceStep::Restart | SequenceStep::Repeat => {}
         }
         step
     }
 
-    fn satisfied(&mut self) {
+    fn full_state_received(&mut self) {
         self.needed = false;
         self.wait_ms = 0;
     }

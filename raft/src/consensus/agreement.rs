@@ -87,11 +87,12 @@ impl DigestComparison {
     fn compare(&self, change: impl FnOnce(&mut Digests)) {
         let mut digests = self.digests.lock();
         change(&mut digests);
-        if let (Some((own, mine)), Some((leaders, theirs))) = (digests.own, digests.leader)
-            && own == leaders
-            && mine != theirs
+        if let (Some((own_index, own_digest)), Some((leader_index, leader_digest))) =
+            (digests.own, digests.leader)
+            && own_index == leader_index
+            && own_digest != leader_digest
         {
-            self.differs.send_replace(Some(own));
+            self.differs.send_replace(Some(own_index));
         }
     }
 }
@@ -154,7 +155,7 @@ mod tests {
 
     #[test]
     fn only_a_later_id_contradicts_a_committed_entry() {
-        let at = |prev, committed| {
+        let contradiction_at = |prev, committed| {
             let append = AppendEntriesRequest {
                 vote: VoteOf::<TypeConfig>::new_committed(9, 1),
                 prev_log_id: prev,
@@ -164,12 +165,15 @@ mod tests {
             contradiction(&append, committed)
         };
         let committed = id(5, 100);
-        assert_eq!(at(Some(id(5, 100)), Some(&committed)), None);
-        assert_eq!(at(Some(id(4, 60)), Some(&committed)), None);
-        assert_eq!(at(Some(id(6, 101)), Some(&committed)), None);
-        assert_eq!(at(Some(id(6, 90)), Some(&committed)), Some(90));
-        assert_eq!(at(Some(id(6, 90)), None), None);
-        assert_eq!(at(None, Some(&committed)), None);
+        assert_eq!(contradiction_at(Some(id(5, 100)), Some(&committed)), None);
+        assert_eq!(contradiction_at(Some(id(4, 60)), Some(&committed)), None);
+        assert_eq!(contradiction_at(Some(id(6, 101)), Some(&committed)), None);
+        assert_eq!(
+            contradiction_at(Some(id(6, 90)), Some(&committed)),
+            Some(90)
+        );
+        assert_eq!(contradiction_at(Some(id(6, 90)), None), None);
+        assert_eq!(contradiction_at(None, Some(&committed)), None);
     }
 
     #[test]

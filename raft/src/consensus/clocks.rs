@@ -42,17 +42,17 @@ impl Consensus {
             return compare_clocks(own_ms, &[(status.node, own_ms)], 1);
         }
         let others = status.voters.iter().filter(|voter| **voter != status.node);
-        let asked = others.map(|voter| async move {
+        let calls = others.map(|voter| async move {
             let request = RaftRequest::member_state();
-            let asked = self.network.call(*voter, request, REQUEST_TIMEOUT);
-            let response = tokio::time::timeout(REQUEST_TIMEOUT, asked)
+            let call = self.network.call(*voter, request, REQUEST_TIMEOUT);
+            let response = tokio::time::timeout(REQUEST_TIMEOUT, call)
                 .await
                 .ok()?
                 .ok()?;
             Some((*voter, response.into_member_state()?.wall_ms))
         });
-        let answers = join_all(asked).await;
-        let mut clocks: Vec<_> = answers.into_iter().flatten().collect();
+        let responses = join_all(calls).await;
+        let mut clocks: Vec<_> = responses.into_iter().flatten().collect();
         let own_ms = self.clock.wall_ms();
         clocks.push((status.node, own_ms));
         compare_clocks(own_ms, &clocks, status.voters.len())
@@ -71,28 +71,30 @@ impl Consensus {
 /// Compares clocks. A voter that did not respond agrees with none of them.
 fn compare_clocks(own_ms: u64, clocks: &[(NodeId, u64)], voters: usize) -> ClockComparison {
     let is_near = |a: u64, b: u64| a.abs_diff(b) <= DIFFERENCE_MAX_MS;
-    let agree = |with: u64| {
+    let count_agreeing = |with: u64| {
         clocks
             .iter()
             .filter(|(_, clock)| is_near(*clock, with))
             .count()
     };
     let times = clocks.iter().map(|(_, clock)| *clock);
-    let agreed_ms = times.filter(|clock| agree(*clock) > voters / 2).min();
+    let agreed_ms = times
+        .filter(|clock| count_agreeing(*clock) > voters / 2)
+        .min();
     let ahead = |clock: u64, of: u64| {
         let difference = i128::from(clock) - i128::from(of);
         i64::try_from(difference).unwrap_or(i64::MAX)
     };
-    let right_ms = agreed_ms.unwrap_or(own_ms);
+    let reference_ms = agreed_ms.unwrap_or(own_ms);
     // Without a quorum, clocks that agree with each other are not suspect.
-    let is_disputed = agree(own_ms) < clocks.len();
+    let is_disputed = count_agreeing(own_ms) < clocks.len();
     let wrong = clocks
         .iter()
         .filter(|(_, clock)| agreed_ms.map_or(is_disputed, |right| !is_near(*clock, right)));
     ClockComparison {
         correction_ms: agreed_ms.map(|agreed_ms| ahead(agreed_ms, own_ms)),
         wrong: wrong
-            .map(|(node, clock)| (*node, ahead(*clock, right_ms)))
+            .map(|(node, clock)| (*node, ahead(*clock, reference_ms)))
             .collect(),
     }
 }
@@ -117,10 +119,16 @@ mod tests {
 
     #[test]
     fn a_leader_whose_clock_is_wrong_follows_the_majority() {
-        let forty = 40 * 86_400_000;
+        let forty_days_ms = 40 * 86_400_000;
         let (ahead, behind) = (NOW + 40 * DAY, NOW - 40 * DAY);
-        assert_eq!(comparison(ahead, &[NOW, NOW], 3), (Some(-forty), vec![1]));
-        assert_eq!(comparison(behind, &[NOW, NOW], 3), (Some(forty), vec![1]));
+        assert_eq!(
+            comparison(ahead, &[NOW, NOW], 3),
+            (Some(-forty_days_ms), vec![1])
+        );
+        assert_eq!(
+            comparison(behind, &[NOW, NOW], 3),
+            (Some(forty_days_ms), vec![1])
+        );
         assert_eq!(comparison(NOW + 5, &[NOW, ahead], 3), (Some(-5), vec![3]));
         assert_eq!(comparison(NOW, &[], 1), (Some(0), vec![]));
     }

@@ -1,6 +1,6 @@
 //! The handle to the replicated log.
 //!
-//! It assigns fleet time to proposals, limits how long callers wait, and maps the errors of openraft to five that
+//! It assigns fleet time to proposals, limits how long callers wait, and maps openraft's errors to five variants that
 //! tell the caller what to do.
 
 use std::collections::BTreeMap;
@@ -32,7 +32,8 @@ use crate::ids::NodeId;
 use crate::mutants::{self, Mutant};
 use crate::time::{Clock, Stamper};
 
-/// The maximum number of purge steps per period. Each step removes 4 MiB or 512 entries, so this exceeds the growth.
+/// The maximum number of purge steps per period. Each step removes 4 MiB or 512 entries, so purging outpaces the log's
+/// growth.
 const PURGE_STEPS: usize = 16;
 
 /// How often fleet time advances without proposals. This distinguishes a stalled leader from an idle one.
@@ -121,11 +122,11 @@ pub struct Consensus {
     /// Renewals of liveness leases that wait for the next tick of this leader.
     pub(super) renewals: Arc<Renewals>,
     pub(super) incoming: Arc<Mutex<IncomingSnapshot>>,
-    /// Boot time of the last message from the leader, or of the last confirmation of this leader by a quorum; 0
-    /// before both.
+    /// Boot time of the last message from the leader, or of the last confirmation of this leader by a quorum; 0 if
+    /// neither has happened.
     pub(super) contact_ms: Arc<AtomicU64>,
     pub(super) agreement: Arc<DigestComparison>,
-    kept: Arc<Mutex<LogUsage>>,
+    log_usage: Arc<Mutex<LogUsage>>,
     stamper: Arc<Mutex<Option<(u64, Stamper)>>>,
 }
 
@@ -157,10 +158,10 @@ impl Consensus {
     {
         let state = log.get_log_state().await.map_err(StartError::Log)?;
         let last = state.last_log_id.as_ref().map_or(0, |id| id.index);
-        let fresh = state.last_log_id.is_none();
+        let is_log_empty = state.last_log_id.is_none();
         let mut machine =
             StateMachine::load(store.clone(), sink, last).map_err(StartError::Load)?;
-        let kept = machine.keep(config.log);
+        let log_usage = machine.limit_log(config.log);
         let (view, agreement) = (machine.view(), machine.agreement());
         let may_elect = config.begin != BootstrapMode::Rebuild;
         let settings = Arc::new(settings(may_elect)?);
@@ -171,7 +172,7 @@ impl Consensus {
         })
         .await
         .map_err(|error| StartError::Raft(error.to_string()))?;
-        if fresh && config.begin == BootstrapMode::Create {
+        if is_log_empty && config.begin == BootstrapMode::Create {
             let members = BTreeMap::from([(node, BasicNode::new(config.address))]);
             raft.initialize(members)
                 .await
@@ -201,7 +202,7 @@ impl Consensus {
             incoming: Arc::default(),
             contact_ms: Arc::default(),
             agreement,
-            kept,
+            log_usage,
             stamper: Arc::default(),
         })
     }
@@ -237,7 +238,7 @@ impl Consensus {
         }
         let boot_ms = self.clock.boot_ms();
         match &mut *stamper {
-            Some((of_term, stamper)) if *of_term == term => stamper.stamp(boot_ms),
+            Some((stamper_term, stamper)) if *stamper_term == term => stamper.stamp(boot_ms),
             other => {
                 let mut fresh = Stamper::new(applied_ms, boot_ms);
                 let stamp = fresh.stamp(boot_ms);
@@ -271,7 +272,7 @@ impl Consensus {
         let status = self.status();
         let mut purged = status.purged_index;
         for _ in 0..PURGE_STEPS {
-            let surplus = self.kept.lock().surplus(purged);
+            let surplus = self.log_usage.lock().surplus(purged);
             let surplus = if mutants::is_active(Mutant::PurgeBeyondRows) {
                 // Simulates a snapshot that counts as durable as soon as it is taken.
                 self.raft.trigger().snapshot().await?;

@@ -104,33 +104,33 @@ mod tests {
 
     #[test]
     fn many_entries_are_purged_in_steps_until_the_log_is_within_its_limits() {
-        let mut kept = LogUsage::new(LogLimits {
+        let mut log_usage = LogUsage::new(LogLimits {
             bytes: u64::MAX,
             entries: 10_000,
         });
         let mut purged = 0;
         for index in 1..=20_000 {
-            kept.applied(index, 100);
+            log_usage.applied(index, 100);
         }
-        while let Some(upto) = kept.surplus(purged) {
+        while let Some(upto) = log_usage.surplus(purged) {
             assert!(upto > purged && upto - purged <= STEP_ENTRIES);
             purged = upto;
         }
         assert!((10_000..10_600).contains(&purged), "{purged}");
-        assert!(kept.marks.len() < 30);
+        assert!(log_usage.marks.len() < 30);
     }
 
     #[test]
     fn large_entries_are_purged_by_their_size() {
-        let mut kept = LogUsage::new(LogLimits {
+        let mut log_usage = LogUsage::new(LogLimits {
             bytes: 40 * STEP_BYTES,
             entries: u64::MAX,
         });
         for index in 1..=1_600 {
-            kept.applied(index, 256 * 1024);
+            log_usage.applied(index, 256 * 1024);
         }
         let mut purged = 0;
-        while let Some(upto) = kept.surplus(purged) {
+        while let Some(upto) = log_usage.surplus(purged) {
             assert!(upto - purged <= 16);
             purged = upto;
         }
@@ -143,14 +143,14 @@ mod tests {
         let mut purged = 0;
         let mut last = 0;
         for _ in 0..20 {
-            let mut kept = LogUsage::new(LogLimits {
+            let mut log_usage = LogUsage::new(LogLimits {
                 bytes: u64::MAX,
                 entries: 1_000,
             });
             for _ in 0..600 {
                 last += 1;
-                kept.applied(last, 100);
-                while let Some(upto) = kept.surplus(purged) {
+                log_usage.applied(last, 100);
+                while let Some(upto) = log_usage.surplus(purged) {
                     assert!(upto > purged && upto - purged <= STEP_ENTRIES);
                     purged = upto;
                 }
@@ -162,10 +162,10 @@ mod tests {
 
     #[test]
     fn a_log_within_its_limits_is_not_purged() {
-        let mut kept = LogUsage::new(LogLimits::default());
+        let mut log_usage = LogUsage::new(LogLimits::default());
         for index in 1..=100_000 {
-            kept.applied(index, 200);
+            log_usage.applied(index, 200);
         }
-        assert_eq!(kept.surplus(0), None);
+        assert_eq!(log_usage.surplus(0), None);
     }
 }

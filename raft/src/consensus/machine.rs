@@ -40,9 +40,9 @@ pub struct StateMachine {
     sink: Arc<dyn EffectSink>,
     /// The last index that was in the log at startup. The effects of entries up to it were already published.
     replayed: u64,
-    kept: Arc<Mutex<LogUsage>>,
+    log_usage: Arc<Mutex<LogUsage>>,
     agreement: Arc<DigestComparison>,
-    texts: StringInterner,
+    interner: StringInterner,
 }
 
 /// The assumed size of entries that have no proposal.
@@ -51,14 +51,14 @@ const PLAIN_BYTES: usize = 256;
 /// Loads a fleet whose records share equal strings.
 fn load(
     rows: impl Iterator<Item = (RowKey, Row)>,
-    texts: &mut StringInterner,
+    interner: &mut StringInterner,
 ) -> io::Result<Fleet> {
     let rows = rows.map(|(key, mut row)| {
         if let Row::Agent(record) = &mut row {
-            texts.share_record(Arc::make_mut(record));
+            interner.share_record(Arc::make_mut(record));
         }
         if let Row::Enrollment(enrollment) = &mut row {
-            texts.share_enrollment(Arc::make_mut(enrollment));
+            interner.share_enrollment(Arc::make_mut(enrollment));
         }
         (key, row)
     });
@@ -68,19 +68,19 @@ fn load(
 /// Replaces the content of the store with a snapshot. Returns the new fleet.
 fn install(
     store: &dyn RowStore,
-    mut texts: StringInterner,
+    mut interner: StringInterner,
     state: &AppliedState,
     snapshot: &SnapshotData,
 ) -> io::Result<(Fleet, StringInterner)> {
     let rows = snapshot.rows()?;
     let in_memory = rows.iter().filter(|(key, _)| !key.is_disk_only());
-    let fleet = load(in_memory.cloned(), &mut texts)?;
+    let fleet = load(in_memory.cloned(), &mut interner)?;
     store.install(state, &rows)?;
-    Ok((fleet, texts))
+    Ok((fleet, interner))
 }
 
 /// Makes the reports of an entry share equal strings.
-fn share(entry: &mut Entry, texts: &mut StringInterner) {
+fn intern_reports(entry: &mut Entry, interner: &mut StringInterner) {
     let Proposal::NodeBatch(batch) = &mut entry.proposal else {
         return;
     };
@@ -88,7 +88,7 @@ fn share(entry: &mut Entry, texts: &mut StringInterner) {
         if let SessionOp::Report { update, .. } | SessionOp::ClaimDescribed { first: update, .. } =
             op
         {
-            texts.share_update(update);
+            interner.share_update(update);
         }
     }
 }
@@ -112,8 +112,8 @@ impl StateMachine {
         replayed: u64,
     ) -> io::Result<Self> {
         let loaded = store.load()?;
-        let mut texts = StringInterner::default();
-        let fleet = load(loaded.rows.into_iter(), &mut texts)?;
+        let mut interner = StringInterner::default();
+        let fleet = load(loaded.rows.into_iter(), &mut interner)?;
         let view = View {
             fleet: fleet.clone(),
             applied_index: loaded.state.index(),
@@ -125,16 +125,16 @@ impl StateMachine {
             view: Arc::new(ArcSwap::from_pointee(view)),
             sink,
             replayed,
-            kept: Arc::new(Mutex::new(LogUsage::new(LogLimits::default()))),
+            log_usage: Arc::new(Mutex::new(LogUsage::new(LogLimits::default()))),
             agreement: Arc::default(),
-            texts,
+            interner,
         })
     }
 
     /// Sets the limits of the log, and starts counting applied entries.
-    pub(super) fn keep(&mut self, limits: LogLimits) -> Arc<Mutex<LogUsage>> {
-        self.kept = Arc::new(Mutex::new(LogUsage::new(limits)));
-        self.kept.clone()
+    pub(super) fn limit_log(&mut self, limits: LogLimits) -> Arc<Mutex<LogUsage>> {
+        self.log_usage = Arc::new(Mutex::new(LogUsage::new(limits)));
+        self.log_usage.clone()
     }
 
     pub(super) fn view(&self) -> Arc<ArcSwap<View>> {
@@ -147,7 +147,7 @@ impl StateMachine {
     }
 
     /// Computes and compares digests if the applied entry requests it.
-    fn compare(&self, index: u64, proposal: &Proposal) {
+    fn compare_digests(&self, index: u64, proposal: &Proposal) {
         let Proposal::NoteProgress(note) = proposal else {
             return;
         };
@@ -171,12 +171,12 @@ impl StateMachine {
         self.state.last = Some(id);
         let bytes = match &mut entry.payload {
             EntryPayload::Normal(entry) => {
-                share(entry, &mut self.texts);
+                intern_reports(entry, &mut self.interner);
                 entry_bytes(entry)
             }
             EntryPayload::Blank | EntryPayload::Membership(_) => PLAIN_BYTES,
         };
-        self.kept.lock().applied(index, bytes);
+        self.log_usage.lock().applied(index, bytes);
         let (outcome, effects, dirty, puts) = match &entry.payload {
             EntryPayload::Blank => (Outcome::Done, Vec::new(), Vec::new(), Vec::new()),
             EntryPayload::Membership(membership) => {
@@ -193,7 +193,7 @@ impl StateMachine {
             }
             EntryPayload::Normal(entry) => {
                 let applied = self.fleet.apply(index, entry);
-                self.compare(index, &entry.proposal);
+                self.compare_digests(index, &entry.proposal);
                 (
                     applied.outcome,
                     applied.effects,
@@ -216,7 +216,7 @@ impl StateMachine {
     }
 
     /// Takes a snapshot of the current state.
-    fn take(&self) -> SnapshotOf<TypeConfig, SnapshotData> {
+    fn take_snapshot(&self) -> SnapshotOf<TypeConfig, SnapshotData> {
         let meta = SnapshotMetaOf::<TypeConfig> {
             last_log_id: self.state.last,
             last_membership: self.state.membership.clone(),
@@ -269,13 +269,14 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             last: meta.last_log_id,
             membership: meta.last_membership.clone(),
         };
-        let (store, texts, installed) = (self.store.clone(), self.texts.clone(), state.clone());
+        let (store, interner, installed) =
+            (self.store.clone(), self.interner.clone(), state.clone());
         // This may take seconds, and consensus must stay responsive.
-        let work = move || install(&*store, texts, &installed, &snapshot);
-        let (fleet, texts) = offload(work).await??;
+        let work = move || install(&*store, interner, &installed, &snapshot);
+        let (fleet, interner) = offload(work).await??;
         self.state = state;
         self.fleet = fleet;
-        self.texts = texts;
+        self.interner = interner;
         self.agreement.replaced();
         self.publish_view(self.state.index());
         self.sink.replaced(self.state.index());
@@ -287,7 +288,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         &mut self,
     ) -> Result<Option<SnapshotOf<TypeConfig, SnapshotData>>, io::Error> {
         // Snapshots are taken on demand. No old ones are kept.
-        Ok(self.state.last.is_some().then(|| self.take()))
+        Ok(self.state.last.is_some().then(|| self.take_snapshot()))
     }
 }
 
@@ -296,7 +297,7 @@ impl RaftSnapshotBuilder<TypeConfig> for StateMachine {
 
     /// Takes a snapshot, and returns it after its rows are flushed. openraft may purge the log up to it.
     async fn build_snapshot(&mut self) -> Result<SnapshotOf<TypeConfig, SnapshotData>, io::Error> {
-        let snapshot = self.take();
+        let snapshot = self.take_snapshot();
         if !mutants::is_active(Mutant::PurgeBeyondRows) {
             self.store.wait_durable(self.state.index()).await?;
         }

@@ -26,7 +26,8 @@ pub struct MemberState {
     pub confirmed_index: u64,
     /// Whether the requesting node is considered live.
     pub is_live: bool,
-    /// Fleet time at which its lease ends. It increases while another process renews the lease.
+    /// Fleet time at which the requesting node's lease ends. The value increases while another process renews the
+    /// lease.
     pub lease_ends_ms: u64,
     /// The wall clock of the responding node.
     pub wall_ms: u64,
@@ -80,8 +81,8 @@ impl RaftResponse {
     /// # Errors
     /// If the responding node is not the leader, or the cluster currently needs the vote of the requesting node.
     pub fn into_rebuild_result(self) -> Result<(), ProposeError> {
-        if let Response::Member(done) = self.0 {
-            return done;
+        if let Response::Member(result) = self.0 {
+            return result;
         }
         Err(unexpected_response(&self.0))
     }
@@ -136,7 +137,7 @@ impl Consensus {
     }
 }
 
-/// Checks whether the other voters can commit the removal of this one.
+/// Checks whether the other voters can commit the removal of `node`.
 fn can_commit_without(
     status: &RaftStatus,
     fleet: &Fleet,
@@ -194,18 +195,18 @@ mod tests {
             voters: voters.iter().copied().map(NodeId).collect(),
             ..RaftStatus::default()
         };
-        let may = |voters: &[u64], live: &[u64], node| {
+        let can_remove = |voters: &[u64], live: &[u64], node| {
             can_commit_without(&status(voters), &fleet(live), NodeId(node)).is_ok()
         };
-        assert!(may(&[1, 2, 3], &[1, 2], 3));
-        assert!(may(&[1, 2, 3], &[1, 2, 3], 3));
+        assert!(can_remove(&[1, 2, 3], &[1, 2], 3));
+        assert!(can_remove(&[1, 2, 3], &[1, 2, 3], 3));
         assert!(
-            !may(&[1, 2, 3], &[1, 3], 3),
+            !can_remove(&[1, 2, 3], &[1, 3], 3),
             "the removed node does not count"
         );
-        assert!(!may(&[1, 2], &[1, 2], 2));
-        assert!(may(&[1, 2], &[1], 3), "a learner has no vote");
-        assert!(may(&[1, 2, 3, 4, 5], &[1, 2, 3], 5));
-        assert!(!may(&[1, 2, 3, 4, 5], &[1, 2], 5));
+        assert!(!can_remove(&[1, 2], &[1, 2], 2));
+        assert!(can_remove(&[1, 2], &[1], 3), "a learner has no vote");
+        assert!(can_remove(&[1, 2, 3, 4, 5], &[1, 2, 3], 5));
+        assert!(!can_remove(&[1, 2, 3, 4, 5], &[1, 2], 5));
     }
 }

@@ -91,7 +91,7 @@ impl Consensus {
         ];
         let changed = self.raft.change_membership_if(change, true, conditions);
         let changed = tokio::time::timeout(PROPOSE_DEADLINE, changed).await;
-        changed.map_or(Err(ProposeError::OutcomeUnknown), done)
+        changed.map_or(Err(ProposeError::OutcomeUnknown), to_propose_result)
     }
 
     /// Carries out a change through the leader. Returns when it is committed.
@@ -107,8 +107,8 @@ impl Consensus {
                 let response = self
                     .call(leader, RaftRequest(Request::Member(step)))
                     .await?;
-                if let Response::Member(done) = response {
-                    return done;
+                if let Response::Member(result) = response {
+                    return result;
                 }
                 Err(unexpected_response(&response))
             }
@@ -122,11 +122,11 @@ impl Consensus {
                     let added = self
                         .raft
                         .add_learner(node.0, BasicNode::new(address), false);
-                    done(added.await)
+                    to_propose_result(added.await)
                 }
                 MemberStep::Vote(voters) => {
                     let voters: BTreeSet<u64> = voters.into_iter().map(|node| node.0).collect();
-                    done(self.raft.change_membership(voters, true).await)
+                    to_propose_result(self.raft.change_membership(voters, true).await)
                 }
                 MemberStep::Remove(node) => self.remove(node).await,
                 MemberStep::Lead(to) => self.transfer(to).await,
@@ -141,13 +141,13 @@ impl Consensus {
         if status.voters.contains(&node) {
             let rest = status.voters.iter().filter(|voter| **voter != node);
             let rest: BTreeSet<u64> = rest.map(|voter| voter.0).collect();
-            return done(self.raft.change_membership(rest, false).await);
+            return to_propose_result(self.raft.change_membership(rest, false).await);
         }
         if !status.learners.contains(&node) {
             return Ok(());
         }
         let removal = ChangeMembers::RemoveNodes(BTreeSet::from([node.0]));
-        done(self.raft.change_membership(removal, false).await)
+        to_propose_result(self.raft.change_membership(removal, false).await)
     }
 
     async fn transfer(&self, to: Option<NodeId>) -> Result<(), ProposeError> {
@@ -199,7 +199,7 @@ impl Consensus {
     }
 }
 
-fn done<T>(
+fn to_propose_result<T>(
     written: Result<T, RaftError<TypeConfig, ClientWriteError<TypeConfig>>>,
 ) -> Result<(), ProposeError> {
     match written {

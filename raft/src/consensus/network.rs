@@ -37,7 +37,8 @@ const PART_DEADLINE: Duration = Duration::from_secs(10);
 const INSTALL_PER_ROW: Duration = Duration::from_millis(1);
 const INSTALL_DEADLINE: Duration = Duration::from_secs(300);
 
-/// The least time that a follower gets to write entries to its disk. openraft suggests 75 ms, which a busy disk exceeds.
+/// The minimum time that a follower gets to write entries to its disk. openraft suggests 75 ms, which a busy disk
+/// exceeds.
 const APPEND_MIN: Duration = Duration::from_millis(500);
 
 /// The time that a request gets for each KiB of its entries: a rate of 2 Mbit/s.
@@ -77,18 +78,22 @@ impl Connection {
             Ok(Ok(response)) => Ok(response.0),
             Ok(Err(error)) => Err(RPCError::Unreachable(Unreachable::new(&error))),
             Err(_elapsed) => {
-                let late = io::Error::from(io::ErrorKind::TimedOut);
-                Err(RPCError::Network(NetworkError::new(&late)))
+                let timed_out = io::Error::from(io::ErrorKind::TimedOut);
+                Err(RPCError::Network(NetworkError::new(&timed_out)))
             }
         }
     }
 
-    async fn part(
+    async fn send_part(
         &self,
         part: SnapshotPart,
-        install: Duration,
+        install_timeout: Duration,
     ) -> Result<Response, StreamingError<TypeConfig>> {
-        let within = if part.is_last { install } else { PART_DEADLINE };
+        let within = if part.is_last {
+            install_timeout
+        } else {
+            PART_DEADLINE
+        };
         Ok(self.call(Request::Snapshot(part), within).await?)
     }
 
@@ -101,7 +106,7 @@ impl Connection {
         // Parts of bodies are read from disk.
         let rows = offload(move || snapshot.rows()).await.and_then(|rows| rows);
         let rows = rows.map_err(|error| StreamingError::Network(NetworkError::new(&error)))?;
-        let install = install_deadline(rows.len());
+        let install_timeout = install_deadline(rows.len());
         let mut rows = rows.into_iter().peekable();
         let mut number = 0;
         loop {
@@ -120,12 +125,12 @@ impl Connection {
                 rows: batch,
                 is_last: rows.peek().is_none(),
             };
-            let answer = self.part(part, install).await?;
-            if let Response::Snapshot(result) = answer {
+            let reply = self.send_part(part, install_timeout).await?;
+            if let Response::Snapshot(result) = reply {
                 return Ok(result);
             }
-            if !matches!(answer, Response::SnapshotPart) {
-                return Err(unexpected(&answer).into());
+            if !matches!(reply, Response::SnapshotPart) {
+                return Err(unexpected(&reply).into());
             }
             number += 1;
         }
@@ -178,11 +183,11 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
         let within = option.soft_ttl().max(APPEND_MIN) + transfer_time(&rpc);
-        let answer = self.call(Request::Append(rpc), within).await?;
-        if let Response::Append(response) = answer {
+        let reply = self.call(Request::Append(rpc), within).await?;
+        if let Response::Append(response) = reply {
             return Ok(response);
         }
-        Err(unexpected(&answer))
+        Err(unexpected(&reply))
     }
 
     async fn vote(
@@ -190,11 +195,11 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let answer = self.call(Request::Vote(rpc), option.soft_ttl()).await?;
-        if let Response::Vote(response) = answer {
+        let reply = self.call(Request::Vote(rpc), option.soft_ttl()).await?;
+        if let Response::Vote(response) = reply {
             return Ok(response);
         }
-        Err(unexpected(&answer))
+        Err(unexpected(&reply))
     }
 
     async fn pre_vote(
@@ -202,11 +207,11 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let answer = self.call(Request::PreVote(rpc), option.soft_ttl()).await?;
-        if let Response::Vote(response) = answer {
+        let reply = self.call(Request::PreVote(rpc), option.soft_ttl()).await?;
+        if let Response::Vote(response) = reply {
             return Ok(response);
         }
-        Err(unexpected(&answer))
+        Err(unexpected(&reply))
     }
 
     async fn full_snapshot(
@@ -228,10 +233,10 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
         let request = Request::TransferLeader(request);
-        let answer = self.call(request, option.soft_ttl()).await?;
-        if let Response::TransferLeader(taken) = answer {
+        let reply = self.call(request, option.soft_ttl()).await?;
+        if let Response::TransferLeader(taken) = reply {
             return Ok(taken);
         }
-        Err(unexpected(&answer))
+        Err(unexpected(&reply))
     }
 }

@@ -17,7 +17,8 @@ use crate::proposal::{NoteProgress, Proposal};
 /// How often to check whether there is something to record.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How often to record progress. If a member loses less than this while the leader changes too, it is not detected.
+/// How often to record progress. After a leader change, a member's loss of entries newer than the last record goes
+/// undetected.
 const NOTE_PERIOD_MS: u64 = 10_000;
 
 /// How often to compute digests while no node starts. Each one reads the whole fleet on every node.
@@ -28,7 +29,7 @@ const DIGEST_PERIOD_MS: u64 = 300_000;
 struct RecordedProgress {
     noted_ms: Option<u64>,
     /// When the last digest was requested, and which nodes and epochs were live then.
-    asked: Option<(u64, Vec<(NodeId, Epoch)>)>,
+    digest_request: Option<(u64, Vec<(NodeId, Epoch)>)>,
     /// The index of the last recorded digest.
     sent: u64,
 }
@@ -40,16 +41,19 @@ impl RecordedProgress {
         now_ms: u64,
         status: &RaftStatus,
         fleet: &Fleet,
-        own: Option<(u64, u128)>,
+        own_digest: Option<(u64, u128)>,
     ) -> Option<NoteProgress> {
         let passed = |since_ms: u64, period_ms| now_ms.saturating_sub(since_ms) >= period_ms;
         let incarnations = fleet.nodes().filter(|node| node.live);
         let incarnations: Vec<_> = incarnations.map(|node| (node.id, node.epoch)).collect();
-        let is_proposed = self.asked.as_ref().is_some_and(|(asked_ms, known)| {
-            *known == incarnations && !passed(*asked_ms, DIGEST_PERIOD_MS)
-        });
+        let is_proposed = self
+            .digest_request
+            .as_ref()
+            .is_some_and(|(requested_ms, known)| {
+                *known == incarnations && !passed(*requested_ms, DIGEST_PERIOD_MS)
+            });
         let takes_digest = !is_proposed && is_one_version(fleet);
-        let digest = own.filter(|(index, _)| *index > self.sent);
+        let digest = own_digest.filter(|(index, _)| *index > self.sent);
         let is_due = self
             .noted_ms
             .is_none_or(|noted_ms| passed(noted_ms, NOTE_PERIOD_MS));
@@ -58,7 +62,7 @@ impl RecordedProgress {
         }
         self.noted_ms = Some(now_ms);
         if takes_digest {
-            self.asked = Some((now_ms, incarnations));
+            self.digest_request = Some((now_ms, incarnations));
         }
         if let Some((index, _)) = digest {
             self.sent = index;
@@ -99,20 +103,20 @@ impl Consensus {
     pub async fn drive_progress(self) {
         let mut period = tokio::time::interval(CHECK_INTERVAL);
         period.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        let mut memory = RecordedProgress::default();
+        let mut recorded = RecordedProgress::default();
         loop {
             period.tick().await;
             let (status, view) = (self.status(), self.view());
             if status.leader != Some(status.node) || !status.quorum {
-                memory = RecordedProgress::default();
+                recorded = RecordedProgress::default();
                 continue;
             }
             let is_alone = status.voters.len() + status.learners.len() < 2;
             if is_alone || view.fleet.meta().feature_level < SAFETY_LEVEL {
                 continue;
             }
-            let (now_ms, own) = (self.clock.boot_ms(), self.agreement.own());
-            let Some(note) = memory.next(now_ms, &status, &view.fleet, own) else {
+            let (now_ms, own_digest) = (self.clock.boot_ms(), self.agreement.own());
+            let Some(note) = recorded.next(now_ms, &status, &view.fleet, own_digest) else {
                 continue;
             };
             match self.lead(Proposal::NoteProgress(note)).await {
@@ -120,7 +124,7 @@ impl Consensus {
                 Ok(outcome) => tracing::warn!(%outcome, "the progress of members was not recorded"),
                 Err(error) => {
                     tracing::debug!(%error, "the progress of members could not be recorded");
-                    memory = RecordedProgress::default();
+                    recorded = RecordedProgress::default();
                 }
             }
         }
@@ -154,8 +158,9 @@ mod tests {
 
     #[test]
     fn a_leader_requests_a_digest_first_and_records_it_once() {
-        let (mut memory, fleet, status) = (RecordedProgress::default(), Fleet::default(), status());
-        let mut next = |now_ms, own| memory.next(now_ms, &status, &fleet, own);
+        let (mut recorded, fleet, status) =
+            (RecordedProgress::default(), Fleet::default(), status());
+        let mut next = |now_ms, own_digest| recorded.next(now_ms, &status, &fleet, own_digest);
         let first = next(0, None).expect("a new leader records immediately");
         assert!(first.takes_digest && first.digest.is_none());
         assert_eq!(next(1_000, None), None);

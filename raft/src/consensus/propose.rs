@@ -22,8 +22,8 @@ use crate::proposal::{Entry, Origin, Proposal};
 /// How long to wait for an outcome. Afterwards it counts as unknown.
 pub(super) const PROPOSE_DEADLINE: Duration = Duration::from_secs(10);
 
-/// How long to keep waiting for a node after another one became the leader. Its response may be in transit.
-const FOLLOWED_AFTER: Duration = Duration::from_secs(1);
+/// How long to keep waiting for the old leader after a leader change. Its response may be in transit.
+const LEADER_CHANGE_GRACE: Duration = Duration::from_secs(1);
 
 /// How long to retry on a leader that has no lease yet, or has not noticed its election.
 const LEASE_DEADLINE: Duration = Duration::from_secs(2);
@@ -31,7 +31,7 @@ const LEASE_DEADLINE: Duration = Duration::from_secs(2);
 /// How long a proposal waits for a leader: an election and the first entry of the new leader.
 const ELECTION_DEADLINE_MS: u64 = 4_000;
 
-/// The first delay between attempts. It doubles up to the last.
+/// The first delay between attempts. It doubles up to `RETRY_LAST`.
 const RETRY_FIRST: Duration = Duration::from_millis(5);
 const RETRY_LAST: Duration = Duration::from_millis(200);
 
@@ -80,15 +80,15 @@ impl Consensus {
         let began_ms = self.clock.boot_ms();
         let mut pause = RETRY_FIRST;
         let written = loop {
-            let tried = match self.remote_leader() {
+            let attempt = match self.remote_leader() {
                 Some(leader) => self.forward(leader, &origin, &proposal).await,
                 None => self.propose_here(origin.clone(), proposal.clone()).await,
             };
             // The proposal had no effect, so it is safe to try again after an election.
-            let passing = matches!(tried, Err(ProposeError::NotLeader { .. }));
+            let is_transient = matches!(attempt, Err(ProposeError::NotLeader { .. }));
             let waited_ms = self.clock.boot_ms().saturating_sub(began_ms);
-            if !passing || waited_ms >= ELECTION_DEADLINE_MS {
-                break tried;
+            if !is_transient || waited_ms >= ELECTION_DEADLINE_MS {
+                break attempt;
             }
             tokio::time::sleep(pause).await;
             pause = (pause * 2).min(RETRY_LAST);
@@ -148,13 +148,14 @@ impl Consensus {
         }
     }
 
-    /// Waits until another node has been the leader for a while. The called one may be disconnected without noticing.
+    /// Waits until another node has been the leader for a while. The connection to `leader` may be broken without any
+    /// error.
     async fn wait_for_other_leader(&self, leader: NodeId) {
         let mut metrics = self.raft.metrics();
         loop {
             let current = metrics.borrow_watched().current_leader;
             if current.is_some_and(|current| current != leader.0) {
-                tokio::time::sleep(FOLLOWED_AFTER).await;
+                tokio::time::sleep(LEADER_CHANGE_GRACE).await;
                 return;
             }
             if metrics.changed().await.is_err() {
@@ -225,12 +226,12 @@ impl Consensus {
                 Err(RaftError::Fatal(_)) => return Err(ProposeError::Stopped),
             };
             let own = self.raft.metrics().borrow_watched().id;
-            let elsewhere = forward.leader_id.filter(|leader| *leader != own);
+            let other_leader = forward.leader_id.filter(|leader| *leader != own);
             // Without a lease or during a transfer of leadership, this node may become the leader in a moment.
-            let passing = forward.reason != ForwardReason::NotLeader && elsewhere.is_none();
-            if !passing || waited >= LEASE_DEADLINE {
+            let is_transient = forward.reason != ForwardReason::NotLeader && other_leader.is_none();
+            if !is_transient || waited >= LEASE_DEADLINE {
                 return Err(ProposeError::NotLeader {
-                    hint: elsewhere.map(NodeId),
+                    hint: other_leader.map(NodeId),
                 });
             }
             tokio::time::sleep(pause).await;

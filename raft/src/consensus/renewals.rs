@@ -19,7 +19,8 @@ use crate::proposal::{Origin, Proposal};
 /// The interval between entries with renewals.
 const TICK_PERIOD: Duration = Duration::from_millis(500);
 
-/// How long after an election no lease ends. Renewals may have been sent to the previous leader.
+/// The grace period after an election, during which no lease expires. Renewals may have been sent to the previous
+/// leader.
 const GRACE_MS: u64 = 2_000;
 
 /// The maximum number of renewals waiting for an entry: several for each possible member.
@@ -43,7 +44,7 @@ pub(super) struct Renewals {
 struct PendingRenewals {
     node: NodeId,
     epoch: Epoch,
-    answer: oneshot::Sender<Result<bool, ProposeError>>,
+    reply: oneshot::Sender<Result<bool, ProposeError>>,
 }
 
 impl Renewals {
@@ -57,17 +58,13 @@ impl Renewals {
 
     /// Waits until a tick has renewed the lease of this epoch. Returns `false` if the epoch is over.
     pub(super) async fn add(&self, node: NodeId, epoch: Epoch) -> Result<bool, ProposeError> {
-        let (answer, renewed) = oneshot::channel();
+        let (reply, renewed) = oneshot::channel();
         {
             let mut waiting = self.waiting.lock();
             if waiting.len() >= WAITING_MAX {
                 return Err(ProposeError::Overloaded);
             }
-            waiting.push(PendingRenewals {
-                node,
-                epoch,
-                answer,
-            });
+            waiting.push(PendingRenewals { node, epoch, reply });
         }
         match tokio::time::timeout(RENEW_DEADLINE, renewed).await {
             Ok(Ok(renewed)) => renewed,
@@ -76,17 +73,18 @@ impl Renewals {
     }
 
     /// Takes the waiting renewals. If a node has two epochs, the older one is informed that it is over.
-    fn newest(&self) -> Vec<PendingRenewals> {
+    fn take_newest(&self) -> Vec<PendingRenewals> {
         let waiting = std::mem::take(&mut *self.waiting.lock());
         let mut newest: BTreeMap<NodeId, Epoch> = BTreeMap::new();
-        for one in &waiting {
-            let epoch = newest.entry(one.node).or_insert(one.epoch);
-            *epoch = one.epoch.max(*epoch);
+        for renewal in &waiting {
+            let epoch = newest.entry(renewal.node).or_insert(renewal.epoch);
+            *epoch = renewal.epoch.max(*epoch);
         }
-        let is_newest = |one: &PendingRenewals| newest.get(&one.node) == Some(&one.epoch);
+        let is_newest =
+            |renewal: &PendingRenewals| newest.get(&renewal.node) == Some(&renewal.epoch);
         let (newest, older): (Vec<_>, Vec<_>) = waiting.into_iter().partition(is_newest);
-        for one in older {
-            drop(one.answer.send(Ok(false)));
+        for renewal in older {
+            drop(renewal.reply.send(Ok(false)));
         }
         newest
     }
@@ -94,7 +92,7 @@ impl Renewals {
     /// Fails all waiting renewals.
     fn refuse_all(&self, error: &ProposeError) {
         for waiting in self.waiting.lock().drain(..) {
-            drop(waiting.answer.send(Err(error.clone())));
+            drop(waiting.reply.send(Err(error.clone())));
         }
     }
 }
@@ -112,11 +110,11 @@ impl Consensus {
             Some(leader) if leader == status.node => self.renewals.add(leader, epoch).await,
             Some(leader) => {
                 let request = RaftRequest(Request::Renew { epoch });
-                let answer = self.call(leader, request).await?;
-                if let Response::Renewed(renewed) = answer {
+                let response = self.call(leader, request).await?;
+                if let Response::Renewed(renewed) = response {
                     return renewed;
                 }
-                Err(unexpected_response(&answer))
+                Err(unexpected_response(&response))
             }
         }
     }
@@ -155,30 +153,33 @@ impl Consensus {
     }
 
     async fn tick(&self) {
-        let waiting = self.renewals.newest();
+        let waiting = self.renewals.take_newest();
         if !self.has_peers() {
             let fleet = &self.view.load().fleet;
-            for one in waiting {
+            for renewal in waiting {
                 let live = fleet
-                    .node(one.node)
-                    .is_some_and(|node| node.live && node.epoch == one.epoch);
-                drop(one.answer.send(Ok(live)));
+                    .node(renewal.node)
+                    .is_some_and(|node| node.live && node.epoch == renewal.epoch);
+                drop(renewal.reply.send(Ok(live)));
             }
             return;
         }
-        let renewals = waiting.iter().map(|one| (one.node, one.epoch)).collect();
+        let renewals = waiting
+            .iter()
+            .map(|renewal| (renewal.node, renewal.epoch))
+            .collect();
         let proposal = Proposal::Tick {
             ttl_ms: self.renewals.ttl_ms,
             renewals,
         };
         let outcome = self.lead(proposal).await;
-        for one in waiting {
-            let answer = match &outcome {
-                Ok(Outcome::Ticked { fenced }) => Ok(!fenced.contains(&one.node)),
+        for renewal in waiting {
+            let result = match &outcome {
+                Ok(Outcome::Ticked { fenced }) => Ok(!fenced.contains(&renewal.node)),
                 Ok(_) => Err(ProposeError::OutcomeUnknown),
                 Err(error) => Err(error.clone()),
             };
-            drop(one.answer.send(answer));
+            drop(renewal.reply.send(result));
         }
     }
 

@@ -23,7 +23,7 @@ const SNAPSHOT_BYTES_MAX: usize = 4 * 1024 * 1024 * 1024;
 #[derive(Debug, Default)]
 pub(super) struct IncomingSnapshot {
     from: NodeId,
-    of: Option<SnapshotPart>,
+    last_part: Option<SnapshotPart>,
     rows: Vec<(RowKey, Row)>,
     bytes: usize,
 }
@@ -40,7 +40,7 @@ impl IncomingSnapshot {
             *self = Self::default();
             self.from = from;
         } else {
-            let follows = self.of.as_ref().is_some_and(|last| {
+            let follows = self.last_part.as_ref().is_some_and(|last| {
                 last.number.checked_add(1) == Some(part.number)
                     && last.meta == part.meta
                     && last.vote == part.vote
@@ -66,7 +66,7 @@ impl IncomingSnapshot {
             let complete = std::mem::take(self);
             return Ok(Some(complete.rows));
         }
-        self.of = Some(part);
+        self.last_part = Some(part);
         Ok(None)
     }
 }
@@ -133,7 +133,7 @@ impl Consensus {
         let snapshot = SnapshotData::from_rows(rows);
         let snapshot = SnapshotOf::<TypeConfig, SnapshotData> { meta, snapshot };
         match self.raft.install_full_snapshot(vote, snapshot).await {
-            Ok(judged) => Response::Snapshot(judged),
+            Ok(response) => Response::Snapshot(response),
             Err(fatal) => Response::Refused(fatal.to_string().into()),
         }
     }

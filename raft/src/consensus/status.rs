@@ -13,7 +13,7 @@ use super::wire::{RaftRequest, RaftResponse, Request, Response};
 use crate::fleet::MEMBERS_LEVEL;
 use crate::ids::NodeId;
 
-/// A node has no quorum if it had no contact with the leader, or as the leader with a quorum, for this long.
+/// The quorum counts as lost after this long without contact: with the leader or, on the leader, with a majority.
 pub const CONTACT_MAX_MS: u64 = 2_000;
 
 /// The state of the log on this node.
@@ -68,7 +68,7 @@ impl Consensus {
         let index = |id: &Option<openraft::alias::LogIdOf<TypeConfig>>| {
             id.as_ref().map_or(0, |id| id.index)
         };
-        let contact_ms = self.contact(metrics);
+        let contact_ms = self.ms_since_contact(metrics);
         let progress = metrics.replication.iter().flatten();
         let matched = progress
             .map(|(id, log_id)| (NodeId(*id), index(log_id)))
@@ -132,7 +132,7 @@ impl Consensus {
     }
 
     /// Milliseconds since a quorum confirmed this leader, or since the last message from the leader.
-    fn contact(&self, metrics: &RaftMetrics<TypeConfig>) -> Option<u64> {
+    fn ms_since_contact(&self, metrics: &RaftMetrics<TypeConfig>) -> Option<u64> {
         let now_ms = self.clock.boot_ms();
         if metrics.current_leader == Some(metrics.id) {
             let passed = if metrics.membership_config.voter_ids().eq([metrics.id]) {

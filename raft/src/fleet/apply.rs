@@ -26,7 +26,8 @@ impl Fleet {
             Err(rejection) => Outcome::Rejected(rejection),
         };
         // An advance of fleet time alone is a change too. Otherwise a restarted node would have an older time than
-        // the other nodes at the same index. Rows without this one cannot be loaded.
+        // the other nodes at the same index. The first entry always writes the `Meta` row, because loading requires
+        // it.
         if self.meta != before || *before == FleetMeta::default() {
             cx.dirty(RowKey::Meta);
         }
@@ -51,7 +52,7 @@ impl Fleet {
             };
         }
         let outcome = self.perform(cx, &entry.proposal)?;
-        self.remember(cx, idempotency, &outcome);
+        self.store_outcome(cx, idempotency, &outcome);
         Ok(outcome)
     }
 
@@ -85,12 +86,12 @@ impl Fleet {
             Proposal::NoteRead(read) => self.note_read(cx, read),
             Proposal::SetLabels(labels) => self.set_labels(cx, labels),
             Proposal::ForgetAgent { agent, fence } => self.forget_agent(cx, *agent, *fence),
-            Proposal::Retention(given) => self.retention(cx, given),
+            Proposal::Retention(request) => self.retention(cx, request),
             Proposal::CreateVersionAfter { newest, version } => {
                 self.create_version_after(cx, *newest, version)
             }
             Proposal::MoveRollout(step) => self.move_rollout(cx, step),
-            Proposal::ForgetFailures(given) => self.forget_failures(cx, given),
+            Proposal::ForgetFailures(request) => self.forget_failures(cx, request),
             Proposal::LiftQuarantine { name, revision } => {
                 self.lift_quarantine(cx, name, *revision)
             }
@@ -132,8 +133,8 @@ impl Fleet {
                 self.set_member_role(cx, *node, *before, *role)
             }
             Proposal::TransferLeader { before, to, term } => self.transfer(cx, *before, *to, *term),
-            Proposal::NoteProgress(given) => self.note_progress(cx, given),
-            Proposal::NoteClock(given) => Ok(self.note_clock(cx, *given)),
+            Proposal::NoteProgress(request) => self.note_progress(cx, request),
+            Proposal::NoteClock(request) => Ok(self.note_clock(cx, *request)),
             Proposal::NoteVersionRead(read) => self.note_version_read(cx, read),
             Proposal::ChangeBrowserSessions(token, change) => {
                 self.change_browser_sessions(cx, token, *change)
@@ -164,14 +165,19 @@ impl Fleet {
     }
 
     /// Stores the outcome for an idempotency key. If there are too many keys, the oldest is removed.
-    fn remember(&mut self, cx: &mut Context<'_>, given: &Idempotency, outcome: &Outcome) {
+    fn store_outcome(
+        &mut self,
+        cx: &mut Context<'_>,
+        idempotency: &Idempotency,
+        outcome: &Outcome,
+    ) {
         let row = IdempotencyRow {
-            digest: given.digest,
+            digest: idempotency.digest,
             outcome: outcome.clone(),
             index: cx.index,
             at_ms: cx.time_ms,
         };
-        self.put_idempotency(cx, Arc::clone(&given.key), row);
+        self.put_idempotency(cx, Arc::clone(&idempotency.key), row);
         if self.idempotency.len() > IDEMPOTENCY_MAX {
             self.drop_oldest_idempotency(cx);
         }
@@ -182,7 +188,7 @@ fn check_origin(origin: &Origin) -> Result<(), Rejection> {
     check_length(&origin.actor, TEXT_BYTES_MAX, "actor")?;
     check_length(&origin.request_id, TEXT_BYTES_MAX, "request id")?;
     match &origin.idempotency {
-        Some(given) => check_length(&given.key, KEY_BYTES_MAX, "idempotency key"),
+        Some(idempotency) => check_length(&idempotency.key, KEY_BYTES_MAX, "idempotency key"),
         None => Ok(()),
     }
 }

@@ -85,12 +85,16 @@ impl Fleet {
         unknown && (is_below_floor || self.head.removed.binary_search(&node).is_ok())
     }
 
-    pub(super) fn put_liveness(&mut self, cx: &mut Context<'_>, node: NodeId, given: Liveness) {
-        if self.liveness.get(&node).is_some_and(|old| **old == given) {
+    pub(super) fn put_liveness(&mut self, cx: &mut Context<'_>, node: NodeId, liveness: Liveness) {
+        if self
+            .liveness
+            .get(&node)
+            .is_some_and(|old| **old == liveness)
+        {
             return;
         }
         cx.dirty(RowKey::Liveness(node));
-        self.liveness.insert_cow(node, Arc::new(given));
+        self.liveness.insert_cow(node, Arc::new(liveness));
     }
 
     /// Renews the liveness of a registered node for one period, or until the next `Tick`.
@@ -103,12 +107,12 @@ impl Fleet {
             cx.dirty(RowKey::Liveness(node));
             return;
         }
-        let again = Liveness {
+        let renewed = Liveness {
             ttl_ms: known.ttl_ms,
             expires_ms: cx.time_ms.saturating_add(known.ttl_ms),
             ..Liveness::UNSEEN
         };
-        self.put_liveness(cx, node, again);
+        self.put_liveness(cx, node, renewed);
     }
 
     pub(super) fn put_lease(&mut self, cx: &mut Context<'_>, lease: Lease) {
@@ -167,7 +171,7 @@ impl Fleet {
         }
     }
 
-    /// Removes all rows of these tables except the counters.
+    /// Removes all rows of the cluster tables except the counters.
     pub(super) fn forget_cluster_rows(&mut self, cx: &mut Context<'_>) {
         let keys: Vec<RowKey> = self.cluster_keys().collect();
         for key in keys.into_iter().filter(|key| *key != RowKey::ClusterHead) {
@@ -216,7 +220,7 @@ impl Fleet {
             .filter(|node| node.live && node.epoch == epoch)
     }
 
-    /// The row of one of these tables.
+    /// Returns a row of the cluster tables.
     pub(super) fn cluster_row(&self, key: &RowKey) -> Option<Row> {
         match key {
             RowKey::Liveness(node) => self.liveness.get(node).cloned().map(Row::Liveness),
@@ -224,13 +228,13 @@ impl Fleet {
             RowKey::Peer(node) => self.peers.get(node).cloned().map(Row::Peer),
             RowKey::JoinToken(id) => self.join_tokens.get(id).cloned().map(Row::JoinToken),
             RowKey::ClusterHead => {
-                let known = *self.head != ClusterHead::default();
-                known.then(|| Row::ClusterHead(Arc::clone(&self.head)))
+                let exists = *self.head != ClusterHead::default();
+                exists.then(|| Row::ClusterHead(Arc::clone(&self.head)))
             }
             RowKey::MemberNote(node) => self.member_notes.get(node).cloned().map(Row::MemberNote),
             RowKey::LogProgress => {
-                let known = *self.log_progress != LogProgress::default();
-                known.then(|| Row::LogProgress(Arc::clone(&self.log_progress)))
+                let exists = *self.log_progress != LogProgress::default();
+                exists.then(|| Row::LogProgress(Arc::clone(&self.log_progress)))
             }
             RowKey::Meta
             | RowKey::Node(_)
@@ -258,7 +262,7 @@ impl Fleet {
         }
     }
 
-    /// The keys of their rows, in order.
+    /// The row keys of the cluster tables, in order.
     pub(super) fn cluster_keys(&self) -> impl Iterator<Item = RowKey> {
         let liveness = (&self.liveness).into_iter();
         let leases = (&self.leases).into_iter();
@@ -277,11 +281,12 @@ impl Fleet {
             .chain(progress)
     }
 
-    /// Loads a row of these tables. Returns whether it was a duplicate, or `None` if it belongs to another table.
-    pub(super) fn take_cluster_row(&mut self, key: &RowKey, row: Row) -> Option<bool> {
+    /// Loads a row of the cluster tables. Returns whether it was a duplicate, or `None` if it belongs to another
+    /// table.
+    pub(super) fn load_cluster_row(&mut self, key: &RowKey, row: Row) -> Option<bool> {
         Some(match (key, row) {
-            (RowKey::Liveness(node), Row::Liveness(given)) => {
-                self.liveness.insert_cow(*node, given).is_some()
+            (RowKey::Liveness(node), Row::Liveness(liveness)) => {
+                self.liveness.insert_cow(*node, liveness).is_some()
             }
             (RowKey::Lease(name), Row::Lease(lease)) if *name == lease.name => {
                 self.leases.insert_cow(Arc::clone(name), lease).is_some()

@@ -29,9 +29,9 @@ pub(super) struct Context<'a> {
     /// The id of the request.
     pub(super) request_id: &'a Arc<str>,
     /// The client's address, if an operator made the proposal.
-    asked: Option<&'a Arc<str>>,
+    client_address: Option<&'a Arc<str>>,
     /// The actor for the audit record, if it differs from `actor`.
-    witness: Option<Arc<str>>,
+    audit_actor: Option<Arc<str>>,
     change: Option<AuditedChange>,
     dirty: BTreeSet<RowKey>,
     puts: Vec<(RowKey, Option<Row>)>,
@@ -48,8 +48,8 @@ impl<'a> Context<'a> {
             wall_ms: entry.wall_ms,
             actor: &entry.origin.actor,
             request_id: &entry.origin.request_id,
-            asked: None,
-            witness: None,
+            client_address: None,
+            audit_actor: None,
             change: None,
             dirty: BTreeSet::new(),
             puts: Vec::new(),
@@ -70,18 +70,18 @@ impl<'a> Context<'a> {
 
     /// Marks the entry as made by an operator from this address.
     pub(super) fn by_operator(&mut self, from: &'a Arc<str>) {
-        self.asked = Some(from);
+        self.client_address = Some(from);
     }
 
     /// Requests an audit record with this actor, although no operator made the proposal.
     pub(super) fn audit_as(&mut self, actor: Arc<str>, from: &'a Arc<str>) {
-        self.asked = Some(from);
-        self.witness = Some(actor);
+        self.client_address = Some(from);
+        self.audit_actor = Some(actor);
     }
 
     /// The actor for the audit record.
     pub(super) fn recorded_actor(&self) -> Arc<str> {
-        self.witness.as_ref().unwrap_or(self.actor).clone()
+        self.audit_actor.as_ref().unwrap_or(self.actor).clone()
     }
 
     /// Reports the change that the entry makes: the action, its target, and the target before and after.
@@ -94,7 +94,7 @@ impl<'a> Context<'a> {
         before: Json,
         after: Json,
     ) {
-        if self.asked.is_none() {
+        if self.client_address.is_none() {
             return;
         }
         let target = target.to_string();
@@ -109,7 +109,7 @@ impl<'a> Context<'a> {
 
     /// Returns the client's address and the change, if an operator made the proposal and changed something.
     pub(super) fn take_change(&mut self) -> Option<(&'a Arc<str>, AuditedChange)> {
-        self.asked.zip(self.change.take())
+        self.client_address.zip(self.change.take())
     }
 
     pub(super) fn effect(&mut self, effect: Effect) {
@@ -125,7 +125,7 @@ impl<'a> Context<'a> {
     /// How many more rows this entry may change.
     pub(super) fn rows_left(&self) -> usize {
         let touched = self.dirty.len() + self.puts.len();
-        let audit = self.asked.map_or(0, |_| AUDIT_ROWS);
+        let audit = self.client_address.map_or(0, |_| AUDIT_ROWS);
         (ROWS_MAX - ROWS_RESERVED - audit).saturating_sub(touched)
     }
 

@@ -24,17 +24,17 @@ impl Fleet {
     pub(super) fn create_dispatch(
         &mut self,
         cx: &mut Context<'_>,
-        given: &CreateDispatch,
+        proposal: &CreateDispatch,
     ) -> Result<Outcome, Rejection> {
-        check_action(&given.action)?;
-        self.check_target(given)?;
+        check_action(&proposal.action)?;
+        self.check_target(proposal)?;
         self.check_capacity()?;
         self.retire(cx);
         let meta = self.meta_mut();
         meta.dispatch = meta.dispatch.saturating_add(1);
         let id = DispatchId(meta.dispatch);
-        let lasts_ms = given.expires_in_ms.clamp(EXPIRY_MIN_MS, EXPIRY_MAX_MS);
-        let state = match &given.target {
+        let ttl_ms = proposal.expires_in_ms.clamp(EXPIRY_MIN_MS, EXPIRY_MAX_MS);
+        let state = match &proposal.target {
             Target::Agent(_) => DispatchState::Active,
             Target::Bulk(bulk) if bulk.eligible == 0 => DispatchState::Done {
                 finished_ms: cx.wall_ms,
@@ -44,34 +44,35 @@ impl Fleet {
         };
         let dispatch = Dispatch {
             id,
-            action: given.action.clone(),
-            target: given.target.clone(),
-            requires: given.requires,
+            action: proposal.action.clone(),
+            target: proposal.target.clone(),
+            requires: proposal.requires,
             created_ms: cx.wall_ms,
             created_by: Arc::clone(cx.actor),
-            expires_at_ms: cx.deadline_ms.saturating_add(lasts_ms),
-            expires_wall_ms: cx.wall_ms.saturating_add(lasts_ms),
+            expires_at_ms: cx.deadline_ms.saturating_add(ttl_ms),
+            expires_wall_ms: cx.wall_ms.saturating_add(ttl_ms),
             state,
             counts: Counts::default(),
         };
         cx.audit("dispatch.create", &id, Json::Null, Json::from(&dispatch));
         self.put_dispatch(cx, dispatch);
-        if let Target::Agent(agent) = &given.target {
+        if let Target::Agent(agent) = &proposal.target {
             self.put_delivery(cx, new_delivery(cx, id, *agent, DeliveryState::Queued));
         }
-        let made = self.dispatches.get(&id).cloned();
-        made.map(Outcome::Dispatch)
+        let created = self.dispatches.get(&id).cloned();
+        created
+            .map(Outcome::Dispatch)
             .ok_or(Rejection::UnknownDispatch(id))
     }
 
-    fn check_target(&self, given: &CreateDispatch) -> Result<(), Rejection> {
-        let uid = match &given.target {
+    fn check_target(&self, proposal: &CreateDispatch) -> Result<(), Rejection> {
+        let uid = match &proposal.target {
             Target::Agent(uid) => uid,
             Target::Selector(selector) => return check_selector_size(selector),
             Target::Bulk(bulk) => return check_bulk(bulk),
         };
         let agent = self.agent(*uid).ok_or(Rejection::UnknownAgent(*uid))?;
-        if can_take(agent, &given.action, given.requires) {
+        if can_take(agent, &proposal.action, proposal.requires) {
             Ok(())
         } else {
             Err(Rejection::LacksCapability)
@@ -80,13 +81,13 @@ impl Fleet {
 
     /// Checks the limits. They may be exceeded slightly while finished dispatches can be removed.
     fn check_capacity(&self) -> Result<(), Rejection> {
-        let finished = self.derived.finished.len() > 0;
+        let has_finished = self.derived.finished.len() > 0;
         let dispatches = self.dispatches.len();
-        let most = DISPATCHES_MAX + if finished { DISPATCHES_SLACK } else { 0 };
-        if dispatches >= most {
+        let limit = DISPATCHES_MAX + if has_finished { DISPATCHES_SLACK } else { 0 };
+        if dispatches >= limit {
             return Err(limit_reached("dispatches", DISPATCHES_MAX));
         }
-        if self.deliveries.len() >= DELIVERIES_MAX && !finished {
+        if self.deliveries.len() >= DELIVERIES_MAX && !has_finished {
             return Err(limit_reached("deliveries", DELIVERIES_MAX));
         }
         Ok(())

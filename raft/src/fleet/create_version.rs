@@ -23,9 +23,9 @@ impl Fleet {
         &mut self,
         cx: &mut Context<'_>,
         newest: u32,
-        given: &CreateVersion,
+        proposal: &CreateVersion,
     ) -> Result<Outcome, Rejection> {
-        let known = self.configurations.get(&given.configuration);
+        let known = self.configurations.get(&proposal.configuration);
         let current = known.map_or(0, |known| known.newest);
         if current != newest {
             return Err(Rejection::RevisionMismatch {
@@ -33,27 +33,27 @@ impl Fleet {
                 expected: newest.into(),
             });
         }
-        self.create_version(cx, given)
+        self.create_version(cx, proposal)
     }
 
     pub(super) fn create_version(
         &mut self,
         cx: &mut Context<'_>,
-        given: &CreateVersion,
+        proposal: &CreateVersion,
     ) -> Result<Outcome, Rejection> {
-        check(given)?;
-        let known = self.configurations.get(&given.configuration).cloned();
+        check_limits(proposal)?;
+        let known = self.configurations.get(&proposal.configuration).cloned();
         if let Some(known) = &known
-            && let Some(version) = newest(known).filter(|newest| newest.hash == given.hash)
+            && let Some(version) = newest(known).filter(|newest| newest.hash == proposal.hash)
         {
             return Ok(Outcome::Version {
                 version: Arc::clone(version),
                 created: false,
             });
         }
-        let body = match self.bodies.get(&given.hash) {
+        let body = match self.bodies.get(&proposal.hash) {
             Some(body) if body.is_whole() => (**body).clone(),
-            Some(_) | None => return Err(Rejection::BodyIncomplete(given.hash)),
+            Some(_) | None => return Err(Rejection::BodyIncomplete(proposal.hash)),
         };
         let mut configuration = match known {
             Some(known) => Arc::unwrap_or_clone(known),
@@ -61,7 +61,7 @@ impl Fleet {
                 return Err(limit_reached("configurations", CONFIGURATIONS_MAX));
             }
             None => Configuration {
-                name: Arc::clone(&given.configuration),
+                name: Arc::clone(&proposal.configuration),
                 versions: Vec::new(),
                 newest: 0,
             },
@@ -69,18 +69,18 @@ impl Fleet {
         let number = next_number(&configuration)?;
         let version = Arc::new(Version {
             number,
-            hash: given.hash,
-            files: given.files.clone(),
-            comment: Arc::clone(&given.comment),
+            hash: proposal.hash,
+            files: proposal.files.clone(),
+            comment: Arc::clone(&proposal.comment),
             created_ms: cx.wall_ms,
             created_by: Arc::clone(cx.actor),
         });
-        let listed = configuration
+        let list_bytes = configuration
             .versions
             .iter()
             .map(|old| version_bytes(old))
             .sum::<usize>();
-        if listed + version_bytes(&version) > VERSION_LIST_BYTES_MAX {
+        if list_bytes + version_bytes(&version) > VERSION_LIST_BYTES_MAX {
             return Err(limit_reached(
                 "bytes of a version list",
                 VERSION_LIST_BYTES_MAX,
@@ -95,7 +95,7 @@ impl Fleet {
         configuration.versions.push(Arc::clone(&version));
         configuration.newest = number;
         let references = body.references.saturating_add(1);
-        self.put_body(cx, given.hash, BodyMeta { references, ..body });
+        self.put_body(cx, proposal.hash, BodyMeta { references, ..body });
         self.put_configuration(cx, configuration);
         Ok(Outcome::Version {
             version,
@@ -109,13 +109,13 @@ fn newest(configuration: &Configuration) -> Option<&Arc<Version>> {
     versions.find(|version| version.number == configuration.newest)
 }
 
-fn check(given: &CreateVersion) -> Result<(), Rejection> {
-    check_length(&given.configuration, KEY_BYTES_MAX, "name")?;
-    check_length(&given.comment, DETAIL_BYTES_MAX, "comment")?;
-    if given.files.len() > FILES_MAX {
+fn check_limits(proposal: &CreateVersion) -> Result<(), Rejection> {
+    check_length(&proposal.configuration, KEY_BYTES_MAX, "name")?;
+    check_length(&proposal.comment, DETAIL_BYTES_MAX, "comment")?;
+    if proposal.files.len() > FILES_MAX {
         return Err(Rejection::TooLarge("number of files".into()));
     }
-    if files_bytes(&given.files) > FILE_NAMES_BYTES_MAX {
+    if files_bytes(&proposal.files) > FILE_NAMES_BYTES_MAX {
         return Err(Rejection::TooLarge("names of files".into()));
     }
     Ok(())

@@ -18,7 +18,7 @@ impl Fleet {
     ) -> Result<Outcome, Rejection> {
         let known = self.configurations.get(name).cloned();
         let known = known.ok_or_else(|| Rejection::UnknownConfiguration(Arc::clone(name)))?;
-        if let Some(group) = self.user_of(name) {
+        if let Some(group) = self.first_group_using(name) {
             return Err(Rejection::ConfigurationInUse {
                 configuration: Arc::clone(name),
                 group,
@@ -40,9 +40,9 @@ impl Fleet {
         }
         let more = count < known.versions.len();
         if more {
-            let mut left = Arc::unwrap_or_clone(known);
-            left.versions.drain(..count);
-            self.put_configuration(cx, left);
+            let mut remaining = Arc::unwrap_or_clone(known);
+            remaining.versions.drain(..count);
+            self.put_configuration(cx, remaining);
         } else {
             self.remove_configuration(cx, name);
         }
@@ -53,11 +53,12 @@ impl Fleet {
     }
 
     /// Returns the first group that uses a version of the configuration.
-    fn user_of(&self, name: &str) -> Option<Arc<str>> {
+    fn first_group_using(&self, name: &str) -> Option<Arc<str>> {
         let mut groups = self.groups(None);
         let found = groups.find(|group| {
             let assignment = group.assignment.iter();
-            let mut versions = assignment.flat_map(|given| given.settled.iter().chain(&given.next));
+            let mut versions =
+                assignment.flat_map(|assigned| assigned.settled.iter().chain(&assigned.next));
             versions.any(|version| *version.configuration == *name)
         });
         found.map(|group| Arc::clone(&group.name))

@@ -16,8 +16,8 @@ use crate::rows::RowKey;
 const TOKEN_ROWS: usize = 3;
 
 impl Fleet {
-    /// Revokes an API token. A token of an administrator is kept if no other one is valid for at least as long.
-    /// Otherwise no one could create another.
+    /// Revokes an API token. An admin token can only be revoked if another admin token is valid for at least as long,
+    /// so that administrators cannot lock themselves out.
     pub(super) fn delete_token(
         &mut self,
         cx: &mut Context<'_>,
@@ -93,9 +93,9 @@ impl Fleet {
 
     /// Removes the tokens that other nodes created for their own `admin.token`, because their cluster no longer
     /// exists.
-    pub(super) fn end_node_tokens(&mut self, cx: &mut Context<'_>, but: NodeId) {
+    pub(super) fn end_node_tokens(&mut self, cx: &mut Context<'_>, except: NodeId) {
         let nodes: Vec<NodeId> = self.tokens().filter_map(|token| token.node()).collect();
-        for node in nodes.into_iter().filter(|node| *node != but) {
+        for node in nodes.into_iter().filter(|node| *node != except) {
             self.end_node_token(cx, node);
         }
     }

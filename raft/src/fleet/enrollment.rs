@@ -15,7 +15,7 @@ use crate::outcome::EnrollmentRefusal;
 use crate::records::{Enrollment, EnrollmentToken};
 use crate::rows::RowKey;
 
-/// Replaces the token of agents whose token was revoked. Their enrollments are only kept for the labels of that
+/// The placeholder token id for agents whose token was revoked. Their enrollments are only kept for the labels of that
 /// token.
 const NO_TOKEN: &str = "";
 
@@ -52,25 +52,26 @@ impl Fleet {
         let Some(token) = self.enrollment_tokens.get(token) else {
             return refused(EnrollmentRefusal::Revoked);
         };
-        let known = self.agent_record(agent).is_some();
+        let has_record = self.agent_record(agent).is_some();
         let before = self.enrollments.get(&agent);
-        let returns = before.is_some_and(|before| before.token == token.id);
-        if returns && known {
+        let is_same_token = before.is_some_and(|before| before.token == token.id);
+        if is_same_token && has_record {
             return EnrollmentCheck::Enrolled;
         }
-        let held = before.is_some_and(|before| self.enrollment_tokens.get(&before.token).is_some());
-        if held && !returns {
+        let is_bound =
+            before.is_some_and(|before| self.enrollment_tokens.get(&before.token).is_some());
+        if is_bound && !is_same_token {
             return refused(EnrollmentRefusal::Foreign);
         }
-        if !known && self.agent_records_len() >= limits.agents as usize {
+        if !has_record && self.agent_records_len() >= limits.agents as usize {
             return refused(EnrollmentRefusal::AgentLimit);
         }
         let present = self.present_len(&token.id);
         let is_full = limits.per_token.is_some_and(|max| present >= max);
-        if returns && is_full {
+        if is_same_token && is_full {
             return refused(EnrollmentRefusal::TokenLimit);
         }
-        if returns {
+        if is_same_token {
             return EnrollmentCheck::Eligible;
         }
         if token.expires_at_ms.is_some_and(|at| at <= now_ms) {
@@ -196,9 +197,11 @@ impl Fleet {
                 return;
             }
             let binding = self.take_enrollment(cx, agent);
-            let is_left =
+            let keeps_labels =
                 self.meta.feature_level >= SAFETY_LEVEL && self.agent_record(agent).is_some();
-            if let Some(binding) = binding.filter(|binding| is_left && !binding.labels.is_empty()) {
+            if let Some(binding) =
+                binding.filter(|binding| keeps_labels && !binding.labels.is_empty())
+            {
                 let binding = Enrollment {
                     token: NO_TOKEN.into(),
                     ..Arc::unwrap_or_clone(binding)
@@ -221,18 +224,18 @@ impl Fleet {
 
     /// Removes an agent, whether it is connected or not. Returns `false` if the entry has too few rows left.
     fn end_agent(&mut self, cx: &mut Context<'_>, uid: InstanceUid) -> bool {
-        let held = self
+        let session = self
             .agent_record(uid)
             .and_then(|agent| self.valid_session(agent));
-        let is_gone = self.forget(cx, uid);
-        if let Some(held) = held.filter(|_| is_gone) {
+        let is_removed = self.forget(cx, uid);
+        if let Some(session) = session.filter(|_| is_removed) {
             cx.effect(Effect::SessionMoved {
                 uid,
-                from: held.node,
-                fence: held.fence,
+                from: session.node,
+                fence: session.fence,
             });
         }
-        is_gone
+        is_removed
     }
 
     /// Iterates over the agents enrolled with a token, sorted by uid.
@@ -280,7 +283,7 @@ impl Fleet {
     /// Marks the enrollment of a removed agent as vacant.
     ///
     /// It is kept, so that no agent with another token can take the uid. If there are too many vacant enrollments,
-    /// one that is not needed for a limit is removed.
+    /// one whose token has no use limit is removed.
     pub(super) fn forget_enrollment(&mut self, cx: &mut Context<'_>, agent: InstanceUid) {
         let Some(enrollment) = self.enrollments.get(&agent).cloned() else {
             return;
@@ -363,12 +366,12 @@ impl Fleet {
 
     /// Rebuilds the index of revoked tokens that still have enrollments.
     pub(super) fn index_orphans(&mut self) {
-        let gone = self.derived.enrolled_len.into_iter();
-        let gone = gone.filter(|(token, _)| {
+        let revoked = self.derived.enrolled_len.into_iter();
+        let revoked = revoked.filter(|(token, _)| {
             ***token != *NO_TOKEN && self.enrollment_tokens.get(*token).is_none()
         });
-        let gone: Vec<_> = gone.map(|(token, _)| Arc::clone(token)).collect();
-        for token in gone {
+        let revoked: Vec<_> = revoked.map(|(token, _)| Arc::clone(token)).collect();
+        for token in revoked {
             self.derived.orphans.insert_cow(token);
         }
     }

@@ -22,20 +22,23 @@ impl Fleet {
         &mut self,
         cx: &mut Context<'_>,
         id: DispatchId,
-        seen: Option<InstanceUid>,
+        expected_cursor: Option<InstanceUid>,
     ) -> Result<Outcome, Rejection> {
         let dispatch = self
             .dispatches
             .get(&id)
             .ok_or(Rejection::UnknownDispatch(id))?;
-        if dispatch.state != (DispatchState::Expanding { cursor: seen })
+        if dispatch.state
+            != (DispatchState::Expanding {
+                cursor: expected_cursor,
+            })
             || dispatch.target.selector().is_none()
         {
             return Err(Rejection::CursorMoved);
         }
         let dispatch = dispatch.clone();
         let capacity = self.make_room_for_deliveries(cx)?;
-        let found = self.scan(&dispatch, seen, capacity);
+        let found = self.scan(&dispatch, expected_cursor, capacity);
         for (uid, capable) in &found.matching {
             let state = if !capable {
                 DeliveryState::Failed(DeliveryError::LacksCapability)
@@ -90,9 +93,9 @@ impl Fleet {
                 break;
             }
             found.cursor = Some(agent.uid);
-            let chosen = selector.is_some_and(|selector| selector.matches(agent));
+            let is_selected = selector.is_some_and(|selector| selector.matches(agent));
             // An agent that changed its uid may already have a delivery after the cursor.
-            if chosen && self.delivery(dispatch.id, agent.uid).is_none() {
+            if is_selected && self.delivery(dispatch.id, agent.uid).is_none() {
                 let capable = can_take(agent, &dispatch.action, dispatch.requires);
                 found.matching.push((agent.uid, capable));
             }

@@ -1,9 +1,9 @@
 //! Finds the group of an agent without evaluating every selector.
 //!
 //! A group is filed under the values that its selector requires: `env=prod, service in (a, b)` under `(prod, a)` and
-//! `(prod, b)` of the keys `(env, service)`. An agent is looked up once for each combination of keys, of which fleets
-//! have few. The index only yields candidates, and their selectors decide. Selectors without an equality are filed
-//! under no keys, so they are candidates for every agent.
+//! `(prod, b)` of the keys `(env, service)`. An agent is looked up once for each combination of keys; a typical fleet
+//! has only a few combinations. The index only yields candidates, and their selectors decide. Selectors without an
+//! equality are filed under no keys, so they are candidates for every agent.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -16,13 +16,13 @@ use super::search::label_posting;
 use crate::records::{AgentRecord, Group};
 use crate::selector::{self, Expr, Key, Test};
 
-/// Places under which one group is filed. Conditions that would lead to more are not indexed.
+/// The maximum number of index buckets per group. Conditions that would lead to more are not indexed.
 const PLACES_MAX: usize = 64;
 
 /// The order of precedence: highest priority first, then groups with conditions, then the smallest name.
 type Rank = (Reverse<i32>, bool, Arc<str>);
 
-/// The groups of one place, in the order of precedence.
+/// The groups in one bucket, in the order of precedence.
 type Candidates = Arc<BTreeMap<Rank, Arc<Group>>>;
 
 /// Values that an agent must all have.
@@ -66,7 +66,7 @@ impl GroupIndex {
         })
     }
 
-    /// Changes each place of a group. Empty places are removed, so that equal groups give equal indices.
+    /// Changes each bucket of a group. Empty buckets are removed, so that equal groups give equal indices.
     fn change(
         &mut self,
         group: &Group,

@@ -18,14 +18,16 @@ impl Fleet {
     pub(super) fn create_join_token(
         &mut self,
         cx: &mut Context<'_>,
-        given: &JoinToken,
+        new_token: &JoinToken,
     ) -> Result<Outcome, Rejection> {
-        check_length(&given.id, KEY_BYTES_MAX, "id of a token")?;
-        if given.uses == 0 || given.uses > JOIN_USES_MAX {
+        check_length(&new_token.id, KEY_BYTES_MAX, "id of a token")?;
+        if new_token.uses == 0 || new_token.uses > JOIN_USES_MAX {
             return Err(Rejection::TooLarge("uses of a join token".into()));
         }
-        if self.join_tokens.get(&given.id).is_some() || self.join_token(&given.hash).is_some() {
-            return Err(Rejection::TokenExists(Arc::clone(&given.id)));
+        if self.join_tokens.get(&new_token.id).is_some()
+            || self.join_token(&new_token.hash).is_some()
+        {
+            return Err(Rejection::TokenExists(Arc::clone(&new_token.id)));
         }
         let full = self.join_tokens.len() >= JOIN_TOKENS_MAX;
         let expired = full.then(|| self.oldest_expired(cx.deadline_ms)).flatten();
@@ -38,12 +40,12 @@ impl Fleet {
         let token = JoinToken {
             created_by: Arc::clone(cx.actor),
             redeemed: Vec::new(),
-            ..given.clone()
+            ..new_token.clone()
         };
         let after = Json::from(&token);
         cx.audit("join_token.create", &token.id, Json::Null, after);
         self.put_join_token(cx, token);
-        Ok(Outcome::JoinToken(Arc::clone(&given.id)))
+        Ok(Outcome::JoinToken(Arc::clone(&new_token.id)))
     }
 
     /// Revokes a join token. Nodes that joined with it stay members.
@@ -79,21 +81,21 @@ impl Fleet {
         &mut self,
         cx: &mut Context<'a>,
         hash: &[u8; 32],
-        given: &'a Peer,
+        joiner: &'a Peer,
         name: &Arc<str>,
     ) -> Result<Outcome, Rejection> {
-        check_length(&given.address, TEXT_BYTES_MAX, "address of a node")?;
+        check_length(&joiner.address, TEXT_BYTES_MAX, "address of a node")?;
         check_length(name, TEXT_BYTES_MAX, "name of a node")?;
         let token = self.join_token(hash).ok_or(Rejection::JoinTokenUnknown)?;
         let token = Arc::clone(token);
         let current = self.meta.feature_level;
-        if given.level < current {
-            let level = given.level;
+        if joiner.level < current {
+            let level = joiner.level;
             return Err(Rejection::LevelTooLow { level, current });
         }
-        let wanted = (given.id != NodeId(0)).then_some(given.id);
-        if let Some(node) = self.peer_with_key(&given.key) {
-            return self.join_again(cx, node, given);
+        let requested_id = (joiner.id != NodeId(0)).then_some(joiner.id);
+        if let Some(node) = self.peer_with_key(&joiner.key) {
+            return self.join_again(cx, node, joiner);
         }
         if token.expires_ms <= cx.deadline_ms {
             return Err(Rejection::JoinTokenExpired);
@@ -101,25 +103,25 @@ impl Fleet {
         if token.redeemed.len() >= token.uses as usize {
             return Err(Rejection::JoinTokenSpent);
         }
-        if let Some(duplicate) = wanted.filter(|wanted| self.is_taken(*wanted)) {
+        if let Some(duplicate) = requested_id.filter(|requested_id| self.is_taken(*requested_id)) {
             return Err(Rejection::NodeIdTaken(duplicate));
         }
         if self.nodes.len().max(self.peers.len()) >= NODES_MAX {
             return Err(limit_reached("nodes", NODES_MAX));
         }
-        let node = wanted.unwrap_or_else(|| NodeId(self.next_node()));
+        let node = requested_id.unwrap_or_else(|| NodeId(self.next_node()));
         if node.0 > NODE_ID_MAX {
             return Err(Rejection::TooLarge("id of a node".into()));
         }
         let peer = Peer {
             id: node,
-            ..given.clone()
+            ..joiner.clone()
         };
         let mut token = Arc::unwrap_or_clone(token);
         token.redeemed.push((peer.key, node));
-        cx.audit_as(format!("join-token:{}", token.id).into(), &given.address);
+        cx.audit_as(format!("join-token:{}", token.id).into(), &joiner.address);
         let after = Json::object([
-            ("address", Json::from(&given.address)),
+            ("address", Json::from(&joiner.address)),
             ("name", Json::from(name)),
         ]);
         cx.audit("node.join", &node, Json::Null, after);
@@ -137,14 +139,14 @@ impl Fleet {
         &mut self,
         cx: &mut Context<'_>,
         node: NodeId,
-        given: &Peer,
+        joiner: &Peer,
     ) -> Result<Outcome, Rejection> {
-        if given.id != NodeId(0) && given.id != node {
+        if joiner.id != NodeId(0) && joiner.id != node {
             return Err(Rejection::PeerKeyTaken(node));
         }
         let peer = Peer {
             id: node,
-            ..given.clone()
+            ..joiner.clone()
         };
         self.put_peer_record(cx, peer);
         Ok(self.joined(node))

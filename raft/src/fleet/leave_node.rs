@@ -58,8 +58,8 @@ impl Fleet {
             return Err(Rejection::UnknownNode(node));
         }
         let known = self.nodes.get(&node).map(|known| &known.name);
-        let peer = self.peers.get(&node).map(|known| &known.address);
-        let before = Json::object([("address", Json::of(peer)), ("name", Json::of(known))]);
+        let address = self.peers.get(&node).map(|known| &known.address);
+        let before = Json::object([("address", Json::of(address)), ("name", Json::of(known))]);
         cx.audit("node.remove", &node, before, Json::Null);
         let mut head = (*self.head).clone();
         head.next_node = self.next_node();

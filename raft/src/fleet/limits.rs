@@ -31,7 +31,7 @@ pub const DELIVERIES_STEP: usize = 256;
 /// Agents that one step of an expansion examines. With the slowest selector, this takes `apply` some milliseconds.
 pub const EXPAND_LOOKED_AT_MAX: usize = 5_000;
 
-/// Stored dispatches. When it is exceeded, the oldest finished one is removed.
+/// Stored dispatches. Above the limit, the oldest finished one is removed.
 pub const DISPATCHES_MAX: usize = 10_000;
 
 /// Dispatches above [`DISPATCHES_MAX`] that are allowed while a large finished one is removed in steps.
@@ -74,7 +74,7 @@ pub const BODY_PART_BYTES_MAX: usize = 256 * 1024;
 /// bytes of overhead.
 pub const BODY_BYTES_MAX: usize = 1024 * 1024 + FILES_MAX * (2 * 1024 + 64);
 
-/// Uploaded bodies that no version uses. When it is exceeded, the oldest upload is removed.
+/// Uploaded bodies that no version uses. Above the limit, the oldest upload is removed.
 pub const STAGED_MAX: usize = 1_024;
 
 /// Size of one selector, as counted by [`crate::selector::Selector::bytes`].
@@ -98,10 +98,10 @@ pub const FAILURES_MAX: usize = 1_000;
 /// After a version has settled, this fraction of the connected agents must fail to quarantine it: one in 20, or 5 %.
 pub const SETTLED_FAILURES_SHARE: u32 = 20;
 
-/// Quarantined versions of one group. When it is exceeded, the oldest is removed.
+/// Quarantined versions of one group. Above the limit, the oldest is removed.
 pub const QUARANTINED_MAX: usize = 16;
 
-/// Stored rollouts. When it is exceeded, the oldest one that has ended is removed.
+/// Stored rollouts. Above the limit, the oldest one that has ended is removed.
 pub const ROLLOUT_RECORDS_MAX: usize = 10_000;
 
 /// How long a rollout is kept after its end, in deadline time: 90 days.
@@ -164,16 +164,16 @@ pub const REMOVED_MAX: usize = 256;
 /// The highest id of a joining node. All JSON parsers can represent it exactly.
 pub const NODE_ID_MAX: u64 = 1 << 53;
 
-/// Join tokens. When it is exceeded, the expired token with the oldest deadline is removed.
+/// Join tokens. Above the limit, the expired token with the oldest deadline is removed.
 pub const JOIN_TOKENS_MAX: usize = 64;
 
 /// Nodes that can join with one token, so that its row stays small.
 pub const JOIN_USES_MAX: u32 = 64;
 
-/// Stored idempotency keys. When it is exceeded, the oldest is removed.
+/// Stored idempotency keys. Above the limit, the oldest is removed.
 pub const IDEMPOTENCY_MAX: usize = 65_536;
 
-/// Stored audit records: 2 700 changes a day for one year, at most 4 GiB. When it is exceeded, the oldest is removed.
+/// Stored audit records: 2 700 changes a day for one year, at most 4 GiB. Above the limit, the oldest is removed.
 pub const AUDIT_RECORDS_MAX: u64 = 1_000_000;
 
 /// Audit records that one entry can remove.
@@ -224,8 +224,8 @@ pub const TEXT_BYTES_MAX: usize = 256;
 /// Size of a status, an error text or a comment.
 pub const DETAIL_BYTES_MAX: usize = 512;
 
-/// Size of an error that an agent reports. With some words added before it, it still fits into [`DETAIL_BYTES_MAX`],
-/// so that its end is not cut. The end usually contains the cause.
+/// Size of an error that an agent reports. The limit leaves room for a prefix within [`DETAIL_BYTES_MAX`], so that the
+/// end of the error, which usually names the cause, is not truncated.
 pub const REPORTED_ERROR_BYTES_MAX: usize = DETAIL_BYTES_MAX - 64;
 
 /// Size of a hash chosen by an agent.

@@ -35,18 +35,18 @@ impl Fleet {
     /// If a key is repeated, a value does not belong to its key, or rows are inconsistent.
     pub fn load(rows: impl Iterator<Item = (RowKey, Row)>) -> Result<Self, LoadError> {
         let mut fleet = Self::default();
-        let (mut any, mut head) = (false, false);
+        let (mut has_rows, mut has_meta) = (false, false);
         for (key, row) in rows {
-            any = true;
+            has_rows = true;
             if key == RowKey::Meta {
-                if head {
+                if has_meta {
                     return Err(LoadError::Twice(key));
                 }
-                head = true;
+                has_meta = true;
             }
-            fleet.take_row(key, row)?;
+            fleet.load_row(key, row)?;
         }
-        if any && !head {
+        if has_rows && !has_meta {
             return Err(contradiction(RowKey::Meta, "it is missing"));
         }
         fleet.index_orphans();
@@ -60,7 +60,7 @@ impl Fleet {
         Ok(fleet)
     }
 
-    fn take_row(&mut self, key: RowKey, row: Row) -> Result<(), LoadError> {
+    fn load_row(&mut self, key: RowKey, row: Row) -> Result<(), LoadError> {
         let replaced = match (&key, row) {
             (RowKey::Meta, Row::Meta(meta)) => {
                 self.meta = meta;
@@ -86,8 +86,8 @@ impl Fleet {
                 let known = std::mem::replace(&mut self.downtime, downtime);
                 known.wall_ms != 0
             }
-            (RowKey::AuditHead, Row::AuditHead(head)) => {
-                let known = std::mem::replace(&mut self.audit, head);
+            (RowKey::AuditHead, Row::AuditHead(has_meta)) => {
+                let known = std::mem::replace(&mut self.audit, has_meta);
                 known.last != 0
             }
             (RowKey::Group(name), Row::Group(group)) if *name == group.name => {
@@ -123,7 +123,7 @@ impl Fleet {
             (RowKey::RolloutRules, Row::RolloutRules(rules)) => {
                 self.rollout_rules.replace(rules).is_some()
             }
-            (_, row) => self.take_access_row(&key, row)?,
+            (_, row) => self.load_access_row(&key, row)?,
         };
         if replaced {
             Err(LoadError::Twice(key))
@@ -133,7 +133,7 @@ impl Fleet {
     }
 
     /// Loads rows of tokens, enrollments, rollout records and the cluster. Returns whether the row was a duplicate.
-    fn take_access_row(&mut self, key: &RowKey, row: Row) -> Result<bool, LoadError> {
+    fn load_access_row(&mut self, key: &RowKey, row: Row) -> Result<bool, LoadError> {
         Ok(match (key, row) {
             (RowKey::EnrollmentToken(id), Row::EnrollmentToken(token)) if *id == token.id => {
                 self.derived
@@ -143,9 +143,9 @@ impl Fleet {
                     .insert_cow(Arc::clone(id), token)
                     .is_some()
             }
-            (RowKey::Enrollment(uid), Row::Enrollment(given)) if *uid == given.agent => {
-                self.index_enrollment(&given);
-                self.enrollments.insert_cow(*uid, given).is_some()
+            (RowKey::Enrollment(uid), Row::Enrollment(enrollment)) if *uid == enrollment.agent => {
+                self.index_enrollment(&enrollment);
+                self.enrollments.insert_cow(*uid, enrollment).is_some()
             }
             (RowKey::BrowserSessions(id), Row::BrowserSessions(row)) => self
                 .browser_sessions
@@ -165,7 +165,7 @@ impl Fleet {
                 self.rollout_records.insert_cow(*id, record).is_some()
             }
             (_, row) => {
-                let taken = self.take_cluster_row(key, row);
+                let taken = self.load_cluster_row(key, row);
                 taken.ok_or_else(|| LoadError::Foreign(key.clone()))?
             }
         })
@@ -307,16 +307,16 @@ impl Fleet {
 /// Returns `true` if the deliveries of a dispatch match its counters. A finished dispatch may have fewer, because it
 /// is removed in steps.
 pub(super) fn counts_agree(dispatch: &Dispatch, counted: Counts) -> bool {
-    let kept = dispatch.counts;
+    let stored = dispatch.counts;
     match dispatch.state {
-        DispatchState::Expanding { .. } => counted == kept,
-        DispatchState::Active => counted == kept && kept.queued + kept.sent > 0,
+        DispatchState::Expanding { .. } => counted == stored,
+        DispatchState::Active => counted == stored && stored.queued + stored.sent > 0,
         DispatchState::Done { .. } => {
-            (kept.queued, kept.sent, counted.queued, counted.sent) == (0, 0, 0, 0)
-                && counted.succeeded <= kept.succeeded
-                && counted.failed <= kept.failed
-                && counted.expired <= kept.expired
-                && counted.cancelled <= kept.cancelled
+            (stored.queued, stored.sent, counted.queued, counted.sent) == (0, 0, 0, 0)
+                && counted.succeeded <= stored.succeeded
+                && counted.failed <= stored.failed
+                && counted.expired <= stored.expired
+                && counted.cancelled <= stored.cancelled
         }
     }
 }

@@ -19,47 +19,54 @@ impl Fleet {
     pub(super) fn mark_deliveries(
         &mut self,
         cx: &mut Context<'_>,
-        given: &MarkDeliveries,
+        proposal: &MarkDeliveries,
     ) -> Result<Outcome, Rejection> {
-        if given.marks.len() > MARKS_MAX {
+        if proposal.marks.len() > MARKS_MAX {
             return Err(Rejection::TooLarge("marks".into()));
         }
-        if !self.is_live(given.node, given.epoch) {
-            return Err(Rejection::Fenced(given.epoch));
+        if !self.is_live(proposal.node, proposal.epoch) {
+            return Err(Rejection::Fenced(proposal.epoch));
         }
-        let marker = (given.node, given.epoch);
+        let proposer = (proposal.node, proposal.epoch);
         let mut taken = Vec::new();
-        for (place, mark) in (0_u16..).zip(&given.marks) {
+        for (index, mark) in (0_u16..).zip(&proposal.marks) {
             if cx.rows_left() < ROWS_PER_MARK {
                 return Ok(Outcome::Deliveries { taken, more: true });
             }
-            if let Some(delivery) = self.marked(cx, marker, mark) {
+            if let Some(delivery) = self.delivery_after_mark(cx, proposer, mark) {
                 self.put_delivery(cx, delivery);
-                taken.push(place);
+                taken.push(index);
             }
         }
         Ok(Outcome::Deliveries { taken, more: false })
     }
 
     /// Returns the delivery after the mark, or `None` if the mark is not allowed.
-    fn marked(&self, cx: &Context<'_>, marker: (NodeId, Epoch), mark: &Mark) -> Option<Delivery> {
+    fn delivery_after_mark(
+        &self,
+        cx: &Context<'_>,
+        proposer: (NodeId, Epoch),
+        mark: &Mark,
+    ) -> Option<Delivery> {
         let delivery = self.delivery(mark.dispatch, mark.agent)?;
-        let owned = self.owned_under(marker, mark);
+        let owned_fence = self.fence_if_owner(proposer, mark);
         match (&delivery.state, &mark.to) {
             (DeliveryState::Queued, MarkTo::Sent { fence, hash }) => {
-                let due = self.dispatch(mark.dispatch)?.expires_at_ms > cx.deadline_ms;
-                let by = (marker.0, marker.1, *fence);
-                (due && owned == Some(*fence)).then(|| sent(delivery, cx, by, *hash))
+                let is_before_deadline =
+                    self.dispatch(mark.dispatch)?.expires_at_ms > cx.deadline_ms;
+                let by = (proposer.0, proposer.1, *fence);
+                (is_before_deadline && owned_fence == Some(*fence))
+                    .then(|| sent(delivery, cx, by, *hash))
             }
             (DeliveryState::Queued, MarkTo::Failed(error)) => {
-                let allowed = owned.is_some() || self.agent_record(mark.agent).is_none();
+                let allowed = owned_fence.is_some() || self.agent_record(mark.agent).is_none();
                 allowed.then(|| finished(delivery, cx, failed(error)))
             }
             (DeliveryState::Sent, MarkTo::Succeeded) => self
-                .may_finish(marker, delivery, owned)
+                .may_finish(proposer, delivery, owned_fence)
                 .then(|| finished(delivery, cx, DeliveryState::Succeeded)),
             (DeliveryState::Sent, MarkTo::Failed(error)) => self
-                .may_finish(marker, delivery, owned)
+                .may_finish(proposer, delivery, owned_fence)
                 .then(|| finished(delivery, cx, failed(error))),
             (DeliveryState::Queued, MarkTo::Succeeded)
             | (DeliveryState::Sent, MarkTo::Sent { .. })
@@ -75,9 +82,9 @@ impl Fleet {
     }
 
     /// Returns the fence of the agent's session if the node owns it.
-    fn owned_under(&self, marker: (NodeId, Epoch), mark: &Mark) -> Option<Fence> {
+    fn fence_if_owner(&self, proposer: (NodeId, Epoch), mark: &Mark) -> Option<Fence> {
         let session = self.valid_session(self.agent_record(mark.agent)?)?;
-        ((session.node, session.epoch) == marker).then_some(session.fence)
+        ((session.node, session.epoch) == proposer).then_some(session.fence)
     }
 
     /// Returns `true` if the node may finish the delivery.
@@ -86,13 +93,13 @@ impl Fleet {
     /// applies to any node.
     fn may_finish(
         &self,
-        marker: (NodeId, Epoch),
+        proposer: (NodeId, Epoch),
         delivery: &Delivery,
-        owned: Option<Fence>,
+        owned_fence: Option<Fence>,
     ) -> bool {
         let sender = delivery.sent_by.map(|(node, epoch, _)| (node, epoch));
-        let alive = sender.is_some_and(|(node, epoch)| self.is_live(node, epoch));
-        owned.is_some() || sender == Some(marker) || !alive
+        let is_sender_live = sender.is_some_and(|(node, epoch)| self.is_live(node, epoch));
+        owned_fence.is_some() || sender == Some(proposer) || !is_sender_live
     }
 }
 

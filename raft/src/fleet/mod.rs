@@ -104,7 +104,7 @@ use crate::records::{
 };
 use crate::rows::{IdempotencyRow, Row, RowKey};
 
-/// Elements per leaf of the persistent maps. Published states share the leaves, so the first change to one copies it.
+/// Elements per leaf of the persistent maps. Published states share the leaves, which are copied on write.
 /// With the default of 512, each changed agent would copy 12 KiB.
 const CHUNK: usize = 64;
 
@@ -186,7 +186,7 @@ struct Derived {
     enrolled_len: Table<Arc<str>, u32>,
     /// Enrollments of removed agents, by token.
     vacant: Index<(Arc<str>, InstanceUid)>,
-    /// The number of these for each token. Tokens without any are omitted.
+    /// The number of vacant enrollments per token. Tokens without any are omitted.
     vacant_len: Table<Arc<str>, u32>,
     /// Revoked enrollment tokens that still have enrollments.
     orphans: Index<Arc<str>>,

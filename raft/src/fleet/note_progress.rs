@@ -29,14 +29,14 @@ impl Fleet {
     pub(super) fn note_progress(
         &mut self,
         cx: &mut Context<'_>,
-        given: &NoteProgress,
+        note: &NoteProgress,
     ) -> Result<Outcome, Rejection> {
-        if given.confirmed.len() > CONFIRMED_MAX {
+        if note.confirmed.len() > CONFIRMED_MAX {
             return Err(limit_reached("members of a note", CONFIRMED_MAX));
         }
         let known = self.log_progress.confirmed.iter().copied();
         let mut known: BTreeMap<NodeId, u64> = known.collect();
-        for (node, index) in &given.confirmed {
+        for (node, index) in &note.confirmed {
             if *index == 0 {
                 known.remove(node);
             } else if self.nodes.get(node).is_some() || self.peers.get(node).is_some() {

@@ -14,30 +14,30 @@ impl Fleet {
     pub(super) fn note_read(
         &mut self,
         cx: &mut Context<'_>,
-        given: &NoteRead,
+        note: &NoteRead,
     ) -> Result<Outcome, Rejection> {
-        if self.agent(given.agent).is_none() {
-            return Err(Rejection::UnknownAgent(given.agent));
+        if self.agent(note.agent).is_none() {
+            return Err(Rejection::UnknownAgent(note.agent));
         }
-        let body = match given.body {
+        let body = match note.body {
             RawBody::EffectiveConfig => "effective-config",
             RawBody::Health => "health",
             RawBody::Components => "components",
         };
         let details = Json::object([
             ("body", Json::from(body)),
-            ("hash", Json::of(given.hash.map(Json::text))),
+            ("hash", Json::of(note.hash.map(Json::text))),
         ]);
-        cx.audit("agent.read_raw", &given.agent, Json::Null, details);
+        cx.audit("agent.read_raw", &note.agent, Json::Null, details);
         Ok(Outcome::Done)
     }
 
     pub(super) fn note_version_read(
         &mut self,
         cx: &mut Context<'_>,
-        given: &NoteVersionRead,
+        note: &NoteVersionRead,
     ) -> Result<Outcome, Rejection> {
-        let name = &given.configuration;
+        let name = &note.configuration;
         let known = self.configuration(name);
         let known = known.ok_or_else(|| Rejection::UnknownConfiguration(Arc::clone(name)))?;
         let hash = |number: u32| {
@@ -51,11 +51,11 @@ impl Fleet {
                 })
         };
         let details = Json::object([
-            ("compared_with", Json::of(given.compared_with)),
-            ("hash", Json::text(hash(given.version)?)),
-            ("version", Json::from(given.version)),
+            ("compared_with", Json::of(note.compared_with)),
+            ("hash", Json::text(hash(note.version)?)),
+            ("version", Json::from(note.version)),
         ]);
-        if let Some(other) = given.compared_with {
+        if let Some(other) = note.compared_with {
             hash(other)?;
         }
         cx.audit("configuration.read_raw", name, Json::Null, details);

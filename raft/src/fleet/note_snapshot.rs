@@ -11,16 +11,16 @@ impl Fleet {
     pub(super) fn note_snapshot(
         &mut self,
         cx: &mut Context<'_>,
-        given: &NoteSnapshot,
+        note: &NoteSnapshot,
     ) -> Result<Outcome, Rejection> {
-        check_length(&given.id, KEY_BYTES_MAX, "id of a snapshot")?;
-        let action = match given.step {
+        check_length(&note.id, KEY_BYTES_MAX, "id of a snapshot")?;
+        let action = match note.step {
             SnapshotStep::Take => "snapshot.take",
             SnapshotStep::Read => "snapshot.read",
         };
         let lineage = format!("{:032x}", self.meta.lineage);
         let details = Json::object([("lineage", Json::from(&*lineage))]);
-        cx.audit(action, &given.id, Json::Null, details);
+        cx.audit(action, &note.id, Json::Null, details);
         Ok(Outcome::Done)
     }
 }

@@ -21,17 +21,17 @@ impl Fleet {
     }
 
     /// Like [`Self::note_wall_time`], but with a time that does not depend on the clock of one node.
-    pub(super) fn note_clock(&mut self, cx: &mut Context<'_>, given: NoteClock) -> Outcome {
+    pub(super) fn note_clock(&mut self, cx: &mut Context<'_>, note: NoteClock) -> Outcome {
         let known = *self.downtime;
         let mut added_ms = 0;
-        if given.begins && known.wall_ms != 0 {
-            let wall_ms = given.wall_ms.saturating_sub(known.wall_ms);
+        if note.begins && known.wall_ms != 0 {
+            let wall_ms = note.wall_ms.saturating_sub(known.wall_ms);
             let fleet_ms = cx.time_ms.saturating_sub(known.at_ms);
             added_ms = wall_ms.saturating_sub(fleet_ms).min(DOWNTIME_MAX_MS);
         }
         let downtime = Downtime {
             total_ms: known.total_ms.saturating_add(added_ms),
-            wall_ms: given.wall_ms,
+            wall_ms: note.wall_ms,
             at_ms: cx.time_ms,
         };
         if downtime != known {

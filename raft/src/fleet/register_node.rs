@@ -19,45 +19,47 @@ impl Fleet {
     pub(super) fn register_node(
         &mut self,
         cx: &mut Context<'_>,
-        given: &RegisterNode,
+        proposal: &RegisterNode,
     ) -> Result<Outcome, Rejection> {
         for text in [
-            &given.name,
-            &given.version,
-            &given.opamp_address,
-            &given.admin_address,
+            &proposal.name,
+            &proposal.version,
+            &proposal.opamp_address,
+            &proposal.admin_address,
         ] {
             check_length(text, TEXT_BYTES_MAX, "text of a node")?;
         }
-        if self.is_removed(given.node) {
-            return Err(Rejection::UnknownNode(given.node));
+        if self.is_removed(proposal.node) {
+            return Err(Rejection::UnknownNode(proposal.node));
         }
-        let last = self.nodes.get(&given.node).map(|node| node.epoch);
+        let last = self.nodes.get(&proposal.node).map(|node| node.epoch);
         if last.is_none() && self.nodes.len() >= NODES_MAX {
             return Err(super::limit_reached("nodes", NODES_MAX));
         }
         // After an orderly shutdown, the node was draining.
-        let liveness = self.liveness(given.node);
+        let liveness = self.liveness(proposal.node);
         let was_lost = liveness.is_some_and(|known| known.lost_ms.is_some() && !known.draining);
         let epoch = Epoch(last.unwrap_or_default().0.saturating_add(1));
         let node = Node {
-            id: given.node,
-            name: Arc::clone(&given.name),
+            id: proposal.node,
+            name: Arc::clone(&proposal.name),
             epoch,
             live: true,
             batch: 0,
-            version: Arc::clone(&given.version),
-            opamp_address: Arc::clone(&given.opamp_address),
-            admin_address: Arc::clone(&given.admin_address),
+            version: Arc::clone(&proposal.version),
+            opamp_address: Arc::clone(&proposal.opamp_address),
+            admin_address: Arc::clone(&proposal.admin_address),
             registered_ms: cx.wall_ms,
         };
         self.put_node(cx, node);
-        self.renew_liveness(cx, given.node);
-        self.lose_leases(cx, given.node);
-        cx.effect(Effect::NodeChanged { node: given.node });
+        self.renew_liveness(cx, proposal.node);
+        self.lose_leases(cx, proposal.node);
+        cx.effect(Effect::NodeChanged {
+            node: proposal.node,
+        });
         if was_lost {
-            let after = Json::object([("node", Json::from(given.node.0))]);
-            self.record_event(cx, "cluster", ("node.up", &given.name), after);
+            let after = Json::object([("node", Json::from(proposal.node.0))]);
+            self.record_event(cx, "cluster", ("node.up", &proposal.name), after);
         }
         Ok(Outcome::Registered { epoch })
     }

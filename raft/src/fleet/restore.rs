@@ -101,9 +101,9 @@ impl Fleet {
         let mut head = (*self.head).clone();
         head.next_node = self.next_node().saturating_add(JUMP);
         head.floor_ms = 0;
-        let known = self.cluster_keys().next().is_some();
+        let had_cluster_rows = self.cluster_keys().next().is_some();
         self.forget_cluster_rows(cx);
-        if known {
+        if had_cluster_rows {
             self.put_head(cx, head);
         }
     }
@@ -116,14 +116,14 @@ impl Fleet {
                 continue;
             };
             let mut agent = (**agent).clone();
-            let over = Released {
+            let owner_died = Released {
                 reason: ReleaseReason::OwnerDied,
                 at_ms: cx.time_ms,
                 wall_ms: made_ms,
                 last_sequence: None,
             };
             if agent.session.take().is_some() {
-                agent.released = Some(over);
+                agent.released = Some(owner_died);
             } else if let Some(released) = &mut agent.released {
                 released.last_sequence = None;
             }
@@ -133,13 +133,13 @@ impl Fleet {
 
     /// Ends queued restarts and custom messages, because they may have reached their agents since the backup.
     fn end_uncertain_deliveries(&mut self, cx: &mut Context<'_>) {
-        let once = |action: &Action| match action {
+        let is_at_most_once = |action: &Action| match action {
             Action::Restart | Action::CustomMessage { .. } => true,
             Action::PushConfig => false,
         };
         let ids: Vec<(DispatchId, bool)> = self
             .dispatches(None)
-            .filter(|dispatch| once(&dispatch.action))
+            .filter(|dispatch| is_at_most_once(&dispatch.action))
             .map(|dispatch| {
                 let expanding = matches!(dispatch.state, DispatchState::Expanding { .. });
                 (dispatch.id, expanding)

@@ -69,38 +69,43 @@ impl<'a> Search<'a> {
         self.plan.is_some()
     }
 
-    /// Returns matching agents after `after`. Examines at most `most` records.
-    pub fn stride(&self, after: Option<InstanceUid>, most: usize) -> SearchStep<'a> {
+    /// Returns matching agents after `after`. Examines at most `scan_limit` records.
+    pub fn stride(&self, after: Option<InstanceUid>, scan_limit: usize) -> SearchStep<'a> {
         match &self.plan {
-            Some(plan) => self.follow(plan, after, most),
-            None => self.walk(after, most),
+            Some(plan) => self.scan_index(plan, after, scan_limit),
+            None => self.scan_all(after, scan_limit),
         }
     }
 
-    fn takes(&self, record: &AgentRecord) -> bool {
+    fn is_match(&self, record: &AgentRecord) -> bool {
         self.selector
             .is_none_or(|selector| selector.matches(record))
     }
 
-    fn walk(&self, after: Option<InstanceUid>, most: usize) -> SearchStep<'a> {
+    fn scan_all(&self, after: Option<InstanceUid>, scan_limit: usize) -> SearchStep<'a> {
         let mut agents = Vec::new();
         let mut last = None;
         for (looked_at, record) in self.fleet.agents(after).enumerate() {
-            if looked_at == most {
+            if looked_at == scan_limit {
                 return SearchStep { agents, next: last };
             }
             last = Some(record.uid);
-            if self.takes(record) {
+            if self.is_match(record) {
                 agents.push(record);
             }
         }
         SearchStep { agents, next: None }
     }
 
-    fn follow(&self, plan: &SearchPlan, after: Option<InstanceUid>, most: usize) -> SearchStep<'a> {
+    fn scan_index(
+        &self,
+        plan: &SearchPlan,
+        after: Option<InstanceUid>,
+        scan_limit: usize,
+    ) -> SearchStep<'a> {
         let mut agents = Vec::new();
         let mut after = after;
-        for _ in 0..most {
+        for _ in 0..scan_limit {
             let Some(from) = after.map_or(Some(InstanceUid::nil()), successor) else {
                 return SearchStep { agents, next: None };
             };
@@ -108,7 +113,7 @@ impl<'a> Search<'a> {
                 return SearchStep { agents, next: None };
             };
             let record = self.fleet.agent(candidate);
-            agents.extend(record.filter(|record| self.takes(record)));
+            agents.extend(record.filter(|record| self.is_match(record)));
             after = Some(candidate);
         }
         SearchStep {
@@ -201,13 +206,13 @@ impl Derived {
         let before = old.map(postings).unwrap_or_default();
         let after = new.map(postings).unwrap_or_default();
         if let Some(old) = old {
-            for gone in before.difference(&after) {
-                self.postings.remove(*gone, old.uid);
+            for removed in before.difference(&after) {
+                self.postings.remove(*removed, old.uid);
             }
         }
         if let Some(new) = new {
-            for come in after.difference(&before) {
-                self.postings.insert(*come, new.uid);
+            for added in after.difference(&before) {
+                self.postings.insert(*added, new.uid);
             }
         }
     }

@@ -23,18 +23,18 @@ impl Fleet {
     pub(super) fn set_labels(
         &mut self,
         cx: &mut Context<'_>,
-        given: &SetLabels,
+        proposal: &SetLabels,
     ) -> Result<Outcome, Rejection> {
-        let mut labels = checked(given)?;
-        labels.extend(self.token_labels(given.agent).iter().cloned());
+        let mut labels = validated_labels(proposal)?;
+        labels.extend(self.token_labels(proposal.agent).iter().cloned());
         let labels: Vec<_> = labels.into_iter().collect();
         if !fits(&labels) {
             return Err(Rejection::TooLarge(
                 "labels with those of the enrollment token".into(),
             ));
         }
-        let known = self.agent(given.agent);
-        let known = known.ok_or(Rejection::UnknownAgent(given.agent))?;
+        let known = self.agent(proposal.agent);
+        let known = known.ok_or(Rejection::UnknownAgent(proposal.agent))?;
         if known.server_labels == labels {
             return Ok(Outcome::Done);
         }
@@ -46,14 +46,14 @@ impl Fleet {
         }
         cx.audit(
             "agent.label",
-            &given.agent,
+            &proposal.agent,
             Json::labels(&known.server_labels),
             Json::labels(&agent.server_labels),
         );
         agent.last_change_ms = cx.wall_ms;
         self.put_agent(cx, agent);
         cx.effect(Effect::AgentChanged {
-            uid: given.agent,
+            uid: proposal.agent,
             placement: true,
         });
         Ok(Outcome::Done)
@@ -61,12 +61,12 @@ impl Fleet {
 }
 
 /// Checks the limits. Returns the labels sorted by key, without duplicates.
-fn checked(given: &SetLabels) -> Result<BTreeMap<Arc<str>, Arc<str>>, Rejection> {
-    if given.labels.len() > SERVER_LABELS_MAX {
+fn validated_labels(proposal: &SetLabels) -> Result<BTreeMap<Arc<str>, Arc<str>>, Rejection> {
+    if proposal.labels.len() > SERVER_LABELS_MAX {
         return Err(Rejection::TooLarge("number of labels".into()));
     }
     let mut bytes = 0;
-    for (key, value) in &given.labels {
+    for (key, value) in &proposal.labels {
         check_length(key, SERVER_LABEL_KEY_BYTES_MAX, "key of a label")?;
         check_length(value, SERVER_LABEL_VALUE_BYTES_MAX, "value of a label")?;
         bytes += key.len() + value.len();
@@ -74,5 +74,5 @@ fn checked(given: &SetLabels) -> Result<BTreeMap<Arc<str>, Arc<str>>, Rejection>
     if bytes > SERVER_LABELS_BYTES_MAX {
         return Err(Rejection::TooLarge("labels".into()));
     }
-    Ok(given.labels.iter().cloned().collect())
+    Ok(proposal.labels.iter().cloned().collect())
 }

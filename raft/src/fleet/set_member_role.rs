@@ -22,14 +22,14 @@ impl Fleet {
         if self.nodes.get(&node).is_none() && self.peers.get(&node).is_none() {
             return Err(Rejection::UnknownNode(node));
         }
-        let (was_held, is_demoted) = (self.is_demoted(node), role == MemberRole::Learner);
+        let (was_demoted, is_demoted) = (self.is_demoted(node), role == MemberRole::Learner);
         let to_json = |is_demoted: bool, role: MemberRole| {
             Json::object([
                 ("held", Json::from(is_demoted)),
                 ("role", Json::from(role.as_str())),
             ])
         };
-        if before != role || was_held != is_demoted {
+        if before != role || was_demoted != is_demoted {
             let action = match role {
                 MemberRole::Voter => "node.promote",
                 MemberRole::Learner => "node.demote",
@@ -37,13 +37,13 @@ impl Fleet {
             cx.audit(
                 action,
                 &node,
-                to_json(was_held, before),
+                to_json(was_demoted, before),
                 to_json(is_demoted, role),
             );
         }
         if !is_demoted {
             self.drop_member_note(cx, node);
-        } else if !was_held {
+        } else if !was_demoted {
             self.put_member_note(cx, node, MemberNote::Held);
         }
         Ok(Outcome::Done)

@@ -96,7 +96,7 @@ fn origin_bytes(origin: &Origin) -> usize {
     let key = origin
         .idempotency
         .as_ref()
-        .map_or(0, |given| text(&given.key) + HASH);
+        .map_or(0, |idempotency| text(&idempotency.key) + HASH);
     text(&origin.actor) + text(&origin.request_id) + 1 + key
 }
 
@@ -116,15 +116,15 @@ fn proposal_bytes(proposal: &Proposal) -> usize {
         Proposal::StageBody(part) => HASH + 2 * NUMBER + bytes(&part.bytes),
         Proposal::CreateVersion(version) => version_bytes(version),
         Proposal::PutGroup(group) => group_bytes(group),
-        Proposal::PutRenderedGroup(group, given) => group_bytes(group) + rendered_bytes(given),
+        Proposal::PutRenderedGroup(group, request) => group_bytes(group) + rendered_bytes(request),
         Proposal::DeleteGroup { name, .. } => text(name) + 1 + NUMBER,
         Proposal::CreateDispatch(dispatch) => {
             2 + action_bytes(&dispatch.action) + target_bytes(&dispatch.target) + 2 * NUMBER
         }
         Proposal::ExpandDispatch { .. } => NUMBER + 1 + UID,
         Proposal::MoveDispatch { to, .. } => dispatch_move_bytes(to),
-        Proposal::MarkDeliveries(given) => {
-            3 * NUMBER + given.marks.iter().map(mark_bytes).sum::<usize>()
+        Proposal::MarkDeliveries(request) => {
+            3 * NUMBER + request.marks.iter().map(mark_bytes).sum::<usize>()
         }
         Proposal::CancelDispatch { .. } | Proposal::ExpireDeliveries { .. } => NUMBER,
         Proposal::PutToken { token } => token_bytes(token),
@@ -135,16 +135,16 @@ fn proposal_bytes(proposal: &Proposal) -> usize {
         Proposal::NoteWallTime { .. } => 1,
         Proposal::TrimAudit { .. } => 2 * NUMBER,
         Proposal::NoteRead(_) => UID + 1 + 1 + HASH,
-        Proposal::SetLabels(given) => {
-            let labels = given.labels.iter();
+        Proposal::SetLabels(request) => {
+            let labels = request.labels.iter();
             let labels = labels.map(|(key, value)| text(key) + text(value));
             UID + NUMBER + labels.sum::<usize>()
         }
         Proposal::ForgetAgent { .. } => UID + 1 + NUMBER,
-        Proposal::Retention(given) => 1 + retention_bytes(given),
+        Proposal::Retention(request) => 1 + retention_bytes(request),
         Proposal::CreateVersionAfter { version, .. } => NUMBER + version_bytes(version),
-        Proposal::MoveRollout(given) => text(&given.group) + 3 * NUMBER + 1 + move_bytes(&given.to),
-        Proposal::ForgetFailures(given) => HASH + NUMBER + given.agents.len() * UID,
+        Proposal::MoveRollout(step) => text(&step.group) + 3 * NUMBER + 1 + move_bytes(&step.to),
+        Proposal::ForgetFailures(request) => HASH + NUMBER + request.agents.len() * UID,
         Proposal::LiftQuarantine { name, .. } | Proposal::RevertGroup { name, .. } => {
             text(name) + 1 + NUMBER
         }
@@ -167,8 +167,8 @@ fn proposal_bytes(proposal: &Proposal) -> usize {
         Proposal::SetMemberRole { .. } => NUMBER + 2,
         Proposal::TransferLeader { .. } => 3 * NUMBER + 2,
         Proposal::NoteClock(_) => 1 + NUMBER,
-        Proposal::NoteProgress(given) => {
-            NUMBER + given.confirmed.len() * 2 * NUMBER + 1 + NUMBER + UID + 1
+        Proposal::NoteProgress(request) => {
+            NUMBER + request.confirmed.len() * 2 * NUMBER + 1 + NUMBER + UID + 1
         }
         Proposal::NoteVersionRead(read) => text(&read.configuration) + 2 * NUMBER + 1,
         Proposal::ChangeBrowserSessions(token, _) => text(token) + 1 + 2 * HASH,
@@ -239,8 +239,8 @@ fn version_bytes(version: &CreateVersion) -> usize {
     text(&version.configuration) + HASH + NUMBER + files.sum::<usize>() + text(&version.comment)
 }
 
-fn retention_bytes(given: &Retention) -> usize {
-    match given {
+fn retention_bytes(retention: &Retention) -> usize {
+    match retention {
         Retention::ForgetAgents { agents, .. } => 3 * NUMBER + agents.len() * UID,
         Retention::TrimVersions { configuration } => text(configuration),
         Retention::RetireDispatches { dispatches } => NUMBER + dispatches.len() * NUMBER,

@@ -12,22 +12,22 @@ impl Fleet {
     pub(super) fn stage_body(
         &mut self,
         cx: &mut Context<'_>,
-        given: &StageBody,
+        proposal: &StageBody,
     ) -> Result<Outcome, Rejection> {
-        if given.bytes.len() > BODY_PART_BYTES_MAX || given.parts > BODY_PARTS_MAX {
+        if proposal.bytes.len() > BODY_PART_BYTES_MAX || proposal.parts > BODY_PARTS_MAX {
             return Err(Rejection::TooLarge("part of a body".into()));
         }
-        if given.part >= given.parts {
-            return Err(Rejection::BodyMismatch(given.hash));
+        if proposal.part >= proposal.parts {
+            return Err(Rejection::BodyMismatch(proposal.hash));
         }
-        let known = self.bodies.get(&given.hash);
+        let known = self.bodies.get(&proposal.hash);
         let mut body = match known {
-            Some(body) if body.parts != given.parts => {
-                return Err(Rejection::BodyMismatch(given.hash));
+            Some(body) if body.parts != proposal.parts => {
+                return Err(Rejection::BodyMismatch(proposal.hash));
             }
             Some(body) => (**body).clone(),
             None => BodyMeta {
-                parts: given.parts,
+                parts: proposal.parts,
                 present: 0,
                 size: 0,
                 references: 0,
@@ -35,20 +35,20 @@ impl Fleet {
                 staged_index: cx.index,
             },
         };
-        let bit = 1 << given.part;
+        let bit = 1 << proposal.part;
         if body.present & bit != 0 {
             return Ok(Outcome::Done);
         }
-        let size = body.size as usize + given.bytes.len();
+        let size = body.size as usize + proposal.bytes.len();
         body.size = u32::try_from(size)
             .ok()
             .filter(|_| size <= BODY_BYTES_MAX)
             .ok_or_else(|| Rejection::TooLarge("body".into()))?;
         body.present |= bit;
-        self.put_body(cx, given.hash, body);
+        self.put_body(cx, proposal.hash, body);
         cx.put(
-            RowKey::BodyPart(given.hash, given.part),
-            Some(Row::BodyPart(given.bytes.clone())),
+            RowKey::BodyPart(proposal.hash, proposal.part),
+            Some(Row::BodyPart(proposal.bytes.clone())),
         );
         if self.derived.staged.len() > STAGED_MAX
             && let Some((_, oldest)) = first(&self.derived.staged)

@@ -1,7 +1,7 @@
 //! `Tick`: updates the liveness of all nodes in one entry, however many agents they own.
 //!
-//! If the entry has too few rows for all dead nodes, the next one continues. A renewal that is not rejected always
-//! takes effect.
+//! If the entry has too few rows for all dead nodes, the next tick marks the rest. A renewal that is not rejected
+//! always takes effect.
 
 use std::sync::Arc;
 
@@ -37,7 +37,7 @@ impl Fleet {
         }
         self.begin_liveness(cx, ttl_ms);
         if cx.time_ms >= self.head.floor_ms {
-            self.flag_dead(cx);
+            self.mark_expired_nodes_dead(cx);
         }
         Ok(Outcome::Ticked { fenced })
     }
@@ -57,14 +57,14 @@ impl Fleet {
 
     /// Creates leases for live nodes without one. They registered just now, or the cluster had only one node before.
     fn begin_liveness(&mut self, cx: &mut Context<'_>, ttl_ms: u64) {
-        let without = |node: &&NodeId| {
+        let lacks_lease = |node: &&NodeId| {
             let known = self.liveness(**node);
             known.is_none_or(|known| known.ttl_ms == 0)
         };
         let live = (&self.nodes).into_iter().filter(|(_, node)| node.live);
         let new: Vec<NodeId> = live
             .map(|(id, _)| id)
-            .filter(without)
+            .filter(lacks_lease)
             .take(cx.rows_left())
             .copied()
             .collect();
@@ -73,7 +73,7 @@ impl Fleet {
         }
     }
 
-    fn flag_dead(&mut self, cx: &mut Context<'_>) {
+    fn mark_expired_nodes_dead(&mut self, cx: &mut Context<'_>) {
         let due = (&self.liveness)
             .into_iter()
             .filter(|(_, known)| known.ttl_ms > 0 && known.expires_ms <= cx.time_ms);

@@ -52,7 +52,7 @@ pub enum SessionOp {
     Release {
         /// The agent.
         uid: InstanceUid,
-        /// The fence. With another one, nothing happens.
+        /// The session's fence. A release with a different fence has no effect.
         fence: Fence,
         /// Why the session ended.
         reason: ReleaseReason,

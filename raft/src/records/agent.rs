@@ -91,7 +91,7 @@ pub struct Description {
     /// Identifying and non-identifying attributes, merged and sorted by key. Identifying ones take precedence.
     pub labels: Vec<Label>,
     /// Whether attributes were cut because the record would have been too large. `labels` contains the keys of the
-    /// first ones.
+    /// first attributes that were cut.
     pub truncated: bool,
 }
 
@@ -129,7 +129,7 @@ impl Label {
         }
     }
 
-    /// Returns `true` if the value was cut. JSON values are never empty, so they cannot be confused with it.
+    /// Returns `true` if the value was cut. JSON values are never empty, so they cannot be mistaken for a cut value.
     pub fn is_cut(&self) -> bool {
         !self.scalar && self.value.is_empty()
     }
@@ -175,7 +175,7 @@ pub struct ConfigState {
     pub failed_hash: Option<ConfigHash>,
     /// The error text of that failure, at most 512 bytes. It is kept when the agent reports a rollback.
     pub error: Arc<str>,
-    /// The last offer that was written to the agent. It replaces `reported_hash` if the agent cannot report.
+    /// The last offer that was written to the agent. It stands in for `reported_hash` if the agent cannot report.
     pub sent_hash: Option<ConfigHash>,
 }
 
@@ -241,7 +241,7 @@ pub enum ReleaseReason {
 /// How and when the last session ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Released {
-    /// Why.
+    /// Why the session ended.
     pub reason: ReleaseReason,
     /// Fleet time of the end.
     pub at_ms: u64,

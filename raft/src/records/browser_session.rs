@@ -2,10 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
-/// Browser sessions of one token. One more ends the oldest.
+/// The maximum number of browser sessions per token. Above the limit, the oldest is evicted.
 const SESSIONS_MAX: usize = 20;
 
-/// Unused login links of one token. One more ends the oldest.
+/// The maximum number of unused login links per token. Above the limit, the oldest is evicted.
 const LINKS_MAX: usize = 20;
 
 /// A browser that is signed in.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::{AgentRecord, AgentUpdate, Description, Enrollment};
 
-/// The number of cached strings. A fleet has some dozens of common strings, and others rarely replace them.
+/// The number of cached strings. A fleet has some dozens of common strings, which are rarely evicted.
 const SLOTS: usize = 4096;
 
 /// Longer strings are not cached. They are errors and paths, which rarely repeat.
@@ -12,7 +12,7 @@ const BYTES_MAX: usize = 128;
 
 /// A fixed-size cache of recently seen strings.
 ///
-/// It does not affect the content of records. If a string was replaced, its next occurrence is stored once more.
+/// It does not affect the content of records. If a string was evicted, its next occurrence is stored once more.
 #[derive(Clone, Debug)]
 pub struct StringInterner {
     slots: Vec<Option<Arc<str>>>,
@@ -77,7 +77,7 @@ impl StringInterner {
             self.share(&mut label.value);
         }
         description.labels.shrink_to_fit();
-        // These follow the labels, because they usually equal the values of three of them.
+        // Intern these fields after the labels, because each usually equals a label's value.
         self.share(&mut description.name);
         self.share(&mut description.agent_type);
         self.share(&mut description.agent_version);

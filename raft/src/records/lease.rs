@@ -13,7 +13,7 @@ pub struct Lease {
     pub name: Arc<str>,
     /// The holder.
     pub node: NodeId,
-    /// The epoch of the holder. The lease is void if it is not live.
+    /// The epoch of the holder. The lease is void if this epoch is not live.
     pub epoch: Epoch,
     /// The fence that all operations under the lease must carry. It grows with each holder.
     pub fence: Fence,

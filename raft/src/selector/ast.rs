@@ -175,7 +175,7 @@ impl TryFrom<Vec<EncodedNode>> for Expr {
             return Err(InvalidTree);
         }
         let mut steps = steps.into_iter();
-        let expr = grow(&mut steps, DEPTH_MAX)?;
+        let expr = decode_tree(&mut steps, DEPTH_MAX)?;
         if steps.next().is_some() {
             Err(InvalidTree)
         } else {
@@ -184,7 +184,7 @@ impl TryFrom<Vec<EncodedNode>> for Expr {
     }
 }
 
-fn grow(
+fn decode_tree(
     steps: &mut std::vec::IntoIter<EncodedNode>,
     depth_left: usize,
 ) -> Result<Expr, InvalidTree> {
@@ -193,7 +193,7 @@ fn grow(
         EncodedNode::Everyone => Expr::Everyone,
         EncodedNode::Term(term) if is_valid(&term) => Expr::Term(term),
         EncodedNode::Term(_) => return Err(InvalidTree),
-        EncodedNode::Not => Expr::Not(Box::new(grow(steps, depth_left)?)),
+        EncodedNode::Not => Expr::Not(Box::new(decode_tree(steps, depth_left)?)),
         EncodedNode::And(count) => Expr::And(children(steps, depth_left, count)?),
         EncodedNode::Or(count) => Expr::Or(children(steps, depth_left, count)?),
     })
@@ -207,7 +207,7 @@ fn children(
     if count < 2 {
         return Err(InvalidTree);
     }
-    (0..count).map(|_| grow(steps, depth_left)).collect()
+    (0..count).map(|_| decode_tree(steps, depth_left)).collect()
 }
 
 fn is_valid(term: &Term) -> bool {
@@ -272,16 +272,16 @@ impl fmt::Display for Expr {
                     write!(f, "({child})")
                 }
             }
-            Self::And(children) => joined(f, children, " && "),
-            Self::Or(children) => joined(f, children, " || "),
+            Self::And(children) => write_joined(f, children, " && "),
+            Self::Or(children) => write_joined(f, children, " || "),
         }
     }
 }
 
-fn joined(f: &mut fmt::Formatter<'_>, children: &[Expr], between: &str) -> fmt::Result {
-    for (place, child) in children.iter().enumerate() {
-        if place > 0 {
-            f.write_str(between)?;
+fn write_joined(f: &mut fmt::Formatter<'_>, children: &[Expr], separator: &str) -> fmt::Result {
+    for (index, child) in children.iter().enumerate() {
+        if index > 0 {
+            f.write_str(separator)?;
         }
         match child {
             Expr::And(_) | Expr::Or(_) => write!(f, "({child})")?,
@@ -325,9 +325,9 @@ struct List<'a>(&'a [Arc<str>]);
 impl fmt::Display for List<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("(")?;
-        for (place, value) in self.0.iter().enumerate() {
-            let between = if place > 0 { "," } else { "" };
-            write!(f, "{between}{}", Quoted(value))?;
+        for (index, value) in self.0.iter().enumerate() {
+            let separator = if index > 0 { "," } else { "" };
+            write!(f, "{separator}{}", Quoted(value))?;
         }
         f.write_str(")")
     }

@@ -42,9 +42,12 @@ pub(super) fn is_everyone(expr: &Expr) -> bool {
 
 /// Returns whether the expression matches an agent with these server labels, or `None` if that depends on what it
 /// reports.
-pub(super) fn by_server_labels(expr: &Expr, given: &[(Arc<str>, Arc<str>)]) -> Option<bool> {
+pub(super) fn by_server_labels(
+    expr: &Expr,
+    server_labels: &[(Arc<str>, Arc<str>)],
+) -> Option<bool> {
     let value = |key: &str| {
-        let found = given.iter().find(|(name, _)| **name == *key);
+        let found = server_labels.iter().find(|(name, _)| **name == *key);
         found.map(|(_, value)| &**value)
     };
     evaluate(expr, &|term| match &term.key {
@@ -59,11 +62,11 @@ fn evaluate(expr: &Expr, term: &impl Fn(&Term) -> Option<bool>) -> Option<bool> 
     match expr {
         Expr::Everyone => Some(true),
         Expr::Term(one) => term(one),
-        Expr::Not(child) => evaluate(child, term).map(|is| !is),
+        Expr::Not(child) => evaluate(child, term).map(|result| !result),
         Expr::And(children) => all(children.iter().map(|child| evaluate(child, term))),
         Expr::Or(children) => {
             let not = all(children.iter().map(|child| Some(!evaluate(child, term)?)));
-            not.map(|is| !is)
+            not.map(|result| !result)
         }
     }
 }

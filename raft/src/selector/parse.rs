@@ -58,7 +58,7 @@ pub(super) fn parse(text: &str) -> Result<Expr, SelectorError> {
     if parser.tokens.is_empty() {
         return fail(0, "the selector is empty; `*` is everyone");
     }
-    let expr = parser.either()?;
+    let expr = parser.disjunction()?;
     match parser.peek() {
         None => Ok(expr),
         Some(Lexeme::Close) => fail(parser.offset(), "this `)` closes nothing"),
@@ -154,14 +154,14 @@ impl ExprParser {
     }
 
     /// `a || b`.
-    fn either(&mut self) -> Result<Expr, SelectorError> {
+    fn disjunction(&mut self) -> Result<Expr, SelectorError> {
         let mut comma = None;
-        let mut children = vec![self.both(&mut comma)?];
+        let mut children = vec![self.conjunction(&mut comma)?];
         let mut or = None;
         while self.peek() == Some(&Lexeme::Or) {
             or = Some(self.offset());
             self.at += 1;
-            children.push(self.both(&mut comma)?);
+            children.push(self.conjunction(&mut comma)?);
         }
         if let (Some(comma), Some(_)) = (comma, or) {
             return fail(
@@ -169,18 +169,18 @@ impl ExprParser {
                 "`,` beside `||` can be read in two ways; use parentheses",
             );
         }
-        Ok(one_or(children, Expr::Or))
+        Ok(combine_if_several(children, Expr::Or))
     }
 
     /// `a && b` and `a, b`.
-    fn both(&mut self, comma: &mut Option<usize>) -> Result<Expr, SelectorError> {
+    fn conjunction(&mut self, comma: &mut Option<usize>) -> Result<Expr, SelectorError> {
         let mut children = vec![self.unary()?];
         loop {
             let offset = self.offset();
             if self.take(&Lexeme::Comma) {
                 *comma = comma.or(Some(offset));
             } else if !self.take(&Lexeme::And) {
-                return Ok(one_or(children, Expr::And));
+                return Ok(combine_if_several(children, Expr::And));
             }
             children.push(self.unary()?);
         }
@@ -200,7 +200,7 @@ impl ExprParser {
         }
         if self.take(&Lexeme::Open) {
             self.depth += 2;
-            let inner = self.either()?;
+            let inner = self.disjunction()?;
             self.depth -= 2;
             if !self.take(&Lexeme::Close) {
                 return fail(self.offset(), "expected `)`");
@@ -255,13 +255,13 @@ impl ExprParser {
     /// Parses `reported."KEY"` or `server."KEY"` after the first word was consumed. There is no space before the
     /// quote.
     fn prefixed(&self) -> Option<Key> {
-        let (Lexeme::Word(word), before) = self.tokens.get(self.at.checked_sub(1)?)? else {
+        let (Lexeme::Word(word), prefix_span) = self.tokens.get(self.at.checked_sub(1)?)? else {
             return None;
         };
-        let (Lexeme::Quoted(key), behind) = self.tokens.get(self.at)? else {
+        let (Lexeme::Quoted(key), key_span) = self.tokens.get(self.at)? else {
             return None;
         };
-        if before.end != behind.start {
+        if prefix_span.end != key_span.start {
             return None;
         }
         match word.as_str() {
@@ -329,15 +329,15 @@ impl ExprParser {
 /// Parses an unquoted key.
 fn key_of(word: &str, offset: usize) -> Result<Key, SelectorError> {
     match word.find(|letter| !is_key(letter)) {
-        Some(odd) => fail(
-            offset + odd,
+        Some(invalid_at) => fail(
+            offset + invalid_at,
             "a key with this character must stand in quotes",
         ),
         None => Ok(Key::named(word)),
     }
 }
 
-fn one_or(mut children: Vec<Expr>, several: impl FnOnce(Vec<Expr>) -> Expr) -> Expr {
+fn combine_if_several(mut children: Vec<Expr>, several: impl FnOnce(Vec<Expr>) -> Expr) -> Expr {
     match children.pop() {
         Some(only) if children.is_empty() => only,
         Some(last) => {

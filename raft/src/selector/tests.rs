@@ -42,7 +42,7 @@ fn agent(reported: &[(&str, &str)], server: &[(&str, &str)]) -> AgentRecord {
     }
 }
 
-fn chooses(text: &str, agent: &AgentRecord) -> bool {
+fn selects(text: &str, agent: &AgentRecord) -> bool {
     match Selector::parse(text) {
         Ok(selector) => selector.matches(agent),
         Err(error) => panic!("{text}: {error}"),
@@ -77,7 +77,7 @@ fn comparisons_match_as_documented() {
         "agent_version=~0.150.*",
         "name=~'web-?'",
     ] {
-        assert!(chooses(yes, &agent), "{yes}");
+        assert!(selects(yes, &agent), "{yes}");
     }
     for no in [
         "!env",
@@ -93,17 +93,17 @@ fn comparisons_match_as_documented() {
         "name=~'?web-1'",
         "env='prod '",
     ] {
-        assert!(!chooses(no, &agent), "{no}");
+        assert!(!selects(no, &agent), "{no}");
     }
 }
 
 #[test]
 fn a_server_label_hides_a_reported_one() {
     let agent = agent(&[("env", "prod"), ("zone", "a")], &[("env", "dev")]);
-    assert!(chooses("env=dev", &agent));
-    assert!(!chooses("env=prod", &agent));
-    assert!(chooses("reported.env=prod, server.env=dev", &agent));
-    assert!(chooses("zone=a, !server.zone, reported.zone", &agent));
+    assert!(selects("env=dev", &agent));
+    assert!(!selects("env=prod", &agent));
+    assert!(selects("reported.env=prod, server.env=dev", &agent));
+    assert!(selects("zone=a, !server.zone, reported.zone", &agent));
 }
 
 #[test]
@@ -112,8 +112,8 @@ fn arrays_and_fields_are_not_labels() {
     let mut description = (*agent.description).clone();
     description.labels[1].scalar = false;
     agent.description = Arc::new(description);
-    assert!(chooses("name=web-1, reported.name=label", &agent));
-    assert!(chooses("!list, !reported.list", &agent));
+    assert!(selects("name=web-1, reported.name=label", &agent));
+    assert!(selects("!list, !reported.list", &agent));
 }
 
 #[test]
@@ -140,14 +140,14 @@ fn every_label_can_be_selected() {
             format!("\"{quoted}\"=\"v 1\""),
             format!("reported.\"{quoted}\" in ('v 1')"),
         ] {
-            assert!(chooses(&text, &agent), "{text}");
+            assert!(selects(&text, &agent), "{text}");
             let printed = Selector::parse(&text).map(|selector| selector.expr().to_string());
-            assert!(chooses(&printed.expect("a selector"), &agent), "{text}");
+            assert!(selects(&printed.expect("a selector"), &agent), "{text}");
         }
     }
-    assert!(chooses("ec2.tag.aws:autoscaling:groupName='v 1'", &agent));
+    assert!(selects("ec2.tag.aws:autoscaling:groupName='v 1'", &agent));
     assert!(
-        !chooses("name='v 1'", &agent),
+        !selects("name='v 1'", &agent),
         "`name` is the field, not the label"
     );
 }
@@ -172,7 +172,7 @@ fn a_label_that_may_have_been_cut_is_unknown() {
         "legacy || env",
         "!(legacy && !env)",
     ] {
-        assert!(chooses(yes, &agent), "{yes}");
+        assert!(selects(yes, &agent), "{yes}");
     }
     for no in [
         "!legacy",
@@ -187,16 +187,16 @@ fn a_label_that_may_have_been_cut_is_unknown() {
         "!(legacy && env)",
         "env=dev || legacy!=x",
     ] {
-        assert!(!chooses(no, &agent), "{no}");
+        assert!(!selects(no, &agent), "{no}");
     }
 }
 
 #[test]
 fn a_match_depends_on_reports_unless_server_labels_decide_it() {
-    let given = [(Arc::from("env"), Arc::from("prod"))];
-    let depends = |text: &str, given: &[_]| {
+    let server_labels = [(Arc::from("env"), Arc::from("prod"))];
+    let depends = |text: &str, server_labels: &[_]| {
         let selector = Selector::parse(text).expect("a selector");
-        selector.depends_on_reports(given)
+        selector.depends_on_reports(server_labels)
     };
     for text in [
         "env=prod",
@@ -215,17 +215,20 @@ fn a_match_depends_on_reports_unless_server_labels_decide_it() {
     ] {
         assert!(!depends(text, &[]), "{text}");
     }
-    assert!(!depends("env=prod", &given) && !depends("env=dev, zone=a", &given));
-    assert!(depends("server.env=prod, zone=a", &given) && depends("reported.env=prod", &given));
+    assert!(!depends("env=prod", &server_labels) && !depends("env=dev, zone=a", &server_labels));
+    assert!(
+        depends("server.env=prod, zone=a", &server_labels)
+            && depends("reported.env=prod", &server_labels)
+    );
 }
 
 #[test]
 fn an_agent_without_a_description_never_matches() {
     let mut agent = agent(&[], &[("team", "core")]);
-    assert!(chooses("*", &agent));
+    assert!(selects("*", &agent));
     agent.description = Arc::default();
     for text in ["*", "env!=prod", "!legacy", "team=core", "!(env=prod)"] {
-        assert!(!chooses(text, &agent), "{text}");
+        assert!(!selects(text, &agent), "{text}");
     }
 }
 
@@ -233,13 +236,13 @@ fn an_agent_without_a_description_never_matches() {
 fn patterns_match_whole_values() {
     let agent = agent(&[("v", "aXbXc"), ("u", "äöü"), ("s", "a*b")], &[]);
     for yes in ["a*c", "*", "a*X*c", "?X?X?", "*c", "a*", "aXbXc", "**X**"] {
-        assert!(chooses(&format!("v=~\"{yes}\""), &agent), "{yes}");
+        assert!(selects(&format!("v=~\"{yes}\""), &agent), "{yes}");
     }
     for no in ["a", "a*b", "?", "", "*d", "b*", "aXbXc?"] {
-        assert!(!chooses(&format!("v=~\"{no}\""), &agent), "{no}");
+        assert!(!selects(&format!("v=~\"{no}\""), &agent), "{no}");
     }
-    assert!(chooses("u=~\"??ü\", s=\"a*b\", s=a*b", &agent));
-    assert!(!chooses("v=a*c", &agent), "`=` does not support patterns");
+    assert!(selects("u=~\"??ü\", s=\"a*b\", s=a*b", &agent));
+    assert!(!selects("v=a*c", &agent), "`=` does not support patterns");
 }
 
 #[test]
@@ -356,14 +359,14 @@ proptest! {
     }
 
     #[test]
-    fn any_text_is_a_selector_or_an_error_within_it(text in any::<String>()) {
+    fn the_error_offset_lies_within_any_text(text in any::<String>()) {
         if let Err(error) = Selector::parse(&text) {
             prop_assert!(error.offset <= text.len());
         }
     }
 
     #[test]
-    fn any_symbols_are_a_selector_or_an_error_within_them(text in "[a-c!=~&|(),*?\"' in]{0,60}") {
+    fn random_symbols_parse_or_fail_at_a_valid_offset(text in "[a-c!=~&|(),*?\"' in]{0,60}") {
         match Selector::parse(&text) {
             Ok(selector) => {
                 let decoded = Expr::try_from(steps(selector.expr()));

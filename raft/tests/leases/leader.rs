@@ -58,8 +58,13 @@ pub(crate) struct Leader {
 
 impl Leader {
     /// Starts a leadership. `clock_ms` was read after all earlier entries were applied.
-    pub(crate) fn new(node: usize, fleet_ms: u64, clock_ms: u64, left: DisabledRule) -> Self {
-        let stamps = match left {
+    pub(crate) fn new(
+        node: usize,
+        fleet_ms: u64,
+        clock_ms: u64,
+        disabled_rule: DisabledRule,
+    ) -> Self {
+        let stamps = match disabled_rule {
             DisabledRule::Rebase => Stamps::Clamped {
                 base_ms: fleet_ms,
                 base_boot_ms: clock_ms,

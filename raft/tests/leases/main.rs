@@ -19,11 +19,11 @@ const DRIFT_PPM: u64 = 50_000;
 fn run(
     seeds: std::ops::Range<u64>,
     drift_ppm: u64,
-    left: DisabledRule,
+    disabled_rule: DisabledRule,
 ) -> BTreeMap<Violation, usize> {
     let mut all = BTreeMap::new();
     for seed in seeds {
-        for (broken, count) in World::new(seed, drift_ppm, left).run() {
+        for (broken, count) in World::new(seed, drift_ppm, disabled_rule).run() {
             *all.entry(broken).or_default() += count;
         }
     }
@@ -31,16 +31,16 @@ fn run(
 }
 
 /// Checks that disabling a rule causes this violation within the given number of seeds.
-fn finds(broken: Violation, within: u64, left: DisabledRule) {
+fn assert_detected(broken: Violation, within: u64, disabled_rule: DisabledRule) {
     for seed in 0..within {
-        if World::new(seed, DRIFT_PPM, left)
+        if World::new(seed, DRIFT_PPM, disabled_rule)
             .run()
             .contains_key(&broken)
         {
             return;
         }
     }
-    panic!("without {left:?}, there is no {broken:?} in {within} seeds");
+    panic!("without {disabled_rule:?}, there is no {broken:?} in {within} seeds");
 }
 
 #[test]
@@ -64,32 +64,32 @@ fn writes_are_fenced_regardless_of_clocks() {
 
 #[test]
 fn fleet_time_from_the_wall_clock_is_detected() {
-    finds(Violation::DeadWhileValid, 20, DisabledRule::BootStamps);
-    finds(Violation::TimeRuns, 20, DisabledRule::BootStamps);
+    assert_detected(Violation::DeadWhileValid, 20, DisabledRule::BootStamps);
+    assert_detected(Violation::TimeRuns, 20, DisabledRule::BootStamps);
 }
 
 #[test]
 fn a_missing_rebase_after_a_stall_is_detected() {
-    finds(Violation::DeadWhileValid, 40, DisabledRule::Rebase);
-    finds(Violation::TimeRuns, 40, DisabledRule::Rebase);
+    assert_detected(Violation::DeadWhileValid, 40, DisabledRule::Rebase);
+    assert_detected(Violation::TimeRuns, 40, DisabledRule::Rebase);
 }
 
 #[test]
 fn a_lease_used_for_its_full_ttl_is_detected() {
-    finds(Violation::DeadWhileValid, 120, DisabledRule::Margin);
+    assert_detected(Violation::DeadWhileValid, 120, DisabledRule::Margin);
 }
 
 #[test]
 fn a_lease_counted_from_the_response_is_detected() {
-    finds(Violation::DeadWhileValid, 80, DisabledRule::SentTime);
+    assert_detected(Violation::DeadWhileValid, 80, DisabledRule::SentTime);
 }
 
 #[test]
 fn a_clock_that_stops_during_suspend_is_detected() {
-    finds(Violation::TwoAct, 20, DisabledRule::BootTime);
+    assert_detected(Violation::TwoAct, 20, DisabledRule::BootTime);
 }
 
 #[test]
 fn a_missing_check_of_fences_is_detected() {
-    finds(Violation::StaleWrite, 20, DisabledRule::Fences);
+    assert_detected(Violation::StaleWrite, 20, DisabledRule::Fences);
 }

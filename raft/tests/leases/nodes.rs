@@ -22,7 +22,7 @@ pub(crate) struct Node {
     pub(crate) cut_until: u64,
     pub(crate) epoch: Option<Epoch>,
     /// The number of registrations that the node has requested.
-    pub(crate) wishes: u64,
+    pub(crate) registration_count: u64,
     /// When the current registration request times out.
     pub(crate) registering_until: u64,
     lease: LeaseClock,
@@ -40,7 +40,7 @@ impl Node {
             suspended_until: 0,
             cut_until: 0,
             epoch: None,
-            wishes: 0,
+            registration_count: 0,
             registering_until: 0,
             lease: LeaseClock::default(),
             careless_until_ms: 0,
@@ -60,26 +60,26 @@ impl Node {
     }
 
     /// The clock that the node uses for its lease.
-    fn own_ms(&self, left: DisabledRule) -> u64 {
-        if left == DisabledRule::BootTime {
+    fn own_ms(&self, disabled_rule: DisabledRule) -> u64 {
+        if disabled_rule == DisabledRule::BootTime {
             self.clocks.monotonic_ms()
         } else {
             self.clocks.boot_ms()
         }
     }
 
-    pub(crate) fn sent(&self, left: DisabledRule) -> RenewalStart {
-        self.lease.sent(self.own_ms(left))
+    pub(crate) fn sent(&self, disabled_rule: DisabledRule) -> RenewalStart {
+        self.lease.sent(self.own_ms(disabled_rule))
     }
 
-    pub(crate) fn answered(&mut self, sent: RenewalStart, left: DisabledRule) {
-        match left {
+    pub(crate) fn answered(&mut self, sent: RenewalStart, disabled_rule: DisabledRule) {
+        match disabled_rule {
             DisabledRule::Margin => {
                 // The smallest TTL that yields the full duration after the margin is subtracted.
                 self.lease.answered(sent, (TTL_MS * 10).div_ceil(9));
             }
             DisabledRule::SentTime => {
-                let now_ms = self.own_ms(left);
+                let now_ms = self.own_ms(disabled_rule);
                 let mut late = LeaseClock::default();
                 late.answered(late.sent(now_ms), TTL_MS);
                 self.careless_until_ms = self.careless_until_ms.max(late.valid_until_ms());
@@ -95,14 +95,14 @@ impl Node {
     }
 
     /// Returns `true` if the node may act according to its own clock.
-    pub(crate) fn may_act(&self, left: DisabledRule) -> bool {
+    pub(crate) fn may_act(&self, disabled_rule: DisabledRule) -> bool {
         let until = self.lease.valid_until_ms().max(self.careless_until_ms);
-        self.epoch.is_some() && self.own_ms(left) < until
+        self.epoch.is_some() && self.own_ms(disabled_rule) < until
     }
 
     /// Starts a new epoch. It owns nothing and has no lease yet.
     pub(crate) fn begin(&mut self, epoch: Option<Epoch>) {
-        self.wishes += u64::from(epoch.is_none());
+        self.registration_count += u64::from(epoch.is_none());
         self.epoch = epoch;
         self.lease = LeaseClock::default();
         self.careless_until_ms = 0;

@@ -88,7 +88,7 @@ impl Message {
 pub(crate) struct World {
     rng: Rng,
     drift_ppm: u64,
-    left: DisabledRule,
+    disabled_rule: DisabledRule,
     /// The frequency of failures, in tenths. With few of them, leases can expire undisturbed.
     fault_rate: u64,
     now: u64,
@@ -109,14 +109,14 @@ pub(crate) struct World {
 }
 
 impl World {
-    pub(crate) fn new(seed: u64, drift_ppm: u64, left: DisabledRule) -> Self {
+    pub(crate) fn new(seed: u64, drift_ppm: u64, disabled_rule: DisabledRule) -> Self {
         let mut rng = Rng::new(seed);
         let nodes = (0..NODES).map(|_| Node::new(&mut rng, drift_ppm)).collect();
         let fault_rate = rng.within(2, 11);
         Self {
             rng,
             drift_ppm,
-            left,
+            disabled_rule,
             fault_rate,
             now: 0,
             nodes,
@@ -169,7 +169,7 @@ impl World {
 
     fn clock_of_stamps(&self, node: usize) -> u64 {
         let clocks = &self.nodes[node].clocks;
-        if self.left == DisabledRule::BootStamps {
+        if self.disabled_rule == DisabledRule::BootStamps {
             clocks.wall_ms()
         } else {
             clocks.boot_ms()
@@ -246,7 +246,7 @@ impl World {
             Message::Renewed(to, epoch, sent, live) => {
                 let node = &mut self.nodes[to];
                 if node.epoch == Some(epoch) && live {
-                    node.answered(sent, self.left);
+                    node.answered(sent, self.disabled_rule);
                 } else if node.epoch == Some(epoch) {
                     node.begin(None);
                 }
@@ -343,9 +343,9 @@ impl World {
             (Waiter::Registration(node), Outcome::Registered { epoch }) => {
                 self.post(delay_ms, Message::Registered(node, epoch));
             }
-            (Waiter::Claims(node, epoch, uids), Outcome::Batch(answers)) => {
-                let granted = uids.into_iter().zip(answers);
-                let granted = granted.filter_map(|(uid, answer)| match answer {
+            (Waiter::Claims(node, epoch, uids), Outcome::Batch(op_outcomes)) => {
+                let granted = uids.into_iter().zip(op_outcomes);
+                let granted = granted.filter_map(|(uid, op_outcome)| match op_outcome {
                     OpOutcome::Granted { fence, .. } => Some((Resource::Agent(uid), fence)),
                     OpOutcome::Conflict(_)
                     | OpOutcome::Done

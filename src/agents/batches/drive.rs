@@ -27,7 +27,7 @@ const RETRY_LAST: Duration = Duration::from_secs(1);
 pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
     let batches = &server.batches;
     let (mut epoch, mut number) = (server.liveness.epoch(), 1);
-    let mut late = Vec::new();
+    let mut withheld = Vec::new();
     loop {
         let stopping = stop.is_cancelled();
         let now_ms = if stopping {
@@ -46,15 +46,15 @@ pub async fn drive(server: Arc<AgentServer>, stop: CancellationToken) {
         if batch.epoch != epoch {
             (epoch, number) = (batch.epoch, 1);
         }
-        match commit(&server, number, batch, &mut late, &stop).await {
+        match commit(&server, number, batch, &mut withheld, &stop).await {
             BatchResult::Committed(done, ignored) => {
                 server.request_full_states(ignored);
                 batches.mark_committed(&done);
                 number += 1;
-                let ops = overtaken_reports(&done, &mut late);
+                let ops = overtaken_reports(&done, &mut withheld);
                 if !ops.is_empty() {
                     let batch = OpBatch { epoch, ops };
-                    drop(commit(&server, number, batch, &mut late, &stop).await);
+                    drop(commit(&server, number, batch, &mut withheld, &stop).await);
                     number += 1;
                 }
             }
@@ -86,10 +86,10 @@ enum BatchResult {
 
 /// Supports [`Mutant::ReportsOutOfOrder`]: returns the withheld reports that newer ones have
 /// overtaken.
-fn overtaken_reports(done: &[Completion], late: &mut Vec<QueuedOp>) -> Vec<QueuedOp> {
+fn overtaken_reports(done: &[Completion], withheld: &mut Vec<QueuedOp>) -> Vec<QueuedOp> {
     let newer: BTreeSet<_> = done.iter().filter_map(Completion::reported).collect();
     let is_due = |op: &mut QueuedOp| op.reporting_agent().is_some_and(|uid| newer.contains(&uid));
-    late.extract_if(.., is_due).collect()
+    withheld.extract_if(.., is_due).collect()
 }
 
 /// Retries one batch until it has an outcome, and passes the results to the waiting callers.
@@ -97,7 +97,7 @@ async fn commit(
     server: &AgentServer,
     number: u64,
     mut batch: OpBatch,
-    late: &mut Vec<QueuedOp>,
+    withheld: &mut Vec<QueuedOp>,
     stop: &CancellationToken,
 ) -> BatchResult {
     let (consensus, proposer) = (&server.consensus, server.proposer);
@@ -108,7 +108,7 @@ async fn commit(
             epoch: batch.epoch,
             number,
             agents_max: proposer.agents_max,
-            ops: batch.ops.iter().map(|waiting| waiting.op.clone()).collect(),
+            ops: batch.ops.iter().map(|queued| queued.op.clone()).collect(),
         });
         let proposed = consensus.propose(origin::of_node(proposer.node), proposal);
         match proposed.await {
@@ -124,7 +124,7 @@ async fn commit(
                     // An earlier attempt was applied but its response was lost. Derive the outcomes
                     // from the fleet.
                     let ops = batch.ops.iter();
-                    ops.map(|waiting| read_back(server, batch.epoch, &waiting.op))
+                    ops.map(|queued| infer_outcome(server, batch.epoch, &queued.op))
                         .collect()
                 } else if matches!(outcome, Outcome::Rejected(Rejection::Fenced(_))) {
                     return BatchResult::Fenced(batch);
@@ -134,8 +134,8 @@ async fn commit(
                 };
                 let done = completions(&batch);
                 let ignored = ignored_reports(&batch, &outcomes);
-                let answers = batch.ops.into_iter().map(|waiting| waiting.answer);
-                answer_all(answers, outcomes);
+                let senders = batch.ops.into_iter().map(|queued| queued.answer);
+                send_outcomes(senders, outcomes);
                 return BatchResult::Committed(done, ignored);
             }
             Err(ProposeError::Stopped) => return BatchResult::Stopped,
@@ -149,7 +149,7 @@ async fn commit(
                 if mutants::is_active(Mutant::ReportsOutOfOrder) {
                     let ops = batch.ops.drain(..);
                     let (reports, rest) = ops.partition(|op| op.reporting_agent().is_some());
-                    late.extend::<Vec<_>>(reports);
+                    withheld.extend::<Vec<_>>(reports);
                     batch.ops = rest;
                 }
                 tokio::time::sleep(pause).await;
@@ -159,19 +159,19 @@ async fn commit(
     }
 }
 
-fn answer_all(
-    answers: impl Iterator<Item = Option<oneshot::Sender<OpOutcome>>>,
+fn send_outcomes(
+    senders: impl Iterator<Item = Option<oneshot::Sender<OpOutcome>>>,
     outcomes: Vec<OpOutcome>,
 ) {
-    for (answer, outcome) in answers.zip(outcomes) {
-        if let Some(answer) = answer {
+    for (sender, outcome) in senders.zip(outcomes) {
+        if let Some(sender) = sender {
             // The caller may have timed out; the operation took effect regardless.
-            drop(answer.send(outcome));
+            drop(sender.send(outcome));
         }
     }
 }
 
-fn read_back(server: &AgentServer, epoch: Epoch, op: &SessionOp) -> OpOutcome {
+fn infer_outcome(server: &AgentServer, epoch: Epoch, op: &SessionOp) -> OpOutcome {
     let view = server.consensus.view();
     let session = |uid| {
         view.fleet
@@ -203,10 +203,10 @@ fn read_back(server: &AgentServer, epoch: Epoch, op: &SessionOp) -> OpOutcome {
 }
 
 fn ignored_reports(batch: &OpBatch, outcomes: &[OpOutcome]) -> BTreeSet<InstanceUid> {
-    let answered = batch.ops.iter().zip(outcomes);
-    answered
+    let results = batch.ops.iter().zip(outcomes);
+    results
         .filter(|(_, outcome)| **outcome == OpOutcome::NotOwner)
-        .filter_map(|(waiting, _)| waiting.reporting_agent())
+        .filter_map(|(queued, _)| queued.reporting_agent())
         .collect()
 }
 

@@ -159,8 +159,8 @@ impl Batcher {
     /// any.
     pub fn forget(&self, uid: InstanceUid) -> bool {
         let mut queue = self.queue.lock();
-        let ops = queue.retain_ops(|waiting| {
-            waiting.survives_epoch() || (waiting.reporting_agent() != Some(uid))
+        let ops = queue.retain_ops(|queued| {
+            queued.survives_epoch() || (queued.reporting_agent() != Some(uid))
         });
         queue.reports.forget(uid);
         queue.reports.drop_pending(uid) || ops.contains(&uid)
@@ -174,15 +174,15 @@ impl Batcher {
         &self,
         uid: InstanceUid,
         expect: Option<Fence>,
-        (transport, first): (Transport, Option<Box<AgentUpdate>>),
+        (transport, first_report): (Transport, Option<Box<AgentUpdate>>),
     ) -> oneshot::Receiver<OpOutcome> {
         let (answer, outcome) = oneshot::channel();
-        let op = match first {
-            Some(first) => SessionOp::ClaimDescribed {
+        let op = match first_report {
+            Some(first_report) => SessionOp::ClaimDescribed {
                 uid,
                 expect,
                 transport,
-                first,
+                first: first_report,
             },
             None => SessionOp::Claim {
                 uid,
@@ -272,10 +272,16 @@ impl Batcher {
     }
 
     /// Merges an update into the agent's pending report.
-    pub fn report(&self, uid: InstanceUid, update: AgentUpdate, fleet: &Consensus, now_ms: u64) {
+    pub fn report(
+        &self,
+        uid: InstanceUid,
+        update: AgentUpdate,
+        consensus: &Consensus,
+        now_ms: u64,
+    ) {
         let mut queue = self.queue.lock();
         // Taken under the lock, so that the view includes every batch marked as committed.
-        let view = fleet.view();
+        let view = consensus.view();
         let record = view.fleet.agent_record(uid).map(|record| &**record);
         queue.reports.add(uid, update, record, now_ms);
         drop(queue);
@@ -301,15 +307,15 @@ impl Batcher {
         self.wake.notify_one();
     }
 
-    fn push(&self, waiting: QueuedOp) {
+    fn push(&self, queued: QueuedOp) {
         let mut queue = self.queue.lock();
-        if let Some(request_key) = waiting.request_key()
+        if let Some(request_key) = queued.request_key()
             && !queue.requests.insert(request_key)
         {
             // An earlier message has already queued this request.
             return;
         }
-        queue.session_ops.push_back(waiting);
+        queue.session_ops.push_back(queued);
         drop(queue);
         self.wake.notify_one();
     }
@@ -353,12 +359,12 @@ impl Batcher {
         let (mut rows, mut bytes) = (0, 0);
         while rows + ROWS_PER_OP_MAX <= OPS_PROPOSED_MAX && bytes < BATCH_BYTES_MAX {
             let next = queue.session_ops.pop_front();
-            let Some(waiting) = next.or_else(|| queue.next_report(now_ms)) else {
+            let Some(queued) = next.or_else(|| queue.next_report(now_ms)) else {
                 break;
             };
-            rows += rows_of(&waiting.op);
-            bytes += op_bytes(&waiting.op);
-            batch.push(waiting);
+            rows += rows_of(&queued.op);
+            bytes += op_bytes(&queued.op);
+            batch.push(queued);
         }
         OpBatch {
             epoch: queue.epoch,
@@ -385,8 +391,8 @@ impl Batcher {
     /// [`Self::resume`] returns them instead.
     fn requeue(&self, batch: OpBatch) -> BTreeSet<InstanceUid> {
         let mut queue = self.queue.lock();
-        for waiting in batch.ops.into_iter().rev() {
-            queue.session_ops.push_front(waiting);
+        for queued in batch.ops.into_iter().rev() {
+            queue.session_ops.push_front(queued);
         }
         if queue.epoch == batch.epoch {
             queue.suspended = true;
@@ -433,20 +439,20 @@ impl OpQueue {
         self.dropped.append(&mut dropped);
     }
 
-    /// Keeps only the operations that satisfy `stays`. Returns the agents whose reports were
+    /// Keeps only the operations that satisfy `keep`. Returns the agents whose reports were
     /// dropped.
-    fn retain_ops(&mut self, stays: impl Fn(&QueuedOp) -> bool) -> BTreeSet<InstanceUid> {
+    fn retain_ops(&mut self, keep: impl Fn(&QueuedOp) -> bool) -> BTreeSet<InstanceUid> {
         let mut dropped = BTreeSet::new();
-        self.session_ops.retain(|waiting| {
-            let stays = stays(waiting);
-            if let Some(uid) = waiting.reporting_agent().filter(|_| !stays) {
+        self.session_ops.retain(|queued| {
+            let keep = keep(queued);
+            if let Some(uid) = queued.reporting_agent().filter(|_| !keep) {
                 self.reports.mark_committed(uid);
                 dropped.insert(uid);
             }
-            if let Some(request_key) = waiting.request_key().filter(|_| !stays) {
+            if let Some(request_key) = queued.request_key().filter(|_| !keep) {
                 self.requests.remove(&request_key);
             }
-            stays
+            keep
         });
         dropped
     }

@@ -9,10 +9,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use ampora_raft::ids::{BodyHash, InstanceUid};
 use ampora_raft::records::AgentRecord;
 
-/// New bodies of one agent that are written in a minute.
+/// The maximum number of new bodies per agent and minute.
 const FILES_PER_MINUTE: u64 = 120;
 
-/// Bytes of new bodies of one agent that are written in a minute.
+/// The maximum total size of new bodies per agent and minute.
 const BYTES_PER_MINUTE: u64 = 16 * 1024 * 1024;
 
 const MINUTE_MS: u64 = 60_000;
@@ -34,7 +34,7 @@ pub enum BodyKind {
 /// The agent that reports a body, and the bodies that its record refers to.
 #[derive(Clone, Copy, Debug)]
 pub struct BodyReporter {
-    /// Its uid.
+    /// The agent's uid.
     pub uid: InstanceUid,
     /// Boot time.
     now_ms: u64,
@@ -56,7 +56,7 @@ impl BodyReporter {
     }
 
     /// Returns the body of this kind that the agent's record refers to.
-    fn named(&self, kind: BodyKind) -> Option<BodyHash> {
+    fn recorded_body(&self, kind: BodyKind) -> Option<BodyHash> {
         match kind {
             BodyKind::Effective => self.effective,
             BodyKind::Health => self.health,
@@ -103,7 +103,7 @@ impl BodyTracker {
         let (kind, hash) = body;
         account.bodies.push(body);
         *self.ref_counts.entry(hash).or_default() += 1;
-        let replaced = account.replaced(kind, reporter.named(kind));
+        let replaced = account.take_superseded(kind, reporter.recorded_body(kind));
         Some(self.release(replaced))
     }
 
@@ -160,13 +160,17 @@ impl AgentBodies {
         if from_ms - now_ms >= MINUTE_MS {
             return false;
         }
-        let price_ms = bytes.saturating_mul(MINUTE_MS) / BYTES_PER_MINUTE;
-        self.paid_until_ms = from_ms + price_ms.max(MINUTE_MS / FILES_PER_MINUTE);
+        let cost_ms = bytes.saturating_mul(MINUTE_MS) / BYTES_PER_MINUTE;
+        self.paid_until_ms = from_ms + cost_ms.max(MINUTE_MS / FILES_PER_MINUTE);
         true
     }
 
     /// Removes and returns the superseded bodies of this kind.
-    fn replaced(&mut self, kind: BodyKind, named: Option<BodyHash>) -> Vec<(BodyKind, BodyHash)> {
+    fn take_superseded(
+        &mut self,
+        kind: BodyKind,
+        recorded: Option<BodyHash>,
+    ) -> Vec<(BodyKind, BodyHash)> {
         let of_kind = self.bodies.iter().filter(|(of, _)| *of == kind);
         let mut older = of_kind.count().saturating_sub(NEWEST);
         let replaced = self.bodies.extract_if(.., |(of, hash)| {
@@ -174,7 +178,7 @@ impl AgentBodies {
                 return false;
             }
             older -= 1;
-            Some(*hash) != named
+            Some(*hash) != recorded
         });
         replaced.collect()
     }
@@ -188,9 +192,9 @@ mod tests {
         BodyHash([n; 32])
     }
 
-    fn agent(n: u128, named: Option<u8>) -> BodyReporter {
+    fn agent(n: u128, recorded: Option<u8>) -> BodyReporter {
         BodyReporter {
-            effective: named.map(hash),
+            effective: recorded.map(hash),
             ..BodyReporter::new(InstanceUid::from_u128(n), None, 0)
         }
     }
@@ -251,17 +255,17 @@ mod tests {
 
     #[test]
     fn files_and_bytes_are_rate_limited_per_agent() {
-        let bring = |bytes: u64, minutes: u64| {
+        let count_accepted = |bytes: u64, minutes: u64| {
             let mut account = AgentBodies::default();
             let times = (0..minutes * 60).flat_map(|second| [second * 1_000; 100]);
             times
                 .filter(|now_ms| account.try_charge(bytes, *now_ms))
                 .count() as u64
         };
-        let files = bring(10, 10);
+        let files = count_accepted(10, 10);
         assert!((1_200..=1_320).contains(&files), "{files}");
         let large = 10 * 1024 * 1024;
-        let files = bring(large, 10);
+        let files = count_accepted(large, 10);
         assert!((16..=18).contains(&files), "{files}");
         assert!(AgentBodies::default().try_charge(u64::from(u32::MAX), 0));
     }

@@ -47,7 +47,7 @@ fn later_connection_wins_and_the_previous_owner_detaches() {
 }
 
 #[test]
-fn of_two_live_agents_with_one_uid_the_first_keeps_it_and_the_newcomer_gets_another() {
+fn duplicate_uid_stays_with_the_first_agent_and_the_second_gets_a_new_uid() {
     run(async {
         let nodes = TestNodes::start(2).await;
         let mut first = TestAgent::new(nodes.node(1), 1, 10);
@@ -92,7 +92,7 @@ fn agent_that_alternates_between_nodes_keeps_its_uid() {
 }
 
 /// Delays a claim until another node owns the session. Returns the late and the newer agent.
-async fn overtaken(nodes: &TestNodes) -> (TestAgent, TestAgent) {
+async fn overtake_claim(nodes: &TestNodes) -> (TestAgent, TestAgent) {
     let server = nodes.node(1);
     server.batches.suspend();
     let mut late = TestAgent::new(server, 1, 10);
@@ -109,7 +109,7 @@ async fn overtaken(nodes: &TestNodes) -> (TestAgent, TestAgent) {
 fn a_late_claim_of_a_dead_connection_gives_up() {
     run(async {
         let nodes = TestNodes::start(2).await;
-        let (late, _newer) = overtaken(&nodes).await;
+        let (late, _newer) = overtake_claim(&nodes).await;
         let agent = agent(nodes.node(1), &late);
         until(|| agent.with(|state| !state.claiming)).await;
         assert_eq!(nodes.owner(late.uid), Some(2));
@@ -120,7 +120,7 @@ fn a_late_claim_of_a_dead_connection_gives_up() {
 fn a_late_claim_of_a_live_connection_wins() {
     run(async {
         let nodes = TestNodes::start(2).await;
-        let (late, _newer) = overtaken(&nodes).await;
+        let (late, _newer) = overtake_claim(&nodes).await;
         let agent = agent(nodes.node(1), &late);
         nodes.advance(1);
         nodes.node(1).record_pong(&agent, late.source.connection);
@@ -390,7 +390,7 @@ fn reports_dropped_when_an_earlier_session_moves_are_requested_again() {
         let mut passing = client.reconnect_to(nodes.node(2), 20);
         passing.send_description().await;
         until(|| nodes.owner(client.uid) == Some(2)).await;
-        until(|| here.with(|state| state.session.complete_to().is_none())).await;
+        until(|| here.with(|state| state.session.resumable_sequence().is_none())).await;
         let there = agent(nodes.node(2), &passing);
         let connection = passing.source.connection;
         nodes.node(2).leave(&there, connection, ReleaseReason::Lost);

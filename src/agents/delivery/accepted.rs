@@ -15,7 +15,7 @@ use crate::telemetry::dispatches;
 /// The maximum number of tracked dispatches. Further ones are not counted.
 const ACCEPTED_MAX: usize = 4_096;
 
-/// By dispatch, the last agent that was counted.
+/// The last counted agent of each tracked dispatch.
 #[derive(Debug, Default)]
 pub struct AcceptedDispatches(Mutex<BTreeMap<DispatchId, Option<InstanceUid>>>);
 

@@ -120,10 +120,11 @@ pub(super) fn check(
         | DeliveryState::Expired
         | DeliveryState::Cancelled => return MarkStatus::Finished,
     }
-    let Some((node, epoch, under)) = delivery.sent_by else {
+    let Some((node, epoch, sent_fence)) = delivery.sent_by else {
         return MarkStatus::Finished;
     };
-    if (node, epoch) == (server.proposer.node, server.liveness.epoch()) && fence == Some(under) {
+    if (node, epoch) == (server.proposer.node, server.liveness.epoch()) && fence == Some(sent_fence)
+    {
         return MarkStatus::SentHere;
     }
     if node == server.proposer.node {

@@ -48,7 +48,7 @@ pub struct PendingMarks {
 
 impl PendingMarks {
     /// Queues a mark for each session event that ends a delivery.
-    pub fn conclude(&self, agent: InstanceUid, events: Vec<SessionEvent>) {
+    pub fn finish_deliveries(&self, agent: InstanceUid, events: Vec<SessionEvent>) {
         let marks: Vec<_> = events
             .into_iter()
             .filter_map(|event| mark_of(agent, event))
@@ -73,14 +73,14 @@ impl PendingMarks {
 impl AgentServer {
     /// Turns session events into marks. If this node no longer owns the agent, the outcome of a
     /// push is read from the fleet.
-    pub fn conclude(&self, agent: &Agent, events: Vec<SessionEvent>) {
+    pub fn finish_deliveries(&self, agent: &Agent, events: Vec<SessionEvent>) {
         let events = self.explain_restarts(agent.uid, events);
         if events.is_empty() {
             return;
         }
         let is_owned = agent.with(|state| state.fence.is_some());
         if is_owned {
-            self.pending_marks.conclude(agent.uid, events);
+            self.pending_marks.finish_deliveries(agent.uid, events);
             return;
         }
         let view = self.consensus.view();
@@ -90,7 +90,7 @@ impl AgentServer {
                 SessionEvent::PushSucceeded(_) | SessionEvent::PushUnconfirmed(_)
             )
         });
-        self.pending_marks.conclude(agent.uid, rest);
+        self.pending_marks.finish_deliveries(agent.uid, rest);
         let pushes: Vec<SessionEvent> = pushes;
         for mark in pushes
             .into_iter()
@@ -130,37 +130,33 @@ impl AgentServer {
 }
 
 fn mark_of(agent: InstanceUid, event: SessionEvent) -> Option<Mark> {
-    let (token, to) = match event {
-        SessionEvent::RestartConfirmed(token)
-        | SessionEvent::PushSucceeded(token)
-        | SessionEvent::MessageWritten(token) => (token, MarkTo::Succeeded),
-        SessionEvent::MessageLost(token) => (token, MarkTo::Failed(DeliveryError::OutcomeUnknown)),
-        SessionEvent::RestartTimedOut(token)
-        | SessionEvent::RestartUnconfirmed(token)
-        | SessionEvent::PushUnconfirmed(token) => {
-            (token, MarkTo::Failed(DeliveryError::Unconfirmed))
-        }
-        SessionEvent::PushFailed(token, text) => {
+    let (id, to) = match event {
+        SessionEvent::RestartConfirmed(id)
+        | SessionEvent::PushSucceeded(id)
+        | SessionEvent::MessageWritten(id) => (id, MarkTo::Succeeded),
+        SessionEvent::MessageLost(id) => (id, MarkTo::Failed(DeliveryError::OutcomeUnknown)),
+        SessionEvent::RestartTimedOut(id)
+        | SessionEvent::RestartUnconfirmed(id)
+        | SessionEvent::PushUnconfirmed(id) => (id, MarkTo::Failed(DeliveryError::Unconfirmed)),
+        SessionEvent::PushFailed(id, text) => {
             let text = super::convert::clip(&text);
-            (token, MarkTo::Failed(DeliveryError::AgentFailed(text)))
+            (id, MarkTo::Failed(DeliveryError::AgentFailed(text)))
         }
-        SessionEvent::PushUnassigned(token) => {
-            (token, MarkTo::Failed(DeliveryError::NothingAssigned))
-        }
-        SessionEvent::Unsupported(token) => (token, MarkTo::Failed(DeliveryError::LacksCapability)),
+        SessionEvent::PushUnassigned(id) => (id, MarkTo::Failed(DeliveryError::NothingAssigned)),
+        SessionEvent::Unsupported(id) => (id, MarkTo::Failed(DeliveryError::LacksCapability)),
         SessionEvent::GapSeen
         | SessionEvent::FullStateRequested
         | SessionEvent::ComponentsRequested => return None,
     };
     Some(Mark {
-        dispatch: DispatchId(token.0),
+        dispatch: DispatchId(id.0),
         agent,
         to,
     })
 }
 
 /// The error of a delivery that a session refused.
-fn refused(refused: &InstructionError) -> DeliveryError {
+fn to_delivery_error(refused: &InstructionError) -> DeliveryError {
     match refused {
         InstructionError::Unsupported => DeliveryError::LacksCapability,
         InstructionError::NothingDesired => DeliveryError::NothingAssigned,
@@ -268,9 +264,9 @@ pub async fn hand_over(server: &AgentServer, uid: InstanceUid) {
                     continue;
                 }
                 if may_write(server, dispatch, uid, fence).await {
-                    sent_age(server, dispatch);
+                    record_dispatch_age(server, dispatch);
                     if let Err(why) = agent.restart(InstructionId(dispatch.0)) {
-                        fail(server, dispatch, uid, refused(&why));
+                        fail(server, dispatch, uid, to_delivery_error(&why));
                     }
                 }
             }
@@ -285,14 +281,14 @@ pub async fn hand_over(server: &AgentServer, uid: InstanceUid) {
                     return;
                 }
                 if may_write(server, dispatch, uid, fence).await {
-                    sent_age(server, dispatch);
+                    record_dispatch_age(server, dispatch);
                     let message = wire::CustomMessage {
                         capability: capability.to_string(),
                         r#type: message_type.to_string(),
                         data: data.into(),
                     };
                     if let Err(why) = agent.custom_message(InstructionId(dispatch.0), message) {
-                        fail(server, dispatch, uid, refused(&why));
+                        fail(server, dispatch, uid, to_delivery_error(&why));
                     }
                 }
             }
@@ -357,14 +353,14 @@ async fn push(
         Ok(()) => {
             let taken = mark_sent(server, dispatch, uid, fence, Some(version.hash)).await;
             if taken == Some(true) {
-                sent_age(server, dispatch);
+                record_dispatch_age(server, dispatch);
             }
             if taken.is_some() {
                 attempt.answered();
             }
         }
         Err(why) => {
-            fail(server, dispatch, uid, refused(&why));
+            fail(server, dispatch, uid, to_delivery_error(&why));
             attempt.answered();
         }
     }
@@ -395,7 +391,7 @@ async fn mark_sent(
     Some(!taken.is_empty())
 }
 
-fn sent_age(server: &AgentServer, dispatch: DispatchId) {
+fn record_dispatch_age(server: &AgentServer, dispatch: DispatchId) {
     if let Some(record) = server.consensus.view().fleet.dispatch(dispatch) {
         let age_ms = server.clock.wall_ms().saturating_sub(record.created_ms);
         metrics::histogram!(names::DISPATCH_ENVELOPE_AGE)
@@ -403,7 +399,7 @@ fn sent_age(server: &AgentServer, dispatch: DispatchId) {
     }
 }
 
-/// The indices that took effect; `None` when it is not known whether any did.
+/// Proposes marks. Returns the indices of those that took effect, or `None` if the outcome is unknown.
 async fn propose_marks(server: &AgentServer, marks: Vec<Mark>) -> Option<Vec<u16>> {
     let epoch = server.liveness.epoch();
     let proposal = Proposal::MarkDeliveries(MarkDeliveries {

@@ -30,7 +30,7 @@ impl RemoteNodes for TestLink {
         self.hops.fetch_add(1, Ordering::Relaxed);
         Box::pin(async move {
             if self.open.load(Ordering::Relaxed) {
-                Ok(answer(&self.to, exchange).await)
+                Ok(serve_poll(&self.to, exchange).await)
             } else {
                 Err(io::ErrorKind::NotConnected.into())
             }
@@ -72,14 +72,14 @@ impl Poller {
         };
         let endpoint = AgentEndpoint::new(server.clone());
         let polled = endpoint.poll(peer, message.encode_to_vec().into());
-        let answer = polled.await.ok()?;
+        let reply = polled.await.ok()?;
         self.sequence += 1;
-        Some(wire::ServerToAgent::decode(answer.bytes).expect("a reply"))
+        Some(wire::ServerToAgent::decode(reply.bytes).expect("a reply"))
     }
 }
 
 /// Links two nodes in both directions.
-fn joined(nodes: &TestNodes) -> [Arc<TestLink>; 2] {
+fn link_nodes(nodes: &TestNodes) -> [Arc<TestLink>; 2] {
     [(1, 2), (2, 1)].map(|(from, to)| {
         let link = Arc::new(TestLink {
             to: nodes.node(to).clone(),
@@ -103,7 +103,7 @@ fn poller() -> Poller {
 fn polls_to_either_node_are_one_session() {
     run(async {
         let nodes = TestNodes::start(2).await;
-        let [there, _back] = joined(&nodes);
+        let [link, _back] = link_nodes(&nodes);
         let mut agent = poller();
         for turn in 0..20 {
             let server = nodes.node(if turn % 2 == 0 { 2 } else { 1 });
@@ -111,7 +111,7 @@ fn polls_to_either_node_are_one_session() {
             assert!(turn == 0 || reply.flags == 0, "{turn}: asked again");
             until(|| nodes.owner(agent.uid) == Some(2)).await;
         }
-        assert_eq!(there.hops.load(Ordering::Relaxed), 10);
+        assert_eq!(link.hops.load(Ordering::Relaxed), 10);
     });
 }
 
@@ -121,16 +121,16 @@ fn polls_to_either_node_are_one_session() {
 fn poll_that_races_with_the_first_claim_joins_its_session() {
     run(async {
         let nodes = TestNodes::start(2).await;
-        let [there, _back] = joined(&nodes);
+        let [link, _back] = link_nodes(&nodes);
         for number in 0..5 {
             let uid = InstanceUid::from_u128(poller().uid.as_u128() + number);
             let [mut first, mut second] = [0, 1].map(|sequence| Poller { uid, sequence });
-            let hops = there.hops.load(Ordering::Relaxed);
+            let hops = link.hops.load(Ordering::Relaxed);
             let polls = tokio::join!(first.poll(nodes.node(2)), second.poll(nodes.node(1)));
             // A request to retry means that the claim was slow.
             let flags = [polls.0, polls.1].map(|reply| reply.map_or(u64::MAX, |reply| reply.flags));
             if flags == [0, 0] && nodes.owner(uid) == Some(2) {
-                assert_eq!(there.hops.load(Ordering::Relaxed), hops + 1);
+                assert_eq!(link.hops.load(Ordering::Relaxed), hops + 1);
                 assert!(nodes.node(1).registry.get(uid).is_none());
                 return;
             }
@@ -140,10 +140,10 @@ fn poll_that_races_with_the_first_claim_joins_its_session() {
 }
 
 #[test]
-fn an_owner_that_does_not_answer_loses_the_session_once_in_a_minute() {
+fn takeover_from_an_unresponsive_owner_happens_at_most_once_a_minute() {
     run(async {
         let nodes = TestNodes::start(2).await;
-        let links = joined(&nodes);
+        let links = link_nodes(&nodes);
         let mut agent = poller();
         assert!(agent.poll(nodes.node(2)).await.is_some());
         until(|| nodes.owner(agent.uid) == Some(2)).await;
@@ -152,20 +152,20 @@ fn an_owner_that_does_not_answer_loses_the_session_once_in_a_minute() {
         }
         assert!(agent.poll(nodes.node(1)).await.is_some());
         until(|| nodes.owner(agent.uid) == Some(1)).await;
-        let left = nodes.node(2);
-        until(|| left.registry.get(agent.uid).is_none()).await;
+        let former_owner = nodes.node(2);
+        until(|| former_owner.registry.get(agent.uid).is_none()).await;
         // The other node may take the session back once.
-        assert!(agent.poll(left).await.is_some());
+        assert!(agent.poll(former_owner).await.is_some());
         until(|| nodes.owner(agent.uid) == Some(2)).await;
-        let left = nodes.node(1);
-        until(|| left.registry.get(agent.uid).is_none()).await;
+        let former_owner = nodes.node(1);
+        until(|| former_owner.registry.get(agent.uid).is_none()).await;
         assert!(
-            agent.poll(left).await.is_none(),
+            agent.poll(former_owner).await.is_none(),
             "the agent is told to retry"
         );
         assert_eq!(nodes.owner(agent.uid), Some(2));
         nodes.advance(60_000);
-        assert!(agent.poll(left).await.is_some());
+        assert!(agent.poll(former_owner).await.is_some());
         until(|| nodes.owner(agent.uid) == Some(1)).await;
     });
 }
@@ -185,13 +185,13 @@ fn forwarded_poll_is_never_forwarded_again() {
             .encode_to_vec()
             .into(),
         };
-        let answered = answer(nodes.node(1), exchange.clone()).await;
-        assert_eq!(answered.status, MISDIRECTED);
+        let reply = serve_poll(nodes.node(1), exchange.clone()).await;
+        assert_eq!(reply.status, MISDIRECTED);
         let broken = ForwardedPoll {
             body: Bytes::from_static(&[0xff]),
             ..exchange
         };
-        assert_eq!(answer(nodes.node(1), broken).await.status, BAD_REQUEST);
+        assert_eq!(serve_poll(nodes.node(1), broken).await.status, BAD_REQUEST);
         assert_eq!(nodes.owner(poller().uid), None);
     });
 }
@@ -210,9 +210,9 @@ fn agent_that_polls_every_ten_minutes_times_out_only_once() {
             nodes.advance(600_000);
             release_silent_polls(server);
             let presence = server.presence(agent.uid);
-            let is_there =
+            let is_connected =
                 presence.is_some_and(|known| known.connected && known.silent_ms < 90_000);
-            assert_eq!(is_there, turn > 0, "after poll {turn}: {presence:?}");
+            assert_eq!(is_connected, turn > 0, "after poll {turn}: {presence:?}");
             if turn == 0 {
                 until(|| nodes.owner(agent.uid).is_none()).await;
             }

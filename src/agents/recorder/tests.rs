@@ -14,7 +14,7 @@ fn kinds(server: &AgentServer) -> Vec<EventKind> {
     events.iter().map(|pending| pending.event.kind()).collect()
 }
 
-fn ends(server: &AgentServer) -> Vec<DisconnectReason> {
+fn disconnect_reasons(server: &AgentServer) -> Vec<DisconnectReason> {
     let events = server.history.take_all().into_iter();
     let ends = events.filter_map(|pending| {
         if let AgentEvent::Disconnected(why) = pending.event {
@@ -27,7 +27,7 @@ fn ends(server: &AgentServer) -> Vec<DisconnectReason> {
 }
 
 fn health(status: &str, at: u64) -> wire::AgentToServer {
-    let below = wire::ComponentHealth {
+    let child = wire::ComponentHealth {
         status: status.to_owned(),
         status_time_unix_nano: at,
         ..Default::default()
@@ -38,7 +38,7 @@ fn health(status: &str, at: u64) -> wire::AgentToServer {
             status: "StatusOK".to_owned(),
             start_time_unix_nano: at,
             status_time_unix_nano: at,
-            component_health_map: [("pipeline:logs".to_owned(), below)].into(),
+            component_health_map: [("pipeline:logs".to_owned(), child)].into(),
             ..Default::default()
         }),
         ..Default::default()
@@ -90,7 +90,7 @@ fn packages(version: &str, percent: f64) -> wire::AgentToServer {
 }
 
 /// Merges four messages into one.
-fn everything(parts: [wire::AgentToServer; 4]) -> wire::AgentToServer {
+fn merge_messages(parts: [wire::AgentToServer; 4]) -> wire::AgentToServer {
     let [health, status, effective, packages] = parts;
     wire::AgentToServer {
         health: health.health,
@@ -101,9 +101,9 @@ fn everything(parts: [wire::AgentToServer; 4]) -> wire::AgentToServer {
     }
 }
 
-fn usual(at: u64) -> wire::AgentToServer {
+fn typical_report(at: u64) -> wire::AgentToServer {
     let applied = wire::RemoteConfigStatuses::Applied;
-    everything([
+    merge_messages([
         health("StatusOK", at),
         config_status(applied, ""),
         effective("x: 1"),
@@ -128,14 +128,14 @@ fn repeated_reports_are_recorded_once() {
         let recorded: Vec<_> = events.iter().map(|pending| pending.event.kind()).collect();
         assert_eq!(recorded, [EventKind::Connected, EventKind::Description]);
 
-        agent.send(usual(1)).await;
+        agent.send(typical_report(1)).await;
         use EventKind::{ConfigStatus, EffectiveConfig, Health, Packages};
         assert_eq!(
             kinds(server),
             [Health, ConfigStatus, EffectiveConfig, Packages]
         );
         // Timestamps, progress and a repeated description are not changes.
-        agent.send(usual(2)).await;
+        agent.send(typical_report(2)).await;
         agent.send_description().await;
         agent.heartbeat().await;
         assert_eq!(kinds(server), []);
@@ -200,16 +200,16 @@ fn reconnect_with_unchanged_state_records_only_the_connection() {
         let nodes = TestNodes::start(2).await;
         let mut agent = TestAgent::new(nodes.node(1), 1, 10);
         agent.connect().await;
-        agent.send(usual(1)).await;
+        agent.send(typical_report(1)).await;
         kinds(nodes.node(1));
         for (number, connection) in [(1, 11), (2, 12), (1, 13)] {
             let here = agent.server.clone();
             let served = here.registry.get(agent.uid).expect("is served");
             here.leave(&served, agent.source.connection, ReleaseReason::Lost);
-            assert_eq!(ends(&here), [DisconnectReason::Lost]);
+            assert_eq!(disconnect_reasons(&here), [DisconnectReason::Lost]);
             agent = agent.reconnect_to(nodes.node(number), connection);
             agent.connect().await;
-            agent.send(usual(connection)).await;
+            agent.send(typical_report(connection)).await;
             assert_eq!(
                 kinds(nodes.node(number)),
                 [EventKind::Connected],
@@ -231,7 +231,7 @@ fn baseline_follows_changes_made_on_another_node() {
         let mut second = first.reconnect_to(nodes.node(2), 20);
         second.connect().await;
         second.send(effective("x: 2")).await;
-        until(|| ends(nodes.node(1)) == [DisconnectReason::Moved]).await;
+        until(|| disconnect_reasons(nodes.node(1)) == [DisconnectReason::Moved]).await;
         until(|| nodes.node(2).batches.is_idle()).await;
         let mut third = second.reconnect_to(nodes.node(1), 30);
         third.send_description().await;
@@ -261,12 +261,12 @@ fn disconnect_events_carry_their_reason() {
                 ..Default::default()
             })
             .await;
-        assert_eq!(ends(server), [DisconnectReason::Goodbye]);
+        assert_eq!(disconnect_reasons(server), [DisconnectReason::Goodbye]);
         // Closing the socket after a goodbye adds no event.
         if let Some(served) = server.registry.get(agent.uid) {
             server.leave(&served, agent.source.connection, ReleaseReason::Lost);
         }
-        assert_eq!(ends(server), []);
+        assert_eq!(disconnect_reasons(server), []);
         for (connection, reason, ended) in [
             (11, ReleaseReason::Drained, DisconnectReason::Drained),
             (12, ReleaseReason::Lost, DisconnectReason::Lost),
@@ -275,7 +275,7 @@ fn disconnect_events_carry_their_reason() {
             agent.connect().await;
             let served = server.registry.get(agent.uid).expect("is served");
             server.leave(&served, agent.source.connection, reason);
-            assert_eq!(ends(server), [ended]);
+            assert_eq!(disconnect_reasons(server), [ended]);
         }
         agent = agent.reconnect_to(server, 13);
         agent.connect().await;
@@ -286,7 +286,7 @@ fn disconnect_events_carry_their_reason() {
         };
         nodes.propose(forget).await;
         until(|| server.history.len() > 1).await;
-        assert_eq!(ends(server), [DisconnectReason::Forgotten]);
+        assert_eq!(disconnect_reasons(server), [DisconnectReason::Forgotten]);
     });
 }
 
@@ -354,16 +354,16 @@ fn retention_records_the_end_of_sessions_whose_owner_died() {
         let fence = nodes.session(agent.uid).expect("a session").fence;
         nodes.expire_lease(2).await;
         let before = nodes.consensus.view();
-        let given = Retention::ForgetAgents {
+        let removal = Retention::ForgetAgents {
             agents: vec![agent.uid],
             after_ms: u64::MAX,
             bare_after_ms: u64::MAX,
         };
         let server = nodes.node(1);
-        server.owners_died(&before.fleet, &given);
-        assert_eq!(ends(server), [], "nothing has happened yet");
-        nodes.propose(Proposal::Retention(given.clone())).await;
-        server.owners_died(&before.fleet, &given);
+        server.record_dead_owners(&before.fleet, &removal);
+        assert_eq!(disconnect_reasons(server), [], "nothing has happened yet");
+        nodes.propose(Proposal::Retention(removal.clone())).await;
+        server.record_dead_owners(&before.fleet, &removal);
         let events = server.history.take_all();
         assert_eq!(events.len(), 1);
         assert_eq!((events[0].agent, events[0].fence), (agent.uid, fence));
@@ -373,8 +373,8 @@ fn retention_records_the_end_of_sessions_whose_owner_died() {
         assert_eq!(why, DisconnectReason::OwnerDied(NodeId(2)));
         // The next pass finds nothing.
         let before = nodes.consensus.view();
-        nodes.propose(Proposal::Retention(given.clone())).await;
-        server.owners_died(&before.fleet, &given);
-        assert_eq!(ends(server), []);
+        nodes.propose(Proposal::Retention(removal.clone())).await;
+        server.record_dead_owners(&before.fleet, &removal);
+        assert_eq!(disconnect_reasons(server), []);
     });
 }

@@ -167,8 +167,8 @@ impl Activity {
     fn is_wanted(&self, query: &ActivityQuery) -> bool {
         let actor = query.actor.as_deref();
         let kind = query.kind.as_deref();
-        let first = self.action.split('.').next();
+        let action_kind = self.action.split('.').next();
         actor.is_none_or(|actor| self.actor.as_deref() == Some(actor))
-            && kind.is_none_or(|kind| first == Some(kind))
+            && kind.is_none_or(|kind| action_kind == Some(kind))
     }
 }

@@ -70,8 +70,8 @@ pub(crate) async fn adoption(
     PathParams(uid): PathParams<String>,
 ) -> Result<Json<Adoption>, Problem> {
     let record = find(&api.backend.view(), &uid)?;
-    let nothing = || not_reported("an effective configuration");
-    let hash = record.effective.ok_or_else(nothing)?;
+    let no_config_error = || not_reported("an effective configuration");
+    let hash = record.effective.ok_or_else(no_config_error)?;
     let files = api.backend.reported_files(body_ref(&record, hash)).await;
     let files = files
         .map_err(|error| read_error(&error))?
@@ -81,7 +81,7 @@ pub(crate) async fn adoption(
         .map(|file| file.name.len() + file.body.len())
         .sum();
     if bytes == 0 {
-        return Err(nothing());
+        return Err(no_config_error());
     }
     if bytes > BODY_BYTES_MAX || files.len() > FILES_MAX {
         let detail = format!(

@@ -50,13 +50,13 @@ async fn health_and_components_come_from_their_bodies() {
     app.get(&format!("/agents/{uid}/components"))
         .await
         .problem(404, "not_reported");
-    let below = json!({
+    let child = json!({
         "healthy": true, "status": "", "last_error": "token=abc123", "start_time": null, "status_time": null,
         "components": {},
     });
     let tree = json!({
         "healthy": true, "status": "", "last_error": "", "start_time": null, "status_time": null,
-        "components": {"p": below},
+        "components": {"p": child},
     });
     let components = json!({"receivers": {"components": {"otlp": {}}}});
     let health = |body| records::Health {

@@ -95,7 +95,7 @@ pub(crate) async fn suggestions(
     scan.await.map(Json)
 }
 
-/// The descriptions of both calls.
+/// Returns the OpenAPI operations of this module.
 pub(crate) fn operations() -> Vec<Operation> {
     vec![
         Operation::get(

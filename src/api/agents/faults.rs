@@ -18,11 +18,11 @@ use crate::view::redact;
 
 /// The number of cached results. A full cache is emptied.
 const CACHE_MAX: usize = 16_384;
-/// The number of trees that are read for one answer.
+/// The number of trees that are read for one response.
 const READS_MAX: usize = 200;
 /// The number of trees that are read at the same time.
 const CONCURRENT_READS: usize = 4;
-/// How long an answer waits for trees.
+/// How long a response waits for trees.
 const READ_TIMEOUT: Duration = Duration::from_millis(50);
 /// Components with longer names are ignored.
 const NAME_BYTES_MAX: usize = 256;
@@ -32,7 +32,7 @@ const NAME_BYTES_MAX: usize = 256;
 pub(crate) struct FaultCache(Mutex<BTreeMap<BodyHash, Option<Arc<str>>>>);
 
 impl FaultCache {
-    /// The failing component of an agent, if its health tree was loaded and names one.
+    /// The failing component of an agent, if its health tree is cached and has an unhealthy component.
     pub(crate) fn get(&self, record: &AgentRecord) -> Option<Arc<str>> {
         let hash = unhealthy_tree(record)?;
         self.0.lock().get(&hash)?.clone()
@@ -81,11 +81,11 @@ fn unhealthy_tree(record: &AgentRecord) -> Option<BodyHash> {
 /// Follows the first unhealthy component of each level. Collectors use `pipeline:traces` and `exporter:otlp` as names.
 fn failing_component(mut tree: &Value) -> Option<Arc<str>> {
     let (mut pipeline, mut component) = (None, None::<&str>);
-    while let Some((name, below)) = first_unhealthy(tree) {
+    while let Some((name, child)) = first_unhealthy(tree) {
         pipeline = component
             .and_then(|parent| parent.strip_prefix("pipeline:"))
             .or(pipeline);
-        (component, tree) = (Some(name.as_str()), below);
+        (component, tree) = (Some(name.as_str()), child);
     }
     let component = redact::text(component?).replacen(':', " ", 1);
     Some(match pipeline {
@@ -96,5 +96,5 @@ fn failing_component(mut tree: &Value) -> Option<Arc<str>> {
 
 fn first_unhealthy(tree: &Value) -> Option<(&String, &Value)> {
     let mut components = tree["components"].as_object()?.iter();
-    components.find(|(name, below)| below["healthy"] == false && name.len() <= NAME_BYTES_MAX)
+    components.find(|(name, child)| child["healthy"] == false && name.len() <= NAME_BYTES_MAX)
 }

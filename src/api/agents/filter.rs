@@ -17,7 +17,7 @@ const UIDS_MAX: usize = 200;
 /// Parses a filter. Without one, all agents match.
 ///
 /// # Errors
-/// 422 if it is invalid, and 403 if a viewer names a label whose value is hidden from viewers.
+/// 422 if the filter is invalid, and 403 if a viewer names a label whose value is hidden from viewers.
 pub(crate) fn parse_filter(
     text: Option<&str>,
     pointer: &str,
@@ -45,7 +45,7 @@ pub(crate) fn query_filter(text: Option<&str>, role: Role) -> Result<AgentFilter
 /// Parses the selector of a group.
 ///
 /// # Errors
-/// 422 if it is invalid or uses a key of filters.
+/// 422 if it is invalid or uses a key that is reserved for filters.
 pub(crate) fn parse_group_selector(text: &str, pointer: &str) -> Result<Selector, Problem> {
     let selector = parse_selector(text, pointer)?;
     let Some(key) = reserved_key(&selector) else {

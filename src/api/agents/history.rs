@@ -105,14 +105,14 @@ pub(crate) async fn history(
             query.kind.as_deref(),
         ],
     )?;
-    let (since_ms, until_ms) = range(&query)?;
+    let (since_ms, until_ms) = parse_time_range(&query)?;
     let below = page.after(query.r#continue.as_deref())?;
-    let below = below.map(|key| position(&page, &key)).transpose()?;
+    let below = below.map(|key| decode_position(&page, &key)).transpose()?;
     let history_query = Query {
         agent,
         since_ms,
         until_ms,
-        kinds: kinds(query.kind.as_deref())?,
+        kinds: parse_kinds(query.kind.as_deref())?,
         below,
         limit: u16::try_from(page.limit).unwrap_or(u16::MAX),
     };
@@ -132,7 +132,10 @@ pub(crate) async fn history(
     }
     let items = heavy(move || items.into_iter().map(HistoryItem::of).collect());
     Ok(Json(HistoryList {
-        r#continue: found.page.next.map(|next| page.token(&key(next))),
+        r#continue: found
+            .page
+            .next
+            .map(|next| page.token(&encode_position(next))),
         items: items.await.map_err(|error| read_error(&error))?,
         applied_index: view.applied_index,
         complete: found.complete,
@@ -154,7 +157,7 @@ async fn is_known(api: &Api, agent: InstanceUid) -> Result<bool, Problem> {
 }
 
 /// Parses `since` and `until` and checks their order.
-fn range(query: &HistoryQuery) -> Result<(Option<u64>, Option<u64>), Problem> {
+fn parse_time_range(query: &HistoryQuery) -> Result<(Option<u64>, Option<u64>), Problem> {
     let time = |text: &Option<String>, pointer| {
         let text = text.as_deref();
         text.map(|text| time_parameter(text, pointer)).transpose()
@@ -171,13 +174,13 @@ fn range(query: &HistoryQuery) -> Result<(Option<u64>, Option<u64>), Problem> {
     Ok((since, until))
 }
 
-fn kinds(words: Option<&str>) -> Result<Vec<EventKind>, Problem> {
-    let Some(words) = words else {
+fn parse_kinds(names: Option<&str>) -> Result<Vec<EventKind>, Problem> {
+    let Some(names) = names else {
         return Ok(Vec::new());
     };
     let mut kinds = Vec::new();
-    for word in words.split(',') {
-        let Some(kind) = EventKind::from_name(word.trim()) else {
+    for name in names.split(',') {
+        let Some(kind) = EventKind::from_name(name.trim()) else {
             let all = EventKind::ALL.map(EventKind::as_str).join(", ");
             let text = format_args!("kind must be one of {all}");
             return Err(Problem::at(Code::InvalidParameter, "/query/kind", text));
@@ -189,7 +192,7 @@ fn kinds(words: Option<&str>) -> Result<Vec<EventKind>, Problem> {
     Ok(kinds)
 }
 
-fn key(position: Position) -> [u8; POSITION_BYTES] {
+fn encode_position(position: Position) -> [u8; POSITION_BYTES] {
     let mut key = [0; POSITION_BYTES];
     key[..8].copy_from_slice(&position.at_ms.to_be_bytes());
     key[8..24].copy_from_slice(&position.stream.0.to_be_bytes());
@@ -197,7 +200,7 @@ fn key(position: Position) -> [u8; POSITION_BYTES] {
     key
 }
 
-fn position(page: &PageRequest, key: &[u8]) -> Result<Position, Problem> {
+fn decode_position(page: &PageRequest, key: &[u8]) -> Result<Position, Problem> {
     let (at, rest) = key
         .split_first_chunk()
         .ok_or_else(|| page.invalid_token())?;

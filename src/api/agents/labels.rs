@@ -85,16 +85,16 @@ async fn change(
             ));
         }
         if dry_run {
-            let mut answer = to_body(api, &after, uid)?;
+            let mut body = to_body(api, &after, uid)?;
             let changed = (changes && is_connected).then_some(uid);
             let agents: Vec<InstanceUid> = changed.into_iter().collect();
-            answer.dry_run = Some(true);
-            answer.would_change = Some(WouldChange {
+            body.dry_run = Some(true);
+            body.would_change = Some(WouldChange {
                 count: agents.len(),
                 agents,
                 disconnected: usize::from(changes && !is_connected),
             });
-            return Ok(Json(answer));
+            return Ok(Json(body));
         }
     }
     let committed = write.propose(api, proposal).await?;
@@ -110,61 +110,63 @@ fn to_body(api: &Api, view: &View, uid: InstanceUid) -> Result<Agent, Problem> {
 }
 
 /// Validates label syntax and size limits, and reports every violation.
-fn validate(given: BTreeMap<String, String>) -> Result<BTreeMap<Arc<str>, Arc<str>>, Problem> {
-    let mut wrong = Vec::new();
-    if given.len() > SERVER_LABELS_MAX {
-        wrong.push((
+fn validate(requested: BTreeMap<String, String>) -> Result<BTreeMap<Arc<str>, Arc<str>>, Problem> {
+    let mut violations = Vec::new();
+    if requested.len() > SERVER_LABELS_MAX {
+        violations.push((
             String::new(),
             format!("an agent may have at most {SERVER_LABELS_MAX} labels"),
         ));
     }
-    let bytes: usize = given
+    let bytes: usize = requested
         .iter()
         .map(|(key, value)| key.len() + value.len())
         .sum();
     if bytes > SERVER_LABELS_BYTES_MAX {
-        wrong.push((
+        violations.push((
             String::new(),
             format!("keys and values must not exceed {SERVER_LABELS_BYTES_MAX} bytes in total"),
         ));
     }
-    for (key, value) in &given {
+    for (key, value) in &requested {
         let pointer = pointer(key);
-        wrong.extend(key_error(key).map(|why| (pointer.clone(), why)));
-        wrong.extend(value_error(value).map(|why| (pointer, why)));
+        violations.extend(key_error(key).map(|why| (pointer.clone(), why)));
+        violations.extend(value_error(value).map(|why| (pointer, why)));
     }
-    refuse(wrong)?;
+    reject_violations(violations)?;
     let pair = |(key, value): (String, String)| (key.into(), value.into());
-    Ok(given.into_iter().map(pair).collect())
+    Ok(requested.into_iter().map(pair).collect())
 }
 
 /// Rejects changes to labels from the enrollment token. Omitted token labels are preserved.
 fn protect_token_labels(
     view: &View,
     uid: InstanceUid,
-    given: &BTreeMap<Arc<str>, Arc<str>>,
+    requested: &BTreeMap<Arc<str>, Arc<str>>,
 ) -> Result<(), Problem> {
     let fixed = view.fleet.token_labels(uid).iter();
-    let changed = fixed.filter(|(key, value)| given.get(key).is_some_and(|given| given != value));
+    let changed = fixed.filter(|(key, value)| requested.get(key).is_some_and(|new| new != value));
     let changed = changed.map(|(key, value)| {
         let detail =
             format!("the agent's enrollment token sets {key}={value}, which cannot be changed");
         (pointer(key), detail)
     });
-    refuse(changed.collect())
+    reject_violations(changed.collect())
 }
 
 /// Returns a validation error if there are violations, each given as a pointer and a message.
-fn refuse(wrong: Vec<(String, String)>) -> Result<(), Problem> {
-    if wrong.is_empty() {
+fn reject_violations(violations: Vec<(String, String)>) -> Result<(), Problem> {
+    if violations.is_empty() {
         return Ok(());
     }
     let problem = Problem::new(Code::ValidationFailed, "the labels are not valid");
-    let details = wrong.into_iter().map(|(pointer, detail)| ProblemDetail {
-        pointer: Some(pointer),
-        detail,
-        ..ProblemDetail::default()
-    });
+    let details = violations
+        .into_iter()
+        .map(|(pointer, detail)| ProblemDetail {
+            pointer: Some(pointer),
+            detail,
+            ..ProblemDetail::default()
+        });
     Err(details.fold(problem, Problem::with))
 }
 
@@ -175,13 +177,13 @@ fn pointer(key: &str) -> String {
 
 /// Returns an error message if selectors could not refer to a label by this key.
 fn key_error(key: &str) -> Option<String> {
-    let is_fine =
+    let is_allowed =
         |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'/' | b'-');
     let has_valid_start = key
         .bytes()
         .next()
         .is_some_and(|byte| byte.is_ascii_alphanumeric());
-    if !has_valid_start || key.len() > SERVER_LABEL_KEY_BYTES_MAX || !key.bytes().all(is_fine) {
+    if !has_valid_start || key.len() > SERVER_LABEL_KEY_BYTES_MAX || !key.bytes().all(is_allowed) {
         return Some(format!(
             "a key must have 1 to {SERVER_LABEL_KEY_BYTES_MAX} letters, digits, '.', '_', '/' and \
              '-', and begin with a letter or digit"
@@ -193,9 +195,9 @@ fn key_error(key: &str) -> Option<String> {
 }
 
 fn value_error(value: &str) -> Option<String> {
-    let is_wrong =
+    let is_invalid =
         value.len() > SERVER_LABEL_VALUE_BYTES_MAX || value.chars().any(char::is_control);
-    is_wrong.then(|| {
+    is_invalid.then(|| {
         format!(
             "a value must have at most {SERVER_LABEL_VALUE_BYTES_MAX} bytes and no control \
              characters"

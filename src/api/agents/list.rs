@@ -184,11 +184,11 @@ impl Criteria {
     fn accepts(&self, agent: &IndexedAgent) -> bool {
         let record = agent.visible_to(self.role);
         let contains = |part: &str| {
-            let about = &record.description;
+            let description = &record.description;
             let texts = [
-                &*about.name,
-                &about.agent_type,
-                &about.agent_version,
+                &*description.name,
+                &description.agent_type,
+                &description.agent_version,
                 &agent.uid.to_string(),
             ];
             texts.iter().any(|text| contains_ignoring_case(text, part))

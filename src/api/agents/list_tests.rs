@@ -1,4 +1,4 @@
-//! Tests of the index of agents, through filters, sorting, counts, suggestions and the summary.
+//! Tests of the agent index, through filters, sorting, counts, suggestions and the summary.
 
 use std::sync::Arc;
 
@@ -278,7 +278,7 @@ async fn the_summary_groups_messages_and_links_to_their_agents() {
 }
 
 #[tokio::test]
-async fn silence_counts_only_in_its_session() {
+async fn silence_reports_from_an_earlier_session_are_ignored() {
     let app = fleet().await;
     let old = app.report_silence(uid(5), true);
     assert_eq!(app.filtered("state=disconnected").await, [4, 5]);
@@ -297,7 +297,7 @@ async fn silence_counts_only_in_its_session() {
 }
 
 #[tokio::test]
-async fn agents_of_a_stopped_node_are_stale_until_their_time_is_over() {
+async fn agents_of_a_stopped_node_are_stale_during_the_grace_period() {
     let app = fleet().await;
     app.release(uid(1), ReleaseReason::Drained);
     assert_eq!(app.filtered("state=stale").await, [1, 5]);
@@ -313,7 +313,7 @@ async fn agents_of_a_stopped_node_are_stale_until_their_time_is_over() {
 }
 
 /// Makes one random change. Some of the requests are refused.
-async fn change(app: &TestApp, rng: &mut StdRng) {
+async fn make_random_change(app: &TestApp, rng: &mut StdRng) {
     let fleet = app.memory.view().fleet;
     let (number, pick) = (rng.random_range(1..12), rng.random_range(0..3_usize));
     let (agent, env) = (uid(number), ["a", "b", "token=c"][pick]);
@@ -360,7 +360,7 @@ async fn an_updated_index_equals_a_rebuilt_one() {
     let mut rng = StdRng::seed_from_u64(16);
     for step in 0..400 {
         for _ in 0..rng.random_range(1..4) {
-            change(&app, &mut rng).await;
+            make_random_change(&app, &mut rng).await;
         }
         let updated = app.api.index().await.unwrap();
         let rebuilt = AgentIndex::default().advance(&updated.fleet, 0, app.api.state_context());
@@ -374,18 +374,18 @@ async fn an_updated_index_equals_a_rebuilt_one() {
         });
         assert_eq!(a, b, "step {step}");
     }
-    let kept = app.get("/agents/counts?by=state,config").await.ok(200);
+    let precomputed = app.get("/agents/counts?by=state,config").await.ok(200);
     assert_eq!(
-        kept,
+        precomputed,
         app.get("/agents/counts?by=state,config&filter=name")
             .await
             .ok(200)
     );
 }
 
-/// Two fleets that differ only in their secrets give a viewer the same answers, including continuation tokens.
+/// Two fleets that differ only in their secrets give a viewer the same responses, including continuation tokens.
 #[tokio::test]
-async fn no_answer_to_a_viewer_depends_on_a_secret() {
+async fn no_response_to_a_viewer_depends_on_a_secret() {
     let mut paths = vec![
         "/summary".to_owned(),
         "/agents?fields=row&labels=db.password,url".to_owned(),
@@ -410,7 +410,7 @@ async fn no_answer_to_a_viewer_depends_on_a_secret() {
         paths.push(format!("/agents/suggestions?text={key}%3Daaa"));
     }
     paths.push("/agents/suggestions?text=aaa".to_owned());
-    let sites = [["aaaa1111", "bbbb2222"], ["dddd4444", "cccc3333"]].map(|secrets| {
+    let apps = [["aaaa1111", "bbbb2222"], ["dddd4444", "cccc3333"]].map(|secrets| {
         let app = TestApp::new();
         for (number, secret) in (1..).zip(secrets) {
             let agent = app.agent(
@@ -425,14 +425,14 @@ async fn no_answer_to_a_viewer_depends_on_a_secret() {
         app
     });
     for path in paths {
-        let (a, b) = (sites[0].get(&path).await, sites[1].get(&path).await);
+        let (a, b) = (apps[0].get(&path).await, apps[1].get(&path).await);
         assert_eq!(a.status, 200, "{path}: {a:?}");
         assert_eq!(a.json(), b.json(), "{path}");
     }
     let guess = "/agents/counts?filter=db.password%3Daaaa1111";
-    sites[0].get(guess).await.problem(403, "forbidden");
+    apps[0].get(guess).await.problem(403, "forbidden");
     assert_eq!(
-        sites[0].write(Method::GET, guess).send().await.ok(200)["total"],
+        apps[0].write(Method::GET, guess).send().await.ok(200)["total"],
         1
     );
 }

@@ -132,10 +132,10 @@ async fn invalid_labels_are_rejected_with_a_pointer() {
     }
     let agent = app.get(&format!("/agents/{uid}")).await.ok(200);
     assert_eq!(agent["server_labels"], json!({}), "no label was applied");
-    let fine = json!({"a.b/c_d-e": "", "0": "grün"});
+    let valid = json!({"a.b/c_d-e": "", "0": "grün"});
     assert_eq!(
-        put(&app, uid, "", &fine).await.ok(200)["server_labels"],
-        fine
+        put(&app, uid, "", &valid).await.ok(200)["server_labels"],
+        valid
     );
 }
 
@@ -150,7 +150,7 @@ async fn token_labels_are_preserved_and_listed_separately() {
         let refused = refused.problem(422, "validation_failed");
         assert_eq!(refused["errors"][0]["pointer"], "/env");
     }
-    for (given, kept) in [
+    for (requested, expected) in [
         (
             json!({"team": "core"}),
             json!({"env": "prod", "team": "core"}),
@@ -158,10 +158,10 @@ async fn token_labels_are_preserved_and_listed_separately() {
         (json!({"env": "prod"}), fixed.clone()),
         (json!({}), fixed.clone()),
     ] {
-        let agent = put(&app, uid, "", &given).await.ok(200);
+        let agent = put(&app, uid, "", &requested).await.ok(200);
         assert_eq!(
             (&agent["server_labels"], &agent["token_labels"]),
-            (&kept, &fixed)
+            (&expected, &fixed)
         );
     }
 }
@@ -172,13 +172,13 @@ async fn dry_run_reports_whether_the_agent_would_change() {
     let uid = app.agent(1, &[("env", "dev")]);
     group(&app).await;
     let prod = json!({"env": "prod"});
-    let trial = put(&app, uid, "?dry_run=true", &prod).await.ok(200);
+    let dry_run = put(&app, uid, "?dry_run=true", &prod).await.ok(200);
     assert_eq!(
-        (&trial["dry_run"], &trial["group"]),
+        (&dry_run["dry_run"], &dry_run["group"]),
         (&json!(true), &json!("prod"))
     );
     assert_eq!(
-        trial["would_change"],
+        dry_run["would_change"],
         json!({"count": 1, "agents": [uid], "disconnected": 0})
     );
     put(&app, uid, "?max_affected=0", &prod)
@@ -186,14 +186,14 @@ async fn dry_run_reports_whether_the_agent_would_change() {
         .problem(409, "too_many_affected");
     let agent = app.get(&format!("/agents/{uid}")).await.ok(200);
     assert_eq!(agent["server_labels"], json!({}), "nothing was proposed");
-    let trial = put(
+    let dry_run = put(
         &app,
         uid,
         "?dry_run=true&max_affected=0",
         &json!({"team": "core"}),
     )
     .await;
-    assert_eq!(trial.ok(200)["would_change"]["count"], 0);
+    assert_eq!(dry_run.ok(200)["would_change"]["count"], 0);
     put(&app, uid, "?max_affected=1", &prod).await.ok(200);
     put(&app, uid, "?max_affected=0", &prod).await.ok(200);
     put(&app, uid, "?max_affected=-1", &prod)
@@ -209,10 +209,10 @@ async fn an_agent_is_forgotten_only_when_it_is_disconnected() {
     let app = TestApp::new();
     let uid = app.agent(1, &[]);
     forget(&app, uid, "a").await.problem(409, "agent_connected");
-    let order = json!({"action": {"restart": {}}, "target": {"agent": uid}});
-    let order = app
+    let restart = json!({"action": {"restart": {}}, "target": {"agent": uid}});
+    let restart = app
         .write(Method::POST, "/dispatches")
-        .json(&order)
+        .json(&restart)
         .send()
         .await
         .ok(202);
@@ -230,7 +230,7 @@ async fn an_agent_is_forgotten_only_when_it_is_disconnected() {
     app.get(&format!("/agents/{uid}"))
         .await
         .problem(404, "agent_not_found");
-    let path = format!("/dispatches/{}", order["id"].as_str().unwrap());
+    let path = format!("/dispatches/{}", restart["id"].as_str().unwrap());
     let dispatch = app.get(&path).await.ok(200);
     assert_eq!(dispatch["state"], "done");
     assert_eq!(dispatch["deliveries"][0]["error"], "agent_forgotten");
@@ -256,10 +256,10 @@ async fn an_agent_with_very_many_deliveries_is_forgotten_in_one_call() {
     let app = TestApp::new();
     let uid = app.agent(1, &[]);
     for part in 0..600 {
-        let order = json!({"action": {"restart": {}}, "target": {"agent": uid}});
+        let restart = json!({"action": {"restart": {}}, "target": {"agent": uid}});
         let response = app
             .write(Method::POST, "/dispatches")
-            .json(&order)
+            .json(&restart)
             .send()
             .await;
         assert_eq!(response.status, 202, "{part}");

@@ -219,9 +219,9 @@ async fn reported(
         .map_err(|error| read_error(&error))?
         .ok_or_else(|| unavailable(body.hash))?;
     let rendered = heavy(move || {
-        let is_cut = tree::truncate(&mut value);
+        let is_truncated = tree::truncate(&mut value);
         raw.json(&mut value);
-        (value, is_cut)
+        (value, is_truncated)
     });
     rendered.await.map_err(|error| read_error(&error))
 }
@@ -244,8 +244,8 @@ pub(crate) async fn health(
     let value = match health.body {
         Some(hash) => {
             let body = body_ref(&record, hash);
-            let (mut tree, is_cut) = reported(&api, ReportedKind::Health, body, raw).await?;
-            if is_cut {
+            let (mut tree, is_truncated) = reported(&api, ReportedKind::Health, body, raw).await?;
+            if is_truncated {
                 tree["truncated"] = true.into();
             }
             tree
@@ -278,14 +278,14 @@ pub(crate) async fn components(
     }
     let read = raw_read(&record, RawBody::Components, record.components);
     raw.audit(&api, &reader, read).await?;
-    let (components, is_cut) = match record.components {
+    let (components, is_truncated) = match record.components {
         Some(hash) => {
             reported(&api, ReportedKind::Components, body_ref(&record, hash), raw).await?
         }
         None => (Value::Null, false),
     };
     Ok(Json(Components {
-        truncated: is_cut.then_some(true),
+        truncated: is_truncated.then_some(true),
         components,
         hash: record.components_hash.as_ref().map(hex::encode),
     }))

@@ -60,36 +60,37 @@ pub(crate) struct PastAgent {
 }
 
 impl PastAgent {
-    fn of(then: AgentSnapshot) -> Self {
-        let last = then.items.iter().map(|item| item.position.at_ms).max();
+    fn of(snapshot: AgentSnapshot) -> Self {
+        let last = snapshot.items.iter().map(|item| item.position.at_ms).max();
         // Events are in order, so the last connect or disconnect determines the state.
-        let mut kinds = then.items.iter().rev().map(|item| item.kind);
-        let last_end =
+        let mut kinds = snapshot.items.iter().rev().map(|item| item.kind);
+        let last_connection_event =
             kinds.find(|kind| [EventKind::Connected, EventKind::Disconnected].contains(kind));
-        let is_connected = last_end == Some(EventKind::Connected);
+        let is_connected = last_connection_event == Some(EventKind::Connected);
         let mut by_kind: BTreeMap<EventKind, Item> = BTreeMap::new();
-        for item in then.items {
+        for item in snapshot.items {
             by_kind.insert(item.kind, item);
         }
         let connected = by_kind
             .remove(&EventKind::Connected)
             .filter(|_| is_connected);
         let owner_node = connected.as_ref().map(|connected| connected.node.0);
-        let mut body = |kind| by_kind.remove(&kind).map(read);
+        let mut body = |kind| by_kind.remove(&kind).map(parse_body);
         let mut description = body(EventKind::Description).unwrap_or_default();
-        let mut word = |field: &str| Some(description.get_mut(field)?.take().as_str()?.to_owned());
+        let mut text_field =
+            |field: &str| Some(description.get_mut(field)?.take().as_str()?.to_owned());
         Self {
-            instance_uid: then.agent,
-            name: word("name"),
-            agent_type: word("agent_type"),
-            agent_version: word("agent_version"),
+            instance_uid: snapshot.agent,
+            name: text_field("name"),
+            agent_type: text_field("agent_type"),
+            agent_version: text_field("agent_version"),
             state: if is_connected {
                 "connected"
             } else {
                 "disconnected"
             },
             transport: connected
-                .map(read)
+                .map(parse_body)
                 .and_then(|connected| Some(connected["transport"].as_str()?.to_owned())),
             owner_node,
             labels: match description.get_mut("labels").map(Value::take) {
@@ -105,7 +106,7 @@ impl PastAgent {
     }
 }
 
-fn read(item: Item) -> Value {
+fn parse_body(item: Item) -> Value {
     let mut body =
         serde_json::from_str(&item.body).unwrap_or_else(|_| json!({"unreadable": item.body}));
     redact::json(&mut body);
@@ -119,10 +120,10 @@ pub(super) async fn list(
     at: &str,
 ) -> Result<PastAgentList, Problem> {
     let at_ms = time_parameter(at, "/query/at")?;
-    for (given, place) in query.criteria() {
-        if given.is_some() {
+    for (value, pointer) in query.criteria() {
+        if value.is_some() {
             let text = "filters cannot be combined with `at`";
-            return Err(Problem::at(Code::HistoryUnsupported, place, text));
+            return Err(Problem::at(Code::HistoryUnsupported, pointer, text));
         }
     }
     let page = PageRequest::new(ListKind::PastAgents, query.limit.as_deref(), &[Some(at)])?;

@@ -120,9 +120,9 @@ pub(crate) struct AgentPresenter<'a> {
     api: &'a Api,
     view: &'a View,
     context: StateContext,
-    here: NodeId,
+    local_node: NodeId,
     /// Last-seen times of agents that other nodes own.
-    heard: BTreeMap<InstanceUid, LastSeen>,
+    remote_last_seen: BTreeMap<InstanceUid, LastSeen>,
 }
 
 impl<'a> AgentPresenter<'a> {
@@ -132,8 +132,8 @@ impl<'a> AgentPresenter<'a> {
             api,
             view,
             context: api.state_context(),
-            here: api.backend.status().node,
-            heard: BTreeMap::new(),
+            local_node: api.backend.status().node,
+            remote_last_seen: BTreeMap::new(),
         }
     }
 
@@ -142,13 +142,13 @@ impl<'a> AgentPresenter<'a> {
         let mut owners: BTreeMap<NodeId, Vec<InstanceUid>> = BTreeMap::new();
         for record in records {
             let session = self.view.fleet.valid_session(record);
-            if let Some(session) = session.filter(|session| session.node != self.here) {
+            if let Some(session) = session.filter(|session| session.node != self.local_node) {
                 owners.entry(session.node).or_default().push(record.uid);
             }
         }
         let faults = &self.api.live.faults;
         let trees = faults.load(self.api, faults.missing(records.iter()));
-        (self.heard, ()) = tokio::join!(self.api.backend.last_seen(owners), trees);
+        (self.remote_last_seen, ()) = tokio::join!(self.api.backend.last_seen(owners), trees);
     }
 
     /// Returns the agent's entry in the registry, if this node owns it.
@@ -156,7 +156,7 @@ impl<'a> AgentPresenter<'a> {
         self.view
             .fleet
             .valid_session(record)
-            .filter(|session| session.node == self.here)?;
+            .filter(|session| session.node == self.local_node)?;
         self.api.backend.presence(record.uid)
     }
 
@@ -164,7 +164,7 @@ impl<'a> AgentPresenter<'a> {
     pub(super) fn last_seen(&self, record: &AgentRecord) -> (String, bool) {
         let local = self.presence(record).map(|presence| presence.last_seen_ms);
         let elsewhere = self
-            .heard
+            .remote_last_seen
             .get(&record.uid)
             .map(|remote| remote.last_seen_ms);
         let released = record.released.filter(|released| {

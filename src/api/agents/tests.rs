@@ -73,7 +73,7 @@ fn drift_follows_the_latest_status_report() {
         ..ConfigState::default()
     };
     let silent = ConfigState::default;
-    let blind = CAPABLE & !0x1000;
+    let no_status = CAPABLE & !0x1000;
     let connected = AgentState::Connected;
     let check = |capabilities, config, state, drifted, why| {
         let mut record = record();
@@ -110,8 +110,8 @@ fn drift_follows_the_latest_status_report() {
     check(CAPABLE, failed, gone, true, Why::Failed);
     let incapable = CAPABLE & !0x2;
     check(incapable, silent(), connected, false, Why::NoCapability);
-    check(blind, sent.clone(), connected, false, Why::Current);
-    check(blind, silent(), connected, true, Why::Applying);
+    check(no_status, sent.clone(), connected, false, Why::Current);
+    check(no_status, silent(), connected, true, Why::Applying);
     check(CAPABLE, sent, connected, true, Why::Applying);
 }
 
@@ -329,11 +329,11 @@ async fn pages_return_each_agent_once_and_tokens_are_bound_to_filters() {
 async fn invalid_selector_error_includes_the_position() {
     let app = TestApp::new();
     for (text, column) in [("", 1), ("env%20in%20(", 9)] {
-        let answer = app.get(&format!("/agents?selector={text}")).await;
-        let problem = answer.problem(422, "invalid_selector");
-        let place = &problem["errors"][0];
-        assert_eq!(place["pointer"], "/query/selector");
-        assert!(place["column"].as_u64().unwrap() >= column, "{problem}");
+        let response = app.get(&format!("/agents?selector={text}")).await;
+        let problem = response.problem(422, "invalid_selector");
+        let error = &problem["errors"][0];
+        assert_eq!(error["pointer"], "/query/selector");
+        assert!(error["column"].as_u64().unwrap() >= column, "{problem}");
     }
     app.get("/agents?state=asleep")
         .await

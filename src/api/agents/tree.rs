@@ -14,31 +14,31 @@ const COMPONENTS: &str = "components";
 
 /// Removes the components beyond the size limit. Returns whether any were removed.
 pub(super) fn truncate(tree: &mut Value) -> bool {
-    let mut left = BYTES_MAX;
+    let mut bytes_left = BYTES_MAX;
     let Value::Object(fields) = tree else {
         return false;
     };
     match fields.get_mut(COMPONENTS) {
         // The root of a health tree is itself a component.
-        Some(Value::Object(components)) => keep(components, &mut left),
-        _ => keep(fields, &mut left),
+        Some(Value::Object(components)) => retain_within_budget(components, &mut bytes_left),
+        _ => retain_within_budget(fields, &mut bytes_left),
     }
 }
 
-fn keep(components: &mut Map<String, Value>, left: &mut usize) -> bool {
-    let mut is_cut = false;
+fn retain_within_budget(components: &mut Map<String, Value>, bytes_left: &mut usize) -> bool {
+    let mut is_truncated = false;
     components.retain(|name, component| {
-        if *left == 0 {
-            is_cut = true;
+        if *bytes_left == 0 {
+            is_truncated = true;
             return false;
         }
-        *left = left.saturating_sub(name.len() + own_bytes(component));
+        *bytes_left = bytes_left.saturating_sub(name.len() + own_bytes(component));
         if let Some(Value::Object(inner)) = component.get_mut(COMPONENTS) {
-            is_cut |= keep(inner, left);
+            is_truncated |= retain_within_budget(inner, bytes_left);
         }
         true
     });
-    is_cut
+    is_truncated
 }
 
 /// Estimates the size of a component without its children.

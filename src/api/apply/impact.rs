@@ -1,4 +1,4 @@
-//! Finds the agents that a plan affects, and an order of its changes that spares them detours.
+//! Finds the agents that a plan affects, and orders the changes to avoid intermediate configurations.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -47,7 +47,7 @@ impl Impact {
 
     /// Numbers the groups in the order in which they should be changed.
     ///
-    /// A group takes over agents before their old group lets go of them. Otherwise they would fall
+    /// The group that gains agents is changed before the group that loses them. Otherwise the agents would fall
     /// to a third group for a moment, and restart with its configuration. Apart from that, groups
     /// are ordered by precedence. Groups that exchange agents have no safe order.
     pub(super) fn order(&self, after: &Fleet) -> BTreeMap<Arc<str>, usize> {
@@ -72,7 +72,7 @@ impl Impact {
     }
 }
 
-/// Sorts groups that are in the order of their names by their claim to an agent, the strongest first.
+/// The sort key that puts the group with the highest precedence first. Ties rely on the input being in name order.
 pub(super) fn precedence(group: &Group) -> (Reverse<i32>, bool) {
     (Reverse(group.priority), group.selector.source.trim() == "*")
 }

@@ -1,7 +1,7 @@
-//! `POST /apply`: makes configurations and groups match a description of all of them.
+//! `POST /apply`: makes configurations and groups match a declared state.
 //!
 //! The whole request is first carried out on a copy of the fleet, so invalid input changes nothing.
-//! Then each change is proposed by itself, on the condition that its object is still as planned.
+//! Then each change is proposed separately, on the condition that its object has not changed since.
 
 mod impact;
 mod plan;
@@ -163,7 +163,7 @@ async fn perform(api: &Api, request: &WriteRequest, step: &ApplyStep) -> Result<
     Ok(())
 }
 
-/// Other codes promise that the request had no effect, which is not true after the first change.
+/// Reports a failure after the first change as `outcome_unknown`, because other codes promise that nothing changed.
 fn interrupted(problem: Problem, done: usize, total: usize) -> Problem {
     if done == 0 {
         return problem;

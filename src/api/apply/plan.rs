@@ -1,4 +1,4 @@
-//! Turns a request into proposals by carrying it out on a copy of the fleet.
+//! Turns a request into proposals by simulating the request on a copy of the fleet.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -77,13 +77,13 @@ pub(super) async fn plan(
         let step = planner
             .configuration(&name, version, form.allow_errors)
             .await;
-        steps.extend(step.map_err(at(PlannedKind::Configuration, &name))?);
+        steps.extend(step.map_err(locate_error(PlannedKind::Configuration, &name))?);
     }
     // No group is changed yet, so each is rendered as it will be when it is proposed.
     let with_versions = planner.after.fleet.clone();
     for (name, group) in form.groups {
         let step = planner.group(&name, group).await;
-        groups.extend(step.map_err(at(PlannedKind::Group, &name))?);
+        groups.extend(step.map_err(locate_error(PlannedKind::Group, &name))?);
         tokio::task::yield_now().await;
     }
     let unchanged = listed_configurations.len() + listed_groups.len() - steps.len() - groups.len();
@@ -98,7 +98,7 @@ pub(super) async fn plan(
     for group in groups {
         let name = Arc::clone(&group.step.change.name);
         let step = planner.check_members(group, &with_versions, &impact).await;
-        steps.push(step.map_err(at(PlannedKind::Group, &name))?);
+        steps.push(step.map_err(locate_error(PlannedKind::Group, &name))?);
     }
     steps.extend(deletions);
     let result = ApplyResult {
@@ -111,7 +111,7 @@ pub(super) async fn plan(
     Ok((steps, result))
 }
 
-fn at(kind: PlannedKind, name: &str) -> impl FnOnce(Problem) -> Problem {
+fn locate_error(kind: PlannedKind, name: &str) -> impl FnOnce(Problem) -> Problem {
     move |problem| problem.within(&kind.pointer(name))
 }
 
@@ -320,7 +320,7 @@ impl Planner<'_> {
     }
 }
 
-/// Resets omitted fields, so that removing a line from a file undoes it.
+/// Resets omitted fields, so that removing a setting from a file restores the default.
 fn with_defaults(mut change: GroupChange) -> Result<GroupChange, Problem> {
     let group = &mut change.group;
     if group.selector.is_none() {

@@ -85,7 +85,7 @@ async fn a_refused_request_and_a_dry_run_propose_nothing() {
 }
 
 #[tokio::test]
-async fn a_plan_can_be_continued_but_not_exceeded() {
+async fn resumes_a_partly_applied_plan_and_rejects_unplanned_changes() {
     let (app, mut body) = app().await;
     body["configurations"]["edge"] = version("a: 2");
     body["planned"] = column(&apply(&app, "?dry_run=true", &body).await.ok(200), "id").into();
@@ -104,7 +104,7 @@ async fn a_plan_can_be_continued_but_not_exceeded() {
 }
 
 #[tokio::test]
-async fn a_group_takes_over_agents_before_their_old_group_lets_go() {
+async fn the_group_that_gains_agents_is_changed_before_the_group_that_loses_them() {
     let (app, mut body) = app().await;
     body["groups"] = json!({"a": group("env=x", "edge"), "b": group("env=a", "edge"), "c": group("env=b", "edge")});
     let result = apply(&app, "", &body).await.ok(200);

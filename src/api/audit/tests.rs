@@ -206,13 +206,13 @@ async fn raw_reads_require_an_admin_and_are_audited_first() {
     let uid = app.agent(1, &[]);
     let secret = "a: 1\npassword: hunter2\n";
     let effective = app.store_files(&[("", secret)]);
-    let below = json!({
+    let child = json!({
         "healthy": true, "status": "", "last_error": "token=abc123", "start_time": null, "status_time": null,
         "components": {},
     });
     let tree = json!({
         "healthy": true, "status": "", "last_error": "", "start_time": null, "status_time": null,
-        "components": {"p": below},
+        "components": {"p": child},
     });
     let health = Health {
         healthy: true,

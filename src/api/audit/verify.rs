@@ -69,27 +69,31 @@ pub(crate) async fn verify(
     let view = api.backend.view();
     let head = view.fleet.audit();
     let first = head.first.max(1);
-    let mut walk = begin(&api, first, from).await;
-    let end = head.last.min(walk.next.saturating_add(CHECKED_MAX - 1));
+    let mut progress = begin(&api, first, from).await;
+    let end = head.last.min(progress.next.saturating_add(CHECKED_MAX - 1));
     let mut broken = None;
-    while walk.next <= end && broken.is_none() {
-        let last = end.min(walk.next + STRIDE - 1);
-        for read in read(&api, walk.next, last).await {
-            if let Err(found) = step(&api, &mut walk, read) {
+    while progress.next <= end && broken.is_none() {
+        let last = end.min(progress.next + STRIDE - 1);
+        for read in read(&api, progress.next, last).await {
+            if let Err(found) = verify_record(&api, &mut progress, read) {
                 broken = Some(found);
                 break;
             }
         }
     }
-    let is_over = walk.next > head.last;
-    if broken.is_none() && is_over && head.last > 0 && walk.previous.is_some_and(|h| h != head.hash)
+    let reached_head = progress.next > head.last;
+    if broken.is_none()
+        && reached_head
+        && head.last > 0
+        && progress.previous.is_some_and(|h| h != head.hash)
     {
         broken = Some(ChainBreak {
             seq: head.last,
             why: "the record's hash does not match the head of the chain".to_owned(),
         });
     }
-    let next = (!is_over && broken.is_none()).then(|| page.token(&walk.next.to_be_bytes()));
+    let next =
+        (!reached_head && broken.is_none()).then(|| page.token(&progress.next.to_be_bytes()));
     Ok(Json(AuditVerification {
         applied_index: view.applied_index,
         broken_at: broken.as_ref().map(|found| found.seq),
@@ -98,7 +102,7 @@ pub(crate) async fn verify(
         hash: hex::encode(head.hash),
         last: head.last,
         ok: broken.is_none(),
-        records: walk.records,
+        records: progress.records,
         why: broken.map(|found| found.why),
     }))
 }
@@ -122,7 +126,11 @@ async fn begin(api: &Api, first: u64, from: u64) -> VerifyProgress {
     }
 }
 
-fn step(api: &Api, walk: &mut VerifyProgress, read: AuditRow) -> Result<(), ChainBreak> {
+fn verify_record(
+    api: &Api,
+    progress: &mut VerifyProgress,
+    read: AuditRow,
+) -> Result<(), ChainBreak> {
     let seq = read.seq;
     let broken = |why: &str| ChainBreak {
         seq,
@@ -132,7 +140,7 @@ fn step(api: &Api, walk: &mut VerifyProgress, read: AuditRow) -> Result<(), Chai
         Ok(Some(record)) => record,
         Ok(None) if seq < api.backend.view().fleet.audit().first => {
             // Retention removed the record during the scan.
-            (walk.next, walk.previous) = (seq + 1, None);
+            (progress.next, progress.previous) = (seq + 1, None);
             return Ok(());
         }
         Ok(None) => return Err(broken("the record is missing")),
@@ -141,13 +149,16 @@ fn step(api: &Api, walk: &mut VerifyProgress, read: AuditRow) -> Result<(), Chai
     if record.seq != seq {
         return Err(broken("the record has the wrong sequence number"));
     }
-    if walk.previous.is_some_and(|hash| hash != record.previous) {
+    if progress
+        .previous
+        .is_some_and(|hash| hash != record.previous)
+    {
         return Err(broken("the record does not link to the previous one"));
     }
     if record.digest() != record.hash {
         return Err(broken("the record's content does not match its hash"));
     }
-    (walk.next, walk.previous) = (seq + 1, Some(record.hash));
-    walk.records += 1;
+    (progress.next, progress.previous) = (seq + 1, Some(record.hash));
+    progress.records += 1;
     Ok(())
 }

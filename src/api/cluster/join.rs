@@ -145,14 +145,14 @@ pub(crate) async fn create_token(
     write: WriteRequest,
 ) -> Result<Response, Problem> {
     let form: NewJoinToken = write.json()?;
-    let uses = within(
+    let uses = check_range(
         "/uses",
         form.uses.unwrap_or(USES).into(),
         JOIN_USES_MAX.into(),
     )?;
     let uses = u32::try_from(uses).unwrap_or(JOIN_USES_MAX);
     let ttl = form.ttl_seconds.unwrap_or(TTL_SECONDS);
-    let ttl_ms = within("/ttl_seconds", ttl, TTL_SECONDS_MAX)? * 1_000;
+    let ttl_ms = check_range("/ttl_seconds", ttl, TTL_SECONDS_MAX)? * 1_000;
     api.backend.open_peer_listener().await?;
     let (view, now) = (api.backend.view(), api.backend.now());
     let text = generate_token(&api, &view);
@@ -171,35 +171,35 @@ pub(crate) async fn create_token(
     let committed = write
         .propose(&api, Proposal::CreateJoinToken { token })
         .await?;
-    let Outcome::JoinToken(made) = committed.outcome else {
+    let Outcome::JoinToken(stored_id) = committed.outcome else {
         return Err(outcome_error(committed.outcome));
     };
     // Make sure that this node accepts the new token immediately.
     api.backend.open_peer_listener().await?;
     let expires_at = rfc3339(now.wall_ms + ttl_ms);
     // A replayed request returns the original token, whose secret is not stored.
-    let secret = (made == id).then(|| text.encode());
-    let first = text.addresses.first().map_or("", |address| &**address);
+    let secret = (stored_id == id).then(|| text.encode());
+    let first_address = text.addresses.first().map_or("", |address| &**address);
     let commands = secret
         .as_deref()
-        .map(|token| commands(token, first, &view, uses));
+        .map(|token| commands(token, first_address, &view, uses));
     let commands = commands.unwrap_or_default();
     let body = CreatedJoinToken {
         command: commands.first().cloned(),
         commands,
         expires_at,
-        id: made,
+        id: stored_id,
         token: secret,
         uses,
     };
     Ok((StatusCode::CREATED, Json(body)).into_response())
 }
 
-fn within(pointer: &str, given: u64, most: u64) -> Result<u64, Problem> {
-    if (1..=most).contains(&given) {
-        return Ok(given);
+fn check_range(pointer: &str, value: u64, max: u64) -> Result<u64, Problem> {
+    if (1..=max).contains(&value) {
+        return Ok(value);
     }
-    let detail = format_args!("must be 1 to {most}");
+    let detail = format_args!("must be 1 to {max}");
     Err(Problem::at(Code::ValidationFailed, pointer, detail))
 }
 
@@ -231,7 +231,7 @@ const TOKEN_FILE: &str = "ampora-join.token";
 /// cluster gets a single command that listens on all interfaces.
 fn commands(token: &str, first: &str, view: &View, uses: u32) -> Vec<String> {
     // `printf` is a shell builtin, so the token appears in no process's arguments.
-    let keep = format!("(umask 077; printf '%s\\n' {token} > {TOKEN_FILE}) &&");
+    let save_token = format!("(umask 077; printf '%s\\n' {token} > {TOKEN_FILE}) &&");
     let join = format!("--set cluster.join={first} --set cluster.join_token_file={TOKEN_FILE}");
     let address: Option<SocketAddr> = first.parse().ok();
     let loopback = address.filter(|address| address.ip().is_loopback());
@@ -242,16 +242,16 @@ fn commands(token: &str, first: &str, view: &View, uses: u32) -> Vec<String> {
             "0.0.0.0"
         };
         return vec![format!(
-            "{keep} ampora serve --set peer.listen={any}:{PEER_PORT} {join}"
+            "{save_token} ampora serve --set peer.listen={any}:{PEER_PORT} {join}"
         )];
     };
     let next = view.fleet.peers().map(|peer| peer.id.0).max().unwrap_or(1) + 1;
     let used_ports = ports(view);
     let defaults = [("opamp", 4320), ("admin", 4321), ("peer", PEER_PORT)];
-    let is_free = |up: u16| {
+    let is_free = |offset: u16| {
         defaults
             .iter()
-            .all(|(_, port)| !used_ports.contains(&(port + up)))
+            .all(|(_, port)| !used_ports.contains(&(port + offset)))
     };
     // Node IDs in a restored cluster start at a high number.
     let members = view.fleet.peers().count() as u64;
@@ -260,19 +260,19 @@ fn commands(token: &str, first: &str, view: &View, uses: u32) -> Vec<String> {
     } else {
         next - 1
     };
-    let candidates = (first..=LOCAL_NODES_MAX).filter_map(|place| {
-        let up = u16::try_from(PORT_OFFSET * place).ok()?;
-        is_free(up).then_some((place + 1, up))
+    let candidates = (first..=LOCAL_NODES_MAX).filter_map(|slot| {
+        let offset = u16::try_from(PORT_OFFSET * slot).ok()?;
+        is_free(offset).then_some((slot + 1, offset))
     });
-    let lines = candidates.take(uses as usize).map(|(number, up)| {
+    let lines = candidates.take(uses as usize).map(|(number, offset)| {
         let listeners = defaults.map(|(listener, port)| {
             format!(
                 "--set {listener}.listen={}",
-                SocketAddr::new(loopback.ip(), port + up)
+                SocketAddr::new(loopback.ip(), port + offset)
             )
         });
         format!(
-            "{keep} ampora serve --data-dir ampora-data-{number} {} {join}",
+            "{save_token} ampora serve --data-dir ampora-data-{number} {} {join}",
             listeners.join(" ")
         )
     });

@@ -21,7 +21,7 @@ impl TestApp {
         records.as_array().expect("a list").clone()
     }
 
-    async fn keyed(
+    async fn send_with_key(
         &self,
         method: Method,
         path: &str,
@@ -38,7 +38,8 @@ impl TestApp {
 
     async fn role(&self, node: u64, role: &str, key: &str) -> TestResponse {
         let form = json!({"node_id": node, "role": role});
-        self.keyed(Method::POST, "/members", Some(form), key).await
+        self.send_with_key(Method::POST, "/members", Some(form), key)
+            .await
     }
 
     fn is_demoted(&self, node: u64) -> bool {
@@ -51,9 +52,9 @@ async fn replayed_role_change_is_audited_once() {
     let app = TestApp::new();
     app.members(3, 0);
     for _ in 0..2 {
-        let left = app.role(3, "learner", "k1").await.ok(200);
+        let membership = app.role(3, "learner", "k1").await.ok(200);
         assert_eq!(
-            (&left["voters"], &left["learners"]),
+            (&membership["voters"], &membership["learners"]),
             (&json!([1, 2]), &json!([3]))
         );
     }
@@ -100,8 +101,10 @@ async fn removal_can_be_replayed_after_the_node_is_gone() {
     let app = TestApp::new();
     app.members(3, 0);
     for _ in 0..2 {
-        let left = app.keyed(Method::DELETE, "/members/3", None, "k").await;
-        assert_eq!(left.ok(200)["voters"], json!([1, 2]));
+        let membership = app
+            .send_with_key(Method::DELETE, "/members/3", None, "k")
+            .await;
+        assert_eq!(membership.ok(200)["voters"], json!([1, 2]));
         // The leader has dropped the learner.
         app.members(2, 0);
     }
@@ -112,7 +115,9 @@ async fn removal_can_be_replayed_after_the_node_is_gone() {
         "it stopped voting first"
     );
     assert_eq!(app.steps().len(), 1);
-    let other = app.keyed(Method::DELETE, "/members/3", None, "other").await;
+    let other = app
+        .send_with_key(Method::DELETE, "/members/3", None, "other")
+        .await;
     other.problem(404, "node_not_found");
 }
 
@@ -122,11 +127,11 @@ async fn leadership_transfer_is_audited_and_not_repeated() {
     app.members(3, 0);
     let form = || Some(json!({"node_id": 2}));
     for _ in 0..2 {
-        let leads = app
-            .keyed(Method::POST, "/leader", form(), "k")
+        let leader = app
+            .send_with_key(Method::POST, "/leader", form(), "k")
             .await
             .ok(200);
-        assert_eq!(leads["leader_id"], 2);
+        assert_eq!(leader["leader_id"], 2);
     }
     assert_eq!(app.steps(), [MemberStep::Lead(Some(NodeId(2)))]);
     let records = app.records("leader.transfer").await;
@@ -136,19 +141,23 @@ async fn leadership_transfer_is_audited_and_not_repeated() {
         (&json!({"leader": 1}), &json!({"leader": 2}))
     );
     let back = json!({"node_id": 1});
-    app.keyed(Method::POST, "/leader", Some(back), "back")
+    app.send_with_key(Method::POST, "/leader", Some(back), "back")
         .await
         .ok(200);
     let late = app
-        .keyed(Method::POST, "/leader", form(), "k")
+        .send_with_key(Method::POST, "/leader", form(), "k")
         .await
         .ok(200);
     assert_eq!(late["leader_id"], 1, "the later transfer remains in effect");
     assert_eq!(app.steps().len(), 2);
     app.stop_node(2);
-    let dead = app.keyed(Method::POST, "/leader", form(), "new").await;
+    let dead = app
+        .send_with_key(Method::POST, "/leader", form(), "new")
+        .await;
     dead.problem(409, "quorum_would_be_lost");
-    let late = app.keyed(Method::POST, "/leader", form(), "k").await;
+    let late = app
+        .send_with_key(Method::POST, "/leader", form(), "k")
+        .await;
     assert_eq!(late.ok(200)["leader_id"], 1);
 }
 
@@ -167,8 +176,11 @@ async fn held_learner_can_be_released_before_it_can_vote() {
         [held(0), held(1), held(2)],
         [json!(false), json!(true), json!(true)]
     );
-    let soon = app.role(2, "voter", "p2").await.ok(202);
-    assert_eq!((&soon["voters"], app.is_demoted(2)), (&json!([1]), false));
+    let pending = app.role(2, "voter", "p2").await.ok(202);
+    assert_eq!(
+        (&pending["voters"], app.is_demoted(2)),
+        (&json!([1]), false)
+    );
     let even = app.role(2, "voter", "again").await;
     even.problem(409, "voters_limit");
 }

@@ -296,11 +296,11 @@ fn chunks(
     permit: OwnedSemaphorePermit,
     stall: Duration,
 ) -> impl Stream<Item = io::Result<Bytes>> {
-    let (pieces, made) = mpsc::channel(CHUNKS_BUFFERED);
+    let (sender, receiver) = mpsc::channel(CHUNKS_BUFFERED);
     drop(tokio::task::spawn_blocking(move || {
         let read = |key: &_| backend.row(key);
-        let out = |chunk| send_chunk(&pieces, BackupChunk::Bytes(Bytes::from(chunk)), stall);
-        let ended = match backup::export(&retained.fleet, &retained.header, read, out) {
+        let out = |chunk| send_chunk(&sender, BackupChunk::Bytes(Bytes::from(chunk)), stall);
+        let last_chunk = match backup::export(&retained.fleet, &retained.header, read, out) {
             Ok(()) => BackupChunk::End,
             Err(error) => {
                 let moved = error
@@ -311,13 +311,13 @@ fn chunks(
             }
         };
         // This fails only if the client has disconnected or stalled.
-        drop(send_chunk(&pieces, ended, stall));
+        drop(send_chunk(&sender, last_chunk, stall));
         drop(permit);
     }));
-    stream::unfold(Some(made), |made| async move {
-        let mut made = made?;
-        match made.recv().await {
-            Some(BackupChunk::Bytes(bytes)) => Some((Ok(bytes), Some(made))),
+    stream::unfold(Some(receiver), |receiver| async move {
+        let mut receiver = receiver?;
+        match receiver.recv().await {
+            Some(BackupChunk::Bytes(bytes)) => Some((Ok(bytes), Some(receiver))),
             Some(BackupChunk::End) => None,
             Some(BackupChunk::Failed(error)) => Some((Err(error), None)),
             None => Some((Err(io::Error::other("the export was aborted")), None)),
@@ -326,14 +326,14 @@ fn chunks(
 }
 
 fn send_chunk(
-    pieces: &mpsc::Sender<BackupChunk>,
+    sender: &mpsc::Sender<BackupChunk>,
     chunk: BackupChunk,
     stall: Duration,
 ) -> io::Result<()> {
     let mut chunk = chunk;
     let mut waited = Duration::ZERO;
     loop {
-        match pieces.try_send(chunk) {
+        match sender.try_send(chunk) {
             Ok(()) => return Ok(()),
             Err(mpsc::error::TrySendError::Closed(_)) => {
                 return Err(io::Error::other("the reader is gone"));
@@ -341,7 +341,7 @@ fn send_chunk(
             Err(mpsc::error::TrySendError::Full(_)) if waited >= stall => {
                 return Err(io::Error::other("the reader stalled for too long"));
             }
-            Err(mpsc::error::TrySendError::Full(back)) => chunk = back,
+            Err(mpsc::error::TrySendError::Full(unsent)) => chunk = unsent,
         }
         std::thread::park_timeout(POLL_INTERVAL);
         waited += POLL_INTERVAL;

@@ -36,19 +36,19 @@ impl TestApp {
 #[tokio::test]
 async fn join_token_includes_addresses_keys_and_a_command() {
     let app = TestApp::new();
-    let made = app
+    let created = app
         .post_cluster("/join-tokens", json!({"uses": 2, "ttl_seconds": 60}))
         .await
         .ok(201);
-    let text = made["token"].as_str().expect("a text");
+    let text = created["token"].as_str().expect("a text");
     let token = DecodedJoinToken::decode(text).expect("a token");
     assert_eq!(token.cluster, 0xa1);
     assert_eq!(
         (&*token.addresses[0], token.keys[0]),
         ("127.0.0.1:4322", [1; 32])
     );
-    assert_eq!(made["expires_at"], "2023-11-14T22:14:20.000Z");
-    let command = made["command"].as_str().expect("a line");
+    assert_eq!(created["expires_at"], "2023-11-14T22:14:20.000Z");
+    let command = created["command"].as_str().expect("a line");
     let (kept, started) = command.split_once(" && ").expect("two commands");
     assert_eq!(
         kept,
@@ -82,8 +82,8 @@ async fn join_token_includes_addresses_keys_and_a_command() {
 async fn replay_creates_one_token_and_omits_the_secret() {
     let app = TestApp::new();
     let call_api = || {
-        let asked = app.admin(Method::POST, "/join-tokens").json(&json!({}));
-        asked.header("idempotency-key", "k")
+        let request = app.admin(Method::POST, "/join-tokens").json(&json!({}));
+        request.header("idempotency-key", "k")
     };
     let first = call_api().send().await.ok(201);
     let again = call_api().send().await.ok(201);
@@ -98,20 +98,20 @@ async fn replay_creates_one_token_and_omits_the_secret() {
 #[tokio::test]
 async fn join_tokens_are_listed_without_secrets_and_revoked() {
     let app = TestApp::new();
-    let made = app
+    let created = app
         .post_cluster("/join-tokens", json!({"uses": 2, "ttl_seconds": 60}))
         .await
         .ok(201);
     let list = async || {
-        let asked = app.admin(Method::GET, "/join-tokens").send().await;
-        asked.ok(200)["items"].clone()
+        let request = app.admin(Method::GET, "/join-tokens").send().await;
+        request.ok(200)["items"].clone()
     };
     let shown = json!([{
-        "created_at": "2023-11-14T22:13:20.000Z", "created_by": "admin", "expires_at": made["expires_at"],
-        "id": made["id"], "nodes": [], "state": "active", "uses": 2,
+        "created_at": "2023-11-14T22:13:20.000Z", "created_by": "admin", "expires_at": created["expires_at"],
+        "id": created["id"], "nodes": [], "state": "active", "uses": 2,
     }]);
     assert_eq!(list().await, shown);
-    let path = format!("/join-tokens/{}", made["id"].as_str().expect("an id"));
+    let path = format!("/join-tokens/{}", created["id"].as_str().expect("an id"));
     let revoke = || app.admin(Method::DELETE, &path).send();
     assert_eq!(revoke().await.status, 204);
     assert_eq!(list().await, json!([]));
@@ -177,17 +177,17 @@ async fn quorum_loss_is_rejected_with_an_explanation() {
         "{refused}"
     );
     assert_eq!(app.steps(), []);
-    let left = app.remove(3).await.ok(200);
-    assert_eq!(left["voters"], json!([1, 2]));
+    let membership = app.remove(3).await.ok(200);
+    assert_eq!(membership["voters"], json!([1, 2]));
 }
 
 #[tokio::test]
 async fn a_removed_node_stops_voting_first_and_is_forgotten() {
     let app = TestApp::new();
     app.members(3, 0);
-    let left = app.remove(3).await.ok(200);
+    let membership = app.remove(3).await.ok(200);
     assert_eq!(
-        left,
+        membership,
         json!({"leader_id": 1, "learners": [], "voters": [1, 2]})
     );
     assert_eq!(
@@ -275,19 +275,19 @@ async fn only_a_live_voter_leads() {
     app.post_cluster("/leader", json!({"node_id": 9}))
         .await
         .problem(404, "node_not_found");
-    let leads = app
+    let leader = app
         .post_cluster("/leader", json!({"node_id": 2}))
         .await
         .ok(200);
-    assert_eq!(leads["leader_id"], 2);
+    assert_eq!(leader["leader_id"], 2);
     assert_eq!(app.steps(), [MemberStep::Lead(Some(NodeId(2)))]);
 }
 
 #[tokio::test]
 async fn only_an_empty_standalone_node_joins_without_discard() {
     let app = TestApp::new();
-    let made = app.post_cluster("/join-tokens", json!({})).await.ok(201);
-    let token = made["token"].clone();
+    let created = app.post_cluster("/join-tokens", json!({})).await.ok(201);
+    let token = created["token"].clone();
     let wrong = app.post_cluster("/join", json!({"token": "ampj_x"})).await;
     wrong.problem(422, "validation_failed");
     // The test tokens count as user data.

@@ -159,7 +159,7 @@ fn refuse_empty(empty: &[&File], count: usize) -> Problem {
 }
 
 /// Returns the file name as a message prefix, or an empty string for an unnamed file.
-fn place(file: &File) -> String {
+fn file_prefix(file: &File) -> String {
     if file.name.is_empty() {
         return String::new();
     }
@@ -167,7 +167,7 @@ fn place(file: &File) -> String {
 }
 
 fn refuse(code: Code, at: usize, file: &File, fault: SyntaxError) -> Problem {
-    Problem::new(code, format_args!("{}{fault}", place(file))).with(ProblemDetail {
+    Problem::new(code, format_args!("{}{fault}", file_prefix(file))).with(ProblemDetail {
         pointer: Some(format!("/files/{at}/body")),
         line: Some(fault.line as u64),
         column: Some(fault.column as u64),

@@ -115,21 +115,21 @@ pub(crate) async fn diff(
 
 /// Compares all files of either version, in name order.
 fn compare(labels: &[String; 2], old: &Files, new: &Files, raw: bool) -> Vec<FileDiff> {
-    let mut both: BTreeMap<&str, [Option<&File>; 2]> = BTreeMap::new();
+    let mut sides_by_name: BTreeMap<&str, [Option<&File>; 2]> = BTreeMap::new();
     for (side, files) in [old, new].into_iter().enumerate() {
         for file in files.iter() {
-            both.entry(&file.name).or_default()[side] = Some(file);
+            sides_by_name.entry(&file.name).or_default()[side] = Some(file);
         }
     }
     let began = SystemClock.micros();
-    let mut left = DIFF_BYTES_MAX;
-    let files = both.into_iter().map(|(name, sides)| {
-        let search = SEARCH_MAX.saturating_sub(SystemClock.elapsed(began));
+    let mut bytes_left = DIFF_BYTES_MAX;
+    let files = sides_by_name.into_iter().map(|(name, sides)| {
+        let timeout = SEARCH_MAX.saturating_sub(SystemClock.elapsed(began));
         let paths = [&labels[0], &labels[1]].map(|label| match name {
             "" => label.clone(),
             name => format!("{label}/{name}"),
         });
-        compare_file(name, sides, &paths, (search, raw), &mut left)
+        compare_file(name, sides, &paths, (timeout, raw), &mut bytes_left)
     });
     files.collect()
 }
@@ -138,8 +138,8 @@ fn compare_file(
     name: &str,
     sides: [Option<&File>; 2],
     paths: &[String; 2],
-    (search, raw): (Duration, bool),
-    left: &mut usize,
+    (timeout, raw): (Duration, bool),
+    bytes_left: &mut usize,
 ) -> FileDiff {
     let change = match sides {
         [None, _] => "added",
@@ -153,14 +153,14 @@ fn compare_file(
         _ if change == "same" => (Some(String::new()), None),
         [Ok(old), Ok(new)] => {
             let text = if raw {
-                unified([old, new], paths, search)
+                unified([old, new], paths, timeout)
             } else {
-                let output = redacted([old, new], paths, search);
+                let output = redacted([old, new], paths, timeout);
                 only_secrets = change == "changed" && output.only_secrets;
                 output.text
             };
-            if text.len() <= *left {
-                *left -= text.len();
+            if text.len() <= *bytes_left {
+                *bytes_left -= text.len();
                 (Some(text), None)
             } else {
                 (None, Some("too_large"))
@@ -189,12 +189,12 @@ struct RedactedDiff {
 
 /// Compares texts with numbered markers in place of secrets, so that a changed secret changes its
 /// line. The markers are then replaced with the placeholder.
-fn redacted(texts: [&str; 2], paths: &[String; 2], search: Duration) -> RedactedDiff {
+fn redacted(texts: [&str; 2], paths: &[String; 2], timeout: Duration) -> RedactedDiff {
     let mut marks = redact::SecretMarkers::default();
     let marked = texts.map(|text| redact::marked(text, &mut marks));
     let [old, new] = marked.each_ref().map(|text| redact::unmarked(text, |_| ""));
     let known: BTreeSet<&str> = redact::numbers(&marked[0]).collect();
-    let diff = unified(marked.each_ref().map(String::as_str), paths, search);
+    let diff = unified(marked.each_ref().map(String::as_str), paths, timeout);
     let lines = diff.split_inclusive('\n').map(|line| {
         let is_added = line.starts_with('+');
         redact::unmarked(line, |secret| {
@@ -211,8 +211,8 @@ fn redacted(texts: [&str; 2], paths: &[String; 2], search: Duration) -> Redacted
     }
 }
 
-fn unified([old, new]: [&str; 2], paths: &[String; 2], search: Duration) -> String {
-    let diff = TextDiff::configure().timeout(search).diff_lines(old, new);
+fn unified([old, new]: [&str; 2], paths: &[String; 2], timeout: Duration) -> String {
+    let diff = TextDiff::configure().timeout(timeout).diff_lines(old, new);
     diff.unified_diff()
         .context_radius(CONTEXT_LINES)
         .header(&paths[0], &paths[1])
@@ -226,13 +226,13 @@ mod tests {
 
     use super::*;
 
-    fn files(given: &[(&str, &[u8])]) -> Files {
+    fn files(contents: &[(&str, &[u8])]) -> Files {
         let file = |(name, body): &(&str, &[u8])| File {
             name: (*name).to_owned(),
             content_type: "text/yaml".to_owned(),
             body: Bytes::copy_from_slice(body),
         };
-        Files::new(given.iter().map(file).collect()).unwrap()
+        Files::new(contents.iter().map(file).collect()).unwrap()
     }
 
     fn compared(old: &[(&str, &[u8])], new: &[(&str, &[u8])]) -> Vec<Value> {

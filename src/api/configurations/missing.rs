@@ -92,7 +92,7 @@ pub(super) async fn of_selected(
 async fn group_by_list(
     fleet: &Fleet,
     selector: &Selector,
-    is_meant: impl Fn(&AgentRecord) -> bool,
+    is_included: impl Fn(&AgentRecord) -> bool,
 ) -> Vec<AgentsWithList> {
     let search = fleet.search(Some(selector));
     let mut lists: BTreeMap<BodyHash, AgentsWithList> = BTreeMap::new();
@@ -104,7 +104,7 @@ async fn group_by_list(
                 continue;
             };
             let is_new = !lists.contains_key(&hash);
-            if is_new && lists.len() == LISTS_MAX || !is_meant(record) {
+            if is_new && lists.len() == LISTS_MAX || !is_included(record) {
                 continue;
             }
             let entry = lists.entry(hash).or_insert_with(|| AgentsWithList {
@@ -127,26 +127,26 @@ async fn group_by_list(
 
 async fn find_missing(
     api: &Api,
-    alike: Vec<AgentsWithList>,
+    by_list: Vec<AgentsWithList>,
     needs: &[Component],
 ) -> ComponentSurvey {
     let mut survey = ComponentSurvey::default();
     let needs = &needs[..needs.len().min(NEEDS_MAX)];
-    let until = tokio::time::sleep(READ_TIMEOUT);
-    tokio::pin!(until);
-    for alike in alike {
+    let deadline = tokio::time::sleep(READ_TIMEOUT);
+    tokio::pin!(deadline);
+    for entry in by_list {
         let read = api
             .backend
-            .reported_json(ReportedKind::Components, alike.list);
+            .reported_json(ReportedKind::Components, entry.list);
         let list = tokio::select! {
             read = read => read.ok().flatten(),
-            () = &mut until => break,
+            () = &mut deadline => break,
         };
         let Some(list) = list else { continue };
         add(
             &mut survey.missing,
-            &alike.examples,
-            alike.agents,
+            &entry.examples,
+            entry.agents,
             (&list, needs),
         );
         for section in ComponentKind::ALL.map(ComponentKind::section) {
@@ -211,15 +211,15 @@ pub(crate) async fn require_components(
         version.configuration, version.version, group.name
     );
     let problem = Problem::new(Code::ComponentsMissing, detail);
-    Err(missing.iter().fold(problem, |problem, one| {
-        let examples: Vec<_> = one.examples.iter().map(ToString::to_string).collect();
+    Err(missing.iter().fold(problem, |problem, component| {
+        let examples: Vec<_> = component.examples.iter().map(ToString::to_string).collect();
         problem.with(ProblemDetail {
             pointer: Some("/configuration".to_owned()),
             detail: format!(
                 "{} agents lack the {} {}, such as {}",
-                one.agents,
-                one.kind,
-                one.r#type,
+                component.agents,
+                component.kind,
+                component.r#type,
                 examples.join(", ")
             ),
             ..ProblemDetail::default()

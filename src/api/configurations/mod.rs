@@ -155,13 +155,13 @@ pub(crate) async fn show(
         .into_iter()
         .map(|version| VersionBody::of(&configuration.name, version))
         .collect();
-    let answer = ConfigurationHead::of(&configuration).with(versions, next, applied_index);
-    Ok(tagged(StatusCode::OK, answer, configuration.newest))
+    let body = ConfigurationHead::of(&configuration).with(versions, next, applied_index);
+    Ok(with_etag(StatusCode::OK, body, configuration.newest))
 }
 
 /// Builds a response whose `ETag` is the number of the newest version.
-fn tagged<T: Serialize>(status: StatusCode, answer: T, newest: u32) -> Response {
-    let mut response = (status, Json(answer)).into_response();
+fn with_etag<T: Serialize>(status: StatusCode, body: T, newest: u32) -> Response {
+    let mut response = (status, Json(body)).into_response();
     if let Some(tag) = precondition::tag(newest.into()) {
         response.headers_mut().insert(header::ETAG, tag);
     }
@@ -184,7 +184,7 @@ pub(crate) async fn version(
     let mut files = read_files(&api, version.hash).await?;
     let mut shown = VersionBody::of(&configuration.name, version);
     let rendering = query.rendering(&api, version)?;
-    let answer = heavy(move || {
+    let body = heavy(move || {
         if let Some(mut rendering) = rendering {
             if !raw {
                 secret_variables::mask(&files, &mut rendering.values);
@@ -197,7 +197,7 @@ pub(crate) async fn version(
         shown.with(&files, raw)
     })
     .await;
-    answer.map(Json).map_err(|error| read_error(&error))
+    body.map(Json).map_err(|error| read_error(&error))
 }
 
 /// Query parameters for reading a version.
@@ -344,8 +344,8 @@ pub(crate) async fn create(
     let newest = precondition::revision(&write.headers, current)?;
     let hash = ConfigHash(config::hash(&files));
     let stored = api.backend.view().fleet.body(&hash).cloned();
-    let is_whole = stored.is_some_and(|body| body.references > 0);
-    if !is_whole {
+    let is_stored = stored.is_some_and(|body| body.references > 0);
+    if !is_stored {
         stage(&api, &write, hash, &files).await?;
     }
     let version = CreateVersion {
@@ -372,8 +372,8 @@ pub(crate) async fn create(
         StatusCode::OK
     };
     let (configuration, _) = find(&api, &name)?;
-    let answer = CreatedVersion::of(&configuration, &version, findings);
-    Ok(tagged(status, answer, configuration.newest))
+    let body = CreatedVersion::of(&configuration, &version, findings);
+    Ok(with_etag(status, body, configuration.newest))
 }
 
 /// Stages the canonical bytes in the log, one part per entry.
@@ -394,8 +394,8 @@ async fn stage(
 
 /// Returns the proposals that stage the files.
 pub(super) fn parts(hash: ConfigHash, files: &Files) -> Result<Vec<Proposal>, Problem> {
-    let whole = config::encode_files(files);
-    let count = whole.len().div_ceil(PART_BYTES);
+    let encoded = config::encode_files(files);
+    let count = encoded.len().div_ceil(PART_BYTES);
     let too_large = || {
         Problem::new(
             Code::PayloadTooLarge,
@@ -409,7 +409,7 @@ pub(super) fn parts(hash: ConfigHash, files: &Files) -> Result<Vec<Proposal>, Pr
             hash,
             part,
             parts,
-            bytes: whole.slice(from..whole.len().min(from + PART_BYTES)),
+            bytes: encoded.slice(from..encoded.len().min(from + PART_BYTES)),
         })
     });
     Ok(proposals.collect())

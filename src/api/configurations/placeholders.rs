@@ -12,7 +12,7 @@ use crate::view::redact::{self, REPLACEMENT};
 /// Checks the files of a new version of the configuration `name`.
 ///
 /// Processors use the placeholder as a value too, so it is only an error where a secret clearly
-/// belongs, or where the newest version has one.
+/// belongs, or where the newest version has a secret.
 ///
 /// # Errors
 ///

@@ -8,7 +8,7 @@ use ampora_raft::records::Variables;
 use crate::collector::variables;
 use crate::view::redact;
 
-/// Replaces the values with special characters that the files use in the place of a secret.
+/// Masks each value that contains special characters and is used where the files expect a secret.
 pub(super) fn mask(files: &Files, values: &mut Variables) {
     let names = values.keys().enumerate();
     let markers: Variables = names

@@ -17,11 +17,11 @@ fn post<'a>(app: &'a TestApp, name: &str) -> TestRequest<'a> {
 #[tokio::test]
 async fn raw_yaml_is_stored_unchanged_as_one_unnamed_file() {
     let app = TestApp::new();
-    let answer = post(&app, "edge")
+    let response = post(&app, "edge")
         .raw("text/yaml; charset=utf-8", YAML)
         .send()
         .await;
-    let version = answer.ok(201);
+    let version = response.ok(201);
     let hash = version["hash"].as_str().unwrap();
     assert_eq!(hash.len(), 64);
     assert_eq!(
@@ -95,14 +95,14 @@ async fn upload_is_deduplicated_only_against_the_newest_version() {
         (&second["version"], &second["same_bytes_as"]),
         (&json!(2), &json!(null))
     );
-    let give = |body: &'static str| post(&app, "edge").raw("text/yaml", body).send();
-    assert_eq!(give("a: 2\n").await.ok(200)["version"], 2);
-    let back = give("a: 1\n").await.ok(201);
+    let upload = |body: &'static str| post(&app, "edge").raw("text/yaml", body).send();
+    assert_eq!(upload("a: 2\n").await.ok(200)["version"], 2);
+    let back = upload("a: 1\n").await.ok(201);
     assert_eq!(
         (&back["version"], &back["same_bytes_as"]),
         (&json!(3), &json!(1))
     );
-    assert_eq!(give("a: 1\n").await.ok(200)["version"], 3);
+    assert_eq!(upload("a: 1\n").await.ok(200)["version"], 3);
     let shown = app.get("/configurations/edge").await.ok(200);
     assert_eq!(shown["newest"], 3);
     let numbers: Vec<&Value> = shown["versions"]
@@ -134,8 +134,8 @@ async fn concurrent_identical_uploads_create_one_version() {
     let app = TestApp::new();
     app.version("edge", "a: 1\n").await;
     app.version("edge", "a: 2\n").await;
-    let give = || post(&app, "edge").raw("text/yaml", "a: 1\n").send();
-    let (one, other) = tokio::join!(give(), give());
+    let upload = || post(&app, "edge").raw("text/yaml", "a: 1\n").send();
+    let (one, other) = tokio::join!(upload(), upload());
     let mut statuses = [one.status.as_u16(), other.status.as_u16()];
     statuses.sort_unstable();
     assert_eq!(statuses, [200, 201]);
@@ -151,18 +151,20 @@ async fn concurrent_identical_uploads_create_one_version() {
 #[tokio::test]
 async fn replay_returns_the_original_response() {
     let app = TestApp::new();
-    let ask = |body: &'static str| {
+    let upload = |body: &'static str| {
         post(&app, "edge")
             .header("idempotency-key", "k1")
             .raw("text/yaml", body)
             .send()
     };
-    let first = ask("a: 1\n").await;
+    let first = upload("a: 1\n").await;
     assert_eq!(first.status, 201);
     app.version("edge", "a: 2\n").await;
-    let second = ask("a: 1\n").await;
+    let second = upload("a: 1\n").await;
     assert_eq!((second.status, second.json()), (first.status, first.json()));
-    ask("a: 3\n").await.problem(409, "idempotency_key_reused");
+    upload("a: 3\n")
+        .await
+        .problem(409, "idempotency_key_reused");
 }
 
 #[tokio::test]

@@ -43,31 +43,31 @@ async fn only_connected_and_capable_agents_get_a_delivery() {
             .await
             .problem(409, "too_many_affected");
         form["max_affected"] = json!(1);
-        let trial = app.write(Method::POST, "/dispatches?dry_run=true");
-        let trial = trial.json(&form).send().await.ok(200);
-        let made = post(&app, form).await.ok(202);
-        for answer in [&trial, &made] {
-            assert_eq!(answer["eligible"], 1);
-            assert_eq!(answer["skipped"], skipped);
+        let dry_run = app.write(Method::POST, "/dispatches?dry_run=true");
+        let dry_run = dry_run.json(&form).send().await.ok(200);
+        let created = post(&app, form).await.ok(202);
+        for body in [&dry_run, &created] {
+            assert_eq!(body["eligible"], 1);
+            assert_eq!(body["skipped"], skipped);
         }
-        assert_eq!(made["counts"]["queued"], 1);
-        assert_eq!(made["deliveries"][0]["agent"], json!(uids[0]));
+        assert_eq!(created["counts"]["queued"], 1);
+        assert_eq!(created["deliveries"][0]["agent"], json!(uids[0]));
     }
     let none = post(&app, restart(json!({"agents": [uids[1]]}))).await;
     assert_eq!(none.ok(202)["state"], "done");
 }
 
 #[tokio::test]
-async fn a_large_set_is_one_dispatch_that_a_repeated_request_does_not_change() {
+async fn replaying_a_large_dispatch_adds_no_agents() {
     let app = TestApp::new();
     agents(&app, 600);
     let mut form = restart(json!({"filter": "env=prod"}));
     form["max_affected"] = json!(600);
     for newcomer in [601, 602] {
         let request = app.write(Method::POST, "/dispatches").json(&form);
-        let made = request.header("idempotency-key", "k").send().await.ok(202);
-        assert_eq!(made["counts"]["queued"], 600);
-        assert_eq!(made["expanding"], false);
+        let created = request.header("idempotency-key", "k").send().await.ok(202);
+        assert_eq!(created["counts"]["queued"], 600);
+        assert_eq!(created["expanding"], false);
         app.agent(newcomer, &[("env", "prod")]);
     }
     let audit = app.request(Method::GET, "/api/v1/audit").role("admin");
@@ -90,8 +90,8 @@ async fn only_restarts_of_more_than_ten_agents_have_batches() {
         ),
         (json!({"action": {"push_config": {}}, "target": all}), false),
     ] {
-        let made = post(&app, form).await.ok(202);
-        assert_eq!(made["progress"]["batch"] == 0, has_batches, "{made}");
+        let created = post(&app, form).await.ok(202);
+        assert_eq!(created["progress"]["batch"] == 0, has_batches, "{created}");
     }
 }
 

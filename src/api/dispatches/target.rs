@@ -1,4 +1,4 @@
-//! The target of a new dispatch: reads it, finds its agents, and proposes those of a fixed set.
+//! Parses the target of a new dispatch, finds the matching agents, and adds a fixed set of agents to the dispatch.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -28,10 +28,10 @@ const AGENTS_MAX: usize = 10_000;
 /// The limit for uids in `except`.
 const EXCEPT_MAX: usize = 1_000;
 
-/// Entries that add agents at the same time, so that they share a write to the log.
-const ADDED_TOGETHER: usize = 16;
+/// The number of entries that are proposed concurrently when adding agents, so that they share a log write.
+const CONCURRENT_ADDS: usize = 16;
 
-/// How often one entry is proposed while old deliveries make room. Each attempt removes about 250.
+/// Maximum attempts per entry while old deliveries are being evicted. Each attempt removes about 250.
 const ADD_ATTEMPTS: usize = 8;
 
 /// Exactly one of `agent`, `selector`, `agents` and `filter`.
@@ -67,7 +67,7 @@ pub(super) enum TargetChoice {
 }
 
 impl NewTarget {
-    /// Returns the choice, and the agents that it names now, each once.
+    /// Returns the choice, and the distinct agents that it currently selects.
     ///
     /// # Errors
     ///
@@ -130,7 +130,7 @@ impl TargetChoice {
         matches!(self, Self::One(_) | Self::Many(Selection::Selector(_)))
     }
 
-    /// Builds the target of the proposal. An action that `is_paced` runs in batches if it needs more than one.
+    /// Builds the target of the proposal. With `is_paced`, more than `FIRST_BATCH` agents are split into batches.
     pub(super) fn into_target(self, recipients: &Recipients, is_paced: bool) -> Target {
         let eligible = u32::try_from(recipients.agents.len()).unwrap_or(u32::MAX);
         let in_batches = is_paced && eligible > FIRST_BATCH;
@@ -170,7 +170,7 @@ fn parse_uids(
     }
     let texts = texts.iter().enumerate();
     texts
-        .map(|(place, text)| parse_uid(&text.0, &format!("{pointer}/{place}")))
+        .map(|(index, text)| parse_uid(&text.0, &format!("{pointer}/{index}")))
         .collect()
 }
 
@@ -191,7 +191,7 @@ async fn selected(api: &Api, selector: &Selector) -> Vec<InstanceUid> {
 
 /// Proposes the agents of a dispatch for a fixed set, and returns the dispatch as it is afterwards.
 ///
-/// A request that is repeated with its idempotency key continues an interrupted one. It cannot change a complete set.
+/// A retry with the same idempotency key resumes an interrupted request, but cannot change a complete set.
 ///
 /// # Errors
 ///
@@ -199,19 +199,27 @@ async fn selected(api: &Api, selector: &Selector) -> Vec<InstanceUid> {
 pub(super) async fn add_agents(
     api: &Api,
     write: &WriteRequest,
-    made: Arc<Dispatch>,
+    created: Arc<Dispatch>,
     agents: &[InstanceUid],
 ) -> Result<Arc<Dispatch>, Problem> {
-    if made.target.bulk().is_none() || made.target.selector().is_some() {
-        return Ok(made);
+    if created.target.bulk().is_none() || created.target.selector().is_some() {
+        return Ok(created);
     }
-    let current = || Arc::clone(api.backend.view().fleet.dispatch(made.id).unwrap_or(&made));
-    for some in agents.chunks(DELIVERIES_STEP * ADDED_TOGETHER) {
+    let current = || {
+        Arc::clone(
+            api.backend
+                .view()
+                .fleet
+                .dispatch(created.id)
+                .unwrap_or(&created),
+        )
+    };
+    for chunk in agents.chunks(DELIVERIES_STEP * CONCURRENT_ADDS) {
         if !matches!(current().state, DispatchState::Expanding { .. }) {
             break;
         }
-        let steps = some.chunks(DELIVERIES_STEP);
-        try_join_all(steps.map(|step| add(api, write, made.id, step))).await?;
+        let steps = chunk.chunks(DELIVERIES_STEP);
+        try_join_all(steps.map(|step| add(api, write, created.id, step))).await?;
     }
     Ok(current())
 }

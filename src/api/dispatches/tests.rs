@@ -68,8 +68,8 @@ async fn invalid_dispatches_are_rejected() {
     let app = TestApp::new();
     let uid = app.agent(1, &[]);
     let restart = |target: Value| json!({"action": {"restart": {}}, "target": target});
-    let nobody = InstanceUid::from_u128(9);
-    post(&app, restart(json!({"agent": nobody})))
+    let unknown = InstanceUid::from_u128(9);
+    post(&app, restart(json!({"agent": unknown})))
         .await
         .problem(404, "agent_not_found");
     post(&app, restart(json!({"agent": "x"})))
@@ -130,9 +130,9 @@ async fn max_affected_and_dry_run_create_no_dispatch() {
     for agent in 1..=3 {
         app.agent(agent, &[]);
     }
-    let unable = app.agent(4, &[]);
+    let incapable = app.agent(4, &[]);
     app.report(
-        unable,
+        incapable,
         AgentUpdate {
             capabilities: Some(0x1),
             ..AgentUpdate::default()
@@ -142,14 +142,14 @@ async fn max_affected_and_dry_run_create_no_dispatch() {
     let refused = post(&app, restart(2)).await;
     let refused = refused.problem(409, "too_many_affected");
     assert_eq!(refused["detail"], "3 agents would get this, 2 are allowed");
-    let trial = app
+    let dry_run = app
         .write(Method::POST, "/dispatches?dry_run=true")
         .json(&restart(3))
         .send()
         .await
         .ok(200);
     assert_eq!(
-        trial,
+        dry_run,
         json!({"dry_run": true, "eligible": 3, "disconnected": 0, "skipped": [{"count": 1, "reason": "lacks_capability"}]})
     );
     let list = app.get("/dispatches").await.ok(200);
@@ -169,9 +169,9 @@ fn expand(app: &TestApp, body: &Value) {
 #[tokio::test]
 async fn dispatch_without_matches_is_done_and_failures_have_codes() {
     let app = TestApp::new();
-    let poor = app.agent(1, &[]);
+    let incapable = app.agent(1, &[]);
     app.report(
-        poor,
+        incapable,
         AgentUpdate {
             capabilities: Some(0x1),
             ..AgentUpdate::default()

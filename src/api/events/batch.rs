@@ -1,4 +1,4 @@
-//! Turns the difference between two states into events. Objects have the form that their lists return.
+//! Turns the difference between two states into events. Objects have the same form as in list responses.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use crate::api::{Api, cluster, configurations, dispatches, groups, rollouts};
 use crate::live::events::{AgentChange, EventBatch, EventId, LiveEvent, LiveKind, Subject};
 use crate::live::index::AgentIndex;
 
-/// Everything that events are about, at one time.
+/// A snapshot of all state from which events are derived.
 pub(super) struct Observation {
     pub(super) index: Arc<AgentIndex>,
     pub(super) now: Now,
@@ -37,10 +37,15 @@ impl Observation {
         EventId::of(&self.index, self.leadership().map_or(0, |(_, term)| term))
     }
 
-    /// Returns `true` if there can be no event between the two.
+    /// Returns `true` if there can be no event between the two observations.
     pub(super) fn is_same_as(&self, other: &Self) -> bool {
-        let [a, b] =
-            [self, other].map(|one| (one.leadership(), &one.status.voters, &one.status.learners));
+        let [a, b] = [self, other].map(|state| {
+            (
+                state.leadership(),
+                &state.status.voters,
+                &state.status.learners,
+            )
+        });
         Arc::ptr_eq(&self.index, &other.index)
             && a == b
             && !self.summary.differs_from(&other.summary)
@@ -52,7 +57,7 @@ impl Observation {
         Some((leader, self.status.term))
     }
 
-    /// The properties of a node whose change is an event. Lag and sessions change all the time.
+    /// The node properties that cause an event when they change. Lag and sessions change all the time.
     fn node(&self, id: NodeId) -> impl PartialEq {
         let fleet = &self.view.fleet;
         let roles =
@@ -132,7 +137,7 @@ impl BatchBuilder<'_> {
 
     fn add_cluster(&mut self) {
         let Self { old, new, .. } = *self;
-        let [before, after] = [old, new].map(|one| cluster::ids(&one.view, &one.status));
+        let [before, after] = [old, new].map(|state| cluster::ids(&state.view, &state.status));
         for &id in before
             .union(&after)
             .filter(|id| old.node(**id) != new.node(**id))

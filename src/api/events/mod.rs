@@ -30,13 +30,13 @@ use crate::live::events::{EventId, Interest, LiveKind, Subscription};
 /// The media type of the stream.
 pub(super) const MEDIA_TYPE: &str = "text/event-stream";
 
-/// The longest time without a byte. Proxies usually close a connection after 30 to 60 s.
+/// The idle time after which a keep-alive is sent. Proxies usually close a connection after 30 to 60 s.
 const KEEP_ALIVE_MS: u64 = 15_000;
 /// How often an idle stream checks its caller. The caller is also checked before every chunk.
 const CHECK_PERIOD_MS: u64 = 1_000;
 /// How long a stream waits for this node to reach an event id from another node.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
-/// How often it looks meanwhile.
+/// The polling interval during that wait.
 const CATCH_UP_PERIOD: Duration = Duration::from_millis(20);
 /// The maximum number of items in `kinds`.
 const KINDS_MAX: usize = 32;
@@ -104,7 +104,7 @@ pub(crate) async fn subscribe(
     request: Request,
 ) -> Result<Response, Problem> {
     let mut request = request.map(drop);
-    // A stream is not a call in progress: it has its own limit.
+    // Streams have their own limit and do not count as concurrent requests.
     request
         .extensions_mut()
         .remove::<super::request_layer::RequestPermit>();
@@ -129,7 +129,7 @@ pub(crate) async fn subscribe(
         .into_iter()
         .chain(query.after)
         .find(|id| !id.is_empty());
-    // The first chunk makes proxies pass the headers on. Its id lets a client resume before it has received an event.
+    // The first chunk makes proxies flush the headers. Its id lets a client resume before it has received an event.
     let opening = match bus.head().filter(|_| after.is_none()) {
         Some(id) => format!(": open\nid: {id}\n\n"),
         None => ": open\n\n".to_owned(),
@@ -199,13 +199,13 @@ impl OpenStream {
                 }
             };
             self.written_ms = now.boot_ms;
-            // The connections of agents share this runtime.
+            // Agent connections share this runtime.
             tokio::task::yield_now().await;
             return Some(chunk);
         }
     }
 
-    /// Moves to an id. The node that issued it may be ahead of this one.
+    /// Resumes after an event id. The node that issued the id may be ahead of this node.
     async fn resume(&mut self, id: Option<EventId>) {
         let bus = &self.api.live.bus;
         let is_behind =
@@ -222,7 +222,7 @@ impl OpenStream {
     }
 }
 
-/// The description of the call.
+/// Returns the OpenAPI operation of this module.
 pub(crate) fn operation() -> Operation {
     Operation::get("/api/v1/events", "stream_events", "Follow the changes of the whole cluster")
         .tag("agents")

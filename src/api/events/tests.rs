@@ -275,7 +275,7 @@ async fn a_change_without_a_log_entry_is_not_missed() {
 }
 
 #[tokio::test]
-async fn a_new_leader_is_not_missed_by_a_client_whose_id_has_a_later_time() {
+async fn resuming_from_an_id_with_a_later_time_still_delivers_a_leader_change() {
     let (a, b) = two_nodes().await;
     a.agent(1, &[]);
     publish(&b).await;

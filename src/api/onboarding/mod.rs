@@ -77,7 +77,7 @@ pub(crate) async fn show(
     let view = api.backend.view();
     let node = view.fleet.node(api.backend.status().node);
     let node = node.ok_or_else(|| Problem::new(Code::Unavailable, "the node is starting"))?;
-    let address = reachable(&node.opamp_address, url.authority.host());
+    let address = reachable_address(&node.opamp_address, url.authority.host());
     let is_tls = api.settings.opamp_tls || address.ends_with(":443");
     let scheme = if is_tls { "wss" } else { "ws" };
     let endpoint = format!("{scheme}://{address}{}", api.settings.opamp_path);
@@ -108,8 +108,8 @@ pub(crate) async fn show(
     }))
 }
 
-/// Replaces the address of a listener on all interfaces with the host at which the client reached this node.
-fn reachable(advertised: &str, host: &str) -> String {
+/// Replaces a wildcard listen address with the host at which the client reached this node.
+fn reachable_address(advertised: &str, host: &str) -> String {
     match advertised.parse::<SocketAddr>() {
         Ok(address) if address.ip().is_unspecified() => format!("{host}:{}", address.port()),
         _ => advertised.to_owned(),
@@ -121,7 +121,7 @@ mod tests {
     use http::Method;
     use serde_json::json;
 
-    use super::reachable;
+    use super::reachable_address;
     use crate::api::{settings::Settings, testing::TestApp};
 
     #[tokio::test]
@@ -147,19 +147,26 @@ mod tests {
     }
 
     #[test]
-    fn a_listener_on_all_interfaces_is_named_by_the_host_of_the_request() {
-        assert_eq!(reachable("[::]:4320", "a.example"), "a.example:4320");
-        assert_eq!(reachable("b.example:443", "a.example"), "b.example:443");
+    fn a_wildcard_address_is_replaced_with_the_request_host() {
+        assert_eq!(
+            reachable_address("[::]:4320", "a.example"),
+            "a.example:4320"
+        );
+        assert_eq!(
+            reachable_address("b.example:443", "a.example"),
+            "b.example:443"
+        );
     }
 
     #[tokio::test]
     async fn operators_create_enrollment_tokens_for_one_day_at_most() {
         let app = TestApp::new();
         for (ttl, status) in [(Some(86_400), 201), (Some(86_401), 403), (None, 403)] {
-            let ask = app
+            let request = app
                 .request(Method::POST, "/api/v1/enrollment-tokens")
                 .role("operator");
-            ask.json(&json!({"name": "a", "ttl_seconds": ttl}))
+            request
+                .json(&json!({"name": "a", "ttl_seconds": ttl}))
                 .send()
                 .await
                 .ok(status);

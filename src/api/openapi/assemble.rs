@@ -192,14 +192,14 @@ fn parameters(operation: &Operation) -> Vec<Value> {
 
 fn responses(route: &Route, operation: &Operation) -> Value {
     let mut responses = Map::new();
-    for (status, answer) in &operation.answers {
-        let mut answer = success_response(answer);
+    for (status, response) in &operation.responses {
+        let mut response = success_response(response);
         if is_read(route) {
             for (name, text) in FRESHNESS {
-                answer["headers"][name] = parameters::response_header(optional_header(text));
+                response["headers"][name] = parameters::response_header(optional_header(text));
             }
         }
-        responses.insert(status.to_string(), answer);
+        responses.insert(status.to_string(), response);
     }
     let mut failures = operation.failures();
     let mut add = |code: Code| {
@@ -254,13 +254,13 @@ fn middleware_errors(route: &Route) -> &'static [Code] {
     }
 }
 
-fn success_response(answer: &ResponseSpec) -> Value {
+fn success_response(spec: &ResponseSpec) -> Value {
     let mut headers = headers();
-    for (name, header) in &answer.headers {
+    for (name, header) in &spec.headers {
         headers.insert((*name).to_owned(), parameters::response_header(*header));
     }
-    let mut response = json!({"description": answer.text, "headers": headers});
-    if let Some((media, schema)) = &answer.content {
+    let mut response = json!({"description": spec.text, "headers": headers});
+    if let Some((media, schema)) = &spec.content {
         response["content"] = json!({*media: {"schema": schema}});
     }
     response
@@ -286,10 +286,10 @@ fn error_response(status: StatusCode, codes: &[Code]) -> Value {
         .iter()
         .map(|code| format!("- `{}`: {}", code.as_str(), code.title()))
         .collect();
-    let words: Vec<&str> = codes.iter().map(|code| code.as_str()).collect();
+    let names: Vec<&str> = codes.iter().map(|code| code.as_str()).collect();
     json!({
         "description": lines.join("\n"),
-        "x-codes": words,
+        "x-codes": names,
         "headers": headers,
         "content": {MEDIA_TYPE: {"schema": {"$ref": format!("#/components/schemas/{}", ProblemBody::name())}}},
     })

@@ -26,7 +26,7 @@ pub(crate) struct Operation {
     pub(super) headers: Vec<&'static str>,
     /// Request bodies by media type.
     pub(super) body: BTreeMap<&'static str, Value>,
-    pub(super) answers: BTreeMap<u16, ResponseSpec>,
+    pub(super) responses: BTreeMap<u16, ResponseSpec>,
     pub(super) codes: BTreeSet<Code>,
     pub(super) request_schemas: Schemas,
     pub(super) response_schemas: Schemas,
@@ -66,7 +66,7 @@ impl Operation {
             query: Vec::new(),
             headers: Vec::new(),
             body: BTreeMap::new(),
-            answers: BTreeMap::new(),
+            responses: BTreeMap::new(),
             codes: BTreeSet::new(),
             request_schemas: Vec::new(),
             response_schemas: Vec::new(),
@@ -124,12 +124,19 @@ impl Operation {
     /// Sets the query parameters from their type.
     pub(crate) fn query<T: IntoParams>(mut self) -> Operation {
         let parameters = T::into_params(|| Some(ParameterIn::Query));
-        self.query = parameters.iter().map(|one| json!(one)).collect();
-        for one in &mut self.query {
-            never_null(&mut one["schema"]);
-            bounded(&mut one["schema"]);
+        self.query = parameters
+            .iter()
+            .map(|parameter| json!(parameter))
+            .collect();
+        for parameter in &mut self.query {
+            remove_null_type(&mut parameter["schema"]);
+            add_maximum(&mut parameter["schema"]);
         }
-        if self.query.iter().any(|one| one["name"] == "continue") {
+        if self
+            .query
+            .iter()
+            .any(|parameter| parameter["name"] == "continue")
+        {
             self.codes.insert(Code::ContinueInvalid);
         }
         self.errors(&[Code::InvalidParameter])
@@ -172,27 +179,27 @@ impl Operation {
         text: &'static str,
     ) -> Operation {
         let schema = named::<T>(&mut self.response_schemas);
-        self.answer(status, text, Some((media, schema)))
+        self.add_response(status, text, Some((media, schema)))
     }
 
     /// Adds a response without a body.
     pub(crate) fn empty_response(self, status: u16, text: &'static str) -> Operation {
-        self.answer(status, text, None)
+        self.add_response(status, text, None)
     }
 
-    fn answer(
+    fn add_response(
         mut self,
         status: u16,
         text: &'static str,
         content: Option<(&'static str, Value)>,
     ) -> Operation {
         let headers = BTreeMap::new();
-        let answer = ResponseSpec {
+        let response = ResponseSpec {
             text,
             content,
             headers,
         };
-        self.answers.insert(status, answer);
+        self.responses.insert(status, response);
         self
     }
 
@@ -213,8 +220,8 @@ impl Operation {
     }
 
     fn add_response_header(mut self, name: &'static str, header: HeaderSpec) -> Operation {
-        for answer in self.answers.values_mut() {
-            answer.headers.insert(name, header);
+        for response in self.responses.values_mut() {
+            response.headers.insert(name, header);
         }
         self
     }
@@ -236,7 +243,7 @@ impl Operation {
 }
 
 /// Removes `null` from the type of an optional parameter, because a query cannot express it.
-fn never_null(schema: &mut Value) {
+fn remove_null_type(schema: &mut Value) {
     if let Some(types) = schema["type"].as_array() {
         let mut types = types.clone();
         types.retain(|one| *one != "null");
@@ -247,7 +254,7 @@ fn never_null(schema: &mut Value) {
 }
 
 /// Limits an unsigned integer without a maximum to 64 bits.
-fn bounded(schema: &mut Value) {
+fn add_maximum(schema: &mut Value) {
     if schema["type"] == "integer" && schema["minimum"] == 0 && schema["maximum"].is_null() {
         schema["maximum"] = json!(u64::MAX);
     }

@@ -15,14 +15,14 @@ pub fn reference() -> String {
             let method = method.to_ascii_uppercase();
             let role = operation["x-role"].as_str().unwrap_or("open");
             let parameters = parameters(operation);
-            let answers: Vec<&str> = fields(&operation["responses"])
+            let statuses: Vec<&str> = fields(&operation["responses"])
                 .map(|(status, _)| status.as_str())
                 .collect();
-            let answers = answers.join(" ");
+            let statuses = statuses.join(" ");
             // Writing to a string cannot fail.
             let _ = writeln!(
                 text,
-                "| {method} `{path}` | {role} | {parameters} | {answers} |"
+                "| {method} `{path}` | {role} | {parameters} | {statuses} |"
             );
         }
     }
@@ -42,8 +42,8 @@ fn fields(value: &Value) -> impl Iterator<Item = (&String, &Value)> {
 fn parameters(operation: &Value) -> String {
     let parameters = operation["parameters"].as_array().into_iter().flatten();
     let names = parameters
-        .filter(|one| one["in"] != "path")
-        .filter_map(|one| one["name"].as_str());
+        .filter(|parameter| parameter["in"] != "path")
+        .filter_map(|parameter| parameter["name"].as_str());
     let bodies = fields(&operation["requestBody"]["content"]).map(|(media, _)| media.as_str());
     let words: Vec<String> = names
         .chain(bodies)

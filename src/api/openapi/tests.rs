@@ -24,13 +24,13 @@ fn every_route_is_described_and_nothing_else_is() {
         .iter()
         .map(|one| by_method(one.path, &one.method))
         .collect();
-    let once: BTreeSet<_> = described.iter().cloned().collect();
+    let unique: BTreeSet<_> = described.iter().cloned().collect();
     assert_eq!(
-        once.len(),
+        unique.len(),
         described.len(),
         "an operation is described twice"
     );
-    assert_eq!(routes, once);
+    assert_eq!(routes, unique);
 }
 
 #[test]
@@ -113,9 +113,9 @@ fn every_operation_is_fully_described() {
         let tag = &operation["tags"][0];
         let tags = document["tags"].as_array().unwrap();
         assert!(tags.iter().any(|one| one["name"] == *tag), "{tag}");
-        let answers = operation["responses"].as_object().unwrap();
+        let responses = operation["responses"].as_object().unwrap();
         assert!(
-            answers.keys().any(|status| status.starts_with('2')),
+            responses.keys().any(|status| status.starts_with('2')),
             "{path}"
         );
         let writes = ["put", "post", "delete"].contains(&method.as_str());

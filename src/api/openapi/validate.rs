@@ -69,25 +69,25 @@ pub(crate) fn check_response(
 
 /// Validates `value` against `schema`, resolving references in `document`.
 fn check(document: &Value, schema: &Value, value: &Value) -> Result<(), String> {
-    at(document, schema, value, "$")
+    check_at(document, schema, value, "$")
 }
 
-fn at(document: &Value, schema: &Value, value: &Value, location: &str) -> Result<(), String> {
+fn check_at(document: &Value, schema: &Value, value: &Value, location: &str) -> Result<(), String> {
     if let Some(reference) = schema["$ref"].as_str() {
         let pointer = reference.trim_start_matches('#');
         let found = document.pointer(pointer);
         let found = found.ok_or_else(|| format!("{location}: {reference} is undefined"))?;
-        return at(document, found, value, location);
+        return check_at(document, found, value, location);
     }
-    if let Some(either) = schema["oneOf"].as_array() {
-        let tried: Vec<_> = either
+    if let Some(variants) = schema["oneOf"].as_array() {
+        let results: Vec<_> = variants
             .iter()
-            .map(|one| at(document, one, value, location))
+            .map(|one| check_at(document, one, value, location))
             .collect();
-        if tried.iter().filter(|one| one.is_ok()).count() == 1 {
+        if results.iter().filter(|one| one.is_ok()).count() == 1 {
             return Ok(());
         }
-        return Err(format!("{location}: {value} is not one of {tried:?}"));
+        return Err(format!("{location}: {value} is not one of {results:?}"));
     }
     if !has_type(&schema["type"], value) {
         return Err(format!(
@@ -103,7 +103,7 @@ fn at(document: &Value, schema: &Value, value: &Value, location: &str) -> Result
     }
     if let Some(items) = value.as_array() {
         for (number, item) in items.iter().enumerate() {
-            at(
+            check_at(
                 document,
                 &schema["items"],
                 item,
@@ -111,10 +111,15 @@ fn at(document: &Value, schema: &Value, value: &Value, location: &str) -> Result
             )?;
         }
     }
-    object(document, schema, value, location)
+    check_object(document, schema, value, location)
 }
 
-fn object(document: &Value, schema: &Value, value: &Value, location: &str) -> Result<(), String> {
+fn check_object(
+    document: &Value,
+    schema: &Value,
+    value: &Value,
+    location: &str,
+) -> Result<(), String> {
     let (Some(fields), false) = (value.as_object(), schema["type"].is_null()) else {
         return Ok(());
     };
@@ -129,7 +134,7 @@ fn object(document: &Value, schema: &Value, value: &Value, location: &str) -> Re
         if known.is_null() || known == false {
             return Err(format!("{location}: {name} is not in the document"));
         }
-        at(document, known, field, &format!("{location}.{name}"))?;
+        check_at(document, known, field, &format!("{location}.{name}"))?;
     }
     Ok(())
 }

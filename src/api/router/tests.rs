@@ -13,7 +13,7 @@ use crate::api::testing::TestApp;
 mod refusals;
 
 /// Replaces the parameters of a path with sample values.
-fn filled(path: &str) -> String {
+fn sample_path(path: &str) -> String {
     path.replace("{uid}", "00000000-0000-0000-0000-000000000001")
         .replace("{name}", "edge")
         .replace("{version}", "1")
@@ -26,7 +26,7 @@ async fn every_route_needs_a_role_or_is_one_of_the_open_ones() {
     let app = TestApp::new();
     let mut open = BTreeSet::new();
     for route in routes() {
-        let path = filled(route.path);
+        let path = sample_path(route.path);
         let anonymous = app.request(route.method.clone(), &path).send().await;
         match route.access {
             Access::Open => {
@@ -46,15 +46,15 @@ async fn every_route_needs_a_role_or_is_one_of_the_open_ones() {
                     ("admin", Role::Admin),
                 ];
                 for (name, has) in roles {
-                    let asked = app
+                    let response = app
                         .request(route.method.clone(), &path)
                         .role(name)
                         .send()
                         .await;
                     if has < role {
-                        asked.problem(403, "forbidden");
+                        response.problem(403, "forbidden");
                     } else {
-                        let status = asked.status.as_u16();
+                        let status = response.status.as_u16();
                         assert!(![401, 403].contains(&status), "{name} {path}: {status}");
                     }
                 }
@@ -126,14 +126,14 @@ async fn tokens_that_are_unknown_expired_or_malformed_are_refused_with_a_challen
         "amp_viewer",
         "",
     ] {
-        let answer = app
+        let response = app
             .request(Method::GET, path)
             .header("authorization", credentials)
             .send()
             .await;
-        answer.problem(401, "unauthenticated");
+        response.problem(401, "unauthenticated");
         assert!(
-            answer.header("www-authenticate").starts_with("Bearer "),
+            response.header("www-authenticate").starts_with("Bearer "),
             "{credentials}"
         );
     }
@@ -142,12 +142,12 @@ async fn tokens_that_are_unknown_expired_or_malformed_are_refused_with_a_challen
         "bearer amp_viewer",
         "Bearer  amp_viewer",
     ] {
-        let answer = app
+        let response = app
             .request(Method::GET, path)
             .header("authorization", credentials)
             .send()
             .await;
-        answer.ok(200);
+        response.ok(200);
     }
 }
 
@@ -160,9 +160,9 @@ async fn unknown_paths_and_methods_are_revealed_only_after_authentication() {
         .send()
         .await
         .problem(401, "unauthenticated");
-    let answer = app.write(Method::POST, "/groups/edge").send().await;
-    answer.problem(405, "method_not_allowed");
-    let allow = answer.header("allow");
+    let response = app.write(Method::POST, "/groups/edge").send().await;
+    response.problem(405, "method_not_allowed");
+    let allow = response.header("allow");
     for method in ["GET", "PUT", "DELETE"] {
         assert!(allow.contains(method), "{allow}");
     }
@@ -188,11 +188,11 @@ async fn valid_request_id_is_echoed_and_invalid_one_is_replaced() {
         get("abc-1.2:3".to_owned()).await.header("x-request-id"),
         "abc-1.2:3"
     );
-    for odd in ["a b".to_owned(), "x".repeat(65), "\"".to_owned()] {
-        let answer = get(odd.clone()).await;
-        let made = answer.header("x-request-id");
-        assert_ne!(made, odd);
-        assert_eq!(made.len(), 32);
+    for invalid in ["a b".to_owned(), "x".repeat(65), "\"".to_owned()] {
+        let response = get(invalid.clone()).await;
+        let generated = response.header("x-request-id");
+        assert_ne!(generated, invalid);
+        assert_eq!(generated.len(), 32);
     }
 }
 
@@ -209,21 +209,21 @@ async fn long_uris_large_bodies_and_excess_requests_are_rejected() {
     app.get(&format!("/agents?q={}", "x".repeat(100)))
         .await
         .problem(414, "uri_too_long");
-    let answer = app
+    let response = app
         .write(Method::POST, "/dispatches")
         .raw("application/json", "x".repeat(51))
         .send()
         .await;
-    answer.problem(413, "payload_too_large");
+    response.problem(413, "payload_too_large");
     let chunks =
         futures_util::stream::iter([Ok::<_, std::io::Error>("x".repeat(40)), Ok("x".repeat(40))]);
     let body = axum::body::Body::from_stream(chunks);
-    let answer = app
+    let response = app
         .write(Method::POST, "/dispatches")
         .raw("application/json", body)
         .send()
         .await;
-    answer.problem(413, "payload_too_large");
+    response.problem(413, "payload_too_large");
 
     let full = TestApp::with(Settings {
         limits: Limits {
@@ -232,9 +232,9 @@ async fn long_uris_large_bodies_and_excess_requests_are_rejected() {
         },
         ..Settings::default()
     });
-    let answer = full.get("/agents").await;
-    assert_eq!(answer.problem(503, "overloaded")["retryable"], true);
-    assert_eq!(answer.header("retry-after"), "1");
+    let response = full.get("/agents").await;
+    assert_eq!(response.problem(503, "overloaded")["retryable"], true);
+    assert_eq!(response.header("retry-after"), "1");
     full.request(Method::GET, "/health/ready")
         .send()
         .await
@@ -255,21 +255,21 @@ async fn stalled_body_times_out() {
     let body = axum::body::Body::from_stream(futures_util::stream::pending::<
         Result<String, std::io::Error>,
     >());
-    let answer = app
+    let response = app
         .write(Method::POST, "/dispatches")
         .raw("application/json", body)
         .send()
         .await;
-    answer.problem(408, "request_timeout");
+    response.problem(408, "request_timeout");
 }
 
 #[tokio::test]
 async fn entry_paths_redirect_to_the_api_documentation() {
     let app = TestApp::new();
     for path in super::DOCS_REDIRECTS {
-        let answer = app.request(Method::GET, path).send().await;
-        assert_eq!(answer.status, 307, "{path}");
-        assert_eq!(answer.header("location"), "/api/docs", "{path}");
+        let response = app.request(Method::GET, path).send().await;
+        assert_eq!(response.status, 307, "{path}");
+        assert_eq!(response.header("location"), "/api/docs", "{path}");
     }
     let other = app.request(Method::GET, "/api/v2").send().await;
     other.problem(401, "unauthenticated");
@@ -304,12 +304,12 @@ async fn each_proposal_error_has_its_code() {
         ),
     ] {
         app.fail(Some(error));
-        let answer = app
+        let response = app
             .write(Method::PUT, "/groups/edge")
             .json(&body)
             .send()
             .await;
-        let problem = answer.problem(status, code);
+        let problem = response.problem(status, code);
         assert_eq!(problem["may_have_taken_effect"], effect);
         assert_eq!(problem["retryable"], true);
     }
@@ -319,26 +319,26 @@ async fn each_proposal_error_has_its_code() {
 async fn encoded_body_is_rejected() {
     let app = TestApp::new();
     for method in [Method::PUT, Method::DELETE] {
-        let answer = app
+        let response = app
             .write(method, "/groups/edge")
             .header("content-encoding", "gzip")
             .raw("application/json", "{}")
             .send()
             .await;
-        answer.problem(415, "unsupported_media_type");
-        assert_eq!(answer.header("accept-encoding"), "identity");
+        response.problem(415, "unsupported_media_type");
+        assert_eq!(response.header("accept-encoding"), "identity");
     }
 }
 
 #[tokio::test]
 async fn invalid_keys_bodies_and_parameters_report_their_location() {
     let app = TestApp::new();
-    let answer = app
+    let response = app
         .write(Method::PUT, "/groups/edge")
         .raw("application/json", "{\n  \"selector\": }")
         .send()
         .await;
-    let problem = answer.problem(400, "invalid_json");
+    let problem = response.problem(400, "invalid_json");
     assert_eq!(
         (
             &problem["errors"][0]["line"],
@@ -346,44 +346,44 @@ async fn invalid_keys_bodies_and_parameters_report_their_location() {
         ),
         (&2.into(), &15.into())
     );
-    let answer = app
+    let response = app
         .write(Method::PUT, "/groups/edge")
         .raw("application/json", "{\n  \"selectr\": 1}")
         .send()
         .await;
-    let problem = answer.problem(422, "validation_failed");
+    let problem = response.problem(422, "validation_failed");
     assert_eq!(problem["errors"][0]["line"], 2);
-    let answer = app
+    let response = app
         .write(Method::PUT, "/groups/edge")
         .raw("text/plain", "{}")
         .send()
         .await;
-    answer.problem(415, "unsupported_media_type");
+    response.problem(415, "unsupported_media_type");
     let deep = format!(
         "{{\"action\": {{\"custom_message\": {}{}}}}}",
         "[".repeat(1000),
         "]".repeat(1000)
     );
-    let answer = app
+    let response = app
         .write(Method::POST, "/dispatches")
         .raw("application/json", deep)
         .send()
         .await;
-    answer.problem(422, "validation_failed");
-    let answer = app
+    response.problem(422, "validation_failed");
+    let response = app
         .write(Method::PUT, "/groups/edge")
         .raw("application/json", "[\"*\"]")
         .send()
         .await;
-    answer.problem(422, "validation_failed");
+    response.problem(422, "validation_failed");
     let long = "k".repeat(129);
-    let answer = app
+    let response = app
         .write(Method::PUT, "/groups/edge")
         .header("idempotency-key", &long)
         .raw("application/json", "{}")
         .send()
         .await;
-    answer.problem(400, "idempotency_key_invalid");
+    response.problem(400, "idempotency_key_invalid");
     let problem = app
         .get("/agents?limt=5")
         .await
@@ -402,7 +402,7 @@ async fn invalid_keys_bodies_and_parameters_report_their_location() {
 }
 
 #[tokio::test]
-async fn health_names_each_part_and_fails_only_when_one_failed() {
+async fn readiness_lists_subsystems_and_tolerates_degraded_ones() {
     let app = TestApp::new();
     let get = |path: &'static str| app.request(Method::GET, path).send();
     assert_eq!(get("/health/live").await.ok(200)["status"], "ok");
@@ -423,26 +423,26 @@ async fn health_names_each_part_and_fails_only_when_one_failed() {
     for part in ["raft", "storage", "opamp"] {
         assert_eq!(ready["parts"][part]["status"], "ok");
     }
-    let away = "Postgres at db.internal:5432/ampora rejected the login: no user \"ann\"";
-    health.history.reason = away.to_owned();
+    let full_reason = "Postgres at db.internal:5432/ampora rejected the login: no user \"ann\"";
+    health.history.reason = full_reason.to_owned();
     app.health(health.clone());
     let ready = get("/health/ready").await.ok(200);
-    let told = "Postgres rejected the login: no user \"…\"";
-    assert_eq!(ready["parts"]["history"]["reason"], told);
+    let anonymized = "Postgres rejected the login: no user \"…\"";
+    assert_eq!(ready["parts"]["history"]["reason"], anonymized);
     let known = app
         .request(Method::GET, "/health/ready")
         .role("viewer")
         .send();
     let known = known.await.ok(200);
-    assert_eq!(known["parts"]["history"]["reason"], away);
+    assert_eq!(known["parts"]["history"]["reason"], full_reason);
     health.raft = SubsystemHealth {
         state: SubsystemState::Failed,
         reason: "the log is broken".to_owned(),
     };
     app.health(health.clone());
-    let answer = get("/health/ready").await;
-    assert_eq!(answer.ok(503)["parts"]["raft"]["status"], "failed");
-    assert_eq!(answer.header("content-type"), "application/json");
+    let response = get("/health/ready").await;
+    assert_eq!(response.ok(503)["parts"]["raft"]["status"], "failed");
+    assert_eq!(response.header("content-type"), "application/json");
     get("/health/startup").await.ok(200);
     health.started = false;
     app.health(health);

@@ -37,7 +37,7 @@ use crate::view::timestamp::rfc3339;
 const SESSION_MS: u64 = 12 * 3_600_000;
 const LINK_MS: u64 = 60_000;
 
-/// Limits of the body of a sign-in, which is read before the client is known.
+/// Limits for the sign-in request body, which is read before authentication.
 const BODY_BYTES_MAX: usize = 1024;
 const BODY_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -130,11 +130,11 @@ pub(crate) async fn sign_in(
     };
     let (ticket, refusal) = match extract::json(&parts.headers, &body)? {
         SignIn::Token(text) => (
-            with_token(&api, text.trim(), author).await?,
+            sign_in_with_token(&api, text.trim(), author).await?,
             auth::INVALID_TOKEN,
         ),
         SignIn::Code(code) => (
-            with_code(&api, &code, client, author).await?,
+            sign_in_with_code(&api, &code, client, author).await?,
             "the link was already used or has expired; `ampora dashboard` creates a new one",
         ),
     };
@@ -148,7 +148,7 @@ pub(crate) async fn sign_in(
     Ok(([(SET_COOKIE, cookie)], Extension(caller), Json(session)).into_response())
 }
 
-async fn with_token(
+async fn sign_in_with_token(
     api: &Api,
     text: &str,
     author: impl FnOnce(Arc<Token>) -> Author,
@@ -169,7 +169,7 @@ async fn with_token(
 }
 
 /// Redeems a login link. If another request redeems it first, the returned ticket has no session.
-async fn with_code(
+async fn sign_in_with_code(
     api: &Api,
     code: &str,
     client: ClientAddr,
@@ -262,7 +262,7 @@ pub(crate) async fn create_link(
         change,
     )
     .await?;
-    // The public address may lead to another node, which would not know a link in the memory of this one.
+    // The public address may lead to another node, which would not know a link stored only on this node.
     let public = api
         .settings
         .public_url
@@ -276,7 +276,7 @@ pub(crate) async fn create_link(
     Ok((StatusCode::CREATED, Json(Link { expires_at, url })))
 }
 
-/// Stores a new session or link, on this node if the log is unavailable. `change` gets its hash and the time.
+/// Stores a new session or link, on this node if the log is unavailable. `change` gets the ticket hash and time.
 async fn issue(
     api: &Api,
     author: &Author,

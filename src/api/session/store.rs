@@ -23,7 +23,7 @@ pub(crate) enum SessionScope {
 /// The sessions of [`SessionScope::Node`], by the hash of their token. There is at most one entry for each token.
 pub(crate) type LocalSessions = Mutex<BTreeMap<[u8; 32], Arc<BrowserSessions>>>;
 
-/// The token whose sessions change, and the request for the audit record.
+/// The token whose sessions change, and the request details for the audit record.
 pub(super) struct Author {
     pub(super) token: Arc<Token>,
     pub(super) request_id: RequestId,

@@ -149,10 +149,10 @@ async fn a_change_with_a_cookie_must_come_from_the_same_origin() {
         ("origin", "http://localhost:4321", 201),
         ("sec-fetch-site", "same-origin", 201),
     ] {
-        let send_request = app
+        let request = app
             .request(Method::POST, LINKS)
             .header("host", "localhost:4321");
-        let response = send_request
+        let response = request
             .header("cookie", &cookie)
             .header(name, value)
             .send()
@@ -170,7 +170,7 @@ async fn a_change_with_a_cookie_must_come_from_the_same_origin() {
 }
 
 #[tokio::test]
-async fn a_session_from_a_time_without_quorum_never_gains_more_than_reading() {
+async fn a_session_created_without_a_quorum_stays_read_only() {
     let app = TestApp::new();
     app.fail(Some(ProposeError::Unavailable("no quorum".to_owned())));
     let first = sign_in(&app, "admin").await;
@@ -212,14 +212,11 @@ async fn the_cookie_is_secure_if_the_browser_uses_https() {
         (PROXY, "; Secure"),
         (tls, "; Secure"),
     ] {
-        let send_request = app
+        let request = app
             .request(Method::POST, SESSION)
             .ingress(ingress)
             .header("x-forwarded-proto", "https");
-        let response = send_request
-            .json(&json!({"token": "amp_admin"}))
-            .send()
-            .await;
+        let response = request.json(&json!({"token": "amp_admin"})).send().await;
         let cookie = response.header("set-cookie");
         assert!(
             cookie.ends_with(&format!("; HttpOnly; SameSite=Strict{end}")),
@@ -229,8 +226,8 @@ async fn the_cookie_is_secure_if_the_browser_uses_https() {
 }
 
 #[tokio::test]
-async fn only_a_trusted_proxy_names_users_and_only_if_that_is_enabled() {
-    fn send_request(app: &TestApp, method: Method, ingress: Ingress) -> TestRequest<'_> {
+async fn user_headers_require_a_trusted_proxy_and_proxy_auth() {
+    fn proxy_request(app: &TestApp, method: Method, ingress: Ingress) -> TestRequest<'_> {
         app.request(method, SESSION)
             .ingress(ingress)
             .header("x-forwarded-user", "ada@example.com")
@@ -239,7 +236,7 @@ async fn only_a_trusted_proxy_names_users_and_only_if_that_is_enabled() {
         proxy_auth: true,
         ..Settings::default()
     });
-    let get = || send_request(&app, Method::GET, PROXY);
+    let get = || proxy_request(&app, Method::GET, PROXY);
     assert_eq!(get().send().await.ok(200)["role"], "viewer");
     assert_eq!(
         get()
@@ -251,14 +248,14 @@ async fn only_a_trusted_proxy_names_users_and_only_if_that_is_enabled() {
     );
     let disabled = TestApp::new();
     for refused in [
-        send_request(&disabled, Method::GET, PROXY),
-        send_request(&app, Method::GET, Ingress::default()),
+        proxy_request(&disabled, Method::GET, PROXY),
+        proxy_request(&app, Method::GET, Ingress::default()),
         get().header("x-forwarded-role", "root"),
         get().header("x-forwarded-user", "eve"),
     ] {
         refused.send().await.problem(401, "unauthenticated");
     }
-    send_request(&app, Method::DELETE, PROXY)
+    proxy_request(&app, Method::DELETE, PROXY)
         .send()
         .await
         .problem(403, "forbidden");

@@ -15,13 +15,13 @@ use crate::api::browser::RequestedUrl;
 use crate::api::extract::ClientAddr;
 use crate::api::problem::{Code, Problem};
 
-/// A node waits for the entry of a ticket in this many steps of [`CATCH_UP_STEP`].
+/// A node waits for a ticket's log entry at most this many times [`CATCH_UP_STEP`].
 const CATCH_UP_STEPS: u32 = 100;
 const CATCH_UP_STEP: Duration = Duration::from_millis(20);
 
 /// Refers to a session or login link. Its text is `INDEX_TOKEN_SECRET`.
 pub(crate) struct Ticket {
-    /// The log index at which it was stored, or 0 for [`SessionScope::Node`].
+    /// The log index at which the session or link was stored, or 0 for [`SessionScope::Node`].
     pub(super) index: u64,
     token: Arc<str>,
     secret: String,
@@ -98,7 +98,7 @@ impl Ticket {
         })
     }
 
-    /// Waits a moment until this node has applied the entry of the ticket. Behind a load balancer, the first
+    /// Waits briefly until this node has applied the ticket's log entry. Behind a load balancer, the first
     /// request after signing in can be faster than replication.
     pub(crate) async fn catch_up(&self, api: &Api, client: ClientAddr) {
         let is_behind = || api.backend.view().applied_index < self.index;

@@ -45,7 +45,7 @@ pub(super) struct Concern {
     filter: Option<String>,
 }
 
-/// Returns errors before warnings. Many different messages of agents do not displace the problems of the cluster.
+/// Returns errors before warnings. Agent problems, however many, never displace cluster problems.
 pub(super) fn concerns(
     index: &AgentIndex,
     status: &RaftStatus,
@@ -95,7 +95,7 @@ pub(super) fn concerns(
 }
 
 impl Concern {
-    /// The parts whose change is worth an event.
+    /// The fields that cause an event when they change.
     pub(super) fn content(&self) -> impl PartialEq {
         (&self.text, &self.message, self.agents, &self.groups)
     }

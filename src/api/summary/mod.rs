@@ -137,7 +137,7 @@ pub(crate) async fn show(
     Ok(Json(summary))
 }
 
-/// The description of the call.
+/// Returns the OpenAPI operation of this module.
 pub(crate) fn operation() -> Operation {
     Operation::get(
         "/api/v1/summary",

@@ -81,11 +81,11 @@ impl MemoryBackend {
             MemberRole::Voter => after.insert(node),
             MemberRole::Learner => after.remove(&node),
         };
-        let may = role == MemberRole::Learner || !after.len().is_multiple_of(2);
-        if may {
+        let is_allowed = role == MemberRole::Learner || !after.len().is_multiple_of(2);
+        if is_allowed {
             self.apply_step(MemberStep::Vote(after));
         }
-        may
+        is_allowed
     }
 
     pub(super) fn record_join(&self, address: String, token: String) -> Result<(), ClusterError> {

@@ -17,7 +17,7 @@ pub(super) struct FakeHistory {
 }
 
 impl FakeHistory {
-    pub(super) fn answer(&self, query: &Query) -> Result<HistorySlice, HistoryError> {
+    pub(super) fn query(&self, query: &Query) -> Result<HistorySlice, HistoryError> {
         if let Some(error) = &self.fails {
             return Err(error.clone());
         }
@@ -39,9 +39,9 @@ impl FakeHistory {
         if let Some(error) = &self.fails {
             return Err(error.clone());
         }
-        let behind = self.items.iter();
-        let behind = behind.filter(|(uid, _)| after.is_none_or(|after| **uid > after));
-        let agents = behind.map(|(uid, items)| {
+        let remaining = self.items.iter();
+        let remaining = remaining.filter(|(uid, _)| after.is_none_or(|after| **uid > after));
+        let agents = remaining.map(|(uid, items)| {
             let mut newest: BTreeMap<EventKind, Item> = BTreeMap::new();
             for item in items.iter().filter(|item| item.position.at_ms <= at_ms) {
                 let is_newer = newest
@@ -60,13 +60,13 @@ impl FakeHistory {
                 },
             }
         });
-        let known = agents.filter(|then| !then.items.is_empty());
+        let known = agents.filter(|snapshot| !snapshot.items.is_empty());
         let mut agents: Vec<AgentSnapshot> = known.take(usize::from(limit) + 1).collect();
-        let is_more = agents.len() > limit.into();
+        let has_more = agents.len() > limit.into();
         agents.truncate(limit.into());
-        let last = agents.last().filter(|_| is_more);
+        let last = agents.last().filter(|_| has_more);
         Ok(FleetSnapshot {
-            next: last.map(|then| then.agent),
+            next: last.map(|snapshot| snapshot.agent),
             agents,
             complete: true,
         })

@@ -143,12 +143,12 @@ impl<'a> TestRequest<'a> {
             // An event stream has no end.
             body = Body::from_stream(futures_util::StreamExt::take(body.into_data_stream(), 1));
         }
-        let answer = TestResponse {
+        let buffered = TestResponse {
             status: parts.status,
             headers: parts.headers,
             body: body.collect().await?.to_bytes(),
         };
-        answer.check(&method, &path);
-        Ok(answer)
+        buffered.check(&method, &path);
+        Ok(buffered)
     }
 }

@@ -12,7 +12,7 @@ impl TestApp {
             .role("admin")
     }
 
-    async fn make(&self, path: &str, form: Value) -> TestResponse {
+    async fn create_token(&self, path: &str, form: Value) -> TestResponse {
         self.as_admin(Method::POST, path).json(&form).send().await
     }
 
@@ -27,7 +27,7 @@ impl TestApp {
 async fn a_token_is_shown_once_and_works_until_it_is_revoked() {
     let app = TestApp::new();
     let form = json!({"name": "ci bot", "role": "viewer", "ttl_seconds": 60});
-    let created = app.make("/tokens", form).await.ok(201);
+    let created = app.create_token("/tokens", form).await.ok(201);
     assert!(
         created["token"]
             .as_str()
@@ -95,7 +95,7 @@ async fn last_admin_token_cannot_be_revoked() {
 async fn invalid_token_requests_are_rejected_with_a_pointer() {
     let app = TestApp::new();
     let refused = |form: Value, pointer: &'static str| {
-        let request = app.make("/tokens", form);
+        let request = app.create_token("/tokens", form);
         async move {
             let body = request.await.problem(422, "validation_failed");
             assert_eq!(body["errors"][0]["pointer"], pointer, "{body}");
@@ -116,7 +116,7 @@ async fn invalid_token_requests_are_rejected_with_a_pointer() {
         json!({"name": "a"}),
         json!({"name": "a", "role": "viewer", "more": 1}),
     ] {
-        app.make("/tokens", form)
+        app.create_token("/tokens", form)
             .await
             .problem(422, "validation_failed");
     }
@@ -129,7 +129,7 @@ async fn invalid_token_requests_are_rejected_with_a_pointer() {
             "/labels",
         ),
     ] {
-        let body = app.make("/enrollment-tokens", form).await;
+        let body = app.create_token("/enrollment-tokens", form).await;
         let body = body.problem(422, "validation_failed");
         assert_eq!(body["errors"][0]["pointer"], pointer, "{body}");
     }
@@ -139,7 +139,7 @@ async fn invalid_token_requests_are_rejected_with_a_pointer() {
 async fn enrollment_token_is_not_an_api_token() {
     let app = TestApp::new();
     let created = app
-        .make("/enrollment-tokens", json!({"name": "edge"}))
+        .create_token("/enrollment-tokens", json!({"name": "edge"}))
         .await
         .ok(201);
     assert_eq!(
@@ -155,7 +155,7 @@ async fn enrollment_token_is_not_an_api_token() {
 async fn lists_are_paged_by_id() {
     let app = TestApp::new();
     for n in 0..5 {
-        app.make("/enrollment-tokens", json!({"name": format!("t{n}")}))
+        app.create_token("/enrollment-tokens", json!({"name": format!("t{n}")}))
             .await
             .ok(201);
     }
@@ -190,9 +190,9 @@ async fn invalid_tokens_are_rate_limited_but_valid_ones_are_not() {
     for _ in 0..60 {
         guess().await.problem(401, "unauthenticated");
     }
-    let answer = guess().await;
-    answer.problem(429, "too_many_attempts");
-    assert_eq!(answer.header("retry-after"), "1");
+    let limited = guess().await;
+    limited.problem(429, "too_many_attempts");
+    assert_eq!(limited.header("retry-after"), "1");
     app.request(Method::GET, "/api/nowhere")
         .header("authorization", "Bearer amp_guess")
         .send()

@@ -129,7 +129,7 @@ pub struct TimeRangeArgs {
 
 impl TimeRangeArgs {
     /// Adds the time range to the query of `call`.
-    pub(super) fn narrow<'a>(&self, call: Call<'a>) -> Call<'a> {
+    pub(super) fn add_to_query<'a>(&self, call: Call<'a>) -> Call<'a> {
         call.with("since", self.since.as_ref())
             .with("until", self.until.as_ref())
     }
@@ -139,9 +139,9 @@ impl TimeRangeArgs {
 pub(super) fn name(text: &str) -> Result<String, String> {
     let is_valid = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
     let bytes = text.as_bytes();
-    let starts = bytes.first().is_some_and(|first| is_valid(*first));
+    let has_valid_start = bytes.first().is_some_and(|first| is_valid(*first));
     let is_allowed = |byte: &u8| is_valid(*byte) || b"._-".contains(byte);
-    if starts && bytes.len() <= NAME_BYTES_MAX && bytes.iter().all(is_allowed) {
+    if has_valid_start && bytes.len() <= NAME_BYTES_MAX && bytes.iter().all(is_allowed) {
         return Ok(text.to_owned());
     }
     Err(format!(
@@ -190,7 +190,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_follow_the_pattern_of_rest() {
+    fn names_follow_the_rules_of_the_rest_api() {
         for good in ["a", "0", "edge-1.2_x", &"a".repeat(63)] {
             assert_eq!(name(good).as_deref(), Ok(good));
         }
@@ -201,12 +201,12 @@ mod tests {
 
     #[test]
     fn version_follows_an_at_sign() {
-        let of = |name: &str, version| VersionName {
+        let versioned = |name: &str, version| VersionName {
             name: name.to_owned(),
             version,
         };
-        assert_eq!(version_name("edge"), Ok(of("edge", None)));
-        assert_eq!(version_name("edge@3"), Ok(of("edge", Some(3))));
+        assert_eq!(version_name("edge"), Ok(versioned("edge", None)));
+        assert_eq!(version_name("edge@3"), Ok(versioned("edge", Some(3))));
         for bad in [
             "edge@",
             "edge@0",

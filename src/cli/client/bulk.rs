@@ -35,7 +35,7 @@ impl BulkArgs {
 /// `effect` is a phrase such as "would be restarted"; `options` names the options that skip the
 /// confirmation.
 pub(super) fn confirm(
-    session: &CommandContext,
+    context: &CommandContext,
     agents: u64,
     effect: &str,
     options: &str,
@@ -44,7 +44,7 @@ pub(super) fn confirm(
         return Ok(());
     }
     let what = format!("{} {effect}", counted(agents, "agent", "agents"));
-    if !session.output.can_ask {
+    if !context.output.can_ask {
         return Err(ClientError::Unconfirmed {
             what,
             options: options.to_owned(),
@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_yes_is_yes() {
+    fn only_y_and_yes_confirm() {
         assert!(is_yes("y\n") && is_yes(" Yes \n"));
         for no in ["", "\n", "n\n", "yep\n", "no\n"] {
             assert!(!is_yes(no), "{no:?}");

@@ -48,28 +48,28 @@ struct InputFile {
 /// Fails if a file cannot be read, the request fails, or the files have errors.
 pub(in crate::cli) fn check_collector(
     args: CollectorArgs,
-    before: ConnectionArgs,
+    leading_args: ConnectionArgs,
     process: &ProcessContext,
 ) -> Result<(), CliError> {
     let files = read_files(&args.files)?;
-    let connection = args.connection.or(before);
+    let connection = args.connection.or(leading_args);
     let output = output(&connection, process);
-    let answer = match &args.group {
+    let report = match &args.group {
         None => check_locally(&files)?,
         Some(group) => {
             let client = Client::new(connect::find(connection, process)?)?;
             let runtime = runtime()?;
-            let answer = runtime.block_on(check_on_node(&client, group, &files));
+            let report = runtime.block_on(check_on_node(&client, group, &files));
             runtime.shutdown_background();
-            answer?
+            report?
         }
     };
-    show(&answer, &files, output)?;
-    let findings = items(&answer, "findings").iter();
+    show(&report, &files, output)?;
+    let findings = items(&report, "findings").iter();
     let errors = findings
         .filter(|found| found["severity"] == "error")
         .count();
-    match errors + items(&answer, "missing_components").len() {
+    match errors + items(&report, "missing_components").len() {
         0 => Ok(()),
         count => Err(CliError::Failed(counted(count as u64, "error", "errors"))),
     }
@@ -123,23 +123,23 @@ async fn check_on_node(
 
 const DETAILS: Renderers = Renderers {
     text: |_, _| String::new(),
-    names: |answer| {
-        let findings = items(answer, "findings").iter();
+    names: |report| {
+        let findings = items(report, "findings").iter();
         findings.map(|found| cell(found, "/rule")).collect()
     },
 };
 
-fn show(answer: &Value, files: &[InputFile], output: Output) -> Result<(), CliError> {
+fn show(report: &Value, files: &[InputFile], output: Output) -> Result<(), CliError> {
     if output.is_human_readable() {
-        return print(&text(answer, files));
+        return print(&text(report, files));
     }
-    output.show(answer, DETAILS, 0)
+    output.show(report, DETAILS, 0)
 }
 
-fn text(answer: &Value, files: &[InputFile]) -> String {
-    let findings = items(answer, "findings").iter();
-    let mut text: String = findings.map(|found| finding(found, files)).collect();
-    for missing in items(answer, "missing_components") {
+fn text(report: &Value, files: &[InputFile]) -> String {
+    let findings = items(report, "findings").iter();
+    let mut text: String = findings.map(|found| finding_text(found, files)).collect();
+    for missing in items(report, "missing_components") {
         text.push_str(&format!(
             "error: {} {} the {} {}, such as {}\n\n",
             counted(number(missing, "/agents"), "agent", "agents"),
@@ -153,7 +153,7 @@ fn text(answer: &Value, files: &[InputFile]) -> String {
             cell(missing, "/examples/0"),
         ));
     }
-    let pipelines = items(answer, "pipelines").iter();
+    let pipelines = items(report, "pipelines").iter();
     text.extend(pipelines.map(pipeline));
     if text.is_empty() {
         return "no problems found\n".to_owned();
@@ -162,15 +162,15 @@ fn text(answer: &Value, files: &[InputFile]) -> String {
 }
 
 /// Formats a finding with its source line underlined.
-fn finding(found: &Value, files: &[InputFile]) -> String {
+fn finding_text(finding: &Value, files: &[InputFile]) -> String {
     let head = format!(
         "{}: {}\n",
-        cell(found, "/severity"),
-        cell(found, "/message")
+        cell(finding, "/severity"),
+        cell(finding, "/message")
     );
-    let name = found["file"].as_str().unwrap_or_default();
+    let name = finding["file"].as_str().unwrap_or_default();
     let file = files.iter().find(|file| file.name == name);
-    let (line, column) = (number(found, "/line"), number(found, "/column"));
+    let (line, column) = (number(finding, "/line"), number(finding, "/column"));
     let at = usize::try_from(line)
         .unwrap_or(usize::MAX)
         .saturating_sub(1);
@@ -181,22 +181,24 @@ fn finding(found: &Value, files: &[InputFile]) -> String {
     let margin = " ".repeat(line.to_string().len());
     let from = usize::try_from(column).unwrap_or(1).max(1) - 1;
     let width = source.chars().count();
-    let is_one_line = number(found, "/end_line") == line;
-    let to = usize::try_from(number(found, "/end_column")).unwrap_or(0);
+    let is_one_line = number(finding, "/end_line") == line;
+    let to = usize::try_from(number(finding, "/end_column")).unwrap_or(0);
     let to = if is_one_line {
         to.saturating_sub(1)
     } else {
         width
     };
-    let marks = to.min(width).saturating_sub(from).max(1);
+    let caret_count = to.min(width).saturating_sub(from).max(1);
     // Keep tabs, so that the carets line up with the text.
-    let before = source.chars().take(from);
-    let before: String = before.map(|c| if c == '\t' { '\t' } else { ' ' }).collect();
+    let padding = source.chars().take(from);
+    let padding: String = padding
+        .map(|c| if c == '\t' { '\t' } else { ' ' })
+        .collect();
     let source = super::text::escape_lines(source);
     format!(
-        "{head}{margin}--> {}:{line}:{column}\n{margin} |\n{line} | {source}\n{margin} | {before}{}\n\n",
+        "{head}{margin}--> {}:{line}:{column}\n{margin} |\n{line} | {source}\n{margin} | {padding}{}\n\n",
         escape(&file.path),
-        "^".repeat(marks)
+        "^".repeat(caret_count)
     )
 }
 
@@ -236,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mistake_is_marked_in_its_line_above_the_pipelines() {
+    fn errors_are_underlined_and_precede_the_pipelines() {
         let source = "\
 receivers: {otlp: }
 exporters: {debug: }
@@ -264,8 +266,8 @@ logs
     #[test]
     fn agents_that_lack_a_component_are_an_error() {
         let missing = json!({"agents": 2, "kind": "exporter", "type": "kafka", "examples": ["u1"]});
-        let answer = json!({"missing_components": [missing]});
-        let text = text(&answer, &[]);
+        let report = json!({"missing_components": [missing]});
+        let text = text(&report, &[]);
         assert_eq!(
             text,
             "error: 2 agents lack the exporter kafka, such as u1\n\n"

@@ -63,39 +63,39 @@ Examples:
 /// The view of a cluster.
 pub(super) const VIEW: Renderers = Renderers {
     text,
-    names: |answer| {
-        items(answer, "nodes")
+    names: |response| {
+        items(response, "nodes")
             .iter()
             .map(|node| cell(node, "/id"))
             .collect()
     },
 };
 
-pub(super) async fn run(session: &CommandContext, command: ClusterCommand) -> Result<(), CliError> {
+pub(super) async fn run(context: &CommandContext, command: ClusterCommand) -> Result<(), CliError> {
     match command {
         ClusterCommand::Status(args) => {
-            let fetch = async || session.client.get(Call::get(&["cluster"])).await;
-            watch::show(session, args, VIEW, fetch).await
+            let fetch = async || context.client.get(Call::get(&["cluster"])).await;
+            watch::show(context, args, VIEW, fetch).await
         }
-        ClusterCommand::JoinToken(args) => change::join_token(session, &args).await,
+        ClusterCommand::JoinToken(args) => change::join_token(context, &args).await,
         ClusterCommand::JoinTokens(limit) => {
             let call = Call::get(&["cluster", "join-tokens"]);
-            let answer = session.client.pages(call, "items", limit.limit).await?;
-            session.show_list(&answer, JOIN_TOKENS)
+            let response = context.client.pages(call, "items", limit.limit).await?;
+            context.show_list(&response, JOIN_TOKENS)
         }
         ClusterCommand::RevokeJoinToken { id } => {
-            tokens::revoke(session, &["cluster", "join-tokens"], &json!({"id": id})).await
+            tokens::revoke(context, &["cluster", "join-tokens"], &json!({"id": id})).await
         }
-        ClusterCommand::Join(args) => change::join(session, &args).await,
-        ClusterCommand::Promote(args) => change::role(session, &args, "voter").await,
-        ClusterCommand::Demote(args) => change::role(session, &args, "learner").await,
-        ClusterCommand::Remove(args) => change::remove(session, &args).await,
-        ClusterCommand::TransferLeader { node } => change::transfer_leader(session, node).await,
+        ClusterCommand::Join(args) => change::join(context, &args).await,
+        ClusterCommand::Promote(args) => change::set_role(context, &args, "voter").await,
+        ClusterCommand::Demote(args) => change::set_role(context, &args, "learner").await,
+        ClusterCommand::Remove(args) => change::remove(context, &args).await,
+        ClusterCommand::TransferLeader { node } => change::transfer_leader(context, node).await,
         ClusterCommand::Leases(args) => {
-            let fetch = async || session.client.get(Call::get(&["cluster", "leases"])).await;
-            watch::show(session, args, LEASES, fetch).await
+            let fetch = async || context.client.get(Call::get(&["cluster", "leases"])).await;
+            watch::show(context, args, LEASES, fetch).await
         }
-        ClusterCommand::FinalizeUpgrade => change::finalize(session).await,
+        ClusterCommand::FinalizeUpgrade => change::finalize(context).await,
     }
 }
 
@@ -104,9 +104,9 @@ const JOIN_TOKENS: Renderers = Renderers {
     names: tokens::ids,
 };
 
-fn join_tokens(answer: &Value, options: &RenderOptions) -> String {
+fn join_tokens(response: &Value, options: &RenderOptions) -> String {
     let head = ["ID", "STATE", "USES", "NODES", "CREATED", "BY", "EXPIRES"];
-    let rows = items(answer, "items").iter().map(|token| {
+    let rows = items(response, "items").iter().map(|token| {
         let nodes = items(token, "nodes").iter().map(Value::to_string);
         let nodes: Vec<String> = nodes.collect();
         vec![
@@ -128,63 +128,63 @@ fn join_tokens(answer: &Value, options: &RenderOptions) -> String {
 
 const LEASES: Renderers = Renderers {
     text: leases,
-    names: |answer| {
-        let items = items(answer, "items").iter();
+    names: |response| {
+        let items = items(response, "items").iter();
         items.map(|lease| cell(lease, "/name")).collect()
     },
 };
 
-fn leases(answer: &Value, _: &RenderOptions) -> String {
+fn leases(response: &Value, _: &RenderOptions) -> String {
     let head = ["LEASE", "NODE", "FENCE", "HELD", "EXPIRES IN"];
-    let rows = items(answer, "items").iter().map(|lease| {
-        let left = found(lease, "/expires_in_ms").map(|ms| format!("{ms} ms"));
+    let rows = items(response, "items").iter().map(|lease| {
+        let remaining = found(lease, "/expires_in_ms").map(|ms| format!("{ms} ms"));
         vec![
             cell(lease, "/name"),
             cell(lease, "/node_id"),
             cell(lease, "/fence"),
             cell(lease, "/held"),
-            left.unwrap_or_else(|| "-".to_owned()),
+            remaining.unwrap_or_else(|| "-".to_owned()),
         ]
     });
     table(&head, rows.collect(), "no leases are held")
 }
 
-fn text(answer: &Value, options: &RenderOptions) -> String {
+fn text(response: &Value, options: &RenderOptions) -> String {
     let head = card(&[
-        ("cluster", cell(answer, "/cluster_id")),
-        ("leader", leader(answer)),
-        ("quorum", cell(answer, "/quorum")),
-        ("term", cell(answer, "/term")),
-        ("applied", cell(answer, "/applied_index")),
-        ("level", level(answer)),
-        ("agents", cell(answer, "/agents")),
+        ("cluster", cell(response, "/cluster_id")),
+        ("leader", leader(response)),
+        ("quorum", cell(response, "/quorum")),
+        ("term", cell(response, "/term")),
+        ("applied", cell(response, "/applied_index")),
+        ("level", level(response)),
+        ("agents", cell(response, "/agents")),
     ]);
-    format!("{head}\n{}", nodes(answer, options))
+    format!("{head}\n{}", nodes(response, options))
 }
 
 /// Formats the feature level, with a hint if an upgrade can be finalized.
-fn level(answer: &Value) -> String {
-    let now = cell(answer, "/feature_level");
-    let of_nodes = items(answer, "nodes").iter();
-    let lowest = of_nodes
+fn level(response: &Value) -> String {
+    let current = cell(response, "/feature_level");
+    let members = items(response, "nodes").iter();
+    let lowest = members
         .filter_map(|node| node.get("feature_level")?.as_u64())
         .min();
-    let is_behind = answer.get("feature_level").and_then(Value::as_u64) < lowest;
+    let is_behind = response.get("feature_level").and_then(Value::as_u64) < lowest;
     match lowest.filter(|_| is_behind) {
         Some(level) => {
-            format!("{now}; every node supports {level}: `ampora cluster finalize-upgrade`")
+            format!("{current}; every node supports {level}: `ampora cluster finalize-upgrade`")
         }
-        None => now,
+        None => current,
     }
 }
 
 /// Formats the leader, or the reason why there is none. A leader without a quorum does not count.
-pub(super) fn leader(answer: &Value) -> String {
-    let has_quorum = answer.get("quorum") != Some(&Value::Bool(false));
-    if let Some(id) = found(answer, "/leader_id").filter(|_| has_quorum) {
+pub(super) fn leader(response: &Value) -> String {
+    let has_quorum = response.get("quorum") != Some(&Value::Bool(false));
+    if let Some(id) = found(response, "/leader_id").filter(|_| has_quorum) {
         return format!("node {id}");
     }
-    let voters = items(answer, "nodes").iter();
+    let voters = items(response, "nodes").iter();
     let voters: Vec<&Value> = voters.filter(|node| node["role"] == "voter").collect();
     let live = voters.iter().filter(|node| is_live(node)).count();
     let needed = voters.len() / 2 + 1;
@@ -204,15 +204,15 @@ pub(super) fn is_live(node: &Value) -> bool {
     node["live"] == Value::Bool(true)
 }
 
-fn nodes(answer: &Value, options: &RenderOptions) -> String {
+fn nodes(response: &Value, options: &RenderOptions) -> String {
     let mut head = vec!["NODE", "NAME", "ROLE", "LIVE", "VERSION", "SESSIONS", "LAG"];
     if options.is_wide {
         head.extend(["OPAMP", "ADMIN", "PEER"]);
     }
     // A leader without a quorum does not count.
-    let has_quorum = answer.get("quorum") != Some(&Value::Bool(false));
-    let leader = answer.get("leader_id").filter(|_| has_quorum);
-    let rows = items(answer, "nodes").iter().map(|node| {
+    let has_quorum = response.get("quorum") != Some(&Value::Bool(false));
+    let leader = response.get("leader_id").filter(|_| has_quorum);
+    let rows = items(response, "nodes").iter().map(|node| {
         let is_leader = node.get("id").is_some_and(|id| Some(id) == leader);
         let role = cell(node, "/role") + if is_leader { ", leader" } else { "" };
         let mut row = vec![
@@ -241,46 +241,46 @@ mod tests {
 
     #[test]
     fn unfinalized_upgrade_gets_a_hint() {
-        let mut answer =
+        let mut response =
             json!({"feature_level": 1, "nodes": [{"feature_level": 2}, {"feature_level": 3}]});
-        let text = level(&answer);
+        let text = level(&response);
         assert_eq!(
             text,
             "1; every node supports 2: `ampora cluster finalize-upgrade`"
         );
-        answer["feature_level"] = json!(2);
-        assert_eq!(level(&answer), "2");
+        response["feature_level"] = json!(2);
+        assert_eq!(level(&response), "2");
         assert_eq!(level(&json!({})), "-");
     }
 
     #[test]
     fn leader_is_marked_and_its_absence_explained() {
-        let mut answer = json!({
+        let mut response = json!({
             "cluster_id": "c", "leader_id": 1, "term": 2, "applied_index": 9, "agents": 3,
             "nodes": [{"id": 1, "name": "a", "role": "voter", "live": true, "version": "0.1.0", "sessions": 3,
                 "lag": 0, "opamp_address": "o", "admin_address": "m", "peer_address": null}],
         });
         let options = |is_wide| RenderOptions { is_wide, now_ms: 0 };
-        let narrow = text(&answer, &options(false));
+        let narrow = text(&response, &options(false));
         assert!(narrow.contains("leader   node 1\n"), "{narrow}");
         assert!(
             narrow.contains("1     a     voter, leader  yes   0.1.0    3         0\n"),
             "{narrow}"
         );
-        assert!(text(&answer, &options(true)).contains("0    o      m      -\n"));
-        answer["quorum"] = Value::Bool(false);
-        answer["nodes"] = json!([
+        assert!(text(&response, &options(true)).contains("0    o      m      -\n"));
+        response["quorum"] = Value::Bool(false);
+        response["nodes"] = json!([
             {"id": 1, "role": "voter", "live": true}, {"id": 2, "role": "voter", "live": false},
             {"id": 3, "role": "voter", "live": false}, {"id": 4, "role": "learner", "live": true},
         ]);
         assert_eq!(
-            leader(&answer),
+            leader(&response),
             "none: 1 of 3 voters answers, changes need 2"
         );
-        answer["nodes"][1]["live"] = json!(true);
-        answer["leader_id"] = Value::Null;
-        let without = text(&answer, &options(false));
-        assert!(without.contains("leader   none: "), "{without}");
-        assert!(!without.contains("voter, leader"), "{without}");
+        response["nodes"][1]["live"] = json!(true);
+        response["leader_id"] = Value::Null;
+        let leaderless = text(&response, &options(false));
+        assert!(leaderless.contains("leader   none: "), "{leaderless}");
+        assert!(!leaderless.contains("voter, leader"), "{leaderless}");
     }
 }

@@ -111,8 +111,8 @@ pub struct VersionsArgs {
 
 const LIST: Renderers = Renderers {
     text: list_text,
-    names: |answer| {
-        items(answer, "items")
+    names: |response| {
+        items(response, "items")
             .iter()
             .map(|item| cell(item, "/name"))
             .collect()
@@ -121,8 +121,8 @@ const LIST: Renderers = Renderers {
 
 const VERSIONS: Renderers = Renderers {
     text: versions_text,
-    names: |answer| {
-        items(answer, "versions")
+    names: |response| {
+        items(response, "versions")
             .iter()
             .map(|item| version(item, ""))
             .collect()
@@ -131,77 +131,77 @@ const VERSIONS: Renderers = Renderers {
 
 const DETAILS: Renderers = Renderers {
     text: details_text,
-    names: |answer| vec![version(answer, "")],
+    names: |response| vec![version(response, "")],
 };
 
 const CREATED: Renderers = Renderers {
-    text: |answer, _| put_text(answer, true),
-    names: |answer| vec![version(answer, "")],
+    text: |response, _| put_text(response, true),
+    names: |response| vec![version(response, "")],
 };
 
 const UNCHANGED: Renderers = Renderers {
-    text: |answer, _| put_text(answer, false),
-    names: |answer| vec![version(answer, "")],
+    text: |response, _| put_text(response, false),
+    names: |response| vec![version(response, "")],
 };
 
 const DELETED: Renderers = Renderers {
-    text: |answer, _| format!("{} deleted\n", cell(answer, "/name")),
-    names: |answer| vec![cell(answer, "/name")],
+    text: |response, _| format!("{} deleted\n", cell(response, "/name")),
+    names: |response| vec![cell(response, "/name")],
 };
 
-pub(super) async fn run(session: &CommandContext, command: ConfigsCommand) -> Result<(), CliError> {
+pub(super) async fn run(context: &CommandContext, command: ConfigsCommand) -> Result<(), CliError> {
     match command {
-        ConfigsCommand::Put(args) => put(session, args).await,
+        ConfigsCommand::Put(args) => put(context, args).await,
         ConfigsCommand::List(args) => {
             let call = Call::get(&["configurations"]);
             let fetch = async || {
                 let call = call.clone();
-                session.client.pages(call, "items", args.limit.limit).await
+                context.client.pages(call, "items", args.limit.limit).await
             };
-            watch::show(session, args.watch, LIST, fetch).await
+            watch::show(context, args.watch, LIST, fetch).await
         }
-        ConfigsCommand::Show(args) => show(session, args).await,
+        ConfigsCommand::Show(args) => show(context, args).await,
         ConfigsCommand::Versions(args) => {
             let call = Call::get(&["configurations", &args.name]);
-            let answer = session
+            let response = context
                 .client
                 .pages(call, "versions", args.limit.limit)
                 .await?;
-            session.show_list(&answer, VERSIONS)
+            context.show_list(&response, VERSIONS)
         }
-        ConfigsCommand::Diff(args) => diff::run(session, args).await,
+        ConfigsCommand::Diff(args) => diff::run(context, args).await,
         ConfigsCommand::Delete { name } => {
             let call = Call::new(Method::DELETE, &["configurations", &name]);
-            session.client.call(call).await?;
+            context.client.call(call).await?;
             // The response has no body, so JSON and YAML print nothing.
-            if matches!(session.output.format, Format::Json | Format::Yaml) {
+            if matches!(context.output.format, Format::Json | Format::Yaml) {
                 return Ok(());
             }
-            session.show(&json!({"name": name}), DELETED)
+            context.show(&json!({"name": name}), DELETED)
         }
     }
 }
 
-async fn put(session: &CommandContext, args: PutArgs) -> Result<(), CliError> {
+async fn put(context: &CommandContext, args: PutArgs) -> Result<(), CliError> {
     let call = Call::new(Method::POST, &["configurations", &args.name, "versions"])
         .with("comment", args.comment.as_ref())
         .with("allow_empty", args.allow_empty.then_some(true))
         .body(upload::body(&args.files, args.file_name.as_deref())?);
-    let answer = session.client.call(call).await?;
-    let is_created = answer.status == StatusCode::CREATED;
-    session.show(&answer.body, if is_created { CREATED } else { UNCHANGED })
+    let response = context.client.call(call).await?;
+    let is_created = response.status == StatusCode::CREATED;
+    context.show(&response.body, if is_created { CREATED } else { UNCHANGED })
 }
 
-async fn show(session: &CommandContext, args: ShowArgs) -> Result<(), CliError> {
+async fn show(context: &CommandContext, args: ShowArgs) -> Result<(), CliError> {
     let VersionName { name, version } = args.version;
     let number = version.map_or("newest".to_owned(), |version| version.to_string());
     let call = Call::get(&["configurations", &name, "versions", &number])
         .with("raw", args.raw.then_some("true"));
-    let answer = session.client.get(call).await?;
-    if !args.raw || !session.output.is_human_readable() {
-        return session.show(&answer, DETAILS);
+    let response = context.client.get(call).await?;
+    if !args.raw || !context.output.is_human_readable() {
+        return context.show(&response, DETAILS);
     }
-    match items(&answer, "files") {
+    match items(&response, "files") {
         [file] => print_bytes(&file_bytes(file)),
         files => Err(ClientError::Usage(format!(
             "--raw prints one file and this version has {}: add -o json",
@@ -221,12 +221,12 @@ pub(super) fn file_bytes(file: &Value) -> Vec<u8> {
     }
 }
 
-fn list_text(answer: &Value, options: &RenderOptions) -> String {
+fn list_text(response: &Value, options: &RenderOptions) -> String {
     let mut head = vec!["NAME", "NEWEST", "VERSIONS", "HASH", "UPDATED", "BY"];
     if options.is_wide {
         head[3] = "FULL HASH";
     }
-    let rows = items(answer, "items").iter().map(|item| {
+    let rows = items(response, "items").iter().map(|item| {
         vec![
             cell(item, "/name"),
             cell(item, "/newest"),
@@ -240,8 +240,8 @@ fn list_text(answer: &Value, options: &RenderOptions) -> String {
     table(&head, rows.collect(), empty)
 }
 
-fn versions_text(answer: &Value, options: &RenderOptions) -> String {
-    let rows = items(answer, "versions").iter().map(|item| {
+fn versions_text(response: &Value, options: &RenderOptions) -> String {
+    let rows = items(response, "versions").iter().map(|item| {
         let size: u64 = items(item, "files")
             .iter()
             .map(|file| number(file, "/size"))
@@ -267,43 +267,43 @@ fn hash(item: &Value, options: &RenderOptions) -> String {
     }
 }
 
-fn put_text(answer: &Value, is_created: bool) -> String {
-    let (version, hash) = (version(answer, ""), cell(answer, "/hash"));
-    let message = match found(answer, "/same_bytes_as") {
+fn put_text(response: &Value, is_created: bool) -> String {
+    let (version, hash) = (version(response, ""), cell(response, "/hash"));
+    let message = match found(response, "/same_bytes_as") {
         _ if !is_created => {
             format!("{version} is the newest version and has these bytes already, hash {hash}")
         }
         Some(earlier) => {
-            let name = cell(answer, "/name");
+            let name = cell(response, "/name");
             format!("{version} created, hash {hash}: the same bytes as {name}@{earlier}")
         }
         None => format!("{version} created, hash {hash}"),
     };
-    let findings = items(answer, "findings").iter();
+    let findings = items(response, "findings").iter();
     let warnings: String = findings.map(|found| warning(found) + "\n").collect();
     format!("{message}\nassign it with: ampora groups put GROUP --config {version}\n{warnings}")
 }
 
-fn details_text(answer: &Value, options: &RenderOptions) -> String {
+fn details_text(response: &Value, options: &RenderOptions) -> String {
     let mut lines = vec![
-        ("version", version(answer, "")),
-        ("hash", cell(answer, "/hash")),
+        ("version", version(response, "")),
+        ("hash", cell(response, "/hash")),
         (
             "created",
             format!(
                 "{} by {}",
-                age(answer, "/created_at", options.now_ms),
-                cell(answer, "/created_by")
+                age(response, "/created_at", options.now_ms),
+                cell(response, "/created_by")
             ),
         ),
     ];
-    lines.extend(found(answer, "/comment").map(|comment| ("comment", comment)));
-    card(&lines) + &files_text(answer)
+    lines.extend(found(response, "/comment").map(|comment| ("comment", comment)));
+    card(&lines) + &files_text(response)
 }
 
 /// Formats the files of a response, each below a header line.
-pub(super) fn files_text(answer: &Value) -> String {
-    let files = items(answer, "files").iter().map(|file| {
+pub(super) fn files_text(response: &Value) -> String {
+    let files = items(response, "files").iter().map(|file| {
         let name =
             found(file, "/name").map_or("unnamed file".to_owned(), |name| format!("file {name}"));
         let media =
@@ -342,30 +342,30 @@ mod tests {
 
     #[test]
     fn put_reports_whether_the_version_is_new() {
-        let answer = edge(&json!([]));
+        let response = edge(&json!([]));
         let next = "\nassign it with: ampora groups put GROUP --config edge@3\n";
         assert_eq!(
-            put_text(&answer, true),
+            put_text(&response, true),
             format!("edge@3 created, hash 0123456789abcdef{next}")
         );
         let newest = "edge@3 is the newest version and has these bytes already";
-        assert!(put_text(&answer, false).starts_with(newest));
-        let mut answer = answer;
-        answer["same_bytes_as"] = json!(1);
+        assert!(put_text(&response, false).starts_with(newest));
+        let mut response = response;
+        response["same_bytes_as"] = json!(1);
         assert_eq!(
-            put_text(&answer, true),
+            put_text(&response, true),
             format!("edge@3 created, hash 0123456789abcdef: the same bytes as edge@1{next}")
         );
     }
 
     #[test]
     fn version_details_are_followed_by_the_files() {
-        let answer = edge(&json!([
+        let response = edge(&json!([
             {"name": "", "content_type": "text/yaml", "size": 5, "body": "a: 1"},
             {"name": "b.bin", "content_type": "", "size": 2, "body_base64": "//4="},
         ]));
         assert_eq!(
-            details_text(&answer, &OPTIONS),
+            details_text(&response, &OPTIONS),
             "version  edge@3\n\
              hash     0123456789abcdef\n\
              created  60s ago by admin\n\
@@ -375,7 +375,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_come_back_as_they_were_given() {
+    fn file_bytes_decodes_text_and_base64() {
         assert_eq!(file_bytes(&json!({"body": "a\r\n"})), b"a\r\n");
         assert_eq!(file_bytes(&json!({"body_base64": "//4="})), [0xff, 0xfe]);
     }

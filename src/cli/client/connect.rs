@@ -49,28 +49,28 @@ pub(super) enum TokenLookup {
     },
 }
 
-/// Resolves the node and the token. Loads the local configuration only if necessary, so that a
-/// broken one does not block access to a remote node.
+/// Resolves the node and the token. Loads the local configuration only if necessary, so that an invalid configuration
+/// does not block access to a remote node.
 pub(super) fn find(
     connection: ConnectionArgs,
     process: &ProcessContext,
 ) -> Result<ClientSettings, CliError> {
-    let given = |name: &str| {
+    let env_var = |name: &str| {
         let value = process.environment.get(name);
         value.filter(|value| !value.is_empty()).cloned()
     };
-    let explicit_url = match (connection.client.url, given("AMPORA_URL")) {
+    let explicit_url = match (connection.client.url, env_var("AMPORA_URL")) {
         (Some(url), _) => Some(parse_url(&url, "--url")?),
         (None, Some(url)) => Some(parse_url(&url, "AMPORA_URL")?),
         (None, None) => None,
     };
-    let token = match (connection.client.token, given("AMPORA_TOKEN")) {
+    let token = match (connection.client.token, env_var("AMPORA_TOKEN")) {
         (Some(text), _) => Some(token(&text, "--token")?),
         (None, Some(text)) => Some(token(&text, "AMPORA_TOKEN")?),
         (None, None) => None,
     };
     let file =
-        |explicit: Option<PathBuf>, name| explicit.or_else(|| given(name).map(PathBuf::from));
+        |explicit: Option<PathBuf>, name| explicit.or_else(|| env_var(name).map(PathBuf::from));
     let ca_file = file(connection.client.ca_file, "AMPORA_CA_FILE");
     let identity = file(connection.client.client_cert, "AMPORA_CLIENT_CERT");
     // Without a CA file, a local https URL may need the certificate of the local node.
@@ -159,13 +159,13 @@ fn is_remote(url: &Url) -> bool {
 /// Parses and validates the URL of a node.
 fn parse_url(text: &str, from: &str) -> Result<Url, ClientError> {
     let refuse = |why: &str| ClientError::Usage(format!("{from}: {why}, found `{text}`"));
-    let wanted = "expected an address such as http://127.0.0.1:4321";
-    let url = Url::parse(text).map_err(|_| refuse(wanted))?;
+    let expected = "expected an address such as http://127.0.0.1:4321";
+    let url = Url::parse(text).map_err(|_| refuse(expected))?;
     if !matches!(url.scheme(), "http" | "https") {
-        return Err(refuse(wanted));
+        return Err(refuse(expected));
     }
     if url.host_str().is_none_or(str::is_empty) {
-        return Err(refuse(wanted));
+        return Err(refuse(expected));
     }
     if !url.username().is_empty() || url.password().is_some() {
         return Err(ClientError::Usage(format!(

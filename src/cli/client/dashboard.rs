@@ -34,13 +34,13 @@ const LINK: Renderers = Renderers {
     names: |link| vec![cell(link, "/url")],
 };
 
-pub(super) async fn run(session: &CommandContext, args: OpenArgs) -> Result<(), CliError> {
+pub(super) async fn run(context: &CommandContext, args: OpenArgs) -> Result<(), CliError> {
     let call = Call::new(Method::POST, &["session", "links"]);
-    let link = session.client.call(call).await?.body;
-    session.show(&link, LINK)?;
-    if session.output.is_human_readable() {
+    let link = context.client.call(call).await?.body;
+    context.show(&link, LINK)?;
+    if context.output.is_human_readable() {
         note("This link signs one browser in, within a minute.");
-        if session.output.is_terminal && !args.no_open {
+        if context.output.is_terminal && !args.no_open {
             open(&cell(&link, "/url"));
         }
     }

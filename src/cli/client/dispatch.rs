@@ -48,8 +48,8 @@ pub struct ShowArgs {
 
 const LIST: Renderers = Renderers {
     text: list_text,
-    names: |answer| {
-        items(answer, "items")
+    names: |response| {
+        items(response, "items")
             .iter()
             .map(|item| cell(item, "/id"))
             .collect()
@@ -59,7 +59,7 @@ const LIST: Renderers = Renderers {
 /// The view of one dispatch.
 pub(super) const DETAILS: Renderers = Renderers {
     text: details_text,
-    names: |answer| vec![cell(answer, "/id")],
+    names: |response| vec![cell(response, "/id")],
 };
 
 /// The number of deliveries in each state.
@@ -93,7 +93,7 @@ impl Counts {
     }
 
     /// All deliveries.
-    pub(super) fn all(&self) -> u64 {
+    pub(super) fn total(&self) -> u64 {
         self.queued + self.sent + self.ended()
     }
 
@@ -107,8 +107,8 @@ impl Counts {
             (self.expired, "expired"),
             (self.cancelled, "cancelled"),
         ];
-        let some = named.iter().filter(|(count, _)| *count > 0);
-        let words: Vec<String> = some
+        let non_zero = named.iter().filter(|(count, _)| *count > 0);
+        let words: Vec<String> = non_zero
             .map(|(count, name)| format!("{count} {name}"))
             .collect();
         if words.is_empty() {
@@ -125,45 +125,45 @@ pub(super) fn is_done(dispatch: &Value) -> bool {
 }
 
 pub(super) async fn run(
-    session: &CommandContext,
+    context: &CommandContext,
     command: DispatchCommand,
 ) -> Result<(), CliError> {
     match command {
         DispatchCommand::List(args) => {
             let call = Call::get(&["dispatches"]);
-            let ask = async || {
+            let fetch = async || {
                 let call = call.clone();
-                session.client.pages(call, "items", args.limit.limit).await
+                context.client.pages(call, "items", args.limit.limit).await
             };
-            watch::show(session, args.watch, LIST, ask).await
+            watch::show(context, args.watch, LIST, fetch).await
         }
         DispatchCommand::Show(args) => {
             let id = args.id.to_string();
             let call = Call::get(&["dispatches", &id]);
-            let ask = async || {
+            let fetch = async || {
                 let call = call.clone();
-                session
+                context
                     .client
                     .pages(call, "deliveries", args.limit.limit)
                     .await
             };
-            watch::show(session, args.watch, DETAILS, ask).await
+            watch::show(context, args.watch, DETAILS, fetch).await
         }
         DispatchCommand::Cancel { id } => {
             let id = id.to_string();
             let call = Call::new(Method::DELETE, &["dispatches", &id]);
-            let answer = session.client.call(call).await?.body;
-            session.show(&answer, DETAILS)
+            let response = context.client.call(call).await?.body;
+            context.show(&response, DETAILS)
         }
     }
 }
 
-fn list_text(answer: &Value, options: &RenderOptions) -> String {
+fn list_text(response: &Value, options: &RenderOptions) -> String {
     let mut head = vec!["ID", "ACTION", "TARGET", "STATE", "DELIVERIES", "CREATED"];
     if options.is_wide {
         head.extend(["BY", "EXPIRES", "FINISHED"]);
     }
-    let rows = items(answer, "items").iter().map(|item| {
+    let rows = items(response, "items").iter().map(|item| {
         let mut row = vec![
             cell(item, "/id"),
             action(item),
@@ -253,8 +253,8 @@ fn target(dispatch: &Value) -> String {
 }
 
 /// Describes the agents that a dispatch or its dry run skips; `None` if there are none.
-pub(super) fn skipped(answer: &Value) -> Option<String> {
-    let parts = items(answer, "skipped").iter().map(|skipped| {
+pub(super) fn skipped(response: &Value) -> Option<String> {
+    let parts = items(response, "skipped").iter().map(|skipped| {
         let count = number(skipped, "/count");
         match cell(skipped, "/reason").as_str() {
             "offline" => format!("{count} not connected"),
@@ -270,12 +270,12 @@ pub(super) fn stop_reason(dispatch: &Value) -> Option<String> {
     let reason = found(dispatch, "/progress/stopped")?;
     Some(match reason.as_str() {
         "unhealthy" => {
-            let all = items(&dispatch["progress"], "unhealthy");
-            let some: Vec<_> = all.iter().take(3).filter_map(Value::as_str).collect();
-            let agents = counted(all.len() as u64, "agent was", "agents were");
+            let unhealthy = items(&dispatch["progress"], "unhealthy");
+            let examples: Vec<_> = unhealthy.iter().take(3).filter_map(Value::as_str).collect();
+            let agents = counted(unhealthy.len() as u64, "agent was", "agents were");
             format!(
                 "{agents} not healthy after the restart, such as {}",
-                some.join(", ")
+                examples.join(", ")
             )
         }
         "incomplete" => "the request was interrupted, and nothing was sent".to_owned(),
@@ -286,9 +286,9 @@ pub(super) fn stop_reason(dispatch: &Value) -> Option<String> {
 fn outcome(dispatch: &Value) -> String {
     let counts = Counts::of(dispatch);
     if dispatch.get("expanding").and_then(Value::as_bool) == Some(true) {
-        return format!("{} so far", counts.all());
+        return format!("{} so far", counts.total());
     }
-    if counts.all() == 0 && skipped(dispatch).is_some() {
+    if counts.total() == 0 && skipped(dispatch).is_some() {
         return "none".to_owned();
     }
     counts.summary()

@@ -72,65 +72,65 @@ const LIST: Renderers = Renderers {
 };
 
 const CREATED: Renderers = Renderers {
-    text: |answer, _| {
+    text: |response, _| {
         let mut lines = vec![
-            ("id", cell(answer, "/id")),
-            ("name", cell(answer, "/name")),
-            ("uses", uses(answer)),
-            ("labels", labels(answer)),
+            ("id", cell(response, "/id")),
+            ("name", cell(response, "/name")),
+            ("uses", uses(response)),
+            ("labels", labels(response)),
         ];
-        lines.extend(secret(answer));
+        lines.extend(secret(response));
         card(&lines)
     },
-    names: |answer| vec![cell(answer, "/id")],
+    names: |response| vec![cell(response, "/id")],
 };
 
 pub(super) async fn run(
-    session: &CommandContext,
+    context: &CommandContext,
     command: EnrollmentCommand,
 ) -> Result<(), CliError> {
     match command {
         EnrollmentCommand::List(limit) => {
             let call = Call::get(&["enrollment-tokens"]);
-            let answer = session.client.pages(call, "items", limit.limit).await?;
-            session.show_list(&answer, LIST)
+            let response = context.client.pages(call, "items", limit.limit).await?;
+            context.show_list(&response, LIST)
         }
         EnrollmentCommand::Create(args) => {
-            let mut form = Map::new();
-            form.insert("name".to_owned(), json!(args.name));
-            form.extend(args.uses.map(|uses| ("uses".to_owned(), json!(uses))));
-            form.extend(args.ttl.map(|ttl| ("ttl_seconds".to_owned(), json!(ttl))));
+            let mut body = Map::new();
+            body.insert("name".to_owned(), json!(args.name));
+            body.extend(args.uses.map(|uses| ("uses".to_owned(), json!(uses))));
+            body.extend(args.ttl.map(|ttl| ("ttl_seconds".to_owned(), json!(ttl))));
             let labels: BTreeMap<_, _> = args.labels.into_iter().collect();
-            form.insert("labels".to_owned(), json!(labels));
+            body.insert("labels".to_owned(), json!(labels));
             let call = Call::new(Method::POST, &["enrollment-tokens"])
-                .body(Body::Json(Value::Object(form)));
-            let answer = session.client.call(call).await?.body;
-            session.show(&answer, CREATED)
+                .body(Body::Json(Value::Object(body)));
+            let response = context.client.call(call).await?.body;
+            context.show(&response, CREATED)
         }
         EnrollmentCommand::Revoke { which, yes } => {
             let call = Call::get(&["enrollment-tokens"]);
-            let all = session.client.pages(call, "items", None).await?;
+            let all = context.client.pages(call, "items", None).await?;
             let known = find("enrollment token", &which, items(&all, "items"))?;
             // Let the node report an unknown token.
             let unknown = json!({"id": which});
             let token = known.unwrap_or(&unknown);
             if !yes {
                 let effect = "used this token and would be disconnected permanently";
-                bulk::confirm(session, number(token, "/used"), effect, "--yes")?;
+                bulk::confirm(context, number(token, "/used"), effect, "--yes")?;
             }
-            revoke(session, &["enrollment-tokens"], token).await
+            revoke(context, &["enrollment-tokens"], token).await
         }
     }
 }
 
-fn list_text(answer: &Value, options: &RenderOptions) -> String {
+fn list_text(response: &Value, options: &RenderOptions) -> String {
     let mut head = vec![
         "ID", "NAME", "STATE", "USED", "LABELS", "CREATED", "EXPIRES",
     ];
     if options.is_wide {
         head.push("BY");
     }
-    let rows = items(answer, "items").iter().map(|item| {
+    let rows = items(response, "items").iter().map(|item| {
         let mut row = vec![
             cell(item, "/id"),
             cell(item, "/name"),
@@ -175,8 +175,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn list_says_how_often_a_token_was_used() {
-        let answer = json!({"items": [
+    fn list_shows_how_often_a_token_was_used() {
+        let response = json!({"items": [
             {"id": "1", "name": "edge", "state": "active", "uses": null, "used": 7, "labels": {},
                 "created_at": "1970-01-01T00:00:00.000Z", "expires_at": null},
             {"id": "2", "name": "lab", "state": "spent", "uses": 2, "used": 2,
@@ -188,7 +188,7 @@ mod tests {
             now_ms: 60_000,
         };
         assert_eq!(
-            list_text(&answer, &options),
+            list_text(&response, &options),
             "ID  NAME  STATE   USED    LABELS          CREATED  EXPIRES\n\
              1   edge  active  7       -               60s ago  never\n\
              2   lab   spent   2 of 2  env=lab,site=b  60s ago  1970-01-02T00:00:00.000Z\n"

@@ -76,7 +76,7 @@ pub enum ClientError {
     #[error(transparent)]
     Trust(#[from] TrustError),
     /// The connection broke or the request timed out.
-    #[error("no answer from {url}: {reason}{}", lost_hint(*.is_change))]
+    #[error("no answer from {url}: {reason}{}", no_response_hint(*.is_change))]
     NoResponse {
         /// The base address.
         url: String,
@@ -155,7 +155,7 @@ fn token_hint(searched: &[String]) -> &'static str {
 /// The end of the error message for a file that the user may not read.
 const DENIED: &str = "Permission denied (os error 13)";
 
-fn lost_hint(is_change: bool) -> &'static str {
+fn no_response_hint(is_change: bool) -> &'static str {
     if is_change {
         "\nhint: the change may have been made: check before you retry"
     } else {

@@ -198,15 +198,15 @@ impl Client {
         let mut is_complete = true;
         loop {
             let fetched = u32::try_from(items.len()).unwrap_or(u32::MAX);
-            let wanted = limit.map_or(PAGE_ITEMS, |limit| {
+            let page_size = limit.map_or(PAGE_ITEMS, |limit| {
                 limit.saturating_sub(fetched).min(PAGE_ITEMS)
             });
             let page = call
                 .clone()
-                .with("limit", Some(wanted))
+                .with("limit", Some(page_size))
                 .with("continue", token.as_ref());
-            let mut answer = self.get(page).await?;
-            let Some(Value::Array(page)) = answer.get_mut(field).map(Value::take) else {
+            let mut response = self.get(page).await?;
+            let Some(Value::Array(page)) = response.get_mut(field).map(Value::take) else {
                 return Err(ClientError::UnexpectedResponse {
                     url: self.base().to_owned(),
                     status: StatusCode::OK.as_u16(),
@@ -215,8 +215,8 @@ impl Client {
             };
             let is_empty = page.is_empty();
             items.extend(page);
-            is_complete &= answer["complete"] != false;
-            let next = answer.get("continue").and_then(Value::as_str);
+            is_complete &= response["complete"] != false;
+            let next = response.get("continue").and_then(Value::as_str);
             let is_enough = limit.is_some_and(|limit| items.len() >= limit as usize);
             match next {
                 // A page can be empty if the node reached its scan limit.
@@ -224,11 +224,11 @@ impl Client {
                     token = Some(next.to_owned());
                 }
                 Some(_) | None => {
-                    answer[field] = Value::Array(items);
+                    response[field] = Value::Array(items);
                     if !is_complete {
-                        answer["complete"] = Value::Bool(false);
+                        response["complete"] = Value::Bool(false);
                     }
-                    return Ok(answer);
+                    return Ok(response);
                 }
             }
         }
@@ -259,12 +259,12 @@ impl Client {
         }
     }
 
-    /// Streams a response body of any size to `each`. Every chunk must arrive within
+    /// Streams a response body of any size to `on_chunk`. Every chunk must arrive within
     /// [`CALL_TIMEOUT`].
     pub(super) async fn download(
         &self,
         call: Call<'_>,
-        mut each: impl FnMut(&[u8]) -> Result<(), ClientError>,
+        mut on_chunk: impl FnMut(&[u8]) -> Result<(), ClientError>,
     ) -> Result<(), ClientError> {
         let path = [&["api", "v1"], call.path.as_slice()].concat();
         let request = self.request(&call, &path, None).timeout(DOWNLOAD_TIMEOUT);
@@ -285,8 +285,8 @@ impl Client {
                     is_change: false,
                 });
             };
-            match chunk.map_err(|error| self.lost(&error, false))? {
-                Some(chunk) => each(&chunk)?,
+            match chunk.map_err(|error| self.no_response(&error, false))? {
+                Some(chunk) => on_chunk(&chunk)?,
                 None => return Ok(()),
             }
         }
@@ -338,7 +338,7 @@ impl Client {
             if error.is_connect() {
                 unreachable(&self.connection.url, &error)
             } else {
-                self.lost(&error, is_change)
+                self.no_response(&error, is_change)
             }
         })
     }
@@ -353,7 +353,7 @@ impl Client {
         while let Some(chunk) = response
             .chunk()
             .await
-            .map_err(|error| self.lost(&error, is_change))?
+            .map_err(|error| self.no_response(&error, is_change))?
         {
             if body.len() + chunk.len() > RESPONSE_BYTES_MAX {
                 return Err(ClientError::UnexpectedResponse {
@@ -418,7 +418,7 @@ impl Client {
         url
     }
 
-    fn lost(&self, error: &reqwest::Error, is_change: bool) -> ClientError {
+    fn no_response(&self, error: &reqwest::Error, is_change: bool) -> ClientError {
         let reason = if error.is_timeout() {
             format!("it took longer than {} s", CALL_TIMEOUT.as_secs())
         } else {
@@ -448,14 +448,14 @@ fn unreachable(url: &Url, error: &reqwest::Error) -> ClientError {
     } else {
         explain_missing_tls(&url, &root_cause(error))
     };
-    match untrusted(error) {
+    match certificate_error(error) {
         Some(reason) => ClientError::Untrusted { url, reason },
         None => ClientError::Unreachable { url, reason },
     }
 }
 
 /// Returns why the server's certificate was rejected, if that caused the error.
-fn untrusted(error: &reqwest::Error) -> Option<String> {
+fn certificate_error(error: &reqwest::Error) -> Option<String> {
     let mut cause: Option<&dyn std::error::Error> = Some(error);
     while let Some(error) = cause {
         if let Some(tls @ rustls::Error::InvalidCertificate(why)) = error.downcast_ref() {
@@ -466,9 +466,9 @@ fn untrusted(error: &reqwest::Error) -> Option<String> {
             });
         }
         // `io::Error::source` skips the wrapped error, so use `get_ref`.
-        let carried = error.downcast_ref().and_then(std::io::Error::get_ref);
-        cause = match carried {
-            Some(carried) => Some(carried),
+        let wrapped = error.downcast_ref().and_then(std::io::Error::get_ref);
+        cause = match wrapped {
+            Some(wrapped) => Some(wrapped),
             None => error.source(),
         };
     }

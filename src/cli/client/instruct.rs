@@ -82,7 +82,7 @@ struct TargetArgs {
     filter: Option<String>,
 }
 
-/// Refuses a selector that would choose other agents when it is sent as a filter. The node reports errors of syntax.
+/// Refuses a selector that would choose other agents when it is sent as a filter. The node reports syntax errors.
 fn label_selector(text: &str) -> Result<String, String> {
     match Selector::parse(text).ok().as_ref().and_then(reserved_key) {
         Some(key) => Err(format!(
@@ -126,7 +126,7 @@ impl RequestedAction {
         }
     }
 
-    fn form(&self) -> Value {
+    fn to_json(&self) -> Value {
         match self {
             Self::Restart { .. } => json!({"restart": {}}),
             Self::PushConfig => json!({"push_config": {}}),
@@ -145,68 +145,68 @@ impl RequestedAction {
 
 /// Creates a dispatch and waits for its outcome, unless `--no-wait` is given.
 pub(super) async fn run(
-    session: &CommandContext,
+    context: &CommandContext,
     action: RequestedAction,
     args: InstructArgs,
 ) -> Result<(), CliError> {
     let effect = action.effect();
-    let target = target(session, &args).await?;
-    let mut form = json!({"action": action.form(), "target": target});
+    let target = target(context, &args).await?;
+    let mut body = json!({"action": action.to_json(), "target": target});
     if let RequestedAction::Restart { pace: Some(pace) } = action {
-        form["pace"] = json!(pace);
+        body["pace"] = json!(pace);
     }
     if let Some(seconds) = args.expires_in {
-        form["expires_in_seconds"] = json!(seconds);
+        body["expires_in_seconds"] = json!(seconds);
     }
     if let Some(max) = args.bulk.max_affected {
-        form["max_affected"] = json!(max);
+        body["max_affected"] = json!(max);
     }
     let is_bulk = args.target.agents.len() != 1;
     if args.bulk.dry_run || (is_bulk && args.bulk.needs_count()) {
         let call = Call::new(Method::POST, &["dispatches"])
             .with("dry_run", Some(true))
-            .body(Body::Json(form.clone()));
-        let mut dry_run = session.client.call(call).await?.body;
+            .body(Body::Json(body.clone()));
+        let mut dry_run = context.client.call(call).await?.body;
         if args.bulk.dry_run {
             dry_run["effect"] = json!(effect);
-            return session.show(&dry_run, DRY_RUN);
+            return context.show(&dry_run, DRY_RUN);
         }
         let eligible = number(&dry_run, "/eligible");
         let options = format!("--max-affected {eligible} or --yes; --dry-run shows a preview");
-        bulk::confirm(session, eligible, effect, &options)?;
+        bulk::confirm(context, eligible, effect, &options)?;
         // The confirmation does not cover agents that appeared after the dry run.
-        form["max_affected"] = json!(eligible.max(bulk::CONFIRMATION_THRESHOLD));
+        body["max_affected"] = json!(eligible.max(bulk::CONFIRMATION_THRESHOLD));
     }
-    let call = Call::new(Method::POST, &["dispatches"]).body(Body::Json(form));
+    let call = Call::new(Method::POST, &["dispatches"]).body(Body::Json(body));
     let mut interrupt = signal(SignalKind::interrupt()).map_err(CliError::Runtime)?;
     let interrupted = |text: String| CliError::from(ClientError::Interrupted(text));
     let created = tokio::select! {
-        created = session.client.call(call) => created?.body,
+        created = context.client.call(call) => created?.body,
         _ = interrupt.recv() => {
             let text = "; the dispatch may have been created: `ampora dispatch list`";
             return Err(interrupted(text.to_owned()));
         }
     };
     if args.no_wait {
-        return session.show(&created, dispatch::DETAILS);
+        return context.show(&created, dispatch::DETAILS);
     }
     let id = cell(&created, "/id");
     let seconds = args.expires_in.unwrap_or(EXPIRES_DEFAULT_S) + OUTCOME_S;
     let done = tokio::select! {
-        done = follow(session, &id, created, Duration::from_secs(seconds)) => done?,
+        done = follow(context, &id, created, Duration::from_secs(seconds)) => done?,
         _ = interrupt.recv() => {
             return Err(interrupted(format!("; dispatch {id} continues: `ampora dispatch show {id}`")));
         }
     };
-    session.show(&done, dispatch::DETAILS)?;
+    context.show(&done, dispatch::DETAILS)?;
     ensure_succeeded(&id, &done).map_err(CliError::from)
 }
 
-async fn target(session: &CommandContext, args: &InstructArgs) -> Result<Value, ClientError> {
-    // The arguments never have both lists.
+async fn target(context: &CommandContext, args: &InstructArgs) -> Result<Value, ClientError> {
+    // Named agents and `--except` are mutually exclusive, so `uids` comes from only one list.
     let mut uids = Vec::new();
     for agent in args.target.agents.iter().chain(&args.except) {
-        uids.push(agent.uid(session).await?);
+        uids.push(agent.uid(context).await?);
     }
     let condition = args
         .target
@@ -246,16 +246,16 @@ fn dry_run_text(dry_run: &Value) -> String {
 
 /// Polls a dispatch until it is done, and returns it with all its deliveries.
 async fn follow(
-    session: &CommandContext,
+    context: &CommandContext,
     id: &str,
     created: Value,
-    within: Duration,
+    timeout: Duration,
 ) -> Result<Value, ClientError> {
     let started = SystemClock.micros();
-    let progress = ProgressLine::new(&session.output);
+    let progress = ProgressLine::new(&context.output);
     let (mut latest, mut failures, mut wait) = (created, 0, POLL_INTERVAL_MIN);
     while !dispatch::is_done(&latest) {
-        if SystemClock.elapsed(started) > within {
+        if SystemClock.elapsed(started) > timeout {
             return Err(ClientError::Undelivered(format!(
                 "dispatch {id} is still not done after its expiry: see `ampora dispatch show {id}`"
             )));
@@ -264,14 +264,14 @@ async fn follow(
         tokio::time::sleep(wait).await;
         wait = (wait * 2).min(POLL_INTERVAL_MAX);
         let call = Call::get(&["dispatches", id]).with("limit", Some(1));
-        match session.client.get(call).await {
-            Ok(answer) => (latest, failures) = (answer, 0),
+        match context.client.get(call).await {
+            Ok(response) => (latest, failures) = (response, 0),
             Err(error) if error.is_transient() && failures < FAILURES_MAX => failures += 1,
             Err(error) => return Err(error),
         }
     }
     let call = Call::get(&["dispatches", id]);
-    session.client.pages(call, "deliveries", None).await
+    context.client.pages(call, "deliveries", None).await
 }
 
 fn progress_text(id: &str, dispatch: &Value) -> String {
@@ -279,7 +279,7 @@ fn progress_text(id: &str, dispatch: &Value) -> String {
     format!(
         "dispatch {id}: {} of {} done, {} queued, {} sent",
         counts.ended(),
-        counts.all(),
+        counts.total(),
         counts.queued,
         counts.sent
     )
@@ -293,18 +293,18 @@ fn ensure_succeeded(id: &str, dispatch: &Value) -> Result<(), ClientError> {
             "dispatch {id} was stopped: {reason}"
         )));
     }
-    if let Some(skipped) = dispatch::skipped(dispatch).filter(|_| counts.all() == 0) {
+    if let Some(skipped) = dispatch::skipped(dispatch).filter(|_| counts.total() == 0) {
         return Err(ClientError::Undelivered(format!(
             "dispatch {id} reached no agent: {skipped}"
         )));
     }
-    let missed = counts.all() - counts.succeeded;
+    let missed = counts.total() - counts.succeeded;
     if missed == 0 {
         return Ok(());
     }
     Err(ClientError::Undelivered(format!(
         "dispatch {id}: {missed} of {} did not succeed",
-        counted(counts.all(), "delivery", "deliveries")
+        counted(counts.total(), "delivery", "deliveries")
     )))
 }
 
@@ -362,16 +362,17 @@ mod tests {
     }
 
     #[test]
-    fn every_delivery_must_succeed_and_none_is_fine() {
-        let of = |succeeded, failed| json!({"counts": {"succeeded": succeeded, "failed": failed}});
-        assert!(ensure_succeeded("7", &of(2, 0)).is_ok());
-        assert!(ensure_succeeded("7", &of(0, 0)).is_ok());
-        let error = ensure_succeeded("7", &of(2, 1)).unwrap_err();
+    fn dispatch_succeeds_if_it_is_empty_or_all_deliveries_succeed() {
+        let dispatch_with =
+            |succeeded, failed| json!({"counts": {"succeeded": succeeded, "failed": failed}});
+        assert!(ensure_succeeded("7", &dispatch_with(2, 0)).is_ok());
+        assert!(ensure_succeeded("7", &dispatch_with(0, 0)).is_ok());
+        let error = ensure_succeeded("7", &dispatch_with(2, 1)).unwrap_err();
         assert_eq!(
             error.to_string(),
             "dispatch 7: 1 of 3 deliveries did not succeed"
         );
-        let error = ensure_succeeded("7", &of(0, 1)).unwrap_err();
+        let error = ensure_succeeded("7", &dispatch_with(0, 1)).unwrap_err();
         assert_eq!(
             error.to_string(),
             "dispatch 7: 1 of 1 delivery did not succeed"

@@ -58,14 +58,15 @@ struct CommandContext {
 
 impl CommandContext {
     /// Prints a response.
-    fn show(&self, answer: &Value, view: Renderers) -> Result<(), CliError> {
-        self.output.show(answer, view, SystemClock.wall_ms())
+    fn show(&self, response: &Value, view: Renderers) -> Result<(), CliError> {
+        self.output.show(response, view, SystemClock.wall_ms())
     }
 
     /// Prints a list, with a note if it is truncated.
-    fn show_list(&self, answer: &Value, view: Renderers) -> Result<(), CliError> {
-        self.show(answer, view)?;
-        if self.output.is_human_readable() && answer.get("continue").is_some_and(Value::is_string) {
+    fn show_list(&self, response: &Value, view: Renderers) -> Result<(), CliError> {
+        self.show(response, view)?;
+        if self.output.is_human_readable() && response.get("continue").is_some_and(Value::is_string)
+        {
             note("there are more: raise --limit");
         }
         Ok(())
@@ -78,10 +79,10 @@ impl CommandContext {
 /// Fails if the node cannot be reached or the command fails.
 pub(super) fn run(
     mut command: ClientCommand,
-    before: ConnectionArgs,
+    leading_args: ConnectionArgs,
     process: &ProcessContext,
 ) -> Result<(), CliError> {
-    let connection = command.take_connection().or(before);
+    let connection = command.take_connection().or(leading_args);
     let output = output(&connection, process);
     if let ClientCommand::Backup(resource) = &command
         && let Some(result) =
@@ -90,9 +91,9 @@ pub(super) fn run(
         return result;
     }
     let client = Client::new(connect::find(connection, process)?)?;
-    let session = CommandContext { client, output };
+    let context = CommandContext { client, output };
     let runtime = runtime()?;
-    let result = runtime.block_on(execute(command, &session));
+    let result = runtime.block_on(execute(command, &context));
     // Do not wait for a pending DNS lookup, which blocks a thread.
     runtime.shutdown_background();
     result
@@ -113,21 +114,21 @@ fn runtime() -> Result<Runtime, CliError> {
     runtime.map_err(CliError::Runtime)
 }
 
-async fn execute(command: ClientCommand, session: &CommandContext) -> Result<(), CliError> {
+async fn execute(command: ClientCommand, context: &CommandContext) -> Result<(), CliError> {
     match command {
-        ClientCommand::Status(args) => status::run(session, args).await,
-        ClientCommand::Dashboard(args) => dashboard::run(session, args.open).await,
-        ClientCommand::Agents(resource) => agents::run(session, resource.command).await,
-        ClientCommand::Configs(resource) => configs::run(session, resource.command).await,
-        ClientCommand::Groups(resource) => groups::run(session, resource.command).await,
-        ClientCommand::Apply(args) => directory::apply::run(session, args).await,
-        ClientCommand::Export(args) => directory::export::run(session, args).await,
-        ClientCommand::Rollouts(resource) => rollouts::run(session, resource.command).await,
-        ClientCommand::Dispatch(resource) => dispatch::run(session, resource.command).await,
-        ClientCommand::Cluster(resource) => cluster::run(session, resource.command).await,
-        ClientCommand::Audit(resource) => audit::run(session, resource.command).await,
-        ClientCommand::Tokens(resource) => tokens::run(session, resource.command).await,
-        ClientCommand::Enrollment(resource) => enrollment::run(session, resource.command).await,
-        ClientCommand::Backup(resource) => backup::run(session, resource.command).await,
+        ClientCommand::Status(args) => status::run(context, args).await,
+        ClientCommand::Dashboard(args) => dashboard::run(context, args.open).await,
+        ClientCommand::Agents(resource) => agents::run(context, resource.command).await,
+        ClientCommand::Configs(resource) => configs::run(context, resource.command).await,
+        ClientCommand::Groups(resource) => groups::run(context, resource.command).await,
+        ClientCommand::Apply(args) => directory::apply::run(context, args).await,
+        ClientCommand::Export(args) => directory::export::run(context, args).await,
+        ClientCommand::Rollouts(resource) => rollouts::run(context, resource.command).await,
+        ClientCommand::Dispatch(resource) => dispatch::run(context, resource.command).await,
+        ClientCommand::Cluster(resource) => cluster::run(context, resource.command).await,
+        ClientCommand::Audit(resource) => audit::run(context, resource.command).await,
+        ClientCommand::Tokens(resource) => tokens::run(context, resource.command).await,
+        ClientCommand::Enrollment(resource) => enrollment::run(context, resource.command).await,
+        ClientCommand::Backup(resource) => backup::run(context, resource.command).await,
     }
 }

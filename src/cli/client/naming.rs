@@ -37,19 +37,19 @@ pub(super) fn agent_name(text: &str) -> Result<AgentName, String> {
 
 impl AgentName {
     /// Resolves the agent's UID. A name or prefix must match exactly one agent.
-    pub(super) async fn uid(&self, session: &CommandContext) -> Result<String, ClientError> {
+    pub(super) async fn uid(&self, context: &CommandContext) -> Result<String, ClientError> {
         let text = match self {
             Self::Uid(uid) => return Ok(uid.to_string()),
             Self::Text(text) => text,
         };
         let by_name = Call::get(&["agents"]).with("selector", Some(name_selector(text)));
         let limit = u32::try_from(LISTED_MAX + 1).ok();
-        let matching = session.client.pages(by_name, "items", limit).await?;
+        let matching = context.client.pages(by_name, "items", limit).await?;
         let mut found: Vec<Value> = items(&matching, "items").to_vec();
         if found.is_empty() && is_uid_prefix(text) {
             let start = text.to_ascii_lowercase();
             let by_text = Call::get(&["agents"]).with("q", Some(&start));
-            let listed = session
+            let listed = context
                 .client
                 .pages(by_text, "items", Some(SCANNED_MAX))
                 .await?;
@@ -128,11 +128,11 @@ pub(super) fn find<'a>(
 }
 
 /// Resolves a node's id or name to its id.
-pub(super) async fn node_id(session: &CommandContext, text: &str) -> Result<u64, ClientError> {
+pub(super) async fn node_id(context: &CommandContext, text: &str) -> Result<u64, ClientError> {
     if let Ok(id) = text.parse() {
         return Ok(id);
     }
-    let cluster = session.client.get(Call::get(&["cluster"])).await?;
+    let cluster = context.client.get(Call::get(&["cluster"])).await?;
     match find("node", text, items(&cluster, "nodes"))? {
         Some(node) => Ok(number(node, "/id")),
         None => Err(ClientError::UnresolvedName(format!(

@@ -33,25 +33,25 @@ impl Output {
     /// Renders a response.
     pub(super) fn render(
         &self,
-        answer: &Value,
+        response: &Value,
         view: Renderers,
         now_ms: u64,
     ) -> Result<String, ClientError> {
         let options = self.options(now_ms);
         Ok(match self.format {
-            Format::Table | Format::Wide => (view.text)(answer, &options),
-            Format::Json => format!("{}\n", escape_json(answer)),
+            Format::Table | Format::Wide => (view.text)(response, &options),
+            Format::Json => format!("{}\n", escape_json(response)),
             Format::Yaml => {
-                let text = serde_saphyr::to_string(answer);
+                let text = serde_saphyr::to_string(response);
                 let text = text.map_err(|error| ClientError::Yaml(error.to_string()))?;
                 if escape_lines(&text) == text {
                     text
                 } else {
                     // Fall back to JSON, which is valid YAML and escapes control characters.
-                    format!("{}\n", escape_json(answer))
+                    format!("{}\n", escape_json(response))
                 }
             }
-            Format::Name => (view.names)(answer)
+            Format::Name => (view.names)(response)
                 .iter()
                 .flat_map(|name| [name.as_str(), "\n"])
                 .collect(),
@@ -61,11 +61,11 @@ impl Output {
     /// Prints a response.
     pub(super) fn show(
         &self,
-        answer: &Value,
+        response: &Value,
         view: Renderers,
         now_ms: u64,
     ) -> Result<(), CliError> {
-        print(&self.render(answer, view, now_ms)?)
+        print(&self.render(response, view, now_ms)?)
     }
 
     /// Returns whether the format is `table` or `wide`.
@@ -125,10 +125,10 @@ mod tests {
 
     use super::*;
 
-    fn rendered(format: Format, answer: &Value) -> String {
+    fn rendered(format: Format, response: &Value) -> String {
         let view = Renderers {
             text: |_, options| format!("{}\n", if options.is_wide { "wide" } else { "table" }),
-            names: |answer| vec![answer["a"].to_string(), "b".to_owned()],
+            names: |response| vec![response["a"].to_string(), "b".to_owned()],
         };
         let output = Output {
             format,
@@ -136,29 +136,29 @@ mod tests {
             shows_progress: false,
             can_ask: false,
         };
-        output.render(answer, view, 0).unwrap()
+        output.render(response, view, 0).unwrap()
     }
 
     #[test]
     fn each_format_uses_its_renderer() {
-        let answer = json!({"a": 1});
-        assert_eq!(rendered(Format::Table, &answer), "table\n");
-        assert_eq!(rendered(Format::Wide, &answer), "wide\n");
-        assert_eq!(rendered(Format::Json, &answer), "{\n  \"a\": 1\n}\n");
-        assert_eq!(rendered(Format::Yaml, &answer), "a: 1\n");
-        assert_eq!(rendered(Format::Name, &answer), "1\nb\n");
+        let response = json!({"a": 1});
+        assert_eq!(rendered(Format::Table, &response), "table\n");
+        assert_eq!(rendered(Format::Wide, &response), "wide\n");
+        assert_eq!(rendered(Format::Json, &response), "{\n  \"a\": 1\n}\n");
+        assert_eq!(rendered(Format::Yaml, &response), "a: 1\n");
+        assert_eq!(rendered(Format::Name, &response), "1\nb\n");
     }
 
     #[test]
     fn yaml_reads_back_as_the_same_values() {
-        let answer = json!({
+        let response = json!({
             "texts": ["", "yes", "null", "~", "1", "1e3", "0x1f", "- a", "a: b", "#", "a\nb\n", "\u{1b}", "é", "'\"",
                 "2026-11-24T17:00:00.500Z", "  a ", "{", "[", "*", "&a", "!x", "%", "@", "`", "|", ">"],
             "none": null, "flag": true, "number": 18_446_744_073_709_551_615_u64, "negative": -1,
             "empty": {}, "list": [], "nested": {"a": [{"b": []}]},
         });
-        let text = rendered(Format::Yaml, &answer);
+        let text = rendered(Format::Yaml, &response);
         let back: Value = serde_saphyr::from_str(&text).expect(&text);
-        assert_eq!(back, answer, "{text}");
+        assert_eq!(back, response, "{text}");
     }
 }

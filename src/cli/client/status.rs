@@ -14,17 +14,17 @@ use crate::cli::CliError;
 
 const VIEW: Renderers = Renderers {
     text,
-    names: |answer| vec![cell(answer, "/url")],
+    names: |response| vec![cell(response, "/url")],
 };
 
-pub(super) async fn run(session: &CommandContext, args: StatusArgs) -> Result<(), CliError> {
+pub(super) async fn run(context: &CommandContext, args: StatusArgs) -> Result<(), CliError> {
     let is_ready = std::cell::Cell::new(true);
-    let ask = async || {
-        let (answer, ready) = ask(session).await?;
+    let fetch = async || {
+        let (response, ready) = fetch_status(context).await?;
         is_ready.set(ready);
-        Ok(answer)
+        Ok(response)
     };
-    watch::show(session, args.watch, VIEW, ask).await?;
+    watch::show(context, args.watch, VIEW, fetch).await?;
     if is_ready.get() {
         Ok(())
     } else {
@@ -34,8 +34,8 @@ pub(super) async fn run(session: &CommandContext, args: StatusArgs) -> Result<()
 
 /// Fetches `/health/ready` and `/cluster`, and returns them with the node's readiness. Without a
 /// valid token, the result has an error in place of the cluster.
-async fn ask(session: &CommandContext) -> Result<(Value, bool), ClientError> {
-    let client = &session.client;
+async fn fetch_status(context: &CommandContext) -> Result<(Value, bool), ClientError> {
+    let client = &context.client;
     let ready = client.probe(&["health", "ready"]).await?;
     let is_ready = ready.as_ref().is_none_or(|ready| ready.status.is_success());
     let cluster = client.get(Call::get(&["cluster"])).await;
@@ -46,45 +46,45 @@ async fn ask(session: &CommandContext) -> Result<(Value, bool), ClientError> {
         }
         Err(error) => return Err(error),
     };
-    let answer = json!({
+    let response = json!({
         "url": client.base(),
         "ready": ready.map(|ready| ready.body),
         "cluster": cluster,
         "cluster_error": error,
     });
-    Ok((answer, is_ready))
+    Ok((response, is_ready))
 }
 
-fn text(answer: &Value, _: &RenderOptions) -> String {
-    let mut lines = vec![("node", cell(answer, "/url"))];
-    match answer.pointer("/ready/status") {
-        Some(_) => lines.push(("status", health(answer))),
+fn text(response: &Value, _: &RenderOptions) -> String {
+    let mut lines = vec![("node", cell(response, "/url"))];
+    match response.pointer("/ready/status") {
+        Some(_) => lines.push(("status", health(response))),
         None => lines.push((
             "status",
             "unknown: `metrics.listen` moves health to its own address".to_owned(),
         )),
     }
-    if let Some(error) = answer.pointer("/cluster_error").and_then(Value::as_str) {
+    if let Some(error) = response.pointer("/cluster_error").and_then(Value::as_str) {
         lines.push(("cluster", format!("not known: {error}")));
         return card(&lines);
     }
-    let cluster = &answer["cluster"];
+    let cluster = &response["cluster"];
     let attention = attention(cluster);
     if !attention.is_empty() {
         lines.push(("attention", attention.join("\n")));
     }
     let live = items(cluster, "nodes").iter();
     let live = live.filter(|node| cluster::is_live(node)).count();
-    let here = cell(cluster, "/node_id");
+    let node_id = cell(cluster, "/node_id");
     let version = items(cluster, "nodes")
         .iter()
-        .find(|node| cell(node, "/id") == here)
+        .find(|node| cell(node, "/id") == node_id)
         .map(|node| cell(node, "/version"));
     lines.extend([
         ("version", version.unwrap_or_else(|| "-".to_owned())),
         (
             "cluster",
-            format!("{}, this is node {here}", cell(cluster, "/cluster_id")),
+            format!("{}, this is node {node_id}", cell(cluster, "/cluster_id")),
         ),
         ("leader", cluster::leader(cluster)),
         (
@@ -154,9 +154,9 @@ fn attention(cluster: &Value) -> Vec<String> {
 const NODES_NAMED_MAX: usize = 7;
 
 /// Formats the overall status, followed by each part that is not ok.
-fn health(answer: &Value) -> String {
-    let mut text = cell(answer, "/ready/status");
-    let parts = answer.pointer("/ready/parts").and_then(Value::as_object);
+fn health(response: &Value) -> String {
+    let mut text = cell(response, "/ready/status");
+    let parts = response.pointer("/ready/parts").and_then(Value::as_object);
     for (name, part) in parts.into_iter().flatten() {
         let status = cell(part, "/status");
         if status != "ok" || part["reason"].as_str().is_some_and(|text| !text.is_empty()) {
@@ -179,7 +179,7 @@ mod tests {
 
     #[test]
     fn degraded_parts_are_listed_with_their_reason() {
-        let answer = json!({
+        let response = json!({
             "url": "http://h", "cluster_error": null,
             "ready": {"status": "degraded", "parts": {
                 "raft": {"status": "ok", "reason": null},
@@ -191,7 +191,7 @@ mod tests {
             ], "agents_by_state": {"healthy": 2, "unhealthy": 1, "stale": 2, "config_failed": 1}},
         });
         assert_eq!(
-            text(&answer, &OPTIONS),
+            text(&response, &OPTIONS),
             "node       http://h\n\
              status     degraded\n\
              \u{20}          storage degraded: the disk is nearly full\n\
@@ -218,12 +218,12 @@ mod tests {
 
     #[test]
     fn without_a_token_health_is_still_shown() {
-        let answer = json!({
+        let response = json!({
             "url": "http://h", "ready": {"status": "ok", "parts": {}},
             "cluster": null, "cluster_error": "no token",
         });
         assert_eq!(
-            text(&answer, &OPTIONS),
+            text(&response, &OPTIONS),
             "node     http://h\nstatus   ok\ncluster  not known: no token\n"
         );
     }

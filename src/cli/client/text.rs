@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn card_keeps_lines_of_a_value_below_each_other() {
+    fn card_aligns_multi_line_values() {
         let lines = [
             ("a", "1".to_owned()),
             ("long", "x\ny".to_owned()),

@@ -63,51 +63,51 @@ const LIST: Renderers = Renderers {
 };
 
 const CREATED: Renderers = Renderers {
-    text: |answer, _| {
+    text: |response, _| {
         let mut lines = vec![
-            ("id", cell(answer, "/id")),
-            ("name", cell(answer, "/name")),
-            ("role", cell(answer, "/role")),
+            ("id", cell(response, "/id")),
+            ("name", cell(response, "/name")),
+            ("role", cell(response, "/role")),
         ];
-        lines.extend(secret(answer));
+        lines.extend(secret(response));
         card(&lines)
     },
-    names: |answer| vec![cell(answer, "/id")],
+    names: |response| vec![cell(response, "/id")],
 };
 
 const REVOKED: Renderers = Renderers {
-    text: |answer, _| {
-        let name = found(answer, "/name").map(|name| format!(" ({name})"));
+    text: |response, _| {
+        let name = found(response, "/name").map(|name| format!(" ({name})"));
         format!(
             "{}{} revoked\n",
-            cell(answer, "/id"),
+            cell(response, "/id"),
             name.unwrap_or_default()
         )
     },
-    names: |answer| vec![cell(answer, "/id")],
+    names: |response| vec![cell(response, "/id")],
 };
 
 /// Returns the lines for the expiry and the secret of a new token.
-pub(super) fn secret(answer: &Value) -> [(&'static str, String); 2] {
-    let ends = found(answer, "/expires_at").unwrap_or_else(|| "never".to_owned());
-    let text = found(answer, "/token").unwrap_or_else(|| {
+pub(super) fn secret(response: &Value) -> [(&'static str, String); 2] {
+    let expires = found(response, "/expires_at").unwrap_or_else(|| "never".to_owned());
+    let text = found(response, "/token").unwrap_or_else(|| {
         "only shown in the first response; revoke this one and create another".to_owned()
     });
-    [("expires", ends), ("token", text)]
+    [("expires", expires), ("token", text)]
 }
 
 /// The ids of a list.
-pub(super) fn ids(answer: &Value) -> Vec<String> {
-    let items = items(answer, "items").iter();
+pub(super) fn ids(response: &Value) -> Vec<String> {
+    let items = items(response, "items").iter();
     items.map(|item| cell(item, "/id")).collect()
 }
 
-pub(super) async fn run(session: &CommandContext, command: TokensCommand) -> Result<(), CliError> {
+pub(super) async fn run(context: &CommandContext, command: TokensCommand) -> Result<(), CliError> {
     match command {
         TokensCommand::List(limit) => {
             let call = Call::get(&["tokens"]);
-            let answer = session.client.pages(call, "items", limit.limit).await?;
-            session.show_list(&answer, LIST)
+            let response = context.client.pages(call, "items", limit.limit).await?;
+            context.show_list(&response, LIST)
         }
         TokensCommand::Create(args) => {
             let role = match args.role {
@@ -115,22 +115,22 @@ pub(super) async fn run(session: &CommandContext, command: TokensCommand) -> Res
                 Role::Operator => "operator",
                 Role::Admin => "admin",
             };
-            let mut form = Map::new();
-            form.insert("name".to_owned(), json!(args.name));
-            form.insert("role".to_owned(), json!(role));
-            form.extend(args.ttl.map(|ttl| ("ttl_seconds".to_owned(), json!(ttl))));
-            let call = Call::new(Method::POST, &["tokens"]).body(Body::Json(Value::Object(form)));
-            let answer = session.client.call(call).await?.body;
-            session.show(&answer, CREATED)
+            let mut body = Map::new();
+            body.insert("name".to_owned(), json!(args.name));
+            body.insert("role".to_owned(), json!(role));
+            body.extend(args.ttl.map(|ttl| ("ttl_seconds".to_owned(), json!(ttl))));
+            let call = Call::new(Method::POST, &["tokens"]).body(Body::Json(Value::Object(body)));
+            let response = context.client.call(call).await?.body;
+            context.show(&response, CREATED)
         }
         TokensCommand::Revoke { which } => {
-            let all = session.client.pages(Call::get(&["tokens"]), "items", None);
+            let all = context.client.pages(Call::get(&["tokens"]), "items", None);
             let all = all.await?;
             let known = find("token", &which, items(&all, "items"))?;
             // Let the node report an unknown token.
             let unknown = json!({"id": which});
             let token = known.unwrap_or(&unknown);
-            revoke(session, &["tokens"], token).await?;
+            revoke(context, &["tokens"], token).await?;
             if let Some(text) = remaining_tokens_warning(&all, &cell(token, "/id")) {
                 note(&text);
             }
@@ -162,27 +162,27 @@ fn remaining_tokens_warning(known: &Value, id: &str) -> Option<String> {
 
 /// Revokes a token of any kind.
 pub(super) async fn revoke(
-    session: &CommandContext,
+    context: &CommandContext,
     list: &[&str],
     token: &Value,
 ) -> Result<(), CliError> {
     let id = cell(token, "/id");
     let path = [list, &[&*id]].concat();
     let call = Call::new(Method::DELETE, &path);
-    session.client.call(call).await?;
+    context.client.call(call).await?;
     // The response has no body, so JSON and YAML print nothing.
-    if matches!(session.output.format, Format::Json | Format::Yaml) {
+    if matches!(context.output.format, Format::Json | Format::Yaml) {
         return Ok(());
     }
-    session.show(&json!({"id": id, "name": token["name"]}), REVOKED)
+    context.show(&json!({"id": id, "name": token["name"]}), REVOKED)
 }
 
-fn list_text(answer: &Value, options: &RenderOptions) -> String {
+fn list_text(response: &Value, options: &RenderOptions) -> String {
     let mut head = vec!["ID", "NAME", "ROLE", "CREATED", "EXPIRES"];
     if options.is_wide {
         head.push("BY");
     }
-    let rows = items(answer, "items").iter().map(|item| {
+    let rows = items(response, "items").iter().map(|item| {
         let mut row = vec![
             cell(item, "/id"),
             cell(item, "/name"),
@@ -203,7 +203,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tokens_of_a_revoked_administrator_are_named() {
+    fn warning_lists_tokens_created_by_a_revoked_admin() {
         let token = |id: &str, name: &str, role: &str, by: &str| json!({"id": id, "name": name, "role": role, "created_by": by});
         let known = json!({"items": [
             token("1", "ann", "admin", "admin"), token("2", "ci", "operator", "ann"), token("3", "x", "viewer", "bob"),

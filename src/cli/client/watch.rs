@@ -1,6 +1,6 @@
 //! Prints a response once, or whenever it changes.
 //!
-//! The event stream tells when to ask again. Its content is not needed, so a lost connection loses nothing.
+//! Events only trigger a new request. Their content is ignored, so missing some during a reconnect is harmless.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -22,23 +22,23 @@ use crate::clock::SystemClock;
 const RETRY: Duration = Duration::from_secs(2);
 /// The shortest pause between two requests.
 const PAUSE_MIN_MS: u64 = 250;
-/// The pause after a request, as a multiple of its duration. It limits the cost of watching a large fleet.
+/// The pause after a request, as a multiple of the request's duration. Limits the cost of watching a large fleet.
 const PAUSE_FACTOR: u64 = 4;
-/// The events other than those of single agents.
+/// The event kinds that do not concern a single agent.
 const FLEET_KINDS: &str = "configuration.*,group.*,rollout.*,dispatch.*,node.*,leader.*,summary.*";
 /// Clears a terminal.
 const CLEAR: &str = "\u{1b}[H\u{1b}[2J";
 
-/// Prints the result of `ask`, with `--watch` repeatedly until Ctrl-C. After the first success,
+/// Prints the result of `fetch`; with `--watch`, repeats until Ctrl-C. After the first success,
 /// transient errors are reported but do not end the command.
 pub(super) async fn show(
-    session: &CommandContext,
+    context: &CommandContext,
     watch: WatchArgs,
     view: Renderers,
-    ask: impl AsyncFn() -> Result<Value, ClientError>,
+    fetch: impl AsyncFn() -> Result<Value, ClientError>,
 ) -> Result<(), CliError> {
     let events = Call::get(&["events"]).with("kinds", Some(FLEET_KINDS));
-    show_on(session, watch, events, view, ask).await
+    show_on(context, watch, events, view, fetch).await
 }
 
 /// The request for the events that can change how an agent is shown.
@@ -48,28 +48,28 @@ pub(super) fn agent_events() -> Call<'static> {
 
 /// Like [`show`], for a result that changes with the given events.
 pub(super) async fn show_on(
-    session: &CommandContext,
+    context: &CommandContext,
     watch: WatchArgs,
     events: Call<'_>,
     view: Renderers,
-    ask: impl AsyncFn() -> Result<Value, ClientError>,
+    fetch: impl AsyncFn() -> Result<Value, ClientError>,
 ) -> Result<(), CliError> {
     if !watch.watch {
-        return session.show_list(&ask().await?, view);
+        return context.show_list(&fetch().await?, view);
     }
     let mut interrupt = signal(SignalKind::interrupt()).map_err(CliError::Runtime)?;
     let changed = Notify::new();
     tokio::select! {
-        ended = watch_loop(session, &changed, view, ask) => ended,
-        never = follow(session, events, &changed) => match never {},
+        ended = watch_loop(context, &changed, view, fetch) => ended,
+        never = follow(context, events, &changed) => match never {},
         _ = interrupt.recv() => Ok(()),
     }
 }
 
 /// Signals whenever the stream opens, sends something or ends. Its keep-alive comments refresh the ages on the screen.
-async fn follow(session: &CommandContext, events: Call<'_>, changed: &Notify) -> Infallible {
+async fn follow(context: &CommandContext, events: Call<'_>, changed: &Notify) -> Infallible {
     loop {
-        let stream = session.client.download(events.clone(), |_| {
+        let stream = context.client.download(events.clone(), |_| {
             changed.notify_one();
             Ok(())
         });
@@ -93,8 +93,8 @@ const VOLATILE: [&str; 8] = [
 ];
 
 /// Returns a response without its [`VOLATILE`] fields.
-fn strip_volatile(answer: &Value) -> Value {
-    match answer {
+fn strip_volatile(response: &Value) -> Value {
+    match response {
         Value::Object(fields) => {
             let stable = fields
                 .iter()
@@ -104,31 +104,31 @@ fn strip_volatile(answer: &Value) -> Value {
                 .collect()
         }
         Value::Array(items) => items.iter().map(strip_volatile).collect(),
-        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => answer.clone(),
+        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => response.clone(),
     }
 }
 
 async fn watch_loop(
-    session: &CommandContext,
+    context: &CommandContext,
     changed: &Notify,
     view: Renderers,
-    ask: impl AsyncFn() -> Result<Value, ClientError>,
+    fetch: impl AsyncFn() -> Result<Value, ClientError>,
 ) -> Result<(), CliError> {
-    let mut answer = ask().await?;
+    let mut response = fetch().await?;
     let mut previous = None;
     let mut last_error = None;
     let mut took_ms = 0;
     loop {
-        let render = |answer, now_ms| session.output.render(answer, view, now_ms);
-        let text = render(&answer, SystemClock.wall_ms())?;
-        if session.output.is_terminal {
+        let render = |response, now_ms| context.output.render(response, view, now_ms);
+        let text = render(&response, SystemClock.wall_ms())?;
+        if context.output.is_terminal {
             if previous.as_ref() != Some(&text) {
                 print(&format!("{CLEAR}{text}"))?;
                 previous = Some(text);
             }
         } else {
             // In a pipe, print only changes other than the passing of time.
-            let stable_text = render(&strip_volatile(&answer), 0)?;
+            let stable_text = render(&strip_volatile(&response), 0)?;
             if previous.as_ref() != Some(&stable_text) {
                 print(&text)?;
                 previous = Some(stable_text);
@@ -141,7 +141,7 @@ async fn watch_loop(
             .await;
             changed.notified().await;
             let began_ms = SystemClock.boot_ms();
-            let result = ask().await;
+            let result = fetch().await;
             took_ms = if result.is_ok() {
                 SystemClock.boot_ms().saturating_sub(began_ms)
             } else {
@@ -149,7 +149,7 @@ async fn watch_loop(
             };
             match result {
                 Ok(fresh) => {
-                    answer = fresh;
+                    response = fresh;
                     if last_error.take().is_some() {
                         previous = None;
                     }

@@ -70,7 +70,7 @@ impl Peers {
         }
     }
 
-    /// Sends a call and waits up to `within` for the response.
+    /// Sends a call and waits up to `time_limit` for the response.
     ///
     /// # Errors
     /// Fails if the node is unknown, unreachable or does not respond, and fails immediately while
@@ -80,11 +80,11 @@ impl Peers {
         &self,
         node: NodeId,
         call: &PeerCall,
-        within: Duration,
+        time_limit: Duration,
     ) -> io::Result<PeerAnswer> {
         let body = encode_message(EnvelopeKind::PeerCall, call)?;
         let lane = lane(call, body.len());
-        let answer = self.link(node, lane)?.request(body, within).await?;
+        let answer = self.link(node, lane)?.request(body, time_limit).await?;
         decode(&answer)
     }
 
@@ -96,9 +96,11 @@ impl Peers {
         &self,
         node: NodeId,
         request: RaftRequest,
-        within: Duration,
+        time_limit: Duration,
     ) -> io::Result<RaftResponse> {
-        let answer = self.request(node, &PeerCall::Raft(request), within).await?;
+        let answer = self
+            .request(node, &PeerCall::Raft(request), time_limit)
+            .await?;
         if let PeerAnswer::Raft(response) = answer {
             return Ok(response);
         }
@@ -109,8 +111,15 @@ impl Peers {
     ///
     /// # Errors
     /// Fails like [`Peers::request`], or if the node refuses.
-    pub async fn hello(&self, node: NodeId, hello: Hello, within: Duration) -> io::Result<Hello> {
-        let answer = self.request(node, &PeerCall::Hello(hello), within).await?;
+    pub async fn hello(
+        &self,
+        node: NodeId,
+        hello: Hello,
+        time_limit: Duration,
+    ) -> io::Result<Hello> {
+        let answer = self
+            .request(node, &PeerCall::Hello(hello), time_limit)
+            .await?;
         if let PeerAnswer::Hello(hello) = answer {
             return Ok(hello);
         }
@@ -125,10 +134,10 @@ impl Peers {
         &self,
         node: NodeId,
         exchange: ForwardedPoll,
-        within: Duration,
+        time_limit: Duration,
     ) -> io::Result<ForwardedReply> {
         let answer = self
-            .request(node, &PeerCall::Exchange(exchange), within)
+            .request(node, &PeerCall::Exchange(exchange), time_limit)
             .await?;
         if let PeerAnswer::Exchanged(exchanged) = answer {
             return Ok(exchanged);
@@ -144,11 +153,11 @@ impl Peers {
         &self,
         node: NodeId,
         uids: Vec<InstanceUid>,
-        within: Duration,
+        time_limit: Duration,
     ) -> io::Result<Vec<Option<AgentActivity>>> {
         let requested = uids.len();
         let answer = self
-            .request(node, &PeerCall::LastSeen(uids), within)
+            .request(node, &PeerCall::LastSeen(uids), time_limit)
             .await?;
         if let PeerAnswer::LastSeen(seen) = &answer
             && seen.len() == requested
@@ -166,9 +175,11 @@ impl Peers {
         &self,
         node: NodeId,
         hash: BodyHash,
-        within: Duration,
+        time_limit: Duration,
     ) -> io::Result<Option<Bytes>> {
-        let answer = self.request(node, &PeerCall::Body(hash), within).await?;
+        let answer = self
+            .request(node, &PeerCall::Body(hash), time_limit)
+            .await?;
         if let PeerAnswer::Body(body) = answer {
             return Ok(body);
         }
@@ -183,10 +194,10 @@ impl Peers {
         &self,
         node: NodeId,
         query: Query,
-        within: Duration,
+        time_limit: Duration,
     ) -> io::Result<PartialPage> {
         let answer = self
-            .request(node, &PeerCall::History(query), within)
+            .request(node, &PeerCall::History(query), time_limit)
             .await?;
         if let PeerAnswer::History(part) = answer {
             return Ok(part);
@@ -210,10 +221,10 @@ impl Peers {
         &self,
         node: NodeId,
         own: Arc<str>,
-        within: Duration,
+        time_limit: Duration,
     ) -> io::Result<Vec<MemberAddress>> {
         let answer = self
-            .request(node, &PeerCall::AnnounceAddress(own), within)
+            .request(node, &PeerCall::AnnounceAddress(own), time_limit)
             .await?;
         if let PeerAnswer::Members(members) = answer {
             return Ok(members);
@@ -255,10 +266,10 @@ impl PeerNetwork for Peers {
         &self,
         target: NodeId,
         request: RaftRequest,
-        within: Duration,
+        time_limit: Duration,
     ) -> BoxFuture<'static, io::Result<RaftResponse>> {
         let peers = self.clone();
-        async move { peers.raft(target, request, within).await }.boxed()
+        async move { peers.raft(target, request, time_limit).await }.boxed()
     }
 }
 
@@ -298,16 +309,16 @@ fn lane(call: &PeerCall, bytes: usize) -> Lane {
 pub async fn join(
     address: &str,
     expected: &[KeyHash],
-    bearer: &NodeKey,
+    token_key: &NodeKey,
     own: &NodeKey,
     mut join: JoinRequest,
-    within: Duration,
+    time_limit: Duration,
 ) -> io::Result<JoinResponse> {
     let call = |channel: &ChannelBinding| {
         (join.public_key, join.signature) = own.prove(channel)?;
         Ok(PeerCall::Join(join))
     };
-    let answer = call_at(address, expected, bearer, call, within).await?;
+    let answer = call_at(address, expected, token_key, call, time_limit).await?;
     if let PeerAnswer::Redeemed(redeemed) = answer {
         return Ok(redeemed);
     }
@@ -321,12 +332,12 @@ pub async fn join(
 pub async fn hello_at(
     address: &str,
     expected: &[KeyHash],
-    bearer: &NodeKey,
+    token_key: &NodeKey,
     hello: Hello,
-    within: Duration,
+    time_limit: Duration,
 ) -> io::Result<Hello> {
     let call = |_: &ChannelBinding| Ok(PeerCall::Hello(hello));
-    let answer = call_at(address, expected, bearer, call, within).await?;
+    let answer = call_at(address, expected, token_key, call, time_limit).await?;
     if let PeerAnswer::Hello(hello) = answer {
         return Ok(hello);
     }
@@ -343,10 +354,10 @@ pub async fn announce_address(
     expected: &[KeyHash],
     key: &NodeKey,
     own: Arc<str>,
-    within: Duration,
+    time_limit: Duration,
 ) -> io::Result<Vec<MemberAddress>> {
     let call = |_: &ChannelBinding| Ok(PeerCall::AnnounceAddress(own));
-    let answer = call_at(address, expected, key, call, within).await?;
+    let answer = call_at(address, expected, key, call, time_limit).await?;
     if let PeerAnswer::Members(members) = answer {
         return Ok(members);
     }
@@ -359,14 +370,14 @@ async fn call_at(
     expected: &[KeyHash],
     key: &NodeKey,
     call: impl FnOnce(&ChannelBinding) -> io::Result<PeerCall>,
-    within: Duration,
+    time_limit: Duration,
 ) -> io::Result<PeerAnswer> {
     let exchange = async {
         let (mut stream, _) = connect(address, key, expected.to_vec()).await?;
         let call = call(&channel(stream.get_ref().1)?)?;
         let call = encode_message(EnvelopeKind::PeerCall, &call)?;
         // A rejection arrives after the handshake and may fail the write, so read the alert first.
-        let sent = frames::write(&mut stream, 1, within, FrameKind::Call, &call).await;
+        let sent = frames::write(&mut stream, 1, time_limit, FrameKind::Call, &call).await;
         let head = match frames::read_header(&mut stream, frames::FRAME_BYTES_MAX).await {
             Ok(Some(head)) => head,
             Ok(None) => return Err(io::ErrorKind::ConnectionReset.into()),
@@ -378,7 +389,7 @@ async fn call_at(
         }
         frames::read_body(&mut stream, head.bytes, || {}).await
     };
-    let answer = timeout(within, exchange)
+    let answer = timeout(time_limit, exchange)
         .await?
         .map_err(explain_tls_error)?;
     decode(&answer)

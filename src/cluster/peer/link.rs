@@ -159,7 +159,7 @@ impl PeerLink {
             return Err(io::ErrorKind::InvalidInput.into());
         }
         let (answer, answered) = oneshot::channel();
-        let asking = async {
+        let round_trip = async {
             let bytes = self.bytes.clone();
             let bytes = bytes.acquire_many_owned(units(body.len())).await;
             let outgoing = QueuedCall {
@@ -172,7 +172,7 @@ impl PeerLink {
             sent.map_err(|_| io::Error::from(UNSENT))?;
             answered.await.map_err(io::Error::other)?
         };
-        timeout(within, asking).await.unwrap_or_else(|_| {
+        timeout(within, round_trip).await.unwrap_or_else(|_| {
             self.late.notify_one();
             Err(io::Error::new(
                 io::ErrorKind::TimedOut,
@@ -247,10 +247,10 @@ impl LinkDriver {
         let connected = if self.failures == 0 {
             connecting.await
         } else {
-            let away = io::Error::new(UNSENT, "the other node is unreachable");
+            let error = io::Error::new(UNSENT, "the other node is unreachable");
             tokio::select! {
                 connected = connecting => connected,
-                never = fail_calls(calls, &away) => match never {},
+                never = fail_calls(calls, &error) => match never {},
             }
         };
         connected.map(|(stream, _)| (stream, known))
@@ -288,7 +288,7 @@ impl LinkDriver {
                     continue;
                 };
                 number += 1;
-                connection.wait(number, call.within, call.answer, slot);
+                connection.add_pending(number, call.within, call.answer, slot);
                 frames::write(&mut outgoing, number, call.within, kind, &call.body).await?;
             }
         };
@@ -322,7 +322,7 @@ impl LinkConnection {
         }
     }
 
-    fn wait(
+    fn add_pending(
         &self,
         number: u64,
         within: Duration,
@@ -444,9 +444,9 @@ pub(super) async fn connect(
         let stream = TlsConnector::from(Arc::new(settings))
             .connect(name, stream)
             .await?;
-        let shown = peer_key(stream.get_ref().1);
-        let shown = shown.ok_or(io::ErrorKind::InvalidData)?;
-        Ok((stream, shown))
+        let server_key = peer_key(stream.get_ref().1);
+        let server_key = server_key.ok_or(io::ErrorKind::InvalidData)?;
+        Ok((stream, server_key))
     };
     timeout(CONNECT_TIMEOUT, connecting).await?
 }

@@ -122,7 +122,7 @@ impl PeerListener {
 
 /// Spawns a task for a new connection if the limits allow it.
 fn on_accept(state: &Arc<PeerListenerState>, stream: TcpStream, peer: SocketAddr, tasks: &Tasks) {
-    let Some(unknown) = AddressPermit::of(state, peer.ip()) else {
+    let Some(address_permit) = AddressPermit::of(state, peer.ip()) else {
         return PeerRejection::Overloaded.count();
     };
     let Some(slot) = state.slots.take() else {
@@ -134,7 +134,7 @@ fn on_accept(state: &Arc<PeerListenerState>, stream: TcpStream, peer: SocketAddr
         let serving = async {
             let stream = WriteTimeout::new(stream, WRITE_TIMEOUT, LISTENER);
             if let Some((stream, credentials)) = handshake(&state, stream, peer).await {
-                serve_caller(&state, stream, credentials, peer, &slot, unknown).await;
+                serve_caller(&state, stream, credentials, peer, &slot, address_permit).await;
             }
         };
         tokio::select! {
@@ -233,7 +233,7 @@ async fn serve_caller(
     credentials: PeerCredentials,
     peer: SocketAddr,
     slot: &ConnectionSlot,
-    unknown: AddressPermit,
+    address_permit: AddressPermit,
 ) {
     let PeerCredentials { key, channel } = credentials;
     let context = |frame_bytes_max, calls_max| ServeContext {
@@ -259,7 +259,7 @@ async fn serve_caller(
             served.unwrap_or(Ok(()))
         }
         Some(PeerIdentity::Member(_)) => {
-            drop(unknown);
+            drop(address_permit);
             if key == state.own {
                 log_duplicate(state, peer);
             }
@@ -278,8 +278,8 @@ async fn serve_caller(
     }
 }
 
-/// Logs a connection with this node's own key. It comes from a copy, since a node never calls
-/// itself.
+/// Logs a connection with this node's own key. The caller runs on a copy of this data directory, since a node never
+/// calls itself.
 fn log_duplicate(state: &PeerListenerState, peer: SocketAddr) {
     if let Some(suppressed) = state.log_limiter.next(SystemClock.boot_ms()) {
         tracing::warn!(

@@ -84,11 +84,11 @@ impl Outages {
             is_logged: false,
         };
         let outage = nodes.entry(node).or_insert(fresh);
-        if passed(outage.last_attempt_ms, now_ms) > FORGOTTEN_AFTER {
+        if elapsed(outage.last_attempt_ms, now_ms) > FORGOTTEN_AFTER {
             *outage = fresh;
         }
         outage.last_attempt_ms = now_ms;
-        let duration = passed(outage.since_ms, now_ms);
+        let duration = elapsed(outage.since_ms, now_ms);
         if outage.is_logged || duration < LOGGED_AFTER {
             return None;
         }
@@ -99,7 +99,7 @@ impl Outages {
     /// Records a response. Returns the duration of the outage if its start was logged.
     fn answered(&self, node: NodeId, now_ms: u64) -> Option<Duration> {
         let outage = self.nodes.lock().remove(&node)?;
-        outage.is_logged.then(|| passed(outage.since_ms, now_ms))
+        outage.is_logged.then(|| elapsed(outage.since_ms, now_ms))
     }
 
     /// The nodes that do not answer now.
@@ -107,7 +107,7 @@ impl Outages {
         let nodes = self.nodes.lock();
         let recent = nodes
             .iter()
-            .filter(|(_, outage)| passed(outage.last_attempt_ms, now_ms) <= FORGOTTEN_AFTER);
+            .filter(|(_, outage)| elapsed(outage.last_attempt_ms, now_ms) <= FORGOTTEN_AFTER);
         recent.map(|(node, _)| *node).collect()
     }
 
@@ -117,7 +117,7 @@ impl Outages {
     }
 }
 
-fn passed(from_ms: u64, now_ms: u64) -> Duration {
+fn elapsed(from_ms: u64, now_ms: u64) -> Duration {
     Duration::from_millis(now_ms.saturating_sub(from_ms))
 }
 

@@ -24,9 +24,9 @@ use crate::tasks::Tasks;
 pub(super) const LONG: Duration = Duration::from_secs(25);
 
 /// Waits until the value satisfies the predicate.
-pub(super) async fn until<T>(watched: &watch::Sender<T>, is_so: impl FnMut(&T) -> bool) {
+pub(super) async fn until<T>(watched: &watch::Sender<T>, predicate: impl FnMut(&T) -> bool) {
     let mut values = watched.subscribe();
-    let seen = tokio::time::timeout(LONG * 2, values.wait_for(is_so)).await;
+    let seen = tokio::time::timeout(LONG * 2, values.wait_for(predicate)).await;
     seen.expect("in time").expect("watched");
 }
 
@@ -306,13 +306,13 @@ impl StallingProxy {
                     let far = connect_with_small_buffer(to).await;
                     let ((near_in, mut near_out), (far_in, mut far_out)) =
                         (near.into_split(), far.into_split());
-                    let forth = async {
+                    let relay_requests = async {
                         let mut near_in = near_in;
                         drop(tokio::io::copy(&mut near_in, &mut far_out).await);
                     };
                     tokio::select! {
-                        () = forth => {}
-                        () = back(far_in, &mut near_out, flows, &counts, number) => {}
+                        () = relay_requests => {}
+                        () = relay_responses(far_in, &mut near_out, flows, &counts, number) => {}
                     }
                 };
                 carrying.spawn(async move {
@@ -332,7 +332,7 @@ impl StallingProxy {
     }
 }
 
-async fn back(
+async fn relay_responses(
     mut from: OwnedReadHalf,
     to: &mut OwnedWriteHalf,
     mut flow: watch::Receiver<Flow>,

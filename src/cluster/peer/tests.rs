@@ -58,11 +58,11 @@ async fn nodes_call_each_other_both_ways() {
         );
         let greeted = peers.hello(id, hello(), LONG).await.expect("answered");
         assert_eq!(greeted.node, Some(id));
-        let asked = exchange("poll");
-        let exchanged = peers.exchange(id, asked.clone(), LONG).await;
+        let poll = exchange("poll");
+        let exchanged = peers.exchange(id, poll.clone(), LONG).await;
         let exchanged = exchanged.expect("answered");
-        assert_eq!((exchanged.status, exchanged.body), (200, asked.body));
-        assert_eq!(exchanged.headers, asked.headers);
+        assert_eq!((exchanged.status, exchanged.body), (200, poll.body));
+        assert_eq!(exchanged.headers, poll.headers);
         let uids = vec![InstanceUid::from_u128(1), InstanceUid::nil()];
         let seen = peers.last_seen(id, uids, LONG).await.expect("answered");
         assert_eq!(
@@ -109,12 +109,12 @@ async fn a_key_that_is_not_known_is_refused_in_the_handshake() {
 async fn a_join_token_only_allows_hello_and_join() {
     let member = node(1).await;
     let newcomer = node(2).await;
-    let bearer = NodeKey::from_join_secret(&[3; 32]).expect("a key");
-    let token = bearer.key_hash();
+    let token_key = NodeKey::from_join_secret(&[3; 32]).expect("a key");
+    let token = token_key.key_hash();
     let (address, keys) = (member.address.to_string(), [[8; 32], member.key.key_hash()]);
     let (address, keys) = (address.as_str(), keys.as_slice());
     member.trust.set_join_tokens(&[token].into());
-    let greeted = hello_at(address, keys, &bearer, hello(), LONG).await;
+    let greeted = hello_at(address, keys, &token_key, hello(), LONG).await;
     assert_eq!(greeted.expect("may greet").node, Some(member.id));
     let identity = Some(PeerIdentity::TokenHolder(token));
     assert_eq!(*member.answers.caller.borrow(), identity);
@@ -122,7 +122,7 @@ async fn a_join_token_only_allows_hello_and_join() {
     newcomer.add_peers(&[&member]);
     let entropy = Entropy::from_fn(|| u64::MAX / 2);
     let as_bearer = Peers::new(
-        Arc::new(bearer.clone()),
+        Arc::new(token_key.clone()),
         newcomer.book.clone(),
         &newcomer.tasks,
         entropy,
@@ -132,7 +132,15 @@ async fn a_join_token_only_allows_hello_and_join() {
     assert!(refused.to_string().contains("members"), "{refused}");
     assert_eq!(*member.answers.began.borrow(), 0);
 
-    let joined = join(address, keys, &bearer, &newcomer.key, join_request(), LONG).await;
+    let joined = join(
+        address,
+        keys,
+        &token_key,
+        &newcomer.key,
+        join_request(),
+        LONG,
+    )
+    .await;
     let JoinResponse::Joined(joined) = joined.expect("may join") else {
         panic!("refused");
     };
@@ -144,7 +152,7 @@ async fn a_join_token_only_allows_hello_and_join() {
     let refused = join(
         address,
         &other,
-        &bearer,
+        &token_key,
         &newcomer.key,
         join_request(),
         LONG,
@@ -153,7 +161,15 @@ async fn a_join_token_only_allows_hello_and_join() {
     assert_eq!(kind(refused), io::ErrorKind::InvalidData);
     // A deleted token is rejected.
     member.trust.set_join_tokens(&[].into());
-    let refused = join(address, keys, &bearer, &newcomer.key, join_request(), LONG).await;
+    let refused = join(
+        address,
+        keys,
+        &token_key,
+        &newcomer.key,
+        join_request(),
+        LONG,
+    )
+    .await;
     assert_eq!(kind(refused), io::ErrorKind::PermissionDenied);
     assert_eq!(member.answers.joined.borrow().len(), 1);
 }
@@ -178,7 +194,7 @@ async fn a_removed_node_gets_only_the_removal_notice() {
         let answer = two.peers.request(one.id, &call, LONG).await;
         let answer = answer.expect("answered");
         assert!(
-            matches!(answer, PeerAnswer::Removed(heard) if heard == removed),
+            matches!(answer, PeerAnswer::Removed(notice) if notice == removed),
             "{answer:?}"
         );
     }
@@ -196,7 +212,7 @@ async fn a_removed_node_gets_only_the_removal_notice() {
 }
 
 #[tokio::test]
-async fn another_node_under_a_known_address_gets_nothing() {
+async fn no_call_is_sent_to_a_different_node_at_a_known_address() {
     let (one, two) = pair().await;
     let three = node(3).await;
     three.add_peers(&[&one]);
@@ -268,7 +284,7 @@ async fn a_timed_out_call_is_cancelled_on_both_sides() {
     for late in calls.await {
         assert_eq!(kind(late), io::ErrorKind::TimedOut);
     }
-    // their slots are free again though no gate was opened
+    // Cancellation has freed the slots, although the handler never finished.
     assert_eq!(
         one.poll(&two, "poll").await.expect("answered"),
         &b"poll"[..]
@@ -279,11 +295,11 @@ async fn a_timed_out_call_is_cancelled_on_both_sides() {
 async fn pending_calls_fail_when_the_peer_stops() {
     let (one, two) = pair().await;
     let calls = join_all((0..10).map(|_| one.poll(&two, "wait")));
-    let going = async {
+    let stop_peer = async {
         until(&two.answers.began, |began| *began == 10).await;
         two.listening.stop();
     };
-    let (answers, ()) = tokio::join!(calls, going);
+    let (answers, ()) = tokio::join!(calls, stop_peer);
     for answer in answers {
         assert_ne!(kind(answer), io::ErrorKind::TimedOut);
     }
@@ -323,20 +339,20 @@ async fn an_unreachable_node_is_retried_with_backoff() {
 #[tokio::test]
 async fn a_stalled_connection_is_reopened() {
     let (one, two) = pair().await;
-    let wire = StallingProxy::to(&two).await;
-    one.book.set(known([(two.id, two.known(wire.address))]));
+    let proxy = StallingProxy::to(&two).await;
+    one.book.set(known([(two.id, two.known(proxy.address))]));
     one.poll(&two, "poll").await.expect("answered");
-    wire.flow.send_replace(Flow::Bytes(0));
+    proxy.flow.send_replace(Flow::Bytes(0));
     let short = Duration::from_millis(50);
     let stuck = async {
-        while wire.carried.borrow().len() < 2 {
+        while proxy.carried.borrow().len() < 2 {
             let failed = one.peers.exchange(two.id, exchange("poll"), short).await;
             failed.expect_err("nothing comes through");
         }
     };
     let reconnected = tokio::time::timeout(LONG, stuck).await;
     reconnected.expect("another connection");
-    wire.flow.send_replace(Flow::Open);
+    proxy.flow.send_replace(Flow::Open);
     // Attempts that were already in progress may still fail.
     let again = async { while one.poll(&two, "poll").await.is_err() {} };
     let answered = tokio::time::timeout(LONG, again).await;
@@ -346,14 +362,14 @@ async fn a_stalled_connection_is_reopened() {
 #[tokio::test]
 async fn a_large_body_does_not_delay_other_calls() {
     let (one, two) = pair().await;
-    let wire = StallingProxy::to(&two).await;
-    one.book.set(known([(two.id, two.known(wire.address))]));
-    wire.flow.send_replace(Flow::Bytes(LARGE_BYTES / 4));
+    let proxy = StallingProxy::to(&two).await;
+    one.book.set(known([(two.id, two.known(proxy.address))]));
+    proxy.flow.send_replace(Flow::Bytes(LARGE_BYTES / 4));
     let hash = BodyHash([1; 32]);
     let large = one.peers.body(two.id, hash, LONG);
     let small = async {
         // the body is stuck half way
-        until(&wire.carried, |carried| {
+        until(&proxy.carried, |carried| {
             carried.iter().any(|bytes| *bytes >= LARGE_BYTES / 4)
         })
         .await;
@@ -364,7 +380,7 @@ async fn a_large_body_does_not_delay_other_calls() {
                 .await
                 .expect("answered");
         }
-        wire.flow.send_replace(Flow::Open);
+        proxy.flow.send_replace(Flow::Open);
     };
     tokio::pin!(large);
     tokio::select! {
@@ -406,9 +422,9 @@ async fn oversize_calls_are_refused_and_the_connection_stays_open() {
 #[tokio::test]
 async fn a_listener_holds_no_more_bodies_than_its_budget() {
     let (one, two) = pair().await;
-    let wire = StallingProxy::to(&two).await;
-    one.book.set(known([(two.id, two.known(wire.address))]));
-    wire.flow.send_replace(Flow::Bytes(LARGE_BYTES / 4));
+    let proxy = StallingProxy::to(&two).await;
+    one.book.set(known([(two.id, two.known(proxy.address))]));
+    proxy.flow.send_replace(Flow::Bytes(LARGE_BYTES / 4));
     let bodies = (0..24).map(|_| one.peers.body(two.id, BodyHash([1; 32]), LONG));
     let served = async {
         until(&two.answers.bodies, |bodies| *bodies >= 7).await;
@@ -417,7 +433,7 @@ async fn a_listener_holds_no_more_bodies_than_its_budget() {
         }
         // seven fit into 64 MiB
         assert_eq!(*two.answers.bodies.borrow(), 7);
-        wire.flow.send_replace(Flow::Open);
+        proxy.flow.send_replace(Flow::Open);
     };
     let (bodies, ()) = tokio::join!(join_all(bodies), served);
     for body in bodies {

@@ -1,7 +1,8 @@
-//! Undoes what a collector does to its configuration before it reports it.
+//! Undoes the changes that a collector makes when it reports its configuration.
 //!
 //! The report is the decoded configuration, encoded again. It has defaults filled in and `$$` unescaped, and some
-//! settings do not survive. A value is removed only if it is known to be the default: `0` or `""` may override one.
+//! settings do not survive. A value is removed only if it is known to be the default: `0` or `""` may override a
+//! default.
 
 use std::sync::LazyLock;
 
@@ -91,7 +92,7 @@ fn decode(setting: &mut SettingValue) {
     }
 }
 
-/// Removes the entries that equal those of `defaults`, and maps that become empty by that.
+/// Removes the entries that equal those of `defaults`, and maps that become empty as a result.
 pub(super) fn remove(setting: &mut SettingValue, defaults: &SettingValue) {
     if let (SettingValue::List(items), Some(defaults)) = (&mut *setting, defaults.get(&["*"])) {
         items.iter_mut().for_each(|item| remove(item, defaults));

@@ -58,7 +58,7 @@ pub fn adopt(files: &[SourceFile<'_>], labels: &RedactedLabels) -> Adoption {
             .ok()
             .and_then(|_| SettingValue::parse(&text));
         let text = match root.filter(|root| root.get(&["service"]).is_some()) {
-            Some(root) => adoption.collector(root, source.name == RAW, labels),
+            Some(root) => adoption.convert_collector_config(root, source.name == RAW, labels),
             None => {
                 adoption.warnings.push(format!(
                     "the file {name:?} is not in the form that collectors report, so it is copied"
@@ -79,7 +79,7 @@ pub fn adopt(files: &[SourceFile<'_>], labels: &RedactedLabels) -> Adoption {
 }
 
 impl Adoption {
-    fn collector(
+    fn convert_collector_config(
         &mut self,
         mut root: SettingValue,
         is_raw: bool,
@@ -115,7 +115,7 @@ impl Adoption {
             self.gaps
                 .push("the collector reports no pipelines".to_owned());
         }
-        self.replace_below(&mut root, &[]);
+        self.replace_nested_secrets(&mut root, &[]);
         let mut entries: Vec<_> = root.map_mut(&[]).into_iter().flatten().collect();
         entries.sort_by_key(|(key, _)| {
             sections
@@ -130,7 +130,7 @@ impl Adoption {
         text
     }
 
-    fn replace_below(&mut self, setting: &mut SettingValue, path: &[&str]) {
+    fn replace_nested_secrets(&mut self, setting: &mut SettingValue, path: &[&str]) {
         match setting {
             SettingValue::Null => {}
             SettingValue::Plain(text) | SettingValue::Quoted(text) => {
@@ -141,7 +141,7 @@ impl Adoption {
                     // Headers are reported as a list of names and values.
                     let name = item.get(&["name"]).and_then(SettingValue::text);
                     let name: Option<String> = name.map(|name| name.chars().take(64).collect());
-                    self.replace_below(item, &[path, name.as_deref().as_slice()].concat());
+                    self.replace_nested_secrets(item, &[path, name.as_deref().as_slice()].concat());
                 }
             }
             SettingValue::Map(entries) => {
@@ -149,7 +149,7 @@ impl Adoption {
                     if key.contains(REPLACEMENT) {
                         self.gaps.push(format!("the key {key:?} contains a secret"));
                     }
-                    self.replace_below(value, &[path, &[key]].concat());
+                    self.replace_nested_secrets(value, &[path, &[key]].concat());
                 }
             }
         }

@@ -8,7 +8,7 @@ use crate::collector::tree::{self, YamlNode, YamlValue};
 
 /// Deeper documents are not edited. This bounds the indentation, and so the size of the output.
 const DEPTH_MAX: usize = 24;
-/// YAML allows no longer keys in the usual syntax.
+/// YAML limits the length of implicit keys (`key: value`).
 const KEY_BYTES_MAX: usize = 1000;
 
 /// The entries of a map.
@@ -27,7 +27,8 @@ pub(super) enum SettingValue {
 }
 
 impl SettingValue {
-    /// Parses a text that collectors can read. Returns `None` for aliases and merge keys, which they never report.
+    /// Parses a text that collectors can read. Returns `None` for aliases and merge keys, which collectors never
+    /// report.
     pub(super) fn parse(text: &str) -> Option<SettingValue> {
         SettingValue::of(&tree::read(text, 0)?, DEPTH_MAX)
     }

@@ -20,8 +20,8 @@ fn is_opamp(id: &str) -> bool {
     id.split('/').next() == Some("opamp")
 }
 
-/// Removes the OpAMP extension and returns its settings. In a remote configuration, it would take the collector away
-/// from its supervisor.
+/// Removes the OpAMP extension and returns its settings. In a remote configuration, the extension would disconnect the
+/// collector from its supervisor.
 pub(super) fn take_extension(root: &mut SettingValue) -> Option<SettingValue> {
     if let Some(SettingValue::List(started)) = root.map_mut(&["service"])?.get_mut("extensions") {
         started.retain(|id| !id.text().is_some_and(is_opamp));
@@ -76,8 +76,9 @@ pub(super) fn remove_telemetry(
     }
 }
 
-/// Turns the supervisor's list of attributes into plain entries. A supervisor adds those to its own attributes, whereas
-/// a list replaces them. A list without its attributes has done that already, and stays.
+/// Turns the supervisor's list of attributes into plain entries. A supervisor merges plain entries with its own
+/// attributes, whereas a list replaces its attributes. A list that lacks the supervisor's attributes was such a
+/// replacement, and is kept.
 fn flatten(resource: &mut SettingEntries) {
     let Some(SettingValue::List(attributes)) = resource.get("attributes") else {
         return;

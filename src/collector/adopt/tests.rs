@@ -62,7 +62,7 @@ service:
       team: core
 "#;
 
-fn of(files: &[(&str, &str)]) -> Adoption {
+fn adopt_files(files: &[(&str, &str)]) -> Adoption {
     let files: Vec<_> = files
         .iter()
         .map(|(name, text)| SourceFile {
@@ -75,7 +75,7 @@ fn of(files: &[(&str, &str)]) -> Adoption {
 
 #[test]
 fn a_report_loses_defaults_secrets_and_identity_but_keeps_its_meaning() {
-    let adoption = of(&[("", REPORT)]);
+    let adoption = adopt_files(&[("", REPORT)]);
     assert_eq!(adoption.files[0].1, ADOPTED);
     assert_eq!(
         adoption.secrets["OTLP_GRPC_EU_ENDPOINT"],
@@ -87,7 +87,7 @@ fn a_report_loses_defaults_secrets_and_identity_but_keeps_its_meaning() {
 
 #[test]
 fn the_raw_file_is_preferred_and_taken_literally() {
-    let adoption = of(&[("", "a: 1"), (RAW, REPORT)]);
+    let adoption = adopt_files(&[("", "a: 1"), (RAW, REPORT)]);
     let [(0, text)] = &adoption.files[..] else {
         panic!("{adoption:?}")
     };
@@ -101,15 +101,15 @@ fn the_raw_file_is_preferred_and_taken_literally() {
 fn lost_settings_are_gaps() {
     let lossy =
         "\nreceivers:\n  host_metrics: {timeout: 0s}\n  filelog: {operators: [{builder: {}}]}";
-    let gaps = of(&[("", &REPORT.replace("\nreceivers:", lossy))]).gaps;
+    let gaps = adopt_files(&[("", &REPORT.replace("\nreceivers:", lossy))]).gaps;
     assert!(gaps[0].contains("operators") && gaps[1].contains("scrapers"));
-    let many = of(&[("", &"- password: hunter22\n".repeat(LISTED_MAX + 1))]);
+    let many = adopt_files(&[("", &"- password: hunter22\n".repeat(LISTED_MAX + 1))]);
     assert_eq!((many.secrets.len(), many.gaps.len()), (LISTED_MAX, 1));
 }
 
 #[test]
 fn other_files_are_copied_without_their_secrets() {
-    let adoption = of(&[(
+    let adoption = adopt_files(&[(
         "sdk.json",
         r#"{"token": "hunter22", "password": "hunter23"}"#,
     )]);

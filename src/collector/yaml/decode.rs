@@ -89,7 +89,7 @@ impl<'a> NodeDecoder<'a> {
     }
 
     /// Accepts a scalar or a list, except at the root.
-    fn other<E: Error>(self, found: NodeSummary) -> Result<NodeSummary, E> {
+    fn reject_at_root<E: Error>(self, found: NodeSummary) -> Result<NodeSummary, E> {
         if self.is_root {
             return Err(E::custom(
                 "a collector's configuration is a map, such as `receivers:`",
@@ -124,31 +124,31 @@ impl<'de> Visitor<'de> for NodeDecoder<'_> {
     }
 
     fn visit_bool<E: Error>(self, _: bool) -> Result<NodeSummary, E> {
-        self.other(NodeSummary::Scalar)
+        self.reject_at_root(NodeSummary::Scalar)
     }
 
     fn visit_i64<E: Error>(self, _: i64) -> Result<NodeSummary, E> {
-        self.other(NodeSummary::Scalar)
+        self.reject_at_root(NodeSummary::Scalar)
     }
 
     fn visit_i128<E: Error>(self, _: i128) -> Result<NodeSummary, E> {
-        self.other(NodeSummary::Scalar)
+        self.reject_at_root(NodeSummary::Scalar)
     }
 
     fn visit_u64<E: Error>(self, _: u64) -> Result<NodeSummary, E> {
-        self.other(NodeSummary::Scalar)
+        self.reject_at_root(NodeSummary::Scalar)
     }
 
     fn visit_u128<E: Error>(self, _: u128) -> Result<NodeSummary, E> {
-        self.other(NodeSummary::Scalar)
+        self.reject_at_root(NodeSummary::Scalar)
     }
 
     fn visit_f64<E: Error>(self, _: f64) -> Result<NodeSummary, E> {
-        self.other(NodeSummary::Scalar)
+        self.reject_at_root(NodeSummary::Scalar)
     }
 
     fn visit_str<E: Error>(self, _: &str) -> Result<NodeSummary, E> {
-        self.other(NodeSummary::Scalar)
+        self.reject_at_root(NodeSummary::Scalar)
     }
 
     /// Decodes a node with a custom tag, such as `!env`.
@@ -164,7 +164,7 @@ impl<'de> Visitor<'de> for NodeDecoder<'_> {
             is_empty = false;
             has_only_maps &= matches!(item, NodeSummary::Map { .. });
         }
-        self.other(NodeSummary::Sequence {
+        self.reject_at_root(NodeSummary::Sequence {
             is_empty,
             has_only_maps,
         })
@@ -209,7 +209,7 @@ impl KeyDecoder<'_> {
     }
 
     /// Accepts a non-string key, except at the top level.
-    fn other<E: Error>(&self, key: impl fmt::Display) -> Result<String, E> {
+    fn reject_at_root<E: Error>(&self, key: impl fmt::Display) -> Result<String, E> {
         if self.map.is_root {
             return Err(E::custom(
                 "a top-level key is not a string: put it in quotes",
@@ -239,37 +239,37 @@ impl<'de> Visitor<'de> for KeyDecoder<'_> {
     }
 
     fn visit_unit<E: Error>(self) -> Result<String, E> {
-        self.other("null")
+        self.reject_at_root("null")
     }
 
     fn visit_bool<E: Error>(self, key: bool) -> Result<String, E> {
-        self.other(key)
+        self.reject_at_root(key)
     }
 
     fn visit_i64<E: Error>(self, key: i64) -> Result<String, E> {
-        self.other(key)
+        self.reject_at_root(key)
     }
 
     fn visit_i128<E: Error>(self, key: i128) -> Result<String, E> {
-        self.other(key)
+        self.reject_at_root(key)
     }
 
     fn visit_u64<E: Error>(self, key: u64) -> Result<String, E> {
-        self.other(key)
+        self.reject_at_root(key)
     }
 
     fn visit_u128<E: Error>(self, key: u128) -> Result<String, E> {
-        self.other(key)
+        self.reject_at_root(key)
     }
 
     fn visit_f64<E: Error>(self, key: f64) -> Result<String, E> {
-        self.other(key)
+        self.reject_at_root(key)
     }
 
     fn visit_enum<A: EnumAccess<'de>>(self, tagged: A) -> Result<String, A::Error> {
         let (IgnoredAny, key) = tagged.variant()?;
         let (known, map) = (self.known, self.map.inner());
         let key = key.newtype_variant_seed(KeyDecoder { known, map })?;
-        self.other(key)
+        self.reject_at_root(key)
     }
 }

@@ -73,18 +73,18 @@ fn look_ahead(next: yaml_serde::Deserializer<'_>, text: &str) -> Result<(), Synt
     let Err((error, nodes)) = NodeDecoder::read(next, false) else {
         return Ok(());
     };
-    let fault = syntax_error(&error);
+    let parse_error = syntax_error(&error);
     if nodes > 1 {
         return Ok(());
     }
-    if fault.message.contains("<document start>") {
-        let before = text.lines().take(fault.line - 1);
+    if parse_error.message.contains("<document start>") {
+        let before = text.lines().take(parse_error.line - 1);
         let before = before.filter(|line| !line.trim().is_empty()).last();
         if !before.is_some_and(|line| line.starts_with('%')) {
             return Ok(());
         }
     }
-    Err(fault)
+    Err(parse_error)
 }
 
 /// Separates the position of an error from its message.

@@ -36,14 +36,14 @@ fn empty_files_are_detected() {
     ] {
         assert!(has_content(file), "{file:?}");
     }
-    for order in [u16::to_le_bytes, u16::to_be_bytes] {
-        let wide: Vec<u8> = "\u{feff}a: 1\n".encode_utf16().flat_map(order).collect();
+    for to_bytes in [u16::to_le_bytes, u16::to_be_bytes] {
+        let wide: Vec<u8> = "\u{feff}a: 1\n".encode_utf16().flat_map(to_bytes).collect();
         assert!(read(&wide).expect("UTF-16").has_content);
     }
 }
 
 #[test]
-fn files_that_collectors_read_pass() {
+fn accepts_files_that_collectors_accept() {
     for file in [
         "a: ${env:X:-y}\nb: \"${env:X}\"",
         "a: &a {b: 1}\nc: *a\nd: {<<: *a, b: 2}\ne: {<<: [*a, {f: 1}]}",
@@ -120,25 +120,25 @@ fn invalid_files_are_rejected_with_a_position() {
         ("a: [b ? ]\n", 1, 7, "did not find expected ',' or ']'"),
         ("a: {[b]: 1}\n", 1, 5, "expected text as a key"),
     ] {
-        let fault = read(file.as_bytes()).expect_err(file);
+        let error = read(file.as_bytes()).expect_err(file);
         assert_eq!(
-            (fault.line, fault.column),
+            (error.line, error.column),
             (line, column),
-            "{file:?}: {fault}"
+            "{file:?}: {error}"
         );
-        assert!(fault.message.contains(message), "{file:?}: {fault}");
+        assert!(error.message.contains(message), "{file:?}: {error}");
     }
-    let fault = read(b"a: 1\nb: \xff").expect_err("invalid UTF-8");
-    assert_eq!((fault.line, fault.column), (2, 4));
+    let error = read(b"a: 1\nb: \xff").expect_err("invalid UTF-8");
+    assert_eq!((error.line, error.column), (2, 4));
     assert!(read(&[0xff, 0xfe, b'a']).is_err());
 }
 
 #[test]
 fn hostile_files_are_refused_early() {
     const SIZE: usize = 1024 * 1024;
-    for bit in ["[", "{", "{a: ", "[a, ", "- ", "? ", ": "] {
-        let file = bit.repeat(SIZE / bit.len());
-        assert!(read(file.as_bytes()).is_err(), "{bit:?}");
+    for fragment in ["[", "{", "{a: ", "[a, ", "- ", "? ", ": "] {
+        let file = fragment.repeat(SIZE / fragment.len());
+        assert!(read(file.as_bytes()).is_err(), "{fragment:?}");
     }
     let mut bomb = "a0: &a0 [x, x, x, x, x, x, x, x, x, x]\n".to_owned();
     for n in 1..12 {
@@ -151,6 +151,6 @@ fn hostile_files_are_refused_early() {
         "x,".repeat(9_000),
         "*a,".repeat(9_000)
     );
-    let fault = read(wide.as_bytes()).expect_err("81 million nodes");
-    assert!(fault.message.contains("too large"), "{fault}");
+    let error = read(wide.as_bytes()).expect_err("81 million nodes");
+    assert!(error.message.contains("too large"), "{error}");
 }

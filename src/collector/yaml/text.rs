@@ -16,15 +16,15 @@ const PLAIN: char = '\u{a789}';
 
 /// Decodes UTF-8, or UTF-16 with a byte order mark, which some editors write.
 pub(crate) fn decode(file: &[u8]) -> Result<Cow<'_, str>, SyntaxError> {
-    let wide = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
+    let decode_utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
         let (pairs, rest) = bytes.as_chunks::<2>();
         let units: Vec<u16> = pairs.iter().copied().map(unit).collect();
         let text = String::from_utf16(&units).ok();
         text.filter(|_| rest.is_empty()).map(Cow::Owned)
     };
     let text = match file {
-        [0xff, 0xfe, rest @ ..] => wide(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => wide(rest, u16::from_be_bytes),
+        [0xff, 0xfe, rest @ ..] => decode_utf16(rest, u16::from_le_bytes),
+        [0xfe, 0xff, rest @ ..] => decode_utf16(rest, u16::from_be_bytes),
         [0xef, 0xbb, 0xbf, rest @ ..] => std::str::from_utf8(rest).ok().map(Cow::Borrowed),
         _ => std::str::from_utf8(file).ok().map(Cow::Borrowed),
     };
@@ -106,19 +106,19 @@ pub(super) fn translate(text: &str) -> Cow<'_, str> {
     let mut copied = 0;
     let mut before = ' ';
     // The last non-blank character on the line.
-    let mut last = '\n';
+    let mut last_non_blank = '\n';
     let mut characters = text.char_indices().peekable();
     while let Some((at, character)) = characters.next() {
-        let is_inside = !before.is_whitespace() && !",[]{}\"'".contains(before);
+        let is_inside_word = !before.is_whitespace() && !",[]{}\"'".contains(before);
         let next = characters.peek().map(|(_, next)| *next);
-        let continues = !last.is_whitespace() && !",[]{}\"'-:?".contains(last);
+        let continues = !last_non_blank.is_whitespace() && !",[]{}\"'-:?".contains(last_non_blank);
         before = character;
         if character == '\n' || !character.is_whitespace() {
-            last = character;
+            last_non_blank = character;
         }
         let replacement = match character {
-            ':' if is_inside && next.is_some_and(|next| ",?[]{}".contains(next)) => PLAIN,
-            '?' if is_inside || continues => '[',
+            ':' if is_inside_word && next.is_some_and(|next| ",?[]{}".contains(next)) => PLAIN,
+            '?' if is_inside_word || continues => '[',
             '\u{feff}' => PLAIN,
             _ => continue,
         };

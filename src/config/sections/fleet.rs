@@ -119,11 +119,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
         meaning: "Maximum number of agents in the cluster. Further agents replace disconnected ones, or receive UNAVAILABLE and are \
              counted.",
         effect: KeyStatus::Now,
-        set: |config, given| {
-            given
-                .count(1..=10_000_000)
-                .map(|max| config.agents.max = max)
-        },
+        set: |config, raw| raw.count(1..=10_000_000).map(|max| config.agents.max = max),
         show: |config| DisplayValue::number(config.agents.max),
     },
     ConfigKey {
@@ -133,9 +129,8 @@ pub(super) const KEYS: &[ConfigKey] = &[
         meaning: "Maximum number of agents per enrollment token, so that one token cannot exhaust \
              `agents.max`. Further agents replace disconnected ones, or receive UNAVAILABLE and are counted.",
         effect: KeyStatus::Now,
-        set: |config, given| {
-            given
-                .count(1..=10_000_000)
+        set: |config, raw| {
+            raw.count(1..=10_000_000)
                 .map(|max| config.agents.max_per_token = Some(max))
         },
         show: |config| DisplayValue::optional(config.agents.max_per_token, DisplayValue::number),
@@ -147,9 +142,8 @@ pub(super) const KEYS: &[ConfigKey] = &[
         meaning: "Time after which a disconnected agent is removed; at most a day if it never had a \
              configuration or a label. 0 disables removal.",
         effect: KeyStatus::Now,
-        set: |config, given| {
-            given
-                .seconds(0..=FORGET_SECONDS_MAX)
+        set: |config, raw| {
+            raw.seconds(0..=FORGET_SECONDS_MAX)
                 .map(|after| config.agents.forget_after = Some(after))
         },
         show: |config| DisplayValue::optional(config.agents.forget_after, DisplayValue::seconds),
@@ -162,9 +156,8 @@ pub(super) const KEYS: &[ConfigKey] = &[
              lifts the quarantine. A settled version must also fail on 5 % of the connected \
              agents.",
         effect: KeyStatus::Now,
-        set: |config, given| {
-            given
-                .count(1..=1_000)
+        set: |config, raw| {
+            raw.count(1..=1_000)
                 .map(|failures| config.rollout.quarantine_failures = failures)
         },
         show: |config| DisplayValue::number(config.rollout.quarantine_failures),
@@ -176,9 +169,8 @@ pub(super) const KEYS: &[ConfigKey] = &[
         meaning: "Time that slow start waits for an agent to confirm. After it, the agent leaves the \
              batch without enlarging the next one.",
         effect: KeyStatus::Now,
-        set: |config, given| {
-            given
-                .seconds(1..=86_400)
+        set: |config, raw| {
+            raw.seconds(1..=86_400)
                 .map(|timeout| config.rollout.confirm_timeout = timeout)
         },
         show: |config| DisplayValue::seconds(config.rollout.confirm_timeout),
@@ -189,8 +181,8 @@ pub(super) const KEYS: &[ConfigKey] = &[
         default: "5",
         meaning: "Maximum number of voters. A second node stays a learner until a third one joins.",
         effect: KeyStatus::Now,
-        set: |config, given| {
-            let voters = given.count(1..=7)?;
+        set: |config, raw| {
+            let voters = raw.count(1..=7)?;
             if voters % 2 == 0 {
                 return Err(format!(
                     "expected an odd number from 1 to 7, found `{voters}`"
@@ -209,11 +201,11 @@ pub(super) const KEYS: &[ConfigKey] = &[
              or a member's address together with `cluster.join_token_file`. A member also uses it \
              to find peers whose addresses have changed.",
         effect: KeyStatus::Now,
-        set: |config, given| {
-            let by = if given.text()?.starts_with(JOIN_TOKEN_PREFIX) {
-                given.secret().map(JoinBy::Token)?
+        set: |config, raw| {
+            let by = if raw.text()?.starts_with(JOIN_TOKEN_PREFIX) {
+                raw.secret().map(JoinBy::Token)?
             } else {
-                given.reachable().map(JoinBy::Address)?
+                raw.reachable().map(JoinBy::Address)?
             };
             config.cluster.join = Some(by);
             Ok(())
@@ -231,9 +223,8 @@ pub(super) const KEYS: &[ConfigKey] = &[
         default: "none",
         meaning: "File with the join token; read when the node joins.",
         effect: KeyStatus::Now,
-        set: |config, given| {
-            given
-                .path()
+        set: |config, raw| {
+            raw.path()
                 .map(|path| config.cluster.join_token_file = Some(path))
         },
         show: |config| {
@@ -249,9 +240,8 @@ pub(super) const KEYS: &[ConfigKey] = &[
         meaning: "Size of the log retained for lagging members. A member that is further behind \
              receives a snapshot.",
         effect: KeyStatus::Now,
-        set: |config, given| {
-            given
-                .integer(LOG_BYTES_MIN..=LOG_BYTES_MAX)
+        set: |config, raw| {
+            raw.integer(LOG_BYTES_MIN..=LOG_BYTES_MAX)
                 .map(|bytes| config.cluster.log.bytes = bytes)
         },
         show: |config| DisplayValue::number(config.cluster.log.bytes),
@@ -263,9 +253,8 @@ pub(super) const KEYS: &[ConfigKey] = &[
         meaning: "Number of log entries retained for lagging members, unless `cluster.log_max_bytes` \
              is reached first.",
         effect: KeyStatus::Now,
-        set: |config, given| {
-            given
-                .integer(1_000..=10_000_000)
+        set: |config, raw| {
+            raw.integer(1_000..=10_000_000)
                 .map(|entries| config.cluster.log.entries = entries)
         },
         show: |config| DisplayValue::number(config.cluster.log.entries),
@@ -277,9 +266,8 @@ pub(super) const KEYS: &[ConfigKey] = &[
         meaning: "Duration of the liveness lease: the time after which a failed node loses ownership \
              of its agents.",
         effect: KeyStatus::Now,
-        set: |config, given| {
-            given
-                .seconds(1..=3_600)
+        set: |config, raw| {
+            raw.seconds(1..=3_600)
                 .map(|ttl| config.dispatch.ownership_ttl = ttl)
         },
         show: |config| DisplayValue::seconds(config.dispatch.ownership_ttl),
@@ -290,9 +278,8 @@ pub(super) const KEYS: &[ConfigKey] = &[
         default: "10",
         meaning: "Duration of a named lease.",
         effect: KeyStatus::Later,
-        set: |config, given| {
-            given
-                .seconds(1..=3_600)
+        set: |config, raw| {
+            raw.seconds(1..=3_600)
                 .map(|lease| config.dispatch.leader_lease = lease)
         },
         show: |config| DisplayValue::seconds(config.dispatch.leader_lease),

@@ -126,12 +126,12 @@ fn checked_url(secret: Secret<String>) -> Result<Secret<String>, String> {
     }
 }
 
-fn url(given: &RawValue) -> Result<Secret<String>, String> {
-    checked_url(given.secret()?)
+fn url(raw: &RawValue) -> Result<Secret<String>, String> {
+    checked_url(raw.secret()?)
 }
 
-fn url_file(given: &RawValue) -> Result<(PathBuf, Secret<String>), String> {
-    let (path, secret) = given.secret_file()?;
+fn url_file(raw: &RawValue) -> Result<(PathBuf, Secret<String>), String> {
+    let (path, secret) = raw.secret_file()?;
     checked_url(secret).map(|secret| (path, secret))
 }
 
@@ -151,7 +151,7 @@ pub(super) const POSTGRES: &[ConfigKey] = &[
         meaning: "Postgres 14 or newer for history, such as `postgres://user:password@host/database?sslrootcert=/etc/ca.pem`; without it \
                   history is embedded.",
         effect: KeyStatus::Now,
-        set: |config, given| url(given).map(|url| config.postgres.url = Some(url)),
+        set: |config, raw| url(raw).map(|url| config.postgres.url = Some(url)),
         show: |config| {
             secret(
                 config.postgres.url.as_ref(),
@@ -165,8 +165,8 @@ pub(super) const POSTGRES: &[ConfigKey] = &[
         default: "none",
         meaning: "File that holds `postgres.url`.",
         effect: KeyStatus::Now,
-        set: |config, given| {
-            let (path, url) = url_file(given)?;
+        set: |config, raw| {
+            let (path, url) = url_file(raw)?;
             config.postgres.url_file = Some(path);
             config.postgres.url = Some(url);
             Ok(())
@@ -184,7 +184,7 @@ pub(super) const POSTGRES: &[ConfigKey] = &[
         meaning: "Read replica for the dashboard and history queries, used while it lags by at most \
              10 s.",
         effect: KeyStatus::Now,
-        set: |config, given| url(given).map(|url| config.postgres.read_url = Some(url)),
+        set: |config, raw| url(raw).map(|url| config.postgres.read_url = Some(url)),
         show: |config| {
             secret(
                 config.postgres.read_url.as_ref(),
@@ -198,8 +198,8 @@ pub(super) const POSTGRES: &[ConfigKey] = &[
         default: "none",
         meaning: "File that holds `postgres.read_url`.",
         effect: KeyStatus::Now,
-        set: |config, given| {
-            let (path, url) = url_file(given)?;
+        set: |config, raw| {
+            let (path, url) = url_file(raw)?;
             config.postgres.read_url_file = Some(path);
             config.postgres.read_url = Some(url);
             Ok(())
@@ -216,9 +216,8 @@ pub(super) const POSTGRES: &[ConfigKey] = &[
         default: "20",
         meaning: "Maximum number of connections from this node to the primary, and to the replica.",
         effect: KeyStatus::Now,
-        set: |config, given| {
-            given
-                .count(1..=1_000)
+        set: |config, raw| {
+            raw.count(1..=1_000)
                 .map(|size| config.postgres.max_pool_size = size)
         },
         show: |config| DisplayValue::number(config.postgres.max_pool_size),
@@ -230,9 +229,8 @@ pub(super) const POSTGRES: &[ConfigKey] = &[
         meaning: "TLS mode. If unset, `sslmode` of the URL applies; loopback and Unix sockets default \
              to no TLS.",
         effect: KeyStatus::Now,
-        set: |config, given| {
-            given
-                .one_of(&POSTGRES_TLS)
+        set: |config, raw| {
+            raw.one_of(&POSTGRES_TLS)
                 .map(|tls| config.postgres.tls = Some(tls))
         },
         show: |config| {
@@ -252,9 +250,8 @@ pub(super) const STREAMS: &[ConfigKey] = &[
         meaning: "Target disk usage of this node's spool. Events take up a quarter of it, because the \
              store reclaims space late. Usage may temporarily reach twice the target.",
         effect: KeyStatus::Now,
-        set: |config, given| {
-            given
-                .integer(SPOOL_BYTES_MIN..=u64::MAX)
+        set: |config, raw| {
+            raw.integer(SPOOL_BYTES_MIN..=u64::MAX)
                 .map(|bytes| config.history.spool_max_bytes = bytes)
         },
         show: |config| DisplayValue::Number(config.history.spool_max_bytes),
@@ -265,9 +262,8 @@ pub(super) const STREAMS: &[ConfigKey] = &[
         default: "30",
         meaning: "Days after which status history is deleted.",
         effect: KeyStatus::Now,
-        set: |config, given| {
-            given
-                .count(1..=RETENTION_DAYS_MAX)
+        set: |config, raw| {
+            raw.count(1..=RETENTION_DAYS_MAX)
                 .map(|days| config.history.retention_days = days)
         },
         show: |config| DisplayValue::number(config.history.retention_days),
@@ -278,9 +274,8 @@ pub(super) const STREAMS: &[ConfigKey] = &[
         default: "365",
         meaning: "Days after which audit records are deleted.",
         effect: KeyStatus::Now,
-        set: |config, given| {
-            given
-                .count(1..=RETENTION_DAYS_MAX)
+        set: |config, raw| {
+            raw.count(1..=RETENTION_DAYS_MAX)
                 .map(|days| config.audit.retention_days = days)
         },
         show: |config| DisplayValue::number(config.audit.retention_days),
@@ -291,9 +286,8 @@ pub(super) const STREAMS: &[ConfigKey] = &[
         default: "250",
         meaning: "Window in which changes of the live stream are coalesced.",
         effect: KeyStatus::Now,
-        set: |config, given| {
-            given
-                .millis(10..=10_000)
+        set: |config, raw| {
+            raw.millis(10..=10_000)
                 .map(|window| config.live.coalesce = window)
         },
         show: |config| {

@@ -111,8 +111,8 @@ pub(super) const fn loopback(port: u16) -> SocketAddr {
     SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), port)
 }
 
-pub(super) fn networks(given: &RawValue) -> Result<Vec<IpNetwork>, String> {
-    let items = given.list();
+pub(super) fn networks(raw: &RawValue) -> Result<Vec<IpNetwork>, String> {
+    let items = raw.list();
     if items.len() > TRUSTED_PROXIES_MAX {
         return Err(format!("expected at most {TRUSTED_PROXIES_MAX} networks"));
     }
@@ -122,8 +122,8 @@ pub(super) fn networks(given: &RawValue) -> Result<Vec<IpNetwork>, String> {
         .collect()
 }
 
-fn hosts(given: &RawValue) -> Result<Vec<String>, String> {
-    let names = given.list();
+fn hosts(raw: &RawValue) -> Result<Vec<String>, String> {
+    let names = raw.list();
     if names.len() > HOSTS_MAX {
         return Err(format!("expected at most {HOSTS_MAX} names"));
     }
@@ -140,8 +140,8 @@ fn hosts(given: &RawValue) -> Result<Vec<String>, String> {
     }
 }
 
-fn public_url(given: &RawValue) -> Result<String, String> {
-    let url = url::Url::parse(given.text()?).ok();
+fn public_url(raw: &RawValue) -> Result<String, String> {
+    let url = url::Url::parse(raw.text()?).ok();
     let origin = url.and_then(|url| {
         let origin = url.origin().ascii_serialization();
         let is_bare = url.as_str().strip_suffix('/') == Some(&origin);
@@ -171,7 +171,7 @@ pub(super) const ADMIN: &[ConfigKey] = &[
         meaning: "Address of the REST API, `/health/*` and `/metrics`. A non-loopback address \
              requires TLS or `admin.insecure: true`.",
         effect: KeyStatus::Now,
-        set: |config, given| given.listener().map(|listen| config.admin.listen = listen),
+        set: |config, raw| raw.listener().map(|listen| config.admin.listen = listen),
         show: |config| DisplayValue::text(config.admin.listen),
     },
     ConfigKey {
@@ -180,11 +180,7 @@ pub(super) const ADMIN: &[ConfigKey] = &[
         default: "false",
         meaning: "Allows the admin listener on a network without TLS. Tokens are then sent unencrypted.",
         effect: KeyStatus::Now,
-        set: |config, given| {
-            given
-                .flag()
-                .map(|insecure| config.admin.insecure = insecure)
-        },
+        set: |config, raw| raw.flag().map(|insecure| config.admin.insecure = insecure),
         show: |config| DisplayValue::Flag(config.admin.insecure),
     },
     ConfigKey {
@@ -193,9 +189,8 @@ pub(super) const ADMIN: &[ConfigKey] = &[
         default: "none",
         meaning: "Certificate chain of this listener, PEM.",
         effect: KeyStatus::Now,
-        set: |config, given| {
-            given
-                .path()
+        set: |config, raw| {
+            raw.path()
                 .map(|path| config.admin.tls.cert_file = Some(path))
         },
         show: |config| file(config.admin.tls.cert_file.as_ref()),
@@ -206,9 +201,8 @@ pub(super) const ADMIN: &[ConfigKey] = &[
         default: "none",
         meaning: "Private key of this listener, PEM.",
         effect: KeyStatus::Now,
-        set: |config, given| {
-            given
-                .path()
+        set: |config, raw| {
+            raw.path()
                 .map(|path| config.admin.tls.key_file = Some(path))
         },
         show: |config| file(config.admin.tls.key_file.as_ref()),
@@ -219,9 +213,8 @@ pub(super) const ADMIN: &[ConfigKey] = &[
         default: "none",
         meaning: "CA certificates, PEM. If set, operators must present a client certificate.",
         effect: KeyStatus::Now,
-        set: |config, given| {
-            given
-                .path()
+        set: |config, raw| {
+            raw.path()
                 .map(|path| config.admin.tls.client_ca_file = Some(path))
         },
         show: |config| file(config.admin.tls.client_ca_file.as_ref()),
@@ -232,7 +225,7 @@ pub(super) const ADMIN: &[ConfigKey] = &[
         default: "none",
         meaning: "Networks whose `X-Forwarded-For` or PROXY header names the client for limits, logs and audit.",
         effect: KeyStatus::Now,
-        set: |config, given| networks(given).map(|list| config.admin.trusted_proxies = list),
+        set: |config, raw| networks(raw).map(|list| config.admin.trusted_proxies = list),
         show: |config| network_texts(&config.admin.trusted_proxies),
     },
     ConfigKey {
@@ -243,7 +236,7 @@ pub(super) const ADMIN: &[ConfigKey] = &[
              addresses, `localhost` and the node's name are always accepted; other names get \
              status 421.",
         effect: KeyStatus::Now,
-        set: |config, given| hosts(given).map(|hosts| config.admin.hosts = hosts),
+        set: |config, raw| hosts(raw).map(|hosts| config.admin.hosts = hosts),
         show: |config| match &config.admin.hosts[..] {
             [] => DisplayValue::Unset,
             hosts => DisplayValue::List(hosts.to_vec()),
@@ -255,7 +248,7 @@ pub(super) const ADMIN: &[ConfigKey] = &[
         default: "the address of the request",
         meaning: "The address of the dashboard in login links, such as `https://ampora.example.com`. Its name need not be in `admin.hosts`.",
         effect: KeyStatus::Now,
-        set: |config, given| public_url(given).map(|url| config.admin.public_url = Some(url)),
+        set: |config, raw| public_url(raw).map(|url| config.admin.public_url = Some(url)),
         show: |config| DisplayValue::optional(config.admin.public_url.as_ref(), DisplayValue::text),
     },
     ConfigKey {
@@ -264,7 +257,7 @@ pub(super) const ADMIN: &[ConfigKey] = &[
         default: "false",
         meaning: "Lets `admin.trusted_proxies` name the user in `X-Forwarded-User` and the role in `X-Forwarded-Role`. They must replace both headers in every request.",
         effect: KeyStatus::Now,
-        set: |config, given| given.flag().map(|is_on| config.admin.proxy_auth = is_on),
+        set: |config, raw| raw.flag().map(|is_on| config.admin.proxy_auth = is_on),
         show: |config| DisplayValue::Flag(config.admin.proxy_auth),
     },
 ];
@@ -277,7 +270,7 @@ pub(super) const PEER_AND_METRICS: &[ConfigKey] = &[
         meaning: "Address for connections from other nodes. The listener stays closed until a join \
              token is issued or used.",
         effect: KeyStatus::Now,
-        set: |config, given| given.listener().map(|listen| config.peer.listen = listen),
+        set: |config, raw| raw.listener().map(|listen| config.peer.listen = listen),
         show: |config| DisplayValue::text(config.peer.listen),
     },
     ConfigKey {
@@ -287,7 +280,7 @@ pub(super) const PEER_AND_METRICS: &[ConfigKey] = &[
         meaning: "Address that other nodes connect to. With a wildcard listen address, the default is \
              the local address from which this node reaches the cluster.",
         effect: KeyStatus::Now,
-        set: |config, given| given.reachable().map(|to| config.peer.advertise = Some(to)),
+        set: |config, raw| raw.reachable().map(|to| config.peer.advertise = Some(to)),
         show: |config| DisplayValue::optional(config.peer.advertise.as_ref(), DisplayValue::text),
     },
     ConfigKey {
@@ -297,11 +290,9 @@ pub(super) const PEER_AND_METRICS: &[ConfigKey] = &[
         meaning: "With `token`, scrapers must send an API token of any role: `Authorization: Bearer \
              amp_…`.",
         effect: KeyStatus::Now,
-        set: |config, given| {
+        set: |config, raw| {
             let choices = [("open", Auth::Open), ("token", Auth::Token)];
-            given
-                .one_of(&choices)
-                .map(|auth| config.metrics.auth = auth)
+            raw.one_of(&choices).map(|auth| config.metrics.auth = auth)
         },
         show: |config| {
             DisplayValue::text(match config.metrics.auth {
@@ -317,9 +308,8 @@ pub(super) const PEER_AND_METRICS: &[ConfigKey] = &[
         meaning: "Moves `/metrics` and `/health/*` to a listener of their own. A non-loopback address \
              requires `metrics.insecure: true`.",
         effect: KeyStatus::Later,
-        set: |config, given| {
-            given
-                .listener()
+        set: |config, raw| {
+            raw.listener()
                 .map(|listen| config.metrics.listen = Some(listen))
         },
         show: |config| DisplayValue::optional(config.metrics.listen, DisplayValue::text),
@@ -330,9 +320,8 @@ pub(super) const PEER_AND_METRICS: &[ConfigKey] = &[
         default: "false",
         meaning: "Allows the metrics listener on a network, although it requires no token.",
         effect: KeyStatus::Later,
-        set: |config, given| {
-            given
-                .flag()
+        set: |config, raw| {
+            raw.flag()
                 .map(|insecure| config.metrics.insecure = insecure)
         },
         show: |config| DisplayValue::Flag(config.metrics.insecure),

@@ -80,9 +80,8 @@ pub(super) const NODE: &[ConfigKey] = &[
         default: "chosen at the first start, then kept",
         meaning: "Raft node id.",
         effect: KeyStatus::Now,
-        set: |config, given| {
-            given
-                .integer(1..=u64::MAX)
+        set: |config, raw| {
+            raw.integer(1..=u64::MAX)
                 .map(|id| config.node.id = Some(id))
         },
         show: |config| DisplayValue::optional(config.node.id, DisplayValue::Number),
@@ -93,8 +92,8 @@ pub(super) const NODE: &[ConfigKey] = &[
         default: "host name",
         meaning: "Display name of this node.",
         effect: KeyStatus::Now,
-        set: |config, given| {
-            let name = given.text()?;
+        set: |config, raw| {
+            let name = raw.text()?;
             if name.len() > NAME_BYTES_MAX || name.chars().any(char::is_control) {
                 return Err(format!("expected at most {NAME_BYTES_MAX} printable bytes"));
             }
@@ -110,7 +109,7 @@ pub(super) const NODE: &[ConfigKey] = &[
         meaning: "Directory for all persistent data of this node. Only one process can use it at a \
              time.",
         effect: KeyStatus::Now,
-        set: |config, given| given.path().map(|path| config.node.data_dir = path),
+        set: |config, raw| raw.path().map(|path| config.node.data_dir = path),
         show: |config| DisplayValue::path(&config.node.data_dir),
     },
     ConfigKey {
@@ -119,8 +118,8 @@ pub(super) const NODE: &[ConfigKey] = &[
         default: "none",
         meaning: "New connections are refused before the memory of the process reaches this.",
         effect: KeyStatus::Later,
-        set: |config, given| {
-            let limit = given.integer(MEMORY_LIMIT_BYTES_MIN..=u64::MAX)?;
+        set: |config, raw| {
+            let limit = raw.integer(MEMORY_LIMIT_BYTES_MIN..=u64::MAX)?;
             config.node.memory_limit_bytes = Some(limit);
             Ok(())
         },
@@ -132,9 +131,8 @@ pub(super) const NODE: &[ConfigKey] = &[
         default: "30",
         meaning: "After SIGTERM the process ends within this time.",
         effect: KeyStatus::Now,
-        set: |config, given| {
-            given
-                .seconds(0..=DRAIN_SECONDS_MAX)
+        set: |config, raw| {
+            raw.seconds(0..=DRAIN_SECONDS_MAX)
                 .map(|drain| config.node.drain = drain)
         },
         show: |config| DisplayValue::seconds(config.node.drain),
@@ -148,10 +146,9 @@ pub(super) const LOG: &[ConfigKey] = &[
         default: "`text` on a terminal, else `json`",
         meaning: "Format of log lines. Logs go to standard error.",
         effect: KeyStatus::Now,
-        set: |config, given| {
+        set: |config, raw| {
             let choices = [("text", LogFormat::Text), ("json", LogFormat::Json)];
-            given
-                .one_of(&choices)
+            raw.one_of(&choices)
                 .map(|format| config.log.format = Some(format))
         },
         show: |config| {
@@ -167,8 +164,8 @@ pub(super) const LOG: &[ConfigKey] = &[
         default: "info",
         meaning: "`off`, `error`, `warn`, `info`, `debug`, `trace`, or directives such as `info,ampora::api=debug`.",
         effect: KeyStatus::Now,
-        set: |config, given| {
-            config.log.level = log_directives(&given.list().join(","))?;
+        set: |config, raw| {
+            config.log.level = log_directives(&raw.list().join(","))?;
             Ok(())
         },
         show: |config| DisplayValue::text(&config.log.level),

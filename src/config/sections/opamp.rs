@@ -91,8 +91,8 @@ impl Default for OpampSection {
     }
 }
 
-fn set_path(config: &mut Config, given: &RawValue) -> Result<(), String> {
-    let path = given.text()?;
+fn set_path(config: &mut Config, raw: &RawValue) -> Result<(), String> {
+    let path = raw.text()?;
     let plain = path
         .bytes()
         .all(|b| b.is_ascii_graphic() && !b"?#{}*".contains(&b));
@@ -111,7 +111,7 @@ pub(super) const OPAMP: &[ConfigKey] = &[
         meaning: "Address for agents, for both WebSocket and plain HTTP. A non-loopback address \
              requires `opamp.auth`.",
         effect: KeyStatus::Now,
-        set: |config, given| given.listener().map(|listen| config.opamp.listen = listen),
+        set: |config, raw| raw.listener().map(|listen| config.opamp.listen = listen),
         show: |config| DisplayValue::text(config.opamp.listen),
     },
     ConfigKey {
@@ -120,11 +120,7 @@ pub(super) const OPAMP: &[ConfigKey] = &[
         default: "the listener's address",
         meaning: "The address that instructions for new agents use; port 443 implies TLS.",
         effect: KeyStatus::Now,
-        set: |config, given| {
-            given
-                .reachable()
-                .map(|to| config.opamp.advertise = Some(to))
-        },
+        set: |config, raw| raw.reachable().map(|to| config.opamp.advertise = Some(to)),
         show: |config| DisplayValue::optional(config.opamp.advertise.as_ref(), DisplayValue::text),
     },
     ConfigKey {
@@ -143,8 +139,8 @@ pub(super) const OPAMP: &[ConfigKey] = &[
         meaning: "Maximum size of a decompressed message, in both directions. A larger message gets \
              close code 1009 or status 413.",
         effect: KeyStatus::Now,
-        set: |config, given| {
-            let limit = given.integer(1024..=MESSAGE_BYTES_MAX)?;
+        set: |config, raw| {
+            let limit = raw.integer(1024..=MESSAGE_BYTES_MAX)?;
             config.opamp.max_message_bytes = limit;
             Ok(())
         },
@@ -156,9 +152,8 @@ pub(super) const OPAMP: &[ConfigKey] = &[
         default: "90",
         meaning: "Silence after which an agent is shown as stale.",
         effect: KeyStatus::Now,
-        set: |config, given| {
-            given
-                .seconds(1..=86_400)
+        set: |config, raw| {
+            raw.seconds(1..=86_400)
                 .map(|window| config.opamp.heartbeat_window = window)
         },
         show: |config| DisplayValue::seconds(config.opamp.heartbeat_window),
@@ -170,9 +165,8 @@ pub(super) const OPAMP: &[ConfigKey] = &[
         meaning: "Heartbeat interval offered to agents that support it. It grows with the fleet and \
              is never 0.",
         effect: KeyStatus::Later,
-        set: |config, given| {
-            given
-                .seconds(1..=3_600)
+        set: |config, raw| {
+            raw.seconds(1..=3_600)
                 .map(|interval| config.opamp.heartbeat_interval = interval)
         },
         show: |config| DisplayValue::seconds(config.opamp.heartbeat_interval),
@@ -184,8 +178,8 @@ pub(super) const OPAMP: &[ConfigKey] = &[
         meaning: "Total heartbeat rate of this node's agents; the offered interval grows to stay \
              under it.",
         effect: KeyStatus::Later,
-        set: |config, given| {
-            let budget = given.count(1..=1_000_000)?;
+        set: |config, raw| {
+            let budget = raw.count(1..=1_000_000)?;
             config.opamp.heartbeat_budget_per_second = budget;
             Ok(())
         },
@@ -198,10 +192,9 @@ pub(super) const OPAMP: &[ConfigKey] = &[
         meaning: "Agent authentication: `token` requires an enrollment token, `open` accepts every \
              agent.",
         effect: KeyStatus::Now,
-        set: |config, given| {
+        set: |config, raw| {
             let choices = [("open", Auth::Open), ("token", Auth::Token)];
-            given
-                .one_of(&choices)
+            raw.one_of(&choices)
                 .map(|auth| config.opamp.auth = Some(auth))
         },
         show: |config| {
@@ -217,9 +210,8 @@ pub(super) const OPAMP: &[ConfigKey] = &[
         default: "none",
         meaning: "Certificate chain of this listener, PEM.",
         effect: KeyStatus::Now,
-        set: |config, given| {
-            given
-                .path()
+        set: |config, raw| {
+            raw.path()
                 .map(|path| config.opamp.tls.cert_file = Some(path))
         },
         show: |config| file(config.opamp.tls.cert_file.as_ref()),
@@ -230,9 +222,8 @@ pub(super) const OPAMP: &[ConfigKey] = &[
         default: "none",
         meaning: "Private key of this listener, PEM.",
         effect: KeyStatus::Now,
-        set: |config, given| {
-            given
-                .path()
+        set: |config, raw| {
+            raw.path()
                 .map(|path| config.opamp.tls.key_file = Some(path))
         },
         show: |config| file(config.opamp.tls.key_file.as_ref()),
@@ -243,9 +234,8 @@ pub(super) const OPAMP: &[ConfigKey] = &[
         default: "none",
         meaning: "CA certificates, PEM. If set, agents must present a client certificate.",
         effect: KeyStatus::Now,
-        set: |config, given| {
-            given
-                .path()
+        set: |config, raw| {
+            raw.path()
                 .map(|path| config.opamp.tls.client_ca_file = Some(path))
         },
         show: |config| file(config.opamp.tls.client_ca_file.as_ref()),
@@ -256,7 +246,7 @@ pub(super) const OPAMP: &[ConfigKey] = &[
         default: "none",
         meaning: "Networks whose `X-Forwarded-For` or PROXY header names the client for limits, logs and audit.",
         effect: KeyStatus::Now,
-        set: |config, given| networks(given).map(|list| config.opamp.trusted_proxies = list),
+        set: |config, raw| networks(raw).map(|list| config.opamp.trusted_proxies = list),
         show: |config| network_texts(&config.opamp.trusted_proxies),
     },
     ConfigKey {
@@ -265,9 +255,8 @@ pub(super) const OPAMP: &[ConfigKey] = &[
         default: "100000",
         meaning: "Maximum number of agent connections to this node.",
         effect: KeyStatus::Now,
-        set: |config, given| {
-            given
-                .count(1..=1_000_000)
+        set: |config, raw| {
+            raw.count(1..=1_000_000)
                 .map(|bound| config.opamp.max_connections = bound)
         },
         show: |config| DisplayValue::number(config.opamp.max_connections),
@@ -278,9 +267,8 @@ pub(super) const OPAMP: &[ConfigKey] = &[
         default: "2000",
         meaning: "New connections above this rate get 503 and a jittered Retry-After.",
         effect: KeyStatus::Now,
-        set: |config, given| {
-            given
-                .count(1..=1_000_000)
+        set: |config, raw| {
+            raw.count(1..=1_000_000)
                 .map(|rate| config.opamp.accept_rate_per_second = rate)
         },
         show: |config| DisplayValue::number(config.opamp.accept_rate_per_second),
@@ -291,9 +279,8 @@ pub(super) const OPAMP: &[ConfigKey] = &[
         default: "30",
         meaning: "Time between pings to a silent WebSocket.",
         effect: KeyStatus::Now,
-        set: |config, given| {
-            given
-                .seconds(1..=3_600)
+        set: |config, raw| {
+            raw.seconds(1..=3_600)
                 .map(|interval| config.opamp.ping_interval = interval)
         },
         show: |config| DisplayValue::seconds(config.opamp.ping_interval),
@@ -305,9 +292,8 @@ pub(super) const OPAMP: &[ConfigKey] = &[
         meaning: "An agent that does not read for this long is disconnected. Large messages must be \
              read at 32 KiB/s or more.",
         effect: KeyStatus::Now,
-        set: |config, given| {
-            given
-                .seconds(1..=3_600)
+        set: |config, raw| {
+            raw.seconds(1..=3_600)
                 .map(|timeout| config.opamp.write_timeout = timeout)
         },
         show: |config| DisplayValue::seconds(config.opamp.write_timeout),
@@ -319,8 +305,8 @@ pub(super) const OPAMP: &[ConfigKey] = &[
         meaning: "Maximum rate at which this node requests the full state of agents after a restart \
              or lost messages. Further requests are delayed.",
         effect: KeyStatus::Now,
-        set: |config, given| {
-            let agents = given.count(1..=1_000_000)?;
+        set: |config, raw| {
+            let agents = raw.count(1..=1_000_000)?;
             config.opamp.full_states_per_second = agents;
             Ok(())
         },
@@ -333,8 +319,8 @@ pub(super) const OPAMP: &[ConfigKey] = &[
         meaning: "Maximum rate of full-state data that this node requests. Sizes are estimated first \
              and corrected on arrival.",
         effect: KeyStatus::Now,
-        set: |config, given| {
-            let bytes = given.count(1024..=1_073_741_824)?;
+        set: |config, raw| {
+            let bytes = raw.count(1024..=1_073_741_824)?;
             config.opamp.full_state_bytes_per_second = bytes;
             Ok(())
         },
@@ -347,9 +333,8 @@ pub(super) const OPAMP: &[ConfigKey] = &[
         meaning: "Time limit for the first request of a new connection. It drops to 1 s while many \
              connections are silent.",
         effect: KeyStatus::Now,
-        set: |config, given| {
-            given
-                .seconds(1..=3_600)
+        set: |config, raw| {
+            raw.seconds(1..=3_600)
                 .map(|timeout| config.opamp.request_timeout = timeout)
         },
         show: |config| DisplayValue::seconds(config.opamp.request_timeout),
@@ -361,9 +346,8 @@ pub(super) const OPAMP: &[ConfigKey] = &[
         meaning: "Time limit for receiving the body of a plain HTTP request. A slower request gets \
              status 408.",
         effect: KeyStatus::Now,
-        set: |config, given| {
-            given
-                .seconds(1..=3_600)
+        set: |config, raw| {
+            raw.seconds(1..=3_600)
                 .map(|timeout| config.opamp.body_timeout = timeout)
         },
         show: |config| DisplayValue::seconds(config.opamp.body_timeout),

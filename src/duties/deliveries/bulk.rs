@@ -11,11 +11,11 @@ use ampora_raft::records::{Dispatch, DispatchState, StopReason};
 
 use crate::duties::leases::LeaseGuard;
 
-/// The least time between two plans for one dispatch. Planning reads all its deliveries, and the duty is woken by a
+/// The minimum time between two plans for one dispatch. Planning reads all its deliveries, and the duty is woken by a
 /// change to any of them.
 const PLAN_INTERVAL_MS: u64 = 500;
 
-/// The open bulk actions. If another node takes the duty over, only the waits begin again.
+/// The open bulk actions. If another node takes the duty over, only the delays restart.
 #[derive(Debug, Default)]
 pub(super) struct BulkActions(BTreeMap<DispatchId, Timing>);
 
@@ -51,7 +51,8 @@ impl BulkActions {
 }
 
 impl Timing {
-    /// Returns the plan once it has waited. The wait begins again if the kind of step changes or deliveries are added.
+    /// Returns the plan once its delay has passed. The delay restarts if the kind of step changes or deliveries are
+    /// added.
     fn due(&mut self, plan: Option<BulkStep>, deliveries: u32, now_ms: u64) -> Option<BulkStep> {
         let first = plan.as_ref().and_then(|plan| plan.moves.first());
         let planned = first.map(|step| (discriminant(step), deliveries));

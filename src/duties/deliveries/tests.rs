@@ -59,25 +59,25 @@ fn lease_holder_fails_deliveries_of_a_dead_node_without_resending() {
         client.heartbeat().await;
         until(|| nodes.owner(client.uid) == Some(2)).await;
         let dispatch = restart(&nodes, Target::Agent(client.uid)).await;
-        let now = || state(&nodes, dispatch, client.uid);
-        until(|| now() == Some(DeliveryState::Sent)).await;
+        let current_state = || state(&nodes, dispatch, client.uid);
+        until(|| current_state() == Some(DeliveryState::Sent)).await;
         nodes.expire_lease(2).await;
         let unknown = DeliveryState::Failed(DeliveryError::OutcomeUnknown);
-        until(|| now() == Some(unknown.clone())).await;
+        until(|| current_state() == Some(unknown.clone())).await;
         nodes.reconnect(2);
         until(|| nodes.owner(client.uid) == Some(2)).await;
         let agent = nodes.node(2).registry.get(client.uid).expect("is served");
         until(|| agent.acting_fence().is_some()).await;
         let pushed = agent.next_push(client.source.connection, 0);
         assert!(pushed.is_none_or(|push| push.message.command.is_none()));
-        assert_eq!(now(), Some(unknown));
+        assert_eq!(current_state(), Some(unknown));
         tasks.stop();
         assert!(tasks.finished(TTL).await);
     });
 }
 
 #[test]
-fn a_restart_of_an_agent_that_comes_to_another_node_has_succeeded() {
+fn restart_succeeds_if_the_agent_reconnects_to_another_node() {
     run(async {
         let nodes = TestNodes::start(2).await;
         let mut client = TestAgent::new(nodes.node(2), 1, 10);
@@ -109,8 +109,8 @@ fn unwritten_delivery_fails_when_the_agent_moves_to_another_node() {
         client.send_description().await;
         until(|| nodes.owner(client.uid) == Some(2)).await;
         let dispatch = restart(&nodes, Target::Agent(client.uid)).await;
-        let now = || state(&nodes, dispatch, client.uid);
-        until(|| now() == Some(DeliveryState::Sent)).await;
+        let current_state = || state(&nodes, dispatch, client.uid);
+        until(|| current_state() == Some(DeliveryState::Sent)).await;
         let agent = nodes.node(2).registry.get(client.uid).expect("is served");
         nodes
             .node(2)
@@ -119,7 +119,7 @@ fn unwritten_delivery_fails_when_the_agent_moves_to_another_node() {
         let mut elsewhere = client.reconnect_to(nodes.node(1), 20);
         elsewhere.send_description().await;
         let unconfirmed = DeliveryState::Failed(DeliveryError::Unconfirmed);
-        until(|| now() == Some(unconfirmed.clone())).await;
+        until(|| current_state() == Some(unconfirmed.clone())).await;
         tasks.stop();
         assert!(tasks.finished(TTL).await);
     });

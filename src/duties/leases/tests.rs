@@ -58,7 +58,7 @@ impl Drop for CountOnDrop<'_> {
 }
 
 /// Returns a proposal without effect that any duty may make.
-fn nothing(node: u64, epoch: Epoch) -> Proposal {
+fn no_op(node: u64, epoch: Epoch) -> Proposal {
     Proposal::MarkDeliveries(MarkDeliveries {
         node: NodeId(node),
         epoch,
@@ -75,11 +75,11 @@ fn the_next_holder_waits_for_the_lock_delay_and_the_previous_one_is_fenced() {
         spawn_holder(nodes.node(2), &holders, &tasks);
         until(|| holders.nodes() == [2]).await;
         spawn_holder(nodes.node(1), &holders, &tasks);
-        let before = holders.last();
+        let old_lease = holders.last();
         let epoch = nodes.node(2).liveness.epoch();
-        assert!(before.propose(nothing(2, epoch)).await.is_ok());
+        assert!(old_lease.propose(no_op(2, epoch)).await.is_ok());
         nodes.expire_lease(2).await;
-        assert!(!before.holds(), "the lease expired on its own clock");
+        assert!(!old_lease.holds(), "the lease expired on its own clock");
         let view = nodes.consensus.view();
         let liveness = view.fleet.liveness(NodeId(2)).expect("a lease");
         let died_ms = liveness.lost_ms.expect("the node is dead");
@@ -97,8 +97,8 @@ fn the_next_holder_waits_for_the_lock_delay_and_the_previous_one_is_fenced() {
         );
         assert_eq!(holders.nodes(), [2, 1]);
         // The previous holder is fenced regardless of its clock.
-        let fence = before.fence.expect("a fence");
-        let late = nothing(1, nodes.node(1).liveness.epoch()).under_lease("test".into(), fence);
+        let fence = old_lease.fence.expect("a fence");
+        let late = no_op(1, nodes.node(1).liveness.epoch()).under_lease("test".into(), fence);
         let refused = nodes.propose(late).await;
         assert_eq!(
             refused,
@@ -107,7 +107,7 @@ fn the_next_holder_waits_for_the_lock_delay_and_the_previous_one_is_fenced() {
         nodes.reconnect(2);
         until(|| holders.ended.load(Ordering::Relaxed) == 1).await;
         let epoch = nodes.node(2).liveness.epoch();
-        assert!(before.propose(nothing(2, epoch)).await.is_err());
+        assert!(old_lease.propose(no_op(2, epoch)).await.is_err());
         tasks.stop();
         assert!(tasks.finished(TTL).await);
     });
@@ -121,12 +121,12 @@ fn a_restarted_node_reacquires_its_lease_immediately() {
         let tasks = Tasks::new();
         spawn_holder(nodes.node(2), &holders, &tasks);
         until(|| holders.nodes() == [2]).await;
-        let before = holders.last();
+        let old_lease = holders.last();
         nodes.expire_lease(2).await;
         nodes.reconnect(2);
         until(|| holders.nodes() == [2, 2]).await;
-        assert!(holders.last().fence > before.fence);
-        assert!(!before.holds() && holders.last().holds());
+        assert!(holders.last().fence > old_lease.fence);
+        assert!(!old_lease.holds() && holders.last().holds());
         tasks.stop();
         assert!(tasks.finished(TTL).await);
     });

@@ -37,14 +37,14 @@ impl ExportProgress {
     pub fn has_audit(&self, seq: u64) -> bool {
         self.0
             .as_ref()
-            .is_none_or(|marks| seq <= marks.audit.load(Ordering::Relaxed))
+            .is_none_or(|cursors| seq <= cursors.audit.load(Ordering::Relaxed))
     }
 
     /// Whether the deliveries of a finished dispatch may be deleted.
     pub fn has_dispatch(&self, id: DispatchId) -> bool {
         self.0
             .as_ref()
-            .is_none_or(|marks| id.0 <= marks.dispatches.load(Ordering::Relaxed))
+            .is_none_or(|cursors| id.0 <= cursors.dispatches.load(Ordering::Relaxed))
     }
 
     /// Polls the cursors until `stop` is cancelled. Runs on every node, because any of them may
@@ -52,13 +52,13 @@ impl ExportProgress {
     pub async fn follow(
         self,
         server: Arc<AgentServer>,
-        external: PostgresHandle,
+        postgres: PostgresHandle,
         stop: CancellationToken,
     ) {
         let following = async {
             loop {
                 let lineage = server.consensus.view().fleet.meta().lineage;
-                if let Err(error) = self.refresh(&external, lineage).await {
+                if let Err(error) = self.refresh(&postgres, lineage).await {
                     tracing::debug!(%error, "cannot read the export progress from Postgres");
                 }
                 tokio::time::sleep(POLL_INTERVAL).await;
@@ -71,15 +71,15 @@ impl ExportProgress {
     }
 
     /// Reads the cursors of a lineage. On failure, the previous values remain.
-    async fn refresh(&self, external: &PostgresHandle, lineage: u128) -> Result<(), Error> {
-        let Some(marks) = &self.0 else {
+    async fn refresh(&self, postgres: &PostgresHandle, lineage: u128) -> Result<(), Error> {
+        let Some(cursors) = &self.0 else {
             return Ok(());
         };
-        let mut connection = external.servers.primary().await?;
+        let mut connection = postgres.servers.primary().await?;
         let lineage = lineage::current(&mut connection, lineage).await?;
         for (mark, key) in [
-            (&marks.audit, cursor::audit_key(lineage)),
-            (&marks.dispatches, cursor::dispatch_key(lineage)),
+            (&cursors.audit, cursor::audit_key(lineage)),
+            (&cursors.dispatches, cursor::dispatch_key(lineage)),
         ] {
             let seq = cursor::read_committed(&mut connection, &key).await?;
             mark.store(seq, Ordering::Relaxed);
@@ -96,11 +96,11 @@ mod tests {
     fn retention_waits_for_the_export_only_with_postgres() {
         let embedded = ExportProgress::default();
         assert!(embedded.has_audit(9) && embedded.has_dispatch(DispatchId(9)));
-        let marks = Arc::new(ExportCursors::default());
-        let exported = ExportProgress(Some(marks.clone()));
+        let cursors = Arc::new(ExportCursors::default());
+        let exported = ExportProgress(Some(cursors.clone()));
         assert!(!exported.has_audit(1) && !exported.has_dispatch(DispatchId(1)));
-        marks.audit.store(4, Ordering::Relaxed);
-        marks.dispatches.store(2, Ordering::Relaxed);
+        cursors.audit.store(4, Ordering::Relaxed);
+        cursors.dispatches.store(2, Ordering::Relaxed);
         assert!(exported.has_audit(4) && !exported.has_audit(5));
         assert!(exported.has_dispatch(DispatchId(2)) && !exported.has_dispatch(DispatchId(3)));
     }

@@ -25,36 +25,36 @@ pub struct RetentionDays {
 }
 
 /// Performs the duty while the lease is held.
-pub async fn perform(lease: LeaseGuard, external: PostgresHandle, days: RetentionDays) {
-    let _guard = external.duty_guard(PostgresTask::Retention);
+pub async fn perform(lease: LeaseGuard, postgres: PostgresHandle, days: RetentionDays) {
+    let _guard = postgres.duty_guard(PostgresTask::Retention);
     let mut backoff = Backoff::new();
     loop {
-        external.prepared().await;
-        let again = match pass(&lease, &external, days).await {
+        postgres.prepared().await;
+        let delay = match pass(&lease, &postgres, days).await {
             Ok(()) => {
-                external.report_success(PostgresTask::Retention);
+                postgres.report_success(PostgresTask::Retention);
                 backoff.reset();
                 PERIOD
             }
             Err(error) => {
                 // The exporter already reports an unreachable server.
                 if !error.is_transient() {
-                    external.report_failure(PostgresTask::Retention, error.reason());
+                    postgres.report_failure(PostgresTask::Retention, error.reason());
                 }
                 backoff.next_delay()
             }
         };
-        tokio::time::sleep(again).await;
+        tokio::time::sleep(delay).await;
     }
 }
 
 async fn pass(
     lease: &LeaseGuard,
-    external: &PostgresHandle,
+    postgres: &PostgresHandle,
     days: RetentionDays,
 ) -> Result<(), Error> {
     let fence = lease.for_postgres();
-    let mut connection = external.servers.primary().await?;
+    let mut connection = postgres.servers.primary().await?;
     let mut busy = 0;
     for _ in 0..STEPS_MAX {
         if !lease.holds() {

@@ -42,7 +42,7 @@ pub struct ExportContext {
     pub clock: Arc<dyn Clock>,
     /// Provides the cluster's lineage.
     pub consensus: Consensus,
-    /// Days of history that are kept: older events share the oldest partition.
+    /// The retention period in days. Older events share the oldest partition.
     pub kept_days: u32,
 }
 

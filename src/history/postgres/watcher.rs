@@ -8,15 +8,15 @@ use super::PostgresHandle;
 use crate::telemetry::names;
 
 /// Runs until `stop` is cancelled.
-pub async fn drive(external: PostgresHandle, stop: CancellationToken) {
+pub async fn drive(postgres: PostgresHandle, stop: CancellationToken) {
     let watching = async {
         loop {
-            external.servers.check_replica().await;
+            postgres.servers.check_replica().await;
             let PoolStatus {
                 idle,
                 used,
                 waiting,
-            } = external.servers.status();
+            } = postgres.servers.status();
             for (state, count) in [("idle", idle), ("used", used), ("waiting", waiting)] {
                 let count = u32::try_from(count).unwrap_or(u32::MAX);
                 metrics::gauge!(names::DB_POOL, "state" => state).set(f64::from(count));

@@ -37,7 +37,7 @@ named_enum! {
     }
 }
 
-/// An object that an effect of the log names.
+/// An object that a log entry has changed.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Subject {
     Agent(InstanceUid),
@@ -122,14 +122,14 @@ pub(crate) struct AgentChange {
     pub(crate) agent: Arc<IndexedAgent>,
     /// The failing component.
     pub(crate) component: Option<Arc<str>>,
-    /// The first log entry of the batch that changed the agent; `None` if the cause was time or its node.
+    /// The first log entry of the batch that changed the agent; `None` if a timeout or a node change did.
     pub(crate) first_index: Option<u64>,
-    /// By whether the text is redacted, and whether the agent matches.
+    /// The cached encodings, indexed by `[is_redacted][matches]`.
     texts: [[OnceLock<Arc<str>>; 2]; 2],
 }
 
 impl AgentChange {
-    /// Returns the agents whose own record or state differs, sorted by uid. Consequences of groups are left out.
+    /// Returns the agents whose own record or state differs, sorted by uid. Ignores effects of group changes.
     pub(crate) fn between(old: &AgentIndex, new: &AgentIndex) -> Vec<Self> {
         let changes = new.changed_since(old).into_iter().filter_map(|uid| {
             let (before, after) = (old.agent(uid), new.agent(uid));
@@ -183,7 +183,7 @@ fn kind_of_change(before: Option<&IndexedAgent>, after: &IndexedAgent) -> Option
     })
 }
 
-/// Returns the lines `event` and `data`. JSON has no raw line breaks, so no text of an agent can start a line.
+/// Returns the lines `event` and `data`. JSON has no raw line breaks, so an agent cannot inject a line.
 pub(super) fn encode(kind: LiveKind, at_ms: u64, object: &impl Serialize) -> Arc<str> {
     // Serialization fails only for maps whose keys are not strings.
     let object = serde_json::to_string(object).unwrap_or_else(|_| "{}".to_owned());

@@ -7,7 +7,7 @@ use crate::live::index::AgentIndex;
 /// The state that a client knows after it has received a batch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct EventId {
-    /// The history of the fleet. A restore begins a new one.
+    /// The lineage of the fleet, which changes with a restore.
     pub(crate) lineage: u128,
     /// The last log entry.
     pub(crate) index: u64,

@@ -61,13 +61,13 @@ impl Journal {
                 notes.complete_from,
             )
         };
-        let (mut first, mut changes) = (BTreeMap::new(), 0);
+        let (mut first_indexes, mut changes) = (BTreeMap::new(), 0);
         for (index, subject) in taken.into_iter().filter(|(index, _)| *index > from) {
-            first.entry(subject).or_insert(index);
+            first_indexes.entry(subject).or_insert(index);
             changes += 1;
         }
-        live::coalesced(changes - first.len());
-        (complete_from? <= from + 1).then_some(first)
+        live::coalesced(changes - first_indexes.len());
+        (complete_from? <= from + 1).then_some(first_indexes)
     }
 }
 

@@ -43,7 +43,7 @@ fn precedes(id: EventId, (index, time_ms): (u64, u64)) -> bool {
     id.index < index || id.time_ms < time_ms
 }
 
-/// Batches by consecutive numbers.
+/// A ring buffer of consecutively numbered batches.
 #[derive(Debug, Default)]
 pub(crate) struct Ring {
     /// The state after the newest batch; `None` before the first state.

@@ -13,7 +13,7 @@ use super::{EventBatch, EventId, LiveEvent, LiveKind, Ring};
 use crate::live::query::AgentFilter;
 use crate::telemetry::live::{self, ResyncReason};
 
-/// A chunk ends after the event with which it reaches this size.
+/// A chunk ends at the first event boundary at or beyond this size.
 const CHUNK_BYTES: usize = 16 * 1024;
 
 /// The number of events that are examined for one chunk, so that other tasks get their turn.
@@ -41,7 +41,7 @@ pub(crate) struct Subscription {
     batch: u64,
     /// The next event in that batch.
     offset: usize,
-    /// The latest selected event. It waits until it is known whether it is the last one, which carries the id.
+    /// The latest selected event. It is held back because the last event of a batch must carry the id.
     held: Option<Arc<str>>,
     resync: Option<ResyncReason>,
 }

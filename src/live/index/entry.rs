@@ -14,17 +14,17 @@ use crate::live::state::{AgentState, Condition, ConfigCondition, StateContext};
 pub(crate) struct IndexedAgent {
     pub(crate) uid: InstanceUid,
     pub(crate) record: Arc<AgentRecord>,
-    /// The record without secrets in its description, labels and errors. It is `record` itself if there are none.
+    /// The record without secrets in its description, labels and errors. Shares `record` if that has no secrets.
     pub(crate) redacted: Arc<AgentRecord>,
     pub(crate) state: AgentState,
     pub(crate) condition: Condition,
     pub(crate) config: ConfigCondition,
     pub(crate) group: Option<Arc<str>>,
     pub(crate) desired: Option<VersionRef>,
-    /// The latest rollout of its group.
+    /// The latest rollout of the agent's group.
     pub(crate) rollout: Option<RolloutId>,
     pub(super) owner: Option<NodeId>,
-    /// Wall time of its last message, if it is silent.
+    /// Wall time of the last message, if the agent is silent.
     pub(super) silent_since_ms: Option<u64>,
 }
 
@@ -67,7 +67,7 @@ impl IndexedAgent {
         }
     }
 
-    /// The redacted error of its failed configuration, or else of its health.
+    /// The agent's redacted configuration error, or else its health error.
     pub(crate) fn error(&self) -> Option<&Arc<str>> {
         let record = &self.redacted;
         let config = (self.config == ConfigCondition::Failed).then_some(&record.config.error);

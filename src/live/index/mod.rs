@@ -25,7 +25,7 @@ use super::state::{Condition, ConfigCondition, StateContext};
 /// Elements per leaf of the persistent maps. The first change to a shared leaf copies it.
 const CHUNK: usize = 64;
 
-/// How often the deadlines of agents that are expected on another node are checked.
+/// The interval between checks of the reconnection deadlines of agents that lost their node.
 const DEADLINE_PERIOD_MS: u64 = 1_000;
 
 /// All agents with a description, at one index of the log.
@@ -45,7 +45,7 @@ pub(crate) struct AgentIndex {
     by_config: [usize; ConfigCondition::ALL.len()],
     by_owner: BTreeMap<NodeId, usize>,
     by_group: Map<Arc<str>, usize, CHUNK>,
-    /// The number of agents that are expected on another node.
+    /// The number of agents that lost their node and are expected to reconnect.
     expected: usize,
     problems: Problems,
 }
@@ -239,7 +239,7 @@ impl AgentIndex {
         self.by_owner.get(&node).copied().unwrap_or(0)
     }
 
-    /// The problems of agents: errors before warnings, then the one with most agents first.
+    /// The problems of agents: errors before warnings, then by descending number of agents.
     pub(crate) fn problems(&self) -> impl Iterator<Item = SharedProblem> {
         self.problems.ranked(self)
     }

@@ -11,7 +11,7 @@ use immutable_chunkmap::set::Set;
 use super::{AgentIndex, CHUNK, IndexedAgent};
 use crate::live::state::{Condition, ConfigCondition};
 
-/// The number of groups that a problem names.
+/// The maximum number of groups listed for a problem.
 const GROUPS_MAX: usize = 10;
 
 /// A problem of an agent. An agent is counted only for the first one that applies.
@@ -53,7 +53,7 @@ struct Cause {
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Problems {
-    /// The agents of each cause, by the time at which it began.
+    /// The agents of each cause, ordered by the time at which their problem began.
     members: Set<(Cause, u64, InstanceUid), CHUNK>,
     sizes: Map<Cause, usize, CHUNK>,
     groups: Map<(Cause, Arc<str>), usize, CHUNK>,

@@ -8,7 +8,7 @@ use ampora_raft::records::{AgentRecord, Description, Label};
 use super::IndexedAgent;
 use crate::view::redact;
 
-/// The number of cached results. Texts that many agents share occur early.
+/// The maximum number of cached results. No eviction is needed, because common texts are seen early.
 const CACHE_MAX: usize = 4096;
 
 type LabelPair = (Arc<str>, Arc<str>);

@@ -35,11 +35,11 @@ pub(crate) fn count(
         return (index.total(), counts);
     }
     let faceted = columns.iter().filter(|_| facets);
-    let own: Vec<_> = faceted.map(|column| filter.split_off(column)).collect();
+    let facet_filters: Vec<_> = faceted.map(|column| filter.split_off(column)).collect();
     let mut histograms = vec![Histogram::new(); columns.len()];
     let mut total = 0;
     for agent in index.agents(None).filter(|agent| filter.matches(agent)) {
-        let mut failed = (0..own.len()).filter(|at| !own[*at].matches(agent));
+        let mut failed = (0..facet_filters.len()).filter(|at| !facet_filters[*at].matches(agent));
         let counted = match (failed.next(), failed.next()) {
             (None, _) => {
                 total += 1;
@@ -62,12 +62,17 @@ fn precomputed(index: &AgentIndex, column: &Column) -> Option<BTreeMap<String, u
     let mut counts: BTreeMap<_, _> = if *column == Column::State {
         Condition::ALL
             .iter()
-            .map(|one| (one.as_str().to_owned(), index.count(*one)))
+            .map(|condition| (condition.as_str().to_owned(), index.count(*condition)))
             .collect()
     } else if *column == Column::Config {
         ConfigCondition::ALL
             .iter()
-            .map(|one| (one.as_str().to_owned(), index.count_config(*one)))
+            .map(|condition| {
+                (
+                    condition.as_str().to_owned(),
+                    index.count_config(*condition),
+                )
+            })
             .collect()
     } else {
         return None;

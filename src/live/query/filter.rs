@@ -91,7 +91,7 @@ impl AgentFilter {
 
     /// Returns the first `limit` agents after `after`, by uid, that match the filter and `accepts`.
     ///
-    /// Comparisons of labels for equality use the search index of the fleet instead of a scan.
+    /// Equality tests on labels use the fleet's search index instead of a scan.
     pub(crate) fn first(
         &self,
         index: &AgentIndex,

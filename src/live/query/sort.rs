@@ -1,4 +1,4 @@
-//! Sorted pages of agents. A page is selected in one pass with a heap of its size; no sorted list is kept.
+//! Sorted pages of agents. A page is selected in one pass with a page-sized heap; no sorted list is kept.
 
 use std::collections::BinaryHeap;
 use std::sync::Arc;
@@ -137,7 +137,7 @@ fn has_numbers(column: &Column) -> bool {
     )
 }
 
-/// Puts its length before each number, so that 0.99 precedes 0.100.
+/// Prefixes each number with its length, so that 0.99 precedes 0.100.
 fn write_version(version: &str, bytes: &mut Vec<u8>) {
     for run in version
         .as_bytes()

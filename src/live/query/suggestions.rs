@@ -20,7 +20,7 @@ const ITEMS_MAX: usize = 12;
 const KEYS_MAX: usize = 256;
 /// The number of different values that are examined for each key.
 const VALUES_MAX: usize = 1000;
-/// With fewer agents, it is chance if each has its own value.
+/// The minimum number of agents for which all-distinct values mark a key as identifying.
 const DISTINCT_MIN: usize = 5;
 
 /// The suggested keys that are not labels.
@@ -83,7 +83,7 @@ pub(crate) fn suggest(index: &AgentIndex, filter: &AgentFilter, text: &str) -> V
         .collect();
     // A key with a single value rarely narrows the list.
     matching.sort_by_key(|(_, values)| *values == 1);
-    // Values of these keys were not counted to the end.
+    // Keys that reached `VALUES_MAX` have incomplete counts, so their values are not suggested.
     keys.retain(|(_, values)| !part.is_empty() && values.len() < VALUES_MAX);
     let mut items = best_values(&keys, &part);
     items.extend(
@@ -137,7 +137,7 @@ fn add<'a>(histogram: &mut Histogram<'a>, value: Cow<'a, str>) {
     }
 }
 
-/// Returns `true` if the values of a key name single agents.
+/// Returns `true` if the values of a key identify individual agents.
 #[expect(clippy::disallowed_methods, reason = "the order does not matter")]
 fn is_identifying(key: &str, values: &Histogram<'_>) -> bool {
     let is_distinct = || values.values().all(|count| *count == 1);

@@ -18,9 +18,9 @@ impl WatchedFiles {
     }
 
     /// Checks the files. Also returns whether the certificates in use have changed.
-    fn reload(&self, is_complete: bool) -> (ReloadResult, bool) {
+    fn reload(&self, force: bool) -> (ReloadResult, bool) {
         let before = self.certificates.current();
-        let reload = self.certificates.reload(is_complete);
+        let reload = self.certificates.reload(force);
         let has_changed = !Arc::ptr_eq(&before, &self.certificates.current());
         (reload, has_changed)
     }
@@ -130,7 +130,7 @@ fn client_cas_are_reloaded() {
 }
 
 #[test]
-fn the_end_of_a_certificate_is_logged_daily_for_two_weeks_and_when_it_comes() {
+fn expiry_is_logged_daily_from_two_weeks_ahead_and_at_expiry() {
     let watched = WatchedFiles::start(TlsDir::new(&TestCa::new().sign("a.example")));
     let end_s = watched.certificates.dates.lock().validity.until_s;
     let (soon, expired) = (Some(DateProblem::ExpiresSoon), Some(DateProblem::Expired));

@@ -133,18 +133,18 @@ pub(super) fn sensitivity(name: &str) -> Sensitivity {
     if name.len() < SHORTEST || name.len() > NAME_BYTES_MAX {
         return Sensitivity::None;
     }
-    let whole = normalize(name);
-    let kind = whole.split('/').next().unwrap_or_default();
+    let normalized = normalize(name);
+    let kind = normalized.split('/').next().unwrap_or_default();
     if COMPONENTS.contains(&kind) {
         return Sensitivity::None;
     }
-    let is_place = HARMLESS_ENDS.iter().any(|end| whole.ends_with(end));
-    if !is_place && DEEP.iter().any(|part| whole.contains(part)) {
+    let is_location = HARMLESS_ENDS.iter().any(|end| normalized.ends_with(end));
+    if !is_location && DEEP.iter().any(|part| normalized.contains(part)) {
         return Sensitivity::Deep;
     }
     // The URL of a webhook is itself a credential.
-    let is_webhook = whole.contains("webhook");
-    if is_webhook || !is_place && has_sensitive_ending(name) {
+    let is_webhook = normalized.contains("webhook");
+    if is_webhook || !is_location && has_sensitive_ending(name) {
         return Sensitivity::Shallow;
     }
     Sensitivity::None
@@ -152,8 +152,8 @@ pub(super) fn sensitivity(name: &str) -> Sensitivity {
 
 /// Returns whether the name in `name=value` or `name: value` is sensitive in free text.
 pub(super) fn is_sensitive_in_text(name: &str, may_be_prose: bool) -> bool {
-    let is_everyday = || COMMON_WORDS.contains(&&*normalize(name));
-    sensitivity(name) != Sensitivity::None && !(may_be_prose && is_everyday())
+    let is_common_word = || COMMON_WORDS.contains(&&*normalize(name));
+    sensitivity(name) != Sensitivity::None && !(may_be_prose && is_common_word())
 }
 
 /// Returns whether a name ends in a sensitive word, ignoring a final number or representation.
@@ -165,10 +165,11 @@ fn has_sensitive_ending(name: &str) -> bool {
     let stem = stem
         .unwrap_or(name)
         .trim_end_matches(|letter: char| letter.is_ascii_digit());
-    let whole = normalize(stem);
-    let is_password = whole.ends_with("pw")
-        || whole.ends_with("pass") && !HARMLESS_PASS.iter().any(|word| whole.ends_with(word));
-    is_password || ends_with_key(&whole) || SHALLOW.contains(&&*last_word(stem))
+    let normalized = normalize(stem);
+    let is_password = normalized.ends_with("pw")
+        || normalized.ends_with("pass")
+            && !HARMLESS_PASS.iter().any(|word| normalized.ends_with(word));
+    is_password || ends_with_key(&normalized) || SHALLOW.contains(&&*last_word(stem))
 }
 
 /// Returns whether a key holds the value of its parent, as `inline` does in `key: {inline: …}`.
@@ -176,9 +177,9 @@ pub(super) fn is_representation(name: &str) -> bool {
     REPRESENTATIONS.contains(&name)
 }
 
-fn ends_with_key(plain: &str) -> bool {
-    let one = plain.strip_suffix('s').unwrap_or(plain);
-    one.ends_with("key") && !HARMLESS_KEYS.iter().any(|end| one.ends_with(end))
+fn ends_with_key(normalized: &str) -> bool {
+    let singular = normalized.strip_suffix('s').unwrap_or(normalized);
+    singular.ends_with("key") && !HARMLESS_KEYS.iter().any(|end| singular.ends_with(end))
 }
 
 /// Returns the last word of a name in lower case: `pass` for `smtp_pass` and `dbPass`, but not for
@@ -189,12 +190,12 @@ fn last_word(name: &str) -> String {
         .char_indices()
         .rev()
         .take_while(|(_, letter)| letter.is_alphanumeric())
-        .scan(false, |is_over, (at, letter)| {
-            if *is_over {
+        .scan(false, |found_start, (at, letter)| {
+            if *found_start {
                 return None;
             }
             // `dbPass` has two words, `PASS` one
-            *is_over = letter.is_uppercase() && end[at..].chars().any(char::is_lowercase);
+            *found_start = letter.is_uppercase() && end[at..].chars().any(char::is_lowercase);
             Some(at)
         })
         .last();
@@ -285,11 +286,11 @@ pub(super) fn reference(text: &str) -> Option<&str> {
         let is_file = inner
             .strip_prefix("file:")
             .is_some_and(|path| !path.is_empty() && !path.contains(['{', '\n']));
-        let is_of_group = inner.strip_prefix("ampora:").is_some_and(|name| {
+        let is_group_variable = inner.strip_prefix("ampora:").is_some_and(|name| {
             name.bytes()
                 .all(|byte| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte))
         });
-        return (is_variable(name) || is_file || is_of_group).then_some(after);
+        return (is_variable(name) || is_file || is_group_variable).then_some(after);
     }
     let end = rest
         .find(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_')

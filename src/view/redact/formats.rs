@@ -44,7 +44,7 @@ const SLACK: &str = "xox";
 /// Finds tokens, webhook URLs and credentials in a region of a text.
 pub(super) fn anywhere(text: &str, region: &Span, out: &mut Vec<Span>) {
     tokens(text, region, out);
-    for word in runs(text, region) {
+    for word in words(text, region) {
         webhook(text, &word, out);
         bare_credentials(text, &word, out);
     }
@@ -52,16 +52,17 @@ pub(super) fn anywhere(text: &str, region: &Span, out: &mut Vec<Span>) {
 
 fn tokens(text: &str, region: &Span, out: &mut Vec<Span>) {
     let bytes = text.as_bytes();
-    let is_inside = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-' | b'.');
+    let is_token_byte =
+        |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-' | b'.');
     let mut at = region.start;
     while at < region.end {
-        if !is_inside(bytes[at]) {
+        if !is_token_byte(bytes[at]) {
             at += 1;
             continue;
         }
         let len = bytes[at..region.end]
             .iter()
-            .take_while(|byte| is_inside(**byte))
+            .take_while(|byte| is_token_byte(**byte))
             .count();
         let word = &text[at..at + len];
         let is_known = |(prefix, more): &(&str, usize)| {
@@ -76,7 +77,7 @@ fn tokens(text: &str, region: &Span, out: &mut Vec<Span>) {
 }
 
 /// Splits a region into words at whitespace and quotes.
-fn runs<'a>(text: &'a str, region: &Span) -> impl Iterator<Item = Span> + use<'a> {
+fn words<'a>(text: &'a str, region: &Span) -> impl Iterator<Item = Span> + use<'a> {
     let (start, end) = (region.start, region.end);
     let mut at = start;
     std::iter::from_fn(move || {
@@ -138,17 +139,17 @@ pub(super) fn flags(text: &str, region: &Span, out: &mut Vec<Span>) {
         return;
     }
     let is_edge = |letter: char| matches!(letter, '[' | ']' | ',' | '(' | ')' | '\\');
-    let mut is_expected = false;
-    for word in runs(text, region) {
-        let given = &text[word.clone()];
-        let start = word.end - given.trim_start_matches(is_edge).len();
+    let mut follows_flag = false;
+    for word in words(text, region) {
+        let argument = &text[word.clone()];
+        let start = word.end - argument.trim_start_matches(is_edge).len();
         let bare = text[start..word.end].trim_end_matches(is_edge);
         if bare.is_empty() {
             continue;
         }
-        if is_expected && !classify::is_harmless(bare) {
+        if follows_flag && !classify::is_harmless(bare) {
             out.push(start..start + bare.len());
         }
-        is_expected = classify::is_flag(bare);
+        follows_flag = classify::is_flag(bare);
     }
 }

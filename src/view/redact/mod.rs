@@ -127,9 +127,9 @@ pub fn text(text: &str) -> Cow<'_, str> {
 
 /// Redacts a shared string, reusing it if nothing changes.
 #[must_use]
-pub fn shared(given: &Arc<str>) -> Arc<str> {
-    match text(given) {
-        Cow::Borrowed(_) => Arc::clone(given),
+pub fn shared(original: &Arc<str>) -> Arc<str> {
+    match text(original) {
+        Cow::Borrowed(_) => Arc::clone(original),
         Cow::Owned(redacted) => Arc::from(redacted),
     }
 }
@@ -163,11 +163,11 @@ pub fn is_sensitive_selector(selector: &str) -> bool {
 
 /// Redacts a selector for viewers.
 #[must_use]
-pub fn selector(given: &Arc<str>) -> Arc<str> {
-    if is_sensitive_selector(given) {
+pub fn selector(original: &Arc<str>) -> Arc<str> {
+    if is_sensitive_selector(original) {
         return Arc::from(REPLACEMENT);
     }
-    shared(given)
+    shared(original)
 }
 
 /// Redacts the keys and strings in a JSON value.

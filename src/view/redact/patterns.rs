@@ -19,7 +19,7 @@ const PROSE: [&str; 8] = [
 /// Finds secrets that are recognizable without context.
 pub(super) fn anywhere(text: &str, region: Span, out: &mut Vec<Span>) {
     credentials(text, &region, out);
-    addresses(text, &region, out);
+    url_credentials(text, &region, out);
     private_keys(text, &region, out);
     formats::anywhere(text, &region, out);
     syntaxes::find(text, &region, out);
@@ -41,7 +41,7 @@ fn credentials(text: &str, region: &Span, out: &mut Vec<Span>) {
             let start = end + text[end..region.end].len()
                 - text[end..region.end].trim_start_matches([' ', '\t']).len();
             let stop = start
-                + run(&text[start..region.end], |letter| {
+                + prefix_len(&text[start..region.end], |letter| {
                     !letter.is_whitespace() && !matches!(letter, '"' | '\'' | ',' | ']' | ')' | '`')
                 });
             let value = &text[start..stop];
@@ -58,12 +58,12 @@ fn credentials(text: &str, region: &Span, out: &mut Vec<Span>) {
 }
 
 /// Returns the byte length of the longest prefix whose characters satisfy `passes`.
-fn run(text: &str, passes: impl Fn(char) -> bool) -> usize {
+fn prefix_len(text: &str, passes: impl Fn(char) -> bool) -> usize {
     text.find(|letter| !passes(letter)).unwrap_or(text.len())
 }
 
 /// Finds credentials in URLs such as `scheme://user:password@host`.
-fn addresses(text: &str, region: &Span, out: &mut Vec<Span>) {
+fn url_credentials(text: &str, region: &Span, out: &mut Vec<Span>) {
     let mut from = region.start;
     while let Some(found) = text[from..region.end].find("://") {
         let start = from + found + 3;
@@ -103,7 +103,7 @@ fn user_info_and_host(text: &str) -> usize {
     }
     // Stopping at the next URL keeps the search linear.
     let text = text.split("://").next().unwrap_or_default();
-    let word = run(text, |letter| {
+    let word = prefix_len(text, |letter| {
         !letter.is_whitespace() && !matches!(letter, '"' | '\'' | '`' | '?')
     });
     if text[..word].contains('@') {
@@ -156,7 +156,7 @@ fn private_keys(text: &str, region: &Span, out: &mut Vec<Span>) {
         let start = from + found;
         from = start + BEGIN.len();
         let head_end = from
-            + run(&text[from..region.end], |letter| {
+            + prefix_len(&text[from..region.end], |letter| {
                 !matches!(letter, '\n' | '-')
             });
         if !text[start..head_end].contains("PRIVATE KEY") {
@@ -181,9 +181,9 @@ pub(super) fn pairs(text: &str, region: Span, out: &mut Vec<Span>) {
     // The end of the current line, with and without trailing whitespace.
     let (mut line_end, mut content_end) = (at, at);
     while at < region.end {
-        let sign = bytes[at];
+        let separator = bytes[at];
         at += 1;
-        if !matches!(sign, b':' | b'=') {
+        if !matches!(separator, b':' | b'=') {
             continue;
         }
         if bytes
@@ -197,17 +197,17 @@ pub(super) fn pairs(text: &str, region: Span, out: &mut Vec<Span>) {
         let is_in_map = before
             .trim_end_matches([' ', '"', '\'', '\\'])
             .ends_with(['{', '[', ',']);
-        if !classify::is_sensitive_in_text(key, sign == b':' && !is_in_map) {
+        if !classify::is_sensitive_in_text(key, separator == b':' && !is_in_map) {
             continue;
         }
         if at > line_end {
             line_end = at
-                + run(&text[at..region.end], |letter| {
+                + prefix_len(&text[at..region.end], |letter| {
                     !matches!(letter, '\n' | '\r')
                 });
             content_end = at + text[at..line_end].trim_end().len();
         }
-        if let Some(value) = value_after(text, at, content_end, sign == b':') {
+        if let Some(value) = value_after(text, at, content_end, separator == b':') {
             at = value.end.max(at);
             out.push(value);
         }
@@ -215,8 +215,8 @@ pub(super) fn pairs(text: &str, region: Span, out: &mut Vec<Span>) {
 }
 
 /// Splits the text before a separator at the start of its optionally quoted key.
-fn key_before(text: &str, from: usize, sign: usize) -> (&str, &str) {
-    let before = text[from..sign].trim_end_matches([' ', '\t']);
+fn key_before(text: &str, from: usize, separator: usize) -> (&str, &str) {
+    let before = text[from..separator].trim_end_matches([' ', '\t']);
     let before = before.trim_end_matches(['"', '\'', '\\']);
     let start = before
         .rfind(|letter: char| !letter.is_ascii_alphanumeric() && !matches!(letter, '_' | '-' | '.'))
@@ -240,7 +240,7 @@ fn value_after(text: &str, from: usize, line_end: usize, is_colon: bool) -> Opti
         let end = if is_escaped {
             text[inner..line_end].find('\\')
         } else {
-            closing(&text[inner..line_end], quote)
+            closing_quote(&text[inner..line_end], quote)
         };
         let end = end.map_or(line_end, |end| inner + end);
         inner..end
@@ -248,7 +248,7 @@ fn value_after(text: &str, from: usize, line_end: usize, is_colon: bool) -> Opti
         start..line_end
     } else {
         let end = start
-            + run(&text[start..line_end], |letter| {
+            + prefix_len(&text[start..line_end], |letter| {
                 !letter.is_whitespace() && !matches!(letter, '&' | ';' | ',' | '"' | '\'' | ')')
             });
         start..end
@@ -264,7 +264,7 @@ fn value_after(text: &str, from: usize, line_end: usize, is_colon: bool) -> Opti
 }
 
 /// Returns the position of the closing quote, skipping backslash escapes.
-fn closing(text: &str, quote: char) -> Option<usize> {
+fn closing_quote(text: &str, quote: char) -> Option<usize> {
     let mut escaped = false;
     for (at, letter) in text.char_indices() {
         if escaped {
@@ -282,9 +282,9 @@ fn closing(text: &str, quote: char) -> Option<usize> {
 /// key.
 pub(super) fn lines(text: &str, out: &mut Vec<Span>) {
     pairs(text, 0..text.len(), out);
-    let mut below: Option<IndentedBlock> = None;
+    let mut block: Option<IndentedBlock> = None;
     let mut at = 0;
-    named(text, out);
+    name_value_pairs(text, out);
     for line in text.split_inclusive('\n') {
         let content = line.trim_end();
         let start = at;
@@ -296,8 +296,8 @@ pub(super) fn lines(text: &str, out: &mut Vec<Span>) {
         let indented = content.trim_start_matches([' ', '\t']);
         let indent = content.len() - indented.len();
         let body_at = start + content.len() - body.len();
-        if let Some(below) = below.filter(|below| below.holds(indent, indented)) {
-            below.hide(body, body_at, out);
+        if let Some(block) = block.filter(|block| block.holds(indent, indented)) {
+            block.hide(body, body_at, out);
             continue;
         }
         let key = body.split([':', '=']).next().unwrap_or_default();
@@ -306,7 +306,7 @@ pub(super) fn lines(text: &str, out: &mut Vec<Span>) {
         let sensitivity = classify::sensitivity(key);
         let is_line = body.len() > key.len();
         let opens = is_line && (is_headers || sensitivity == Sensitivity::Deep);
-        below = opens.then_some(IndentedBlock { indent, is_headers });
+        block = opens.then_some(IndentedBlock { indent, is_headers });
         let has_value = sensitivity != Sensitivity::None && body.contains(": ");
         if is_line && (is_headers || has_value) {
             let value = IndentedBlock {
@@ -322,7 +322,7 @@ pub(super) fn lines(text: &str, out: &mut Vec<Span>) {
 const PAIR_LINES: usize = 2;
 
 /// Finds the values of pairs such as `name: API_TOKEN`, `value: …`, in either order.
-fn named(text: &str, out: &mut Vec<Span>) {
+fn name_value_pairs(text: &str, out: &mut Vec<Span>) {
     let mut lines: Vec<(&str, Span)> = Vec::new();
     let mut at = 0;
     for line in text.split_inclusive('\n') {

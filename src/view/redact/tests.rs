@@ -12,8 +12,8 @@ fn redacted(text: &str) -> String {
 }
 
 #[track_caller]
-fn check(given: &str, expected: &str) {
-    assert_eq!(redacted(given), expected);
+fn check(input: &str, expected: &str) {
+    assert_eq!(redacted(input), expected);
 }
 
 #[test]
@@ -188,11 +188,11 @@ const EXAMPLES: &[(&str, &str)] = &[
 
 #[test]
 fn secrets_are_found_by_name_or_format_and_yaml_stays_valid() {
-    for (given, stays) in EXAMPLES {
-        let redacted = redacted(given);
-        assert!(!redacted.contains("S3CRETx9"), "{given}\n----\n{redacted}");
-        assert!(redacted.contains(stays), "{given}\n----\n{redacted}");
-        assert_eq!(shape(&redacted), shape(given), "{given}\n----\n{redacted}");
+    for (input, preserved) in EXAMPLES {
+        let redacted = redacted(input);
+        assert!(!redacted.contains("S3CRETx9"), "{input}\n----\n{redacted}");
+        assert!(redacted.contains(preserved), "{input}\n----\n{redacted}");
+        assert_eq!(shape(&redacted), shape(input), "{input}\n----\n{redacted}");
         assert_eq!(
             self::redacted(&redacted),
             redacted,
@@ -203,10 +203,10 @@ fn secrets_are_found_by_name_or_format_and_yaml_stays_valid() {
 
 /// Parses a document with all scalars set to null, leaving the structure that must be preserved.
 fn shape(text: &str) -> Value {
-    fn alike(value: &mut Value) {
+    fn clear_scalars(value: &mut Value) {
         match value {
-            Value::Array(items) => items.iter_mut().for_each(alike),
-            Value::Object(fields) => fields.values_mut().for_each(alike),
+            Value::Array(items) => items.iter_mut().for_each(clear_scalars),
+            Value::Object(fields) => fields.values_mut().for_each(clear_scalars),
             Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {
                 *value = Value::Null;
             }
@@ -214,13 +214,13 @@ fn shape(text: &str) -> Value {
     }
     let text = text.replace("!!int ", "");
     let mut value = serde_saphyr::from_str(&text).unwrap_or_else(|error| panic!("{error}: {text}"));
-    alike(&mut value);
+    clear_scalars(&mut value);
     value
 }
 
 #[test]
 fn messages_labels_and_selectors_are_redacted() {
-    let text = |given: &str| text(given).into_owned();
+    let text = |input: &str| text(input).into_owned();
     assert_eq!(
         text("has invalid keys: endpointt"),
         "has invalid keys: endpointt"

@@ -109,34 +109,34 @@ struct SecretScanner {
 
 /// Scans a document for secrets. Returns `None` if the text is not a YAML map or list.
 pub(super) fn read(text: &str) -> Option<YamlSecrets> {
-    let mut walk = SecretScanner::default();
+    let mut scanner = SecretScanner::default();
     let mut is_structured = false;
     for event in Parser::new_from_str(text) {
         let (event, span) = event.ok()?;
         let span = span.start.byte_offset()?..span.end.byte_offset()?;
         match event {
             Event::Scalar(value, style, anchor, tag) => {
-                let tag = tag.and_then(|_| tag_before(text, walk.gap_from..span.start));
-                walk.gap(text, span.start);
-                walk.gap_from = span.end.max(walk.gap_from);
+                let tag = tag.and_then(|_| tag_before(text, scanner.gap_from..span.start));
+                scanner.scan_comments(text, span.start);
+                scanner.gap_from = span.end.max(scanner.gap_from);
                 let leaf = ScalarSpan {
                     span: trimmed(text, span),
                     tag,
                     style,
-                    in_flow: walk.frames.last().is_some_and(|frame| frame.in_flow),
+                    in_flow: scanner.frames.last().is_some_and(|frame| frame.in_flow),
                 };
-                walk.scalar(text, &value, leaf, anchor);
+                scanner.scalar(text, &value, leaf, anchor);
             }
             Event::MappingStart(style, anchor, _) => {
                 is_structured = true;
-                walk.open(true, style == StructureStyle::Flow, anchor);
+                scanner.open(true, style == StructureStyle::Flow, anchor);
             }
             Event::SequenceStart(style, anchor, _) => {
                 is_structured = true;
-                walk.open(false, style == StructureStyle::Flow, anchor);
+                scanner.open(false, style == StructureStyle::Flow, anchor);
             }
-            Event::MappingEnd | Event::SequenceEnd => walk.close(),
-            Event::Alias(anchor) => walk.alias(anchor),
+            Event::MappingEnd | Event::SequenceEnd => scanner.close(),
+            Event::Alias(anchor) => scanner.alias(anchor),
             Event::StreamStart
             | Event::StreamEnd
             | Event::DocumentStart(..)
@@ -144,12 +144,12 @@ pub(super) fn read(text: &str) -> Option<YamlSecrets> {
             Event::Anchor(..) | Event::UnresolvedAlias(_) | _ => return None,
         }
     }
-    walk.gap(text, text.len());
-    walk.hide_deferred();
+    scanner.scan_comments(text, text.len());
+    scanner.hide_deferred();
     // Almost any text parses as a single scalar, and is better redacted line by line.
     is_structured.then_some(YamlSecrets {
-        edits: walk.found,
-        placeholder: walk.placeholder,
+        edits: scanner.found,
+        placeholder: scanner.placeholder,
     })
 }
 
@@ -187,7 +187,7 @@ impl SecretScanner {
             frame.names_attribute |= classify::names_attribute(value);
             frame.key = Some(value.to_owned());
             frame.expects_value = true;
-            self.embedded(text, value, &leaf);
+            self.hide_embedded(text, value, &leaf);
             return;
         }
         let scope = self.scope();
@@ -196,22 +196,22 @@ impl SecretScanner {
         if anchor != 0 {
             self.anchors.insert(anchor, at..at + 1);
         }
-        let is_sure =
+        let is_certain =
             scope.deep || scope.headers && !self.is_header_name() || self.follows_flag(value);
-        let is_hidden = is_sure || scope.shallow;
+        let is_hidden = is_certain || scope.shallow;
         if is_hidden && value.trim() == REPLACEMENT || has_placeholder(value) {
             self.placeholder.get_or_insert(leaf.span.start);
         }
         if !is_hidden || classify::is_harmless(value) {
-            self.named(value, at);
-            self.embedded(text, value, &leaf);
+            self.track_pair(value, at);
+            self.hide_embedded(text, value, &leaf);
         } else if let Some(frame) = self.frames.last_mut()
-            && !is_sure
+            && !is_certain
             && frame.key.as_deref() == Some("key")
         {
             frame.keys.push(leaf.clone());
-            self.named(value, at);
-            self.embedded(text, value, &leaf);
+            self.track_pair(value, at);
+            self.hide_embedded(text, value, &leaf);
         } else {
             self.hide(&leaf);
         }
@@ -234,7 +234,7 @@ impl SecretScanner {
     }
 
     /// Tracks pairs such as `{name: API_TOKEN, value: …}`.
-    fn named(&mut self, value: &str, leaf: usize) {
+    fn track_pair(&mut self, value: &str, leaf: usize) {
         let Some(frame) = self.frames.last_mut().filter(|frame| frame.is_map) else {
             return;
         };
@@ -265,7 +265,7 @@ impl SecretScanner {
     }
 
     /// Redacts secrets inside a scalar, which may be an embedded document.
-    fn embedded(&mut self, text: &str, value: &str, leaf: &ScalarSpan) {
+    fn hide_embedded(&mut self, text: &str, value: &str, leaf: &ScalarSpan) {
         let inside = leaf.inside();
         let source = &text[inside.clone()];
         // Escapes hide line breaks and quotes from the patterns.
@@ -289,7 +289,7 @@ impl SecretScanner {
     }
 
     /// Redacts the comments between two scalars, which may be commented-out settings.
-    fn gap(&mut self, text: &str, to: usize) {
+    fn scan_comments(&mut self, text: &str, to: usize) {
         if to <= self.gap_from || !text[self.gap_from..to].contains('#') {
             return;
         }
@@ -308,12 +308,12 @@ impl SecretScanner {
         let mut scope = self.scope();
         let wraps_secret = scope.shallow;
         scope.shallow &= !is_map;
-        let above = self.frames.last();
+        let parent = self.frames.last();
         self.frames.push(OpenCollection {
             scope,
             is_map,
-            in_flow: in_flow || above.is_some_and(|frame| frame.in_flow),
-            in_sequence: above.is_some_and(|frame| !frame.is_map),
+            in_flow: in_flow || parent.is_some_and(|frame| frame.in_flow),
+            in_sequence: parent.is_some_and(|frame| !frame.is_map),
             key: None,
             expects_value: false,
             names_secret: false,

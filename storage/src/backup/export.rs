@@ -48,7 +48,7 @@ pub fn export(
             put(&key, &row)?;
         }
     }
-    let audit = audit(fleet.audit(), &mut read, &mut put)?;
+    let audit = write_audit_records(fleet.audit(), &mut read, &mut put)?;
     for key in fleet.row_keys() {
         match fleet.row(&key) {
             Some(Row::BodyMeta(meta)) if meta.references == 0 => {}
@@ -61,7 +61,7 @@ pub fn export(
 }
 
 /// Writes the records of the audit chain. Returns the head of the chain with the oldest record that was still stored.
-fn audit(
+fn write_audit_records(
     head: &AuditHead,
     mut read: impl FnMut(&RowKey) -> io::Result<Option<Row>>,
     mut put: impl FnMut(&RowKey, &Row) -> io::Result<()>,

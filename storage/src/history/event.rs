@@ -5,7 +5,7 @@ use std::sync::Arc;
 use ampora_raft::ids::{BodyHash, Fence, InstanceUid};
 use serde::{Deserialize, Serialize};
 
-/// Largest JSON of an event. A larger event is stored without its largest part, and marks that.
+/// Largest JSON of an event. A larger event is stored without its largest part, and is marked accordingly.
 pub const EVENT_BYTES_MAX: usize = 64 * 1024;
 
 /// Largest JSON of a document.
@@ -77,15 +77,15 @@ impl EventKind {
     }
 }
 
-/// An event of an agent. It holds no secrets, because bodies are redacted before.
+/// An event of an agent. It holds no secrets, because bodies are redacted before they are recorded.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Event {
     /// Wall time of the node, in milliseconds since 1970.
     pub at_ms: u64,
     /// The agent.
     pub agent: InstanceUid,
-    /// The ownership under which the event happened. It orders the events of an agent across nodes, independent of
-    /// their wall clocks.
+    /// The fence of the session in which the event happened. It orders the events of an agent across nodes,
+    /// independent of their wall clocks.
     pub fence: Fence,
     /// The kind of the event.
     pub kind: EventKind,

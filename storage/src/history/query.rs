@@ -7,10 +7,10 @@ use serde::{Deserialize, Serialize};
 
 use super::event::{EventKind, StreamId};
 
-/// Most items of one page.
+/// Maximum number of items in one page.
 pub const PAGE_MAX: usize = 1000;
 
-/// Most bytes of the bodies of one page. A response between nodes has at most 8 MiB.
+/// Maximum bytes of the bodies of one page. A response between nodes has at most 8 MiB.
 pub const PAGE_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// The position of an item in a history. Items are sorted by time, newest first, then by stream and number.
@@ -37,7 +37,7 @@ pub struct Query {
     pub kinds: Vec<EventKind>,
     /// Only items strictly below this position: the end of the previous page.
     pub below: Option<Position>,
-    /// Most items of the page, up to [`PAGE_MAX`].
+    /// Maximum number of items in the page, up to [`PAGE_MAX`].
     pub limit: u16,
 }
 
@@ -59,8 +59,8 @@ pub struct Item {
     pub position: Position,
     /// The node that recorded the event.
     pub node: NodeId,
-    /// The ownership under which the event happened. Of two events of one agent, the one with the larger fence is
-    /// newer.
+    /// The fence of the session in which the event happened. Of two events of one agent, the one with the larger fence
+    /// is newer.
     pub fence: Fence,
     /// The kind of the event.
     pub kind: EventKind,

@@ -12,7 +12,7 @@ pub use sled::{Fatal, SledKv};
 /// Largest value. sled 0.34 moves leaves with larger values into files that it never syncs.
 pub const VALUE_BYTES_MAX: usize = 4096;
 
-/// Most changes in one batch. sled holds a process-wide lock while it applies a batch.
+/// Maximum number of changes in one batch. sled holds a process-wide lock while it applies a batch.
 ///
 /// The limit fits the rows of the largest log entry: acknowledgements for 254 deliveries of as many dispatches with
 /// the longest messages.

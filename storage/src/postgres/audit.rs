@@ -25,24 +25,24 @@ use crate::history::query::PAGE_MAX;
 pub async fn write_audit(
     connection: &mut PooledConnection,
     lease_fence: LeaseFence,
-    way: CursorMove,
+    cursor_move: CursorMove,
     records: &[Arc<AuditRecord>],
 ) -> Result<u64, Error> {
     let lineage = lease_fence.lineage;
     let key = cursor::audit_key(lineage);
     let tx = connection.begin(Purpose::Read).await?;
-    let done = cursor::read(&tx, &key).await?;
+    let position = cursor::read(&tx, &key).await?;
     drop(tx);
-    let first = records.partition_point(|record| record.seq <= done);
+    let first = records.partition_point(|record| record.seq <= position);
     let rows: Vec<_> = records[first..]
         .iter()
         .map(|it| (lineage, Arc::clone(it)))
         .collect();
-    if done >= way.upto {
-        return Ok(done);
+    if position >= cursor_move.upto {
+        return Ok(position);
     }
-    put::<AuditColumns>(connection, lease_fence, (&key, way), &rows).await?;
-    Ok(way.upto)
+    put::<AuditColumns>(connection, lease_fence, (&key, cursor_move), &rows).await?;
+    Ok(cursor_move.upto)
 }
 
 /// The columns of the rows to write.
@@ -68,29 +68,40 @@ INSERT INTO audit_events (hash, lineage, seq, log_index, deadline_ms, at, actor,
 SELECT * FROM unnest($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14) AS x ORDER BY 1
 ON CONFLICT (hash) DO NOTHING";
 
-    fn of(rows: &[Self::Row], form: TextEncoding) -> Result<Self, Error> {
-        let mut all = Self::default();
-        for (lineage, it) in rows {
-            all.hashes.push(it.hash.to_vec());
-            all.lineages.push(uuid::Uuid::from_u128(*lineage));
-            for (column, number) in all
-                .numbers
-                .iter_mut()
-                .zip([it.seq, it.index, it.deadline_ms])
+    fn of(rows: &[Self::Row], encoding: TextEncoding) -> Result<Self, Error> {
+        let mut columns = Self::default();
+        for (lineage, record) in rows {
+            columns.hashes.push(record.hash.to_vec());
+            columns.lineages.push(uuid::Uuid::from_u128(*lineage));
+            for (column, number) in
+                columns
+                    .numbers
+                    .iter_mut()
+                    .zip([record.seq, record.index, record.deadline_ms])
             {
                 column.push(bigint(number)?);
             }
-            all.at.push(days::instant(it.at_ms));
-            let texts = [&it.actor, &it.from, &it.request_id, &it.action, &it.target];
-            for (column, text) in all.texts.iter_mut().zip(texts) {
-                column.push(form.text(text).into_owned());
+            columns.at.push(days::instant(record.at_ms));
+            let texts = [
+                &record.actor,
+                &record.from,
+                &record.request_id,
+                &record.action,
+                &record.target,
+            ];
+            for (column, text) in columns.texts.iter_mut().zip(texts) {
+                column.push(encoding.text(text).into_owned());
             }
-            for (column, json) in all.values.iter_mut().zip([&it.before, &it.after]) {
-                column.push(Jsonb(form.json(json).into_owned()));
+            for (column, json) in columns
+                .values
+                .iter_mut()
+                .zip([&record.before, &record.after])
+            {
+                column.push(Jsonb(encoding.json(json).into_owned()));
             }
-            all.previous.push(it.previous.to_vec());
+            columns.previous.push(record.previous.to_vec());
         }
-        Ok(all)
+        Ok(columns)
     }
 
     fn parameters(&self) -> Vec<Parameter<'_>> {
@@ -131,7 +142,7 @@ pub struct AuditQuery {
     pub until_ms: Option<u64>,
     /// Only records strictly below this position: the last record of the previous page.
     pub below: Option<AuditPosition>,
-    /// Most records of the page, up to [`PAGE_MAX`].
+    /// Maximum number of records in the page, up to [`PAGE_MAX`].
     pub limit: u16,
 }
 

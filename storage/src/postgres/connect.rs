@@ -17,7 +17,7 @@ pub struct Options {
     pub url: String,
     /// `postgres.read_url`, also a secret.
     pub read_url: Option<String>,
-    /// `postgres.max_pool_size`: most connections to each of the two servers.
+    /// `postgres.max_pool_size`: the maximum number of connections to each of the two servers.
     pub max_pool_size: u32,
     /// `postgres.tls`. If it is `None`, `sslmode` in the URL applies. If that is missing as well, the default is no
     /// TLS if all hosts are loopback addresses or Unix sockets, and [`SslSetting::VerifyFull`] otherwise.

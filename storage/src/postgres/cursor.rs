@@ -12,8 +12,8 @@ use crate::history::export::Batch;
 
 /// Returns `true` if the batch must be skipped. Either the cursor is already past the batch, or the database has lost
 /// earlier rows, which must be written first.
-pub(super) fn is_batch_obsolete(done: u64, batch: &Batch<'_>) -> bool {
-    done < batch.from || done >= batch.upto
+pub(super) fn is_batch_obsolete(position: u64, batch: &Batch<'_>) -> bool {
+    position < batch.from || position >= batch.upto
 }
 
 /// Returns the cursor key for the events of a stream.

@@ -76,7 +76,7 @@ pub fn text(at_ms: u64) -> String {
     format!("{day}T{hour:02}:{minute:02}:{second:02}.{ms:03}Z")
 }
 
-/// Converts a time to a parameter. Times after the year 9999 become its end, because Postgres ends in the year
+/// Converts a time to a parameter. Times after the year 9999 are clamped, because Postgres timestamps end in the year
 /// 294276.
 pub(super) fn instant(at_ms: u64) -> SystemTime {
     UNIX_EPOCH + Duration::from_millis(at_ms.min(TEXT_MS_MAX))

@@ -38,23 +38,26 @@ pub(super) async fn put(
     events: &[Spooled],
     documents: &[Document],
 ) -> Result<(), Error> {
-    let mut named = BTreeMap::<BodyHash, u64>::new();
+    let mut last_referenced = BTreeMap::<BodyHash, u64>::new();
     for event in events.iter().map(|spooled| &spooled.event) {
         if let Some(hash) = event.document {
-            let at = named.entry(hash).or_default();
+            let at = last_referenced.entry(hash).or_default();
             *at = event.at_ms.max(*at);
         }
     }
     let newest_ms = events.iter().map(|spooled| spooled.event.at_ms).max();
     for document in documents {
-        let named = named.entry(document.hash);
-        named.or_insert(newest_ms.unwrap_or_default());
+        let last_referenced = last_referenced.entry(document.hash);
+        last_referenced.or_insert(newest_ms.unwrap_or_default());
     }
-    if named.is_empty() {
+    if last_referenced.is_empty() {
         return Ok(());
     }
-    let hashes: Vec<&[u8]> = named.keys().map(|hash| &hash.0[..]).collect();
-    let times: Vec<_> = named.values().map(|at| days::instant(*at)).collect();
+    let hashes: Vec<&[u8]> = last_referenced.keys().map(|hash| &hash.0[..]).collect();
+    let times: Vec<_> = last_referenced
+        .values()
+        .map(|at| days::instant(*at))
+        .collect();
     let tx = connection.begin(Purpose::Write).await?;
     let parameters: [Parameter<'_>; 1] = [(&hashes, Type::BYTEA_ARRAY)];
     let rows = tx.query("documents_known", KNOWN, &parameters).await?;
@@ -72,27 +75,27 @@ pub(super) async fn put(
         .iter()
         .filter(|document| !known.contains(&document.hash.0[..]))
         .collect();
-    insert_all(connection, &missing, &named).await
+    insert_all(connection, &missing, &last_referenced).await
 }
 
 async fn insert_all(
     connection: &mut PooledConnection,
     documents: &[&Document],
-    named: &BTreeMap<BodyHash, u64>,
+    last_referenced: &BTreeMap<BodyHash, u64>,
 ) -> Result<(), Error> {
     let rows = documents
         .iter()
         .map(|document| (*document, storable(&document.body)));
     let rows: Vec<_> = rows.collect();
-    match insert(connection, &rows, named).await {
+    match insert(connection, &rows, last_referenced).await {
         Err(error) if error.is_about_data() => {}
         done => return done,
     }
     for (document, body) in rows {
-        match insert(connection, &[(document, body)], named).await {
+        match insert(connection, &[(document, body)], last_referenced).await {
             Err(error) if error.is_about_data() => {
                 let body = escaped(&document.body, None).into();
-                insert(connection, &[(document, body)], named).await?;
+                insert(connection, &[(document, body)], last_referenced).await?;
             }
             done => done?,
         }
@@ -103,7 +106,7 @@ async fn insert_all(
 async fn insert(
     connection: &mut PooledConnection,
     rows: &[(&Document, std::borrow::Cow<'_, str>)],
-    named: &BTreeMap<BodyHash, u64>,
+    last_referenced: &BTreeMap<BodyHash, u64>,
 ) -> Result<(), Error> {
     if rows.is_empty() {
         return Ok(());
@@ -114,7 +117,10 @@ async fn insert(
     for (document, body) in rows {
         hashes.push(&document.hash.0);
         bodies.push(Jsonb(body));
-        let at_ms = named.get(&document.hash).copied().unwrap_or_default();
+        let at_ms = last_referenced
+            .get(&document.hash)
+            .copied()
+            .unwrap_or_default();
         times.push(days::instant(at_ms));
     }
     let parameters: [Parameter<'_>; 3] = [

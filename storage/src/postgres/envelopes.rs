@@ -35,7 +35,7 @@ pub struct Envelope {
     pub sent_ms: Option<u64>,
     /// When it finished.
     pub finished_ms: u64,
-    /// The node that sent it, and the ownership under which it did.
+    /// The node that sent the delivery, and the fence of its session.
     pub sent_by: Option<(NodeId, Fence)>,
     /// The configuration that was sent.
     pub config_hash: Option<ConfigHash>,
@@ -49,13 +49,16 @@ pub struct Envelope {
 pub async fn write_envelopes(
     connection: &mut PooledConnection,
     lease_fence: LeaseFence,
-    way: CursorMove,
+    cursor_move: CursorMove,
     envelopes: &[Envelope],
 ) -> Result<(), Error> {
     let lineage = lease_fence.lineage;
-    let rows: Vec<_> = envelopes.iter().map(|it| (lineage, it.clone())).collect();
+    let rows: Vec<_> = envelopes
+        .iter()
+        .map(|delivery| (lineage, delivery.clone()))
+        .collect();
     let key = cursor::dispatch_key(lineage);
-    put::<Envelopes>(connection, lease_fence, (&key, way), &rows).await
+    put::<Envelopes>(connection, lease_fence, (&key, cursor_move), &rows).await
 }
 
 /// The columns of the rows to write.
@@ -85,28 +88,35 @@ INSERT INTO dispatch_envelopes (dispatch_id, instance_uid, queued_at, lineage, a
 SELECT * FROM unnest($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13) AS x ORDER BY 1, 2, 3
 ON CONFLICT (dispatch_id, instance_uid, queued_at) DO NOTHING";
 
-    fn of(rows: &[Self::Row], form: TextEncoding) -> Result<Self, Error> {
-        let mut all = Self::default();
-        for (lineage, it) in rows {
-            all.dispatches.push(bigint(it.dispatch.0)?);
-            all.agents.push(it.agent);
-            all.queued.push(days::instant(it.queued_ms));
-            all.lineages.push(uuid::Uuid::from_u128(*lineage));
-            let texts = [&it.action, &it.created_by, &it.state];
-            for (column, text) in all.texts.iter_mut().zip(texts) {
-                column.push(form.text(text).into_owned());
+    fn of(rows: &[Self::Row], encoding: TextEncoding) -> Result<Self, Error> {
+        let mut columns = Self::default();
+        for (lineage, delivery) in rows {
+            columns.dispatches.push(bigint(delivery.dispatch.0)?);
+            columns.agents.push(delivery.agent);
+            columns.queued.push(days::instant(delivery.queued_ms));
+            columns.lineages.push(uuid::Uuid::from_u128(*lineage));
+            let texts = [&delivery.action, &delivery.created_by, &delivery.state];
+            for (column, text) in columns.texts.iter_mut().zip(texts) {
+                column.push(encoding.text(text).into_owned());
             }
-            all.errors
-                .push(it.error.as_ref().map(|text| form.text(text).into_owned()));
-            all.sent.push(it.sent_ms.map(days::instant));
-            all.finished.push(days::instant(it.finished_ms));
-            all.nodes
-                .push(it.sent_by.map(|(node, _)| node.0.cast_signed()));
-            let fence = it.sent_by.map(|(_, fence)| bigint(fence.0));
-            all.fences.push(fence.transpose()?);
-            all.hashes.push(it.config_hash.map(|hash| hash.0.to_vec()));
+            columns.errors.push(
+                delivery
+                    .error
+                    .as_ref()
+                    .map(|text| encoding.text(text).into_owned()),
+            );
+            columns.sent.push(delivery.sent_ms.map(days::instant));
+            columns.finished.push(days::instant(delivery.finished_ms));
+            columns
+                .nodes
+                .push(delivery.sent_by.map(|(node, _)| node.0.cast_signed()));
+            let fence = delivery.sent_by.map(|(_, fence)| bigint(fence.0));
+            columns.fences.push(fence.transpose()?);
+            columns
+                .hashes
+                .push(delivery.config_hash.map(|hash| hash.0.to_vec()));
         }
-        Ok(all)
+        Ok(columns)
     }
 
     fn parameters(&self) -> Vec<Parameter<'_>> {

@@ -281,8 +281,10 @@ impl Error {
 ///
 /// A query that exceeded its time limit counts as well, because the server is slow.
 fn is_transient_state(code: &SqlState) -> bool {
-    let passing = ["08", "53", "57", "58", "40"];
-    passing.iter().any(|class| code.code().starts_with(class))
+    let transient_classes = ["08", "53", "57", "58", "40"];
+    transient_classes
+        .iter()
+        .any(|class| code.code().starts_with(class))
         || [
             SqlState::LOCK_NOT_AVAILABLE,
             SqlState::READ_ONLY_SQL_TRANSACTION,

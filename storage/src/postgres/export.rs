@@ -64,12 +64,12 @@ pub async fn write_events(
 ) -> Result<u64, Error> {
     documents::put(connection, batch.events, batch.documents).await?;
     let mut bodies = BatchBodies::of(batch.events);
-    let mut may_make = Some(kept_days);
+    let mut create_within_days = Some(kept_days);
     loop {
-        match attempt(connection, batch, &bodies, may_make, lineage).await {
+        match attempt(connection, batch, &bodies, create_within_days, lineage).await {
             Ok(ExportAttempt::Written(seq)) => return Ok(seq),
             Ok(ExportAttempt::Lacks(days)) => {
-                may_make = None;
+                create_within_days = None;
                 if let Err(error) = partitions::ensure(connection, days).await {
                     if error.is_transient() {
                         return Err(error);
@@ -89,19 +89,21 @@ async fn attempt(
     connection: &mut PooledConnection,
     batch: &Batch<'_>,
     bodies: &BatchBodies<'_>,
-    may_make: Option<u64>,
+    create_within_days: Option<u64>,
     lineage: u64,
 ) -> Result<ExportAttempt, Error> {
     let key = cursor::events_key(batch.stream.id);
     let tx = connection.begin(Purpose::Write).await?;
     tx.batch("lock", &format!("{PLAIN}; {LOCKED}")).await?;
-    let done = cursor::lock(&tx, &key).await?;
-    if cursor::is_batch_obsolete(done, batch) {
-        return Ok(ExportAttempt::Written(done));
+    let position = cursor::lock(&tx, &key).await?;
+    if cursor::is_batch_obsolete(position, batch) {
+        return Ok(ExportAttempt::Written(position));
     }
-    let first = batch.events.partition_point(|spooled| spooled.seq <= done);
+    let first = batch
+        .events
+        .partition_point(|spooled| spooled.seq <= position);
     let spans = Spans::read(&tx).await?;
-    if let Some(kept_days) = may_make {
+    if let Some(kept_days) = create_within_days {
         let lacking = missing_days(&spans, &batch.events[first..], kept_days);
         if !lacking.is_empty() {
             return Ok(ExportAttempt::Lacks(lacking));
@@ -113,8 +115,8 @@ async fn attempt(
     Ok(ExportAttempt::Written(batch.upto))
 }
 
-/// Returns the days of `events` that need a partition, within the retention and the days ahead, by the time of the
-/// server.
+/// Returns the days of `events` that need a partition, within the retention and the days ahead, by the database
+/// server's time.
 fn missing_days(spans: &Spans, events: &[Spooled], kept_days: u64) -> BTreeSet<Day> {
     let today = Day::of(spans.now_ms);
     let (oldest, newest) = (today.before(kept_days.max(1)), today.after(AHEAD_DAYS));

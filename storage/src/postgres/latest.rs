@@ -1,9 +1,9 @@
 //! Writes `agent_latest`: the newest event of each kind of every agent, independent of the order in which nodes
 //! write.
 //!
-//! Events are compared by ownership, then time, number and stream. An event under a later ownership is newer,
-//! regardless of the wall clocks of the nodes. Ownerships are counted from the founding of a cluster, so the number
-//! of the cluster is compared first: events of a new cluster are newer than those of its predecessor.
+//! Events are compared by fence, then time, number and stream. An event with a higher fence is newer, regardless of
+//! the wall clocks of the nodes. Each cluster numbers its own fences, so the number of the cluster is compared first:
+//! events of a new cluster are newer than those of its predecessor.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -39,7 +39,7 @@ ON CONFLICT (instance_uid) DO UPDATE SET (at, node_id, kind, state, document) = 
 /// The rank of an event among those of one agent in a batch, see the module documentation.
 type EventRank = (Fence, u64, u64);
 
-fn order(spooled: &Spooled) -> EventRank {
+fn rank(spooled: &Spooled) -> EventRank {
     (spooled.event.fence, spooled.event.at_ms, spooled.seq)
 }
 
@@ -70,18 +70,18 @@ async fn attempt(
 ) -> Result<u64, Error> {
     let key = cursor::latest_key(batch.stream.id);
     let tx = connection.begin(Purpose::Write).await?;
-    let done = cursor::lock(&tx, &key).await?;
-    if cursor::is_batch_obsolete(done, batch) {
-        return Ok(done);
+    let position = cursor::lock(&tx, &key).await?;
+    if cursor::is_batch_obsolete(position, batch) {
+        return Ok(position);
     }
     let mut agents = BTreeMap::<InstanceUid, BTreeMap<EventKind, usize>>::new();
     for (at, spooled) in batch.events.iter().enumerate() {
-        if spooled.seq <= done || spooled.seq > batch.upto {
+        if spooled.seq <= position || spooled.seq > batch.upto {
             continue;
         }
         let kinds = agents.entry(spooled.event.agent).or_default();
         let newest = kinds.entry(spooled.event.kind).or_insert(at);
-        if order(&batch.events[*newest]) < order(spooled) {
+        if rank(&batch.events[*newest]) < rank(spooled) {
             *newest = at;
         }
     }
@@ -116,7 +116,7 @@ impl<'a> Rows<'a> {
         let (events, node) = (batch.events, batch.stream.node);
         let mut rows = Self::default();
         for (agent, kinds) in agents {
-            let newest = kinds.values().max_by_key(|at| order(&events[**at]));
+            let newest = kinds.values().max_by_key(|at| rank(&events[**at]));
             let Some(newest) = newest.map(|at| &events[*at].event) else {
                 continue;
             };
@@ -127,7 +127,7 @@ impl<'a> Rows<'a> {
             rows.nodes.push(node.0.cast_signed());
             rows.kinds.push(newest.kind.as_str());
             rows.states
-                .push(Jsonb(state(batch, bodies, lineage, kinds)));
+                .push(Jsonb(state_json(batch, bodies, lineage, kinds)));
             rows.documents.push(document.map(|hash| &hash.0[..]));
         }
         rows
@@ -145,7 +145,7 @@ impl<'a> Rows<'a> {
     }
 }
 
-fn state(
+fn state_json(
     batch: &Batch<'_>,
     bodies: &BatchBodies<'_>,
     lineage: u64,

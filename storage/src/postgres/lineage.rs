@@ -30,14 +30,14 @@ pub async fn number(connection: &mut PooledConnection, lineage: u128) -> Result<
 
 /// Returns the lineage under which the audit log and the deliveries of a fleet are written.
 ///
-/// It is the lineage of the fleet until the fleet is reset to an older copy of its disk. After that, it assigns the
-/// same numbers to different records, so it needs another lineage.
+/// It is the lineage of the fleet until the fleet is reset to an older copy of its disk. After a reset, the fleet
+/// assigns the same numbers to different records, so it needs another lineage.
 ///
 /// # Errors
 /// Fails if the query fails.
 pub async fn current(connection: &mut PooledConnection, lineage: u128) -> Result<u128, Error> {
-    let times = cursor::read_committed(connection, &cursor::reset_count_key(lineage)).await?;
-    Ok(after(lineage, times))
+    let resets = cursor::read_committed(connection, &cursor::reset_count_key(lineage)).await?;
+    Ok(lineage_after_resets(lineage, resets))
 }
 
 /// Records that a fleet was reset to an older copy of its disk. Returns its new lineage.
@@ -47,19 +47,19 @@ pub async fn current(connection: &mut PooledConnection, lineage: u128) -> Result
 pub async fn record_reset(connection: &mut PooledConnection, lineage: u128) -> Result<u128, Error> {
     let key = cursor::reset_count_key(lineage);
     let tx = connection.begin(Purpose::Write).await?;
-    let times = cursor::lock(&tx, &key).await?.saturating_add(1);
-    cursor::advance(&tx, &key, times, None).await?;
+    let resets = cursor::lock(&tx, &key).await?.saturating_add(1);
+    cursor::advance(&tx, &key, resets, None).await?;
     tx.commit().await?;
-    Ok(after(lineage, times))
+    Ok(lineage_after_resets(lineage, resets))
 }
 
-fn after(lineage: u128, times: u64) -> u128 {
-    if times == 0 {
+fn lineage_after_resets(lineage: u128, resets: u64) -> u128 {
+    if resets == 0 {
         return lineage;
     }
     let hash = Sha256::new()
         .chain_update(lineage.to_be_bytes())
-        .chain_update(times.to_be_bytes())
+        .chain_update(resets.to_be_bytes())
         .finalize();
     let (first, _) = hash.split_first_chunk::<16>().unwrap_or((&[0; 16], &[]));
     u128::from_be_bytes(*first)
@@ -71,8 +71,13 @@ mod tests {
 
     #[test]
     fn each_reset_results_in_a_new_lineage() {
-        assert_eq!(after(7, 0), 7);
-        let all = [after(7, 0), after(7, 1), after(7, 2), after(8, 1)];
+        assert_eq!(lineage_after_resets(7, 0), 7);
+        let all = [
+            lineage_after_resets(7, 0),
+            lineage_after_resets(7, 1),
+            lineage_after_resets(7, 2),
+            lineage_after_resets(8, 1),
+        ];
         let distinct: std::collections::BTreeSet<_> = all.into();
         assert_eq!(distinct.len(), 4);
     }

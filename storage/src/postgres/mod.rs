@@ -3,7 +3,7 @@
 //! ```text
 //! Options ─▶ Postgres ─┬─ primary() ─▶ Connection ─▶ Transaction ─▶ queries, each observed
 //!                      ├─ reader()  ─▶ the same, on the replica if that is up to date
-//!                      ├─ look()    ─▶ checks the state of the replica
+//!                      ├─ check_replica() ─▶ checks the state of the replica
 //!                      └─ migrate(), check() ─▶ the schema
 //! ```
 //! Agents never wait for Postgres. A server that is unavailable, slow or full results in an [`Error`] after a fixed

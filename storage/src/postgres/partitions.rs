@@ -14,14 +14,14 @@ use super::{Error, PooledConnection, Purpose, Transaction};
 /// Number of days for which partitions are created in advance.
 pub const AHEAD_DAYS: u64 = 7;
 
-/// Most partitions that one call creates, enough for a long retention.
+/// Maximum number of partitions that one call creates, enough for a long retention.
 pub const CREATED_MAX: usize = 400;
 
 /// Key of the advisory lock that a transaction holds while it creates a partition.
 const LOCK: i64 = 0x616d_706f_7261_0070;
 
-/// Returns the time of the server and the bounds of all attached partitions. If there is none, the result is one row
-/// without a name. A missing bound means that the partition is open at that end.
+/// Returns the database server's time and the bounds of all attached partitions. If there is none, the result is one
+/// row without a name. A missing bound means that the partition is open at that end.
 const BOUNDS: &str = "\
 SELECT now(), name, bound = 'DEFAULT',
        (regexp_match(bound, 'FROM \\(''([^'']*)''\\)'))[1]::timestamptz AS from_at,
@@ -60,7 +60,7 @@ impl PartitionRange {
 pub(super) struct Spans {
     spans: Vec<PartitionRange>,
     has_default: bool,
-    /// The time of the server, which determines the days for which partitions may be created.
+    /// The database server's time, which determines the days for which partitions may be created.
     pub(super) now_ms: u64,
 }
 
@@ -107,10 +107,10 @@ impl Spans {
         if self.has_default {
             return Some(at_ms);
         }
-        let behind = self.spans.partition_point(|span| span.from_ms <= at_ms);
-        let before = behind.checked_sub(1).and_then(|at| self.spans.get(at));
+        let next_index = self.spans.partition_point(|span| span.from_ms <= at_ms);
+        let before = next_index.checked_sub(1).and_then(|at| self.spans.get(at));
         let earlier = before.map(|span| at_ms.min(span.to_ms.saturating_sub(1)));
-        let later = self.spans.get(behind).map(|span| span.from_ms);
+        let later = self.spans.get(next_index).map(|span| span.from_ms);
         match (earlier, later) {
             (Some(earlier), Some(later)) if later - at_ms < at_ms - earlier => Some(later),
             (None, later) => later,
@@ -119,7 +119,7 @@ impl Spans {
     }
 
     /// Returns whether a partition overlaps a day.
-    fn touches(&self, day: Day) -> bool {
+    fn overlaps(&self, day: Day) -> bool {
         let (from, to) = (day.start_ms(), day.after(1).start_ms());
         self.spans
             .iter()
@@ -127,7 +127,7 @@ impl Spans {
     }
 }
 
-/// Returns the time of the server in milliseconds since 1970. It is the one clock that all nodes share.
+/// Returns the database server's time in milliseconds since 1970. It is the one clock that all nodes share.
 ///
 /// # Errors
 /// Fails if the query fails.
@@ -171,14 +171,14 @@ pub(super) async fn ensure(
 async fn ensure_day(connection: &mut PooledConnection, day: Day) -> Result<bool, Error> {
     let tx = connection.begin(Purpose::Upkeep).await?;
     tx.batch("settings", PLAIN).await?;
-    if Spans::read(&tx).await?.touches(day) {
+    if Spans::read(&tx).await?.overlaps(day) {
         return Ok(false);
     }
     let lock = "SELECT pg_advisory_xact_lock($1)";
     tx.query("partition_lock", lock, &[(&LOCK, Type::INT8)])
         .await?;
     // another node may have created it while this one waited for the lock
-    if Spans::read(&tx).await?.touches(day) {
+    if Spans::read(&tx).await?.overlaps(day) {
         return Ok(false);
     }
     // create the table first and attach it then, so that readers and writers do not have to wait
@@ -252,9 +252,9 @@ mod tests {
     fn no_partition_is_created_for_a_day_that_is_covered() {
         let day = Day(20_000);
         let (from, to) = (day.start_ms(), day.after(1).start_ms());
-        assert!(spans(&[(from, to)]).touches(day));
-        assert!(spans(&[(from + 1, from + 2)]).touches(day));
-        assert!(spans(&[(0, u64::MAX)]).touches(day));
-        assert!(!spans(&[(to, to + 1), (from - 1, from)]).touches(day));
+        assert!(spans(&[(from, to)]).overlaps(day));
+        assert!(spans(&[(from + 1, from + 2)]).overlaps(day));
+        assert!(spans(&[(0, u64::MAX)]).overlaps(day));
+        assert!(!spans(&[(to, to + 1), (from - 1, from)]).overlaps(day));
     }
 }

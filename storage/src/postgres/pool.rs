@@ -26,7 +26,7 @@ const RECYCLE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Longest time that a caller waits for a connection. A frozen server may leave many old connections, each of which
 /// is tested.
 const ACQUIRE_TIMEOUT: Duration = Duration::from_secs(15);
-/// How much longer the client waits than the limit of the server. A frozen server does not enforce its limits.
+/// How much longer the client waits than the server-side timeout, which a frozen server does not enforce.
 const GRACE: Duration = Duration::from_secs(5);
 /// Idle time after which the server ends a transaction, so that a crashed node does not hold locks.
 const IDLE_MAX: Duration = Duration::from_secs(60);
@@ -166,11 +166,11 @@ impl Server {
     pub(super) async fn connection(&self) -> Result<PooledConnection, Error> {
         let object = tokio::time::timeout(ACQUIRE_TIMEOUT, self.pool.get()).await;
         let object = object
-            .map_err(|_| self.late(ACQUIRE_TIMEOUT))?
-            .map_err(|error| self.refused(error))?;
+            .map_err(|_| self.timeout_error(ACQUIRE_TIMEOUT))?
+            .map_err(|error| self.convert_pool_error(error))?;
         Ok(PooledConnection {
             object: Some(object),
-            watch: ConnectionUsage {
+            usage: ConnectionUsage {
                 server: Arc::clone(&self.connector.shown),
                 target: self.target,
                 observer: Arc::clone(&self.observer),
@@ -180,7 +180,7 @@ impl Server {
         })
     }
 
-    fn late(&self, within: Duration) -> Error {
+    fn timeout_error(&self, within: Duration) -> Error {
         Error::Timeout {
             server: self.connector.shown.to_string(),
             what: "connect",
@@ -188,11 +188,11 @@ impl Server {
         }
     }
 
-    fn refused(&self, error: PoolError) -> Error {
+    fn convert_pool_error(&self, error: PoolError) -> Error {
         let server = self.connector.shown.to_string();
         match error {
-            PoolError::Timeout(TimeoutType::Create) => self.late(CONNECT_TIMEOUT),
-            PoolError::Timeout(TimeoutType::Recycle) => self.late(RECYCLE_TIMEOUT),
+            PoolError::Timeout(TimeoutType::Create) => self.timeout_error(CONNECT_TIMEOUT),
+            PoolError::Timeout(TimeoutType::Recycle) => self.timeout_error(RECYCLE_TIMEOUT),
             PoolError::Backend(error) => Error::connecting(&server, error),
             PoolError::Timeout(TimeoutType::Wait)
             | PoolError::Closed
@@ -237,8 +237,9 @@ impl ConnectionUsage {
         self.running.fetch_add(1, Ordering::Relaxed);
         let started = self.observer.now();
         let result = tokio::time::timeout(limit + GRACE, query).await;
-        let passed = self.observer.now().saturating_sub(started);
-        self.observer.query(name, self.target, passed.as_secs_f64());
+        let elapsed = self.observer.now().saturating_sub(started);
+        self.observer
+            .query(name, self.target, elapsed.as_secs_f64());
         let result = match result {
             Ok(result) => {
                 self.running.fetch_sub(1, Ordering::Relaxed);
@@ -260,21 +261,21 @@ impl ConnectionUsage {
 /// A pooled connection. Dropping it returns it to the pool, or closes it if a query may still be running.
 pub struct PooledConnection {
     object: Option<Object>,
-    watch: ConnectionUsage,
+    usage: ConnectionUsage,
 }
 
 impl PooledConnection {
     /// Returns the server to which it is connected.
     pub fn target(&self) -> ServerRole {
-        self.watch.target
+        self.usage.target
     }
 
-    /// Starts a transaction, with time limits that end with it.
+    /// Starts a transaction, with transaction-local timeouts.
     ///
     /// # Errors
     /// Fails if the server is unavailable or does not respond in time.
     pub async fn begin(&mut self, purpose: Purpose) -> Result<Transaction<'_>, Error> {
-        let Self { object, watch } = self;
+        let Self { object, usage } = self;
         let client: &mut tokio_postgres::Client = object.as_mut().expect("until it is dropped");
         let limit = purpose.statement_limit();
         let is_read = purpose == Purpose::Read;
@@ -284,8 +285,9 @@ impl PooledConnection {
             .isolation_level(IsolationLevel::ReadCommitted)
             .read_only(is_read)
             .start();
-        let inner = watch.timed("begin", limit, start).await?;
-        // a pooler would keep session limits, and prepared statements of the previous client, on an arbitrary backend
+        let inner = usage.timed("begin", limit, start).await?;
+        // a pooler would keep session-level timeouts, and prepared statements of the previous client, on an arbitrary
+        // backend
         let limits = format!(
             "SET LOCAL statement_timeout = {}; SET LOCAL lock_timeout = {}; \
              SET LOCAL idle_in_transaction_session_timeout = {}; DEALLOCATE ALL",
@@ -293,18 +295,18 @@ impl PooledConnection {
             purpose.lock_limit().as_millis(),
             IDLE_MAX.as_millis(),
         );
-        watch
+        usage
             .timed("limits", limit, inner.batch_execute(&limits))
             .await?;
         Ok(Transaction {
             inner,
-            watch,
+            usage,
             limit,
         })
     }
 
-    /// Runs statements outside of a transaction, for commands that Postgres does not allow in one. The server gets no
-    /// time limit; the client applies that of the purpose.
+    /// Runs statements outside of a transaction, for commands that Postgres does not allow in one. No server-side
+    /// timeout is set; the client enforces the timeout of `purpose`.
     ///
     /// # Errors
     /// Fails if the server is unavailable, refuses the statement, or does not respond in time.
@@ -316,7 +318,7 @@ impl PooledConnection {
     ) -> Result<Vec<SimpleQueryMessage>, Error> {
         let client = self.object.as_ref().expect("until it is dropped");
         let query = client.simple_query(sql);
-        self.watch
+        self.usage
             .timed(name, purpose.statement_limit(), query)
             .await
     }
@@ -324,9 +326,9 @@ impl PooledConnection {
 
 impl Drop for PooledConnection {
     fn drop(&mut self) {
-        let is_sound = self.watch.running.get_mut() == &0 && !*self.watch.is_broken.get_mut();
+        let is_reusable = self.usage.running.get_mut() == &0 && !*self.usage.is_broken.get_mut();
         if let Some(object) = self.object.take()
-            && !is_sound
+            && !is_reusable
         {
             drop(Object::take(object));
         }
@@ -340,14 +342,14 @@ impl Drop for PooledConnection {
 /// transaction first deallocates all prepared statements.
 pub struct Transaction<'a> {
     inner: tokio_postgres::Transaction<'a>,
-    watch: &'a ConnectionUsage,
+    usage: &'a ConnectionUsage,
     limit: Duration,
 }
 
 impl Transaction<'_> {
     /// Returns the server on which it runs.
     pub fn target(&self) -> ServerRole {
-        self.watch.target
+        self.usage.target
     }
 
     /// Runs a query and returns its rows. `name` labels the metric.
@@ -361,7 +363,7 @@ impl Transaction<'_> {
         params: &[(&(dyn ToSql + Sync), Type)],
     ) -> Result<Vec<Row>, Error> {
         let query = self.inner.query_typed(sql, params);
-        self.watch.timed(name, self.limit, query).await
+        self.usage.timed(name, self.limit, query).await
     }
 
     /// Runs a statement and returns the number of affected rows.
@@ -375,7 +377,7 @@ impl Transaction<'_> {
         params: &[(&(dyn ToSql + Sync), Type)],
     ) -> Result<u64, Error> {
         let statement = self.inner.execute_typed(sql, params);
-        self.watch.timed(name, self.limit, statement).await
+        self.usage.timed(name, self.limit, statement).await
     }
 
     /// Runs several statements without parameters.
@@ -383,7 +385,7 @@ impl Transaction<'_> {
     /// # Errors
     /// Fails if the server is unavailable, refuses a statement, or does not respond in time.
     pub async fn batch(&self, name: &'static str, sql: &str) -> Result<(), Error> {
-        self.watch
+        self.usage
             .timed(name, self.limit, self.inner.batch_execute(sql))
             .await
     }
@@ -407,7 +409,7 @@ impl Transaction<'_> {
             }
             writer.finish().await
         };
-        self.watch.timed(name, self.limit, copied).await
+        self.usage.timed(name, self.limit, copied).await
     }
 
     /// Commits the transaction.
@@ -415,7 +417,7 @@ impl Transaction<'_> {
     /// # Errors
     /// Fails if the server refuses the commit. After any other error, the transaction may have been committed.
     pub async fn commit(self) -> Result<(), Error> {
-        self.watch
+        self.usage
             .timed("commit", self.limit, self.inner.commit())
             .await
     }

@@ -127,8 +127,8 @@ pub async fn extent(connection: &mut PooledConnection) -> Result<Option<(u64, u6
         .map(|(a, b)| (days::millis(a), days::millis(b))))
 }
 
-/// Selects a page of agents, and for each agent and kind the newest event up to a time. If history no longer has one,
-/// the latest known event is used, if it is old enough.
+/// Selects a page of agents, and for each agent and kind the newest event up to a time. If history no longer has such
+/// an event, falls back to the event in `agent_latest`, unless that is newer than the requested time.
 const FLEET: &str = "\
 SELECT coalesce(h.at, n.at), coalesce(h.stream, n.stream), coalesce(h.seq, n.seq), coalesce(h.node_id, n.node_id),
        k.kind, coalesce(h.body, n.body), coalesce(h.fence, n.fence), a.instance_uid, coalesce(c.lineage, n.lineage, 0)

@@ -39,13 +39,13 @@ pub enum ReplicaState {
     /// There is no replica, or its state was not checked yet.
     #[default]
     Unknown,
-    /// It has everything that the primary had [`BEHIND_MAX`] ago. It serves read queries.
+    /// The replica has everything that the primary had [`BEHIND_MAX`] ago. It serves read queries.
     Fresh,
-    /// It lacks some of that.
+    /// The replica lags by more than [`BEHIND_MAX`].
     Behind,
-    /// It responds but the primary does not. It serves read queries with the data that it has.
+    /// The replica responds but the primary does not. It serves read queries with the data that it has.
     Alone,
-    /// It does not respond.
+    /// The replica does not respond.
     Unreachable,
 }
 
@@ -64,7 +64,7 @@ struct ReplicaCheck {
 #[derive(Clone, Copy, Debug)]
 struct WalPosition {
     at: i64,
-    follows: bool,
+    is_replica: bool,
 }
 
 impl ReplicaCheck {
@@ -78,11 +78,11 @@ impl ReplicaCheck {
         let Some(replica) = replica else {
             return ReplicaState::Unreachable;
         };
-        if !replica.follows {
+        if !replica.is_replica {
             // not a replica but an independent server, which is always up to date
             return ReplicaState::Fresh;
         }
-        let Some(primary) = primary.filter(|primary| !primary.follows) else {
+        let Some(primary) = primary.filter(|primary| !primary.is_replica) else {
             return ReplicaState::Alone;
         };
         if self
@@ -111,7 +111,7 @@ impl ReplicaCheck {
 
 impl Postgres {
     /// Checks both servers, if there are two, and selects the one for read queries until the next check. One task
-    /// must call it every [`REPLICA_CHECK_INTERVAL`]. It takes at most twice 2 s.
+    /// must call it every [`REPLICA_CHECK_INTERVAL`]. It takes at most 2 s per server.
     pub async fn check_replica(&self) -> ReplicaState {
         let Some(replica) = &self.replica else {
             return ReplicaState::Unknown;
@@ -119,19 +119,19 @@ impl Postgres {
         let now = self.primary.now();
         // query the primary first, so that its later writes do not count as lag
         let primary = wal_position(&self.primary).await;
-        let state = wal_position(replica).await;
-        let mut seen = self.watched.0.lock();
-        let judged = seen.evaluate(now, primary, state);
-        if judged != seen.replica {
+        let replica_position = wal_position(replica).await;
+        let mut check = self.watched.0.lock();
+        let new_state = check.evaluate(now, primary, replica_position);
+        if new_state != check.replica {
             tracing::info!(
                 replica = %replica.connector.shown,
-                before = ?seen.replica,
-                after = ?judged,
+                before = ?check.replica,
+                after = ?new_state,
                 "the state of the replica in `postgres.read_url` has changed"
             );
-            seen.replica = judged;
+            check.replica = new_state;
         }
-        judged
+        new_state
     }
 
     /// Returns the state of the replica at the last check.
@@ -155,26 +155,28 @@ impl Postgres {
         let state = self.replica();
         match state {
             ReplicaState::Unknown | ReplicaState::Unreachable => self.primary().await.map(fresh),
-            ReplicaState::Fresh | ReplicaState::Alone => match in_time(replica).await {
-                Some(connection) => Ok(ReadConnection {
-                    connection,
-                    is_fresh: state == ReplicaState::Fresh,
-                }),
-                None => {
-                    // the next check finds out more
-                    self.watched.0.lock().replica = ReplicaState::Unreachable;
-                    self.primary().await.map(fresh)
+            ReplicaState::Fresh | ReplicaState::Alone => {
+                match connect_with_timeout(replica).await {
+                    Some(connection) => Ok(ReadConnection {
+                        connection,
+                        is_fresh: state == ReplicaState::Fresh,
+                    }),
+                    None => {
+                        // the next check finds out more
+                        self.watched.0.lock().replica = ReplicaState::Unreachable;
+                        self.primary().await.map(fresh)
+                    }
                 }
-            },
+            }
             ReplicaState::Behind => match self.primary().await {
                 Err(error) if error.is_transient() => {
-                    let connection = in_time(replica).await.ok_or(error)?;
+                    let connection = connect_with_timeout(replica).await.ok_or(error)?;
                     Ok(ReadConnection {
                         connection,
                         is_fresh: false,
                     })
                 }
-                answer => answer.map(fresh),
+                result => result.map(fresh),
             },
         }
     }
@@ -190,7 +192,7 @@ pub struct ReadConnection {
 }
 
 /// Returns a connection to the replica, unless it takes so long that the primary should be used instead.
-async fn in_time(replica: &Server) -> Option<PooledConnection> {
+async fn connect_with_timeout(replica: &Server) -> Option<PooledConnection> {
     let connection = tokio::time::timeout(REPLICA_TIMEOUT, replica.connection()).await;
     connection.ok()?.ok()
 }
@@ -208,8 +210,8 @@ async fn wal_position(server: &Server) -> Option<WalPosition> {
                 return None;
             };
             let at = row.get(0)?.parse().ok()?;
-            let follows = row.get(1)? == "t";
-            Some(WalPosition { at, follows })
+            let is_replica = row.get(1)? == "t";
+            Some(WalPosition { at, is_replica })
         })
     };
     tokio::time::timeout(POSITION_TIMEOUT, lookup).await.ok()?
@@ -219,8 +221,8 @@ async fn wal_position(server: &Server) -> Option<WalPosition> {
 mod tests {
     use super::*;
 
-    fn at(at: i64, follows: bool) -> WalPosition {
-        WalPosition { at, follows }
+    fn at(at: i64, is_replica: bool) -> WalPosition {
+        WalPosition { at, is_replica }
     }
 
     fn seconds(seconds: u64) -> Duration {
@@ -229,25 +231,25 @@ mod tests {
 
     #[test]
     fn an_idle_primary_is_not_lag_but_a_stopped_replay_is() {
-        let mut seen = ReplicaCheck::default();
+        let mut check = ReplicaCheck::default();
         for minute in 0..10 {
-            let judged = seen.evaluate(
+            let new_state = check.evaluate(
                 seconds(minute * 60),
                 Some(at(100, false)),
                 Some(at(100, true)),
             );
-            assert_eq!(judged, ReplicaState::Fresh);
+            assert_eq!(new_state, ReplicaState::Fresh);
         }
         // the primary was last at the replayed position at 540 s
-        let judged = seen.evaluate(seconds(600), Some(at(101, false)), Some(at(100, true)));
-        assert_eq!(judged, ReplicaState::Behind);
+        let new_state = check.evaluate(seconds(600), Some(at(101, false)), Some(at(100, true)));
+        assert_eq!(new_state, ReplicaState::Behind);
     }
 
     #[test]
     fn lag_is_measured_from_the_newest_replayed_position() {
-        let mut seen = ReplicaCheck::default();
+        let mut check = ReplicaCheck::default();
         let mut state_at = |second: u64, primary: i64, replica: i64| {
-            seen.evaluate(
+            check.evaluate(
                 seconds(second),
                 Some(at(primary, false)),
                 Some(at(replica, true)),
@@ -273,14 +275,17 @@ mod tests {
 
     #[test]
     fn the_only_server_that_responds_is_used() {
-        let mut seen = ReplicaCheck::default();
+        let mut check = ReplicaCheck::default();
         let now = seconds(1);
         let (primary, follower) = (Some(at(9, false)), Some(at(9, true)));
-        assert_eq!(seen.evaluate(now, None, follower), ReplicaState::Alone);
-        assert_eq!(seen.evaluate(now, follower, follower), ReplicaState::Alone);
-        assert_eq!(seen.evaluate(now, primary, None), ReplicaState::Unreachable);
+        assert_eq!(check.evaluate(now, None, follower), ReplicaState::Alone);
+        assert_eq!(check.evaluate(now, follower, follower), ReplicaState::Alone);
         assert_eq!(
-            seen.evaluate(now, primary, Some(at(1, false))),
+            check.evaluate(now, primary, None),
+            ReplicaState::Unreachable
+        );
+        assert_eq!(
+            check.evaluate(now, primary, Some(at(1, false))),
             ReplicaState::Fresh
         );
     }

@@ -13,13 +13,13 @@ use super::storable::{escaped, storable, with_time};
 use super::{Error, PooledConnection, Purpose};
 use crate::history::event::Spooled;
 
-/// Most bodies of a batch that are located one by one. After that, all bodies are escaped.
+/// Maximum number of bodies of a batch that are located one by one. After that, all bodies are escaped.
 const LOCATED_BODIES_MAX: usize = 8;
 
 /// The events of a batch, and which of their bodies must be escaped.
 pub(super) struct BatchBodies<'a> {
     events: &'a [Spooled],
-    forced: Vec<bool>,
+    must_escape: Vec<bool>,
     found: usize,
 }
 
@@ -27,7 +27,7 @@ impl<'a> BatchBodies<'a> {
     pub(super) fn of(events: &'a [Spooled]) -> Self {
         Self {
             events,
-            forced: vec![false; events.len()],
+            must_escape: vec![false; events.len()],
             found: 0,
         }
     }
@@ -36,7 +36,7 @@ impl<'a> BatchBodies<'a> {
     pub(super) fn body(&self, at: usize, placed_ms: u64) -> Cow<'a, str> {
         let event = &self.events[at].event;
         let is_moved = placed_ms != event.at_ms;
-        match (self.forced[at], is_moved) {
+        match (self.must_escape[at], is_moved) {
             (false, false) => storable(&event.body),
             (false, true) => Cow::Owned(with_time(&event.body, event.at_ms)),
             (true, false) => Cow::Owned(escaped(&event.body, None)),
@@ -44,7 +44,7 @@ impl<'a> BatchBodies<'a> {
         }
     }
 
-    fn own(&self, at: usize) -> Cow<'a, str> {
+    fn body_at_event_time(&self, at: usize) -> Cow<'a, str> {
         self.body(at, self.events[at].event.at_ms)
     }
 
@@ -55,26 +55,29 @@ impl<'a> BatchBodies<'a> {
         connection: &mut PooledConnection,
         error: Error,
     ) -> Result<(), Error> {
-        if !error.is_about_data() || self.forced.iter().all(|forced| *forced) {
+        if !error.is_about_data() || self.must_escape.iter().all(|must_escape| *must_escape) {
             return Err(error);
         }
         self.found += 1;
-        match self.refused(connection).await? {
-            Some(at) if self.found <= LOCATED_BODIES_MAX => self.forced[at] = true,
-            Some(_) | None => self.forced.fill(true),
+        match self.find_rejected_body(connection).await? {
+            Some(at) if self.found <= LOCATED_BODIES_MAX => self.must_escape[at] = true,
+            Some(_) | None => self.must_escape.fill(true),
         }
         Ok(())
     }
 
     /// Returns the index of a body that the server rejects.
-    async fn refused(&self, connection: &mut PooledConnection) -> Result<Option<usize>, Error> {
+    async fn find_rejected_body(
+        &self,
+        connection: &mut PooledConnection,
+    ) -> Result<Option<usize>, Error> {
         let (mut from, mut to) = (0, self.events.len());
-        if self.takes(connection, from, to).await? {
+        if self.server_accepts(connection, from, to).await? {
             return Ok(None);
         }
         while to - from > 1 {
             let middle = from.midpoint(to);
-            if self.takes(connection, from, middle).await? {
+            if self.server_accepts(connection, from, middle).await? {
                 from = middle;
             } else {
                 to = middle;
@@ -83,13 +86,15 @@ impl<'a> BatchBodies<'a> {
         Ok(Some(from))
     }
 
-    async fn takes(
+    async fn server_accepts(
         &self,
         connection: &mut PooledConnection,
         from: usize,
         to: usize,
     ) -> Result<bool, Error> {
-        let bodies: Vec<_> = (from..to).map(|at| Jsonb(self.own(at))).collect();
+        let bodies: Vec<_> = (from..to)
+            .map(|at| Jsonb(self.body_at_event_time(at)))
+            .collect();
         let tx = connection.begin(Purpose::Write).await?;
         let (sql, bodies) = ("SELECT cardinality($1)", (&bodies as _, Type::JSONB_ARRAY));
         match tx.query("probe", sql, &[bodies]).await {

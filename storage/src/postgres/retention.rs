@@ -11,10 +11,10 @@ use super::partitions::{self, PLAIN, Spans};
 use super::rows::Parameter;
 use super::{Error, PooledConnection, Purpose, Transaction};
 
-/// Most partitions that one call drops.
+/// Maximum number of partitions that one call drops.
 const PARTITIONS_MAX: usize = 8;
 
-/// Most rows of one table that one call deletes. Locks and log writes then take a few milliseconds.
+/// Maximum number of rows of one table that one call deletes. Locks and log writes then take a few milliseconds.
 const ROWS_MAX: u64 = 5_000;
 
 /// Additional days after which the cursor of an inactive stream is deleted. A node that returns after a longer
@@ -24,7 +24,7 @@ const STREAM_DAYS: u64 = 400;
 /// The retention times.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RetentionPeriods {
-    /// Wall time in milliseconds since 1970. The time of the server is used if it is earlier.
+    /// Wall time in milliseconds since 1970. The database server's time is used if it is earlier.
     pub now_ms: u64,
     /// Retention of status history, in days.
     pub history_days: u64,
@@ -90,19 +90,22 @@ DELETE FROM history_cursor WHERE stream IN (
 pub async fn sweep(
     connection: &mut PooledConnection,
     lease_fence: LeaseFence,
-    kept: RetentionPeriods,
+    periods: RetentionPeriods,
 ) -> Result<DeletedCounts, Error> {
-    let tx = guarded(connection, lease_fence).await?;
+    let tx = begin_fenced(connection, lease_fence).await?;
     let spans = Spans::read(&tx).await?;
     tx.commit().await?;
     // deleted data cannot be restored, so the earlier of the two clocks counts
-    let now_ms = kept.now_ms.min(spans.now_ms);
+    let now_ms = periods.now_ms.min(spans.now_ms);
     let mut swept = DeletedCounts::default();
-    let oldest = Day::of(now_ms).before(kept.history_days);
+    let oldest = Day::of(now_ms).before(periods.history_days);
     drop_partitions(connection, lease_fence, (&spans, oldest), &mut swept).await?;
     let cutoff_ms = |days: u64| now_ms.saturating_sub(days.saturating_mul(days::DAY_MS));
-    let (history_ms, audit_ms) = (cutoff_ms(kept.history_days), cutoff_ms(kept.audit_days));
-    let streams_ms = cutoff_ms(kept.history_days.saturating_add(STREAM_DAYS));
+    let (history_ms, audit_ms) = (
+        cutoff_ms(periods.history_days),
+        cutoff_ms(periods.audit_days),
+    );
+    let streams_ms = cutoff_ms(periods.history_days.saturating_add(STREAM_DAYS));
     let steps = [
         (AGENTS, history_ms, &mut swept.agents),
         (DOCUMENTS, history_ms, &mut swept.documents),
@@ -110,9 +113,9 @@ pub async fn sweep(
         (DELIVERIES, audit_ms, &mut swept.deliveries),
         (CURSORS, streams_ms, &mut swept.cursors),
     ];
-    for (sql, before_ms, gone) in steps {
-        *gone = delete(connection, lease_fence, sql, before_ms).await?;
-        swept.more |= *gone == ROWS_MAX;
+    for (sql, before_ms, deleted) in steps {
+        *deleted = delete(connection, lease_fence, sql, before_ms).await?;
+        swept.more |= *deleted == ROWS_MAX;
     }
     Ok(swept)
 }
@@ -124,14 +127,14 @@ async fn delete(
     before_ms: u64,
 ) -> Result<u64, Error> {
     let (before, rows_max) = (days::instant(before_ms), ROWS_MAX.cast_signed());
-    let tx = guarded(connection, lease_fence).await?;
+    let tx = begin_fenced(connection, lease_fence).await?;
     let parameters: [Parameter<'_>; 2] = [(&before, Type::TIMESTAMPTZ), (&rows_max, Type::INT8)];
     let deleted = tx.execute("retention", sql, &parameters).await?;
     tx.commit().await?;
     Ok(deleted)
 }
 
-async fn guarded(
+async fn begin_fenced(
     connection: &mut PooledConnection,
     lease_fence: LeaseFence,
 ) -> Result<Transaction<'_>, Error> {
@@ -153,7 +156,7 @@ async fn drop_partitions(
         .filter_map(|span| span.day())
         .filter(|day| *day < oldest);
     for day in old.by_ref().take(PARTITIONS_MAX) {
-        let tx = guarded(connection, lease_fence).await?;
+        let tx = begin_fenced(connection, lease_fence).await?;
         match partitions::drop_day(&tx, day).await {
             Ok(()) => {
                 tx.commit().await?;

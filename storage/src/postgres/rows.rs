@@ -35,7 +35,7 @@ pub(super) trait Columns: Sized + Send + Sync {
     const INSERT: &'static str;
 
     /// Converts rows to columns.
-    fn of(rows: &[Self::Row], form: TextEncoding) -> Result<Self, Error>;
+    fn of(rows: &[Self::Row], encoding: TextEncoding) -> Result<Self, Error>;
 
     /// Returns the arrays.
     fn parameters(&self) -> Vec<Parameter<'_>>;
@@ -83,7 +83,7 @@ impl TextEncoding {
 /// The movement of a cursor, as the caller expects it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CursorMove {
-    /// The least current position. Everything before it is stored.
+    /// The position that the cursor must already have reached.
     pub from: u64,
     /// The new position.
     pub upto: u64,
@@ -93,17 +93,17 @@ pub struct CursorMove {
 pub(super) async fn put<C: Columns>(
     connection: &mut PooledConnection,
     lease_fence: LeaseFence,
-    (key, way): (&str, CursorMove),
+    (key, cursor_move): (&str, CursorMove),
     rows: &[C::Row],
 ) -> Result<(), Error> {
     let unmoved = CursorMove {
-        upto: way.from,
-        ..way
+        upto: cursor_move.from,
+        ..cursor_move
     };
     match insert::<C>(
         connection,
         lease_fence,
-        (key, way),
+        (key, cursor_move),
         rows,
         TextEncoding::Plain,
     )
@@ -138,7 +138,7 @@ pub(super) async fn put<C: Columns>(
     insert::<C>(
         connection,
         lease_fence,
-        (key, way),
+        (key, cursor_move),
         &[],
         TextEncoding::Plain,
     )
@@ -148,18 +148,18 @@ pub(super) async fn put<C: Columns>(
 async fn insert<C: Columns>(
     connection: &mut PooledConnection,
     lease_fence: LeaseFence,
-    (key, way): (&str, CursorMove),
+    (key, cursor_move): (&str, CursorMove),
     rows: &[C::Row],
-    form: TextEncoding,
+    encoding: TextEncoding,
 ) -> Result<(), Error> {
-    let columns = C::of(rows, form)?;
+    let columns = C::of(rows, encoding)?;
     let tx = connection.begin(Purpose::Write).await?;
     lease::record_fence(&tx, lease_fence).await?;
     let position = cursor::lock(&tx, key).await?;
-    if position < way.from {
+    if position < cursor_move.from {
         return Err(Error::SetBack {
             cursor: key.to_owned(),
-            known: way.from,
+            known: cursor_move.from,
             found: position,
         });
     }
@@ -167,7 +167,7 @@ async fn insert<C: Columns>(
         let parameters = columns.parameters();
         tx.execute(C::NAME, C::INSERT, &parameters).await?;
     }
-    cursor::advance(&tx, key, way.upto, None).await?;
+    cursor::advance(&tx, key, cursor_move.upto, None).await?;
     tx.commit().await
 }
 

@@ -53,7 +53,10 @@ pub struct Migrated {
 /// Returns the schema version that this binary needs.
 pub fn known_version() -> u32 {
     let runner = embedded::migrations::runner();
-    let versions = runner.get_migrations().iter().map(|one| one.version());
+    let versions = runner
+        .get_migrations()
+        .iter()
+        .map(|migration| migration.version());
     versions.max().map_or(0, |version| version.unsigned_abs())
 }
 
@@ -78,7 +81,7 @@ impl Postgres {
         if found < known {
             return Err(Error::SchemaOlder { found, known });
         }
-        not_newer(found, known)?;
+        reject_newer(found, known)?;
         Ok(found)
     }
 
@@ -96,7 +99,7 @@ impl Postgres {
         session.lock().await?;
         let from = session.version().await?;
         let known = known_version();
-        not_newer(from, known)?;
+        reject_newer(from, known)?;
         session.run().await?;
         // closing the session releases the lock as well, but later
         session.unlock().await?;
@@ -104,7 +107,7 @@ impl Postgres {
     }
 }
 
-fn not_newer(found: u32, known: u32) -> Result<(), Error> {
+fn reject_newer(found: u32, known: u32) -> Result<(), Error> {
     if found > known {
         return Err(Error::SchemaNewer { found, known });
     }
@@ -129,14 +132,14 @@ impl<'a> MigrationSession<'a> {
     /// nothing. But it also assigns that backend to the next client. While a second connection is in a transaction,
     /// the backend of the first one is therefore either in use by the second, or really dedicated.
     async fn open(connector: &'a Connector) -> Result<Self, Error> {
-        let client = in_time(connector, "connect", connector.connect()).await?;
+        let client = with_timeout(connector, "connect", connector.connect()).await?;
         let mut session = Self {
             client,
             connector,
             backend: 0,
         };
         session.backend = session.backend_now().await?;
-        let other = in_time(connector, "connect", connector.connect()).await?;
+        let other = with_timeout(connector, "connect", connector.connect()).await?;
         let begin = other.batch_execute("BEGIN");
         session.timed("begin", begin).await?;
         let backend_pid = session
@@ -150,7 +153,7 @@ impl<'a> MigrationSession<'a> {
             .timed("rollback", other.batch_execute("ROLLBACK"))
             .await?;
         if is_pooled {
-            return Err(session.pooled());
+            return Err(session.pooled_error());
         }
         Ok(session)
     }
@@ -177,7 +180,7 @@ impl<'a> MigrationSession<'a> {
         if !pool::value::<bool>(&holds_lock, "lock")? || self.backend_now().await? != self.backend {
             // another backend took the lock: release it
             self.unlock().await?;
-            return Err(self.pooled());
+            return Err(self.pooled_error());
         }
         let wait = format!("SET lock_timeout = {}", TABLE_LOCK_TIMEOUT.as_millis());
         self.timed("limits", self.client.batch_execute(&wait)).await
@@ -228,7 +231,7 @@ impl<'a> MigrationSession<'a> {
         pool::value(&self.timed("backend", backend).await?, "backend")
     }
 
-    fn pooled(&self) -> Error {
+    fn pooled_error(&self) -> Error {
         Error::Pooled {
             server: self.connector.shown.to_string(),
         }
@@ -245,17 +248,17 @@ impl<'a> MigrationSession<'a> {
                 .await
                 .map_err(|error| Error::querying(name, server, error))
         };
-        in_time(self.connector, name, labelled).await
+        with_timeout(self.connector, name, labelled).await
     }
 }
 
-async fn in_time<T>(
+async fn with_timeout<T>(
     connector: &Connector,
     what: &'static str,
     future: impl Future<Output = Result<T, Error>>,
 ) -> Result<T, Error> {
-    let answer = tokio::time::timeout(RESPONSE_TIMEOUT, future).await;
-    answer.unwrap_or_else(|_| {
+    let result = tokio::time::timeout(RESPONSE_TIMEOUT, future).await;
+    result.unwrap_or_else(|_| {
         Err(Error::Timeout {
             server: connector.shown.to_string(),
             what,

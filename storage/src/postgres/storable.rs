@@ -19,7 +19,7 @@ use super::days;
 /// Deepest nesting of objects and arrays. Common JSON parsers accept this depth.
 const DEPTH_MAX: usize = 100;
 
-/// Most characters of a number, and its largest exponent. Within both limits, a number stays below the range limit of
+/// Maximum length of a number, and its largest exponent. Within both limits, a number stays below the range limit of
 /// doubles at 1e308.
 const NUMBER_CHARS_MAX: usize = 100;
 const EXPONENT_MAX: usize = 200;

@@ -193,7 +193,7 @@ impl ServerCertVerifier for AnyName {
         let checked =
             self.0
                 .verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now);
-        let is_name = |error: &TlsError| {
+        let is_name_mismatch = |error: &TlsError| {
             let TlsError::InvalidCertificate(why) = error else {
                 return false;
             };
@@ -201,7 +201,7 @@ impl ServerCertVerifier for AnyName {
                 || matches!(why, CertificateError::NotValidForNameContext { .. })
         };
         match checked {
-            Err(error) if is_name(&error) => Ok(ServerCertVerified::assertion()),
+            Err(error) if is_name_mismatch(&error) => Ok(ServerCertVerified::assertion()),
             checked => checked,
         }
     }

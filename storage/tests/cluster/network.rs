@@ -43,9 +43,9 @@ const LOG: LogLimits = LogLimits {
 };
 
 /// Waits until a condition is true.
-pub(crate) async fn eventually(what: &str, mut seen: impl FnMut() -> bool) {
+pub(crate) async fn eventually(what: &str, mut condition: impl FnMut() -> bool) {
     let waited = async {
-        while !seen() {
+        while !condition() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
@@ -81,7 +81,7 @@ struct From {
     node: NodeId,
 }
 
-fn carried<T: Serialize + DeserializeOwned>(message: &T) -> io::Result<T> {
+fn round_trip<T: Serialize + DeserializeOwned>(message: &T) -> io::Result<T> {
     decode_message(
         EnvelopeKind::PeerCall,
         &encode_message(EnvelopeKind::PeerCall, message)?,
@@ -102,13 +102,13 @@ impl PeerNetwork for From {
                 let bytes = encode_message(EnvelopeKind::PeerCall, &request)?.len();
                 tokio::time::sleep(SLOW + Duration::from_micros(bytes as u64)).await;
             }
-            let request = carried(&request)?;
-            let answer = reached.handle(from, request).await;
+            let request = round_trip(&request)?;
+            let response = reached.handle(from, request).await;
             // the connection may be cut before the response arrives
             cluster
                 .reached(from, target)
                 .map_err(|_| io::Error::from(io::ErrorKind::ConnectionReset))?;
-            carried(&answer)
+            round_trip(&response)
         })
     }
 }

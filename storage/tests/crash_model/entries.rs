@@ -82,12 +82,12 @@ fn proposal(rng: &mut Rng, fleet: &Fleet) -> Proposal {
     match rng.below(8) {
         0..3 => {
             let (parts, _) = shape(n);
-            let given = u16::try_from(rng.below(u64::from(parts))).unwrap_or(0);
+            let part_number = u16::try_from(rng.below(u64::from(parts))).unwrap_or(0);
             Proposal::StageBody(StageBody {
                 hash: hash(n),
-                part: given,
+                part: part_number,
                 parts,
-                bytes: part(hash(n), given).into(),
+                bytes: part(hash(n), part_number).into(),
             })
         }
         3 => Proposal::CreateVersion(CreateVersion {

@@ -90,7 +90,7 @@ impl World {
     }
 
     /// Returns what must survive a crash at `moment`.
-    fn binding(&self, moment: usize) -> impl Iterator<Item = &GuaranteedData> {
+    fn guaranteed_at(&self, moment: usize) -> impl Iterator<Item = &GuaranteedData> {
         let counts =
             move |guarantee: &&Guarantee| guarantee.from <= moment && moment < guarantee.until;
         self.guarantees
@@ -101,8 +101,8 @@ impl World {
 }
 
 /// Starts a node on the disk after a crash, and checks its content.
-async fn start(world: &mut World, left: CrashKv, moment: usize) -> Node {
-    let tape = RecordingDisk::new(left);
+async fn start(world: &mut World, crashed_disk: CrashKv, moment: usize) -> Node {
+    let tape = RecordingDisk::new(crashed_disk);
     let kv: Arc<dyn Kv> = Arc::new(tape.clone());
     let flusher = Flusher::start(kv.clone(), untimed()).expect("starts");
     let fatal = Arc::new(|error: &std::io::Error| panic!("{error}"));
@@ -132,7 +132,7 @@ async fn start(world: &mut World, left: CrashKv, moment: usize) -> Node {
             "never appended"
         );
     }
-    check_promises(world, moment, &mut log, (purged, applied), &found).await;
+    check_guarantees(world, moment, &mut log, (purged, applied), &found).await;
     let machine = StateMachine::load(rows.clone(), Arc::new(IgnoreEffects), last).expect("loads");
     let mut node = Node {
         tape,
@@ -165,7 +165,7 @@ async fn start(world: &mut World, left: CrashKv, moment: usize) -> Node {
 }
 
 /// Checks that everything that was acknowledged before the crash still exists.
-async fn check_promises(
+async fn check_guarantees(
     world: &World,
     moment: usize,
     log: &mut Log,
@@ -177,7 +177,7 @@ async fn check_promises(
         .await
         .expect("read")
         .map_or(0, |vote| vote.leader_id.term);
-    for promised in world.binding(moment) {
+    for promised in world.guaranteed_at(moment) {
         match promised {
             GuaranteedData::Entry(entry) if entry.index() > purged => {
                 assert!(found.contains(&**entry), "lost entry {}", entry.index());
@@ -241,15 +241,15 @@ fn next_entries(world: &mut World, node: &Node, rng: &mut Rng) -> Vec<Entry> {
 
 /// Appends entries. If `wait` is set, they are acknowledged and must survive crashes.
 async fn append(world: &mut World, node: &mut Node, entries: &[Entry], wait: bool) {
-    let (tell, told) = TypeConfig::oneshot();
+    let (flush_sender, flush_receiver) = TypeConfig::oneshot();
     let appended = node
         .log
-        .append(entries.to_vec(), IOFlushed::signal(tell))
+        .append(entries.to_vec(), IOFlushed::signal(flush_sender))
         .await;
     appended.expect("appended");
     node.last += entries.len() as u64;
     if wait {
-        told.await.expect("answered").expect("flushed");
+        flush_receiver.await.expect("answered").expect("flushed");
         for entry in entries {
             world.guarantee(node, GuaranteedData::Entry(Box::new(entry.clone())));
         }
@@ -354,10 +354,10 @@ const PROCESSES: usize = 8;
 async fn run(seed: u64) {
     let mut rng = Rng::new(seed);
     let mut world = World::default();
-    let mut left = CrashKv::default();
+    let mut crashed_disk = CrashKv::default();
     let mut moment = usize::MAX;
     for _ in 0..PROCESSES {
-        let mut node = start(&mut world, left, moment).await;
+        let mut node = start(&mut world, crashed_disk, moment).await;
         let mut before = node.tape.moment();
         for _ in 0..1 + rng.below(12) {
             before = node.tape.moment();
@@ -367,9 +367,9 @@ async fn run(seed: u64) {
         let during = (node.tape.moment() - before) as u64;
         moment = before + usize::try_from(rng.below(during + 1)).expect("small");
         let survives = u8::try_from(rng.below(256)).expect("small");
-        left = node.tape.crash(moment, survives);
+        crashed_disk = node.tape.crash(moment, survives);
     }
-    start(&mut world, left, moment).await;
+    start(&mut world, crashed_disk, moment).await;
 }
 
 #[test]
@@ -380,10 +380,10 @@ fn a_crash_loses_no_acknowledged_write() {
         .enable_all()
         .build()
         .expect("a runtime");
-    let given = std::env::var("AMPORA_SEED")
+    let fixed_seed = std::env::var("AMPORA_SEED")
         .ok()
         .and_then(|seed| seed.parse().ok());
-    let seeds = given.map_or(0..40, |seed: u64| seed..seed + 1);
+    let seeds = fixed_seed.map_or(0..40, |seed: u64| seed..seed + 1);
     for seed in seeds {
         let ran = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
             runtime.block_on(Runtime::scope(seed, run(seed)));

@@ -35,7 +35,7 @@ impl RecordingDisk {
         self.events.lock().len()
     }
 
-    /// Returns the disk after a crash at `moment`. It holds everything that was flushed before, and `survives`/256 of
+    /// Returns the disk after a crash at `moment`. It holds everything that was flushed before, and `survives`/255 of
     /// the batches since the last flush.
     pub(crate) fn crash(&self, moment: usize, survives: u8) -> CrashKv {
         let events = self.events.lock();

@@ -334,7 +334,7 @@ fn groups() -> Vec<Proposal> {
 }
 
 fn dispatches() -> Vec<Proposal> {
-    let order = |action, target| {
+    let create_dispatch = |action, target| {
         Proposal::CreateDispatch(CreateDispatch {
             action,
             target,
@@ -344,9 +344,12 @@ fn dispatches() -> Vec<Proposal> {
     };
     let mut all: Vec<_> = actions()
         .into_iter()
-        .map(|action| order(action, Target::Agent(uid(1))))
+        .map(|action| create_dispatch(action, Target::Agent(uid(1))))
         .collect();
-    all.push(order(Action::Restart, Target::Selector(selector())));
+    all.push(create_dispatch(
+        Action::Restart,
+        Target::Selector(selector()),
+    ));
     for cursor in [None, Some(uid(7))] {
         all.push(Proposal::ExpandDispatch {
             dispatch: DispatchId(3),

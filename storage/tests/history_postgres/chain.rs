@@ -129,9 +129,9 @@ async fn nothing_is_written_after_a_gap() {
         .expect("written");
     // replace the database by an older copy
     store.sql("UPDATE history_cursor SET seq = 2; DELETE FROM audit_events WHERE seq > 2");
-    let way = CursorMove { from: 4, upto: 6 };
-    let refused = write_audit(&mut connection, EXPORT, way, &records[4..]).await;
-    let is_told = |found: &Error| {
+    let cursor_move = CursorMove { from: 4, upto: 6 };
+    let refused = write_audit(&mut connection, EXPORT, cursor_move, &records[4..]).await;
+    let is_set_back = |found: &Error| {
         matches!(
             found,
             Error::SetBack {
@@ -141,9 +141,9 @@ async fn nothing_is_written_after_a_gap() {
             }
         )
     };
-    assert!(refused.as_ref().is_err_and(is_told), "{refused:?}");
-    let refused = write_envelopes(&mut connection, EXPORT, way, &[envelope(6)]).await;
-    assert!(refused.as_ref().is_err_and(is_told), "{refused:?}");
+    assert!(refused.as_ref().is_err_and(is_set_back), "{refused:?}");
+    let refused = write_envelopes(&mut connection, EXPORT, cursor_move, &[envelope(6)]).await;
+    assert!(refused.as_ref().is_err_and(is_set_back), "{refused:?}");
     let written = write_audit(
         &mut connection,
         EXPORT,

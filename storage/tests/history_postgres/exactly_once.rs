@@ -16,8 +16,8 @@ async fn repeated_batches_are_stored_once_on_every_version_and_through_a_pooler(
         let server = Server::shared(version);
         let store = Store::new(server).await;
         let pooler = server.pooler("transaction", 1);
-        let through = pool(&pooler.url(&store.database.name));
-        for (stream, pool) in [(1, &store.pool), (2, &through)] {
+        let proxied = pool(&pooler.url(&store.database.name));
+        for (stream, pool) in [(1, &store.pool), (2, &proxied)] {
             let mut connection = pool.primary().await.expect("a connection");
             resend_events(&mut connection, stream).await;
             let key = events_key(source(stream).id);
@@ -134,13 +134,13 @@ async fn a_commit_whose_response_is_lost_is_recognized_by_the_cursor() {
         store.database.name,
         dir.path().display()
     );
-    let through = pool(&url);
+    let proxied = pool(&url);
     let batch = events(1..=50);
     // the first commit on this connection writes the events, because they refer to no documents
     let cut = cut_at_commit(listener.expect("a socket"), socket);
     let mut lost = None;
     let writing = async {
-        let mut connection = through.primary().await.expect("a connection");
+        let mut connection = proxied.primary().await.expect("a connection");
         lost = Some(write(&mut connection, source(1), &batch).await);
     };
     // create the partition first, because it would need a commit of its own

@@ -90,7 +90,7 @@ async fn all_pages(connection: &mut PooledConnection, mut query: Query) -> Vec<I
     }
 }
 
-fn some<S: Strategy>(strategy: &S, count: usize) -> Vec<S::Value> {
+fn sample<S: Strategy>(strategy: &S, count: usize) -> Vec<S::Value> {
     let mut runner = TestRunner::new(Config::default());
     let one = |_| strategy.new_tree(&mut runner).expect("a value").current();
     (0..count).map(one).collect()
@@ -102,7 +102,7 @@ async fn pages_equal_a_scan_of_all_events() {
         let server = Server::shared(version);
         let store = Store::new(server).await;
         let base_ms = now_ms();
-        let streams: Vec<_> = some(&past(base_ms), 2)
+        let streams: Vec<_> = sample(&past(base_ms), 2)
             .iter()
             .map(|past| spooled(past))
             .collect();
@@ -116,9 +116,9 @@ async fn pages_equal_a_scan_of_all_events() {
                 .expect("written");
         }
         let pooler = server.pooler("transaction", 1);
-        let through = pool(&pooler.url(&store.database.name));
-        let mut through = through.primary().await.expect("a connection");
-        for query in some(&any_query(base_ms), 40) {
+        let proxied = pool(&pooler.url(&store.database.name));
+        let mut proxied = proxied.primary().await.expect("a connection");
+        for query in sample(&any_query(base_ms), 40) {
             let naive = naive(&streams, &query);
             assert_eq!(
                 all_pages(&mut connection, query.clone()).await,
@@ -126,7 +126,7 @@ async fn pages_equal_a_scan_of_all_events() {
                 "{query:?}"
             );
             let limited = naive.iter().take(query.limit.into());
-            let page = history(&mut through, &query).await.expect("a page");
+            let page = history(&mut proxied, &query).await.expect("a page");
             assert!(page.iter().eq(limited));
         }
         let times = streams.iter().flatten().map(|one| one.event.at_ms);
@@ -140,7 +140,7 @@ async fn the_past_state_of_the_fleet_equals_a_fold() {
     let store = Store::new(Server::shared(Version::Distribution)).await;
     let mut connection = store.connection().await;
     let base_ms = now_ms();
-    let past = some(&past(base_ms), 1).remove(0);
+    let past = sample(&past(base_ms), 1).remove(0);
     let stream = spooled(&past);
     write(&mut connection, source(1), &stream)
         .await

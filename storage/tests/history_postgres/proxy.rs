@@ -19,24 +19,24 @@ async fn serve(client: UnixStream, server: &Path) -> bool {
     let server = UnixStream::connect(server).await.expect("the server");
     let (mut from_client, mut to_client) = client.into_split();
     let (mut from_server, mut to_server) = server.into_split();
-    let (mut asked, mut answered) = (vec![0; 65536], vec![0; 65536]);
+    let (mut request, mut response) = (vec![0; 65536], vec![0; 65536]);
     let mut is_commit = false;
     loop {
         tokio::select! {
-            count = from_client.read(&mut asked) => {
+            count = from_client.read(&mut request) => {
                 let count = count.unwrap_or(0);
                 if count == 0 {
                     return false;
                 }
-                is_commit |= asked[..count].windows(7).any(|part| part == b"COMMIT\0");
-                to_server.write_all(&asked[..count]).await.expect("written");
+                is_commit |= request[..count].windows(7).any(|part| part == b"COMMIT\0");
+                to_server.write_all(&request[..count]).await.expect("written");
             }
-            count = from_server.read(&mut answered) => {
+            count = from_server.read(&mut response) => {
                 let count = count.unwrap_or(0);
                 if is_commit || count == 0 {
                     return is_commit;
                 }
-                to_client.write_all(&answered[..count]).await.expect("written");
+                to_client.write_all(&response[..count]).await.expect("written");
             }
         }
     }

@@ -32,7 +32,7 @@ async fn partitions_of_expired_days_are_dropped_except_those_of_operators() {
         let mut connection = store.connection().await;
         let today = Day::of(now_ms());
         let events: Vec<_> = (0..10)
-            .map(|back| event(10 - back, today.before(back).start_ms(), "{}"))
+            .map(|days_ago| event(10 - days_ago, today.before(days_ago).start_ms(), "{}"))
             .collect();
         let mut events = events;
         events.reverse();
@@ -104,10 +104,10 @@ async fn a_clock_that_is_ahead_deletes_nothing() {
     let store = Store::new(Server::shared(Version::Newest)).await;
     let mut connection = store.connection().await;
     let today = Day::of(now_ms());
-    let some: Vec<_> = (1..=5)
+    let recent_events: Vec<_> = (1..=5)
         .map(|seq| event(seq, today.before(seq).start_ms(), "{}"))
         .collect();
-    write(&mut connection, source(1), &some)
+    write(&mut connection, source(1), &recent_events)
         .await
         .expect("written");
     let ahead = RetentionPeriods {
@@ -193,8 +193,8 @@ async fn documents_are_deleted_when_neither_an_event_nor_an_agent_refers_to_them
     ensure_ahead(&mut connection, today.start_ms())
         .await
         .expect("made");
-    let named = |seq: u64, back: u64, document: u8, index: u128| {
-        let mut one = event(seq, today.before(back).start_ms(), "{}");
+    let config_event = |seq: u64, days_ago: u64, document: u8, index: u128| {
+        let mut one = event(seq, today.before(days_ago).start_ms(), "{}");
         one.event.agent = agent(index);
         one.event.kind = EventKind::EffectiveConfig;
         one.event.document = Some(hash(document));
@@ -202,10 +202,10 @@ async fn documents_are_deleted_when_neither_an_event_nor_an_agent_refers_to_them
     };
     // document 1 is old, 2 is old but referred to again, 3 is old but still in use by an agent
     let events = [
-        named(1, 20, 1, 1),
-        named(2, 20, 2, 1),
-        named(3, 20, 3, 2),
-        named(4, 1, 2, 1),
+        config_event(1, 20, 1, 1),
+        config_event(2, 20, 2, 1),
+        config_event(3, 20, 3, 2),
+        config_event(4, 1, 2, 1),
     ];
     let documents = [1, 2, 3].map(|number| Document {
         hash: hash(number),
@@ -235,7 +235,7 @@ async fn documents_are_deleted_when_neither_an_event_nor_an_agent_refers_to_them
         "SELECT string_agg(left(encode(hash, 'hex'), 2), ',' ORDER BY hash) FROM history_documents";
     assert_eq!(store.sql(left), "02,03");
     // the agent with document 3 now runs another configuration
-    let other = [named(5, 1, 2, 2)];
+    let other = [config_event(5, 1, 2, 2)];
     write_latest(&mut connection, &latest(3, &other), LINEAGE)
         .await
         .expect("written");
@@ -254,8 +254,8 @@ async fn disconnected_agents_and_finished_streams_are_deleted() {
     let store = Store::new(Server::shared(Version::Distribution)).await;
     let mut connection = store.connection().await;
     let today = Day::of(now_ms());
-    let make_event = |seq: u64, back: u64, kind: EventKind| {
-        let mut one = event(seq, today.before(back).start_ms(), "{}");
+    let make_event = |seq: u64, days_ago: u64, kind: EventKind| {
+        let mut one = event(seq, today.before(days_ago).start_ms(), "{}");
         one.event.agent = agent(seq.into());
         one.event.kind = kind;
         one

@@ -23,9 +23,9 @@ async fn queries_have_limits_and_are_observed() {
     for version in Version::ALL {
         let database = Server::shared(version).database();
         let watcher = Arc::new(Watcher::default());
-        let mut asked = options(&database.url);
-        asked.observer = Arc::<Watcher>::clone(&watcher);
-        let postgres = Postgres::new(&asked).unwrap();
+        let mut settings = options(&database.url);
+        settings.observer = Arc::<Watcher>::clone(&watcher);
+        let postgres = Postgres::new(&settings).unwrap();
         assert_eq!(
             postgres.status(),
             PoolStatus::default(),
@@ -181,9 +181,9 @@ async fn a_cancelled_query_closes_its_connection() {
 #[tokio::test]
 async fn an_exhausted_pool_is_an_error() {
     let database = Server::shared(Version::Distribution).database();
-    let mut asked = options(&database.url);
-    asked.max_pool_size = 1;
-    let postgres = Postgres::new(&asked).unwrap();
+    let mut settings = options(&database.url);
+    settings.max_pool_size = 1;
+    let postgres = Postgres::new(&settings).unwrap();
     let held = postgres.primary().await.unwrap();
     let error = postgres.primary().await.err().expect("none is left");
     assert!(matches!(error, Error::Full { size: 1, .. }), "{error}");
@@ -254,11 +254,11 @@ async fn connection_errors_have_a_reason_but_no_password() {
         ),
     ];
     for (url, is_unavailable, expected_text) in cases {
-        let mut asked = options(&url);
-        asked.tls = Some(ampora_storage::postgres::SslSetting::Disable);
-        let postgres = Postgres::new(&asked).unwrap();
+        let mut settings = options(&url);
+        settings.tls = Some(ampora_storage::postgres::SslSetting::Disable);
+        let postgres = Postgres::new(&settings).unwrap();
         let error = number(&postgres, "SELECT 1::bigint").await.unwrap_err();
-        let error_text = format!("{} {error:?} {postgres:?} {asked:?}", error.reason());
+        let error_text = format!("{} {error:?} {postgres:?} {settings:?}", error.reason());
         assert!(error_text.contains(expected_text), "{error_text}");
         assert!(!error_text.contains("hunter2"), "{error_text}");
         assert_eq!(error.is_transient(), is_unavailable, "{error_text}");

@@ -63,10 +63,10 @@ async fn readers_use_the_replica_while_it_is_up_to_date() {
         let primary = Server::start(version, Listen::Socket, &[]);
         let replica = primary.replica(Listen::Socket);
         let watcher = Arc::new(Watcher::default());
-        let mut asked = options(&primary.url("postgres"));
-        asked.read_url = Some(replica.url("postgres"));
-        asked.observer = Arc::<Watcher>::clone(&watcher);
-        let postgres = Postgres::new(&asked).unwrap();
+        let mut settings = options(&primary.url("postgres"));
+        settings.read_url = Some(replica.url("postgres"));
+        settings.observer = Arc::<Watcher>::clone(&watcher);
+        let postgres = Postgres::new(&settings).unwrap();
         assert_eq!(
             target(&postgres).await,
             ServerRole::Primary,
@@ -119,9 +119,9 @@ async fn readers_use_the_replica_while_it_is_up_to_date() {
 async fn a_frozen_replica_is_detected_by_one_check() {
     let primary = Server::start(Version::Distribution, Listen::Socket, &[]);
     let replica = primary.replica(Listen::Socket);
-    let mut asked = options(&primary.url("postgres"));
-    asked.read_url = Some(replica.url("postgres"));
-    let postgres = Postgres::new(&asked).unwrap();
+    let mut settings = options(&primary.url("postgres"));
+    settings.read_url = Some(replica.url("postgres"));
+    let postgres = Postgres::new(&settings).unwrap();
     check_until(&postgres, ReplicaState::Fresh).await;
     // a reader before the next check must not wait long; one of three is enough, because the machine may pause
     let mut is_prompt = false;
@@ -148,10 +148,10 @@ async fn a_replica_that_lost_its_primary_is_not_up_to_date() {
     let primary = Server::start(Version::Distribution, Listen::Socket, &[]);
     let replica = primary.replica(Listen::Socket);
     let watcher = Arc::new(Watcher::default());
-    let mut asked = options(&primary.url("postgres"));
-    asked.read_url = Some(replica.url("postgres"));
-    asked.observer = Arc::<Watcher>::clone(&watcher);
-    let postgres = Postgres::new(&asked).unwrap();
+    let mut settings = options(&primary.url("postgres"));
+    settings.read_url = Some(replica.url("postgres"));
+    settings.observer = Arc::<Watcher>::clone(&watcher);
+    let postgres = Postgres::new(&settings).unwrap();
     check_until(&postgres, ReplicaState::Fresh).await;
     // the replica has replayed everything that it received, but receives nothing new
     replica.sql(
@@ -210,9 +210,9 @@ async fn readers_use_the_primary_if_there_is_no_replica() {
     assert_eq!(postgres.check_replica().await, ReplicaState::Unknown);
     assert_eq!(target(&postgres).await, ServerRole::Primary);
     // a server that is not a replica is always up to date
-    let mut asked = options(&database.url);
-    asked.read_url = Some(database.url.clone());
-    let postgres = Postgres::new(&asked).unwrap();
+    let mut settings = options(&database.url);
+    settings.read_url = Some(database.url.clone());
+    let postgres = Postgres::new(&settings).unwrap();
     assert_eq!(check_replica(&postgres).await, ReplicaState::Fresh);
     assert_eq!(
         postgres.reader().await.unwrap().connection.target(),

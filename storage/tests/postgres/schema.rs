@@ -139,18 +139,18 @@ async fn migrating_through_a_pooler_in_transaction_mode_is_an_error() {
     for (mode, size) in [("transaction", 1), ("transaction", 5), ("session", 5)] {
         let database = server.database();
         let pooler = server.pooler(mode, size);
-        let through = open(&pooler.url(&database.name));
+        let proxied = open(&pooler.url(&database.name));
         // keep other backends idle, as in a pooler with other clients
         let mut held = Vec::new();
         for _ in 1..size.min(4) {
-            held.push(through.primary().await.unwrap());
+            held.push(proxied.primary().await.unwrap());
         }
         for one in &held {
             one.without_transaction("one", Purpose::Read, "SELECT 1")
                 .await
                 .unwrap();
         }
-        let migrated = through.migrate().await;
+        let migrated = proxied.migrate().await;
         if mode == "session" {
             assert_eq!(migrated.unwrap().to, known_version());
             continue;
@@ -160,6 +160,6 @@ async fn migrating_through_a_pooler_in_transaction_mode_is_an_error() {
         assert!(error.to_string().contains("`ampora migrate`"));
         assert_eq!(server.sql(&database.name, LOCKS), "0");
         open(&database.url).migrate().await.unwrap();
-        assert_eq!(through.check().await.unwrap(), known_version());
+        assert_eq!(proxied.check().await.unwrap(), known_version());
     }
 }

@@ -59,9 +59,9 @@ fn with_tls(version: Version, authority: &Authority, name: &str) -> Server {
 }
 
 async fn connect(url: &str, tls: Option<SslSetting>) -> Result<bool, Error> {
-    let mut asked = options(url);
-    asked.tls = tls;
-    let connection = Postgres::new(&asked)?.primary().await?;
+    let mut settings = options(url);
+    settings.tls = tls;
+    let connection = Postgres::new(&settings)?.primary().await?;
     let sql = "SELECT ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()";
     let purpose = ampora_storage::postgres::Purpose::Read;
     let rows = connection.without_transaction("ssl", purpose, sql).await?;

@@ -16,7 +16,7 @@ fn open(kv: &CrashKv, number: u128) -> Spool {
     Spool::open(Arc::new(kv.clone()), NodeId(1), StreamId(number), limits).expect("opens")
 }
 
-fn appended(spool: &Spool, events: u128) {
+fn append_and_flush(spool: &Spool, events: u128) {
     let event = |agent| Event {
         at_ms: 1,
         agent: InstanceUid::from_u128(agent),
@@ -44,13 +44,13 @@ fn step(exporter: &mut Exporter, spool: &Spool, sink: &ModelSink) -> Result<Expo
 }
 
 /// Exports everything. Returns how many events the sink received and then lost permanently.
-fn drained(exporter: &mut Exporter, spool: &Spool, sink: &ModelSink) -> u64 {
-    let mut gone = 0;
+fn export_all(exporter: &mut Exporter, spool: &Spool, sink: &ModelSink) -> u64 {
+    let mut lost = 0;
     loop {
         let progress = step(exporter, spool, sink).expect("works");
-        gone += progress.set_back;
+        lost += progress.set_back;
         if !progress.more {
-            return gone;
+            return lost;
         }
     }
 }
@@ -65,7 +65,7 @@ fn cursors_are_read_once_and_again_after_an_error() {
     let spool = open(&CrashKv::default(), 1);
     let sink = ModelSink::default();
     let mut exporter = Exporter::new(limits(2, 9));
-    appended(&spool, 5);
+    append_and_flush(&spool, 5);
     for _ in 0..2 {
         assert_eq!(
             step(&mut exporter, &spool, &sink).expect("works").exported,
@@ -90,18 +90,18 @@ fn exported_events_are_reported_once_despite_failures() {
     let spool = open(&CrashKv::default(), 1);
     let sink = ModelSink::default();
     let mut exporter = Exporter::new(limits(2, 1));
-    appended(&spool, 9);
-    let (mut told, mut failed) = (0, 0);
+    append_and_flush(&spool, 9);
+    let (mut reported, mut failed) = (0, 0);
     // each kind of request fails in turn: reading cursors, writing events, writing the latest state
     for round in 0..60_u8 {
         let fault = [FailurePoint::Before, FailurePoint::After][usize::from(round % 2)];
         sink.tables.lock().fault = (round < 40).then_some((round % 4, fault));
         match step(&mut exporter, &spool, &sink) {
-            Ok(progress) => told += progress.exported,
+            Ok(progress) => reported += progress.exported,
             Err(_) => failed += 1,
         }
     }
-    assert_eq!((told, numbers(&sink).len()), (9, 9));
+    assert_eq!((reported, numbers(&sink).len()), (9, 9));
     assert!(failed > 4, "{failed}");
 }
 
@@ -110,7 +110,7 @@ fn batches_shrink_after_a_failure_and_grow_again() {
     let spool = open(&CrashKv::default(), 1);
     let sink = ModelSink::default();
     let mut exporter = Exporter::new(limits(8, 99));
-    appended(&spool, 40);
+    append_and_flush(&spool, 40);
     for _ in 0..2 {
         // the cursors are returned, but the batch is rejected
         sink.tables.lock().fault = Some((1, FailurePoint::Before));
@@ -130,7 +130,7 @@ fn the_latest_state_is_written_less_often_but_at_once_for_a_finished_stream() {
     let spool = open(&kv, 1);
     let sink = ModelSink::default();
     let mut exporter = Exporter::new(limits(1, 4));
-    appended(&spool, 6);
+    append_and_flush(&spool, 6);
     let latest = |sink: &ModelSink, number| sink.tables.lock().cursors(StreamId(number)).latest;
     let seen = [0, 0, 0, 4, 4, 4].map(|expected| {
         step(&mut exporter, &spool, &sink).expect("works");
@@ -152,7 +152,7 @@ fn settle_writes_the_pending_latest_state_at_once() {
     let spool = open(&CrashKv::default(), 1);
     let sink = ModelSink::default();
     let mut exporter = Exporter::new(limits(9, 99));
-    appended(&spool, 3);
+    append_and_flush(&spool, 3);
     let latest = || sink.tables.lock().cursors(StreamId(1)).latest;
     while step(&mut exporter, &spool, &sink).expect("works").more {}
     assert_eq!(latest(), 0);
@@ -160,7 +160,7 @@ fn settle_writes_the_pending_latest_state_at_once() {
     while step(&mut exporter, &spool, &sink).expect("works").more {}
     assert_eq!((latest(), spool.events()), (3, 0));
     // only once: nothing is pending any more
-    appended(&spool, 1);
+    append_and_flush(&spool, 1);
     while step(&mut exporter, &spool, &sink).expect("works").more {}
     assert_eq!(latest(), 3);
 }
@@ -171,7 +171,7 @@ fn a_sink_that_was_reset_receives_the_remaining_events_again() {
     let spool = open(&CrashKv::default(), 1);
     let sink = ModelSink::default();
     let mut exporter = Exporter::new(limits(2, 99));
-    appended(&spool, 6);
+    append_and_flush(&spool, 6);
     for _ in 0..2 {
         step(&mut exporter, &spool, &sink).expect("works");
     }
@@ -184,9 +184,9 @@ fn a_sink_that_was_reset_receives_the_remaining_events_again() {
         };
         tables.cursors.insert(StreamId(1), cursors);
     }
-    let gone = drained(&mut exporter, &spool, &sink);
+    let lost = export_all(&mut exporter, &spool, &sink);
     assert_eq!(numbers(&sink), [1, 2, 3, 4, 5, 6]);
-    assert_eq!(gone, 0, "the spool had all of them");
+    assert_eq!(lost, 0, "the spool had all of them");
 }
 
 #[test]
@@ -194,7 +194,7 @@ fn events_that_neither_the_sink_nor_the_spool_has_are_counted() {
     let spool = open(&CrashKv::default(), 1);
     let sink = ModelSink::default();
     let mut exporter = Exporter::new(limits(9, 1));
-    appended(&spool, 6);
+    append_and_flush(&spool, 6);
     while step(&mut exporter, &spool, &sink).expect("works").more {}
     assert_eq!(spool.events(), 0);
     {
@@ -206,17 +206,17 @@ fn events_that_neither_the_sink_nor_the_spool_has_are_counted() {
         };
         tables.cursors.insert(StreamId(1), cursors);
     }
-    appended(&spool, 3);
-    let gone = drained(&mut exporter, &spool, &sink);
-    assert_eq!((numbers(&sink), gone), (vec![1, 2, 7, 8, 9], 4));
+    append_and_flush(&spool, 3);
+    let lost = export_all(&mut exporter, &spool, &sink);
+    assert_eq!((numbers(&sink), lost), (vec![1, 2, 7, 8, 9], 4));
 }
 
 #[test]
 fn a_sink_that_is_ahead_of_the_spool_receives_no_event_twice() {
     let kv = CrashKv::default();
-    appended(&open(&kv, 1), 3);
+    append_and_flush(&open(&kv, 1), 3);
     let spool = open(&kv, 2);
-    appended(&spool, 2);
+    append_and_flush(&spool, 2);
     let sink = ModelSink::default();
     let ahead = Cursors {
         events: 500,
@@ -242,7 +242,7 @@ fn events_that_may_be_in_the_sink_are_not_counted_by_the_next_process() {
     let spool = open(&kv, 1);
     let sink = ModelSink::default();
     let mut exporter = Exporter::new(limits(2, 99));
-    appended(&spool, 6);
+    append_and_flush(&spool, 6);
     step(&mut exporter, &spool, &sink).expect("works");
     sink.tables.lock().fault = Some((0, FailurePoint::After));
     assert!(step(&mut exporter, &spool, &sink).is_err());

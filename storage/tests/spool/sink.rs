@@ -43,11 +43,11 @@ pub(crate) struct ModelSink {
 }
 
 /// Keeps the later of two events, or the second one if they are equal.
-pub(crate) fn keep_newer(latest: &mut Latest, place: EventKey, event: &Event) {
+pub(crate) fn keep_newer(latest: &mut Latest, event_key: EventKey, event: &Event) {
     let key = (event.agent, event.kind);
     let held = latest.get(&key);
     if held.is_none_or(|(_, held)| (held.fence, held.at_ms) <= (event.fence, event.at_ms)) {
-        latest.insert(key, (place, event.clone()));
+        latest.insert(key, (event_key, event.clone()));
     }
 }
 
@@ -132,26 +132,26 @@ impl Tables {
 
 impl Sink for ModelSink {
     fn cursors(&self, stream: Stream) -> BoxFuture<'_, Result<Cursors, SinkError>> {
-        let answer = self.tables.lock().faulty(|tables| {
+        let result = self.tables.lock().faulty(|tables| {
             tables.asked += 1;
             tables.cursors(stream.id)
         });
-        ready(answer).boxed()
+        ready(result).boxed()
     }
 
     fn write_events<'a>(&'a self, batch: Batch<'a>) -> BoxFuture<'a, Result<u64, SinkError>> {
-        let answer = self
+        let result = self
             .tables
             .lock()
             .faulty(|tables| tables.write_events(batch));
-        ready(answer).boxed()
+        ready(result).boxed()
     }
 
     fn write_latest<'a>(&'a self, batch: Batch<'a>) -> BoxFuture<'a, Result<u64, SinkError>> {
-        let answer = self
+        let result = self
             .tables
             .lock()
             .faulty(|tables| tables.write_latest(batch));
-        ready(answer).boxed()
+        ready(result).boxed()
     }
 }

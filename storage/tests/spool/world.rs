@@ -79,8 +79,8 @@ impl World {
             .expect("kept");
         for event in events {
             self.count += 1;
-            let place = (self.spool.current().id, self.count);
-            self.appended.insert(place, event.clone());
+            let event_key = (self.spool.current().id, self.count);
+            self.appended.insert(event_key, event.clone());
         }
     }
 
@@ -140,13 +140,13 @@ impl World {
         let flushed = &self.flushed;
         self.appended
             .retain(|(stream, seq), _| flushed.get(stream).is_some_and(|last| seq <= last));
-        for place in self.appended.keys() {
-            let has = self.sink.tables.lock().cursors(place.0).events;
-            if stored_events.contains(place) && place.1 > has {
+        for event_key in self.appended.keys() {
+            let sink_cursor = self.sink.tables.lock().cursors(event_key.0).events;
+            if stored_events.contains(event_key) && event_key.1 > sink_cursor {
                 // the event exists again, and will be exported or counted again
-                self.counted.remove(place);
-            } else if !exported.contains(place) && !self.counted.contains(place) {
-                self.gone.insert(*place);
+                self.counted.remove(event_key);
+            } else if !exported.contains(event_key) && !self.counted.contains(event_key) {
+                self.gone.insert(*event_key);
             }
         }
     }
@@ -154,45 +154,49 @@ impl World {
     /// Checks the stream that was interrupted by a crash: what remains is a prefix that includes everything flushed.
     fn settle(&mut self) {
         let stored_events = self.stored_events();
-        let of_before = StreamId(self.streams - 1);
+        let previous_stream = StreamId(self.streams - 1);
         let last = stored_events
-            .range((of_before, 0)..=(of_before, u64::MAX))
+            .range((previous_stream, 0)..=(previous_stream, u64::MAX))
             .last();
         let last = last.map_or(0, |(_, seq)| *seq);
-        let durable = last.max(self.flushed(of_before));
+        let durable = last.max(self.flushed(previous_stream));
         self.appended
-            .retain(|(stream, seq), _| *stream != of_before || *seq <= durable);
-        self.flushed.insert(of_before, durable);
+            .retain(|(stream, seq), _| *stream != previous_stream || *seq <= durable);
+        self.flushed.insert(previous_stream, durable);
     }
 
     /// Returns all events that can be read from the spool.
     fn stored_events(&self) -> BTreeSet<EventKey> {
-        let mut places = BTreeSet::new();
+        let mut event_keys = BTreeSet::new();
         for stream in self.spool.streams(usize::MAX).expect("read") {
             assert_eq!(stream.node, NodeId(1));
             let read = self.spool.read(stream.id, 0, usize::MAX, usize::MAX);
             for one in read.expect("read") {
-                let place = (stream.id, one.seq);
-                assert_eq!(self.appended.get(&place), Some(&one.event), "{place:?}");
-                places.insert(place);
+                let event_key = (stream.id, one.seq);
+                assert_eq!(
+                    self.appended.get(&event_key),
+                    Some(&one.event),
+                    "{event_key:?}"
+                );
+                event_keys.insert(event_key);
             }
         }
-        places
+        event_keys
     }
 
     fn exported(&self) -> BTreeSet<EventKey> {
         let tables = self.sink.tables.lock();
-        let places: BTreeSet<EventKey> = tables
+        let event_keys: BTreeSet<EventKey> = tables
             .events
             .iter()
             .map(|(stream, seq, _)| (*stream, *seq))
             .collect();
         assert_eq!(
-            places.len(),
+            event_keys.len(),
             tables.events.len(),
             "an event was exported twice"
         );
-        places
+        event_keys
     }
 
     pub(crate) fn fail_sink(&mut self, fault: Option<(u8, FailurePoint)>) {
@@ -217,8 +221,8 @@ impl World {
         for (stream, seq) in stored_events {
             let old = before.get(&stream).copied().unwrap_or(0);
             if seq > old && seq <= tables.cursors(stream).latest {
-                let place = (stream, seq);
-                keep_newer(&mut self.latest, place, &self.appended[&place]);
+                let event_key = (stream, seq);
+                keep_newer(&mut self.latest, event_key, &self.appended[&event_key]);
             }
         }
         drop(tables);
@@ -253,7 +257,7 @@ impl World {
                 "exactly the events that no sink has are counted"
             );
         }
-        let last = self.last_ones(&removed, &after);
+        let last = self.removed_latest_events(&removed, &after);
         self.whole &= last.is_empty();
         if shrunk.dropped == 0 && !self.is_copy {
             assert!(
@@ -269,24 +273,24 @@ impl World {
 
     /// Returns the removed events that were the last of their agent and kind, compared with removed and remaining
     /// events and with the latest state in the sink.
-    fn last_ones(
+    fn removed_latest_events(
         &self,
         removed: &BTreeSet<EventKey>,
         after: &BTreeSet<EventKey>,
     ) -> BTreeSet<EventKey> {
         let latest = &self.sink.tables.lock().latest;
-        let is_last = |place: &&EventKey| {
-            let event = &self.appended[*place];
-            let rank = (event.fence, event.at_ms, **place);
-            let is_newer = |place: &EventKey| {
-                let other = &self.appended[place];
+        let is_last = |event_key: &&EventKey| {
+            let event = &self.appended[*event_key];
+            let rank = (event.fence, event.at_ms, **event_key);
+            let is_newer = |event_key: &EventKey| {
+                let other = &self.appended[event_key];
                 other.agent == event.agent
                     && other.kind == event.kind
-                    && (other.fence, other.at_ms, *place) > rank
+                    && (other.fence, other.at_ms, *event_key) > rank
             };
             let held = latest.get(&(event.agent, event.kind));
             let is_known =
-                held.is_some_and(|(place, held)| (held.fence, held.at_ms, *place) >= rank);
+                held.is_some_and(|(event_key, held)| (held.fence, held.at_ms, *event_key) >= rank);
             !is_known && !after.union(removed).any(is_newer)
         };
         removed.iter().filter(is_last).copied().collect()
@@ -304,15 +308,15 @@ impl World {
         for (stream, seq, event) in &self.sink.tables.lock().events {
             assert_eq!(self.appended.get(&(*stream, *seq)), Some(event));
         }
-        for place in self.appended.keys() {
-            let is_flushed = place.1 <= self.flushed(place.0);
+        for event_key in self.appended.keys() {
+            let is_flushed = event_key.1 <= self.flushed(event_key.0);
             let homes = [&stored_events, &exported, &self.counted, &self.gone];
-            let is_somewhere = homes.iter().any(|home| home.contains(place));
-            assert!(is_somewhere || !is_flushed, "{place:?} was lost");
-            if exported.contains(place) {
+            let is_somewhere = homes.iter().any(|home| home.contains(event_key));
+            assert!(is_somewhere || !is_flushed, "{event_key:?} was lost");
+            if exported.contains(event_key) {
                 assert!(
-                    !self.counted.contains(place),
-                    "{place:?} still exists but was counted as removed"
+                    !self.counted.contains(event_key),
+                    "{event_key:?} still exists but was counted as removed"
                 );
             }
         }
@@ -343,8 +347,8 @@ impl World {
         assert!(of_stream.eq(b"is") && left.len() <= 4, "{left:?} is left");
         if self.whole {
             let mut all = Latest::new();
-            for (place, event) in &self.appended {
-                keep_newer(&mut all, *place, event);
+            for (event_key, event) in &self.appended {
+                keep_newer(&mut all, *event_key, event);
             }
             assert_eq!(self.sink.tables.lock().latest, all);
         }

@@ -75,7 +75,7 @@ fn c_001_both_transports() {
         let reply = agent.hello();
         assert_eq!(reply.instance_uid, agent.uid.as_bytes()[..], "{via:?}");
         assert_eq!(messages::error(&reply), None);
-        agent.settled();
+        agent.wait_for_session();
     }
 }
 
@@ -155,27 +155,31 @@ fn c_006_both_at_once() {
 
 fn c_007_protocols_inside_tls() {
     let secure = Secure::start();
-    for (offered, agreed) in [
+    for (offered, negotiated) in [
         (&[][..], None),
         (&["http/1.1"], Some("http/1.1")),
         (&["spdy/1", "http/1.1"], Some("http/1.1")),
     ] {
-        assert_eq!(secure.open(offered).as_deref(), agreed, "a socket opens");
+        assert_eq!(
+            secure.open(offered).as_deref(),
+            negotiated,
+            "a socket opens"
+        );
     }
-    let answer = secure.poll_by_h2(&messages::bare(messages::uid(), 0).encode_to_vec());
-    assert!(messages::error(&answer).is_none());
-    let (agreed, _) = secure.send_body(
+    let response = secure.poll_by_h2(&messages::bare(messages::uid(), 0).encode_to_vec());
+    assert!(messages::error(&response).is_none());
+    let (negotiated, _) = secure.send_body(
         &["h2", "http/1.1"],
         b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n",
-        |some| !some.is_empty(),
+        |received| !received.is_empty(),
     );
-    assert_eq!(agreed.as_deref(), Some("h2"));
+    assert_eq!(negotiated.as_deref(), Some("h2"));
 }
 
 fn c_008_plain_and_tls() {
     let (plain, secure) = (server::shared(), Secure::start());
-    let is_answered = |answer: &[u8]| answer.windows(4).any(|end| end == b"\r\n\r\n");
-    for (request, begins) in [
+    let is_answered = |response: &[u8]| response.windows(4).any(|end| end == b"\r\n\r\n");
+    for (request, status_line) in [
         (upgrade(), "HTTP/1.1 101 "),
         (
             poll(&messages::bare(messages::uid(), 0).encode_to_vec()),
@@ -185,9 +189,12 @@ fn c_008_plain_and_tls() {
         let mut http = Http::connect(plain.opamp);
         http.send(&request);
         let (status, _) = http.try_head().expect("an answer");
-        assert!(begins.contains(&format!(" {status} ")), "{status}");
-        let (_, answer) = secure.send_body(&[], &request, is_answered);
-        assert!(answer.starts_with(begins.as_bytes()), "{begins}");
+        assert!(status_line.contains(&format!(" {status} ")), "{status}");
+        let (_, response) = secure.send_body(&[], &request, is_answered);
+        assert!(
+            response.starts_with(status_line.as_bytes()),
+            "{status_line}"
+        );
     }
 }
 

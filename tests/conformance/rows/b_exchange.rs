@@ -151,15 +151,15 @@ fn c_026_compression_answer() {
         let headers = [("Sec-WebSocket-Extensions", offer)];
         let ws = Ws::try_open(server.opamp, Server::PATH, &headers)
             .unwrap_or_else(|status| panic!("{status}"));
-        let mut answers = ws
+        let mut extensions = ws
             .accepted
             .iter()
             .filter(|(name, _)| name == "sec-websocket-extensions");
-        let fit = answers.all(|(_, value)| {
+        let is_valid = extensions.all(|(_, value)| {
             value.contains("server_no_context_takeover")
                 && value.contains("client_no_context_takeover")
         });
-        assert!(fit, "{:?}", ws.accepted);
+        assert!(is_valid, "{:?}", ws.accepted);
     }
 }
 

@@ -88,7 +88,7 @@ fn open() -> Ws {
 }
 
 /// Checks that the connection still works.
-fn still_serves(ws: &mut Ws) {
+fn assert_still_serves(ws: &mut Ws) {
     let uid = messages::uid();
     ws.send_body(&messages::bare(uid, 0).encode_to_vec());
     let reply = ws.message();
@@ -142,7 +142,7 @@ fn c_012_unknown_header() {
         ws.send(BINARY, &[header, &introduction(uid)].concat());
         assert!(messages::is_bad_request(&ws.message()), "{header:?}");
     }
-    still_serves(&mut ws);
+    assert_still_serves(&mut ws);
     assert!(!server.has_agent(uid), "the body is ignored");
     assert!(server.rejected("malformed") >= before + 3.0);
 }
@@ -161,14 +161,14 @@ fn c_014_header_alone() {
     let mut ws = open();
     ws.send(BINARY, &[0]);
     assert!(messages::is_bad_request(&ws.message()));
-    still_serves(&mut ws);
+    assert_still_serves(&mut ws);
 }
 
 fn c_015_no_bytes() {
     let mut ws = open();
     ws.send(BINARY, &[]);
     assert!(messages::is_bad_request(&ws.message()));
-    still_serves(&mut ws);
+    assert_still_serves(&mut ws);
 }
 
 fn c_016_endless_header() {
@@ -177,7 +177,7 @@ fn c_016_endless_header() {
         ws.send(BINARY, header);
         assert!(messages::is_bad_request(&ws.message()), "{header:?}");
     }
-    still_serves(&mut ws);
+    assert_still_serves(&mut ws);
 }
 
 fn c_017_text_message() {
@@ -210,7 +210,7 @@ fn c_018_binary_only() {
     }
     assert_eq!(opcodes, [BINARY, PONG]);
     ws.send(CLOSE, &1000_u16.to_be_bytes());
-    // every frame of the suite is checked for this, as well as these
+    // `watch` checks this for every frame in the suite, including these
     assert_eq!(ws.end(), End::Close(1000));
 }
 
@@ -248,7 +248,7 @@ fn c_020_ping_and_pong() {
     }
     ws.send(PONG, b"nobody asked");
     ws.send(PONG, b"");
-    still_serves(&mut ws);
+    assert_still_serves(&mut ws);
 }
 
 fn c_021_unmasked_frame() {

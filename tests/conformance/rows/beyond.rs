@@ -59,14 +59,14 @@ pub(crate) const BEYOND: &[(&str, fn())] = &[
 ];
 
 /// Most log entries that an idle node writes within a few seconds, with a margin.
-const OWN_MAX: f64 = 10.0;
+const IDLE_ENTRIES_MAX: f64 = 10.0;
 
 fn log_index(server: &Server) -> f64 {
     server.metric("ampora_raft_last_log_index")
 }
 
 /// Waits until the log has been idle for longer than reports are delayed. Returns its last index.
-fn quiet(server: &Server) -> f64 {
+fn wait_for_idle_log(server: &Server) -> f64 {
     let began = Stopwatch::now();
     let (mut last, mut since) = (log_index(server), Stopwatch::now());
     while since.elapsed().as_secs() < 6 {
@@ -84,7 +84,7 @@ fn quiet(server: &Server) -> f64 {
 fn heartbeats_write_nothing() {
     let server = Server::start(&[]);
     let mut agents = BOTH.map(|via| Agent::introduced(&server, via));
-    let last = quiet(&server);
+    let last = wait_for_idle_log(&server);
     assert!(last > 0.0, "the metric exists");
     for _ in 0..1000 {
         for agent in &mut agents {
@@ -95,7 +95,10 @@ fn heartbeats_write_nothing() {
     for _ in 0..10 {
         pause();
         let written = log_index(&server) - last;
-        assert!(written < OWN_MAX, "2000 heartbeats wrote {written} entries");
+        assert!(
+            written < IDLE_ENTRIES_MAX,
+            "2000 heartbeats wrote {written} entries"
+        );
     }
 }
 
@@ -106,9 +109,9 @@ fn quick_words_end_with_the_last() {
     let hash = server.assign_yaml(&agent.label, "a: 1\n");
     agent.apply_offer();
     for round in 0..5 {
-        for word in [Applying, Applied] {
+        for config_status in [Applying, Applied] {
             let mut message = agent.message();
-            message.remote_config_status = Some(messages::status(&hash, word, ""));
+            message.remote_config_status = Some(messages::status(&hash, config_status, ""));
             let body = message.encode_to_vec();
             agent.ws().send_body(&body);
         }
@@ -116,10 +119,10 @@ fn quick_words_end_with_the_last() {
         agent.next();
         let healthy = round % 2 == 1;
         agent.send_part(|message| message.health = Some(messages::health(healthy, "after it")));
-        let shown = server.agent("what was said after it", agent.uid, |agent| {
+        let view = server.agent("what was said after it", agent.uid, |agent| {
             agent["health"]["healthy"] == healthy
         });
-        assert_eq!(shown["config"]["status"], "applied", "round {round}");
+        assert_eq!(view["config"]["status"], "applied", "round {round}");
     }
 }
 
@@ -144,7 +147,7 @@ fn gateways_may_carry_many_agents_in_turn() {
 fn agents_beyond_the_limit_write_nothing() {
     let server = Server::start(&["agents.max=1"]);
     let mut first = Agent::introduced(&server, Via::WebSocket);
-    let last = quiet(&server);
+    let last = wait_for_idle_log(&server);
     let mut others = BOTH.map(|via| Agent::new(&server, via));
     for _ in 0..100 {
         for agent in &mut others {
@@ -155,7 +158,10 @@ fn agents_beyond_the_limit_write_nothing() {
         }
     }
     let written = log_index(&server) - last;
-    assert!(written < OWN_MAX, "200 refusals wrote {written} entries");
+    assert!(
+        written < IDLE_ENTRIES_MAX,
+        "200 refusals wrote {written} entries"
+    );
     assert_eq!(first.send_heartbeat().error_response, None);
 }
 
@@ -182,7 +188,7 @@ impl Rng {
 fn no_bytes_bring_the_server_down() {
     let server = Server::start(&[]);
     let mut bystander = Agent::introduced(&server, Via::WebSocket);
-    let shown = |server: &Server, agent: &Agent<'_>| {
+    let state_of = |server: &Server, agent: &Agent<'_>| {
         let agent = server.agent("the agent", agent.uid, |_| true);
         (
             agent["labels"].clone(),
@@ -190,7 +196,7 @@ fn no_bytes_bring_the_server_down() {
             agent["config"].clone(),
         )
     };
-    let before = shown(&server, &bystander);
+    let before = state_of(&server, &bystander);
     let memory = server.peak_memory();
     let mut numbers = Rng(0x9E37_79B9_7F4A_7C15);
     let valid = Agent::new(&server, Via::Http).full().encode_to_vec();
@@ -238,7 +244,7 @@ fn no_bytes_bring_the_server_down() {
         "other agents are served"
     );
     assert_eq!(
-        shown(&server, &bystander),
+        state_of(&server, &bystander),
         before,
         "the state of other agents is unchanged"
     );
@@ -253,12 +259,16 @@ fn no_bytes_bring_the_server_down() {
 fn a_restart_keeps_agents_and_assignments() {
     let mut server = Server::start(&[]);
     let mut known = Vec::new();
-    for (via, word) in [(Via::WebSocket, Applied), (Via::Http, Failed)] {
+    for (via, config_status) in [(Via::WebSocket, Applied), (Via::Http, Failed)] {
         let mut agent = Agent::introduced(&server, via);
         let hash = server.assign_yaml(&agent.label, "a: 1\n");
         assert_eq!(agent.offer().config_hash, hash);
-        agent.report(&hash, word);
-        let status = if word == Applied { "applied" } else { "failed" };
+        agent.report(&hash, config_status);
+        let status = if config_status == Applied {
+            "applied"
+        } else {
+            "failed"
+        };
         server.agent("the status", agent.uid, |agent| {
             agent["config"]["status"] == status
         });
@@ -281,16 +291,16 @@ fn a_restart_keeps_agents_and_assignments() {
             let mut agent = Agent::known_as(&server, *via, *uid, label.clone());
             agent.sequence = *sequence;
             let replies = agent.send_heartbeats(3);
-            agent.settled();
+            agent.wait_for_session();
             let later = agent.send_heartbeats(3);
             let mut all = replies.iter().chain(&later);
             assert!(
                 all.all(|reply| reply.remote_config.is_none()),
                 "{status}: it was offered once"
             );
-            let shown = server.agent("the agent", *uid, |_| true);
-            assert_eq!(shown["config"]["reported_hash"], hex::encode(hash));
-            assert_eq!(shown["config"]["status"], *status);
+            let view = server.agent("the agent", *uid, |_| true);
+            assert_eq!(view["config"]["reported_hash"], hex::encode(hash));
+            assert_eq!(view["config"]["status"], *status);
             *sequence = agent.sequence;
         }
     }

@@ -69,7 +69,7 @@ pub(super) fn of_size(uid: uuid::Uuid, number: u64, size: usize) -> Vec<u8> {
     body
 }
 
-fn fits_and_does_not(server: &Server, limit: usize) {
+fn assert_exact_limit(server: &Server, limit: usize) {
     let uid = messages::uid();
     let mut ws = Ws::open(server.opamp, Server::PATH);
     // the limit includes the header byte
@@ -80,12 +80,12 @@ fn fits_and_does_not(server: &Server, limit: usize) {
 }
 
 fn c_029_recommended_limit() {
-    fits_and_does_not(&server::large(), 64 * 1024 * 1024);
-    fits_and_does_not(&server::shared(), 10 * 1024 * 1024);
+    assert_exact_limit(&server::large(), 64 * 1024 * 1024);
+    assert_exact_limit(&server::shared(), 10 * 1024 * 1024);
 }
 
 fn c_030_configured_limit() {
-    fits_and_does_not(&server::small(), SMALL);
+    assert_exact_limit(&server::small(), SMALL);
 }
 
 fn c_031_inbound_limit() {
@@ -166,7 +166,7 @@ fn c_034_outbound_limit() {
     let server = server::small();
     let mut agent = Agent::introduced(&server, Via::WebSocket);
     let hash = server.assign(&agent.label, &[("", "text/plain", &[b'#'; 2 * SMALL])]);
-    agent.wanted(&hash);
+    agent.wait_for_desired(&hash);
     for reply in agent.send_heartbeats(5) {
         assert_eq!((reply.error_response, reply.remote_config), (None, None));
     }
@@ -190,7 +190,7 @@ fn c_035_discarded_offer_is_recorded() {
     let before = server.metric(name);
     let agent = Agent::introduced(&server, Via::WebSocket);
     let hash = server.assign(&agent.label, &[("", "text/plain", &[b'#'; 2 * SMALL])]);
-    agent.wanted(&hash);
+    agent.wait_for_desired(&hash);
     until_true("a count", || server.metric(name) > before);
     let uid = agent.uid.to_string();
     until_true("a line in the log", || {
@@ -199,6 +199,6 @@ fn c_035_discarded_offer_is_recorded() {
             .lines()
             .any(|line| line.contains("exceeds the message size limit") && line.contains(&uid))
     });
-    let shown = server.agent("the agent", agent.uid, |_| true);
-    assert_eq!(shown["config"]["drifted"], true, "{shown}");
+    let view = server.agent("the agent", agent.uid, |_| true);
+    assert_eq!(view["config"]["drifted"], true, "{view}");
 }

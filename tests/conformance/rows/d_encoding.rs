@@ -153,7 +153,7 @@ fn c_042_response_compression() {
     // small replies may stay uncompressed, so this test uses an offer
     let mut agent = Agent::introduced(&server, Via::Http);
     let hash = server.assign(&agent.label, &[("", "text/plain", &[b'#'; 50_000])]);
-    agent.wanted(&hash);
+    agent.wait_for_desired(&hash);
     let response = crate::deadline::until("an offer", || {
         let body = agent.message().encode_to_vec();
         let response = post(&server, &[("Accept-Encoding", "gzip")], &body);
@@ -216,7 +216,7 @@ fn c_043_accept_encoding() {
     ] {
         let mut agent = Agent::introduced(&server, Via::Http);
         let hash = server.assign(&agent.label, &[("", "text/plain", &[b'#'; 50_000])]);
-        agent.wanted(&hash);
+        agent.wait_for_desired(&hash);
         crate::deadline::until("a compressed offer", || {
             let headers: Vec<_> = permitting
                 .iter()

@@ -177,14 +177,14 @@ fn c_046_bare_poll() {
     let server = server::shared();
     let mut agent = Agent::introduced(&server, Via::Http);
     let hash = server.assign_yaml(&agent.label, "a: 1\n");
-    agent.wanted(&hash);
+    agent.wait_for_desired(&hash);
     agent.capabilities = 0;
     assert_eq!(agent.offer().config_hash, hash);
-    let shown = server.agent("the agent", agent.uid, |_| true);
-    let names = shown["capabilities"].as_array().expect("names");
+    let view = server.agent("the agent", agent.uid, |_| true);
+    let names = view["capabilities"].as_array().expect("names");
     assert!(
         names.iter().any(|name| name == "AcceptsRemoteConfig"),
-        "{shown}"
+        "{view}"
     );
 }
 
@@ -194,8 +194,8 @@ fn c_047_newest_pending() {
     server.assign_yaml(&agent.label, "change: 1\n");
     server.assign_yaml(&agent.label, "change: 2\n");
     let last = server.assign_yaml(&agent.label, "change: 3\n");
-    agent.wanted(&last);
-    // The session learns of the assignment a moment after the REST API, unless a description makes it look.
+    agent.wait_for_desired(&last);
+    // The session learns of the assignment a moment after the REST API, unless a new report triggers a lookup.
     agent.hello();
     assert_eq!(agent.offer().config_hash, last);
     let later = agent.send_heartbeats(5);
@@ -253,9 +253,9 @@ fn c_050_new_connection_each_time() {
         let reply = agent.send_heartbeat();
         assert_eq!((reply.error_response, reply.flags), (None, 0));
     }
-    let shown = server.agent("the agent", agent.uid, |_| true);
+    let view = server.agent("the agent", agent.uid, |_| true);
     assert_eq!(
-        (&shown["state"], &shown["fence"]),
+        (&view["state"], &view["fence"]),
         (&"connected".into(), &fence)
     );
 }
@@ -276,11 +276,11 @@ fn polls_keep_one_session(nodes: &[Server; 2]) -> bool {
     let mut agent = Agent::introduced(&nodes[0], Via::Http);
     let hash = nodes[0].assign_yaml(&agent.label, "receivers: {a: }\n");
     agent.server = &nodes[1];
-    agent.wanted(&hash);
+    agent.wait_for_desired(&hash);
     let uid = agent.uid;
     let session = |server: &Server| {
-        let shown = server.agent("its session", uid, |shown| shown["owner_node"].is_u64());
-        (shown["owner_node"].clone(), shown["fence"].clone())
+        let view = server.agent("its session", uid, |view| view["owner_node"].is_u64());
+        (view["owner_node"].clone(), view["fence"].clone())
     };
     let began = session(&nodes[1]);
     let mut replies = Vec::new();

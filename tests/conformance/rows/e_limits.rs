@@ -55,7 +55,7 @@ fn post(server: &Server, headers: &[(&str, &str)], body: &[u8]) -> http::Respons
     http::once(server.opamp, "POST", Server::PATH, &headers, body)
 }
 
-fn fits_and_does_not(server: &Server, limit: usize) {
+fn assert_exact_limit(server: &Server, limit: usize) {
     let uid = messages::uid();
     assert_eq!(
         read(&post(server, &[], &of_size(uid, 0, limit))).error_response,
@@ -71,9 +71,9 @@ fn fits_and_does_not(server: &Server, limit: usize) {
 }
 
 fn c_055_exact_limit() {
-    fits_and_does_not(&server::large(), 64 * 1024 * 1024);
-    fits_and_does_not(&server::shared(), 10 * 1024 * 1024);
-    fits_and_does_not(&server::small(), SMALL);
+    assert_exact_limit(&server::large(), 64 * 1024 * 1024);
+    assert_exact_limit(&server::shared(), 10 * 1024 * 1024);
+    assert_exact_limit(&server::small(), SMALL);
 }
 
 fn c_056_gzip_bomb() {
@@ -148,7 +148,7 @@ fn c_059_outbound_limit() {
     let server = server::small();
     let mut agent = Agent::introduced(&server, Via::Http);
     let hash = server.assign(&agent.label, &[("", "text/plain", &[b'#'; 2 * SMALL])]);
-    agent.wanted(&hash);
+    agent.wait_for_desired(&hash);
     for reply in agent.send_heartbeats(5) {
         assert_eq!((reply.error_response, reply.remote_config), (None, None));
     }
@@ -166,7 +166,7 @@ fn c_060_discarded_offer_is_recorded() {
     let before = server.metric(name);
     let mut agent = Agent::introduced(&server, Via::Http);
     let hash = server.assign(&agent.label, &[("", "text/plain", &[b'#'; 2 * SMALL])]);
-    agent.wanted(&hash);
+    agent.wait_for_desired(&hash);
     until_true("a count", || {
         agent.send_heartbeat();
         server.metric(name) > before

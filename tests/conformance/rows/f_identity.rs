@@ -77,7 +77,7 @@ pub(crate) const ROWS: &[Row] = &[
     ),
 ];
 
-fn under(uid: &[u8]) -> AgentToServer {
+fn message_with_uid(uid: &[u8]) -> AgentToServer {
     AgentToServer {
         instance_uid: Bytes::copy_from_slice(uid),
         agent_description: Some(messages::description(&[])),
@@ -86,11 +86,11 @@ fn under(uid: &[u8]) -> AgentToServer {
 }
 
 /// Checks that a message is rejected and counted, and that the agent can continue.
-fn refused(via: Via, uid: &[u8]) {
+fn assert_uid_rejected(via: Via, uid: &[u8]) {
     let server = server::shared();
     let before = server.rejected("malformed");
     let mut agent = Agent::new(&server, via);
-    let reply = agent.request(&under(uid));
+    let reply = agent.request(&message_with_uid(uid));
     assert!(
         messages::is_bad_request(&reply),
         "{via:?} {}: {reply:?}",
@@ -107,7 +107,7 @@ fn refused(via: Via, uid: &[u8]) {
 fn c_061_uid_length() {
     for via in BOTH {
         for length in [0, 1, 15, 17, 32, 5000] {
-            refused(via, &vec![1; length]);
+            assert_uid_rejected(via, &vec![1; length]);
         }
         let server = server::shared();
         for version in [1, 4, 7] {
@@ -122,14 +122,14 @@ fn c_061_uid_length() {
 
 fn c_062_zero_uid() {
     for via in BOTH {
-        refused(via, &[0; 16]);
+        assert_uid_rejected(via, &[0; 16]);
     }
     assert!(!server::shared().has_agent(Uuid::nil()));
 }
 
 fn c_063_old_ulid() {
     for via in BOTH {
-        refused(via, b"01ARZ3NDEKTSV4RRFFQ69G5FAV");
+        assert_uid_rejected(via, b"01ARZ3NDEKTSV4RRFFQ69G5FAV");
     }
 }
 
@@ -139,7 +139,7 @@ fn c_064_uid_of_the_agent() {
         let mut agent = Agent::new(&server, via);
         let uid = Bytes::copy_from_slice(agent.uid.as_bytes());
         let mut seen = vec![agent.hello()];
-        agent.settled();
+        agent.wait_for_session();
         server.assign_yaml(&agent.label, "a: 1\n");
         seen.push(agent.next_that("the offer", |message| message.remote_config.is_some()));
         assert_eq!(server.dispatch("restart", agent.uid).0, 202);
@@ -161,7 +161,7 @@ fn c_064_uid_of_the_agent() {
 }
 
 /// Requests a new UID and returns it. The agent uses it from then on.
-fn new_uid(agent: &mut Agent<'_>) -> Uuid {
+fn request_new_uid(agent: &mut Agent<'_>) -> Uuid {
     let mut message = agent.full();
     message.flags = 1;
     let reply = agent.request(&message);
@@ -170,11 +170,11 @@ fn new_uid(agent: &mut Agent<'_>) -> Uuid {
         agent.uid.as_bytes()[..],
         "the reply is addressed to the old UID"
     );
-    let given = reply
+    let assigned = reply
         .agent_identification
         .expect("a new uid")
         .new_instance_uid;
-    Uuid::from_slice(&given).expect("16 bytes")
+    Uuid::from_slice(&assigned).expect("16 bytes")
 }
 
 fn c_065_requested_uid() {
@@ -182,7 +182,7 @@ fn c_065_requested_uid() {
     for via in BOTH {
         let mut agent = Agent::new(&server, via);
         let temporary = agent.uid;
-        assert_ne!(new_uid(&mut agent), temporary);
+        assert_ne!(request_new_uid(&mut agent), temporary);
         let mut other = Agent::new(&server, via);
         assert_eq!(
             other.hello().agent_identification,
@@ -195,7 +195,7 @@ fn c_065_requested_uid() {
 fn c_066_version_7() {
     let server = server::shared();
     for via in BOTH {
-        let uid = new_uid(&mut Agent::new(&server, via));
+        let uid = request_new_uid(&mut Agent::new(&server, via));
         assert_eq!(uid.get_version_num(), 7);
         assert_eq!(uid.get_variant(), uuid::Variant::RFC4122);
     }
@@ -220,7 +220,7 @@ fn c_068_record_moves() {
     for via in BOTH {
         let mut agent = Agent::introduced(&server, via);
         let old = agent.uid;
-        let new = new_uid(&mut agent);
+        let new = request_new_uid(&mut agent);
         for _ in 0..2 {
             let reply = agent.send_heartbeat();
             assert_eq!(reply.instance_uid, old.as_bytes()[..]);
@@ -231,7 +231,7 @@ fn c_068_record_moves() {
         }
         agent.uid = new;
         assert_eq!(agent.send_heartbeat().error_response, None);
-        agent.settled();
+        agent.wait_for_session();
         assert!(!server.has_agent(old), "{via:?}: no ghost stays behind");
         let hash = server.assign_yaml(&agent.label, "a: 1\n");
         assert_eq!(agent.offer().config_hash, hash);
@@ -245,11 +245,11 @@ fn c_068_record_moves() {
 fn c_069_numbers_across_the_change() {
     let server = server::shared();
     for via in BOTH {
-        for goes_on in [true, false] {
+        for keeps_sequence in [true, false] {
             let mut agent = Agent::introduced(&server, via);
             agent.send_heartbeats(3);
-            agent.uid = new_uid(&mut agent);
-            let first = if goes_on {
+            agent.uid = request_new_uid(&mut agent);
+            let first = if keeps_sequence {
                 agent.send_heartbeat()
             } else {
                 agent.sequence = 0;
@@ -263,7 +263,7 @@ fn c_069_numbers_across_the_change() {
                 .count();
             assert!(
                 asked <= 1,
-                "{via:?}, goes on: {goes_on}: asked {asked} times"
+                "{via:?}, goes on: {keeps_sequence}: asked {asked} times"
             );
             assert!(replies.iter().all(|reply| reply.error_response.is_none()));
         }
@@ -274,11 +274,11 @@ fn c_070_same_uid_again() {
     let server = server::shared();
     for via in BOTH {
         let mut agent = Agent::new(&server, via);
-        let first = new_uid(&mut agent);
-        assert_eq!(new_uid(&mut agent), first);
+        let first = request_new_uid(&mut agent);
+        assert_eq!(request_new_uid(&mut agent), first);
         agent.reconnect();
         assert_eq!(
-            new_uid(&mut agent),
+            request_new_uid(&mut agent),
             first,
             "the same UID on another connection"
         );
@@ -286,10 +286,10 @@ fn c_070_same_uid_again() {
 }
 
 fn c_071_usable_uids() {
-    // every message of the suite is checked for this, as well as these
+    // `watch` checks this for every message in the suite, including these
     let server = server::shared();
     for via in BOTH {
-        let uid = new_uid(&mut Agent::new(&server, via));
+        let uid = request_new_uid(&mut Agent::new(&server, via));
         assert!(!uid.is_nil());
     }
 }
@@ -308,9 +308,9 @@ fn c_072_instance_id_is_no_key() {
         assert_eq!(agent.request(&message).agent_identification, None);
     }
     for (at, agent) in agents.iter().enumerate() {
-        server.agent("its own health", agent.uid, |shown| {
-            shown["labels"]["service.instance.id"] == id.as_str()
-                && shown["health"]["healthy"] == (at == 0)
+        server.agent("its own health", agent.uid, |view| {
+            view["labels"]["service.instance.id"] == id.as_str()
+                && view["health"]["healthy"] == (at == 0)
         });
     }
 }

@@ -29,7 +29,7 @@ pub(crate) const FLOODS: &[(&str, fn())] = &[
 ];
 
 /// Returns how many connections of a listener the server has closed for a reason.
-fn cut(server: &Server, listener: &str, reason: &str) -> f64 {
+fn closed_connections(server: &Server, listener: &str, reason: &str) -> f64 {
     server.metric(&format!(
         "ampora_connections_cut_total{{listener=\"{listener}\",reason=\"{reason}\"}}"
     ))
@@ -57,7 +57,8 @@ fn silent_connections_make_room() {
         assert_eq!(Agent::new(&server, via).hello().error_response, None);
     }
     until_true("all silent connections are closed", || {
-        let all = cut(&server, "opamp", "silent") + cut(&server, "opamp", "overloaded");
+        let all = closed_connections(&server, "opamp", "silent")
+            + closed_connections(&server, "opamp", "overloaded");
         all >= (SILENT + MORE) as f64
     });
     let grown = server.peak_memory().saturating_sub(memory);
@@ -72,17 +73,17 @@ fn silent_operators_make_room() {
     let silent: Vec<_> = (0..SLOTS + 100)
         .map(|_| TcpStream::connect(server.admin).expect("a connection"))
         .collect();
-    let mut held = Latencies::default();
+    let mut latencies = Latencies::default();
     for _ in 0..10 {
         let since = Stopwatch::now();
         assert_eq!(
             server.request_anonymously("GET", "/health/ready").status,
             200
         );
-        held.record(since.elapsed());
-        held.up_for_less_than(Duration::from_secs(5));
+        latencies.record(since.elapsed());
+        latencies.assert_at_most_one_reaches(Duration::from_secs(5));
     }
-    assert!(cut(&server, "admin", "overloaded") >= 100.0);
+    assert!(closed_connections(&server, "admin", "overloaded") >= 100.0);
     let grown = server.peak_memory().saturating_sub(memory);
     assert!(grown < SLOTS as u64 * 32 * 1024, "{grown} bytes");
     drop(silent);
@@ -93,7 +94,7 @@ fn dripping_headers_are_cut() {
     let mut bystander = Agent::introduced(&server, Via::WebSocket);
     let head = http::head("GET", Server::PATH, &UPGRADE);
     for (listener, address) in [("opamp", server.opamp), ("admin", server.admin)] {
-        let before = cut(&server, listener, "silent");
+        let before = closed_connections(&server, listener, "silent");
         let mut drips: Vec<_> = (0..50).map(|_| Http::connect(address)).collect();
         let mut sent = 0;
         until_true("all connections are closed", || {
@@ -113,7 +114,7 @@ fn dripping_headers_are_cut() {
             drips.is_empty()
         });
         until_true("a count", || {
-            cut(&server, listener, "silent") >= before + 50.0
+            closed_connections(&server, listener, "silent") >= before + 50.0
         });
     }
 }
@@ -134,7 +135,7 @@ fn dripping_bodies_are_cut() {
             http
         })
         .collect();
-    let mut answers = 0;
+    let mut timeout_responses = 0;
     let since = Stopwatch::now();
     let mut sent = 0;
     while since.elapsed().as_secs() < 3 && sent + 10 < bomb.len() {
@@ -152,12 +153,15 @@ fn dripping_bodies_are_cut() {
     }
     for http in &mut drips {
         // the response may be lost together with data in transit
-        answers += usize::from(
+        timeout_responses += usize::from(
             http.try_response()
-                .is_some_and(|answer| answer.status == 408),
+                .is_some_and(|response| response.status == 408),
         );
     }
-    assert!(answers > 30, "{answers} of 60 heard why");
+    assert!(
+        timeout_responses > 30,
+        "{timeout_responses} of 60 heard why"
+    );
     until_true("a count", || server.rejected("malformed") >= before + 60.0);
     let grown = server.peak_memory().saturating_sub(memory);
     assert!(grown < 32 * 1024 * 1024, "{grown} bytes");
@@ -178,7 +182,7 @@ fn message_without_end_is_cut() {
             }
             sent
         });
-        let mut held = Latencies::default();
+        let mut latencies = Latencies::default();
         until_true("the cut", || {
             let since = Stopwatch::now();
             assert_eq!(
@@ -186,11 +190,11 @@ fn message_without_end_is_cut() {
                 None,
                 "other agents are served"
             );
-            held.record(since.elapsed());
-            held.up_for_less_than(Duration::from_secs(2));
+            latencies.record(since.elapsed());
+            latencies.assert_at_most_one_reaches(Duration::from_secs(2));
             flood.is_finished()
         });
-        held.assert_progress();
+        latencies.assert_progress();
         assert!(flood.join().expect("a flood") > 1_000);
     });
     // the Close frame may be lost together with bytes in transit
@@ -208,7 +212,7 @@ fn unread_answers_are_given_up() {
     let mut bystander = Agent::introduced(&server, Via::WebSocket);
     let mut agent = Agent::introduced(&server, Via::Http);
     let hash = server.assign(&agent.label, &[("", "text/plain", &vec![b'#'; 900_000])]);
-    agent.wanted(&hash);
+    agent.wait_for_desired(&hash);
     let memory = server.peak_memory();
     let body = agent.message().encode_to_vec();
     let length = body.len().to_string();
@@ -228,7 +232,7 @@ fn unread_answers_are_given_up() {
             None,
             "other agents are served"
         );
-        cut(&server, "opamp", "unread") >= 1.0
+        closed_connections(&server, "opamp", "unread") >= 1.0
     });
     let grown = server.peak_memory().saturating_sub(memory);
     assert!(grown < 32 * 1024 * 1024, "{grown} bytes");
@@ -248,7 +252,9 @@ fn unread_answers_to_operators_are_given_up() {
         // send as much as the server accepts
         while http.try_send(&request.repeat(100)) {}
     }
-    until_true("the cuts", || cut(&server, "admin", "unread") >= 3.0);
+    until_true("the cuts", || {
+        closed_connections(&server, "admin", "unread") >= 3.0
+    });
     let grown = server.peak_memory().saturating_sub(memory);
     assert!(grown < 64 * 1024 * 1024, "{grown} bytes");
 }

@@ -108,7 +108,7 @@ fn assert_resends_full_state(mut agent: Agent<'_>) {
         messages::requests_full_state(&agent.send_heartbeat())
     });
     agent.hello();
-    agent.settled();
+    agent.wait_for_session();
 }
 
 fn a_forgotten_agent_makes_room_for_another() {
@@ -129,7 +129,7 @@ fn a_forgotten_agent_makes_room_for_another() {
     assert_eq!(forget(&server, &first), StatusCode::NO_CONTENT);
     assert_eq!(forget(&server, &first), StatusCode::NOT_FOUND);
     assert_eq!(messages::error(&second.hello()), None);
-    second.settled();
+    second.wait_for_session();
 }
 
 fn a_full_token_replaces_its_own_disconnected_agent() {
@@ -142,7 +142,7 @@ fn a_full_token_replaces_its_own_disconnected_agent() {
             let reply = agent.hello();
             messages::error(&reply).is_none() && reply.flags == 0
         });
-        agent.settled();
+        agent.wait_for_session();
         agent.send_part(messages::goodbye);
         server.agent("its goodbye", agent.uid, |agent| {
             agent["state"] == "disconnected"

@@ -138,12 +138,12 @@ fn c_078_unknown_bits() {
         let mut agent = Agent::new(&server, via);
         agent.capabilities = u64::MAX;
         assert_eq!(agent.hello().error_response, None);
-        let shown = server.agent("64 bits", agent.uid, |agent| {
+        let view = server.agent("64 bits", agent.uid, |agent| {
             agent["capabilities"]
                 .as_array()
                 .is_some_and(|names| names.len() == 64)
         });
-        assert_eq!(shown["capabilities"][63], "bit63");
+        assert_eq!(view["capabilities"][63], "bit63");
     }
 }
 
@@ -160,14 +160,14 @@ fn c_079_nothing_unsupported() {
                 ..Default::default()
             });
         });
-        agent.settled();
+        agent.wait_for_session();
         let hash = server.assign_yaml(&witness.label, "a: 1\n");
-        agent.wanted(&hash);
+        agent.wait_for_desired(&hash);
         witness.offer();
-        let (status, answer) = server.dispatch("restart", agent.uid);
-        assert_eq!(status, 409, "{answer}");
-        let (status, answer) = server.dispatch("push_config", agent.uid);
-        assert_eq!(status, 409, "{answer}");
+        let (status, response) = server.dispatch("restart", agent.uid);
+        assert_eq!(status, 409, "{response}");
+        let (status, response) = server.dispatch("push_config", agent.uid);
+        assert_eq!(status, 409, "{response}");
         for message in agent.send_heartbeats(5) {
             assert_eq!((message.remote_config, message.command), (None, None));
             assert_eq!(
@@ -195,7 +195,7 @@ fn c_080_changing_capabilities() {
         agent.capabilities &= !0x2;
         agent.send_heartbeat();
         let hash = server.assign_yaml(&agent.label, "a: 1\n");
-        agent.wanted(&hash);
+        agent.wait_for_desired(&hash);
         let messages = agent.send_heartbeats(5);
         assert!(
             messages
@@ -218,7 +218,7 @@ fn c_081_without_reports_status() {
         let mut agent = Agent::new(&server, via);
         agent.capabilities = 0x2;
         assert_eq!(agent.hello().error_response, None);
-        agent.settled();
+        agent.wait_for_session();
         let hash = server.assign_yaml(&agent.label, "a: 1\n");
         assert_eq!(agent.offer().config_hash, hash);
     }
@@ -234,9 +234,9 @@ fn c_082_parts_without_their_bit() {
         message.remote_config_status = Some(messages::status(b"", RemoteConfigStatuses::Unset, ""));
         let reply = agent.request(&message);
         assert_eq!((reply.error_response, reply.remote_config), (None, None));
-        agent.settled();
+        agent.wait_for_session();
         let hash = server.assign_yaml(&agent.label, "a: 1\n");
-        agent.wanted(&hash);
+        agent.wait_for_desired(&hash);
         let reply = agent.report(b"", RemoteConfigStatuses::Unset);
         assert_eq!((reply.error_response, reply.remote_config), (None, None));
         assert!(

@@ -121,7 +121,7 @@ fn c_086_error_stands_alone() {
     for via in BOTH {
         let mut agent = Agent::introduced(&server, via);
         let hash = server.assign_yaml(&agent.label, "a: 1\n");
-        agent.wanted(&hash);
+        agent.wait_for_desired(&hash);
         agent.offer();
         let mut broken = agent.message().encode_to_vec();
         broken.extend_from_slice(&[0x2A, 0x05, 1]);

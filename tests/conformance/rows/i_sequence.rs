@@ -168,7 +168,7 @@ fn c_095_unknown_agent_is_asked() {
             .filter(|reply| messages::requests_full_state(reply))
             .count();
         assert!(requests <= 1, "{via:?}: {requests}");
-        agent.settled();
+        agent.wait_for_session();
     }
 }
 
@@ -256,8 +256,8 @@ fn c_101_agents_that_move_to_another_node() {
         let moving = BOTH.map(|via| {
             let mut agent = Agent::introduced(&leaves, via);
             agent.send_heartbeats(3);
-            let before = stays.agent("its record", agent.uid, |shown| {
-                shown["labels"]["conf"] == agent.label.as_str()
+            let before = stays.agent("its record", agent.uid, |view| {
+                view["labels"]["conf"] == agent.label.as_str()
             });
             (via, agent.uid, agent.sequence, agent.label.clone(), before)
         });
@@ -271,9 +271,9 @@ fn c_101_agents_that_move_to_another_node() {
                 .filter(|reply| messages::requests_full_state(reply));
             let requests = requests.count();
             assert!(requests <= requests_max, "{via:?}: asked {requests} times");
-            agent.settled();
-            let after = stays.agent("its new owner", uid, |shown| {
-                shown["owner_node"].is_u64() && shown["owner_node"] != before["owner_node"]
+            agent.wait_for_session();
+            let after = stays.agent("its new owner", uid, |view| {
+                view["owner_node"].is_u64() && view["owner_node"] != before["owner_node"]
             });
             for part in ["labels", "health", "first_seen", "config"] {
                 assert_eq!(before[part], after[part], "{via:?}: {part}");
@@ -319,7 +319,7 @@ fn c_103_reconnect_with_report() {
                 "the agent keeps its identity"
             );
         }
-        agent.settled();
+        agent.wait_for_session();
     }
 }
 

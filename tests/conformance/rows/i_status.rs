@@ -60,9 +60,9 @@ fn packages(names: &[&str]) -> PackageStatuses {
 }
 
 /// Returns everything in the REST API that the agent has reported.
-fn shown(server: &Server, agent: &Agent<'_>) -> Vec<(&'static str, Value)> {
+fn reported_state(server: &Server, agent: &Agent<'_>) -> Vec<(&'static str, Value)> {
     let record = server.agent("the agent", agent.uid, |_| true);
-    let below = |path| server.below_agent("a body", agent.uid, path, |_| true);
+    let below = |path| server.agent_resource("a body", agent.uid, path, |_| true);
     vec![
         ("labels", record["labels"].clone()),
         ("health", below("/health")),
@@ -75,7 +75,7 @@ fn shown(server: &Server, agent: &Agent<'_>) -> Vec<(&'static str, Value)> {
 }
 
 /// Connects an agent that has reported every part.
-fn reported(server: &Server, via: Via) -> Agent<'_> {
+fn agent_with_all_parts(server: &Server, via: Via) -> Agent<'_> {
     let mut agent = Agent::new(server, via);
     agent.capabilities |= 0x10 | 0x4000;
     let mut full = agent.full();
@@ -132,12 +132,12 @@ const CHANGES: [Change; 6] = [
 fn c_091_omitted_is_unchanged() {
     let server = server::shared();
     for via in BOTH {
-        let mut agent = reported(&server, via);
+        let mut agent = agent_with_all_parts(&server, via);
         for (change, parts) in CHANGES {
-            let before = shown(&server, &agent);
+            let before = reported_state(&server, &agent);
             assert_eq!(agent.send_part(change).error_response, None);
             let differs = || {
-                let after = shown(&server, &agent);
+                let after = reported_state(&server, &agent);
                 let pairs = before
                     .iter()
                     .zip(&after)
@@ -176,12 +176,12 @@ fn c_092_present_replaces() {
         });
         let labels = json!({"a": "1", "service.name": "conformance"});
         server.agent("labels", agent.uid, |agent| agent["labels"] == labels);
-        server.below_agent("the tree", agent.uid, "/health", |tree| {
+        server.agent_resource("the tree", agent.uid, "/health", |tree| {
             tree["components"]
                 .as_object()
                 .is_some_and(|map| map.len() == 1)
         });
-        server.below_agent("the files", agent.uid, "/effective-config", |config| {
+        server.agent_resource("the files", agent.uid, "/effective-config", |config| {
             config["files"]
                 .as_array()
                 .is_some_and(|files| files.len() == 1)
@@ -193,13 +193,13 @@ fn c_092_present_replaces() {
 fn c_093_empty_replaces() {
     let server = server::shared();
     for via in BOTH {
-        let mut agent = reported(&server, via);
+        let mut agent = agent_with_all_parts(&server, via);
         agent.send_part(|message| {
             message.effective_config = Some(EffectiveConfig::default());
             message.agent_description = Some(Default::default());
             message.package_statuses = Some(PackageStatuses::default());
         });
-        server.below_agent("no files", agent.uid, "/effective-config", |config| {
+        server.agent_resource("no files", agent.uid, "/effective-config", |config| {
             config["files"].as_array().is_some_and(Vec::is_empty)
         });
         server.agent("no labels", agent.uid, |agent| {

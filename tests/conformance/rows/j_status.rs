@@ -201,7 +201,7 @@ fn c_108_health_tree() {
                 ..messages::health(false, "StatusRecoverableError")
             });
         });
-        let tree = server.below_agent("the tree", agent.uid, "/health", |tree| {
+        let tree = server.agent_resource("the tree", agent.uid, "/health", |tree| {
             tree["status"] == "StatusRecoverableError"
         });
         assert_eq!(tree["start_time"], json!(null), "not running");
@@ -225,7 +225,7 @@ fn c_109_health_attributes() {
         message.health = Some(health);
     });
     let expected = json!({"error.kind": "none", "n": 3});
-    server.below_agent("attributes", agent.uid, "/health", |tree| {
+    server.agent_resource("attributes", agent.uid, "/health", |tree| {
         tree["attributes"] == expected
     });
 }
@@ -268,24 +268,23 @@ fn c_111_effective_config_bytes() {
         let reply =
             agent.send_part(|message| message.effective_config = Some(messages::effective(&files)));
         assert_eq!(reply.error_response, None);
-        let shown = server.below_agent("the files", agent.uid, "/effective-config", |config| {
+        let view = server.agent_resource("the files", agent.uid, "/effective-config", |config| {
             config["files"]
                 .as_array()
-                .is_some_and(|shown| shown.len() == files.len())
+                .is_some_and(|view| view.len() == files.len())
         });
-        let shown = shown["files"].as_array().expect("files");
+        let view = view["files"].as_array().expect("files");
         for (name, _) in &files {
-            assert!(shown.iter().any(|file| file["name"] == *name), "{name:.40}");
+            assert!(view.iter().any(|file| file["name"] == *name), "{name:.40}");
         }
-        let of = |name: &str| {
-            shown
-                .iter()
+        let file_named = |name: &str| {
+            view.iter()
                 .find(|file| file["name"] == name)
                 .expect("the file")
         };
-        assert_eq!(of("")["body"], "a: 1\n");
-        assert_eq!(of("ünïcödé ☂")["body"], "c: 3\n");
-        assert_eq!(of("empty")["body"], "");
+        assert_eq!(file_named("")["body"], "a: 1\n");
+        assert_eq!(file_named("ünïcödé ☂")["body"], "c: 3\n");
+        assert_eq!(file_named("empty")["body"], "");
     }
 }
 
@@ -294,13 +293,13 @@ fn c_112_effective_config_secrets() {
     let mut agent = Agent::introduced(&server, Via::WebSocket);
     let yaml = b"exporters:\n  otlp:\n    endpoint: example.org:4317\n    headers:\n      authorization: Bearer hunter2\n    password: hunter2\n";
     agent.send_part(|message| message.effective_config = Some(messages::effective(&[("", yaml)])));
-    let shown = server.below_agent("the file", agent.uid, "/effective-config", |config| {
+    let view = server.agent_resource("the file", agent.uid, "/effective-config", |config| {
         config["files"][0]["body"]
             .as_str()
             .is_some_and(|body| body.contains("example.org"))
     });
-    assert_eq!(shown["redacted"], true);
-    assert!(!shown.to_string().contains("hunter2"), "{shown}");
+    assert_eq!(view["redacted"], true);
+    assert!(!view.to_string().contains("hunter2"), "{view}");
     let path = format!("/api/v1/agents/{}/effective-config", agent.uid);
     let refused = server.request_anonymously("GET", &path);
     assert_eq!(refused.status, 401);
@@ -336,12 +335,12 @@ fn c_114_disconnected_keeps_status() {
     for via in BOTH {
         let mut agent = Agent::introduced(&server, via);
         agent.send_part(messages::goodbye);
-        let shown = server.agent("goodbye", agent.uid, |agent| {
+        let view = server.agent("goodbye", agent.uid, |agent| {
             agent["state"] == "disconnected"
         });
-        assert_eq!(shown["health"]["healthy"], true, "{via:?}: its last word");
-        assert_eq!(shown["labels"]["conf"], agent.label.as_str());
-        server.below_agent("the tree", agent.uid, "/health", |tree| {
+        assert_eq!(view["health"]["healthy"], true, "{via:?}: its last word");
+        assert_eq!(view["labels"]["conf"], agent.label.as_str());
+        server.agent_resource("the tree", agent.uid, "/health", |tree| {
             tree["status"] == "StatusOK"
         });
     }
@@ -363,10 +362,10 @@ fn c_115_signs_of_life() {
             // `last_seen` has a resolution of one millisecond.
             crate::deadline::pause();
             agent.send_part(part);
-            let shown = server.agent("a sign of life", agent.uid, |agent| {
+            let view = server.agent("a sign of life", agent.uid, |agent| {
                 agent["last_seen"].as_str() > before.as_str()
             });
-            assert_eq!(shown["last_seen_exact"], true, "{via:?}");
+            assert_eq!(view["last_seen_exact"], true, "{via:?}");
         }
     }
 }
@@ -403,15 +402,15 @@ fn c_116_huge_reports() {
                 }
             })
         });
-        let mut held = Latencies::default();
+        let mut latencies = Latencies::default();
         while !huge.iter().all(std::thread::ScopedJoinHandle::is_finished) {
             let since = Stopwatch::now();
             assert_eq!(bystander.send_heartbeat().error_response, None);
-            held.record(since.elapsed());
+            latencies.record(since.elapsed());
             // the limit allows for a debug build that runs next to the rest of the suite
-            held.up_for_less_than(Duration::from_secs(5));
+            latencies.assert_at_most_one_reaches(Duration::from_secs(5));
         }
-        held.assert_progress();
+        latencies.assert_progress();
     });
 }
 
@@ -442,10 +441,10 @@ fn c_117_malformed_text_and_depth() {
             server.rejected("malformed") >= before + 4.0,
             "each message is counted"
         );
-        let shown = server.agent("the agent", agent.uid, |_| true);
+        let view = server.agent("the agent", agent.uid, |_| true);
         assert_eq!(
-            shown["health"]["status"], "StatusOK",
-            "the malformed messages are ignored: {shown}"
+            view["health"]["status"], "StatusOK",
+            "the malformed messages are ignored: {view}"
         );
         let body = [agent.message().encode_to_vec(), deep(20)].concat();
         assert_eq!(
@@ -454,7 +453,7 @@ fn c_117_malformed_text_and_depth() {
             "a deep tree is accepted"
         );
         until_true("the deep tree", || {
-            let tree = server.below_agent("a tree", agent.uid, "/health", |_| true);
+            let tree = server.agent_resource("a tree", agent.uid, "/health", |_| true);
             tree["components"]["c"]["components"]["c"].is_object()
         });
     }

@@ -175,10 +175,10 @@ fn c_142_who_may_assign() {
         &json!({"files": []}),
     );
     assert_eq!(status, 422, "missing fields are an error: {problem}");
-    let form = json!({"selector": "env in (", "configuration": null});
-    let (status, problem) = server.request("PUT", "/groups/broken", &form);
+    let body = json!({"selector": "env in (", "configuration": null});
+    let (status, problem) = server.request("PUT", "/groups/broken", &body);
     assert_eq!(status, 422, "{problem}");
-    let form = json!({"selector": "*", "configuration": {"name": "nowhere"}});
-    let (status, problem) = server.request("PUT", "/groups/broken", &form);
+    let body = json!({"selector": "*", "configuration": {"name": "nowhere"}});
+    let (status, problem) = server.request("PUT", "/groups/broken", &body);
     assert!((400..500).contains(&status), "{problem}");
 }

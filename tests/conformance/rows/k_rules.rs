@@ -91,7 +91,7 @@ pub(crate) const ROWS: &[Row] = &[
 ];
 
 /// Connects an agent that has received an offer and has not responded to it.
-fn offered(server: &Server, via: Via) -> (Agent<'_>, Vec<u8>) {
+fn agent_with_offer(server: &Server, via: Via) -> (Agent<'_>, Vec<u8>) {
     let mut agent = Agent::introduced(server, via);
     let hash = server.assign_yaml(&agent.label, "first: 1\n");
     assert_eq!(agent.offer().config_hash, hash);
@@ -99,7 +99,7 @@ fn offered(server: &Server, via: Via) -> (Agent<'_>, Vec<u8>) {
 }
 
 /// Disconnects the agent, waits until its session has ended, and connects it again.
-fn left_and_back(server: &Server, agent: &mut Agent<'_>) {
+fn leave_and_reconnect(server: &Server, agent: &mut Agent<'_>) {
     agent.send_part(messages::goodbye);
     server.agent("no node owns the session", agent.uid, |agent| {
         agent["owner_node"].is_null()
@@ -110,7 +110,7 @@ fn left_and_back(server: &Server, agent: &mut Agent<'_>) {
     assert_eq!(agent.offers_seen, before, "{:?}: back", agent.via);
 }
 
-fn nothing_offered(agent: &mut Agent<'_>, beats: usize) {
+fn assert_nothing_offered(agent: &mut Agent<'_>, beats: usize) {
     let before = agent.offers_seen;
     agent.send_heartbeats(beats);
     assert_eq!(
@@ -126,20 +126,20 @@ fn c_118_only_who_accepts() {
         let mut agent = Agent::new(&server, via);
         agent.capabilities &= !0x2;
         agent.hello();
-        agent.settled();
+        agent.wait_for_session();
         let hash = server.assign_yaml(&agent.label, "a: 1\n");
-        agent.wanted(&hash);
-        nothing_offered(&mut agent, 5);
+        agent.wait_for_desired(&hash);
+        assert_nothing_offered(&mut agent, 5);
         agent.report(b"other", Applied);
-        nothing_offered(&mut agent, 5);
+        assert_nothing_offered(&mut agent, 5);
     }
 }
 
 fn c_119_hash_is_set() {
-    // every message of the suite is checked for this, as well as these
+    // `watch` checks this for every message in the suite, including these
     let server = server::shared();
     for via in BOTH {
-        let (_, hash) = offered(&server, via);
+        let (_, hash) = agent_with_offer(&server, via);
         assert_eq!(hash.len(), 32);
     }
 }
@@ -174,12 +174,12 @@ fn c_120_hash_tells_contents_apart() {
         first,
         "after a restart, under another name"
     );
-    let turned = [
+    let reordered = [
         ("b", "text/yaml", b"y: 1".as_slice()),
         ("a", "text/yaml", b"x: 1"),
     ];
     assert_eq!(
-        server.version("three", &turned).1,
+        server.version("three", &reordered).1,
         first[0],
         "the order of files does not matter"
     );
@@ -191,14 +191,14 @@ fn c_121_reported_hash_is_compared() {
         let mut agent = Agent::introduced(&server, via);
         let hash = server.assign_yaml(&agent.label, "a: 1\n");
         agent.apply_offer();
-        nothing_offered(&mut agent, 3);
+        assert_nothing_offered(&mut agent, 3);
         // the agent now runs another configuration
         let reply = agent.report(&[7; 32], Applied);
         let offer = reply.remote_config.expect("the offer in the same reply");
         assert_eq!(offer.config_hash, hash);
         let reply = agent.report(&hash, Applied);
         assert_eq!(reply.remote_config, None, "{via:?}: equal");
-        nothing_offered(&mut agent, 3);
+        assert_nothing_offered(&mut agent, 3);
     }
 }
 
@@ -206,28 +206,28 @@ fn c_122_equal_hash_whatever_the_status() {
     let server = server::shared();
     for via in BOTH {
         for status in [Applied, Applying, Failed, Unset] {
-            let (mut agent, hash) = offered(&server, via);
+            let (mut agent, hash) = agent_with_offer(&server, via);
             assert_eq!(
                 agent.report(&hash, status).remote_config,
                 None,
                 "{via:?}: {status:?}"
             );
-            nothing_offered(&mut agent, 3);
-            left_and_back(&server, &mut agent);
-            nothing_offered(&mut agent, 3);
+            assert_nothing_offered(&mut agent, 3);
+            leave_and_reconnect(&server, &mut agent);
+            assert_nothing_offered(&mut agent, 3);
         }
         // a collector that needs more time than the timeout of its supervisor
-        let (mut agent, hash) = offered(&server, via);
+        let (mut agent, hash) = agent_with_offer(&server, via);
         agent.send_part(|message| message.health = Some(messages::health(false, "starting")));
         agent.report(&hash, Failed);
-        nothing_offered(&mut agent, 3);
+        assert_nothing_offered(&mut agent, 3);
         agent.send_part(|message| message.health = Some(messages::health(true, "StatusOK")));
         assert_eq!(agent.offer().config_hash, hash, "{via:?}: it is healthy");
         agent.report(&hash, Applied);
         server.agent("it runs it", agent.uid, |agent| {
             agent["config"]["status"] == "applied" && agent["config"]["drifted"] == false
         });
-        nothing_offered(&mut agent, 3);
+        assert_nothing_offered(&mut agent, 3);
     }
 }
 
@@ -250,7 +250,7 @@ fn c_124_agent_that_never_reports() {
         let mut agent = Agent::new(&server, via);
         agent.capabilities &= !0x1000;
         agent.hello();
-        agent.settled();
+        agent.wait_for_session();
         server.assign_yaml(&agent.label, "a: 1\n");
         agent.offer();
         agent.send_heartbeats(10);
@@ -291,7 +291,7 @@ fn c_126_omitted_status() {
         let mut agent = Agent::introduced(&server, via);
         server.assign_yaml(&agent.label, "a: 1\n");
         agent.apply_offer();
-        nothing_offered(&mut agent, 5);
+        assert_nothing_offered(&mut agent, 5);
         let hash = server.assign_yaml(&agent.label, "a: 2\n");
         assert_eq!(
             agent.offer().config_hash,
@@ -322,7 +322,7 @@ fn c_127_at_once() {
 fn c_128_quick_changes() {
     let server = server::shared();
     for via in BOTH {
-        let (mut agent, first) = offered(&server, via);
+        let (mut agent, first) = agent_with_offer(&server, via);
         agent.report(&first, Applying);
         server.assign_yaml(&agent.label, "a: 2\n");
         server.assign_yaml(&agent.label, "a: 3\n");
@@ -335,28 +335,28 @@ fn c_128_quick_changes() {
             agent["config"]["reported_hash"] == hex::encode(&last)
                 && agent["config"]["drifted"] == false
         });
-        nothing_offered(&mut agent, 3);
+        assert_nothing_offered(&mut agent, 3);
     }
 }
 
 fn c_129_word_about_an_older_hash() {
     let server = server::shared();
     for via in BOTH {
-        let (mut agent, first) = offered(&server, via);
+        let (mut agent, first) = agent_with_offer(&server, via);
         let second = server.assign_yaml(&agent.label, "second: 2\n");
         assert_eq!(agent.offer().config_hash, second);
         agent.report(&first, Applying);
-        let shown = server.agent("the word", agent.uid, |agent| {
+        let view = server.agent("the word", agent.uid, |agent| {
             agent["config"]["status"] == "applying"
         });
-        assert_eq!(shown["config"]["reported_hash"], hex::encode(&first));
-        assert_eq!(shown["config"]["drifted"], true, "{via:?}");
+        assert_eq!(view["config"]["reported_hash"], hex::encode(&first));
+        assert_eq!(view["config"]["drifted"], true, "{via:?}");
         agent.report(&first, Applied);
-        let shown = server.agent("the word", agent.uid, |agent| {
+        let view = server.agent("the word", agent.uid, |agent| {
             agent["config"]["status"] == "applied"
         });
         assert_eq!(
-            shown["config"]["drifted"], true,
+            view["config"]["drifted"], true,
             "{via:?}: not what is wanted"
         );
     }
@@ -365,31 +365,31 @@ fn c_129_word_about_an_older_hash() {
 fn c_130_status_by_hash() {
     let server = server::shared();
     for via in BOTH {
-        let (mut agent, first) = offered(&server, via);
+        let (mut agent, first) = agent_with_offer(&server, via);
         agent.report(&first, Failed);
-        let shown = server.agent("the failure", agent.uid, |agent| {
+        let view = server.agent("the failure", agent.uid, |agent| {
             agent["config"]["status"] == "failed"
         });
-        assert_eq!(shown["config"]["error"], "does not parse");
-        assert_eq!(shown["config"]["why"], "failed", "{via:?}");
+        assert_eq!(view["config"]["error"], "does not parse");
+        assert_eq!(view["config"]["why"], "failed", "{via:?}");
         let second = server.assign_yaml(&agent.label, "second: 2\n");
         agent.offer();
         agent.report(&second, Applied);
-        let shown = server.agent("success", agent.uid, |agent| {
+        let view = server.agent("success", agent.uid, |agent| {
             agent["config"]["status"] == "applied"
         });
         assert_eq!(
-            shown["config"]["error"], "",
+            view["config"]["error"], "",
             "{via:?}: that was the other one"
         );
-        assert_eq!(shown["config"]["drifted"], false);
+        assert_eq!(view["config"]["drifted"], false);
     }
 }
 
 fn c_131_rollback() {
     let server = server::shared();
     for via in BOTH {
-        let (mut agent, first) = offered(&server, via);
+        let (mut agent, first) = agent_with_offer(&server, via);
         agent.report(&first, Applied);
         let second = server.assign_yaml(&agent.label, "second: [broken]\n");
         assert_eq!(agent.offer().config_hash, second);
@@ -414,7 +414,7 @@ fn c_131_rollback() {
         full.remote_config_status = Some(messages::status(&first, Applied, ""));
         agent.request(&full);
         agent.send_heartbeats(3);
-        left_and_back(&server, &mut agent);
+        leave_and_reconnect(&server, &mut agent);
         agent.report(&first, Applied);
         agent.send_heartbeats(3);
         assert_eq!(agent.offers_seen, before, "{via:?}: after a while");

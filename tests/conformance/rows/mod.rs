@@ -81,7 +81,7 @@ pub(crate) fn all() -> Vec<Row> {
         y_compatibility::ROWS,
         z_security::ROWS,
     ];
-    let mut rows: Vec<Row> = groups.into_iter().flatten().map(Row::again).collect();
+    let mut rows: Vec<Row> = groups.into_iter().flatten().map(Row::duplicate).collect();
     rows.sort_by_key(|row| row.id);
     rows
 }

@@ -61,7 +61,7 @@ fn everyone_and_prod(server: &Server) -> Vec<u8> {
 fn new_agents_are_offered_what_their_own_group_runs() {
     let server = Server::start(&[]);
     let hash = everyone_and_prod(&server);
-    let come = |via: Via| {
+    let connect_agents = |via: Via| {
         for _ in 0..IN_TURN / BOTH.len() {
             let mut agent = Agent::known_as(&server, via, messages::uid(), "prod".to_owned());
             agent.hello();
@@ -73,7 +73,7 @@ fn new_agents_are_offered_what_their_own_group_runs() {
     };
     thread::scope(|scope| {
         for _ in 0..AT_A_TIME {
-            scope.spawn(|| BOTH.into_iter().for_each(come));
+            scope.spawn(|| BOTH.into_iter().for_each(connect_agents));
         }
     });
     until_true("all agents are connected", || {
@@ -103,14 +103,14 @@ fn an_agent_without_a_description_is_in_no_list() {
         assert_eq!(server.get("/agents")["total"].as_u64(), total, "{via:?}");
         assert_eq!(server.get("/groups/everyone")["matched"], 0, "{via:?}");
         assert_eq!(server.dispatch("restart", agent.uid).0, 404, "{via:?}");
-        let form = json!({"action": {"restart": {}}, "target": {"selector": "*"}});
-        let (_, dispatch) = server.request("POST", "/dispatches", &form);
+        let body = json!({"action": {"restart": {}}, "target": {"selector": "*"}});
+        let (_, dispatch) = server.request("POST", "/dispatches", &body);
         let restarted = dispatch["deliveries"].as_array().expect("a list").iter();
         let mut restarted = restarted.map(|delivery| &delivery["agent"]);
         assert!(restarted.all(|uid| *uid != agent.uid.to_string()));
         agent.hello();
         assert_eq!(agent.offer().config_hash, hash, "{via:?}: its own group");
-        agent.settled();
+        agent.wait_for_session();
         until_true("no agent is left", || server.metric(gauge) == 0.0);
         agent.send_part(messages::goodbye);
     }
@@ -138,7 +138,7 @@ fn another_description_leads_to_the_other_group_alone() {
         );
         agent.send_heartbeat();
     }
-    agent.settled();
+    agent.wait_for_session();
     agent.send_heartbeats(2);
     assert_eq!(agent.offers_seen, 2, "nothing from the previous group");
 }
@@ -150,10 +150,10 @@ fn the_first_of_two_that_start_alike_describes_itself_again() {
     let mut first = Agent::known_as(&server, Via::WebSocket, messages::uid(), "prod".to_owned());
     first.hello();
     assert_eq!(first.offer().config_hash, prod);
-    first.settled();
+    first.wait_for_session();
     let mut clone = Agent::known_as(&server, Via::WebSocket, first.uid, "staging".to_owned());
     clone.hello();
-    clone.settled();
+    clone.wait_for_session();
     assert_eq!(
         first.sequence, clone.sequence,
         "both start with the same numbers"
@@ -162,6 +162,6 @@ fn the_first_of_two_that_start_alike_describes_itself_again() {
     assert!(messages::requests_full_state(&reply), "{reply:?}");
     assert_eq!(first.offers_seen, 1, "no configuration of its clone");
     first.hello();
-    first.settled();
+    first.wait_for_session();
     server.agent("its group", first.uid, |agent| agent["group"] == "prod");
 }

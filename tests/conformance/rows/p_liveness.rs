@@ -76,15 +76,15 @@ pub(crate) const ROWS: &[Row] = &[
 fn c_205_silence_without_heartbeats() {
     let server = server::with_short_timeouts();
     let mut agent = Agent::introduced(&server, Via::WebSocket);
-    // six pings correspond to three silent windows, except for the pongs of the client library
+    // six pings span three heartbeat windows, in which the agent sends nothing but pongs
     for _ in 0..6 {
         let ws = agent.ws();
         let frame = ws.frame().expect("a ping");
         assert_eq!(frame.opcode, PING);
         ws.send(PONG, &frame.payload);
     }
-    let shown = server.agent("the agent", agent.uid, |_| true);
-    assert_eq!(shown["state"], "connected", "{shown}");
+    let view = server.agent("the agent", agent.uid, |_| true);
+    assert_eq!(view["state"], "connected", "{view}");
 }
 
 fn c_210_generous_window() {
@@ -158,7 +158,7 @@ fn c_215_heartbeats_in_phase() {
             agent
         })
         .collect();
-    let mut held = Latencies::default();
+    let mut latencies = Latencies::default();
     for _ in 0..5 {
         let since = Stopwatch::now();
         for agent in &mut agents {
@@ -170,8 +170,8 @@ fn c_215_heartbeats_in_phase() {
             assert_eq!(reply.instance_uid, agent.uid.as_bytes()[..]);
             assert_eq!((reply.error_response, reply.flags), (None, 0));
         }
-        held.record(since.elapsed());
-        held.up_for_less_than(Duration::from_secs(5));
+        latencies.record(since.elapsed());
+        latencies.assert_at_most_one_reaches(Duration::from_secs(5));
     }
     let sessions = "ampora_opamp_active_sessions{transport=\"websocket\"}";
     until_true("all sessions are counted", || {

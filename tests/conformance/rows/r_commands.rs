@@ -54,7 +54,7 @@ fn restart(server: &Server, agent: &Agent<'_>) -> String {
     format!("/dispatches/{}", dispatch["id"].as_str().expect("an id"))
 }
 
-fn delivery(server: &Server, path: &str, state: &str) -> Value {
+fn wait_for_delivery(server: &Server, path: &str, state: &str) -> Value {
     crate::deadline::until(state, || {
         let dispatch = server.get(path);
         let delivery = dispatch["deliveries"][0].clone();
@@ -62,7 +62,7 @@ fn delivery(server: &Server, path: &str, state: &str) -> Value {
     })
 }
 
-fn command(agent: &mut Agent<'_>) {
+fn expect_restart(agent: &mut Agent<'_>) {
     let message = agent.next_that("the command", |message| message.command.is_some());
     assert_eq!(message.command.expect("a command").r#type, 0, "restart");
 }
@@ -73,7 +73,7 @@ fn c_239_only_who_accepts() {
         let mut agent = Agent::new(&server, via);
         agent.capabilities &= !0x400;
         agent.hello();
-        agent.settled();
+        agent.wait_for_session();
         let (status, problem) = server.dispatch("restart", agent.uid);
         assert_eq!(status, 409, "{problem}");
         assert!(
@@ -84,7 +84,7 @@ fn c_239_only_who_accepts() {
         );
         let mut agent = Agent::introduced(&server, via);
         restart(&server, &agent);
-        command(&mut agent);
+        expect_restart(&mut agent);
     }
 }
 
@@ -112,7 +112,7 @@ fn c_241_command_before_offer() {
     let server = server::shared();
     let mut agent = Agent::introduced(&server, Via::Http);
     let hash = server.assign_yaml(&agent.label, "a: 1\n");
-    agent.wanted(&hash);
+    agent.wait_for_desired(&hash);
     restart(&server, &agent);
     let reply = agent.send_heartbeat();
     assert!(
@@ -128,7 +128,7 @@ fn c_242_at_most_once() {
     for via in BOTH {
         let mut agent = Agent::introduced(&server, via);
         restart(&server, &agent);
-        command(&mut agent);
+        expect_restart(&mut agent);
         let mut later = agent.send_heartbeats(3);
         agent.reconnect();
         later.extend(agent.send_heartbeats(3));
@@ -142,7 +142,7 @@ fn c_242_at_most_once() {
         );
         // another restart, and the server is killed immediately after sending it
         restart(&server, &agent);
-        command(&mut agent);
+        expect_restart(&mut agent);
         known.push((via, agent.uid, agent.sequence, agent.label.clone()));
     }
     let server = server.killed_and_started();
@@ -150,7 +150,7 @@ fn c_242_at_most_once() {
         let mut agent = Agent::known_as(&server, via, uid, label);
         agent.sequence = sequence;
         let mut later = agent.send_heartbeats(2);
-        agent.settled();
+        agent.wait_for_session();
         later.extend(agent.send_heartbeats(3));
         assert!(
             later.iter().all(|message| message.command.is_none()),
@@ -164,21 +164,21 @@ fn c_243_result_is_observed() {
     for via in BOTH {
         let mut agent = Agent::introduced(&server, via);
         let path = restart(&server, &agent);
-        command(&mut agent);
-        delivery(&server, &path, "sent");
+        expect_restart(&mut agent);
+        wait_for_delivery(&server, &path, "sent");
         agent.send_part(|message| message.health = Some(messages::health(false, "StatusStarting")));
-        delivery(&server, &path, "sent");
+        wait_for_delivery(&server, &path, "sent");
         agent.send_part(|message| message.health = Some(messages::health(true, "StatusOK")));
-        let ended = delivery(&server, &path, "succeeded");
+        let ended = wait_for_delivery(&server, &path, "succeeded");
         assert!(ended["finished_at"].is_string(), "{via:?}: {ended}");
 
         let path = restart(&server, &agent);
-        command(&mut agent);
-        delivery(&server, &path, "sent");
+        expect_restart(&mut agent);
+        wait_for_delivery(&server, &path, "sent");
         agent.reconnect();
         agent.sequence = 0;
         agent.hello();
-        delivery(&server, &path, "succeeded");
+        wait_for_delivery(&server, &path, "succeeded");
     }
 }
 
@@ -191,7 +191,7 @@ fn c_244_capability_given_up() {
             agent["state"] == "disconnected"
         });
         let path = restart(&server, &agent);
-        delivery(&server, &path, "queued");
+        wait_for_delivery(&server, &path, "queued");
         agent.reconnect();
         agent.capabilities &= !0x400;
         let mut later = vec![agent.send_heartbeat()];

@@ -88,7 +88,7 @@ fn announce(agent: &mut Agent<'_>, names: &[&str]) {
 }
 
 /// Connects an agent that supports [`CAPABILITY`].
-fn understanding(server: &Server, via: Via) -> Agent<'_> {
+fn capable_agent(server: &Server, via: Via) -> Agent<'_> {
     let mut agent = Agent::introduced(server, via);
     announce(&mut agent, &[CAPABILITY]);
     agent
@@ -104,7 +104,7 @@ fn leave(agent: &mut Agent<'_>) {
 
 /// Requests a custom message. Returns the status and the response.
 fn send(agent: &Agent<'_>, capability: &str, data: &[u8]) -> (u16, Value) {
-    let form = serde_json::json!({
+    let body = serde_json::json!({
         "action": {"custom_message": {
             "capability": capability,
             "type": "t",
@@ -112,21 +112,21 @@ fn send(agent: &Agent<'_>, capability: &str, data: &[u8]) -> (u16, Value) {
         }},
         "target": {"agent": agent.uid.to_string()},
     });
-    agent.server.request("POST", "/dispatches", &form)
+    agent.server.request("POST", "/dispatches", &body)
 }
 
-fn sent(agent: &Agent<'_>, data: &[u8]) -> String {
+fn queue_message(agent: &Agent<'_>, data: &[u8]) -> String {
     let (status, dispatch) = send(agent, CAPABILITY, data);
     assert_eq!(status, 202, "{dispatch}");
     format!("/dispatches/{}", dispatch["id"].as_str().expect("an id"))
 }
 
-fn custom(agent: &mut Agent<'_>) -> CustomMessage {
+fn next_custom_message(agent: &mut Agent<'_>) -> CustomMessage {
     let message = agent.next_that("a custom message", |m| m.custom_message.is_some());
     message.custom_message.expect("one")
 }
 
-fn delivery(agent: &Agent<'_>, path: &str, state: &str) {
+fn wait_for_delivery(agent: &Agent<'_>, path: &str, state: &str) {
     crate::deadline::until(state, || {
         let dispatch = agent.server.get(path);
         (dispatch["deliveries"][0]["state"] == state).then_some(())
@@ -169,11 +169,11 @@ fn c_247_lists_replace() {
         let mut agent = Agent::introduced(&server, via);
         announce(&mut agent, &["a", "b"]);
         assert_eq!(send(&agent, "a", b"").0, 202);
-        assert_eq!(custom(&mut agent).capability, "a");
+        assert_eq!(next_custom_message(&mut agent).capability, "a");
         announce(&mut agent, &["b"]);
         assert_eq!(send(&agent, "a", b"").0, 409);
         assert_eq!(send(&agent, "b", b"").0, 202);
-        assert_eq!(custom(&mut agent).capability, "b");
+        assert_eq!(next_custom_message(&mut agent).capability, "b");
         announce(&mut agent, &[]);
         assert_eq!(send(&agent, "b", b"").0, 409);
     }
@@ -182,7 +182,7 @@ fn c_247_lists_replace() {
 fn c_248_whole_names() {
     let server = server::shared();
     for via in BOTH {
-        let agent = understanding(&server, via);
+        let agent = capable_agent(&server, via);
         for other in ["org.example.cap/v2", "org.example", "ORG.EXAMPLE.CAP"] {
             assert_eq!(send(&agent, other, b"").0, 409, "{other}");
         }
@@ -194,9 +194,9 @@ fn c_248_whole_names() {
 fn c_249_only_what_is_understood() {
     let server = server::shared();
     for via in BOTH {
-        let mut agent = understanding(&server, via);
+        let mut agent = capable_agent(&server, via);
         leave(&mut agent);
-        let path = sent(&agent, b"too late");
+        let path = queue_message(&agent, b"too late");
         agent.reconnect();
         let mut received = vec![agent.send_part(|message| {
             message.custom_capabilities = Some(CustomCapabilities::default());
@@ -210,12 +210,12 @@ fn c_249_only_what_is_understood() {
                 .iter()
                 .all(|message| message.custom_message.is_none())
         );
-        all_of_many_are_understood(&mut agent);
+        check_many_capabilities(&mut agent);
     }
 }
 
 /// The record contains only some of many capabilities, but the session knows all of them.
-fn all_of_many_are_understood(agent: &mut Agent<'_>) {
+fn check_many_capabilities(agent: &mut Agent<'_>) {
     let names: Vec<String> = (0..200).map(|n| format!("org.example.cap.{n}")).collect();
     agent.send_part(|message| {
         message.custom_capabilities = Some(CustomCapabilities {
@@ -227,26 +227,28 @@ fn all_of_many_are_understood(agent: &mut Agent<'_>) {
     });
     for name in [&names[0], &names[4], &names[199]] {
         assert_eq!(send(agent, name, b"").0, 202, "{name}");
-        assert_eq!(custom(agent).capability, *name);
+        assert_eq!(next_custom_message(agent).capability, *name);
     }
     let (status, dispatch) = send(agent, "org.example.cap.200", b"");
     assert_eq!(status, 202, "{dispatch}");
     let path = format!("/dispatches/{}", dispatch["id"].as_str().expect("an id"));
     agent.send_heartbeats(1);
-    delivery(agent, &path, "failed");
+    wait_for_delivery(agent, &path, "failed");
 }
 
 fn c_251_in_order_and_once() {
     let server = server::shared();
     for via in BOTH {
-        let mut agent = understanding(&server, via);
-        let paths: Vec<_> = (0..5_u8).map(|n| sent(&agent, &[n])).collect();
-        let received: Vec<u8> = (0..5).map(|_| custom(&mut agent).data[0]).collect();
+        let mut agent = capable_agent(&server, via);
+        let paths: Vec<_> = (0..5_u8).map(|n| queue_message(&agent, &[n])).collect();
+        let received: Vec<u8> = (0..5)
+            .map(|_| next_custom_message(&mut agent).data[0])
+            .collect();
         assert_eq!(received, [0, 1, 2, 3, 4], "{via:?}");
         let later = agent.send_heartbeats(3);
         assert!(later.iter().all(|message| message.custom_message.is_none()));
         for path in paths {
-            delivery(&agent, &path, "succeeded");
+            wait_for_delivery(&agent, &path, "succeeded");
         }
     }
 }
@@ -256,19 +258,19 @@ fn c_251_in_order_and_once() {
 fn c_252_bounded_queue() {
     let server = server::shared();
     for via in BOTH {
-        let mut agent = understanding(&server, via);
+        let mut agent = capable_agent(&server, via);
         leave(&mut agent);
-        let paths: Vec<_> = (0..20_u8).map(|n| sent(&agent, &[n])).collect();
+        let paths: Vec<_> = (0..20_u8).map(|n| queue_message(&agent, &[n])).collect();
         agent.reconnect();
         // over HTTP, the first response contains the first message
         let first = agent.send_heartbeat().custom_message;
         let mut received: Vec<u8> = first.iter().map(|message| message.data[0]).collect();
         while received.len() < 20 {
-            received.push(custom(&mut agent).data[0]);
+            received.push(next_custom_message(&mut agent).data[0]);
         }
         assert_eq!(received, (0..20).collect::<Vec<u8>>(), "{via:?}");
         for path in paths {
-            delivery(&agent, &path, "succeeded");
+            wait_for_delivery(&agent, &path, "succeeded");
         }
     }
 }
@@ -276,10 +278,10 @@ fn c_252_bounded_queue() {
 fn c_253_opaque_data() {
     let server = server::shared();
     for via in BOTH {
-        let mut agent = understanding(&server, via);
+        let mut agent = capable_agent(&server, via);
         for data in [&b""[..], &[0, 255, 128, 10], &[7; 3000]] {
-            sent(&agent, data);
-            let message = custom(&mut agent);
+            queue_message(&agent, data);
+            let message = next_custom_message(&mut agent);
             assert_eq!((&message.data[..], &*message.r#type), (data, "t"));
         }
     }
@@ -287,16 +289,16 @@ fn c_253_opaque_data() {
 
 fn c_254_lost_is_lost() {
     let server = Server::start(&[]);
-    let mut agent = understanding(&server, Via::WebSocket);
-    sent(&agent, b"once");
-    assert_eq!(custom(&mut agent).data[..], b"once"[..]);
+    let mut agent = capable_agent(&server, Via::WebSocket);
+    queue_message(&agent, b"once");
+    assert_eq!(next_custom_message(&mut agent).data[..], b"once"[..]);
     let (uid, sequence, label) = (agent.uid, agent.sequence, agent.label.clone());
     drop(agent);
     let server = server.killed_and_started();
     let mut agent = Agent::known_as(&server, Via::WebSocket, uid, label);
     agent.sequence = sequence;
     let mut received = agent.send_heartbeats(2);
-    agent.settled();
+    agent.wait_for_session();
     received.extend(agent.send_heartbeats(3));
     assert!(
         received

@@ -68,7 +68,7 @@ fn list(hash: &[u8], names: &[&str]) -> AvailableComponents {
 }
 
 /// Connects an agent that reports components and has reported everything else.
-fn reporting(server: &server::Server, via: crate::agent::Via) -> Agent<'_> {
+fn reporting_agent(server: &server::Server, via: crate::agent::Via) -> Agent<'_> {
     let mut agent = Agent::introduced(server, via);
     agent.capabilities |= 0x4000;
     agent
@@ -81,15 +81,15 @@ fn send_part(agent: &mut Agent<'_>, components: AvailableComponents) -> ServerTo
 fn c_255_unknown_hash_is_asked_for() {
     let server = server::shared();
     for via in BOTH {
-        let mut agent = reporting(&server, via);
+        let mut agent = reporting_agent(&server, via);
         let reply = send_part(&mut agent, list(&[1; 32], &[]));
         assert!(messages::requests_components(&reply), "{via:?}: {reply:?}");
         let reply = send_part(&mut agent, list(&[1; 32], &["receivers", "exporters"]));
         assert!(!messages::requests_components(&reply));
-        let shown = server.below_agent("the list", agent.uid, "/components", |shown| {
-            shown["components"]["receivers"].is_object()
+        let resource = server.agent_resource("the list", agent.uid, "/components", |resource| {
+            resource["components"]["receivers"].is_object()
         });
-        assert_eq!(shown["hash"], hex::encode([1; 32]));
+        assert_eq!(resource["hash"], hex::encode([1; 32]));
         assert!(
             agent
                 .send_heartbeats(3)
@@ -117,10 +117,10 @@ fn c_256_only_who_reports() {
 fn c_257_known_hash() {
     let server = server::shared();
     for via in BOTH {
-        let mut agent = reporting(&server, via);
+        let mut agent = reporting_agent(&server, via);
         send_part(&mut agent, list(&[3; 32], &["receivers"]));
-        server.below_agent("the list", agent.uid, "/components", |shown| {
-            shown["components"]["receivers"].is_object()
+        server.agent_resource("the list", agent.uid, "/components", |resource| {
+            resource["components"]["receivers"].is_object()
         });
         assert!(
             !messages::requests_components(&send_part(&mut agent, list(&[3; 32], &[]))),
@@ -142,14 +142,14 @@ fn c_258_opaque_hash() {
     let server = server::shared();
     for via in BOTH {
         for hash in [&b"0123456789abcdef"[..], &[0xFF], &[7; 64]] {
-            let mut agent = reporting(&server, via);
+            let mut agent = reporting_agent(&server, via);
             assert!(messages::requests_components(&send_part(
                 &mut agent,
                 list(hash, &[])
             )));
             send_part(&mut agent, list(hash, &["extensions"]));
-            server.below_agent("the hash", agent.uid, "/components", |shown| {
-                shown["hash"] == hex::encode(hash)
+            server.agent_resource("the hash", agent.uid, "/components", |resource| {
+                resource["hash"] == hex::encode(hash)
             });
         }
     }
@@ -158,22 +158,22 @@ fn c_258_opaque_hash() {
 fn c_259_hash_alone() {
     let server = server::shared();
     for via in BOTH {
-        let mut agent = reporting(&server, via);
+        let mut agent = reporting_agent(&server, via);
         send_part(&mut agent, list(&[5; 32], &["receivers"]));
         send_part(&mut agent, list(&[5; 32], &[]));
-        let shown = server.below_agent("the list", agent.uid, "/components", |_| true);
+        let resource = server.agent_resource("the list", agent.uid, "/components", |_| true);
         assert!(
-            shown["components"]["receivers"].is_object(),
-            "{via:?}: {shown}"
+            resource["components"]["receivers"].is_object(),
+            "{via:?}: {resource}"
         );
         assert!(messages::requests_components(&send_part(
             &mut agent,
             list(&[6; 32], &[])
         )));
         send_part(&mut agent, list(&[6; 32], &["connectors"]));
-        server.below_agent("the other list", agent.uid, "/components", |shown| {
-            shown["components"]["connectors"].is_object()
-                && shown["components"]["receivers"].is_null()
+        server.agent_resource("the other list", agent.uid, "/components", |resource| {
+            resource["components"]["connectors"].is_object()
+                && resource["components"]["receivers"].is_null()
         });
     }
 }
@@ -194,10 +194,10 @@ fn c_261_nested_components() {
         }
     };
     for via in BOTH {
-        let mut agent = reporting(&server, via);
+        let mut agent = reporting_agent(&server, via);
         assert_eq!(send_part(&mut agent, nested(30)).error_response, None);
-        server.below_agent("the list", agent.uid, "/components", |shown| {
-            shown["components"]["c"]["components"]["c"].is_object()
+        server.agent_resource("the list", agent.uid, "/components", |resource| {
+            resource["components"]["c"]["components"]["c"].is_object()
         });
         let mut message = agent.message();
         message.available_components = Some(nested(200));
@@ -213,7 +213,7 @@ fn c_260_full_state_with_the_list() {
     let names: Vec<String> = (0..COMPONENTS).map(|n| format!("receiver-{n}")).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     for via in BOTH {
-        let mut agent = reporting(&server, via);
+        let mut agent = reporting_agent(&server, via);
         agent.sequence += 1;
         let reply = send_part(&mut agent, list(&[6; 32], &[]));
         // the full state contains the list, so it is not requested separately
@@ -227,9 +227,9 @@ fn c_260_full_state_with_the_list() {
         assert_eq!((reply.error_response, reply.flags), (None, 0), "{via:?}");
         let measured = server.metric("ampora_opamp_full_state_bytes_total") - before;
         assert_eq!(measured, size as f64, "the size is counted");
-        server.below_agent("the list", agent.uid, "/components", |shown| {
-            let shown = shown["components"].as_object();
-            shown.is_some_and(|components| components.len() == COMPONENTS)
+        server.agent_resource("the list", agent.uid, "/components", |resource| {
+            let resource = resource["components"].as_object();
+            resource.is_some_and(|components| components.len() == COMPONENTS)
         });
         assert!(
             agent

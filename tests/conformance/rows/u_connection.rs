@@ -77,7 +77,7 @@ pub(crate) const ROWS: &[Row] = &[
     ),
 ];
 
-fn state(server: &server::Server, uid: uuid::Uuid, state: &str) {
+fn wait_for_state(server: &server::Server, uid: uuid::Uuid, state: &str) {
     server.agent(state, uid, |agent| agent["state"] == state);
 }
 
@@ -109,11 +109,11 @@ fn c_263_goodbye() {
         let reply = agent.send_part(messages::goodbye);
         assert_eq!(reply.error_response, None);
         // the connection is still open, so the disconnect message is decisive
-        state(&server, agent.uid, "disconnected");
-        let shown = server.agent("no node owns the session", agent.uid, |agent| {
+        wait_for_state(&server, agent.uid, "disconnected");
+        let view = server.agent("no node owns the session", agent.uid, |agent| {
             agent["owner_node"].is_null()
         });
-        assert_eq!(shown["labels"]["conf"], agent.label.as_str());
+        assert_eq!(view["labels"]["conf"], agent.label.as_str());
     }
 }
 
@@ -140,11 +140,11 @@ fn c_265_lost_connection() {
         introduce(&mut ws, uid, "shared");
     }
     for uid in uids {
-        state(&server, uid, "connected");
+        wait_for_state(&server, uid, "connected");
     }
     drop(ws);
     for uid in uids {
-        state(&server, uid, "disconnected");
+        wait_for_state(&server, uid, "disconnected");
     }
 }
 
@@ -164,7 +164,7 @@ fn c_266_late_end_of_old_connection() {
         hash,
         "the second connection is served"
     );
-    state(&server, second.uid, "connected");
+    wait_for_state(&server, second.uid, "connected");
     assert_eq!(second.send_heartbeat().flags, 0);
 }
 
@@ -173,10 +173,10 @@ fn c_267_back_after_goodbye() {
     for via in BOTH {
         let mut agent = Agent::introduced(&server, via);
         agent.send_part(messages::goodbye);
-        state(&server, agent.uid, "disconnected");
+        wait_for_state(&server, agent.uid, "disconnected");
         let reply = agent.send_heartbeat();
         assert_eq!((reply.error_response, reply.flags), (None, 0), "{via:?}");
-        state(&server, agent.uid, "connected");
+        wait_for_state(&server, agent.uid, "connected");
         let hash = server.assign_yaml(&agent.label, "a: 1\n");
         assert_eq!(
             agent.offer().config_hash,
@@ -210,7 +210,7 @@ fn c_272_half_open_reconnect() {
             assert_eq!((reply.error_response, reply.flags), (None, 0));
             assert_eq!(reply.agent_identification, None, "the agent keeps its UID");
         }
-        state(&server, second.uid, "connected");
+        wait_for_state(&server, second.uid, "connected");
         assert_eq!(first.offers_seen, 0);
     }
 }
@@ -224,7 +224,7 @@ fn c_277_shared_socket() {
     for (at, uid) in uids.iter().enumerate() {
         introduce(&mut ws, *uid, if at == 42 { &own } else { &label });
     }
-    state(&server, uids[99], "connected");
+    wait_for_state(&server, uids[99], "connected");
     let all = server.assign_yaml(&label, "all: 1\n");
     let one = server.assign_yaml(&own, "one: 1\n");
     let mut offered = std::collections::BTreeMap::new();
@@ -282,11 +282,11 @@ fn c_279_goodbye_on_a_shared_socket() {
     messages::goodbye(&mut message);
     ws.send_body(&message.encode_to_vec());
     ws.message();
-    state(&server, uids[1], "disconnected");
+    wait_for_state(&server, uids[1], "disconnected");
     for uid in [uids[0], uids[2]] {
         ws.send_body(&messages::bare(uid, 1).encode_to_vec());
         assert_eq!(ws.message().instance_uid, uid.as_bytes()[..]);
-        state(&server, uid, "connected");
+        wait_for_state(&server, uid, "connected");
     }
 }
 

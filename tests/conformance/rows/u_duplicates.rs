@@ -48,21 +48,21 @@ fn report(agent: &mut Agent<'_>, host: &str) -> ServerToAgent {
     reply
 }
 
-fn given(reply: &ServerToAgent) -> Option<Uuid> {
-    let given = reply.agent_identification.as_ref()?;
-    Some(Uuid::from_slice(&given.new_instance_uid).expect("16 bytes"))
+fn assigned_uid(reply: &ServerToAgent) -> Option<Uuid> {
+    let identification = reply.agent_identification.as_ref()?;
+    Some(Uuid::from_slice(&identification.new_instance_uid).expect("16 bytes"))
 }
 
 /// Lets two agents with one UID send messages in turn until one of them receives another UID. Returns whether it was
 /// the first agent, and the new UID.
 fn contest(first: &mut Agent<'_>, second: &mut Agent<'_>) -> (bool, Uuid) {
     report(first, "first");
-    first.settled();
+    first.wait_for_session();
     for _ in 0..6 {
-        if let Some(uid) = given(&report(second, "second")) {
+        if let Some(uid) = assigned_uid(&report(second, "second")) {
             return (false, uid);
         }
-        if let Some(uid) = given(&report(first, "first")) {
+        if let Some(uid) = assigned_uid(&report(first, "first")) {
             return (true, uid);
         }
     }
@@ -93,14 +93,14 @@ fn five_clones_are_told_apart(server: &server::Server, via: Via) {
     let mut clones: Vec<_> = [first].into_iter().chain(others).zip(hosts).collect();
     for (clone, host) in &mut clones {
         report(clone, host);
-        clone.settled();
+        clone.wait_for_session();
     }
     until_true("each clone has a uid of its own", || {
         for (clone, host) in &mut clones {
             let reply = clone.send_heartbeat();
-            clone.uid = given(&reply).unwrap_or(clone.uid);
+            clone.uid = assigned_uid(&reply).unwrap_or(clone.uid);
             if reply.flags != 0 {
-                clone.uid = given(&report(clone, host)).unwrap_or(clone.uid);
+                clone.uid = assigned_uid(&report(clone, host)).unwrap_or(clone.uid);
             }
         }
         clones[1..].iter().all(|(clone, _)| clone.uid != shared)
@@ -125,8 +125,8 @@ fn c_274_newcomer_gets_a_uid() {
     second.uid = uid;
     report(&mut second, "second");
     for _ in 0..3 {
-        assert_eq!(given(&report(&mut first, "first")), None);
-        assert_eq!(given(&report(&mut second, "second")), None);
+        assert_eq!(assigned_uid(&report(&mut first, "first")), None);
+        assert_eq!(assigned_uid(&report(&mut second, "second")), None);
     }
     server.agent("the first", first.uid, |agent| {
         agent["name"] == "first" && agent["state"] == "connected"
@@ -139,12 +139,12 @@ fn c_274_newcomer_gets_a_uid() {
         for _ in 0..3 {
             agent.reconnect();
             agent.sequence = 0;
-            assert_eq!(given(&agent.hello()), None, "{via:?}: a reconnect");
+            assert_eq!(assigned_uid(&agent.hello()), None, "{via:?}: a reconnect");
             assert!(
                 agent
                     .send_heartbeats(2)
                     .iter()
-                    .all(|reply| given(reply).is_none())
+                    .all(|reply| assigned_uid(reply).is_none())
             );
         }
     }

@@ -70,13 +70,13 @@ fn c_269_close_is_answered() {
         &[0x03, 0xE9, b'b', b'y', b'e'],
     ] {
         // one response may be delayed because the machine pauses
-        let is_prompt = (0..3).any(|_| closes_well(&server, payload) < PROMPTLY);
+        let is_prompt = (0..3).any(|_| time_close_handshake(&server, payload) < PROMPTLY);
         assert!(is_prompt, "{payload:?}: three answers were late");
     }
 }
 
 /// Sends a Close frame, checks the response, and returns how long it took.
-fn closes_well(server: &Server, payload: &[u8]) -> Duration {
+fn time_close_handshake(server: &Server, payload: &[u8]) -> Duration {
     let mut agent = Agent::introduced(server, Via::WebSocket);
     let since = Stopwatch::now();
     agent.ws().send(CLOSE, payload);

@@ -84,7 +84,7 @@ fn c_282_before_the_upgrade() {
     for via in BOTH {
         let mut agent = Agent::with_token(&server, via, messages::uid(), &token);
         assert_eq!(messages::error(&agent.hello()), None);
-        agent.settled();
+        agent.wait_for_session();
     }
     // without authentication, any header is accepted
     let open = server::shared();
@@ -114,18 +114,18 @@ fn c_283_status_401() {
 
 fn c_284_challenge() {
     let server = server::guarded();
-    for answer in [upgrade(&server, &[]), poll(&server, &[])] {
-        assert_eq!(answer.status, 401);
-        let challenge = answer.header("www-authenticate").expect("a challenge");
+    for response in [upgrade(&server, &[]), poll(&server, &[])] {
+        assert_eq!(response.status, 401);
+        let challenge = response.header("www-authenticate").expect("a challenge");
         assert!(challenge.starts_with("Bearer "), "{challenge}");
     }
 }
 
-/// Adds a label of an operator, because an agent without one would be removed together with its token.
-fn keep(server: &Server, agent: &Agent<'_>) {
+/// Adds a server label, because an unlabelled agent would be removed together with its token.
+fn add_server_label(server: &Server, agent: &Agent<'_>) {
     let path = format!("/agents/{}/labels", agent.uid);
-    let (status, answer) = server.request("PUT", &path, &json!({"team": "core"}));
-    assert_eq!(status, 200, "{answer}");
+    let (status, response) = server.request("PUT", &path, &json!({"team": "core"}));
+    assert_eq!(status, 200, "{response}");
 }
 
 fn c_285_polls() {
@@ -134,8 +134,8 @@ fn c_285_polls() {
     let (_, next) = server.enrollment_token(&json!({}));
     let mut agent = Agent::with_token(&server, Via::Http, messages::uid(), &token);
     assert_eq!(messages::error(&agent.hello()), None);
-    agent.settled();
-    keep(&server, &agent);
+    agent.wait_for_session();
+    add_server_label(&server, &agent);
     let status = |agent: &mut Agent<'_>, token: Option<&str>| {
         let credentials = token.map(bearer);
         let mut headers = vec![PROTOBUF];
@@ -145,8 +145,8 @@ fn c_285_polls() {
                 .map(|text| ("Authorization", text.as_str())),
         );
         let body = agent.message().encode_to_vec();
-        let answer = http::once(server.opamp, "POST", Server::PATH, &headers, &body);
-        answer.status
+        let response = http::once(server.opamp, "POST", Server::PATH, &headers, &body);
+        response.status
     };
     assert_eq!(status(&mut agent, None), 401);
     assert_eq!(status(&mut agent, Some(&token)), 200);
@@ -170,9 +170,9 @@ fn c_286_live_socket() {
     let mut silent = Agent::with_token(&server, Via::WebSocket, messages::uid(), &token);
     for agent in [&mut bystander, &mut agent] {
         assert_eq!(messages::error(&agent.hello()), None);
-        agent.settled();
+        agent.wait_for_session();
     }
-    keep(&server, &agent);
+    add_server_label(&server, &agent);
     server.revoke_enrollment(&id);
     assert_eq!(agent.end(), End::Close(1008));
     assert_eq!(silent.end(), End::Close(1008));
@@ -197,7 +197,7 @@ fn c_287_bound_to_the_agent() {
     ] {
         let mut agent = Agent::with_token(&server, mine, messages::uid(), &token);
         assert_eq!(messages::error(&agent.hello()), None);
-        agent.settled();
+        agent.wait_for_session();
         let hash = server.assign_yaml(&agent.label, "secret: 1\n");
         let mut thief = Agent::with_token(&server, theirs, agent.uid, &foreign);
         let refused = thief.hello();
@@ -208,22 +208,22 @@ fn c_287_bound_to_the_agent() {
         ));
         // the message is ignored completely
         assert_eq!(agent.offer().config_hash, hash);
-        let shown = server.get(&format!("/agents/{}", agent.uid));
-        assert_eq!(shown["state"], "connected");
-        assert_eq!(shown["labels"]["conf"], agent.label.as_str());
+        let view = server.get(&format!("/agents/{}", agent.uid));
+        assert_eq!(view["state"], "connected");
+        assert_eq!(view["labels"]["conf"], agent.label.as_str());
     }
 }
 
 /// Returns whether a file below `dir` contains these bytes.
-fn holds(dir: &Path, bytes: &[u8]) -> bool {
+fn any_file_contains(dir: &Path, bytes: &[u8]) -> bool {
     fs::read_dir(dir).expect("a directory").any(|entry| {
         let path = entry.expect("an entry").path();
         if path.is_dir() {
-            return holds(&path, bytes);
+            return any_file_contains(&path, bytes);
         }
-        let kept = path.file_name().is_some_and(|name| name == "admin.token");
+        let is_token_file = path.file_name().is_some_and(|name| name == "admin.token");
         let text = fs::read(&path).unwrap_or_default();
-        !kept && text.windows(bytes.len()).any(|window| window == bytes)
+        !is_token_file && text.windows(bytes.len()).any(|window| window == bytes)
     })
 }
 
@@ -231,27 +231,27 @@ fn c_288_no_secret_leaves() {
     let server = Server::start(&["opamp.auth=token", "log.level=trace"]);
     let mut secrets = vec![server.admin_token().to_owned()];
     let operator = json!({"name": "conformance", "role": "viewer"});
-    let (status, made) = server.request("POST", "/tokens", &operator);
-    assert_eq!(status, 201, "{made}");
-    secrets.push(made["token"].as_str().expect("a token").to_owned());
+    let (status, created) = server.request("POST", "/tokens", &operator);
+    assert_eq!(status, 201, "{created}");
+    secrets.push(created["token"].as_str().expect("a token").to_owned());
     let (id, token) = server.enrollment_token(&json!({"uses": 1}));
     let wrong = format!("amp_{}", "w".repeat(43));
-    let mut said = Vec::new();
+    let mut outputs = Vec::new();
     for secret in [&token, &wrong] {
         let credentials = bearer(secret);
         let headers = [("Authorization", credentials.as_str())];
-        said.push(format!("{:?}", poll(&server, &headers)));
-        said.push(format!("{:?}", poll(&server, &headers)));
+        outputs.push(format!("{:?}", poll(&server, &headers)));
+        outputs.push(format!("{:?}", poll(&server, &headers)));
         let headers = [&headers[..], &[("Connection", "close")]].concat();
         let path = "/api/v1/agents";
-        said.push(format!(
+        outputs.push(format!(
             "{:?}",
             http::once(server.admin, "GET", path, &headers, b"")
         ));
     }
     secrets.extend([token, wrong]);
     for path in ["/tokens", "/enrollment-tokens"] {
-        said.push(server.get(path).to_string());
+        outputs.push(server.get(path).to_string());
     }
     server.revoke_enrollment(&id);
     let audit = server.get("/audit").to_string();
@@ -262,7 +262,7 @@ fn c_288_no_secret_leaves() {
     ] {
         assert!(audit.contains(action), "{audit}");
     }
-    said.push(audit);
+    outputs.push(audit);
     let metrics = http::once(
         server.admin,
         "GET",
@@ -270,20 +270,23 @@ fn c_288_no_secret_leaves() {
         &[("Connection", "close")],
         b"",
     );
-    said.push(String::from_utf8(metrics.body).expect("text"));
+    outputs.push(String::from_utf8(metrics.body).expect("text"));
     until_true("a log", || server.log().contains("request answered"));
-    said.push(server.log());
+    outputs.push(server.log());
     let data = server.data_dir();
     let server = server.stopped_and_started();
-    said.push(server.log());
+    outputs.push(server.log());
     for secret in &secrets {
-        for text in &said {
+        for text in &outputs {
             assert!(
                 !text.contains(secret.as_str()),
                 "{secret} stands in: {text}"
             );
         }
-        assert!(!holds(&data, secret.as_bytes()), "{secret} is kept");
+        assert!(
+            !any_file_contains(&data, secret.as_bytes()),
+            "{secret} is kept"
+        );
     }
 }
 
@@ -314,9 +317,9 @@ fn c_290_slower() {
     let (_, token) = server.enrollment_token(&json!({}));
     let mut agent = Agent::with_token(&server, Via::WebSocket, messages::uid(), &token);
     assert_eq!(messages::error(&agent.hello()), None);
-    let wait = |answer: Response| match answer.status {
+    let wait = |response: Response| match response.status {
         401 => None,
-        429 => answer
+        429 => response
             .header("retry-after")
             .map(|text| text.parse::<u64>().expect("seconds")),
         other => panic!("{other}"),

@@ -9,11 +9,11 @@ use crate::deadline::until_true;
 use crate::messages;
 use crate::server::{self, Server};
 
-fn served(reply: &ServerToAgent) -> bool {
+fn is_served(reply: &ServerToAgent) -> bool {
     messages::error(reply).is_none()
 }
 
-fn used(server: &Server, id: &str) -> Value {
+fn token_uses(server: &Server, id: &str) -> Value {
     let listed = server.get("/enrollment-tokens?limit=1000");
     let mut items = listed["items"].as_array().expect("items").iter();
     let found = items.find(|item| item["id"] == id);
@@ -27,10 +27,10 @@ pub(crate) fn uses_of_a_token_count_distinct_agents() {
     for (uid, via) in uids.into_iter().zip(BOTH) {
         for _ in 0..2 {
             let mut agent = Agent::with_token(&server, via, uid, &token);
-            assert!(served(&agent.hello()), "the agent is already enrolled");
+            assert!(is_served(&agent.hello()), "the agent is already enrolled");
         }
     }
-    assert_eq!(used(&server, &id), 2);
+    assert_eq!(token_uses(&server, &id), 2);
     for via in BOTH {
         let mut late = Agent::with_token(&server, via, messages::uid(), &token);
         for _ in 0..3 {
@@ -42,16 +42,16 @@ pub(crate) fn uses_of_a_token_count_distinct_agents() {
         assert!(!server.has_agent(late.uid));
     }
     let mut known = Agent::with_token(&server, Via::WebSocket, uids[1], &token);
-    assert!(served(&known.hello()));
-    assert_eq!(used(&server, &id), 2);
+    assert!(is_served(&known.hello()));
+    assert_eq!(token_uses(&server, &id), 2);
 }
 
 pub(crate) fn an_expired_token_stops_new_agents_alone() {
     let server = server::guarded();
     let (id, token) = server.enrollment_token(&json!({"ttl_seconds": 8}));
     let mut agent = Agent::with_token(&server, Via::WebSocket, messages::uid(), &token);
-    assert!(served(&agent.hello()));
-    agent.settled();
+    assert!(is_served(&agent.hello()));
+    agent.wait_for_session();
     until_true("the token has expired", || {
         let listed = server.get("/enrollment-tokens?limit=1000");
         let mut items = listed["items"].as_array().expect("items").iter();
@@ -63,12 +63,12 @@ pub(crate) fn an_expired_token_stops_new_agents_alone() {
         assert!(messages::is_bad_request(&late.send_heartbeat()));
     }
     assert!(
-        served(&agent.send_heartbeat()),
+        is_served(&agent.send_heartbeat()),
         "an enrolled agent stays connected"
     );
     agent.reconnect();
     assert!(
-        served(&agent.send_heartbeat()),
+        is_served(&agent.send_heartbeat()),
         "an enrolled agent can reconnect"
     );
 }
@@ -82,25 +82,29 @@ pub(crate) fn labels_of_a_token_hide_what_agents_claim() {
     for via in BOTH {
         let mut agent = Agent::with_token(&server, via, messages::uid(), &token);
         agent.label = "claimed".to_owned();
-        assert!(served(&agent.hello()));
-        let shown = server.agent("the labels", agent.uid, |agent| {
+        assert!(is_served(&agent.hello()));
+        let view = server.agent("the labels", agent.uid, |agent| {
             agent["labels"]["conf"] == "claimed" && agent["server_labels"] == labels
         });
-        assert_eq!(shown["group"], site.as_str());
+        assert_eq!(view["group"], site.as_str());
         assert_eq!(agent.offer().config_hash, hash);
         // operators cannot remove these labels either
         let path = format!("/agents/{}/labels", agent.uid);
-        for (given, kept) in [
+        for (requested, expected) in [
             (
                 json!({"note": "x"}),
                 json!({"conf": site, "tier": "edge", "note": "x"}),
             ),
             (json!({}), labels.clone()),
         ] {
-            let (status, shown) = server.request("PUT", &path, &given);
-            assert_eq!((status, &shown["server_labels"]), (200, &kept), "{given}");
-            assert_eq!(shown["token_labels"], labels);
-            assert_eq!(shown["group"], site.as_str());
+            let (status, view) = server.request("PUT", &path, &requested);
+            assert_eq!(
+                (status, &view["server_labels"]),
+                (200, &expected),
+                "{requested}"
+            );
+            assert_eq!(view["token_labels"], labels);
+            assert_eq!(view["group"], site.as_str());
         }
         let (status, _) = server.request("PUT", &path, &json!({"conf": "other"}));
         assert_eq!(status, 422);
@@ -113,12 +117,12 @@ pub(crate) fn places_survive_a_kill() {
     let (other_id, other) = server.enrollment_token(&json!({}));
     let uid = messages::uid();
     let mut agent = Agent::with_token(&server, Via::WebSocket, uid, &token);
-    assert!(served(&agent.hello()));
-    agent.settled();
+    assert!(is_served(&agent.hello()));
+    agent.wait_for_session();
     let server = server.killed_and_started();
-    assert_eq!(used(&server, &id), 1);
+    assert_eq!(token_uses(&server, &id), 1);
     let mut again = Agent::with_token(&server, Via::WebSocket, uid, &token);
-    assert!(served(&again.hello()));
+    assert!(is_served(&again.hello()));
     let mut foreign = Agent::with_token(&server, Via::WebSocket, uid, &other);
     assert!(messages::is_bad_request(&foreign.hello()));
     server.revoke_enrollment(&other_id);
@@ -133,22 +137,22 @@ pub(crate) fn places_survive_a_kill() {
     assert_eq!(status, 404);
 }
 
-/// C-065: the agent connects with another UID than the one that it receives.
+/// C-065: the agent connects with a temporary UID and receives a new UID.
 pub(crate) fn a_uid_that_was_asked_for_costs_one_use() {
     let server = server::guarded();
     for via in BOTH {
         let (id, token) = server.enrollment_token(&json!({"uses": 1}));
         let mut agent = Agent::with_token(&server, via, messages::uid(), &token);
         let reply = agent.hello_with(|message| message.flags = 0x1);
-        let given = reply.agent_identification.expect("a uid");
-        agent.uid = Uuid::from_slice(&given.new_instance_uid).expect("a uid");
-        assert!(served(&agent.hello()));
-        agent.settled();
-        assert_eq!(used(&server, &id), 1);
+        let assigned = reply.agent_identification.expect("a uid");
+        agent.uid = Uuid::from_slice(&assigned.new_instance_uid).expect("a uid");
+        assert!(is_served(&agent.hello()));
+        agent.wait_for_session();
+        assert_eq!(token_uses(&server, &id), 1);
     }
 }
 
-/// A UID that was assigned in place of another one belongs to its agent, even if another agent uses the original one.
+/// A server-assigned UID stays bound to its agent, even if another agent connects with the original UID.
 pub(crate) fn a_uid_that_was_given_out_is_bound_too() {
     let server = server::guarded();
     let (_, token) = server.enrollment_token(&json!({}));
@@ -157,19 +161,19 @@ pub(crate) fn a_uid_that_was_given_out_is_bound_too() {
         let old = messages::uid();
         let mut agent = Agent::with_token(&server, via, old, &token);
         let reply = agent.hello_with(|message| message.flags = 0x1);
-        let given = reply.agent_identification.expect("a uid");
-        agent.uid = Uuid::from_slice(&given.new_instance_uid).expect("a uid");
-        assert!(served(&agent.hello()));
-        agent.settled();
+        let assigned = reply.agent_identification.expect("a uid");
+        agent.uid = Uuid::from_slice(&assigned.new_instance_uid).expect("a uid");
+        assert!(is_served(&agent.hello()));
+        agent.wait_for_session();
         let before = server.get(&format!("/agents/{}", agent.uid));
         let mut thief = Agent::with_token(&server, via, old, &foreign);
-        let mut asks = thief.full();
-        asks.flags = 0x1;
-        assert!(messages::is_bad_request(&thief.request(&asks)));
-        let shown = server.get(&format!("/agents/{}", agent.uid));
-        assert_eq!(shown["labels"]["conf"], agent.label.as_str());
-        assert!(served(&agent.send_heartbeat()));
-        agent.settled();
+        let mut uid_request = thief.full();
+        uid_request.flags = 0x1;
+        assert!(messages::is_bad_request(&thief.request(&uid_request)));
+        let view = server.get(&format!("/agents/{}", agent.uid));
+        assert_eq!(view["labels"]["conf"], agent.label.as_str());
+        assert!(is_served(&agent.send_heartbeat()));
+        agent.wait_for_session();
         let after = server.get(&format!("/agents/{}", agent.uid));
         assert_eq!(
             before["fence"], after["fence"],

@@ -184,7 +184,7 @@ fn c_296_copies_have_no_effect() {
         let mut message = agent.message();
         message.health = Some(messages::health(false, "once"));
         assert_eq!(agent.request(&message).flags, 0);
-        let shown = server.agent("the report", agent.uid, |agent| {
+        let view = server.agent("the report", agent.uid, |agent| {
             agent["health"]["status"] == "once"
         });
         for _ in 0..3 {
@@ -196,8 +196,8 @@ fn c_296_copies_have_no_effect() {
             );
         }
         let after = server.agent("the agent", agent.uid, |_| true);
-        assert_eq!(shown["health"], after["health"]);
-        assert_eq!(shown["last_change"], after["last_change"], "{via:?}");
+        assert_eq!(view["health"], after["health"]);
+        assert_eq!(view["last_change"], after["last_change"], "{via:?}");
         assert_eq!(
             agent.send_heartbeat().flags,
             0,
@@ -243,15 +243,15 @@ fn c_298_flood_of_malformed_input() {
             }
             sent
         });
-        let mut held = Latencies::default();
+        let mut latencies = Latencies::default();
         while !flood.is_finished() {
             let since = Stopwatch::now();
             assert_eq!(bystander.send_heartbeat().error_response, None);
-            held.record(since.elapsed());
-            held.up_for_less_than(Duration::from_secs(2));
+            latencies.record(since.elapsed());
+            latencies.assert_at_most_one_reaches(Duration::from_secs(2));
             pause();
         }
-        held.assert_progress();
+        latencies.assert_progress();
         let sent = flood.join().expect("a flood");
         assert!((10..100).contains(&sent), "{sent} answers in 6 s");
     });

@@ -80,7 +80,7 @@ fn c_311_slow_start() {
         .collect();
     for agent in &mut agents {
         assert_eq!(messages::error(&agent.hello()), None);
-        agent.settled();
+        agent.wait_for_session();
         // an agent without a configuration receives the first version immediately
         agent.report(&[7; 32], RemoteConfigStatuses::Applied);
         server.agent("its report", agent.uid, |agent| {
@@ -152,14 +152,14 @@ fn c_301_retry_in_nanoseconds() {
 }
 
 /// Starts a server whose only connection slot is in use, and passes its responses to other clients over both
-/// transports to `look`.
-fn full(settings: &[&str], look: impl Fn(Response)) {
+/// transports to `check`.
+fn for_each_refusal(settings: &[&str], check: impl Fn(Response)) {
     let server = Server::start(&[&["opamp.max_connections=1"], settings].concat());
     let mut holder = Agent::introduced(&server, Via::WebSocket);
     for _ in 0..30 {
-        look(http::once(server.opamp, "GET", Server::PATH, &UPGRADE, b""));
+        check(http::once(server.opamp, "GET", Server::PATH, &UPGRADE, b""));
         let body = prost::Message::encode_to_vec(&messages::bare(messages::uid(), 0));
-        look(http::once(
+        check(http::once(
             server.opamp,
             "POST",
             Server::PATH,
@@ -171,13 +171,13 @@ fn full(settings: &[&str], look: impl Fn(Response)) {
 }
 
 fn c_302_status_503() {
-    full(&[], |refused| {
+    for_each_refusal(&[], |refused| {
         assert_eq!(refused.status, 503, "{refused:?}")
     });
 }
 
 fn c_303_retry_after() {
-    full(&[], |refused| {
+    for_each_refusal(&[], |refused| {
         let wait = refused.header("retry-after").expect("a header");
         assert!(wait.parse::<u32>().is_ok(), "{wait}");
     });
@@ -185,7 +185,7 @@ fn c_303_retry_after() {
 
 fn c_305_spread() {
     let waits = std::cell::RefCell::new(BTreeSet::new());
-    full(&["opamp.accept_rate_per_second=2"], |refused| {
+    for_each_refusal(&["opamp.accept_rate_per_second=2"], |refused| {
         let wait = refused.header("retry-after").expect("a header");
         waits
             .borrow_mut()
@@ -195,7 +195,7 @@ fn c_305_spread() {
 }
 
 fn c_307_small_body() {
-    full(&[], |refused| {
+    for_each_refusal(&[], |refused| {
         assert!(refused.body.len() < 300, "{}", refused.body.len());
         assert_eq!(refused.header("content-encoding"), None);
     });

@@ -73,11 +73,11 @@ fn c_306_throttled_agents_are_not_missed() {
         }
     };
     loop {
-        let shown = server.get(&format!("/agents/{uid}"));
+        let view = server.get(&format!("/agents/{uid}"));
         if since.elapsed().as_secs() >= wait {
             break;
         }
-        assert_eq!(shown["state"], "connected", "{shown}");
+        assert_eq!(view["state"], "connected", "{view}");
         pause();
     }
     server.agent("missed in the end", throttled.uid, |agent| {
@@ -98,23 +98,23 @@ fn c_308_storm_of_connections() {
         let stormers: Vec<_> = (0..6)
             .map(|_| {
                 scope.spawn(|| {
-                    let (mut refused, mut held) = (0, Latencies::default());
+                    let (mut refused, mut latencies) = (0, Latencies::default());
                     for _ in 0..STORM / 6 {
                         let since = Stopwatch::now();
                         let response = http::once(server.opamp, "GET", Server::PATH, &UPGRADE, b"");
-                        held.record(since.elapsed());
+                        latencies.record(since.elapsed());
                         if response.status == 503 {
                             let wait = response.header("retry-after").expect("when to come back");
                             assert!(wait.parse::<u64>().expect("seconds") >= 1);
                             refused += 1;
                         }
                     }
-                    held.up_for_less_than(DELAY_MAX);
+                    latencies.assert_at_most_one_reaches(DELAY_MAX);
                     refused
                 })
             })
             .collect();
-        let mut held = Latencies::default();
+        let mut latencies = Latencies::default();
         while stormers.iter().any(|stormer| !stormer.is_finished()) {
             for agent in &mut accepted {
                 let since = Stopwatch::now();
@@ -123,11 +123,11 @@ fn c_308_storm_of_connections() {
                     None,
                     "connected agents are served"
                 );
-                held.record(since.elapsed());
-                held.up_for_less_than(DELAY_MAX);
+                latencies.record(since.elapsed());
+                latencies.assert_at_most_one_reaches(DELAY_MAX);
             }
         }
-        held.assert_progress();
+        latencies.assert_progress();
         let ends = stormers.into_iter().map(|stormer| stormer.join());
         ends.map(|end| end.expect("a storm")).sum()
     });
@@ -162,7 +162,7 @@ impl<'a> ReturningAgents<'a> {
 
     /// Sends heartbeats until every agent was asked for its full state and has sent it. The rates must never exceed
     /// the limits.
-    fn heal(mut self, agents_per_second: usize, bytes_per_second: usize) {
+    fn resend_full_states(mut self, agents_per_second: usize, bytes_per_second: usize) {
         let since = Stopwatch::now();
         let (mut asked, mut bytes) = (0, 0);
         until_true("every agent was asked", || {
@@ -203,12 +203,12 @@ fn c_310_full_states_within_their_budget() {
     let start = |settings: [String; 2]| Server::start(&settings.each_ref().map(String::as_str));
     // many small reports, to a server that has lost everything
     let server = start(settings(3, 64 << 20));
-    ReturningAgents::unknown(&server, 30, 100).heal(3, 64 << 20);
+    ReturningAgents::unknown(&server, 30, 100).resend_full_states(3, 64 << 20);
     assert_eq!(server.metric("ampora_opamp_full_states_asked_total"), 30.0);
     assert!(server.metric("ampora_opamp_full_states_deferred_total") > 0.0);
     // large reports, so that the limit in bytes applies; the first ones are larger than expected
     let server = start(settings(1_000, 256 << 10));
-    ReturningAgents::unknown(&server, 24, 100_000).heal(1_000, 256 << 10);
+    ReturningAgents::unknown(&server, 24, 100_000).resend_full_states(1_000, 256 << 10);
     // the last reply that was read may belong to an earlier message of an agent that was asked in the meantime
     until_true("every full state was counted", || {
         server.metric("ampora_opamp_full_state_bytes_total") > 2_400_000.0
@@ -239,7 +239,7 @@ fn c_310_full_states_within_their_budget() {
         agents: agents.collect(),
         size: 100,
     }
-    .heal(30, 64 << 20);
+    .resend_full_states(30, 64 << 20);
 }
 
 fn c_312_queue_to_a_slow_client() {
@@ -258,7 +258,7 @@ fn c_312_queue_to_a_slow_client() {
         let mut body = format!("change: {number}\n").into_bytes();
         body.resize(900_000, b'#');
         let hash = server.assign(&agent.label, &[("", "text/plain", &body)]);
-        agent.wanted(&hash);
+        agent.wait_for_desired(&hash);
         hash
     };
     // more data than the system buffers can hold, to a connection that is not read

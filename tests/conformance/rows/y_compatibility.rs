@@ -113,8 +113,8 @@ fn c_313_unknown_fields() {
         body.extend(messages::field(5, &tree));
         let reply = agent.request_bytes(&body);
         assert_eq!(reply.error_response, None, "{via:?}");
-        agent.settled();
-        server.below_agent("the tree", agent.uid, "/health", |tree| {
+        agent.wait_for_session();
+        server.agent_resource("the tree", agent.uid, "/health", |tree| {
             tree["status"] == "odd" && tree["components"]["leaf"]["healthy"] == true
         });
     }
@@ -141,12 +141,12 @@ fn c_314_unknown_enums() {
             message.health = Some(messages::health(false, "with unknown numbers"));
         });
         assert_eq!(reply.error_response, None, "{via:?}");
-        let shown = server.agent("the report", agent.uid, |agent| {
+        let view = server.agent("the report", agent.uid, |agent| {
             agent["health"]["status"] == "with unknown numbers"
         });
-        assert_eq!(shown["config"]["reported_hash"], hex::encode([4; 32]));
-        assert_eq!(shown["config"]["status"], "unset");
-        assert_eq!(shown["packages"]["pending"], 1);
+        assert_eq!(view["config"]["reported_hash"], hex::encode([4; 32]));
+        assert_eq!(view["config"]["status"], "unset");
+        assert_eq!(view["packages"]["pending"], 1);
     }
 }
 
@@ -183,10 +183,10 @@ fn c_316_order_and_repetition() {
             (reply.error_response, reply.instance_uid),
             (None, agent.uid.as_bytes().to_vec().into())
         );
-        server.agent("both halves", agent.uid, |shown| {
-            shown["labels"]["conf"] == agent.label.as_str()
-                && shown["labels"]["second"] == "half"
-                && shown["health"]["status"] == "first of all"
+        server.agent("both halves", agent.uid, |view| {
+            view["labels"]["conf"] == agent.label.as_str()
+                && view["labels"]["second"] == "half"
+                && view["health"]["status"] == "first of all"
         });
     }
 }
@@ -199,7 +199,7 @@ fn c_317_old_clients() {
         let full = agent.full();
         let reply = agent.request(&full);
         assert_eq!((reply.error_response, reply.flags), (None, 0), "{via:?}");
-        agent.settled();
+        agent.wait_for_session();
         let hash = server.assign_yaml(&agent.label, "a: 1\n");
         assert_eq!(agent.apply_offer(), hash);
     }
@@ -220,7 +220,7 @@ fn c_318_new_clients() {
             message.effective_config = Some(config);
         });
         assert_eq!(reply.error_response, None);
-        server.below_agent("the file", agent.uid, "/effective-config", |config| {
+        server.agent_resource("the file", agent.uid, "/effective-config", |config| {
             config["files"][0]["name"] == "main"
         });
     }

@@ -35,14 +35,14 @@ async fn load_and_cut(
     api: &Api,
     clients: &mut [Client],
     cut: usize,
-    lasts: Duration,
+    duration: Duration,
 ) -> Machine {
     let stop = Arc::new(AtomicBool::new(false));
     let loads = clients
         .iter_mut()
         .map(|client| client.run(api, cut, stop.clone()));
     let copy = async {
-        tokio::time::sleep(lasts).await;
+        tokio::time::sleep(duration).await;
         let pid = i32::try_from(process.id()).expect("a process id");
         kill(Pid::from_raw(pid), Signal::SIGSTOP).expect("the process is running");
         tokio::time::sleep(ANSWERS_ARRIVE).await;
@@ -62,11 +62,11 @@ async fn twenty_power_cuts_lose_nothing() {
     let seed = seed.unwrap_or_else(|| rand::rng().random_range(0..1_000_000));
     println!("AMPORA_SEED={seed}");
     let began = Instant::now();
-    let mut dice = StdRng::seed_from_u64(seed);
+    let mut rng = StdRng::seed_from_u64(seed);
     let home = tempfile::tempdir().expect("a directory");
     let mut machine = Machine::new(home.path());
     let mut clients: Vec<_> = (0..CLIENTS)
-        .map(|name| Client::new(name, dice.random()))
+        .map(|name| Client::new(name, rng.random()))
         .collect();
     for cut in 1..=CUTS {
         let mut process = machine.start();
@@ -77,8 +77,8 @@ async fn twenty_power_cuts_lose_nothing() {
                 verify(&api, &client.results, cut - 1).await;
             }
         }
-        let lasts = Duration::from_millis(dice.random_range(20..2_000));
-        machine = load_and_cut(machine, &mut process, &api, &mut clients, cut, lasts).await;
+        let duration = Duration::from_millis(rng.random_range(20..2_000));
+        machine = load_and_cut(machine, &mut process, &api, &mut clients, cut, duration).await;
         let blobs = fs::read_dir(machine.data().join("store/blobs"));
         assert_eq!(blobs.map_or(0, Iterator::count), 0, "blobs/ is not empty");
     }

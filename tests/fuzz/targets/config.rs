@@ -48,14 +48,14 @@ pub(crate) fn check(bytes: &[u8]) {
     };
     fs::write(&*FILE, file).expect("a directory that can be written to");
     match load(&sources) {
-        Ok(loaded) => usable(&loaded),
+        Ok(loaded) => check_round_trip(&loaded),
         Err(error) => {
             assert!(!error.problems.is_empty());
             assert!(!error.to_string().is_empty());
             // count once, because one file may have very many problems
             let lines = String::from_utf8_lossy(file).split(['\n', '\r']).count() as u64;
             for problem in &error.problems {
-                placed(problem, lines);
+                check_location(problem, lines);
             }
         }
     }
@@ -71,7 +71,7 @@ fn split(bytes: &[u8]) -> (&[u8], &[u8]) {
 
 /// Checks the location of a problem: a line of the file, a variable, a flag, or the name of the file if it concerns
 /// the whole file.
-fn placed(problem: &Problem, lines: u64) {
+fn check_location(problem: &Problem, lines: u64) {
     assert!(!problem.text.is_empty());
     match &problem.origin {
         Some(Origin::File { path, line, column }) => {
@@ -88,7 +88,7 @@ fn placed(problem: &Problem, lines: u64) {
 
 /// Checks that a configuration stays the same when it is printed and loaded again. The first printing makes relative
 /// paths absolute.
-fn usable(loaded: &Loaded) {
+fn check_round_trip(loaded: &Loaded) {
     locate_admin(&loaded.config, None);
     let Some(first) = read_again(&effective(&loaded.config)) else {
         return;

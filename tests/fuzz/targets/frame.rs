@@ -20,12 +20,12 @@ pub(crate) fn check(bytes: &[u8]) {
     let payload = Bytes::copy_from_slice(bytes);
     let plain = decode_http(payload.clone());
     match &plain {
-        Ok(incoming) => understood(incoming),
-        Err(refused) => can_be_sent(refused),
+        Ok(incoming) => check_decoded(incoming),
+        Err(refused) => check_error_response(refused),
     }
     match decode_websocket(payload) {
-        Ok(incoming) => understood(&incoming),
-        Err(refused) => can_be_sent(&refused),
+        Ok(incoming) => check_decoded(&incoming),
+        Err(refused) => check_error_response(&refused),
     }
     let mut framed = vec![0];
     framed.extend_from_slice(bytes);
@@ -43,7 +43,7 @@ pub(crate) fn check(bytes: &[u8]) {
     }
 }
 
-fn understood(incoming: &Incoming) {
+fn check_decoded(incoming: &Incoming) {
     assert!(!incoming.uid.is_nil());
     let message = &incoming.message;
     assert_eq!(
@@ -74,7 +74,7 @@ fn process_parts(message: &wire::AgentToServer, incoming: &Incoming) {
     }
 }
 
-fn can_be_sent(refused: &Malformed) {
+fn check_error_response(refused: &Malformed) {
     let reply = &*refused.reply;
     let error = reply
         .error_response

@@ -82,8 +82,8 @@ struct Run {
     connection: ConnectionKey,
     transport: Transport,
     /// The transport and the connection of the newest message.
-    heard_by: Transport,
-    heard_on: ConnectionKey,
+    last_transport: Transport,
+    last_connection: ConnectionKey,
     owned: bool,
     desired: Option<[u8; 32]>,
     delivers: bool,
@@ -94,7 +94,7 @@ struct Run {
     /// Accepted instructions that have not finished.
     open: BTreeSet<InstructionId>,
     /// Restarts and custom messages that were sent.
-    left: BTreeSet<InstructionId>,
+    sent: BTreeSet<InstructionId>,
     /// The custom message that was sent last.
     newest: InstructionId,
     /// The custom capabilities that the agent has announced.
@@ -126,8 +126,8 @@ impl Run {
             now_ms: 1_000_000,
             connection: ConnectionKey(1),
             transport: Transport::WebSocket,
-            heard_by: Transport::WebSocket,
-            heard_on: ConnectionKey(0),
+            last_transport: Transport::WebSocket,
+            last_connection: ConnectionKey(0),
             owned: false,
             desired: None,
             delivers: true,
@@ -136,7 +136,7 @@ impl Run {
             last: Vec::new(),
             tokens: 0,
             open: BTreeSet::new(),
-            left: BTreeSet::new(),
+            sent: BTreeSet::new(),
             newest: InstructionId(0),
             announced,
         }
@@ -189,7 +189,7 @@ impl Run {
             15 => {
                 let token = InstructionId(u64::from(input.byte()));
                 if self.session.cancel(token) {
-                    assert!(!self.left.contains(&token), "a sent command was cancelled");
+                    assert!(!self.sent.contains(&token), "a sent command was cancelled");
                     assert!(self.open.remove(&token), "{token:?} was not open");
                 }
             }
@@ -200,7 +200,7 @@ impl Run {
                 (self.delivers, self.budget) = (shape & 1 == 0, shape & 2 == 0);
             }
             19 => self.custom_message(input.piece()),
-            _ => self.passes(u64::from(input.byte()) * 1_000),
+            _ => self.advance_time(u64::from(input.byte()) * 1_000),
         }
     }
 
@@ -266,7 +266,7 @@ impl Run {
         self.sequence = incoming.message.sequence_num.wrapping_add(1);
         let goodbye = incoming.message.agent_disconnect.is_some();
         let budget = self.budget;
-        (self.heard_by, self.heard_on) = (self.transport, self.connection);
+        (self.last_transport, self.last_connection) = (self.transport, self.connection);
         let handled = self.session.handle_message(
             incoming,
             &mut MessageContext {
@@ -291,21 +291,21 @@ impl Run {
         if let Some(custom) = report.and_then(|report| report.custom_capabilities.as_ref()) {
             self.announced.clone_from(&custom.capabilities);
         }
-        self.replied(&handled, &uid, new_uid);
-        self.leaves(&handled.reply);
+        self.check_reply(&handled, &uid, new_uid);
+        self.check_and_send(&handled.reply);
         self.check_events(handled.events);
     }
 
-    fn replied(&self, handled: &MessageOutcome, uid: &Bytes, new_uid: Option<InstanceUid>) {
+    fn check_reply(&self, handled: &MessageOutcome, uid: &Bytes, new_uid: Option<InstanceUid>) {
         let message = &handled.reply.message;
         assert_eq!(
             (&message.instance_uid, message.capabilities),
             (uid, server::ANNOUNCED)
         );
         let identified = message.agent_identification.as_ref();
-        let given = identified.map(|given| given.new_instance_uid.clone());
+        let assigned = identified.map(|assigned| assigned.new_instance_uid.clone());
         assert_eq!(
-            given.as_deref(),
+            assigned.as_deref(),
             new_uid.as_ref().map(|uid| &uid.as_bytes()[..])
         );
         let encoded = encode_websocket(message, None);
@@ -320,21 +320,21 @@ impl Run {
 
     /// Checks that a request may be sent: by the owner, to a connected agent that supports it. A command must be sent
     /// alone and only once.
-    fn leaves(&mut self, outgoing: &Outgoing) {
-        let takes = |bit: u64| self.session.capabilities() & bit != 0;
+    fn check_and_send(&mut self, outgoing: &Outgoing) {
+        let supports = |bit: u64| self.session.capabilities() & bit != 0;
         if let Some(hash) = outgoing.offer {
             assert!(self.owned && self.session.connection().is_some());
             assert_eq!(self.desired, Some(hash));
-            assert!(takes(agent::ACCEPTS_REMOTE_CONFIG));
+            assert!(supports(agent::ACCEPTS_REMOTE_CONFIG));
         }
         if outgoing.message.command.is_some() {
             assert!(self.owned && self.session.connection().is_some());
-            assert!(takes(agent::ACCEPTS_RESTART_COMMAND));
+            assert!(supports(agent::ACCEPTS_RESTART_COMMAND));
             assert_eq!((outgoing.offer, outgoing.message.flags), (None, 0));
             let [token] = outgoing.marks[..] else {
                 panic!("one command, one token: {outgoing:?}");
             };
-            assert!(self.left.insert(token), "a command was sent twice");
+            assert!(self.sent.insert(token), "a command was sent twice");
         }
         if let Some(custom) = &outgoing.message.custom_message {
             assert!(self.owned && self.session.connection().is_some());
@@ -342,7 +342,7 @@ impl Run {
             assert!(self.announced.contains(&custom.capability));
             let token = *outgoing.marks.first().expect("a message has a token");
             assert!(
-                self.left.insert(token) && token > self.newest,
+                self.sent.insert(token) && token > self.newest,
                 "a message was sent twice or out of order"
             );
             self.newest = token;
@@ -360,7 +360,7 @@ impl Run {
     /// Sends everything that is due, and checks that nothing is due afterwards.
     fn settle(&mut self) {
         for _ in 0..2 * OUTSTANDING_MAX + 2 {
-            self.passes(0);
+            self.advance_time(0);
             let Some(outgoing) = self.session.next_push(self.now_ms) else {
                 let due = self.session.poll_timeout();
                 assert!(
@@ -369,13 +369,13 @@ impl Run {
                 );
                 return;
             };
-            assert_eq!(self.heard_by, Transport::WebSocket);
-            self.leaves(&outgoing);
+            assert_eq!(self.last_transport, Transport::WebSocket);
+            self.check_and_send(&outgoing);
         }
         panic!("the session never stops sending");
     }
 
-    fn passes(&mut self, ms: u64) {
+    fn advance_time(&mut self, ms: u64) {
         self.now_ms += ms;
         let events = self.session.handle_timeout(self.now_ms);
         self.check_events(events);
@@ -390,7 +390,7 @@ impl Run {
                 SessionEvent::RestartConfirmed(token)
                 | SessionEvent::MessageWritten(token)
                 | SessionEvent::MessageLost(token) => {
-                    assert!(self.left.contains(&token), "the message was never sent");
+                    assert!(self.sent.contains(&token), "the message was never sent");
                     token
                 }
                 SessionEvent::RestartTimedOut(token)
@@ -408,16 +408,16 @@ impl Run {
     /// Finishes all instructions: sent ones by their timeout, the others by cancelling them.
     fn end(&mut self) {
         self.session.set_owned(false);
-        self.session.connection_lost(self.heard_on);
-        self.passes(1_000_000);
+        self.session.connection_lost(self.last_connection);
+        self.advance_time(1_000_000);
         for token in std::mem::take(&mut self.open) {
-            assert!(!self.left.contains(&token), "{token:?} never finished");
+            assert!(!self.sent.contains(&token), "{token:?} never finished");
             assert!(
                 self.session.cancel(token),
                 "{token:?} is neither open nor finished"
             );
         }
-        self.passes(0);
+        self.advance_time(0);
         assert!(self.session.is_idle());
     }
 }

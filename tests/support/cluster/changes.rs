@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::{Cluster, SOON};
 
 /// Pause before a change is repeated.
-const BETWEEN: Duration = Duration::from_millis(50);
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 impl Cluster {
     /// Makes a change. Repeats it with the same idempotency key while its outcome is unknown, because a busy machine
@@ -25,26 +25,26 @@ impl Cluster {
         slot: u64,
         method: Method,
         path: &str,
-        form: &Value,
+        body: &Value,
     ) -> (u16, Value) {
         static CHANGES: AtomicU64 = AtomicU64::new(0);
         let key = format!("change-{}", CHANGES.fetch_add(1, Ordering::Relaxed));
         let began = Instant::now();
         loop {
-            let (status, answer) = self.keyed(slot, method.clone(), path, Some(form), &key);
+            let (status, response) = self.keyed(slot, method.clone(), path, Some(body), &key);
             if !matches!(status, 0 | 503 | 504) || began.elapsed() > SOON {
-                return (status, answer);
+                return (status, response);
             }
-            std::thread::park_timeout(BETWEEN);
+            std::thread::park_timeout(RETRY_PAUSE);
         }
     }
 
     /// Creates a group.
     pub(crate) fn put(&self, slot: u64, group: &str) {
-        let form = json!({"selector": "a=b"});
+        let body = json!({"selector": "a=b"});
         let path = format!("/groups/{group}");
-        let (status, answer) = self.change(slot, Method::PUT, &path, &form);
-        assert!(matches!(status, 200 | 201), "{answer}");
+        let (status, response) = self.change(slot, Method::PUT, &path, &body);
+        assert!(matches!(status, 200 | 201), "{response}");
     }
 
     /// Creates a version of the configuration `label` and assigns it to all agents with that label at once. Returns
@@ -56,20 +56,20 @@ impl Cluster {
     /// Like [`Self::assign`], for the agents of a selector.
     pub(crate) fn assign_to(&self, slot: u64, name: &str, selector: &str, text: &str) -> String {
         let files = json!([{"name": "", "content_type": "text/yaml", "body": text}]);
-        let form = json!({"files": files});
+        let body = json!({"files": files});
         let path = format!("/configurations/{name}/versions");
-        let (status, made) = self.change(slot, Method::POST, &path, &form);
-        assert!(matches!(status, 200 | 201), "{status}: {made}");
-        let configuration = json!({"name": name, "version": made["version"]});
-        let form = json!({
+        let (status, created) = self.change(slot, Method::POST, &path, &body);
+        assert!(matches!(status, 200 | 201), "{status}: {created}");
+        let configuration = json!({"name": name, "version": created["version"]});
+        let body = json!({
             "selector": selector,
             "configuration": configuration,
             "pace": "all-at-once",
         });
         let path = format!("/groups/{name}");
-        let (status, answer) = self.change(slot, Method::PUT, &path, &form);
-        assert!(matches!(status, 200 | 201), "{status}: {answer}");
-        made["hash"].as_str().expect("a hash").to_owned()
+        let (status, response) = self.change(slot, Method::PUT, &path, &body);
+        assert!(matches!(status, 200 | 201), "{status}: {response}");
+        created["hash"].as_str().expect("a hash").to_owned()
     }
 
     /// Repeats the creation of a group until it succeeds.
@@ -78,17 +78,17 @@ impl Cluster {
         reason = "a call may take long, so the limit needs a real clock"
     )]
     pub(crate) fn write_until(&self, slot: u64, group: &str, within: Duration) {
-        let form = json!({"selector": "a=b"});
+        let body = json!({"selector": "a=b"});
         let path = format!("/groups/{group}");
         let began = Instant::now();
         loop {
-            let (status, answer) = self.try_request(slot, Method::PUT, &path, Some(&form));
+            let (status, response) = self.try_request(slot, Method::PUT, &path, Some(&body));
             if matches!(status, 200 | 201) {
                 return;
             }
             assert!(
                 began.elapsed() < within,
-                "no write succeeded within {within:?}: {answer}"
+                "no write succeeded within {within:?}: {response}"
             );
         }
     }

@@ -17,7 +17,7 @@ impl Cluster {
     }
 
     /// Replaces the data directory of a stopped node by a copy.
-    pub(crate) fn put_back(&self, slot: u64, copy: &Path) {
+    pub(crate) fn restore_disk(&self, slot: u64, copy: &Path) {
         let data = self.home_of(slot).join("data");
         std::fs::remove_dir_all(&data).expect("removed");
         std::fs::rename(copy, data).expect("put in place");

@@ -60,9 +60,9 @@ pub(crate) struct NodeAddresses {
     sets: [String; 2],
 }
 
-/// Returns the role and the liveness of each node.
-pub(crate) fn roles(shown: &Value) -> BTreeMap<u64, (String, bool)> {
-    let nodes = shown["nodes"].as_array().into_iter().flatten();
+/// Returns each node's role and liveness from a response to `GET /cluster`.
+pub(crate) fn roles(view: &Value) -> BTreeMap<u64, (String, bool)> {
+    let nodes = view["nodes"].as_array().into_iter().flatten();
     let roles = nodes.filter_map(|node| {
         let role = node["role"].as_str()?.to_owned();
         Some((node["id"].as_u64()?, (role, node["live"].as_bool()?)))
@@ -179,11 +179,11 @@ impl Cluster {
     /// Requests a URL without authentication. The status is 0 if there is no response.
     pub(crate) fn fetch(&self, url: &str) -> (u16, Value) {
         self.runtime.block_on(async {
-            let Ok(answer) = self.client.get(url).send().await else {
+            let Ok(response) = self.client.get(url).send().await else {
                 return (0, Value::Null);
             };
-            let status = answer.status().as_u16();
-            (status, answer.json().await.unwrap_or_default())
+            let status = response.status().as_u16();
+            (status, response.json().await.unwrap_or_default())
         })
     }
 
@@ -221,7 +221,7 @@ impl Cluster {
     pub(crate) fn kill_in_place(&mut self, slot: u64) -> NodeAddresses {
         let node = self.node(slot);
         let admin = node.admin_url.trim_start_matches("http://");
-        let place = NodeAddresses {
+        let addresses = NodeAddresses {
             slot,
             sets: [
                 format!("opamp.listen={}", node.opamp_addr),
@@ -229,19 +229,19 @@ impl Cluster {
             ],
         };
         self.kill(slot);
-        place
+        addresses
     }
 
     /// Starts a node again at its previous addresses.
-    pub(crate) fn start_in_place(&mut self, place: &NodeAddresses) {
+    pub(crate) fn start_in_place(&mut self, addresses: &NodeAddresses) {
         let flags = self
             .flags
-            .get_mut(&place.slot)
+            .get_mut(&addresses.slot)
             .expect("the node was started before");
-        for set in &place.sets {
+        for set in &addresses.sets {
             flags.extend(["--set".to_owned(), set.clone()]);
         }
-        self.start_again(place.slot);
+        self.start_again(addresses.slot);
     }
 
     /// Starts a node that is expected to fail. Returns its exit status and its output.
@@ -302,10 +302,10 @@ impl Cluster {
         slot: u64,
         method: Method,
         path: &str,
-        form: Option<&Value>,
+        body: Option<&Value>,
     ) -> (u16, Value) {
-        let (status, _, answer) = self.try_request_with_headers(slot, method, path, form);
-        (status, answer)
+        let (status, _, response) = self.try_request_with_headers(slot, method, path, body);
+        (status, response)
     }
 
     /// Like [`Self::try_request`], but also returns the headers.
@@ -314,9 +314,9 @@ impl Cluster {
         slot: u64,
         method: Method,
         path: &str,
-        form: Option<&Value>,
+        body: Option<&Value>,
     ) -> (u16, HeaderMap, Value) {
-        self.send(self.request(slot, method, path, form))
+        self.send(self.request(slot, method, path, body))
     }
 
     fn request(
@@ -324,25 +324,25 @@ impl Cluster {
         slot: u64,
         method: Method,
         path: &str,
-        form: Option<&Value>,
+        body: Option<&Value>,
     ) -> RequestBuilder {
         let url = format!("{}/api/v1{path}", self.url(slot));
         let request = self.client.request(method, url);
         let request = request.bearer_auth(&self.node(slot).token);
-        match form {
-            Some(form) => request.json(form),
+        match body {
+            Some(body) => request.json(body),
             None => request,
         }
     }
 
     fn send(&self, request: RequestBuilder) -> (u16, HeaderMap, Value) {
         self.runtime.block_on(async {
-            let Ok(answer) = request.send().await else {
+            let Ok(response) = request.send().await else {
                 return (0, HeaderMap::new(), Value::Null);
             };
-            let status = answer.status().as_u16();
-            let headers = answer.headers().clone();
-            (status, headers, answer.json().await.unwrap_or_default())
+            let status = response.status().as_u16();
+            let headers = response.headers().clone();
+            (status, headers, response.json().await.unwrap_or_default())
         })
     }
 
@@ -350,8 +350,8 @@ impl Cluster {
     pub(crate) fn metric(&self, slot: u64, name: &str) -> f64 {
         let url = format!("{}/metrics", self.url(slot));
         let text = self.runtime.block_on(async {
-            let answer = self.client.get(url).send().await.expect("an answer");
-            answer.text().await.expect("text")
+            let response = self.client.get(url).send().await.expect("an answer");
+            response.text().await.expect("text")
         });
         let line = text.lines().find_map(|line| {
             let rest = line.strip_prefix(name)?;
@@ -361,13 +361,13 @@ impl Cluster {
     }
 
     pub(crate) fn get(&self, slot: u64, path: &str) -> Value {
-        let (status, answer) = self.try_request(slot, Method::GET, path, None);
-        assert_eq!(status, 200, "{path}: {answer}");
-        answer
+        let (status, response) = self.try_request(slot, Method::GET, path, None);
+        assert_eq!(status, 200, "{path}: {response}");
+        response
     }
 
-    pub(crate) fn post(&self, slot: u64, path: &str, form: &Value) -> (u16, Value) {
-        self.try_request(slot, Method::POST, path, Some(form))
+    pub(crate) fn post(&self, slot: u64, path: &str, body: &Value) -> (u16, Value) {
+        self.try_request(slot, Method::POST, path, Some(body))
     }
 
     /// Sends a request with an idempotency key.
@@ -376,12 +376,12 @@ impl Cluster {
         slot: u64,
         method: Method,
         path: &str,
-        form: Option<&Value>,
+        body: Option<&Value>,
         key: &str,
     ) -> (u16, Value) {
-        let request = self.request(slot, method, path, form);
-        let (status, _, answer) = self.send(request.header("idempotency-key", key));
-        (status, answer)
+        let request = self.request(slot, method, path, body);
+        let (status, _, response) = self.send(request.header("idempotency-key", key));
+        (status, response)
     }
 
     /// Waits until a response has the expected content.
@@ -390,9 +390,9 @@ impl Cluster {
         slot: u64,
         path: &str,
         what: &str,
-        look: impl FnMut(&Value) -> Option<()>,
+        check: impl FnMut(&Value) -> Option<()>,
     ) {
-        self.until_within(SOON, slot, path, what, look);
+        self.until_within(SOON, slot, path, what, check);
     }
 
     pub(crate) fn until_within(
@@ -401,49 +401,49 @@ impl Cluster {
         slot: u64,
         path: &str,
         what: &str,
-        mut look: impl FnMut(&Value) -> Option<()>,
+        mut check: impl FnMut(&Value) -> Option<()>,
     ) {
         let mut last = LastResponse(Value::Null);
         eventually(what, within, || {
-            let (status, answer) = self.try_request(slot, Method::GET, path, None);
-            let found = (status == 200).then(|| look(&answer)).flatten();
-            last.0 = answer;
+            let (status, response) = self.try_request(slot, Method::GET, path, None);
+            let found = (status == 200).then(|| check(&response)).flatten();
+            last.0 = response;
             found
         });
     }
 
     /// Waits until there are three live voters.
     pub(crate) fn three_voters(&self, slot: u64) {
-        self.until(slot, "/cluster", "three live voters", |shown| {
-            let roles = roles(shown);
+        self.until(slot, "/cluster", "three live voters", |view| {
+            let roles = roles(view);
             let votes = roles
                 .values()
                 .filter(|(role, live)| role == "voter" && *live);
-            (votes.count() == 3 && shown["quorum"] == true).then_some(())
+            (votes.count() == 3 && view["quorum"] == true).then_some(())
         });
     }
 
     /// Waits until there is a leader and returns it.
     pub(crate) fn leader(&self, slot: u64) -> u64 {
         let mut leader = None;
-        self.until(slot, "/cluster", "a leader", |shown| {
-            leader = shown["leader_id"].as_u64();
+        self.until(slot, "/cluster", "a leader", |view| {
+            leader = view["leader_id"].as_u64();
             leader.map(drop)
         });
         leader.expect("found")
     }
 
-    /// Returns a running node other than `than`.
-    pub(crate) fn other(&self, than: u64) -> u64 {
+    /// Returns a running node other than `excluded`.
+    pub(crate) fn other(&self, excluded: u64) -> u64 {
         let mut slots = self.nodes.keys().copied();
-        slots.find(|slot| *slot != than).expect("another node")
+        slots.find(|slot| *slot != excluded).expect("another node")
     }
 
     /// Creates a join token.
-    pub(crate) fn token(&self, slot: u64, form: &Value) -> String {
-        let (status, made) = self.post(slot, "/cluster/join-tokens", form);
-        assert_eq!(status, 201, "{made}");
-        made["token"].as_str().expect("a text").to_owned()
+    pub(crate) fn token(&self, slot: u64, body: &Value) -> String {
+        let (status, created) = self.post(slot, "/cluster/join-tokens", body);
+        assert_eq!(status, 201, "{created}");
+        created["token"].as_str().expect("a text").to_owned()
     }
 
     fn command(&self, slot: u64, args: &[&str]) -> (bool, String, String) {
@@ -464,15 +464,15 @@ impl Cluster {
 
     /// Runs a command that must succeed. Returns its output.
     pub(crate) fn run(&self, slot: u64, args: &[&str]) -> String {
-        let (well, printed, wrong) = self.command(slot, args);
-        assert!(well, "{args:?}: {wrong}");
+        let (succeeded, printed, stderr) = self.command(slot, args);
+        assert!(succeeded, "{args:?}: {stderr}");
         printed
     }
 
     /// Runs a command that must fail. Returns its error output.
     pub(crate) fn fails(&self, slot: u64, args: &[&str]) -> String {
-        let (well, printed, wrong) = self.command(slot, args);
-        assert!(!well, "{args:?}: {printed}");
-        wrong
+        let (succeeded, printed, stderr) = self.command(slot, args);
+        assert!(!succeeded, "{args:?}: {printed}");
+        stderr
     }
 }

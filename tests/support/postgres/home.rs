@@ -43,19 +43,19 @@ pub(super) fn make(what: &str) -> PathBuf {
         let root = root.expect("a directory").keep();
         // other users may enter the directory but not list it
         fs::set_permissions(&root, PermissionsExt::from_mode(0o711)).expect("a mode");
-        keep(&root);
+        spawn_cleanup(&root);
         root
     });
-    let made = tempfile::Builder::new().prefix(what).tempdir_in(root);
-    let made = made.expect("a directory").keep();
-    fs::set_permissions(&made, PermissionsExt::from_mode(0o755)).expect("a mode");
-    Account::get().own(&made);
-    made
+    let dir = tempfile::Builder::new().prefix(what).tempdir_in(root);
+    let dir = dir.expect("a directory").keep();
+    fs::set_permissions(&dir, PermissionsExt::from_mode(0o755)).expect("a mode");
+    Account::get().own(&dir);
+    dir
 }
 
 /// Starts the cleanup process of a directory. Its standard input stays open as long as this process lives. It has a
 /// process group of its own, so that signals to the tests do not reach it.
-fn keep(root: &Path) {
+fn spawn_cleanup(root: &Path) {
     let mut keeper = Command::new("/bin/sh");
     keeper
         .args(["-c", CLEANUP_SCRIPT, "keeper"])

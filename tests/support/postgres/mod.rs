@@ -88,7 +88,7 @@ impl Server {
         let home = home::make("server");
         let mut copy = Command::new("cp");
         copy.arg("-a").arg(blank(version)).arg(home.join("data"));
-        done(&mut copy);
+        run_checked(&mut copy);
         if space.is_some() {
             let place = home.join("space");
             fs::create_dir(&place).expect("a directory");
@@ -149,9 +149,9 @@ impl Server {
         self.process.start(command, |pid| {
             let text = fs::read_to_string(&pid_file).unwrap_or_default();
             // a killed server leaves this file behind
-            let is_of_it = text.lines().next() == Some(&pid.to_string());
+            let is_own_file = text.lines().next() == Some(&pid.to_string());
             let mut state = text.lines().skip(7).map(str::trim);
-            is_of_it && state.next() == Some("ready")
+            is_own_file && state.next() == Some("ready")
         })
     }
 
@@ -279,7 +279,7 @@ fn blank(version: Version) -> &'static Path {
             .arg("--auth-host=scram-sha-256")
             .arg(format!("--pwfile={}", password.display()))
             .arg(home.join("data"));
-        done(&mut initdb);
+        run_checked(&mut initdb);
         home.join("data")
     })
 }
@@ -301,11 +301,11 @@ fn psql(programs: &Path, url: &str, sql: &str) -> String {
     command
         .args(["-X", "-q", "-A", "-t", "-v", "ON_ERROR_STOP=1"])
         .args(["-d", url, "-c", sql]);
-    done(&mut command)
+    run_checked(&mut command)
 }
 
 /// Runs a program that must succeed. Returns its output.
-fn done(command: &mut Command) -> String {
+fn run_checked(command: &mut Command) -> String {
     let output = command.output().expect("a program that starts");
     let printed = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{command:?}: {printed}");

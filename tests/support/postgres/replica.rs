@@ -1,7 +1,7 @@
 //! Streaming replicas of a server.
 
 use super::home::{self, Account};
-use super::{Listen, Server, done};
+use super::{Listen, Server, run_checked};
 
 impl Server {
     /// Starts a hot standby of this server on a socket or port of its own. The primary does not retain data for it.
@@ -15,7 +15,7 @@ impl Server {
         ])
         .args(["--no-sync", "--dbname", &self.url("postgres"), "--pgdata"])
         .arg(home.join("data"));
-        done(&mut copy);
+        run_checked(&mut copy);
         let settings = [
             "wal_retrieve_retry_interval=100ms",
             "wal_receiver_status_interval=1s",

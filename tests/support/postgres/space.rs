@@ -57,7 +57,7 @@ impl Server {
     }
 
     /// Returns the path of the small file system from the point of view of this process.
-    fn seen(&self) -> PathBuf {
+    fn path_from_outside(&self) -> PathBuf {
         let root = PathBuf::from(format!("/proc/{}/root", self.process.id()));
         let home = self.home.strip_prefix("/").expect("absolute");
         root.join(home).join(NAME)
@@ -65,13 +65,13 @@ impl Server {
 
     /// Fills the small file system completely.
     pub(crate) fn fill(&self) {
-        let mut file = File::create(self.seen().join("filler")).expect("a file");
+        let mut file = File::create(self.path_from_outside().join("filler")).expect("a file");
         let piece = vec![b'x'; 4096];
         while file.write_all(&piece).is_ok() {}
     }
 
     /// Frees the space again.
     pub(crate) fn empty(&self) {
-        fs::remove_file(self.seen().join("filler")).expect("a file");
+        fs::remove_file(self.path_from_outside().join("filler")).expect("a file");
     }
 }

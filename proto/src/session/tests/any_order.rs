@@ -7,7 +7,7 @@ use super::*;
 /// One step of a session.
 #[derive(Clone, Debug)]
 enum Step {
-    Hears {
+    Sends {
         ahead: u64,
         shape: u8,
         hash: u8,
@@ -32,9 +32,9 @@ enum Step {
 }
 
 fn step() -> impl Strategy<Value = Step> {
-    let reply_to =
+    let sends =
         (0_u64..4, any::<u8>(), 0_u8..4, -1_i32..5).prop_map(|(ahead, shape, hash, status)| {
-            Step::Hears {
+            Step::Sends {
                 ahead,
                 shape,
                 hash,
@@ -42,7 +42,7 @@ fn step() -> impl Strategy<Value = Step> {
             }
         });
     prop_oneof![
-        12 => reply_to,
+        12 => sends,
         4 => Just(Step::Repeats),
         1 => Just(Step::Restarts),
         2 => Just(Step::Reconnects),
@@ -62,9 +62,9 @@ fn step() -> impl Strategy<Value = Step> {
 /// The observations made during the session.
 #[derive(Default)]
 struct Observations {
-    /// Tokens of restarts that were sent.
-    left: Vec<InstructionId>,
-    /// Tokens whose result was reported.
+    /// IDs of restarts and custom messages that were sent.
+    sent_ids: Vec<InstructionId>,
+    /// IDs of instructions whose result was reported.
     ended: Vec<InstructionId>,
     /// Time of the last unanswered request for the full state, and the delay before the next one.
     asked: Option<(u64, u64)>,
@@ -72,18 +72,18 @@ struct Observations {
     /// The number of messages that were identical to the previous one.
     repeats: usize,
     /// The number of messages that may come from a new process.
-    begins: usize,
+    process_starts: usize,
 }
 
 struct Run {
     dialogue: Dialogue,
     sequence: u64,
     last: Option<AgentMessage>,
-    tokens: u64,
+    last_id: u64,
     pushes: u64,
     /// The agent announced the custom capability.
     announced: bool,
-    /// Tokens of accepted custom messages, in order.
+    /// IDs of accepted custom messages, in order.
     messages: Vec<InstructionId>,
     seen: Observations,
 }
@@ -95,7 +95,7 @@ impl Run {
             dialogue,
             sequence: 0,
             last: None,
-            tokens: 0,
+            last_id: 0,
             pushes: 0,
             announced: false,
             messages: Vec::new(),
@@ -103,9 +103,9 @@ impl Run {
         }
     }
 
-    fn take(&mut self, step: Step) {
+    fn apply(&mut self, step: Step) {
         match step {
-            Step::Hears {
+            Step::Sends {
                 ahead,
                 shape,
                 hash,
@@ -134,33 +134,33 @@ impl Run {
                 .set_desired(hash.map(|byte| [byte; 32])),
             Step::Owned(owned) => self.dialogue.session.set_owned(owned),
             Step::Restart => {
-                self.tokens += 1;
-                let _ = self.dialogue.session.restart(InstructionId(self.tokens));
+                self.last_id += 1;
+                let _ = self.dialogue.session.restart(InstructionId(self.last_id));
             }
             Step::Push => {
-                self.tokens += 1;
+                self.last_id += 1;
                 self.pushes += u64::from(
                     self.dialogue
                         .session
-                        .push_config(InstructionId(self.tokens))
+                        .push_config(InstructionId(self.last_id))
                         .is_ok(),
                 );
             }
             Step::Message => {
-                self.tokens += 1;
+                self.last_id += 1;
                 let custom = wire::CustomMessage {
                     capability: "a".to_owned(),
                     ..Default::default()
                 };
                 let announced = self.announced;
                 let session = &mut self.dialogue.session;
-                let taken = session.custom_message(InstructionId(self.tokens), custom);
+                let queued = session.custom_message(InstructionId(self.last_id), custom);
                 assert!(
-                    announced || taken.is_err(),
+                    announced || queued.is_err(),
                     "an unsupported message was accepted"
                 );
-                if taken.is_ok() {
-                    self.messages.push(InstructionId(self.tokens));
+                if queued.is_ok() {
+                    self.messages.push(InstructionId(self.last_id));
                 }
             }
             Step::Discards(hash) => self.dialogue.session.offer_discarded([hash; 32]),
@@ -168,7 +168,7 @@ impl Run {
             Step::Budget(allowed) => self.dialogue.full_state_allowed = allowed,
             Step::Passes(ms) => {
                 let events = self.dialogue.advance(ms);
-                self.ends(&events);
+                self.record_results(&events);
             }
         }
         self.push();
@@ -185,7 +185,8 @@ impl Run {
         }
         self.sequence = sent.0.sequence_num + 1;
         let last = self.dialogue.session.last_sequence();
-        self.seen.begins += usize::from(last.is_none_or(|last| sent.0.sequence_num <= last));
+        self.seen.process_starts +=
+            usize::from(last.is_none_or(|last| sent.0.sequence_num <= last));
         self.seen.repeats += usize::from(repeated);
         self.last = Some(sent.clone());
         let before = self.dialogue.session.last_sequence();
@@ -228,8 +229,8 @@ impl Run {
         if complete {
             self.seen.asked = None;
         }
-        self.ends(&handled.events);
-        self.leaves(&handled.reply);
+        self.record_results(&handled.events);
+        self.check_outgoing(&handled.reply);
         handled.reply
     }
 
@@ -240,38 +241,38 @@ impl Run {
                 return;
             };
             assert_eq!(self.dialogue.transport, Transport::WebSocket);
-            self.leaves(&outgoing);
+            self.check_outgoing(&outgoing);
         }
         panic!("pushes without end");
     }
 
-    fn leaves(&mut self, outgoing: &Outgoing) {
+    fn check_outgoing(&mut self, outgoing: &Outgoing) {
         let session = &mut self.dialogue.session;
         if outgoing.message.command.is_some() {
-            let [token] = outgoing.marks.as_slice() else {
+            let [id] = outgoing.marks.as_slice() else {
                 panic!("a command must have one token");
             };
-            assert!(!self.seen.left.contains(token), "a command was sent twice");
+            assert!(!self.seen.sent_ids.contains(id), "a command was sent twice");
             assert_eq!((outgoing.offer, outgoing.message.flags), (None, 0));
             assert_ne!(session.capabilities() & agent::ACCEPTS_RESTART_COMMAND, 0);
-            self.seen.left.push(*token);
+            self.seen.sent_ids.push(*id);
         }
         if outgoing.message.custom_message.is_some() {
-            let token = outgoing.marks[0];
+            let id = outgoing.marks[0];
             assert!(
-                !self.seen.left.contains(&token),
+                !self.seen.sent_ids.contains(&id),
                 "a custom message was sent twice"
             );
             assert!(self.announced, "an unsupported custom message was sent");
-            let skipped = self.messages.iter().take_while(|other| **other != token);
-            let ended = |token: &InstructionId| {
-                self.seen.left.contains(token) || self.seen.ended.contains(token)
+            let skipped = self.messages.iter().take_while(|other| **other != id);
+            let ended = |id: &InstructionId| {
+                self.seen.sent_ids.contains(id) || self.seen.ended.contains(id)
             };
             assert!(
                 skipped.copied().all(|other| ended(&other)),
                 "custom messages were sent out of order"
             );
-            self.seen.left.push(token);
+            self.seen.sent_ids.push(id);
         }
         if let Some(hash) = outgoing.offer {
             assert_eq!(session.offers.desired(), Some(hash));
@@ -283,28 +284,25 @@ impl Run {
         }
     }
 
-    fn ends(&mut self, events: &[SessionEvent]) {
+    fn record_results(&mut self, events: &[SessionEvent]) {
         for event in events {
-            let token = match event {
+            let id = match event {
                 SessionEvent::GapSeen
                 | SessionEvent::FullStateRequested
                 | SessionEvent::ComponentsRequested => continue,
-                SessionEvent::RestartConfirmed(token)
-                | SessionEvent::RestartTimedOut(token)
-                | SessionEvent::RestartUnconfirmed(token)
-                | SessionEvent::PushSucceeded(token)
-                | SessionEvent::PushFailed(token, _)
-                | SessionEvent::PushUnconfirmed(token)
-                | SessionEvent::MessageWritten(token)
-                | SessionEvent::MessageLost(token)
-                | SessionEvent::PushUnassigned(token)
-                | SessionEvent::Unsupported(token) => *token,
+                SessionEvent::RestartConfirmed(id)
+                | SessionEvent::RestartTimedOut(id)
+                | SessionEvent::RestartUnconfirmed(id)
+                | SessionEvent::PushSucceeded(id)
+                | SessionEvent::PushFailed(id, _)
+                | SessionEvent::PushUnconfirmed(id)
+                | SessionEvent::MessageWritten(id)
+                | SessionEvent::MessageLost(id)
+                | SessionEvent::PushUnassigned(id)
+                | SessionEvent::Unsupported(id) => *id,
             };
-            assert!(
-                !self.seen.ended.contains(&token),
-                "{token:?} has two results"
-            );
-            self.seen.ended.push(token);
+            assert!(!self.seen.ended.contains(&id), "{id:?} has two results");
+            self.seen.ended.push(id);
         }
     }
 }
@@ -358,7 +356,7 @@ proptest! {
     fn any_session_preserves_the_invariants(steps in prop::collection::vec(step(), 1..120)) {
         let mut run = Run::new();
         for step in steps {
-            run.take(step);
+            run.apply(step);
         }
     }
 
@@ -367,15 +365,15 @@ proptest! {
     fn every_sent_instruction_has_a_result(steps in prop::collection::vec(step(), 1..80)) {
         let mut run = Run::new();
         for step in steps {
-            run.take(step);
+            run.apply(step);
         }
         run.dialogue.session.set_owned(false);
         // Messages that were not written by now are lost with the connection.
         run.dialogue.session.connection_lost(run.dialogue.connection);
         let events = run.dialogue.advance(RESTART_CONFIRM_MS);
-        run.ends(&events);
-        for token in &run.seen.left {
-            prop_assert!(run.seen.ended.contains(token), "{:?}", token);
+        run.record_results(&events);
+        for id in &run.seen.sent_ids {
+            prop_assert!(run.seen.ended.contains(id), "{:?}", id);
         }
     }
 
@@ -389,12 +387,12 @@ proptest! {
         for step in steps {
             let excluded = matches!(step, Step::Desires(_) | Step::Push | Step::Discards(_) | Step::Delivers(_));
             if !excluded {
-                run.take(step);
+                run.apply(step);
             }
         }
         // The first offer, one more on another connection, one per minute, one for each new process without a
         // configuration, and repeated replies.
         let minutes = usize::try_from((run.dialogue.now_ms - begun_ms) / OFFER_RETRY_FIRST_MS).unwrap();
-        prop_assert!(run.seen.offers <= 2 + minutes + run.seen.begins + run.seen.repeats);
+        prop_assert!(run.seen.offers <= 2 + minutes + run.seen.process_starts + run.seen.repeats);
     }
 }

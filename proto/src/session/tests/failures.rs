@@ -153,9 +153,9 @@ fn an_agent_with_another_configuration_has_not_recovered() {
     );
 }
 
-/// The agent returned from a configuration that it was applying, without reporting a failure.
+/// The agent rolled back a configuration that it was applying, without reporting a failure.
 #[test]
-fn a_configuration_that_an_agent_left_is_not_offered_again() {
+fn a_silently_rolled_back_configuration_is_not_offered_again() {
     let mut dialogue = Dialogue::with_desired(B);
     assert_eq!(dialogue.next_push(), Some(offer(B)));
     dialogue.reply_to(heartbeat(1).status(&B, APPLYING));
@@ -165,7 +165,7 @@ fn a_configuration_that_an_agent_left_is_not_offered_again() {
     assert_eq!(dialogue.next_push(), None);
 }
 
-/// The same after the agent moved to another node.
+/// A recovery also triggers the retry after the agent moved to another node.
 #[test]
 fn a_recovery_is_detected_by_the_next_session() {
     let known = StoredState {

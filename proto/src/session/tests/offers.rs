@@ -271,7 +271,7 @@ fn a_lost_configuration_is_offered_again_but_not_in_a_loop() {
     );
 }
 
-/// A process that keeps its uid but not its configuration is offered it with the first reply, each time.
+/// A process that keeps its uid but not its configuration gets an offer with the first reply, each time.
 #[test]
 fn each_new_process_without_a_configuration_is_offered_it_at_once() {
     for transport in [Transport::WebSocket, Transport::Http] {
@@ -286,15 +286,19 @@ fn each_new_process_without_a_configuration_is_offered_it_at_once() {
                 dialogue.reply_to(heartbeat(number).status(&A, APPLIED));
             }
             for _ in 0..6 {
-                let begins = start.0.sequence_num;
-                assert_eq!(dialogue.reply_to(start.clone()), offer(A), "{begins}");
+                let first_sequence = start.0.sequence_num;
+                assert_eq!(
+                    dialogue.reply_to(start.clone()),
+                    offer(A),
+                    "{first_sequence}"
+                );
                 let report = dialogue.report.take().expect("a report");
                 assert!(
                     report.remote_config_status.is_some(),
                     "an omitted status means no configuration"
                 );
-                dialogue.reply_to(heartbeat(begins + 1).status(&A, APPLIED));
-                assert_eq!(dialogue.reply_to(heartbeat(begins + 2)), ACK);
+                dialogue.reply_to(heartbeat(first_sequence + 1).status(&A, APPLIED));
+                assert_eq!(dialogue.reply_to(heartbeat(first_sequence + 2)), ACK);
                 dialogue.advance(1_000);
             }
         }
@@ -318,7 +322,7 @@ fn a_process_with_an_older_configuration_is_updated_unless_it_crashes() {
     assert_eq!(dialogue.reply_to(old()), ACK, "it crashes");
 }
 
-/// A proxy may lose a reply. A polling agent that reports would do so with its next request.
+/// A proxy may lose a reply. Had the offer arrived, a polling agent would report its status with the next request.
 #[test]
 fn an_offer_in_a_possibly_lost_reply_is_repeated() {
     let mut dialogue = Dialogue::with_known_agent();

@@ -7,7 +7,7 @@ const TWO: InstructionId = InstructionId(2);
 
 /// C-239.
 #[test]
-fn an_agent_without_the_bit_gets_no_command() {
+fn an_agent_without_the_capability_gets_no_command() {
     let mut dialogue = Dialogue::with_unknown_agent();
     dialogue.reply_to(full_report(0).bits(0x1));
     assert_eq!(
@@ -280,9 +280,9 @@ fn a_push_to_an_agent_that_stays_unhealthy_fails() {
     let mut dialogue = Dialogue::with_known_agent();
     dialogue.session.set_desired(Some(A));
     assert_eq!(dialogue.next_push(), Some(offer(A)));
-    let mut ill = heartbeat(1).health(false).status(&A, FAILED);
-    ill.0.health.as_mut().unwrap().last_error = "exit code 1".to_owned();
-    assert_eq!(dialogue.reply_to(ill), ACK);
+    let mut unhealthy_report = heartbeat(1).health(false).status(&A, FAILED);
+    unhealthy_report.0.health.as_mut().unwrap().last_error = "exit code 1".to_owned();
+    assert_eq!(dialogue.reply_to(unhealthy_report), ACK);
     for number in [2, 3] {
         dialogue.session.push_config(ONE).unwrap();
         assert_eq!(dialogue.next_push(), Some(offer(A)));

@@ -135,7 +135,7 @@ fn the_component_list_is_not_requested_with_the_full_state() {
 
 /// C-088, C-263, C-264, C-267.
 #[test]
-fn a_disconnect_follows_its_fields_and_a_later_message_reconnects() {
+fn a_disconnect_message_is_fully_processed_and_a_later_message_reconnects() {
     let mut dialogue = Dialogue::with_known_agent();
     dialogue.session.set_desired(Some(A));
     let incoming = decode_http(Bytes::from(

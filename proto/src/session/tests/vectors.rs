@@ -52,7 +52,7 @@ fn table() -> Vec<Vec<String>> {
     rows
 }
 
-fn carried(message: &wire::AgentToServer) -> String {
+fn present_fields(message: &wire::AgentToServer) -> String {
     let parts = [
         ("description", message.agent_description.is_some()),
         ("health", message.health.is_some()),
@@ -97,7 +97,7 @@ fn every_vector_matches_the_table() {
             payload(name).len().to_string(),
             message.sequence_num.to_string(),
             format!("{:#x}", message.capabilities),
-            carried(&message),
+            present_fields(&message),
         ];
         assert_eq!(
             found,

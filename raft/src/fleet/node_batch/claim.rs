@@ -22,7 +22,7 @@ impl Fleet {
         owner: Owner,
         uid: InstanceUid,
         expect: Option<Fence>,
-        (transport, first): (Transport, Option<&AgentUpdate>),
+        (transport, first_report): (Transport, Option<&AgentUpdate>),
     ) -> OpOutcome {
         let known = self.agents.get(&uid).cloned();
         let created = known.is_none();
@@ -56,8 +56,9 @@ impl Fleet {
             transport,
         });
         agent.released = None;
-        let first = first.filter(|_| !agent.is_described());
-        let described = first.and_then(|first| describe(&agent, owner, first, cx.wall_ms));
+        let first_report = first_report.filter(|_| !agent.is_described());
+        let described =
+            first_report.and_then(|first_report| describe(&agent, owner, first_report, cx.wall_ms));
         let failure = described
             .as_ref()
             .and_then(|described| ReportedFailure::of(&agent, described));
@@ -86,11 +87,11 @@ impl Fleet {
 fn describe(
     agent: &AgentRecord,
     owner: Owner,
-    first: &AgentUpdate,
+    first_report: &AgentUpdate,
     wall_ms: u64,
 ) -> Option<AgentRecord> {
     let mut described = agent.clone();
-    take_update(&mut described, first, wall_ms);
+    take_update(&mut described, first_report, wall_ms);
     described.home = owner.node;
     described.last_change_ms = wall_ms;
     within_limits(&described).then_some(described)

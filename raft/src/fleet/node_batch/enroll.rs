@@ -71,15 +71,15 @@ impl Fleet {
 /// those of the new token are kept.
 fn relabel(
     record: &mut AgentRecord,
-    before: &[(Arc<str>, Arc<str>)],
-    now: &[(Arc<str>, Arc<str>)],
+    old_labels: &[(Arc<str>, Arc<str>)],
+    new_labels: &[(Arc<str>, Arc<str>)],
 ) {
-    record
-        .server_labels
-        .retain(|label| !before.contains(label) && !now.iter().any(|(key, _)| *key == label.0));
-    record.server_labels.extend(now.iter().cloned());
+    record.server_labels.retain(|label| {
+        !old_labels.contains(label) && !new_labels.iter().any(|(key, _)| *key == label.0)
+    });
+    record.server_labels.extend(new_labels.iter().cloned());
     if !fits(&record.server_labels) {
-        record.server_labels = now.to_vec();
+        record.server_labels = new_labels.to_vec();
     }
     record.server_labels.sort();
 }

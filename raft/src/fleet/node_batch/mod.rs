@@ -65,10 +65,10 @@ impl Fleet {
             agents_max: batch.agents_max,
         };
         // Rows reserved for later operations. A rename can only use the others.
-        let mut waiting: usize = batch.ops.iter().map(rows_at_least).sum();
+        let mut reserved_rows: usize = batch.ops.iter().map(rows_at_least).sum();
         let mut outcomes = Vec::with_capacity(batch.ops.len());
         for op in &batch.ops {
-            waiting -= rows_at_least(op);
+            reserved_rows -= rows_at_least(op);
             outcomes.push(match op {
                 SessionOp::Claim {
                     uid,
@@ -82,7 +82,7 @@ impl Fleet {
                     last_sequence,
                 } => self.release(cx, owner, *uid, *fence, (*reason, *last_sequence)),
                 SessionOp::Report { uid, update } => self.report(cx, owner, *uid, update),
-                SessionOp::Rename { from, to } => self.rename(cx, owner, *from, *to, waiting),
+                SessionOp::Rename { from, to } => self.rename(cx, owner, *from, *to, reserved_rows),
                 SessionOp::Enroll {
                     uid,
                     token,

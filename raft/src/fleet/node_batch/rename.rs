@@ -19,15 +19,15 @@ const ENROLLMENT_ROWS: usize = 2;
 impl Fleet {
     /// Moves a record with its labels, session and queued deliveries.
     ///
-    /// Sent deliveries keep the old uid, because the node that sent them uses it. `waiting` rows are reserved for
-    /// later operations of the batch. If there are too few others, the result is `TooLarge`.
+    /// Sent deliveries keep the old uid, because the node that sent them uses it. `reserved_rows` rows are reserved for
+    /// later operations of the batch. If too few rows remain, the result is `TooLarge`.
     pub(super) fn rename(
         &mut self,
         cx: &mut Context<'_>,
         owner: Owner,
         from: InstanceUid,
         to: InstanceUid,
-        waiting: usize,
+        reserved_rows: usize,
     ) -> OpOutcome {
         let Some(agent) = self.agents.get(&from) else {
             return OpOutcome::NotOwner;
@@ -38,7 +38,7 @@ impl Fleet {
         let mut agent = (**agent).clone();
         // Each delivery changes its old row, its new row and, if it cannot be moved, its dispatch.
         let extra_rows = self.enrollments.get(&from).map_or(0, |_| ENROLLMENT_ROWS);
-        let needed = waiting + RENAME_ROWS + extra_rows;
+        let needed = reserved_rows + RENAME_ROWS + extra_rows;
         let Some(spare) = cx.rows_left().checked_sub(needed) else {
             return OpOutcome::TooLarge;
         };

@@ -63,7 +63,7 @@ pub(super) fn take_update(agent: &mut AgentRecord, update: &AgentUpdate, wall_ms
         agent.capabilities = capabilities;
     }
     if let Some(health) = &update.health {
-        agent.health = Some(take_health(agent.health.as_ref(), health, wall_ms));
+        agent.health = Some(merge_health(agent.health.as_ref(), health, wall_ms));
     }
     // A status in the same update was reported after the offer.
     if let Some(hash) = update.sent_hash {
@@ -95,21 +95,21 @@ pub(super) fn take_update(agent: &mut AgentRecord, update: &AgentUpdate, wall_ms
 }
 
 /// `since_ms` is the time of the entry in which `healthy` last changed.
-fn take_health(known: Option<&Health>, given: &Health, wall_ms: u64) -> Health {
+fn merge_health(known: Option<&Health>, reported: &Health, wall_ms: u64) -> Health {
     let since_ms = match known {
-        Some(known) if known.healthy == given.healthy => known.since_ms,
+        Some(known) if known.healthy == reported.healthy => known.since_ms,
         Some(_) | None => wall_ms,
     };
     Health {
         since_ms,
-        ..given.clone()
+        ..reported.clone()
     }
 }
 
 /// Updates the configuration status.
 ///
 /// A failure and its text are kept until the same hash is applied or another one fails. A report about another hash,
-/// as after a rollback, does not clear it. Hashes of other servers cannot fail.
+/// as after a rollback, does not clear it. A hash in another server's format is never recorded as failed.
 fn take_config(config: &mut ConfigState, report: &ConfigReport, is_unhealthy: bool) {
     let previous_hash = to_config_hash(config.reported_hash.as_deref());
     let previous_status = std::mem::replace(&mut config.status, report.status);

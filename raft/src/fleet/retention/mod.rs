@@ -23,9 +23,9 @@ impl Fleet {
     pub(super) fn retention(
         &mut self,
         cx: &mut Context<'_>,
-        given: &Retention,
+        retention: &Retention,
     ) -> Result<Outcome, Rejection> {
-        match given {
+        match retention {
             Retention::ForgetAgents {
                 agents,
                 after_ms,

@@ -77,13 +77,12 @@ fn a_record_contains_actor_address_action_and_both_states() {
     assert_eq!(*log.fleet.audit(), head);
 }
 
-/// The bytes that are hashed must not change, because auditors compute the hashes too.
 #[test]
 fn setting_labels_and_removing_agents_leave_a_record() {
     let mut log = Log::with_node();
     log.agent(1, "prod");
-    let given = labels(1, &[("team", "core"), ("env", "x\"y")]);
-    let applied = apply_as_operator(&mut log, given.clone());
+    let set_labels = labels(1, &[("team", "core"), ("env", "x\"y")]);
+    let applied = apply_as_operator(&mut log, set_labels.clone());
     let found = record(&applied).expect("a record");
     assert_eq!(
         (&*found.action, &*found.target),
@@ -94,7 +93,7 @@ fn setting_labels_and_removing_agents_leave_a_record() {
         ("[]", "[\"env=x\\\"y\",\"team=core\"]")
     );
     assert_eq!(
-        record(&apply_as_operator(&mut log, given)),
+        record(&apply_as_operator(&mut log, set_labels)),
         None,
         "nothing changed"
     );
@@ -113,6 +112,7 @@ fn setting_labels_and_removing_agents_leave_a_record() {
     assert_eq!(&*found.before, before);
 }
 
+/// The bytes that are hashed must not change, because auditors compute the hashes too.
 #[test]
 fn the_digest_of_a_record_never_changes() {
     let record = AuditRecord {
@@ -148,12 +148,12 @@ fn entries_without_effect_leave_no_record() {
     };
     let refused = apply_as_operator(&mut log, missing);
     assert!(matches!(refused.outcome, Outcome::Rejected(_)));
-    let order = put(6).by_operator("".into());
-    let first = log.entry(stamped(0, Some(key("k", 1)), order.clone()));
+    let proposal = put(6).by_operator("".into());
+    let first = log.entry(stamped(0, Some(key("k", 1)), proposal.clone()));
     assert!(record(&first).is_some());
-    let again = log.entry(stamped(0, Some(key("k", 1)), order.clone()));
+    let again = log.entry(stamped(0, Some(key("k", 1)), proposal.clone()));
     assert_eq!((again.outcome, again.puts.len()), (first.outcome, 0));
-    let other = log.entry(stamped(0, Some(key("k", 2)), order));
+    let other = log.entry(stamped(0, Some(key("k", 2)), proposal));
     assert_eq!(other.outcome, Outcome::Rejected(Rejection::KeyReused));
     assert_eq!(log.fleet.audit().last, 2);
 }
@@ -163,8 +163,8 @@ fn system_proposals_leave_no_record_and_are_closed_to_operators() {
     let mut log = Log::default();
     assert_eq!(record(&log.apply(put(5))), None);
     let refused = Outcome::Rejected(Rejection::NotForOperators);
-    let found = Proposal::Initialize { lineage: 7 };
-    assert_eq!(apply_as_operator(&mut log, found).outcome, refused);
+    let initialize = Proposal::Initialize { lineage: 7 };
+    assert_eq!(apply_as_operator(&mut log, initialize).outcome, refused);
     let nested = put(6).by_operator("a".into());
     assert_eq!(apply_as_operator(&mut log, nested).outcome, refused);
     let long: Arc<str> = "x".repeat(TEXT_BYTES_MAX + 1).into();
@@ -187,10 +187,13 @@ fn records_contain_neither_token_hashes_nor_message_data() {
         created_ms: 1,
         expires_at_ms: Some(2),
     };
-    let left =
+    let audit_record =
         record(&apply_as_operator(&mut log, Proposal::PutToken { token })).expect("a record");
     let after = r#"{"expires_at_ms":2,"name":"ann","role":"operator"}"#;
-    assert_eq!((&*left.action, &*left.after), ("token.put", after));
+    assert_eq!(
+        (&*audit_record.action, &*audit_record.after),
+        ("token.put", after)
+    );
     let message = Proposal::CreateDispatch(CreateDispatch {
         action: Action::CustomMessage {
             capability: "c".into(),
@@ -201,12 +204,13 @@ fn records_contain_neither_token_hashes_nor_message_data() {
         requires: 0,
         expires_in_ms: 5_000,
     });
-    let left = record(&apply_as_operator(&mut log, message)).expect("a record");
+    let audit_record = record(&apply_as_operator(&mut log, message)).expect("a record");
     assert!(
-        left.after
+        audit_record
+            .after
             .contains(r#""data":{"bytes":8,"sha256":"5e884898"#),
         "{}",
-        left.after
+        audit_record.after
     );
 }
 
@@ -246,14 +250,14 @@ fn old_records_are_removed_in_steps_and_the_chain_continues() {
         apply_as_operator(&mut log, put(priority));
     }
     let first = |log: &Log| log.fleet.audit().first;
-    let left = |from: u64, to: u64| -> Vec<_> {
+    let removals = |from: u64, to: u64| -> Vec<_> {
         (from..to).map(|seq| (RowKey::Audit(seq), None)).collect()
     };
-    assert_eq!(log.apply(trim(1, 2)).puts, left(1, 3));
+    assert_eq!(log.apply(trim(1, 2)).puts, removals(1, 3));
     // Another proposal removed the records first.
     assert!(log.apply(trim(1, 2)).puts.is_empty());
-    assert_eq!(log.apply(trim(3, u16::MAX)).puts, left(3, 259));
-    assert_eq!(log.apply(trim(259, 256)).puts, left(259, 301));
+    assert_eq!(log.apply(trim(3, u16::MAX)).puts, removals(3, 259));
+    assert_eq!(log.apply(trim(259, 256)).puts, removals(259, 301));
     assert_eq!(first(&log), 301);
     let head = log.fleet.audit().clone();
     let next = record(&apply_as_operator(&mut log, put(1))).expect("a record");
@@ -272,16 +276,19 @@ fn unredacted_reads_only_leave_a_record() {
             hash: Some(crate::ids::BodyHash([5; 32])),
         })
     };
-    let left = record(&apply_as_operator(&mut log, read(1))).expect("a record");
+    let audit_record = record(&apply_as_operator(&mut log, read(1))).expect("a record");
     assert_eq!(
-        (&*left.action, &*left.target),
+        (&*audit_record.action, &*audit_record.target),
         ("agent.read_raw", &*uid(1).to_string())
     );
     let after = format!(
         "{{\"body\":\"effective-config\",\"hash\":\"{}\"}}",
         "05".repeat(32)
     );
-    assert_eq!((&*left.before, &*left.after), ("null", &*after));
+    assert_eq!(
+        (&*audit_record.before, &*audit_record.after),
+        ("null", &*after)
+    );
     let unknown = apply_as_operator(&mut log, read(2)).outcome;
     assert_eq!(unknown, Outcome::Rejected(Rejection::UnknownAgent(uid(2))));
 }

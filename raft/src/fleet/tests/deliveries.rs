@@ -78,26 +78,26 @@ fn another_node_finishes_a_delivery_only_after_its_sender_died() {
     log.mark(id, 1, sent(fence));
     let other = NodeId(2);
     let epoch = log.register(other);
-    let judge = |log: &mut Log| {
+    let fail_from_other_node = |log: &mut Log| {
         let marks = vec![Mark {
             dispatch: id,
             agent: uid(1),
             to: MarkTo::Failed(DeliveryError::OutcomeUnknown),
         }];
-        let given = MarkDeliveries {
+        let proposal = MarkDeliveries {
             node: other,
             epoch,
             marks,
         };
-        match log.outcome(Proposal::MarkDeliveries(given)) {
+        match log.outcome(Proposal::MarkDeliveries(proposal)) {
             Outcome::Deliveries { taken, .. } => taken.len(),
             other => panic!("{other:?}"),
         }
     };
-    assert_eq!(judge(&mut log), 0);
+    assert_eq!(fail_from_other_node(&mut log), 0);
     log.register(NODE);
-    assert_eq!(judge(&mut log), 1);
-    assert_eq!(judge(&mut log), 0);
+    assert_eq!(fail_from_other_node(&mut log), 1);
+    assert_eq!(fail_from_other_node(&mut log), 0);
 }
 
 #[test]
@@ -173,11 +173,11 @@ fn an_expansion_without_matches_proceeds_in_steps_and_finishes() {
 fn after_the_deadline_queued_deliveries_expire_and_are_not_sent() {
     let mut log = Log::with_node();
     let fence = log.agent(1, "prod");
-    let due = |log: &mut Log| match log.outcome(dispatch(Target::Agent(uid(1)), 0)) {
+    let create_expiring = |log: &mut Log| match log.outcome(dispatch(Target::Agent(uid(1)), 0)) {
         Outcome::Dispatch(dispatch) => dispatch.id,
         other => panic!("{other:?}"),
     };
-    let (first, second) = (due(&mut log), due(&mut log));
+    let (first, second) = (create_expiring(&mut log), create_expiring(&mut log));
     assert!(log.mark(second, 1, sent(fence)));
     log.time_ms += EXPIRY_MIN_MS - 1;
     let early = log.outcome(Proposal::ExpireDeliveries { limit: 100 });
@@ -225,7 +225,7 @@ fn a_cancellation_proceeds_in_steps_and_keeps_sent_deliveries() {
 }
 
 #[test]
-fn a_failure_is_recorded_after_its_agent_was_removed() {
+fn a_node_must_own_the_agent_to_fail_a_queued_delivery() {
     let mut log = Log::with_node();
     let fence = log.agent(1, "prod");
     let id = log.dispatch(Target::Agent(uid(1)));

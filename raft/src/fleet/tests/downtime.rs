@@ -28,8 +28,8 @@ fn stopped_at(fleet_ms: u64) -> Log {
 #[test]
 fn a_dispatch_expires_while_there_is_no_leader() {
     let mut log = stopped_at(0);
-    let order = |hours| dispatch(Target::Agent(uid(1)), hours * HOUR_MS);
-    let ids = [1, 3].map(|hours| match log.outcome(order(hours)) {
+    let restart_request = |hours| dispatch(Target::Agent(uid(1)), hours * HOUR_MS);
+    let ids = [1, 3].map(|hours| match log.outcome(restart_request(hours)) {
         Outcome::Dispatch(dispatch) => dispatch.id,
         other => panic!("{other:?}"),
     });
@@ -44,7 +44,7 @@ fn a_dispatch_expires_while_there_is_no_leader() {
     assert_eq!(log.state(ids[0], 1), Some(DeliveryState::Expired));
     assert_eq!(log.state(ids[1], 1), Some(DeliveryState::Queued));
     // A later dispatch has its full duration.
-    let Outcome::Dispatch(made) = log.outcome(order(1)) else {
+    let Outcome::Dispatch(made) = log.outcome(restart_request(1)) else {
         panic!("refused");
     };
     assert_eq!(made.expires_at_ms, 5_000 + 2 * HOUR_MS);

@@ -42,7 +42,7 @@ fn enroll(n: u64, token: &str) -> SessionOp {
 }
 
 impl Log {
-    fn make(&mut self, token: EnrollmentToken) {
+    fn add_enrollment_token(&mut self, token: EnrollmentToken) {
         let outcome = self.outcome(Proposal::CreateEnrollmentToken { token });
         assert!(
             matches!(outcome, Outcome::EnrollmentToken(_)),
@@ -72,9 +72,9 @@ fn refused(why: EnrollmentRefusal) -> OpOutcome {
 }
 
 #[test]
-fn uses_count_distinct_agents_and_do_not_affect_enrolled_ones() {
+fn the_use_limit_counts_distinct_agents_and_rejects_only_new_agents() {
     let mut log = Log::with_node();
-    log.make(token("a", Some(2), None));
+    log.add_enrollment_token(token("a", Some(2), None));
     assert_eq!(log.enrolled(1, "a"), OpOutcome::Done);
     assert_eq!(log.enrolled(1, "a"), OpOutcome::Done);
     assert_eq!(log.enrolled(2, "a"), OpOutcome::Done);
@@ -88,7 +88,7 @@ fn uses_count_distinct_agents_and_do_not_affect_enrolled_ones() {
 #[test]
 fn an_expired_token_only_rejects_new_agents() {
     let mut log = Log::with_node();
-    log.make(token("a", None, Some(1_000)));
+    log.add_enrollment_token(token("a", None, Some(1_000)));
     assert_eq!(log.enrolled(1, "a"), OpOutcome::Done);
     log.time_ms = 1_000;
     assert_eq!(log.enrolled(2, "a"), refused(EnrollmentRefusal::Expired));
@@ -99,7 +99,7 @@ fn an_expired_token_only_rejects_new_agents() {
 fn an_agent_is_bound_to_its_token_until_it_is_revoked() {
     let mut log = Log::with_node();
     for id in ["a", "b"] {
-        log.make(token(id, None, None));
+        log.add_enrollment_token(token(id, None, None));
     }
     assert_eq!(log.enrolled(1, "a"), OpOutcome::Done);
     assert_eq!(log.enrolled(1, "b"), refused(EnrollmentRefusal::Foreign));
@@ -117,7 +117,7 @@ fn an_agent_is_bound_to_its_token_until_it_is_revoked() {
 #[test]
 fn limits_of_the_cluster_and_the_token_apply() {
     let mut log = Log::with_node();
-    log.make(token("a", None, None));
+    log.add_enrollment_token(token("a", None, None));
     let bounded = |n| SessionOp::Enroll {
         uid: uid(n),
         token: "a".into(),
@@ -144,8 +144,8 @@ fn limits_of_the_cluster_and_the_token_apply() {
 #[test]
 fn a_removed_agent_keeps_its_enrollment_and_its_uid() {
     let mut log = Log::with_node();
-    log.make(token("a", Some(1), None));
-    log.make(token("b", None, None));
+    log.add_enrollment_token(token("a", Some(1), None));
+    log.add_enrollment_token(token("b", None, None));
     assert_eq!(log.enrolled(1, "a"), OpOutcome::Done);
     assert_eq!(log.enrolled(2, "b"), OpOutcome::Done);
     let entry = stamped(0, None, Proposal::SweepTokens { limit: 1 });
@@ -156,7 +156,7 @@ fn a_removed_agent_keeps_its_enrollment_and_its_uid() {
     assert_eq!(log.fleet.enrolled_len("a"), 1);
     assert_eq!(log.fleet.enrolled_len("b"), 1);
     assert_eq!(log.enrolled(1, "b"), refused(EnrollmentRefusal::Foreign));
-    log.make(token("c", None, None));
+    log.add_enrollment_token(token("c", None, None));
     assert_eq!(log.enrolled(2, "c"), refused(EnrollmentRefusal::Foreign));
     let one_each = |n| SessionOp::Enroll {
         uid: uid(n),
@@ -182,7 +182,7 @@ fn a_removed_agent_keeps_its_enrollment_and_its_uid() {
 #[test]
 fn a_change_of_uid_moves_the_enrollment() {
     let mut log = Log::with_node();
-    log.make(token("a", Some(1), None));
+    log.add_enrollment_token(token("a", Some(1), None));
     log.batch(vec![enroll(1, "a"), claim(1, None)]);
     let rename = SessionOp::Rename {
         from: uid(1),
@@ -197,7 +197,7 @@ fn a_change_of_uid_moves_the_enrollment() {
 #[test]
 fn a_revoked_token_is_void_immediately_and_removed_in_steps() {
     let mut log = Log::with_node();
-    log.make(token("a", None, None));
+    log.add_enrollment_token(token("a", None, None));
     for step in 0..4_u64 {
         let ops = (0..OPS_MAX as u64 / 2).map(|n| enroll(step * 1_000 + n, "a"));
         let outcomes = log.batch(ops.collect());
@@ -220,7 +220,7 @@ fn a_revoked_token_is_void_immediately_and_removed_in_steps() {
 #[test]
 fn agents_without_data_are_removed_with_their_token() {
     let mut log = Log::with_node();
-    log.make(token("a", None, None));
+    log.add_enrollment_token(token("a", None, None));
     let claims = (1..=3).map(|n| claim(n, None));
     log.batch((1..=3).map(|n| enroll(n, "a")).chain(claims).collect());
     log.batch((1..=3).map(|n| report(n, described("dev"))).collect());
@@ -247,7 +247,7 @@ fn agents_without_data_are_removed_with_their_token() {
     assert_eq!(left, [uid(2), uid(3)]);
 }
 
-fn operator(id: &str, role: Role, expires_at_ms: Option<u64>) -> Proposal {
+fn create_api_token(id: &str, role: Role, expires_at_ms: Option<u64>) -> Proposal {
     Proposal::CreateToken {
         token: Token {
             id: id.into(),
@@ -269,10 +269,10 @@ fn the_last_admin_token_is_kept_and_expired_tokens_are_removed() {
         ("b", Role::Admin, Some(100)),
         ("v", Role::Viewer, Some(50)),
     ] {
-        let outcome = log.outcome(operator(id, role, expires));
+        let outcome = log.outcome(create_api_token(id, role, expires));
         assert!(matches!(outcome, Outcome::Token(_)), "{outcome:?}");
     }
-    let exists = log.outcome(operator("a", Role::Viewer, None));
+    let exists = log.outcome(create_api_token("a", Role::Viewer, None));
     assert_eq!(
         exists,
         Outcome::Rejected(Rejection::TokenExists("a".into()))
@@ -296,7 +296,7 @@ fn the_last_admin_token_is_kept_and_expired_tokens_are_removed() {
     let left: Vec<_> = log.fleet.tokens().map(|token| &*token.id).collect();
     assert_eq!(left, ["a"]);
     assert!(log.fleet.token_note("v").is_none() && log.fleet.token(&[b'v'; 32]).is_none());
-    log.outcome(operator("c", Role::Admin, None));
+    log.outcome(create_api_token("c", Role::Admin, None));
     assert_eq!(log.outcome(delete("a")), Outcome::Done);
     assert!(log.fleet.token(&[b'a'; 32]).is_none());
 }
@@ -305,7 +305,7 @@ fn the_last_admin_token_is_kept_and_expired_tokens_are_removed() {
 fn labels_of_a_token_take_precedence_if_not_all_fit() {
     let mut log = Log::with_node();
     for id in ["a", "b"] {
-        log.make(EnrollmentToken {
+        log.add_enrollment_token(EnrollmentToken {
             labels: labels(&[(&format!("{id}-{}", "k".repeat(40)), &"v".repeat(128))]),
             ..token(id, None, None)
         });
@@ -319,8 +319,8 @@ fn labels_of_a_token_take_precedence_if_not_all_fit() {
     assert_eq!(log.enrolled(1, "a"), OpOutcome::Done);
     // The operator has given as many labels as are allowed.
     let mut record = (**log.fleet.agent_record(uid(1)).expect("known")).clone();
-    let given = (0..3).map(|n| (Arc::from(format!("o{n}")), Arc::from("x".repeat(128))));
-    record.server_labels = given.collect();
+    let operator_labels = (0..3).map(|n| (Arc::from(format!("o{n}")), Arc::from("x".repeat(128))));
+    record.server_labels = operator_labels.collect();
     let entry = stamped(0, None, Proposal::SweepTokens { limit: 1 });
     let mut cx = crate::fleet::context::Context::new(99, 0, 0, &entry);
     log.fleet.put_agent(&mut cx, record);
@@ -332,21 +332,24 @@ fn labels_of_a_token_take_precedence_if_not_all_fit() {
 #[test]
 fn operators_cannot_remove_the_labels_of_a_token() {
     let mut log = Log::with_node();
-    log.make(token("a", None, None));
+    log.add_enrollment_token(token("a", None, None));
     assert_eq!(log.enrolled(1, "a"), OpOutcome::Done);
     log.batch(vec![arrive(1, described("dev"))]);
     let own = ("env", "a");
-    for (given, kept) in [
+    for (operator_labels, kept) in [
         (&[("team", "core")][..], &[own, ("team", "core")][..]),
         (&[("env", "b")], &[own]),
         (&[], &[own]),
     ] {
-        assert_eq!(log.outcome(super::labels::labels(1, given)), Outcome::Done);
+        assert_eq!(
+            log.outcome(super::labels::labels(1, operator_labels)),
+            Outcome::Done
+        );
         assert_eq!(log.server_labels(1), labels(kept));
     }
     // Labels of a revoked token belong to the operator.
-    let given = super::labels::labels(1, &[("team", "core")]);
-    assert_eq!(log.outcome(given), Outcome::Done);
+    let operator_labels = super::labels::labels(1, &[("team", "core")]);
+    assert_eq!(log.outcome(operator_labels), Outcome::Done);
     log.revoke("a");
     assert_eq!(log.outcome(super::labels::labels(1, &[])), Outcome::Done);
     assert_eq!(log.server_labels(1), []);
@@ -365,12 +368,12 @@ fn labels_of_a_revoked_token_go_when_the_agent_enrolls_with_another_one() {
         labels: zone,
         ..token("a", None, None)
     };
-    log.make(first);
-    log.make(token("b", None, None));
+    log.add_enrollment_token(first);
+    log.add_enrollment_token(token("b", None, None));
     log.batch(vec![enroll(1, "a"), claim(1, None)]);
     log.batch(vec![report(1, described("dev"))]);
-    let given = super::labels::labels(1, &[("team", "core")]);
-    assert_eq!(log.outcome(given), Outcome::Done);
+    let operator_labels = super::labels::labels(1, &[("team", "core")]);
+    assert_eq!(log.outcome(operator_labels), Outcome::Done);
     log.revoke("a");
     assert!(!log.fleet.has_tokens_to_sweep(0), "nothing is left to do");
     let before = labels(&[("team", "core"), ("zone", "secret")]);

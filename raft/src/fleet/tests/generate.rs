@@ -444,11 +444,11 @@ pub(super) fn entry() -> impl Strategy<Value = Entry> {
         .prop_map(|given| given.map(|(name, digest)| key(&name, digest)));
     let time = prop_oneof![99 => 0..5_000_u64, 1 => any::<u64>()];
     (proposal, any::<u8>(), idempotency, time).prop_map(|(proposal, by, idempotency, time_ms)| {
-        let asked = match proposal.proposer() {
+        let is_by_operator = match proposal.proposer() {
             ProposerKind::Operator | ProposerKind::Preparation => by < 128,
             ProposerKind::System => by < 8,
         };
-        let proposal = if asked {
+        let proposal = if is_by_operator {
             proposal.by_operator("192.0.2.7".into())
         } else {
             proposal

@@ -23,11 +23,11 @@ proptest! {
     fn the_index_agrees_with_the_selectors(
         groups in prop::collection::vec(("[p-u]", 0..3, any_selector()), 1..12),
         env in "[abz]",
-        given in prop::collection::vec(("env|team", "[ab]"), 0..3),
+        server_labels in prop::collection::vec(("env|team", "[ab]"), 0..3),
     ) {
         let mut log = Log::with_node();
         log.agent(1, &env);
-        let labels = given.into_iter().map(|(key, value)| (key.into(), value.into()));
+        let labels = server_labels.into_iter().map(|(key, value)| (key.into(), value.into()));
         log.apply(Proposal::SetLabels(SetLabels { agent: uid(1), labels: labels.collect() }));
         for (name, priority, text) in groups {
             log.group(&name, priority, &text, Assign::Keep);

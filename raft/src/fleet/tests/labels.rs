@@ -35,8 +35,8 @@ fn labels_are_sorted_and_affect_groups_and_survive_a_change_of_uid() {
             .map(|group| group.name.to_string())
     };
     assert_eq!(group(&log, 1).as_deref(), Some("reported"));
-    let given = [("zone", "a"), ("env", "dev"), ("env", "prod")];
-    let applied = log.apply(labels(1, &given));
+    let server_labels = [("zone", "a"), ("env", "dev"), ("env", "prod")];
+    let applied = log.apply(labels(1, &server_labels));
     assert_eq!(applied.outcome, Outcome::Done);
     assert_eq!(
         applied.effects.len(),
@@ -56,7 +56,11 @@ fn labels_are_sorted_and_affect_groups_and_survive_a_change_of_uid() {
         Some("prod"),
         "it hides the reported label"
     );
-    assert_eq!(log.apply(labels(1, &given)).effects, [], "nothing changed");
+    assert_eq!(
+        log.apply(labels(1, &server_labels)).effects,
+        [],
+        "nothing changed"
+    );
     let rename = SessionOp::Rename {
         from: uid(1),
         to: uid(2),
@@ -86,11 +90,11 @@ fn the_number_and_size_of_labels_are_limited() {
     let over: Vec<_> = full.into_iter().chain([("e", "")]).collect();
     let bad = [&many[..], &[(&long_key, "")], &[("k", &long)], &over];
     let before = log.fleet.agent_record(uid(1)).cloned();
-    for given in bad {
-        let refused = log.outcome(labels(1, given));
+    for server_labels in bad {
+        let refused = log.outcome(labels(1, server_labels));
         assert!(
             matches!(refused, Outcome::Rejected(Rejection::TooLarge(_))),
-            "{given:?}"
+            "{server_labels:?}"
         );
     }
     assert_eq!(log.fleet.agent_record(uid(1)), before.as_ref());

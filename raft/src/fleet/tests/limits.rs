@@ -79,19 +79,19 @@ fn marks_are_applied_as_far_as_rows_are_left() {
             to: MarkTo::Sent { fence, hash: None },
         })
         .collect();
-    let given = |marks| {
+    let mark_deliveries = |marks| {
         Proposal::MarkDeliveries(MarkDeliveries {
             node: NODE,
             epoch: Epoch(1),
             marks,
         })
     };
-    let applied = log.apply(given(marks.clone()));
+    let applied = log.apply(mark_deliveries(marks.clone()));
     assert!(rows(&applied) <= ROWS_MAX, "{}", rows(&applied));
     let Outcome::Deliveries { taken, more: true } = applied.outcome else {
         panic!("{:?}", applied.outcome);
     };
-    let rest = log.outcome(given(marks[taken.len()..].to_vec()));
+    let rest = log.outcome(mark_deliveries(marks[taken.len()..].to_vec()));
     assert!(matches!(rest, Outcome::Deliveries { taken, more: false } if taken.len() == 2));
 }
 
@@ -161,18 +161,22 @@ fn only_content_of_the_newest_version_is_deduplicated() {
     );
     assert_eq!(log.version("edge", 1), 1);
     assert_eq!(log.version("edge", 2), 2);
-    let mut given = |n: u8| match log.outcome(create(n)) {
+    let mut create_version = |n: u8| match log.outcome(create(n)) {
         Outcome::Version { version, created } => (version.number, version.hash, created),
         other => panic!("{other:?}"),
     };
-    assert_eq!(given(2), (2, hash(2), false));
+    assert_eq!(create_version(2), (2, hash(2), false));
     assert_eq!(
-        given(1),
+        create_version(1),
         (3, hash(1), true),
         "earlier content creates a new version"
     );
-    assert_eq!(given(1), (3, hash(1), false));
-    assert_eq!(given(2), (4, hash(2), true), "so does later content");
+    assert_eq!(create_version(1), (3, hash(1), false));
+    assert_eq!(
+        create_version(2),
+        (4, hash(2), true),
+        "so does later content"
+    );
     let references = |n: u8| log.fleet.body(&hash(n)).map(|body| body.references);
     assert_eq!((references(1), references(2)), (Some(2), Some(2)));
     assert_eq!(log.fleet.configuration("edge").expect("made").newest, 4);
@@ -190,14 +194,18 @@ fn only_content_of_the_newest_version_is_deduplicated() {
 fn an_idempotency_key_returns_the_stored_outcome_for_one_request() {
     let mut log = Log::with_node();
     log.agent(1, "prod");
-    let order = || dispatch(Target::Agent(uid(1)), 5_000);
-    let first = log.entry(stamped(0, Some(key("k", 1)), order())).outcome;
+    let restart_request = || dispatch(Target::Agent(uid(1)), 5_000);
+    let first = log
+        .entry(stamped(0, Some(key("k", 1)), restart_request()))
+        .outcome;
     let before = log.fleet.dispatches(None).count();
-    let again = log.entry(stamped(0, Some(key("k", 1)), order()));
+    let again = log.entry(stamped(0, Some(key("k", 1)), restart_request()));
     assert_eq!(again.outcome, first);
     assert_eq!(again.dirty, []);
     assert_eq!(log.fleet.dispatches(None).count(), before);
-    let other = log.entry(stamped(0, Some(key("k", 2)), order())).outcome;
+    let other = log
+        .entry(stamped(0, Some(key("k", 2)), restart_request()))
+        .outcome;
     assert_eq!(other, Outcome::Rejected(Rejection::KeyReused));
     // Rejections are not stored: the next attempt may succeed.
     let unknown = dispatch(Target::Agent(uid(5)), 5_000);
@@ -211,7 +219,7 @@ fn an_idempotency_key_returns_the_stored_outcome_for_one_request() {
 }
 
 #[test]
-fn the_oldest_key_is_removed() {
+fn the_oldest_idempotency_key_is_removed_at_the_limit() {
     let mut log = Log::default();
     let expire = || Proposal::ExpireDeliveries { limit: 1 };
     for n in 0..IDEMPOTENCY_MAX {
@@ -242,8 +250,8 @@ fn a_selector_larger_than_any_text_can_produce_is_rejected() {
     };
     let too_large = Outcome::Rejected(Rejection::TooLarge("selector".into()));
     assert_eq!(log.outcome(Proposal::PutGroup(put)), too_large);
-    let order = dispatch(Target::Selector(large), 1);
-    assert_eq!(log.outcome(order), too_large);
+    let restart_request = dispatch(Target::Selector(large), 1);
+    assert_eq!(log.outcome(restart_request), too_large);
 }
 
 #[test]

@@ -74,9 +74,9 @@ fn check_refusal(before: &Fleet, after: &Fleet, applied: &Applied) {
     assert!(after.meta().time_ms >= before.meta().time_ms);
     assert!(after.meta().fence >= before.meta().fence);
     if matches!(applied.outcome, Outcome::Rejected(_)) {
-        let mut still = before.clone();
-        still.meta_mut().time_ms = after.meta().time_ms;
-        assert_eq!(still, *after);
+        let mut normalized = before.clone();
+        normalized.meta_mut().time_ms = after.meta().time_ms;
+        assert_eq!(normalized, *after);
         assert!(applied.effects.is_empty() && applied.puts.is_empty());
     }
 }
@@ -89,7 +89,7 @@ fn events(before: &Fleet, after: &Fleet, entry: &Entry) -> usize {
         let name = &group.name;
         blocked(after, name) && !blocked(before, name)
     });
-    let told = match entry.proposal.inner() {
+    let other_events = match entry.proposal.inner() {
         _ if after.meta().feature_level < crate::fleet::SAFETY_LEVEL => 0,
         Proposal::NoteRollouts(_) => {
             let open = before.open_rollouts();
@@ -108,7 +108,7 @@ fn events(before: &Fleet, after: &Fleet, entry: &Entry) -> usize {
         }
         _ => 0,
     };
-    quarantines.count() + told
+    quarantines.count() + other_events
 }
 
 /// An operator's entry leaves an audit record exactly if it changes or reads something. Others leave those of
@@ -122,11 +122,11 @@ fn check_audit(before: &Fleet, after: &Fleet, applied: &Applied, entry: &Entry) 
             _ => None,
         })
         .collect();
-    let mut still = after.clone();
-    still.meta_mut().time_ms = before.meta().time_ms;
-    still.audit = before.audit.clone();
-    still.idempotency = before.idempotency.clone();
-    still.derived.idempotency_order = before.derived.idempotency_order.clone();
+    let mut normalized = after.clone();
+    normalized.meta_mut().time_ms = before.meta().time_ms;
+    normalized.audit = before.audit.clone();
+    normalized.idempotency = before.idempotency.clone();
+    normalized.derived.idempotency_order = before.derived.idempotency_order.clone();
     let key = entry.origin.idempotency.as_ref().map(|given| &given.key);
     let repeated = key.is_some_and(|key| before.idempotency.get(key).is_some());
     let refused = matches!(applied.outcome, Outcome::Rejected(_));
@@ -147,7 +147,7 @@ fn check_audit(before: &Fleet, after: &Fleet, applied: &Applied, entry: &Entry) 
     } else {
         events(before, after, entry)
     };
-    let expected = usize::from(by_operator && (still != *before || shows) || joined) + events;
+    let expected = usize::from(by_operator && (normalized != *before || shows) || joined) + events;
     assert_eq!(records.len(), expected, "{:?}", entry.proposal);
     let (old, new) = (before.audit(), after.audit());
     let mut last = (old.last, old.hash);
@@ -169,11 +169,11 @@ fn renames_to(entry: &Entry, uid: InstanceUid) -> bool {
 }
 
 fn check_agents(before: &Fleet, after: &Fleet, applied: &Applied, entry: &Entry) {
-    let told = |uid| {
+    let reported = |uid| {
         applied
             .effects
             .iter()
-            .any(|effect| matches!(effect, Effect::AgentChanged { uid: told, .. } if *told == uid))
+            .any(|effect| matches!(effect, Effect::AgentChanged { uid: reported, .. } if *reported == uid))
     };
     for agent in after.agent_records(None) {
         assert!(record_bytes(agent) <= AgentRecord::BYTES_MAX);
@@ -182,7 +182,7 @@ fn check_agents(before: &Fleet, after: &Fleet, applied: &Applied, entry: &Entry)
         let old = before.agent_record(agent.uid);
         if old != Some(agent) {
             assert!(
-                told(agent.uid),
+                reported(agent.uid),
                 "no effect reports the change of {}",
                 agent.uid
             );
@@ -207,7 +207,7 @@ fn check_agents(before: &Fleet, after: &Fleet, applied: &Applied, entry: &Entry)
         }
     }
     for agent in before.agent_records(None) {
-        assert!(after.agent_record(agent.uid).is_some() || told(agent.uid));
+        assert!(after.agent_record(agent.uid).is_some() || reported(agent.uid));
     }
 }
 
@@ -235,16 +235,16 @@ fn check_deliveries(before: &Fleet, after: &Fleet, applied: &Applied) {
                     (session.node, session.epoch, session.fence)
                 );
             }
-            let told = Effect::DeliveryChanged {
+            let expected_effect = Effect::DeliveryChanged {
                 dispatch: delivery.dispatch,
                 agent: delivery.agent,
             };
-            assert!(applied.effects.contains(&told));
-            let told = Effect::DispatchChanged {
+            assert!(applied.effects.contains(&expected_effect));
+            let expected_effect = Effect::DispatchChanged {
                 dispatch: delivery.dispatch,
             };
             let renamed = old.is_none() && before.dispatch(dispatch.id) == Some(dispatch);
-            assert!(applied.effects.contains(&told) || renamed);
+            assert!(applied.effects.contains(&expected_effect) || renamed);
         }
     }
     // Finished deliveries may be removed.
@@ -263,28 +263,28 @@ fn check_deliveries(before: &Fleet, after: &Fleet, applied: &Applied) {
 }
 
 fn check_groups(before: &Fleet, after: &Fleet, applied: &Applied) {
-    let told = |name: &Arc<str>| {
-        let told = Effect::GroupChanged {
+    let reported = |name: &Arc<str>| {
+        let reported = Effect::GroupChanged {
             name: Arc::clone(name),
         };
-        applied.effects.contains(&told)
+        applied.effects.contains(&reported)
     };
     for group in after.groups(None) {
         let old = before.group(&group.name);
-        assert!(old == Some(group) || told(&group.name));
+        assert!(old == Some(group) || reported(&group.name));
         if let Some(old) = old.filter(|old| *old != group) {
             assert!(is_moved(old, group) || group.revision > old.revision);
         }
     }
     for group in before.groups(None) {
-        assert!(after.group(&group.name).is_some() || told(&group.name));
+        assert!(after.group(&group.name).is_some() || reported(&group.name));
     }
-    let told = |rollout| {
-        let told = Effect::RolloutChanged { rollout };
-        applied.effects.contains(&told)
+    let reported = |rollout| {
+        let reported = Effect::RolloutChanged { rollout };
+        applied.effects.contains(&reported)
     };
     for record in after.rollout_records(None) {
-        assert!(before.rollout_record(record.id) == Some(record) || told(record.id));
+        assert!(before.rollout_record(record.id) == Some(record) || reported(record.id));
     }
     for record in after.open_rollouts() {
         let group = after.group(&record.group).expect("an open rollout has one");
@@ -296,9 +296,9 @@ fn check_groups(before: &Fleet, after: &Fleet, applied: &Applied) {
 
 /// Returns `true` if only the rollout advanced, without a change by an operator.
 fn is_moved(old: &crate::records::Group, new: &crate::records::Group) -> bool {
-    let mut still = new.clone();
-    still.assignment = old.assignment.clone();
-    still == *old
+    let mut normalized = new.clone();
+    normalized.assignment = old.assignment.clone();
+    normalized == *old
 }
 
 /// If the update reports a failure, makes it refer to a version on trial.

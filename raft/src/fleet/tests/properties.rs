@@ -210,8 +210,8 @@ fn any_log_preserves_the_invariants() {
     };
     let logs = prop::collection::vec((entry(), prop::bool::weighted(0.9)), 1..120);
     // Only these logs are counted. Others may lack a kind by chance.
-    let dice = TestRng::deterministic_rng(config.rng_algorithm);
-    let ran = TestRunner::new_with_rng(config, dice).run(&logs, |entries| {
+    let rng = TestRng::deterministic_rng(config.rng_algorithm);
+    let ran = TestRunner::new_with_rng(config, rng).run(&logs, |entries| {
         let mut checked = Checked::default();
         if entries.len() % 4 != 0 {
             for entry in changing(entries.len() % 4 == 1) {

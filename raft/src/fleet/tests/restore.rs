@@ -81,21 +81,21 @@ fn sessions_are_void_and_new_fences_and_epochs_are_higher() {
 fn queued_pushes_are_kept_and_restarts_are_not() {
     let mut log = Log::with_node();
     log.agent(1, "prod");
-    let mut order = |action, target| {
-        let order = CreateDispatch {
+    let mut create = |action, target| {
+        let create = CreateDispatch {
             action,
             target,
             requires: 0,
             expires_in_ms: 3_600_000,
         };
-        match log.outcome(Proposal::CreateDispatch(order)) {
+        match log.outcome(Proposal::CreateDispatch(create)) {
             Outcome::Dispatch(dispatch) => dispatch.id,
             other => panic!("{other:?}"),
         }
     };
-    let restart = order(Action::Restart, Target::Agent(uid(1)));
-    let push = order(Action::PushConfig, Target::Agent(uid(1)));
-    let many = order(Action::Restart, Target::Selector(selector("*")));
+    let restart = create(Action::Restart, Target::Agent(uid(1)));
+    let push = create(Action::PushConfig, Target::Agent(uid(1)));
+    let many = create(Action::Restart, Target::Selector(selector("*")));
     let (fleet, _) = restored(&log.fleet);
     let state = |id| fleet.delivery(id, uid(1)).map(|found| found.state.clone());
     let unknown = DeliveryState::Failed(DeliveryError::OutcomeUnknown);

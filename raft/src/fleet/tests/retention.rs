@@ -37,10 +37,10 @@ impl Log {
 
     /// Proposes the same removal until nothing remains, and returns how much was removed. Checks the row limit of
     /// each entry.
-    fn retain(&mut self, given: Retention) -> u32 {
+    fn retain(&mut self, retention: Retention) -> u32 {
         let mut all = 0;
         loop {
-            let applied = self.apply(Proposal::Retention(given.clone()));
+            let applied = self.apply(Proposal::Retention(retention.clone()));
             assert!(applied.dirty.len() + applied.puts.len() <= ROWS_MAX);
             let (count, more) = removed(&applied.outcome);
             all += count;
@@ -142,7 +142,7 @@ fn an_agent_with_many_deliveries_is_removed_in_steps() {
     assert!(ids.iter().all(|id| log.state(*id, 1) == forgotten));
 }
 
-fn gone(agents: &[u64]) -> Retention {
+fn forget_agents(agents: &[u64]) -> Retention {
     Retention::ForgetAgents {
         agents: agents.iter().map(|n| uid(*n)).collect(),
         after_ms: 7 * DAY_MS,
@@ -172,20 +172,20 @@ fn agents_are_removed_by_fleet_time() {
         all.into_iter().filter(known).collect()
     };
     log.time_ms = DAY_MS + 999;
-    assert_eq!(log.retain(gone(&all)), 0);
+    assert_eq!(log.retain(forget_agents(&all)), 0);
     log.time_ms += 1;
-    assert_eq!(log.retain(gone(&all)), 1);
+    assert_eq!(log.retain(forget_agents(&all)), 1);
     assert_eq!(
         left(&log),
         [2, 3, 4],
         "it had neither a label nor a configuration"
     );
     log.time_ms = 7 * DAY_MS + 999;
-    assert_eq!(log.retain(gone(&all)), 0);
+    assert_eq!(log.retain(forget_agents(&all)), 0);
     log.time_ms += 1;
-    assert_eq!(log.retain(gone(&all)), 2);
+    assert_eq!(log.retain(forget_agents(&all)), 2);
     assert_eq!(left(&log), [4], "it is connected");
-    let many = Proposal::Retention(gone(&vec![1; AGENTS_STEP + 1]));
+    let many = Proposal::Retention(forget_agents(&vec![1; AGENTS_STEP + 1]));
     assert!(matches!(
         log.outcome(many),
         Outcome::Rejected(Rejection::TooLarge(_))
@@ -198,7 +198,7 @@ fn an_agent_whose_owner_died_counts_as_disconnected_from_the_first_check() {
     log.agent(1, "prod");
     log.time_ms = DAY_MS;
     log.register(NODE);
-    assert_eq!(log.retain(gone(&[1])), 0);
+    assert_eq!(log.retain(forget_agents(&[1])), 0);
     let record = log.fleet.agent_record(uid(1)).expect("known");
     let released = record.released.expect("noted");
     assert_eq!(
@@ -208,16 +208,16 @@ fn an_agent_whose_owner_died_counts_as_disconnected_from_the_first_check() {
     assert_eq!(record.session, None);
     log.time_ms = 2 * DAY_MS - 1;
     assert_eq!(
-        log.retain(gone(&[1])),
+        log.retain(forget_agents(&[1])),
         0,
         "it is marked as disconnected once"
     );
     log.time_ms += 1;
-    assert_eq!(log.retain(gone(&[1])), 1);
+    assert_eq!(log.retain(forget_agents(&[1])), 1);
 }
 
 /// Creates a version whose body has many parts.
-fn large(log: &mut Log, name: &str, n: u16, parts: u16) {
+fn create_large_version(log: &mut Log, name: &str, n: u16, parts: u16) {
     let mut digest = [7; 32];
     digest[..2].copy_from_slice(&n.to_be_bytes());
     for part in 0..parts {
@@ -244,9 +244,9 @@ fn large(log: &mut Log, name: &str, n: u16, parts: u16) {
 fn old_unused_versions_are_removed_with_their_bodies() {
     let mut log = Log::with_node();
     for n in 0..80 {
-        large(&mut log, "edge", n, 20);
+        create_large_version(&mut log, "edge", n, 20);
     }
-    large(&mut log, "other", 2, 20);
+    create_large_version(&mut log, "other", 2, 20);
     let assign = Assign::Version {
         configuration: "edge".into(),
         version: Some(5),
@@ -289,7 +289,7 @@ fn old_unused_versions_are_removed_with_their_bodies() {
         "its rows are complete"
     );
     // Version numbers are never reused.
-    large(&mut log, "edge", 900, 1);
+    create_large_version(&mut log, "edge", 900, 1);
     assert_eq!(numbers(&log).last(), Some(&81));
     let unknown = log.outcome(Proposal::Retention(Retention::TrimVersions {
         configuration: "none".into(),

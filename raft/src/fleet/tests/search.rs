@@ -59,12 +59,12 @@ fn fleet(agents: Vec<(u64, Labels, bool, Labels)>) -> Fleet {
     Fleet::load(rows.into_iter()).expect("whole")
 }
 
-fn found(fleet: &Fleet, selector: &Selector, most: usize) -> Vec<InstanceUid> {
+fn found(fleet: &Fleet, selector: &Selector, scan_limit: usize) -> Vec<InstanceUid> {
     let search = fleet.search(Some(selector));
     let (mut found, mut after) = (Vec::new(), None);
     loop {
-        let stride = search.stride(after, most);
-        assert!(stride.agents.len() <= most);
+        let stride = search.stride(after, scan_limit);
+        assert!(stride.agents.len() <= scan_limit);
         found.extend(stride.agents.iter().map(|record| record.uid));
         match stride.next {
             Some(next) => {
@@ -82,7 +82,7 @@ proptest! {
     #[test]
     fn a_search_finds_the_same_agents_as_a_full_scan(
         agents in vec((0..40_u64, labels(), prop::bool::weighted(0.8), labels()), 0..40),
-        most in 1..12_usize,
+        scan_limit in 1..12_usize,
     ) {
         let fleet = fleet(agents);
         for text in SELECTORS {
@@ -92,7 +92,7 @@ proptest! {
                 .filter(|record| selector.matches(record))
                 .map(|record| record.uid)
                 .collect();
-            prop_assert_eq!(found(&fleet, &selector, most), walked, "{}", text);
+            prop_assert_eq!(found(&fleet, &selector, scan_limit), walked, "{}", text);
         }
     }
 }
@@ -126,9 +126,9 @@ fn a_rare_agent_is_found_without_examining_the_others() {
 #[test]
 fn a_search_ends_after_the_highest_uid() {
     let fleet = fleet(Vec::new());
-    let everyone = selector("env=a");
+    let env_a = selector("env=a");
     let stride = fleet
-        .search(Some(&everyone))
+        .search(Some(&env_a))
         .stride(Some(InstanceUid::max()), 9);
     assert!(stride.agents.is_empty() && stride.next.is_none());
 }

@@ -139,7 +139,7 @@ fn only_new_agents_are_rejected_at_the_limit() {
 fn reports_replace_only_the_fields_that_they_contain() {
     let mut log = Log::with_node();
     log.agent(1, "prod");
-    let ill = |error: &str| AgentUpdate {
+    let unhealthy = |error: &str| AgentUpdate {
         health: Some(Health {
             healthy: false,
             status: "".into(),
@@ -150,9 +150,9 @@ fn reports_replace_only_the_fields_that_they_contain() {
         ..AgentUpdate::default()
     };
     log.time_ms = 5_000;
-    log.batch(vec![report(1, ill("a"))]);
+    log.batch(vec![report(1, unhealthy("a"))]);
     log.time_ms = 9_000;
-    log.batch(vec![report(1, ill("b"))]);
+    log.batch(vec![report(1, unhealthy("b"))]);
     let agent = log.fleet.agent_record(uid(1)).expect("known").clone();
     let health = agent.health.clone().expect("reported");
     assert_eq!((&*health.last_error, health.since_ms), ("b", 1_005_000));
@@ -162,7 +162,12 @@ fn reports_replace_only_the_fields_that_they_contain() {
     );
     // A repeated report changes nothing and has no effects.
     let number = log.batches + 1;
-    let again = log.apply(batch(NODE, log.epoch(), number, vec![report(1, ill("b"))]));
+    let again = log.apply(batch(
+        NODE,
+        log.epoch(),
+        number,
+        vec![report(1, unhealthy("b"))],
+    ));
     assert_eq!(again.effects, []);
     assert_eq!(log.fleet.agent_record(uid(1)), Some(&agent));
 }
@@ -228,7 +233,7 @@ fn a_report_that_makes_the_record_too_large_is_rejected() {
 fn an_agent_is_visible_once_it_has_a_description() {
     let mut log = Log::with_node();
     log.group("all", 0, "*", Assign::Nothing);
-    let is_there = |log: &Log, n: u64| {
+    let is_visible = |log: &Log, n: u64| {
         let fleet = &log.fleet;
         let record = fleet.agent_record(uid(n)).expect("claimed");
         let exists = fleet.agent(uid(n)).is_some();
@@ -238,7 +243,7 @@ fn an_agent_is_visible_once_it_has_a_description() {
         exists
     };
     log.claim(1);
-    assert!(!is_there(&log, 1));
+    assert!(!is_visible(&log, 1));
     assert_eq!(
         (log.fleet.agents_len(), log.fleet.agent_records_len()),
         (0, 1)
@@ -246,9 +251,9 @@ fn an_agent_is_visible_once_it_has_a_description() {
     let restart = log.outcome(dispatch(Target::Agent(uid(1)), 1_000));
     assert!(matches!(restart, Outcome::Rejected(_)), "{restart:?}");
     log.batch(vec![report(1, described("prod"))]);
-    assert!(is_there(&log, 1));
+    assert!(is_visible(&log, 1));
     log.batch(vec![arrive(2, described("prod"))]);
-    assert!(is_there(&log, 2));
+    assert!(is_visible(&log, 2));
     assert_eq!(
         (log.fleet.agents_len(), log.fleet.agent_records_len()),
         (2, 2)
@@ -264,7 +269,7 @@ fn an_agent_is_visible_once_it_has_a_description() {
     };
     let granted = log.batch(vec![arrive(3, large)]);
     assert!(matches!(granted[..], [OpOutcome::Granted { .. }]));
-    assert!(!is_there(&log, 3));
+    assert!(!is_visible(&log, 3));
 }
 
 #[test]

@@ -10,50 +10,53 @@ use crate::nodes::Resource;
 
 impl World {
     /// Runs one step of a node that is not suspended.
-    pub(super) fn live(&mut self, of: usize) {
-        let node = &self.nodes[of];
+    pub(super) fn live(&mut self, node_index: usize) {
+        let node = &self.nodes[node_index];
         if !node.is_awake(self.now) {
             return;
         }
         let Some(epoch) = node.epoch else {
-            self.register(of);
+            self.register(node_index);
             return;
         };
         let boot_ms = node.clocks.boot_ms();
         if boot_ms >= node.next_renewal_ms {
-            let sent = node.sent(self.left);
-            self.nodes[of].next_renewal_ms = boot_ms + TTL_MS / 4;
-            self.send(of, Message::Renew(of, epoch, sent));
+            let sent = node.sent(self.disabled_rule);
+            self.nodes[node_index].next_renewal_ms = boot_ms + TTL_MS / 4;
+            self.send(node_index, Message::Renew(node_index, epoch, sent));
         }
-        if self.nodes[of].may_act(self.left) {
-            if boot_ms >= self.nodes[of].next_try_ms {
-                self.nodes[of].next_try_ms = boot_ms + 1_000;
-                self.settle(of, epoch);
-                self.claim_unowned(of, epoch);
+        if self.nodes[node_index].may_act(self.disabled_rule) {
+            if boot_ms >= self.nodes[node_index].next_try_ms {
+                self.nodes[node_index].next_try_ms = boot_ms + 1_000;
+                self.release_forgotten(node_index, epoch);
+                self.claim_unowned(node_index, epoch);
             }
-            self.act(of, epoch);
+            self.act(node_index, epoch);
         }
     }
 
-    fn register(&mut self, of: usize) {
-        if self.now < self.nodes[of].registering_until {
+    fn register(&mut self, node_index: usize) {
+        if self.now < self.nodes[node_index].registering_until {
             return;
         }
-        self.nodes[of].registering_until = self.now + 3_000;
+        self.nodes[node_index].registering_until = self.now + 3_000;
         let register = Proposal::RegisterNode(RegisterNode {
-            node: id(of),
-            name: self.nodes[of].wishes.to_string().into(),
+            node: id(node_index),
+            name: self.nodes[node_index].registration_count.to_string().into(),
             version: "1".into(),
             opamp_address: "".into(),
             admin_address: "".into(),
         });
-        self.send(of, Message::Propose(register, Waiter::Registration(of)));
+        self.send(
+            node_index,
+            Message::Propose(register, Waiter::Registration(node_index)),
+        );
     }
 
     /// Releases objects that the node owns according to the log, but not according to itself. A response or a release
     /// was lost.
-    fn settle(&mut self, of: usize, epoch: Epoch) {
-        let mine = (id(of), epoch);
+    fn release_forgotten(&mut self, node_index: usize, epoch: Epoch) {
+        let mine = (id(node_index), epoch);
         let agents = (1..=AGENTS).filter_map(|n| {
             let session = self.fleet.agent_record(uid(n))?.session?;
             let own = (session.node, session.epoch) == mine;
@@ -66,14 +69,14 @@ impl World {
         });
         let all: Vec<_> = agents.chain(leases).collect();
         for (resource, fence) in all {
-            if !self.nodes[of].owns.contains_key(&resource) {
-                self.release(of, epoch, resource, fence);
+            if !self.nodes[node_index].owns.contains_key(&resource) {
+                self.release(node_index, epoch, resource, fence);
             }
         }
     }
 
     /// Claims objects that appear to have no owner.
-    fn claim_unowned(&mut self, of: usize, epoch: Epoch) {
+    fn claim_unowned(&mut self, node_index: usize, epoch: Epoch) {
         let free = (1..=AGENTS).filter(|n| {
             let agent = self.fleet.agent_record(uid(*n));
             agent.is_none_or(|agent| !self.fleet.session_valid(agent))
@@ -85,29 +88,36 @@ impl World {
         });
         let claims: Vec<_> = claims.collect();
         if !claims.is_empty() {
-            self.send(of, Message::Claim(of, epoch, claims));
+            self.send(node_index, Message::Claim(node_index, epoch, claims));
         }
         let name = LEASES[self.rng.pick(LEASES.len())];
-        if !self.nodes[of].owns.contains_key(&Resource::Lease(name)) {
+        if !self.nodes[node_index]
+            .owns
+            .contains_key(&Resource::Lease(name))
+        {
             let acquire = Proposal::AcquireLease {
                 name: name.into(),
-                node: id(of),
+                node: id(node_index),
                 epoch,
                 lock_delay_ms: LOCK_DELAY_MS,
             };
             self.send(
-                of,
-                Message::Propose(acquire, Waiter::Lease(of, epoch, name)),
+                node_index,
+                Message::Propose(acquire, Waiter::Lease(node_index, epoch, name)),
             );
         }
     }
 
     /// Writes to an object that the node owns, or releases one. The write may be delayed.
-    fn act(&mut self, of: usize, epoch: Epoch) {
-        let owns: Vec<_> = self.nodes[of].owns.iter().map(|(k, v)| (*k, *v)).collect();
+    fn act(&mut self, node_index: usize, epoch: Epoch) {
+        let owns: Vec<_> = self.nodes[node_index]
+            .owns
+            .iter()
+            .map(|(k, v)| (*k, *v))
+            .collect();
         for (resource, fence) in owns {
             if self.now < HEALED_MS && self.rng.chance(2_000) {
-                self.release(of, epoch, resource, fence);
+                self.release(node_index, epoch, resource, fence);
                 continue;
             }
             let Resource::Lease(name) = resource else {
@@ -117,7 +127,7 @@ impl World {
                 let slow = self.rng.chance(100_000);
                 let delay_ms = self.rng.within(1, if slow { 20_000 } else { 500 });
                 let note = Proposal::NoteWallTime { begins: false };
-                let note = if self.left == DisabledRule::Fences {
+                let note = if self.disabled_rule == DisabledRule::Fences {
                     note
                 } else {
                     note.under_lease(name.into(), fence)
@@ -130,8 +140,8 @@ impl World {
         }
     }
 
-    fn release(&mut self, of: usize, epoch: Epoch, resource: Resource, fence: Fence) {
-        self.nodes[of].owns.remove(&resource);
+    fn release(&mut self, node_index: usize, epoch: Epoch, resource: Resource, fence: Fence) {
+        self.nodes[node_index].owns.remove(&resource);
         self.given_up.insert((resource, fence));
         match resource {
             Resource::Agent(n) => {
@@ -141,12 +151,12 @@ impl World {
                     reason: ReleaseReason::Lost,
                     last_sequence: None,
                 };
-                self.send(of, Message::Claim(of, epoch, vec![release]));
+                self.send(node_index, Message::Claim(node_index, epoch, vec![release]));
             }
             Resource::Lease(name) => {
                 let name = name.into();
                 let release = Proposal::ReleaseLease { name, fence };
-                self.send(of, Message::Propose(release, Waiter::NoCaller));
+                self.send(node_index, Message::Propose(release, Waiter::NoCaller));
             }
         }
     }

@@ -16,7 +16,7 @@ impl World {
         let mut acted_for = BTreeSet::new();
         let mut twice = 0;
         for node in &self.nodes {
-            if node.is_awake(self.now) && node.may_act(self.left) {
+            if node.is_awake(self.now) && node.may_act(self.disabled_rule) {
                 let owns = node.owns.keys();
                 twice += owns
                     .filter(|resource| !acted_for.insert(**resource))
@@ -46,13 +46,13 @@ impl World {
 
     /// I4, measured with the clock of the holder.
     pub(super) fn check_deaths(&mut self, before: &Fleet) {
-        for of in 0..self.nodes.len() {
-            let (old, new) = (before.node(id(of)), self.fleet.node(id(of)));
+        for node_index in 0..self.nodes.len() {
+            let (old, new) = (before.node(id(node_index)), self.fleet.node(id(node_index)));
             let (Some(old), Some(new)) = (old, new) else {
                 continue;
             };
-            let died = old.live && !new.live && self.nodes[of].epoch == Some(old.epoch);
-            if died && self.nodes[of].may_act(self.left) {
+            let died = old.live && !new.live && self.nodes[node_index].epoch == Some(old.epoch);
+            if died && self.nodes[node_index].may_act(self.disabled_rule) {
                 self.record_violation(Violation::DeadWhileValid);
             }
         }
@@ -71,7 +71,10 @@ impl World {
 
     /// I5.
     pub(super) fn check_healed(&mut self) {
-        let acting = self.nodes.iter().filter(|node| node.may_act(self.left));
+        let acting = self
+            .nodes
+            .iter()
+            .filter(|node| node.may_act(self.disabled_rule));
         let owned: BTreeSet<_> = acting.flat_map(|node| node.owns.keys().copied()).collect();
         let agents = (1..=AGENTS).map(Resource::Agent);
         let all = agents.chain(LEASES.map(Resource::Lease));

@@ -46,13 +46,13 @@ impl World {
     }
 
     /// Shuts down a node in order. It stops acting before it releases its lease.
-    fn leave(&mut self, of: usize) {
-        let Some(epoch) = self.nodes[of].epoch else {
+    fn leave(&mut self, node_index: usize) {
+        let Some(epoch) = self.nodes[node_index].epoch else {
             return;
         };
-        self.nodes[of].begin(None);
-        self.nodes[of].registering_until = self.now + self.rng.within(500, 4_000);
-        let node = id(of);
+        self.nodes[node_index].begin(None);
+        self.nodes[node_index].registering_until = self.now + self.rng.within(500, 4_000);
+        let node = id(node_index);
         let at_once = 10;
         for proposal in [
             Proposal::DrainNode { node, epoch },
@@ -105,7 +105,7 @@ impl World {
         }
         let clock_ms = self.clock_of_stamps(next);
         let fleet_ms = self.fleet.meta().time_ms;
-        self.leader = Some(Leader::new(next, fleet_ms, clock_ms, self.left));
+        self.leader = Some(Leader::new(next, fleet_ms, clock_ms, self.disabled_rule));
         self.unheard_since = None;
         let start = Proposal::LeaderStart { grace_ms: GRACE_MS };
         self.propose(start, Waiter::NoCaller);

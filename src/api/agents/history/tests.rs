@@ -38,7 +38,7 @@ impl TestApp {
     }
 }
 
-fn numbers(page: &Value) -> Vec<u64> {
+fn sequence_numbers(page: &Value) -> Vec<u64> {
     let items = page["items"].as_array().expect("items");
     items
         .iter()
@@ -65,7 +65,7 @@ async fn pagination_returns_all_items() {
     let mut query = "limit=4".to_owned();
     loop {
         let page = app.past(&query).await;
-        seen.push(numbers(&page));
+        seen.push(sequence_numbers(&page));
         let Some(next) = page["continue"].as_str() else {
             break;
         };
@@ -78,17 +78,17 @@ async fn pagination_returns_all_items() {
 async fn items_are_filtered_by_time_and_kind() {
     let app = app();
     let since = "since=2023-11-14T22:13:20.001Z&until=2023-11-14T22:13:20.003Z";
-    assert_eq!(numbers(&app.past(since).await), [5, 4, 3, 2]);
+    assert_eq!(sequence_numbers(&app.past(since).await), [5, 4, 3, 2]);
     let health = format!("{since}&kind=health");
-    assert_eq!(numbers(&app.past(&health).await), [5, 4, 2]);
+    assert_eq!(sequence_numbers(&app.past(&health).await), [5, 4, 2]);
     let both = format!("{since}&kind=health,connected");
-    assert_eq!(numbers(&app.past(&both).await), [5, 4, 3, 2]);
+    assert_eq!(sequence_numbers(&app.past(&both).await), [5, 4, 3, 2]);
 }
 
 #[tokio::test]
 async fn invalid_queries_are_rejected_with_a_pointer() {
     let app = app();
-    for (query, place) in [
+    for (query, pointer) in [
         ("since=yesterday", "/query/since"),
         ("until=2023", "/query/until"),
         ("kind=death", "/query/kind"),
@@ -101,7 +101,7 @@ async fn invalid_queries_are_rejected_with_a_pointer() {
     ] {
         let path = format!("/agents/{GONE}/history?{query}");
         let problem = app.get(&path).await.problem(400, "invalid_parameter");
-        assert_eq!(problem["errors"][0]["pointer"], place, "{query}");
+        assert_eq!(problem["errors"][0]["pointer"], pointer, "{query}");
     }
     // A token is bound to the agent and the filters.
     let next = app.past("limit=1").await["continue"]
@@ -116,8 +116,8 @@ async fn invalid_queries_are_rejected_with_a_pointer() {
         ),
         format!("/agents/{GONE}/history?continue=x{next}"),
     ] {
-        let answer = app.get(&path).await;
-        answer.problem(400, "continue_invalid");
+        let response = app.get(&path).await;
+        response.problem(400, "continue_invalid");
     }
 }
 
@@ -129,8 +129,8 @@ async fn existing_agent_without_history_has_an_empty_page() {
     let page = app.get(&path_of(uid)).await.ok(200);
     assert_eq!(page["items"], json!([]));
     let unknown = InstanceUid::from_u128(79);
-    let answer = app.get(&path_of(unknown)).await;
-    answer.problem(404, "agent_not_found");
+    let response = app.get(&path_of(unknown)).await;
+    response.problem(404, "agent_not_found");
 }
 
 #[tokio::test]
@@ -138,12 +138,12 @@ async fn store_errors_are_reported_with_their_reason() {
     let app = app();
     let path = format!("/agents/{GONE}/history");
     app.fail_history(HistoryError::Unavailable("the database is down".to_owned()));
-    let answer = app.get(&path).await;
-    let problem = answer.problem(503, "history_unavailable");
+    let response = app.get(&path).await;
+    let problem = response.problem(503, "history_unavailable");
     assert_eq!(problem["detail"], "the database is down");
     app.fail_history(HistoryError::Unsupported("no".to_owned()));
-    let answer = app.get(&path).await;
-    answer.problem(409, "history_unsupported");
+    let response = app.get(&path).await;
+    response.problem(409, "history_unsupported");
 }
 
 #[tokio::test]

@@ -46,7 +46,7 @@ fn app() -> TestApp {
 }
 
 impl TestApp {
-    async fn then(&self, ms: u64, rest: &str) -> Value {
+    async fn agents_at(&self, ms: u64, rest: &str) -> Value {
         let at = rfc3339(WALL_MS + ms);
         let path = format!("/agents?at={at}{rest}");
         self.get(&path).await.ok(200)
@@ -56,7 +56,7 @@ impl TestApp {
 #[tokio::test]
 async fn agent_state_is_reconstructed_from_history() {
     let app = app();
-    let agent = app.then(3, "&limit=1").await["items"][0].take();
+    let agent = app.agents_at(3, "&limit=1").await["items"][0].take();
     let expected = json!({
         "instance_uid": UID, "name": "a", "agent_type": "t", "agent_version": "1", "state": "connected",
         "transport": "websocket", "owner_node": 1, "labels": {"env": "prod"}, "health": {"healthy": true},
@@ -69,12 +69,12 @@ async fn agent_state_is_reconstructed_from_history() {
 #[tokio::test]
 async fn fences_order_events_despite_clock_skew() {
     let app = app();
-    let moved = app.then(6, "&limit=1").await["items"][0].take();
+    let moved = app.agents_at(6, "&limit=1").await["items"][0].take();
     assert_eq!(
         (&moved["state"], &moved["owner_node"]),
         (&json!("connected"), &json!(2))
     );
-    let gone = app.then(9, "&limit=1").await["items"][0].take();
+    let gone = app.agents_at(9, "&limit=1").await["items"][0].take();
     assert_eq!(
         (&gone["state"], &gone["owner_node"]),
         (&json!("disconnected"), &Value::Null)
@@ -84,27 +84,27 @@ async fn fences_order_events_despite_clock_skew() {
 #[tokio::test]
 async fn past_agents_are_paginated() {
     let app = app();
-    let first = app.then(9, "&limit=1").await;
+    let first = app.agents_at(9, "&limit=1").await;
     let next = first["continue"].as_str().expect("a next page");
-    let second = app.then(9, &format!("&limit=1&continue={next}")).await;
+    let second = app.agents_at(9, &format!("&limit=1&continue={next}")).await;
     assert_eq!(second["items"][0]["state"], "disconnected");
     assert_eq!(second["continue"], Value::Null);
-    assert_eq!(app.then(0, "").await["items"], json!([]));
+    assert_eq!(app.agents_at(0, "").await["items"], json!([]));
 }
 
 #[tokio::test]
 async fn filters_and_invalid_times_are_rejected() {
     let app = app();
-    for (query, place) in [
+    for (query, pointer) in [
         ("at=2023-11-14T22:13:20Z&q=a", "/query/q"),
         ("at=2023-11-14T22:13:20Z&selector=a", "/query/selector"),
         ("at=2023-11-14T22:13:20Z&state=stale", "/query/state"),
         ("at=2023-11-14T22:13:20Z&group=g", "/query/group"),
     ] {
-        let answer = app.get(&format!("/agents?{query}")).await;
-        let problem = answer.problem(409, "history_unsupported");
-        assert_eq!(problem["errors"][0]["pointer"], place, "{query}");
+        let response = app.get(&format!("/agents?{query}")).await;
+        let problem = response.problem(409, "history_unsupported");
+        assert_eq!(problem["errors"][0]["pointer"], pointer, "{query}");
     }
-    let answer = app.get("/agents?at=then").await;
-    answer.problem(400, "invalid_parameter");
+    let response = app.get("/agents?at=then").await;
+    response.problem(400, "invalid_parameter");
 }

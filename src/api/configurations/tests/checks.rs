@@ -14,10 +14,10 @@ async fn invalid_yaml_is_rejected_with_its_position_and_other_types_are_accepted
         .send()
         .await
         .problem(422, "invalid_yaml");
-    let place = &problem["errors"][0];
-    assert_eq!(place["pointer"], "/files/0/body");
-    assert_eq!(place["line"], 3);
-    assert!(place["column"].as_u64().unwrap() >= 1);
+    let error = &problem["errors"][0];
+    assert_eq!(error["pointer"], "/files/0/body");
+    assert_eq!(error["line"], 3);
+    assert!(error["column"].as_u64().unwrap() >= 1);
     let problem = post(&app, "edge")
         .raw("text/yaml", &b"a: 1\nb: \xff"[..])
         .send()
@@ -76,8 +76,8 @@ async fn empty_files_require_allow_empty() {
         forms.push(json!([file("", "application/json", body)]));
     }
     for files in &forms {
-        let give = |form: Value| post(&app, "stop").json(&form).send();
-        let problem = give(json!({ "files": files })).await;
+        let upload = |form: Value| post(&app, "stop").json(&form).send();
+        let problem = upload(json!({ "files": files })).await;
         let problem = problem.problem(422, "empty_configuration");
         let detail = problem["detail"].as_str().unwrap();
         assert!(
@@ -86,8 +86,8 @@ async fn empty_files_require_allow_empty() {
         );
         let is_json = files[0]["content_type"] == "application/json";
         if !is_json {
-            let meant = give(json!({"files": files, "allow_empty": true})).await;
-            assert!(meant.status.is_success(), "{files}: {meant:?}");
+            let allowed = upload(json!({"files": files, "allow_empty": true})).await;
+            assert!(allowed.status.is_success(), "{files}: {allowed:?}");
         }
     }
     let raw = |path: &str| {
@@ -109,8 +109,8 @@ async fn empty_files_require_allow_empty() {
 #[tokio::test]
 async fn files_are_checked_by_their_content_type_which_follows_from_the_name() {
     let app = TestApp::new();
-    let give = |files: Value| post(&app, "sdk").json(&json!({ "files": files })).send();
-    let response = give(json!([
+    let upload = |files: Value| post(&app, "sdk").json(&json!({ "files": files })).send();
+    let response = upload(json!([
         {"name": "a.json", "body": "{\"a\": [1]}"},
         {"name": "b.yml", "body": "b: 1"},
         {"name": "c.conf", "body": "[c"},
@@ -133,17 +133,17 @@ async fn files_are_checked_by_their_content_type_which_follows_from_the_name() {
             "application/octet-stream"
         ]
     );
-    let problem = give(json!([{"name": "a.json", "body": "{\n\"a\": }"}])).await;
+    let problem = upload(json!([{"name": "a.json", "body": "{\n\"a\": }"}])).await;
     let problem = problem.problem(422, "validation_failed");
-    let place = &problem["errors"][0];
-    assert_eq!((&place["line"], &place["column"]), (&json!(2), &json!(6)));
+    let error = &problem["errors"][0];
+    assert_eq!((&error["line"], &error["column"]), (&json!(2), &json!(6)));
     for (body, line) in [
         ("a: 1\na: 2\n", 2),
         ("- a\n", 1),
         ("hello\n", 1),
         ("a:\n\tb: 1\n", 2),
     ] {
-        let problem = give(json!([{"name": "a.yaml", "body": body}])).await;
+        let problem = upload(json!([{"name": "a.yaml", "body": body}])).await;
         let problem = problem.problem(422, "invalid_yaml");
         assert_eq!(problem["errors"][0]["line"], line, "{body:?}");
         assert!(

@@ -44,26 +44,26 @@ const DRAFT: Renderers = Renderers {
 };
 
 const CREATED: Renderers = Renderers {
-    text: |answer, _| {
-        let version = version(answer, "");
+    text: |response, _| {
+        let version = version(response, "");
         format!(
             "adopted as {version}\n\
              review it with: ampora configs show {version}\n\
              assign it with: ampora groups put GROUP --config {version}\n"
         )
     },
-    names: |answer| vec![version(answer, "")],
+    names: |response| vec![version(response, "")],
 };
 
-pub(super) async fn run(session: &CommandContext, args: AdoptArgs) -> Result<(), CliError> {
-    let uid = args.agent.uid(session).await?;
-    let draft = session
+pub(super) async fn run(context: &CommandContext, args: AdoptArgs) -> Result<(), CliError> {
+    let uid = args.agent.uid(context).await?;
+    let draft = context
         .client
         .get(Call::get(&["agents", &uid, "adoption"]))
         .await?;
     print_notes(&draft);
     if args.dry_run {
-        return session.show(&draft, DRAFT);
+        return context.show(&draft, DRAFT);
     }
     if !items(&draft, "gaps").is_empty() {
         return Err(CliError::Failed(
@@ -75,14 +75,14 @@ pub(super) async fn run(session: &CommandContext, args: AdoptArgs) -> Result<(),
     let call = Call::new(Method::PUT, &["configurations", &args.name])
         .at_revision((!args.force).then_some(0))
         .body(Body::Json(body));
-    match session.client.get(call).await {
+    match context.client.get(call).await {
         Err(ClientError::Refused(problem)) if problem.code == "precondition_failed" => {
             Err(CliError::Failed(format!(
                 "the configuration {} exists: --force adds a version",
                 args.name
             )))
         }
-        answer => session.show(&answer?, CREATED),
+        response => context.show(&response?, CREATED),
     }
 }
 

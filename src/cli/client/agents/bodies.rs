@@ -8,9 +8,9 @@ use crate::cli::client::text::{RenderOptions, age, cell, escape, escape_lines, f
 
 /// The view of an effective configuration.
 pub(super) const EFFECTIVE_CONFIG: Renderers = Renderers {
-    text: |answer, _| format!("hash {}\n{}", cell(answer, "/hash"), files_text(answer)),
-    names: |answer| {
-        items(answer, "files")
+    text: |response, _| format!("hash {}\n{}", cell(response, "/hash"), files_text(response)),
+    names: |response| {
+        items(response, "files")
             .iter()
             .map(|file| cell(file, "/name"))
             .collect()
@@ -19,26 +19,26 @@ pub(super) const EFFECTIVE_CONFIG: Renderers = Renderers {
 
 /// The view of a health tree.
 pub(super) const HEALTH: Renderers = Renderers {
-    text: |answer, options| {
+    text: |response, options| {
         let mut text = String::new();
-        health_lines("agent", answer, 0, options, &mut text);
+        health_lines("agent", response, 0, options, &mut text);
         text
     },
-    names: |answer| names(answer.get("components")),
+    names: |response| names(response.get("components")),
 };
 
 /// The view of the available components.
 pub(super) const COMPONENTS: Renderers = Renderers {
-    text: |answer, _| {
-        let mut text = format!("hash {}\n", cell(answer, "/hash"));
+    text: |response, _| {
+        let mut text = format!("hash {}\n", cell(response, "/hash"));
         tree_lines(
-            answer.get("components").unwrap_or(&Value::Null),
+            response.get("components").unwrap_or(&Value::Null),
             0,
             &mut text,
         );
         text
     },
-    names: |answer| names(answer.get("components")),
+    names: |response| names(response.get("components")),
 };
 
 /// Maximum depth of a displayed tree. The REST API also limits it.
@@ -123,40 +123,40 @@ mod tests {
 
     #[test]
     fn health_is_a_tree_with_its_errors() {
-        let answer = json!({
+        let response = json!({
             "healthy": true, "status": "StatusOK", "last_error": "", "status_time": "1970-01-01T00:00:50.000Z",
             "components": {"pipeline:traces": {"healthy": false, "status": "", "last_error": "refused\nby peer\n", "components": {
                 "exporter:otlp": {"healthy": false},
             }}},
         });
         assert_eq!(
-            (HEALTH.text)(&answer, &OPTIONS),
+            (HEALTH.text)(&response, &OPTIONS),
             "agent healthy, StatusOK, 10s ago\n\
              \u{20} pipeline:traces unhealthy: refused\n\
              \u{20}     by peer\n\
              \u{20}   exporter:otlp unhealthy\n"
         );
-        assert_eq!((HEALTH.names)(&answer), ["pipeline:traces"]);
+        assert_eq!((HEALTH.names)(&response), ["pipeline:traces"]);
     }
 
     #[test]
     fn components_are_a_tree_of_names() {
-        let answer = json!({"hash": "h", "components": {
+        let response = json!({"hash": "h", "components": {
             "receivers": {"components": {"otlp": {"metadata": {"version": "1"}}, "nop": {}}},
         }});
         assert_eq!(
-            (COMPONENTS.text)(&answer, &OPTIONS),
+            (COMPONENTS.text)(&response, &OPTIONS),
             "hash h\nreceivers\n  components\n    nop\n    otlp\n      metadata\n        version: 1\n"
         );
     }
 
     #[test]
     fn effective_configuration_is_shown_file_by_file() {
-        let answer = json!({"hash": "h", "files": [{"name": "a.yaml", "content_type": "", "body": "a: 1\n"}]});
+        let response = json!({"hash": "h", "files": [{"name": "a.yaml", "content_type": "", "body": "a: 1\n"}]});
         assert_eq!(
-            (EFFECTIVE_CONFIG.text)(&answer, &OPTIONS),
+            (EFFECTIVE_CONFIG.text)(&response, &OPTIONS),
             "hash h\n\n# file a.yaml\na: 1\n"
         );
-        assert_eq!((EFFECTIVE_CONFIG.names)(&answer), ["a.yaml"]);
+        assert_eq!((EFFECTIVE_CONFIG.names)(&response), ["a.yaml"]);
     }
 }

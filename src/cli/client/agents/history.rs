@@ -30,33 +30,33 @@ pub struct HistoryArgs {
 
 const VIEW: Renderers = Renderers {
     text,
-    names: |answer| {
-        let items = items(answer, "items").iter();
+    names: |response| {
+        let items = items(response, "items").iter();
         items.map(|item| cell(item, "/at")).collect()
     },
 };
 
-pub(super) async fn run(session: &CommandContext, args: HistoryArgs) -> Result<(), CliError> {
-    let uid = args.agent.uid(session).await?;
+pub(super) async fn run(context: &CommandContext, args: HistoryArgs) -> Result<(), CliError> {
+    let uid = args.agent.uid(context).await?;
     let call = Call::get(&["agents", &uid, "history"]).with("kind", args.kind);
-    let call = args.span.narrow(call);
-    let answer = session
+    let call = args.span.add_to_query(call);
+    let response = context
         .client
         .pages(call, "items", Some(args.limit))
         .await?;
-    session.show_list(&answer, VIEW)?;
-    if answer["complete"] == false {
+    context.show_list(&response, VIEW)?;
+    if response["complete"] == false {
         note("the result may be incomplete: a node or Postgres did not respond");
     }
     Ok(())
 }
 
-fn text(answer: &Value, options: &RenderOptions) -> String {
+fn text(response: &Value, options: &RenderOptions) -> String {
     let mut head = vec!["AT", "KIND", "WHAT"];
     if options.is_wide {
         head = vec!["AT", "NODE", "SEQ", "KIND", "BODY"];
     }
-    let rows = items(answer, "items").iter().map(|item| {
+    let rows = items(response, "items").iter().map(|item| {
         if options.is_wide {
             let mut row: Vec<_> = ["/at", "/node", "/seq", "/kind"]
                 .map(|pointer| cell(item, pointer))

@@ -10,15 +10,15 @@ use crate::cli::client::text::{
 /// The view of a list of agents.
 pub(super) const VIEW: Renderers = Renderers {
     text,
-    names: |answer| {
-        items(answer, "items")
+    names: |response| {
+        items(response, "items")
             .iter()
             .map(|agent| cell(agent, "/instance_uid"))
             .collect()
     },
 };
 
-fn text(answer: &Value, options: &RenderOptions) -> String {
+fn text(response: &Value, options: &RenderOptions) -> String {
     let mut head = vec![
         "UID",
         "NAME",
@@ -33,7 +33,7 @@ fn text(answer: &Value, options: &RenderOptions) -> String {
     if options.is_wide {
         head.extend(["DESIRED", "EFFECTIVE", "TRANSPORT", "NODE", "FIRST SEEN"]);
     }
-    let rows = items(answer, "items").iter().map(|agent| {
+    let rows = items(response, "items").iter().map(|agent| {
         let mut row = vec![
             cell(agent, "/instance_uid"),
             cell(agent, "/name"),
@@ -56,7 +56,7 @@ fn text(answer: &Value, options: &RenderOptions) -> String {
         }
         row
     });
-    let empty = match found(answer, "/hint") {
+    let empty = match found(response, "/hint") {
         Some(hint) => format!("no agents\nhint: {hint}"),
         None => "no agents".to_owned(),
     };
@@ -75,10 +75,10 @@ pub(super) fn health(agent: &Value) -> String {
 /// Formats the configuration status, with the reason for a mismatch if that adds information.
 pub(super) fn config(agent: &Value) -> String {
     let status = cell(agent, "/config/status");
-    let runs = version(agent, "/config/desired");
+    let desired = version(agent, "/config/desired");
     match found(agent, "/config/why") {
-        Some(why) if why == "quarantined" && runs != "-" => {
-            format!("{status} ({runs}, next one quarantined)")
+        Some(why) if why == "quarantined" && desired != "-" => {
+            format!("{status} ({desired}, next one quarantined)")
         }
         Some(why) if !["current", "unmanaged", &status].contains(&&*why) => {
             format!("{status} ({})", why.replace('_', " "))
@@ -106,7 +106,7 @@ mod tests {
 
     #[test]
     fn list_has_a_line_for_each_agent() {
-        let answer = json!({"items": [
+        let response = json!({"items": [
             {
                 "instance_uid": "u1", "name": "web-1", "agent_type": "otelcol", "agent_version": "0.1", "state": "connected",
                 "health": {"healthy": false}, "group": "prod", "last_seen": "1970-01-01T00:00:58.000Z",
@@ -123,17 +123,17 @@ mod tests {
             now_ms: 60_000,
         };
         assert_eq!(
-            text(&answer, &options(false)),
+            text(&response, &options(false)),
             "UID  NAME       TYPE     VERSION  STATE      HEALTH     CONFIG              GROUP  LAST SEEN\n\
              u1   web-1      otelcol  0.1      connected  unhealthy  applied (applying)  prod   2s ago\n\
              u2   \\u{1b}[2J  -        -        stale      -          failed              -      ~60s ago\n"
         );
-        let wide = text(&answer, &options(true));
+        let wide = text(&response, &options(true));
         assert!(
             wide.contains("edge@2   0123456789ab  websocket  1     60s ago"),
             "{wide}"
         );
-        assert_eq!((VIEW.names)(&answer), ["u1", "u2"]);
+        assert_eq!((VIEW.names)(&response), ["u1", "u2"]);
         assert_eq!(text(&json!({"items": []}), &options(false)), "no agents\n");
     }
 
@@ -145,9 +145,13 @@ mod tests {
             "unset (no capability)"
         );
         assert_eq!(config_text("applied", "current"), "applied");
-        let runs = json!({"name": "edge", "version": 6});
-        let held = json!({"config": {"status": "applied", "why": "quarantined", "desired": runs}});
-        assert_eq!(config(&held), "applied (edge@6, next one quarantined)");
+        let desired = json!({"name": "edge", "version": 6});
+        let quarantined =
+            json!({"config": {"status": "applied", "why": "quarantined", "desired": desired}});
+        assert_eq!(
+            config(&quarantined),
+            "applied (edge@6, next one quarantined)"
+        );
         assert_eq!(config_text("applying", "applying"), "applying");
         assert_eq!(config(&json!({})), "-");
     }

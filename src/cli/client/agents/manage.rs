@@ -63,33 +63,33 @@ const LABELLED: Renderers = Renderers {
 };
 
 const FORGOTTEN: Renderers = Renderers {
-    text: |answer, _| format!("{} forgotten\n", cell(answer, "/instance_uid")),
-    names: |answer| vec![cell(answer, "/instance_uid")],
+    text: |response, _| format!("{} forgotten\n", cell(response, "/instance_uid")),
+    names: |response| vec![cell(response, "/instance_uid")],
 };
 
 /// Changes labels. Reads the current ones first, because the REST call replaces all of them.
-pub(super) async fn label(session: &CommandContext, args: LabelArgs) -> Result<(), CliError> {
-    let uid = args.agent.uid(session).await?;
-    let agent = session.client.get(Call::get(&["agents", &uid])).await?;
+pub(super) async fn label(context: &CommandContext, args: LabelArgs) -> Result<(), CliError> {
+    let uid = args.agent.uid(context).await?;
+    let agent = context.client.get(Call::get(&["agents", &uid])).await?;
     let labels = apply_changes(&agent, args.changes)?;
     let call = Call::new(Method::PUT, &["agents", &uid, "labels"])
         .with("dry_run", args.dry_run.then_some(true))
         .with("max_affected", args.max_affected)
         .body(Body::Json(Value::Object(labels)));
-    let answer = session.client.call(call).await?;
-    session.show(&answer.body, LABELLED)
+    let response = context.client.call(call).await?;
+    context.show(&response.body, LABELLED)
 }
 
 fn apply_changes(agent: &Value, changes: Vec<Change>) -> Result<Map<String, Value>, ClientError> {
-    let known = agent.get("server_labels").and_then(Value::as_object);
-    let mut labels = known.cloned().unwrap_or_default();
+    let current = agent.get("server_labels").and_then(Value::as_object);
+    let mut labels = current.cloned().unwrap_or_default();
     for change in changes {
         let (key, wanted) = match &change {
             Change::Set(key, value) => (key, Some(value.as_str())),
             Change::Remove(key) => (key, None),
         };
-        let fixed = token_label(agent, key);
-        if fixed.is_some() && fixed != wanted {
+        let token_value = token_label(agent, key);
+        if token_value.is_some() && token_value != wanted {
             return Err(ClientError::Usage(format!(
                 "the label {} comes from the enrollment token of the agent and cannot be changed\n\
                  hint: give the agent another token, and revoke this one",
@@ -123,7 +123,7 @@ fn labelled_text(agent: &Value) -> String {
     let labels: Vec<String> = labels.collect();
     let labels = match labels.as_slice() {
         [] => "no labels".to_owned(),
-        some => some.join(", "),
+        labels => labels.join(", "),
     };
     let uid = cell(agent, "/instance_uid");
     if agent.get("dry_run") == Some(&Value::Bool(true)) {
@@ -137,15 +137,15 @@ fn labelled_text(agent: &Value) -> String {
 }
 
 /// Forgets an agent.
-pub(super) async fn forget(session: &CommandContext, args: ForgetArgs) -> Result<(), CliError> {
-    let uid = args.agent.uid(session).await?;
+pub(super) async fn forget(context: &CommandContext, args: ForgetArgs) -> Result<(), CliError> {
+    let uid = args.agent.uid(context).await?;
     let call = Call::new(Method::DELETE, &["agents", &uid]);
-    session.client.call(call).await?;
+    context.client.call(call).await?;
     // The response has no body, so JSON and YAML print nothing.
-    if matches!(session.output.format, Format::Json | Format::Yaml) {
+    if matches!(context.output.format, Format::Json | Format::Yaml) {
         return Ok(());
     }
-    session.show(&json!({"instance_uid": uid}), FORGOTTEN)
+    context.show(&json!({"instance_uid": uid}), FORGOTTEN)
 }
 
 #[cfg(test)]
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn labels_that_are_not_named_stay() {
+    fn other_labels_are_kept() {
         let agent = json!({"server_labels": {"a": "1", "b": "2", "c": "3"}});
         let changes = vec![
             Change::Set("a".to_owned(), "9".to_owned()),

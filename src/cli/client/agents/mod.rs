@@ -184,27 +184,27 @@ struct PartArgs {
     components: bool,
 }
 
-pub(super) async fn run(session: &CommandContext, command: AgentsCommand) -> Result<(), CliError> {
+pub(super) async fn run(context: &CommandContext, command: AgentsCommand) -> Result<(), CliError> {
     match command {
         AgentsCommand::List(ListArgs {
             filter,
             at: Some(at),
             ..
-        }) => past::run(session, &at, filter.limit.limit).await,
-        AgentsCommand::List(args) => list(session, args.filter, args.watch).await,
-        AgentsCommand::Watch(filter) => list(session, filter, WatchArgs { watch: true }).await,
-        AgentsCommand::Show(args) => show(session, args).await,
-        AgentsCommand::History(args) => history::run(session, args).await,
+        }) => past::run(context, &at, filter.limit.limit).await,
+        AgentsCommand::List(args) => list(context, args.filter, args.watch).await,
+        AgentsCommand::Watch(filter) => list(context, filter, WatchArgs { watch: true }).await,
+        AgentsCommand::Show(args) => show(context, args).await,
+        AgentsCommand::History(args) => history::run(context, args).await,
         AgentsCommand::Restart(args) => {
             instruct::run(
-                session,
+                context,
                 RequestedAction::Restart { pace: args.pace },
                 args.instruct,
             )
             .await
         }
         AgentsCommand::Push(args) => {
-            instruct::run(session, RequestedAction::PushConfig, args).await
+            instruct::run(context, RequestedAction::PushConfig, args).await
         }
         AgentsCommand::Message(args) => {
             let action = RequestedAction::Message {
@@ -212,17 +212,17 @@ pub(super) async fn run(session: &CommandContext, command: AgentsCommand) -> Res
                 message_type: args.message_type,
                 data: args.data.into_bytes(),
             };
-            instruct::run(session, action, args.instruct).await
+            instruct::run(context, action, args.instruct).await
         }
-        AgentsCommand::Adopt(args) => adopt::run(session, args).await,
-        AgentsCommand::Label(args) => manage::label(session, args).await,
-        AgentsCommand::Onboard(args) => onboard::run(session, args).await,
-        AgentsCommand::Forget(args) => manage::forget(session, args).await,
+        AgentsCommand::Adopt(args) => adopt::run(context, args).await,
+        AgentsCommand::Label(args) => manage::label(context, args).await,
+        AgentsCommand::Onboard(args) => onboard::run(context, args).await,
+        AgentsCommand::Forget(args) => manage::forget(context, args).await,
     }
 }
 
 async fn list(
-    session: &CommandContext,
+    context: &CommandContext,
     filter: FilterArgs,
     watch: WatchArgs,
 ) -> Result<(), CliError> {
@@ -241,29 +241,29 @@ async fn list(
         .with("group", filter.group.as_ref());
     let is_filtered =
         filter.expression.is_some() || selector.is_some() || text.is_some() || state.is_some();
-    let ask = async || {
+    let fetch = async || {
         let call = call.clone();
-        let list = session.client.pages(call, "items", filter.limit.limit);
+        let list = context.client.pages(call, "items", filter.limit.limit);
         let mut list = list.await?;
         if items(&list, "items").is_empty() {
             // Report an unknown group; an empty list would hide the typo.
             if let Some(group) = &filter.group {
-                session.client.get(Call::get(&["groups", group])).await?;
+                context.client.get(Call::get(&["groups", group])).await?;
             }
-            if session.output.is_human_readable() {
+            if context.output.is_human_readable() {
                 let is_filtered = is_filtered || filter.group.is_some();
-                list["hint"] = empty_list_hint(session, selector, is_filtered).await.into();
+                list["hint"] = empty_list_hint(context, selector, is_filtered).await.into();
             }
         }
         Ok(list)
     };
     let events = watch::agent_events().with("filter", filter.expression.as_ref());
-    watch::show_on(session, watch, events, list::VIEW, ask).await
+    watch::show_on(context, watch, events, list::VIEW, fetch).await
 }
 
 /// Returns a hint that explains an empty list.
 async fn empty_list_hint(
-    session: &CommandContext,
+    context: &CommandContext,
     selector: Option<&str>,
     is_filtered: bool,
 ) -> String {
@@ -289,7 +289,7 @@ async fn empty_list_hint(
     if is_filtered {
         return "`ampora agents list` without filters shows all agents".to_owned();
     }
-    let cluster = session.client.get(Call::get(&["cluster"])).await;
+    let cluster = context.client.get(Call::get(&["cluster"])).await;
     let cluster = cluster.unwrap_or_default();
     let address = items(&cluster, "nodes")
         .iter()
@@ -298,8 +298,8 @@ async fn empty_list_hint(
     format!("agents connect to {address}; see docs/clients.md, or try `ampora simulate agents`")
 }
 
-async fn show(session: &CommandContext, args: ShowArgs) -> Result<(), CliError> {
-    let uid = args.agent.uid(session).await?;
+async fn show(context: &CommandContext, args: ShowArgs) -> Result<(), CliError> {
+    let uid = args.agent.uid(context).await?;
     let mut path = vec!["agents", &uid];
     let PartArgs {
         effective_config,
@@ -318,7 +318,7 @@ async fn show(session: &CommandContext, args: ShowArgs) -> Result<(), CliError> 
     } else {
         card::VIEW
     };
-    let ask = async || session.client.get(Call::get(&path)).await;
+    let fetch = async || context.client.get(Call::get(&path)).await;
     let events = watch::agent_events().with("uids", Some(&uid));
-    watch::show_on(session, args.watch, events, view, ask).await
+    watch::show_on(context, args.watch, events, view, fetch).await
 }

@@ -34,21 +34,21 @@ pub struct OnboardArgs {
 
 const INSTRUCTIONS: Renderers = Renderers {
     text,
-    names: |answer| vec![cell(answer, "/endpoint")],
+    names: |response| vec![cell(response, "/endpoint")],
 };
 
-pub(super) async fn run(session: &CommandContext, args: OnboardArgs) -> Result<(), CliError> {
+pub(super) async fn run(context: &CommandContext, args: OnboardArgs) -> Result<(), CliError> {
     let labels = json!(args.labels.into_iter().collect::<BTreeMap<_, _>>());
     let call = Call::get(&["onboarding", &args.kind]).with("labels", Some(&labels));
-    let mut answer = session.client.get(call).await?;
-    if answer["needs_token"] == true {
-        let form = json!({"name": format!("onboard {}", args.kind), "ttl_seconds": TOKEN_SECONDS, "labels": labels});
-        let call = Call::new(Method::POST, &["enrollment-tokens"]).body(Body::Json(form));
-        let token = found(&session.client.call(call).await?.body, "/token");
+    let mut response = context.client.get(call).await?;
+    if response["needs_token"] == true {
+        let body = json!({"name": format!("onboard {}", args.kind), "ttl_seconds": TOKEN_SECONDS, "labels": labels});
+        let call = Call::new(Method::POST, &["enrollment-tokens"]).body(Body::Json(body));
+        let token = found(&context.client.call(call).await?.body, "/token");
         let token = token.ok_or_else(|| {
             CliError::Failed("the answer with the token was lost; try again".to_owned())
         })?;
-        for step in answer["steps"].as_array_mut().into_iter().flatten() {
+        for step in response["steps"].as_array_mut().into_iter().flatten() {
             step["text"] = json!(
                 step["text"]
                     .as_str()
@@ -57,15 +57,15 @@ pub(super) async fn run(session: &CommandContext, args: OnboardArgs) -> Result<(
         }
         note("Created an enrollment token. New agents can use it for 24 hours.");
     }
-    session.show(&answer, INSTRUCTIONS)?;
+    context.show(&response, INSTRUCTIONS)?;
     if args.no_wait {
         return Ok(());
     }
     note("\nWaiting for the agent; Ctrl-C or --no-wait skips this.");
     let call = Call::get(&["agents"]).with("sort", Some("-last_change"));
     loop {
-        let recent = session.client.get(call.clone()).await?;
-        let is_new = |agent: &&Value| agent["first_seen"].as_str() >= answer["at"].as_str();
+        let recent = context.client.get(call.clone()).await?;
+        let is_new = |agent: &&Value| agent["first_seen"].as_str() >= response["at"].as_str();
         if let Some(agent) = items(&recent, "items").iter().find(is_new) {
             note(&format!(
                 "{} connected as {}.",
@@ -78,14 +78,14 @@ pub(super) async fn run(session: &CommandContext, args: OnboardArgs) -> Result<(
     }
 }
 
-fn text(answer: &Value, _: &RenderOptions) -> String {
-    let mut parts = vec![cell(answer, "/about")];
-    for (step, number) in items(answer, "steps").iter().zip(1..) {
+fn text(response: &Value, _: &RenderOptions) -> String {
+    let mut parts = vec![cell(response, "/about")];
+    for (step, number) in items(response, "steps").iter().zip(1..) {
         parts.push(format!("# {number}. {}", cell(step, "/title")));
         parts.push(escape_lines(
             step["text"].as_str().unwrap_or_default().trim_end(),
         ));
     }
-    parts.extend(found(answer, "/note"));
+    parts.extend(found(response, "/note"));
     parts.join("\n\n") + "\n"
 }

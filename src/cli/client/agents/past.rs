@@ -10,27 +10,27 @@ use crate::cli::client::{CommandContext, note};
 
 const VIEW: Renderers = Renderers {
     text,
-    names: |answer| {
-        let items = items(answer, "items").iter();
+    names: |response| {
+        let items = items(response, "items").iter();
         items.map(|agent| cell(agent, "/instance_uid")).collect()
     },
 };
 
 pub(super) async fn run(
-    session: &CommandContext,
+    context: &CommandContext,
     at: &str,
     limit: Option<u32>,
 ) -> Result<(), CliError> {
     let call = Call::get(&["agents"]).with("at", Some(at));
-    let answer = session.client.pages(call, "items", limit).await?;
-    session.show_list(&answer, VIEW)?;
-    if answer["complete"] == false {
+    let response = context.client.pages(call, "items", limit).await?;
+    context.show_list(&response, VIEW)?;
+    if response["complete"] == false {
         note("the result may be incomplete: it comes from a replica whose primary is unavailable");
     }
     Ok(())
 }
 
-fn text(answer: &Value, options: &RenderOptions) -> String {
+fn text(response: &Value, options: &RenderOptions) -> String {
     let mut head = vec![
         "UID",
         "NAME",
@@ -44,7 +44,7 @@ fn text(answer: &Value, options: &RenderOptions) -> String {
     if options.is_wide {
         head.extend(["EFFECTIVE", "TRANSPORT", "NODE"]);
     }
-    let rows = items(answer, "items").iter().map(|agent| {
+    let rows = items(response, "items").iter().map(|agent| {
         let mut row: Vec<String> = [
             "/instance_uid",
             "/name",

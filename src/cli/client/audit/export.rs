@@ -18,21 +18,21 @@ const PAGE_ITEMS: u32 = 500;
 const ERRORS_MAX: usize = 20;
 
 /// Prints one page at a time, so that a long chain is never held in memory.
-pub(super) async fn run(session: &CommandContext, span: &TimeRangeArgs) -> Result<(), CliError> {
+pub(super) async fn run(context: &CommandContext, span: &TimeRangeArgs) -> Result<(), CliError> {
     let mut verifier = ChainVerifier::default();
     let mut token: Option<String> = None;
     loop {
         let call = super::list_call(span)
             .with("limit", Some(PAGE_ITEMS))
             .with("continue", token.as_ref());
-        let answer = session.client.get(call).await?;
+        let response = context.client.get(call).await?;
         let mut lines = Vec::new();
-        for item in items(&answer, "items") {
+        for item in items(&response, "items") {
             verifier.check(item);
             writeln!(lines, "{item}").map_err(CliError::Output)?;
         }
         print_bytes(&lines)?;
-        match answer.get("continue").and_then(Value::as_str) {
+        match response.get("continue").and_then(Value::as_str) {
             Some(next) if token.as_deref() != Some(next) => token = Some(next.to_owned()),
             Some(_) | None => break,
         }

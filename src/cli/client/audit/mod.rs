@@ -57,63 +57,63 @@ const CHANGE_CHARS_MAX: usize = 48;
 
 /// Builds the request for the records in a time range.
 fn list_call(span: &TimeRangeArgs) -> Call<'static> {
-    span.narrow(Call::get(&["audit"]))
+    span.add_to_query(Call::get(&["audit"]))
 }
 
 const LIST: Renderers = Renderers {
     text: list_text,
-    names: |answer| {
-        let items = items(answer, "items").iter();
+    names: |response| {
+        let items = items(response, "items").iter();
         items.map(|item| cell(item, "/seq")).collect()
     },
 };
 
 const VERIFIED: Renderers = Renderers {
-    text: |answer, _| {
+    text: |response, _| {
         card(&[
             (
                 "chain",
-                if is_intact(answer) {
+                if is_intact(response) {
                     "intact"
                 } else {
                     "broken"
                 }
                 .to_owned(),
             ),
-            ("records", cell(answer, "/records")),
-            ("first", cell(answer, "/first")),
-            ("last", cell(answer, "/last")),
-            ("hash", cell(answer, "/hash")),
+            ("records", cell(response, "/records")),
+            ("first", cell(response, "/first")),
+            ("last", cell(response, "/last")),
+            ("hash", cell(response, "/hash")),
         ])
     },
-    names: |answer| vec![cell(answer, "/hash")],
+    names: |response| vec![cell(response, "/hash")],
 };
 
-pub(super) async fn run(session: &CommandContext, command: AuditCommand) -> Result<(), CliError> {
+pub(super) async fn run(context: &CommandContext, command: AuditCommand) -> Result<(), CliError> {
     match command {
         AuditCommand::List(args) => {
             let call = list_call(&args.span)
                 .with("actor", args.actor)
                 .with("action", args.action)
                 .with("target", args.target);
-            let answer = session
+            let response = context
                 .client
                 .pages(call, "items", Some(args.limit))
                 .await?;
-            session.show_list(&answer, LIST)
+            context.show_list(&response, LIST)
         }
-        AuditCommand::Verify => verify(session).await,
-        AuditCommand::Export(span) => export::run(session, &span).await,
+        AuditCommand::Verify => verify(context).await,
+        AuditCommand::Export(span) => export::run(context, &span).await,
     }
 }
 
-fn list_text(answer: &Value, options: &RenderOptions) -> String {
+fn list_text(response: &Value, options: &RenderOptions) -> String {
     let mut head = vec!["SEQ", "AT", "ACTOR", "ACTION", "TARGET"];
     if options.is_wide {
         head.extend(["FROM", "TOKEN", "REQUEST"]);
     }
     head.push("CHANGE");
-    let rows = items(answer, "items").iter().map(|item| {
+    let rows = items(response, "items").iter().map(|item| {
         if item.get("damaged").is_some() {
             let mut row = vec![cell(item, "/seq"), cell(item, "/damaged")];
             row.resize(head.len(), "-".to_owned());
@@ -142,30 +142,30 @@ fn whole_seconds(at: &str) -> String {
     }
 }
 
-fn is_intact(answer: &Value) -> bool {
-    answer.get("ok").and_then(Value::as_bool) == Some(true)
+fn is_intact(response: &Value) -> bool {
+    response.get("ok").and_then(Value::as_bool) == Some(true)
 }
 
-/// Has the node verify the chain in pages, and sums up the results.
-async fn verify(session: &CommandContext) -> Result<(), CliError> {
+/// Asks the node to verify the chain page by page, and adds up the record counts.
+async fn verify(context: &CommandContext) -> Result<(), CliError> {
     let mut records = 0;
     let mut token: Option<String> = None;
-    let answer = loop {
+    let response = loop {
         let call = Call::get(&["audit", "verify"]).with("continue", token.as_ref());
-        let mut answer = session.client.get(call).await?;
-        records += number(&answer, "/records");
-        match answer.get("continue").and_then(Value::as_str) {
+        let mut response = context.client.get(call).await?;
+        records += number(&response, "/records");
+        match response.get("continue").and_then(Value::as_str) {
             Some(next) if token.as_deref() != Some(next) => token = Some(next.to_owned()),
             Some(_) | None => {
-                answer["records"] = json!(records);
-                break answer;
+                response["records"] = json!(records);
+                break response;
             }
         }
     };
-    session.show(&answer, VERIFIED)?;
-    if is_intact(&answer) {
+    context.show(&response, VERIFIED)?;
+    if is_intact(&response) {
         return Ok(());
     }
-    let (at, why) = (cell(&answer, "/broken_at"), cell(&answer, "/why"));
+    let (at, why) = (cell(&response, "/broken_at"), cell(&response, "/why"));
     Err(ClientError::Audit(format!("the audit chain is broken at record {at}: {why}")).into())
 }

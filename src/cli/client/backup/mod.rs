@@ -56,9 +56,9 @@ pub struct BackupFileArgs {
 }
 
 /// Runs the subcommands that need a node.
-pub(super) async fn run(session: &CommandContext, command: BackupCommand) -> Result<(), CliError> {
+pub(super) async fn run(context: &CommandContext, command: BackupCommand) -> Result<(), CliError> {
     match command {
-        BackupCommand::Save(args) => save::run(session, &args).await,
+        BackupCommand::Save(args) => save::run(context, &args).await,
         BackupCommand::Restore(_) | BackupCommand::Inspect(_) => Ok(()),
     }
 }
@@ -101,33 +101,33 @@ fn describe(file: &std::path::Path, header: &Header, summary: &Summary) -> Value
 }
 
 const BACKUP: Renderers = Renderers {
-    text: |answer, _| card(&lines(answer)),
-    names: |answer| vec![cell(answer, "/id")],
+    text: |response, _| card(&lines(response)),
+    names: |response| vec![cell(response, "/id")],
 };
 
 /// Returns the lines of a backup's detail view.
-fn lines(answer: &Value) -> Vec<(&'static str, String)> {
+fn lines(response: &Value) -> Vec<(&'static str, String)> {
     vec![
-        ("backup", cell(answer, "/file")),
-        ("created", cell(answer, "/created_at")),
-        ("lineage", cell(answer, "/lineage")),
-        ("index", cell(answer, "/applied_index")),
+        ("backup", cell(response, "/file")),
+        ("created", cell(response, "/created_at")),
+        ("lineage", cell(response, "/lineage")),
+        ("index", cell(response, "/applied_index")),
         (
             "by",
             format!(
                 "node {}, ampora {}",
-                cell(answer, "/node_id"),
-                cell(answer, "/version")
+                cell(response, "/node_id"),
+                cell(response, "/version")
             ),
         ),
-        ("rows", counts(answer)),
-        ("bytes", cell(answer, "/size_bytes")),
-        ("sha256", cell(answer, "/sha256")),
+        ("rows", counts(response)),
+        ("bytes", cell(response, "/size_bytes")),
+        ("sha256", cell(response, "/sha256")),
     ]
 }
 
 /// Formats the row counts, without internal rows.
-fn counts(answer: &Value) -> String {
+fn counts(response: &Value) -> String {
     let kinds = [
         "agents",
         "configurations",
@@ -137,7 +137,7 @@ fn counts(answer: &Value) -> String {
         "audit_records",
     ];
     let counts = kinds.map(|name| {
-        let count = answer["rows"].get(name).and_then(Value::as_u64);
+        let count = response["rows"].get(name).and_then(Value::as_u64);
         format!("{} {}", count.unwrap_or_default(), name.replace('_', " "))
     });
     counts.join(", ")

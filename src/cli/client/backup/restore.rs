@@ -16,23 +16,23 @@ use crate::clock::SystemClock;
 use crate::{config, node};
 
 const RESTORED: Renderers = Renderers {
-    text: |answer, _| {
+    text: |description, _| {
         let head = card(&[
-            ("restored", counts(answer)),
-            ("created", cell(answer, "/created_at")),
-            ("index", cell(answer, "/applied_index")),
+            ("restored", counts(description)),
+            ("created", cell(description, "/created_at")),
+            ("index", cell(description, "/applied_index")),
             (
                 "lineage",
                 format!(
                     "{}, was {}",
-                    cell(answer, "/lineage"),
-                    cell(answer, "/previous_lineage")
+                    cell(description, "/lineage"),
+                    cell(description, "/previous_lineage")
                 ),
             ),
-            ("node", cell(answer, "/node_id")),
-            ("into", cell(answer, "/data_dir")),
+            ("node", cell(description, "/node_id")),
+            ("into", cell(description, "/data_dir")),
         ]);
-        let dir = cell(answer, "/data_dir");
+        let dir = cell(description, "/data_dir");
         format!(
             "{head}\n\
              Next:\n\
@@ -45,7 +45,7 @@ const RESTORED: Renderers = Renderers {
              5. Tokens that were revoked after the backup work again: ampora tokens list\n"
         )
     },
-    names: |answer| vec![cell(answer, "/lineage")],
+    names: |description| vec![cell(description, "/lineage")],
 };
 
 pub(super) fn run(
@@ -63,10 +63,10 @@ pub(super) fn run(
     })?;
     let restored = node::restore(file, &config.node.data_dir, config.node.id, &SystemClock)
         .map_err(|error| ClientError::backup("restore", path, error))?;
-    let mut answer = describe(path, &restored.header, &restored.summary);
-    answer["previous_lineage"] = answer["lineage"].take();
-    answer["lineage"] = json!(format!("{:032x}", restored.lineage));
-    answer["node_id"] = json!(restored.node.0);
-    answer["data_dir"] = json!(config.node.data_dir.display().to_string());
-    output.show(&answer, RESTORED, SystemClock.wall_ms())
+    let mut description = describe(path, &restored.header, &restored.summary);
+    description["previous_lineage"] = description["lineage"].take();
+    description["lineage"] = json!(format!("{:032x}", restored.lineage));
+    description["node_id"] = json!(restored.node.0);
+    description["data_dir"] = json!(config.node.data_dir.display().to_string());
+    output.show(&description, RESTORED, SystemClock.wall_ms())
 }

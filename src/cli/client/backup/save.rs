@@ -26,12 +26,12 @@ const TRIES: u32 = 3;
 /// Update interval of the spinner.
 const TICK: Duration = Duration::from_millis(100);
 
-pub(super) async fn run(session: &CommandContext, args: &SaveArgs) -> Result<(), CliError> {
+pub(super) async fn run(context: &CommandContext, args: &SaveArgs) -> Result<(), CliError> {
     let path = &args.file;
     refuse_existing(args)?;
     let mut tries = 1;
     let partial = loop {
-        match fetch(session, path).await {
+        match fetch(context, path).await {
             Ok(partial) => break partial,
             Err(error) if tries < TRIES && is_retryable(&error) => {
                 note(&format!("{error}\ntaking another snapshot"));
@@ -47,7 +47,7 @@ pub(super) async fn run(session: &CommandContext, args: &SaveArgs) -> Result<(),
     let summary = reader.summary().map_err(backup_error)?;
     refuse_existing(args)?;
     partial.persist(path)?;
-    session.show(&describe(path, &header, &summary), BACKUP)
+    context.show(&describe(path, &header, &summary), BACKUP)
 }
 
 fn refuse_existing(args: &SaveArgs) -> Result<(), ClientError> {
@@ -65,27 +65,27 @@ fn is_retryable(error: &ClientError) -> bool {
 }
 
 /// Creates a snapshot and downloads it to a temporary file.
-async fn fetch(session: &CommandContext, path: &Path) -> Result<PartialFile, ClientError> {
+async fn fetch(context: &CommandContext, path: &Path) -> Result<PartialFile, ClientError> {
     let call = Call::new(Method::POST, &["cluster", "snapshots"]);
-    let snapshot = session.client.call(call).await?.body;
+    let snapshot = context.client.call(call).await?.body;
     let id = cell(&snapshot, "/id");
     let mut partial = PartialFile::create(path)?;
-    let bar = bar(session);
+    let bar = bar(context);
     let call = Call::get(&["cluster", "snapshots", &id]);
-    let download = session.client.download(call, |bytes| {
+    let download = context.client.download(call, |bytes| {
         bar.inc(bytes.len() as u64);
         partial.file.write_all(bytes).map_err(write_error(path))
     });
-    let ended = download.await;
+    let result = download.await;
     bar.finish_and_clear();
-    ended?;
+    result?;
     partial.file.sync_all().map_err(write_error(path))?;
     Ok(partial)
 }
 
 /// Shows a spinner on a terminal. The total size is not known in advance.
-fn bar(session: &CommandContext) -> ProgressBar {
-    if !session.output.shows_progress {
+fn bar(context: &CommandContext) -> ProgressBar {
+    if !context.output.shows_progress {
         return ProgressBar::hidden();
     }
     let bar = ProgressBar::new_spinner();

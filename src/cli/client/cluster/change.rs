@@ -49,9 +49,9 @@ pub struct NodeArgs {
 }
 
 const TOKEN: Renderers = Renderers {
-    text: |answer, _| match found(answer, "/command") {
+    text: |response, _| match found(response, "/command") {
         Some(command) => {
-            let lines = items(answer, "commands").iter();
+            let lines = items(response, "commands").iter();
             let lines: Vec<&str> = lines.filter_map(Value::as_str).collect();
             if lines.len() > 1 {
                 format!("{}\n", lines.join("\n"))
@@ -61,7 +61,7 @@ const TOKEN: Renderers = Renderers {
         }
         None => "the token was only shown in the first response; create a new one\n".to_owned(),
     },
-    names: |answer| vec![cell(answer, "/id")],
+    names: |response| vec![cell(response, "/id")],
 };
 
 const JOINING: Renderers = Renderers {
@@ -69,13 +69,13 @@ const JOINING: Renderers = Renderers {
         "accepted: this node restarts and catches up; `ampora cluster status` shows its progress\n"
             .to_owned()
     },
-    names: |answer| vec![cell(answer, "/state")],
+    names: |response| vec![cell(response, "/state")],
 };
 
 const MEMBERSHIP: Renderers = Renderers {
-    text: |answer, _| {
+    text: |response, _| {
         let list = |field: &str| {
-            let nodes = items(answer, field).iter().map(Value::to_string);
+            let nodes = items(response, field).iter().map(Value::to_string);
             let nodes: Vec<String> = nodes.collect();
             if nodes.is_empty() {
                 "-".to_owned()
@@ -86,11 +86,11 @@ const MEMBERSHIP: Renderers = Renderers {
         card(&[
             ("voters", list("voters")),
             ("learners", list("learners")),
-            ("leader", cell(answer, "/leader_id")),
+            ("leader", cell(response, "/leader_id")),
         ])
     },
-    names: |answer| {
-        items(answer, "voters")
+    names: |response| {
+        items(response, "voters")
             .iter()
             .map(Value::to_string)
             .collect()
@@ -98,31 +98,36 @@ const MEMBERSHIP: Renderers = Renderers {
 };
 
 const LEADER: Renderers = Renderers {
-    text: |answer, _| format!("node {} leads\n", cell(answer, "/leader_id")),
-    names: |answer| vec![cell(answer, "/leader_id")],
+    text: |response, _| format!("node {} leads\n", cell(response, "/leader_id")),
+    names: |response| vec![cell(response, "/leader_id")],
 };
 
 const LEVEL: Renderers = Renderers {
-    text: |answer, _| format!("the feature level is {}\n", cell(answer, "/feature_level")),
-    names: |answer| vec![cell(answer, "/feature_level")],
+    text: |response, _| {
+        format!(
+            "the feature level is {}\n",
+            cell(response, "/feature_level")
+        )
+    },
+    names: |response| vec![cell(response, "/feature_level")],
 };
 
-pub(super) async fn join_token(session: &CommandContext, args: &TokenArgs) -> Result<(), CliError> {
-    let mut form = Map::new();
-    form.extend(args.uses.map(|uses| ("uses".to_owned(), json!(uses))));
-    form.extend(args.ttl.map(|ttl| ("ttl_seconds".to_owned(), json!(ttl))));
+pub(super) async fn join_token(context: &CommandContext, args: &TokenArgs) -> Result<(), CliError> {
+    let mut body = Map::new();
+    body.extend(args.uses.map(|uses| ("uses".to_owned(), json!(uses))));
+    body.extend(args.ttl.map(|ttl| ("ttl_seconds".to_owned(), json!(ttl))));
     let call = Call::new(Method::POST, &["cluster", "join-tokens"]);
-    send_and_show(session, call, Value::Object(form), TOKEN).await
+    send_and_show(context, call, Value::Object(body), TOKEN).await
 }
 
-pub(super) async fn join(session: &CommandContext, args: &JoinArgs) -> Result<(), CliError> {
+pub(super) async fn join(context: &CommandContext, args: &JoinArgs) -> Result<(), CliError> {
     let token = read(args)?;
-    let mut form = json!({"token": token.trim(), "discard": args.discard});
+    let mut body = json!({"token": token.trim(), "discard": args.discard});
     if let Some(peer) = &args.peer {
-        form["peer_address"] = json!(peer);
+        body["peer_address"] = json!(peer);
     }
     let call = Call::new(Method::POST, &["cluster", "join"]);
-    send_and_show(session, call, form, JOINING).await
+    send_and_show(context, call, body, JOINING).await
 }
 
 fn read(args: &JoinArgs) -> Result<String, CliError> {
@@ -143,17 +148,17 @@ fn read(args: &JoinArgs) -> Result<String, CliError> {
     read().map_err(|source| ClientError::File { path, source }.into())
 }
 
-pub(super) async fn role(
-    session: &CommandContext,
+pub(super) async fn set_role(
+    context: &CommandContext,
     args: &NodeArgs,
     role: &str,
 ) -> Result<(), CliError> {
     let call = Call::new(Method::POST, &["cluster", "members"]);
-    let node = node_id(session, &args.node).await?;
-    let form = json!({"node_id": node, "role": role});
-    let answer = session.client.call(call.body(Body::Json(form))).await?;
-    session.show(&answer.body, MEMBERSHIP)?;
-    if answer.status == StatusCode::ACCEPTED {
+    let node = node_id(context, &args.node).await?;
+    let body = json!({"node_id": node, "role": role});
+    let response = context.client.call(call.body(Body::Json(body))).await?;
+    context.show(&response.body, MEMBERSHIP)?;
+    if response.status == StatusCode::ACCEPTED {
         note(&format!(
             "node {} is not a {role} yet: a promotion waits until the node has caught up and the \
              number of voters stays odd, a demotion until enough other voters are live",
@@ -163,37 +168,37 @@ pub(super) async fn role(
     Ok(())
 }
 
-pub(super) async fn remove(session: &CommandContext, args: &NodeArgs) -> Result<(), CliError> {
-    let id = node_id(session, &args.node).await?.to_string();
+pub(super) async fn remove(context: &CommandContext, args: &NodeArgs) -> Result<(), CliError> {
+    let id = node_id(context, &args.node).await?.to_string();
     let call = Call::new(Method::DELETE, &["cluster", "members", &id]);
-    let answer = session.client.call(call).await?.body;
-    session.show(&answer, MEMBERSHIP)
+    let response = context.client.call(call).await?.body;
+    context.show(&response, MEMBERSHIP)
 }
 
 pub(super) async fn transfer_leader(
-    session: &CommandContext,
+    context: &CommandContext,
     node: Option<String>,
 ) -> Result<(), CliError> {
     let node = match node {
-        Some(node) => Some(node_id(session, &node).await?),
+        Some(node) => Some(node_id(context, &node).await?),
         None => None,
     };
     let call = Call::new(Method::POST, &["cluster", "leader"]);
-    let form = node.map_or_else(|| json!({}), |node| json!({"node_id": node}));
-    send_and_show(session, call, form, LEADER).await
+    let body = node.map_or_else(|| json!({}), |node| json!({"node_id": node}));
+    send_and_show(context, call, body, LEADER).await
 }
 
-pub(super) async fn finalize(session: &CommandContext) -> Result<(), CliError> {
+pub(super) async fn finalize(context: &CommandContext) -> Result<(), CliError> {
     let call = Call::new(Method::POST, &["cluster", "feature-level"]);
-    send_and_show(session, call, json!({}), LEVEL).await
+    send_and_show(context, call, json!({}), LEVEL).await
 }
 
 async fn send_and_show(
-    session: &CommandContext,
+    context: &CommandContext,
     call: Call<'_>,
-    form: Value,
+    body: Value,
     view: Renderers,
 ) -> Result<(), CliError> {
-    let answer = session.client.call(call.body(Body::Json(form))).await?;
-    session.show(&answer.body, view)
+    let response = context.client.call(call.body(Body::Json(body))).await?;
+    context.show(&response.body, view)
 }

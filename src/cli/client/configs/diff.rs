@@ -34,9 +34,11 @@ fn number(text: &str) -> Result<String, String> {
 }
 
 const VIEW: Renderers = Renderers {
-    text: |answer, _| text(answer),
-    names: |answer| {
-        let changed = items(answer, "files").iter().filter(|file| !is_same(file));
+    text: |response, _| text(response),
+    names: |response| {
+        let changed = items(response, "files")
+            .iter()
+            .filter(|file| !is_same(file));
         changed.map(|file| cell(file, "/name")).collect()
     },
 };
@@ -46,18 +48,20 @@ fn is_same(file: &Value) -> bool {
 }
 
 /// Fetches and prints the diff.
-pub(super) async fn run(session: &CommandContext, args: DiffArgs) -> Result<(), CliError> {
+pub(super) async fn run(context: &CommandContext, args: DiffArgs) -> Result<(), CliError> {
     let call = Call::get(&["configurations", &args.name, "diff"])
         .with("from", Some(args.from))
         .with("to", Some(args.to))
         .with("raw", args.raw.then_some("true"));
-    let answer = session.client.get(call).await?;
-    session.show(&answer, VIEW)
+    let response = context.client.get(call).await?;
+    context.show(&response, VIEW)
 }
 
 /// Concatenates the diffs of all changed files.
-fn text(answer: &Value) -> String {
-    let files = items(answer, "files").iter().filter(|file| !is_same(file));
+fn text(response: &Value) -> String {
+    let files = items(response, "files")
+        .iter()
+        .filter(|file| !is_same(file));
     files.map(file_text).collect()
 }
 
@@ -94,7 +98,7 @@ mod tests {
 
     #[test]
     fn diffs_are_concatenated_and_omissions_explained() {
-        let answer = json!({"files": [
+        let response = json!({"files": [
             {"name": "", "change": "changed", "diff": "--- a\n+++ b\n@@ -1 +1 @@\n-\u{1b}x\n+y\n", "omitted": null},
             {"name": "b", "change": "same", "diff": "", "omitted": null},
             {"name": "c", "change": "added", "diff": null, "omitted": "not_text"},
@@ -102,7 +106,7 @@ mod tests {
                 "from_content_type": "text/yaml", "to_content_type": ""},
         ]});
         assert_eq!(
-            text(&answer),
+            text(&response),
             "--- a\n+++ b\n@@ -1 +1 @@\n-\\u{1b}x\n+y\n\
              # file c added: it is not text\n\
              # file d changed: content type text/yaml before, - after\n"

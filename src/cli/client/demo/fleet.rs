@@ -1,6 +1,6 @@
 //! The fleet of the demo: three groups, one with an open rollout and one with a quarantined version.
 //!
-//! It is created through OpAMP and the REST API, like a real one.
+//! Like a real fleet, it is created through OpAMP and the REST API.
 
 use std::io;
 use std::time::Duration;

@@ -75,12 +75,12 @@ async fn show(
     let mut connection = ConnectionArgs::default();
     connection.client.url = Some(format!("http://{admin}"));
     connection.client.token = Some(token.trim().to_owned());
-    let session = CommandContext {
+    let context = CommandContext {
         output: output(&connection, process),
         client: Client::new(connect::find(connection, process)?)?,
     };
     let endpoint = format!("ws://{opamp}{}", Config::default().opamp.path);
-    let _agents = fleet::create(&session.client, &endpoint).await?;
+    let _agents = fleet::create(&context.client, &endpoint).await?;
     note(&format!(
         "\n\
          agents connect to  {endpoint}\n\
@@ -90,6 +90,6 @@ async fn show(
          Ctrl-C stops the demo and removes its data. The dashboard:\n",
         directory = directory.display()
     ));
-    dashboard::run(&session, args).await?;
+    dashboard::run(&context, args).await?;
     std::future::pending().await
 }

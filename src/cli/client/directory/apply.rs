@@ -19,7 +19,7 @@ use crate::cli::client::problem::FieldError;
 use crate::cli::client::text::{cell, counted, escape, items, number};
 use crate::cli::{CliError, print};
 
-/// The node's limit. It closes the connection during a larger upload, which would hide its answer.
+/// The node's request size limit. The node aborts a larger upload, so the client would not see the error response.
 const REQUEST_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 /// Arguments of `apply`.
@@ -66,23 +66,23 @@ const RESULT: Renderers = Renderers {
 };
 
 pub(in crate::cli::client) async fn run(
-    session: &CommandContext,
+    context: &CommandContext,
     args: ApplyArgs,
 ) -> Result<(), CliError> {
     let layout = Layout::read(&args.directory)?;
     let mut body = request_body(&layout, &args)?;
     let call = Call::new(Method::POST, &["apply"]);
-    // The plan is made without the limit, so that it is printed when it exceeds the limit.
+    // Plan without `--max-affected`, so that even a plan that exceeds the limit is printed.
     let planning = call
         .clone()
         .with("dry_run", Some(true))
         .body(Body::Json(body.clone()));
-    let mut plan = session
+    let mut plan = context
         .client
         .get(planning)
         .await
         .map_err(|error| with_paths(error, &layout))?;
-    if session.output.is_human_readable() {
+    if context.output.is_human_readable() {
         print(&plan_text(&plan, &layout))?;
     }
     let affected = number(&plan, "/affected");
@@ -100,19 +100,19 @@ pub(in crate::cli::client) async fn run(
     }
     if args.dry_run || changes.is_empty() {
         plan["dry_run"] = args.dry_run.into();
-        return session.show(&plan, RESULT);
+        return context.show(&plan, RESULT);
     }
     body["planned"] = changes.iter().map(|change| change["id"].clone()).collect();
     let call = call
         .with("max_affected", args.max_affected)
         .body(Body::Json(body));
     // The error may be that of a retry, which does not know about earlier attempts.
-    let result = session
+    let result = context
         .client
         .get(call)
         .await
         .inspect_err(|_| note("the plan was not completed: --dry-run shows what remains"))?;
-    session.show(&result, RESULT)
+    context.show(&result, RESULT)
 }
 
 fn request_body(layout: &Layout, args: &ApplyArgs) -> Result<Value, ClientError> {

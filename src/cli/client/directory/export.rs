@@ -56,7 +56,7 @@ const RESULT: Renderers = Renderers {
     },
 };
 
-/// The files that the directory has and should have.
+/// The existing and the desired files of the target directory.
 struct Export<'a> {
     directory: &'a Path,
     existing: Layout,
@@ -64,10 +64,10 @@ struct Export<'a> {
 }
 
 pub(in crate::cli::client) async fn run(
-    session: &CommandContext,
+    context: &CommandContext,
     args: ExportArgs,
 ) -> Result<(), CliError> {
-    let client = &session.client;
+    let client = &context.client;
     let groups = client.pages(Call::get(&["groups"]), "items", None).await?;
     let configurations = client
         .pages(Call::get(&["configurations"]), "items", None)
@@ -94,7 +94,7 @@ pub(in crate::cli::client) async fn run(
     let mut result = export.write(args.force)?;
     result["configurations"] = newest.len().into();
     result["groups"] = items(&groups, "items").len().into();
-    session.show(&result, RESULT)
+    context.show(&result, RESULT)
 }
 
 impl Export<'_> {
@@ -187,7 +187,7 @@ impl Export<'_> {
         let file: GroupFile =
             serde_json::from_value(file).map_err(|error| invalid(&path, error))?;
         let bytes = if old.as_ref() == Some(&file) {
-            // Keep its comments and layout.
+            // The group is unchanged, so keep the file's comments and layout.
             upload::read(&path)?
         } else if path
             .extension()

@@ -21,10 +21,10 @@ pub(super) const UNNAMED: &str = "_";
 pub(super) const EXTENSIONS: [&str; 5] = ["yaml", "yml", "json", "txt", "bin"];
 const GROUP_EXTENSIONS: [&str; 3] = ["yaml", "yml", "json"];
 
-/// Maximum number of files and folders in one configuration. It also ends loops of links.
+/// Maximum number of files and folders in one configuration. The limit also stops symlink loops.
 const ENTRIES_MAX: usize = 4 * FILES_MAX;
 
-/// Paths by the name of what they define.
+/// Paths, keyed by the name of the configuration, group or file.
 type Paths = BTreeMap<String, PathBuf>;
 
 /// The files of a directory.
@@ -51,7 +51,7 @@ impl Layout {
             } else {
                 Paths::from([(String::new(), path.clone())])
             };
-            // Git does not track folders, so one may stay behind when its files are removed.
+            // Git does not track folders, so an empty folder may stay behind.
             if !files.is_empty() {
                 configurations.insert(name, ConfigurationPaths { path, files });
             }
@@ -71,7 +71,7 @@ impl Layout {
     }
 }
 
-/// Returns `true` if a file in the folder of a configuration is read back with this name.
+/// Returns `true` if a file exported under this name keeps the name when it is read back.
 pub(super) fn is_representable(name: &str) -> bool {
     let is_plain =
         |part: &str| !part.is_empty() && !part.starts_with('.') && !part.contains(char::is_control);
@@ -118,15 +118,15 @@ fn objects(root: &Path, folder: &Path, extensions: &[&str]) -> Result<Paths, Cli
 
 /// Lists the files of a configuration by their path relative to its folder.
 fn files_below(root: &Path, folder: &Path) -> Result<Paths, ClientError> {
-    let mut open = Vec::from_iter(entries(root, folder)?);
+    let mut pending = Vec::from_iter(entries(root, folder)?);
     let mut files = Vec::new();
     for _ in 0..=ENTRIES_MAX {
-        let Some((name, path)) = open.pop() else {
+        let Some((name, path)) = pending.pop() else {
             return unique(files);
         };
         if path.is_dir() {
             let below = entries(root, &path)?.into_iter();
-            open.extend(below.map(|(inner, path)| (format!("{name}/{inner}"), path)));
+            pending.extend(below.map(|(inner, path)| (format!("{name}/{inner}"), path)));
         } else if is_stray(&name) {
             return Err(invalid(
                 &path,
@@ -180,7 +180,7 @@ fn entries(root: &Path, folder: &Path) -> Result<Paths, ClientError> {
     Ok(found)
 }
 
-/// A link in a repository must not make a CI job upload or overwrite the files of its machine.
+/// Rejects symlinks that leave `root`, which could make a CI job upload or overwrite other files on its host.
 fn check_inside(root: &Path, path: &Path) -> Result<(), ClientError> {
     let target = path.canonicalize().map_err(unreadable(path))?;
     // A checkout can have credentials in `.git`.

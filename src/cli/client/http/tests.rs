@@ -20,21 +20,21 @@ struct ScriptedServer {
 
 impl ScriptedServer {
     /// Serves one response per connection, then stops listening.
-    async fn start(answers: Vec<String>) -> ScriptedServer {
+    async fn start(responses: Vec<String>) -> ScriptedServer {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let requests = Arc::new(Mutex::new(Vec::new()));
         let tasks = Tasks::new();
         let log = requests.clone();
         tasks.spawn(async move {
-            for answer in answers {
+            for response in responses {
                 let (mut socket, _) = listener.accept().await.unwrap();
                 let mut request = Vec::new();
                 while !is_complete(&request) {
                     assert!(socket.read_buf(&mut request).await.unwrap() > 0);
                 }
                 log.lock().push(String::from_utf8(request).unwrap());
-                socket.write_all(answer.as_bytes()).await.unwrap();
+                socket.write_all(response.as_bytes()).await.unwrap();
             }
         });
         ScriptedServer {
@@ -84,7 +84,7 @@ fn is_complete(request: &[u8]) -> bool {
     body.len() >= lengths.next().map_or(0, |length| length.parse().unwrap())
 }
 
-fn answer(status: u16, headers: &str, body: &str) -> String {
+fn response(status: u16, headers: &str, body: &str) -> String {
     let length = body.len();
     format!(
         "HTTP/1.1 {status} X\r\nconnection: close\r\ncontent-length: {length}\r\n{headers}\r\n{body}"
@@ -92,7 +92,7 @@ fn answer(status: u16, headers: &str, body: &str) -> String {
 }
 
 fn ok(body: &Value) -> String {
-    answer(200, "content-type: application/json\r\n", &body.to_string())
+    response(200, "content-type: application/json\r\n", &body.to_string())
 }
 
 fn problem(status: u16, code: &str, retryable: bool, effect: &str) -> String {
@@ -100,7 +100,7 @@ fn problem(status: u16, code: &str, retryable: bool, effect: &str) -> String {
     let body = json!({
         "title": "t", "status": status, "code": code, "retryable": retryable, "may_have_taken_effect": effect,
     });
-    answer(status, headers, &body.to_string())
+    response(status, headers, &body.to_string())
 }
 
 fn found_token() -> TokenLookup {
@@ -119,13 +119,13 @@ fn code_of(result: Result<RestResponse, ClientError>) -> String {
 
 #[tokio::test]
 async fn retries_send_the_same_idempotency_key_and_token() {
-    let again = || problem(503, "not_leader", true, "no");
+    let retryable = || problem(503, "not_leader", true, "no");
     let unknown = problem(504, "outcome_unknown", true, "unknown");
-    let node = ScriptedServer::start(vec![again(), unknown, ok(&json!({"done": true}))]).await;
+    let node = ScriptedServer::start(vec![retryable(), unknown, ok(&json!({"done": true}))]).await;
     let client = node.client(found_token());
     let call = Call::new(Method::PUT, &["groups", "a b/c"]).body(Body::Json(json!({"x": 1})));
-    let answered = client.call(call.clone()).await.unwrap();
-    assert_eq!(answered.body, json!({"done": true}));
+    let result = client.call(call.clone()).await.unwrap();
+    assert_eq!(result.body, json!({"done": true}));
     assert_eq!(
         node.first_lines(),
         ["PUT /behind/api/v1/groups/a%20b%2Fc HTTP/1.1"; 3]
@@ -146,8 +146,9 @@ async fn retries_send_the_same_idempotency_key_and_token() {
 
 #[tokio::test]
 async fn retries_are_limited_and_require_a_retryable_error() {
-    let again = || problem(503, "overloaded", true, "no");
-    let node = ScriptedServer::start(vec![again(), again(), again(), ok(&json!({}))]).await;
+    let retryable = || problem(503, "overloaded", true, "no");
+    let node =
+        ScriptedServer::start(vec![retryable(), retryable(), retryable(), ok(&json!({}))]).await;
     let result = node
         .client(found_token())
         .call(Call::get(&["agents"]))
@@ -156,12 +157,12 @@ async fn retries_are_limited_and_require_a_retryable_error() {
     assert_eq!(node.first_lines().len(), 3);
     assert_eq!(node.headers("idempotency-key"), [None, None, None]);
 
-    for last in [
+    for final_error in [
         problem(409, "lacks_capability", false, "no"),
         problem(500, "internal", false, "unknown"),
         problem(503, "done_already", true, "yes"),
     ] {
-        let node = ScriptedServer::start(vec![last, ok(&json!({}))]).await;
+        let node = ScriptedServer::start(vec![final_error, ok(&json!({}))]).await;
         let call = Call::new(Method::POST, &["dispatches"]);
         code_of(node.client(found_token()).call(call).await);
         assert_eq!(node.first_lines().len(), 1);
@@ -173,7 +174,7 @@ fn page(items: &[u32], next: Option<&str>) -> String {
 }
 
 #[tokio::test]
-async fn pages_are_merged_until_there_are_no_more_or_enough() {
+async fn pages_are_merged_up_to_the_last_page_or_the_limit() {
     let pages = || vec![page(&[1, 2], Some("t1")), page(&[3], None)];
     let node = ScriptedServer::start(pages()).await;
     let call = Call::get(&["agents"]).with("q", Some("a&b"));
@@ -193,9 +194,9 @@ async fn pages_are_merged_until_there_are_no_more_or_enough() {
 
     let node = ScriptedServer::start(vec![page(&[1, 2], Some("t1")), page(&[3], Some("t2"))]).await;
     let client = node.client(found_token());
-    let some = client.pages(call.clone(), "items", Some(3)).await.unwrap();
+    let limited = client.pages(call.clone(), "items", Some(3)).await.unwrap();
     assert_eq!(
-        some,
+        limited,
         json!({"items": [1, 2, 3], "continue": "t2", "applied_index": 7})
     );
     assert!(node.first_lines()[1].contains("limit=1&continue=t1"));
@@ -213,8 +214,8 @@ async fn missing_token_is_told_apart_from_a_refused_one() {
     let refused = || problem(401, "unauthenticated", false, "no");
     let node = ScriptedServer::start(vec![refused(), refused()]).await;
     let searched = vec!["AMPORA_TOKEN is not set".to_owned()];
-    let without = node.client(TokenLookup::Missing { searched });
-    let error = without.call(Call::get(&["agents"])).await.unwrap_err();
+    let anonymous = node.client(TokenLookup::Missing { searched });
+    let error = anonymous.call(Call::get(&["agents"])).await.unwrap_err();
     assert!(matches!(error, ClientError::NoToken { .. }), "{error}");
     assert!(
         error.to_string().contains("AMPORA_TOKEN is not set"),
@@ -235,13 +236,13 @@ async fn missing_token_is_told_apart_from_a_refused_one() {
 #[tokio::test]
 async fn responses_of_other_servers_are_rejected() {
     let elsewhere = "location: http://127.0.0.1:1/\r\n";
-    for strange in [
-        answer(200, "content-type: text/html\r\n", "<html>"),
-        answer(404, "content-type: text/html\r\n", "<html>"),
-        answer(404, "content-type: application/json\r\n", "{}"),
-        answer(302, elsewhere, ""),
+    for foreign_response in [
+        response(200, "content-type: text/html\r\n", "<html>"),
+        response(404, "content-type: text/html\r\n", "<html>"),
+        response(404, "content-type: application/json\r\n", "{}"),
+        response(302, elsewhere, ""),
     ] {
-        let node = ScriptedServer::start(vec![strange]).await;
+        let node = ScriptedServer::start(vec![foreign_response]).await;
         let result = node
             .client(found_token())
             .call(Call::get(&["agents"]))
@@ -251,7 +252,7 @@ async fn responses_of_other_servers_are_rejected() {
             "{result:?}"
         );
     }
-    let node = ScriptedServer::start(vec![answer(204, "", "")]).await;
+    let node = ScriptedServer::start(vec![response(204, "", "")]).await;
     let call = Call::new(Method::DELETE, &["groups", "g"]);
     assert_eq!(
         node.client(found_token()).call(call).await.unwrap().body,
@@ -260,14 +261,14 @@ async fn responses_of_other_servers_are_rejected() {
 }
 
 #[tokio::test]
-async fn probe_is_read_whatever_its_status_and_its_absence_noticed() {
+async fn probe_returns_failed_reports_and_none_without_an_endpoint() {
     let report = json!({"status": "failed", "parts": {}});
     let media = "content-type: application/json\r\n";
-    let answers = vec![
-        answer(503, media, &report.to_string()),
+    let responses = vec![
+        response(503, media, &report.to_string()),
         problem(404, "not_found", false, "no"),
     ];
-    let node = ScriptedServer::start(answers).await;
+    let node = ScriptedServer::start(responses).await;
     let client = node.client(found_token());
     let probe = client.probe(&["health", "ready"]).await.unwrap().unwrap();
     assert_eq!((probe.status.as_u16(), probe.body), (503, report));

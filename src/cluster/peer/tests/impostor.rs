@@ -66,16 +66,17 @@ impl Impostor {
             Arc::new(AtomicUsize::new(0)),
         );
         let (tasks, acceptor) = (Tasks::new(), TlsAcceptor::from(Arc::new(settings)));
-        let (doing, meeting, answering) = (fault.clone(), connections.clone(), tasks.clone());
+        let (current_fault, accepted, spawner) =
+            (fault.clone(), connections.clone(), tasks.clone());
         net::accept(
             listener,
             &tasks,
             |error| panic!("{error}"),
             move |tcp, _| {
-                meeting.fetch_add(1, Ordering::Relaxed);
-                let (acceptor, doing) = (acceptor.clone(), doing.clone());
-                let stopping = answering.stopping();
-                let answered = async move {
+                accepted.fetch_add(1, Ordering::Relaxed);
+                let (acceptor, current_fault) = (acceptor.clone(), current_fault.clone());
+                let stopping = spawner.stopping();
+                let serving = async move {
                     let mut stream = acceptor.accept(tcp).await?;
                     loop {
                         let head = frames::read_header(&mut stream, FRAME_BYTES_MAX).await;
@@ -83,7 +84,7 @@ impl Impostor {
                             return Ok::<_, io::Error>(());
                         };
                         frames::read_body(&mut stream, head.bytes, || {}).await?;
-                        let fault = *doing.lock();
+                        let fault = *current_fault.lock();
                         stream.write_all(&fault.bytes(head.number).await).await?;
                         stream.flush().await?;
                         if fault == ResponseFault::Cut {
@@ -91,9 +92,9 @@ impl Impostor {
                         }
                     }
                 };
-                answering.spawn(async move {
+                spawner.spawn(async move {
                     tokio::select! {
-                        ended = answered => drop(ended),
+                        ended = serving => drop(ended),
                         () = stopping.cancelled() => {}
                     }
                 });

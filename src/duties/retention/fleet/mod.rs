@@ -65,7 +65,7 @@ async fn propose(lease: &LeaseGuard, removal: Retention) -> Option<bool> {
     let proposal = Proposal::Retention(removal.clone());
     match lease.propose(proposal).await {
         Ok(committed) => {
-            server.owners_died(&before.fleet, &removal);
+            server.record_dead_owners(&before.fleet, &removal);
             let Outcome::Removed { count, more } = committed.outcome else {
                 tracing::warn!(outcome = ?committed.outcome, what, "retention was refused");
                 return None;

@@ -54,8 +54,8 @@ impl RetentionRules {
         }
     }
 
-    /// How long the agents of an owner that died may take to return.
-    fn returns_ms(self) -> u64 {
+    /// The time that the agents of a dead node have to reconnect.
+    fn reconnect_grace_ms(self) -> u64 {
         self.ttl_ms.saturating_add(RETURN_MS)
     }
 
@@ -139,8 +139,8 @@ impl RetentionPlanner {
             return 0;
         };
         let removable = dispatches.iter().filter(|id| {
-            let is_waited_for = !self.exported.has_dispatch(**id);
-            is_waited_for && after.dispatch(**id).is_none()
+            let is_unexported = !self.exported.has_dispatch(**id);
+            is_unexported && after.dispatch(**id).is_none()
         });
         let finished = removable
             .filter_map(|id| before.dispatch(*id))
@@ -236,7 +236,9 @@ impl RetentionPlanner {
     fn is_due(&mut self, fleet: &Fleet, record: &AgentRecord, kept_ms: u64, now_ms: u64) -> bool {
         match (record.session, record.released) {
             (Some(_), _) if fleet.session_valid(record) => false,
-            (Some(session), _) => self.ended_ago_ms(session, now_ms) >= self.rules.returns_ms(),
+            (Some(session), _) => {
+                self.ended_ago_ms(session, now_ms) >= self.rules.reconnect_grace_ms()
+            }
             (None, Some(released)) => released.at_ms.saturating_add(kept_ms) <= now_ms,
             (None, None) => true,
         }
@@ -245,11 +247,11 @@ impl RetentionPlanner {
     /// Returns for how long the epoch of a session has been known to be over. The fleet does not
     /// record that time for a restarted node.
     fn ended_ago_ms(&mut self, session: Session, now_ms: u64) -> u64 {
-        let incarnation = (session.node, session.epoch);
-        let before = self.over_before.get(&incarnation).copied();
+        let node_epoch = (session.node, session.epoch);
+        let before = self.over_before.get(&node_epoch).copied();
         let first_ms = self
             .over
-            .entry(incarnation)
+            .entry(node_epoch)
             .or_insert(before.unwrap_or(now_ms));
         now_ms.saturating_sub(*first_ms)
     }

@@ -71,10 +71,10 @@ impl World {
     }
 
     fn apply(&mut self, proposal: Proposal) -> Outcome {
-        self.keyed(None, proposal)
+        self.apply_with_key(None, proposal)
     }
 
-    fn keyed(&mut self, key: Option<u64>, proposal: Proposal) -> Outcome {
+    fn apply_with_key(&mut self, key: Option<u64>, proposal: Proposal) -> Outcome {
         self.index += 1;
         let mut origin = origin::of_node(NODE);
         origin.idempotency = key.map(|key| Idempotency {
@@ -137,14 +137,14 @@ impl World {
     }
 
     /// Creates a dispatch and lets it expire.
-    fn order(&mut self, n: u64) {
-        let order = Proposal::CreateDispatch(CreateDispatch {
+    fn add_expired_dispatch(&mut self, n: u64) {
+        let restart = Proposal::CreateDispatch(CreateDispatch {
             action: Action::Restart,
             target: Target::Agent(uid(1)),
             requires: 0,
             expires_in_ms: 1_000,
         });
-        self.keyed(Some(n), order);
+        self.apply_with_key(Some(n), restart);
         self.now_ms += 10 * MINUTE_MS;
         self.apply(Proposal::ExpireDeliveries { limit: 256 });
     }
@@ -162,7 +162,7 @@ impl World {
     }
 
     /// One pass, as the node does it.
-    fn advance(&mut self) {
+    fn run_pass(&mut self) {
         self.planner.begin();
         for _ in 0..10_000 {
             match self.planner.next(&self.fleet, self.index, self.now_ms) {
@@ -187,7 +187,7 @@ impl World {
     fn wait(&mut self, ms: u64, step_ms: u64) {
         for _ in 0..ms / step_ms {
             self.now_ms += step_ms;
-            self.advance();
+            self.run_pass();
         }
     }
 }
@@ -304,9 +304,9 @@ fn finished_dispatches_and_keys_are_removed() {
     let mut world = World::new(None);
     world.connect(1);
     for n in 0..3_000 {
-        world.order(n);
+        world.add_expired_dispatch(n);
         if n % 6 == 0 {
-            world.advance();
+            world.run_pass();
         }
     }
     let per_day = usize::try_from(DAY_MS / (10 * MINUTE_MS)).unwrap();
@@ -339,14 +339,14 @@ fn deliveries_wait_for_export_up_to_a_limit_and_losses_are_counted() {
         RetentionPlanner::new(RetentionRules::new(None, TTL), ExportProgress::new(true));
     world.connect(1);
     for n in 0..5_001 {
-        world.order(n);
+        world.add_expired_dispatch(n);
     }
-    world.advance();
+    world.run_pass();
     assert_eq!(world.fleet.dispatches(None).count(), 5_000);
     assert_eq!(world.overdue, 1);
     for n in 5_001..5_011 {
-        world.order(n);
-        world.advance();
+        world.add_expired_dispatch(n);
+        world.run_pass();
     }
     assert_eq!(world.fleet.dispatches(None).count(), 5_000);
     assert_eq!(world.overdue, 11);
@@ -439,11 +439,11 @@ fn retention_records_the_disconnect_of_agents_whose_owner_died() {
         tasks.spawn(planner);
         until(|| server.history.len() > 0).await;
         tasks.stop();
-        let notes = server.history.take_all();
-        assert_eq!(notes.len(), 1);
-        assert_eq!(notes[0].agent, agent.uid);
+        let events = server.history.take_all();
+        assert_eq!(events.len(), 1);
+        assert_eq!(events[0].agent, agent.uid);
         assert!(matches!(
-            notes[0].event,
+            events[0].event,
             AgentEvent::Disconnected(DisconnectReason::OwnerDied(NodeId(2)))
         ));
     });

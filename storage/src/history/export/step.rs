@@ -9,18 +9,18 @@ use super::sink::{Batch, Cursors, Sink, SinkError};
 use crate::history::event::{EventKind, Spooled, StreamId};
 use crate::history::spool::{Spool, Stream};
 
-/// Most streams that one step examines. The oldest come first, and finished streams are removed.
+/// Maximum number of streams that one step examines. The oldest come first, and finished streams are removed.
 const STREAMS_MAX: usize = 64;
 
-/// How often the batch size is halved at most after failures.
+/// Maximum number of times that failures halve the batch size.
 const HALVINGS_MAX: u32 = 6;
 
 /// Limits of the export.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ExportLimits {
-    /// Most events in a batch.
+    /// Maximum number of events in a batch.
     pub events: usize,
-    /// Most bytes of the events and documents in a batch. One event may exceed it.
+    /// Maximum bytes of the events and documents in a batch. One event may exceed it.
     pub bytes: usize,
     /// Events that are merged into one write of the latest state.
     pub latest_events: u64,
@@ -65,7 +65,7 @@ struct StreamState {
 #[derive(Debug)]
 pub struct Exporter {
     limits: ExportLimits,
-    known: BTreeMap<StreamId, StreamState>,
+    stream_states: BTreeMap<StreamId, StreamState>,
     /// Events that the sink has stored and that no step has reported yet.
     unreported: u64,
     /// Events that the sink has lost and that no step has reported yet.
@@ -83,7 +83,7 @@ impl Exporter {
     pub fn new(limits: ExportLimits) -> Self {
         Self {
             limits,
-            known: BTreeMap::new(),
+            stream_states: BTreeMap::new(),
             unreported: 0,
             set_back: 0,
             last_cursor: BTreeMap::new(),
@@ -94,15 +94,15 @@ impl Exporter {
 
     /// Makes the next steps write the latest state of all streams, even if few events wait for it.
     pub fn settle(&mut self) {
-        for known in self.known.values_mut() {
-            known.waited = self.limits.latest_steps;
+        for state in self.stream_states.values_mut() {
+            state.waited = self.limits.latest_steps;
         }
     }
 
     /// Performs the next piece of work: sends one batch of the oldest stream with flushed events, or its latest state
     /// when enough events wait for it.
     ///
-    /// Then removes from the spool what the sink has stored of both. Reading the spool blocks for some milliseconds.
+    /// Then trims the spool up to the lower of the sink's two cursors. Reading the spool blocks for some milliseconds.
     ///
     /// The latest state is never ahead of the events. A caller that also shrinks the spool must do so between steps.
     ///
@@ -117,7 +117,7 @@ impl Exporter {
                 more,
             }),
             Err(error) => {
-                self.known.clear();
+                self.stream_states.clear();
                 Err(error)
             }
         }
@@ -126,14 +126,14 @@ impl Exporter {
     /// Returns whether there may be more to do.
     async fn try_step(&mut self, spool: &Spool, sink: &dyn Sink) -> Result<bool, SinkError> {
         let streams = spool.streams(STREAMS_MAX)?;
-        self.known
+        self.stream_states
             .retain(|id, _| streams.iter().any(|stream| stream.id == *id));
         self.last_cursor
             .retain(|id, _| streams.iter().any(|stream| stream.id == *id));
         for stream in streams {
-            let mut known = self.known(spool, sink, stream).await?;
-            let more = self.step_of(spool, sink, stream, &mut known).await?;
-            self.known.insert(stream.id, known);
+            let mut state = self.stream_state(spool, sink, stream).await?;
+            let more = self.step_stream(spool, sink, stream, &mut state).await?;
+            self.stream_states.insert(stream.id, state);
             if more {
                 return Ok(true);
             }
@@ -141,14 +141,14 @@ impl Exporter {
         Ok(false)
     }
 
-    async fn known(
+    async fn stream_state(
         &mut self,
         spool: &Spool,
         sink: &dyn Sink,
         stream: Stream,
     ) -> Result<StreamState, SinkError> {
-        if let Some(known) = self.known.get(&stream.id) {
-            return Ok(*known);
+        if let Some(state) = self.stream_states.get(&stream.id) {
+            return Ok(*state);
         }
         let cursors = sink.cursors(stream).await?;
         if let Some((_, numbers)) = self.in_doubt.take_if(|(id, _)| *id == stream.id) {
@@ -161,29 +161,29 @@ impl Exporter {
     }
 
     /// Sends one batch of a stream, with events or the latest state. Returns whether there was anything to do.
-    async fn step_of(
+    async fn step_stream(
         &mut self,
         spool: &Spool,
         sink: &dyn Sink,
         stream: Stream,
-        known: &mut StreamState,
+        state: &mut StreamState,
     ) -> Result<bool, SinkError> {
-        let is_sent = self.send_events(spool, sink, stream, known).await?;
-        let lag = known.cursors.events.saturating_sub(known.cursors.latest);
-        known.waited = match lag {
+        let is_sent = self.send_events(spool, sink, stream, state).await?;
+        let lag = state.cursors.events.saturating_sub(state.cursors.latest);
+        state.waited = match lag {
             0 => 0,
-            _ => known.waited.saturating_add(1),
+            _ => state.waited.saturating_add(1),
         };
-        let is_over = !is_sent && stream.id != spool.current().id;
+        let is_stream_finished = !is_sent && stream.id != spool.current().id;
         let is_due = lag > 0
-            && (is_over
+            && (is_stream_finished
                 || lag >= self.limits.latest_events
-                || known.waited >= self.limits.latest_steps);
+                || state.waited >= self.limits.latest_steps);
         if is_due {
-            self.send_latest(spool, sink, stream, known).await?;
-            known.waited = 0;
+            self.send_latest(spool, sink, stream, state).await?;
+            state.waited = 0;
         }
-        let done = known.cursors.events.min(known.cursors.latest);
+        let done = state.cursors.events.min(state.cursors.latest);
         let trimmed = spool.trim(stream.id, done)?;
         Ok(is_sent || is_due || trimmed.more)
     }
@@ -194,9 +194,9 @@ impl Exporter {
         spool: &Spool,
         sink: &dyn Sink,
         stream: Stream,
-        known: &mut StreamState,
+        state: &mut StreamState,
     ) -> Result<bool, SinkError> {
-        let from = known.cursors.events;
+        let from = state.cursors.events;
         let events = (self.limits.events >> self.halvings).max(1);
         let bytes = self.limits.bytes >> self.halvings;
         let read = || spool.read_whole(stream.id, from, events, bytes);
@@ -210,7 +210,7 @@ impl Exporter {
         if spool.removals() != removals {
             // some events may have been removed after they were read; from now on they are protected
             page = read()?;
-            page.events.retain(|one| one.seq <= upto);
+            page.events.retain(|spooled| spooled.seq <= upto);
         }
         let batch = Batch {
             stream,
@@ -232,7 +232,7 @@ impl Exporter {
         self.record_cursor(spool, stream, cursor)?;
         self.unreported += numbers.filter(|seq| *seq <= cursor).count() as u64;
         spool.sent(stream.id, cursor)?;
-        known.cursors.events = cursor;
+        state.cursors.events = cursor;
         check_moved(from, cursor)?;
         Ok(true)
     }
@@ -259,10 +259,10 @@ impl Exporter {
         spool: &Spool,
         sink: &dyn Sink,
         stream: Stream,
-        known: &mut StreamState,
+        state: &mut StreamState,
     ) -> Result<(), SinkError> {
-        let from = known.cursors.latest;
-        let (upto, events) = self.fold(spool, stream, known.cursors)?;
+        let from = state.cursors.latest;
+        let (upto, events) = self.latest_events_after(spool, stream, state.cursors)?;
         let batch = Batch {
             stream,
             from,
@@ -270,13 +270,13 @@ impl Exporter {
             events: &events,
             documents: &[],
         };
-        known.cursors.latest = sink.write_latest(batch).await?;
-        check_moved(from, known.cursors.latest)
+        state.cursors.latest = sink.write_latest(batch).await?;
+        check_moved(from, state.cursors.latest)
     }
 
     /// Returns the last event of each agent and kind after the cursor of the latest state, sorted by number, and the
     /// number up to which events were examined.
-    fn fold(
+    fn latest_events_after(
         &self,
         spool: &Spool,
         stream: Stream,
@@ -284,17 +284,17 @@ impl Exporter {
     ) -> io::Result<(u64, Vec<Spooled>)> {
         let mut latest: BTreeMap<(InstanceUid, EventKind), Spooled> = BTreeMap::new();
         let mut at = cursors.latest;
-        let (mut looked, mut bytes) = (0, 0);
-        while looked < self.limits.latest_events && bytes < self.limits.bytes {
+        let (mut examined, mut bytes) = (0, 0);
+        while examined < self.limits.latest_events && bytes < self.limits.bytes {
             let page = spool.read(stream.id, at, self.limits.events, self.limits.bytes)?;
             let before = at;
-            for one in page {
-                if one.seq > cursors.events {
+            for spooled in page {
+                if spooled.seq > cursors.events {
                     break;
                 }
-                at = one.seq;
-                looked += 1;
-                bytes += keep_newer(&mut latest, one);
+                at = spooled.seq;
+                examined += 1;
+                bytes += keep_newer(&mut latest, spooled);
             }
             if at == before {
                 // the remaining events up to there were removed by a rule
@@ -303,22 +303,22 @@ impl Exporter {
             }
         }
         let mut events: Vec<Spooled> = latest.into_values().collect();
-        events.sort_unstable_by_key(|one| one.seq);
+        events.sort_unstable_by_key(|spooled| spooled.seq);
         Ok((at, events))
     }
 }
 
 /// Keeps the newer event of an agent and kind. Returns by how many bytes the map grew.
-fn keep_newer(latest: &mut BTreeMap<(InstanceUid, EventKind), Spooled>, one: Spooled) -> usize {
-    let rank = |one: &Spooled| (one.event.fence, one.event.at_ms, one.seq);
-    let key = (one.event.agent, one.event.kind);
+fn keep_newer(latest: &mut BTreeMap<(InstanceUid, EventKind), Spooled>, spooled: Spooled) -> usize {
+    let rank = |spooled: &Spooled| (spooled.event.fence, spooled.event.at_ms, spooled.seq);
+    let key = (spooled.event.agent, spooled.event.kind);
     let current = latest.get(&key);
-    if current.is_some_and(|current| rank(current) > rank(&one)) {
+    if current.is_some_and(|current| rank(current) > rank(&spooled)) {
         return 0;
     }
     let before = current.map_or(0, |current| current.event.body.len());
-    let bytes = one.event.body.len();
-    latest.insert(key, one);
+    let bytes = spooled.event.body.len();
+    latest.insert(key, spooled);
     bytes.saturating_sub(before)
 }
 

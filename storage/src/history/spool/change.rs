@@ -36,9 +36,9 @@ pub(super) struct LocatedEvent<'a> {
 pub(super) struct SpoolBatch<'a> {
     spool: &'a Spool,
     ops: Vec<Op>,
-    named: BTreeMap<BodyHash, DocumentRefs>,
-    /// The reference count that was read last, if it is not in `named`.
-    looked: Option<(BodyHash, DocumentRefs)>,
+    changed_refs: BTreeMap<BodyHash, DocumentRefs>,
+    /// The reference count that was read last, if it is not in `changed_refs`.
+    last_read: Option<(BodyHash, DocumentRefs)>,
     totals: Totals,
 }
 
@@ -47,15 +47,15 @@ impl<'a> SpoolBatch<'a> {
         Self {
             spool,
             ops: Vec::new(),
-            named: BTreeMap::new(),
-            looked: None,
+            changed_refs: BTreeMap::new(),
+            last_read: None,
             totals: writer.totals,
         }
     }
 
     /// Returns the number of changes, including the reference counts that [`SpoolBatch::commit`] adds.
     pub(super) fn len(&self) -> usize {
-        self.ops.len() + self.named.len()
+        self.ops.len() + self.changed_refs.len()
     }
 
     /// Returns whether another `ops` changes should go into the next batch.
@@ -64,29 +64,29 @@ impl<'a> SpoolBatch<'a> {
     }
 
     fn refs(&mut self, hash: BodyHash) -> io::Result<DocumentRefs> {
-        if let Some(named) = self.named.get(&hash) {
-            return Ok(*named);
+        if let Some(ref_count) = self.changed_refs.get(&hash) {
+            return Ok(*ref_count);
         }
-        if let Some((looked, named)) = self.looked
-            && looked == hash
+        if let Some((read_hash, ref_count)) = self.last_read
+            && read_hash == hash
         {
-            return Ok(named);
+            return Ok(ref_count);
         }
         let value = self.spool.kv.get(&keys::count(hash))?;
-        let named = value.map_or(Ok(DocumentRefs::default()), |value| {
+        let ref_count = value.map_or(Ok(DocumentRefs::default()), |value| {
             DocumentRefs::read(&value)
         })?;
-        self.looked = Some((hash, named));
-        Ok(named)
+        self.last_read = Some((hash, ref_count));
+        Ok(ref_count)
     }
 
-    fn set_refs(&mut self, hash: BodyHash, named: DocumentRefs) {
-        self.looked = None;
-        self.named.insert(hash, named);
+    fn set_refs(&mut self, hash: BodyHash, ref_count: DocumentRefs) {
+        self.last_read = None;
+        self.changed_refs.insert(hash, ref_count);
     }
 
-    /// Returns the most changes that an event takes: its parts, two index entries, a reference count, and its
-    /// document if that is added or removed.
+    /// Returns the maximum number of changes that an event takes: its parts, two index entries, a reference count, and
+    /// its document if that is added or removed.
     pub(super) fn cost(bytes: usize, document: Option<usize>) -> usize {
         parts::count(bytes) + 3 + document.map_or(0, parts::count)
     }
@@ -169,11 +169,11 @@ impl<'a> SpoolBatch<'a> {
             return Ok(());
         }
         let mut ops = std::mem::take(&mut self.ops);
-        for (hash, named) in std::mem::take(&mut self.named) {
+        for (hash, ref_count) in std::mem::take(&mut self.changed_refs) {
             let key = keys::count(hash);
-            ops.push(match named.events {
+            ops.push(match ref_count.events {
                 0 => Op::Remove(key),
-                _ => Op::Put(key, named.value()),
+                _ => Op::Put(key, ref_count.value()),
             });
         }
         ops.push(Op::Put(keys::TOTALS.to_vec(), self.totals.value()));

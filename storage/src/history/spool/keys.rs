@@ -46,14 +46,14 @@ pub(super) struct EventLocation {
 }
 
 /// Returns the range of all keys with a prefix.
-fn all(letter: u8) -> (Vec<u8>, Vec<u8>) {
-    (vec![letter], vec![letter + 1])
+fn all(prefix: u8) -> (Vec<u8>, Vec<u8>) {
+    (vec![prefix], vec![prefix + 1])
 }
 
-fn key(letter: u8, parts: &[&[u8]]) -> Vec<u8> {
+fn key(prefix: u8, parts: &[&[u8]]) -> Vec<u8> {
     let bytes: usize = parts.iter().map(|part| part.len()).sum();
     let mut out = Vec::with_capacity(1 + bytes);
-    out.push(letter);
+    out.push(prefix);
     for part in parts {
         out.extend_from_slice(part);
     }
@@ -67,9 +67,9 @@ struct KeyReader<'a> {
 
 impl KeyReader<'_> {
     fn take<const N: usize>(&mut self) -> io::Result<[u8; N]> {
-        let (front, left) = self.left.split_first_chunk().ok_or_else(damaged)?;
+        let (reader, left) = self.left.split_first_chunk().ok_or_else(damaged)?;
         self.left = left;
-        Ok(*front)
+        Ok(*reader)
     }
 
     fn end(&self) -> io::Result<()> {
@@ -97,11 +97,11 @@ pub(super) fn head(ordinal: u32) -> Vec<u8> {
 
 /// Returns the ordinal in the key of a stream header or of an export position.
 pub(super) fn ordinal(key: &[u8]) -> io::Result<u32> {
-    let mut front = KeyReader {
+    let mut reader = KeyReader {
         left: key.get(1..).unwrap_or_default(),
     };
-    let ordinal = u32::from_be_bytes(front.take()?);
-    front.end().map(|()| ordinal)
+    let ordinal = u32::from_be_bytes(reader.take()?);
+    reader.end().map(|()| ordinal)
 }
 
 pub(super) fn id(stream: StreamId) -> Vec<u8> {
@@ -113,9 +113,9 @@ pub(super) fn id_value(ordinal: u32) -> Vec<u8> {
 }
 
 pub(super) fn id_ordinal(value: &[u8]) -> io::Result<u32> {
-    let mut front = KeyReader { left: value };
-    let ordinal = u32::from_be_bytes(front.take()?);
-    front.end().map(|()| ordinal)
+    let mut reader = KeyReader { left: value };
+    let ordinal = u32::from_be_bytes(reader.take()?);
+    reader.end().map(|()| ordinal)
 }
 
 pub(super) fn events() -> (Vec<u8>, Vec<u8>) {
@@ -137,12 +137,12 @@ pub(super) fn events_end(ordinal: u32) -> Vec<u8> {
 
 /// Returns the location in an event's key, with or without a part number at the end.
 pub(super) fn event_location(key: &[u8]) -> io::Result<EventLocation> {
-    let mut front = KeyReader {
+    let mut reader = KeyReader {
         left: key.get(1..).unwrap_or_default(),
     };
     Ok(EventLocation {
-        ordinal: u32::from_be_bytes(front.take()?),
-        seq: u64::from_be_bytes(front.take()?),
+        ordinal: u32::from_be_bytes(reader.take()?),
+        seq: u64::from_be_bytes(reader.take()?),
     })
 }
 
@@ -198,13 +198,13 @@ pub(super) fn agent_group(key: &[u8]) -> io::Result<&[u8]> {
 }
 
 pub(super) fn agent_position(key: &[u8]) -> io::Result<Position> {
-    let mut front = KeyReader {
+    let mut reader = KeyReader {
         left: &key[agent_group(key)?.len()..],
     };
     Ok(Position {
-        at_ms: !u64::from_be_bytes(front.take()?),
-        stream: StreamId(!u128::from_be_bytes(front.take()?)),
-        seq: !u64::from_be_bytes(front.take()?),
+        at_ms: !u64::from_be_bytes(reader.take()?),
+        stream: StreamId(!u128::from_be_bytes(reader.take()?)),
+        seq: !u64::from_be_bytes(reader.take()?),
     })
 }
 
@@ -213,10 +213,10 @@ pub(super) fn agent_value(ordinal: u32, fence: Fence) -> Vec<u8> {
 }
 
 pub(super) fn agent_numbers(value: &[u8]) -> io::Result<(u32, Fence)> {
-    let mut front = KeyReader { left: value };
-    let ordinal = u32::from_be_bytes(front.take()?);
-    let fence = Fence(u64::from_be_bytes(front.take()?));
-    front.end().map(|()| (ordinal, fence))
+    let mut reader = KeyReader { left: value };
+    let ordinal = u32::from_be_bytes(reader.take()?);
+    let fence = Fence(u64::from_be_bytes(reader.take()?));
+    reader.end().map(|()| (ordinal, fence))
 }
 
 pub(super) fn time(at_ms: u64, location: EventLocation) -> Vec<u8> {
@@ -235,15 +235,15 @@ pub(super) fn all_times() -> (Vec<u8>, Vec<u8>) {
 }
 
 pub(super) fn time_of(key: &[u8]) -> io::Result<(u64, EventLocation)> {
-    let mut front = KeyReader {
+    let mut reader = KeyReader {
         left: key.get(1..).unwrap_or_default(),
     };
-    let at_ms = u64::from_be_bytes(front.take()?);
+    let at_ms = u64::from_be_bytes(reader.take()?);
     let location = EventLocation {
-        ordinal: u32::from_be_bytes(front.take()?),
-        seq: u64::from_be_bytes(front.take()?),
+        ordinal: u32::from_be_bytes(reader.take()?),
+        seq: u64::from_be_bytes(reader.take()?),
     };
-    front.end().map(|()| (at_ms, location))
+    reader.end().map(|()| (at_ms, location))
 }
 
 pub(super) fn document(hash: BodyHash) -> Vec<u8> {
@@ -271,16 +271,16 @@ impl DocumentRefs {
     }
 
     pub(super) fn read(value: &[u8]) -> io::Result<Self> {
-        let mut front = KeyReader { left: value };
-        let events = u64::from_be_bytes(front.take()?);
-        if front.left.is_empty() {
+        let mut reader = KeyReader { left: value };
+        let events = u64::from_be_bytes(reader.take()?);
+        if reader.left.is_empty() {
             return Ok(Self {
                 events,
                 bytes: None,
             });
         }
-        let bytes = Some(u32::from_be_bytes(front.take()?));
-        front.end().map(|()| Self { events, bytes })
+        let bytes = Some(u32::from_be_bytes(reader.take()?));
+        reader.end().map(|()| Self { events, bytes })
     }
 }
 
@@ -297,10 +297,10 @@ impl Totals {
     }
 
     pub(super) fn read(value: &[u8]) -> io::Result<Self> {
-        let mut front = KeyReader { left: value };
-        let bytes = u64::from_be_bytes(front.take()?);
-        let events = u64::from_be_bytes(front.take()?);
-        front.end().map(|()| Self { bytes, events })
+        let mut reader = KeyReader { left: value };
+        let bytes = u64::from_be_bytes(reader.take()?);
+        let events = u64::from_be_bytes(reader.take()?);
+        reader.end().map(|()| Self { bytes, events })
     }
 }
 
@@ -327,9 +327,9 @@ impl SentCursor {
     }
 
     pub(super) fn read(value: &[u8]) -> io::Result<Self> {
-        let mut front = KeyReader { left: value };
-        let surely = u64::from_be_bytes(front.take()?);
-        let perhaps = u64::from_be_bytes(front.take()?);
-        front.end().map(|()| Self { surely, perhaps })
+        let mut reader = KeyReader { left: value };
+        let surely = u64::from_be_bytes(reader.take()?);
+        let perhaps = u64::from_be_bytes(reader.take()?);
+        reader.end().map(|()| Self { surely, perhaps })
     }
 }

@@ -23,8 +23,8 @@ const HEADS_PAGE: usize = 256;
 /// Limits on the work that is done at once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SpoolLimits {
-    /// Most changes in a batch, unless a single event needs more (at most 300). The store holds a process-wide lock
-    /// while it applies a batch.
+    /// Maximum number of changes in a batch, unless a single event needs more (at most 300). The store holds a
+    /// process-wide lock while it applies a batch.
     pub batch_ops: usize,
     /// Events that one call of [`Spool::trim`], [`Spool::expire`] or [`Spool::shrink_to`] examines.
     pub step_events: usize,

@@ -13,7 +13,8 @@ use super::open::Spool;
 use crate::history::event::EventKind;
 use crate::history::query::{Item, PAGE_BYTES_MAX, PAGE_MAX, PartialPage, Position, Query};
 
-/// Most index entries that are examined for one page: its items, and entries that are not flushed or were removed.
+/// Maximum number of index entries that are examined for one page: its items, and entries that are not flushed or were
+/// removed.
 const SCANNED_ENTRIES_MAX: usize = 8 * PAGE_MAX;
 
 /// Index entries of a kind that are read at a time.

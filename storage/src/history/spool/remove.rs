@@ -60,14 +60,14 @@ impl Spool {
         };
         for _ in 0..self.chunks() {
             let mut writer = self.writer.lock();
-            let candidate = self.oldest(from, upto, self.chunk(), |_| RemovalChoice::Take)?;
-            removed.more = !candidate.is_empty();
+            let candidates = self.oldest(from, upto, self.chunk(), |_| RemovalChoice::Take)?;
+            removed.more = !candidates.is_empty();
             if !removed.more {
                 self.forget_empty(&mut writer, ordinal)?;
                 break;
             }
-            removed.events += candidate.len() as u64;
-            self.remove(&mut writer, &candidate)?;
+            removed.events += candidates.len() as u64;
+            self.remove(&mut writer, &candidates)?;
         }
         Ok(removed)
     }
@@ -87,13 +87,13 @@ impl Spool {
             if !removed.more {
                 break;
             }
-            let mut candidate = Vec::new();
+            let mut candidates = Vec::new();
             for (key, _) in page {
                 let (_, location) = keys::time_of(&key)?;
-                candidate.push(self.candidate(location)?.ok_or_else(missing)?);
+                candidates.push(self.candidate(location)?.ok_or_else(missing)?);
             }
-            removed.events += candidate.len() as u64;
-            self.remove(&mut writer, &candidate)?;
+            removed.events += candidates.len() as u64;
+            self.remove(&mut writer, &candidates)?;
         }
         Ok(removed)
     }
@@ -130,8 +130,8 @@ impl Spool {
         limit: usize,
         mut pick: impl FnMut(&RemovalCandidate) -> RemovalChoice,
     ) -> io::Result<Vec<RemovalCandidate>> {
-        let mut candidate = Vec::new();
-        let mut held = 0;
+        let mut candidates = Vec::new();
+        let mut held_bytes = 0;
         let to = EventLocation {
             seq: upto.seq.saturating_add(1),
             ..upto
@@ -141,36 +141,36 @@ impl Spool {
             &keys::event(from),
             &keys::event(to),
             |key, value| {
-                let one = RemovalCandidate {
+                let candidate = RemovalCandidate {
                     location: keys::event_location(key)?,
                     event: decode(EnvelopeKind::SpooledEvent, &value)?,
                     bytes: value.len(),
                 };
-                match pick(&one) {
+                match pick(&candidate) {
                     RemovalChoice::Take => {
-                        held += one.bytes;
-                        candidate.push(one);
+                        held_bytes += candidate.bytes;
+                        candidates.push(candidate);
                     }
                     RemovalChoice::Leave => {}
                     RemovalChoice::Stop => return Ok(false),
                 }
-                Ok(candidate.len() < limit && held < CHUNK_BYTES)
+                Ok(candidates.len() < limit && held_bytes < CHUNK_BYTES)
             },
         )?;
-        Ok(candidate)
+        Ok(candidates)
     }
 
     /// Removes events, and earlier streams that become empty.
     pub(super) fn remove(
         &self,
         writer: &mut WriteState,
-        candidate: &[RemovalCandidate],
+        candidates: &[RemovalCandidate],
     ) -> io::Result<()> {
         writer.removals += 1;
         let mut streams = BTreeMap::new();
         let mut change = SpoolBatch::new(self, writer);
-        for one in candidate {
-            let ordinal = one.location.ordinal;
+        for candidate in candidates {
+            let ordinal = candidate.location.ordinal;
             let stream = match streams.get(&ordinal) {
                 Some(stream) => *stream,
                 None => {
@@ -179,18 +179,18 @@ impl Spool {
                     stream
                 }
             };
-            let document = match one.event.document {
+            let document = match candidate.event.document {
                 Some(hash) => change.freed_bytes(hash)?,
                 None => None,
             };
-            if change.is_full(SpoolBatch::cost(one.bytes, document)) {
+            if change.is_full(SpoolBatch::cost(candidate.bytes, document)) {
                 self.commit_removal(&mut change, writer)?;
             }
             change.remove(&LocatedEvent {
-                location: one.location,
+                location: candidate.location,
                 stream,
-                event: &one.event,
-                bytes: one.bytes,
+                event: &candidate.event,
+                bytes: candidate.bytes,
             })?;
         }
         self.commit_removal(&mut change, writer)?;
@@ -206,7 +206,7 @@ impl Spool {
         change: &mut SpoolBatch<'_>,
         writer: &mut WriteState,
     ) -> io::Result<()> {
-        let _alone = self.reading.write();
+        let _exclusive = self.reading.write();
         change.commit(writer)
     }
 

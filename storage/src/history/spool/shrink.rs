@@ -29,8 +29,8 @@ pub struct ShrinkResult {
     pub collapsed: u64,
     /// Events that were removed because they were the oldest.
     pub dropped: u64,
-    /// Events that were removed in either way but are stored in the sink. At most the latest state of an agent misses
-    /// them.
+    /// Events that were removed in either way but are stored in the sink. They can be missing only from an agent's
+    /// latest state.
     pub exported: u64,
     /// Whether the spool is still too large.
     pub more: bool,
@@ -47,7 +47,7 @@ pub(super) enum ShrinkState {
     Collapsing {
         /// The next key to examine.
         from: Vec<u8>,
-        /// The last event of the agent and kind that was examined last.
+        /// The newest event so far for the agent and kind being scanned.
         best: Option<LatestEvent>,
     },
     /// Removing the oldest events, except those that may be on their way to a sink.
@@ -74,14 +74,14 @@ struct RemovedCounts {
 }
 
 impl RemovedCounts {
-    fn count(writer: &WriteState, candidate: &[RemovalCandidate]) -> Self {
-        let is_lost = |one: &&RemovalCandidate| {
-            let sent = writer.sent.get(&one.location.ordinal);
-            sent.is_none_or(|sent| one.location.seq > sent.surely)
+    fn count(writer: &WriteState, candidates: &[RemovalCandidate]) -> Self {
+        let is_lost = |candidate: &&RemovalCandidate| {
+            let sent = writer.sent.get(&candidate.location.ordinal);
+            sent.is_none_or(|sent| candidate.location.seq > sent.surely)
         };
-        let lost = candidate.iter().filter(is_lost).count() as u64;
+        let lost = candidates.iter().filter(is_lost).count() as u64;
         Self {
-            exported: candidate.len() as u64 - lost,
+            exported: candidates.len() as u64 - lost,
             lost,
         }
     }
@@ -131,12 +131,12 @@ impl Spool {
         Ok(())
     }
 
-    /// Does nothing if the spool has at most `cap` bytes. Otherwise performs a bounded step towards an eighth less
-    /// than `cap`. The reported result is durable.
+    /// Does nothing if the spool has at most `cap` bytes. Otherwise performs a bounded step towards 7/8 of `cap`. The
+    /// reported result is durable.
     ///
     /// # Errors
     /// Fails if the store fails. Some events may have been removed then.
-    pub fn shrink_to(&self, cap: u64, keep: ShrinkPolicy) -> io::Result<ShrinkResult> {
+    pub fn shrink_to(&self, cap: u64, policy: ShrinkPolicy) -> io::Result<ShrinkResult> {
         let mut shrunk = ShrinkResult::default();
         for _ in 0..self.chunks() {
             let mut writer = self.writer.lock();
@@ -151,17 +151,17 @@ impl Spool {
             }
             match std::mem::take(&mut writer.shrinking) {
                 ShrinkState::Idle => {
-                    writer.shrinking = begin(keep);
+                    writer.shrinking = initial_state(policy);
                 }
                 ShrinkState::Collapsing { from, best } => {
-                    let candidate = self.collapse(&mut writer, from, best)?;
-                    shrunk.exported += candidate.exported;
-                    shrunk.collapsed += candidate.lost;
+                    let removed = self.collapse(&mut writer, from, best)?;
+                    shrunk.exported += removed.exported;
+                    shrunk.collapsed += removed.lost;
                 }
                 ShrinkState::Dropping { from } => {
-                    let candidate = self.drop_oldest(&mut writer, from, cap - cap / 8)?;
-                    shrunk.exported += candidate.exported;
-                    shrunk.dropped += candidate.lost;
+                    let removed = self.drop_oldest(&mut writer, from, cap - cap / 8)?;
+                    shrunk.exported += removed.exported;
+                    shrunk.dropped += removed.lost;
                     // no event is left that may be removed
                     shrunk.more = !matches!(writer.shrinking, ShrinkState::Idle);
                     if !shrunk.more {
@@ -192,7 +192,7 @@ impl Spool {
             return Ok(RemovedCounts::default());
         };
         let next = [&last[..], &[0]].concat();
-        let mut candidate = Vec::new();
+        let mut candidates = Vec::new();
         for (key, value) in &page {
             let group = keys::agent_group(key)?;
             let position = keys::agent_position(key)?;
@@ -202,7 +202,7 @@ impl Spool {
                 seq: position.seq,
             };
             let rank = (fence, position.at_ms, location);
-            let loser = match &mut best {
+            let superseded = match &mut best {
                 Some(best) if best.group == group => {
                     let smaller = best.rank.min(rank);
                     best.rank = best.rank.max(rank);
@@ -214,13 +214,13 @@ impl Spool {
                     continue;
                 }
             };
-            if !in_doubt(writer, loser) {
+            if !in_doubt(writer, superseded) {
                 // the best event so far may have been exported and removed meanwhile
-                candidate.extend(self.candidate(loser)?);
+                candidates.extend(self.candidate(superseded)?);
             }
         }
-        let removed = RemovedCounts::count(writer, &candidate);
-        self.remove(writer, &candidate)?;
+        let removed = RemovedCounts::count(writer, &candidates);
+        self.remove(writer, &candidates)?;
         writer.shrinking = ShrinkState::Collapsing { from: next, best };
         Ok(removed)
     }
@@ -232,35 +232,35 @@ impl Spool {
         from: EventLocation,
         goal: u64,
     ) -> io::Result<RemovedCounts> {
-        let mut left = writer.totals.bytes;
+        let mut remaining_bytes = writer.totals.bytes;
         let mut seen = from;
         let upto = EventLocation {
             ordinal: u32::MAX,
             seq: 0,
         };
-        let candidate = self.oldest(from, upto, self.chunk(), |one| {
-            if left <= goal {
+        let candidates = self.oldest(from, upto, self.chunk(), |candidate| {
+            if remaining_bytes <= goal {
                 return RemovalChoice::Stop;
             }
-            seen = one.location;
-            if in_doubt(writer, one.location) {
+            seen = candidate.location;
+            if in_doubt(writer, candidate.location) {
                 return RemovalChoice::Leave;
             }
-            left = left.saturating_sub(one.bytes as u64);
+            remaining_bytes = remaining_bytes.saturating_sub(candidate.bytes as u64);
             RemovalChoice::Take
         })?;
-        if candidate.is_empty() {
+        if candidates.is_empty() {
             return Ok(RemovedCounts::default());
         }
-        let removed = RemovedCounts::count(writer, &candidate);
-        self.remove(writer, &candidate)?;
+        let removed = RemovedCounts::count(writer, &candidates);
+        self.remove(writer, &candidates)?;
         writer.shrinking = ShrinkState::Dropping { from: seen };
         Ok(removed)
     }
 }
 
-fn begin(keep: ShrinkPolicy) -> ShrinkState {
-    match keep {
+fn initial_state(policy: ShrinkPolicy) -> ShrinkState {
+    match policy {
         ShrinkPolicy::Collapse => ShrinkState::Collapsing {
             from: Vec::new(),
             best: None,

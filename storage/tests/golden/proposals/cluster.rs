@@ -69,7 +69,7 @@ pub(super) fn proposals() -> Vec<Proposal> {
         Proposal::RemoveNode { node },
         Proposal::SetFeatureLevel { level: 2 },
     ];
-    all.extend(asked_of_members());
+    all.extend(operator_requests());
     all.extend([
         Proposal::NoteClock(NoteClock {
             begins: true,
@@ -86,7 +86,7 @@ pub(super) fn proposals() -> Vec<Proposal> {
 }
 
 /// Returns requests of operators about members, and records of versions that operators read.
-fn asked_of_members() -> Vec<Proposal> {
+fn operator_requests() -> Vec<Proposal> {
     let (node, term) = (NodeId(2), 300);
     let (voter, learner) = (MemberRole::Voter, MemberRole::Learner);
     let role = |before, role| Proposal::SetMemberRole { node, before, role };
@@ -112,16 +112,16 @@ fn asked_of_members() -> Vec<Proposal> {
 /// Unlimited nesting is a decoding error and does not overflow the stack.
 #[test]
 fn a_wrapped_proposal_inside_another_is_rejected() {
-    let asked = |proposal: Proposal| proposal.by_operator("".into());
-    let held = |proposal: Proposal| proposal.under_lease("expand".into(), Fence(7));
+    let by_operator = |proposal: Proposal| proposal.by_operator("".into());
+    let under_lease = |proposal: Proposal| proposal.under_lease("expand".into(), Fence(7));
     let cancel = Proposal::CancelDispatch {
         dispatch: DispatchId(7),
     };
-    for once in [asked(cancel.clone()), held(cancel)] {
+    for once in [by_operator(cancel.clone()), under_lease(cancel)] {
         let bytes = encode(EnvelopeKind::LogEntry, &entry(once.clone())).expect("small");
         let read = decode::<Entry>(EnvelopeKind::LogEntry, &bytes).expect("ours");
         assert_eq!(read.proposal, once);
-        for twice in [asked(once.clone()), held(once.clone())] {
+        for twice in [by_operator(once.clone()), under_lease(once.clone())] {
             let bytes = encode(EnvelopeKind::LogEntry, &entry(twice)).expect("small");
             assert!(decode::<Entry>(EnvelopeKind::LogEntry, &bytes).is_err());
         }

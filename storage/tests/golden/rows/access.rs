@@ -45,7 +45,7 @@ fn outcomes() -> Vec<Outcome> {
 }
 
 pub(super) fn rows() -> Vec<Row> {
-    let answers = outcomes().into_iter().map(|outcome| {
+    let outcome_rows = outcomes().into_iter().map(|outcome| {
         Row::Idempotency(Arc::new(IdempotencyRow {
             digest: [1; 32],
             outcome,
@@ -53,7 +53,7 @@ pub(super) fn rows() -> Vec<Row> {
             at_ms: 3,
         }))
     });
-    let mut rows: Vec<_> = answers.collect();
+    let mut rows: Vec<_> = outcome_rows.collect();
     rows.push(Row::EnrollmentToken(Arc::new(enrollment_token())));
     rows.push(Row::Enrollment(Arc::new(Enrollment {
         agent: uid(1),

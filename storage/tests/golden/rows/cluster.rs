@@ -53,7 +53,7 @@ fn outcomes() -> Vec<Outcome> {
 }
 
 pub(super) fn rows() -> Vec<Row> {
-    let answers = outcomes().into_iter().map(|outcome| {
+    let outcome_rows = outcomes().into_iter().map(|outcome| {
         Row::Idempotency(Arc::new(IdempotencyRow {
             digest: [1; 32],
             outcome,
@@ -69,7 +69,7 @@ pub(super) fn rows() -> Vec<Row> {
             lost_ms,
         }))
     };
-    let mut rows: Vec<_> = answers.collect();
+    let mut rows: Vec<_> = outcome_rows.collect();
     rows.extend([liveness(false, None), liveness(true, Some(301))]);
     rows.push(Row::Lease(Arc::new(Lease {
         name: "rollout".into(),

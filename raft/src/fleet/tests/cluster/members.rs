@@ -92,9 +92,9 @@ fn a_transfer_leaves_a_record_and_returns_its_term() {
         let (before, term) = (Some(NODE), 7);
         Proposal::TransferLeader { before, to, term }.by_operator("192.0.2.7".into())
     };
-    let there = log.apply(lead(Some(SECOND)));
-    assert_eq!(there.outcome, Outcome::LeaderAsked { term: 7 });
-    let record = recorded(&there).expect("a record");
+    let transferred = log.apply(lead(Some(SECOND)));
+    assert_eq!(transferred.outcome, Outcome::LeaderAsked { term: 7 });
+    let record = recorded(&transferred).expect("a record");
     assert_eq!((&*record.action, &*record.target), ("leader.transfer", "2"));
     assert_eq!(
         (&*record.before, &*record.after),
@@ -149,9 +149,9 @@ fn removed_nodes_and_their_ids_have_the_same_limit() {
     let many = REMOVED_MAX as u64 + 10;
     for node in 2..2 + many {
         log.register(NodeId(node));
-        let mut given = peer(node, 0);
-        given.key[..8].copy_from_slice(&node.to_le_bytes());
-        log.outcome(Proposal::PutPeer { peer: given });
+        let mut member = peer(node, 0);
+        member.key[..8].copy_from_slice(&node.to_le_bytes());
+        log.outcome(Proposal::PutPeer { peer: member });
     }
     // The lowest id is removed last, when the list is full.
     for node in (2..2 + many).rev() {
