@@ -253,11 +253,14 @@ impl SocketAgents {
     ) -> Option<Vec<Vec<u8>>> {
         let mut out = Vec::new();
         let mut incoming = first;
-        for _ in 0..READ_BATCH_MAX {
+        for count in 1..=READ_BATCH_MAX {
             match incoming? {
                 Ok(Message::Binary(payload)) => out.extend(self.receive(plan, stats, &payload)),
                 Ok(_) => {}
                 Err(_) => return None,
+            }
+            if count == READ_BATCH_MAX {
+                break;
             }
             match stream.next().now_or_never() {
                 Some(next) => incoming = next,
