@@ -15,7 +15,10 @@ pub(super) struct Translated {
 
 /// Translates a connection string. A URL is returned unchanged.
 pub(super) fn translate(text: &str) -> Result<Translated, String> {
-    if text.contains("://") {
+    if text
+        .split_once("://")
+        .is_some_and(|(scheme, _)| !scheme.contains('='))
+    {
         return Ok(Translated {
             url: text.to_owned(),
             max_pool_size: None,
@@ -33,6 +36,8 @@ pub(super) fn translate(text: &str) -> Result<Translated, String> {
     let mut has_host = false;
     for (name, value) in options(text)? {
         let invalid = || format!("the option {name} of the connection string has no usable value");
+        // `Url` takes a percent sign for the start of an escape.
+        let escaped = value.replace('%', "%25");
         match normalize(&name).as_str() {
             "host" | "server" => {
                 url.set_host(Some(&bracketed(&value)))
@@ -43,9 +48,9 @@ pub(super) fn translate(text: &str) -> Result<Translated, String> {
                 let port: u16 = value.parse().map_err(|_| invalid())?;
                 url.set_port(Some(port)).map_err(|()| invalid())?;
             }
-            "username" | "userid" | "user" => url.set_username(&value).map_err(|()| invalid())?,
-            "password" => url.set_password(Some(&value)).map_err(|()| invalid())?,
-            "database" | "db" => url.set_path(&value),
+            "username" | "userid" | "user" => url.set_username(&escaped).map_err(|()| invalid())?,
+            "password" => url.set_password(Some(&escaped)).map_err(|()| invalid())?,
+            "database" | "db" => url.set_path(&escaped),
             "maxpoolsize" | "maximumpoolsize" => translated.max_pool_size = Some(value),
             "sslmode" => match normalize(&value).as_str() {
                 "disable" => translated.tls = Some("disable"),
@@ -141,6 +146,12 @@ mod tests {
                 ignored: vec!["Timeout".to_owned()],
             }
         );
+    }
+
+    #[test]
+    fn passwords_may_contain_url_syntax() {
+        let translated = translate("Host=h;Username=u;Password=a%41://b").unwrap();
+        assert_eq!(translated.url, "postgres://u:a%2541%3A%2F%2Fb@h");
     }
 
     #[test]
