@@ -8,6 +8,7 @@ use ampora_raft::records::{Group, VersionRef};
 
 use crate::api::Api;
 use crate::api::agents::{STRIDE, body_ref};
+use crate::view::redact;
 
 /// Maximum number of distinct effective configurations to read.
 const SAMPLE: usize = 4;
@@ -58,7 +59,7 @@ async fn reported_name(api: &Api, fleet: &Fleet, group: &Group) -> Option<String
         if files.iter().all(|file| !file.name.is_empty())
             && let Some(file) = files.first()
         {
-            return Some(file.name.to_string());
+            return Some(redact::text(&file.name).into_owned());
         }
     }
     None

@@ -280,6 +280,7 @@ async fn unnamed_file_for_agents_with_named_files_causes_a_warning() {
     );
     for (files, count) in [
         (&[("", "a: 1\n")][..], 0),
+        (&[("https://ada:hunter2@host/a.yaml", "a: 1\n")][..], 1),
         (&[("collector.yaml", "a: 1\n")][..], 1),
     ] {
         let effective = Some(app.store_files(files));
@@ -291,6 +292,7 @@ async fn unnamed_file_for_agents_with_named_files_causes_a_warning() {
             },
         );
         let found = warnings(&form).await;
+        assert!(!found.to_string().contains("hunter2"), "{found}");
         assert_eq!(found.as_array().map(Vec::len), Some(count), "{found}");
         let preview = app
             .get("/groups/prod/preview?configuration=edge")
