@@ -184,13 +184,12 @@ impl Consensus {
         let mut metrics = self.raft.metrics();
         let transferred = async {
             while metrics.borrow_watched().current_leader != Some(to.0) {
-                if metrics.changed().await.is_err() {
-                    return;
-                }
+                metrics.changed().await.map_err(|_| ProposeError::Stopped)?;
             }
+            Ok(())
         };
         match tokio::time::timeout(TRANSFER_DEADLINE, transferred).await {
-            Ok(()) => Ok(()),
+            Ok(result) => result,
             Err(_elapsed) => Err(ProposeError::Unavailable(format!(
                 "node {} has not become the leader in time",
                 to.0
