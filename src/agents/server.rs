@@ -110,7 +110,7 @@ pub struct AgentServer {
 
 impl std::fmt::Debug for AgentServer {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Room")
+        f.debug_struct("AgentServer")
             .field("proposer", &self.proposer)
             .field("settings", &self.settings)
             .finish_non_exhaustive()

@@ -73,10 +73,6 @@ pub struct Limits {
     pub event_bytes: usize,
     /// Timeout for receiving a request body.
     pub body_timeout: Duration,
-    /// Timeout for receiving a request head.
-    pub header_timeout: Duration,
-    /// Maximum number of connections to the listener.
-    pub connections: usize,
     /// Maximum number of retained snapshots; the oldest is evicted. Each one pins the old versions
     /// of changed records in memory.
     pub snapshots: usize,
@@ -97,8 +93,6 @@ impl Default for Limits {
             streams: 1000,
             event_bytes: 48 * 1024 * 1024,
             body_timeout: Duration::from_secs(30),
-            header_timeout: Duration::from_secs(10),
-            connections: 1024,
             snapshots: 2,
             snapshot_kept: Duration::from_secs(600),
             snapshot_readers: 2,

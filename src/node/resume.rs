@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use ampora_raft::consensus::{Consensus, RowStore, last_index};
+use ampora_raft::consensus::{Consensus, last_index};
 use ampora_raft::time::Clock;
 use ampora_storage::store::Store;
 
@@ -66,9 +66,9 @@ pub(super) async fn may_use_log(
         return Ok(true);
     };
     let file = |what| move |source| RunError::File { what, source };
-    let last = last_index(store.log()).await.map_err(file("the log"))?;
-    // After a crash, an installed snapshot can be ahead of the log.
-    let last = last.max(store.rows().durable_index());
+    let last = last_index(store.log(), &*store.rows())
+        .await
+        .map_err(file("the log"))?;
     match cluster::check_restart(peering.clone(), identity, last).await {
         RestartCheck::Resume => Ok(true),
         RestartCheck::Copied { address } => Err(RunError::Copied {

@@ -8,7 +8,7 @@ use ampora::cluster::{
     RestartCheck, drive_members, origin, rebuild, rendezvous, run_restart_checks,
 };
 use ampora::tasks::Tasks;
-use ampora_raft::consensus::{self, BootstrapMode, Consensus, RowStore};
+use ampora_raft::consensus::{self, BootstrapMode, Consensus};
 use ampora_raft::fleet::FEATURE_LEVEL;
 use ampora_raft::ids::NodeId;
 use ampora_raft::proposal::Proposal;
@@ -102,8 +102,7 @@ async fn last_index(disk: &CrashKv) -> io::Result<u64> {
         None,
         Arc::new(|_: &io::Error| {}),
     )?;
-    let logged = consensus::last_index(Log::new(kv, flusher)).await?;
-    Ok(logged.max(rows.durable_index()))
+    consensus::last_index(Log::new(kv, flusher), &rows).await
 }
 
 fn others(environment: &Environment) -> Vec<NodeId> {

@@ -326,14 +326,16 @@ impl Consensus {
     }
 }
 
-/// Returns the index of the last entry of a log that has not started; 0 if it is empty.
+/// Returns the index of the last entry on disk, before the log has started; 0 if there is none.
 ///
 /// # Errors
 /// If the log cannot be read.
-pub async fn last_index<L>(mut log: L) -> io::Result<u64>
+pub async fn last_index<L>(mut log: L, rows: &dyn RowStore) -> io::Result<u64>
 where
     L: RaftLogStorage<TypeConfig>,
 {
     let state = log.get_log_state().await?;
-    Ok(state.last_log_id.map_or(0, |id| id.index))
+    let logged = state.last_log_id.map_or(0, |id| id.index);
+    // After a crash, an installed snapshot can be ahead of the log.
+    Ok(logged.max(rows.durable_index()))
 }
