@@ -120,9 +120,9 @@ const RULES: &[Rule] = &[
     Rule {
         names: &["unsafe"],
         within: EVERYWHERE,
-        allowed: &["storage/src/barrier.rs", "chaos/src/chance.rs"],
+        allowed: &["storage/src/barrier.rs"],
         binds_tests: true,
-        why: "only two files that replace libc functions may contain unsafe code",
+        why: "only the file that replaces a libc function may contain unsafe code",
     },
 ];
 

@@ -86,7 +86,8 @@ fn time_close_handshake(server: &Server, payload: &[u8]) -> Duration {
     let expected = if payload.is_empty() {
         1000..=1005
     } else {
-        code..=code
+        let sent = u16::from_be_bytes([payload[0], payload[1]]);
+        sent..=sent
     };
     assert!(expected.contains(&code), "{code}");
     assert_eq!(agent.end(), End::Cut, "and the connection ends");
