@@ -10,7 +10,7 @@ use reqwest::Method;
 use serde_json::json;
 
 use crate::dispatches::Targets;
-use crate::node::NodeSection;
+use crate::node::Node;
 use crate::operator::{Cluster, Operator};
 use crate::report::Report;
 use crate::wait::{Stopwatch, until};

@@ -29,7 +29,7 @@ use super::agents::{AgentPresenter, STRIDE};
 use super::backend::{Progress, RaftStatus, View};
 use super::extract::QueryParams;
 use super::openapi::Operation;
-use super::problem::ConfigProblem;
+use super::problem::Problem;
 use crate::live::state::AgentState;
 
 /// No parameters.

@@ -23,7 +23,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 
 use client::{Client, Key, as_node, frame, head, settings, stolen};
-use node::NodeSection;
+use node::Node;
 
 /// Largest frames that a member and a node without a member's key may send.
 const FRAME_BYTES_MAX: u32 = 8 * 1024 * 1024 + 64 * 1024;

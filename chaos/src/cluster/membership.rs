@@ -102,7 +102,7 @@ async fn last_index(disk: &CrashKv) -> io::Result<u64> {
         None,
         Arc::new(|_: &io::Error| {}),
     )?;
-    consensus::last_index(Log::new(kv, flusher), &rows).await
+    consensus::last_index(Log::new(kv, flusher), &*rows).await
 }
 
 fn others(environment: &Environment) -> Vec<NodeId> {

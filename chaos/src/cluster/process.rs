@@ -36,7 +36,7 @@ use super::{disk, duty, membership, peers, sockets};
 use crate::clocks::Clocks;
 use crate::handle::{CALLS_MAX, INBOX_MAX, NewConnection, NodeHandle, OperatorRequest};
 use crate::invariants::Oracle;
-use crate::network::IpNetwork;
+use crate::network::Network;
 use crate::rng::Rng;
 use crate::trace::Trace;
 

@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 use super::agreement::DigestComparison;
 use super::log_limits::{LogLimits, LogUsage};
 use super::machine::StateMachine;
-use super::network::IpNetwork;
+use super::network::Network;
 use super::ports::{EffectSink, NoPeers, PeerNetwork, RowStore, Timings};
 use super::propose::PROPOSE_DEADLINE;
 use super::renewals::Renewals;

@@ -44,7 +44,7 @@ pub use group::{Assignment, Group, Pace};
 pub use interner::StringInterner;
 pub use join_token::JoinToken;
 pub use lease::Lease;
-pub use liveness::LocalLiveness;
+pub use liveness::Liveness;
 pub use log_progress::LogProgress;
 pub use member_note::{MemberNote, MemberRole};
 pub use node::{FleetMeta, Node};

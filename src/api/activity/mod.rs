@@ -22,7 +22,7 @@ use super::Api;
 use super::audit::{self, ScanStep};
 use super::extract::{QueryParams, ReadRequest};
 use super::paging::{ListKind, PageRequest};
-use super::problem::ConfigProblem;
+use super::problem::Problem;
 use crate::api::extract::time_parameter;
 use crate::view::redact;
 use crate::view::timestamp::rfc3339;

@@ -19,7 +19,7 @@ use crate::api::Api;
 use crate::api::backend::View;
 use crate::api::extract::{QueryParams, ReadRequest};
 use crate::api::paging::{ListKind, PageRequest, take};
-use crate::api::problem::ConfigProblem;
+use crate::api::problem::Problem;
 use crate::live::index::{AgentIndex, IndexedAgent};
 use crate::live::query::{AgentFilter, Order, SortKey, contains_ignoring_case, reserved_key};
 use crate::live::row::AgentRow;

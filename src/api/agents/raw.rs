@@ -16,7 +16,7 @@ use crate::api::Api;
 use crate::api::auth;
 use crate::api::backend::ReportedFile;
 use crate::api::extract::ReadRequest;
-use crate::api::problem::ConfigProblem;
+use crate::api::problem::Problem;
 use crate::api::reject::outcome_error;
 use crate::view::redact;
 

@@ -23,7 +23,7 @@ use super::Api;
 use super::backend::View;
 use super::extract::QueryParams;
 use super::paging::{ListKind, PageRequest};
-use super::problem::ConfigProblem;
+use super::problem::Problem;
 use crate::api::extract::time_parameter;
 
 /// Number of records per read from the store, which blocks a thread for a few milliseconds.

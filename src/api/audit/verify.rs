@@ -8,7 +8,7 @@ use utoipa::{IntoParams, ToSchema};
 use super::super::Api;
 use super::super::extract::QueryParams;
 use super::super::paging::{ListKind, PageRequest};
-use super::super::problem::ConfigProblem;
+use super::super::problem::Problem;
 use super::{AuditRow, STRIDE, number, read};
 
 /// Maximum number of records checked per request.

@@ -13,7 +13,7 @@ use super::NoQuery;
 use crate::api::Api;
 use crate::api::extract::QueryParams;
 use crate::api::openapi::Operation;
-use crate::api::problem::ConfigProblem;
+use crate::api::problem::Problem;
 
 /// All named leases.
 #[derive(Debug, Serialize, ToSchema)]

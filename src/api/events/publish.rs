@@ -9,7 +9,7 @@ use tokio_util::sync::CancellationToken;
 use super::batch::{self, Observation};
 use crate::api::Api;
 use crate::api::live::blocking;
-use crate::api::problem::ConfigProblem;
+use crate::api::problem::Problem;
 use crate::live::events::{AgentChange, EventBatch, EventId, Ring};
 use crate::live::state::Condition;
 use crate::live::trend::HealthSample;

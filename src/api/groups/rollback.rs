@@ -9,7 +9,7 @@ use axum::response::Response;
 use super::dry_run::ChangeQuery;
 use super::{change_group, current};
 use crate::api::extract::{PathParams, QueryParams, WriteRequest};
-use crate::api::problem::ConfigProblem;
+use crate::api::problem::Problem;
 use crate::api::{Api, precondition};
 
 /// Offers the quarantined version again, starting with ten agents.

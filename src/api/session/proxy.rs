@@ -4,7 +4,7 @@ use ampora_raft::records::Role;
 
 use crate::api::auth::{Caller, Credential, unauthenticated};
 use crate::api::browser::{Ingress, text};
-use crate::api::problem::ConfigProblem;
+use crate::api::problem::Problem;
 use crate::api::{Api, tokens};
 
 const USER: &str = "x-forwarded-user";

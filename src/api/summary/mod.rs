@@ -17,7 +17,7 @@ use super::backend::{RaftStatus, View};
 use super::cluster::{self, NoQuery};
 use super::extract::QueryParams;
 use super::openapi::Operation;
-use super::problem::ConfigProblem;
+use super::problem::Problem;
 use crate::live::index::AgentIndex;
 use crate::live::state::{Condition, ConfigCondition};
 use crate::live::trend::TrendPoint;

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use super::problem::ConfigProblem;
+use super::problem::Problem;
 use crate::net::trust::TrustError;
 
 /// The failure of a client command.

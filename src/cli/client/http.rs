@@ -11,7 +11,7 @@ use url::Url;
 
 use super::connect::{ClientSettings, TokenLookup};
 use super::error::ClientError;
-use super::problem::ConfigProblem;
+use super::problem::Problem;
 use crate::entropy;
 use crate::net::trust;
 

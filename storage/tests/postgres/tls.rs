@@ -128,11 +128,11 @@ async fn each_mode_verifies_what_it_promises() {
             let error = connect(&url, tls)
                 .await
                 .expect_err("the connection must fail");
-            let error_text = format!("{} {error:?}", error.reason());
-            assert!(matches!(error, Error::Tls { .. }), "{error_text}");
+            let text = format!("{} {error:?}", error.reason());
+            assert!(matches!(error, Error::Tls { .. }), "{text}");
             assert!(
-                error_text.contains(server_error) && !error_text.contains("hunter2"),
-                "{tls:?}: {error_text}"
+                text.contains(server_error) && !text.contains("hunter2"),
+                "{tls:?}: {text}"
             );
             assert!(!error.is_transient());
         }
@@ -145,11 +145,8 @@ async fn each_mode_verifies_what_it_promises() {
             "{error}"
         );
         // by default, TLS is not used for loopback addresses
-        assert!(
-            !connect(&url("db.example", "postgres", ""), None)
-                .await
-                .unwrap()
-        );
+        let is_encrypted = connect(&url("db.example", "postgres", ""), None).await;
+        assert!(!is_encrypted.unwrap());
     }
 }
 

@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use std::sync::LazyLock;
 
 use crate::config::{
-    Config, Loaded, Origin, Problem, REDACTED, Sources, effective, load, locate_admin,
+    Config, ConfigProblem, Loaded, REDACTED, SettingSource, Sources, effective, load, locate_admin,
 };
 
 /// The configuration file of this process.
@@ -71,14 +71,14 @@ fn split(bytes: &[u8]) -> (&[u8], &[u8]) {
 
 /// Checks the location of a problem: a line of the file, a variable, a flag, or the name of the file if it concerns
 /// the whole file.
-fn check_location(problem: &Problem, lines: u64) {
+fn check_location(problem: &ConfigProblem, lines: u64) {
     assert!(!problem.text.is_empty());
     match &problem.origin {
-        Some(Origin::File { path, line, column }) => {
+        Some(SettingSource::File { path, line, column }) => {
             assert_eq!(path, &*FILE);
             assert!((1..=lines + 1).contains(line) && *column >= 1, "{problem}");
         }
-        Some(Origin::Variable(_) | Origin::Flag(_)) => {}
+        Some(SettingSource::Variable(_) | SettingSource::Flag(_)) => {}
         None => assert!(
             problem.text.contains(&*FILE.to_string_lossy()),
             "nowhere: {problem}"
