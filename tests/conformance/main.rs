@@ -31,7 +31,7 @@ use row::{Proof, Row};
 
 /// Number of tests that run in parallel. It is larger than the number of cores, because the tests mostly wait for a
 /// server.
-const ROWS_AT_A_TIME: usize = 12;
+const ROWS_AT_A_TIME: usize = 6;
 
 /// Whether each test passed, by its name.
 pub(crate) type Results = BTreeMap<&'static str, bool>;
