@@ -12,8 +12,8 @@ use ampora_raft::ids::NodeId;
 
 use super::join::{FILE_BYTES_MAX, JoinError, JoiningNode, request_join};
 use super::peering::{Peering, PeeringError};
-use super::rebuild;
 use super::token::DecodedJoinToken;
+use super::{rebuild, seeds};
 use crate::cluster::identity::{IdentityError, NodeIdentity};
 use crate::cluster::peer::PeerHandler;
 use crate::cluster::peer::{JoinAccepted, PeerEndpoint};
@@ -56,7 +56,8 @@ impl Bootstrap {
     }
 }
 
-/// Determines this node's identity. A stored identity takes precedence over `cluster.join`.
+/// Determines this node's identity. A stored identity takes precedence over `cluster.join` and
+/// `cluster.seeds`.
 ///
 /// # Errors
 /// Fails if listening, joining or storing the identity fails. The next start tries again.
@@ -68,7 +69,7 @@ pub async fn resolve_identity(
 ) -> Result<Bootstrap, BootstrapError> {
     if let Some(identity) = stored {
         let all = peering.addresses();
-        if !all.is_empty() {
+        if !all.is_empty() || peering.shared_key().is_some() {
             let peer_address = all.iter().find(|(node, _)| **node != identity.node);
             let peer_address = peer_address.map(|(_, address)| &**address);
             peering
@@ -77,16 +78,11 @@ pub async fn resolve_identity(
         }
         return Ok(Bootstrap::of(identity, config));
     }
-    let Some(join_by) = &config.cluster.join else {
+    let Some((joined, newcomer)) = join_cluster(config, peering, peer_service).await? else {
         let identity = NodeIdentity::founder(config.node.id);
         identity.write(&config.node.data_dir)?;
         return Ok(Bootstrap::of(identity, config));
     };
-    let (token, first_address) = read_token(join_by, config.cluster.join_token_file.as_deref())?;
-    let peer_address = first_address.or_else(|| token.addresses.first().map(|address| &**address));
-    let address = peering.open(None, peer_address, peer_service).await?;
-    let newcomer = newcomer(config, peering, address);
-    let joined = request_join(&token, first_address, &newcomer, JOIN_TIMEOUT).await?;
     let identity = store_membership(&joined, &newcomer, peering)?;
     tracing::info!(
         node = identity.node.0,
@@ -94,6 +90,29 @@ pub async fn resolve_identity(
         "joined the cluster"
     );
     Ok(Bootstrap::of(identity, config))
+}
+
+/// Joins the configured cluster. Returns `None` if this node must found one.
+async fn join_cluster(
+    config: &Config,
+    peering: &Peering,
+    peer_service: &Arc<impl PeerHandler>,
+) -> Result<Option<(JoinAccepted, JoiningNode)>, BootstrapError> {
+    if let Some(shared) = peering.shared_key() {
+        let address = peering.open(None, None, peer_service).await?;
+        let newcomer = newcomer(config, peering, address);
+        let joined = seeds::find_cluster(&config.cluster.seeds, shared, &newcomer).await?;
+        return Ok(joined.map(|joined| (joined, newcomer)));
+    }
+    let Some(join_by) = &config.cluster.join else {
+        return Ok(None);
+    };
+    let (token, first_address) = read_token(join_by, config.cluster.join_token_file.as_deref())?;
+    let peer_address = first_address.or_else(|| token.addresses.first().map(|address| &**address));
+    let address = peering.open(None, peer_address, peer_service).await?;
+    let newcomer = newcomer(config, peering, address);
+    let joined = request_join(&token, first_address, &newcomer, JOIN_TIMEOUT).await?;
+    Ok(Some((joined, newcomer)))
 }
 
 /// Describes this node for a join request.

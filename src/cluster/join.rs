@@ -16,7 +16,7 @@ use crate::cluster::peer::{
 };
 
 /// The timeout per member, long enough for an election and a commit.
-const TIMEOUT: Duration = Duration::from_secs(20);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The initial backoff, which gives members time to apply a new token. It doubles with each
 /// attempt.
@@ -265,7 +265,7 @@ pub(super) fn hello_request(cluster: u128) -> Hello {
 }
 
 /// Builds a join request. The proof is added once the TLS session exists.
-fn request(newcomer: &JoiningNode) -> JoinRequest {
+pub(super) fn request(newcomer: &JoiningNode) -> JoinRequest {
     JoinRequest {
         public_key: Bytes::new(),
         signature: Bytes::new(),

@@ -15,6 +15,7 @@ pub mod rebuild;
 mod removal;
 pub mod rendezvous;
 mod restart_check;
+pub mod seeds;
 pub mod token;
 mod watch;
 

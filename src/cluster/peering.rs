@@ -90,13 +90,15 @@ impl Peering {
         let data_dir = config.node.data_dir.clone();
         let key = Arc::new(NodeKey::load_or_generate(&data_dir)?);
         let book = AddressBook::load(&data_dir)?;
+        let secret = config.cluster.secret.as_ref();
+        let shared = secret.map(|secret| NodeKey::from_cluster_secret(secret.expose()));
         let tasks = Tasks::new();
         let peering = Self {
             peers: Peers::new(key.clone(), book.clone(), &tasks, Entropy::system()),
             key,
             initial: BTreeMap::clone(&book.all()),
             book,
-            trust: TrustedKeys::new(),
+            trust: TrustedKeys::with_shared(shared.transpose()?),
             listen: config.peer.listen,
             advertise: config.peer.advertise.clone(),
             data_dir,
@@ -107,6 +109,12 @@ impl Peering {
         };
         peering.trust_known_peers();
         Ok(Arc::new(peering))
+    }
+
+    /// Returns the key that is derived from `cluster.secret`, if that is set.
+    #[must_use]
+    pub fn shared_key(&self) -> Option<&NodeKey> {
+        self.trust.shared()
     }
 
     /// Returns the last known addresses, including this node's. Empty if the peer listener has

@@ -24,7 +24,7 @@ const PERIOD: Duration = Duration::from_secs(2);
 /// The number of rounds without a quorum between warnings.
 const ROUNDS_PER_WARNING: u32 = 10;
 
-/// Returns the addresses in `cluster.join`, which are tried in addition to the last known ones.
+/// Returns the addresses in `cluster.join` or `cluster.seeds`, which are tried in addition to the last known ones.
 #[must_use]
 pub fn configured_addresses(config: &Config) -> Vec<Arc<str>> {
     match &config.cluster.join {
@@ -34,7 +34,12 @@ pub fn configured_addresses(config: &Config) -> Vec<Arc<str>> {
             let token = DecodedJoinToken::decode(text.expose());
             token.map(|token| token.addresses).unwrap_or_default()
         }
-        None => Vec::new(),
+        None => config
+            .cluster
+            .seeds
+            .iter()
+            .map(|seed| seed.as_str().into())
+            .collect(),
     }
 }
 

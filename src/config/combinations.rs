@@ -36,6 +36,9 @@ pub(super) fn check(config: &Config, origins: &Origins) -> Vec<ConfigProblem> {
         }
     }
     check_join(config, &mut report);
+    if let Some(text) = seeds_problem(config) {
+        report("cluster.seeds", text.to_owned());
+    }
     if config.postgres.read_url.is_some() && config.postgres.url.is_none() {
         let text = "`postgres.read_url` needs `postgres.url`: nothing would be written";
         report("postgres.read_url", text.to_owned());
@@ -83,6 +86,26 @@ fn check_join(config: &Config, report: &mut impl FnMut(&str, String)) {
         ),
         // An existing member needs no token to find its peers at an address.
         (Some(JoinBy::Address(_)), _) | (Some(JoinBy::Token(_)) | None, false) => {}
+    }
+}
+
+fn seeds_problem(config: &Config) -> Option<&'static str> {
+    let (cluster, own) = (&config.cluster, config.peer.advertise.as_ref());
+    if cluster.seeds.is_empty() {
+        cluster
+            .secret
+            .as_ref()
+            .map(|_| "`cluster.secret` needs `cluster.seeds`")
+    } else if cluster.secret.is_none() {
+        Some("`cluster.seeds` needs `cluster.secret` or `cluster.secret_file`")
+    } else if cluster.join.is_some() {
+        Some("`cluster.seeds` replaces `cluster.join`: set only one of them")
+    } else if config.node.id.is_some() {
+        Some("`cluster.seeds` excludes `node.id`: a node that lost its disk needs a new id")
+    } else if own.is_none_or(|own| !cluster.seeds.contains(own)) {
+        Some("`cluster.seeds` must contain the `peer.advertise` of this node")
+    } else {
+        None
     }
 }
 

@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, path::PathBuf};
 use super::*;
 
 mod proxies;
+mod seeds;
 
 /// Loads a file, variables and `--set` flags. Strips the temporary directory from error messages.
 fn try_load(file: &str, variables: &[(&str, &str)], set: &[&str]) -> Result<Loaded, Vec<String>> {

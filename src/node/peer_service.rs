@@ -17,11 +17,11 @@ use tokio::sync::watch;
 use crate::agents::forward;
 use crate::agents::server::AgentServer;
 use crate::cluster::Peering;
-use crate::cluster::origin;
 use crate::cluster::peer::{
     AgentActivity, ForwardedPoll, ForwardedReply, Hello, JoinAccepted, JoinRequest, JoinResponse,
     KeyHash, MemberAddress, PeerHandler, PeerIdentity,
 };
+use crate::cluster::{origin, seeds};
 use crate::history::reader::HistoryReader;
 
 /// The status of a forwarded poll that this node cannot serve. The agent retries.
@@ -31,6 +31,8 @@ const UNAVAILABLE: u16 = 503;
 /// before the log starts.
 #[derive(Debug)]
 pub struct PeerService {
+    /// The ID in the data directory. It tells seeds that this node is not empty while its log is loading.
+    stored: Option<NodeId>,
     log: watch::Sender<Option<(Consensus, Arc<Peering>)>>,
     server: OnceLock<Arc<AgentServer>>,
     past: OnceLock<Arc<HistoryReader>>,
@@ -39,8 +41,9 @@ pub struct PeerService {
 impl PeerService {
     /// Creates the service without a log or agent server.
     #[must_use]
-    pub fn new() -> Arc<Self> {
+    pub fn new(stored: Option<NodeId>) -> Arc<Self> {
         Arc::new(Self {
+            stored,
             log: watch::Sender::new(None),
             server: OnceLock::new(),
             past: OnceLock::new(),
@@ -70,6 +73,26 @@ impl PeerService {
                 std::future::pending::<()>().await;
             }
         }
+    }
+
+    /// Returns the hash of the join token to redeem for a caller. A seed gets a new token.
+    async fn token_for(
+        &self,
+        caller: KeyHash,
+        key: KeyHash,
+        address: &str,
+    ) -> Result<KeyHash, String> {
+        let (consensus, peering) = self.log().await;
+        if peering
+            .shared_key()
+            .is_none_or(|shared| shared.key_hash() != caller)
+        {
+            return Ok(caller);
+        }
+        if self.server.get().is_none() {
+            return Err("it is starting, or waiting for a quorum".to_owned());
+        }
+        seeds::prepare_admission(&consensus, key, address).await
     }
 
     async fn admit(&self, token: KeyHash, key: KeyHash, join: JoinRequest) -> JoinResponse {
@@ -194,13 +217,22 @@ impl PeerHandler for PeerService {
             version: env!("CARGO_PKG_VERSION").into(),
             level: FEATURE_LEVEL,
             cluster_id,
-            node: log.map(|(log, _)| log.status().node),
+            node: log.map(|(log, _)| log.status().node).or(self.stored),
         };
         std::future::ready(hello).boxed()
     }
 
     fn join(&self, token: KeyHash, key: KeyHash, join: JoinRequest) -> BoxFuture<'_, JoinResponse> {
-        self.admit(token, key, join).boxed()
+        async move {
+            match self.token_for(token, key, &join.peer_address).await {
+                Ok(token) => self.admit(token, key, join).await,
+                Err(why) => JoinResponse::Refused {
+                    code: "unavailable".into(),
+                    text: why.into(),
+                },
+            }
+        }
+        .boxed()
     }
 
     fn record_address(&self, from: NodeId, address: Arc<str>) -> BoxFuture<'_, Vec<MemberAddress>> {

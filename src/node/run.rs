@@ -160,7 +160,7 @@ pub async fn run(
     if !resume::may_use_log(start, stored, &store, &peering).await? {
         return Ok(RunOutcome::Restart);
     }
-    let peer_service = PeerService::new();
+    let peer_service = PeerService::new(stored.map(|identity| identity.node));
     let bootstrap = cluster::resolve_identity(&config, stored, &peering, &peer_service).await?;
     let node = bootstrap.identity.node;
     let changes = Changes::new(node);

@@ -17,6 +17,9 @@ use super::key::{KeyError, KeyHash, NodeKey};
 /// The domain separator for deriving a key from a secret. Changing it invalidates all tokens.
 const SEED_DOMAIN: &[u8] = b"ampora join token: seed of its bearer's Ed25519 key, 1\0";
 
+/// The domain separator for `cluster.secret`. Nodes of different versions must agree on it.
+const CLUSTER_DOMAIN: &[u8] = b"ampora cluster secret, 1\0";
+
 /// The domain separator for the proof of key possession.
 const PROOF_DOMAIN: &[u8] = b"ampora join: proof of a newcomer's key, 1\0";
 
@@ -55,6 +58,19 @@ impl NodeKey {
         let der = PrivatePkcs8KeyDer::from(der);
         let pair = KeyPair::from_pkcs8_der_and_sign_algo(&der, &PKCS_ED25519);
         Self::of(&pair.map_err(KeyError::Make)?)
+    }
+
+    /// Derives the key that all seeds share from `cluster.secret`.
+    ///
+    /// # Errors
+    /// Fails only if the cryptographic library fails.
+    pub fn from_cluster_secret(secret: &str) -> Result<Self, KeyError> {
+        let digest = Sha256::new()
+            .chain_update(CLUSTER_DOMAIN)
+            .chain_update(secret);
+        let mut key = Self::from_join_secret(&digest.finalize().into())?;
+        key.is_shared = true;
+        Ok(key)
     }
 
     /// Returns the public key and a signature that proves its possession in this session.

@@ -28,6 +28,8 @@ pub type KeyHash = [u8; 32];
 pub struct NodeKey {
     certified: Arc<CertifiedKey>,
     hash: KeyHash,
+    /// Whether the key is derived from `cluster.secret`, so that both ends of a connection present it.
+    pub(super) is_shared: bool,
 }
 
 /// An error in loading or generating the node's key.
@@ -79,6 +81,7 @@ impl NodeKey {
         Ok(Self {
             certified: Arc::new(certified),
             hash,
+            is_shared: false,
         })
     }
 

@@ -1,4 +1,4 @@
-//! Authenticates peers by pinned public keys and by keys derived from join tokens.
+//! Authenticates peers by pinned public keys and by keys derived from join tokens or `cluster.secret`.
 //!
 //! Certificate names, dates and issuers are ignored, because clocks can be wrong and addresses are
 //! reused.
@@ -12,9 +12,9 @@ use rustls::client::Resumption;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{CryptoProvider, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::server::NoServerSessionStorage;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::sign::SingleCertAndKey;
+use rustls::server::{ClientHello, NoServerSessionStorage, ResolvesServerCert};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, DistinguishedName, Error, OtherError,
     ServerConfig, SignatureScheme,
@@ -31,7 +31,8 @@ const PROTOCOL: &[u8] = b"ampora-peer/1";
 pub enum PeerIdentity {
     /// A member of the cluster.
     Member(NodeId),
-    /// The holder of a join token, identified by the derived key. It may only say hello and join.
+    /// The holder of a join token or of `cluster.secret`, identified by the derived key.
+    /// It may only say hello and join.
     TokenHolder(KeyHash),
     /// A former member. Every call is answered with a notice of its removal.
     Removed(RemovalNotice),
@@ -41,6 +42,7 @@ pub enum PeerIdentity {
 #[derive(Clone, Debug, Default)]
 pub struct TrustedKeys {
     known: Arc<ArcSwap<KeySets>>,
+    shared: Option<Arc<NodeKey>>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -55,6 +57,21 @@ impl TrustedKeys {
     #[must_use]
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// Creates a set that accepts the key derived from `cluster.secret` like that of a join token.
+    #[must_use]
+    pub fn with_shared(shared: Option<NodeKey>) -> Self {
+        Self {
+            shared: shared.map(Arc::new),
+            ..Self::default()
+        }
+    }
+
+    /// Returns the key derived from `cluster.secret`.
+    #[must_use]
+    pub fn shared(&self) -> Option<&NodeKey> {
+        self.shared.as_deref()
     }
 
     /// Sets the keys of the members. Also applies to the next call on open connections.
@@ -94,10 +111,10 @@ impl TrustedKeys {
         let known = self.known.load();
         let member = known.members.get(key).copied().map(PeerIdentity::Member);
         let bearer = || {
-            known
-                .bearers
-                .contains(key)
-                .then_some(PeerIdentity::TokenHolder(*key))
+            let is_shared = self
+                .shared()
+                .is_some_and(|shared| shared.key_hash() == *key);
+            (is_shared || known.bearers.contains(key)).then_some(PeerIdentity::TokenHolder(*key))
         };
         // Checked last, because a removed node may have joined again.
         let removed = || known.removed.get(key).copied().map(PeerIdentity::Removed);
@@ -110,9 +127,27 @@ impl TrustedKeys {
 #[error("a different node answers at this address: its key is not the expected one")]
 struct KeyMismatch;
 
+/// Presents the shared key to a client that sends a server name, and the node's own key to all others.
+#[derive(Debug)]
+struct ServerKeys {
+    own: Arc<CertifiedKey>,
+    shared: Option<Arc<CertifiedKey>>,
+}
+
+impl ResolvesServerCert for ServerKeys {
+    fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        let shared = hello.server_name().and(self.shared.as_ref());
+        Some(shared.unwrap_or(&self.own).clone())
+    }
+}
+
 /// Builds the TLS configuration of the peer listener.
 pub(super) fn server_settings(key: &NodeKey, trust: TrustedKeys) -> Result<ServerConfig, Error> {
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+    let keys = ServerKeys {
+        own: key.certified(),
+        shared: trust.shared().map(NodeKey::certified),
+    };
     let callers = ClientKeyVerifier {
         trust,
         provider: provider.clone(),
@@ -120,7 +155,7 @@ pub(super) fn server_settings(key: &NodeKey, trust: TrustedKeys) -> Result<Serve
     let mut settings = ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])?
         .with_client_cert_verifier(Arc::new(callers))
-        .with_cert_resolver(Arc::new(SingleCertAndKey::from(key.certified())));
+        .with_cert_resolver(Arc::new(keys));
     settings.alpn_protocols = vec![PROTOCOL.to_vec()];
     // A resumed session presents no certificate, so a revoked key would stay accepted.
     settings.session_storage = Arc::new(NoServerSessionStorage {});
@@ -144,7 +179,7 @@ pub(super) fn client_settings(
         .with_custom_certificate_verifier(Arc::new(verifier))
         .with_client_cert_resolver(Arc::new(SingleCertAndKey::from(key.certified())));
     settings.alpn_protocols = vec![PROTOCOL.to_vec()];
-    settings.enable_sni = false;
+    settings.enable_sni = key.is_shared;
     settings.resumption = Resumption::disabled();
     Ok(settings)
 }

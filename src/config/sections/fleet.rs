@@ -5,8 +5,10 @@ use std::{path::PathBuf, time::Duration};
 
 use ampora_raft::consensus::LogLimits;
 
+use super::history::secret;
 use crate::config::{
     key::{ConfigKey, DisplayValue, KeyStatus},
+    raw::{RawValue, Value},
     secret::Secret,
 };
 
@@ -46,6 +48,10 @@ pub struct RolloutSection {
     pub quarantine_failures: u32,
     /// How long slow start waits for an agent to confirm.
     pub confirm_timeout: Duration,
+    /// The URL that is notified of quarantines.
+    pub webhook_url: Option<Secret<String>>,
+    /// The file that `webhook_url` came from.
+    pub webhook_url_file: Option<PathBuf>,
 }
 
 impl Default for RolloutSection {
@@ -53,6 +59,8 @@ impl Default for RolloutSection {
         Self {
             quarantine_failures: 3,
             confirm_timeout: Duration::from_secs(60),
+            webhook_url: None,
+            webhook_url_file: None,
         }
     }
 }
@@ -68,6 +76,12 @@ pub struct ClusterSection {
     pub join: Option<JoinBy>,
     /// The file that contains the join token.
     pub join_token_file: Option<PathBuf>,
+    /// The peer addresses of all nodes of a cluster that forms without join tokens.
+    pub seeds: Vec<String>,
+    /// The secret with which seeds authenticate each other.
+    pub secret: Option<Secret<String>>,
+    /// The file that `secret` came from.
+    pub secret_file: Option<PathBuf>,
 }
 
 /// The value of `cluster.join`.
@@ -89,6 +103,9 @@ impl Default for ClusterSection {
             log: LogLimits::default(),
             join: None,
             join_token_file: None,
+            seeds: Vec::new(),
+            secret: None,
+            secret_file: None,
         }
     }
 }
@@ -108,6 +125,44 @@ impl Default for DispatchSection {
             ownership_ttl: Duration::from_secs(10),
             leader_lease: Duration::from_secs(10),
         }
+    }
+}
+
+/// Maximum number of seeds: seven voters and some learners.
+const SEEDS_MAX: usize = 16;
+
+/// Minimum length of `cluster.secret`. Its public key is visible, so guesses can be tested offline.
+const SECRET_BYTES_MIN: usize = 32;
+
+fn seeds(raw: &RawValue) -> Result<Vec<String>, String> {
+    let seeds = raw.list();
+    if seeds.len() > SEEDS_MAX {
+        return Err(format!("expected at most {SEEDS_MAX} addresses"));
+    }
+    let address = |seed| RawValue {
+        value: Value::Text(seed),
+        base: PathBuf::new(),
+    };
+    seeds
+        .into_iter()
+        .map(|seed| address(seed).reachable())
+        .collect()
+}
+
+fn cluster_secret(secret: Secret<String>) -> Result<Secret<String>, String> {
+    if secret.expose().len() < SECRET_BYTES_MIN {
+        return Err(format!(
+            "expected at least {SECRET_BYTES_MIN} random characters, such as from `openssl rand -hex 32`"
+        ));
+    }
+    Ok(secret)
+}
+
+/// Validates the URL of a webhook. The error omits the URL, which is a secret.
+fn webhook_url(secret: Secret<String>) -> Result<Secret<String>, String> {
+    match url::Url::parse(secret.expose()) {
+        Ok(url) if matches!(url.scheme(), "http" | "https") => Ok(secret),
+        Ok(_) | Err(_) => Err("expected a URL that starts with https:// or http://".to_owned()),
     }
 }
 
@@ -176,6 +231,42 @@ pub(super) const KEYS: &[ConfigKey] = &[
         show: |config| DisplayValue::seconds(config.rollout.confirm_timeout),
     },
     ConfigKey {
+        name: "rollout.webhook_url",
+        takes: "URL, secret",
+        default: "none",
+        meaning: "Receives a POST request with JSON when a version is quarantined. Set it on every node.",
+        effect: KeyStatus::Now,
+        set: |config, raw| {
+            config.rollout.webhook_url = Some(webhook_url(raw.secret()?)?);
+            Ok(())
+        },
+        show: |config| {
+            secret(
+                config.rollout.webhook_url.as_ref(),
+                config.rollout.webhook_url_file.as_ref(),
+            )
+        },
+    },
+    ConfigKey {
+        name: "rollout.webhook_url_file",
+        takes: "path",
+        default: "none",
+        meaning: "File that holds `rollout.webhook_url`.",
+        effect: KeyStatus::Now,
+        set: |config, raw| {
+            let (path, text) = raw.secret_file()?;
+            config.rollout.webhook_url = Some(webhook_url(text)?);
+            config.rollout.webhook_url_file = Some(path);
+            Ok(())
+        },
+        show: |config| {
+            DisplayValue::optional(
+                config.rollout.webhook_url_file.as_deref(),
+                DisplayValue::path,
+            )
+        },
+    },
+    ConfigKey {
         name: "cluster.voters",
         takes: "odd number, 1 to 7",
         default: "5",
@@ -231,6 +322,52 @@ pub(super) const KEYS: &[ConfigKey] = &[
             DisplayValue::optional(config.cluster.join_token_file.as_ref(), |path| {
                 DisplayValue::path(path)
             })
+        },
+    },
+    ConfigKey {
+        name: "cluster.seeds",
+        takes: "list of host:port, ≤ 16",
+        default: "none",
+        meaning: "The `peer.advertise` of every node, in the same order on all of them. Empty nodes \
+             then form or join the cluster without tokens. Requires `cluster.secret`.",
+        effect: KeyStatus::Now,
+        set: |config, raw| seeds(raw).map(|seeds| config.cluster.seeds = seeds),
+        show: |config| match &config.cluster.seeds[..] {
+            [] => DisplayValue::Unset,
+            seeds => DisplayValue::List(seeds.to_vec()),
+        },
+    },
+    ConfigKey {
+        name: "cluster.secret",
+        takes: "text, ≥ 32 bytes, secret",
+        default: "none",
+        meaning: "Random text that all seeds share. It allows joining the cluster and reading all its data.",
+        effect: KeyStatus::Now,
+        set: |config, raw| {
+            config.cluster.secret = Some(cluster_secret(raw.secret()?)?);
+            Ok(())
+        },
+        show: |config| {
+            secret(
+                config.cluster.secret.as_ref(),
+                config.cluster.secret_file.as_ref(),
+            )
+        },
+    },
+    ConfigKey {
+        name: "cluster.secret_file",
+        takes: "path",
+        default: "none",
+        meaning: "File that holds `cluster.secret`.",
+        effect: KeyStatus::Now,
+        set: |config, raw| {
+            let (path, text) = raw.secret_file()?;
+            config.cluster.secret = Some(cluster_secret(text)?);
+            config.cluster.secret_file = Some(path);
+            Ok(())
+        },
+        show: |config| {
+            DisplayValue::optional(config.cluster.secret_file.as_deref(), DisplayValue::path)
         },
     },
     ConfigKey {

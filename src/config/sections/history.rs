@@ -136,7 +136,7 @@ fn url_file(raw: &RawValue) -> Result<(PathBuf, Secret<String>), String> {
 }
 
 /// Displays a secret as redacted, or as unset if it came from a `…_file` key.
-fn secret(value: Option<&Secret<String>>, file: Option<&PathBuf>) -> DisplayValue {
+pub(super) fn secret(value: Option<&Secret<String>>, file: Option<&PathBuf>) -> DisplayValue {
     match (value, file) {
         (Some(_), None) => DisplayValue::Redacted,
         (_, Some(_)) | (None, None) => DisplayValue::Unset,

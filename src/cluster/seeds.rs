@@ -1,0 +1,266 @@
+//! Forms a cluster from `cluster.seeds` and `cluster.secret`, without an operator.
+//!
+//! A node with an empty data directory asks the other seeds and joins the cluster that they belong to. The first seed
+//! founds a cluster only if all others answer that they are empty too, because a silent seed may hold the fleet.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ampora_raft::consensus::Consensus;
+use ampora_raft::outcome::Outcome;
+use ampora_raft::proposal::Proposal;
+use ampora_raft::records::{JoinToken, MemberRole};
+use ampora_raft::time::Clock;
+use futures_util::future::join_all;
+
+use super::join::{self, JoinError, JoiningNode};
+use super::peer::{self, Hello, JoinAccepted, JoinResponse, KeyHash, NodeKey};
+use super::{origin, voters, wait_for_role};
+use crate::clock::SystemClock;
+use crate::entropy;
+
+/// The pause between two rounds of questions.
+const PAUSE: Duration = Duration::from_secs(1);
+
+/// The time limit for a seed to report its state.
+const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The number of rounds between two log lines of a waiting node.
+const ROUNDS_PER_WARNING: u64 = 10;
+
+/// The lifetime of the join token that a member creates and redeems for a seed.
+const TOKEN_TTL_MS: u64 = 60_000;
+
+/// The state of another seed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum SeedState {
+    /// Its data directory is empty.
+    Empty,
+    /// It belongs to the cluster with this lineage.
+    Member(u128),
+    /// It may hold data. The text says why this is not known.
+    Unknown(String),
+}
+
+impl From<Hello> for SeedState {
+    fn from(hello: Hello) -> Self {
+        match (hello.cluster_id, hello.node) {
+            (Some(cluster), _) => Self::Member(cluster),
+            (None, Some(_)) => Self::Unknown("it is starting".to_owned()),
+            (None, None) => Self::Empty,
+        }
+    }
+}
+
+/// The next step of an empty node.
+#[derive(Debug, PartialEq, Eq)]
+enum Step<'a> {
+    Found,
+    /// Join at one of these addresses.
+    Join(Vec<&'a str>),
+    /// Ask again later, for this reason.
+    Wait(String),
+}
+
+fn next_step<'a>(is_first: bool, others: &[(&'a str, SeedState)]) -> Step<'a> {
+    let (mut members, mut clusters, mut unknown) = (Vec::new(), Vec::new(), Vec::new());
+    for (address, state) in others {
+        match state {
+            SeedState::Empty => {}
+            SeedState::Member(cluster) => {
+                members.push(*address);
+                clusters.push(*cluster);
+            }
+            SeedState::Unknown(why) => unknown.push(format!("{address}: {why}")),
+        }
+    }
+    clusters.dedup();
+    match clusters.len() {
+        0 if !unknown.is_empty() => Step::Wait(unknown.join("; ")),
+        0 if is_first => Step::Found,
+        0 => Step::Wait("the first seed has not founded the cluster yet".to_owned()),
+        1 => Step::Join(members),
+        _ => Step::Wait(format!(
+            "{} belong to different clusters",
+            members.join(", ")
+        )),
+    }
+}
+
+/// Joins the cluster of the seeds, or returns `None` if this node must found it. Waits until one of the two is safe.
+///
+/// # Errors
+/// Fails if the cluster refuses this node permanently.
+pub(super) async fn find_cluster(
+    seeds: &[String],
+    shared: &NodeKey,
+    newcomer: &JoiningNode,
+) -> Result<Option<JoinAccepted>, JoinError> {
+    let is_own = |seed: &String| **seed == *newcomer.address;
+    let mut rounds = 0_u64;
+    loop {
+        let others = seeds.iter().filter(|seed| !is_own(seed));
+        let others = join_all(others.map(|seed| ask(seed, shared))).await;
+        let mut reasons = Vec::new();
+        match next_step(seeds.first().is_some_and(is_own), &others) {
+            Step::Found => return Ok(None),
+            Step::Wait(why) => reasons.push(why),
+            Step::Join(members) => {
+                let (keys, own) = ([shared.key_hash()], &newcomer.key);
+                for member in members {
+                    let request = join::request(newcomer);
+                    match peer::join(member, &keys, shared, own, request, join::TIMEOUT).await {
+                        Ok(JoinResponse::Joined(joined)) => return Ok(Some(joined)),
+                        Ok(JoinResponse::Refused { code, text }) if &*code != "unavailable" => {
+                            return Err(JoinError::Refused { code, text });
+                        }
+                        Ok(JoinResponse::Refused { text, .. }) => {
+                            reasons.push(format!("{member}: {text}"))
+                        }
+                        Err(error) => reasons.push(format!("{member}: {error}")),
+                    }
+                }
+            }
+        }
+        if rounds.is_multiple_of(ROUNDS_PER_WARNING) {
+            tracing::warn!(
+                reason = reasons.join("; "),
+                "this empty node is waiting for its seeds"
+            );
+        }
+        rounds += 1;
+        tokio::time::sleep(PAUSE).await;
+    }
+}
+
+async fn ask<'a>(seed: &'a str, shared: &NodeKey) -> (&'a str, SeedState) {
+    let hello = Hello {
+        cluster_id: None,
+        ..join::hello_request(0)
+    };
+    let state = match peer::hello_at(seed, &[shared.key_hash()], shared, hello, HELLO_TIMEOUT).await
+    {
+        Ok(hello) => hello.into(),
+        Err(error) if error.kind() == std::io::ErrorKind::InvalidData => {
+            SeedState::Unknown(format!("{error} (compare `cluster.secret` on both nodes)"))
+        }
+        Err(error) => SeedState::Unknown(error.to_string()),
+    };
+    (seed, state)
+}
+
+/// Prepares the admission of a node that knows the secret, and returns the hash of a join token for it.
+///
+/// A member with the same address and another key has lost its disk. It is removed first, under the rules of
+/// `cluster remove`. Each step can be repeated at any member.
+///
+/// # Errors
+/// Returns the reason why the node must ask again later.
+pub async fn prepare_admission(
+    consensus: &Consensus,
+    key: KeyHash,
+    address: &str,
+) -> Result<KeyHash, String> {
+    let (fleet, status) = (consensus.view().fleet.clone(), consensus.status());
+    if !status.quorum {
+        return Err("the cluster has no quorum".to_owned());
+    }
+    let previous = fleet
+        .peers()
+        .find(|peer| *peer.address == *address && peer.key != key);
+    if let Some(node) = previous.map(|peer| peer.id) {
+        let now = voters(&status, &fleet);
+        if now.live.contains(&node) {
+            return Err(format!("node {node} has this address and is still live"));
+        }
+        now.may_lose(node, &format!("replacing node {node}"))
+            .map_err(|error| error.to_string())?;
+        let role = MemberRole::Learner;
+        let before = if now.voters.contains(&node) {
+            MemberRole::Voter
+        } else {
+            role
+        };
+        commit(
+            consensus,
+            address,
+            Proposal::SetMemberRole { node, before, role },
+        )
+        .await?;
+        if !wait_for_role(consensus, node, role).await {
+            return Err(format!("node {node} has not stopped voting yet"));
+        }
+        commit(consensus, address, Proposal::RemoveNode { node }).await?;
+        tracing::warn!(
+            peer.id = node.0,
+            address,
+            "a member was removed, because an empty node has its address"
+        );
+    }
+    // No key has this hash, so only the caller can redeem the token.
+    let hash = entropy::bytes();
+    let token = JoinToken {
+        id: format!("seed-{}", hex::encode(entropy::bytes::<6>())).into(),
+        hash,
+        uses: 1,
+        expires_ms: fleet.deadline_ms(consensus.fleet_time_ms()) + TOKEN_TTL_MS,
+        created_ms: SystemClock.wall_ms(),
+        created_by: Arc::from(""),
+        redeemed: Vec::new(),
+    };
+    commit(consensus, address, Proposal::CreateJoinToken { token }).await?;
+    Ok(hash)
+}
+
+/// Commits a proposal with an audit record that names the seed at `address`.
+async fn commit(consensus: &Consensus, address: &str, proposal: Proposal) -> Result<(), String> {
+    let origin = origin::of_node(consensus.status().node);
+    let committed = consensus
+        .propose(origin, proposal.by_operator(address.into()))
+        .await;
+    if let Outcome::Rejected(rejection) = committed.map_err(|error| error.to_string())?.outcome {
+        return Err(rejection.to_string());
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use ampora_raft::ids::NodeId;
+
+    use super::SeedState::{Empty, Member, Unknown};
+    use super::*;
+
+    #[test]
+    fn only_the_first_of_empty_seeds_founds_a_cluster() {
+        let empty = [("b", Empty), ("c", Empty)];
+        assert_eq!(next_step(true, &[]), Step::Found);
+        assert_eq!(next_step(true, &empty), Step::Found);
+        assert!(matches!(next_step(false, &empty), Step::Wait(_)));
+    }
+
+    #[test]
+    fn a_silent_or_starting_seed_prevents_founding() {
+        let starting = Hello {
+            cluster_id: None,
+            node: Some(NodeId(2)),
+            ..join::hello_request(0)
+        };
+        for state in [Unknown("refused".to_owned()), starting.into()] {
+            let step = next_step(true, &[("b", Empty), ("c", state)]);
+            assert!(matches!(step, Step::Wait(why) if why.starts_with("c: ")));
+        }
+    }
+
+    #[test]
+    fn a_cluster_is_joined_unless_there_are_two() {
+        let one = [
+            ("b", Unknown(String::new())),
+            ("c", Member(7)),
+            ("d", Member(7)),
+        ];
+        assert_eq!(next_step(true, &one), Step::Join(vec!["c", "d"]));
+        let two = [("b", Member(7)), ("c", Member(8))];
+        assert!(matches!(next_step(true, &two), Step::Wait(_)));
+    }
+}

@@ -1,0 +1,23 @@
+//! Tests of the settings of a cluster that forms from seeds.
+
+use super::*;
+
+#[test]
+fn seeds_need_a_long_secret_and_the_address_of_this_node() {
+    let secret = "x".repeat(32);
+    let file =
+        format!("cluster: {{seeds: ['a:1', 'b:1'], secret: {secret}}}\npeer: {{advertise: 'b:1'}}");
+    assert_eq!(loaded(&file, &[], &[]).cluster.seeds, ["a:1", "b:1"]);
+    for (set, expected) in [
+        ("cluster.secret=", "needs `cluster.secret`"),
+        ("cluster.secret=short", "at least 32"),
+        ("cluster.seeds=", "needs `cluster.seeds`"),
+        ("cluster.seeds=a,b:1", "a host and a port"),
+        ("cluster.join=a:1", "only one of them"),
+        ("node.id=2", "needs a new id"),
+        ("peer.advertise=c:1", "must contain"),
+    ] {
+        let errors = problems(&file, &[], &[set]).join("\n");
+        assert!(errors.contains(expected), "{set}: {errors}");
+    }
+}
