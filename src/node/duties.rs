@@ -61,7 +61,14 @@ fn start_cluster_duties(
     let lock_delay = config.dispatch.leader_lease;
     let hold = |name| (server.clone(), name, lock_delay, duties.stopping());
     let (handle, name, delay, stop) = hold(leases::ROLLOUT);
-    duties.spawn(leases::hold(handle, name, delay, stop, rollout::perform));
+    let url = config.rollout.webhook_url.clone();
+    let roll_out = move |lease: LeaseGuard| {
+        let notify = rollout::webhook::perform(lease.clone(), url.clone());
+        async move {
+            tokio::join!(rollout::perform(lease), notify);
+        }
+    };
+    duties.spawn(leases::hold(handle, name, delay, stop, roll_out));
     let (handle, name, delay, stop) = hold(leases::DELIVERIES);
     duties.spawn(leases::hold(handle, name, delay, stop, deliveries::perform));
     let (handle, name, delay, stop) = hold(leases::RETENTION);

@@ -70,6 +70,7 @@ impl Metrics {
         for name in [
             names::SLOW_READERS,
             names::ACCEPT_ERRORS,
+            names::WEBHOOK_FAILURES,
             names::FULL_STATES_ASKED,
             names::FULL_STATES_DEFERRED,
             names::FULL_STATE_BYTES,
@@ -221,6 +222,7 @@ fn describe_fleet() {
         names::CONFIG_QUARANTINED,
         "Configuration versions that failed on too many agents of a group and are not offered there"
     );
+    describe_counter!(names::WEBHOOK_FAILURES, "Failed calls of the webhook");
     describe_gauge!(
         names::HEALTH_STATE,
         "State of a part of this node: 0 ok, 1 degraded, 2 failed"

@@ -49,6 +49,8 @@ pub const AGENTS_CONFIG: &str = "ampora_agents_config";
 pub const AGENTS_UNHEALTHY: &str = "ampora_agents_unhealthy";
 /// Gauge: versions that are quarantined, over all groups.
 pub const CONFIG_QUARANTINED: &str = "ampora_config_quarantined";
+/// Counter: attempts to call the webhook that failed.
+pub const WEBHOOK_FAILURES: &str = "ampora_webhook_failures_total";
 /// Gauge, `part`.
 pub const HEALTH_STATE: &str = "ampora_health_state";
 /// Gauge, `version`.

@@ -14,7 +14,7 @@ pub(crate) const GOOD: &str = "good: 1\n";
 pub(crate) const BAD: &str = "bad: simulate-bad\n";
 
 /// Time limit for a rollout in a debug build on a busy machine.
-const WITHIN: Duration = Duration::from_secs(180);
+pub(crate) const WITHIN: Duration = Duration::from_secs(180);
 /// Interval between checks of a condition.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 

@@ -13,6 +13,7 @@ pub mod health;
 pub mod planner;
 pub mod progress;
 pub mod quarantine_log;
+pub mod webhook;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,7 +29,7 @@ use ampora_raft::records::{Candidate, Group, RolloutState};
 use self::census::Census;
 use self::health::{HealthWatch, UNHEALTHY_MS};
 use self::planner::{Decision, PlannerInput, plan};
-use self::quarantine_log::QuarantineLogger;
+use self::quarantine_log::QuarantineTracker;
 use crate::duties::leases::LeaseGuard;
 
 /// The minimum pause between rounds, during which changes accumulate.
@@ -75,7 +76,7 @@ impl GroupWatch {
 pub async fn perform(lease: LeaseGuard) {
     let server = lease.server().clone();
     let watched_since_ms = server.consensus.fleet_time_ms();
-    let (mut seen, mut quarantine_log) = (RoundState::default(), QuarantineLogger::default());
+    let (mut seen, mut quarantine_log) = (RoundState::default(), QuarantineTracker::default());
     loop {
         quarantine_log.log_new(&server.consensus.view().fleet, server.clock.wall_ms());
         let (until_ms, took) = round(&lease, &mut seen, watched_since_ms).await;

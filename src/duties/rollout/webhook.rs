@@ -1,0 +1,89 @@
+//! Posts each new quarantine to `rollout.webhook_url`, on the node that runs the rollout duty.
+//!
+//! Deliveries are not replicated. A change of the lease holder can repeat one, or end its retries.
+
+use std::time::Duration;
+
+use ampora_raft::records::Quarantined;
+use reqwest::{Client, StatusCode, redirect};
+use serde_json::{Value, json};
+
+use super::quarantine_log::QuarantineTracker;
+use crate::config::Secret;
+use crate::duties::leases::LeaseGuard;
+use crate::telemetry::names;
+use crate::view::redact;
+use crate::view::timestamp::rfc3339;
+
+/// The interval between checks for new quarantines, and the first pause between attempts.
+const PERIOD: Duration = Duration::from_secs(1);
+
+/// The time limit of one attempt.
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The number of attempts. Their pauses double and add up to about a minute.
+const ATTEMPTS: u32 = 7;
+
+/// Posts notifications one at a time while the lease is held. Returns immediately without a URL.
+pub async fn perform(lease: LeaseGuard, url: Option<Secret<String>>) {
+    let Some(url) = url else { return };
+    let server = lease.server();
+    let mut tracker = QuarantineTracker::default();
+    loop {
+        let new = tracker.take_new(&server.consensus.view().fleet, server.clock.wall_ms());
+        for (group, held) in new {
+            let cluster = server.consensus.view().fleet.meta().lineage;
+            deliver(url.expose(), &notification(cluster, &group, &held)).await;
+        }
+        tokio::time::sleep(PERIOD).await;
+    }
+}
+
+fn notification(cluster: u128, group: &str, held: &Quarantined) -> Value {
+    let (configuration, version) = (&held.version.configuration, held.version.version);
+    json!({
+        "type": "version.quarantined",
+        "id": format!("{group}/{configuration}@{version}/{}", held.since_ms),
+        "at": rfc3339(held.since_ms),
+        "cluster_id": format!("{cluster:032x}"),
+        "group": group,
+        "configuration": configuration,
+        "version": version,
+        "failures": held.failures,
+        "reason": &*redact::text(&held.reason),
+        // Chat services render this field, so it contains nothing that an agent wrote.
+        "text": format!("Ampora quarantined {configuration}@{version} in the group {group}."),
+    })
+}
+
+async fn deliver(url: &str, body: &Value) {
+    let mut pause = PERIOD;
+    for attempt in 1..=ATTEMPTS {
+        let error = match post(url, body).await {
+            Ok(status) if status.is_success() => return,
+            Ok(status) => format!("status {status}"),
+            // The URL is a secret.
+            Err(error) => format!("{:#}", anyhow::Error::new(error.without_url())),
+        };
+        metrics::counter!(names::WEBHOOK_FAILURES).increment(1);
+        let attempts_left = ATTEMPTS - attempt;
+        tracing::warn!(
+            error,
+            attempts_left,
+            "the webhook did not accept a notification"
+        );
+        if attempts_left > 0 {
+            tokio::time::sleep(pause).await;
+            pause *= 2;
+        }
+    }
+}
+
+async fn post(url: &str, body: &Value) -> reqwest::Result<StatusCode> {
+    let client = Client::builder()
+        .user_agent(concat!("ampora/", env!("CARGO_PKG_VERSION")))
+        .redirect(redirect::Policy::none())
+        .timeout(TIMEOUT)
+        .build()?;
+    Ok(client.post(url).json(body).send().await?.status())
+}

@@ -1,0 +1,46 @@
+//! The webhook for quarantines, with a receiver that fails the first request.
+
+use ampora::simulate::Profile;
+use axum::{Json, Router, routing::post};
+use http::StatusCode;
+use serde_json::{Value, json};
+use tokio::sync::{mpsc, oneshot};
+
+use super::fleet::{BAD, Fleet, WITHIN};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_quarantine_is_posted_again_after_a_failure() {
+    let (sender, mut requests) = mpsc::channel(1);
+    let receive = move |Json(body): Json<Value>| async move {
+        let (respond, status) = oneshot::channel();
+        drop(sender.send((body, respond)).await);
+        status.await.unwrap_or(StatusCode::OK)
+    };
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let key = format!(
+        "rollout.webhook_url=http://{}/hook",
+        listener.local_addr().unwrap()
+    );
+    tokio::spawn(axum::serve(listener, Router::new().route("/hook", post(receive))).into_future());
+
+    let fleet = Fleet::settled(20, Profile::Refusing, &["--set", &key]).await;
+    fleet.version(BAD).await;
+    fleet
+        .put(&json!({"configuration": {"name": "edge"}, "pace": "slow-start"}))
+        .await;
+    let mut next = async || {
+        tokio::time::timeout(WITHIN, requests.recv())
+            .await
+            .unwrap()
+            .unwrap()
+    };
+    let (first, respond) = next().await;
+    // Sending fails if the request has timed out, which is a failure too.
+    let _ = respond.send(StatusCode::BAD_GATEWAY);
+    assert_eq!(next().await.0, first);
+    assert_eq!(first["type"], "version.quarantined");
+    assert_eq!(first["configuration"], "edge");
+    assert_eq!(first["version"], 2);
+    assert!(fleet.metric("ampora_webhook_failures_total").await >= 1.0);
+    fleet.stop().await;
+}
