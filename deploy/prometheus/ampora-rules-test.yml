@@ -5,25 +5,25 @@ tests:
   - name: three nodes that report the same fleet are not added up
     interval: 1m
     input_series:
-      - {series: 'ampora_agents{state="connected",instance="a"}', values: '10x30'}
-      - {series: 'ampora_agents{state="connected",instance="b"}', values: '10x30'}
-      - {series: 'ampora_agents{state="connected",instance="c"}', values: '10x30'}
+      - {series: 'ampora_agents{state="connected",job="ampora",instance="a"}', values: '10x30'}
+      - {series: 'ampora_agents{state="connected",job="ampora",instance="b"}', values: '10x30'}
+      - {series: 'ampora_agents{state="connected",job="ampora",instance="c"}', values: '10x30'}
     promql_expr_test:
       - expr: ampora:agents:max
         eval_time: 5m
-        exp_samples: [{labels: 'ampora:agents:max{state="connected"}', value: 10}]
+        exp_samples: [{labels: 'ampora:agents:max{job="ampora",state="connected"}', value: 10}]
     alert_rule_test:
       - {eval_time: 20m, alertname: AmporaAgentsLost, exp_alerts: []}
 
   - name: agents that are gone
     interval: 1m
     input_series:
-      - {series: 'ampora_agents{state="connected",instance="a"}', values: '10x20 7x20'}
+      - {series: 'ampora_agents{state="connected",job="ampora",instance="a"}', values: '10x20 7x20'}
     alert_rule_test:
       - eval_time: 30m
         alertname: AmporaAgentsLost
         exp_alerts:
-          - exp_labels: {severity: critical, state: connected}
+          - exp_labels: {job: ampora, severity: critical, state: connected}
             exp_annotations:
               summary: More than a fifth of the agents that were connected within the last hour are gone.
               action: ampora status; ampora agents list --state disconnected
@@ -31,32 +31,32 @@ tests:
   - name: no leader, a full node and a failed configuration
     interval: 1m
     input_series:
-      - {series: 'ampora_raft_leader{instance="a"}', values: '0x40'}
-      - {series: 'ampora_raft_leader{instance="b"}', values: '0x40'}
-      - {series: 'ampora_opamp_active_sessions{instance="a",transport="websocket"}', values: '90x40'}
-      - {series: 'ampora_opamp_active_sessions{instance="a",transport="http"}', values: '5x40'}
-      - {series: 'ampora_opamp_max_sessions{instance="a"}', values: '100x40'}
-      - {series: 'ampora_agents_config{status="drifted",instance="a"}', values: '2x40'}
-      - {series: 'ampora_agents_config{status="drifted",instance="b"}', values: '2x40'}
+      - {series: 'ampora_raft_leader{job="ampora",instance="a"}', values: '0x40'}
+      - {series: 'ampora_raft_leader{job="ampora",instance="b"}', values: '0x40'}
+      - {series: 'ampora_opamp_active_sessions{job="ampora",instance="a",transport="websocket"}', values: '90x40'}
+      - {series: 'ampora_opamp_active_sessions{job="ampora",instance="a",transport="http"}', values: '5x40'}
+      - {series: 'ampora_opamp_max_sessions{job="ampora",instance="a"}', values: '100x40'}
+      - {series: 'ampora_agents_config{status="drifted",job="ampora",instance="a"}', values: '2x40'}
+      - {series: 'ampora_agents_config{status="drifted",job="ampora",instance="b"}', values: '2x40'}
     alert_rule_test:
       - eval_time: 10m
         alertname: AmporaNoLeader
         exp_alerts:
-          - exp_labels: {severity: critical}
+          - exp_labels: {job: ampora, severity: critical}
             exp_annotations:
               summary: The cluster has no leader. Agents stay connected; changes are refused.
               action: ampora cluster status
       - eval_time: 10m
         alertname: AmporaNodeFull
         exp_alerts:
-          - exp_labels: {severity: warning, instance: a}
+          - exp_labels: {job: ampora, severity: warning, instance: a}
             exp_annotations:
               summary: a is close to its session limit.
               action: raise opamp.max_connections, or add a node
       - eval_time: 35m
         alertname: AmporaConfigNotApplied
         exp_alerts:
-          - exp_labels: {severity: warning}
+          - exp_labels: {job: ampora, severity: warning}
             exp_annotations:
               summary: 2 agents do not run the configuration of their group.
               action: ampora groups list names the groups; ampora agents show AGENT shows the reason
@@ -64,7 +64,7 @@ tests:
   - name: a certificate is reported 14 days before its end, which is a Unix time
     interval: 5m
     input_series:
-      - {series: 'ampora_tls_certificate_expiry_seconds{instance="a"}', values: '1213200x30'} # 14 days and an hour
+      - {series: 'ampora_tls_certificate_expiry_seconds{job="ampora",instance="a"}', values: '1213200x30'} # 14 days and an hour
     alert_rule_test:
       - eval_time: 30m
         alertname: AmporaCertificateExpires
@@ -72,7 +72,283 @@ tests:
       - eval_time: 2h
         alertname: AmporaCertificateExpires
         exp_alerts:
-          - exp_labels: {severity: warning, instance: a}
+          - exp_labels: {job: ampora, severity: warning, instance: a}
             exp_annotations:
               summary: A certificate of a expires within 14 days.
               action: replace the files; the node reads them while it runs
+
+  # In the remaining tests, the first hour is tolerable and the second is not.
+  - name: AmporaNotScraped
+    interval: 1m
+    input_series:
+      - {series: 'up{job="ampora",instance="a"}', values: '1x60'}
+    alert_rule_test:
+      - {eval_time: 1h, alertname: AmporaNotScraped, exp_alerts: []}
+      - eval_time: 2h
+        alertname: AmporaNotScraped
+        exp_alerts:
+          - exp_labels: {job: ampora, severity: critical}
+            exp_annotations:
+              summary: Prometheus knows no node of this cluster, so no other alert can fire.
+              action: check that nodes run, and that the scrape job has the name that the rules use
+
+  - name: AmporaMessagesRejected
+    interval: 1m
+    input_series:
+      - {series: 'ampora_opamp_frames_rejected_total{job="ampora",instance="a",reason="oversize"}', values: '0x30 1x29 2+1x60'}
+    alert_rule_test:
+      - {eval_time: 1h, alertname: AmporaMessagesRejected, exp_alerts: []}
+      - eval_time: 2h
+        alertname: AmporaMessagesRejected
+        exp_alerts:
+          - exp_labels: {job: ampora, severity: warning, instance: a, reason: oversize}
+            exp_annotations:
+              summary: "a keeps rejecting messages of agents: oversize."
+              action: the log of the node names the senders
+
+  - name: AmporaDispatchesMissAgents
+    interval: 1m
+    input_series:
+      - {series: 'ampora_dispatch_no_session_total{job="ampora",instance="a"}', values: '3x60 4+1x60'}
+    alert_rule_test:
+      - {eval_time: 1h, alertname: AmporaDispatchesMissAgents, exp_alerts: []}
+      - eval_time: 2h
+        alertname: AmporaDispatchesMissAgents
+        exp_alerts:
+          - exp_labels: {job: ampora, severity: warning}
+            exp_annotations:
+              summary: Instructions keep targeting agents that are offline.
+              action: ampora dispatch list; ampora agents list --state disconnected
+
+  - name: AmporaReportsDelayed
+    interval: 1m
+    input_series:
+      - {series: 'ampora_opamp_report_lag_seconds{job="ampora",instance="a"}', values: '20x60 40x60'}
+    alert_rule_test:
+      - {eval_time: 1h, alertname: AmporaReportsDelayed, exp_alerts: []}
+      - eval_time: 2h
+        alertname: AmporaReportsDelayed
+        exp_alerts:
+          - exp_labels: {job: ampora, severity: warning, instance: a}
+            exp_annotations:
+              summary: "Agents of a report faster than it may write to the log."
+              action: look for agents that crash in a loop, or add a node
+
+  - name: AmporaFleetChatty
+    interval: 1m
+    input_series:
+      - {series: 'ampora_live_bus_events_total{job="ampora",instance="a",direction="published"}', values: '0+6000x60 400000+40000x60'}
+    alert_rule_test:
+      - {eval_time: 1h, alertname: AmporaFleetChatty, exp_alerts: []}
+      - eval_time: 2h
+        alertname: AmporaFleetChatty
+        exp_alerts:
+          - exp_labels: {job: ampora, severity: warning, instance: a}
+            exp_annotations:
+              summary: "a publishes more than 500 changes per second."
+              action: look for agents that reconnect or change their health in a loop
+
+  - name: AmporaMemoryHigh
+    interval: 1m
+    input_series:
+      - {series: 'process_resident_memory_bytes{job="ampora",instance="a"}', values: '2e9x60 4e9x60'}
+    alert_rule_test:
+      - {eval_time: 1h, alertname: AmporaMemoryHigh, exp_alerts: []}
+      - eval_time: 2h
+        alertname: AmporaMemoryHigh
+        exp_alerts:
+          - exp_labels: {job: ampora, severity: warning, instance: a}
+            exp_annotations:
+              summary: "a uses more memory than planned."
+              action: add memory or a node; adapt this threshold to the machine
+
+  - name: AmporaHealthFlapping
+    interval: 1m
+    input_series:
+      - {series: 'ampora_health_state{job="ampora",instance="a",part="raft"}', values: '0x40 1 0x60 1 0 1 0 1 0x20'}
+    alert_rule_test:
+      - {eval_time: 1h, alertname: AmporaHealthFlapping, exp_alerts: []}
+      - eval_time: 2h
+        alertname: AmporaHealthFlapping
+        exp_alerts:
+          - exp_labels: {job: ampora, severity: warning, instance: a, part: raft}
+            exp_annotations:
+              summary: "raft of a keeps changing its state."
+              action: ampora status --watch shows the reason
+
+  - name: AmporaLeaseFlapping
+    interval: 1m
+    input_series:
+      - {series: 'ampora_leader_lease_acquisitions_total{job="ampora",instance="a",leader="rollout"}', values: '1x40 4x19 5+1x60'}
+    alert_rule_test:
+      - {eval_time: 1h, alertname: AmporaLeaseFlapping, exp_alerts: []}
+      - eval_time: 2h
+        alertname: AmporaLeaseFlapping
+        exp_alerts:
+          - exp_labels: {job: ampora, severity: warning, leader: rollout}
+            exp_annotations:
+              summary: "The lease rollout keeps changing its holder."
+              action: ampora cluster leases; look for restarts, slow disks and packet loss
+
+  - name: AmporaReplicationLagging
+    interval: 1m
+    input_series:
+      - {series: 'ampora_raft_replication_lag{job="ampora",instance="a",peer="2"}', values: '5000x120'}
+      - {series: 'ampora_raft_leader{job="ampora",instance="a"}', values: '0x60 1x60'}
+    alert_rule_test:
+      - {eval_time: 1h, alertname: AmporaReplicationLagging, exp_alerts: []}
+      - eval_time: 2h
+        alertname: AmporaReplicationLagging
+        exp_alerts:
+          - exp_labels: {job: ampora, severity: warning, instance: a, peer: "2"}
+            exp_annotations:
+              summary: "Node 2 is behind the leader."
+              action: ampora cluster status; check the disk and the network of that node
+
+  - name: AmporaCommitsSlow
+    interval: 1m
+    input_series:
+      - {series: 'ampora_raft_propose_duration_seconds_bucket{job="ampora",instance="a",le="0.05"}', values: '0+60x60 3600x60'}
+      - {series: 'ampora_raft_propose_duration_seconds_bucket{job="ampora",instance="a",le="2.5"}', values: '0+60x121'}
+      - {series: 'ampora_raft_propose_duration_seconds_bucket{job="ampora",instance="a",le="+Inf"}', values: '0+60x121'}
+    alert_rule_test:
+      - {eval_time: 1h, alertname: AmporaCommitsSlow, exp_alerts: []}
+      - eval_time: 2h
+        alertname: AmporaCommitsSlow
+        exp_alerts:
+          - exp_labels: {job: ampora, severity: warning, instance: a}
+            exp_annotations:
+              summary: "Changes at a take more than half a second to commit."
+              action: check the disks of the voters and the network between them
+
+  - name: AmporaPostgresSlow
+    interval: 1m
+    input_series:
+      - {series: 'ampora_db_query_duration_seconds_bucket{job="ampora",instance="a",target="primary",le="0.05"}', values: '0+60x60 3600x60'}
+      - {series: 'ampora_db_query_duration_seconds_bucket{job="ampora",instance="a",target="primary",le="2.5"}', values: '0+60x121'}
+      - {series: 'ampora_db_query_duration_seconds_bucket{job="ampora",instance="a",target="primary",le="+Inf"}', values: '0+60x121'}
+    alert_rule_test:
+      - {eval_time: 1h, alertname: AmporaPostgresSlow, exp_alerts: []}
+      - eval_time: 2h
+        alertname: AmporaPostgresSlow
+        exp_alerts:
+          - exp_labels: {job: ampora, severity: warning, target: primary}
+            exp_annotations:
+              summary: "Queries at the primary take more than 100 ms. Only history is affected."
+              action: check the load and the locks of Postgres
+
+  - name: AmporaHistoryDelayed
+    interval: 1m
+    input_series:
+      - {series: 'ampora_history_lag_seconds{job="ampora",instance="a"}', values: '200x60 400x60'}
+    alert_rule_test:
+      - {eval_time: 1h, alertname: AmporaHistoryDelayed, exp_alerts: []}
+      - eval_time: 2h
+        alertname: AmporaHistoryDelayed
+        exp_alerts:
+          - exp_labels: {job: ampora, severity: warning, instance: a}
+            exp_annotations:
+              summary: "History of a is waiting in its spool."
+              action: ampora status shows why Postgres does not take it
+
+  - name: AmporaWebhookFailing
+    interval: 1m
+    input_series:
+      - {series: 'ampora_webhook_failures_total{job="ampora",instance="a"}', values: '0x30 1x60 8x30'}
+    alert_rule_test:
+      - {eval_time: 1h, alertname: AmporaWebhookFailing, exp_alerts: []}
+      - eval_time: 2h
+        alertname: AmporaWebhookFailing
+        exp_alerts:
+          - exp_labels: {job: ampora, severity: warning}
+            exp_annotations:
+              summary: The webhook does not accept notifications.
+              action: the log gives the error; ampora groups list shows the quarantines
+
+  - name: AmporaAgentsUnhealthy
+    interval: 1m
+    input_series:
+      - {series: 'ampora_agents_unhealthy{job="ampora",instance="a"}', values: '0x50 2x70'}
+    alert_rule_test:
+      - {eval_time: 1h, alertname: AmporaAgentsUnhealthy, exp_alerts: []}
+      - eval_time: 2h
+        alertname: AmporaAgentsUnhealthy
+        exp_alerts:
+          - exp_labels: {job: ampora, severity: warning}
+            exp_annotations:
+              summary: "2 agents report that they are unhealthy."
+              action: ampora agents list -o wide; ampora agents show AGENT shows the reason
+
+  - name: AmporaVersionQuarantined
+    interval: 1m
+    input_series:
+      - {series: 'ampora_config_quarantined{job="ampora",instance="a"}', values: '0x60 1x60'}
+    alert_rule_test:
+      - {eval_time: 1h, alertname: AmporaVersionQuarantined, exp_alerts: []}
+      - eval_time: 2h
+        alertname: AmporaVersionQuarantined
+        exp_alerts:
+          - exp_labels: {job: ampora, severity: warning}
+            exp_annotations:
+              summary: A configuration version failed on too many agents of a group and is quarantined.
+              action: ampora groups list; ampora groups show GROUP; then ampora groups revert GROUP or a corrected version
+
+  - name: AmporaNodeDown
+    interval: 1m
+    input_series:
+      - {series: 'up{job="ampora",instance="a"}', values: '1x59 0x60'}
+    alert_rule_test:
+      - {eval_time: 1h, alertname: AmporaNodeDown, exp_alerts: []}
+      - eval_time: 2h
+        alertname: AmporaNodeDown
+        exp_alerts:
+          - exp_labels: {job: ampora, severity: critical, instance: a}
+            exp_annotations:
+              summary: "Node a cannot be scraped."
+              action: ampora cluster status at another node
+
+  - name: AmporaNodeDegraded
+    interval: 1m
+    input_series:
+      - {series: 'ampora_health_state{job="ampora",instance="a",part="raft"}', values: '0x57 1x63'}
+    alert_rule_test:
+      - {eval_time: 1h, alertname: AmporaNodeDegraded, exp_alerts: []}
+      - eval_time: 2h
+        alertname: AmporaNodeDegraded
+        exp_alerts:
+          - exp_labels: {job: ampora, severity: warning, instance: a, part: raft}
+            exp_annotations:
+              summary: "raft of a is degraded or failed."
+              action: ampora status shows the reason
+
+  - name: AmporaHistoryLost
+    interval: 1m
+    input_series:
+      - {series: 'ampora_history_dropped_total{job="ampora",instance="a",reason="superseded"}', values: '0+1x120'}
+      - {series: 'ampora_history_dropped_total{job="ampora",instance="a",reason="spool_full"}', values: '0x60 1+1x60'}
+    alert_rule_test:
+      - {eval_time: 1h, alertname: AmporaHistoryLost, exp_alerts: []}
+      - eval_time: 2h
+        alertname: AmporaHistoryLost
+        exp_alerts:
+          - exp_labels: {job: ampora, severity: warning, instance: a, reason: spool_full}
+            exp_annotations:
+              summary: "a drops history: spool_full."
+              action: docs/operations.md explains each reason
+
+  - name: a leader without a quorum
+    interval: 1m
+    input_series:
+      - {series: 'ampora_raft_leader{job="ampora",instance="a"}', values: '1x120'}
+      - {series: 'ampora_health_state{job="ampora",instance="a",part="raft"}', values: '0x60 1x60'}
+      - {series: 'ampora_health_state{job="ampora",instance="b",part="raft"}', values: '1x120'}
+      - {series: 'ampora_health_state{job="other",instance="c",part="raft"}', values: '0x120'}
+    alert_rule_test:
+      - {eval_time: 1h, alertname: AmporaNoLeader, exp_alerts: []}
+      - eval_time: 2h
+        alertname: AmporaNoLeader
+        exp_alerts:
+          - exp_labels: {job: ampora, severity: critical}
+            exp_annotations:
+              summary: The cluster has no leader. Agents stay connected; changes are refused.
+              action: ampora cluster status

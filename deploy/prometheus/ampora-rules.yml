@@ -2,21 +2,22 @@
 #
 # Each node reports the whole fleet in ampora_agents, ampora_agents_config, ampora_agents_unhealthy and
 # ampora_config_quarantined: take max() over the nodes of a cluster, never sum(). Sessions and counters belong to one
-# node each: take sum(). Several clusters under one Prometheus need a label that names them in every `by` and `without`.
+# node each: take sum(). Every selector names the job, so that a copy of this file can watch another cluster;
+# the Helm chart makes such a copy. docs/monitoring.md has a runbook line for each alert.
 groups:
   - name: ampora-fleet
     rules:
       - record: ampora:agents:max
-        expr: max by (state) (ampora_agents)
+        expr: max by (job, namespace, state) (ampora_agents{job="ampora"})
       - record: ampora:agents_config:max
-        expr: max by (status) (ampora_agents_config)
+        expr: max by (job, namespace, status) (ampora_agents_config{job="ampora"})
       - record: ampora:sessions:sum
-        expr: sum(ampora_opamp_active_sessions)
+        expr: sum by (job, namespace) (ampora_opamp_active_sessions{job="ampora"})
 
       - alert: AmporaAgentsLost
         expr: |
-          ampora:agents:max{state="connected"}
-            < 0.8 * max_over_time(ampora:agents:max{state="connected"}[1h])
+          ampora:agents:max{job="ampora", state="connected"}
+            < 0.8 * max_over_time(ampora:agents:max{job="ampora", state="connected"}[1h])
         for: 5m
         labels: {severity: critical}
         annotations:
@@ -24,7 +25,7 @@ groups:
           action: ampora status; ampora agents list --state disconnected
 
       - alert: AmporaAgentsUnhealthy
-        expr: max(ampora_agents_unhealthy) > 0
+        expr: max by (job, namespace) (ampora_agents_unhealthy{job="ampora"}) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -33,7 +34,7 @@ groups:
 
       # A failed agent also counts as drifted while it has a desired configuration.
       - alert: AmporaConfigNotApplied
-        expr: sum(ampora:agents_config:max{status=~"drifted|failed"}) > 0
+        expr: sum by (job, namespace) (ampora:agents_config:max{job="ampora", status=~"drifted|failed"}) > 0
         for: 30m
         labels: {severity: warning}
         annotations:
@@ -41,7 +42,7 @@ groups:
           action: ampora groups list names the groups; ampora agents show AGENT shows the reason
 
       - alert: AmporaVersionQuarantined
-        expr: max(ampora_config_quarantined) > 0
+        expr: max by (job, namespace) (ampora_config_quarantined{job="ampora"}) > 0
         labels: {severity: warning}
         annotations:
           summary: A configuration version failed on too many agents of a group and is quarantined.
@@ -57,8 +58,11 @@ groups:
           summary: "Node {{ $labels.instance }} cannot be scraped."
           action: ampora cluster status at another node
 
+      # A leader that has lost its quorum still calls itself the leader.
       - alert: AmporaNoLeader
-        expr: sum(ampora_raft_leader) == 0
+        expr: |
+          sum by (job, namespace) (ampora_raft_leader{job="ampora"}) == 0
+            or min by (job, namespace) (ampora_health_state{job="ampora", part="raft"}) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -66,7 +70,7 @@ groups:
           action: ampora cluster status
 
       - alert: AmporaNodeDegraded
-        expr: ampora_health_state > 0
+        expr: ampora_health_state{job="ampora"} > 0
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -74,7 +78,9 @@ groups:
           action: ampora status shows the reason
 
       - alert: AmporaNodeFull
-        expr: sum by (instance) (ampora_opamp_active_sessions) > on (instance) 0.9 * ampora_opamp_max_sessions
+        expr: |
+          sum by (job, namespace, instance) (ampora_opamp_active_sessions{job="ampora"})
+            > on (job, namespace, instance) 0.9 * ampora_opamp_max_sessions{job="ampora"}
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -82,7 +88,7 @@ groups:
           action: raise opamp.max_connections, or add a node
 
       - alert: AmporaHistoryLost
-        expr: sum by (instance, reason) (rate(ampora_history_dropped_total{reason!="superseded"}[15m])) > 0
+        expr: sum by (job, namespace, instance, reason) (rate(ampora_history_dropped_total{job="ampora", reason!="superseded"}[15m])) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -90,8 +96,114 @@ groups:
           action: docs/operations.md explains each reason
 
       - alert: AmporaCertificateExpires
-        expr: ampora_tls_certificate_expiry_seconds - time() < 14 * 86400
+        expr: ampora_tls_certificate_expiry_seconds{job="ampora"} - time() < 14 * 86400
         labels: {severity: warning}
         annotations:
           summary: "A certificate of {{ $labels.instance }} expires within 14 days."
           action: replace the files; the node reads them while it runs
+
+      - alert: AmporaNotScraped
+        expr: absent(up{job="ampora"})
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: Prometheus knows no node of this cluster, so no other alert can fire.
+          action: check that nodes run, and that the scrape job has the name that the rules use
+
+      - alert: AmporaMessagesRejected
+        expr: sum by (job, namespace, instance, reason) (rate(ampora_opamp_frames_rejected_total{job="ampora"}[5m])) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} keeps rejecting messages of agents: {{ $labels.reason }}."
+          action: the log of the node names the senders
+
+      - alert: AmporaDispatchesMissAgents
+        expr: sum by (job, namespace) (rate(ampora_dispatch_no_session_total{job="ampora"}[5m])) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Instructions keep targeting agents that are offline.
+          action: ampora dispatch list; ampora agents list --state disconnected
+
+      - alert: AmporaReportsDelayed
+        expr: ampora_opamp_report_lag_seconds{job="ampora"} > 30
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Agents of {{ $labels.instance }} report faster than it may write to the log."
+          action: look for agents that crash in a loop, or add a node
+
+      - alert: AmporaFleetChatty
+        expr: sum by (job, namespace, instance) (rate(ampora_live_bus_events_total{job="ampora", direction="published"}[5m])) > 500
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} publishes more than 500 changes per second."
+          action: look for agents that reconnect or change their health in a loop
+
+      - alert: AmporaMemoryHigh
+        expr: process_resident_memory_bytes{job="ampora"} > 3e9
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} uses more memory than planned."
+          action: add memory or a node; adapt this threshold to the machine
+
+      - alert: AmporaHealthFlapping
+        expr: changes(ampora_health_state{job="ampora"}[30m]) > 5
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.part }} of {{ $labels.instance }} keeps changing its state."
+          action: ampora status --watch shows the reason
+
+      - alert: AmporaLeaseFlapping
+        expr: sum by (job, namespace, leader) (increase(ampora_leader_lease_acquisitions_total{job="ampora"}[30m])) > 6
+        labels: {severity: warning}
+        annotations:
+          summary: "The lease {{ $labels.leader }} keeps changing its holder."
+          action: ampora cluster leases; look for restarts, slow disks and packet loss
+
+      - alert: AmporaReplicationLagging
+        expr: |
+          ampora_raft_replication_lag{job="ampora"} > 1000
+            and on (instance) ampora_raft_leader{job="ampora"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Node {{ $labels.peer }} is behind the leader."
+          action: ampora cluster status; check the disk and the network of that node
+
+      - alert: AmporaCommitsSlow
+        expr: histogram_quantile(0.95, rate(ampora_raft_propose_duration_seconds_bucket{job="ampora"}[5m])) > 0.5
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Changes at {{ $labels.instance }} take more than half a second to commit."
+          action: check the disks of the voters and the network between them
+
+      - alert: AmporaPostgresSlow
+        expr: |
+          histogram_quantile(0.95, sum by (job, namespace, target, le) (
+            rate(ampora_db_query_duration_seconds_bucket{job="ampora", target!="embedded"}[5m])
+          )) > 0.1
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "Queries at the {{ $labels.target }} take more than 100 ms. Only history is affected."
+          action: check the load and the locks of Postgres
+
+      - alert: AmporaHistoryDelayed
+        expr: ampora_history_lag_seconds{job="ampora"} > 300
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "History of {{ $labels.instance }} is waiting in its spool."
+          action: ampora status shows why Postgres does not take it
+
+      - alert: AmporaWebhookFailing
+        expr: sum by (job, namespace) (increase(ampora_webhook_failures_total{job="ampora"}[1h])) > 2
+        labels: {severity: warning}
+        annotations:
+          summary: The webhook does not accept notifications.
+          action: the log gives the error; ampora groups list shows the quarantines

@@ -62,6 +62,10 @@ async fn count_all(api: &Api) {
     metrics::gauge!(names::RAFT_LAST_LOG_INDEX).set(to_gauge(status.last_log_index));
     metrics::gauge!(names::RAFT_APPLIED_INDEX).set(to_gauge(status.applied_index));
     replication_lag(&status);
+    // A series cannot be deleted, and would keep the last lag of a removed node.
+    for (peer, _) in api.backend.view().fleet.removed_peers() {
+        metrics::gauge!(names::RAFT_REPLICATION_LAG, "peer" => peer.0.to_string()).set(0.0);
+    }
     metrics::gauge!(names::BUILD_INFO, "version" => env!("CARGO_PKG_VERSION")).set(1.0);
     metrics::gauge!(names::MAX_SESSIONS).set(f64::from(api.settings.max_connections));
     let health = api.backend.health();

@@ -1,12 +1,13 @@
-//! Checks that Prometheus rules use existing metrics. An alert on an unknown metric would never fire.
+//! Checks that Prometheus rules and the Grafana dashboard use existing metrics. An alert on an unknown metric would
+//! never fire.
 
 use super::tree::Tree;
 
 /// The file that declares the names of metrics.
 const NAMES: &str = "src/telemetry/names.rs";
 
-/// The directory of the rules.
-const RULES: &str = "deploy/prometheus/";
+/// The directories of the rules and of the dashboard.
+const QUERIES: [&str; 2] = ["deploy/prometheus/", "deploy/grafana/"];
 
 /// Returns words in the rules that look like a metric of Ampora but are unknown. Recorded series are no problem,
 /// because their names contain colons.
@@ -17,7 +18,7 @@ pub(crate) fn on_unknown_metrics(tree: &Tree) -> Vec<String> {
         return Vec::new();
     };
     let rules = tree.files.iter();
-    let rules = rules.filter(|file| file.path.starts_with(RULES));
+    let rules = rules.filter(|file| QUERIES.iter().any(|dir| file.path.starts_with(dir)));
     rules
         .flat_map(|file| {
             let words = file.text.as_deref().unwrap_or_default();
@@ -25,6 +26,7 @@ pub(crate) fn on_unknown_metrics(tree: &Tree) -> Vec<String> {
                 words.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
             words
                 .filter(|word| word.starts_with("ampora_"))
+                .map(|word| word.strip_suffix("_bucket").unwrap_or(word))
                 .filter(|word| !names.contains(&format!("\"{word}\"")))
                 .map(|word| format!("{}: {word}", file.path))
         })
@@ -39,9 +41,13 @@ fn an_alert_on_an_unknown_metric_is_found() {
             "deploy/prometheus/a.yml",
             "expr: max(ampora_agents) > ampora_agent",
         ),
+        ("deploy/grafana/a.json", "rate(ampora_time_bucket[1m])"),
     ]);
     assert_eq!(
         on_unknown_metrics(&tree),
-        ["deploy/prometheus/a.yml: ampora_agent"]
+        [
+            "deploy/prometheus/a.yml: ampora_agent",
+            "deploy/grafana/a.json: ampora_time"
+        ]
     );
 }
