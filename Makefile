@@ -3,6 +3,8 @@
 .PHONY: verify fmt clippy doc tidy policy advisories lock fix clean test-build test interop fuzz chaos chaos-ci nightly collector-files simulator field trouble hotpath hotpath-accept run demo dist web-tools test-dashboard screenshots
 
 TARGET := $(or $(CARGO_TARGET_DIR),target)
+# .ci/setup links a newer Go here if that of the system is too old.
+export PATH := $(abspath $(TARGET))/tools/bin:$(PATH)
 NPM := npm --prefix src/dashboard/web
 DENY_VERSION := 0.20.2
 DENY := $(TARGET)/tools/cargo-deny-$(DENY_VERSION)/bin/cargo-deny
@@ -61,14 +63,14 @@ clean:
 	CARGO_TARGET_DIR=$(TARGET)/sim cargo clean --workspace --profile sim
 	rm -rf $(TARGET)/tmp
 
-test-build: web-tools
+test-build: setup-test web-tools
 	tests/interop/build.sh
 	tests/listeners/proxies.sh
 	tests/postgres/servers.sh
 	cargo test --workspace --locked --no-run
 
 test: test-build
-	cargo test --workspace --locked --no-fail-fast -- $(addprefix --skip ,interop:: $(NIGHTLY_TESTS))
+	cargo test --workspace --locked --no-fail-fast -- $(addprefix --skip ,interop:: deploy:: $(NIGHTLY_TESTS))
 	cargo test --workspace --locked --test system -- $(INTEROP) $(addprefix --skip ,$(NIGHTLY_TESTS))
 	$(NPM) run check
 	$(NPM) test
@@ -154,8 +156,25 @@ hotpath:
 hotpath-accept:
 	benches/hotpath/count.sh accept
 
-dist:
+.PHONY: try test-deploy
+
+# Installs or lists the programs that a task needs: build, dist, test or deploy.
+setup-%:
+	@.ci/setup $*
+
+try: setup-build
+	cargo run --locked -- demo
+
+dist: setup-dist
 	AMPORA_DASHBOARD=require cargo build --locked --profile dist
+	deploy/package/build.sh $(TARGET)/dist/ampora $(TARGET)/packages
+
+# The chart, the alerts, the packages and the set-up of a bare machine: some minutes, as root, on Debian.
+test-deploy: setup-deploy
+	tests/deploy/helm/build.sh
+	cargo test --workspace --locked --test system -- deploy:: --test-threads 1
+	tests/deploy/packages.sh $(TARGET)/debug/ampora
+	tests/deploy/setup.sh
 
 run:
 	cargo run --locked -- serve

@@ -3,7 +3,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a panic shows where a test failed")]
 
-mod certificates;
+pub(crate) mod certificates;
 mod clients;
 mod commands;
 mod proxies;

@@ -1,0 +1,1 @@
+../../../prometheus/ampora-rules.yml

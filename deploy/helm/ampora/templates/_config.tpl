@@ -1,0 +1,60 @@
+{{/* The keys that must match the rest of the chart. `config` cannot set them. */}}
+{{- define "ampora.managedConfig" -}}
+{{- $any := .Values.cluster.ipv6 | ternary "[::]" "0.0.0.0" -}}
+node:
+  # A subdirectory, because the root of a volume belongs to root and contains lost+found.
+  data_dir: /var/lib/ampora/data
+opamp:
+  listen: "{{ $any }}:4320"
+  auth: {{ .Values.agents.auth }}
+  {{- if .Values.agents.tlsSecret }}
+  tls: {cert_file: /run/ampora/agents-tls/tls.crt, key_file: /run/ampora/agents-tls/tls.key}
+  {{- end }}
+admin:
+  listen: "{{ $any }}:4321"
+  insecure: {{ .Values.admin.insecure }}
+  {{- if .Values.admin.tlsSecret }}
+  tls: {cert_file: /run/ampora/admin-tls/tls.crt, key_file: /run/ampora/admin-tls/tls.key}
+  {{- end }}
+peer:
+  listen: "{{ $any }}:4322"
+cluster:
+  secret_file: /run/ampora/cluster/secret
+  seeds:
+    {{- range until (int .Values.replicas) }}
+    - {{ include "ampora.name" $ }}-{{ . }}{{ include "ampora.peerSuffix" $ }}
+    {{- end }}
+{{- if .Values.postgres.existingSecret }}
+postgres: {url_file: /run/ampora/postgres/url}
+{{- end }}
+{{- if .Values.webhook.existingSecret }}
+rollout: {webhook_url_file: /run/ampora/webhook/url}
+{{- end }}
+{{- end -}}
+
+{{/* The keys that `config` can override. */}}
+{{- define "ampora.defaultConfig" -}}
+{{- $name := include "ampora.name" . -}}
+{{- $namespace := .Release.Namespace -}}
+opamp:
+  {{- if .Values.agents.ingress.enabled }}
+  advertise: {{ .Values.agents.ingress.host }}:443
+  {{- else }}
+  advertise: {{ $name }}-agents.{{ $namespace }}.svc.{{ .Values.cluster.domain }}:4320
+  {{- end }}
+admin:
+  hosts:
+    - {{ $name }}-admin
+    - {{ $name }}-admin.{{ $namespace }}
+    - {{ $name }}-admin.{{ $namespace }}.svc
+    - {{ $name }}-admin.{{ $namespace }}.svc.{{ .Values.cluster.domain }}
+  {{- if .Values.admin.ingress.enabled }}
+  public_url: https://{{ .Values.admin.ingress.host }}
+  {{- end }}
+{{- end -}}
+
+{{- define "ampora.config" -}}
+{{- $defaults := include "ampora.defaultConfig" . | fromYaml -}}
+{{- $managed := include "ampora.managedConfig" . | fromYaml -}}
+{{- mergeOverwrite $defaults (deepCopy .Values.config) $managed | toYaml -}}
+{{- end -}}

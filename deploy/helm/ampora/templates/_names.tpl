@@ -1,0 +1,21 @@
+{{/* The label that Kubernetes derives from the name of a StatefulSet leaves it 52 characters. */}}
+{{- define "ampora.name" -}}
+{{- $name := contains "ampora" .Release.Name | ternary .Release.Name (printf "%s-ampora" .Release.Name) -}}
+{{- $name | trunc 52 | trimSuffix "-" -}}
+{{- end -}}
+
+{{- define "ampora.selector" -}}
+app.kubernetes.io/name: ampora
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- end -}}
+
+{{- define "ampora.labels" -}}
+{{ include "ampora.selector" . }}
+app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
+app.kubernetes.io/managed-by: {{ .Release.Service }}
+{{- end -}}
+
+{{/* The part of a peer address that follows the name of the pod. */}}
+{{- define "ampora.peerSuffix" -}}
+.{{ include "ampora.name" . }}-nodes.{{ .Release.Namespace }}.svc.{{ .Values.cluster.domain }}:4322
+{{- end -}}

@@ -1,0 +1,56 @@
+{{- /* Combinations of values that cannot work. The schema checks single values, but its errors cannot give a reason. */ -}}
+{{- $problems := list -}}
+{{- with .Values -}}
+{{- if not .image.repository -}}
+  {{- $problems = append $problems "image.repository is required: build the image from the Containerfile and push it to your registry" -}}
+{{- end -}}
+{{- if has (int .replicas) (list 2 4) -}}
+  {{- $problems = append $problems "replicas must be 1, 3 or 5: an even number survives no more failures than the odd number below it" -}}
+{{- end -}}
+{{- if eq (empty .admin.tlsSecret) (not .admin.insecure) -}}
+  {{- $problems = append $problems "set either admin.tlsSecret, or admin.insecure=true if tokens may cross the pod network unencrypted" -}}
+{{- end -}}
+{{- range $listener, $values := pick . "agents" "admin" -}}
+  {{- if and $values.ingress.enabled (not $values.ingress.host) -}}
+    {{- $problems = append $problems (printf "%s.ingress needs a host: the nodes print it in links and instructions" $listener) -}}
+  {{- end -}}
+{{- end -}}
+{{- with .monitoring.serviceMonitor -}}
+  {{- if and .enabled $.Values.admin.tlsSecret (not .tlsConfig) -}}
+    {{- $problems = append $problems "monitoring.serviceMonitor.tlsConfig is required with admin.tlsSecret: Prometheus connects to IP addresses, which the certificate does not name" -}}
+  {{- end -}}
+  {{- if and .enabled (eq (dig "metrics" "auth" "" $.Values.config) "token") (not .tokenSecret) -}}
+    {{- $problems = append $problems "monitoring.serviceMonitor.tokenSecret is required: config.metrics.auth refuses scrapes without a token" -}}
+  {{- end -}}
+  {{- if and $.Values.monitoring.rules.enabled (not .enabled) -}}
+    {{- $problems = append $problems "monitoring.rules needs monitoring.serviceMonitor: the rules select the job that it creates" -}}
+  {{- end -}}
+{{- end -}}
+{{- $managed := include "ampora.managedConfig" $ | fromYaml -}}
+{{- $reasons := dict
+  "node.id" "each pod needs its own"
+  "node.name" "each pod needs its own"
+  "peer.advertise" "each pod needs its own"
+  "cluster.join" "the pods find each other"
+  "admin.tls" "use admin.tlsSecret; probes cannot present client certificates"
+  "cluster.secret" "a ConfigMap is not secret; use cluster.existingSecret"
+  "postgres.url" "a ConfigMap is not secret; use postgres.existingSecret"
+  "postgres.read_url" "a ConfigMap is not secret; use read_url_file with extraVolumes"
+  "rollout.webhook_url" "a ConfigMap is not secret; use webhook.existingSecret" -}}
+{{- range $section, $keys := .config -}}
+  {{- range $key, $_ := $keys -}}
+    {{- $reason := get $reasons (printf "%s.%s" $section $key) -}}
+    {{- /* `opamp.tls` is merged, so that it can add a client CA. */ -}}
+    {{- if or $reason (and (ne $key "tls") (hasKey (get $managed $section | default dict) $key)) -}}
+      {{- $problems = append $problems (printf "config.%s.%s cannot be set: %s" $section $key ($reason | default "the chart derives it from other values")) -}}
+    {{- end -}}
+  {{- end -}}
+{{- end -}}
+{{- $running := lookup "apps/v1" "StatefulSet" $.Release.Namespace (include "ampora.name" $) -}}
+{{- if gt (dig "spec" "replicas" 0 $running | int) (int .replicas) -}}
+  {{- $problems = append $problems "fewer replicas can lose the quorum: first run `ampora cluster remove` for the last pods, then `kubectl scale`" -}}
+{{- end -}}
+{{- end -}}
+{{- if $problems -}}
+  {{- fail (printf "\n- %s" (join "\n- " $problems)) -}}
+{{- end -}}

@@ -1,0 +1,34 @@
+{{- range $listener, $path := dict "agents" (dig "opamp" "path" "/v1/opamp" .Values.config) "admin" "/" }}
+{{- $ingress := (get $.Values $listener).ingress }}
+{{- if $ingress.enabled }}
+---
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata:
+  name: {{ include "ampora.name" $ }}-{{ $listener }}
+  namespace: {{ $.Release.Namespace | quote }}
+  labels:
+    {{- include "ampora.labels" $ | nindent 4 }}
+  annotations: {{ toJson $ingress.annotations }}
+spec:
+  {{- with $ingress.className }}
+  ingressClassName: {{ quote . }}
+  {{- end }}
+  tls:
+    - hosts: [{{ quote $ingress.host }}]
+      {{- with $ingress.tlsSecret }}
+      secretName: {{ quote . }}
+      {{- end }}
+  rules:
+    - host: {{ quote $ingress.host }}
+      http:
+        paths:
+          - path: {{ quote $path }}
+            pathType: Prefix
+            backend:
+              service:
+                name: {{ include "ampora.name" $ }}-{{ $listener }}
+                port:
+                  name: {{ $listener }}
+{{- end }}
+{{- end }}

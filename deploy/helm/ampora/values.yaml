@@ -1,0 +1,116 @@
+# docs/kubernetes.md explains installation, lost disks and scaling.
+
+# 1, 3 or 5 nodes. Three survive the loss of one, five of two.
+replicas: 3
+
+image:
+  # Required: the image that you built from the Containerfile.
+  repository: ""
+  # Defaults to the version of the chart.
+  tag: ""
+  pullPolicy: IfNotPresent
+  pullSecrets: []
+
+cluster:
+  # A Secret with at least 32 random characters under the key `secret`. If empty, the chart generates one.
+  # Set it if you deploy with `helm template` or Argo CD, which would generate another one each time.
+  existingSecret: ""
+  domain: cluster.local
+  # Listen on IPv6 as well as IPv4.
+  ipv6: false
+
+# The listener for agents, port 4320.
+agents:
+  # `token` requires an enrollment token; `open` accepts every agent.
+  auth: token
+  # A Secret of the type kubernetes.io/tls. A renewed certificate needs no restart.
+  tlsSecret: ""
+  service:
+    type: ClusterIP
+    annotations: {}
+  ingress:
+    enabled: false
+    className: ""
+    host: ""
+    # If empty, the ingress controller uses its default certificate.
+    tlsSecret: ""
+    annotations: {}
+
+# The listener for people, the API and metrics, port 4321. Set either `tlsSecret` or `insecure`.
+admin:
+  tlsSecret: ""
+  # Allows tokens to cross the pod network unencrypted.
+  insecure: false
+  service:
+    type: ClusterIP
+    annotations: {}
+  ingress:
+    enabled: false
+    className: ""
+    host: ""
+    tlsSecret: ""
+    annotations: {}
+
+# Secrets with a URL under the key `url`: of Postgres for history, and of the webhook for quarantines.
+postgres:
+  existingSecret: ""
+webhook:
+  existingSecret: ""
+
+# Further keys of docs/configuration.md by section, such as `log: {level: debug}`.
+config: {}
+
+# Use block storage with ext4 or xfs. Kubernetes does not allow changing these values later.
+storage:
+  size: 20Gi
+  className: ""
+
+# There is no CPU limit, because a throttled leader misses its heartbeats.
+resources:
+  requests: {cpu: 500m, memory: 1Gi}
+  limits: {memory: 4Gi}
+
+# `required` puts each pod on another machine. `preferred` is for trials on fewer machines.
+antiAffinity: required
+nodeSelector: {}
+tolerations: []
+priorityClassName: ""
+podAnnotations: {}
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 65532
+  runAsGroup: 65532
+  fsGroup: 65532
+  # Otherwise, every start would make keys and tokens readable by the group.
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: {type: RuntimeDefault}
+
+# For further files, such as the CA of Postgres.
+extraVolumes: []
+extraVolumeMounts: []
+
+# Only the pods of this release can reach the peer port. The lists take NetworkPolicy peers; an empty one allows all.
+networkPolicy:
+  enabled: true
+  agentsFrom: []
+  # Include Prometheus and the ingress controller.
+  adminFrom: []
+
+monitoring:
+  # Labels by which the Prometheus Operator selects the ServiceMonitor and the rules.
+  labels: {}
+  serviceMonitor:
+    enabled: false
+    interval: 30s
+    # Required with `admin.tlsSecret`: `serverName`, and `ca` for a private authority.
+    tlsConfig: {}
+    # Required with `config.metrics.auth: token`: a Secret with an API token under the key `token`.
+    tokenSecret: ""
+  rules:
+    enabled: false
+    # The threshold of AmporaMemoryHigh. Keep it below `resources.limits.memory`.
+    memoryBytes: 3000000000
+  # A ConfigMap for the dashboard sidecar of Grafana.
+  dashboard:
+    enabled: false
+    labels: {grafana_dashboard: "1"}

@@ -1,0 +1,77 @@
+#!/usr/bin/env bash
+# build.sh BINARY DIRECTORY: packs a binary of this checkout as a .deb and a tar.gz, with an SBOM and checksums.
+# The same inputs give the same bytes. DEB_REVISION and DEB_MAINTAINER set those fields of the package.
+set -euo pipefail
+umask 022
+[ $# = 2 ] || { echo "usage: $0 BINARY DIRECTORY" >&2 && exit 2; }
+mkdir -p "$2"
+binary="$(realpath "$1")" out="$(realpath "$2")"
+cd "$(dirname "$0")/../.."
+
+here=deploy/package
+version="$("$binary" --version | cut -d ' ' -f 2)"
+name="ampora-$version-linux-$(uname -m)"
+# In Debian's order, a tilde puts a pre-release before its release.
+deb_version="${version/-/\~}-${DEB_REVISION:-1}"
+architecture="$(dpkg --print-architecture)"
+deb="ampora_${deb_version}_$architecture.deb"
+SOURCE_DATE_EPOCH="${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct)}"
+export SOURCE_DATE_EPOCH
+work="$(mktemp -d)"
+trap 'rm -rf "$work"' EXIT
+
+# put FILE: writes standard input to a file, and creates its directory
+put() { install -D -m 644 /dev/stdin "$1"; }
+
+# prefix DIRECTORY: the files that belong below /usr or /usr/local
+prefix() {
+	install -D "$binary" "$1/bin/ampora"
+	"$binary" man | gzip -9n | put "$1/share/man/man1/ampora.1.gz"
+	"$binary" completions bash | put "$1/share/bash-completion/completions/ampora"
+	"$binary" completions zsh | put "$1/share/zsh/vendor-completions/_ampora"
+	"$binary" completions fish | put "$1/share/fish/vendor_completions.d/ampora.fish"
+	gzip -9n <CHANGELOG.md | put "$1/share/doc/ampora/changelog.gz"
+	put "$1/share/doc/ampora/copyright" <LICENSE
+	put "$1/share/doc/ampora/sbom.cdx.json" <"$out/$name.cdx.json"
+	install -D -m 644 -t "$1/share/ampora" deploy/prometheus/ampora-rules.yml deploy/grafana/ampora.json
+}
+
+archive() {
+	local tree="$work/$name"
+	prefix "$tree"
+	install -m 644 -t "$tree" "$here"/{Containerfile,container.yaml,ampora.yaml} deploy/systemd/ampora.service
+	tar -C "$work" --sort=name --owner=0 --group=0 --numeric-owner --mtime="@$SOURCE_DATE_EPOCH" -c "$name" |
+		gzip -n >"$out/$name.tar.gz"
+}
+
+package() {
+	local tree="$work/debian/ampora" libraries
+	prefix "$tree/usr"
+	put "$tree/usr/lib/systemd/system/ampora.service" <deploy/systemd/ampora.service
+	put "$tree/etc/ampora/ampora.yaml" <"$here/ampora.yaml"
+	install -D -t "$tree/DEBIAN" "$here"/debian/{postinst,prerm,postrm}
+	echo /etc/ampora/ampora.yaml >"$tree/DEBIAN/conffiles"
+	(cd "$tree" && find usr -type f | LC_ALL=C sort | xargs md5sum >DEBIAN/md5sums)
+	touch "$work/debian/control"
+	libraries="$(cd "$work" && dpkg-shlibdeps -O "$tree/usr/bin/ampora")"
+	cat >"$tree/DEBIAN/control" <<-END
+		Package: ampora
+		Version: $deb_version
+		Architecture: $architecture
+		Maintainer: ${DEB_MAINTAINER:-Ampora developers <ampora@example.invalid>}
+		Installed-Size: $(du -sk --apparent-size "$tree" | cut -f 1)
+		Depends: ${libraries#*=}, ca-certificates, passwd, procps
+		Section: admin
+		Priority: optional
+		Description: control plane for fleets of telemetry agents
+		 Ampora shows what OpenTelemetry Collectors and other OpAMP agents run, rolls
+		 configurations out to groups, and takes a version back when it fails.
+	END
+	dpkg-deb --root-owner-group --build "$tree" "$out/$deb" >/dev/null
+}
+
+node "$here/sbom.mjs" "$version" >"$out/$name.cdx.json"
+archive
+package
+cd "$out"
+sha256sum "$deb" "$name.tar.gz" "$name.cdx.json" | tee SHA256SUMS

@@ -1,0 +1,32 @@
+// Prints a CycloneDX document with the crates of the binary and the npm packages of its dashboard.
+// `cargo tree` resolves features for this platform, so crates that are only in the lock file are left out.
+import { execFileSync } from "node:child_process";
+
+function run(line) {
+  const [program, ...args] = line.split(" ");
+  return execFileSync(program, args, { encoding: "utf8", maxBuffer: 1 << 26 });
+}
+
+const tree = run("cargo tree --locked -p ampora --edges normal,no-proc-macro --prefix none --format {p}|{l}|");
+// The crates of this repository have a path after their version, and do not match.
+const crates = [...tree.matchAll(/^(\S+) v([^ |]+)\|(.*)\|/gm)].map(([, name, version, license]) => ({
+  name,
+  version,
+  purl: `pkg:cargo/${name}@${encodeURIComponent(version)}`,
+  licenses: license ? [{ expression: license.replace(/ ?\/ ?/g, " OR ") }] : [],
+}));
+
+const web = run("npm --prefix src/dashboard/web sbom --package-lock-only --omit dev --sbom-format cyclonedx");
+const components = new Map();
+for (const { name, version, purl, licenses } of [...crates, ...JSON.parse(web).components]) {
+  components.set(purl, { type: "library", name, version, purl, licenses });
+}
+
+const document = {
+  bomFormat: "CycloneDX",
+  specVersion: "1.5",
+  version: 1,
+  metadata: { component: { type: "application", name: "ampora", version: process.argv[2] } },
+  components: [...components.keys()].sort().map((purl) => components.get(purl)),
+};
+console.log(JSON.stringify(document, null, 2));

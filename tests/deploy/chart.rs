@@ -1,0 +1,159 @@
+//! Renders the chart with Helm, and checks its objects and the values that it refuses.
+
+use std::process::Command;
+use std::sync::LazyLock;
+
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::{items, output, source, text};
+
+/// The arguments without which the chart does not render.
+pub(super) const MINIMAL: &str = "--set image.repository=ampora,admin.insecure=true";
+
+/// The arguments that enable every part of the chart.
+pub(super) const EVERYTHING: &str = "--values tests/deploy/everything.yaml";
+
+fn helm(verb: &str, values: &str) -> Result<String, String> {
+    static HELM: LazyLock<String> = LazyLock::new(|| {
+        output(&mut Command::new(source("tests/deploy/helm/build.sh"))).expect("Helm is built")
+    });
+    let line =
+        format!("{verb} deploy/helm/ampora --namespace telemetry --kube-version 1.34.0 {values}");
+    output(
+        Command::new(HELM.trim())
+            .current_dir(source(""))
+            .args(line.split_whitespace()),
+    )
+}
+
+/// The objects of the release `prod`.
+pub(super) struct Release(Vec<Value>);
+
+impl Release {
+    pub(super) fn render(values: &str) -> Self {
+        let rendered = helm("template prod", values).expect("valid values");
+        let documents = yaml_serde::Deserializer::from_str(&rendered);
+        Self(
+            documents
+                .map(|document| Value::deserialize(document).expect("YAML"))
+                .collect(),
+        )
+    }
+
+    pub(super) fn find(&self, kind: &str, name: &str) -> Option<&Value> {
+        self.0
+            .iter()
+            .find(|object| object["kind"] == kind && object["metadata"]["name"] == name)
+    }
+
+    /// Returns the specification of the object that has the name of the release.
+    pub(super) fn spec(&self, kind: &str) -> &Value {
+        &self.find(kind, "prod-ampora").expect(kind)["spec"]
+    }
+}
+
+fn selects(selector: &Value, object: &Value) -> bool {
+    let labels = selector.as_object().expect("a selector");
+    labels
+        .iter()
+        .all(|(key, value)| object["metadata"]["labels"][key] == *value)
+}
+
+#[test]
+fn the_chart_passes_lint_and_names_this_version() {
+    for values in [MINIMAL, EVERYTHING] {
+        helm("lint --strict", values).unwrap();
+    }
+    let release = Release::render(MINIMAL);
+    let image = &release.spec("StatefulSet")["template"]["spec"]["containers"][0]["image"];
+    assert_eq!(image, concat!("ampora:", env!("CARGO_PKG_VERSION")));
+}
+
+#[test]
+fn impossible_values_are_refused_with_a_reason() {
+    for (set, reason) in [
+        ("replicas=2", "an even number"),
+        ("replicas=0", "minimum"),
+        ("replica=3", "'replica' not allowed"),
+        ("agents.auth=none", "'token', 'open'"),
+        ("image.repository=", "build the image"),
+        ("admin.insecure=false", "either admin.tlsSecret"),
+        ("admin.tlsSecret=a", "either admin.tlsSecret"),
+        ("agents.ingress.enabled=true", "needs a host"),
+        ("monitoring.rules.enabled=true", "select the job"),
+        (
+            "monitoring.serviceMonitor.enabled=true,admin.tlsSecret=a",
+            "IP addresses",
+        ),
+        (
+            "monitoring.serviceMonitor.enabled=true,config.metrics.auth=token",
+            "refuses scrapes",
+        ),
+        ("config.node.id=1", "each pod needs its own"),
+        ("config.opamp.listen=a", "the chart derives it"),
+        ("config.postgres.url=a", "a ConfigMap is not secret"),
+    ] {
+        let error = helm("template", &format!("{MINIMAL},{set}")).expect_err(set);
+        assert!(error.contains(reason), "{set}: {error}");
+    }
+}
+
+#[test]
+fn traffic_and_policies_reach_the_pods() {
+    let release = Release::render(EVERYTHING);
+    let pod = &release.spec("StatefulSet")["template"];
+    for (name, number) in [("prod-ampora-agents", 4320), ("prod-ampora-admin", 4321)] {
+        let rule = &release.find("Ingress", name).unwrap()["spec"]["rules"][0];
+        let backend = &rule["http"]["paths"][0]["backend"]["service"];
+        let service = &release.find("Service", text(&backend["name"])).unwrap()["spec"];
+        assert!(selects(&service["selector"], pod));
+        assert_eq!(service["ports"][0]["name"], backend["port"]["name"]);
+        let mut ports = items(&pod["spec"]["containers"][0]["ports"]).iter();
+        let port = ports.find(|port| port["name"] == service["ports"][0]["targetPort"]);
+        assert_eq!(port.unwrap()["containerPort"], number);
+    }
+    let policy = release.spec("NetworkPolicy");
+    for selector in [
+        &policy["podSelector"],
+        &policy["ingress"][2]["from"][0]["podSelector"],
+        &release.spec("PodDisruptionBudget")["selector"],
+    ] {
+        assert!(selects(&selector["matchLabels"], pod));
+    }
+    assert_eq!(pod["spec"]["terminationGracePeriodSeconds"], 75);
+}
+
+#[test]
+fn the_rules_select_the_one_service_that_is_scraped() {
+    let release = Release::render(EVERYTHING);
+    let selector = &release.spec("ServiceMonitor")["selector"]["matchLabels"];
+    let scraped: Vec<_> = release
+        .0
+        .iter()
+        .filter(|object| selects(selector, object))
+        .collect();
+    assert_eq!(scraped.len(), 1);
+    let scope = format!(
+        "job={}, namespace=\"telemetry\"",
+        scraped[0]["metadata"]["name"]
+    );
+    let rules = release.spec("PrometheusRule");
+    for rule in items(&rules["groups"])
+        .iter()
+        .flat_map(|group| items(&group["rules"]))
+    {
+        assert!(text(&rule["expr"]).contains(&scope), "{rule}");
+    }
+    assert!(rules.to_string().contains("> 7000000000"));
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, rules.to_string()).unwrap();
+    output(
+        Command::new("promtool")
+            .args(["check", "rules"])
+            .arg(file.path()),
+    )
+    .unwrap();
+    let dashboard = release.find("ConfigMap", "prod-ampora-dashboard").unwrap();
+    serde_json::from_str::<Value>(text(&dashboard["data"]["ampora.json"])).unwrap();
+}

@@ -1,0 +1,26 @@
+# Values that enable every part of the chart.
+image: {repository: registry.example/ampora, pullSecrets: [{name: registry}]}
+cluster: {existingSecret: own, domain: example.internal, ipv6: true}
+agents:
+  tlsSecret: certificate
+  service: {type: LoadBalancer}
+  ingress: {enabled: true, className: edge, host: opamp.example.com, tlsSecret: public}
+admin:
+  tlsSecret: certificate
+  ingress: {enabled: true, host: ampora.example.com}
+postgres: {existingSecret: database}
+webhook: {existingSecret: chat}
+config:
+  node: {drain_seconds: 60}
+  opamp: {max_message_bytes: 20971520}
+  metrics: {auth: token}
+antiAffinity: preferred
+nodeSelector: {disk: fast}
+storage: {className: fast}
+networkPolicy:
+  adminFrom: [{namespaceSelector: {matchLabels: {team: platform}}}]
+monitoring:
+  labels: {release: prometheus}
+  serviceMonitor: {enabled: true, tlsConfig: {serverName: ampora.example.com}, tokenSecret: scraper}
+  rules: {enabled: true, memoryBytes: 7000000000}
+  dashboard: {enabled: true}

@@ -1,0 +1,288 @@
+//! A real Prometheus scrapes three nodes while they get into every kind of trouble that has an alert.
+//!
+//! The rules run without `for`, with shorter ranges and with the thresholds of [`SCALED`]. The tests of promtool cover
+//! the original numbers.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::net::TcpListener;
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use nix::sys::signal::Signal;
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use super::{Running, items, output, source, text, wait_for};
+use crate::listeners::certificates::Authority;
+use crate::support::cluster::Cluster;
+use crate::support::postgres::{Listen, Server, Version, sql_at};
+
+const RULES: &str = include_str!("../../deploy/prometheus/ampora-rules.yml");
+const DASHBOARD: &str = include_str!("../../deploy/grafana/ampora.json");
+
+/// Parts of the rules that would take a large fleet or a long time, and their replacements.
+const SCALED: [(&str, &str); 9] = [
+    ("[5m]", "[10s]"),
+    ("> 3e9\n", "> 1e7\n"),
+    ("> 1000\n", "> 3\n"),
+    ("> 500\n", "> 1\n"),
+    ("> 300\n", "> 3\n"),
+    ("> 30\n", "> 0\n"),
+    ("> 6\n", "> 0\n"),
+    ("> 5\n", "> 1\n"),
+    ("> 0.5\n", "> 0.001\n"),
+];
+
+struct Prometheus {
+    _process: Running,
+    address: String,
+    home: TempDir,
+}
+
+impl Prometheus {
+    /// Starts a Prometheus without targets.
+    fn start() -> Self {
+        let home = tempfile::tempdir().unwrap();
+        let lines = RULES.split_inclusive('\n');
+        let mut rules: String = lines
+            .filter(|line| !line.trim().starts_with("for:"))
+            .collect();
+        for (original, scaled) in SCALED {
+            assert!(rules.contains(original), "{original}");
+            rules = rules.replace(original, scaled);
+        }
+        let config = json!({
+            "global": {"scrape_interval": "1s", "evaluation_interval": "1s"},
+            "rule_files": ["rules.yml"],
+            "scrape_configs": [{"job_name": "ampora", "file_sd_configs": [{"files": ["targets.json"]}]}],
+        });
+        fs::write(home.path().join("rules.yml"), rules).unwrap();
+        fs::write(home.path().join("prometheus.yml"), config.to_string()).unwrap();
+        let address = TcpListener::bind("127.0.0.9:0")
+            .unwrap()
+            .local_addr()
+            .unwrap()
+            .to_string();
+        let process = Command::new("prometheus")
+            .args(["--config.file=prometheus.yml", "--storage.tsdb.path=data"])
+            .args(["--log.level=error", "--web.listen-address", &address])
+            .current_dir(&home)
+            .spawn();
+        Self {
+            _process: Running(process.unwrap()),
+            address,
+            home,
+        }
+    }
+
+    fn scrape(&self, cluster: &Cluster) {
+        let targets = [1, 2, 3].map(|slot| cluster.node(slot).admin_url.replace("http://", ""));
+        fs::write(
+            self.home.path().join("targets.json"),
+            json!([{"targets": targets}]).to_string(),
+        )
+        .unwrap();
+        wait_for("three nodes are scraped", || self.finds("sum(up) == 3"));
+    }
+
+    /// Returns whether a query has a result.
+    fn finds(&self, query: &str) -> bool {
+        let mut curl = Command::new("curl");
+        curl.args([
+            "--noproxy",
+            "*",
+            "--data-urlencode",
+            &format!("query={query}"),
+        ]);
+        let answer = output(curl.arg(format!("{}/api/v1/query", self.address))).unwrap_or_default();
+        let answer: Value = serde_json::from_str(&answer).unwrap_or_default();
+        !items(&answer["data"]["result"]).is_empty()
+    }
+
+    fn has_fired(&self, alert: &str) -> bool {
+        self.finds(&format!(
+            "ALERTS{{alertname='Ampora{alert}', alertstate='firing'}}[1h]"
+        ))
+    }
+
+    fn fires(&self, alerts: &[&str]) {
+        for alert in alerts {
+            wait_for(alert, || self.has_fired(alert));
+        }
+    }
+
+    /// Checks that the alerts fire after `cause`, and not before.
+    fn fires_after<T>(&self, alerts: &[&str], cause: impl FnOnce() -> T) -> T {
+        for alert in alerts {
+            assert!(!self.has_fired(alert), "{alert} fired without a cause");
+        }
+        let result = cause();
+        self.fires(alerts);
+        result
+    }
+}
+
+/// Returns the names of alerts that follow `prefix` in a text.
+fn names<'a>(text: &'a str, prefix: &str) -> BTreeSet<&'a str> {
+    let rests = text.split(prefix).skip(1);
+    rests
+        .filter_map(|rest| rest.split(['\n', ',', '`']).next())
+        .collect()
+}
+
+fn agents(cluster: &Cluster, slot: u64, options: &str) -> Running {
+    let node = cluster.node(slot);
+    let line = format!(
+        "simulate agents --opamp-url ws://{}/v1/opamp {options}",
+        node.opamp_addr
+    );
+    let mut command = node.ampora();
+    Running(
+        command
+            .args(line.split(' '))
+            .stderr(Stdio::null())
+            .spawn()
+            .unwrap(),
+    )
+}
+
+#[test]
+fn every_alert_has_a_unit_test_and_a_runbook_line() {
+    let tests = source("deploy/prometheus/ampora-rules-test.yml");
+    output(Command::new("promtool").args(["test", "rules"]).arg(&tests)).unwrap();
+    let alerts = names(RULES, "alert: Ampora");
+    assert_eq!(
+        names(&fs::read_to_string(tests).unwrap(), "alertname: Ampora"),
+        alerts
+    );
+    let runbook = fs::read_to_string(source("docs/monitoring.md")).unwrap();
+    assert_eq!(names(&runbook, "\n| `Ampora"), alerts);
+}
+
+#[test]
+fn every_alert_fires_and_every_panel_has_data() {
+    let prometheus = Prometheus::start();
+    let postgres = Server::start(Version::Distribution, Listen::Socket, &[]);
+    let url = postgres.database().url;
+    let mut cluster = Cluster::three_with(&[
+        &format!("postgres.url={url}"),
+        "opamp.max_connections=20",
+        "rollout.webhook_url=http://127.0.0.1:1/",
+    ]);
+    prometheus.fires(&["NotScraped"]);
+    prometheus.scrape(&cluster);
+    trouble_with_agents(&prometheus, &cluster);
+    trouble_with_postgres(&prometheus, &cluster, &postgres, &url);
+    let dashboard: Value = serde_json::from_str(DASHBOARD).unwrap();
+    for target in items(&dashboard["panels"])
+        .iter()
+        .flat_map(|panel| items(&panel["targets"]))
+    {
+        let query = text(&target["expr"])
+            .replace("$job", "ampora")
+            .replace("$namespace", "");
+        wait_for(&query, || {
+            prometheus.finds(&query.replace("$__rate_interval", "1h"))
+        });
+    }
+    trouble_with_nodes(&prometheus, &mut cluster);
+    prometheus.fires(&Vec::from_iter(names(RULES, "alert: Ampora")));
+}
+
+fn trouble_with_agents(prometheus: &Prometheus, cluster: &Cluster) {
+    let full = prometheus.fires_after(&["NodeFull", "MessagesRejected", "FleetChatty"], || {
+        agents(
+            cluster,
+            1,
+            "--count 22 --profile refusing --label conf=edge --seed 1",
+        )
+    });
+    prometheus.fires_after(
+        &["VersionQuarantined", "ConfigNotApplied", "WebhookFailing"],
+        || cluster.assign(1, "edge", "bad: simulate-bad\n"),
+    );
+    cluster.assign(1, "edge", "good: 1\n");
+    prometheus.fires_after(&["AgentsUnhealthy"], || {
+        agents(cluster, 2, "--count 2 --profile crash-looping --seed 2")
+    });
+    prometheus.fires_after(&["AgentsLost"], || drop(full));
+    prometheus.fires_after(&["DispatchesMissAgents"], || {
+        let line = "agents restart --selector conf=edge --include-offline --no-wait --yes";
+        cluster.run(1, &Vec::from_iter(line.split(' ')))
+    });
+    // Large descriptions exhaust the bytes that a node may write to the log per second.
+    let labels: String = (0..16)
+        .map(|key| format!(" --label k{key}={}", "v".repeat(220)))
+        .collect();
+    let _crowd = agents(
+        cluster,
+        2,
+        &format!("--count 1500 --per-socket 100 --seed 3{labels}"),
+    );
+    prometheus.fires(&["ReportsDelayed"]);
+}
+
+fn trouble_with_postgres(prometheus: &Prometheus, cluster: &Cluster, postgres: &Server, url: &str) {
+    let _agents = agents(cluster, 1, "--count 5 --profile crash-looping --seed 4");
+    wait_for("PostgresSlow", || {
+        postgres.freeze();
+        std::thread::park_timeout(Duration::from_secs(2));
+        postgres.thaw();
+        prometheus.has_fired("PostgresSlow")
+    });
+    postgres.kill();
+    wait_for("history is degraded", || {
+        prometheus.finds("ALERTS{alertname='AmporaNodeDegraded', part='history'}")
+    });
+    prometheus.fires(&["HistoryDelayed"]);
+    postgres.start_again();
+    // An older copy of the database lacks events that have left the spool.
+    wait_for("HistoryLost", || {
+        sql_at(
+            url,
+            "UPDATE history_cursor SET seq = 0 WHERE lineage IS NOT NULL",
+        );
+        prometheus.has_fired("HistoryLost")
+    });
+}
+
+fn trouble_with_nodes(prometheus: &Prometheus, cluster: &mut Cluster) {
+    let place = cluster.kill_in_place(1);
+    wait_for("a node is down", || {
+        prometheus.finds("ALERTS{alertname='AmporaNodeDown'}")
+    });
+    prometheus.fires(&["LeaseFlapping"]);
+    prometheus.fires_after(&["CertificateExpires"], || {
+        let pair = Authority::new().sign(2020);
+        for (name, content) in [
+            ("cert.pem", &*pair.certificate),
+            ("key.pem", &*pair.key),
+            (
+                "ampora.yaml",
+                "opamp: {tls: {cert_file: cert.pem, key_file: key.pem}}",
+            ),
+        ] {
+            fs::write(cluster.home_of(1).join(name), content).unwrap();
+        }
+        cluster.start_in_place(&place);
+    });
+
+    cluster.three_voters(2);
+    cluster.kill(1);
+    let lagging = "ALERTS{alertname='AmporaReplicationLagging', peer='1'}";
+    let mut groups = 0..;
+    wait_for("the dead node lags", || {
+        cluster.put(2, &format!("group-{}", groups.next().unwrap()));
+        prometheus.finds(lagging)
+    });
+    cluster.run(2, &["cluster", "remove", "1"]);
+    wait_for("a removed node does not lag", || !prometheus.finds(lagging));
+
+    // The leader remains, and has no quorum.
+    let follower = if cluster.leader(2) == 2 { 3 } else { 2 };
+    cluster.node(follower).signal(Signal::SIGSTOP);
+    wait_for("there is no leader", || {
+        prometheus.finds("ALERTS{alertname='AmporaNoLeader'}")
+    });
+}

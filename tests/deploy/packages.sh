@@ -1,0 +1,89 @@
+#!/usr/bin/env bash
+# packages.sh BINARY: builds the packages, takes the .deb through its life under a real systemd, and runs the image.
+# shellcheck source=tests/deploy/roots.sh
+. "$(dirname "$0")/roots.sh"
+running=
+trap '[ -z "$running" ] || { kill "$running" && wait; }; clean_up' EXIT
+
+echo "== archive, checksums and SBOM"
+strip -o "$work/ampora" "$1"
+export DPKG_DEB_COMPRESSOR_TYPE=none
+deploy/package/build.sh "$work/ampora" "$work/1"
+DEB_REVISION=2 deploy/package/build.sh "$work/ampora" "$work/2"
+(cd "$work/1" && sha256sum --check --strict SHA256SUMS)
+cmp "$work"/{1,2}/*.tar.gz
+contains "$(cat "$work"/1/*.cdx.json)" pkg:cargo/openraft@ pkg:npm/react@ pkg:npm/%40mantine/core@
+fails grep -E 'pkg:cargo/proptest@|pkg:npm/vitest@' "$work"/1/*.cdx.json
+
+echo "== install"
+new_root trixie
+inside sh -c 'apt-get update -qq && apt-get install -y -qq --no-install-recommends systemd procps' >/dev/null
+rm "$root/usr/sbin/policy-rc.d"
+for revision in 1 2; do cp "$work/$revision"/*.deb "$root/$revision.deb"; done
+systemd-nspawn --quiet --directory "$root" --machine "ampora-$$" --register=no --keep-unit --private-network \
+	--console=passive --link-journal=no --boot >/dev/null &
+running=$!
+booted() { nsenter --target "$(pgrep -P "$running" -x systemd)" --all --root --wd env -i PATH=/usr/sbin:/usr/bin "$@"; }
+node_pid() { booted systemctl show --property MainPID --value ampora; }
+eventually booted systemctl is-active multi-user.target
+booted dpkg --install /1.deb
+booted systemctl is-enabled ampora
+first="$(node_pid)"
+contains "$(booted ps -o user= "$first")" '^ampora$'
+booted ampora groups put kept --selector a=b
+booted systemctl reload ampora
+contains "$(zcat "$root/usr/share/man/man1/ampora.1.gz")" '^\.TH ampora'
+booted bash -c '. /usr/share/bash-completion/completions/ampora && complete -p ampora'
+
+echo "== upgrade"
+echo 'log: {level: warn}' >>"$root/etc/ampora/ampora.yaml"
+booted dpkg --install /2.deb
+[ "$(node_pid)" != "$first" ]
+booted ampora groups show kept
+contains "$(booted ampora check config)" 'level: "?warn'
+
+echo "== remove, install again, purge"
+booted dpkg --remove ampora
+fails booted pgrep -x ampora
+[ ! -e "$root/usr/bin/ampora" ]
+booted dpkg --install /2.deb
+booted ampora groups show kept
+booted systemctl disable --now ampora
+booted dpkg --install /2.deb
+fails booted systemctl is-active ampora
+booted systemctl enable ampora
+booted dpkg --purge ampora
+[ -z "$(find "$root/etc" "$root/usr" -name '*ampora*')" ]
+[ -s "$root/var/lib/ampora/identity.json" ]
+kill "$running" && wait
+running=
+
+echo "== image"
+buildah() { command buildah --root "$work/images" --runroot "$work/run" --storage-driver vfs "$@"; }
+base="$(buildah from scratch)"
+# Like the default base, this one has libraries and certificates, and no programs.
+(cd "$root" && ldd "$work/ampora" | grep -o '/[^ ]*' | cut -c 2- |
+	xargs cp --parents --dereference -t "$(buildah mount "$base")" etc/ssl/certs/ca-certificates.crt)
+buildah commit --quiet "$base" base
+tar -C "$work" -xf "$work"/1/*.tar.gz
+buildah build --quiet --format docker --isolation chroot --build-arg BASE=localhost/base --tag ampora "$work"/ampora-*/
+setting() { buildah inspect --type image --format "{{with .Docker.Config}}$1{{end}}" ampora | tr -d '[]'; }
+user="$(setting '{{.User}}')"
+read -ra serve <<<"$(setting '{{.Entrypoint}} {{.Cmd}}')"
+read -ra check <<<"$(setting '{{slice .Healthcheck.Test 1}}')"
+[ "${user%:*}" -gt 0 ]
+root="$(buildah mount "$(buildah from localhost/ampora)")"
+mkdir -p "$root/proc"
+mount --bind "$root" "$root"
+mount --bind "$root/var/lib/ampora" "$root/var/lib/ampora"
+mount -t proc proc "$root/proc"
+mount -o remount,bind,ro "$root"
+container=(env -i AMPORA_ADMIN__INSECURE=true "$(command -v chroot)" --userspec "$user" "$root")
+unshare --net sh -c 'ip link set lo up && exec "$@"' - "${container[@]}" "${serve[@]}" &
+running=$!
+eventually nsenter --target "$running" --net "${container[@]}" "${check[@]}"
+kill "$running"
+wait "$running"
+running=
+fails "${container[@]}" "${check[@]}"
+echo "== packages passed"

@@ -1,0 +1,108 @@
+//! The pods of the chart form one cluster and keep it, whichever of them loses its disk.
+
+use serde_json::{Value, json};
+
+use super::chart::{EVERYTHING, MINIMAL, Release};
+use super::pods::Pods;
+use super::{items, wait_for};
+
+/// Waits until the first `count` pods are ready and are the only members, all of them voters.
+fn formed(pods: &Pods, count: usize) {
+    for pod in 0..count {
+        for probe in ["startupProbe", "livenessProbe", "readinessProbe"] {
+            wait_for(probe, || pods.passes(pod, probe));
+        }
+        wait_for("all members are live voters", || {
+            let status = pods.exec(pod, "cluster status -o json").expect("a status");
+            let status: Value = serde_json::from_str(&status).expect("JSON");
+            let nodes = items(&status["nodes"]);
+            nodes.len() == count
+                && nodes
+                    .iter()
+                    .all(|node| node["role"] == "voter" && node["live"] == true)
+        });
+    }
+    wait_for("a write", || {
+        pods.exec(0, "enrollment create probe").is_ok()
+    });
+}
+
+fn waits(pods: &Pods, pod: usize, reason: &str) {
+    wait_for(reason, || {
+        let log = pods.log(pod);
+        log.lines()
+            .any(|line| line.contains("waiting for its seeds") && line.contains(reason))
+    });
+    assert!(!pods.passes(pod, "readinessProbe"));
+}
+
+#[test]
+fn three_pods_keep_their_cluster_when_disks_are_lost() {
+    let mut pods = Pods::new(Release::render(MINIMAL), "cluster.local");
+    for pod in [2, 0, 1] {
+        pods.start(pod);
+    }
+    formed(&pods, 3);
+    pods.exec(1, "groups put kept --selector a=b").unwrap();
+    for pod in [0, 2] {
+        pods.lose_disk(pod);
+        pods.start(pod);
+        formed(&pods, 3);
+        pods.exec(pod, "groups show kept").unwrap();
+    }
+    let audit = pods.exec(1, "audit list --limit 1000").unwrap();
+    assert_eq!(audit.matches("node.remove").count(), 2, "{audit}");
+
+    // The first pod must not found a second cluster while the others are away.
+    pods.kill(1);
+    pods.kill(2);
+    pods.lose_disk(0);
+    pods.start(0);
+    waits(&pods, 0, "prod-ampora-2");
+    pods.start(1);
+    wait_for("a member without a quorum is alive", || {
+        pods.passes(1, "startupProbe")
+    });
+    pods.start(2);
+    formed(&pods, 3);
+    pods.exec(0, "groups show kept").unwrap();
+
+    // Two empty pods must not outvote the last copy of the data.
+    pods.lose_disk(0);
+    pods.lose_disk(1);
+    pods.start(0);
+    pods.start(1);
+    waits(&pods, 0, "no quorum");
+    pods.exec(2, "groups show kept").unwrap();
+}
+
+#[test]
+fn one_pod_with_tls_grows_to_three_and_refuses_another_secret() {
+    let one = Release::render(&format!("{EVERYTHING} --set replicas=1"));
+    assert!(one.find("PodDisruptionBudget", "prod-ampora").is_none());
+    let mut pods = Pods::new(one, "example.internal");
+    let pair = rcgen::generate_simple_self_signed(["ampora.example.com".to_owned()]).unwrap();
+    pods.secrets = json!({
+        "own": {"secret": "a".repeat(32)},
+        "certificate": {"tls.crt": pair.cert.pem(), "tls.key": pair.signing_key.serialize_pem()},
+        "database": {"url": "postgres://ampora@127.0.0.1/absent"},
+        "chat": {"url": "http://127.0.0.1/absent"},
+    });
+    pods.start(0);
+    formed(&pods, 1);
+    let link = pods.exec(0, "dashboard").unwrap();
+    assert!(link.contains("https://ampora.example.com/"), "{link}");
+    let file = pods.exec(0, "agents onboard --no-wait").unwrap();
+    assert!(file.contains("wss://opamp.example.com"), "{file}");
+
+    // Kubernetes adds the new pods before it restarts the first one with the new list of seeds.
+    pods.release = Release::render(EVERYTHING);
+    pods.start(1);
+    pods.secrets["own"]["secret"] = json!("b".repeat(32));
+    pods.start(2);
+    waits(&pods, 2, "compare `cluster.secret`");
+    pods.kill(2);
+    pods.secrets["own"]["secret"] = json!("a".repeat(32));
+    pods.start(2);
+    formed(&pods, 3);
+}
