@@ -90,15 +90,19 @@ impl Peering {
         let data_dir = config.node.data_dir.clone();
         let key = Arc::new(NodeKey::load_or_generate(&data_dir)?);
         let book = AddressBook::load(&data_dir)?;
-        let secret = config.cluster.secret.as_ref();
-        let shared = secret.map(|secret| NodeKey::from_cluster_secret(secret.expose()));
+        let trust = match (&config.cluster.secret, &config.peer.advertise) {
+            (Some(secret), Some(address)) => {
+                TrustedKeys::with_shared(NodeKey::from_cluster_secret(secret.expose())?, address)
+            }
+            (None, _) | (_, None) => TrustedKeys::new(),
+        };
         let tasks = Tasks::new();
         let peering = Self {
             peers: Peers::new(key.clone(), book.clone(), &tasks, Entropy::system()),
             key,
             initial: BTreeMap::clone(&book.all()),
             book,
-            trust: TrustedKeys::with_shared(shared.transpose()?),
+            trust,
             listen: config.peer.listen,
             advertise: config.peer.advertise.clone(),
             data_dir,

@@ -141,9 +141,9 @@ async fn ask<'a>(seed: &'a str, shared: &NodeKey) -> (&'a str, SeedState) {
     let state = match peer::hello_at(seed, &[shared.key_hash()], shared, hello, HELLO_TIMEOUT).await
     {
         Ok(hello) => hello.into(),
-        Err(error) if error.kind() == std::io::ErrorKind::InvalidData => {
-            SeedState::Unknown(format!("{error} (compare `cluster.secret` on both nodes)"))
-        }
+        Err(error) if error.kind() == std::io::ErrorKind::InvalidData => SeedState::Unknown(
+            format!("{error} (compare `cluster.secret` and `cluster.seeds`)"),
+        ),
         Err(error) => SeedState::Unknown(error.to_string()),
     };
     (seed, state)

@@ -80,7 +80,7 @@ impl PeerService {
         &self,
         caller: KeyHash,
         key: KeyHash,
-        address: &str,
+        join: &JoinRequest,
     ) -> Result<KeyHash, String> {
         let (consensus, peering) = self.log().await;
         if peering
@@ -92,7 +92,12 @@ impl PeerService {
         if self.server.get().is_none() {
             return Err("it is starting, or waiting for a quorum".to_owned());
         }
-        seeds::prepare_admission(&consensus, key, address).await
+        // A node that would be refused must not displace a member.
+        let (level, current) = (join.level, consensus.view().fleet.meta().feature_level);
+        if level < current {
+            return Err(refusal(&Rejection::LevelTooLow { level, current }).1);
+        }
+        seeds::prepare_admission(&consensus, key, &join.peer_address).await
     }
 
     async fn admit(&self, token: KeyHash, key: KeyHash, join: JoinRequest) -> JoinResponse {
@@ -224,7 +229,7 @@ impl PeerHandler for PeerService {
 
     fn join(&self, token: KeyHash, key: KeyHash, join: JoinRequest) -> BoxFuture<'_, JoinResponse> {
         async move {
-            match self.token_for(token, key, &join.peer_address).await {
+            match self.token_for(token, key, &join).await {
                 Ok(token) => self.admit(token, key, join).await,
                 Err(why) => JoinResponse::Refused {
                     code: "unavailable".into(),

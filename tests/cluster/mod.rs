@@ -13,6 +13,7 @@ mod refusals;
 mod removal;
 mod reported;
 mod restored;
+mod seeds;
 mod versions;
 mod waiting;
 

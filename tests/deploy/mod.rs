@@ -1,5 +1,6 @@
 //! Tests of `deploy/` with the real Helm and Prometheus. They need root, and run in `make test-deploy`.
-#![cfg(test)]
+#![expect(clippy::unwrap_used, reason = "a panic shows where a test failed")]
+#![expect(clippy::print_stderr, reason = "a failed test prints its logs")]
 
 mod chart;
 mod monitoring;
@@ -7,10 +8,12 @@ mod pods;
 mod statefulset;
 
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
+
+use crate::support::Running;
 
 /// Time limit for a condition.
 const WITHIN: Duration = Duration::from_secs(180);
@@ -47,14 +50,4 @@ fn items(list: &Value) -> &[Value] {
 
 fn text(value: &Value) -> &str {
     value.as_str().expect("a string")
-}
-
-/// A process that is killed when it is dropped.
-struct Running(Child);
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        drop(self.0.kill());
-        drop(self.0.wait());
-    }
 }

@@ -191,7 +191,7 @@ fn every_alert_fires_and_every_panel_has_data() {
 }
 
 fn trouble_with_agents(prometheus: &Prometheus, cluster: &Cluster) {
-    let full = prometheus.fires_after(&["NodeFull", "MessagesRejected", "FleetChatty"], || {
+    let full = prometheus.fires_after(&["NodeFull", "MessagesRejected"], || {
         agents(
             cluster,
             1,
@@ -224,7 +224,8 @@ fn trouble_with_agents(prometheus: &Prometheus, cluster: &Cluster) {
 }
 
 fn trouble_with_postgres(prometheus: &Prometheus, cluster: &Cluster, postgres: &Server, url: &str) {
-    let _agents = agents(cluster, 1, "--count 5 --profile crash-looping --seed 4");
+    let _agents = agents(cluster, 1, "--count 15 --profile crash-looping --seed 4");
+    prometheus.fires(&["FleetChatty"]);
     wait_for("PostgresSlow", || {
         postgres.freeze();
         std::thread::park_timeout(Duration::from_secs(2));

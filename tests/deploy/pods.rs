@@ -71,7 +71,7 @@ impl Pods {
         }
     }
 
-    fn path(&self, pod: usize, name: &str) -> PathBuf {
+    pub(super) fn path(&self, pod: usize, name: &str) -> PathBuf {
         self.home.path().join(format!("{pod}/{name}"))
     }
 
@@ -139,7 +139,7 @@ impl Pods {
         )
     }
 
-    fn write_volumes(&self, pod: usize) {
+    pub(super) fn write_volumes(&self, pod: usize) {
         let group = self.spec()["securityContext"]["fsGroup"].to_string();
         let disk = self.path(pod, "volume");
         output(

@@ -15,6 +15,9 @@ contains "$message" '- Rust' '- a C compiler' '- Node.js' '- Go' '- Python' '- J
 mv "$root/apt-get" "$root/usr/bin"
 
 echo "== without root, it prints the line to run"
+rm -r "$root"/var/lib/apt/lists/*
+message="$(fails inside setpriv --reuid nobody "${make[@]}" try 2>&1)"
+contains "$message" 'run sudo apt-get update'
 inside apt-get update -qq
 message="$(fails inside setpriv --reuid nobody "${make[@]}" try 2>&1)"
 contains "$message" 'sudo apt-get install .* rustup build-essential nodejs npm$'

@@ -67,6 +67,9 @@ fn three_pods_keep_their_cluster_when_disks_are_lost() {
     formed(&pods, 3);
     pods.exec(0, "groups show kept").unwrap();
 
+    pods.exec(0, "backup save /var/lib/ampora/backup").unwrap();
+    let backup = std::fs::read(pods.path(0, "volume/backup")).unwrap();
+
     // Two empty pods must not outvote the last copy of the data.
     pods.lose_disk(0);
     pods.lose_disk(1);
@@ -74,6 +77,20 @@ fn three_pods_keep_their_cluster_when_disks_are_lost() {
     pods.start(1);
     waits(&pods, 0, "no quorum");
     pods.exec(2, "groups show kept").unwrap();
+    pods.exec(2, "audit list").unwrap();
+
+    for pod in 0..3 {
+        pods.lose_disk(pod);
+    }
+    pods.write_volumes(0);
+    std::fs::write(pods.path(0, "root/backup"), backup).unwrap();
+    pods.exec(0, "backup restore /backup --data-dir /var/lib/ampora/data")
+        .unwrap();
+    for pod in 0..3 {
+        pods.start(pod);
+    }
+    formed(&pods, 3);
+    pods.exec(1, "groups show kept").unwrap();
 }
 
 #[test]

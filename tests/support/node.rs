@@ -26,6 +26,16 @@ const STOP_WITHIN: Duration = Duration::from_secs(45);
 /// Interval between checks of a condition.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
+/// A process that is killed when it is dropped.
+pub(crate) struct Running(pub(crate) Child);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        drop(self.0.kill());
+        drop(self.0.wait());
+    }
+}
+
 /// A running node. Dropping it kills the process.
 pub(crate) struct Node {
     child: Child,

@@ -27,7 +27,7 @@ use super::key::{KeyHash, NodeKey};
 use super::listener::WRITE_TIMEOUT;
 use super::outages::{OutageWatch, Outages};
 use super::serve::{BUDGET_UNIT_BYTES, IN_FLIGHT_MAX, units};
-use super::trust::{client_settings, peer_key};
+use super::trust::{client_settings, peer_key, server_name};
 use crate::clock::SystemClock;
 use crate::entropy::Entropy;
 use crate::net::limits::WriteTimeout;
@@ -440,7 +440,7 @@ pub(super) async fn connect(
         let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
         let stream = WriteTimeout::new(stream, WRITE_TIMEOUT, "peer");
-        let name = ServerName::try_from("ampora-node").map_err(io::Error::other)?;
+        let name = ServerName::try_from(server_name(address)).map_err(io::Error::other)?;
         let stream = TlsConnector::from(Arc::new(settings))
             .connect(name, stream)
             .await?;

@@ -19,6 +19,7 @@ use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, DistinguishedName, Error, OtherError,
     ServerConfig, SignatureScheme,
 };
+use sha2::{Digest, Sha256};
 
 use super::calls::RemovalNotice;
 use super::key::{KeyHash, NodeKey, hash_of};
@@ -42,7 +43,8 @@ pub enum PeerIdentity {
 #[derive(Clone, Debug, Default)]
 pub struct TrustedKeys {
     known: Arc<ArcSwap<KeySets>>,
-    shared: Option<Arc<NodeKey>>,
+    /// The key derived from `cluster.secret`, and the server name under which this node presents it.
+    shared: Option<Arc<(NodeKey, String)>>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -59,11 +61,12 @@ impl TrustedKeys {
         Self::default()
     }
 
-    /// Creates a set that accepts the key derived from `cluster.secret` like that of a join token.
+    /// Creates a set that accepts the key derived from `cluster.secret` like that of a join token. `address` is the
+    /// entry of this node in `cluster.seeds`.
     #[must_use]
-    pub fn with_shared(shared: Option<NodeKey>) -> Self {
+    pub fn with_shared(shared: NodeKey, address: &str) -> Self {
         Self {
-            shared: shared.map(Arc::new),
+            shared: Some(Arc::new((shared, server_name(address)))),
             ..Self::default()
         }
     }
@@ -71,7 +74,7 @@ impl TrustedKeys {
     /// Returns the key derived from `cluster.secret`.
     #[must_use]
     pub fn shared(&self) -> Option<&NodeKey> {
-        self.shared.as_deref()
+        self.shared.as_deref().map(|(key, _)| key)
     }
 
     /// Sets the keys of the members. Also applies to the next call on open connections.
@@ -127,17 +130,26 @@ impl TrustedKeys {
 #[error("a different node answers at this address: its key is not the expected one")]
 struct KeyMismatch;
 
-/// Presents the shared key to a client that sends a server name, and the node's own key to all others.
+/// Returns the TLS server name of the seed at `address`.
+///
+/// All seeds have the same key. Without the name, a misdirected connection would let one of them answer for another.
+pub(super) fn server_name(address: &str) -> String {
+    format!("seed-{}", hex::encode(&Sha256::digest(address)[..16]))
+}
+
+/// Presents the shared key to a client that names this seed, and the node's own key to all others.
 #[derive(Debug)]
 struct ServerKeys {
     own: Arc<CertifiedKey>,
-    shared: Option<Arc<CertifiedKey>>,
+    shared: Option<Arc<(NodeKey, String)>>,
 }
 
 impl ResolvesServerCert for ServerKeys {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        let shared = hello.server_name().and(self.shared.as_ref());
-        Some(shared.unwrap_or(&self.own).clone())
+        Some(match self.shared.as_deref() {
+            Some((key, name)) if hello.server_name() == Some(name.as_str()) => key.certified(),
+            Some(_) | None => self.own.clone(),
+        })
     }
 }
 
@@ -146,7 +158,7 @@ pub(super) fn server_settings(key: &NodeKey, trust: TrustedKeys) -> Result<Serve
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let keys = ServerKeys {
         own: key.certified(),
-        shared: trust.shared().map(NodeKey::certified),
+        shared: trust.shared.clone(),
     };
     let callers = ClientKeyVerifier {
         trust,

@@ -56,5 +56,6 @@ admin:
 {{- define "ampora.config" -}}
 {{- $defaults := include "ampora.defaultConfig" . | fromYaml -}}
 {{- $managed := include "ampora.managedConfig" . | fromYaml -}}
-{{- mergeOverwrite $defaults (deepCopy .Values.config) $managed | toYaml -}}
+{{- $hosts := dict "hosts" (concat $defaults.admin.hosts (dig "admin" "hosts" list .Values.config)) -}}
+{{- mergeOverwrite $defaults (deepCopy .Values.config) (dict "admin" $hosts) $managed | toYaml -}}
 {{- end -}}

@@ -4,6 +4,9 @@
 {{- if not .image.repository -}}
   {{- $problems = append $problems "image.repository is required: build the image from the Containerfile and push it to your registry" -}}
 {{- end -}}
+{{- if not (regexMatch "^[a-z][^.]*$" $.Release.Name) -}}
+  {{- $problems = append $problems "the name of the release must start with a letter and have no dots: services are named after it" -}}
+{{- end -}}
 {{- if has (int .replicas) (list 2 4) -}}
   {{- $problems = append $problems "replicas must be 1, 3 or 5: an even number survives no more failures than the odd number below it" -}}
 {{- end -}}

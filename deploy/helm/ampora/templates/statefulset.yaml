@@ -36,6 +36,8 @@ spec:
       automountServiceAccountToken: false
       # The variables of a service named ampora would look like settings.
       enableServiceLinks: false
+      # As process 1, a node that is still waiting for its cluster would ignore SIGTERM.
+      shareProcessNamespace: true
       terminationGracePeriodSeconds: {{ dig "node" "drain_seconds" 30 .Values.config | add 15 }}
       securityContext: {{ toJson .Values.podSecurityContext }}
       {{- with .Values.image.pullSecrets }}
