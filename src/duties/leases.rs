@@ -148,6 +148,8 @@ pub async fn hold<F>(
 {
     let held_gauge = metrics::gauge!(names::LEADER_LEASE_HELD, "leader" => name);
     held_gauge.set(0.0);
+    // Prometheus sees no increase in a series that starts at 1.
+    metrics::counter!(names::LEADER_LEASE_ACQUISITIONS, "leader" => name).increment(0);
     loop {
         let lease = tokio::select! {
             lease = acquire(&server, name, lock_delay) => lease,

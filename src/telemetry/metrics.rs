@@ -167,7 +167,7 @@ fn describe_opamp() {
     describe_gauge!(
         names::REPORT_LAG,
         Unit::Seconds,
-        "Delay of the oldest report held back by this node's rate limit for log writes"
+        "Delay of the oldest report that waits to be written to the log"
     );
     describe_counter!(
         names::SLOW_READERS,

@@ -211,16 +211,16 @@ fn trouble_with_agents(prometheus: &Prometheus, cluster: &Cluster) {
         let line = "agents restart --selector conf=edge --include-offline --no-wait --yes";
         cluster.run(1, &Vec::from_iter(line.split(' ')))
     });
-    // Large descriptions exhaust the bytes that a node may write to the log per second.
-    let labels: String = (0..16)
-        .map(|key| format!(" --label k{key}={}", "v".repeat(220)))
-        .collect();
     let _crowd = agents(
         cluster,
         2,
-        &format!("--count 1500 --per-socket 100 --seed 3{labels}"),
+        "--count 300 --per-socket 50 --label conf=edge --seed 3",
     );
-    prometheus.fires(&["ReportsDelayed"]);
+    let mut versions = 2..;
+    wait_for("ReportsDelayed", || {
+        cluster.assign(1, "edge", &format!("good: {}\n", versions.next().unwrap()));
+        prometheus.has_fired("ReportsDelayed")
+    });
 }
 
 fn trouble_with_postgres(prometheus: &Prometheus, cluster: &Cluster, postgres: &Server, url: &str) {

@@ -328,8 +328,7 @@ impl Batcher {
             due_ms.filter(|_| !queue.suspended)
         };
         let now_ms = clock.boot_ms();
-        let late_ms = due_ms.map_or(0, |due_ms| now_ms.saturating_sub(due_ms));
-        metrics::gauge!(names::REPORT_LAG).set(Duration::from_millis(late_ms).as_secs_f64());
+        record_lag(due_ms, now_ms);
         let until_due = async {
             match due_ms {
                 Some(due_ms) => {
@@ -355,6 +354,10 @@ impl Batcher {
                 epoch: queue.epoch,
                 ops: batch,
             };
+        }
+        // A node whose log is the bottleneck never waits.
+        if now_ms != SHUTDOWN_MS {
+            record_lag(queue.reports.next_due_ms(), now_ms);
         }
         let (mut rows, mut bytes) = (0, 0);
         while rows + ROWS_PER_OP_MAX <= OPS_PROPOSED_MAX && bytes < BATCH_BYTES_MAX {
@@ -467,6 +470,11 @@ impl OpQueue {
         self.limiter.charge(op_bytes(&op), now_ms);
         Some(QueuedOp { op, answer: None })
     }
+}
+
+fn record_lag(due_ms: Option<u64>, now_ms: u64) {
+    let late_ms = due_ms.map_or(0, |due_ms| now_ms.saturating_sub(due_ms));
+    metrics::gauge!(names::REPORT_LAG).set(Duration::from_millis(late_ms).as_secs_f64());
 }
 
 fn rows_of(op: &SessionOp) -> usize {
