@@ -1,11 +1,13 @@
 //! Creates a data directory from a backup.
 
 use std::fs::File;
+use std::io::{self, Seek};
 use std::path::Path;
 
 use ampora_raft::ids::NodeId;
+use ampora_raft::rows::Row;
 use ampora_raft::time::Clock;
-use ampora_storage::backup::{Header, Summary};
+use ampora_storage::backup::{BackupError, Header, Reader, Summary};
 use ampora_storage::restore::{NewCluster, VerifiedBackup};
 use ampora_storage::store::{StoreOptions, check_empty};
 
@@ -34,10 +36,19 @@ pub enum RestoreError {
     /// The node's identity could not be saved.
     #[error(transparent)]
     Identity(#[from] IdentityError),
+    /// The file cannot be read a second time.
+    #[error("cannot read the file again")]
+    Rewind(#[from] io::Error),
+    /// The file changed after it was verified.
+    #[error(transparent)]
+    Backup(#[from] BackupError),
+    /// The configured ID can never be used again.
+    #[error("node {0} was removed before the backup was saved: leave `node.id` out")]
+    Removed(u64),
 }
 
 /// Creates the data directory of a new single-node cluster from a backup. The node ID defaults to
-/// 1.
+/// 1, or to an unused one if node 1 was removed.
 ///
 /// # Errors
 /// Fails if the file is not a complete backup of a supported version, or the directory is in use,
@@ -50,9 +61,9 @@ pub fn restore(
 ) -> Result<RestoreReport, RestoreError> {
     // Check this before reading a large file.
     check_empty(data_dir).map_err(ampora_storage::restore::RestoreError::from)?;
-    let checked = VerifiedBackup::read(file)?;
+    let checked = VerifiedBackup::read(&file)?;
     let begin = NewCluster {
-        node: NodeId(configured.unwrap_or(FOUNDER)),
+        node: choose_id(&file, configured)?,
         lineage: u128::from_be_bytes(entropy::bytes()),
         wall_ms: clock.wall_ms(),
     };
@@ -71,4 +82,23 @@ pub fn restore(
         lineage: begin.lineage,
         node: begin.node,
     })
+}
+
+/// Chooses an ID that the cluster in the backup has not removed, because such a node refuses to start.
+fn choose_id(mut file: &File, configured: Option<u64>) -> Result<NodeId, RestoreError> {
+    let wanted = NodeId(configured.unwrap_or(FOUNDER));
+    file.rewind()?;
+    let mut reader = Reader::open(file)?;
+    while let Some(rows) = reader.rows()? {
+        for (_, row) in rows {
+            if let Row::ClusterHead(head) = row
+                && (wanted.0 <= head.removed_below || head.removed.contains(&wanted))
+            {
+                return configured.map_or(Ok(NodeId(head.next_node)), |id| {
+                    Err(RestoreError::Removed(id))
+                });
+            }
+        }
+    }
+    Ok(wanted)
 }

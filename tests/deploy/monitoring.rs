@@ -7,7 +7,6 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::net::TcpListener;
 use std::process::{Command, Stdio};
-use std::time::Duration;
 
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
@@ -226,12 +225,12 @@ fn trouble_with_agents(prometheus: &Prometheus, cluster: &Cluster) {
 fn trouble_with_postgres(prometheus: &Prometheus, cluster: &Cluster, postgres: &Server, url: &str) {
     let _agents = agents(cluster, 1, "--count 15 --profile crash-looping --seed 4");
     prometheus.fires(&["FleetChatty"]);
-    wait_for("PostgresSlow", || {
-        postgres.freeze();
-        std::thread::park_timeout(Duration::from_secs(2));
-        postgres.thaw();
-        prometheus.has_fired("PostgresSlow")
-    });
+    sql_at(
+        url,
+        "CREATE FUNCTION slow() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(0.2); RETURN NULL; END'; \
+         CREATE TRIGGER slow BEFORE INSERT OR UPDATE ON history_cursor EXECUTE FUNCTION slow()",
+    );
+    prometheus.fires(&["PostgresSlow"]);
     postgres.kill();
     wait_for("history is degraded", || {
         prometheus.finds("ALERTS{alertname='AmporaNodeDegraded', part='history'}")

@@ -82,6 +82,7 @@ fn three_pods_keep_their_cluster_when_disks_are_lost() {
     for pod in 0..3 {
         pods.lose_disk(pod);
     }
+    // The backup records that node 1 was removed.
     pods.write_volumes(0);
     std::fs::write(pods.path(0, "root/backup"), backup).unwrap();
     pods.exec(0, "backup restore /backup --data-dir /var/lib/ampora/data")
