@@ -23,6 +23,9 @@ pub fn expected(mutant: Mutant) -> &'static [&'static str] {
         Mutant::CopyAccepted => &["one_process"],
         Mutant::JoinAddressIgnored => &["members_reconnect"],
         Mutant::LeaderClockTrusted => &["no_invented_downtime"],
+        Mutant::StageLeaks => &["stage_contained"],
+        Mutant::PauseIgnored => &["paused_means_paused"],
+        Mutant::RollbackKeepsSent => &["rollback_reaches_all"],
     }
 }
 
@@ -58,6 +61,9 @@ mod tests {
             "one_process",
             "members_reconnect",
             "no_invented_downtime",
+            "stage_contained",
+            "paused_means_paused",
+            "rollback_reaches_all",
         ] {
             let mut all = Mutant::ALL.iter();
             assert!(all.any(|(mutant, _)| expected(*mutant) == [name]), "{name}");

@@ -17,7 +17,7 @@ use ampora_raft::proposal::Proposal;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use crate::clients::{AGENTS, AgentState, Clients};
+use crate::clients::{AGENTS, AgentState, Clients, roll_out};
 use crate::clocks::DRIFT_BOUND_PPM;
 use crate::cluster::{Environment, live};
 use crate::handle::{NodeHandle, OperatorRequest};
@@ -34,6 +34,9 @@ const STEP_US: u64 = 2_000;
 /// Start and end of the period with faults.
 const FAULTS_FROM_US: u64 = 6_000_000;
 const FAULTS_UNTIL_US: u64 = 45_000_000;
+
+/// The length of the period with faults during a staged rollout.
+const STAGED_FAULTS_US: u64 = 12_000_000;
 
 /// The time within which everything must recover from the faults, and from the drill.
 const RECOVERY_US: u64 = 155_000_000;
@@ -132,12 +135,7 @@ impl World {
             .iter()
             .map(|machine| machine.disk.after_crash(0))
             .collect();
-        let mut nemesis = Nemesis::new(Rng::new(seed, 2));
-        while self.trace.now_us() < FAULTS_UNTIL_US && self.is_clean() {
-            nemesis.act(self)?;
-            self.step();
-        }
-        nemesis.end(self)?;
+        self.inject_faults(Rng::new(seed, 2), FAULTS_UNTIL_US)?;
         self.clients.faults_ended.store(true, Ordering::Relaxed);
         self.trace.note("world", format_args!("no more faults"));
         self.recover();
@@ -145,11 +143,45 @@ impl World {
             self.drill(seed, &backups)?;
             self.recover();
         }
+        if self.is_clean() && seed % 4 == 1 {
+            self.roll_out_in_stages(seed)?;
+        }
         for machine in &mut self.machines {
             machine.crash(0);
         }
         self.handles.iter().for_each(NodeHandle::clear);
         self.client_machine.crash(0);
+        Ok(())
+    }
+
+    fn inject_faults(&mut self, rng: Rng, until_us: u64) -> anyhow::Result<()> {
+        let mut nemesis = Nemesis::new(rng);
+        while self.trace.now_us() < until_us && self.is_clean() {
+            nemesis.act(self)?;
+            self.step();
+        }
+        nemesis.end(self)
+    }
+
+    /// Runs a staged rollout of a failing version under a second series of faults.
+    fn roll_out_in_stages(&mut self, seed: u64) -> anyhow::Result<()> {
+        let (started, mut has_started) = oneshot::channel();
+        let (ended, mut result) = oneshot::channel();
+        let operator = roll_out(self.clients.clone(), Rng::new(seed, 3), started);
+        self.client_machine
+            .spawn(async move { drop(ended.send(operator.await)) });
+        let until_us = self.trace.now_us() + RECOVERY_US;
+        while result.is_empty() && self.trace.now_us() < until_us && self.is_clean() {
+            if has_started.try_recv().is_ok() {
+                self.inject_faults(Rng::new(seed, 4), self.trace.now_us() + STAGED_FAULTS_US)?;
+            }
+            self.step();
+        }
+        self.recover();
+        if self.is_clean() {
+            result.try_recv()??;
+            self.oracle.rolled_back(&self.clients.agents.lock());
+        }
         Ok(())
     }
 

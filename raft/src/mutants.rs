@@ -49,6 +49,12 @@ pub enum Mutant {
     JoinAddressIgnored,
     /// A new leader measures the downtime with its own wall clock.
     LeaderClockTrusted,
+    /// The selector of a stage matches every agent.
+    StageLeaks,
+    /// A paused rollout still makes offers to the agents of its open stages.
+    PauseIgnored,
+    /// Agents that were sent a version keep it after a gate has rolled it back.
+    RollbackKeepsSent,
 }
 
 impl Mutant {
@@ -75,6 +81,9 @@ impl Mutant {
         (Self::CopyAccepted, "copy-accepted"),
         (Self::JoinAddressIgnored, "join-address-ignored"),
         (Self::LeaderClockTrusted, "leader-clock-trusted"),
+        (Self::StageLeaks, "stage-leaks"),
+        (Self::PauseIgnored, "pause-ignored"),
+        (Self::RollbackKeepsSent, "rollback-keeps-sent"),
     ];
 }
 

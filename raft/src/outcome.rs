@@ -283,7 +283,7 @@ pub enum Rejection {
     #[error("rollout {0} is over")]
     RolloutOver(RolloutId),
     /// All agents of the group are already offered the version.
-    #[error("rollout {0} has reached every agent: it can be rolled back, not paused")]
+    #[error("rollout {0} has reached every agent: it can only be rolled back")]
     RolloutSettled(RolloutId),
     /// A group uses the configuration.
     #[error("group {group} uses configuration {configuration}")]
@@ -296,4 +296,38 @@ pub enum Rejection {
     /// The proposer rendered another version, or with other variables, than the group would have.
     #[error("the version or the variables of group {0} changed at the same time")]
     RenderingOutdated(Arc<str>),
+    /// The plan of a rollout has a mistake.
+    #[error("{detail}")]
+    InvalidPlan {
+        /// The place of the mistake, as a JSON pointer into the request.
+        pointer: Arc<str>,
+        /// The rule that it breaks.
+        detail: Arc<str>,
+    },
+    /// The group already has an open rollout.
+    #[error("rollout {rollout}, started by {started_by}, is still open")]
+    RolloutOpen {
+        /// The open rollout.
+        rollout: RolloutId,
+        /// The actor that started it.
+        started_by: Arc<str>,
+    },
+    /// The version is already settled in the group.
+    #[error("no agent would change: group {0} already runs this version")]
+    NoChange(Arc<str>),
+    /// The version is quarantined in the group.
+    #[error("this version is quarantined in group {0}")]
+    VersionQuarantined(Arc<str>),
+    /// The rollout may have made offers.
+    #[error("rollout {0} has started: it can be rolled back, not cancelled")]
+    RolloutStarted(RolloutId),
+    /// An operator paused the rollout.
+    #[error("rollout {0} is paused: resume it first")]
+    RolloutPaused(RolloutId),
+    /// A gate of the rollout has reached its limit.
+    #[error("a gate has stopped rollout {0}: resume it or roll it back")]
+    GateExceeded(RolloutId),
+    /// The rollout has a default plan.
+    #[error("rollout {0} has no stages: it advances as agents confirm")]
+    RolloutNotStaged(RolloutId),
 }

@@ -25,7 +25,10 @@ pub use notes::{
     SnapshotStep,
 };
 pub use proposer::ProposerKind;
-pub use rollout::{ForgetFailures, MoveRollout, RolloutCommand, RolloutMove, RolloutNote};
+pub use rollout::{
+    ForgetFailures, MoveRollout, RolloutCommand, RolloutMove, RolloutNote, StageMove, StageNote,
+    StartRollout,
+};
 
 /// A log entry: a proposal with its time and origin.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -342,6 +345,8 @@ pub enum Proposal {
     },
     /// Creates or changes a group together with its variables, and assigns the version as rendered with them.
     PutRenderedGroup(PutGroup, Box<Rendered>),
+    /// Assigns a version to a group with a plan, unless the group has an open rollout.
+    StartRollout(Box<StartRollout>),
 }
 
 /// See [`Proposal::RegisterNode`].
@@ -404,7 +409,7 @@ pub struct PutGroup {
 
 /// See [`Proposal::PutRenderedGroup`]. `apply` cannot read files, so it checks only that the proposer rendered the
 /// right version with the right values.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rendered {
     /// All variables of the group.
     pub values: Variables,

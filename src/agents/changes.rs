@@ -273,7 +273,9 @@ impl EffectSink for Changes {
 /// Whether the effect may advance a rollout.
 fn affects_rollout(effect: &Effect) -> bool {
     match effect {
-        Effect::AgentChanged { .. } | Effect::GroupChanged { .. } => true,
+        Effect::AgentChanged { .. }
+        | Effect::GroupChanged { .. }
+        | Effect::RolloutChanged { .. } => true,
         Effect::SessionMoved { .. }
         | Effect::ConfigurationChanged { .. }
         | Effect::DispatchChanged { .. }
@@ -282,8 +284,7 @@ fn affects_rollout(effect: &Effect) -> bool {
         | Effect::TokensChanged
         | Effect::FailureForgotten { .. }
         | Effect::LeaseChanged { .. }
-        | Effect::PeersChanged
-        | Effect::RolloutChanged { .. } => false,
+        | Effect::PeersChanged => false,
     }
 }
 

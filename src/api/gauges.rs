@@ -2,6 +2,8 @@
 //!
 //! Only one scrape counts at a time. Counting uses at most 10% of the time at any scrape rate.
 
+use std::collections::BTreeMap;
+
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::NodeId;
 use ampora_raft::records::{AgentRecord, ConfigStatus, Transport};
@@ -11,6 +13,7 @@ use super::agents::response::AgentPresenter;
 use super::backend::RaftStatus;
 use super::backend::{SubsystemHealth, SubsystemState};
 use crate::live::state::{AgentState, ConfigCondition};
+use crate::rollouts::phase;
 use crate::telemetry::names;
 
 /// Number of records to scan before yielding. Each one is matched against the group selectors.
@@ -77,7 +80,18 @@ async fn count_all(api: &Api) {
     ] {
         metrics::gauge!(names::HEALTH_STATE, "part" => part).set(severity(state));
     }
+    count_rollouts(&api.backend.view().fleet);
     set(&count(api).await);
+}
+
+fn count_rollouts(fleet: &Fleet) {
+    let mut counts = BTreeMap::from(phase::STATES.map(|state| (state, 0_u32)));
+    for record in fleet.rollout_records(None) {
+        *counts.entry(phase::state(fleet, record)).or_default() += 1;
+    }
+    for (state, count) in counts {
+        metrics::gauge!(names::ROLLOUTS, "state" => state).set(count);
+    }
 }
 
 /// Sets the replication lag gauges. Followers report zero, which clears values from earlier terms.

@@ -101,6 +101,8 @@ codes! {
     EmptyConfiguration = "empty_configuration", UNPROCESSABLE_ENTITY, false, "the configuration is empty";
     /// The token's role does not allow this.
     Forbidden = "forbidden", FORBIDDEN, false, "the token's role is insufficient";
+    /// A gate has paused the rollout. Resume it or roll it back.
+    GateExceeded = "gate_exceeded", CONFLICT, false, "a gate has stopped the rollout";
     /// No group has this name.
     GroupNotFound = "group_not_found", NOT_FOUND, false, "no such group";
     /// The history store is unreachable or timed out.
@@ -137,6 +139,8 @@ codes! {
     LimitReached = "limit_reached", CONFLICT, false, "a limit of the fleet is reached";
     /// The path does not support this method.
     MethodNotAllowed = "method_not_allowed", METHOD_NOT_ALLOWED, false, "the method is not allowed here";
+    /// The version is already settled in the group.
+    NoChange = "no_change", CONFLICT, false, "no agent would change";
     /// No node with this id belongs to the cluster.
     NodeNotFound = "node_not_found", NOT_FOUND, false, "no such node";
     /// The node is shutting down.
@@ -171,13 +175,23 @@ codes! {
     ReservedKey = "reserved_key", UNPROCESSABLE_ENTITY, false, "the key is reserved for filters";
     /// No rollout has this ID, or it is no longer retained.
     RolloutNotFound = "rollout_not_found", NOT_FOUND, false, "no such rollout";
+    /// Only a rollout with stages can be advanced by hand.
+    RolloutNotStaged = "rollout_not_staged", CONFLICT, false, "the rollout has no stages";
+    /// The group has an open rollout. Wait for it, roll it back, or name it in `replaces`.
+    RolloutOpen = "rollout_open", CONFLICT, false, "the group has an open rollout";
     /// The rollout has ended or is being rolled back.
     RolloutOver = "rollout_over", CONFLICT, false, "the rollout has ended";
+    /// A paused rollout cannot advance.
+    RolloutPaused = "rollout_paused", CONFLICT, false, "the rollout is paused";
     /// All agents in the group may already have the version. The rollout can be rolled back, but
     /// not paused.
     RolloutSettled = "rollout_settled", CONFLICT, false, "the rollout has reached every agent";
+    /// The rollout may have made offers. It can be rolled back, but not cancelled.
+    RolloutStarted = "rollout_started", CONFLICT, false, "the rollout has started";
     /// The snapshot was not taken on this node, or has expired.
     SnapshotNotFound = "snapshot_not_found", NOT_FOUND, false, "no such snapshot";
+    /// The selector of a stage matches no member of the group that accepts remote configuration.
+    StageEmpty = "stage_empty", UNPROCESSABLE_ENTITY, false, "a stage matches no agent";
     /// No token has this ID.
     TokenNotFound = "token_not_found", NOT_FOUND, false, "no such token";
     /// More agents would change than the caller allows.
@@ -198,6 +212,8 @@ codes! {
     VariablesMissing = "variables_missing", CONFLICT, false, "the group lacks variables of the configuration";
     /// The configuration has no such version.
     VersionNotFound = "version_not_found", NOT_FOUND, false, "no such version";
+    /// The version is quarantined in the group. Revert the group, then lift the quarantine.
+    VersionQuarantined = "version_quarantined", CONFLICT, false, "the version is quarantined";
     /// The number of voters would exceed the limit or be even.
     VotersLimit = "voters_limit", CONFLICT, false, "the number of voters is not allowed";
 }

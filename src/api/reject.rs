@@ -52,6 +52,16 @@ impl From<Rejection> for Problem {
             Rejection::UnknownRollout(_) => Code::RolloutNotFound,
             Rejection::RolloutOver(_) => Code::RolloutOver,
             Rejection::RolloutSettled(_) => Code::RolloutSettled,
+            Rejection::RolloutStarted(_) => Code::RolloutStarted,
+            Rejection::RolloutPaused(_) => Code::RolloutPaused,
+            Rejection::RolloutNotStaged(_) => Code::RolloutNotStaged,
+            Rejection::GateExceeded(_) => Code::GateExceeded,
+            Rejection::NoChange(_) => Code::NoChange,
+            Rejection::VersionQuarantined(_) => Code::VersionQuarantined,
+            Rejection::RolloutOpen { .. } => Code::RolloutOpen,
+            Rejection::InvalidPlan { pointer, detail } => {
+                return Problem::at(Code::ValidationFailed, &**pointer, detail);
+            }
             Rejection::ConfigurationInUse { .. } => Code::ConfigurationInUse,
         };
         Problem::new(code, rejection)

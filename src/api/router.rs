@@ -190,6 +190,9 @@ fn rollout_routes() -> Vec<Route> {
     vec![
         read("/api/v1/rollouts", get(rollouts::list)),
         read("/api/v1/rollouts/{id}", get(rollouts::show)),
+        write("/api/v1/rollouts", post(rollouts::start)),
+        write("/api/v1/rollouts/{id}/advance", post(rollouts::advance)),
+        write("/api/v1/rollouts/{id}/cancel", post(rollouts::cancel)),
         write("/api/v1/rollouts/{id}/pause", post(rollouts::pause)),
         write("/api/v1/rollouts/{id}/resume", post(rollouts::resume)),
         write("/api/v1/rollouts/{id}/rollback", post(rollouts::rollback)),

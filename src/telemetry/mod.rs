@@ -10,3 +10,4 @@ pub mod metrics;
 pub mod names;
 pub mod peers;
 pub mod refusals;
+mod rollouts;

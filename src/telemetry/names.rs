@@ -51,6 +51,12 @@ pub const AGENTS_UNHEALTHY: &str = "ampora_agents_unhealthy";
 pub const CONFIG_QUARANTINED: &str = "ampora_config_quarantined";
 /// Counter: attempts to call the webhook that failed.
 pub const WEBHOOK_FAILURES: &str = "ampora_webhook_failures_total";
+/// Gauge: stored rollouts, by `state`.
+pub const ROLLOUTS: &str = "ampora_rollouts";
+/// Counter: state changes of rollouts, by `from` and `to`.
+pub const ROLLOUT_TRANSITIONS: &str = "ampora_rollout_state_transitions_total";
+/// Counter: rollouts that a gate stopped, by `gate`.
+pub const ROLLOUT_GATE_FIRED: &str = "ampora_rollout_gate_fired_total";
 /// Gauge, `part`.
 pub const HEALTH_STATE: &str = "ampora_health_state";
 /// Gauge, `version`.

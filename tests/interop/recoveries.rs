@@ -88,3 +88,59 @@ service:
     assert_eq!(names, ["", "raw"], "{view:#}");
     assert!(!view.to_string().contains("swordfish"), "{view:#}");
 }
+
+mod nightly {
+    use serde_json::json;
+
+    use super::*;
+
+    /// A supervisor is the canary of a rollout whose version stops its collector.
+    async fn canary_fails(options: &'static [&'static str]) {
+        let testbed = Testbed::new(&[]).await;
+        let mut settings = Settings::new(&testbed.server.opamp, Transport::WebSocket);
+        settings.agent = options;
+        let (_supervisor, uid) = running(&testbed, &settings).await;
+        let rest = testbed.rest();
+        rest.version("edge", REFUSED).await;
+        let plan = json!({
+            "group": "everyone",
+            "configuration": {"name": "edge"},
+            "replaces": rest.get("/groups/everyone").await.ok(200)["rollout"],
+            "allow_missing": true,
+            "stages": [{"percent": 10, "soak_seconds": 600}, {"percent": 100}],
+        });
+        let started = rest.post("/rollouts", &plan).await.ok(201);
+        let path = format!("/rollouts/{}", started["id"].as_str().unwrap());
+        crate::interop::wait::until("the rollback", POLLED, async || {
+            let rollout = rest.get(&path).await.ok(200);
+            (rollout["state"] == "rolled_back")
+                .then_some(())
+                .ok_or(rollout.to_string())
+        })
+        .await;
+        testbed
+            .agent(&uid, "the collector runs again", POLLED, |agent| {
+                let config = &agent["config"];
+                config["status"] == "applied"
+                    && config["reported_hash"] == started["from"]["hash"]
+                    && agent["health"]["healthy"] == true
+            })
+            .await;
+        testbed.effective(&uid, "interop.marker: first").await;
+        let rollout = rest.get(&path).await.ok(200);
+        assert_eq!(rollout["stages"][0]["failed"], 1, "{rollout:#}");
+        assert_eq!(rollout["stages"][1]["state"], "pending");
+        let message = rollout["failures"][0]["message"].as_str().unwrap();
+        assert!(message.contains("exited unexpectedly"), "{rollout:#}");
+    }
+
+    #[tokio::test]
+    async fn a_gate_restores_a_supervisor_that_keeps_a_failed_version() {
+        canary_fails(&[]).await;
+    }
+
+    #[tokio::test]
+    async fn a_gate_records_the_failure_of_a_supervisor_that_reverts_itself() {
+        canary_fails(&["automatic_config_rollback: true"]).await;
+    }
+}

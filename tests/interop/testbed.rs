@@ -35,7 +35,9 @@ impl Testbed {
     pub(crate) async fn new(settings: &[&str]) -> Self {
         let dir = TempDir::with_prefix_in("interop-", env!("CARGO_TARGET_TMPDIR")).unwrap();
         let dir = TestDir(dir);
-        let server = Server::start(dir.0.path(), settings).await;
+        // A version that fails on the only agent of a group is rolled back after this time.
+        let settings = [&["rollout.confirm_timeout_seconds=600"], settings].concat();
+        let server = Server::start(dir.0.path(), &settings).await;
         Self { server, dir }
     }
 

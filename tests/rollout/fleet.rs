@@ -200,6 +200,15 @@ impl Fleet {
         value.map_or(0.0, |value| value.parse().expect("a number"))
     }
 
+    /// Waits until a metric has a value. Gauges may be cached.
+    pub(crate) async fn until_metric(&self, name: &str, value: f64) {
+        let deadline = Instant::now() + WITHIN;
+        while self.metric(name).await != value {
+            assert!(Instant::now() < deadline, "{name} is not {value}");
+            tokio::time::sleep(CHECK_INTERVAL).await;
+        }
+    }
+
     /// Stops the agents and the node.
     pub(crate) async fn stop(mut self) {
         self.crowd.stop().await;
@@ -209,11 +218,13 @@ impl Fleet {
     }
 }
 
-/// Connects agents. Agents with the same numbers have the same identity.
-async fn crowd(node: &Node, agents: usize, profile: Profile) -> SimulatedFleet {
-    let url = format!("ws://{}/v1/opamp", node.opamp_addr);
-    let plan = SimulationPlan {
-        urls: vec![url.parse().expect("a URL")],
+/// Returns the plan for agents that connect to these nodes.
+pub(crate) fn plan(nodes: &[&Node], agents: usize, profile: Profile) -> SimulationPlan {
+    let urls = nodes
+        .iter()
+        .map(|node| format!("ws://{}/v1/opamp", node.opamp_addr));
+    SimulationPlan {
+        urls: urls.map(|url| url.parse().expect("a URL")).collect(),
         agents,
         per_socket: 20,
         profile,
@@ -224,7 +235,12 @@ async fn crowd(node: &Node, agents: usize, profile: Profile) -> SimulatedFleet {
         labels: Vec::new(),
         seed: 1,
         resume: false,
-    };
+    }
+}
+
+/// Connects agents. Agents with the same numbers have the same identity.
+async fn crowd(node: &Node, agents: usize, profile: Profile) -> SimulatedFleet {
+    let plan = plan(&[node], agents, profile);
     let mut crowd = SimulatedFleet::start(plan).await.expect("an address");
     let silent: ampora::simulate::ProgressCallback = Box::new(|_| {});
     crowd.run(None, &silent).await;

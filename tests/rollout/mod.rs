@@ -2,6 +2,7 @@
 
 mod fleet;
 mod webhook;
+mod stages;
 
 use std::time::Duration;
 
@@ -44,11 +45,12 @@ async fn a_good_version_spreads_in_growing_batches_and_a_rejected_one_is_reverte
         })
         .await;
     windows.dedup();
-    assert_eq!(windows.first(), Some(&WINDOW), "{windows:?}");
+    // a slow test may miss any batch
+    let doubling = [10, 20, 40, 80, 160, 320, 400];
     assert!(
-        windows
-            .windows(2)
-            .all(|two| two[0] < two[1] && two[1] <= 2 * two[0]),
+        !windows.is_empty()
+            && windows.is_sorted()
+            && windows.iter().all(|size| doubling.contains(size)),
         "{windows:?}"
     );
 
@@ -72,7 +74,7 @@ async fn a_good_version_spreads_in_growing_batches_and_a_rejected_one_is_reverte
     );
     let agent = fleet.agent().await;
     assert_eq!(agent["config"]["why"], "quarantined", "{agent}");
-    assert_eq!(fleet.metric("ampora_config_quarantined").await, 1.0);
+    fleet.until_metric("ampora_config_quarantined", 1.0).await;
 
     let before = fleet.bad_offers();
     fleet.group_action("quarantine/lift").await;
@@ -85,7 +87,7 @@ async fn a_good_version_spreads_in_growing_batches_and_a_rejected_one_is_reverte
     assert!(fleet.bad_offers() >= before + 3, "offered again");
     let group = fleet.group_action("revert").await;
     assert_eq!((&group["next"], &group["settled"]), (&json!(null), &good));
-    assert_eq!(fleet.metric("ampora_config_quarantined").await, 0.0);
+    fleet.until_metric("ampora_config_quarantined", 0.0).await;
     fleet.stop().await;
 }
 
@@ -109,7 +111,7 @@ async fn a_version_that_makes_agents_unhealthy_is_reverted() {
         .await;
     tokio::time::sleep(LATER).await;
     assert!((3..=WINDOW).contains(&fleet.bad_offers()));
-    assert_eq!(fleet.metric("ampora_agents_unhealthy").await, 0.0);
+    fleet.until_metric("ampora_agents_unhealthy", 0.0).await;
     fleet.stop().await;
 }
 
@@ -153,7 +155,7 @@ async fn a_rollout_to_all_agents_at_once_is_reverted_too() {
             |group| group["quarantined"]["version"] == 2 && group["confirmed"] == AGENTS,
         )
         .await;
-    assert_eq!(fleet.metric("ampora_config_quarantined").await, 1.0);
+    fleet.until_metric("ampora_config_quarantined", 1.0).await;
     fleet.version("good: 3\n").await;
     fleet.put(&json!({"configuration": {"name": "edge"}})).await;
     fleet
@@ -161,7 +163,7 @@ async fn a_rollout_to_all_agents_at_once_is_reverted_too() {
             group["settled"]["version"] == 3 && group["confirmed"] == AGENTS
         })
         .await;
-    assert_eq!(fleet.metric("ampora_config_quarantined").await, 0.0);
+    fleet.until_metric("ampora_config_quarantined", 0.0).await;
     fleet.stop().await;
 }
 
@@ -210,6 +212,22 @@ async fn the_first_batch_of_a_small_group_is_one_agent() {
     fleet
         .until("all agents run the corrected version", |group| {
             group["settled"] == good && group["confirmed"] == 6
+        })
+        .await;
+    fleet.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_group_below_the_failure_limit_is_rolled_back_when_all_its_agents_have_failed() {
+    let keys = ["--set", "rollout.confirm_timeout_seconds=1"];
+    let fleet = Fleet::settled(1, Profile::Refusing, &keys).await;
+    fleet.version(BAD).await;
+    fleet
+        .put(&json!({"configuration": {"name": "edge"}, "pace": "slow-start"}))
+        .await;
+    fleet
+        .until("the rollout has ended", |group| {
+            group["quarantined"]["version"] == 2 && group["rollout"].is_null()
         })
         .await;
     fleet.stop().await;

@@ -172,6 +172,7 @@ impl SimulatedAgent {
             self.reporter.uid = uid;
         }
         if let Some(offer) = message.remote_config {
+            self.clients.oracle.offered(self.number, &offer.config_hash);
             let files = offer.config.unwrap_or_default().config_map;
             let bodies = files.into_values().map(|file| file.body);
             let fails = bodies.into_iter().any(|body| {

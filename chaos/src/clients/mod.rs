@@ -17,6 +17,7 @@ use crate::rng::Rng;
 use crate::trace::Trace;
 
 pub use agent::AgentState;
+pub(crate) use operator::staged::roll_out;
 
 /// Number of agents, more than the first batch of slow start.
 pub const AGENTS: usize = 24;

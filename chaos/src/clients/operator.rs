@@ -3,6 +3,8 @@
 //! They create and assign configurations, instruct agents, and compare and set registers, at any node. They repeat
 //! requests without a response under the same idempotency key.
 
+pub(super) mod staged;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -151,6 +153,20 @@ impl Operator {
     /// Creates a version that either works or fails everywhere, and assigns it to all agents.
     async fn change(&mut self, round: u64) {
         let bad = self.rng.chance(300);
+        let Some((version, _)) = self.create_version(round, bad).await else {
+            return;
+        };
+        if let Some(Outcome::Group { group, .. }) =
+            self.request(assign(version, Pace::SlowStart)).await
+        {
+            self.clients
+                .oracle
+                .acked(Acked::Group(group.name.clone(), group.revision));
+        }
+    }
+
+    /// Creates a version of `edge`. Returns its number and hash.
+    async fn create_version(&mut self, round: u64, bad: bool) -> Option<(u32, ConfigHash)> {
         let text = format!(
             "round: {round}\nwhat: {}\n",
             if bad { BAD } else { "works" }
@@ -161,9 +177,7 @@ impl Operator {
             content_type: "text/yaml".to_owned(),
             body: text.into(),
         };
-        let Ok(files) = Files::new(vec![file]) else {
-            return;
-        };
+        let files = Files::new(vec![file]).ok()?;
         let digest = hash(&files);
         if bad {
             self.clients.oracle.is_bad(digest);
@@ -174,9 +188,7 @@ impl Operator {
             parts: 1,
             bytes: encode_files(&files),
         });
-        if self.step(stage).await.is_none() {
-            return;
-        }
+        self.step(stage).await?;
         let configuration: Arc<str> = "edge".into();
         let version = Proposal::CreateVersion(CreateVersion {
             configuration: configuration.clone(),
@@ -189,29 +201,14 @@ impl Operator {
             comment: "".into(),
         });
         let Some(Outcome::Version { version, .. }) = self.request(version).await else {
-            return;
+            return None;
         };
         self.clients.oracle.acked(Acked::Version(
             configuration.clone(),
             version.number,
             version.hash,
         ));
-        let group = Proposal::PutGroup(PutGroup {
-            name: "all".into(),
-            revision: None,
-            selector: Some(Selector::everyone()),
-            priority: None,
-            assign: Assign::Version {
-                configuration,
-                version: Some(version.number),
-            },
-            pace: Some(Pace::SlowStart),
-        });
-        if let Some(Outcome::Group { group, .. }) = self.request(group).await {
-            self.clients
-                .oracle
-                .acked(Acked::Group(group.name.clone(), group.revision));
-        }
+        Some((version.number, version.hash))
     }
 
     /// Sends a proposal that needs no idempotency key, because it only prepares another one.
@@ -329,6 +326,21 @@ impl Operator {
             value,
         });
     }
+}
+
+/// Assigns a version of `edge` to all agents.
+fn assign(version: u32, pace: Pace) -> Proposal {
+    Proposal::PutGroup(PutGroup {
+        name: "all".into(),
+        revision: None,
+        selector: Some(Selector::everyone()),
+        priority: None,
+        assign: Assign::Version {
+            configuration: "edge".into(),
+            version: Some(version),
+        },
+        pace: Some(pace),
+    })
 }
 
 fn register_name(register: u64) -> String {

@@ -14,6 +14,7 @@ mod reads_linearizable;
 pub(crate) mod recovery;
 mod replicas_agree;
 mod reports_in_order;
+mod stages;
 mod terminal_once;
 
 use std::collections::BTreeSet;
@@ -29,7 +30,9 @@ use parking_lot::Mutex;
 pub use acked_survives::Acked;
 pub use bounded::Sizes;
 pub use reads_linearizable::{Call, Op};
+pub use stages::StageBounds;
 
+use crate::clients::AgentState;
 use crate::handle::NodeHandle;
 use crate::trace::Trace;
 
@@ -64,6 +67,7 @@ struct State {
     terminal_once: terminal_once::Check,
     reads_linearizable: reads_linearizable::Check,
     bad_change_contained: bad_change_contained::Check,
+    stage: Option<StageBounds>,
 }
 
 /// A row before and after an entry, with the fleet before it.
@@ -141,6 +145,25 @@ impl Oracle {
         let state = &mut *guard;
         state.terminal_once.received(&self.trace, uid, act);
         state.bad_change_contained.received(&self.trace, uid, act);
+    }
+
+    /// Called before an operator changes which agents a staged rollout may reach.
+    pub fn bound_stage(&self, bounds: StageBounds) {
+        self.state.lock().stage = Some(bounds);
+    }
+
+    /// Called when the agent with this number has received a configuration.
+    pub fn offered(&self, number: usize, hash: &[u8]) {
+        if let Some(stage) = self.state.lock().stage {
+            stage.offered(&self.trace, number, hash);
+        }
+    }
+
+    /// Checks the agents after the cluster has recovered from a staged rollout that failed.
+    pub fn rolled_back(&self, agents: &[AgentState]) {
+        if let Some(stage) = self.state.lock().stage {
+            stage.rolled_back(&self.trace, agents);
+        }
     }
 
     /// Returns the configurations that fail on every agent.

@@ -73,6 +73,7 @@ impl fmt::Display for Entry {
             Proposal::NoteRollouts(_) => "NoteRollouts",
             Proposal::SteerRollout { .. } => "SteerRollout",
             Proposal::PutRenderedGroup(..) => "PutRenderedGroup",
+            Proposal::StartRollout(_) => "StartRollout",
             Proposal::DeleteConfiguration { .. } => "DeleteConfiguration",
         };
         write!(f, "{name} by {}", self.origin.actor)

@@ -141,6 +141,7 @@ impl Fleet {
             }
             Proposal::DeleteJoinToken { id } => self.delete_join_token(cx, id),
             Proposal::NoteSilence(notes) => self.note_silence(cx, notes),
+            Proposal::StartRollout(given) => self.start_requested_rollout(cx, given),
             Proposal::NoteRollouts(notes) => self.note_rollouts(cx, notes),
             Proposal::SteerRollout { rollout, to } => self.steer_rollout(cx, *rollout, *to),
             Proposal::DeleteConfiguration { name } => self.delete_configuration(cx, name),

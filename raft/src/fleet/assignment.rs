@@ -11,6 +11,8 @@ pub(super) struct DesiredAssignment {
     pub(super) version: Option<VersionRef>,
     /// How the version is rolled out.
     pub(super) pace: Pace,
+    /// The version has a staged plan, which overrides the pace and never starts again.
+    pub(super) is_staged: bool,
     /// The members of the group changed, so the rollout starts again.
     pub(super) begins_again: bool,
     /// Fleet time and wall time.
@@ -57,7 +59,7 @@ pub(super) fn plan_assignment(
     }
     let mut candidate = rollout.candidate.take().filter(|_| is_next);
     match wanted.pace {
-        Pace::AllAtOnce => {
+        Pace::AllAtOnce if !wanted.is_staged => {
             let mut candidate = candidate.unwrap_or_else(|| Candidate::new(version.hash));
             (candidate.opened_at_ms, candidate.opened_ms) = wanted.now_ms;
             candidate.settled_at_ms = Some(wanted.now_ms.0);
@@ -69,9 +71,9 @@ pub(super) fn plan_assignment(
                 threshold: 0,
             })
         }
-        Pace::SlowStart => {
+        Pace::AllAtOnce | Pace::SlowStart => {
             let mut threshold = old.filter(|_| is_next).map_or(0, |old| old.threshold);
-            if wanted.begins_again {
+            if wanted.begins_again && !wanted.is_staged {
                 threshold = 0;
                 candidate = candidate.map(|candidate| Candidate {
                     failed: candidate.failed,
@@ -88,7 +90,7 @@ pub(super) fn plan_assignment(
     }
 }
 
-fn is_quarantined(rollout: &Rollout, version: &VersionRef) -> bool {
+pub(super) fn is_quarantined(rollout: &Rollout, version: &VersionRef) -> bool {
     let mut quarantined = rollout.quarantined.iter();
     quarantined.any(|held| held.version.hash == version.hash)
 }

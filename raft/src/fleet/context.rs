@@ -86,7 +86,7 @@ impl<'a> Context<'a> {
 
     /// Reports the change that the entry makes: the action, its target, and the target before and after.
     ///
-    /// Call this once. If an operator made the proposal, it becomes an audit record. See [`super::audit`].
+    /// If an operator made the proposal, the last call becomes an audit record. See [`super::audit`].
     pub(super) fn audit(
         &mut self,
         action: &'static str,

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use super::Fleet;
 use crate::ids::{BodyHash, ConfigHash, InstanceUid};
-use crate::records::{AgentRecord, Assignment, Group, VersionRef};
+use crate::mutants::{self, Mutant};
+use crate::records::{AgentRecord, Assignment, Group, RolloutRecord, VersionRef};
 
 /// SHA-256 of effective configurations without files: an empty message, and a message with an empty map.
 const EMPTY: [BodyHash; 2] = [
@@ -57,10 +58,14 @@ impl Fleet {
         Desired { group, version }
     }
 
-    /// The position of an agent in a group's rollout of a version: 0 in the first batch, or else its [`placement`].
-    pub fn placement_in(&self, group: &str, uid: InstanceUid, hash: ConfigHash) -> u64 {
+    /// The position of an agent in a group's rollout of a version: 0 in the first batch or an opened stage, or else
+    /// its [`placement`].
+    pub fn placement_in(&self, group: &str, agent: &AgentRecord, hash: ConfigHash) -> u64 {
+        let uid = agent.uid;
         let open = self.open_rollout(group).filter(|open| open.to.hash == hash);
-        if open.is_some_and(|open| open.first_batch.binary_search(&uid).is_ok()) {
+        if open.is_some_and(|open| {
+            open.first_batch.binary_search(&uid).is_ok() || open.stage_of(agent).is_some()
+        }) {
             0
         } else {
             placement(uid, hash).max(FIRST_BATCH_THRESHOLD)
@@ -74,14 +79,14 @@ impl Fleet {
         let next = assignment.next.as_ref()?;
         let runs_nothing = agent.effective.is_none_or(|body| EMPTY.contains(&body));
         let is_bare = agent.config.reported_hash.is_none() && runs_nothing;
-        let is_offered = has(agent, next) || is_bare && !self.is_paused(&group.name);
+        let is_offered = has(agent, next) || is_bare && !self.are_offers_stopped(&group.name);
         (is_offered && !self.is_next_quarantined(group)).then_some(next)
     }
 
     /// Returns the next version for agents below the threshold, and the settled one for others.
     ///
-    /// While the rollout is paused, only agents that were already sent the next version get it. The threshold is 0
-    /// while the next version is in quarantine.
+    /// While offers are stopped, only agents that were already sent the next version get it. The threshold is 0 while
+    /// the next version is in quarantine.
     fn choose<'a>(
         &self,
         group: &Group,
@@ -89,12 +94,41 @@ impl Fleet {
         agent: &AgentRecord,
     ) -> Option<&'a VersionRef> {
         let next = assignment.next.as_ref();
-        let reached = next
-            .filter(|next| {
-                self.placement_in(&group.name, agent.uid, next.hash) < assignment.threshold
-            })
-            .filter(|next| has(agent, next) || !self.is_paused(&group.name));
+        let reached = next.filter(|next| {
+            let is_covered =
+                || self.placement_in(&group.name, agent, next.hash) < assignment.threshold;
+            if has(agent, next) {
+                self.keeps_sent_version(group) || is_covered()
+            } else {
+                !self.are_offers_stopped(&group.name) && is_covered()
+            }
+        });
         reached.or(assignment.settled.as_ref())
+    }
+
+    /// Returns `true` if agents keep the next version when they leave their stage. The version itself may change the
+    /// labels that a stage selects.
+    fn keeps_sent_version(&self, group: &Group) -> bool {
+        let is_quarantined = self.is_next_quarantined(group);
+        if is_quarantined && mutants::is_active(Mutant::RollbackKeepsSent) {
+            return true;
+        }
+        !is_quarantined
+            && self
+                .open_rollout(&group.name)
+                .is_some_and(|open| open.inherits_offers || !open.stages.is_empty())
+    }
+}
+
+impl RolloutRecord {
+    /// Returns the index of the first opened stage that covers a member of the group.
+    pub fn stage_of(&self, agent: &AgentRecord) -> Option<usize> {
+        let mut stages = self.staged_plan()?.stages.iter().zip(&self.stages);
+        let placement = placement(agent.uid, self.to.hash);
+        stages.position(|(stage, opened)| match stage.selector() {
+            Some(selector) => selector.matches(agent) || mutants::is_active(Mutant::StageLeaks),
+            None => placement < opened.threshold || opened.named.contains(&agent.uid),
+        })
     }
 }
 

@@ -1,4 +1,4 @@
-//! Determines whether enough agents have failed to quarantine a version.
+//! Determines whether enough agents have failed to stop a rollout.
 //!
 //! Most groups select agents by labels that the agents report themselves. If an enrollment token gives its agents a
 //! label that puts them into a group, then agents with other tokens that only report this label are *guests* of the
@@ -11,13 +11,114 @@ use std::sync::Arc;
 use super::limits::{FAILURES_MAX, SETTLED_FAILURES_SHARE};
 use super::{Fleet, SAFETY_LEVEL};
 use crate::ids::InstanceUid;
-use crate::records::{Candidate, Group, RolloutRules};
+use crate::records::{
+    Candidate, Gate, GateAction, Gates, Group, OpenedStage, RolloutRecord, RolloutRules,
+};
+
+/// The state of a gate. It stops the rollout when the count reaches the limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct GateReading {
+    /// The agents that count toward the gate.
+    pub count: u32,
+    /// The limit, at least 1.
+    pub limit: u32,
+}
+
+impl GateReading {
+    /// Reads a gate in the last of these stages.
+    pub fn of(gate: Gate, gates: Gates, stages: &[OpenedStage], rules: RolloutRules) -> Self {
+        let covered: u64 = stages
+            .iter()
+            .map(|stage| u64::from(stage.counts.agents))
+            .sum();
+        let counts = stages.iter().map(|stage| stage.counted.get(gate));
+        let count = counts.fold(0, u32::saturating_add);
+        let share = covered
+            .saturating_mul(gates.percent.get(gate).into())
+            .div_ceil(100);
+        let limit = share
+            .max(rules.quarantine_failures.into())
+            .clamp(1, FAILURES_MAX as u64);
+        let mut limit = u32::try_from(limit).unwrap_or(u32::MAX);
+        if let Some(small) = stages
+            .last()
+            .filter(|stage| stage.counts.agents < gates.min_agents)
+        {
+            let earlier = count.saturating_sub(small.counted.get(gate));
+            limit = limit.min(earlier.saturating_add(1));
+        }
+        Self { count, limit }
+    }
+
+    /// Returns `true` if the count has reached the limit.
+    pub fn is_exceeded(self) -> bool {
+        self.count >= self.limit
+    }
+}
+
+impl RolloutRecord {
+    /// The gate that most of the failed agents count toward.
+    pub(super) fn prevailing_gate(&self) -> Gate {
+        if self.counts.unhealthy > self.counts.failed {
+            Gate::Unhealthy
+        } else {
+            Gate::Failed
+        }
+    }
+}
 
 impl Fleet {
-    /// Returns `true` if enough agents have failed to quarantine the version on trial. `members` is the number of
-    /// connected members.
-    pub fn has_failed(&self, group: &Group, candidate: &Candidate, members: u32) -> bool {
-        let needed = votes_needed(self.rollout_rules(), candidate, members);
+    /// Returns the gate that has to stop the rollout of a candidate now. `members` is the number of connected members.
+    ///
+    /// Default plans have one limit for failed and unhealthy agents together.
+    pub fn exceeded_gate(
+        &self,
+        group: &Group,
+        candidate: &Candidate,
+        members: u32,
+    ) -> Option<Gate> {
+        let rules = self.rollout_rules();
+        let Some(open) = self.staged_rollout(&group.name, candidate.hash) else {
+            let gate = self
+                .open_rollout(&group.name)
+                .map_or(Gate::Failed, |open| open.prevailing_gate());
+            return self
+                .has_votes(group, candidate, votes_needed(rules, candidate, members))
+                .then_some(gate);
+        };
+        let plan = open.staged_plan()?;
+        let cannot_pause = open.gate.is_some() || candidate.settled_at_ms.is_some();
+        if plan.on_gate == GateAction::Pause && cannot_pause {
+            return None;
+        }
+        let exceeded = Gate::ALL.into_iter().find(|gate| {
+            let reading = GateReading::of(*gate, plan.gates, &open.stages, rules);
+            let has_votes = || {
+                self.has_votes(group, candidate, reading.limit as usize)
+                    && (reading.limit >= rules.quarantine_failures
+                        || self.has_own_failure(group, candidate))
+            };
+            reading.is_exceeded() && (*gate == Gate::Disconnected || has_votes())
+        });
+        // Further failures could not be counted.
+        exceeded
+            .or_else(|| (candidate.failed.len() >= FAILURES_MAX).then(|| open.prevailing_gate()))
+    }
+
+    /// Returns `true` if an agent has failed that is not a guest.
+    pub fn has_own_failure(&self, group: &Group, candidate: &Candidate) -> bool {
+        let mut failed = candidate.failed.iter();
+        failed.any(|uid| self.token_of_guest(group, *uid).is_none())
+            || !candidate.failed.is_empty() && !self.has_own_token(group)
+    }
+
+    /// Returns `true` if the agent is a guest of a group that has its own enrollment token.
+    pub fn is_guest(&self, group: &Group, uid: InstanceUid) -> bool {
+        self.token_of_guest(group, uid).is_some() && self.has_own_token(group)
+    }
+
+    /// Returns `true` if the failed agents have this many votes.
+    fn has_votes(&self, group: &Group, candidate: &Candidate, needed: usize) -> bool {
         if candidate.failed.len() < needed {
             return false;
         }
@@ -40,9 +141,7 @@ impl Fleet {
         let of_guests = of_guests.max(self.rollout_rules().quarantine_failures as usize);
         noted < FAILURES_MAX
             && !candidate.failed.contains(&uid)
-            && (noted < of_guests
-                || self.token_of_guest(group, uid).is_none()
-                || !self.has_own_token(group))
+            && (noted < of_guests || !self.is_guest(group, uid))
     }
 
     /// Returns the enrollment token of a guest: an agent that is in the group only because of what it reports.

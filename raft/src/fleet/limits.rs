@@ -110,6 +110,21 @@ pub const ROLLOUT_KEPT_MS: u64 = 7_776_000_000;
 /// Agents in the first batch of a rollout. It has more than ten only while none of them has polled.
 pub const FIRST_BATCH_MAX: usize = 80;
 
+/// Stages in the plan of a rollout.
+pub const STAGES_MAX: usize = 10;
+
+/// Agents that a stage covers by name instead of by its threshold.
+pub const STAGE_NAMED_MAX: usize = 16;
+
+/// Size of the name of a stage or a time zone.
+pub const PLAN_NAME_BYTES_MAX: usize = 64;
+
+/// Size of all selectors of a plan together; see [`SELECTOR_BYTES_MAX`].
+pub const PLAN_SELECTORS_BYTES_MAX: usize = 8 * 1024;
+
+/// The soak time of a stage: 30 days.
+pub const SOAK_SECONDS_MAX: u32 = 2_592_000;
+
 /// Different error messages that one rollout stores. Others are counted with the last one.
 pub const FAILURE_MESSAGES_MAX: usize = 8;
 

@@ -86,6 +86,7 @@ pub use create_dispatch::can_take;
 pub use desired::{Desired, FIRST_BATCH_THRESHOLD, placement};
 pub use diff::changed_keys;
 pub use enrollment::{EnrollmentCheck, EnrollmentLimits};
+pub use failure_threshold::GateReading;
 pub use initialize::{FEATURE_LEVEL, MEMBERS_LEVEL, SAFETY_LEVEL};
 pub use load::LoadError;
 pub use restore::{JUMP, Restore};

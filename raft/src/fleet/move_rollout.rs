@@ -7,7 +7,7 @@ use super::limits::FIRST_BATCH_MAX;
 use super::{FIRST_BATCH_THRESHOLD, Fleet};
 use crate::ids::InstanceUid;
 use crate::outcome::{Outcome, Rejection};
-use crate::proposal::{MoveRollout, RolloutMove};
+use crate::proposal::{MoveRollout, RolloutMove, StageMove};
 use crate::records::{Assignment, Candidate, Group, RolloutRecord};
 
 impl Fleet {
@@ -26,15 +26,21 @@ impl Fleet {
         let mut rollout = (**rollout).clone();
         let next = assignment.next.as_ref().map(|next| next.hash);
         let candidate = rollout.candidate.as_mut().ok_or_else(moved)?;
-        let is_under_way = candidate.settled_at_ms.is_none() && Some(candidate.hash) == next;
+        let is_in_progress = candidate.settled_at_ms.is_none() && Some(candidate.hash) == next;
         if let RolloutMove::Count { unhealthy, members } = &given.to {
             return self.count_failures(cx, &group, rollout, unhealthy, *members);
         }
-        if !is_under_way || self.is_paused(&given.group) {
+        if given.to == RolloutMove::Fail {
+            return self.fail_rollout(cx, &group, rollout).ok_or_else(moved);
+        }
+        if !is_in_progress || !self.allows_step(given, candidate) {
             return Err(moved());
         }
         let assignment = match given.to {
-            RolloutMove::Count { .. } => return Err(moved()),
+            RolloutMove::Count { .. } | RolloutMove::Fail => return Err(moved()),
+            RolloutMove::Stage(ref step) => self
+                .move_stage(cx, &group.name, assignment, candidate, step)
+                .ok_or_else(moved)?,
             RolloutMove::FirstBatch(ref agents) => {
                 if assignment.threshold > FIRST_BATCH_THRESHOLD {
                     return Err(moved());
@@ -49,10 +55,7 @@ impl Fleet {
                 if threshold < assignment.threshold {
                     return Err(moved());
                 }
-                candidate.base = assignment.threshold;
-                candidate.size = size;
-                candidate.opened_at_ms = cx.time_ms;
-                candidate.opened_ms = cx.wall_ms;
+                candidate.open_batch(assignment.threshold, size, (cx.time_ms, cx.wall_ms));
                 Assignment {
                     threshold,
                     ..assignment.clone()
@@ -75,6 +78,22 @@ impl Fleet {
         self.put_group_record(cx, Arc::new(group));
         self.put_rollout(cx, rollout);
         Ok(Outcome::Done)
+    }
+
+    /// Returns `true` if the step belongs to the rollout's plan, and makes no offers while they are stopped.
+    fn allows_step(&self, given: &MoveRollout, candidate: &Candidate) -> bool {
+        let staged = self.staged_rollout(&given.group, candidate.hash);
+        let may_offer = !self.are_offers_stopped(&given.group);
+        match given.to {
+            RolloutMove::Window { .. } | RolloutMove::FirstBatch(_) => {
+                may_offer && staged.is_none()
+            }
+            RolloutMove::Settle => {
+                may_offer && staged.is_none_or(|open| open.has_passed_all_stages())
+            }
+            RolloutMove::Stage(StageMove::Open { .. }) => may_offer,
+            RolloutMove::Stage(_) | RolloutMove::Count { .. } | RolloutMove::Fail => true,
+        }
     }
 
     /// Replaces the first batch. Its time to confirm starts again only if it gains an agent.

@@ -49,9 +49,14 @@ impl Fleet {
         };
         let priority = given.priority.or(old.map(|group| group.priority));
         let pace = given.pace.or(old.map(|group| group.pace));
+        // A change that keeps the version must not bypass the stages that an operator planned for it.
+        let is_staged = version
+            .as_ref()
+            .is_some_and(|version| self.staged_rollout(&given.name, version.hash).is_some());
         let wanted = DesiredAssignment {
             version,
             pace: pace.filter(is_slow).unwrap_or_default(),
+            is_staged,
             begins_again: old
                 .is_some_and(|old| old.selector != selector || Some(old.priority) != priority),
             now_ms: (cx.time_ms, cx.wall_ms),

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use super::Fleet;
 use super::context::Context;
 use crate::outcome::{Outcome, Rejection};
-use crate::records::{Assignment, Group};
+use crate::records::{Assignment, Group, Rollout, VersionRef};
 
 impl Fleet {
     pub(super) fn revert_group(
@@ -38,8 +38,8 @@ impl Fleet {
         let had = self.eventual(known).cloned();
         let mut rollout = self.rollout_of(name);
         let assignment = known.assignment.as_ref();
-        let is_under_way = assignment.is_some_and(|assignment| assignment.next.is_some());
-        let settled = if is_under_way {
+        let is_in_progress = assignment.is_some_and(|assignment| assignment.next.is_some());
+        let settled = if is_in_progress {
             assignment.and_then(|assignment| assignment.settled.clone())
         } else {
             let hash = had.as_ref().map(|had| had.hash);
@@ -49,6 +49,19 @@ impl Fleet {
             let previous = previous.filter(|previous| Some(previous.hash) != hash);
             Some(previous.ok_or_else(|| Rejection::NothingToRevert(Arc::clone(name)))?)
         };
+        Ok(self.revert_to(cx, action, known, rollout, settled))
+    }
+
+    /// Settles a version at once, or removes the assignment.
+    pub(super) fn revert_to(
+        &mut self,
+        cx: &mut Context<'_>,
+        action: &'static str,
+        known: &Group,
+        mut rollout: Rollout,
+        settled: Option<VersionRef>,
+    ) -> Arc<Group> {
+        let had = self.eventual(known).cloned();
         rollout.candidate = None;
         let assignment = settled.map(|settled| Assignment {
             settled: Some(settled),
@@ -67,6 +80,6 @@ impl Fleet {
         if !hash.is_some_and(|hash| self.start_rollback(cx, &group, hash, &reason)) {
             self.follow_change(cx, Some(known), had, &group);
         }
-        Ok(group)
+        group
     }
 }

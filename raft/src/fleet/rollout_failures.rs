@@ -12,23 +12,25 @@ use std::sync::Arc;
 use super::audit::{AuditedChange, Json};
 use super::context::Context;
 use super::limits::{AUDIT_ROWS, DETAIL_BYTES_MAX, FAILURES_MAX, FORGET_MAX, QUARANTINED_MAX};
-use super::rollout_records::CountedFailure;
+use super::rollout_records::{ACTOR, CountedFailure};
 use super::{Fleet, SAFETY_LEVEL};
 use crate::ids::{ConfigHash, InstanceUid};
 use crate::outcome::{Outcome, Rejection};
-use crate::records::{AgentRecord, Assignment, ConfigStatus, Group, Quarantined, Rollout};
+use crate::records::{
+    AgentRecord, Assignment, ConfigStatus, Gate, GateAction, Group, Quarantined, Rollout,
+    RolloutRecord, RolloutState,
+};
 
 /// Rows that one failure may change: the group, its rollout, and the audit record of a quarantine. From
 /// [`SAFETY_LEVEL`] on, also the record of the rollout.
 const ROWS: usize = 2 + AUDIT_ROWS;
 
-/// The actor in the audit record of a quarantine.
-const ACTOR: &str = "rollout";
-
 /// A failure reported by an agent.
 pub(super) struct ReportedFailure {
     hash: ConfigHash,
     text: Arc<str>,
+    /// Whether the agent had not failed with this version before.
+    is_first: bool,
 }
 
 impl Fleet {
@@ -42,6 +44,7 @@ impl Fleet {
         uid: InstanceUid,
         failure: &ReportedFailure,
     ) {
+        self.record_late_failure(cx, uid, failure);
         let hash = failure.hash;
         if !self.is_candidate(hash) {
             return;
@@ -67,18 +70,33 @@ impl Fleet {
             return;
         }
         candidate.failed.push(uid);
-        let is_bad = candidate.settled_at_ms.is_none() && self.has_failed(&group, candidate, 0);
-        let counted = CountedFailure {
-            hash,
-            agent: uid,
-            text: &failure.text,
-            is_unhealthy: false,
-        };
-        self.note_failure(cx, &group.name, &counted);
-        if is_bad {
-            self.quarantine(cx, &group, &mut rollout, &failure.text);
+        self.note_failure(cx, &group.name, &failure.counted(uid));
+        if candidate.settled_at_ms.is_none()
+            && let Some(gate) = self.exceeded_gate(&group, candidate, 0)
+        {
+            self.stop_at_gate(cx, &group, &mut rollout, gate, &failure.text);
         }
         self.put_rollout(cx, rollout);
+    }
+
+    /// Adds a failure to a rollout that is rolling back, because offers were in flight when it was stopped.
+    fn record_late_failure(
+        &mut self,
+        cx: &mut Context<'_>,
+        uid: InstanceUid,
+        failure: &ReportedFailure,
+    ) {
+        if !failure.is_first || self.open_rollouts().next().is_none() || cx.rows_left() < ROWS {
+            return;
+        }
+        let group = self.agents.get(&uid).and_then(|agent| self.group_of(agent));
+        let open = group.and_then(|group| self.open_rollout(&group.name));
+        if let Some(open) = open
+            .filter(|open| open.state == RolloutState::RollingBack)
+            .cloned()
+        {
+            self.note_failure(cx, &open.group, &failure.counted(uid));
+        }
     }
 
     /// Stops counting the failure of an agent that now runs the version and is healthy, such as a collector that took
@@ -119,7 +137,7 @@ impl Fleet {
             Some(_) | None => return,
         }
         self.put_rollout(cx, rollout);
-        record.counts.failed = record.counts.failed.saturating_sub(1);
+        self.adjust_failures(&mut record, uid, false, -1);
         self.put_rollout_record(cx, record);
     }
 
@@ -146,7 +164,6 @@ impl Fleet {
             }
         }
         let hash = candidate.hash;
-        let is_bad = self.has_failed(group, candidate, members);
         let last = candidate.failed.last().copied();
         for uid in counted {
             let text = &self.error_text(Some(uid), hash);
@@ -158,12 +175,82 @@ impl Fleet {
             };
             self.note_failure(cx, &group.name, &counted);
         }
-        if is_bad {
+        if let Some(gate) = self.exceeded_gate(group, candidate, members) {
             let text = self.error_text(last, hash);
-            self.quarantine(cx, group, &mut rollout, &text);
+            self.stop_at_gate(cx, group, &mut rollout, gate, &text);
         }
         self.put_rollout(cx, rollout);
         Ok(Outcome::Done)
+    }
+
+    /// Stops a running rollout below the limits of its gates. Returns `None` without a change if no agent has failed.
+    pub(super) fn fail_rollout(
+        &mut self,
+        cx: &mut Context<'_>,
+        group: &Group,
+        mut rollout: Rollout,
+    ) -> Option<Outcome> {
+        let candidate = rollout.candidate.as_ref()?;
+        let open = self
+            .open_rollout(&group.name)
+            .filter(|open| open.state == RolloutState::Running)?;
+        let gate = open.prevailing_gate();
+        let text = self.error_text(Some(*candidate.failed.last()?), candidate.hash);
+        self.stop_at_gate(cx, group, &mut rollout, gate, &text);
+        self.put_rollout(cx, rollout);
+        Some(Outcome::Done)
+    }
+
+    /// Pauses the rollout or quarantines its version, as its plan says. `text` is the last error.
+    fn stop_at_gate(
+        &mut self,
+        cx: &mut Context<'_>,
+        group: &Group,
+        rollout: &mut Rollout,
+        gate: Gate,
+        text: &str,
+    ) {
+        let Some(candidate) = &rollout.candidate else {
+            return;
+        };
+        let open = self
+            .open_rollout(&group.name)
+            .filter(|open| open.to.hash == candidate.hash);
+        let record = open.map(|open| RolloutRecord {
+            gate: Some(gate),
+            ..(**open).clone()
+        });
+        let (failures, text) = if gate == Gate::Disconnected {
+            let stages = record.iter().flat_map(|record| &record.stages);
+            let counts = stages.map(|stage| stage.counted.disconnected);
+            (
+                counts.fold(0, u32::saturating_add),
+                "the agent disconnected and did not return",
+            )
+        } else {
+            (
+                u32::try_from(candidate.failed.len()).unwrap_or(u32::MAX),
+                text,
+            )
+        };
+        let reason = reason(failures, text);
+        if let Some(record) = record {
+            if record
+                .staged_plan()
+                .is_some_and(|plan| plan.on_gate == GateAction::Pause)
+            {
+                self.set_rollout_state(cx, &record, RolloutState::Paused, &reason);
+                self.record_rollout_event(
+                    cx,
+                    "rollout.gate_paused",
+                    &record,
+                    ("reason", Json::from(&reason)),
+                );
+                return;
+            }
+            self.put_rollout_record(cx, record);
+        }
+        self.quarantine(cx, group, rollout, failures, reason);
     }
 
     /// The error text of a failed agent.
@@ -197,7 +284,8 @@ impl Fleet {
         cx: &mut Context<'_>,
         group: &Group,
         rollout: &mut Rollout,
-        text: &str,
+        failures: u32,
+        reason: Arc<str>,
     ) {
         let Some(candidate) = rollout.candidate.take() else {
             return;
@@ -218,14 +306,12 @@ impl Fleet {
             return;
         };
         let Some(version) = bad else { return };
-        let failures = u32::try_from(candidate.failed.len()).unwrap_or(u32::MAX);
         rollout
             .quarantined
             .retain(|held| held.version.hash != candidate.hash);
         if rollout.quarantined.len() >= QUARANTINED_MAX {
             rollout.quarantined.remove(0);
         }
-        let reason = reason(failures, text);
         let after = Group {
             assignment: Some(Assignment {
                 settled,
@@ -267,7 +353,17 @@ impl ReportedFailure {
         (is_new_report || was.failed_hash != Some(hash)).then(|| Self {
             hash,
             text: Arc::clone(&is.error),
+            is_first: was.failed_hash != Some(hash),
         })
+    }
+
+    fn counted(&self, agent: InstanceUid) -> CountedFailure<'_> {
+        CountedFailure {
+            hash: self.hash,
+            agent,
+            text: &self.text,
+            is_unhealthy: false,
+        }
     }
 }
 

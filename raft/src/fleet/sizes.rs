@@ -6,7 +6,8 @@
 
 use crate::proposal::{
     Assign, CreateVersion, DispatchMove, Entry, Mark, MarkTo, Origin, Proposal, PutGroup,
-    RegisterNode, Rendered, Retention, RolloutMove, SessionOp,
+    RegisterNode, Rendered, Retention, RolloutMove, RolloutNote, SessionOp, StageMove,
+    StartRollout,
 };
 use crate::records::{
     Action, AgentRecord, AgentUpdate, DeliveryError, Description, EnrollmentToken, Health,
@@ -104,7 +105,9 @@ fn move_bytes(to: &RolloutMove) -> usize {
     match to {
         RolloutMove::Count { unhealthy, .. } => NUMBER + unhealthy.len() * UID,
         RolloutMove::FirstBatch(agents) => NUMBER + agents.len() * UID,
-        RolloutMove::Window { .. } | RolloutMove::Settle => 0,
+        RolloutMove::Window { .. } | RolloutMove::Settle | RolloutMove::Fail => 0,
+        RolloutMove::Stage(StageMove::Open { named, .. }) => 1 + NUMBER + named.len() * UID,
+        RolloutMove::Stage(_) => 1,
     }
 }
 
@@ -174,8 +177,9 @@ fn proposal_bytes(proposal: &Proposal) -> usize {
         Proposal::ChangeBrowserSessions(token, _) => text(token) + 1 + 2 * HASH,
         Proposal::DeleteJoinToken { id } => text(id),
         Proposal::NoteSilence(notes) => NUMBER + notes.len() * (UID + 2 * NUMBER + 2),
-        Proposal::NoteRollouts(notes) => NUMBER + notes.len() * (6 * NUMBER + 2),
-        Proposal::SteerRollout { .. } => NUMBER + 1,
+        Proposal::NoteRollouts(notes) => NUMBER + notes.iter().map(note_bytes).sum::<usize>(),
+        Proposal::StartRollout(given) => start_bytes(given),
+        Proposal::SteerRollout { .. } => NUMBER + 3,
         Proposal::DeleteConfiguration { name } => text(name),
     }
 }
@@ -188,6 +192,28 @@ fn node_bytes(node: &RegisterNode) -> usize {
         &node.admin_address,
     ];
     NUMBER + texts.into_iter().map(|one| text(one)).sum::<usize>()
+}
+
+fn note_bytes(note: &RolloutNote) -> usize {
+    7 * NUMBER + 2 + note.stages.len() * 6 * NUMBER
+}
+
+fn start_bytes(given: &StartRollout) -> usize {
+    let plan = given.plan.as_ref().map_or(0, |plan| {
+        let stages = plan.stages.iter().map(|stage| {
+            let scope = stage.selector().map_or(NUMBER, |selector| selector.bytes());
+            stage.name.as_deref().map_or(0, text) + scope + NUMBER + 3
+        });
+        let window = plan.window.as_ref();
+        stages.sum::<usize>()
+            + 7 * NUMBER
+            + window.map_or(0, |window| 3 * NUMBER + text(&window.time_zone))
+    });
+    text(&given.group)
+        + text(&given.configuration)
+        + rendered_bytes(&given.rendered)
+        + plan
+        + 4 * NUMBER
 }
 
 fn rendered_bytes(rendered: &Rendered) -> usize {

@@ -45,6 +45,7 @@ impl Proposal {
             | Self::ChangeBrowserSessions(..)
             | Self::SteerRollout { .. }
             | Self::PutRenderedGroup(..)
+            | Self::StartRollout(_)
             | Self::DeleteConfiguration { .. } => ProposerKind::Operator,
             Self::StageBody(_) => ProposerKind::Preparation,
             Self::Initialize { .. }
@@ -118,7 +119,10 @@ impl Proposal {
             | Self::SweepTokens { .. } => 1,
             Self::MoveRollout(step) => match step.to {
                 RolloutMove::Window { .. } | RolloutMove::Settle => 1,
-                RolloutMove::Count { .. } | RolloutMove::FirstBatch(_) => SAFETY_LEVEL,
+                RolloutMove::Count { .. }
+                | RolloutMove::FirstBatch(_)
+                | RolloutMove::Stage(_)
+                | RolloutMove::Fail => SAFETY_LEVEL,
             },
             Self::CreateJoinToken { .. }
             | Self::RemoveNode { .. }
@@ -141,6 +145,7 @@ impl Proposal {
             | Self::NoteRollouts(_)
             | Self::SteerRollout { .. }
             | Self::PutRenderedGroup(..)
+            | Self::StartRollout(_)
             | Self::DeleteConfiguration { .. } => SAFETY_LEVEL,
         }
     }

@@ -1,11 +1,48 @@
-//! Proposals that advance a rollout.
+//! Proposals that start and advance a rollout.
 
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::{Assign, PutGroup, Rendered};
 use crate::ids::{ConfigHash, InstanceUid, RolloutId};
-use crate::records::{RolloutCounts, RolloutState};
+use crate::records::{RolloutCounts, RolloutState, StagedPlan};
+
+/// See [`super::Proposal::StartRollout`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StartRollout {
+    /// The group.
+    pub group: Arc<str>,
+    /// The configuration.
+    pub configuration: Arc<str>,
+    /// The version; `None` for the newest.
+    pub version: Option<u32>,
+    /// The version as rendered with the group's variables.
+    pub rendered: Rendered,
+    /// The plan; `None` for the default plan of the group's pace.
+    pub plan: Option<Arc<StagedPlan>>,
+    /// Wall time at which the plan's schedule first allows offers; `None` if it allows them now.
+    pub held_until_ms: Option<u64>,
+    /// The open rollout that this one may end.
+    pub replaces: Option<RolloutId>,
+}
+
+impl StartRollout {
+    /// The change of the group that the rollout makes.
+    pub fn group_change(&self) -> PutGroup {
+        PutGroup {
+            name: Arc::clone(&self.group),
+            revision: None,
+            selector: None,
+            priority: None,
+            assign: Assign::Version {
+                configuration: Arc::clone(&self.configuration),
+                version: self.version,
+            },
+            pace: None,
+        }
+    }
+}
 
 /// See [`super::Proposal::MoveRollout`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,6 +78,31 @@ pub enum RolloutMove {
     /// Offers the next version to exactly these agents, at most [`crate::fleet::limits::FIRST_BATCH_MAX`]. It may be
     /// repeated until the first [`Self::Window`]. Requires [`crate::fleet::SAFETY_LEVEL`].
     FirstBatch(Vec<InstanceUid>),
+    /// Advances a staged plan. Requires [`crate::fleet::SAFETY_LEVEL`].
+    Stage(StageMove),
+    /// Stops the rollout like a gate: all agents that it could reach have failed, but they are fewer than the limit.
+    /// Requires [`crate::fleet::SAFETY_LEVEL`].
+    Fail,
+}
+
+/// A step of a staged plan.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum StageMove {
+    /// Opens the next stage.
+    Open {
+        /// The threshold that covers its percentage. The group's threshold never decreases.
+        threshold: u64,
+        /// The number of connected agents that it adds.
+        agents: u32,
+        /// See [`crate::records::OpenedStage::named`].
+        named: Vec<InstanceUid>,
+    },
+    /// Starts the soak time of the current stage.
+    Soak,
+    /// Ends the soak time. The stage closes, or waits for an operator.
+    EndSoak,
+    /// Stops offers until this wall time, or allows them again.
+    Hold(Option<u64>),
 }
 
 /// See [`super::Proposal::ForgetFailures`].
@@ -63,6 +125,17 @@ pub struct RolloutNote {
     pub counts: RolloutCounts,
     /// The rollout has finished: a running one has succeeded, and one that is rolling back has been rolled back.
     pub is_over: bool,
+    /// The progress of the opened stages, in order.
+    pub stages: Vec<StageNote>,
+}
+
+/// The progress of one stage.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StageNote {
+    /// The counters; see [`RolloutNote::counts`].
+    pub counts: RolloutCounts,
+    /// Agents that count toward [`crate::records::Gate::Disconnected`].
+    pub disconnected: u32,
 }
 
 /// An operator's action on a rollout. Variants are only appended.
@@ -74,4 +147,11 @@ pub enum RolloutCommand {
     Resume,
     /// Returns all agents that were sent the version to the previous one.
     RollBack,
+    /// Closes the current stage. Before the first stage, removes the start time.
+    Advance {
+        /// The index of the stage to close, or -1 before the first. If another one is current, nothing changes.
+        stage: Option<i8>,
+    },
+    /// Withdraws a rollout that has made no offer.
+    Cancel,
 }

@@ -21,6 +21,7 @@ mod member_note;
 mod node;
 mod peer;
 mod rollout;
+mod rollout_plan;
 mod rollout_record;
 mod silence;
 mod token;
@@ -50,7 +51,13 @@ pub use member_note::{MemberNote, MemberRole};
 pub use node::{FleetMeta, Node};
 pub use peer::Peer;
 pub use rollout::{Candidate, Quarantined, Rollout, RolloutRules};
-pub use rollout_record::{RolloutCounts, RolloutFailure, RolloutPlan, RolloutRecord, RolloutState};
+pub use rollout_plan::{
+    ChangeWindow, Gate, GateAction, Gates, PerGate, Stage, StageScope, StagedPlan,
+};
+pub use rollout_record::{
+    OpenedStage, RolloutCounts, RolloutFailure, RolloutPlan, RolloutRecord, RolloutState,
+    StageState,
+};
 pub use silence::Silence;
 pub use token::{Role, Token};
 pub use variables::{GroupVariables, Rendering, Variables};

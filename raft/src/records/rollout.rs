@@ -55,6 +55,12 @@ impl Candidate {
             failed: Vec::new(),
         }
     }
+
+    /// Opens the batch above the threshold `base`, at this fleet time and wall time.
+    pub(crate) fn open_batch(&mut self, base: u64, size: u32, now_ms: (u64, u64)) {
+        (self.base, self.size) = (base, size);
+        (self.opened_at_ms, self.opened_ms) = now_ms;
+    }
 }
 
 /// A version that a group is not offered until an operator lifts the quarantine.

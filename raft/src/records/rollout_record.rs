@@ -1,13 +1,13 @@
 //! The records of rollouts: each describes one change of what a group runs.
 //!
-//! They are mostly for display. [`super::Rollout`] determines which agents get a version; a record only names the first
-//! batch and can pause offers. Records are kept when their agents and groups are removed.
+//! [`super::Rollout`] and the group's threshold determine which agents get a version. A record names the agents that go
+//! first, and can stop offers. Records are kept when their agents and groups are removed.
 
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::VersionRef;
+use super::{Gate, PerGate, StagedPlan, VersionRef};
 use crate::ids::{InstanceUid, RolloutId};
 
 /// A rollout.
@@ -43,9 +43,25 @@ pub struct RolloutRecord {
     pub failures: Vec<RolloutFailure>,
     /// The agents that get the version first, sorted. At most [`crate::fleet::limits::FIRST_BATCH_MAX`].
     pub first_batch: Vec<InstanceUid>,
+    /// The stages of the plan that have been opened. The last one is the current stage.
+    pub stages: Vec<OpenedStage>,
+    /// Wall time at which the schedule allows offers again; `None` if it allows them now.
+    pub held_until_ms: Option<u64>,
+    /// The gate that paused the rollout or rolled it back.
+    pub gate: Option<Gate>,
+    /// Whether it replaced a rollout that had already offered the same version.
+    pub inherits_offers: bool,
 }
 
 impl RolloutRecord {
+    /// The operator's plan, unless the rollout has a default plan.
+    pub fn staged_plan(&self) -> Option<&StagedPlan> {
+        match &self.plan {
+            RolloutPlan::Staged(plan) => Some(plan),
+            RolloutPlan::SlowStart | RolloutPlan::AllAtOnce => None,
+        }
+    }
+
     /// Returns `true` if the rollout has not ended.
     pub fn is_open(&self) -> bool {
         match self.state {
@@ -65,6 +81,49 @@ pub enum RolloutPlan {
     SlowStart,
     /// To all agents at once.
     AllAtOnce,
+    /// In the stages that an operator planned.
+    Staged(Arc<StagedPlan>),
+}
+
+/// The progress of a stage. An agent belongs to the first stage that covers it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OpenedStage {
+    /// The state.
+    pub state: StageState,
+    /// The group's threshold after the stage was opened.
+    pub threshold: u64,
+    /// Agents above the threshold that complete its percentage. At most [`crate::fleet::limits::STAGE_NAMED_MAX`].
+    pub named: Vec<InstanceUid>,
+    /// Wall time at which it was opened.
+    pub opened_ms: u64,
+    /// The progress of its agents.
+    pub counts: RolloutCounts,
+    /// Its agents that count toward the gates.
+    pub counted: PerGate,
+    /// Fleet time since which the gates count: the opening of the stage, or the last resumption.
+    pub counted_since_at_ms: u64,
+    /// Wall time since which bad health counts: the same, or the last opening of the change window.
+    pub counted_since_ms: u64,
+}
+
+/// The state of an opened stage. Variants are only appended.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum StageState {
+    /// Some of its agents have not answered.
+    #[default]
+    Running,
+    /// Its agents have answered, and its soak time is passing.
+    Soaking {
+        /// Fleet time at which the soak time began.
+        since_at_ms: u64,
+    },
+    /// It waits for an operator.
+    Waiting,
+    /// The next stage may open.
+    Closed {
+        /// Wall time at which it was closed.
+        closed_ms: u64,
+    },
 }
 
 /// The state of a rollout. Variants are only appended.
@@ -72,7 +131,7 @@ pub enum RolloutPlan {
 pub enum RolloutState {
     /// Agents are offered the version, or it has settled and its failures are still counted.
     Running,
-    /// An operator paused the rollout. No further offers are made.
+    /// An operator or a gate paused the rollout. No further offers are made.
     Paused,
     /// Agents that were sent the version are offered the previous one.
     RollingBack,
@@ -80,7 +139,7 @@ pub enum RolloutState {
     Succeeded,
     /// The group runs the previous version again.
     RolledBack,
-    /// The group was deleted, or its assignment was removed.
+    /// It was withdrawn before any offer, or its group was deleted or unassigned.
     Cancelled,
     /// A later rollout replaced it.
     Replaced,

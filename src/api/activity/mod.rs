@@ -86,11 +86,13 @@ pub(crate) struct Activity {
 }
 
 /// Fleet events, as pairs of the audit action and the activity action.
-const EVENTS: [(&str, &str); 5] = [
+const EVENTS: [(&str, &str); 7] = [
     ("group.quarantine", "group.quarantined"),
     ("node.down", "node.down"),
     ("node.up", "node.up"),
+    ("rollout.gate_paused", "rollout.gate_paused"),
     ("rollout.rolled_back", "rollout.rolled_back"),
+    ("rollout.stage_opened", "rollout.stage_opened"),
     ("rollout.succeeded", "rollout.succeeded"),
 ];
 

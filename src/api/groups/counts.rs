@@ -137,8 +137,10 @@ impl MemberCounts {
             *self.running.entry(hash).or_default() += 1;
         }
         self.affected += usize::from(is_affected);
-        self.confirmed += usize::from(is_done);
-        self.failed += usize::from(has_failed(fleet, group, record));
+        let has_failed = has_failed(fleet, group, record);
+        // After a quarantine, an agent that failed with the assigned version can confirm the settled one.
+        self.confirmed += usize::from(is_done && (!has_failed || fleet.is_next_quarantined(group)));
+        self.failed += usize::from(has_failed);
     }
 }
 

@@ -82,7 +82,7 @@ pub(crate) async fn run_if_requested(
 }
 
 /// Like [`run_if_requested`], on the view that the proposal was prepared for.
-pub(super) async fn run_on(
+pub(crate) async fn run_on(
     api: &Api,
     view: &View,
     query: ChangeQuery,

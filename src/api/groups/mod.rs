@@ -44,7 +44,7 @@ use super::problem::{Code, Problem};
 use super::reject::{outcome_error, validate_name};
 
 /// How often a change is rendered. A node that was behind has caught up after the first rejection.
-const RENDER_ATTEMPTS: usize = 3;
+pub(super) const RENDER_ATTEMPTS: usize = 3;
 
 /// The query of `GET /groups`.
 #[derive(Debug, Deserialize, IntoParams)]
@@ -166,10 +166,10 @@ pub(super) struct PutGroupBody {
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(as = Assignment)]
-struct NewAssignment {
-    name: String,
+pub(super) struct NewAssignment {
+    pub(super) name: String,
     /// The version number. Defaults to the currently newest version.
-    version: Option<u32>,
+    pub(super) version: Option<u32>,
 }
 
 /// Distinguishes a null field from an absent one.

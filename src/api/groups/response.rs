@@ -284,7 +284,7 @@ impl GroupVersion {
 
 impl WouldChange {
     /// Converts the result of a comparison.
-    pub(super) fn of(change: AffectedAgents) -> WouldChange {
+    pub(crate) fn of(change: AffectedAgents) -> WouldChange {
         WouldChange {
             agents: change.first,
             count: change.agents,

@@ -1,7 +1,11 @@
-//! `/rollouts`: lists, pauses, resumes and rolls back rollouts.
+//! `/rollouts`: starts, lists and steers rollouts.
 
+mod plan;
+mod preview;
 pub(super) mod response;
 mod spec;
+mod stages;
+mod start;
 #[cfg(test)]
 mod tests;
 
@@ -14,13 +18,15 @@ use serde::Deserialize;
 use utoipa::IntoParams;
 
 pub(crate) use self::spec::operations;
+pub(crate) use self::start::start;
 
-use self::response::{RolloutBody, RolloutList, STATES};
+use self::response::{RolloutBody, RolloutList};
 use super::Api;
 use super::extract::{PathParams, QueryParams, WriteRequest};
 use super::paging::{ListKind, PageRequest, take};
 use super::problem::{Code, Problem};
 use super::reject::outcome_error;
+use crate::rollouts::phase::{self, STATES};
 
 /// The query of `GET /rollouts`.
 #[derive(Debug, Deserialize, IntoParams)]
@@ -68,13 +74,15 @@ pub(crate) async fn list(
                 .as_ref()
                 .is_none_or(|name| **name == *record.group)
         })
-        .map(|record| (record.id, RolloutBody::of(&view.fleet, record, now)))
-        .filter(|(_, body)| wanted.is_none_or(|state| state == body.state));
-    let (items, next) = take(rollouts, &page, |(id, _)| id.0.to_be_bytes());
+        .filter(|record| wanted.is_none_or(|state| state == phase::state(&view.fleet, record)));
+    let (items, next) = take(rollouts, &page, |record| record.id.0.to_be_bytes());
     Ok(Json(RolloutList {
         applied_index: view.applied_index,
         r#continue: next,
-        items: items.into_iter().map(|(_, body)| body).collect(),
+        items: items
+            .into_iter()
+            .map(|record| RolloutBody::of(&view.fleet, record, now))
+            .collect(),
     }))
 }
 
@@ -119,6 +127,35 @@ pub(crate) async fn rollback(
     steer(&api, &id, RolloutCommand::RollBack, &write).await
 }
 
+/// The query of `POST /rollouts/{id}/advance`.
+#[derive(Debug, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct AdvanceQuery {
+    /// The index of the stage to end, from 0, or -1 to start a scheduled rollout.
+    /// If another stage is current, nothing changes.
+    #[param(minimum = -1, maximum = 127)]
+    stage: Option<i8>,
+}
+
+/// `POST /rollouts/{id}/advance`: ends the current stage.
+pub(crate) async fn advance(
+    State(api): State<Api>,
+    PathParams(id): PathParams<String>,
+    QueryParams(AdvanceQuery { stage }): QueryParams<AdvanceQuery>,
+    write: WriteRequest,
+) -> Result<Json<RolloutBody>, Problem> {
+    steer(&api, &id, RolloutCommand::Advance { stage }, &write).await
+}
+
+/// `POST /rollouts/{id}/cancel`: withdraws a rollout that has made no offer.
+pub(crate) async fn cancel(
+    State(api): State<Api>,
+    PathParams(id): PathParams<String>,
+    write: WriteRequest,
+) -> Result<Json<RolloutBody>, Problem> {
+    steer(&api, &id, RolloutCommand::Cancel, &write).await
+}
+
 async fn steer(
     api: &Api,
     id: &str,
@@ -129,8 +166,12 @@ async fn steer(
     let committed = write
         .propose(api, Proposal::SteerRollout { rollout, to })
         .await?;
-    let Outcome::Rollout(record) = committed.outcome else {
-        return Err(outcome_error(committed.outcome));
+    respond(api, committed.outcome)
+}
+
+fn respond(api: &Api, outcome: Outcome) -> Result<Json<RolloutBody>, Problem> {
+    let Outcome::Rollout(record) = outcome else {
+        return Err(outcome_error(outcome));
     };
     let view = api.backend.view();
     let mut body = RolloutBody::of(&view.fleet, &record, api.backend.now());

@@ -5,29 +5,18 @@ use std::sync::Arc;
 use ampora_raft::fleet::Fleet;
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::records::{
-    RolloutCounts, RolloutFailure, RolloutPlan, RolloutRecord, RolloutState,
+    Gate, RolloutFailure, RolloutPlan, RolloutRecord, RolloutState, StageState,
 };
 use serde::Serialize;
 use utoipa::ToSchema;
 
+use super::plan::{OnGate, RolloutGates, RolloutWindow};
+use super::stages::{self, RolloutStage};
 use crate::api::backend::Now;
 use crate::api::groups::GroupVersion;
+use crate::rollouts::phase;
 use crate::view::redact;
 use crate::view::timestamp::rfc3339;
-
-/// The API names of all rollout states.
-pub(super) const STATES: [&str; 10] = [
-    "scheduled",
-    "running",
-    "soaking",
-    "waiting",
-    "paused",
-    "rolling_back",
-    "succeeded",
-    "rolled_back",
-    "cancelled",
-    "replaced",
-];
 
 /// The label for failures beyond the number of distinct messages that a rollout stores.
 const OTHER_MESSAGES: &str = "other messages";
@@ -57,23 +46,31 @@ pub(crate) struct RolloutBody {
     /// The name of the group, which may have been deleted since.
     group: Arc<str>,
     #[schema(example = "1042")]
-    id: String,
+    pub(super) id: String,
     /// `slow-start` begins with ten agents and doubles as they confirm. `all-at-once` reaches all
-    /// agents immediately.
+    /// agents immediately. `staged` follows `stages`.
     plan: &'static str,
     /// The reason for the current state, if any.
     reason: Option<String>,
     /// Planned stages; there are none in `slow-start` and `all-at-once`.
-    #[schema(value_type = Vec<Object>)]
-    stages: [(); 0],
+    stages: Vec<RolloutStage>,
+    /// The index of the stage that opened last.
+    stage: Option<usize>,
+    gates: Option<RolloutGates>,
+    on_gate: Option<OnGate>,
+    /// The gate that paused the rollout or rolled it back: `failed`, `unhealthy` or `disconnected`.
+    gate: Option<&'static str>,
+    window: Option<RolloutWindow>,
+    /// The planned start.
+    start_at: Option<String>,
     started_at: String,
     /// The name of the token that started the rollout.
     started_by: Arc<str>,
-    /// `running`, `soaking` (every agent has answered, and failures still count), `paused`, `rolling_back`, `succeeded`,
-    /// `rolled_back`, `cancelled` or `replaced`.
-    pub(super) state: &'static str,
+    /// `scheduled`, `running`, `soaking` (every agent has answered, and failures still count), `waiting` (for the change
+    /// window or an operator), `paused`, `rolling_back`, `succeeded`, `rolled_back`, `cancelled` or `replaced`.
+    state: &'static str,
     to: GroupVersion,
-    /// The time until which failures of the settled version still count.
+    /// The time at which a scheduled rollout starts, the change window opens, or soaking ends.
     until: Option<String>,
 }
 
@@ -109,10 +106,10 @@ struct RolloutFailureBody {
 impl RolloutBody {
     pub(crate) fn of(fleet: &Fleet, record: &RolloutRecord, now: Now) -> RolloutBody {
         let counts = record.counts;
-        let until_ms = until_ms(fleet, record, now);
+        let (reason, until_ms) = explain(fleet, record, now);
+        let plan = record.staged_plan();
         let mut failures: Vec<_> = record.failures.iter().collect();
         failures.sort_by_key(|failure| std::cmp::Reverse(failure.agents));
-        let reason = redact::text(&record.reason).into_owned();
         RolloutBody {
             applied_index: None,
             counts: RolloutCountsBody {
@@ -130,12 +127,25 @@ impl RolloutBody {
             plan: match record.plan {
                 RolloutPlan::SlowStart => "slow-start",
                 RolloutPlan::AllAtOnce => "all-at-once",
+                RolloutPlan::Staged(_) => "staged",
             },
             reason: Some(reason).filter(|reason| !reason.is_empty()),
-            stages: [],
+            stages: stages::of(
+                record,
+                fleet.rollout_rules(),
+                wall_ms(phase::soaks_until_ms(record), now),
+            ),
+            stage: record.stages.len().checked_sub(1),
+            gates: plan.map(|plan| RolloutGates::of(plan.gates)),
+            on_gate: plan.map(|plan| OnGate::of(plan.on_gate)),
+            gate: record.gate.map(Gate::as_str),
+            window: plan
+                .and_then(|plan| plan.window.as_ref())
+                .map(RolloutWindow::of),
+            start_at: plan.and_then(|plan| plan.start_ms).map(rfc3339),
             started_at: rfc3339(record.started_ms),
             started_by: Arc::clone(&record.started_by),
-            state: state(record.state, until_ms.is_some() && has_answered(counts)),
+            state: phase::state(fleet, record),
             to: GroupVersion::of(&record.to),
             until: until_ms.map(rfc3339),
         }
@@ -156,43 +166,45 @@ impl RolloutFailureBody {
     }
 }
 
-/// Returns whether every agent has a result and at least one has confirmed.
-fn has_answered(counts: RolloutCounts) -> bool {
-    let RolloutCounts {
-        agents,
-        confirmed,
-        failed,
-        unhealthy,
-        silent,
-    } = counts;
-    let answered = [confirmed, failed, unhealthy, silent].map(u64::from);
-    confirmed > 0 && answered.iter().sum::<u64>() >= u64::from(agents)
+/// Converts a fleet time to wall time, unless it has passed.
+fn wall_ms(fleet_ms: Option<u64>, now: Now) -> Option<u64> {
+    Some(
+        now.wall_ms
+            .saturating_add(fleet_ms?.checked_sub(now.fleet_ms)?),
+    )
 }
 
-/// Returns the wall time until which failures of a settled version still count.
-fn until_ms(fleet: &Fleet, record: &RolloutRecord, now: Now) -> Option<u64> {
+/// Returns the reason for the state of a rollout, and the wall time at which that state ends.
+fn explain(fleet: &Fleet, record: &RolloutRecord, now: Now) -> (String, Option<u64>) {
     if record.state != RolloutState::Running {
-        return None;
+        let reason = redact::text(&record.reason);
+        if record.state == RolloutState::RolledBack && record.from.is_none() {
+            let kept = record.counts.confirmed;
+            return (
+                format!(
+                    "{reason}; there is no earlier version, so agents keep this one ({kept} confirmed it)"
+                ),
+                None,
+            );
+        }
+        return (reason.into_owned(), None);
     }
-    let rollout = fleet.rollout(&record.group)?;
-    let candidate = rollout.candidate.as_ref()?;
-    let settled_ms = candidate
-        .settled_at_ms
-        .filter(|_| candidate.hash == record.to.hash)?;
-    let ends_ms = settled_ms.saturating_add(fleet.rollout_rules().confirm_timeout_ms);
-    let left_ms = ends_ms.checked_sub(now.fleet_ms)?;
-    Some(now.wall_ms.saturating_add(left_ms))
-}
-
-fn state(state: RolloutState, is_soaking: bool) -> &'static str {
-    match state {
-        RolloutState::Running if is_soaking => "soaking",
-        RolloutState::Running => "running",
-        RolloutState::Paused => "paused",
-        RolloutState::RollingBack => "rolling_back",
-        RolloutState::Succeeded => "succeeded",
-        RolloutState::RolledBack => "rolled_back",
-        RolloutState::Cancelled => "cancelled",
-        RolloutState::Replaced => "replaced",
-    }
+    let stage = record
+        .stages
+        .last()
+        .map(|stage| (stage.state, stage.counts));
+    let (reason, until_ms) = match (stage, record.held_until_ms) {
+        (Some((StageState::Waiting, _)), _) => ("the stage waits for an operator to advance", None),
+        (Some(_), Some(until_ms)) => ("the change window is closed", Some(until_ms)),
+        (None, Some(until_ms)) => ("", Some(until_ms)),
+        (Some((StageState::Running, counts)), None) if counts.agents == 0 => {
+            ("no agent of the stage is connected", None)
+        }
+        (_, None) => {
+            let until_ms =
+                phase::soaks_until_ms(record).or_else(|| phase::watched_until_ms(fleet, record));
+            ("", wall_ms(until_ms, now))
+        }
+    };
+    (reason.to_owned(), until_ms)
 }

@@ -1,9 +1,13 @@
 //! OpenAPI operations for `/rollouts`.
 
 use http::Method;
+use serde_json::json;
 
-use super::RolloutListQuery;
+use super::preview::RolloutPreview;
 use super::response::{RolloutBody, RolloutList};
+use super::start::NewRollout;
+use super::{AdvanceQuery, RolloutListQuery};
+use crate::api::groups::dry_run::ChangeQuery;
 use crate::api::openapi::Operation;
 use crate::api::problem::Code;
 
@@ -39,7 +43,7 @@ pub(crate) fn operations() -> Vec<Operation> {
             "resume_rollout",
             "Resume a paused rollout",
         )
-        .description("The failure count is reset."),
+        .description("The gates count from zero."),
         steer(
             "/api/v1/rollouts/{id}/rollback",
             "roll_back_rollout",
@@ -50,7 +54,64 @@ pub(crate) fn operations() -> Vec<Operation> {
              previous version, offers stop and agents keep their current configuration.",
         )
         .errors(&[Code::NothingToRevert]),
+        steer(
+            "/api/v1/rollouts/{id}/advance",
+            "advance_rollout",
+            "Advance to the next stage",
+        )
+        .description(
+            "Ends the current stage. The next one opens at once, or when the change window opens. \
+             Before the first stage, removes `start_at`.",
+        )
+        .query::<AdvanceQuery>()
+        .errors(&[
+            Code::GateExceeded,
+            Code::RolloutNotStaged,
+            Code::RolloutPaused,
+            Code::RolloutSettled,
+        ]),
+        steer(
+            "/api/v1/rollouts/{id}/cancel",
+            "cancel_rollout",
+            "Cancel a rollout that has made no offer",
+        )
+        .errors(&[Code::RolloutStarted]),
+        start(),
     ]
+}
+
+fn start() -> Operation {
+    Operation::write(
+        Method::POST,
+        "/api/v1/rollouts",
+        "start_rollout",
+        "Start a rollout",
+    )
+    .description("Assigns a version to a group in stages, with gates and a schedule.")
+    .query::<ChangeQuery>()
+    .json_body::<NewRollout>(&json!({
+        "group": "prod",
+        "configuration": {"name": "edge"},
+        "stages": [{"percent": 10, "soak_seconds": 1800}, {"percent": 100}],
+    }))
+    .response::<RolloutBody>(201, "The new rollout")
+    .response_header("Location", "The path of the rollout.")
+    .response::<RolloutPreview>(200, "With `dry_run`, the agents of each stage")
+    .errors(&[
+        Code::ComponentsMissing,
+        Code::ConfigurationNotFound,
+        Code::GroupNotFound,
+        Code::InvalidSelector,
+        Code::NoChange,
+        Code::PreconditionFailed,
+        Code::ReservedKey,
+        Code::RolloutOpen,
+        Code::StageEmpty,
+        Code::TooManyAffected,
+        Code::VariablesMissing,
+        Code::VersionNotFound,
+        Code::VersionQuarantined,
+    ])
 }
 
 fn steer(path: &'static str, id: &'static str, summary: &'static str) -> Operation {

@@ -1,5 +1,7 @@
 //! Tests of the rollout endpoints.
 
+mod start;
+
 use ampora_raft::fleet::FEATURE_LEVEL;
 use ampora_raft::ids::RolloutId;
 use ampora_raft::proposal::{Proposal, RolloutNote};
@@ -46,6 +48,7 @@ fn note(app: &TestApp, id: &str, counts: RolloutCounts) {
         seen: RolloutState::Running,
         counts,
         is_over: false,
+        stages: Vec::new(),
     }]));
 }
 

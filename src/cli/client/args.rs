@@ -36,7 +36,8 @@ Examples:
     Apply(ApplyArgs),
     /// Write all configurations and groups to a directory, for `ampora apply`
     Export(ExportArgs),
-    /// Show, pause and roll back configuration rollouts
+    /// Start, watch, pause and roll back configuration rollouts
+    #[command(mut_arg("config", |arg| arg.global(false)))]
     Rollouts(ResourceArgs<RolloutsCommand>),
     /// Show and cancel instructions to agents: restart, push, message
     Dispatch(ResourceArgs<DispatchCommand>),
@@ -52,12 +53,25 @@ Examples:
     Backup(ResourceArgs<BackupCommand>),
 }
 
+impl ConnectionArgs {
+    /// Uses the configuration file that a subcommand names, if any.
+    fn prefer_file(&mut self, file: Option<std::path::PathBuf>) {
+        self.source.config = file.or(self.source.config.take());
+    }
+}
+
 impl ClientCommand {
     /// Takes the connection options out of the command.
     pub(super) fn take_connection(&mut self) -> ConnectionArgs {
         if let Self::Groups(resource) = self {
-            let file = resource.command.take_config_file();
-            resource.connection.source.config = file.or(resource.connection.source.config.take());
+            resource
+                .connection
+                .prefer_file(resource.command.take_config_file());
+        }
+        if let Self::Rollouts(resource) = self {
+            resource
+                .connection
+                .prefer_file(resource.command.take_config_file());
         }
         std::mem::take(match self {
             Self::Status(args) => &mut args.connection,

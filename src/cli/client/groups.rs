@@ -73,7 +73,7 @@ impl GroupsCommand {
 pub(super) struct FileArgs {
     /// Configuration file from which the node's address is taken
     #[arg(long, value_name = "FILE", value_parser = node_config_file)]
-    config: Option<PathBuf>,
+    pub(super) config: Option<PathBuf>,
 }
 
 /// Rejects `NAME@VERSION`, which the same option takes in `groups put`.

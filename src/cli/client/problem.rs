@@ -46,16 +46,24 @@ impl Problem {
             || [
                 "agent_connected",
                 "configuration_in_use",
+                "gate_exceeded",
                 "idempotency_key_reused",
                 "lacks_capability",
                 "last_admin_token",
                 "limit_reached",
+                "no_change",
                 "not_reported",
                 "nothing_quarantined",
                 "nothing_to_revert",
+                "rollout_not_staged",
+                "rollout_open",
                 "rollout_over",
+                "rollout_paused",
                 "rollout_settled",
+                "rollout_started",
+                "stage_empty",
                 "variables_missing",
+                "version_quarantined",
             ]
             .contains(&self.code.as_str())
     }
@@ -77,6 +85,10 @@ impl Problem {
             "components_missing" => "use --allow-missing to assign it anyway",
             "configuration_in_use" => {
                 "assign something else first: `ampora groups put GROUP --config NAME`"
+            }
+            "rollout_open" => "wait for it, roll it back, or end it with --replaces ID",
+            "version_quarantined" => {
+                "`ampora groups revert GROUP`, then `ampora groups lift GROUP` release it"
             }
             "rollout_not_found" => "`ampora rollouts list` shows all rollouts",
             "group_not_found" => "`ampora groups list` shows all groups",

@@ -1,4 +1,9 @@
-//! `ampora rollouts`: shows and controls rollouts.
+//! `ampora rollouts`: starts, shows and controls rollouts.
+
+mod stages;
+mod start;
+
+use std::path::PathBuf;
 
 use clap::{Subcommand, ValueEnum};
 use http::Method;
@@ -6,6 +11,7 @@ use serde_json::Value;
 
 use super::CommandContext;
 use super::args::{LimitArgs, WatchArgs, name};
+use super::groups::FileArgs;
 use super::http::Call;
 use super::output::Renderers;
 use super::text::{RenderOptions, age, card, cell, found, items, number, table, version};
@@ -15,16 +21,43 @@ use crate::cli::CliError;
 /// The subcommands of `ampora rollouts`.
 #[derive(Debug, Subcommand)]
 pub enum RolloutsCommand {
+    /// Roll out a version to a group in stages
+    #[command(after_help = "\
+Examples:
+  ampora rollouts start prod --config edge@7 --stages 10,50,100 --soak 30m --watch
+  ampora rollouts start prod --config edge@7 --plan nightly.yaml --dry-run")]
+    Start(start::StartArgs),
     /// List rollouts, newest first
     List(ListArgs),
     /// Show the progress of a rollout and the errors of failed agents
     Show(ShowArgs),
     /// Make no further offers; agents that were sent the version keep it
     Pause(IdArgs),
-    /// Resume a paused rollout and reset its failure count
+    /// Resume a paused rollout; its gates count from zero
     Resume(IdArgs),
     /// Return every agent to the previous version
     Rollback(IdArgs),
+    /// End the current stage and open the next one, or start a scheduled rollout now
+    Advance(IdArgs),
+    /// Withdraw a rollout that has made no offer yet
+    Cancel(IdArgs),
+}
+
+impl RolloutsCommand {
+    /// Takes the node's configuration file from the subcommand's options. For `start`, `--config`
+    /// names the configuration to roll out.
+    pub(super) fn take_config_file(&mut self) -> Option<PathBuf> {
+        match self {
+            Self::Start(_) => None,
+            Self::List(args) => args.file.config.take(),
+            Self::Show(ShowArgs { rollout: args, .. })
+            | Self::Pause(args)
+            | Self::Resume(args)
+            | Self::Rollback(args)
+            | Self::Advance(args)
+            | Self::Cancel(args) => args.file.config.take(),
+        }
+    }
 }
 
 /// Arguments of `rollouts list`.
@@ -38,6 +71,8 @@ pub struct ListArgs {
     state: Option<State>,
     #[command(flatten)]
     limit: LimitArgs,
+    #[command(flatten)]
+    file: FileArgs,
     #[command(flatten)]
     watch: WatchArgs,
 }
@@ -56,17 +91,23 @@ pub struct ShowArgs {
 pub struct IdArgs {
     /// Rollout
     id: u64,
+    #[command(flatten)]
+    file: FileArgs,
 }
 
 /// States of rollouts as REST names them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 #[value(rename_all = "snake_case")]
 pub(crate) enum State {
+    /// It has not started
+    Scheduled,
     /// Agents are offered the version
     Running,
     /// Every agent has answered, and failures still count
     Soaking,
-    /// An operator stopped further offers
+    /// It waits for its change window or an operator
+    Waiting,
+    /// An operator or a gate stopped further offers
     Paused,
     /// Agents are returning to the previous version
     RollingBack,
@@ -74,7 +115,7 @@ pub(crate) enum State {
     Succeeded,
     /// The group runs the previous version
     RolledBack,
-    /// The group was deleted or unassigned
+    /// It was withdrawn, or its group was deleted or unassigned
     Cancelled,
     /// A later rollout took its place
     Replaced,
@@ -109,15 +150,21 @@ pub(super) async fn run(
             };
             watch::show(session, args.watch, LIST, fetch).await
         }
+        RolloutsCommand::Start(args) => start::run(session, args).await,
         RolloutsCommand::Show(args) => {
-            let id = args.rollout.id.to_string();
-            let fetch = async || session.client.get(Call::get(&["rollouts", &id])).await;
-            watch::show(session, args.watch, DETAILS, fetch).await
+            show(session, &args.rollout.id.to_string(), args.watch).await
         }
+        RolloutsCommand::Advance(args) => steer(session, args.id, "advance").await,
+        RolloutsCommand::Cancel(args) => steer(session, args.id, "cancel").await,
         RolloutsCommand::Pause(args) => steer(session, args.id, "pause").await,
         RolloutsCommand::Resume(args) => steer(session, args.id, "resume").await,
         RolloutsCommand::Rollback(args) => steer(session, args.id, "rollback").await,
     }
+}
+
+async fn show(session: &CommandContext, id: &str, watch: WatchArgs) -> Result<(), CliError> {
+    let fetch = async || session.client.get(Call::get(&["rollouts", id])).await;
+    watch::show(session, watch, DETAILS, fetch).await
 }
 
 async fn steer(session: &CommandContext, id: u64, to: &str) -> Result<(), CliError> {
@@ -193,6 +240,7 @@ fn details_text(rollout: &Value, options: &RenderOptions) -> String {
     ];
     lines.extend(found(rollout, "/reason").map(|reason| ("reason", reason)));
     lines.extend(found(rollout, "/until").map(|until| ("until", until)));
+    lines.extend(stages::plan_lines(rollout));
     let author = cell(rollout, "/started_by");
     let started = age(rollout, "/started_at", options.now_ms);
     lines.push(("started", format!("{started} by {author}")));
@@ -208,9 +256,10 @@ fn details_text(rollout: &Value, options: &RenderOptions) -> String {
     let others = others.map(|(word, pointer)| (word, number(rollout, pointer)));
     let others = others.into_iter().filter(|(_, count)| *count > 0);
     lines.extend(others.map(|(word, count)| (word, count.to_string())));
+    let text = card(&lines) + &stages::progress(rollout);
     let failures = items(rollout, "failures");
     if failures.is_empty() {
-        return card(&lines);
+        return text;
     }
     let rows = failures.iter().map(|failure| {
         vec![
@@ -220,7 +269,7 @@ fn details_text(rollout: &Value, options: &RenderOptions) -> String {
         ]
     });
     let head = ["AGENTS", "EXAMPLE", "MESSAGE"];
-    format!("{}\n{}", card(&lines), table(&head, rows.collect(), ""))
+    format!("{text}\n{}", table(&head, rows.collect(), ""))
 }
 
 #[cfg(test)]

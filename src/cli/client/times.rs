@@ -22,6 +22,11 @@ pub(super) fn seconds(text: &str) -> Result<u64, String> {
         .ok_or_else(refused)
 }
 
+/// Like [`seconds`], but accepts 0.
+pub(super) fn seconds_or_zero(text: &str) -> Result<u64, String> {
+    duration(text).map_or_else(|| seconds(text), Ok)
+}
+
 fn duration(text: &str) -> Option<u64> {
     if let Ok(seconds) = text.parse::<u64>() {
         return Some(seconds);

@@ -13,6 +13,7 @@ use ampora_raft::records::{
 use super::health::UnhealthyPeriod;
 use super::planner::{MemberStatus, RolloutMember};
 use super::progress::{MemberProgress, ProgressCounts};
+use super::stage_census::StageCensus;
 use crate::view::confirmed::{accepts, is_confirmed};
 
 /// The number of records processed before yielding, which takes a few hundred microseconds.
@@ -31,6 +32,8 @@ pub struct Census {
     pub stale: Vec<(u64, InstanceUid)>,
     /// The progress counts of the open rollout.
     pub tally: ProgressCounts,
+    /// The members by stage, if the open rollout has stages.
+    pub(super) staged: StageCensus,
 }
 
 /// Takes the census of every group with a candidate version or an open rollout.
@@ -39,7 +42,19 @@ pub async fn take(fleet: &Fleet, now_ms: u64) -> BTreeMap<Arc<str>, Census> {
         .candidates(now_ms)
         .map(|(group, _, _)| &group.name)
         .chain(fleet.open_rollouts().map(|open| &open.group))
-        .map(|name| (Arc::clone(name), Census::default()))
+        .map(|name| {
+            let staged = fleet
+                .open_rollout(name)
+                .map(|open| StageCensus::new(open))
+                .unwrap_or_default();
+            (
+                Arc::clone(name),
+                Census {
+                    staged,
+                    ..Census::default()
+                },
+            )
+        })
         .collect();
     let mut after = None;
     while !groups.is_empty() {
@@ -70,26 +85,30 @@ fn add_member(
     if !accepts(record) {
         return;
     }
-    let Some(group) = fleet.desired(record).group else {
+    let Some(group) = fleet.group_of(record) else {
         return;
     };
     let Some(census) = groups.get_mut(&group.name) else {
         return;
     };
-    if let Some(open) = fleet.open_rollout(&group.name) {
+    let open = fleet.open_rollout(&group.name).map(|open| &**open);
+    if let Some(open) = open {
         let member_progress = member_progress(fleet, open, record, now_ms);
         census.tally.add(member_progress);
+        census
+            .staged
+            .add(fleet, (group, open), record, member_progress, now_ms);
     }
     let rollout = fleet.rollout(&group.name);
     let Some(candidate) = rollout.and_then(|rollout| rollout.candidate.as_ref()) else {
         return;
     };
     let session = fleet.valid_session(record);
-    let placement = fleet.placement_in(&group.name, record.uid, candidate.hash);
+    let placement = fleet.placement_in(&group.name, record, candidate.hash);
     if is_stale(record, candidate) {
         census.stale.push((placement, record.uid));
     }
-    let period = session.and_then(|session| unhealthy_period(record, session, candidate));
+    let period = session.and_then(|session| unhealthy_period(record, session, candidate, open));
     let status = match session {
         Some(session) => Some(status(record, session, candidate, period.is_some())),
         None => status_of_absent(record, candidate, placement),
@@ -118,13 +137,24 @@ fn member_progress(
     let candidate = rollout.and_then(|rollout| rollout.candidate.as_ref());
     let candidate = candidate.filter(|candidate| candidate.hash == hash);
     let session = fleet.valid_session(record);
-    let is_unhealthy = session
-        .zip(candidate)
-        .is_some_and(|(session, candidate)| unhealthy_period(record, session, candidate).is_some());
-    let has_failed = candidate.is_some_and(|candidate| candidate.failed.contains(&record.uid));
+    let is_unhealthy = session.zip(candidate).is_some_and(|(session, candidate)| {
+        unhealthy_period(record, session, candidate, Some(open)).is_some()
+    });
+    let has_failed = candidate.is_some_and(|candidate| candidate.failed.contains(&record.uid))
+        || record.config.failed_hash == Some(hash);
+    let stage = open.stage_of(record);
+    // Bad health from before a resumption no longer counts toward the gate, but it is not a confirmation.
+    let opened = stage.and_then(|stage| open.stages.get(stage));
+    let is_broken = opened
+        .zip(record.health.as_ref())
+        .is_some_and(|(stage, health)| {
+            !health.healthy && (stage.opened_ms..stage.counted_since_ms).contains(&health.since_ms)
+        });
+    let has_failed = has_failed || is_broken && has_seen(record, hash);
     let since_ms = candidate.map_or(open.changed_at_ms, |candidate| candidate.opened_at_ms);
-    let is_earlier = candidate.is_some_and(|candidate| {
-        fleet.placement_in(&open.group, record.uid, hash) < candidate.base
+    let is_earlier = candidate.is_some_and(|candidate| match stage {
+        Some(stage) => stage + 1 < open.stages.len(),
+        None => fleet.placement_in(&open.group, record, hash) < candidate.base,
     });
     let ends_ms = since_ms.saturating_add(fleet.rollout_rules().confirm_timeout_ms);
     MemberProgress {
@@ -133,6 +163,8 @@ fn member_progress(
         reports: record.config.reported_hash.as_deref() == Some(&hash.0),
         is_confirmed: is_confirmed(record, hash) && !has_failed && !is_unhealthy,
         has_failed,
+        is_unhealthy,
+        stage,
         is_late: is_earlier || now_ms > ends_ms,
     }
 }
@@ -185,15 +217,18 @@ fn status_of_absent(
     })
 }
 
-/// Returns the unhealthy period of an agent that has the version, if it began after the batch was
+/// Returns the unhealthy period of an agent that has the version, if it began after its batch or stage was
 /// opened. Earlier problems are not caused by the version.
 fn unhealthy_period(
     record: &AgentRecord,
     session: Session,
     candidate: &Candidate,
+    open: Option<&RolloutRecord>,
 ) -> Option<UnhealthyPeriod> {
     let health = record.health.as_ref().filter(|health| !health.healthy)?;
-    let is_opened = candidate.opened_ms > 0 && health.since_ms >= candidate.opened_ms;
+    let stage = open.and_then(|open| open.stages.get(open.stage_of(record)?));
+    let opened_ms = stage.map_or(candidate.opened_ms, |stage| stage.counted_since_ms);
+    let is_opened = opened_ms > 0 && health.since_ms >= opened_ms;
     (is_opened && has_seen(record, candidate.hash)).then_some(UnhealthyPeriod {
         since_ms: health.since_ms,
         fence: session.fence,

@@ -14,8 +14,10 @@ pub mod planner;
 pub mod progress;
 pub mod quarantine_log;
 pub mod webhook;
+mod stage_census;
+mod transitions;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,13 +25,15 @@ use ampora_raft::fleet::limits::FORGET_MAX;
 use ampora_raft::fleet::{Fleet, SAFETY_LEVEL};
 use ampora_raft::ids::{ConfigHash, InstanceUid};
 use ampora_raft::outcome::{Outcome, Rejection};
-use ampora_raft::proposal::{ForgetFailures, MoveRollout, Proposal, RolloutMove};
-use ampora_raft::records::{Candidate, Group, RolloutState};
+use ampora_raft::proposal::{ForgetFailures, MoveRollout, Proposal, RolloutMove, StageMove};
+use ampora_raft::records::{Candidate, Group, Rollout, RolloutRecord, RolloutState, StageState};
 
 use self::census::Census;
 use self::health::{HealthWatch, UNHEALTHY_MS};
+use self::planner::stages::{self, StagedInput};
 use self::planner::{Decision, PlannerInput, plan};
 use self::quarantine_log::QuarantineTracker;
+use self::transitions::Transitions;
 use crate::duties::leases::LeaseGuard;
 
 /// The minimum pause between rounds, during which changes accumulate.
@@ -60,6 +64,25 @@ struct GroupWatch {
 }
 
 impl GroupWatch {
+    /// Plans a step of slow start, and remembers since when the batch of this revision has been complete.
+    fn plan_slow_start(&mut self, revision: u64, input: PlannerInput<'_>) -> Decision {
+        let complete = self.complete.filter(|(seen, _)| *seen == revision);
+        let complete_since_ms = complete.map(|(_, since_ms)| since_ms);
+        let decision = plan(&PlannerInput {
+            complete_since_ms,
+            ..input
+        });
+        let is_complete = matches!(
+            decision,
+            Decision::Wait {
+                is_complete: true,
+                ..
+            }
+        );
+        self.complete = is_complete.then(|| complete.unwrap_or((revision, input.now_ms)));
+        decision
+    }
+
     /// Returns the group size from which the failure limit of a settled version is computed.
     ///
     /// It never shrinks during a rollout. Otherwise the restart of a node or proxy would turn a few
@@ -77,7 +100,9 @@ pub async fn perform(lease: LeaseGuard) {
     let server = lease.server().clone();
     let watched_since_ms = server.consensus.fleet_time_ms();
     let (mut seen, mut quarantine_log) = (RoundState::default(), QuarantineTracker::default());
+    let mut transitions = Transitions::new(&server.consensus.view().fleet);
     loop {
+        transitions.count(&server.consensus.view().fleet);
         quarantine_log.log_new(&server.consensus.view().fleet, server.clock.wall_ms());
         let (until_ms, took) = round(&lease, &mut seen, watched_since_ms).await;
         let rest = ROUND_PAUSE.max(took.saturating_mul(REST_FACTOR));
@@ -147,52 +172,95 @@ async fn advance_group(
     let rollout = fleet.rollout(name)?;
     let candidate = rollout.candidate.as_ref()?;
     let timeout_ms = fleet.rollout_rules().confirm_timeout_ms;
-    let settled_ms = candidate.settled_at_ms;
-    if settled_ms.is_some_and(|settled_ms| now_ms > settled_ms.saturating_add(timeout_ms)) {
-        return None;
-    }
+    let open = fleet.open_rollout(name).map(|open| &**open);
+    let open = open.filter(|open| open.to.hash == candidate.hash);
+    let since_ms = candidate.opened_at_ms.max(watched_since_ms);
+    let ends_ms = since_ms.saturating_add(timeout_ms);
+    let is_counting = candidate
+        .settled_at_ms
+        .is_none_or(|settled_ms| now_ms <= settled_ms.saturating_add(timeout_ms));
     let limit_ms = UNHEALTHY_MS.min(timeout_ms);
     let (lasting, next_ms) = watch.health.observe(&census.unhealthy, limit_ms, now_ms);
     let members = watch.size(candidate.hash, census.connected);
-    if let Some(to) = failures_to_count(fleet, group, candidate, members, lasting) {
-        let step = Proposal::MoveRollout(MoveRollout {
-            group: Arc::clone(name),
-            seen: rollout.revision,
-            to,
-        });
-        // The effect of the step wakes the duty again.
-        let is_done = propose(lease, name, step).await;
-        return (!is_done).then_some(now_ms + RETRY_MS);
-    }
-    let open = fleet.open_rollout(name);
-    if settled_ms.is_some() || open.is_some_and(|open| open.state == RolloutState::Paused) {
-        return next_ms;
-    }
-    let threshold = group.assignment.as_ref()?.threshold;
-    let complete = watch.complete;
-    let complete = complete.filter(|(revision, _)| *revision == rollout.revision);
-    let decision = plan(&PlannerInput {
-        members: &census.members,
-        threshold,
-        has_record: open.is_some_and(|open| open.to.hash == candidate.hash),
-        candidate,
-        timeout_ms,
-        since_ms: candidate.opened_at_ms.max(watched_since_ms),
-        complete_since_ms: complete.map(|(_, since_ms)| since_ms),
-        now_ms,
-    });
-    watch.complete = match &decision {
-        Decision::Wait {
-            is_complete: true, ..
-        } => complete.or(Some((rollout.revision, now_ms))),
-        Decision::Wait { .. } | Decision::Move(_) => None,
+    // The timeout gives slow collectors the time to withdraw their failures.
+    let is_hopeless = open.is_some_and(|open| have_all_failed(open, census, candidate, members))
+        && fleet.has_own_failure(group, candidate);
+    let is_paused = open.is_some_and(|open| open.state == RolloutState::Paused);
+    let decision = if is_counting
+        && let Some(count) = failures_to_count(fleet, group, candidate, members, lasting)
+    {
+        Decision::Move(count)
+    } else if is_hopeless && now_ms >= ends_ms {
+        Decision::Move(RolloutMove::Fail)
+    } else if candidate.settled_at_ms.is_some() {
+        planner::wait(None, false)
+    } else if let Some(record) = open
+        && let Some(plan) = record.staged_plan()
+    {
+        stages::plan(&StagedInput {
+            record,
+            plan,
+            census: &census.staged,
+            rules: fleet.rollout_rules(),
+            since_ms,
+            now_ms,
+            wall_ms: lease.server().clock.wall_ms(),
+            offering_since_ms: candidate.opened_ms,
+        })
+    } else if is_paused {
+        planner::wait(None, false)
+    } else {
+        let input = PlannerInput {
+            members: &census.members,
+            threshold: group.assignment.as_ref()?.threshold,
+            has_record: open.is_some(),
+            candidate,
+            timeout_ms,
+            since_ms,
+            complete_since_ms: None,
+            now_ms,
+        };
+        watch.plan_slow_start(rollout.revision, input)
     };
-    let seen = (rollout.revision, candidate.hash);
-    let until_ms = carry_out(lease, name, census, decision, seen, now_ms).await;
-    [until_ms, next_ms].into_iter().flatten().min()
+    let until_ms = match decision {
+        Decision::Wait { until_ms, .. } => until_ms,
+        Decision::Move(to) => {
+            let retried = retried_agents(open, census, &to);
+            // The effect of the step wakes the duty again.
+            let is_done = carry_out(lease, rollout, candidate.hash, &retried, to).await;
+            return (!is_done).then_some(now_ms + RETRY_MS);
+        }
+    };
+    let fails_ms = is_hopeless.then_some(ends_ms);
+    let checks = [until_ms, next_ms, census.staged.next_ms, fails_ms];
+    checks.into_iter().flatten().min()
 }
 
-/// The failures to count: agents that stay unhealthy, or those of a settled version when they are too many.
+/// Returns whether a running rollout has no agent left that could confirm its version, or its current stage.
+fn have_all_failed(
+    open: &RolloutRecord,
+    census: &Census,
+    candidate: &Candidate,
+    members: u32,
+) -> bool {
+    let have_failed = match open.stages.last().zip(census.staged.stages.last()) {
+        Some((stage, seen)) => {
+            let counted = stage.counted.failed.saturating_add(stage.counted.unhealthy);
+            stage.state == StageState::Running
+                && seen.outstanding == 0
+                && counted >= seen.tally.agents.max(1)
+        }
+        None => {
+            let agents = census.tally.agents.max(members).max(1);
+            open.staged_plan().is_none()
+                && census.tally.failed >= agents
+                && candidate.failed.len() >= agents as usize
+        }
+    };
+    have_failed && open.state == RolloutState::Running
+}
+
+/// The failures to count: agents that stay unhealthy, or none if a gate has reached its limit already.
 fn failures_to_count(
     fleet: &Fleet,
     group: &Group,
@@ -202,48 +270,63 @@ fn failures_to_count(
 ) -> Option<RolloutMove> {
     unhealthy.retain(|uid| fleet.counts_failure(group, candidate, *uid));
     unhealthy.truncate(FORGET_MAX);
-    let is_over = candidate.settled_at_ms.is_some() && fleet.has_failed(group, candidate, members);
+    let is_over = fleet.exceeded_gate(group, candidate, members).is_some();
     let is_due = is_over || !unhealthy.is_empty();
     let is_known = fleet.meta().feature_level >= SAFETY_LEVEL;
     (is_due && is_known).then_some(RolloutMove::Count { unhealthy, members })
 }
 
-/// Carries out the planner's decision. Returns the time of the next check.
-async fn carry_out(
-    lease: &LeaseGuard,
-    name: &Arc<str>,
+/// Returns the agents that failed with the version in an earlier rollout, and that a step offers it to again.
+fn retried_agents(
+    open: Option<&RolloutRecord>,
     census: &Census,
-    decision: Decision,
-    (revision, hash): (u64, ConfigHash),
-    now_ms: u64,
-) -> Option<u64> {
-    let to = match decision {
-        Decision::Wait { until_ms, .. } => return until_ms,
-        Decision::Move(to) => to,
-    };
-    let reached = census.stale.iter().filter(|(placement, uid)| match &to {
+    to: &RolloutMove,
+) -> Vec<InstanceUid> {
+    let mut added = BTreeSet::new();
+    if let (Some(open), RolloutMove::Stage(StageMove::Open { .. })) = (open, to)
+        && let Some(stage) = open
+            .staged_plan()
+            .and_then(|plan| plan.stages.get(open.stages.len()))
+        && !census.stale.is_empty()
+    {
+        let (_, agents) = census
+            .staged
+            .coverage
+            .clone()
+            .open(open.stages.len(), stage);
+        added.extend(agents.iter().map(|agent| agent.uid));
+    }
+    let reached = census.stale.iter().filter(|(placement, uid)| match to {
         RolloutMove::Window { threshold, .. } => placement < threshold,
         RolloutMove::FirstBatch(agents) => agents.contains(uid),
-        RolloutMove::Settle | RolloutMove::Count { .. } => false,
+        RolloutMove::Stage(_) => added.contains(uid),
+        RolloutMove::Settle | RolloutMove::Count { .. } | RolloutMove::Fail => false,
     });
-    let reached: Vec<_> = reached.map(|(_, uid)| *uid).collect();
-    for chunk in reached.chunks(FORGET_MAX) {
+    reached.map(|(_, uid)| *uid).collect()
+}
+
+/// Clears the failures of the retried agents, then takes a step. Returns `false` if it should be repeated.
+async fn carry_out(
+    lease: &LeaseGuard,
+    rollout: &Rollout,
+    hash: ConfigHash,
+    retried: &[InstanceUid],
+    to: RolloutMove,
+) -> bool {
+    let name = &rollout.group;
+    for chunk in retried.chunks(FORGET_MAX) {
         let agents = chunk.to_vec();
         let forget = Proposal::ForgetFailures(ForgetFailures { hash, agents });
         if !propose(lease, name, forget).await {
-            return Some(now_ms + RETRY_MS);
+            return false;
         }
     }
-    let step = Proposal::MoveRollout(MoveRollout {
+    let step = MoveRollout {
         group: Arc::clone(name),
-        seen: revision,
+        seen: rollout.revision,
         to,
-    });
-    if propose(lease, name, step).await {
-        None
-    } else {
-        Some(now_ms + RETRY_MS)
-    }
+    };
+    propose(lease, name, Proposal::MoveRollout(step)).await
 }
 
 /// Proposes a step. Returns `false` if it should be retried.

@@ -1,5 +1,7 @@
 //! Plans the next step of a rollout, as a pure function of the members' status and time.
 //!
+//! An operator's plan names its batches, as stages. Without one, this module chooses them.
+//!
 //! The algorithm resembles TCP slow start. The first batch has ten agents, or one in a small group.
 //! When a batch is complete, the number of covered agents grows by the share of the batch that
 //! confirmed: it doubles if all did, and stays the same if none did. A batch that has shrunk below
@@ -11,20 +13,21 @@
 //! A polling agent can be dead for minutes without being noticed, so it only counts from its first
 //! request after the batch was opened.
 
+pub(super) mod stages;
+
 use ampora_raft::fleet::FIRST_BATCH_THRESHOLD;
 use ampora_raft::fleet::limits::FIRST_BATCH_MAX;
 use ampora_raft::ids::InstanceUid;
 use ampora_raft::proposal::RolloutMove;
 use ampora_raft::records::Candidate;
 
+use crate::rollouts::phase::PAUSE_MS;
+
 /// The size of the first batch.
 pub const FIRST_BATCH: usize = 10;
 
 /// Groups below this size start with a single agent.
 pub const SMALL_GROUP: usize = 2 * FIRST_BATCH;
-
-/// The pause after a complete batch, to catch agents that break right after applying the version.
-pub const PAUSE_MS: u64 = 2_000;
 
 /// The time after which a batch in which no agent has polled is extended to other agents.
 pub const QUIET_MS: u64 = 10_000;
@@ -187,7 +190,7 @@ fn plan_by_threshold(input: &PlannerInput<'_>) -> Decision {
     })
 }
 
-fn wait(until_ms: Option<u64>, is_complete: bool) -> Decision {
+pub(super) fn wait(until_ms: Option<u64>, is_complete: bool) -> Decision {
     Decision::Wait {
         until_ms,
         is_complete,

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use ampora_raft::fleet::Fleet;
 use ampora_raft::fleet::limits::ROLLOUT_NOTES_MAX;
-use ampora_raft::proposal::{Proposal, RolloutNote};
+use ampora_raft::proposal::{Proposal, RolloutNote, StageNote};
 use ampora_raft::records::{RolloutCounts, RolloutRecord, RolloutState};
 
 use super::census::Census;
@@ -27,6 +27,8 @@ pub struct ProgressCounts {
     pub connected: u32,
     /// Members that run the version.
     pub confirmed: u32,
+    /// Members on which the version failed.
+    pub failed: u32,
     /// Members that were sent the version and neither confirmed nor failed in time.
     pub silent: u32,
     /// Connected members that still report the version.
@@ -48,6 +50,10 @@ pub struct MemberProgress {
     pub has_failed: bool,
     /// Its time to confirm is over.
     pub is_late: bool,
+    /// It has become unhealthy with the version.
+    pub is_unhealthy: bool,
+    /// The opened stage that covers it.
+    pub stage: Option<usize>,
 }
 
 impl ProgressCounts {
@@ -58,32 +64,47 @@ impl ProgressCounts {
         self.agents += u32::from(member.is_connected || member.has_seen);
         self.connected += u32::from(member.is_connected);
         self.confirmed += u32::from(member.is_confirmed);
+        self.failed += u32::from(member.has_failed && (member.is_connected || member.has_seen));
         self.silent += u32::from(is_silent);
         self.holding += u32::from(member.is_connected && member.reports);
     }
 
-    fn counts(self, known: &RolloutRecord) -> RolloutCounts {
-        let RolloutCounts {
-            agents,
-            confirmed,
-            silent,
-            ..
-        } = known.counts;
-        if known.state == RolloutState::RollingBack {
-            // Keep the highest counts, since agents are now leaving the version.
-            return RolloutCounts {
-                agents: agents.max(self.agents),
-                confirmed: confirmed.max(self.confirmed),
-                silent: silent.max(self.silent),
-                ..known.counts
-            };
-        }
+    /// Returns the new counters of a rollout or a stage.
+    fn counts(self, known: RolloutCounts, state: RolloutState) -> RolloutCounts {
+        // Keep the highest counts while agents are leaving the version.
+        let least = if state == RolloutState::RollingBack {
+            known
+        } else {
+            RolloutCounts::default()
+        };
         RolloutCounts {
-            agents: self.agents,
-            confirmed: self.confirmed,
-            silent: self.silent,
-            ..known.counts
+            agents: self.agents.max(least.agents),
+            confirmed: self.confirmed.max(least.confirmed),
+            silent: self.silent.max(least.silent),
+            ..known
         }
+    }
+}
+
+/// Returns the progress of the opened stages, or nothing if it has not changed.
+fn stage_notes(known: &RolloutRecord, census: &Census) -> Vec<StageNote> {
+    let noted = known.stages.iter().map(|stage| StageNote {
+        counts: stage.counts,
+        disconnected: stage.counted.disconnected,
+    });
+    let notes: Vec<_> = noted
+        .clone()
+        .zip(&census.staged.stages)
+        .map(|(noted, seen)| StageNote {
+            counts: seen.tally.counts(noted.counts, known.state),
+            // A gate that has fired keeps its reading.
+            disconnected: known.gate.map_or(seen.disconnected, |_| noted.disconnected),
+        })
+        .collect();
+    if noted.eq(notes.iter().copied()) {
+        Vec::new()
+    } else {
+        notes
     }
 }
 
@@ -155,14 +176,16 @@ pub async fn propose_progress(
         if let WaitingFor::Time(until_ms) = wait {
             wake = Some(wake.map_or(until_ms, |wake| wake.min(until_ms)));
         }
-        let counts = census.tally.counts(known);
+        let counts = census.tally.counts(known.counts, known.state);
+        let stages = stage_notes(known, census);
         let is_over = wait == WaitingFor::Nothing;
-        if is_over || counts != known.counts {
+        if is_over || counts != known.counts || !stages.is_empty() {
             notes.push(RolloutNote {
                 rollout: known.id,
                 seen: known.state,
                 counts,
                 is_over,
+                stages,
             });
         }
     }
@@ -184,12 +207,12 @@ pub async fn propose_progress(
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
     use ampora_raft::ids::{ConfigHash, RolloutId};
     use ampora_raft::records::{RolloutPlan, VersionRef};
 
-    fn record(state: RolloutState) -> RolloutRecord {
+    pub(crate) fn record(state: RolloutState) -> RolloutRecord {
         RolloutRecord {
             id: RolloutId(1),
             group: "g".into(),
@@ -212,6 +235,10 @@ mod tests {
             },
             failures: Vec::new(),
             first_batch: Vec::new(),
+            stages: Vec::new(),
+            held_until_ms: None,
+            gate: None,
+            inherits_offers: false,
         }
     }
 
@@ -256,6 +283,7 @@ mod tests {
             agents: 6,
             connected: 5,
             confirmed: 1,
+            failed: 1,
             silent: 2,
             holding: 4,
         };
@@ -306,7 +334,7 @@ mod tests {
         );
         tally.holding = 0;
         assert_eq!(wait(&back, tally, None, (60, 101)), WaitingFor::Nothing);
-        let counts = tally.counts(&back);
+        let counts = tally.counts(back.counts, back.state);
         assert_eq!((counts.agents, counts.confirmed), (9, 5));
     }
 }

@@ -11,6 +11,7 @@ mod log;
 mod proposals;
 mod rows;
 mod silence;
+mod stages;
 mod variables;
 
 use std::collections::BTreeMap;

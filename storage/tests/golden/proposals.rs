@@ -77,6 +77,7 @@ const KINDS: &[&str] = &[
     "steer_rollout",
     "delete_configuration",
     "put_rendered_group",
+    "start_rollout",
 ];
 
 fn kind(proposal: &Proposal) -> &'static str {
@@ -138,6 +139,7 @@ fn kind(proposal: &Proposal) -> &'static str {
         Proposal::SteerRollout { .. } => "steer_rollout",
         Proposal::DeleteConfiguration { .. } => "delete_configuration",
         Proposal::PutRenderedGroup(..) => "put_rendered_group",
+        Proposal::StartRollout(_) => "start_rollout",
     }
 }
 
@@ -437,6 +439,7 @@ fn proposals() -> Vec<Proposal> {
     all.extend(changes::records());
     all.push(super::silence::proposal());
     all.push(super::variables::proposal());
+    all.extend(super::stages::proposals());
     all.extend(access::tokens());
     all.extend([SnapshotStep::Take, SnapshotStep::Read].map(|step| {
         let id = "5eb1".into();

@@ -388,7 +388,7 @@ fn rows() -> Vec<Row> {
     rows.extend(cluster::progress());
     rows.extend(rollouts::records());
     rows.extend(super::variables::rows());
-    rows
+    [rows, super::stages::rows()].concat()
 }
 
 /// Returns a record whose texts have this many bytes.

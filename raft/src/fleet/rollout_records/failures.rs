@@ -7,7 +7,7 @@ use super::super::Fleet;
 use super::super::context::Context;
 use super::super::limits::{FAILURE_EXAMPLES_MAX, FAILURE_MESSAGES_MAX};
 use crate::ids::{ConfigHash, InstanceUid};
-use crate::records::RolloutFailure;
+use crate::records::{RolloutFailure, RolloutRecord};
 
 /// A counted failure of a version.
 pub(in super::super) struct CountedFailure<'a> {
@@ -34,14 +34,34 @@ impl Fleet {
             return;
         };
         let mut record = (**open).clone();
-        let count = if failure.is_unhealthy {
-            &mut record.counts.unhealthy
-        } else {
-            &mut record.counts.failed
-        };
-        *count = count.saturating_add(1);
+        self.adjust_failures(&mut record, failure.agent, failure.is_unhealthy, 1);
         add(&mut record.failures, failure.agent, failure.text);
         self.put_rollout_record(cx, record);
+    }
+
+    /// Changes the failure counters of a rollout and of the agent's stage. An agent outside all stages counts toward
+    /// the current one.
+    pub(in super::super) fn adjust_failures(
+        &self,
+        record: &mut RolloutRecord,
+        uid: InstanceUid,
+        is_unhealthy: bool,
+        by: i32,
+    ) {
+        let adjust = |failed: &mut u32, unhealthy: &mut u32| {
+            let count = if is_unhealthy { unhealthy } else { failed };
+            *count = count.saturating_add_signed(by);
+        };
+        adjust(&mut record.counts.failed, &mut record.counts.unhealthy);
+        let index = self
+            .agents
+            .get(&uid)
+            .and_then(|agent| record.stage_of(agent));
+        let index = index.unwrap_or(record.stages.len().saturating_sub(1));
+        if let Some(stage) = record.stages.get_mut(index) {
+            adjust(&mut stage.counts.failed, &mut stage.counts.unhealthy);
+            adjust(&mut stage.counted.failed, &mut stage.counted.unhealthy);
+        }
     }
 }
 

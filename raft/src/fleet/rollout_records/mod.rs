@@ -6,6 +6,8 @@
 
 mod failures;
 mod note;
+mod stages;
+mod start;
 mod steer;
 
 pub(super) use self::failures::CountedFailure;
@@ -19,10 +21,14 @@ use super::limits::{DETAIL_BYTES_MAX, ROLLOUT_KEPT_MS, ROLLOUT_RECORDS_MAX, TEXT
 use super::{Fleet, SAFETY_LEVEL};
 use crate::effect::Effect;
 use crate::ids::{ConfigHash, RolloutId};
+use crate::mutants::{self, Mutant};
 use crate::records::{
     Group, Pace, RolloutCounts, RolloutPlan, RolloutRecord, RolloutState, VersionRef,
 };
 use crate::rows::RowKey;
+
+/// The actor in the audit records of a rollout's own events.
+pub(super) const ACTOR: &str = "rollout";
 
 /// The number of records that one entry can remove.
 const DROPPED_MAX: usize = 16;
@@ -57,14 +63,26 @@ impl Fleet {
         open.filter_map(|(_, id)| self.rollout_records.get(id))
     }
 
-    /// Returns `true` if the group's rollout is paused.
-    pub(super) fn is_paused(&self, group: &str) -> bool {
-        self.open_rollout(group)
-            .is_some_and(|open| open.state == RolloutState::Paused)
+    /// Returns the open rollout of a group if it rolls out this version with a staged plan.
+    pub fn staged_rollout(&self, group: &str, hash: ConfigHash) -> Option<&Arc<RolloutRecord>> {
+        self.open_rollout(group).filter(|open| {
+            open.to.hash == hash
+                && open.staged_plan().is_some()
+                && open.state != RolloutState::RollingBack
+        })
+    }
+
+    /// Returns `true` if the group's rollout is paused, or its schedule allows no offers.
+    pub(super) fn are_offers_stopped(&self, group: &str) -> bool {
+        self.open_rollout(group).is_some_and(|open| {
+            let is_paused =
+                open.state == RolloutState::Paused && !mutants::is_active(Mutant::PauseIgnored);
+            is_paused || open.held_until_ms.is_some()
+        })
     }
 
     /// Returns `true` if a version is being rolled out to the group in steps.
-    fn is_under_way(&self, group: &Group) -> bool {
+    fn is_in_progress(&self, group: &Group) -> bool {
         let assignment = group.assignment.as_ref();
         assignment.is_some_and(|assignment| assignment.next.is_some())
             && !self.is_next_quarantined(group)
@@ -75,7 +93,7 @@ impl Fleet {
         let group = self.groups.get(&rollout.group);
         group.is_some_and(|group| {
             let target_hash = self.eventual(group).map(|version| version.hash);
-            target_hash == Some(rollout.to.hash) && !self.is_under_way(group)
+            target_hash == Some(rollout.to.hash) && !self.is_in_progress(group)
         })
     }
 
@@ -109,8 +127,12 @@ impl Fleet {
     /// If the pace changed to all at once, marks the rollout accordingly. It can no longer be paused.
     fn follow_pace(&mut self, cx: &mut Context<'_>, group: &Group, hash: Option<ConfigHash>) {
         let open = self.open_rollout(&group.name);
-        let open = open.filter(|open| Some(open.to.hash) == hash && group.pace == Pace::AllAtOnce);
-        let Some(open) = open.filter(|_| !self.is_under_way(group)).cloned() else {
+        let open = open.filter(|open| {
+            Some(open.to.hash) == hash
+                && group.pace == Pace::AllAtOnce
+                && open.staged_plan().is_none()
+        });
+        let Some(open) = open.filter(|_| !self.is_in_progress(group)).cloned() else {
             return;
         };
         if open.plan != RolloutPlan::AllAtOnce || open.state != RolloutState::Running {
@@ -134,12 +156,25 @@ impl Fleet {
         if self.meta.feature_level < SAFETY_LEVEL {
             return;
         }
-        let plan = if self.is_under_way(group) {
+        let record = self.new_rollout(cx, group, from, to);
+        self.put_rollout_record(cx, record);
+        self.drop_old_rollouts(cx);
+    }
+
+    /// Returns the record of a rollout that starts now with a default plan.
+    fn new_rollout(
+        &self,
+        cx: &Context<'_>,
+        group: &Group,
+        from: Option<VersionRef>,
+        to: VersionRef,
+    ) -> RolloutRecord {
+        let plan = if self.is_in_progress(group) {
             RolloutPlan::SlowStart
         } else {
             RolloutPlan::AllAtOnce
         };
-        let record = RolloutRecord {
+        RolloutRecord {
             id: RolloutId(cx.index),
             group: Arc::clone(&group.name),
             from,
@@ -154,9 +189,11 @@ impl Fleet {
             counts: RolloutCounts::default(),
             failures: Vec::new(),
             first_batch: Vec::new(),
-        };
-        self.put_rollout_record(cx, record);
-        self.drop_old_rollouts(cx);
+            stages: Vec::new(),
+            held_until_ms: None,
+            gate: None,
+            inherits_offers: false,
+        }
     }
 
     /// Ends the open rollout of a group, if there is one. If it was rolling back, it has been rolled back.
@@ -203,7 +240,7 @@ impl Fleet {
     }
 
     /// Changes the state of a rollout.
-    fn set_rollout_state(
+    pub(super) fn set_rollout_state(
         &mut self,
         cx: &mut Context<'_>,
         known: &RolloutRecord,
@@ -253,6 +290,20 @@ impl Fleet {
             cx.dirty(RowKey::RolloutRecord(id));
             cx.effect(Effect::RolloutChanged { rollout: id });
         }
+    }
+
+    /// Appends an audit record for an event of a rollout; see [`Self::record_event`].
+    pub(super) fn record_rollout_event(
+        &mut self,
+        cx: &mut Context<'_>,
+        action: &'static str,
+        record: &RolloutRecord,
+        detail: (&'static str, Json),
+    ) {
+        let RolloutRecord { to, group, .. } = record;
+        let target = format!("{}@{} to {group}", to.configuration, to.version);
+        let after = Json::object([detail, ("rollout", Json::text(record.id))]);
+        self.record_event(cx, ACTOR, (action, &target), after);
     }
 
     /// Appends an audit record for an event of the fleet itself. The caller must have [`super::limits::AUDIT_ROWS`]

@@ -8,8 +8,14 @@ use crate::outcome::{Outcome, Rejection};
 use crate::proposal::RolloutNote;
 use crate::records::{RolloutCounts, RolloutRecord, RolloutState};
 
-/// The actor in the audit record.
-const ACTOR: &str = "rollout";
+/// Updates the counters that the task `rollout` maintains.
+fn take_counts(known: &mut RolloutCounts, noted: RolloutCounts) {
+    *known = RolloutCounts {
+        failed: known.failed,
+        unhealthy: known.unhealthy,
+        ..noted
+    };
+}
 
 impl Fleet {
     pub(in super::super) fn note_rollouts(
@@ -27,34 +33,19 @@ impl Fleet {
             if cx.rows_left() <= AUDIT_ROWS {
                 break;
             }
-            let counts = RolloutCounts {
-                failed: known.counts.failed,
-                unhealthy: known.counts.unhealthy,
-                ..note.counts
-            };
-            let end = self.end_of(&known).filter(|_| note.is_over);
-            if end.is_none() && counts == known.counts {
-                continue;
+            let mut record = (*known).clone();
+            take_counts(&mut record.counts, note.counts);
+            for (stage, noted) in record.stages.iter_mut().zip(&note.stages) {
+                take_counts(&mut stage.counts, noted.counts);
+                stage.counted.disconnected = noted.disconnected;
             }
-            let record = RolloutRecord {
-                counts,
-                ..(*known).clone()
-            };
-            let Some((state, action)) = end else {
+            if let Some((state, action)) = self.end_of(&known).filter(|_| note.is_over) {
+                self.set_rollout_state(cx, &record, state, &known.reason);
+                let confirmed = ("confirmed", Json::from(record.counts.confirmed));
+                self.record_rollout_event(cx, action, &record, confirmed);
+            } else if record != *known {
                 self.put_rollout_record(cx, record);
-                continue;
-            };
-            let target = format!(
-                "{}@{} to {}",
-                known.to.configuration, known.to.version, known.group
-            );
-            let after = Json::object([
-                ("confirmed", Json::from(counts.confirmed)),
-                ("rollout", Json::text(known.id)),
-            ]);
-            let reason = std::sync::Arc::clone(&record.reason);
-            self.set_rollout_state(cx, &record, state, &reason);
-            self.record_event(cx, ACTOR, (action, &target), after);
+            }
         }
         Ok(Outcome::Done)
     }

@@ -272,6 +272,7 @@ fn records() -> impl Strategy<Value = Proposal> {
             seen: RolloutState::Running,
             counts,
             is_over,
+            stages: Vec::new(),
         }
     });
     prop_oneof![

@@ -443,6 +443,7 @@ pub(super) fn aim(entry: &mut Entry, fleet: &Fleet) {
         | Proposal::CreateVersion(_)
         | Proposal::PutGroup(_)
         | Proposal::PutRenderedGroup(..)
+        | Proposal::StartRollout(_)
         | Proposal::DeleteGroup { .. }
         | Proposal::CreateDispatch(_)
         | Proposal::CancelDispatch { .. }

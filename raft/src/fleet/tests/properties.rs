@@ -22,7 +22,9 @@ fn kind(proposal: &Proposal) -> &'static str {
         Proposal::NodeBatch(_) => "batch",
         Proposal::StageBody(_) => "stage",
         Proposal::CreateVersion(_) => "version",
-        Proposal::PutGroup(_) | Proposal::PutRenderedGroup(..) => "put group",
+        Proposal::PutGroup(_) | Proposal::PutRenderedGroup(..) | Proposal::StartRollout(_) => {
+            "put group"
+        }
         Proposal::DeleteGroup { .. } => "delete group",
         Proposal::CreateDispatch(_) => "dispatch",
         Proposal::ExpandDispatch { .. } => "expand",

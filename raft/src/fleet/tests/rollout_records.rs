@@ -1,5 +1,7 @@
 //! The records of rollouts: start, counters and end.
 
+mod stages;
+
 use super::rollout::{all, moved, put, report_config_status, revert, settled, step, wanted};
 use super::*;
 use crate::fleet::FEATURE_LEVEL;
@@ -47,6 +49,7 @@ fn note(log: &mut Log, is_over: bool) {
         seen: record.state,
         counts,
         is_over,
+        stages: Vec::new(),
     };
     assert_eq!(
         log.outcome(Proposal::NoteRollouts(vec![note])),

@@ -1,4 +1,4 @@
-//! The fleet of the demo: three groups, one with an open rollout and one with a quarantined version.
+//! The fleet of the demo: three groups, one with a staged rollout and one with a quarantined version.
 //!
 //! Like a real fleet, it is created through OpAMP and the REST API.
 
@@ -64,9 +64,32 @@ pub(super) async fn create(
     ];
     for (group, (comment, old, new)) in GROUPS.into_iter().zip(changes) {
         create_version(client, group.2, comment, COLLECTOR.replace(old, &new)).await?;
-        assign(client, group, "slow-start").await?;
     }
+    let [nodes, gateways, _] = GROUPS;
+    start_in_stages(client, nodes).await?;
+    assign(client, gateways, "slow-start").await?;
     Ok(agents)
+}
+
+/// Starts a rollout that stays in its second stage until an operator advances it.
+async fn start_in_stages(
+    client: &Client,
+    (group, _, configuration): (&str, &str, &str),
+) -> Result<(), CliError> {
+    let body = json!({
+        "group": group,
+        "configuration": {"name": configuration},
+        "replaces": client.get(Call::get(&["groups", group])).await?["rollout"],
+        "stages": [
+            {"name": "canary", "selector": "host.name =~ prod-node-eu-west-*1"},
+            {"name": "half", "percent": 50, "soak_seconds": 600, "advance": "manual"},
+            {"name": "everywhere", "percent": 100},
+        ],
+    });
+    client
+        .call(Call::new(Method::POST, &["rollouts"]).body(Body::Json(body)))
+        .await?;
+    Ok(())
 }
 
 async fn connect(endpoint: &str) -> io::Result<Vec<SimulatedFleet>> {

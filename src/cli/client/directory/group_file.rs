@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::{invalid, located};
@@ -46,23 +47,30 @@ fn slow_start() -> String {
     "slow-start".to_owned()
 }
 
+/// Reads a small YAML file. `what` names its content in errors.
+pub(in crate::cli::client) fn read_yaml<T: DeserializeOwned>(
+    path: &Path,
+    what: &str,
+) -> Result<T, ClientError> {
+    let bytes = upload::read(path)?;
+    if bytes.len() > FILE_BYTES_MAX {
+        return Err(invalid(
+            path,
+            format!("{what} must not exceed {FILE_BYTES_MAX} bytes"),
+        ));
+    }
+    let refuse = |error: SyntaxError| {
+        let position = (error.line as u64, error.column as u64);
+        ClientError::InvalidFiles(located(path, Some(position), error.message))
+    };
+    // This limits nesting and aliases, and rejects repeated keys.
+    yaml::read(&bytes).map_err(refuse)?;
+    yaml_serde::from_slice(&bytes).map_err(|error| refuse(yaml::syntax_error(&error)))
+}
+
 impl GroupFile {
     pub(super) fn read(path: &Path) -> Result<GroupFile, ClientError> {
-        let bytes = upload::read(path)?;
-        if bytes.len() > FILE_BYTES_MAX {
-            return Err(invalid(
-                path,
-                format!("a group must not exceed {FILE_BYTES_MAX} bytes"),
-            ));
-        }
-        let refuse = |error: SyntaxError| {
-            let position = (error.line as u64, error.column as u64);
-            ClientError::InvalidFiles(located(path, Some(position), error.message))
-        };
-        // This limits nesting and aliases, and rejects repeated keys.
-        yaml::read(&bytes).map_err(refuse)?;
-        let file: GroupFile =
-            yaml_serde::from_slice(&bytes).map_err(|error| refuse(yaml::syntax_error(&error)))?;
+        let file: GroupFile = read_yaml(path, "a group")?;
         if let Some((name, _)) = file.variables.iter().find(|(_, value)| value.is_none()) {
             let message = format!("the variable {name} has no value: write \"\" for an empty one");
             return Err(ClientError::InvalidFiles(located(

@@ -5,6 +5,8 @@ pub(super) mod export;
 mod group_file;
 mod layout;
 
+pub(super) use self::group_file::read_yaml;
+
 use std::fmt::Display;
 use std::path::Path;
 

@@ -103,7 +103,7 @@ fn warnings_come_last() {
 }
 
 #[test]
-fn settled_version_is_named_while_a_change_is_under_way() {
+fn settled_version_is_named_while_a_change_is_in_progress() {
     let mut moving = group();
     moving["next"] = json!({"name": "edge", "version": 3, "hash": "i"});
     moving["configuration"] = moving["next"].clone();

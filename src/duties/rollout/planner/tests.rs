@@ -259,7 +259,7 @@ proptest! {
                 prop_assert!(statuses.contains(&MemberStatus::Confirmed));
                 prop_assert!(now_ms >= TIMEOUT_MS || !has(MemberStatus::Waiting));
             }
-            Decision::Move(step @ (RolloutMove::Count { .. } | RolloutMove::FirstBatch(_))) => prop_assert!(false, "{:?}", step),
+            Decision::Move(step @ (RolloutMove::Count { .. } | RolloutMove::Stage(_) | RolloutMove::Fail | RolloutMove::FirstBatch(_))) => prop_assert!(false, "{:?}", step),
             Decision::Wait { until_ms, .. } => prop_assert!(until_ms.is_none_or(|until| until > now_ms)),
         }
     }

@@ -102,6 +102,10 @@ pub(super) fn records() -> Vec<Proposal> {
             silent: 4,
         },
         is_over: true,
+        stages: vec![StageNote {
+            counts: super::super::stages::COUNTS,
+            disconnected: 6,
+        }],
     });
     let orders = [
         RolloutCommand::Pause,

@@ -64,7 +64,7 @@ pub(crate) const ROLLOUT_STATES: [RolloutState; 7] = [
 ];
 
 /// Returns rollouts in every state, and the responses to requests about them.
-pub(super) fn records() -> Vec<Row> {
+pub(crate) fn records() -> Vec<Row> {
     let version = |version| VersionRef {
         configuration: "conf".into(),
         version,
@@ -101,6 +101,10 @@ pub(super) fn records() -> Vec<Row> {
                 examples: vec![uid(1), uid(2)],
             }],
             first_batch: vec![uid(1)],
+            stages: Vec::new(),
+            held_until_ms: None,
+            gate: None,
+            inherits_offers: false,
         })
     });
     let outcomes = [

@@ -1,0 +1,148 @@
+//! An operator who rolls out a failing version in stages, and enlarges its first stage during a pause.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ampora_raft::ids::ConfigHash;
+use ampora_raft::outcome::Outcome;
+use ampora_raft::proposal::{Proposal, Rendered, RolloutCommand, SetLabels, StartRollout};
+use ampora_raft::records::{Gates, Pace, Stage, StageScope, StagedPlan};
+use ampora_raft::selector::Selector;
+use anyhow::{Context, bail};
+use tokio::sync::oneshot;
+
+use super::{Clients, Operator, assign};
+use crate::invariants::StageBounds;
+use crate::rng::Rng;
+
+/// The agents of the stage before the pause: too few for the gate.
+const EARLY: usize = 2;
+
+/// The agents of the stage after the pause.
+const CANARIES: usize = 8;
+
+const PAUSE: Duration = Duration::from_secs(2);
+const RETRY: Duration = Duration::from_millis(100);
+
+/// Runs the rollout until it is resumed. Signals `started` when faults may begin.
+pub(crate) async fn roll_out(
+    clients: Clients,
+    rng: Rng,
+    started: oneshot::Sender<()>,
+) -> anyhow::Result<()> {
+    let oracle = clients.oracle.clone();
+    let mut operator = Operator {
+        clients,
+        rng,
+        name: "stages".to_owned(),
+        calls: 0,
+    };
+    let (good, settled) = operator
+        .create_version(0, false)
+        .await
+        .context("no good version")?;
+    let (bad, hash) = operator
+        .create_version(0, true)
+        .await
+        .context("no bad version")?;
+    operator.insist(assign(good, Pace::AllAtOnce)).await;
+    let mut bounds = StageBounds {
+        hash: hash.0,
+        settled: settled.0,
+        covered: EARLY,
+        paused_from: None,
+    };
+    oracle.bound_stage(bounds);
+    operator.label(0..EARLY).await;
+    let request = StartRollout {
+        replaces: oracle.fleet().open_rollout("all").map(|open| open.id),
+        ..request(bad, hash)?
+    };
+    let outcome = operator
+        .insist(Proposal::StartRollout(Box::new(request)))
+        .await;
+    let Outcome::Rollout(record) = outcome else {
+        bail!("the staged rollout did not start: {outcome:?}");
+    };
+    started.send(()).ok();
+    while oracle
+        .fleet()
+        .rollout_record(record.id)
+        .is_some_and(|record| record.stages.is_empty())
+    {
+        tokio::time::sleep(RETRY).await;
+    }
+
+    let steer = |to| Proposal::SteerRollout {
+        rollout: record.id,
+        to,
+    };
+    operator.insist(steer(RolloutCommand::Pause)).await;
+    (bounds.covered, bounds.paused_from) = (CANARIES, Some(EARLY));
+    oracle.bound_stage(bounds);
+    operator.label(EARLY..CANARIES).await;
+    tokio::time::sleep(PAUSE).await;
+    bounds.paused_from = None;
+    oracle.bound_stage(bounds);
+    operator.insist(steer(RolloutCommand::Resume)).await;
+    Ok(())
+}
+
+fn request(version: u32, hash: ConfigHash) -> anyhow::Result<StartRollout> {
+    let scopes = [
+        StageScope::Selector(Selector::parse("canary")?),
+        StageScope::Percent(100),
+    ];
+    let plan = StagedPlan {
+        stages: scopes
+            .map(|scope| Stage {
+                name: None,
+                scope,
+                soak_seconds: 0,
+                is_manual: false,
+            })
+            .into(),
+        gates: Gates {
+            min_agents: 0,
+            ..Gates::default()
+        },
+        ..StagedPlan::default()
+    };
+    Ok(StartRollout {
+        group: "all".into(),
+        configuration: "edge".into(),
+        version: Some(version),
+        rendered: Rendered {
+            hashes: Some((hash, hash)),
+            ..Rendered::default()
+        },
+        plan: Some(Arc::new(plan)),
+        held_until_ms: None,
+        replaces: None,
+    })
+}
+
+impl Operator {
+    /// Repeats a request with one idempotency key until there is a response.
+    async fn insist(&mut self, proposal: Proposal) -> Outcome {
+        let origin = self.origin();
+        loop {
+            if let Ok(committed) = self.once(&origin, &proposal).await {
+                self.note(format_args!("{} is done", origin.request_id));
+                return committed.outcome;
+            }
+            tokio::time::sleep(RETRY).await;
+        }
+    }
+
+    /// Puts agents into the first stage.
+    async fn label(&mut self, numbers: Range<usize>) {
+        for number in numbers {
+            let agent = self.clients.agents.lock()[number].uid;
+            let labels = vec![("canary".into(), "yes".into())];
+            self.insist(Proposal::SetLabels(SetLabels { agent, labels }))
+                .await;
+        }
+    }
+}

@@ -1,0 +1,53 @@
+//! The invariants of staged rollouts, checked by what agents receive and run.
+//!
+//! - `stage_contained`: no agent outside the opened stage receives the version.
+//! - `paused_means_paused`: an agent that enters the stage during a pause receives nothing until the rollout is resumed.
+//!   Its label follows the pause in the log, so this holds on nodes that are cut off too.
+//! - `rollback_reaches_all`: after a rollback, every agent runs the settled version.
+
+use crate::clients::AgentState;
+use crate::trace::Trace;
+
+/// The offers that the operator has allowed so far. Agents are identified by their numbers.
+#[derive(Clone, Copy, Debug)]
+pub struct StageBounds {
+    /// The version that is rolled out.
+    pub hash: [u8; 32],
+    /// The settled version.
+    pub settled: [u8; 32],
+    /// Agents below this number are in the stage.
+    pub covered: usize,
+    /// During a pause, agents from this number on entered the stage after it began.
+    pub paused_from: Option<usize>,
+}
+
+impl StageBounds {
+    pub(super) fn offered(&self, trace: &Trace, number: usize, hash: &[u8]) {
+        if hash != self.hash {
+            return;
+        }
+        if number >= self.covered {
+            trace.violation(
+                "stage_contained",
+                format_args!("a{number} received the version outside its stage"),
+            );
+        } else if self.paused_from.is_some_and(|first| number >= first) {
+            trace.violation(
+                "paused_means_paused",
+                format_args!("a{number} received the version during the pause"),
+            );
+        }
+    }
+
+    pub(super) fn rolled_back(&self, trace: &Trace, agents: &[AgentState]) {
+        if let Some(number) = agents
+            .iter()
+            .position(|agent| agent.applied != self.settled)
+        {
+            trace.violation(
+                "rollback_reaches_all",
+                format_args!("a{number} does not run the settled version"),
+            );
+        }
+    }
+}

@@ -1,0 +1,123 @@
+//! The steps of a staged plan. A stage is a batch whose agents and duration an operator chose.
+
+use std::sync::Arc;
+
+use super::super::audit::Json;
+use super::super::context::Context;
+use super::super::limits::STAGE_NAMED_MAX;
+use super::super::{FIRST_BATCH_THRESHOLD, Fleet};
+use crate::proposal::StageMove;
+use crate::records::{
+    Assignment, Candidate, OpenedStage, RolloutCounts, RolloutRecord, StageState,
+};
+
+impl RolloutRecord {
+    /// Returns `true` if no stage is in progress, so that the next one may open.
+    pub fn is_between_stages(&self) -> bool {
+        self.stages
+            .last()
+            .is_none_or(|stage| matches!(stage.state, StageState::Closed { .. }))
+    }
+
+    /// Returns `true` if all planned stages are closed.
+    pub(in super::super) fn has_passed_all_stages(&self) -> bool {
+        self.is_between_stages()
+            && self
+                .staged_plan()
+                .is_none_or(|plan| plan.stages.len() == self.stages.len())
+    }
+}
+
+impl Fleet {
+    /// Performs a step and returns the group's new assignment. Returns `None` without a change if the step is not due.
+    pub(in super::super) fn move_stage(
+        &mut self,
+        cx: &mut Context<'_>,
+        group: &str,
+        assignment: &Assignment,
+        candidate: &mut Candidate,
+        step: &StageMove,
+    ) -> Option<Assignment> {
+        let known = Arc::clone(self.staged_rollout(group, candidate.hash)?);
+        let planned = &known.staged_plan()?.stages;
+        let (mut record, mut assignment) = ((*known).clone(), assignment.clone());
+        match *step {
+            StageMove::Open { ref named, .. } if named.len() > STAGE_NAMED_MAX => return None,
+            StageMove::Open {
+                threshold,
+                agents,
+                ref named,
+            } => {
+                let stage = planned
+                    .get(known.stages.len())
+                    .filter(|_| known.is_between_stages())?;
+                let size = candidate.size.saturating_add(agents);
+                candidate.open_batch(assignment.threshold, size, (cx.time_ms, cx.wall_ms));
+                let threshold = stage.percent().map_or(0, |_| threshold);
+                assignment.threshold = assignment
+                    .threshold
+                    .max(threshold)
+                    .max(FIRST_BATCH_THRESHOLD);
+                record.stages.push(OpenedStage {
+                    threshold: assignment.threshold,
+                    named: named.clone(),
+                    opened_ms: cx.wall_ms,
+                    counts: RolloutCounts {
+                        agents,
+                        ..RolloutCounts::default()
+                    },
+                    counted_since_at_ms: cx.time_ms,
+                    counted_since_ms: cx.wall_ms,
+                    ..OpenedStage::default()
+                });
+                self.record_opening(cx, &record, planned.len());
+            }
+            StageMove::Soak => {
+                let stage = record
+                    .stages
+                    .last_mut()
+                    .filter(|stage| stage.state == StageState::Running)?;
+                stage.state = StageState::Soaking {
+                    since_at_ms: cx.time_ms,
+                };
+            }
+            StageMove::EndSoak => {
+                let (stage, plan) = record.stages.iter_mut().zip(planned).next_back()?;
+                stage.state = match stage.state {
+                    StageState::Soaking { .. } if plan.is_manual => StageState::Waiting,
+                    StageState::Soaking { .. } => StageState::Closed {
+                        closed_ms: cx.wall_ms,
+                    },
+                    StageState::Running | StageState::Waiting | StageState::Closed { .. } => {
+                        return None;
+                    }
+                };
+            }
+            StageMove::Hold(until_ms) => hold(cx, &mut record, candidate, until_ms),
+        }
+        self.put_rollout_record(cx, record);
+        Some(assignment)
+    }
+
+    fn record_opening(&mut self, cx: &mut Context<'_>, record: &RolloutRecord, planned: usize) {
+        let text = Json::Text(format!("stage {} of {planned}", record.stages.len()));
+        self.record_rollout_event(cx, "rollout.stage_opened", record, ("reason", text));
+    }
+}
+
+/// Stops offers or allows them again. Agents that had to wait get the full time to confirm, and bad health that began
+/// while they waited does not count.
+fn hold(
+    cx: &Context<'_>,
+    record: &mut RolloutRecord,
+    candidate: &mut Candidate,
+    until_ms: Option<u64>,
+) {
+    record.held_until_ms = until_ms;
+    if until_ms.is_none() && !record.stages.is_empty() {
+        (candidate.opened_at_ms, candidate.opened_ms) = (cx.time_ms, cx.wall_ms);
+        for stage in &mut record.stages {
+            stage.counted_since_ms = cx.wall_ms;
+        }
+    }
+}

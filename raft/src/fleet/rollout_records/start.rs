@@ -1,0 +1,101 @@
+//! `StartRollout`: assigns a version to a group with an operator's plan.
+
+use std::sync::Arc;
+
+use super::super::Fleet;
+use super::super::assignment::{DesiredAssignment, is_quarantined, plan_assignment};
+use super::super::context::Context;
+use super::steer::audit;
+use crate::ids::RolloutId;
+use crate::outcome::{Outcome, Rejection};
+use crate::proposal::StartRollout;
+use crate::records::{Assignment, Group, RolloutPlan, RolloutState, StagedPlan, VersionRef};
+
+impl Fleet {
+    pub(in super::super) fn start_requested_rollout(
+        &mut self,
+        cx: &mut Context<'_>,
+        given: &StartRollout,
+    ) -> Result<Outcome, Rejection> {
+        let name = &given.group;
+        let known = self.group_at_revision(name, None)?;
+        given.plan.as_deref().map_or(Ok(()), StagedPlan::check)?;
+        let to = self.rendered_version(&given.group_change(), &given.rendered)?;
+        let to = to.ok_or_else(|| Rejection::RenderingOutdated(Arc::clone(name)))?;
+        let from = known
+            .assignment
+            .as_ref()
+            .and_then(|assignment| assignment.settled.clone());
+        self.check_start(&known, from.as_ref(), &to, given.replaces)?;
+        let inherits_offers = self.open_rollout(name).is_some_and(|open| {
+            open.to.hash == to.hash
+                && open.state != RolloutState::RollingBack
+                && self.may_have_offered(open)
+        });
+
+        // The new rollout inherits neither the threshold nor the failures of one that it replaces.
+        let settled = Assignment {
+            settled: from.clone(),
+            next: None,
+            threshold: 0,
+        };
+        let wanted = DesiredAssignment {
+            version: Some(to.clone()),
+            pace: known.pace,
+            is_staged: given.plan.is_some(),
+            begins_again: false,
+            now_ms: (cx.time_ms, cx.wall_ms),
+        };
+        let mut rollout = self.rollout_of(name);
+        let group = Group {
+            assignment: plan_assignment(Some(&settled), &mut rollout, wanted),
+            ..(*known).clone()
+        };
+        let variables = self.plan_variables(&group, &rollout, Some(&given.rendered));
+        self.put_variables(cx, name, variables);
+        let group = self.changed_by_operator(cx, "rollout.start", &known, group);
+        self.put_rollout(cx, rollout);
+        self.end_rollout(cx, name, RolloutState::Replaced, "");
+
+        let mut record = self.new_rollout(cx, &group, from, to);
+        record.inherits_offers = inherits_offers;
+        if let Some(plan) = &given.plan {
+            record.plan = RolloutPlan::Staged(Arc::clone(plan));
+            record.held_until_ms = given.held_until_ms;
+        }
+        audit(cx, "rollout.start", &record);
+        let record = self.put_rollout_record(cx, record);
+        self.drop_old_rollouts(cx);
+        Ok(Outcome::Rollout(record))
+    }
+
+    fn check_start(
+        &self,
+        group: &Group,
+        settled: Option<&VersionRef>,
+        to: &VersionRef,
+        replaces: Option<RolloutId>,
+    ) -> Result<(), Rejection> {
+        let is_settled = settled.is_some_and(|settled| settled.hash == to.hash);
+        // The way back to the settled version is a rollback of the open rollout, not a replacement.
+        let blocking = self.open_rollout(&group.name).filter(|open| {
+            if is_settled {
+                self.is_in_progress(group)
+            } else {
+                Some(open.id) != replaces
+            }
+        });
+        if let Some(open) = blocking {
+            Err(Rejection::RolloutOpen {
+                rollout: open.id,
+                started_by: Arc::clone(&open.started_by),
+            })
+        } else if is_settled {
+            Err(Rejection::NoChange(Arc::clone(&group.name)))
+        } else if is_quarantined(&self.rollout_of(&group.name), to) {
+            Err(Rejection::VersionQuarantined(Arc::clone(&group.name)))
+        } else {
+            Ok(())
+        }
+    }
+}

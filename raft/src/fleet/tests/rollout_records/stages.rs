@@ -1,0 +1,299 @@
+//! Staged rollouts: coverage, gates, schedules and the commands of operators.
+
+use proptest::prelude::*;
+
+use super::*;
+use crate::fleet::GateReading;
+use crate::proposal::{Rendered, StageMove, StartRollout};
+use crate::records::{
+    Gate, GateAction, Gates, OpenedStage, RolloutRules, Stage, StageScope, StagedPlan,
+};
+
+const ADVANCE: RolloutCommand = RolloutCommand::Advance { stage: None };
+
+/// A manual stage for `env=canary`, then all agents.
+fn request(version: u8, on_gate: GateAction) -> StartRollout {
+    let scopes = [
+        StageScope::Selector(selector("env=canary")),
+        StageScope::Percent(100),
+    ];
+    let stages = scopes.map(|scope| Stage {
+        name: None,
+        is_manual: scope != StageScope::Percent(100),
+        scope,
+        soak_seconds: 0,
+    });
+    StartRollout {
+        group: "g".into(),
+        configuration: "edge".into(),
+        version: Some(version.into()),
+        rendered: Rendered {
+            hashes: Some((hash(version), hash(version))),
+            ..Rendered::default()
+        },
+        plan: Some(Arc::new(StagedPlan {
+            stages: stages.into(),
+            on_gate,
+            ..StagedPlan::default()
+        })),
+        held_until_ms: None,
+        replaces: None,
+    }
+}
+
+fn open(agents: u32) -> RolloutMove {
+    RolloutMove::Stage(StageMove::Open {
+        threshold: u64::MAX,
+        named: Vec::new(),
+        agents,
+    })
+}
+
+fn relabel(log: &mut Log, n: u64, env: &str) {
+    log.batch(vec![report(n, described(env))]);
+}
+
+/// Version 2 is in its first stage, which has the agents 1 and 2.
+fn in_canary(on_gate: GateAction) -> Log {
+    let mut log = settled_with_records();
+    relabel(&mut log, 1, "canary");
+    relabel(&mut log, 2, "canary");
+    log.outcome(Proposal::StartRollout(Box::new(request(2, on_gate))));
+    assert_eq!(wanted(&log), [Some(1); 4]);
+    moved(&mut log, open(2));
+    assert_eq!(wanted(&log), [2, 2, 1, 1].map(Some));
+    log
+}
+
+fn assert_contained(log: &mut Log) {
+    for to in [
+        open(2),
+        all(),
+        RolloutMove::FirstBatch(vec![uid(3)]),
+        RolloutMove::Settle,
+    ] {
+        assert!(matches!(log.outcome(step(log, to)), Outcome::Rejected(_)));
+    }
+    assert_eq!(wanted(log)[2..], [Some(1); 2]);
+}
+
+#[test]
+fn only_an_operator_ends_a_manual_stage() {
+    let mut log = in_canary(GateAction::RollBack);
+    for to in [StageMove::Soak, StageMove::EndSoak] {
+        moved(&mut log, RolloutMove::Stage(to));
+        assert_contained(&mut log);
+    }
+    put(&mut log, 2, Pace::AllAtOnce);
+    assert_contained(&mut log);
+    let first = RolloutCommand::Advance { stage: Some(0) };
+    steer(&mut log, first);
+    moved(&mut log, open(2));
+    assert_eq!(wanted(&log), [Some(2); 4]);
+    steer(&mut log, first);
+    assert!(
+        !newest(&log).is_between_stages(),
+        "a second click ends no further stage"
+    );
+    steer(&mut log, ADVANCE);
+    moved(&mut log, RolloutMove::Settle);
+}
+
+#[test]
+fn an_agent_that_leaves_its_stage_keeps_a_version_that_it_was_sent() {
+    let mut log = in_canary(GateAction::RollBack);
+    report_config_status(&mut log, 1, 2, ConfigStatus::Applied);
+    relabel(&mut log, 1, "prod");
+    relabel(&mut log, 2, "prod");
+    assert_eq!(wanted(&log), [2, 1, 1, 1].map(Some));
+}
+
+#[test]
+fn one_failure_rolls_back_a_small_stage_and_later_ones_are_recorded() {
+    let mut log = in_canary(GateAction::RollBack);
+    report_config_status(&mut log, 1, 2, ConfigStatus::Failed);
+    assert_eq!(wanted(&log), [Some(1); 4]);
+    for status in [
+        ConfigStatus::Failed,
+        ConfigStatus::Applying,
+        ConfigStatus::Failed,
+    ] {
+        report_config_status(&mut log, 2, 2, status);
+    }
+    let record = newest(&log);
+    assert_eq!(
+        (record.state, record.gate),
+        (RolloutState::RollingBack, Some(Gate::Failed))
+    );
+    assert_eq!(
+        (record.counts.failed, record.stages[0].counts.failed),
+        (2, 2)
+    );
+    let again = StartRollout {
+        replaces: Some(record.id),
+        ..request(2, GateAction::RollBack)
+    };
+    assert_eq!(
+        log.outcome(Proposal::StartRollout(Box::new(again))),
+        Outcome::Rejected(Rejection::VersionQuarantined("g".into()))
+    );
+}
+
+#[test]
+fn a_gate_that_pauses_counts_from_zero_after_resuming() {
+    let mut log = in_canary(GateAction::Pause);
+    report_config_status(&mut log, 1, 2, ConfigStatus::Failed);
+    assert_eq!(wanted(&log), [2, 1, 1, 1].map(Some));
+    assert_eq!(
+        steer(&mut log, ADVANCE),
+        Outcome::Rejected(Rejection::GateExceeded(newest(&log).id))
+    );
+    steer(&mut log, RolloutCommand::Resume);
+    let stage = newest(&log).stages.remove(0);
+    assert_eq!((stage.counted.failed, stage.counts.failed), (0, 1));
+    moved(
+        &mut log,
+        RolloutMove::Count {
+            unhealthy: vec![uid(2)],
+            members: 4,
+        },
+    );
+    assert_eq!(newest(&log).gate, Some(Gate::Unhealthy));
+}
+
+#[test]
+fn a_closed_window_stops_offers_even_after_resuming_and_advancing() {
+    let mut log = in_canary(GateAction::RollBack);
+    report_config_status(&mut log, 1, 2, ConfigStatus::Applied);
+    steer(&mut log, RolloutCommand::Pause);
+    moved(&mut log, RolloutMove::Stage(StageMove::Hold(Some(9))));
+    steer(&mut log, RolloutCommand::Resume);
+    steer(&mut log, ADVANCE);
+    assert_contained(&mut log);
+    assert_eq!(wanted(&log), [2, 1, 1, 1].map(Some));
+    moved(&mut log, RolloutMove::Stage(StageMove::Hold(None)));
+    assert_eq!(wanted(&log), [2, 2, 1, 1].map(Some));
+    assert_eq!(
+        steer(&mut log, RolloutCommand::Cancel),
+        Outcome::Rejected(Rejection::RolloutStarted(newest(&log).id))
+    );
+}
+
+#[test]
+fn the_limit_of_a_gate_grows_with_the_covered_agents() {
+    let limit = |sizes: &[u32]| {
+        let mut stages = vec![OpenedStage::default(); sizes.len()];
+        for (stage, size) in stages.iter_mut().zip(sizes) {
+            (stage.counts.agents, stage.counted.failed) = (*size, 1);
+        }
+        GateReading::of(
+            Gate::Failed,
+            Gates::default(),
+            &stages,
+            RolloutRules::default(),
+        )
+        .limit
+    };
+    let sizes: [&[u32]; 5] = [&[2], &[3], &[100, 101], &[100, 2], &[50_000]];
+    assert_eq!(sizes.map(limit), [1, 3, 11, 2, 1_000]);
+}
+
+#[test]
+fn a_new_plan_for_the_same_version_inherits_offers_unless_they_were_rolled_back() {
+    for is_rolled_back in [false, true] {
+        let mut log = in_canary(GateAction::RollBack);
+        report_config_status(&mut log, 1, 2, ConfigStatus::Applied);
+        if is_rolled_back {
+            steer(&mut log, RolloutCommand::RollBack);
+        }
+        let again = StartRollout {
+            replaces: Some(newest(&log).id),
+            held_until_ms: Some(9),
+            ..request(2, GateAction::RollBack)
+        };
+        log.outcome(Proposal::StartRollout(Box::new(again)));
+        assert_eq!(wanted(&log)[0] == Some(1), is_rolled_back);
+        steer(&mut log, RolloutCommand::Cancel);
+        assert_eq!(
+            newest(&log).state == RolloutState::Cancelled,
+            is_rolled_back
+        );
+    }
+}
+
+#[test]
+fn a_rollback_leads_only_to_where_the_rollout_began() {
+    let mut log = settled_with_records();
+    put(&mut log, 2, Pace::AllAtOnce);
+    put(&mut log, 3, Pace::SlowStart);
+    put(&mut log, 2, Pace::SlowStart);
+    steer(&mut log, RolloutCommand::RollBack);
+    assert_eq!(wanted(&log), [Some(2); 4]);
+    log.group("g", 0, "*", Assign::Nothing);
+    put(&mut log, 3, Pace::AllAtOnce);
+    steer(&mut log, RolloutCommand::RollBack);
+    assert_eq!(wanted(&log), [None; 4]);
+}
+
+fn act(log: &mut Log, action: usize, n: u8) {
+    let moves = [
+        StageMove::Soak,
+        StageMove::EndSoak,
+        StageMove::Hold(Some(1)),
+        StageMove::Hold(None),
+    ]
+    .map(RolloutMove::Stage);
+    let moves = [
+        &moves[..],
+        &[open(n.into()), RolloutMove::Settle, RolloutMove::Fail],
+    ]
+    .concat();
+    let commands = [
+        RolloutCommand::Pause,
+        RolloutCommand::Resume,
+        RolloutCommand::RollBack,
+        RolloutCommand::Cancel,
+        ADVANCE,
+    ];
+    let rollout = newest(log).id;
+    let proposal = match action {
+        0..7 => step(log, moves[action].clone()),
+        7..12 => Proposal::SteerRollout {
+            rollout,
+            to: commands[action - 7],
+        },
+        12 | 13 => Proposal::StartRollout(Box::new(StartRollout {
+            replaces: Some(rollout),
+            ..request(n, [GateAction::RollBack, GateAction::Pause][action - 12])
+        })),
+        14 => return put(log, n.into(), Pace::AllAtOnce),
+        _ => return report_config_status(log, n.into(), 2, ConfigStatus::Failed),
+    };
+    let before = log.fleet.clone();
+    let applied = log.apply(proposal);
+    assert!(!matches!(applied.outcome, Outcome::Rejected(_)) || log.fleet == before);
+    for key in log.fleet.row_keys() {
+        assert!(before.row(&key) == log.fleet.row(&key) || applied.dirty.contains(&key));
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(48))]
+
+    #[test]
+    fn records_match_their_groups_after_any_commands(
+        actions in prop::collection::vec((0..16_usize, 1..4_u8), 0..40),
+    ) {
+        let mut log = in_canary(GateAction::Pause);
+        for (action, n) in actions {
+            act(&mut log, action, n);
+            let fleet = &log.fleet;
+            let open: Vec<_> = fleet.rollout_records(None).filter(|one| one.is_open()).collect();
+            prop_assert_eq!(&open, &Vec::from_iter(fleet.open_rollout("g")));
+            let target = fleet.eventual(fleet.group("g").expect("a group"));
+            for open in open {
+                prop_assert_eq!(target == Some(&open.to), open.state != RolloutState::RollingBack);
+            }
+        }
+    }
+}

@@ -1,0 +1,136 @@
+//! Formats the stages of rollouts and previews.
+
+use ampora_raft::records::Gate;
+use serde_json::Value;
+
+use crate::cli::client::text::{cell, counted, found, items, number, table, version};
+
+/// The width of a progress bar, in characters.
+const BAR_WIDTH: u64 = 10;
+
+/// The agents that a preview names for each stage.
+const EXAMPLES: usize = 3;
+
+/// Returns the number and name of a stage, and the agents that it covers.
+fn heading(position: usize, stage: &Value) -> Vec<String> {
+    let name = found(stage, "/name")
+        .map_or_else(|| position.to_string(), |name| format!("{position} {name}"));
+    let covers =
+        found(stage, "/selector").unwrap_or_else(|| format!("{}%", number(stage, "/percent")));
+    vec![name, covers]
+}
+
+/// Returns the lines about the change window and the gates of the current stage.
+pub(super) fn plan_lines(rollout: &Value) -> Vec<(&'static str, String)> {
+    let mut lines = Vec::new();
+    let window = &rollout["window"];
+    if window.is_object() {
+        let days: Vec<_> = items(window, "days")
+            .iter()
+            .map(|day| cell(day, ""))
+            .collect();
+        let [from, to, zone] = ["/from", "/to", "/time_zone"].map(|pointer| cell(window, pointer));
+        lines.push(("window", format!("{} {from}-{to} {zone}", days.join(","))));
+    }
+    if let Some(stage) = items(rollout, "stages")
+        .iter()
+        .rfind(|stage| stage["gates"].is_object())
+    {
+        let gates = Gate::ALL.map(Gate::as_str).map(|name| {
+            let gate = &stage["gates"][name];
+            format!(
+                "{name} {}/{}",
+                number(gate, "/count"),
+                number(gate, "/limit")
+            )
+        });
+        lines.push((
+            "gates",
+            format!("{}; then {}", gates.join(", "), cell(rollout, "/on_gate")),
+        ));
+    }
+    lines
+}
+
+/// Formats the progress of all stages, if there are any.
+pub(super) fn progress(rollout: &Value) -> String {
+    let rows = (1..)
+        .zip(items(rollout, "stages"))
+        .map(|(position, stage)| {
+            let (confirmed, agents) = (number(stage, "/confirmed"), number(stage, "/agents"));
+            let filled = confirmed.saturating_mul(BAR_WIDTH) / agents.max(1);
+            let bar: String = (0..BAR_WIDTH)
+                .map(|at| if at < filled { '#' } else { '.' })
+                .collect();
+            let counts = [
+                format!("{bar} {confirmed} of {agents}"),
+                cell(stage, "/failed"),
+                cell(stage, "/unhealthy"),
+                cell(stage, "/silent"),
+            ];
+            let mut row = heading(position, stage);
+            row.push(cell(stage, "/state"));
+            row.extend(counts.map(|count| {
+                if stage["state"] == "pending" {
+                    "-".to_owned()
+                } else {
+                    count
+                }
+            }));
+            row
+        });
+    section(
+        &[
+            "STAGE",
+            "COVERS",
+            "STATE",
+            "CONFIRMED",
+            "FAILED",
+            "UNHEALTHY",
+            "SILENT",
+        ],
+        rows.collect(),
+    )
+}
+
+/// Formats the response to a dry run.
+pub(super) fn preview(answer: &Value) -> String {
+    let rows = (1..).zip(items(answer, "stages")).map(|(position, stage)| {
+        let examples = items(stage, "examples").iter().take(EXAMPLES);
+        let names: Vec<_> = examples.map(|agent| cell(agent, "/name")).collect();
+        let mut row = heading(position, stage);
+        row.extend([
+            cell(stage, "/agents"),
+            cell(stage, "/disconnected"),
+            format!("{}s", number(stage, "/soak_seconds")),
+            cell(stage, "/advance"),
+            names.join(", "),
+        ]);
+        row
+    });
+    let head = [
+        "STAGE",
+        "COVERS",
+        "AGENTS",
+        "DISCONNECTED",
+        "SOAK",
+        "ADVANCE",
+        "EXAMPLES",
+    ];
+    format!(
+        "{} of {} would change to {}, starting {}\n{}",
+        counted(number(answer, "/would_change/count"), "agent", "agents"),
+        cell(answer, "/group"),
+        version(answer, "/to"),
+        found(answer, "/starts_at").unwrap_or_else(|| "now".to_owned()),
+        section(&head, rows.collect())
+    )
+}
+
+fn section(head: &[&str], rows: Vec<Vec<String>>) -> String {
+    if rows.is_empty() {
+        String::new()
+    } else {
+        format!("\n{}", table(head, rows, ""))
+    }
+}

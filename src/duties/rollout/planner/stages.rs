@@ -1,0 +1,145 @@
+//! Plans the next step of a rollout whose batches an operator chose.
+
+use ampora_raft::fleet::GateReading;
+use ampora_raft::proposal::{RolloutMove, StageMove};
+use ampora_raft::records::{
+    Gate, RolloutRecord, RolloutRules, RolloutState, StageState, StagedPlan,
+};
+
+use super::super::stage_census::StageCensus;
+use super::{Decision, wait};
+use crate::rollouts::coverage::tighten;
+use crate::rollouts::phase::soaks_until_ms;
+use crate::rollouts::schedule::Schedule;
+
+/// The longest wait for a wall time, because the clock may be set in the meantime.
+const WALL_CHECK_MS: u64 = 10_000;
+
+/// The input of the planner for a staged rollout that has not settled.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct StagedInput<'a> {
+    pub(crate) record: &'a RolloutRecord,
+    pub(crate) plan: &'a StagedPlan,
+    pub(crate) census: &'a StageCensus,
+    pub(crate) rules: RolloutRules,
+    /// Fleet time since which the current stage has made offers and been observed by this duty.
+    pub(crate) since_ms: u64,
+    /// Fleet time.
+    pub(crate) now_ms: u64,
+    pub(crate) wall_ms: u64,
+    /// Wall time at which offers last began or continued.
+    pub(crate) offering_since_ms: u64,
+}
+
+/// Decides the next step.
+///
+/// The schedule is followed during a pause too, so that resuming outside the change window makes no offer.
+pub(crate) fn plan(input: &StagedInput<'_>) -> Decision {
+    let schedule = Schedule::of(input.plan, input.wall_ms);
+    if schedule.held_until_ms() != input.record.held_until_ms {
+        return step(StageMove::Hold(schedule.held_until_ms()));
+    }
+    let left_ms = schedule
+        .changes_ms()
+        .map(|changes_ms| changes_ms.saturating_sub(input.wall_ms));
+    let check_ms = left_ms.map(|left_ms| input.now_ms + left_ms.min(WALL_CHECK_MS));
+    match plan_stage(input) {
+        Decision::Wait { until_ms, .. } => wait(until_ms.into_iter().chain(check_ms).min(), false),
+        due @ Decision::Move(_) => due,
+    }
+}
+
+fn plan_stage(input: &StagedInput<'_>) -> Decision {
+    let record = input.record;
+    if record.state == RolloutState::Paused {
+        return wait(None, false);
+    }
+    let ends_ms = input
+        .since_ms
+        .saturating_add(input.rules.confirm_timeout_ms);
+    let may_offer = record.held_until_ms.is_none();
+    match record.stages.last().map(|stage| stage.state) {
+        // Agents that a pause or the change window held back answer before the next stage opens.
+        Some(StageState::Closed { closed_ms })
+            if may_offer && closed_ms < input.offering_since_ms =>
+        {
+            await_gates(input, ends_ms).unwrap_or_else(|| open_next(input))
+        }
+        None | Some(StageState::Closed { .. }) if may_offer => open_next(input),
+        Some(StageState::Running) if may_offer => await_answers(input, ends_ms),
+        Some(StageState::Soaking { .. }) => match soaks_until_ms(record) {
+            Some(until_ms) if input.now_ms < until_ms => wait(Some(until_ms), false),
+            _ => await_gates(input, ends_ms).unwrap_or(step(StageMove::EndSoak)),
+        },
+        _ => wait(None, false),
+    }
+}
+
+/// Waits while the gates lack the results of agents that have just been offered the version, are on their way to
+/// another node, or are about to count.
+fn await_gates(input: &StagedInput<'_>, ends_ms: u64) -> Option<Decision> {
+    let mut stages = input.census.stages.iter();
+    if input.now_ms < ends_ms && stages.any(|stage| stage.displaced > 0 || stage.outstanding > 0) {
+        return Some(wait(Some(ends_ms), false));
+    }
+    may_exceed_gate(input).then(|| wait(None, false))
+}
+
+fn open_next(input: &StagedInput<'_>) -> Decision {
+    let index = input.record.stages.len();
+    let Some(stage) = input.plan.stages.get(index) else {
+        return Decision::Move(RolloutMove::Settle);
+    };
+    // A percentage of an empty group would stay empty when agents arrive.
+    if input.census.coverage.is_empty() {
+        return wait(None, false);
+    }
+    let (threshold, mut added) = input.census.coverage.clone().open(index, stage);
+    let connected = added.iter().filter(|agent| agent.is_connected).count();
+    let (threshold, named) = stage
+        .percent()
+        .map(|percent| tighten(percent, threshold, &mut added))
+        .unwrap_or_default();
+    step(StageMove::Open {
+        named,
+        threshold,
+        agents: u32::try_from(connected).unwrap_or(u32::MAX),
+    })
+}
+
+fn await_answers(input: &StagedInput<'_>, ends_ms: u64) -> Decision {
+    let Some((current, earlier)) = input.census.stages.split_last() else {
+        return wait(None, false);
+    };
+    if current.outstanding > 0 && input.now_ms <= ends_ms {
+        return wait(Some(ends_ms.saturating_add(1)), false);
+    }
+    // Earlier stages may have taken all agents, or left only disconnected ones for the last stage.
+    let is_last = earlier.len() + 1 == input.plan.stages.len();
+    let is_empty = current.members == 0 || is_last && current.tally.agents == 0;
+    if current.running > 0 || is_empty && earlier.iter().any(|stage| stage.running > 0) {
+        step(StageMove::Soak)
+    } else {
+        wait(None, false)
+    }
+}
+
+/// Returns whether a gate will reach its limit if the agents that are unhealthy or disconnected now stay so.
+fn may_exceed_gate(input: &StagedInput<'_>) -> bool {
+    let (mut stages, mut suspects) = (input.record.stages.clone(), 0);
+    for (stage, seen) in stages.iter_mut().zip(&input.census.stages) {
+        stage.counted.unhealthy += seen.newly_unhealthy;
+        stage.counted.disconnected = seen.lost;
+        suspects += seen.newly_unhealthy + seen.lost;
+    }
+    let is_exceeded =
+        |gate| GateReading::of(gate, input.plan.gates, &stages, input.rules).is_exceeded();
+    suspects > 0 && (is_exceeded(Gate::Unhealthy) || is_exceeded(Gate::Disconnected))
+}
+
+fn step(step: StageMove) -> Decision {
+    Decision::Move(RolloutMove::Stage(step))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,149 @@
+//! Tests of the planner for staged rollouts.
+
+use std::sync::Arc;
+
+use ampora_raft::records::{OpenedStage, RolloutPlan, Stage, StageScope};
+
+use super::*;
+use crate::duties::rollout::progress::tests::record;
+use crate::duties::rollout::stage_census::StageTally;
+
+const IDLE: Decision = Decision::Wait {
+    until_ms: None,
+    is_complete: false,
+};
+const CLOSED: StageState = StageState::Closed { closed_ms: 0 };
+
+/// A plan of three stages that starts at wall time 1000 and soaks for 10 s. Each opened stage has 20 confirmed agents.
+struct Scene {
+    record: RolloutRecord,
+    census: StageCensus,
+}
+
+impl Scene {
+    fn new(states: &[StageState]) -> Self {
+        let stage = |percent| Stage {
+            name: None,
+            scope: StageScope::Percent(percent),
+            soak_seconds: 10,
+            is_manual: false,
+        };
+        let (mut record, mut census) = (record(RolloutState::Running), StageCensus::default());
+        record.plan = RolloutPlan::Staged(Arc::new(StagedPlan {
+            stages: [10, 50, 100].map(stage).into(),
+            start_ms: Some(1_000),
+            ..StagedPlan::default()
+        }));
+        for &state in states {
+            let mut opened = OpenedStage {
+                state,
+                ..OpenedStage::default()
+            };
+            let mut seen = StageTally {
+                members: 20,
+                running: 20,
+                ..StageTally::default()
+            };
+            (
+                opened.counts.agents,
+                seen.tally.agents,
+                seen.tally.confirmed,
+            ) = (20, 20, 20);
+            record.stages.push(opened);
+            census.stages.push(seen);
+        }
+        Self { record, census }
+    }
+
+    fn at(&self, now_ms: u64) -> Decision {
+        plan(&StagedInput {
+            record: &self.record,
+            plan: self.record.staged_plan().expect("a plan"),
+            census: &self.census,
+            rules: RolloutRules::default(),
+            since_ms: 0,
+            now_ms,
+            wall_ms: now_ms,
+            offering_since_ms: 1,
+        })
+    }
+}
+
+#[test]
+fn a_stage_soaks_when_its_agents_have_answered_or_timed_out_and_one_has_confirmed() {
+    let mut scene = Scene::new(&[CLOSED, StageState::Running]);
+    assert_eq!(scene.at(1_000), step(StageMove::Soak));
+    scene.census.stages[1].outstanding = 1;
+    assert_eq!(scene.at(60_000), wait(Some(60_001), false));
+    assert_eq!(scene.at(60_001), step(StageMove::Soak));
+    scene.census.stages[1].running = 0;
+    assert_eq!(scene.at(60_001), IDLE);
+}
+
+#[test]
+fn a_stage_of_disconnected_agents_waits_unless_it_is_the_last() {
+    for (index, members, expected) in [
+        (0, 0, IDLE),
+        (1, 5, IDLE),
+        (1, 0, step(StageMove::Soak)),
+        (2, 5, step(StageMove::Soak)),
+    ] {
+        let mut scene = Scene::new(&[CLOSED, CLOSED, StageState::Running][2 - index..]);
+        scene.census.stages[index] = StageTally {
+            members,
+            ..StageTally::default()
+        };
+        assert_eq!(scene.at(1_000), expected, "{index} {members}");
+    }
+}
+
+#[test]
+fn the_soak_time_does_not_end_while_a_gate_is_about_to_fire() {
+    let mut scene = Scene::new(&[StageState::Soaking { since_at_ms: 5_000 }]);
+    assert_eq!(scene.at(14_999), wait(Some(15_000), false));
+    for (unhealthy, lost, expected) in
+        [(2, 3, step(StageMove::EndSoak)), (3, 0, IDLE), (0, 4, IDLE)]
+    {
+        let stage = &mut scene.census.stages[0];
+        (stage.newly_unhealthy, stage.lost) = (unhealthy, lost);
+        assert_eq!(scene.at(15_000), expected, "{unhealthy} {lost}");
+    }
+}
+
+#[test]
+fn the_schedule_is_followed_during_a_pause() {
+    let mut scene = Scene::new(&[CLOSED; 3]);
+    assert_eq!(scene.at(1_000), Decision::Move(RolloutMove::Settle));
+    for state in [RolloutState::Running, RolloutState::Paused] {
+        scene.record.state = state;
+        assert_eq!(scene.at(400), step(StageMove::Hold(Some(1_000))));
+        scene.record.held_until_ms = Some(1_000);
+        assert_eq!(scene.at(400), wait(Some(1_000), false));
+        assert_eq!(scene.at(1_000), step(StageMove::Hold(None)));
+        scene.record.held_until_ms = None;
+    }
+    assert_eq!(scene.at(1_000), IDLE);
+}
+
+#[test]
+fn the_soak_time_waits_for_the_agents_of_a_dead_node() {
+    let mut scene = Scene::new(&[StageState::Soaking { since_at_ms: 0 }]);
+    scene.census.stages[0].displaced = 1;
+    assert_eq!(scene.at(15_000), wait(Some(60_000), false));
+    assert_eq!(scene.at(60_000), step(StageMove::EndSoak));
+}
+
+#[test]
+fn agents_that_were_held_back_answer_before_the_rollout_continues() {
+    for state in [StageState::Soaking { since_at_ms: 0 }, CLOSED] {
+        let mut scene = Scene::new(&[CLOSED, CLOSED, state]);
+        scene.census.stages[2].outstanding = 1;
+        assert_eq!(scene.at(15_000), wait(Some(60_000), false));
+        scene.record.stages[2].state = StageState::Closed { closed_ms: 2 };
+        assert_eq!(
+            scene.at(15_000),
+            Decision::Move(RolloutMove::Settle),
+            "an operator advanced"
+        );
+    }
+}

@@ -1,0 +1,118 @@
+//! Counts the members of a group by the stages of its rollout.
+
+use ampora_raft::fleet::Fleet;
+use ampora_raft::records::{AgentRecord, Group, ReleaseReason, RolloutRecord};
+
+use super::health::UNHEALTHY_MS;
+use super::progress::{MemberProgress, ProgressCounts};
+use crate::rollouts::coverage::Coverage;
+
+/// The members of a group with a staged rollout.
+#[derive(Debug, Default)]
+pub(crate) struct StageCensus {
+    /// One tally for each opened stage.
+    pub(super) stages: Vec<StageTally>,
+    pub(super) coverage: Coverage,
+    /// Fleet time at which the next lost agent counts as disconnected.
+    pub(super) next_ms: Option<u64>,
+}
+
+/// The members of one stage.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct StageTally {
+    /// All of them, connected or not.
+    pub(super) members: u32,
+    pub(super) tally: ProgressCounts,
+    /// Those that are connected and have confirmed.
+    pub(super) running: u32,
+    /// Those whose answer is expected.
+    pub(super) outstanding: u32,
+    /// Those that are disconnected because their node has died or shut down.
+    pub(super) displaced: u32,
+    /// Those that are unhealthy with the version, but do not count as failed yet.
+    pub(super) newly_unhealthy: u32,
+    /// Those that lost their connection after they were sent the version.
+    pub(super) lost: u32,
+    /// Those lost agents that have stayed away.
+    pub(super) disconnected: u32,
+}
+
+impl StageCensus {
+    /// Creates the census of a rollout, without members.
+    pub(super) fn new(open: &RolloutRecord) -> Self {
+        Self {
+            stages: vec![StageTally::default(); open.stages.len()],
+            ..Self::default()
+        }
+    }
+
+    /// Counts a member. One that has the version outside all stages counts toward the gates of the current stage, but
+    /// cannot confirm it.
+    pub(super) fn add(
+        &mut self,
+        fleet: &Fleet,
+        (group, open): (&Group, &RolloutRecord),
+        record: &AgentRecord,
+        member: MemberProgress,
+        now_ms: u64,
+    ) {
+        let Some(plan) = open.staged_plan() else {
+            return;
+        };
+        match member.stage {
+            Some(_) => self.coverage.add_covered(),
+            None => {
+                self.coverage
+                    .add_uncovered(&plan.stages, open.to.hash, record, member.is_connected)
+            }
+        }
+        let current = open.stages.len().checked_sub(1).filter(|_| member.has_seen);
+        let index = member.stage.or(current);
+        let Some((stage, opened)) =
+            index.and_then(|index| self.stages.get_mut(index).zip(open.stages.get(index)))
+        else {
+            return;
+        };
+        let left_before = record.session.is_none()
+            && record
+                .released
+                .is_none_or(|left| left.wall_ms < opened.opened_ms);
+        stage.members += u32::from(member.stage.is_some());
+        if member.stage.is_some() && !left_before {
+            stage.tally.add(member);
+            stage.running += u32::from(member.is_connected && member.is_confirmed);
+        }
+        stage.newly_unhealthy += u32::from(
+            member.is_unhealthy && !member.has_failed && !fleet.is_guest(group, record.uid),
+        );
+
+        // The agents of a node that has died or shut down are about to connect to another one.
+        let left = record
+            .released
+            .filter(|left| record.session.is_none() && left.at_ms >= opened.counted_since_at_ms);
+        let reason = left.map(|left| left.reason);
+        let is_expected = record.session.is_some()
+            || reason.is_some_and(|reason| reason != ReleaseReason::Goodbye);
+        stage.outstanding += u32::from(is_expected && !member.is_confirmed && !member.has_failed);
+
+        let is_displaced =
+            is_expected && !member.is_connected && reason != Some(ReleaseReason::Lost);
+        stage.displaced += u32::from(is_displaced);
+
+        let lost = left.filter(|left| {
+            left.reason == ReleaseReason::Lost
+                && member.has_seen
+                && !fleet.is_guest(group, record.uid)
+        });
+        let Some(lost) = lost else { return };
+        stage.lost += 1;
+        let counts_ms = lost
+            .at_ms
+            .saturating_add(UNHEALTHY_MS.min(fleet.rollout_rules().confirm_timeout_ms));
+        if now_ms >= counts_ms {
+            stage.disconnected += 1;
+        } else {
+            self.next_ms = Some(counts_ms.min(self.next_ms.unwrap_or(u64::MAX)));
+        }
+    }
+}

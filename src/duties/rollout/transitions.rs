@@ -1,0 +1,55 @@
+//! Counts state changes of rollouts and fired gates. Only the node with the duty counts, so that the sum over all
+//! nodes has each of them once.
+
+use std::collections::BTreeMap;
+
+use ampora_raft::fleet::Fleet;
+use ampora_raft::ids::RolloutId;
+use ampora_raft::records::{Gate, RolloutRecord};
+use metrics::counter;
+
+use crate::rollouts::phase;
+use crate::telemetry::names;
+
+/// The rollouts as they were last observed.
+#[derive(Debug)]
+pub(super) struct Transitions {
+    open: BTreeMap<RolloutId, (&'static str, Option<Gate>)>,
+    newest: Option<RolloutId>,
+}
+
+impl Transitions {
+    pub(super) fn new(fleet: &Fleet) -> Self {
+        let observe = |open: &RolloutRecord| (open.id, (phase::state(fleet, open), open.gate));
+        Self {
+            open: fleet.open_rollouts().map(|open| observe(open)).collect(),
+            newest: fleet.rollout_records(None).next().map(|record| record.id),
+        }
+    }
+
+    /// Counts the changes since the last observation.
+    pub(super) fn count(&mut self, fleet: &Fleet) {
+        let before = std::mem::replace(self, Self::new(fleet));
+        let started = fleet
+            .rollout_records(None)
+            .take_while(|record| Some(record.id) > before.newest);
+        let known = before
+            .open
+            .keys()
+            .filter_map(|id| fleet.rollout_record(*id));
+        for record in started.chain(known) {
+            let (from, fired) = before
+                .open
+                .get(&record.id)
+                .copied()
+                .unwrap_or(("none", None));
+            let to = phase::state(fleet, record);
+            if from != to {
+                counter!(names::ROLLOUT_TRANSITIONS, "from" => from, "to" => to).increment(1);
+            }
+            if let (None, Some(gate)) = (fired, record.gate) {
+                counter!(names::ROLLOUT_GATE_FIRED, "gate" => gate.as_str()).increment(1);
+            }
+        }
+    }
+}

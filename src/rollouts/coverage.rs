@@ -1,0 +1,127 @@
+//! Divides the members of a group among the stages of a plan. Previews and rollouts use the same division.
+
+use ampora_raft::fleet::limits::{STAGE_NAMED_MAX, STAGES_MAX};
+use ampora_raft::fleet::placement;
+use ampora_raft::ids::{ConfigHash, InstanceUid};
+use ampora_raft::records::{AgentRecord, Stage};
+
+/// A member that accepts configuration, and that no stage covers yet.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct UncoveredAgent {
+    pub(crate) uid: InstanceUid,
+    pub(crate) is_connected: bool,
+    placement: u64,
+    /// Whether the selector of each stage matches it.
+    matches: [bool; STAGES_MAX],
+}
+
+/// The members of a group, as seen by the stages that have not opened.
+///
+/// Percentages include disconnected members. A threshold taken from the few agents that are connected after an outage
+/// could cover any share of the others.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Coverage {
+    covered: usize,
+    uncovered: Vec<UncoveredAgent>,
+}
+
+impl Coverage {
+    /// Adds a member of an opened stage.
+    pub(crate) fn add_covered(&mut self) {
+        self.covered += 1;
+    }
+
+    /// Adds any other member. `hash` identifies the version that is rolled out.
+    pub(crate) fn add_uncovered(
+        &mut self,
+        stages: &[Stage],
+        hash: ConfigHash,
+        record: &AgentRecord,
+        is_connected: bool,
+    ) {
+        self.uncovered.push(UncoveredAgent {
+            uid: record.uid,
+            is_connected,
+            placement: placement(record.uid, hash),
+            matches: std::array::from_fn(|index| {
+                let selector = stages.get(index).and_then(Stage::selector);
+                selector.is_some_and(|selector| selector.matches(record))
+            }),
+        });
+    }
+
+    /// Opens the stage with this index. Returns its threshold, 0 if it needs none, and the agents that it adds.
+    pub(crate) fn open(&mut self, index: usize, stage: &Stage) -> (u64, Vec<UncoveredAgent>) {
+        let threshold = stage.percent().map_or(0, |percent| self.threshold(percent));
+        let added: Vec<_> = self
+            .uncovered
+            .extract_if(.., |agent| {
+                agent.placement < threshold || agent.matches.get(index) == Some(&true)
+            })
+            .collect();
+        self.covered += added.len();
+        (threshold, added)
+    }
+
+    /// Returns whether the group has no members.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.covered == 0 && self.uncovered.is_empty()
+    }
+
+    fn threshold(&mut self, percent: u32) -> u64 {
+        if percent >= 100 {
+            return u64::MAX;
+        }
+        let wanted = ((self.covered + self.uncovered.len()) * percent as usize).div_ceil(100);
+        let Some(last) = wanted.checked_sub(self.covered + 1) else {
+            return 0;
+        };
+        let (_, last, _) = self
+            .uncovered
+            .select_nth_unstable_by_key(last, |agent| agent.placement);
+        last.placement.saturating_add(1)
+    }
+}
+
+/// Lowers a threshold toward its percentage of all placements. Returns it with the added agents above it.
+///
+/// In a small group the placement of the last added agent can be anywhere, and would cover that share of all agents
+/// that arrive later.
+pub(crate) fn tighten(
+    percent: u32,
+    threshold: u64,
+    added: &mut [UncoveredAgent],
+) -> (u64, Vec<InstanceUid>) {
+    let share = u64::MAX.div_ceil(100).saturating_mul(percent.into());
+    added.sort_unstable_by_key(|agent| std::cmp::Reverse(agent.placement));
+    let needed = added
+        .get(STAGE_NAMED_MAX)
+        .map_or(0, |agent| agent.placement.saturating_add(1));
+    let threshold = threshold.min(share.max(needed));
+    let named = added
+        .iter()
+        .take_while(|agent| agent.placement >= threshold);
+    (threshold, named.map(|agent| agent.uid).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stage_of_a_small_group_covers_only_its_share_of_later_agents() {
+        let unit = u64::MAX.div_ceil(100);
+        let tightened = |first: u64| {
+            let agents = (first..90).map(|at| UncoveredAgent {
+                uid: InstanceUid::from_u128(at.into()),
+                is_connected: true,
+                placement: at * unit,
+                matches: [false; STAGES_MAX],
+            });
+            let (threshold, named) = tighten(10, 89 * unit + 1, &mut agents.collect::<Vec<_>>());
+            (threshold / unit, named.len())
+        };
+        assert_eq!(tightened(89), (10, 1));
+        assert_eq!(tightened(0), (73, STAGE_NAMED_MAX));
+    }
+}

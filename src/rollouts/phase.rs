@@ -1,0 +1,80 @@
+//! The state of a rollout as operators see it.
+
+use ampora_raft::fleet::Fleet;
+use ampora_raft::records::{RolloutCounts, RolloutRecord, RolloutState, StageState};
+
+/// The names of all states.
+pub(crate) const STATES: [&str; 10] = [
+    "scheduled",
+    "running",
+    "soaking",
+    "waiting",
+    "paused",
+    "rolling_back",
+    "succeeded",
+    "rolled_back",
+    "cancelled",
+    "replaced",
+];
+
+/// Returns the state of a rollout, one of [`STATES`].
+pub(crate) fn state(fleet: &Fleet, record: &RolloutRecord) -> &'static str {
+    match record.state {
+        RolloutState::Running => running_state(fleet, record),
+        RolloutState::Paused => "paused",
+        RolloutState::RollingBack => "rolling_back",
+        RolloutState::Succeeded => "succeeded",
+        RolloutState::RolledBack => "rolled_back",
+        RolloutState::Cancelled => "cancelled",
+        RolloutState::Replaced => "replaced",
+    }
+}
+
+fn running_state(fleet: &Fleet, record: &RolloutRecord) -> &'static str {
+    let stage = record.stages.last().map(|stage| stage.state);
+    match (stage, record.held_until_ms) {
+        (None, Some(_)) => "scheduled",
+        (Some(StageState::Waiting), _) | (Some(_), Some(_)) => "waiting",
+        (Some(StageState::Soaking { .. }), None) => "soaking",
+        _ if watched_until_ms(fleet, record).is_some() && has_answered(record.counts) => "soaking",
+        _ => "running",
+    }
+}
+
+/// Returns whether every agent has a result and at least one has confirmed.
+fn has_answered(counts: RolloutCounts) -> bool {
+    let answered = [
+        counts.confirmed,
+        counts.failed,
+        counts.unhealthy,
+        counts.silent,
+    ]
+    .map(u64::from);
+    counts.confirmed > 0 && answered.iter().sum::<u64>() >= u64::from(counts.agents)
+}
+
+/// Returns the fleet time until which failures of a settled version still count.
+pub(crate) fn watched_until_ms(fleet: &Fleet, record: &RolloutRecord) -> Option<u64> {
+    let candidate = fleet.rollout(&record.group)?.candidate.as_ref()?;
+    let settled_ms = candidate
+        .settled_at_ms
+        .filter(|_| candidate.hash == record.to.hash)?;
+    Some(settled_ms.saturating_add(fleet.rollout_rules().confirm_timeout_ms))
+}
+
+/// The pause after a complete batch, and the shortest soak time. It catches agents that break right after they have
+/// applied the version.
+pub(crate) const PAUSE_MS: u64 = 2_000;
+
+/// Returns the fleet time until which the current stage soaks.
+pub(crate) fn soaks_until_ms(record: &RolloutRecord) -> Option<u64> {
+    let (opened, stage) = record
+        .stages
+        .iter()
+        .zip(&record.staged_plan()?.stages)
+        .next_back()?;
+    let StageState::Soaking { since_at_ms } = opened.state else {
+        return None;
+    };
+    Some(since_at_ms.saturating_add(PAUSE_MS.max(u64::from(stage.soak_seconds) * 1_000)))
+}

@@ -1,0 +1,184 @@
+//! Evaluates the start time and the change window of a plan.
+//!
+//! The time zone database is part of the program, so the result does not depend on the host.
+
+use ampora_raft::records::{ChangeWindow, StagedPlan};
+use jiff::civil::Date;
+use jiff::tz::TimeZone;
+use jiff::{Timestamp, ToSpan};
+
+/// The days that are searched, from yesterday. A weekly window may once fall into an hour that the clocks skip.
+const SEARCHED_DAYS: usize = 17;
+
+/// Whether a plan allows offers. Times are wall times.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Schedule {
+    /// It does, until its window closes, if it has one.
+    Open { until_ms: Option<u64> },
+    /// It does not before this time, which is `u64::MAX` if the window cannot be evaluated.
+    Closed { until_ms: u64 },
+}
+
+impl Schedule {
+    /// Evaluates a plan at a wall time.
+    pub(crate) fn of(plan: &StagedPlan, wall_ms: u64) -> Self {
+        let earliest_ms = wall_ms.max(plan.start_ms.unwrap_or(0));
+        let (from_ms, until_ms) = match plan
+            .window
+            .as_ref()
+            .map(|window| next_period(window, earliest_ms))
+        {
+            None => (earliest_ms, None),
+            Some(Some((from_ms, to_ms))) => (from_ms.max(earliest_ms), Some(to_ms)),
+            Some(None) => (u64::MAX, None),
+        };
+        if from_ms > wall_ms {
+            Self::Closed { until_ms: from_ms }
+        } else {
+            Self::Open { until_ms }
+        }
+    }
+
+    /// The time until which offers are held back.
+    pub(crate) fn held_until_ms(self) -> Option<u64> {
+        match self {
+            Self::Open { .. } => None,
+            Self::Closed { until_ms } => Some(until_ms),
+        }
+    }
+
+    /// The time of the next change.
+    pub(crate) fn changes_ms(self) -> Option<u64> {
+        match self {
+            Self::Open { until_ms } => until_ms,
+            Self::Closed { until_ms } => Some(until_ms),
+        }
+    }
+}
+
+/// Returns whether this is the IANA name of a time zone.
+pub(crate) fn is_time_zone(name: &str) -> bool {
+    TimeZone::get(name).is_ok_and(|zone| !zone.is_unknown())
+}
+
+/// Returns the start and end of the first period of a window that ends after `wall_ms`.
+fn next_period(window: &ChangeWindow, wall_ms: u64) -> Option<(u64, u64)> {
+    let zone = TimeZone::get(&window.time_zone).ok()?;
+    let now = Timestamp::from_millisecond(wall_ms.try_into().ok()?).ok()?;
+    let yesterday = zone.to_datetime(now).date().yesterday().ok()?;
+    // A local time that is skipped moves forward with the clocks. One that is repeated means the first.
+    let instant = |day: Date, minute: u16| {
+        let local = day
+            .at(0, 0, 0, 0)
+            .checked_add(i64::from(minute).minutes())
+            .ok()?;
+        u64::try_from(zone.to_timestamp(local).ok()?.as_millisecond()).ok()
+    };
+    yesterday
+        .series(1.day())
+        .take(SEARCHED_DAYS)
+        .find_map(|day| {
+            let weekday = usize::try_from(day.weekday().to_monday_zero_offset()).ok()?;
+            let last_day = if window.to_minute < window.from_minute {
+                day.tomorrow().ok()?
+            } else {
+                day
+            };
+            let (from_ms, to_ms) = (
+                instant(day, window.from_minute)?,
+                instant(last_day, window.to_minute)?,
+            );
+            (*window.days.get(weekday)? && to_ms > from_ms.max(wall_ms)).then_some((from_ms, to_ms))
+        })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::view::timestamp::{parse_rfc3339, rfc3339};
+
+    fn ms(time: &str) -> u64 {
+        parse_rfc3339(&format!("2027-{time}:00Z")).expect(time)
+    }
+
+    fn berlin(days: &[usize], from_hour: u16, to_hour: u16) -> StagedPlan {
+        StagedPlan {
+            window: Some(ChangeWindow {
+                days: std::array::from_fn(|day| days.contains(&day)),
+                from_minute: from_hour * 60,
+                to_minute: to_hour * 60,
+                time_zone: "Europe/Berlin".into(),
+            }),
+            ..StagedPlan::default()
+        }
+    }
+
+    /// Returns the times, in UTC, at which a schedule opens and closes. It must be closed at `from`.
+    fn changes<const N: usize>(plan: &StagedPlan, from: &str) -> [String; N] {
+        let mut now_ms = ms(from);
+        std::array::from_fn(|index| {
+            let schedule = Schedule::of(plan, now_ms);
+            assert_eq!(schedule.held_until_ms().is_some(), index % 2 == 0);
+            now_ms = schedule.changes_ms().expect("a change");
+            assert_eq!(Schedule::of(plan, now_ms - 1), schedule);
+            rfc3339(now_ms)[5..16].to_owned()
+        })
+    }
+
+    #[test]
+    fn a_window_follows_local_time_through_the_weeks_in_which_the_clocks_change() {
+        let monday_and_saturday = berlin(&[0, 5], 22, 4);
+        let spring = [
+            "03-22T21:00",
+            "03-23T03:00",
+            "03-27T21:00",
+            "03-28T02:00",
+            "03-29T20:00",
+            "03-30T02:00",
+        ];
+        assert_eq!(changes::<6>(&monday_and_saturday, "03-22T00:00"), spring);
+        let autumn = [
+            "10-25T20:00",
+            "10-26T02:00",
+            "10-30T20:00",
+            "10-31T03:00",
+            "11-01T21:00",
+            "11-02T03:00",
+        ];
+        assert_eq!(changes::<6>(&monday_and_saturday, "10-25T00:00"), autumn);
+    }
+
+    #[test]
+    fn a_window_in_the_skipped_hour_opens_a_week_later() {
+        assert_eq!(
+            changes::<2>(&berlin(&[6], 2, 3), "03-21T02:00"),
+            ["04-04T00:00", "04-04T01:00"]
+        );
+    }
+
+    #[test]
+    fn a_rollout_starts_in_the_first_window_after_its_start_time() {
+        let mut plan = berlin(&[0], 0, 24);
+        plan.start_ms = Some(ms("01-11T12:00"));
+        assert_eq!(
+            changes::<3>(&plan, "01-04T12:00"),
+            ["01-11T12:00", "01-11T23:00", "01-17T23:00"]
+        );
+        plan.window = None;
+        assert_eq!(changes::<1>(&plan, "01-04T12:00"), ["01-11T12:00"]);
+        assert_eq!(
+            Schedule::of(&plan, ms("01-11T12:00")),
+            Schedule::Open { until_ms: None }
+        );
+    }
+
+    #[test]
+    fn a_window_in_an_unknown_time_zone_stays_closed() {
+        let mut plan = berlin(&[0], 0, 24);
+        plan.window.as_mut().expect("a window").time_zone = "Mars/Olympus".into();
+        assert_eq!(
+            Schedule::of(&plan, ms("01-04T12:00")).held_until_ms(),
+            Some(u64::MAX)
+        );
+    }
+}

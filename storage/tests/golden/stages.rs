@@ -1,0 +1,149 @@
+//! Samples of staged rollouts.
+
+use std::sync::Arc;
+
+use ampora_raft::ids::{InstanceUid, RolloutId};
+use ampora_raft::outcome::{Outcome, Rejection};
+use ampora_raft::proposal::*;
+use ampora_raft::records::*;
+use ampora_raft::rows::{IdempotencyRow, Row};
+use ampora_raft::selector::Selector;
+
+const ID: RolloutId = RolloutId(300);
+const PER_GATE: PerGate = PerGate {
+    failed: 7,
+    unhealthy: 8,
+    disconnected: 9,
+};
+pub(crate) const COUNTS: RolloutCounts = RolloutCounts {
+    agents: 5,
+    confirmed: 4,
+    failed: 3,
+    unhealthy: 2,
+    silent: 1,
+};
+
+fn plan(on_gate: GateAction) -> Arc<StagedPlan> {
+    let scopes = [
+        StageScope::Selector(Selector::everyone()),
+        StageScope::Percent(100),
+    ];
+    Arc::new(StagedPlan {
+        stages: scopes
+            .map(|scope| Stage {
+                name: Some("canary".into()),
+                scope,
+                soak_seconds: 600,
+                is_manual: true,
+            })
+            .into(),
+        gates: Gates {
+            percent: PER_GATE,
+            min_agents: 3,
+        },
+        on_gate,
+        start_ms: Some(70_000),
+        window: Some(ChangeWindow {
+            days: std::array::from_fn(|day| day < 5),
+            from_minute: 1_320,
+            to_minute: 240,
+            time_zone: "Europe/Berlin".into(),
+        }),
+    })
+}
+
+pub(crate) fn proposals() -> Vec<Proposal> {
+    let mut all = vec![Proposal::StartRollout(Box::new(StartRollout {
+        group: "edge".into(),
+        configuration: "conf".into(),
+        version: Some(2),
+        rendered: Rendered::default(),
+        plan: Some(plan(GateAction::RollBack)),
+        held_until_ms: Some(80_000),
+        replaces: Some(ID),
+    }))];
+    let steps = [
+        StageMove::Open {
+            threshold: u64::MAX,
+            agents: 70_000,
+            named: vec![InstanceUid::max()],
+        },
+        StageMove::Soak,
+        StageMove::EndSoak,
+        StageMove::Hold(Some(5)),
+    ];
+    let steps = steps
+        .map(RolloutMove::Stage)
+        .into_iter()
+        .chain([RolloutMove::Fail]);
+    all.extend(steps.map(|to| {
+        Proposal::MoveRollout(MoveRollout {
+            group: "edge".into(),
+            seen: 300,
+            to,
+        })
+    }));
+    let commands = [
+        RolloutCommand::Advance { stage: Some(2) },
+        RolloutCommand::Cancel,
+    ];
+    all.extend(commands.map(|to| Proposal::SteerRollout { rollout: ID, to }));
+    all
+}
+
+pub(crate) fn rows() -> Vec<Row> {
+    let Row::RolloutRecord(base) = super::rows::rollouts::records().remove(0) else {
+        panic!("the first sample is a rollout");
+    };
+    let states = [
+        StageState::Running,
+        StageState::Soaking { since_at_ms: 1 },
+        StageState::Waiting,
+        StageState::Closed { closed_ms: 2 },
+    ];
+    let stages = states.map(|state| OpenedStage {
+        state,
+        threshold: 1 << 40,
+        named: vec![InstanceUid::max()],
+        opened_ms: 10,
+        counts: COUNTS,
+        counted: PER_GATE,
+        counted_since_at_ms: 11,
+        counted_since_ms: 12,
+    });
+    let records = Gate::ALL.map(|gate| {
+        Row::RolloutRecord(Arc::new(RolloutRecord {
+            plan: RolloutPlan::Staged(plan(GateAction::Pause)),
+            stages: stages.to_vec(),
+            held_until_ms: Some(80_000),
+            gate: Some(gate),
+            inherits_offers: true,
+            ..(*base).clone()
+        }))
+    });
+    let rejections = [
+        Rejection::InvalidPlan {
+            pointer: "/stages".into(),
+            detail: "why".into(),
+        },
+        Rejection::RolloutOpen {
+            rollout: ID,
+            started_by: "admin".into(),
+        },
+        Rejection::NoChange("edge".into()),
+        Rejection::VersionQuarantined("edge".into()),
+        Rejection::RolloutStarted(ID),
+        Rejection::RolloutPaused(ID),
+        Rejection::GateExceeded(ID),
+        Rejection::RolloutNotStaged(ID),
+    ];
+    let rejections = rejections.map(|rejection| {
+        Row::Idempotency(Arc::new(IdempotencyRow {
+            digest: [1; 32],
+            outcome: Outcome::Rejected(rejection),
+            index: 2,
+            at_ms: 3,
+        }))
+    });
+    records.into_iter().chain(rejections).collect()
+}

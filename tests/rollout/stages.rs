@@ -1,0 +1,224 @@
+//! Staged rollouts. The agents themselves count the offers that they receive.
+
+use ampora::simulate::{Profile, SimulatedFleet, SimulationPlan};
+use reqwest::Method;
+use serde_json::{Value, json};
+use tokio::runtime::Runtime;
+
+use super::fleet::{BAD, GOOD, WITHIN, plan};
+use crate::support::cluster::Cluster;
+use crate::support::eventually;
+
+/// The group `edge`, which runs a good version. A tenth of it has the label `ring=canary`. In both rings, 30 % of the
+/// agents react to the second version with the given profile.
+struct Rings {
+    all: Cluster,
+    /// Fragile and robust canaries, then the fragile and robust rest.
+    agents: Vec<SimulatedFleet>,
+    size: usize,
+    runtime: Runtime,
+}
+
+impl Rings {
+    fn new(all: Cluster, slots: &[u64], size: usize, fragile: Profile) -> Self {
+        let runtime = Runtime::new().expect("a runtime");
+        let nodes: Vec<_> = slots.iter().map(|slot| all.node(*slot)).collect();
+        let parts = [
+            ("canary", 3, fragile),
+            ("canary", 7, Profile::Idle),
+            ("rest", 27, fragile),
+            ("rest", 63, Profile::Idle),
+        ];
+        let agents = (1..)
+            .zip(parts)
+            .map(|(seed, (ring, percent, profile))| {
+                let plan = SimulationPlan {
+                    labels: vec![("ring".to_owned(), ring.to_owned())],
+                    per_socket: 5,
+                    seed,
+                    ..plan(&nodes, size * percent / 100, profile)
+                };
+                runtime
+                    .block_on(SimulatedFleet::start(plan))
+                    .expect("an address")
+            })
+            .collect();
+        all.assign_to(1, "edge", "*", GOOD);
+        let form = json!({"files": [{"body": BAD}]});
+        all.change(1, Method::POST, "/configurations/edge/versions", &form);
+        let rings = Self {
+            all,
+            agents,
+            size,
+            runtime,
+        };
+        rings.until_all_run(1);
+        rings
+    }
+
+    fn until(&self, slot: u64, path: &str, what: &str, is_so: impl Fn(&Value) -> bool) -> Value {
+        let mut last = Value::Null;
+        self.all.until_within(WITHIN, slot, path, what, |shown| {
+            is_so(shown).then(|| last = shown.clone())
+        });
+        last
+    }
+
+    fn until_all_run(&self, version: u32) {
+        self.until(
+            1,
+            "/groups/edge",
+            "all agents run the settled version",
+            |group| group["settled"]["version"] == version && group["confirmed"] == self.size,
+        );
+    }
+
+    fn newest_id(&self) -> String {
+        self.all.get(1, "/rollouts")["items"][0]["id"]
+            .as_str()
+            .expect("an id")
+            .to_owned()
+    }
+
+    /// Starts a rollout to the canaries and then to all. Returns its path.
+    fn start(&self, soak_seconds: u32) -> String {
+        let form = json!({
+            "group": "edge",
+            "configuration": {"name": "edge", "version": 2},
+            "replaces": self.newest_id(),
+            "stages": [{"selector": "ring=canary", "soak_seconds": soak_seconds}, {"percent": 100}],
+        });
+        let (status, rollout) = self.all.change(1, Method::POST, "/rollouts", &form);
+        assert_eq!(status, 201, "{rollout}");
+        format!("/rollouts/{}", rollout["id"].as_str().expect("an id"))
+    }
+
+    /// Waits for the rollback, and checks that only canaries have ever received the version.
+    fn assert_contained(&self, path: &str, gate: &str) {
+        let rollout = self.until(1, path, "the rollout has ended", |rollout| {
+            rollout["ended_at"].is_string()
+        });
+        let stages = &rollout["stages"];
+        assert_eq!(
+            [
+                &rollout["state"],
+                &rollout["gate"],
+                &stages[0]["state"],
+                &stages[1]["state"]
+            ],
+            ["rolled_back", gate, "stopped", "pending"],
+            "{rollout:#}"
+        );
+        self.until_all_run(1);
+        let offers: Vec<_> = self
+            .agents
+            .iter()
+            .map(|part| part.summary().bad_offers)
+            .collect();
+        assert!(offers[0] > 0 && offers.ends_with(&[0, 0]), "{offers:?}");
+    }
+}
+
+#[test]
+fn a_version_that_some_agents_reject_is_stopped_inside_its_stage() {
+    let rings = Rings::new(Cluster::of_three(), &[1, 2, 3], 100, Profile::Refusing);
+    rings.assert_contained(&rings.start(0), "failed");
+}
+
+#[test]
+fn agents_that_vanish_during_the_soak_time_roll_the_version_back() {
+    let all = Cluster::one_with(&["rollout.confirm_timeout_seconds=1"]);
+    let mut rings = Rings::new(all, &[1], 100, Profile::Idle);
+    let path = rings.start(3_600);
+    rings.until(1, &path, "the canaries soak", |rollout| {
+        rollout["state"] == "soaking" && rollout["stages"][0]["confirmed"] == 10
+    });
+    rings.size -= rings.runtime.block_on(rings.agents.remove(1).stop()).agents;
+    rings.assert_contained(&path, "disconnected");
+    for name in [
+        r#"ampora_rollout_gate_fired_total{gate="disconnected"}"#,
+        r#"ampora_rollout_state_transitions_total{from="soaking",to="rolling_back"}"#,
+        r#"ampora_rollouts{state="rolled_back"}"#,
+    ] {
+        eventually(name, WITHIN, || {
+            (rings.all.metric(1, name) == 1.0).then_some(())
+        });
+    }
+}
+
+#[test]
+fn a_plan_from_the_command_line_reaches_the_agents_of_its_preview() {
+    let rings = Rings::new(Cluster::of_one(), &[1], 100, Profile::Idle);
+    let file = rings.all.home_of(1).join("plan.yaml");
+    let soon = time::OffsetDateTime::now_utc() + time::Duration::SECOND;
+    let soon = soon
+        .format(&time::format_description::well_known::Rfc3339)
+        .expect("a time");
+    let stages = "[{percent: 25, advance: manual}, {percent: 100}]";
+    std::fs::write(&file, format!("start_at: {soon}\nstages: {stages}")).expect("a file");
+    let (file, first) = (file.to_str().expect("a path"), rings.newest_id());
+    let run = |args: &[&str]| rings.all.run(1, &[&["rollouts"], args].concat());
+    let start = [
+        "start",
+        "edge",
+        "--config=edge@2",
+        "--plan",
+        file,
+        "--replaces",
+        &first,
+        "--output=name",
+    ];
+    let preview = run(&[&start[..], &["--dry-run"]].concat());
+    let id = run(&start).trim().to_owned();
+    let rollout = rings.until(
+        1,
+        &format!("/rollouts/{id}"),
+        "the first stage waits",
+        |rollout| rollout["state"] == "waiting" && rollout["stages"][0]["confirmed"] == 25,
+    );
+    let [start, opened] = [&rollout["start_at"], &rollout["stages"][0]["opened_at"]]
+        .map(|time| time.as_str().expect("a time"));
+    assert!(start <= opened, "{rollout:#}");
+    let agents = rings.all.get(1, "/agents?limit=100");
+    let agents = agents["items"].as_array().expect("a list").iter();
+    let reached = agents.filter(|agent| agent["config"]["desired"]["version"] == 2);
+    let mut reached: Vec<_> = reached
+        .filter_map(|agent| agent["instance_uid"].as_str())
+        .collect();
+    reached.sort_unstable();
+    assert_eq!(reached, preview.lines().take(25).collect::<Vec<_>>());
+    let shown = run(&["show", &id]);
+    assert!(shown.contains("waiting  ########## 25 of 25"), "{shown}");
+    run(&["advance", &id]);
+    rings.until_all_run(2);
+}
+
+mod nightly {
+    use super::*;
+
+    /// Unhealthy agents count after 30 s, so the faults fall between the offers and the decision.
+    #[test]
+    fn a_stage_contains_a_version_while_the_leader_is_killed_and_a_node_is_cut_off() {
+        let mut rings = Rings::new(
+            Cluster::three_on_a_net(&[]),
+            &[1, 2, 3],
+            2_000,
+            Profile::Breaking,
+        );
+        let path = rings.start(0);
+        eventually("the first offer", WITHIN, || {
+            (rings.agents[0].summary().bad_offers > 0).then_some(())
+        });
+        let leader = rings.all.leader(1);
+        let place = rings.all.kill_in_place(leader);
+        let cut_off = rings.all.other(leader);
+        rings.all.net().isolate(cut_off);
+        assert_eq!(rings.all.get(cut_off, &path)["gate"], Value::Null);
+        rings.all.start_in_place(&place);
+        rings.until(leader, &path, "the majority stops the rollout", |rollout| {
+            rollout["gate"].is_string()
+        });
+        rings.all.net().heal();
+        rings.assert_contained(&path, "unhealthy");
+    }
+}
