@@ -19,17 +19,19 @@ afterEach(() => {
   vi.unstubAllGlobals()
 })
 
-it('changes a row in its place, and only what the event says of it', () => {
+it('changes a row in its place, and refetches its labels', () => {
   const key = ['agents', 'page', {}]
   const rows = ['a', 'b'].map((uid) => ({ instance_uid: uid, name: uid, labels: { env: 'prod', region: 'eu' } }))
   client.setQueryData(key, { items: rows })
-  refresher.apply([event('agent.changed', { instance_uid: 'b', name: 'new', labels: { env: 'lab' } })])
+  refresher.apply([event('agent.changed', { instance_uid: 'b', name: 'new', labels: {} })])
   refresher.apply([event('agent.changed', { instance_uid: 'elsewhere', labels: {} })])
-  const changed = { instance_uid: 'b', name: 'new', labels: { env: 'lab', region: 'eu' } }
+  const changed = { instance_uid: 'b', name: 'new', labels: { env: 'prod', region: 'eu' } }
   expect(client.getQueryData(key)).toEqual({ items: [rows[0], changed] })
+  vi.runOnlyPendingTimers()
+  expect(client.getQueryState(key)?.isInvalidated).toBe(true)
 })
 
-it('asks once for many events, and not again while the answer is on its way', async () => {
+it('refetches once for many events, and not while a request is pending', async () => {
   const invalidate = vi.spyOn(client, 'invalidateQueries')
   const fetching = vi.spyOn(client, 'isFetching').mockReturnValue(1)
   for (let round = 0; round < 500; round++) refresher.apply([event('group.changed', { name: 'prod' })])

@@ -25,13 +25,15 @@ interface Rows {
   items: AgentRow[]
 }
 
-function changeRow(client: QueryClient, row: AgentRow) {
-  client.setQueriesData<Rows>({ queryKey: ['agents', 'page'] }, (page) => {
-    if (!page?.items.some((old) => old.instance_uid === row.instance_uid)) return page
-    const changed = (old: AgentRow) =>
-      old.instance_uid === row.instance_uid ? { ...old, ...row, labels: { ...old.labels, ...row.labels } } : old
-    return { ...page, items: page.items.map(changed) }
-  })
+/** Updates all rows of a batch at once, because every update compares the whole page. */
+function changeRows(client: QueryClient, rows: Map<string, AgentRow>) {
+  const changed = (old: AgentRow) => {
+    const row = rows.get(old.instance_uid)
+    return row ? { ...old, ...row, labels: old.labels } : old
+  }
+  client.setQueriesData<Rows>({ queryKey: ['agents', 'page'] }, (page) =>
+    page?.items.some((old) => rows.has(old.instance_uid)) ? { ...page, items: page.items.map(changed) } : undefined,
+  )
 }
 
 /** Applies events to the queries of one tab. */
@@ -41,15 +43,22 @@ export class Refresher {
   constructor(private readonly client: QueryClient) {}
 
   apply(events: LiveEvent[]) {
+    const rows = new Map<string, AgentRow>()
     for (const { kind, object } of events) {
       const topic = kind.split('.')[0] ?? ''
       if (kind === 'resync') this.refresh([])
       else if (topic !== 'agent') for (const key of CONCERNED[topic] ?? []) this.refresh(key)
       else {
-        if (kind !== 'agent.forgotten') changeRow(this.client, object as unknown as AgentRow)
-        this.refresh(['agents', object.instance_uid])
+        const row = object as unknown as AgentRow
+        if (kind !== 'agent.forgotten') rows.set(row.instance_uid, row)
+        const key = ['agents', row.instance_uid]
+        if (this.client.getQueryState(key)) this.refresh(key)
       }
     }
+    if (!rows.size) return
+    changeRows(this.client, rows)
+    // Events carry no labels.
+    this.refresh(['agents', 'page'])
   }
 
   /** Schedules one refetch, however many events need it. */
