@@ -42,7 +42,7 @@ it('rows are updated in place, even when they stop matching, and tabs share one 
   await node.simulate('added', 1, '--label=env=lab')
   await sees(page, '1 new, refresh')
   await sees(page, /^moved$/)
-  await until('one stream', () => relay.streams === 1)
+  await until('one stream', () => relay.streams.size === 1)
   expect(await page.locator('tbody a').allTextContents()).toEqual(['lab-01', 'lab-02'])
   await button(page, '1 new, refresh').click()
   await sees(page, 'added-01')
@@ -80,7 +80,7 @@ it.each([
 ] as const)('if the API fails (%s), the page says so, keeps its rows and recovers', async (fault, message) => {
   const page = await openAgents('text=web')
   await sees(page, 'agents match')
-  await until('the stream', () => relay.streams)
+  await until('the stream', () => relay.streams.size)
   relay.fail(fault)
   await sees(page, message)
   expect(await page.locator('tbody tr').count()).toBe(5)

@@ -1,6 +1,6 @@
 /**
- * Measures the dashboard with a large fleet: loading, interactions, the cost for the node, and memory over time.
- * Usage: `AMPORA_BIN=… npm run measure -- [AGENTS] [MINUTES]`, with a release build.
+ * Measures the dashboard with a large fleet: loading, interactions, and the cost for the node.
+ * Usage: `AMPORA_BIN=… npm run measure -- [AGENTS]`, with a release build.
  */
 import { readFileSync } from 'node:fs'
 import { setTimeout } from 'node:timers/promises'
@@ -8,9 +8,8 @@ import type { Browser, Page } from 'playwright-core'
 import { launch, newPage, open } from './chromium'
 import { AmporaNode, cleanUp } from './node'
 
-const ROUNDS = 20
+const ROUNDS = 40
 const SITES = 4
-const CHANGES_PER_SECOND = 500
 
 function report(what: string, times: number[]) {
   const sorted = times.toSorted((a, b) => a - b)
@@ -38,25 +37,36 @@ async function loading(browser: Browser, node: AmporaNode, path: string, selecto
   report(`${path} usable after ${(bytes / 1_000).toFixed(0)} kB`, times)
 }
 
-/** Measures the time from a click until the table has other rows. */
+/** Clicks, and waits until other rows are painted. This function runs in the browser. */
+async function timeClick(element: HTMLElement) {
+  const first = () => document.querySelector('tbody a')?.textContent
+  performance.clearResourceTimings()
+  const [before, start] = [first(), performance.now()]
+  element.click()
+  while (first() === before) await new Promise(requestAnimationFrame)
+  // Layout and paint follow the callbacks of a frame.
+  await new Promise((resolve) => window.setTimeout(resolve))
+  const total = performance.now() - start
+  const request = performance
+    .getEntriesByType('resource')
+    .find(({ name, startTime }) => startTime >= start && name.includes('/agents?'))
+  return { total, request: request?.duration ?? 0 }
+}
+
 async function interaction(page: Page, what: string, selector: (round: number) => string) {
   const times = []
   for (let round = 0; round < ROUNDS; round++) {
     await setTimeout(300)
-    times.push(
-      await page
-        .locator(selector(round))
-        .first()
-        .evaluate(async (element: HTMLElement) => {
-          const first = () => document.querySelector('tbody a')?.textContent
-          const [before, start] = [first(), performance.now()]
-          element.click()
-          while (first() === before) await new Promise(requestAnimationFrame)
-          return performance.now() - start
-        }),
-    )
+    times.push(await page.locator(selector(round)).first().evaluate(timeClick))
   }
-  report(what, times)
+  report(
+    what,
+    times.map(({ total }) => total),
+  )
+  report(
+    '  its request',
+    times.map(({ request }) => request),
+  )
 }
 
 async function serverLoad(node: AmporaNode, what: string) {
@@ -69,27 +79,7 @@ async function serverLoad(node: AmporaNode, what: string) {
   console.log(`node ${what}: ${((ticks() - before) / 30).toFixed(1)} % of a core`)
 }
 
-/** Changes the visible agents continuously, and prints the size of the heap. */
-async function memory(page: Page, node: AmporaNode, minutes: number) {
-  await open(page, '/agents?sort=name&labels=round')
-  const { items } = await node.get('/agents?sort=name&fields=row&limit=100')
-  const session = await page.context().newCDPSession(page)
-  let changes = 0
-  const change = () =>
-    node.call('PUT', `/agents/${items[changes++ % items.length].instance_uid}/labels`, { round: String(changes) })
-  const start = Date.now()
-  for (let step = 1; step <= 10; step++) {
-    while (Date.now() - start < minutes * 6_000 * step) {
-      await Promise.all(Array.from({ length: 25 }, change))
-      await setTimeout(Math.max(0, start + (changes * 1_000) / CHANGES_PER_SECOND - Date.now()))
-    }
-    await session.send('HeapProfiler.collectGarbage')
-    const { usedSize } = await session.send('Runtime.getHeapUsage')
-    console.log(`${((Date.now() - start) / 1_000).toFixed(0)} s, ${changes} changes: ${(usedSize / 1e6).toFixed(1)} MB`)
-  }
-}
-
-export async function main([agents = '100000', minutes = '60']: string[]) {
+export async function main([agents = '100000']: string[]) {
   const browser = await launch()
   try {
     const node = await AmporaNode.serve(['log.level=error'])
@@ -115,7 +105,6 @@ export async function main([agents = '100000', minutes = '60']: string[]) {
     await interaction(page, 'sort', () => 'thead button')
     await interaction(page, 'next page', () => '[aria-label="Next page"]')
     await serverLoad(node, 'with the agents page open')
-    await memory(page, node, Number(minutes))
   } finally {
     await Promise.all([browser.close(), cleanUp()])
   }

@@ -9,8 +9,8 @@ export type Fault = 429 | 503 | 'silent' | 'lose-writes'
 
 export class Relay {
   url = ''
-  /** The number of open event streams. */
-  streams = 0
+  /** The open event streams. */
+  readonly streams = new Set<ServerResponse>()
   private fault?: Fault
   private readonly server = createServer({ keepAliveTimeout: 0 }, (from, to) => this.forward(from, to))
 
@@ -34,13 +34,10 @@ export class Relay {
     const fault = url.startsWith('/api/') ? this.fault : undefined
     if (fault === 'silent') return
     if (typeof fault === 'number') return void to.writeHead(fault, { 'Retry-After': 1 }).end()
-    if (url.startsWith('/api/v1/events')) {
-      this.streams++
-      to.on('close', () => this.streams--)
-    }
     const call = request(this.upstream + url, { method, headers, agent: false }, (answer) => {
       if (fault === 'lose-writes' && method !== 'GET') return to.destroy()
       to.writeHead(answer.statusCode!, answer.headers).flushHeaders()
+      if (url.startsWith('/api/v1/events')) this.streams.add(to.on('close', () => this.streams.delete(to)))
       pipeline(answer, to, () => {})
     })
     to.on('close', () => call.destroy())
