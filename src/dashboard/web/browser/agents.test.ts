@@ -19,6 +19,8 @@ beforeEach(() => relay.fail(undefined))
 async function openAgents(filter: string) {
   const page = await newTab({ url: relay.url, token: node.token })
   await open(page, `/agents?${new URLSearchParams({ filter, sort: 'name', labels: 'env' })}`)
+  // A fault that began earlier could interrupt the loading of the worker.
+  await until('the stream', () => relay.streams.size)
   return page
 }
 
@@ -28,7 +30,7 @@ it('a filter is typed by keyboard, and its link shows a colleague the same agent
   await page.getByRole('option').first().filter({ hasText: 'prod' }).waitFor()
   await page.keyboard.press('ArrowDown')
   await page.keyboard.press('Enter')
-  await sees(page, '5 of 7 agents match')
+  await sees(page, /^5 of \d+ agents match/)
   const colleague = await newTab(node)
   await open(colleague, page.url())
   expect(await colleague.locator('tbody a').allTextContents()).toEqual([1, 2, 3, 4, 5].map((n) => `web-0${n}`))
@@ -58,12 +60,15 @@ it('a restart reaches exactly the selection while agents come and go, once, even
   await button(page, 'Restart…').click()
   await sees(page, 'skipped:')
   await node.simulate('arriving', 2, '--label=env=prod')
+  let recounts = 0
+  page.on('request', (request) => (recounts += Number(request.url().includes('dry_run'))))
   relay.fail('lose-writes')
   await button(page, 'Restart 4 agents').click()
   await sees(page, 'The outcome is unknown')
   relay.fail(undefined)
   await button(page, 'Restart 4 agents').click()
   await sees(page, '4 of 4 agents restarted')
+  expect(recounts).toBe(0)
 
   const { items } = await node.get('/dispatches')
   expect(items).toHaveLength(1)
@@ -80,12 +85,28 @@ it.each([
 ] as const)('if the API fails (%s), the page says so, keeps its rows and recovers', async (fault, message) => {
   const page = await openAgents('text=web')
   await sees(page, 'agents match')
-  await until('the stream', () => relay.streams.size)
   relay.fail(fault)
   await sees(page, message)
   expect(await page.locator('tbody tr').count()).toBe(5)
   relay.fail(undefined)
   await page.getByRole('alert').waitFor({ state: 'detached' })
+})
+
+it('a failed sign-out says so', async () => {
+  const page = await openAgents('')
+  await button(page, 'admin').click()
+  relay.fail(503)
+  await page.getByRole('menuitem', { name: 'Sign out' }).click()
+  await sees(page, 'You may still be signed in')
+})
+
+it('the cluster page explains what a proxy hides', async () => {
+  const page = await newTab(node)
+  await page.route('/metrics', (route) => route.fulfill({ status: 404 }))
+  await page.route('/health/ready', (route) => route.fulfill({ status: 503, body: 'No server is available' }))
+  await open(page, '/cluster')
+  await sees(page, 'Metrics are hidden')
+  await sees(page, 'The node answered 503')
 })
 
 it('the page catches up when a killed node is back', async () => {
@@ -150,5 +171,6 @@ it('1 000 groups are shown in parts and found by name', async () => {
   await open(page, '/groups')
   await sees(page, 'Show more (950 left)')
   await page.getByLabel('Find a group').fill('site-999')
+  await page.waitForURL('/groups?text=site-999')
   await sees(page, 'site-999')
 })

@@ -8,7 +8,7 @@ import { beforeAll, expect, it } from 'vitest'
 import { parse, stringify } from 'yaml'
 import { button, open, sees } from './chromium'
 import { newTab } from './fixture'
-import { AmporaNode, Program, TARGET, temporaryDirectory } from './node'
+import { AmporaNode, Program, TARGET, temporaryDirectory, until } from './node'
 
 const COLLECTOR = join(TARGET, 'interop/bin/otelcol-quiet')
 const SUPERVISOR = join(TARGET, 'interop/bin/opampsupervisor')
@@ -89,7 +89,10 @@ it('an operator adds an agent, sees a version applied, and lifts the quarantine 
   await button(page, 'Lift…').click()
   await button(page, 'Lift quarantine').click()
   await sees(agent, 'Up to date')
-  expect((await fetch(`http://127.0.0.1:${port}/v1/traces`)).status).toBe(405)
+  await until(
+    'the receiver',
+    async () => (await fetch(`http://127.0.0.1:${port}/v1/traces`).catch(() => null))?.status === 405,
+  )
 
   await button(agent, 'Adopt…').click()
   await agent.getByRole('dialog').getByLabel('Name').fill('adopted')

@@ -27,7 +27,7 @@ it('a token signs in at the shared address, until it is revoked', async () => {
   await button(page, 'New group').focus()
   await sees(page, 'signed in as viewer')
   // This client has the cookie, but sends neither `Origin` nor `Sec-Fetch-Site`.
-  expect((await page.request.post('/api/v1/session/links')).status()).toBe(403)
+  expect((await page.request.post('/api/v1/session/links')).status(third)).toBe(403)
   await node.call('DELETE', `/tokens/${id}`)
   await sees(page, 'Your session has ended')
 })
@@ -61,10 +61,27 @@ it('a trusted proxy names the user', async () => {
   await sees(page, 'Signed in as ada, operator')
 })
 
-it('a session starts and ends on every node, and can only read without a quorum', async () => {
+/** Changes the role of a node. The cluster refuses that during an election, so the action is repeated. */
+async function changeRole(page: Page, name: string, verb: string, role: RegExp) {
+  await button(page, `Actions for ${name}`).click()
+  await page.getByRole('menuitem', { name: verb }).click()
+  await page.getByRole('dialog').waitFor()
+  await until(verb, () =>
+    page
+      .getByRole('dialog')
+      .getByRole('button', { name: verb })
+      .evaluateAll(([confirm]: HTMLElement[]) => {
+        confirm?.click()
+        return !confirm
+      }),
+  )
+  await page.getByRole('row', { name }).getByText(role).waitFor()
+}
+
+it('a session works and ends on every node, changes roles, and can only read without a quorum', async () => {
   const { token } = await node.call('POST', '/cluster/join-tokens', { uses: 2 })
   const second = await AmporaNode.serve([`cluster.join=${token}`])
-  const third = await AmporaNode.serve([`cluster.join=${token}`])
+  const third = await AmporaNode.serve(['node.name=third', `cluster.join=${token}`])
   await until('three voters', async () => {
     const { nodes, quorum } = await node.get('/cluster')
     return quorum && nodes.filter(({ role }: { role: string }) => role === 'voter').length === 3
@@ -72,9 +89,12 @@ it('a session starts and ends on every node, and can only read without a quorum'
   const page = await newTab(node)
   const [cookie] = await page.context().cookies()
   const headers = { Cookie: `${cookie!.name}=${cookie!.value}` }
-  const status = async () => (await fetch(`${third.url}/api/v1/session`, { headers })).status
-  await until('the session on the third node', async () => (await status()) === 200)
-  await open(page, `${second.url}/settings`)
+  const status = async ({ url }: AmporaNode) => (await fetch(`${url}/api/v1/session`, { headers })).status
+  for (const other of [second, third]) await until('the session', async () => (await status(other)) === 200)
+  await open(page, `${second.url}/cluster`)
+  await changeRole(page, 'third', 'Demote', /^Learner \(demoted/)
+  await changeRole(page, 'third', 'Promote', /^(Voter|Leader)$/)
+  await page.getByRole('link', { name: 'Settings' }).click()
   await button(page, 'Sign out').click()
   await until('its end on the third node', async () => (await status()) === 401)
   await sees(page, 'Sign in to Ampora')
@@ -84,6 +104,6 @@ it('a session starts and ends on every node, and can only read without a quorum'
   await open(page, await third.run('dashboard'))
   await sees(page, 'The cluster has no leader')
   await open(page, `${third.url}/cluster`)
-  await button(page, 'Add a node').hover()
+  await button(page, 'Add a node').focus()
   await sees(page, 'This session began without a quorum')
 })

@@ -21,7 +21,8 @@ export const reachQuery = (action: Action, choice: Choice) =>
       done(
         api.POST('/api/v1/dispatches', { params: { query: { dry_run: true } }, body: bodyOf(action, choice) }),
       ) as Promise<DispatchReach>,
-    staleTime: 0,
+    // The count is part of the request. If it changed after a lost response, trying again would be a second action.
+    staleTime: 'static',
     gcTime: 0,
   })
 

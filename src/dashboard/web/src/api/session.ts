@@ -1,5 +1,5 @@
 import { queryOptions } from '@tanstack/react-query'
-import { answer, api, done, withSecret } from './client'
+import { answer, api, ApiError, done, withSecret } from './client'
 
 /** The current user. Fails with 401 without a session. */
 export const sessionQuery = queryOptions({
@@ -12,7 +12,12 @@ export const sessionQuery = queryOptions({
 export const signIn = (proof: { token: string } | { code: string }) =>
   done(api.POST('/api/v1/session', { body: proof }))
 
-export const signOut = () => done(api.DELETE('/api/v1/session'))
+/** Ends the browser session. It succeeds if the browser is signed out afterwards, whatever the response was. */
+export const signOut = () =>
+  done(api.DELETE('/api/v1/session')).catch(async (error: unknown) => {
+    const session = await answer(api.GET('/api/v1/session')).catch((cause: unknown) => cause)
+    if (!(session instanceof ApiError && session.status === 401)) throw error
+  })
 
 /** Creates a single-use login link that is valid for a minute. */
 export const createLink = async () => withSecret(await done(api.POST('/api/v1/session/links')), 'url')

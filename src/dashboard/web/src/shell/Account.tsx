@@ -1,17 +1,17 @@
 import { Menu } from '@mantine/core'
 import { useDisclosure } from '@mantine/hooks'
 import { IconUserCircle } from '@tabler/icons-react'
-import { useMutation, useQuery } from '@tanstack/react-query'
-import { sessionQuery, signOut } from '~/api/session'
+import { useQuery } from '@tanstack/react-query'
+import { sessionQuery } from '~/api/session'
 import { ROLES } from '~/session/permission'
+import { useSignOut } from '~/session/sign-out'
 import { LinkDialog } from './LinkDialog'
 
 /** The menu of the current user. */
 export function Account({ className }: { className?: string }) {
   const { data } = useQuery(sessionQuery)
   const [linking, link] = useDisclosure(false)
-  // Reloading discards the cached data of this user.
-  const leave = useMutation({ mutationFn: signOut, onSettled: () => location.assign('/') })
+  const signOut = useSignOut()
   if (!data) return null
   const role = ROLES[data.role]
   return (
@@ -30,13 +30,14 @@ export function Account({ className }: { className?: string }) {
           {data.via === 'cookie' ? (
             <>
               <Menu.Item onClick={link.open}>Sign in another browser…</Menu.Item>
-              <Menu.Item onClick={() => leave.mutate()}>Sign out</Menu.Item>
+              <Menu.Item onClick={signOut.start}>Sign out</Menu.Item>
             </>
           ) : (
             <Menu.Item disabled>Signed in by a proxy</Menu.Item>
           )}
         </Menu.Dropdown>
       </Menu>
+      {signOut.failure}
       {linking && <LinkDialog onClose={link.close} />}
     </>
   )

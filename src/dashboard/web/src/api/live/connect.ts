@@ -15,6 +15,8 @@ function throughWorker(sink: Sink): Connection {
   const tell = (message: ToStream) => worker.port.postMessage(message)
   worker.port.onmessage = ({ data }: MessageEvent<FromStream>) =>
     data.type === 'events' ? sink.events(data.events) : sink.state(data.state)
+  // The worker's script did not load, so the page falls back to polling.
+  worker.onerror = () => sink.state('lost')
   const alive = setInterval(() => tell({ type: 'alive' }), ALIVE_MS)
   const bye = () => tell({ type: 'bye' })
   addEventListener('pagehide', bye)

@@ -1,15 +1,16 @@
 import { Button } from '@mantine/core'
-import { useMutation, useQuery } from '@tanstack/react-query'
-import { sessionQuery, signOut } from '~/api/session'
+import { useQuery } from '@tanstack/react-query'
+import { sessionQuery } from '~/api/session'
 import { exactTime } from '~/domain/format'
 import { ROLES } from '~/session/permission'
+import { useSignOut } from '~/session/sign-out'
 import { Section } from '~/ui/Section'
 import classes from './SettingsPage.module.css'
 
 /** The current browser session. */
 export function ThisBrowser() {
   const { data } = useQuery(sessionQuery)
-  const leave = useMutation({ mutationFn: signOut, onSettled: () => location.assign('/') })
+  const signOut = useSignOut()
   if (!data) return null
   const { word, may } = ROLES[data.role]
   return (
@@ -20,11 +21,12 @@ export function ThisBrowser() {
           {data.expires_at && `, until ${exactTime(data.expires_at)}`}.<span className="quiet"> {may}</span>
         </p>
         {data.via === 'cookie' && (
-          <Button loading={leave.isPending} onClick={() => leave.mutate()}>
+          <Button loading={signOut.isPending} onClick={signOut.start}>
             Sign out
           </Button>
         )}
       </div>
+      {signOut.failure}
     </Section>
   )
 }
