@@ -34,11 +34,11 @@ export class Relay {
     const fault = url.startsWith('/api/') ? this.fault : undefined
     if (fault === 'silent') return
     if (typeof fault === 'number') return void to.writeHead(fault, { 'Retry-After': 1 }).end()
-    const call = request(this.upstream + url, { method, headers, agent: false }, (answer) => {
+    const call = request(this.upstream + url, { method, headers, agent: false }, (response) => {
       if (fault === 'lose-writes' && method !== 'GET') return to.destroy()
-      to.writeHead(answer.statusCode!, answer.headers).flushHeaders()
+      to.writeHead(response.statusCode!, response.headers).flushHeaders()
       if (url.startsWith('/api/v1/events')) this.streams.add(to.on('close', () => this.streams.delete(to)))
-      pipeline(answer, to, () => {})
+      pipeline(response, to, () => {})
     })
     to.on('close', () => call.destroy())
     from.pipe(call).on('error', () => to.destroy())

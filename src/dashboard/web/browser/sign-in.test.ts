@@ -27,7 +27,7 @@ it('a token signs in at the shared address, until it is revoked', async () => {
   await button(page, 'New group').focus()
   await sees(page, 'signed in as viewer')
   // This client has the cookie, but sends neither `Origin` nor `Sec-Fetch-Site`.
-  expect((await page.request.post('/api/v1/session/links')).status(third)).toBe(403)
+  expect((await page.request.post('/api/v1/session/links')).status()).toBe(403)
   await node.call('DELETE', `/tokens/${id}`)
   await sees(page, 'Your session has ended')
 })
@@ -96,7 +96,7 @@ it('a session works and ends on every node, changes roles, and can only read wit
   await changeRole(page, 'third', 'Promote', /^(Voter|Leader)$/)
   await page.getByRole('link', { name: 'Settings' }).click()
   await button(page, 'Sign out').click()
-  await until('its end on the third node', async () => (await status()) === 401)
+  await until('its end on the third node', async () => (await status(third)) === 401)
   await sees(page, 'Sign in to Ampora')
 
   await Promise.all([node, second].map(({ program }) => program.stop('SIGKILL')))

@@ -1,5 +1,5 @@
 import { infiniteQueryOptions } from '@tanstack/react-query'
-import { answer, api } from './client'
+import { unwrap, api } from './client'
 import { BY_EVENTS } from './refresh'
 
 interface ActivityFilter {
@@ -14,7 +14,7 @@ export const activityQuery = (filter: ActivityFilter) =>
   infiniteQueryOptions({
     queryKey: ['activity', filter],
     queryFn: ({ pageParam }) =>
-      answer(api.GET('/api/v1/activity', { params: { query: { ...filter, limit: PAGE, continue: pageParam } } })),
+      unwrap(api.GET('/api/v1/activity', { params: { query: { ...filter, limit: PAGE, continue: pageParam } } })),
     initialPageParam: undefined as string | undefined,
     getNextPageParam: (last) => last.continue ?? undefined,
     maxPages: 20,

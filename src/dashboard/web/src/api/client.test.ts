@@ -1,21 +1,23 @@
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
-import { answer, api, ApiError, done, withSecret } from './client'
+import { unwrap, api, ApiError, unwrapWrite, withSecret } from './client'
 
 const problem = (status: number, body = {}) =>
   new Response(JSON.stringify({ code: 'busy', detail: 'Too much to do.', ...body }), { status })
 
 /** Records requests and returns these responses in order. The last one repeats. */
 let keys: (string | null)[]
-const respond = (...answers: (Response | Error)[]) =>
+const respond = (...responses: (Response | Error)[]) =>
   vi.stubGlobal('fetch', (request: Request) => {
     keys.push(request.headers.get('Idempotency-Key'))
-    const next = answers.length > 1 ? answers.shift()! : answers[0]!
+    const next = responses.length > 1 ? responses.shift()! : responses[0]!
     return next instanceof Error ? Promise.reject(next) : Promise.resolve(next.clone())
   })
 
 const restart = async (uid: string) => {
   const body = { action: { restart: {} }, target: { agents: [uid] } }
-  const call = done(api.POST('/api/v1/dispatches', { baseUrl: 'http://node', body })).catch((error: ApiError) => error)
+  const call = unwrapWrite(api.POST('/api/v1/dispatches', { baseUrl: 'http://node', body })).catch(
+    (error: ApiError) => error,
+  )
   await vi.runAllTimersAsync()
   return call
 }
@@ -61,6 +63,6 @@ it('does not take a token without its secret for one', () => {
 
 it('reports Retry-After', async () => {
   respond(new Response('', { status: 429, headers: { 'Retry-After': '7' } }))
-  const error = await answer(api.GET('/api/v1/summary', { baseUrl: 'http://node' })).catch((cause: ApiError) => cause)
+  const error = await unwrap(api.GET('/api/v1/summary', { baseUrl: 'http://node' })).catch((cause: ApiError) => cause)
   expect(error).toMatchObject({ status: 429, retryAfter: 7, isTemporary: true })
 })

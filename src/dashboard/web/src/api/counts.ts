@@ -1,6 +1,6 @@
 import { keepPreviousData, queryOptions } from '@tanstack/react-query'
 import { is, type Term } from '~/filter/terms'
-import { answer, api } from './client'
+import { unwrap, api } from './client'
 import { BY_EVENTS } from './refresh'
 
 /**
@@ -12,7 +12,7 @@ export const agentCountsQuery = (filter = '') =>
     queryKey: ['agents', 'counts', filter],
     queryFn: ({ signal }) => {
       const query = { filter: filter || undefined, by: 'state,config', facets: true }
-      return answer(api.GET('/api/v1/agents/counts', { params: { query }, signal }))
+      return unwrap(api.GET('/api/v1/agents/counts', { params: { query }, signal }))
     },
     placeholderData: keepPreviousData,
     ...BY_EVENTS,
@@ -31,7 +31,7 @@ export const suggestionsQuery = (filter: string, text: string) =>
     queryKey: ['agents', 'suggestions', filter, text],
     queryFn: async ({ signal }): Promise<Suggestion[]> => {
       const query = { filter: filter || undefined, text: text || undefined }
-      const { items } = await answer(api.GET('/api/v1/agents/suggestions', { params: { query }, signal }))
+      const { items } = await unwrap(api.GET('/api/v1/agents/suggestions', { params: { query }, signal }))
       return items.map((item) =>
         'value' in item
           ? { key: item.key, term: is(item.key, item.value), count: item.count }

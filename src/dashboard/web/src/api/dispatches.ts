@@ -1,35 +1,35 @@
 /** Actions on many agents: the node fixes the set when it receives the request. */
 import { queryOptions } from '@tanstack/react-query'
-import { answer, api, done } from './client'
-import type { Dispatch, DispatchReach, NewDispatch } from './types'
+import { unwrap, api, unwrapWrite } from './client'
+import type { Dispatch, DispatchPreview, NewDispatch } from './types'
 
 export type Action = 'restart' | 'push_config'
 
 /** Individually selected rows, or all matches of a filter with exceptions. */
-export type Choice = { agents: string[] } | { filter: string; except: string[] }
+export type DispatchTarget = { agents: string[] } | { filter: string; except: string[] }
 
-const bodyOf = (action: Action, target: Choice): NewDispatch => ({
+const bodyOf = (action: Action, target: DispatchTarget): NewDispatch => ({
   action: action === 'restart' ? { restart: {} } : { push_config: {} },
   target: 'filter' in target ? { ...target, filter: target.filter || '*' } : target,
 })
 
 /** Counts the agents that an action would affect and skip. */
-export const reachQuery = (action: Action, choice: Choice) =>
+export const dispatchPreviewQuery = (action: Action, choice: DispatchTarget) =>
   queryOptions({
-    queryKey: ['reach', action, choice],
+    queryKey: ['dispatch-preview', action, choice],
     queryFn: () =>
-      done(
+      unwrapWrite(
         api.POST('/api/v1/dispatches', { params: { query: { dry_run: true } }, body: bodyOf(action, choice) }),
-      ) as Promise<DispatchReach>,
+      ) as Promise<DispatchPreview>,
     // The count is part of the request. If it changed after a lost response, trying again would be a second action.
     staleTime: 'static',
     gcTime: 0,
   })
 
 /** Refused if it would reach more agents than `atMost`, the number that was confirmed. */
-export const dispatch = (action: Action, choice: Choice, atMost: number, atOnce: boolean) => {
+export const dispatch = (action: Action, choice: DispatchTarget, atMost: number, atOnce: boolean) => {
   const pace = atOnce ? { pace: 'all-at-once' as const } : {}
-  return done(
+  return unwrapWrite(
     api.POST('/api/v1/dispatches', { body: { ...bodyOf(action, choice), ...pace, max_affected: atMost } }),
   ) as Promise<Dispatch>
 }
@@ -39,6 +39,6 @@ const FOLLOW_MS = 2_000
 export const dispatchQuery = (id: string) =>
   queryOptions({
     queryKey: ['dispatches', id],
-    queryFn: () => answer(api.GET('/api/v1/dispatches/{id}', { params: { path: { id }, query: { limit: 1 } } })),
+    queryFn: () => unwrap(api.GET('/api/v1/dispatches/{id}', { params: { path: { id }, query: { limit: 1 } } })),
     refetchInterval: ({ state }) => (state.data?.state === 'done' ? false : FOLLOW_MS),
   })

@@ -1,5 +1,5 @@
 import { keepPreviousData, queryOptions } from '@tanstack/react-query'
-import { answer, api } from './client'
+import { unwrap, api } from './client'
 
 export type OnboardingKind = 'supervisor' | 'extension' | 'kubernetes' | 'client'
 
@@ -7,7 +7,7 @@ export type OnboardingKind = 'supervisor' | 'extension' | 'kubernetes' | 'client
 export const onboardingQuery = (kind: OnboardingKind) =>
   queryOptions({
     queryKey: ['onboarding', kind],
-    queryFn: () => answer(api.GET('/api/v1/onboarding/{kind}', { params: { path: { kind } } })),
+    queryFn: () => unwrap(api.GET('/api/v1/onboarding/{kind}', { params: { path: { kind } } })),
     placeholderData: keepPreviousData,
     gcTime: 0,
   })

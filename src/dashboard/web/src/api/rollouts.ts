@@ -1,13 +1,13 @@
 import { infiniteQueryOptions, queryOptions } from '@tanstack/react-query'
 import { isOpen } from '~/domain/rollout'
-import { answer, api, done } from './client'
+import { unwrap, api, unwrapWrite } from './client'
 import { BY_EVENTS } from './refresh'
 
 /** Rollouts, newest first. */
 export const rolloutsQuery = infiniteQueryOptions({
   queryKey: ['rollouts', 'list'],
   queryFn: ({ pageParam }) =>
-    answer(api.GET('/api/v1/rollouts', { params: { query: { limit: 100, continue: pageParam } } })),
+    unwrap(api.GET('/api/v1/rollouts', { params: { query: { limit: 100, continue: pageParam } } })),
   initialPageParam: undefined as string | undefined,
   getNextPageParam: (last) => last.continue ?? undefined,
   select: ({ pages }) => pages.flatMap((page) => page.items),
@@ -17,7 +17,7 @@ export const rolloutsQuery = infiniteQueryOptions({
 export const rolloutQuery = (id: string) =>
   queryOptions({
     queryKey: ['rollouts', id],
-    queryFn: () => answer(api.GET('/api/v1/rollouts/{id}', { params: { path: { id } } })),
+    queryFn: () => unwrap(api.GET('/api/v1/rollouts/{id}', { params: { path: { id } } })),
     ...BY_EVENTS,
   })
 
@@ -26,7 +26,7 @@ export const openRolloutQuery = (group: string) =>
   queryOptions({
     queryKey: ['rollouts', 'open', group],
     queryFn: async () => {
-      const { items } = await answer(api.GET('/api/v1/rollouts', { params: { query: { group, limit: 1 } } }))
+      const { items } = await unwrap(api.GET('/api/v1/rollouts', { params: { query: { group, limit: 1 } } }))
       return items.find(isOpen) ?? null
     },
     enabled: group !== '',
@@ -35,4 +35,4 @@ export const openRolloutQuery = (group: string) =>
 export type RolloutChange = 'pause' | 'resume' | 'rollback'
 
 export const changeRollout = (id: string, change: RolloutChange) =>
-  done(api.POST(`/api/v1/rollouts/{id}/${change}`, { params: { path: { id } } }))
+  unwrapWrite(api.POST(`/api/v1/rollouts/{id}/${change}`, { params: { path: { id } } }))

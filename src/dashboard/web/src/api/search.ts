@@ -1,7 +1,7 @@
 import { keepPreviousData, queryOptions } from '@tanstack/react-query'
 import { is, printFilter } from '~/filter/terms'
 import { listRows } from './agents'
-import { answer, api } from './client'
+import { unwrap, api } from './client'
 import type { AgentRow } from './types'
 
 export interface Findings {
@@ -20,8 +20,8 @@ export const searchQuery = (text: string) =>
       const filter = printFilter([is('text', text)])
       const [agents, configurations, groups] = await Promise.all([
         listRows({ filter, limit: SHOWN }, signal),
-        answer(api.GET('/api/v1/configurations', named)),
-        answer(api.GET('/api/v1/groups', named)),
+        unwrap(api.GET('/api/v1/configurations', named)),
+        unwrap(api.GET('/api/v1/groups', named)),
       ])
       return {
         agents: agents.items,

@@ -19,7 +19,7 @@ interface Props {
 /** Confirms an action. Shows its effect, and the error if it fails. */
 export function ConfirmDialog({ title, verb, isDangerous, children, run, onDone, onClose }: Props) {
   const client = useQueryClient()
-  const order = useMutation({
+  const mutation = useMutation({
     mutationFn: run,
     onSuccess: async () => {
       // Leave the page first, because its resource may no longer exist.
@@ -32,14 +32,14 @@ export function ConfirmDialog({ title, verb, isDangerous, children, run, onDone,
     <Modal opened onClose={onClose} title={title} size={460}>
       <div className={dialog.dialog}>
         <p>{children}</p>
-        {order.error && <Failure title="Nothing was changed" error={order.error} />}
+        {mutation.error && <Failure title="Nothing was changed" error={mutation.error} />}
         <div className={dialog.buttons}>
           <Button onClick={onClose}>Cancel</Button>
           <Button
             variant="filled"
             color={isDangerous ? 'danger' : undefined}
-            loading={order.isPending}
-            onClick={() => order.mutate()}
+            loading={mutation.isPending}
+            onClick={() => mutation.mutate()}
           >
             {verb}
           </Button>

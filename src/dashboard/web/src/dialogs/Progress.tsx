@@ -5,7 +5,7 @@ import { agents, count } from '~/domain/format'
 import dialog from '~/ui/Dialog.module.css'
 import { FleetBar } from '~/ui/FleetBar'
 import { Note } from '~/ui/Note'
-import { ACTION_WORDS } from './action-words'
+import { ACTION_TEXTS } from './action-texts'
 
 interface Props {
   action: Action
@@ -19,19 +19,19 @@ export function Progress({ action, id, size, onClose }: Props) {
   const { data, error } = useQuery(dispatchQuery(id))
   const { succeeded = 0, failed = 0, expired = 0, cancelled = 0 } = data?.counts ?? {}
   const lost = failed + expired + cancelled
-  const isOver = data?.state === 'done'
+  const isFinished = data?.state === 'done'
   return (
     <div className={dialog.dialog}>
       <FleetBar
         size="l"
         whole={size}
         shares={[
-          { word: 'Confirmed', tone: 'ok', count: succeeded },
-          { word: 'Failed', tone: 'bad', count: lost },
+          { label: 'Confirmed', tone: 'ok', count: succeeded },
+          { label: 'Failed', tone: 'bad', count: lost },
         ]}
       />
       <p aria-live="polite">
-        {count(succeeded)} of {agents(size)} {ACTION_WORDS[action].done}
+        {count(succeeded)} of {agents(size)} {ACTION_TEXTS[action].past}
         {lost > 0 && `, ${count(lost)} did not`}.
       </p>
       {data?.progress?.stopped === 'unhealthy' && (
@@ -44,7 +44,7 @@ export function Progress({ action, id, size, onClose }: Props) {
           {error.message}
         </Note>
       )}
-      {!isOver && <p className="quiet">The action continues if you close this dialog.</p>}
+      {!isFinished && <p className="quiet">The action continues if you close this dialog.</p>}
       <div className={dialog.buttons}>
         <Button onClick={onClose}>Close</Button>
       </div>

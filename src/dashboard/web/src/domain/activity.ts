@@ -82,10 +82,10 @@ const EVENTS: Record<string, { text: (target: string) => string; tone: Tone }> =
 
 function dispatched(after: unknown): string {
   const { action, target } = (after ?? {}) as { action?: string; target?: { agent?: string; eligible?: number } }
-  const whom = target?.agent ? 1 : target?.eligible
+  const recipients = target?.agent ? 1 : target?.eligible
   const what =
     action === 'push_config' ? 'pushed the configuration' : action === 'restart' ? 'sent a restart' : 'sent a command'
-  return `${what} to ${whom ? `${whom} ${whom === 1 ? 'agent' : 'agents'}` : 'agents'}`
+  return `${what} to ${recipients ? `${recipients} ${recipients === 1 ? 'agent' : 'agents'}` : 'agents'}`
 }
 
 const plain = ({ action, target }: Activity) => `${action.replaceAll(/[._]/g, ' ')} ${target}`

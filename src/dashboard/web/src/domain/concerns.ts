@@ -2,7 +2,7 @@ import type { Concern } from '~/api/types'
 import type { Tone } from './tones'
 
 interface ConcernLink {
-  word: string
+  label: string
   to: '/groups' | '/agents' | '/cluster'
   filter?: string
   hash?: string
@@ -10,9 +10,9 @@ interface ConcernLink {
 
 /** Links to the page where a problem can be fixed: its agents, its group, or the cluster. */
 export function linkTo({ filter, groups, agents }: Concern): ConcernLink {
-  if (filter) return { word: 'Show agents', to: '/agents', filter }
-  if (groups.length) return { word: 'Review', to: '/groups', hash: groups[0] }
-  return agents ? { word: 'Show agents', to: '/agents' } : { word: 'Show cluster', to: '/cluster' }
+  if (filter) return { label: 'Show agents', to: '/agents', filter }
+  if (groups.length) return { label: 'Review', to: '/groups', hash: groups[0] }
+  return agents ? { label: 'Show agents', to: '/agents' } : { label: 'Show cluster', to: '/cluster' }
 }
 
 export const toneOf = ({ severity }: Concern): Tone => (severity === 'error' ? 'bad' : 'warn')

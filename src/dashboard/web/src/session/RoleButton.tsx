@@ -1,6 +1,6 @@
 import type { ComponentProps } from 'react'
 import { ActionButton } from '~/ui/ActionButton'
-import { useObstacle, type Role } from './permission'
+import { useDisabledReason, type Role } from './permission'
 
 interface Props extends ComponentProps<typeof ActionButton> {
   needs: Role
@@ -8,6 +8,6 @@ interface Props extends ComponentProps<typeof ActionButton> {
 
 /** A button that needs a role and a quorum, and explains why it is disabled. */
 export function RoleButton({ needs, why, ...props }: Props) {
-  const obstacle = useObstacle(needs)
-  return <ActionButton why={obstacle ?? why} {...props} />
+  const disabledReason = useDisabledReason(needs)
+  return <ActionButton why={disabledReason ?? why} {...props} />
 }

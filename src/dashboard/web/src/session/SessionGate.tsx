@@ -37,20 +37,20 @@ export function SessionGate({ children }: { children: ReactNode }) {
   }
 
   const problem = session.error ?? (session.data ? null : session.failureReason)
-  const isOut = problem instanceof ApiError && problem.status === 401
+  const isSignedOut = problem instanceof ApiError && problem.status === 401
   return (
     <>
       {session.data && (
-        <div inert={isOut}>
-          <Live isOn={!isOut}>{children}</Live>
+        <div inert={isSignedOut}>
+          <Live isOn={!isSignedOut}>{children}</Live>
         </div>
       )}
-      {isOut && (
+      {isSignedOut && (
         <Suspense>
-          <SignIn problem={linkError} isOver={Boolean(session.data)} onEnter={enter} />
+          <SignIn problem={linkError} isFinished={Boolean(session.data)} onEnter={enter} />
         </Suspense>
       )}
-      {!session.data && !isOut && problem && (
+      {!session.data && !isSignedOut && problem && (
         <Unreachable problem={problem.message} onRetry={() => void session.refetch()} />
       )}
     </>

@@ -10,12 +10,12 @@ import classes from './SignIn.module.css'
 interface Props {
   problem?: string
   /** Whether a session has ended and its page is still mounted behind the form. */
-  isOver: boolean
+  isFinished: boolean
   onEnter: (session: Session) => void
 }
 
 /** The sign-in form for API tokens. It keeps the URL, so that a shared link works after signing in. */
-export default function SignIn({ problem, isOver, onEnter }: Props) {
+export default function SignIn({ problem, isFinished, onEnter }: Props) {
   const [token, setToken] = useState('')
   const enter = useMutation({
     mutationFn: () => signIn({ token: token.trim() }),
@@ -34,7 +34,7 @@ export default function SignIn({ problem, isOver, onEnter }: Props) {
       <form className={classes.form} onSubmit={submit}>
         <Logo size={34} />
         <h1>Sign in to Ampora</h1>
-        {isOver && <p>Your session has ended. Sign in again to continue.</p>}
+        {isFinished && <p>Your session has ended. Sign in again to continue.</p>}
         {wrong && (
           <Note tone="bad" title="Not signed in">
             <span role="alert">{wrong}</span>

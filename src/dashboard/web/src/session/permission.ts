@@ -5,13 +5,13 @@ import type { Session } from '~/api/types'
 
 export type Role = Session['role']
 
-export const ROLES: Record<Role, { word: string; rank: number; may: string }> = {
-  viewer: { word: 'Viewer', rank: 0, may: 'Reads everything but secrets.' },
-  operator: { word: 'Operator', rank: 1, may: 'Changes agents, groups, configurations and rollouts.' },
+export const ROLES: Record<Role, { label: string; rank: number; description: string }> = {
+  viewer: { label: 'Viewer', rank: 0, description: 'Reads everything but secrets.' },
+  operator: { label: 'Operator', rank: 1, description: 'Changes agents, groups, configurations and rollouts.' },
   admin: {
-    word: 'Administrator',
+    label: 'Administrator',
     rank: 2,
-    may: 'Changes everything, the cluster and its tokens too, and reads secrets.',
+    description: 'Changes everything, the cluster and its tokens too, and reads secrets.',
   },
 }
 
@@ -21,13 +21,13 @@ export const useIsAtLeast = (role: Role) => {
 }
 
 /** Returns the reason why an action that needs this role is unavailable, if it is. */
-export function useObstacle(role: Role): string | undefined {
+export function useDisabledReason(role: Role): string | undefined {
   const session = useQuery(sessionQuery).data
   const quorum = useQuery({ ...summaryQuery, enabled: Boolean(session) }).data?.cluster.quorum
   if (session?.read_only)
     return 'This session began without a quorum and can only read. Sign in again when the cluster has a leader.'
   if (session && ROLES[session.role].rank < ROLES[role].rank)
-    return `You are signed in as ${ROLES[session.role].word.toLowerCase()}. This needs the role ${ROLES[role].word.toLowerCase()}.`
+    return `You are signed in as ${ROLES[session.role].label.toLowerCase()}. This needs the role ${ROLES[role].label.toLowerCase()}.`
   if (quorum === false)
     return 'The cluster has no leader. Nothing can be changed until a majority of its nodes is back.'
   return undefined

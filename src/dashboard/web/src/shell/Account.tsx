@@ -18,14 +18,14 @@ export function Account({ className }: { className?: string }) {
     <>
       <Menu position="right-end" offset={8}>
         <Menu.Target>
-          <button type="button" className={className} title={`${data.name}, ${role.word}`}>
+          <button type="button" className={className} title={`${data.name}, ${role.label}`}>
             <IconUserCircle size={17} stroke={1.6} aria-hidden />
             <span className="clip">{data.name}</span>
           </button>
         </Menu.Target>
         <Menu.Dropdown>
           <Menu.Label>
-            {data.name}, {role.word.toLowerCase()}
+            {data.name}, {role.label.toLowerCase()}
           </Menu.Label>
           {data.via === 'cookie' ? (
             <>

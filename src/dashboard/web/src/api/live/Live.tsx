@@ -28,30 +28,30 @@ export function Live({ isOn, children }: { isOn: boolean; children: ReactNode })
     opened.restart()
     opened.watch(wanted.current)
     // A hidden tab needs no agent events. A tab restored from the back-forward cache must register again.
-    const look = () => opened.watch(document.hidden ? [] : wanted.current)
-    addEventListener('pageshow', look)
-    document.addEventListener('visibilitychange', look)
+    const updateWatch = () => opened.watch(document.hidden ? [] : wanted.current)
+    addEventListener('pageshow', updateWatch)
+    document.addEventListener('visibilitychange', updateWatch)
     return () => {
-      removeEventListener('pageshow', look)
-      document.removeEventListener('visibilitychange', look)
+      removeEventListener('pageshow', updateWatch)
+      document.removeEventListener('visibilitychange', updateWatch)
       refresher.close()
       opened.close()
     }
   }, [client, isOn])
 
   // Active queries are polled while the stream is lost, and refetched once when it returns.
-  const [hadTrouble, setTrouble] = useState(false)
-  if (state === 'lost' && !hadTrouble) setTrouble(true)
+  const [wasLost, setWasLost] = useState(false)
+  if (state === 'lost' && !wasLost) setWasLost(true)
   useEffect(() => {
-    if (!isOn || !hadTrouble || state === 'connecting') return
+    if (!isOn || !wasLost || state === 'connecting') return
     // Pending requests are not restarted, because a slow node would never complete one.
     const refresh = () =>
       void client.invalidateQueries({ refetchType: document.hidden ? 'none' : 'active' }, { cancelRefetch: false })
     refresh()
-    if (state === 'open') return setTrouble(false)
+    if (state === 'open') return setWasLost(false)
     const timer = setInterval(refresh, WITHOUT_STREAM_MS)
     return () => clearInterval(timer)
-  }, [client, hadTrouble, isOn, state])
+  }, [client, wasLost, isOn, state])
 
   const watch = useCallback((uids: string[]) => {
     wanted.current = uids

@@ -39,6 +39,6 @@ it('refetches once for many events, and not while a request is pending', async (
   expect(invalidate).not.toHaveBeenCalled()
   fetching.mockReturnValue(0)
   await vi.advanceTimersByTimeAsync(20_000)
-  const asked = invalidate.mock.calls.map(([filters]) => filters?.queryKey?.join(' '))
-  expect(asked.toSorted()).toEqual(['activity', 'agents', 'configurations list', 'groups'])
+  const keys = invalidate.mock.calls.map(([filters]) => filters?.queryKey?.join(' '))
+  expect(keys.toSorted()).toEqual(['activity', 'agents', 'configurations list', 'groups'])
 })

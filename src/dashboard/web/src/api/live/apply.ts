@@ -4,7 +4,7 @@ import type { AgentRow } from '../types'
 import type { LiveEvent } from './protocol'
 
 /** The queries that an event invalidates, by the prefix of its kind. */
-const CONCERNED: Record<string, QueryKey[]> = {
+const INVALIDATED_BY: Record<string, QueryKey[]> = {
   configuration: [['configurations'], ['activity']],
   group: [['groups'], ['agents'], ['configurations', 'list'], ['activity']],
   watch: [['agents']],
@@ -47,7 +47,7 @@ export class Refresher {
     for (const { kind, object } of events) {
       const topic = kind.split('.')[0] ?? ''
       if (kind === 'resync') this.refresh([])
-      else if (topic !== 'agent') for (const key of CONCERNED[topic] ?? []) this.refresh(key)
+      else if (topic !== 'agent') for (const key of INVALIDATED_BY[topic] ?? []) this.refresh(key)
       else {
         const row = object as unknown as AgentRow
         if (kind !== 'agent.forgotten') rows.set(row.instance_uid, row)

@@ -12,21 +12,21 @@ export interface Connection {
 
 function throughWorker(sink: Sink): Connection {
   const worker = new SharedWorker(new URL('./worker.ts', import.meta.url), { type: 'module', name: 'ampora-events' })
-  const tell = (message: ToStream) => worker.port.postMessage(message)
+  const post = (message: ToStream) => worker.port.postMessage(message)
   worker.port.onmessage = ({ data }: MessageEvent<FromStream>) =>
     data.type === 'events' ? sink.events(data.events) : sink.state(data.state)
   // The worker's script did not load, so the page falls back to polling.
   worker.onerror = () => sink.state('lost')
-  const alive = setInterval(() => tell({ type: 'alive' }), ALIVE_MS)
-  const bye = () => tell({ type: 'bye' })
-  addEventListener('pagehide', bye)
+  const alive = setInterval(() => post({ type: 'alive' }), ALIVE_MS)
+  const disconnect = () => post({ type: 'disconnect' })
+  addEventListener('pagehide', disconnect)
   return {
-    watch: (uids) => tell({ type: 'watch', uids }),
-    restart: () => tell({ type: 'restart' }),
+    watch: (uids) => post({ type: 'watch', uids }),
+    restart: () => post({ type: 'restart' }),
     close: () => {
       clearInterval(alive)
-      removeEventListener('pagehide', bye)
-      bye()
+      removeEventListener('pagehide', disconnect)
+      disconnect()
     },
   }
 }

@@ -17,7 +17,7 @@ export type ToStream =
   | { type: 'alive' }
   /** A user signed in. */
   | { type: 'restart' }
-  | { type: 'bye' }
+  | { type: 'disconnect' }
 
 export type FromStream = { type: 'events'; events: LiveEvent[] } | { type: 'state'; state: StreamState }
 

@@ -35,7 +35,7 @@ function update() {
 function receive(port: MessagePort, message: ToStream) {
   const uids = message.type === 'watch' ? message.uids : (tabs.get(port)?.uids ?? [])
   tabs.set(port, { uids, lastSeenAt: Date.now() })
-  if (message.type === 'bye') tabs.delete(port)
+  if (message.type === 'disconnect') tabs.delete(port)
   if (message.type === 'restart') stream.restart()
   else update()
 }

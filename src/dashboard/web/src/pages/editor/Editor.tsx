@@ -33,7 +33,7 @@ export function Editor({ name, base, newest, original }: Props) {
   const [files, setFiles] = useState(original)
   const [open, setOpen] = useState(0)
   const [view, setView] = useState<View>('edit')
-  const [place, setPlace] = useState<Finding>()
+  const [selectedFinding, setSelectedFinding] = useState<Finding>()
   const [settled] = useDebouncedValue(files, CHECK_AFTER_MS)
   const group = useQuery(groupsQuery()).data?.find(({ configuration }) => configuration?.name === name)?.name
   const check = useQuery(checkQuery(settled, group))
@@ -52,7 +52,7 @@ export function Editor({ name, base, newest, original }: Props) {
       ),
     )
     setView('edit')
-    setPlace({ ...finding })
+    setSelectedFinding({ ...finding })
   }
 
   return (
@@ -105,7 +105,7 @@ export function Editor({ name, base, newest, original }: Props) {
                 text={file.body}
                 findings={findings}
                 available={available}
-                place={place}
+                selectedFinding={selectedFinding}
                 onChange={write}
               />
             )}
@@ -121,7 +121,7 @@ export function Editor({ name, base, newest, original }: Props) {
           )}
         </div>
         <aside>
-          <Checks answer={check.data} problem={check.error?.message} onShow={show} />
+          <Checks result={check.data} problem={check.error?.message} onShow={show} />
           <SaveForm
             name={name}
             base={base}

@@ -7,7 +7,7 @@ import { agents, versionName } from '~/domain/format'
 import dialog from '~/ui/Dialog.module.css'
 import { Failure } from '~/ui/Failure'
 
-interface Words {
+interface Texts {
   title: string
   verb: string
   effect: (rollout: Rollout) => string
@@ -15,7 +15,7 @@ interface Words {
 
 const sent = ({ counts }: Rollout) => counts.confirmed + counts.failed + counts.unhealthy + counts.silent
 
-const WORDS: Record<RolloutChange, Words> = {
+const TEXTS: Record<RolloutChange, Texts> = {
   pause: {
     title: 'Pause the rollout',
     verb: 'Pause',
@@ -46,7 +46,7 @@ export function ChangeDialog({
   change: RolloutChange
   onClose: () => void
 }) {
-  const { title, verb, effect } = WORDS[change]
+  const { title, verb, effect } = TEXTS[change]
   const client = useQueryClient()
   const { mutate, isPending, error } = useMutation({
     mutationFn: () => changeRollout(rollout.id, change),

@@ -71,7 +71,7 @@ const List = ({ tokens, onRevoke }: { tokens: Token[]; onRevoke: (token: Token) 
           <td>
             <b>{token.name}</b>
           </td>
-          <td>{ROLES[token.role as Role]?.word ?? token.role}</td>
+          <td>{ROLES[token.role as Role]?.label ?? token.role}</td>
           <td className="quiet">
             <Time at={token.created_at} />
             {token.created_by && ` by ${token.created_by}`}

@@ -18,10 +18,10 @@ const LIFETIMES = [
 export function NewTokenDialog({ onClose }: { onClose: () => void }) {
   const [name, setName] = useState('')
   const [role, setRole] = useState<Role>('viewer')
-  const [life, setLife] = useState(LIFETIMES[0]!.value)
+  const [lifetime, setLifetime] = useState(LIFETIMES[0]!.value)
   const client = useQueryClient()
   const create = useMutation({
-    mutationFn: () => createToken({ name: name.trim(), role, ttl_seconds: Number(life) || undefined }),
+    mutationFn: () => createToken({ name: name.trim(), role, ttl_seconds: Number(lifetime) || undefined }),
     onSuccess: () => client.invalidateQueries({ queryKey: ['tokens'] }),
   })
   const submit = (event: FormEvent) => {
@@ -53,12 +53,12 @@ export function NewTokenDialog({ onClose }: { onClose: () => void }) {
         />
         <Radio.Group label="Role" value={role} onChange={(next) => setRole(next as Role)}>
           <div className={classes.roles}>
-            {Object.entries(ROLES).map(([key, { word, may }]) => (
-              <Radio key={key} value={key} label={word} description={may} />
+            {Object.entries(ROLES).map(([key, { label, description }]) => (
+              <Radio key={key} value={key} label={label} description={description} />
             ))}
           </div>
         </Radio.Group>
-        <SegmentedControl aria-label="Lifetime" data={LIFETIMES} value={life} onChange={setLife} />
+        <SegmentedControl aria-label="Lifetime" data={LIFETIMES} value={lifetime} onChange={setLifetime} />
         {create.error && <Failure title="No token was created" error={create.error} />}
         <div className={dialog.buttons}>
           <Button onClick={onClose}>Cancel</Button>

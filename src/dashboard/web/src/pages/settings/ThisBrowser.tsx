@@ -12,13 +12,13 @@ export function ThisBrowser() {
   const { data } = useQuery(sessionQuery)
   const signOut = useSignOut()
   if (!data) return null
-  const { word, may } = ROLES[data.role]
+  const { label, description } = ROLES[data.role]
   return (
     <Section title="This browser">
       <div className={classes.browser}>
         <p>
-          Signed in as <b>{data.name}</b>, {word.toLowerCase()}
-          {data.expires_at && `, until ${exactTime(data.expires_at)}`}.<span className="quiet"> {may}</span>
+          Signed in as <b>{data.name}</b>, {label.toLowerCase()}
+          {data.expires_at && `, until ${exactTime(data.expires_at)}`}.<span className="quiet"> {description}</span>
         </p>
         {data.via === 'cookie' && (
           <Button loading={signOut.isPending} onClick={signOut.start}>
