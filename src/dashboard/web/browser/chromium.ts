@@ -41,6 +41,10 @@ export async function open(page: Page, path: string) {
 
 export const button = (page: Page, name: string | RegExp) => page.getByRole('button', { name }).first()
 
+export async function press(page: Page, ...names: (string | RegExp)[]) {
+  for (const name of names) await button(page, name).click()
+}
+
 /** Waits for a text. The error contains the text of the page. */
 export const sees = (page: Page, text: string | RegExp) =>
   page

@@ -2,11 +2,11 @@
 import { existsSync } from 'node:fs'
 import type { Page } from 'playwright-core'
 import { beforeAll, expect, it } from 'vitest'
-import { button, open, sees } from './chromium'
+import { open, press, sees } from './chromium'
 import { newTab, sharedTab } from './fixture'
-import { inspect, watchErrors } from './inspect'
+import { watchErrors } from './inspect'
 import { AmporaNode } from './node'
-import { setScheme, show, VIEWS } from './pages'
+import { defects, show, VIEWS } from './pages'
 
 let node: AmporaNode
 let tab: Page
@@ -16,14 +16,6 @@ beforeAll(async () => {
   tab = await sharedTab(node)
   errors = watchErrors(tab, node.url)
 })
-
-async function defects(page: Page) {
-  await setScheme(page, 'light')
-  const light = await inspect(page)
-  await setScheme(page, 'dark')
-  // Only the colours differ.
-  return [...light, ...(await inspect(page, ['color-contrast', 'link-in-text-block']))]
-}
 
 it.each(Object.entries(VIEWS))('%s is accessible, fits, and makes only valid requests to its node', async (_, view) => {
   await show(tab, node, view)
@@ -46,10 +38,6 @@ it('the overview needs less than 250 kB of scripts', async () => {
   expect(bytes).toBeGreaterThan(0)
   expect(bytes).toBeLessThan(250_000)
 })
-
-async function press(page: Page, ...names: (string | RegExp)[]) {
-  for (const name of names) await button(page, name).click()
-}
 
 it('a rollout is paused, resumed and rolled back, and a quarantined version is reverted', async () => {
   const page = await newTab(node)

@@ -1,7 +1,7 @@
 /** Every page and the main dialogs, with the fleet of `ampora demo`. */
 import type { Page } from 'playwright-core'
 import { button, open, sees, settle } from './chromium'
-import { UNKNOWN_UID } from './inspect'
+import { inspect, UNKNOWN_UID } from './inspect'
 import type { AmporaNode } from './node'
 
 interface View {
@@ -17,7 +17,7 @@ const agent =
     `/agents/${(await node.get(`/agents?limit=1&${new URLSearchParams({ filter })}`)).items[0].instance_uid}${query}`
 const rollout = (group: string) => async (node: AmporaNode) =>
   `/rollouts/${(await node.get(`/rollouts?group=${group}`)).items[0].id}`
-const press = (name: string | RegExp) => (page: Page) => button(page, name).click()
+const clicks = (name: string | RegExp) => (page: Page) => button(page, name).click()
 const CRASHING = 'env=staging, region=us-east'
 
 export const VIEWS: Record<string, View> = {
@@ -45,15 +45,16 @@ export const VIEWS: Record<string, View> = {
     },
     text: 'collectors will refuse this version',
   },
-  'roll-out': { path: '/configurations/node-agent', act: press(/^Roll out version/), text: /^Roll out to \d+/ },
+  'roll-out': { path: '/configurations/node-agent', act: clicks(/^Roll out version/), text: /^Roll out to \d+/ },
   groups: { path: '/groups', text: 'gateway@2 is quarantined' },
   rollouts: { path: '/rollouts', text: 'Rolled back' },
+  plan: { path: '/rollouts/new?group=staging&configuration=node-agent', text: 'in 3 stages' },
   rollout: { path: rollout('prod-nodes'), text: 'Pause' },
   'rollout-failed': { path: rollout('prod-gateways'), text: 'the configuration contains' },
   activity: { path: '/activity', text: 'was quarantined' },
   cluster: { path: '/cluster', text: 'Consensus' },
   settings: { path: '/settings', text: 'Signed in as' },
-  'add-agents': { path: '/rollouts', act: press('Add agents'), text: 'Waiting for the first agent' },
+  'add-agents': { path: '/rollouts', act: clicks('Add agents'), text: 'Waiting for the first agent' },
   search: {
     path: '/configurations',
     act: async (page) => {
@@ -74,4 +75,13 @@ export async function show(page: Page, node: AmporaNode, { path, act, text }: Vi
 export async function setScheme(page: Page, colorScheme: 'light' | 'dark') {
   await page.emulateMedia({ colorScheme })
   await page.locator(`:root[data-mantine-color-scheme=${colorScheme}]`).waitFor({ state: 'attached' })
+}
+
+/** Inspects a page in both colour schemes. */
+export async function defects(page: Page) {
+  await setScheme(page, 'light')
+  const light = await inspect(page)
+  await setScheme(page, 'dark')
+  // Only the colours differ.
+  return [...light, ...(await inspect(page, ['color-contrast', 'link-in-text-block']))]
 }

@@ -43,6 +43,9 @@ const CHANGES: Record<string, (entry: Activity) => string> = {
   'configuration.delete': ({ target }) => `deleted configuration ${target}`,
   'dispatch.create': ({ after }) => dispatched(after),
   'dispatch.cancel': ({ target }) => `cancelled dispatch ${target}`,
+  'rollout.start': ({ target }) => `started the rollout of ${target}`,
+  'rollout.advance': ({ target }) => `advanced the rollout of ${target}`,
+  'rollout.cancel': ({ target }) => `cancelled the rollout of ${target}`,
   'rollout.pause': ({ target }) => `paused the rollout of ${target}`,
   'rollout.resume': ({ target }) => `resumed the rollout of ${target}`,
   'rollout.rollback': ({ target }) => `rolled back ${target}`,
@@ -73,6 +76,8 @@ const CHANGES: Record<string, (entry: Activity) => string> = {
 /** Events of the fleet, which have no actor. */
 const EVENTS: Record<string, { text: (target: string) => string; tone: Tone }> = {
   'group.quarantined': { text: (target) => `A version was quarantined in ${target}`, tone: 'warn' },
+  'rollout.stage_opened': { text: (target) => `A stage of ${target} opened`, tone: 'busy' },
+  'rollout.gate_paused': { text: (target) => `A gate paused ${target}`, tone: 'warn' },
   'rollout.succeeded': { text: (target) => `${target} was rolled out`, tone: 'ok' },
   'rollout.rolled_back': { text: (target) => `${target} was rolled back`, tone: 'warn' },
   'node.down': { text: (target) => `Node ${target} stopped answering`, tone: 'bad' },

@@ -1,9 +1,10 @@
 import { Button, Modal } from '@mantine/core'
 import { useMutation, useQueryClient } from '@tanstack/react-query'
-import { useEffect } from 'react'
+import { useEffect, useState } from 'react'
 import { changeRollout, rolloutQuery, type RolloutChange } from '~/api/rollouts'
 import type { Rollout } from '~/api/types'
 import { agents, versionName } from '~/domain/format'
+import { progressText, stageCoverage, stageName } from '~/domain/rollout'
 import dialog from '~/ui/Dialog.module.css'
 import { Failure } from '~/ui/Failure'
 
@@ -15,6 +16,17 @@ interface Texts {
 
 const sent = ({ counts }: Rollout) => counts.confirmed + counts.failed + counts.unhealthy + counts.silent
 
+function advanceEffect({ stage, stages, window, counts }: Rollout) {
+  const index = stage === null ? 0 : stage + 1
+  const [current, next] = [stages[index - 1], stages[index]]
+  const ends = current
+    ? `${stageName(current, index - 1)} ends with ${progressText(current)}.`
+    : 'The start time is dropped.'
+  if (!next) return `${ends} It is the last stage.`
+  const when = window ? 'as soon as the change window allows' : 'now'
+  return `${ends} ${stageName(next, index)} opens ${when} for ${stageCoverage(next)}; the group has ${agents(counts.agents)}.`
+}
+
 const TEXTS: Record<RolloutChange, Texts> = {
   pause: {
     title: 'Pause the rollout',
@@ -24,7 +36,16 @@ const TEXTS: Record<RolloutChange, Texts> = {
   resume: {
     title: 'Resume the rollout',
     verb: 'Resume',
-    effect: () => 'The remaining agents get the new version, batch by batch.',
+    effect: ({ gates }) =>
+      gates
+        ? 'The plan continues. The gates count from zero, so the failures so far no longer stop it.'
+        : 'The remaining agents get the new version, batch by batch.',
+  },
+  advance: { title: 'Advance the rollout', verb: 'Advance', effect: advanceEffect },
+  cancel: {
+    title: 'Cancel the rollout',
+    verb: 'Cancel rollout',
+    effect: () => 'It has not offered the version to any agent yet.',
   },
   rollback: {
     title: 'Roll back',
@@ -47,15 +68,17 @@ export function ChangeDialog({
   onClose: () => void
 }) {
   const { title, verb, effect } = TEXTS[change]
+  const [stage] = useState(rollout.stage)
   const client = useQueryClient()
   const { mutate, isPending, error } = useMutation({
-    mutationFn: () => changeRollout(rollout.id, change),
+    mutationFn: () => changeRollout(rollout.id, change, stage),
     onSuccess: (changed) => {
       client.setQueryData(rolloutQuery(rollout.id).queryKey, changed)
       void client.invalidateQueries({ queryKey: ['rollouts'] })
       onClose()
     },
   })
+  const isOutdated = change === 'advance' && stage !== rollout.stage
   const isUrgent = change === 'pause'
   useEffect(() => {
     if (isUrgent) mutate()
@@ -64,13 +87,14 @@ export function ChangeDialog({
   return (
     <Modal opened onClose={onClose} title={title} size={460}>
       <div className={dialog.dialog}>
-        <p>{effect(rollout)}</p>
+        <p>{isOutdated ? 'The next stage has opened in the meantime.' : effect(rollout)}</p>
         {error && <Failure title="Nothing was changed" error={error} />}
         <div className={dialog.buttons}>
           <Button onClick={onClose}>Close</Button>
           <Button
             variant="filled"
             color={change === 'rollback' ? 'danger' : undefined}
+            disabled={isOutdated}
             loading={isPending}
             onClick={() => mutate()}
           >

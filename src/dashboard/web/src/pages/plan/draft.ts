@@ -1,0 +1,83 @@
+/** The form of a staged rollout, and its translation into a request. The node validates the plan. */
+import type { NewRollout } from '~/api/types'
+
+export const STAGES_MAX = 10
+export const DAYS = ['mon', 'tue', 'wed', 'thu', 'fri', 'sat', 'sun'] as const
+
+export interface StageDraft {
+  name: string
+  /** A percentage such as `10 %`, or a selector. */
+  covers: string
+  /** A duration such as `30 min`; empty for none. */
+  soak: string
+  isManual: boolean
+}
+
+export interface PlanDraft {
+  stages: StageDraft[]
+  gates: Record<'failed_percent' | 'unhealthy_percent' | 'disconnected_percent' | 'min_agents', string>
+  onGate: 'rollback' | 'pause'
+  /** A time in the browser's zone; null to start at once. */
+  startAt: string | null
+  hasWindow: boolean
+  window: { days: (typeof DAYS)[number][]; from: string; to: string; time_zone: string }
+}
+
+/** Messages by the JSON pointer of their field in the request. */
+export type FieldErrors = Record<string, string>
+
+export interface FieldsProps {
+  draft: PlanDraft
+  errors: FieldErrors
+  onChange: (change: Partial<PlanDraft>) => void
+}
+
+export const newStage = (covers: string, soak = ''): StageDraft => ({ name: '', covers, soak, isManual: false })
+
+export const newDraft = (timeZone: string): PlanDraft => ({
+  stages: [newStage('10 %', '10 min'), newStage('50 %', '10 min'), newStage('100 %')],
+  gates: { failed_percent: '5', unhealthy_percent: '5', disconnected_percent: '20', min_agents: '3' },
+  onGate: 'rollback',
+  startAt: null,
+  hasWindow: false,
+  window: { days: DAYS.slice(0, 5), from: '09:00', to: '17:00', time_zone: timeZone },
+})
+
+const UNIT_SECONDS: Record<string, number> = { s: 1, m: 60, min: 60, h: 3_600, d: 86_400 }
+
+/** Returns the plan, which is valid only if there are no errors. An unreadable field never becomes a default. */
+export function parseDraft(draft: PlanDraft) {
+  const errors: FieldErrors = {}
+  const integer = (text: string, pointer: string) => {
+    if (!/^\d{1,9}$/.test(text.trim())) errors[pointer] = 'Enter a whole number.'
+    return Number(text)
+  }
+  const seconds = (text: string, pointer: string) => {
+    const [, amount, unit] = /^(\d+) *(s|min|m|h|d)$/.exec(text.trim()) ?? []
+    if (unit) return Number(amount) * UNIT_SECONDS[unit]!
+    if (Number(text) !== 0) errors[pointer] = 'Enter a time such as 30 min or 8 h.'
+    return 0
+  }
+  const stages = draft.stages.map(({ name, covers, soak, isManual }, index) => {
+    const percent = /^([-\d.,]+) *%?$/.exec(covers.trim())?.[1]
+    if (!covers.trim()) errors[`/stages/${index}/selector`] = 'Enter a percentage or a selector.'
+    return {
+      name: name.trim() || undefined,
+      ...(percent ? { percent: integer(percent, `/stages/${index}/percent`) } : { selector: covers.trim() }),
+      soak_seconds: seconds(soak, `/stages/${index}/soak_seconds`),
+      advance: isManual ? ('manual' as const) : ('auto' as const),
+    }
+  })
+  // `toJSON` returns null for an invalid date.
+  const startAt = draft.startAt === null ? undefined : new Date(draft.startAt).toJSON()
+  if (startAt === null) errors['/start_at'] = 'Enter a date and a time.'
+  const plan: Omit<NewRollout, 'group' | 'configuration'> = {
+    stages,
+    gates: Object.fromEntries(Object.entries(draft.gates).map(([key, text]) => [key, integer(text, `/gates/${key}`)])),
+    on_gate: draft.onGate,
+    start_at: startAt,
+    // A time field cannot hold 24:00.
+    window: draft.hasWindow ? { ...draft.window, to: draft.window.to.replace('00:00', '24:00') } : undefined,
+  }
+  return { plan, errors }
+}
