@@ -58,10 +58,10 @@ export const startRollout = (body: NewRollout) =>
 
 export type RolloutChange = 'pause' | 'resume' | 'advance' | 'rollback' | 'cancel'
 
-/** Changes a rollout. `advance` ends only the given stage, even if the rollout has moved on. */
+/** Changes a rollout. `advance` ends only the given stage, or the wait for the start time if it is null. */
 export const changeRollout = (id: string, change: RolloutChange, stage: number | null) =>
   change === 'advance'
     ? unwrapWrite(
-        api.POST('/api/v1/rollouts/{id}/advance', { params: { path: { id }, query: { stage: stage ?? undefined } } }),
+        api.POST('/api/v1/rollouts/{id}/advance', { params: { path: { id }, query: { stage: stage ?? -1 } } }),
       )
     : unwrapWrite(api.POST(`/api/v1/rollouts/{id}/${change}`, { params: { path: { id } } }))
