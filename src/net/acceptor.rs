@@ -112,9 +112,9 @@ impl ConnectionAcceptor {
         self.certificates.is_none()
     }
 
-    /// Returns the client address of a request on a connection from `nearest`.
-    pub fn client(&self, nearest: IpAddr, headers: &HeaderMap) -> IpAddr {
-        forwarded::client(nearest, headers, |address| self.is_trusted(address))
+    /// Returns the client address of a request on a connection from `last_hop`.
+    pub fn client(&self, last_hop: IpAddr, headers: &HeaderMap) -> IpAddr {
+        forwarded::client(last_hop, headers, |address| self.is_trusted(address))
     }
 
     /// Returns `true` if the address belongs to a trusted proxy.

@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_next_command_finds_the_node() {
+    fn suggested_command_includes_custom_data_dir() {
         let mut config = Config::default();
         assert_eq!(command(&config, "agents list"), "ampora agents list");
         config.node.data_dir = "d1".into();

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use prost::Message;
 use uuid::Uuid;
 
-use super::plan::{BAD, Profile, SimulationPlan};
+use super::plan::{BAD_MARKER, Profile, SimulationPlan};
 
 /// The capabilities of a simulated agent, modeled on a supervisor.
 const CAPABILITIES: u64 = bits::REPORTS_STATUS
@@ -29,7 +29,7 @@ pub(super) struct Reaction {
     pub(super) responses: Vec<Vec<u8>>,
     /// A configuration was offered.
     pub(super) offered: bool,
-    /// The offered configuration contains [`BAD`].
+    /// The offered configuration contains [`BAD_MARKER`].
     pub(super) bad: bool,
     /// A restart was carried out.
     pub(super) restarted: bool,
@@ -204,8 +204,8 @@ impl SimulatedAgent {
         let body = bodies.into_iter().next().map(|(_, file)| file.body);
         let body = body.unwrap_or_default();
         let bad = body
-            .windows(BAD.len())
-            .any(|window| window == BAD.as_bytes());
+            .windows(BAD_MARKER.len())
+            .any(|window| window == BAD_MARKER.as_bytes());
         if bad && profile == Profile::Silent {
             return (bad, Vec::new());
         }
@@ -275,7 +275,7 @@ impl SimulatedAgent {
             last_remote_config_hash: self.applied.clone(),
             status: status.into(),
             error_message: if self.failed {
-                format!("the configuration contains {BAD}")
+                format!("the configuration contains {BAD_MARKER}")
             } else {
                 String::new()
             },

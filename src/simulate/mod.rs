@@ -10,5 +10,5 @@ mod socket;
 mod stats;
 
 pub use fleet::{ProgressCallback, SimulatedFleet};
-pub use plan::{BAD, PlanError, Profile, SimulationPlan};
+pub use plan::{BAD_MARKER, PlanError, Profile, SimulationPlan};
 pub use stats::SimulationSummary;

@@ -29,7 +29,7 @@ pub enum Profile {
 }
 
 /// The marker of a bad configuration for [`Profile::Refusing`] and similar profiles.
-pub const BAD: &str = "simulate-bad";
+pub const BAD_MARKER: &str = "simulate-bad";
 
 /// The parameters of a run.
 #[derive(Clone, Debug)]

@@ -18,6 +18,7 @@ use parking_lot::{Condvar, Mutex};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
+use self::keys::{generation_key, kinds_in_memory, row_key};
 use crate::codec::{EnvelopeKind, decode, encode};
 use crate::disk::Disk;
 use crate::flush::Flusher;
@@ -181,18 +182,6 @@ fn head(kv: &dyn Kv) -> io::Result<RowsHeader> {
     )
 }
 
-fn generation_key(generation: u32) -> Vec<u8> {
-    let mut key = vec![ROWS];
-    key.extend_from_slice(&generation.to_be_bytes());
-    key
-}
-
-fn row_key(generation: u32, key: &RowKey) -> Vec<u8> {
-    let mut out = generation_key(generation);
-    out.extend_from_slice(&key.to_bytes());
-    out
-}
-
 /// Removes the rows of all other generations. A crash can leave them behind when a snapshot is installed.
 fn remove_other_generations(kv: &dyn Kv, generation: u32) -> io::Result<()> {
     remove_range(kv, &generation_key(0), &generation_key(generation))?;
@@ -210,19 +199,6 @@ fn remove_range(kv: &dyn Kv, from: &[u8], to: &[u8]) -> io::Result<()> {
         }
         kv.batch(page.into_iter().map(|(key, _)| Op::Remove(key)).collect())?;
     }
-}
-
-/// Returns the key ranges of rows that are loaded into memory. They leave out the other kinds, which may be large.
-fn kinds_in_memory(generation: &[u8], end: Vec<u8>) -> Vec<(Vec<u8>, Vec<u8>)> {
-    let kind = |kind: u8| [generation, &[kind]].concat();
-    let mut ranges = Vec::new();
-    let mut first = generation.to_vec();
-    for disk_only_kind in RowKey::DISK_ONLY_KINDS {
-        ranges.push((first, kind(disk_only_kind)));
-        first = kind(disk_only_kind + 1);
-    }
-    ranges.push((first, end));
-    ranges
 }
 
 /// Returns the bytes that a waiting row occupies if it is not kept in memory otherwise.
@@ -512,6 +488,7 @@ impl RowStore for Rows {
     }
 }
 
+mod keys;
 mod manual;
 
 #[cfg(test)]

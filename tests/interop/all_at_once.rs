@@ -137,9 +137,9 @@ async fn inject_fault(fault: Fault, testbed: Testbed, clients: &Clients) -> Test
     };
     clients.wait_for_failures(&before, LIBRARIES.len()).await;
     let server = match fault {
-        Fault::Stopped | Fault::Killed => Server::again(stopped).await,
+        Fault::Stopped | Fault::Killed => Server::restart(stopped).await,
         Fault::Refusing => {
-            let refusing = Server::again(stopped.with(&[REFUSING])).await;
+            let refusing = Server::restart(stopped.with(&[REFUSING])).await;
             let before = clients.failures();
             clients
                 .wait_for_failures(&before, LIBRARIES.len() - WITHOUT_REJECTION)
@@ -147,7 +147,7 @@ async fn inject_fault(fault: Fault, testbed: Testbed, clients: &Clients) -> Test
             let (others, refused) = refusing.rest.rejected().await;
             assert_eq!(others, 0.0);
             assert!(refused > 0.0, "no agent was rejected");
-            Server::again(refusing.stop().await.with(&[])).await
+            Server::restart(refusing.stop().await.with(&[])).await
         }
     };
     Testbed { server, dir }

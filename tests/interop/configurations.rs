@@ -111,7 +111,7 @@ async fn a_failed_configuration_is_not_offered_again_after_the_server_was_killed
     testbed.rest().assign("edge").await;
     failed(&testbed, &uid, "exited unexpectedly").await;
     let stopped = testbed.server.kill().await;
-    testbed.server = Server::again(stopped).await;
+    testbed.server = Server::restart(stopped).await;
     testbed.connected(SOON).await;
     wait_for_failed_starts(&supervisor).await;
     failed(&testbed, &uid, "exited unexpectedly").await;

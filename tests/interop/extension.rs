@@ -67,7 +67,7 @@ async fn check_server_restart(transport: Transport, stop_server: impl AsyncFn(Se
     testbed.effective(&uid, "receivers").await;
     let before = testbed.rest().agent(&uid).await;
     let stopped = stop_server(testbed.server).await;
-    testbed.server = Server::again(stopped).await;
+    testbed.server = Server::restart(stopped).await;
     let after = testbed.connected(SOON).await;
     for field in ["instance_uid", "labels", "capabilities", "first_seen"] {
         assert_eq!(after[field], before[field], "{field}");

@@ -116,7 +116,7 @@ async fn check_server_restart(
         (failures > 0).then_some(()).ok_or_else(String::new)
     })
     .await;
-    testbed.server = Server::again(stopped).await;
+    testbed.server = Server::restart(stopped).await;
     if agent.is_silent() {
         wait_for_idle_reconnect(&testbed, &agent, connects).await;
     }
@@ -304,7 +304,7 @@ async fn agents_above_the_limit_are_accepted_when_another_agent_has_left() {
     let (others, _) = testbed.rest().rejected().await;
     assert_eq!(others, 0.0);
 
-    testbed.server = Server::again(testbed.server.stop().await.with(&[])).await;
+    testbed.server = Server::restart(testbed.server.stop().await.with(&[])).await;
     for (agent, uid) in &waiting {
         until("the agent is known", ADMISSION_TIMEOUT, async || {
             let agents = testbed.rest().agents().await;

@@ -35,7 +35,7 @@ async fn check_server_restart(transport: Transport, stop_server: impl AsyncFn(Se
     let (collector, offers) = (supervisor.collector(), supervisor.offers());
 
     let stopped = stop_server(testbed.server).await;
-    testbed.server = Server::again(stopped).await;
+    testbed.server = Server::restart(stopped).await;
     let kept_at_once = testbed.rest().agent(&uid).await;
     for field in ["labels", "config", "group", "first_seen"] {
         assert_eq!(kept_at_once[field], before[field], "{field}");

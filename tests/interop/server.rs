@@ -31,7 +31,7 @@ impl Server {
     }
 
     /// Starts a stopped node again with the same data and the same address for agents.
-    pub(crate) async fn again(stopped: Stopped) -> Self {
+    pub(crate) async fn restart(stopped: Stopped) -> Self {
         Self::serve(stopped.dir, stopped.settings, &stopped.opamp).await
     }
 

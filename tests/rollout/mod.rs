@@ -1,8 +1,8 @@
 //! Tests of rollouts with the real program, hundreds of simulated agents, and configurations that fail.
 
 mod fleet;
-mod webhook;
 mod stages;
+mod webhook;
 
 use std::time::Duration;
 

@@ -2,7 +2,7 @@
 //!
 //! Every connection between nodes goes through a relay.
 //!
-//! A relay can hold back all data in one direction, like a network failure, or the connections that a node opens,
+//! A relay can stall one direction of traffic, like a network failure. It can also stall outbound connections,
 //! like a firewall. No data is lost and no connection is refused: held data is delivered when the interruption ends.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,7 +29,7 @@ type Direction = (u64, u64);
 struct Cuts {
     /// Directions in which no data is delivered.
     directions: BTreeSet<Direction>,
-    /// Connections on which no data is delivered in either direction, by the node that opened them and its peer.
+    /// Connections that are blocked in both directions, as (dialer, peer).
     connections: BTreeSet<Direction>,
 }
 
@@ -42,7 +42,7 @@ impl Cuts {
 /// Bytes that a relay holds in each direction of a connection.
 const BUFFER_BYTES: usize = 16 * 1024;
 
-/// Attempts to find the process that opened a connection.
+/// How many times to look for the process that opened a connection.
 const OWNER_LOOKUP_ATTEMPTS: usize = 20;
 
 /// Relays in front of the peer listeners of some nodes.

@@ -32,7 +32,7 @@ impl Fleet {
             rollout.candidate = Some(Candidate::new(blocked.hash));
         }
         rollout.quarantined.clear();
-        let group = self.changed_by_operator(cx, "group.lift", &known, (*known).clone());
+        let group = self.record_operator_change(cx, "group.lift", &known, (*known).clone());
         self.put_rollout(cx, rollout);
         self.follow_change(cx, Some(&known), previous, &group);
         Ok(Outcome::Group {
@@ -42,7 +42,7 @@ impl Fleet {
     }
 
     /// Stores a group that an operator changed.
-    pub(super) fn changed_by_operator(
+    pub(super) fn record_operator_change(
         &mut self,
         cx: &mut Context<'_>,
         action: &'static str,

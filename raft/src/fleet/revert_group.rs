@@ -72,7 +72,7 @@ impl Fleet {
             assignment,
             ..known.clone()
         };
-        let group = self.changed_by_operator(cx, action, known, group);
+        let group = self.record_operator_change(cx, action, known, group);
         self.put_rollout(cx, rollout);
         self.revert_variables(cx, &group);
         let reason = format!("rolled back by {}", cx.actor);

@@ -60,7 +60,7 @@ struct NewJoinToken {
 
 /// A new join token. The secret is omitted when the request is replayed.
 #[derive(Debug, Serialize, ToSchema)]
-#[schema(as = DecodedJoinToken)]
+#[schema(as = JoinToken)]
 pub(crate) struct CreatedJoinToken {
     /// A shell command that starts a node and joins it to the cluster.
     #[serde(skip_serializing_if = "Option::is_none")]

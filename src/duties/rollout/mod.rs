@@ -13,9 +13,9 @@ pub mod health;
 pub mod planner;
 pub mod progress;
 pub mod quarantine_log;
-pub mod webhook;
 mod stage_census;
 mod transitions;
+pub mod webhook;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

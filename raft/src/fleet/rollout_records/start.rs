@@ -53,7 +53,7 @@ impl Fleet {
         };
         let variables = self.plan_variables(&group, &rollout, Some(&given.rendered));
         self.put_variables(cx, name, variables);
-        let group = self.changed_by_operator(cx, "rollout.start", &known, group);
+        let group = self.record_operator_change(cx, "rollout.start", &known, group);
         self.put_rollout(cx, rollout);
         self.end_rollout(cx, name, RolloutState::Replaced, "");
 

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use crate::cli::CliError;
 use crate::cli::client::http::{Body, Call, Client};
 use crate::cli::client::text::items;
-use crate::simulate::{BAD, Profile, SimulatedFleet, SimulationPlan};
+use crate::simulate::{BAD_MARKER, Profile, SimulatedFleet, SimulationPlan};
 
 const COLLECTOR: &str = include_str!("collector.yaml");
 
@@ -54,12 +54,12 @@ pub(super) async fn create(
         (
             "Scrape hosts every 15 s",
             "30s",
-            format!("15s # {BAD}: agents in ap-south never confirm this"),
+            format!("15s # {BAD_MARKER}: agents in ap-south never confirm this"),
         ),
         (
             "Lower the memory limit",
             "512",
-            format!("16 # {BAD}: gateways refuse this"),
+            format!("16 # {BAD_MARKER}: gateways refuse this"),
         ),
     ];
     for (group, (comment, old, new)) in GROUPS.into_iter().zip(changes) {

@@ -1,0 +1,30 @@
+//! The keys under which rows are stored.
+
+use ampora_raft::rows::RowKey;
+
+use super::ROWS;
+
+pub(super) fn generation_key(generation: u32) -> Vec<u8> {
+    let mut key = vec![ROWS];
+    key.extend_from_slice(&generation.to_be_bytes());
+    key
+}
+
+pub(super) fn row_key(generation: u32, key: &RowKey) -> Vec<u8> {
+    let mut out = generation_key(generation);
+    out.extend_from_slice(&key.to_bytes());
+    out
+}
+
+/// Returns the key ranges of rows that are loaded into memory. They leave out the other kinds, which may be large.
+pub(super) fn kinds_in_memory(generation: &[u8], end: Vec<u8>) -> Vec<(Vec<u8>, Vec<u8>)> {
+    let kind = |kind: u8| [generation, &[kind]].concat();
+    let mut ranges = Vec::new();
+    let mut first = generation.to_vec();
+    for disk_only_kind in RowKey::DISK_ONLY_KINDS {
+        ranges.push((first, kind(disk_only_kind)));
+        first = kind(disk_only_kind + 1);
+    }
+    ranges.push((first, end));
+    ranges
+}
