@@ -35,10 +35,10 @@ pub(crate) struct RolloutListQuery {
     /// The exact name of a group.
     #[param(example = "edge")]
     group: Option<String>,
-    /// Lists only rollouts in this state.
+    /// Lists only rollouts in this state. `open` stands for all states of an unfinished rollout.
     #[param(
         example = "running",
-        pattern = "^(scheduled|running|soaking|waiting|paused|rolling_back|succeeded|rolled_back|cancelled|replaced)$"
+        pattern = "^(open|scheduled|running|soaking|waiting|paused|rolling_back|succeeded|rolled_back|cancelled|replaced)$"
     )]
     state: Option<String>,
     limit: Option<String>,
@@ -51,8 +51,8 @@ pub(crate) async fn list(
     QueryParams(query): QueryParams<RolloutListQuery>,
 ) -> Result<Json<RolloutList>, Problem> {
     let wanted = query.state.as_deref();
-    if wanted.is_some_and(|state| !STATES.contains(&state)) {
-        let detail = format!("state must be one of {}", STATES.join(", "));
+    if wanted.is_some_and(|state| state != "open" && !STATES.contains(&state)) {
+        let detail = format!("state must be open or one of {}", STATES.join(", "));
         return Err(Problem::at(Code::InvalidParameter, "/query/state", detail));
     }
     let filters = [query.group.as_deref(), wanted];
@@ -74,7 +74,11 @@ pub(crate) async fn list(
                 .as_ref()
                 .is_none_or(|name| **name == *record.group)
         })
-        .filter(|record| wanted.is_none_or(|state| state == phase::state(&view.fleet, record)));
+        .filter(|record| match wanted {
+            None => true,
+            Some("open") => record.is_open(),
+            Some(state) => state == phase::state(&view.fleet, record),
+        });
     let (items, next) = take(rollouts, &page, |record| record.id.0.to_be_bytes());
     Ok(Json(RolloutList {
         applied_index: view.applied_index,

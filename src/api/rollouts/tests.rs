@@ -78,13 +78,14 @@ async fn group_change_creates_a_rollout_that_is_shown_and_listed() {
     let (old, new) = (first["rollout"].clone(), second["rollout"].clone());
     assert_eq!(ids("").await.0, [new.clone(), old.clone()]);
     assert_eq!(ids("?state=replaced").await.0, std::slice::from_ref(&old));
+    assert_eq!(ids("?state=open").await.0, std::slice::from_ref(&new));
     assert!(ids("?group=other").await.0.is_empty());
     let (page, next) = ids("?group=prod&limit=1").await;
     assert_eq!(page, [new]);
     let next = next.expect("a next page");
     let rest = ids(&format!("?group=prod&limit=1&continue={next}")).await;
     assert_eq!(rest, (vec![old], None));
-    let bad = app.get("/rollouts?state=open").await;
+    let bad = app.get("/rollouts?state=done").await;
     bad.problem(400, "invalid_parameter");
     app.get("/rollouts/1")
         .await
