@@ -1,14 +1,14 @@
 //! `RevertGroup`: returns a group to its previous version immediately.
 //!
 //! A rollout that is running or in quarantine is cancelled. If there is none, the version that was settled before is
-//! settled again. Only one previous version is stored.
+//! settled again. Only one previous version is stored. A repeated revert is refused while the rollback is in progress.
 
 use std::sync::Arc;
 
 use super::Fleet;
 use super::context::Context;
 use crate::outcome::{Outcome, Rejection};
-use crate::records::{Assignment, Group, Rollout, VersionRef};
+use crate::records::{Assignment, Group, Rollout, RolloutState, VersionRef};
 
 impl Fleet {
     pub(super) fn revert_group(
@@ -39,8 +39,13 @@ impl Fleet {
         let mut rollout = self.rollout_of(name);
         let assignment = known.assignment.as_ref();
         let is_in_progress = assignment.is_some_and(|assignment| assignment.next.is_some());
+        let is_rolling_back = self
+            .open_rollout(name)
+            .is_some_and(|open| open.state == RolloutState::RollingBack);
         let settled = if is_in_progress {
             assignment.and_then(|assignment| assignment.settled.clone())
+        } else if is_rolling_back {
+            return Err(Rejection::NothingToRevert(Arc::clone(name)));
         } else {
             let hash = had.as_ref().map(|had| had.hash);
             let previous = rollout

@@ -235,6 +235,22 @@ fn a_rollback_leads_only_to_where_the_rollout_began() {
     assert_eq!(wanted(&log), [None; 4]);
 }
 
+#[test]
+fn a_revert_during_a_rollback_changes_nothing() {
+    let mut log = settled_with_records();
+    put(&mut log, 2, Pace::AllAtOnce);
+    put(&mut log, 3, Pace::SlowStart);
+    steer(&mut log, RolloutCommand::RollBack);
+    assert_eq!(
+        log.outcome(revert()),
+        Outcome::Rejected(Rejection::NothingToRevert("g".into()))
+    );
+    assert_eq!(wanted(&log), [Some(2); 4]);
+    note(&mut log, true);
+    log.outcome(revert());
+    assert_eq!(wanted(&log), [Some(1); 4], "the rollback has ended");
+}
+
 fn act(log: &mut Log, action: usize, n: u8) {
     let moves = [
         StageMove::Soak,
