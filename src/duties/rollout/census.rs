@@ -150,7 +150,9 @@ fn member_progress(
         .is_some_and(|(stage, health)| {
             !health.healthy && (stage.opened_ms..stage.counted_since_ms).contains(&health.since_ms)
         });
-    let has_failed = has_failed || is_broken && has_seen(record, hash);
+    let has_failed = has_failed
+        || is_broken && has_seen(record, hash)
+        || arrived_unhealthy(record, open) && is_confirmed(record, hash);
     let since_ms = candidate.map_or(open.changed_at_ms, |candidate| candidate.opened_at_ms);
     let is_earlier = candidate.is_some_and(|candidate| match stage {
         Some(stage) => stage + 1 < open.stages.len(),
@@ -226,6 +228,9 @@ fn unhealthy_period(
     open: Option<&RolloutRecord>,
 ) -> Option<UnhealthyPeriod> {
     let health = record.health.as_ref().filter(|health| !health.healthy)?;
+    if open.is_some_and(|open| arrived_unhealthy(record, open)) {
+        return None;
+    }
     let stage = open.and_then(|open| open.stages.get(open.stage_of(record)?));
     let opened_ms = stage.map_or(candidate.opened_ms, |stage| stage.counted_since_ms);
     let is_opened = opened_ms > 0 && health.since_ms >= opened_ms;
@@ -233,6 +238,18 @@ fn unhealthy_period(
         since_ms: health.since_ms,
         fence: session.fence,
     })
+}
+
+/// Whether an agent first appeared during its stage, was sent the version, and has never been healthy. It neither
+/// counts toward the gate nor confirms the stage.
+fn arrived_unhealthy(record: &AgentRecord, open: &RolloutRecord) -> bool {
+    let health = record.health.as_ref();
+    health.is_some_and(|health| !health.healthy && health.since_ms == record.first_seen_ms)
+        && record.config.sent_hash == Some(open.to.hash)
+        && open
+            .stages
+            .get(open.stage_of(record).unwrap_or(0))
+            .is_some_and(|stage| record.first_seen_ms >= stage.opened_ms)
 }
 
 /// Whether the agent was sent the version or reports it.
@@ -243,3 +260,6 @@ fn has_seen(record: &AgentRecord, hash: ConfigHash) -> bool {
 fn is_stale(record: &AgentRecord, candidate: &Candidate) -> bool {
     record.config.failed_hash == Some(candidate.hash) && !candidate.failed.contains(&record.uid)
 }
+
+#[cfg(test)]
+mod tests;

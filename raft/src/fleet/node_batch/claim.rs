@@ -5,9 +5,9 @@
 
 use std::sync::Arc;
 
-use super::super::Fleet;
 use super::super::context::Context;
 use super::super::rollout_failures::ReportedFailure;
+use super::super::{Fleet, SAFETY_LEVEL};
 use super::Owner;
 use super::report::{take_update, within_limits};
 use crate::effect::Effect;
@@ -57,8 +57,18 @@ impl Fleet {
         });
         agent.released = None;
         let first_report = first_report.filter(|_| !agent.is_described());
-        let described =
+        let mut described =
             first_report.and_then(|first_report| describe(&agent, owner, first_report, cx.wall_ms));
+        // Enrollment creates the record before the claim. Gates recognize an agent that arrived unhealthy by this time.
+        if let Some(health) = described
+            .as_mut()
+            .and_then(|described| described.health.as_mut())
+            && !health.healthy
+            && agent.health.is_none()
+            && self.meta.feature_level >= SAFETY_LEVEL
+        {
+            health.since_ms = agent.first_seen_ms;
+        }
         let failure = described
             .as_ref()
             .and_then(|described| ReportedFailure::of(&agent, described));

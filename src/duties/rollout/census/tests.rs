@@ -1,0 +1,208 @@
+//! Tests of the census of a staged rollout.
+
+use ampora_proto::capabilities::agent::{ACCEPTS_REMOTE_CONFIG, REPORTS_REMOTE_CONFIG};
+use ampora_raft::fleet::FEATURE_LEVEL;
+use ampora_raft::ids::NodeId;
+use ampora_raft::outcome::Outcome;
+use ampora_raft::proposal::{
+    Assign, CreateVersion, Entry, MoveRollout, NodeBatch, Proposal, PutGroup, RegisterNode,
+    Rendered, RolloutMove, SessionOp, SetLabels, StageBody, StageMove, StartRollout,
+};
+use ampora_raft::records::{
+    AgentUpdate, ConfigReport, ConfigStatus, Description, Health, Stage, StageScope, StagedPlan,
+};
+use ampora_raft::selector::Selector;
+
+use super::*;
+use crate::cluster::origin;
+
+const NODE: NodeId = NodeId(1);
+const HASH: ConfigHash = ConfigHash([1; 32]);
+
+/// A rollout to `ring=canary` and then to all agents. Each entry takes one millisecond.
+#[derive(Default)]
+struct Scene {
+    fleet: Fleet,
+    now_ms: u64,
+}
+
+impl Scene {
+    fn new() -> Self {
+        let scopes = [
+            StageScope::Selector(Selector::parse("ring=canary").unwrap()),
+            StageScope::Percent(100),
+        ];
+        let stages = scopes.map(|scope| Stage {
+            name: None,
+            scope,
+            soak_seconds: 0,
+            is_manual: false,
+        });
+        let mut scene = Self::default();
+        for proposal in [
+            Proposal::RegisterNode(RegisterNode {
+                node: NODE,
+                name: "n".into(),
+                version: "1".into(),
+                opamp_address: "a".into(),
+                admin_address: "b".into(),
+            }),
+            Proposal::SetFeatureLevel {
+                level: FEATURE_LEVEL,
+            },
+            Proposal::StageBody(StageBody {
+                hash: HASH,
+                part: 0,
+                parts: 1,
+                bytes: vec![1].into(),
+            }),
+            Proposal::CreateVersion(CreateVersion {
+                configuration: "edge".into(),
+                hash: HASH,
+                files: Vec::new(),
+                comment: "".into(),
+            }),
+            Proposal::PutGroup(PutGroup {
+                name: "g".into(),
+                revision: None,
+                selector: Selector::parse("*").ok(),
+                priority: None,
+                assign: Assign::Nothing,
+                pace: None,
+            }),
+            Proposal::StartRollout(Box::new(StartRollout {
+                group: "g".into(),
+                configuration: "edge".into(),
+                version: Some(1),
+                rendered: Rendered {
+                    hashes: Some((HASH, HASH)),
+                    ..Rendered::default()
+                },
+                plan: Some(Arc::new(StagedPlan {
+                    stages: stages.into(),
+                    ..StagedPlan::default()
+                })),
+                held_until_ms: None,
+                replaces: None,
+            })),
+        ] {
+            scene.apply(proposal);
+        }
+        scene
+    }
+
+    fn apply(&mut self, proposal: Proposal) {
+        self.now_ms += 1;
+        let entry = Entry {
+            time_ms: self.now_ms,
+            wall_ms: self.now_ms,
+            origin: origin::of_node(NODE),
+            proposal,
+        };
+        let outcome = self.fleet.apply(self.now_ms, &entry).outcome;
+        assert!(!matches!(outcome, Outcome::Rejected(_)), "{outcome:?}");
+    }
+
+    fn batch(&mut self, op: SessionOp) {
+        let node = self.fleet.node(NODE).unwrap();
+        let batch = NodeBatch {
+            node: NODE,
+            epoch: node.epoch,
+            number: node.batch + 1,
+            agents_max: 10,
+            ops: vec![op],
+        };
+        self.apply(Proposal::NodeBatch(batch));
+    }
+
+    fn open_stage(&mut self) {
+        let seen = self.fleet.rollout("g").unwrap().revision;
+        let to = RolloutMove::Stage(StageMove::Open {
+            threshold: 0,
+            agents: 2,
+            named: Vec::new(),
+        });
+        self.apply(Proposal::MoveRollout(MoveRollout {
+            group: "g".into(),
+            seen,
+            to,
+        }));
+    }
+
+    /// Adds an agent. As with enrollment, its record is older than its first report.
+    fn connect(&mut self, number: u128, ring: &str, healthy: bool) {
+        let (uid, expect, transport) = (InstanceUid::from_u128(number), None, Transport::WebSocket);
+        self.batch(SessionOp::Claim {
+            uid,
+            expect,
+            transport,
+        });
+        let first = Box::new(AgentUpdate {
+            description: Some(Arc::new(Description {
+                name: "web".into(),
+                ..Description::default()
+            })),
+            capabilities: Some(ACCEPTS_REMOTE_CONFIG | REPORTS_REMOTE_CONFIG),
+            ..health(healthy)
+        });
+        self.batch(SessionOp::ClaimDescribed {
+            uid,
+            expect,
+            transport,
+            first,
+        });
+        let labels = vec![("ring".into(), ring.into())];
+        self.apply(Proposal::SetLabels(SetLabels { agent: uid, labels }));
+    }
+
+    fn run_version(&mut self, number: u128, healthy: bool) {
+        let update = Box::new(AgentUpdate {
+            sent_hash: Some(HASH),
+            config: Some(ConfigReport {
+                hash: HASH.0.to_vec(),
+                status: ConfigStatus::Applied,
+                error: "".into(),
+            }),
+            ..health(healthy)
+        });
+        let uid = InstanceUid::from_u128(number);
+        self.batch(SessionOp::Report { uid, update });
+    }
+
+    async fn census(&self) -> Census {
+        take(&self.fleet, self.now_ms).await.remove("g").unwrap()
+    }
+}
+
+fn health(healthy: bool) -> AgentUpdate {
+    AgentUpdate {
+        health: Some(Health {
+            healthy,
+            status: "".into(),
+            last_error: "".into(),
+            since_ms: 0,
+            body: None,
+        }),
+        ..AgentUpdate::default()
+    }
+}
+
+#[tokio::test]
+async fn a_new_agent_counts_as_unhealthy_only_if_it_has_been_healthy() {
+    let mut scene = Scene::new();
+    scene.open_stage();
+    for (number, healthy) in [(1, false), (2, true), (3, false)] {
+        scene.connect(number, "canary", healthy);
+    }
+    for (number, healthy) in [(1, false), (2, false), (3, true), (3, false)] {
+        scene.run_version(number, healthy);
+    }
+    let census = scene.census().await;
+    let unhealthy = census.unhealthy.iter().map(|(uid, _)| uid.as_u128());
+    assert_eq!(Vec::from_iter(unhealthy), [2, 3]);
+    let stage = census.staged.stages[0];
+    assert_eq!(
+        (stage.newly_unhealthy, stage.outstanding, stage.running),
+        (2, 2, 0)
+    );
+}
