@@ -103,6 +103,8 @@ pub enum StageMove {
     EndSoak,
     /// Stops offers until this wall time, or allows them again.
     Hold(Option<u64>),
+    /// Makes the current stage wait for answers again, because some of its agents are held back.
+    Reopen,
 }
 
 /// See [`super::Proposal::ForgetFailures`].

@@ -104,6 +104,9 @@ pub struct OpenedStage {
     pub counted_since_at_ms: u64,
     /// Wall time since which bad health counts: the same, or the last opening of the change window.
     pub counted_since_ms: u64,
+    /// Whether agents that are held back repeat its soak time. This is allowed once, and once more for each pause, so
+    /// that a soak time longer than the change window can end.
+    pub may_reopen: bool,
 }
 
 /// The state of an opened stage. Variants are only appended.

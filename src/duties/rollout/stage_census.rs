@@ -27,6 +27,8 @@ pub(super) struct StageTally {
     pub(super) running: u32,
     /// Those whose answer is expected.
     pub(super) outstanding: u32,
+    /// Those that are connected and still have to be sent the version.
+    pub(super) unsent: u32,
     /// Those that are disconnected because their node has died or shut down.
     pub(super) displaced: u32,
     /// Those that are unhealthy with the version, but do not count as failed yet.
@@ -81,6 +83,8 @@ impl StageCensus {
         if member.stage.is_some() && !left_before {
             stage.tally.add(member);
             stage.running += u32::from(member.is_connected && member.is_confirmed);
+            stage.unsent +=
+                u32::from(member.is_connected && !member.has_seen && !member.has_failed);
         }
         stage.newly_unhealthy += u32::from(
             member.is_unhealthy && !member.has_failed && !fleet.is_guest(group, record.uid),

@@ -75,7 +75,7 @@ pub(crate) fn proposals() -> Vec<Proposal> {
     let steps = steps
         .map(RolloutMove::Stage)
         .into_iter()
-        .chain([RolloutMove::Fail]);
+        .chain([RolloutMove::Fail, RolloutMove::Stage(StageMove::Reopen)]);
     all.extend(steps.map(|to| {
         Proposal::MoveRollout(MoveRollout {
             group: "edge".into(),
@@ -110,6 +110,7 @@ pub(crate) fn rows() -> Vec<Row> {
         counted: PER_GATE,
         counted_since_at_ms: 11,
         counted_since_ms: 12,
+        may_reopen: true,
     });
     let records = Gate::ALL.map(|gate| {
         Row::RolloutRecord(Arc::new(RolloutRecord {

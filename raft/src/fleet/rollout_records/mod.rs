@@ -248,13 +248,16 @@ impl Fleet {
         reason: &str,
     ) -> Arc<RolloutRecord> {
         let end = reason.floor_char_boundary(DETAIL_BYTES_MAX.min(reason.len()));
-        let record = RolloutRecord {
+        let mut record = RolloutRecord {
             state,
             reason: reason[..end].into(),
             changed_ms: cx.wall_ms,
             changed_at_ms: cx.time_ms,
             ..known.clone()
         };
+        if let Some(stage) = record.stages.last_mut() {
+            stage.may_reopen |= state == RolloutState::Paused && !known.is_between_stages();
+        }
         self.put_rollout_record(cx, record)
     }
 

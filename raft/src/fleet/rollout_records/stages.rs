@@ -68,6 +68,7 @@ impl Fleet {
                     },
                     counted_since_at_ms: cx.time_ms,
                     counted_since_ms: cx.wall_ms,
+                    may_reopen: true,
                     ..OpenedStage::default()
                 });
                 self.record_opening(cx, &record, planned.len());
@@ -93,6 +94,7 @@ impl Fleet {
                     }
                 };
             }
+            StageMove::Reopen => reopen(record.stages.last_mut()?)?,
             StageMove::Hold(until_ms) => hold(cx, &mut record, candidate, until_ms),
         }
         self.put_rollout_record(cx, record);
@@ -103,6 +105,11 @@ impl Fleet {
         let text = Json::Text(format!("stage {} of {planned}", record.stages.len()));
         self.record_rollout_event(cx, "rollout.stage_opened", record, ("reason", text));
     }
+}
+
+/// Discards the soak time of a stage. Returns `None` if it must not be repeated.
+fn reopen(stage: &mut OpenedStage) -> Option<()> {
+    std::mem::take(&mut stage.may_reopen).then(|| stage.state = StageState::Running)
 }
 
 /// Stops offers or allows them again. Agents that had to wait get the full time to confirm, and bad health that began

@@ -124,6 +124,7 @@ impl Fleet {
         }
         match record.stages.last_mut() {
             Some(stage) if !known.is_between_stages() => {
+                stage.may_reopen = false;
                 stage.state = StageState::Closed {
                     closed_ms: cx.wall_ms,
                 }

@@ -169,6 +169,17 @@ impl Scene {
         self.batch(SessionOp::Report { uid, update });
     }
 
+    fn disconnect(&mut self, number: u128) {
+        let uid = InstanceUid::from_u128(number);
+        let fence = self.fleet.agent_record(uid).unwrap().session.unwrap().fence;
+        self.batch(SessionOp::Release {
+            uid,
+            fence,
+            reason: ReleaseReason::Goodbye,
+            last_sequence: None,
+        });
+    }
+
     async fn census(&self) -> Census {
         take(&self.fleet, self.now_ms).await.remove("g").unwrap()
     }
@@ -205,4 +216,16 @@ async fn a_new_agent_counts_as_unhealthy_only_if_it_has_been_healthy() {
         (stage.newly_unhealthy, stage.outstanding, stage.running),
         (2, 2, 0)
     );
+}
+
+#[tokio::test]
+async fn only_connected_agents_of_the_stage_are_held_back() {
+    let mut scene = Scene::new();
+    scene.open_stage();
+    for (number, ring) in [(1, "canary"), (2, "canary"), (3, "canary"), (4, "rest")] {
+        scene.connect(number, ring, true);
+    }
+    scene.run_version(1, true);
+    scene.disconnect(2);
+    assert_eq!(scene.census().await.staged.stages[0].unsent, 1);
 }

@@ -51,6 +51,9 @@ pub(crate) fn plan(input: &StagedInput<'_>) -> Decision {
 
 fn plan_stage(input: &StagedInput<'_>) -> Decision {
     let record = input.record;
+    if must_reopen(input) {
+        return step(StageMove::Reopen);
+    }
     if record.state == RolloutState::Paused {
         return wait(None, false);
     }
@@ -73,6 +76,17 @@ fn plan_stage(input: &StagedInput<'_>) -> Decision {
         },
         _ => wait(None, false),
     }
+}
+
+/// Returns whether a pause or the change window holds back agents of a stage whose soak time began without them.
+fn must_reopen(input: &StagedInput<'_>) -> bool {
+    let record = input.record;
+    let is_stopped = record.state == RolloutState::Paused || record.held_until_ms.is_some();
+    let current = record.stages.last().zip(input.census.stages.last());
+    is_stopped
+        && current.is_some_and(|(stage, seen)| {
+            stage.may_reopen && stage.state != StageState::Running && seen.unsent > 0
+        })
 }
 
 /// Waits while the gates lack the results of agents that have just been offered the version, are on their way to

@@ -251,6 +251,24 @@ fn a_revert_during_a_rollback_changes_nothing() {
     assert_eq!(wanted(&log), [Some(1); 4], "the rollback has ended");
 }
 
+#[test]
+fn a_stage_reopens_once_and_for_each_pause_unless_an_operator_ended_it() {
+    let reopens = |log: &mut Log| {
+        log.outcome(step(log, RolloutMove::Stage(StageMove::Reopen))) == Outcome::Done
+    };
+    let mut log = in_canary(GateAction::RollBack);
+    for _ in 0..2 {
+        assert!(reopens(&mut log));
+        moved(&mut log, RolloutMove::Stage(StageMove::Soak));
+        assert!(!reopens(&mut log));
+        steer(&mut log, RolloutCommand::Pause);
+        steer(&mut log, RolloutCommand::Resume);
+    }
+    steer(&mut log, ADVANCE);
+    steer(&mut log, RolloutCommand::Pause);
+    assert!(!reopens(&mut log));
+}
+
 fn act(log: &mut Log, action: usize, n: u8) {
     let moves = [
         StageMove::Soak,

@@ -147,3 +147,25 @@ fn agents_that_were_held_back_answer_before_the_rollout_continues() {
         );
     }
 }
+
+#[test]
+fn only_agents_that_are_held_back_repeat_the_soak_time() {
+    let reopen = step(StageMove::Reopen);
+    for state in [
+        StageState::Soaking { since_at_ms: 0 },
+        StageState::Waiting,
+        CLOSED,
+    ] {
+        for (unsent, may_reopen, expected) in [(1, true, true), (0, true, false), (1, false, false)]
+        {
+            let mut scene = Scene::new(&[state]);
+            scene.census.stages[0].unsent = unsent;
+            scene.record.stages[0].may_reopen = may_reopen;
+            assert_ne!(scene.at(1_000), reopen, "offers continue");
+            scene.record.held_until_ms = Some(1_000);
+            assert_eq!(scene.at(400) == reopen, expected);
+            (scene.record.held_until_ms, scene.record.state) = (None, RolloutState::Paused);
+            assert_eq!(scene.at(1_000) == reopen, expected);
+        }
+    }
+}
