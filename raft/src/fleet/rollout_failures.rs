@@ -137,7 +137,7 @@ impl Fleet {
             Some(_) | None => return,
         }
         self.put_rollout(cx, rollout);
-        self.adjust_failures(&mut record, uid, false, -1);
+        record.uncount(uid);
         self.put_rollout_record(cx, record);
     }
 

@@ -107,6 +107,9 @@ pub struct OpenedStage {
     /// Whether agents that are held back repeat its soak time. This is allowed once, and once more for each pause, so
     /// that a soak time longer than the change window can end.
     pub may_reopen: bool,
+    /// The failed and unhealthy agents in `counted`, each with its gate. At most
+    /// [`crate::fleet::limits::FAILURES_MAX`].
+    pub counted_agents: Vec<(InstanceUid, Gate)>,
 }
 
 /// The state of an opened stage. Variants are only appended.

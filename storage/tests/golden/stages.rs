@@ -111,6 +111,7 @@ pub(crate) fn rows() -> Vec<Row> {
         counted_since_at_ms: 11,
         counted_since_ms: 12,
         may_reopen: true,
+        counted_agents: vec![(InstanceUid::max(), Gate::Unhealthy)],
     });
     let records = Gate::ALL.map(|gate| {
         Row::RolloutRecord(Arc::new(RolloutRecord {

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use super::super::Fleet;
 use super::super::context::Context;
-use super::super::limits::{FAILURE_EXAMPLES_MAX, FAILURE_MESSAGES_MAX};
+use super::super::limits::{FAILURE_EXAMPLES_MAX, FAILURE_MESSAGES_MAX, FAILURES_MAX};
 use crate::ids::{ConfigHash, InstanceUid};
-use crate::records::{RolloutFailure, RolloutRecord};
+use crate::records::{Gate, RolloutFailure, RolloutRecord};
 
 /// A counted failure of a version.
 pub(in super::super) struct CountedFailure<'a> {
@@ -34,31 +34,60 @@ impl Fleet {
             return;
         };
         let mut record = (**open).clone();
-        self.adjust_failures(&mut record, failure.agent, failure.is_unhealthy, 1);
+        let gate = if failure.is_unhealthy {
+            Gate::Unhealthy
+        } else {
+            Gate::Failed
+        };
+        let stage = self
+            .agents
+            .get(&failure.agent)
+            .and_then(|agent| record.stage_of(agent));
+        record.count(failure.agent, stage, gate);
         add(&mut record.failures, failure.agent, failure.text);
         self.put_rollout_record(cx, record);
     }
+}
 
-    /// Changes the failure counters of a rollout and of the agent's stage. An agent outside all stages counts toward
-    /// the current one.
-    pub(in super::super) fn adjust_failures(
-        &self,
-        record: &mut RolloutRecord,
-        uid: InstanceUid,
-        is_unhealthy: bool,
-        by: i32,
-    ) {
+impl RolloutRecord {
+    /// Counts an agent toward a gate. An agent outside all stages counts in the current one.
+    fn count(&mut self, uid: InstanceUid, stage: Option<usize>, gate: Gate) {
+        let index = stage.unwrap_or(self.stages.len().saturating_sub(1));
+        self.adjust_failures(Some(index), gate, 1);
+        if let Some(stage) = self.stages.get_mut(index)
+            && stage.counted_agents.len() < FAILURES_MAX
+        {
+            stage.counted_agents.push((uid, gate));
+        }
+    }
+
+    /// Lowers the counters that an agent raised, even if it has since moved to another stage.
+    pub(in super::super) fn uncount(&mut self, uid: InstanceUid) {
+        let found = self
+            .stages
+            .iter_mut()
+            .enumerate()
+            .find_map(|(index, stage)| {
+                let agents = &mut stage.counted_agents;
+                let position = agents.iter().position(|(counted, _)| *counted == uid)?;
+                Some((index, agents.remove(position).1))
+            });
+        let (stage, gate) = found.unzip();
+        self.adjust_failures(stage, gate.unwrap_or(Gate::Failed), -1);
+    }
+
+    /// Changes the failure counters of the rollout and of a stage.
+    fn adjust_failures(&mut self, stage: Option<usize>, gate: Gate, by: i32) {
         let adjust = |failed: &mut u32, unhealthy: &mut u32| {
-            let count = if is_unhealthy { unhealthy } else { failed };
+            let count = if gate == Gate::Unhealthy {
+                unhealthy
+            } else {
+                failed
+            };
             *count = count.saturating_add_signed(by);
         };
-        adjust(&mut record.counts.failed, &mut record.counts.unhealthy);
-        let index = self
-            .agents
-            .get(&uid)
-            .and_then(|agent| record.stage_of(agent));
-        let index = index.unwrap_or(record.stages.len().saturating_sub(1));
-        if let Some(stage) = record.stages.get_mut(index) {
+        adjust(&mut self.counts.failed, &mut self.counts.unhealthy);
+        if let Some(stage) = stage.and_then(|index| self.stages.get_mut(index)) {
             adjust(&mut stage.counts.failed, &mut stage.counts.unhealthy);
             adjust(&mut stage.counted.failed, &mut stage.counted.unhealthy);
         }

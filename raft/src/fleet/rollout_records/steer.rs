@@ -90,6 +90,7 @@ impl Fleet {
         };
         for stage in &mut again.stages {
             stage.counted = PerGate::default();
+            stage.counted_agents.clear();
             (stage.counted_since_at_ms, stage.counted_since_ms) = (cx.time_ms, cx.wall_ms);
         }
         if known.staged_plan().is_none() {

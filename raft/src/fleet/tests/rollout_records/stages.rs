@@ -269,6 +269,38 @@ fn a_stage_reopens_once_and_for_each_pause_unless_an_operator_ended_it() {
     assert!(!reopens(&mut log));
 }
 
+#[test]
+fn a_withdrawal_lowers_the_gate_and_the_stage_that_counted_the_agent() {
+    let mut log = in_canary(GateAction::Pause);
+    steer(&mut log, ADVANCE);
+    moved(&mut log, open(20));
+    report_config_status(&mut log, 3, 2, ConfigStatus::Failed);
+    let unhealthy = vec![uid(1)];
+    moved(
+        &mut log,
+        RolloutMove::Count {
+            unhealthy,
+            members: 4,
+        },
+    );
+    let counted = |log: &Log| {
+        let stages = newest(log).stages;
+        [0, 1].map(|index| {
+            (
+                stages[index].counted.failed,
+                stages[index].counted.unhealthy,
+            )
+        })
+    };
+    assert_eq!(counted(&log), [(0, 1), (1, 0)]);
+    relabel(&mut log, 1, "prod");
+    report_config_status(&mut log, 1, 2, ConfigStatus::Failed);
+    report_config_status(&mut log, 1, 2, ConfigStatus::Applied);
+    assert_eq!(counted(&log), [(0, 0), (1, 0)]);
+    let counts = newest(&log).counts;
+    assert_eq!((counts.failed, counts.unhealthy), (1, 0));
+}
+
 fn act(log: &mut Log, action: usize, n: u8) {
     let moves = [
         StageMove::Soak,
