@@ -1,9 +1,11 @@
 //! Tests of `POST /rollouts`.
 
 use ampora_raft::ids::InstanceUid;
+use ampora_raft::proposal::{MoveRollout, RolloutMove, StageMove};
 use ampora_raft::records::{AgentUpdate, ReleaseReason};
 
 use super::*;
+use crate::api::backend::Backend;
 
 /// Creates the group `prod`, and returns a request that replaces its first rollout.
 async fn prepared() -> (TestApp, Value) {
@@ -142,4 +144,40 @@ async fn a_version_is_rendered_and_checked_like_any_assignment() {
         start(&app, "", &body).await.ok(201)["to"]["hash"],
         template["hash"]
     );
+}
+
+#[tokio::test]
+async fn an_opened_stage_and_a_gate_that_pauses_are_listed_as_activity() {
+    let (app, mut body) = prepared().await;
+    body["on_gate"] = json!("pause");
+    let rollout = start(&app, "", &body).await.ok(201);
+    app.apply(Proposal::MoveRollout(MoveRollout {
+        group: "prod".into(),
+        seen: app.memory.view().fleet.rollout("prod").unwrap().revision,
+        to: RolloutMove::Stage(StageMove::Open {
+            threshold: u64::MAX,
+            agents: 3,
+            named: Vec::new(),
+        }),
+    }));
+    let hash = rollout["to"]["hash"].as_str().unwrap();
+    for uid in (1..=3).map(InstanceUid::from_u128) {
+        app.report_config(uid, hash, ConfigStatus::Failed, "no exporter");
+    }
+    let activity = app.get("/activity?kind=rollout").await.ok(200);
+    for (index, action, message) in [
+        (0, "rollout.gate_paused", "3 agents failed"),
+        (1, "rollout.stage_opened", "stage 1 of 1"),
+    ] {
+        let item = &activity["items"][index];
+        assert_eq!(
+            [&item["action"], &item["target"]],
+            [action, "edge@2 to prod"]
+        );
+        assert_eq!(item["actor"], Value::Null);
+        assert!(
+            item["message"].as_str().unwrap().starts_with(message),
+            "{item}"
+        );
+    }
 }

@@ -6,7 +6,8 @@ use ampora_raft::ids::NodeId;
 use ampora_raft::outcome::Outcome;
 use ampora_raft::proposal::{
     Assign, CreateVersion, Entry, MoveRollout, NodeBatch, Proposal, PutGroup, RegisterNode,
-    Rendered, RolloutMove, SessionOp, SetLabels, StageBody, StageMove, StartRollout,
+    Rendered, RolloutCommand, RolloutMove, SessionOp, SetLabels, StageBody, StageMove,
+    StartRollout,
 };
 use ampora_raft::records::{
     AgentUpdate, ConfigReport, ConfigStatus, Description, Health, Stage, StageScope, StagedPlan,
@@ -228,4 +229,40 @@ async fn only_connected_agents_of_the_stage_are_held_back() {
     scene.run_version(1, true);
     scene.disconnect(2);
     assert_eq!(scene.census().await.staged.stages[0].unsent, 1);
+}
+
+#[tokio::test]
+async fn departed_agents_and_those_outside_a_stage_neither_confirm_nor_enlarge_it() {
+    let mut scene = Scene::new();
+    for (number, ring) in [(1, "canary"), (2, "rest"), (3, "rest")] {
+        scene.connect(number, ring, true);
+        scene.run_version(number, true);
+    }
+    scene.disconnect(1);
+    scene.disconnect(2);
+    scene.connect(4, "canary", true);
+    scene.connect(5, "canary", true);
+    scene.open_stage();
+    let stage = scene.census().await.staged.stages[0];
+    assert_eq!(
+        (stage.tally.agents, stage.tally.confirmed, stage.running),
+        (2, 0, 0)
+    );
+}
+
+#[tokio::test]
+async fn resuming_does_not_turn_a_broken_agent_into_a_confirmation() {
+    let mut scene = Scene::new();
+    scene.connect(1, "canary", true);
+    scene.open_stage();
+    scene.run_version(1, false);
+    let rollout = scene.fleet.open_rollout("g").unwrap().id;
+    for to in [RolloutCommand::Pause, RolloutCommand::Resume] {
+        scene.apply(Proposal::SteerRollout { rollout, to });
+    }
+    let census = scene.census().await;
+    assert!(census.unhealthy.is_empty(), "the gates count from zero");
+    assert_eq!(census.staged.stages[0].running, 0);
+    scene.run_version(1, true);
+    assert_eq!(scene.census().await.staged.stages[0].running, 1);
 }
