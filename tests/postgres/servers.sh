@@ -70,13 +70,13 @@ tree() {
 
 main() {
 	# several tests may run this script at the same time
-	exec 9>"${TMPDIR:-/tmp}/ampora-postgres-$(id -u).lock"
+	exec 9>"/tmp/ampora-postgres-$(id -u).lock"
 	if command -v flock >/dev/null; then flock 9; fi
 	if missing; then install; fi
 	mkdir -p "$cache"
 	if ! as_server test -x "$cache"; then
-		# the repository is in a directory that only root can read
-		cache="${TMPDIR:-/tmp}/ampora-postgres-$(id -u)"
+		# Only root can read the repository. TMPDIR is no alternative, because the gate uses a new one for each run.
+		cache="/tmp/ampora-postgres-$(id -u)"
 		mkdir -p "$cache"
 		[ -O "$cache" ] || die "$cache belongs to somebody else"
 		chmod 755 "$cache"
