@@ -13,7 +13,7 @@ FUZZER := $(TARGET)/tools/cargo-fuzz-$(FUZZ_VERSION)/bin/cargo-fuzz
 FUZZ_SECONDS ?= 30
 # Tests with real clients mostly wait, so more of them run at once than there are cores. The others keep a core busy.
 INTEROP := interop:: --test-threads 4
-# Tests that `nightly` runs and `test` leaves out.
+# System tests that `nightly` runs and `test` leaves out.
 NIGHTLY_TESTS := nightly:: crash::power_cuts:: interop::schemathesis::
 
 verify: lock fmt clippy doc tidy policy
@@ -127,7 +127,7 @@ chaos-ci: simulator
 NIGHTLY_SEEDS ?= 300
 NIGHTLY_FUZZ_SECONDS ?= 300
 nightly: test-build simulator $(FUZZER) advisories $(if $(COLLECTOR_FILES),collector-files)
-	cargo test --workspace --locked --no-fail-fast -- $(NIGHTLY_TESTS)
+	cargo test --workspace --locked --test system -- $(NIGHTLY_TESTS)
 	$(SIMULATOR) same 1 2 3 4 5 6 7 8
 	$(SIMULATOR) sweep --seeds $(NIGHTLY_SEEDS) --first 1 --mutants
 	FUZZER=$(FUZZER) tests/fuzz/run.sh $(NIGHTLY_FUZZ_SECONDS)
