@@ -9,7 +9,8 @@ use crate::outcome::{Outcome, Rejection};
 /// - Level 2 adds joining nodes, liveness and leases.
 /// - Level 3 adds operations on members.
 /// - Level 4 is [`SAFETY_LEVEL`].
-pub const FEATURE_LEVEL: u16 = SAFETY_LEVEL;
+/// - Level 5 is [`SCALE_LEVEL`].
+pub const FEATURE_LEVEL: u16 = SCALE_LEVEL;
 
 /// From this level on, operators can promote and demote members, and the fleet remembers removed nodes.
 pub const MEMBERS_LEVEL: u16 = 3;
@@ -19,6 +20,9 @@ pub const MEMBERS_LEVEL: u16 = 3;
 /// In addition, reading secrets of configurations leaves an audit record, join tokens can be revoked, claims contain
 /// the agent's first report, and agents that stay unhealthy with a version count as failures.
 pub const SAFETY_LEVEL: u16 = 4;
+
+/// From this level on, the log holds what large installations need, such as other regions and scheduled backups.
+pub const SCALE_LEVEL: u16 = 5;
 
 /// The level of a new fleet, whatever version creates it. Later versions replay the log, so its first entry must keep
 /// its meaning. `SetFeatureLevel` then raises the level.

@@ -87,7 +87,7 @@ pub use desired::{Desired, FIRST_BATCH_THRESHOLD, placement};
 pub use diff::changed_keys;
 pub use enrollment::{EnrollmentCheck, EnrollmentLimits};
 pub use failure_threshold::GateReading;
-pub use initialize::{FEATURE_LEVEL, MEMBERS_LEVEL, SAFETY_LEVEL};
+pub use initialize::{FEATURE_LEVEL, MEMBERS_LEVEL, SAFETY_LEVEL, SCALE_LEVEL};
 pub use load::LoadError;
 pub use restore::{JUMP, Restore};
 pub use retention::{is_bare, is_past_retention};
